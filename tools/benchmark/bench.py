@@ -136,7 +136,7 @@ def measure(system, cell, seconds, first):
     if len(cell.jobs) == 1 and "+" in cell.jobs[min(cell.jobs)]:
         main = main[:1]  # the others are what goes on beside it
     count = sum(a["count"] for a in main)
-    result = dict(count=count, rate=count / max(a["seconds"] for a in main), errors=sum(a["errors"] for a in every),
+    result = dict(count=count, rate=sum(a["rate"] for a in main), errors=sum(a["errors"] for a in every),
                   why="; ".join({a["why"] for a in every if a["errors"]}), least=min(a["least"] for a in main),
                   most=max(a["most"] for a in main))
     for name in ("p50", "p99", "p999", "max", "gap"):

@@ -14,7 +14,11 @@
  *
  * Times are taken around each operation, kept as counts of buckets 1/64 wide in proportion (as HDR histograms do), and
  * told in microseconds. `gap` is the longest time in which no thread of the job ended an operation, `least` and `most` are
- * the operations of single threads, `rows` those inserted. Connections are open before the clock starts. */
+ * the operations of single threads, `rows` those inserted. Connections are open before the clock starts.
+ *
+ * `rate` is of the operations that ended within the job's seconds. Those still under way then are waited for, and count for
+ * the times; but not for the rate: writers that sleep in SQLite's busy handler come back one by one, for seconds, with the
+ * disk idle. */
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -26,6 +30,7 @@
 
 #define THREADS_MAX 1024
 #define JOBS_MAX 8
+#define GAP_GRAIN_NS 50000 /* readers that all wrote one word at each read would measure that */
 #define SUB_BITS 6
 #define BUCKETS ((64 - SUB_BITS) << SUB_BITS)
 
@@ -37,6 +42,7 @@ struct worker {
     unsigned number;
     uint64_t random;
     uint64_t count, errors, longest, gap; /* operations, operations, ns, ns */
+    uint64_t late;                        /* of `count`: ended after the job's time */
     uint64_t ended;                       /* ns */
     char why[WHY_MAX];
     uint32_t bucket[BUCKETS];
@@ -120,15 +126,19 @@ static bool operate(struct worker *w, void *conn)
 static void work(struct worker *w, void *conn)
 {
     const struct job *job = &w->job->job;
-    uint64_t begun = now(), end = begun + (uint64_t)(job->seconds * 1e9);
+    uint64_t begun = now(), end = started + (uint64_t)(job->seconds * 1e9);
 
     while (job->count != 0 ? w->count + w->errors < job->count : begun < end) {
         bool ok = operate(w, conn);
         uint64_t t = now(), before;
 
         if (ok) {
-            before = atomic_exchange_explicit(&w->job->last, t, memory_order_relaxed);
+            before = atomic_load_explicit(&w->job->last, memory_order_relaxed);
+            if (t > before + GAP_GRAIN_NS) {
+                before = atomic_exchange_explicit(&w->job->last, t, memory_order_relaxed);
+            }
             w->count++;
+            w->late += job->count == 0 && t > end;
             w->bucket[bucket_of(t - begun)]++;
             w->longest = t - begun > w->longest ? t - begun : w->longest;
             w->gap = t > before && t - before > w->gap ? t - before : w->gap;
@@ -239,7 +249,7 @@ static bool parse_job(char *text, struct running *r)
         }
     }
     return r->job.threads > 0 && r->job.threads <= THREADS_MAX && r->job.rows > 0 && r->job.size > 0 && r->job.keys > 0 &&
-           (r->job.work != WORK_SCAN || driver.scan != NULL);
+           (r->job.count > 0 || r->job.seconds > 0) && (r->job.work != WORK_SCAN || driver.scan != NULL);
 }
 
 static bool parse_jobs(char *text)
@@ -323,14 +333,16 @@ static void print_text(const char *text)
 static void end_job(struct running *r)
 {
     static uint64_t sum[BUCKETS];
-    uint64_t count = 0, errors = 0, longest = 0, gap = 0, least = UINT64_MAX, most = 0, ended = started, last = 0;
+    uint64_t count = 0, late = 0, errors = 0, longest = 0, gap = 0, least = UINT64_MAX, most = 0, ended = started, last = 0;
     const char *why = "";
+    double seconds;
 
     memset(sum, 0, sizeof sum);
     for (unsigned i = 0; i < r->job.threads; i++) {
         struct worker *w = &r->workers[i];
 
         count += w->count;
+        late += w->late;
         errors += w->errors;
         longest = w->longest > longest ? w->longest : longest;
         gap = w->gap > gap ? w->gap : gap;
@@ -342,10 +354,11 @@ static void end_job(struct running *r)
             sum[b] += w->bucket[b];
         }
     }
+    seconds = (double)(ended - started) / 1e9;
     last = atomic_load(&r->last);
     gap = ended > last && ended - last > gap ? ended - last : gap;
-    printf("{\"count\": %llu, \"seconds\": %.6f, \"errors\": %llu, \"why\": \"", (unsigned long long)count,
-           (double)(ended - started) / 1e9, (unsigned long long)errors);
+    printf("{\"count\": %llu, \"seconds\": %.6f, \"rate\": %.3f, \"errors\": %llu, \"why\": \"", (unsigned long long)count,
+           seconds, (double)(count - late) / (r->job.count != 0 ? seconds : r->job.seconds), (unsigned long long)errors);
     print_text(why);
     printf("\", \"p50\": %.1f, \"p99\": %.1f, \"p999\": %.1f, \"max\": %.1f, \"gap\": %.1f, \"least\": %llu, \"most\": %llu, "
            "\"rows\": %llu}\n",
