@@ -8,12 +8,15 @@
 
 #define GRACE_MS 5000u /* the loop answers every call at its deadline at the latest; the rest is for one that is busy */
 
-/* Under the mutex, so that the handle is not closed meanwhile. */
-static void wake(struct node *n)
+/* The loop is in want of the mutex as soon as it is woken. */
+static void unlock_and_wake(struct node *n)
 {
-    if (!n->signalled && !n->loop_done) {
-        uv_async_send(&n->async);
-        n->signalled = true;
+    bool ring = !n->signalled && !n->loop_done;
+
+    n->signalled = n->signalled || ring;
+    pthread_mutex_unlock(&n->mutex);
+    if (ring) {
+        bell_ring(&n->bell);
     }
 }
 
@@ -28,15 +31,13 @@ void node_post(struct node *n, struct job *job)
     }
     *n->jobs_tail = job;
     n->jobs_tail = &job->next;
-    wake(n);
-    pthread_mutex_unlock(&n->mutex);
+    unlock_and_wake(n);
 }
 
 void node_wake(struct node *n)
 {
     pthread_mutex_lock(&n->mutex);
-    wake(n);
-    pthread_mutex_unlock(&n->mutex);
+    unlock_and_wake(n);
 }
 
 void node_run_jobs(struct node *n)

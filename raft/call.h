@@ -1,6 +1,6 @@
 /* call - how SQL threads reach the loop thread: jobs, and calls, which are jobs with an answer.
  *
- * A job is queued under the node's mutex and the loop is woken (uv_async_send); the loop runs jobs in the order of
+ * A job is queued under the node's mutex and the loop is woken (bell.h); the loop runs jobs in the order of
  * their coming. Whoever posts to a node whose thread has ended runs the job itself: every job knows a node that has
  * stopped.
  *

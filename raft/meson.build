@@ -4,6 +4,7 @@ dustraft_sources = files(
   'ask.c',
   'away.c',
   'batch.c',
+  'bell.c',
   'bundle.c',
   'call.c',
   'change.c',

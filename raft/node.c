@@ -151,9 +151,9 @@ static void watch(struct node *n)
     }
 }
 
-static void on_async(uv_async_t *async)
+static void on_bell(void *ctx)
 {
-    node_run_jobs(async->data);
+    node_run_jobs(ctx);
 }
 
 static void on_prepare(uv_prepare_t *prepare)
@@ -325,9 +325,9 @@ static void peers_closed(void *arg)
     pthread_mutex_lock(&n->mutex);
     n->loop_done = true;
     pthread_mutex_unlock(&n->mutex);
-    if (n->has_async) {
-        n->has_async = false;
-        close_handle((uv_handle_t *)&n->async, NULL);
+    if (n->listening) {
+        n->listening = false;
+        close_handle(bell_handle(&n->bell), NULL);
     }
     close_handle((uv_handle_t *)&n->timer, NULL);
     close_handle((uv_handle_t *)&n->gather, NULL);
@@ -401,12 +401,11 @@ static int start_on_loop(struct node *n, struct err *e)
     uv_unref((uv_handle_t *)&n->limit); /* nobody waits for it */
     uv_prepare_init(&n->loop, &n->prepare);
     n->timer.data = n->prepare.data = n->notice.data = n->limit.data = n;
-    rv = uv_async_init(&n->loop, &n->async, on_async);
-    if (rv != 0) {
-        return err_set(e, DUST_IO, "cannot make an event loop: %s", uv_strerror(rv));
+    rv = bell_listen(&n->bell, &n->loop, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
-    n->async.data = n;
-    n->has_async = true;
+    n->listening = true;
     pthread_mutex_lock(&n->mutex);
     n->loop_done = false;
     n->signalled = false;
@@ -554,6 +553,7 @@ static void node_free(struct node *n)
     send_deinit(n);
     fsm_deinit(n);
     promise_close(&n->promise);
+    bell_close(&n->bell);
     pthread_cond_destroy(&n->cond);
     pthread_mutex_destroy(&n->mutex);
     free(n);
@@ -593,6 +593,10 @@ int node_start(struct node **out, struct database *db, const struct node_options
     if (!fd_left(DESCRIPTORS)) {
         rv = err_set(e, DUST_IO, "this program has too many files open: a member needs %u descriptors more (ulimit -n)",
             DESCRIPTORS);
+        goto fail;
+    }
+    rv = bell_open(&n->bell, on_bell, n, e);
+    if (rv != DUST_OK) {
         goto fail;
     }
     if (uv_loop_init(&n->loop) != 0) {

@@ -11,6 +11,7 @@
 #include <uv.h>
 
 #include "raft/ask.h"
+#include "raft/bell.h"
 #include "raft/call.h"
 #include "raft/guard.h"
 #include "raft/heads.h"
@@ -289,7 +290,7 @@ struct node {
 
     pthread_t thread;
     uv_loop_t loop;
-    uv_async_t async;
+    struct bell bell;
     uv_timer_t timer;
     uv_prepare_t prepare;
     uv_timer_t limit;  /* how long closing may take */
@@ -307,7 +308,7 @@ struct node {
     struct err failure; /* under mutex; why the state is NODE_FAILED, or why it waits (again.c) */
     bool up;        /* under mutex: node_start may return */
     bool loop_done; /* under mutex: jobs are queued, but nobody is woken for them; true before a loop begins, too */
-    bool has_async;
+    bool listening; /* to the bell */
     bool halting; /* somebody waits for the end */
     struct job halt;
     bool halted;    /* under mutex: the thread has ended; jobs are run by whoever posts them */

@@ -1,6 +1,6 @@
 /* libraft's disk.
  *
- * Entries go to the log's thread, which tells of them by an event of the loop (on_wake). Snapshots are written, read,
+ * Entries go to the log's thread, which tells of them by an event of the loop (on_bell). Snapshots are written, read,
  * and files of the log made and removed, in libuv's thread pool. Term and vote are written where libraft asks for it.
  *
  * A snapshot that is installed takes the place of the log: what is appended after it waits until it is durable, and
@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/bell.h"
 #include "raft/codes.h"
 #include "raft/servers.h"
 #include "raft/snapshot.h"
@@ -58,7 +59,7 @@ struct storage {
     bool anew;       /* … and they have nothing before them */
     bool forgiving;
     bool started, closing;
-    uv_async_t wake;
+    struct bell bell;
     uv_timer_t timer;
     raft_io_tick_cb tick;
     unsigned jobs; /* in the thread pool */
@@ -81,8 +82,8 @@ static int failed(struct storage *s, const struct err *e)
 
 static void close_handles(struct storage *s)
 {
-    if (s->started && s->closing && s->jobs == 0 && log_stopped(s->log) && !uv_is_closing((uv_handle_t *)&s->wake)) {
-        uv_close((uv_handle_t *)&s->wake, NULL);
+    if (s->started && s->closing && s->jobs == 0 && log_stopped(s->log) && !uv_is_closing(bell_handle(&s->bell))) {
+        uv_close(bell_handle(&s->bell), NULL);
         uv_close((uv_handle_t *)&s->timer, NULL);
     }
 }
@@ -272,16 +273,16 @@ void storage_look(struct storage *s)
     close_handles(s);
 }
 
-static void on_wake(uv_async_t *wake)
+static void on_bell(void *ctx)
 {
-    storage_look(wake->data);
+    storage_look(ctx);
 }
 
 static void wake_loop(void *ctx)
 {
     struct storage *s = ctx;
 
-    uv_async_send(&s->wake);
+    bell_ring(&s->bell);
 }
 
 bool storage_append(
@@ -435,11 +436,11 @@ static int start(struct raft_io *io, unsigned ms, raft_io_tick_cb tick, raft_io_
     if (rv != DUST_OK) {
         return failed(s, &e);
     }
-    if (uv_async_init(s->loop, &s->wake, on_wake) != 0) {
-        return RAFT_NOMEM;
+    if (bell_open(&s->bell, on_bell, s, &e) != DUST_OK || bell_listen(&s->bell, s->loop, &e) != DUST_OK) {
+        return failed(s, &e);
     }
     uv_timer_init(s->loop, &s->timer);
-    s->wake.data = s->timer.data = s;
+    s->timer.data = s;
     s->started = true;
     log_measure(s->log, s->flushes);
     rv = log_start(s->log, s->term.life, wake_loop, s, &e);
@@ -514,6 +515,7 @@ void storage_deinit(struct storage *s)
         return;
     }
     storage_join(s);
+    bell_close(&s->bell);
     termfile_close(&s->term);
     free(s->dir);
     free(s);

@@ -66,7 +66,7 @@ if get_option('b_sanitize') == 'none'
     'wakeup_call',
     'pthread_sigmask', 'pthread_atfork', 'atexit', 'clock_gettime', 'nanosleep', 'sched_yield',
     # sim/loop.c
-    'uv_loop_init', 'uv_loop_close', 'uv_run', 'uv_now', 'uv_hrtime', 'uv_walk', 'uv_async_init', 'uv_async_send',
+    'uv_loop_init', 'uv_loop_close', 'uv_run', 'uv_now', 'uv_hrtime', 'uv_walk', 'bell_open', 'bell_listen', 'bell_ring',
     'uv_timer_init', 'uv_timer_start', 'uv_prepare_init', 'uv_prepare_start', 'uv_idle_init', 'uv_idle_start',
     'uv_idle_stop', 'uv_poll_init', 'uv_poll_start', 'uv_poll_stop', 'uv_close', 'uv_is_closing', 'uv_is_active',
     'uv_unref', 'uv_queue_work',

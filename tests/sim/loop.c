@@ -9,11 +9,12 @@
 #include <string.h>
 #include <uv.h>
 
+#include "raft/bell.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/net.h"
 #include "tests/sim/sched.h"
 
-enum kind { KIND_TIMER, KIND_ASYNC, KIND_PREPARE, KIND_IDLE, KIND_POLL };
+enum kind { KIND_TIMER, KIND_BELL, KIND_PREPARE, KIND_IDLE, KIND_POLL };
 
 struct handle {
     struct handle *next; /* of the loop */
@@ -21,12 +22,12 @@ struct handle {
     struct loop *loop;
     enum kind kind;
     bool active, unref, closing;
-    bool pending; /* async */
+    bool pending; /* a bell was rung */
     uint64_t due_ms, repeat_ms, order;
     int fd;
     union {
         uv_timer_cb timer;
-        uv_async_cb async;
+        struct bell *bell;
         uv_prepare_cb prepare;
         uv_idle_cb idle;
         uv_poll_cb poll;
@@ -84,8 +85,9 @@ int __wrap_uv_run(uv_loop_t *uv, uv_run_mode mode);
 uint64_t __wrap_uv_now(const uv_loop_t *uv);
 uint64_t __wrap_uv_hrtime(void);
 void __wrap_uv_walk(uv_loop_t *uv, uv_walk_cb cb, void *arg);
-int __wrap_uv_async_init(uv_loop_t *uv, uv_async_t *h, uv_async_cb cb);
-int __wrap_uv_async_send(uv_async_t *h);
+int __wrap_bell_open(struct bell *b, void (*rung)(void *ctx), void *ctx, struct err *e);
+int __wrap_bell_listen(struct bell *b, uv_loop_t *uv, struct err *e);
+void __wrap_bell_ring(struct bell *b);
 int __wrap_uv_timer_init(uv_loop_t *uv, uv_timer_t *h);
 int __wrap_uv_timer_start(uv_timer_t *h, uv_timer_cb cb, uint64_t ms, uint64_t repeat_ms);
 int __wrap_uv_prepare_init(uv_loop_t *uv, uv_prepare_t *h);
@@ -153,23 +155,31 @@ void __wrap_uv_walk(uv_loop_t *uv, uv_walk_cb cb, void *arg)
     }
 }
 
-int __wrap_uv_async_init(uv_loop_t *uv, uv_async_t *h, uv_async_cb cb)
+/* It has no descriptor, so that there is nothing to close. */
+int __wrap_bell_open(struct bell *b, void (*rung)(void *ctx), void *ctx, struct err *e)
 {
-    struct handle *n = handle_new(uv, h, KIND_ASYNC);
-
-    n->cb.async = cb;
-    n->active = true;
-    return 0;
+    (void)e;
+    *b = (struct bell){.rung = rung, .ctx = ctx};
+    return DUST_OK;
 }
 
-int __wrap_uv_async_send(uv_async_t *h)
+int __wrap_bell_listen(struct bell *b, uv_loop_t *uv, struct err *e)
 {
-    struct handle *n = handle_of(h);
+    struct handle *n = handle_new(uv, bell_handle(b), KIND_BELL);
+
+    (void)e;
+    n->cb.bell = b;
+    n->active = true;
+    return DUST_OK;
+}
+
+void __wrap_bell_ring(struct bell *b)
+{
+    struct handle *n = handle_of(bell_handle(b));
 
     n->pending = true;
     loop_wake(n->loop);
     task_point();
-    return 0;
 }
 
 int __wrap_uv_timer_init(uv_loop_t *uv, uv_timer_t *h)
@@ -370,7 +380,7 @@ static bool run_kind(struct loop *l, enum kind kind)
 
 static bool is_ready(const struct handle *h)
 {
-    return h->active && ((h->kind == KIND_ASYNC && h->pending) || (h->kind == KIND_POLL && net_readable(h->fd)));
+    return h->active && ((h->kind == KIND_BELL && h->pending) || (h->kind == KIND_POLL && net_readable(h->fd)));
 }
 
 static bool anything_ready(const struct loop *l)
@@ -401,9 +411,9 @@ static void handle_ready(struct handle *h)
     if (!is_ready(h)) {
         return; /* no more */
     }
-    if (h->kind == KIND_ASYNC) {
+    if (h->kind == KIND_BELL) {
         h->pending = false;
-        h->cb.async((uv_async_t *)h->uv);
+        h->cb.bell->rung(h->cb.bell->ctx);
     } else {
         h->cb.poll((uv_poll_t *)h->uv, 0, UV_READABLE);
     }
