@@ -42,7 +42,10 @@ raft = dependency('raft', version: '>=0.15')
 libuv = dependency('libuv')
 nanomsg = dependency('nanomsg')
 libsodium = dependency('libsodium')
-xxhash = dependency('libxxhash').partial_dependency(compile_args: true, includes: true) # it is in its header
+xxhash = dependency('libxxhash')
+if cc.has_function('XXH3_64bits_dispatch', prefix: '#include <xxh_x86dispatch.h>', dependencies: xxhash)
+  add_project_arguments('-DHAVE_XXH_DISPATCH', language: 'c')
+endif
 threads = dependency('threads')
 
 root = include_directories('.')

@@ -99,7 +99,7 @@ if get_option('b_sanitize') == 'none'
     # Files of the log that are soon full, so that they are used again.
     c_args: ['-DLOG_FILE_BYTES=((size_t)256<<10)', '-DLOG_FREE_MAX=2u', '-DLOG_FILES_MIN=2u'],
     link_args: wraps,
-    dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, threads],
+    dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, threads],
     override_options: ['b_ndebug=false'],
   )
   test('node', node_sim, args: ['--ci'], suite: 'sim', timeout: 1800)
