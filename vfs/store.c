@@ -280,8 +280,13 @@ uint64_t store_generation(const struct store *s)
 static uint32_t size_at(struct store *s, uint64_t seq)
 {
     struct patience p = {.n = 0};
+    struct store_told told;
     unsigned tries = 0;
 
+    store_hear(s, &told);
+    if (seq == told.agreed.seq) {
+        return told.agreed.n_pages; /* its page 1 is behind those of all speculative versions */
+    }
     for (;;) {
         uint64_t gen = atomic_load_explicit(&s->head->gen, memory_order_acquire);
         bool still = stands_still(s, gen, &p);

@@ -19,6 +19,7 @@
 #define BUCKETS_AT (SLOTS_AT + STORE_MAX_SLOTS * sizeof(struct store_slot))
 #define CHUNKS_AT (BUCKETS_AT + N_BUCKETS * sizeof(uint32_t))
 #define STORE_RESERVE ((size_t)64 << 30)
+#define UNTRIMMED_MAX 64
 #define STORE_HOST UINT32_MAX /* as the owner of a slot */
 
 /* Where things stand, each as store_agreed, store_head and store_base tell it. */
@@ -108,6 +109,8 @@ struct store {
     _Atomic uint32_t n_chunks; /* changed under mutex; attached: as many as are known to be there */
     uint32_t free_list;
     uint32_t n_free;
+    uint32_t untrimmed[UNTRIMMED_MAX]; /* pages that have got a newer agreed node since they were trimmed: see trim.c */
+    uint32_t n_untrimmed;
     uint64_t next_seq;
     struct version *oldest, *newest; /* above the base */
     uint64_t n_versions;             /* of these */
@@ -241,8 +244,10 @@ void held_scan(struct store *s, struct held *h);
 /* Is a snapshot in [from, to) held? */
 bool held_between(const struct held *h, uint64_t from, uint64_t to);
 
-/* Under the mutex, generation open: free the nodes of page pgno, or of all pages, that nobody needs. */
-void store_trim_page(struct store *s, uint32_t pgno, const struct held *h);
+/* Under the mutex: this version has been agreed on. Free the nodes that it replaces and nobody needs, now or with a later one. */
+void store_trim_replaced(struct store *s, struct version *v);
+
+/* Under the mutex, generation open: free the nodes of all pages that nobody needs. */
 void store_trim(struct store *s, const struct held *h);
 
 /* Under the mutex: give back the memory and disk blocks of a store that has become much larger than it needs to be.

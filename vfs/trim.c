@@ -13,6 +13,10 @@
  * A page that lies beyond the end of a smaller app.db has nothing to be folded to; its nodes go when no snapshot in
  * [node.seq, base) is left.
  *
+ * When it is looked for: when a version is agreed on, among the nodes of its pages. That takes a look at all slots, and a walk
+ * past the speculative nodes, which with many writers are many; so while more versions follow, it is put off for up to
+ * UNTRIMMED_MAX nodes.
+ *
  * Freeing is part of a change of the generation; so is the moment when app.db takes over from a node. */
 #include <string.h>
 
@@ -69,33 +73,79 @@ void node_drop(struct store *s, uint32_t n)
     node_free(s, n);
 }
 
-void store_trim_page(struct store *s, uint32_t pgno, const struct held *h)
+static void trim_page(struct store *s, uint32_t pgno, const struct held *h)
 {
     uint64_t agreed = atomic_load_explicit(&s->head->agreed, memory_order_relaxed);
     uint64_t base = s->base.seq, newer = 0;
-    uint32_t n = atomic_load_explicit(bucket_of(s, pgno), memory_order_relaxed), next, oldest = 0;
+    _Atomic uint32_t *link = bucket_of(s, pgno);
+    uint32_t n, oldest = 0;
 
-    for (; n != 0; n = next) {
+    while ((n = atomic_load_explicit(link, memory_order_relaxed)) != 0) {
         struct store_node *d = node_at(s, n);
         uint64_t seq = atomic_load_explicit(&d->seq, memory_order_relaxed);
 
-        next = atomic_load_explicit(&d->next, memory_order_relaxed);
         if (atomic_load_explicit(&d->pgno, memory_order_relaxed) != pgno || seq > agreed) {
+            link = &d->next;
             continue;
         }
         if (newer == 0 && seq <= base && pgno > s->base.n_pages) {
             newer = base;
         }
         if (newer != 0 && !held_between(h, seq, newer)) {
-            node_drop(s, n);
+            atomic_store_explicit(link, atomic_load_explicit(&d->next, memory_order_relaxed), memory_order_release);
+            node_free(s, n);
             continue;
         }
         newer = seq != 0 ? seq : 1;
         oldest = n;
+        link = &d->next;
     }
     if (oldest != 0 && node_at(s, oldest)->folded && !s->folding) {
         node_drop(s, oldest);
     }
+}
+
+/* Take the first node off the version's list, and say of which page it is. */
+static uint32_t next_page_of(struct store *s, struct version *v)
+{
+    struct store_node *d = node_at(s, v->nodes);
+
+    v->nodes = d->sibling;
+    d->sibling = 0;
+    return atomic_load_explicit(&d->pgno, memory_order_relaxed);
+}
+
+static bool is_among(uint32_t pgno, const uint32_t *pages, uint32_t n)
+{
+    while (n > 0 && pages[n - 1] != pgno) {
+        n--;
+    }
+    return n != 0;
+}
+
+/* No node of v is freed here: each is the newest agreed one of its page. */
+void store_trim_replaced(struct store *s, struct version *v)
+{
+    struct held h;
+
+    while (v->nodes != 0 && s->n_untrimmed < UNTRIMMED_MAX) {
+        s->untrimmed[s->n_untrimmed++] = next_page_of(s, v);
+    }
+    if (v->next != NULL && s->n_untrimmed < UNTRIMMED_MAX) {
+        return;
+    }
+    held_scan(s, &h);
+    gen_open(s);
+    for (uint32_t i = 0; i < s->n_untrimmed; i++) {
+        if (!is_among(s->untrimmed[i], s->untrimmed, i)) {
+            trim_page(s, s->untrimmed[i], &h);
+        }
+    }
+    s->n_untrimmed = 0;
+    while (v->nodes != 0) {
+        trim_page(s, next_page_of(s, v), &h);
+    }
+    gen_close(s);
 }
 
 void store_trim(struct store *s, const struct held *h)
@@ -105,7 +155,7 @@ void store_trim(struct store *s, const struct held *h)
         uint32_t pgno = atomic_load_explicit(&d->pgno, memory_order_relaxed);
 
         if (pgno != 0 && atomic_load_explicit(&d->seq, memory_order_relaxed) <= s->base.seq) {
-            store_trim_page(s, pgno, h);
+            trim_page(s, pgno, h);
         }
     }
 }

@@ -113,8 +113,6 @@ static void stage(struct store *s, struct version *v, const uint32_t *nodes, uin
 /* Under the mutex. */
 static void publish(struct store *s, struct version *v, uint64_t index)
 {
-    struct held h;
-
     v->index = index;
     v->state = VERSION_AGREED;
     s->agreed = v;
@@ -123,17 +121,7 @@ static void publish(struct store *s, struct version *v, uint64_t index)
     if (s->applied < index) {
         set_applied(s, index);
     }
-    held_scan(s, &h);
-    gen_open(s);
-    for (uint32_t n = v->nodes, next; n != 0; n = next) {
-        struct store_node *d = node_at(s, n);
-
-        next = d->sibling; /* n itself is never dropped here: it is the newest agreed of its page */
-        d->sibling = 0;
-        store_trim_page(s, atomic_load_explicit(&d->pgno, memory_order_relaxed), &h);
-    }
-    gen_close(s);
-    v->nodes = 0;
+    store_trim_replaced(s, v);
     wake(s);
 }
 
@@ -338,8 +326,11 @@ bool store_id_of(struct store *s, uint64_t seq, struct vid *id)
     struct version *v;
     bool found = true;
 
+    if (told_id_of(s, seq, id)) {
+        return true;
+    }
     if (s->attached) {
-        return told_id_of(s, seq, id);
+        return false;
     }
     pthread_mutex_lock(&s->mutex);
     v = find(s, seq);
@@ -413,6 +404,9 @@ int store_wait_agreed(struct store *s, uint64_t seq, uint32_t timeout_ms)
 
 void store_set_applied(struct store *s, uint64_t index)
 {
+    if (index <= store_applied(s)) {
+        return; /* as a rule: publishing has said so */
+    }
     pthread_mutex_lock(&s->mutex);
     if (index > s->applied) {
         set_applied(s, index);
