@@ -2,7 +2,7 @@
  *
  * Format of one part; all integers little-endian:
  *      0   3  magic "dle"
- *      3   1  format, 1
+ *      3   1  format, 2
  *      4   1  kind, 1: pages of a transaction
  *      5   1  flags: bit 0: the last part; the others 0
  *      6   1  page size, as a power of two: 9 to 16
@@ -18,7 +18,7 @@
  *     72   4  bytes of SQL text; 0 in all parts but the first
  *     76      SQL text, then the records, up to `used`
  *     then    zeros, up to a multiple of 8
- *     then 8  checksum: the first 8 bytes of BLAKE2b-128 over everything before it
+ *     then 8  checksum: page_sum (XXH3) over everything before it; in format 1, the first 8 bytes of BLAKE2b-128
  * The length of the part is exactly that, and so a multiple of 8, as libraft wants it.
  *
  * A record:
@@ -55,6 +55,7 @@
 
 #include "vfs/delta.h"
 #include "vfs/entry_impl.h"
+#include "vfs/sums.h"
 
 _Static_assert(HEAD_SIZE + 7 + CHECKSUM_SIZE <= ENTRY_OVERHEAD, "ENTRY_OVERHEAD is too small");
 _Static_assert(ENTRY_HASH_SIZE >= sizeof(crypto_generichash_state) + 63, "ENTRY_HASH_SIZE is too small");
@@ -63,6 +64,10 @@ void entry_checksum(const uint8_t *part, size_t len, uint8_t out[CHECKSUM_SIZE])
 {
     uint8_t hash[16];
 
+    if (part[OFF_FORMAT] != FORMAT_BLAKE) {
+        put64(out, page_sum(part, len - CHECKSUM_SIZE));
+        return;
+    }
     crypto_generichash(hash, sizeof hash, part, len - CHECKSUM_SIZE, NULL, 0);
     memcpy(out, hash, CHECKSUM_SIZE);
 }
@@ -192,7 +197,7 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
             "upgrade this one",
             p[OFF_FORMAT], FORMAT);
     }
-    if (p[OFF_FORMAT] != FORMAT) {
+    if (p[OFF_FORMAT] == 0) {
         return damaged(e, "it has no format");
     }
     if (len < part_size(HEAD_SIZE)) {

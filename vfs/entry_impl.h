@@ -6,7 +6,8 @@
 #include "vfs/entry.h"
 
 #define ENTRY_MAGIC "dle"
-#define FORMAT 1
+#define FORMAT 2
+#define FORMAT_BLAKE 1 /* is still read */
 #define KIND_PAGES 1
 #define FLAG_LAST 1
 #define CHECKSUM_SIZE 8

@@ -431,7 +431,7 @@ def test_power_is_lost_before_the_note(box):
 
 def renumbered(entry):
     """The same entry (vfs/entry.c), of another number of its member's: its id is not the right one any more."""
-    body = entry[:56] + struct.pack("<Q", 12345) + entry[64:-8]
+    body = b"dle\1" + entry[4:56] + struct.pack("<Q", 12345) + entry[64:-8]  # the format whose checksum Python has
     return body + hashlib.blake2b(body, digest_size=16).digest()[:8]
 
 

@@ -17,7 +17,9 @@
 #include <sqlite3.h>
 
 #include "vfs/delta.h"
+#include "vfs/bytes.h"
 #include "vfs/entry.h"
+#include "vfs/sums.h"
 
 /* Allocations that fail on purpose. Link with -Wl,--wrap=malloc,--wrap=realloc; without them, tests are
  * skipped. */
@@ -319,7 +321,11 @@ static void sum_again(uint8_t *p, size_t len)
 {
     uint8_t hash[16];
 
-    crypto_generichash(hash, sizeof hash, p, len - 8, NULL, 0);
+    if (p[3] == 1) {
+        crypto_generichash(hash, sizeof hash, p, len - 8, NULL, 0);
+    } else {
+        put64(hash, page_sum(p, len - 8));
+    }
     memcpy(p + len - 8, hash, 8);
 }
 
@@ -394,7 +400,7 @@ static void test_newer(void **state)
     static const struct {
         size_t at;
         uint8_t value;
-    } changes[] = {{3, 2}, {4, 2}, {5, 3}, {7, 1}};
+    } changes[] = {{3, 3}, {4, 2}, {5, 3}, {7, 1}};
     struct entry_meta meta = {.page_size = 4096, .n_pages_after = 1, .origin = 1};
     struct sealed *d;
     struct entry x;
@@ -416,6 +422,10 @@ static void test_newer(void **state)
         assert_non_null(strstr(e.text, "newer"));
         assert_non_null(strstr(e.text, "upgrade"));
     }
+    d->parts[0].data[3] = 1; /* an older format is read, by its own checksum */
+    assert_int_equal(entry_decode(d->parts[0].data, d->parts[0].len, &x, &e), DUST_CORRUPT);
+    sum_again(d->parts[0].data, d->parts[0].len);
+    assert_int_equal(entry_decode(d->parts[0].data, d->parts[0].len, &x, &e), DUST_OK);
     sealed_free(d);
     sealed_free(NULL);
 }
