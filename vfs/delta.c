@@ -16,8 +16,8 @@
  * costs the two varints. The choice is made run by run from left to right, each time for the smaller sum so
  * far; the best of all choices would save a byte once in a while.
  *
- * Most of a changed page is unchanged, so what counts is the speed of skipping: 64 bytes at a time, by words
- * that the compiler makes vectors of. Pure functions; any thread. */
+ * Most of a changed page is unchanged, so what counts is the speed of skipping: by memcmp, which has the widest
+ * vectors that the processor has; then 64 bytes at a time, by words that the compiler makes vectors of. Pure functions; any thread. */
 #include "vfs/delta.h"
 
 #include <endian.h>
@@ -26,6 +26,7 @@
 
 #include "vfs/err.h"
 
+#define STRIDE 512
 #define BLOCK 64
 #define VARINT_MAX 3
 
@@ -56,6 +57,7 @@ static inline bool block_equal(const uint8_t *old, const uint8_t *new, size_t at
 /* The first byte from `at` on that differs, or n. */
 static inline size_t next_different(const uint8_t *old, const uint8_t *new, size_t at, size_t n)
 {
+    static const uint8_t zeros[STRIDE];
     uint64_t x;
 
     if (at % 8 != 0) {
@@ -67,6 +69,9 @@ static inline size_t next_different(const uint8_t *old, const uint8_t *new, size
     }
     for (; at < n; at += 8) {
         if (at % BLOCK == 0) {
+            while (n - at >= STRIDE && memcmp(new + at, old != NULL ? old + at : zeros, STRIDE) == 0) {
+                at += STRIDE;
+            }
             while (at < n && block_equal(old, new, at)) {
                 at += BLOCK;
             }
