@@ -9,9 +9,9 @@
 #define GRACE_MS 5000u /* the loop answers every call at its deadline at the latest; the rest is for one that is busy */
 
 /* The loop is in want of the mutex as soon as it is woken. */
-static void unlock_and_wake(struct node *n)
+static void unlock(struct node *n, bool wake)
 {
-    bool ring = !n->signalled && !n->loop_done;
+    bool ring = wake && !n->signalled && !n->loop_done;
 
     n->signalled = n->signalled || ring;
     pthread_mutex_unlock(&n->mutex);
@@ -20,39 +20,88 @@ static void unlock_and_wake(struct node *n)
     }
 }
 
-void node_post(struct node *n, struct job *job)
+/* With the mutex, which it lets go of. */
+static void post(struct node *n, struct job *job, bool wake)
 {
     job->next = NULL;
-    pthread_mutex_lock(&n->mutex);
     if (n->halted) {
+        group_leave(&n->group);
         pthread_mutex_unlock(&n->mutex);
         job->run(n, job);
         return;
     }
     *n->jobs_tail = job;
     n->jobs_tail = &job->next;
-    unlock_and_wake(n);
+    unlock(n, wake);
+}
+
+void node_post(struct node *n, struct job *job)
+{
+    pthread_mutex_lock(&n->mutex);
+    post(n, job, true);
+}
+
+void node_post_grouped(struct node *n, struct job *job, size_t bytes)
+{
+    pthread_mutex_lock(&n->mutex);
+    post(n, job, group_add(&n->group, bytes, clock_us()));
+}
+
+void node_hurry(void *node)
+{
+    struct node *n = node;
+
+    pthread_mutex_lock(&n->mutex);
+    unlock(n, n->group.held != 0);
+}
+
+static void on_gather(uv_timer_t *timer)
+{
+    (void)timer; /* node_look_at_group is called before the loop sleeps again */
+}
+
+void node_look_at_group(struct node *n)
+{
+    bool due, watched;
+
+    pthread_mutex_lock(&n->mutex);
+    due = group_look(&n->group, clock_us());
+    watched = n->group.watched;
+    pthread_mutex_unlock(&n->mutex);
+    watched = turn_watch_lobby(&n->db->turn) || watched;
+    if (watched && !uv_is_active((uv_handle_t *)&n->gather)) {
+        uv_timer_start(&n->gather, on_gather, GROUP_LOOK_MS, 0);
+    }
+    if (due) {
+        node_run_jobs(n);
+    }
 }
 
 void node_wake(struct node *n)
 {
     pthread_mutex_lock(&n->mutex);
-    unlock_and_wake(n);
+    unlock(n, true);
 }
 
 void node_run_jobs(struct node *n)
 {
     struct job *job, *next;
+    bool transactions;
 
     pthread_mutex_lock(&n->mutex);
+    transactions = n->group.held != 0;
     job = n->jobs;
     n->jobs = NULL;
     n->jobs_tail = &n->jobs;
     n->signalled = false;
+    group_leave(&n->group);
     pthread_mutex_unlock(&n->mutex);
     for (; job != NULL; job = next) {
         next = job->next;
         job->run(n, job);
+    }
+    if (transactions) {
+        submit_pump(n);
     }
 }
 

@@ -40,6 +40,15 @@ struct call_result {
 /* Queue a job, which stays the caller's until it is run. Any thread. */
 void node_post(struct node *n, struct job *job);
 
+/* The same for the job of a transaction of so many bytes, which may wait for others (group.h). */
+void node_post_grouped(struct node *n, struct job *job, size_t bytes);
+
+/* Those that do are to leave now (replicator.hurry). Any thread. */
+void node_hurry(void *node);
+
+/* Before the loop sleeps: run the jobs if a group is due, and see to it that none waits for long. Loop thread. */
+void node_look_at_group(struct node *n);
+
 /* Let the loop look around (see on_prepare in node.c). Any thread. */
 void node_wake(struct node *n);
 

@@ -17,6 +17,7 @@
 #include "vfs/clock.h"
 
 #define RESERVED 16u
+#define HERE_BYTES ((size_t)128 << 10) /* the loop itself writes no more than that (log_do) */
 #define STUCK_TICKS (10000u / TICK_MS)
 
 struct append_req {
@@ -325,8 +326,7 @@ void io_tick(struct node *n)
 bool io_write(struct node *n)
 {
     struct append_req *a = n->io.delayed, *next;
-    bool lone = a != NULL && a->delayed == NULL && a->n_entries == 1 &&
-                atomic_load(&n->submit.count) <= 1; /* else those of others go on being made meanwhile */
+    bool lone = a != NULL && a->delayed == NULL && a->bytes <= HERE_BYTES;
     bool done = false;
 
     if (!n->running || n->stopping) {

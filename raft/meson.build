@@ -17,6 +17,7 @@ dustraft_sources = files(
   'give.c',
   'grant.c',
   'greet.c',
+  'group.c',
   'guard.c',
   'guard_recv.c',
   'guard_split.c',

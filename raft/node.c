@@ -162,6 +162,8 @@ static void on_prepare(uv_prepare_t *prepare)
 
     do {
         send_answer(n);
+        submit_answer(n);
+        node_look_at_group(n);
         watch(n);
         if (n->running && !n->stopping) {
             submit_look(n);
@@ -408,7 +410,7 @@ static int start_on_loop(struct node *n, struct err *e)
     n->listening = true;
     pthread_mutex_lock(&n->mutex);
     n->loop_done = false;
-    n->signalled = false;
+    n->signalled = n->group.watched = false;
     pthread_mutex_unlock(&n->mutex);
     if (n->again.waiting) {
         uv_timer_start(&n->timer, on_timer, TICK_MS, TICK_MS);
@@ -487,6 +489,7 @@ static void run_loop(struct node *n)
     close_handle((uv_handle_t *)&n->limit, NULL);
     uv_run(&n->loop, UV_RUN_DEFAULT);
     io_close_done(n);
+    submit_answer(n);
     node_run_deferred(n);
     uv_loop_close(&n->loop);
 }
@@ -603,7 +606,7 @@ int node_start(struct node **out, struct database *db, const struct node_options
         rv = err_set(e, DUST_NOMEM, "cannot make an event loop");
         goto fail;
     }
-    db->rep = (struct replicator){.ctx = n, .room = sizeof(struct inflight), .submit = submit_from_sql,
+    db->rep = (struct replicator){.ctx = n, .room = sizeof(struct inflight), .submit = submit_from_sql, .hurry = node_hurry,
         .confirm_read = read_confirm, .took_effect = node_took_effect, .found_damage = found_damage, .turn_changed = turn_changed};
     if (thread_begin(&n->thread, loop_thread, n) != 0) {
         uv_loop_close(&n->loop);

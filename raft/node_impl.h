@@ -13,6 +13,7 @@
 #include "raft/ask.h"
 #include "raft/bell.h"
 #include "raft/call.h"
+#include "raft/group.h"
 #include "raft/guard.h"
 #include "raft/heads.h"
 #include "raft/inside.h"
@@ -118,7 +119,8 @@ struct inflight { /* beside its commit */
 };
 
 struct submit {
-    struct inflight *first;        /* in the order of staging */
+    struct inflight *first, *last; /* in the order of staging; `last` counts only if there is a first */
+    struct inflight *agreed, *last_agreed; /* likewise: those whose writers are still to be told */
     _Atomic unsigned count;        /* any thread reads */
     uint64_t sent_at_ms;           /* when something was last sent or applied */
     uint32_t resend_ms;            /* it is sent again so long after: longer each time, until something is applied */
@@ -138,7 +140,6 @@ struct submit {
     struct raft_buffer *batch;
     unsigned n_batch, room;
     size_t batch_bytes;
-    uint64_t batch_us;  /* when the first of these came */
 };
 
 /* ---- grant.c: the turn between members ---- */
@@ -294,13 +295,14 @@ struct node {
     uv_timer_t timer;
     uv_prepare_t prepare;
     uv_timer_t limit;  /* how long closing may take */
-    uv_timer_t gather; /* what was collected has waited long enough (submit.c) */
+    uv_timer_t gather; /* the next look at what is held (group.h) */
     uv_timer_t notice; /* tell followers the commit index when nothing else does */
 
     pthread_mutex_t mutex;
     pthread_cond_t cond;
     struct job *jobs, **jobs_tail; /* under mutex */
     bool signalled;                /* under mutex: the loop knows that there are jobs */
+    struct group group;            /* under mutex: the transactions among them */
     struct outcomes outcomes;      /* under mutex */
     struct job *deferred;          /* to be run before the loop sleeps */
     _Atomic int state;  /* enum node_state; changed under mutex */
@@ -471,7 +473,8 @@ int submit_init(struct node *n, struct err *e);
 void submit_deinit(struct node *n);
 void submit_pump(struct node *n);
 void submit_again(struct node *n); /* send everything once more: a new leader, or a loss */
-void submit_look(struct node *n); /* propose what was collected, unless more of it is worth waiting for */
+void submit_look(struct node *n); /* propose what was collected */
+void submit_answer(struct node *n); /* to the writers of what has been applied */
 void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, struct commit *commit); /* replicator.h */
 void submit_received(struct node *n, const struct wire_head *from, const struct note *note);
 void submit_refused(struct node *n, const struct note *note);

@@ -17,9 +17,8 @@
  *                 ▲  └──refused / new leader / nothing heard──┘ │
  *                 └──────────────────────────────────────────────┘   head moved to something else: commit_done(VOID)
  *
- * While more than ENTRIES_AHEAD entries are on their way, what comes waits for some of them to be agreed on, so that
- * many writers share few flushes and messages; for GATHER_US at most, since the others may be far away. So does what
- * goes to the leader: it leaves with the next answer to it.
+ * Transactions come here in groups (group.h). A group goes to the leader in one message and into its log in one append, and
+ * its writers are answered together.
  *
  * Large ones: at most PARTS_AHEAD parts beyond those applied are on their way, so that heartbeats and other
  * messages find room. Parts that are applied are not sent again in the same term, and the longer nothing is applied,
@@ -32,8 +31,6 @@
 #include "vfs/clock.h"
 
 #define BATCH_BYTES ((size_t)4 << 20)
-#define ENTRIES_AHEAD 8u
-#define GATHER_US 1000u
 
 int submit_init(struct node *n, struct err *e)
 {
@@ -133,30 +130,16 @@ static void flush(struct node *n)
     submit_leader_changed(n);
 }
 
-static void on_gathered(uv_timer_t *timer)
-{
-    (void)timer; /* submit_look is called before the loop sleeps again */
-}
-
 void submit_look(struct node *n)
 {
-    struct submit *s = &n->submit;
-    raft_index ahead = inside_last_index(&n->raft) - n->raft.commit_index;
-
-    if (s->n_batch == 0) {
-        return;
-    }
-    /* Who is to have the turn next waits for all of it. */
-    if (ahead <= ENTRIES_AHEAD || clock_us() - s->batch_us >= GATHER_US || n->grant.recalling) {
+    if (n->submit.n_batch != 0) {
         flush(n);
-    } else if (!uv_is_active((uv_handle_t *)&n->gather)) {
-        uv_timer_start(&n->gather, on_gathered, GATHER_US / 1000, 0);
     }
 }
 
 enum offer { OFFER_TAKEN, OFFER_KNOWN, OFFER_REFUSED };
 
-/* One part of a transaction for the log. */
+/* One part of a transaction for the log. Of *entry only its place counts: id, parent, part, last. */
 static enum offer offer(struct node *n, const void *data, size_t len, const struct entry *entry)
 {
     struct submit *s = &n->submit;
@@ -185,7 +168,6 @@ static enum offer offer(struct node *n, const void *data, size_t len, const stru
     if (add_to_batch(n, data, len) != DUST_OK) {
         return OFFER_REFUSED;
     }
-    s->batch_us = s->batch_bytes == 0 ? clock_us() : s->batch_us;
     s->batch_bytes += len;
     s->taken_ms = node_now(n);
     s->stream_next = entry->last ? 0 : entry->part + 1;
@@ -279,7 +261,7 @@ static void send_part(struct node *n, const struct inflight *f, const char *lead
     const struct entry_part *part = &f->sealed->parts[f->sent];
     struct note note = {.kind = NOTE_SUBMIT, .data = part->data, .data_len = (uint32_t)part->len};
 
-    if (atomic_load(&n->submit.count) > ENTRIES_AHEAD && f->sealed->n_parts == 1 && !n->grant.recalled) {
+    if (f->next != NULL && f->sealed->n_parts == 1) { /* it leaves with that one */
         send_note_soon(n, leader, id, &note);
     } else {
         send_note(n, leader, id, &note);
@@ -290,13 +272,8 @@ static void send_part(struct node *n, const struct inflight *f, const char *lead
 static bool offer_part(struct node *n, const struct inflight *f)
 {
     const struct entry_part *part = &f->sealed->parts[f->sent];
-    struct entry entry;
-    struct err e;
+    struct entry entry = {.id = f->id, .parent = f->parent, .part = f->sent, .last = f->sent + 1 == f->sealed->n_parts};
 
-    if (entry_decode(part->data, part->len, &entry, &e) != DUST_OK) {
-        report_err(&n->db->report, &e);
-        return false;
-    }
     return offer(n, part->data, part->len, &entry) != OFFER_REFUSED;
 }
 
@@ -397,21 +374,62 @@ void submit_refused(struct node *n, const struct note *note)
     }
 }
 
-static void finish(struct node *n, struct inflight *f, int code, const char *text)
+/* Tell the writers of these, which are gone afterwards. */
+static void answer(struct node *n, struct inflight *list, int code, const char *text)
 {
     enum outcome what = code == DUST_OK ? OUTCOME_AGREED : code == DUST_VOID ? OUTCOME_VOID : OUTCOME_UNKNOWN;
-    struct vid id = f->id;
-    uint64_t after = f->after;
+    uint64_t now_us = clock_us();
+    struct sleeper seats[LOBBY_CROWD];
+    unsigned count = 0, eager = 0, n_seats = 0;
 
+    for (const struct inflight *f = list; f != NULL; f = f->next) {
+        count++;
+        eager += pace_is_eager(&f->commit->pace);
+    }
     metrics_add(&n->db->metrics,
-        what == OUTCOME_AGREED ? METRIC_COMMITS : what == OUTCOME_VOID ? METRIC_COMMITS_VOID : METRIC_COMMITS_UNKNOWN, 1);
-    times_add(&n->db->metrics.times[TIMING_COMMIT], clock_us() - f->begun_us);
-    atomic_fetch_sub(&n->submit.count, 1);
-    sealed_free(f->sealed);
-    if (!commit_done(f->commit, code, text) || what == OUTCOME_UNKNOWN) { /* f is gone with it */
-        pthread_mutex_lock(&n->mutex);
-        outcomes_set(&n->outcomes, &id, after, what);
-        pthread_mutex_unlock(&n->mutex);
+        what == OUTCOME_AGREED ? METRIC_COMMITS : what == OUTCOME_VOID ? METRIC_COMMITS_VOID : METRIC_COMMITS_UNKNOWN, count);
+    atomic_fetch_sub(&n->submit.count, count);
+    pthread_mutex_lock(&n->mutex);
+    group_answered(&n->group, count, eager, now_us);
+    pthread_mutex_unlock(&n->mutex);
+    while (list != NULL) {
+        struct inflight f = *list; /* it goes with its commit */
+        bool seated = eager > 1 && pace_is_eager(&f.commit->pace) && !n->stopping;
+        struct sleeper who = {.commits = f.commit->pace.commits};
+
+        list = f.next;
+        times_add(&n->db->metrics.times[TIMING_COMMIT], now_us - f.begun_us);
+        f.commit->spent = f.sealed;
+        if (!commit_done_quietly(f.commit, code, text, &who.call) || what == OUTCOME_UNKNOWN) {
+            pthread_mutex_lock(&n->mutex);
+            outcomes_set(&n->outcomes, &f.id, f.after, what);
+            pthread_mutex_unlock(&n->mutex);
+        }
+        if (seated && who.call != NULL) {
+            seats[n_seats++] = who;
+        } else {
+            wakeup_call(who.call);
+        }
+        if (n_seats == LOBBY_CROWD || (n_seats != 0 && list == NULL)) {
+            turn_seat(&n->db->turn, seats, n_seats);
+            n_seats = 0;
+        }
+    }
+}
+
+static void finish(struct node *n, struct inflight *f, int code, const char *text)
+{
+    f->next = NULL;
+    answer(n, f, code, text);
+}
+
+void submit_answer(struct node *n)
+{
+    struct inflight *list = n->submit.agreed;
+
+    if (list != NULL) {
+        n->submit.agreed = NULL;
+        answer(n, list, DUST_OK, NULL);
     }
 }
 
@@ -434,7 +452,12 @@ void submit_applied(struct node *n, const struct vid *id, uint32_t part, bool la
         return;
     }
     s->first = f->next;
-    finish(n, f, DUST_OK, NULL);
+    f->next = NULL;
+    *(s->agreed != NULL ? &s->last_agreed->next : &s->agreed) = f;
+    s->last_agreed = f;
+    if (s->first == NULL) {
+        submit_answer(n);
+    }
 }
 
 void submit_settled(struct node *n)
@@ -524,12 +547,15 @@ static void submit_run(struct node *n, struct job *job)
     if (n->fsm.assembling && vid_equal(&n->fsm.id, &f->id)) {
         f->applied = n->fsm.next_part; /* the rest of it is all that is wanted */
     }
+    if (*p != NULL && n->submit.last->seq < f->seq) {
+        p = &n->submit.last->next;
+    }
     while (*p != NULL && (*p)->seq < f->seq) {
         p = &(*p)->next;
     }
     f->next = *p;
     *p = f;
-    submit_pump(n);
+    n->submit.last = f->next == NULL ? f : n->submit.last;
 }
 
 void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, struct commit *commit)
@@ -546,5 +572,5 @@ void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, 
     f->begun_us = clock_us();
     f->commit = commit;
     atomic_fetch_add(&n->submit.count, 1);
-    node_post(n, &f->job);
+    node_post_grouped(n, &f->job, sealed->bytes);
 }

@@ -14,7 +14,7 @@ int file_wait_agreed_for(struct dfile *f, uint64_t seq, const struct vid *id, ui
         return DUST_OK; /* as it was when it was taken */
     }
     return store_attached(f->store) ? remote_wait_agreed(f, seq, id, timeout_ms)
-                                    : store_wait_agreed(f->store, seq, timeout_ms);
+                                    : database_wait_agreed(f->db, seq, timeout_ms);
 }
 
 int file_wait_agreed(struct dfile *f, uint64_t seq, const struct vid *id)

@@ -14,6 +14,15 @@ static inline uint64_t clock_ms(void)
     return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
 }
 
+/* Some milliseconds behind, and a fifth of the cost: for what is asked at every page. */
+static inline uint64_t clock_coarse_ms(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_MONOTONIC_COARSE, &t);
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+}
+
 /* The others stand still while the machine sleeps. This one does not: for how old what is read may be. */
 static inline uint64_t clock_boot_ms(void)
 {

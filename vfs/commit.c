@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "vfs/clock.h"
+#include "vfs/entry.h"
 #include "vfs/store.h"
 
 struct commit *commit_new(size_t room)
@@ -21,12 +22,13 @@ struct commit *commit_new(size_t room)
 void commit_unref(struct commit *c)
 {
     if (atomic_fetch_sub(&c->refs, 1) == 1) {
+        sealed_free(c->spent);
         free(c->gift);
         free(c);
     }
 }
 
-bool commit_done(struct commit *c, int code, const char *text)
+bool commit_done_quietly(struct commit *c, int code, const char *text, const void **call)
 {
     bool heard;
 
@@ -36,11 +38,20 @@ bool commit_done(struct commit *c, int code, const char *text)
         err_set(&c->err, code, "%s", text != NULL ? text : err_text(code));
     }
     heard = atomic_exchange(&c->state, COMMIT_DONE) == COMMIT_UNDER_WAY;
-    wakeup_call(wakeup_tell(&c->outcome));
+    *call = wakeup_tell(&c->outcome);
     if (c->told != NULL) {
         c->told(c, c->told_arg);
     }
     commit_unref(c);
+    return heard;
+}
+
+bool commit_done(struct commit *c, int code, const char *text)
+{
+    const void *call;
+    bool heard = commit_done_quietly(c, code, text, &call);
+
+    wakeup_call(call);
     return heard;
 }
 
@@ -67,7 +78,10 @@ static int wait_for(struct commit *c, uint32_t timeout_ms, bool then_abandon, st
     if (atomic_load(&c->state) != COMMIT_DONE) {
         return COMMIT_PENDING;
     }
-    if (e != NULL) {
+    if (e != NULL && c->err.code == DUST_OK) {
+        e->code = DUST_OK;
+        e->text[0] = '\0';
+    } else if (e != NULL) {
         *e = c->err;
     }
     return c->err.code;

@@ -13,8 +13,10 @@
 #include <stdint.h>
 
 #include "vfs/err.h"
+#include "vfs/pace.h"
 #include "vfs/wakeup.h"
 
+struct sealed;
 struct store;
 
 enum commit_state { COMMIT_UNDER_WAY, COMMIT_DONE, COMMIT_ABANDONED /* the waiter has given up */ };
@@ -23,11 +25,13 @@ struct commit {
     _Atomic unsigned refs;
     _Atomic int state;     /* enum commit_state */
     struct wakeup outcome; /* the waiter sleeps there */
+    struct pace pace;      /* of its writer, if that is known; set before it is handed over */
     struct err err;        /* when it is done. Code DUST_OK: agreed and visible here */
     /* Called by whoever completes it, when it has been completed, if it was set before it was handed over: for a waiter
      * that has no thread. It may not wait. */
     void (*told)(struct commit *c, void *arg);
     void *told_arg;
+    struct sealed *spent; /* or NULL; freed with the commit: so mostly by the thread that made it, which is cheaper */
     void *gift;     /* what comes with the outcome, from malloc; freed with the commit unless the waiter took it */
     _Alignas(max_align_t) unsigned char room[];
 };
@@ -47,6 +51,9 @@ void commit_unref(struct commit *c);
 /* Tell the outcome and drop the completer's reference. `text` NULL: the code's general meaning. False: the waiter has
  * given up, and never hears of it. Any thread. */
 bool commit_done(struct commit *c, int code, const char *text);
+
+/* The same, but the waiter sleeps on until *call is given to wakeup_call, or its time is up. */
+bool commit_done_quietly(struct commit *c, int code, const char *text, const void **call);
 
 /* The waiter will not wait any longer; it keeps its reference. */
 void commit_abandon(struct commit *c);

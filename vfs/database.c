@@ -205,6 +205,17 @@ void database_strayed(struct database *db)
     store_set_caught_up(db->store, false);
 }
 
+int database_wait_agreed(struct database *db, uint64_t seq, uint32_t timeout_ms)
+{
+    struct head_info agreed;
+
+    store_agreed(db->store, &agreed);
+    if (agreed.seq < seq && db->rep.hurry != NULL) {
+        db->rep.hurry(db->rep.ctx);
+    }
+    return store_wait_agreed(db->store, seq, timeout_ms);
+}
+
 /* They are short, as a rule; so are writers. */
 static bool wait_for_readers(void *ctx, int tries)
 {

@@ -107,6 +107,9 @@ int database_reserve(struct database *db, struct database_content *out, struct e
 int database_in_place(struct database *db, struct err *e);
 int database_file_in_place(struct database *db, struct err *e); /* only app.db */
 
+/* Host: as store_wait_agreed; and the replicator is told that it is waited for. */
+int database_wait_agreed(struct database *db, uint64_t seq, uint32_t timeout_ms);
+
 /* Close and free everything. No file may be open on it. NULL is fine. */
 void database_free(struct database *db);
 

@@ -17,6 +17,7 @@
 #include "vfs/journals.h"
 #include "vfs/lib.h"
 #include "vfs/mark.h"
+#include "vfs/pace.h"
 #include "vfs/remote.h"
 #include "vfs/sqltext.h"
 #include "vfs/txn.h"
@@ -68,8 +69,9 @@ struct dfile {
     bool pager_differs; /* what the transaction being written has in page 1 is not what the pager has there */
 
     struct ticket ticket;
+    struct pace pace;
     bool has_turn;
-    uint64_t kept_ms; /* when it was last prolonged */
+    uint64_t kept_ms; /* when it was last prolonged, by clock_coarse_ms */
     bool has_place; /* … or its ticket may be in the queue, with nobody waiting on it */
     bool by_hook; /* … taken by the statement hook, before the snapshot */
     bool in_vain; /* … not to be had by the hook for the statement under way, within its time */

@@ -214,7 +214,7 @@ static void look_at_version(struct guest *g, uint64_t now, uint64_t *next, bool 
         g->await_seq = store_seq_of(g->s->db->store, &g->await_id);
         g->await_by_id = true;
     }
-    rv = g->await_seq != 0 ? store_wait_agreed(g->s->db->store, g->await_seq, 0) : DUST_BUSY;
+    rv = g->await_seq != 0 ? database_wait_agreed(g->s->db, g->await_seq, 0) : DUST_BUSY;
     if (rv == DUST_OK && g->await_by_id && store_seq_of(g->s->db->store, &g->await_id) == 0) {
         rv = DUST_VOID; /* nobody there has a snapshot of it, to ask whether it was void */
     }

@@ -141,9 +141,11 @@ static int take_turn(struct dfile *f, uint32_t timeout_ms)
 /* As turn_take_place. */
 static int take_place(struct dfile *f, uint32_t timeout_ms, uint32_t lease_ms)
 {
-    int rv = store_attached(f->store) ? remote_take_turn(f, timeout_ms, lease_ms, true)
-                                      : turn_take_place(&f->db->turn, &f->ticket, timeout_ms, lease_ms);
+    int rv;
 
+    pace_asked(&f->pace, clock_us());
+    rv = store_attached(f->store) ? remote_take_turn(f, timeout_ms, lease_ms, true)
+                                  : turn_take_place(&f->db->turn, &f->ticket, timeout_ms, lease_ms);
     f->has_place = rv == DUST_BUSY;
     return rv;
 }
@@ -155,7 +157,7 @@ static bool holds_turn(struct dfile *f)
 
 static bool keep_turn(struct dfile *f, bool sure)
 {
-    f->kept_ms = clock_ms();
+    f->kept_ms = clock_coarse_ms();
     return store_attached(f->store) || remote_has_turn(f) ? remote_turn_keep(f, sure)
                                                           : turn_keep(&f->db->turn, &f->ticket);
 }
@@ -163,7 +165,7 @@ static bool keep_turn(struct dfile *f, bool sure)
 void file_at_work(struct dfile *f)
 {
     if (f->writing && !f->committed && !f->forked &&
-        clock_ms() - f->kept_ms >= f->db->options.turn_timeout_ms / 8) {
+        clock_coarse_ms() - f->kept_ms >= f->db->options.turn_timeout_ms / 8) {
         (void)keep_turn(f, false); /* if it was lost, the commit tells */
     }
 }

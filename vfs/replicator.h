@@ -26,6 +26,10 @@ struct replicator {
      * outcome. */
     void (*submit)(void *ctx, struct sealed *sealed, const struct version *staged, struct commit *commit);
 
+    /* Somebody waits for what has been submitted, and may keep others from writing meanwhile: it is not to wait for company.
+     * NULL if nothing ever does. Any thread. */
+    void (*hurry)(void *ctx);
+
     /* May a reader trust the agreed version now, at this consistency? Waits at most timeout_ms. DUST_OK, DUST_BUSY,
      * DUST_NOLEADER. SQL threads. */
     int (*confirm_read)(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);

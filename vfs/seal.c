@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include "vfs/bug.h"
+#include "vfs/clock.h"
 #include "vfs/file.h"
 #include "vfs/mark.h"
 
@@ -197,9 +198,11 @@ static int commit_here(struct dfile *f, struct vid *id, uint64_t *after, struct 
     }
     *id = v.id;
     *after = v.after;
+    commit->pace = f->pace;
     f->db->rep.submit(f->db->rep.ctx, sealed, &v, commit);
     file_pass_turn(f);
     rv = BUG(ACK) ? DUST_OK : commit_wait_agreed(commit, f->db->store, f->db->options.timeout_ms, e);
+    pace_returned(&f->pace, clock_us());
     commit_unref(commit);
     if (rv != DUST_OK) {
         txn_disown(&f->txn); /* the pages are the version's, or gone with it */

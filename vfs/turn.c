@@ -31,13 +31,35 @@ static void unlock(struct turn *t)
     wakeup_call(call);
 }
 
-static void tell(struct turn *t, struct ticket *k)
+static void call_soon(struct turn *t, const void *call)
 {
-    const void *call = wakeup_tell(&k->news);
-
     if (call != NULL) {
         wakeup_call(t->call);
         t->call = call;
+    }
+}
+
+static void tell(struct turn *t, struct ticket *k)
+{
+    call_soon(t, wakeup_tell(&k->news));
+}
+
+static bool is_to_be_had(const struct turn *t)
+{
+    return t->open && !t->closing && t->refusing == DUST_OK;
+}
+
+static void admit_if_free(struct turn *t)
+{
+    if (t->holder == NULL && t->lobby.n != 0) {
+        call_soon(t, lobby_next(&t->lobby, clock_us()));
+    }
+}
+
+static void empty_lobby(struct turn *t)
+{
+    while (t->lobby.n != 0) {
+        call_soon(t, lobby_next(&t->lobby, 0));
     }
 }
 
@@ -76,16 +98,16 @@ static void grant_next(struct turn *t)
 {
     struct ticket *k = t->first;
 
-    if (k == NULL || t->holder != NULL || !t->open || t->closing || t->refusing != DUST_OK) {
+    if (k == NULL || t->holder != NULL || !is_to_be_had(t)) {
         return;
     }
     dequeue(t, k);
     k->state = TICKET_GRANTED;
-    k->granted_ms = clock_ms();
+    t->granted_us = clock_us();
+    k->granted_ms = t->granted_us / 1000;
     t->holder = k;
-    t->wait_number++;
     if (t->waits != NULL) {
-        times_add(t->waits, clock_us() - k->asked_us);
+        times_add(t->waits, t->granted_us - k->asked_us);
     }
     if (k->told != NULL) {
         k->told(k, DUST_OK);
@@ -97,6 +119,7 @@ static void grant_next(struct turn *t)
 /* Nobody who waits gets it: wake them, so that they find out why; or tell them. */
 static void turn_away(struct turn *t, int code)
 {
+    empty_lobby(t);
     for (struct ticket *k = t->first, *next; k != NULL; k = next) {
         next = k->next;
         if (k->told != NULL) {
@@ -239,6 +262,7 @@ static bool give_up(struct turn *t, struct ticket *k, bool place)
     if (t->holder == k) {
         t->holder = NULL;
         grant_next(t);
+        admit_if_free(t);
     }
     if (k->state != TICKET_WAITING) {
         k->state = TICKET_IDLE;
@@ -307,6 +331,7 @@ void turn_shut(struct turn *t)
 {
     pthread_mutex_lock(&t->mutex);
     t->open = false;
+    empty_lobby(t);
     unlock(t);
 }
 
@@ -328,6 +353,40 @@ bool turn_is_open(struct turn *t)
     open = t->open;
     unlock(t);
     return open;
+}
+
+void turn_seat(struct turn *t, const struct sleeper *who, unsigned n)
+{
+    unsigned seated = 0;
+    uint64_t now_us;
+    bool first;
+
+    pthread_mutex_lock(&t->mutex);
+    now_us = clock_us();
+    first = t->lobby.n == 0; /* else one has been woken, and is on its way to the turn */
+    while (seated < n && is_to_be_had(t) && lobby_seat(&t->lobby, who[seated], now_us)) {
+        seated++;
+    }
+    if (first) {
+        admit_if_free(t);
+    }
+    unlock(t);
+    while (seated < n) {
+        wakeup_call(who[seated++].call);
+    }
+}
+
+bool turn_watch_lobby(struct turn *t)
+{
+    bool some;
+
+    pthread_mutex_lock(&t->mutex);
+    if (lobby_is_stuck(&t->lobby, t->granted_us, clock_us())) {
+        empty_lobby(t);
+    }
+    some = t->lobby.n != 0;
+    unlock(t);
+    return some;
 }
 
 void turn_state(struct turn *t, unsigned *waiting, bool *held)

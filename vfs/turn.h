@@ -16,6 +16,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "vfs/lobby.h"
 #include "vfs/metrics.h"
 #include "vfs/wakeup.h"
 
@@ -45,13 +46,14 @@ struct turn {
     bool closing;
     int refusing; /* not 0: the code that everybody gets who asks */
     uint32_t timeout_ms; /* after which a holder loses it to one who waits */
-    uint64_t wait_number; /* counts grants */
+    uint64_t granted_us;  /* when somebody last got it */
     const void *call;     /* who has been told, and is to be woken when the mutex is free */
     struct times *waits;  /* how long they waited for it; NULL: nobody wants to know */
     /* Called without the mutex held, from any thread: the number of waiters or the holder has changed in a way that
      * the owner of the gate has to know (somebody waits at a shut gate; a recalled turn has come back). */
     void (*notify)(void *ctx);
     void *ctx;
+    struct lobby lobby; /* empty while the turn is not to be had here */
 };
 
 void turn_init(struct turn *t, uint32_t timeout_ms, void (*notify)(void *ctx), void *ctx);
@@ -89,6 +91,13 @@ void turn_open(struct turn *t);
 void turn_shut(struct turn *t);
 
 bool turn_is_open(struct turn *t);
+
+/* Wake these writers, whose commits have ended, one by one as the turn comes free (lobby.h); at once if it is not to
+ * be had. The caller owes turn_watch_lobby. */
+void turn_seat(struct turn *t, const struct sleeper *who, unsigned n);
+
+/* Wake them all if they are stuck. True: some are left, and this is to be called again in a millisecond, or the gate shut. */
+bool turn_watch_lobby(struct turn *t);
 
 /* How many wait, and does anybody hold it. */
 void turn_state(struct turn *t, unsigned *waiting, bool *held);

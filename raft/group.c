@@ -1,0 +1,52 @@
+#include "raft/group.h"
+
+static unsigned writers(const struct group *g)
+{
+    return g->held + g->in_flight + g->away;
+}
+
+static bool is_full(const struct group *g)
+{
+    return g->held_bytes >= GROUP_FULL_BYTES || (g->held >= GROUP_FULL_MAX && g->in_flight == 0) ||
+           (g->held >= GROUP_FULL_MIN && 2 * g->held >= writers(g));
+}
+
+static bool is_due(const struct group *g, uint64_t now_us)
+{
+    return g->held != 0 && (g->held == writers(g) || is_full(g) || now_us >= g->held_us + GROUP_WAIT_US);
+}
+
+bool group_add(struct group *g, size_t bytes, uint64_t now_us)
+{
+    g->held_us = g->held == 0 ? now_us : g->held_us;
+    g->held++;
+    g->held_bytes += bytes;
+    g->away -= g->away != 0;
+    g->moved_us = now_us;
+    return !g->watched || is_due(g, now_us);
+}
+
+void group_leave(struct group *g)
+{
+    g->in_flight += g->held;
+    g->held = 0;
+    g->held_bytes = 0;
+}
+
+void group_answered(struct group *g, unsigned count, unsigned eager, uint64_t now_us)
+{
+    g->in_flight -= count;
+    g->away += eager;
+    g->moved_us = now_us;
+}
+
+bool group_look(struct group *g, uint64_t now_us)
+{
+    bool still = now_us >= g->moved_us + GROUP_WAIT_US;
+
+    if (still) {
+        g->away = 0;
+    }
+    g->watched = !still && writers(g) > 1;
+    return g->held != 0 && (!g->watched || is_due(g, now_us));
+}

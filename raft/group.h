@@ -1,0 +1,56 @@
+/* group - which of this member's transactions leave together (group commit).
+ *
+ * Whatever leaves costs a wake-up of the loop, messages and flushes, as much for one transaction as for fifty, and several
+ * times what it costs to make one. So a transaction that has been staged stays among the loop's jobs, and the loop sleeps on,
+ * while company is to be expected:
+ *   - while earlier ones are in flight (as in RFC 896); or
+ *   - while eager writers are away: those that have just been answered, and have lately come back at once (vfs/pace.h).
+ * Not for longer than GROUP_WAIT_US and the loop's next look, and not when the group is full. Many writers make two groups, so
+ * that one is being made while the other is in flight. A lone writer never waits.
+ *
+ *   staged ──group_add──▶ held ──group_leave──▶ in flight ──group_answered──▶ away, if it is eager ──group_add──▶ …
+ *
+ * Invariant: something is held, and the loop not woken for it, only while the loop has promised to look again within
+ * GROUP_LOOK_MS (`watched`).
+ *
+ * Failure cases. An eager writer does not come back, or the next holder of the turn takes long: the others wait that long,
+ * once; then nobody counts as away. What is in flight is not answered (no majority): the loop stops watching, and each
+ * transaction wakes it. Somebody needs what is held (to show a row, to hand the turn over, to stop): whatever wakes the loop lets
+ * all leave. None of this bears on safety: to be held is to be a job that the loop has not come to yet.
+ *
+ * Only arithmetic: time is given, in microseconds. Under the node's mutex. */
+#ifndef DUST_RAFT_GROUP_H
+#define DUST_RAFT_GROUP_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#define GROUP_WAIT_US 1000u
+#define GROUP_LOOK_MS 1u
+#define GROUP_FULL_MIN 12u /* transactions: fewer writers are better off as one group than as two */
+#define GROUP_FULL_MAX 32u /* … while nothing is in flight; else up to half of all */
+#define GROUP_FULL_BYTES ((size_t)64 << 10)
+
+struct group { /* begins as zeros */
+    unsigned held, in_flight, away;
+    size_t held_bytes;
+    uint64_t held_us;  /* since when the first one is */
+    uint64_t moved_us; /* when one last came, or was answered */
+    bool watched;
+};
+
+/* A transaction of so many bytes has been staged. True: the loop is to be woken. */
+bool group_add(struct group *g, size_t bytes, uint64_t now_us);
+
+/* The loop takes all that is held. */
+void group_leave(struct group *g);
+
+/* So many of those in flight have their outcome, and so many of their writers are eager. */
+void group_answered(struct group *g, unsigned count, unsigned eager, uint64_t now_us);
+
+/* The loop is about to sleep. True: it is to take what is held now. It must look again within GROUP_LOOK_MS if `watched` is set
+ * afterwards. */
+bool group_look(struct group *g, uint64_t now_us);
+
+#endif
