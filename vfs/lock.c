@@ -92,7 +92,7 @@ static int refuse_left(struct dfile *f)
 
 int file_pin(struct dfile *f)
 {
-    uint64_t until = clock_ms() + TAKEOVER_MS;
+    uint64_t until = clock_coarse_ms() + TAKEOVER_MS;
 
     for (;;) {
         uint32_t generation, owner;

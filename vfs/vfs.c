@@ -91,7 +91,7 @@ static int v_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
 {
     struct sqlite_lib *lib = lib_of(vfs);
 
-    if (is_our_journal(lib, name) || member_with(lib, name, "-wal")) {
+    if (member_with(lib, name, "-wal") || is_our_journal(lib, name)) {
         *out = 0;
         return SQLITE_OK;
     }
