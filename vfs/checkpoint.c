@@ -65,6 +65,9 @@
 #include "vfs/mark.h"
 #include "vfs/pair.h"
 
+/* So much is written before it is flushed. Safety needs no such flush; but those of the log queue behind all that one takes. */
+#define UNFLUSHED_BYTES (2u << 20)
+
 struct folding {
     struct pair p;
     const struct fold_source *src;
@@ -271,6 +274,10 @@ static int save(struct folding *f, uint64_t first, uint64_t last, struct err *e)
         f->jrnl_end += n + RECORD_EXTRA;
         f->n_saved++;
         f->saved[(pgno - 1) / 8] |= (uint8_t)(1u << (pgno - 1) % 8);
+        rv = f->n_saved % (UNFLUSHED_BYTES / n) == 0 ? journal_sync(&f->p, e) : DUST_OK;
+        if (rv != DUST_OK) {
+            return rv;
+        }
     }
     return DUST_OK;
 }
@@ -414,13 +421,16 @@ static int write_all(struct folding *f, struct err *e)
     if (rv == DUST_OK) {
         rv = write_page(f, 1, f->page1, e);
     }
-    while (rv == DUST_OK) {
+    for (uint32_t written = 1; rv == DUST_OK; written++) {
         rv = next_page(f, &pgno, &page, e);
         if (rv != DUST_OK || pgno == 0) {
             break;
         }
         if (pgno != 1) {
             rv = write_page(f, pgno, page, e);
+        }
+        if (rv == DUST_OK && written % (UNFLUSHED_BYTES / src->page_size) == 0) {
+            rv = pair_sync(&f->p, e);
         }
     }
     if (rv == DUST_OK && f->order != order) {
