@@ -202,7 +202,7 @@ static void on_timer(uv_timer_t *timer)
         }
     }
     if (n->running || n->state == NODE_FAILED) { /* that one is the host still */
-        idle_tick(n);
+        backlog_tick(n);
         away_tick(n);
     }
     again_tick(n);

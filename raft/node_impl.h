@@ -140,6 +140,7 @@ struct submit {
     struct raft_buffer *batch;
     unsigned n_batch, room;
     size_t batch_bytes;
+    uint64_t proposed_tick; /* when a batch last was */
 };
 
 /* ---- grant.c: the turn between members ---- */
@@ -237,9 +238,11 @@ struct give {
     } session[SESSIONS_MAX];
 };
 
-/* ---- idle.c: checkpoints when writes stop ---- */
-struct idle {
+/* ---- backlog.c: pages that wait for a checkpoint ---- */
+struct backlog {
     bool folding; /* work is in the thread pool */
+    bool failed;  /* the last one, which sets it … */
+    uint64_t ended_ms; /* … and ended then */
     uint64_t since_ms, seen_seq; /* the agreed version at the last look, and since when it has been so */
     uv_work_t work;
 };
@@ -346,7 +349,7 @@ struct node {
     struct send_req *send_reserve;
     struct repair repair;
     struct away away;
-    struct idle idle;
+    struct backlog backlog;
     struct vid noted; /* what `member` on disk says app.db is at, or was brought to */
 };
 
@@ -542,8 +545,9 @@ void roll_roster(struct node *n, const struct roster *r);        /* the leader h
 void roll_copied(struct node *n, const struct wire_head *from, const struct note *note); /* … that we are a copy */
 void roll_refused(struct node *n, const struct err *why); /* this folder is not the member any more */
 
-/* idle.c */
-void idle_tick(struct node *n);
+/* backlog.c */
+void backlog_tick(struct node *n);
+unsigned backlog_pause_ticks(const struct node *n); /* between two proposals of a leader; 0 as a rule */
 
 /* repair.c */
 void repair_tick(struct node *n);

@@ -132,7 +132,10 @@ static void flush(struct node *n)
 
 void submit_look(struct node *n)
 {
-    if (n->submit.n_batch != 0) {
+    struct submit *s = &n->submit;
+
+    if (s->n_batch != 0 && n->ticks - s->proposed_tick >= backlog_pause_ticks(n)) {
+        s->proposed_tick = n->ticks;
         flush(n);
     }
 }

@@ -7,6 +7,21 @@
 
 #include "vfs/store_impl.h"
 
+/* Of free frames that are kept after a fold. To give them back takes milliseconds, in which everybody waits: so not while
+ * writes go on, and would want them again. */
+#define SPARE_BYTES ((size_t)8 << 20)
+#define SPARE_BUSY_BYTES ((size_t)48 << 20)
+
+uint64_t store_backlog_bytes(const struct store *s)
+{
+    return atomic_load(&s->backlog_bytes);
+}
+
+bool store_is_folding(const struct store *s)
+{
+    return atomic_load(&s->folding);
+}
+
 static int by_pgno(const void *a, const void *b)
 {
     const struct fold_page *x = a, *y = b;
@@ -30,6 +45,8 @@ int store_fold_begin(struct store *s, struct fold *f, struct err *e)
     f->n_pages_before = s->base.n_pages;
     f->empty = f->target.seq == s->base.seq;
     s->folding = !f->empty;
+    s->backlog_from = f->target.seq;
+    s->backlog_bytes = 0;
     for (uint32_t n = 1; !f->empty && n <= n_chunks(s) * CHUNK_NODES; n++) {
         struct store_node *d = node_at(s, n);
         uint32_t pgno = atomic_load_explicit(&d->pgno, memory_order_relaxed);
@@ -238,7 +255,7 @@ void store_fold_end(struct store *s, struct fold *f, int outcome)
         }
         free(v);
     }
-    store_release_idle(s);
+    store_release_idle(s, s->backlog_bytes != 0 ? SPARE_BUSY_BYTES : SPARE_BYTES);
     pthread_mutex_unlock(&s->mutex);
     free(f->pages);
     memset(f, 0, sizeof *f);

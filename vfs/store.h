@@ -285,6 +285,11 @@ int store_fold_keep(struct store *s, struct fold *f, store_base_fn base, void *c
  * fold has succeeded. Releases the fold. */
 void store_fold_end(struct store *s, struct fold *f, int outcome);
 
+/* Bytes of the pages that agreed versions have changed since the last fold began, each page once; and is that fold still under
+ * way? Without a lock. */
+uint64_t store_backlog_bytes(const struct store *s);
+bool store_is_folding(const struct store *s);
+
 struct store_stats {
     uint64_t frames_used, frames_all, bytes, versions, readers, base_seq, agreed_seq, head_seq, oldest_reader;
 };

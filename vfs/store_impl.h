@@ -117,7 +117,9 @@ struct store {
     struct version *agreed;          /* NULL: the base */
     struct head_info base;
     struct vid next; /* see store_told */
-    bool folding; /* app.db is being brought from `base` to something newer: what it holds now is nobody's */
+    uint64_t backlog_from; /* seq of the last fold's target */
+    _Atomic uint64_t backlog_bytes; /* of the pages that have an agreed node above that */
+    _Atomic bool folding; /* app.db is being brought from `base` to something newer: what it holds now is nobody's */
     uint64_t applied; /* index of the last entry looked at, void ones included */
     _Atomic uint64_t durable;      /* see store_set_durable */
     struct vid noted;              /* under mutex */
@@ -253,7 +255,7 @@ void store_trim(struct store *s, const struct held *h);
 /* Under the mutex: give back the memory and disk blocks of a store that has become much larger than it needs to be.
  * Only frames at the end of the file, in chunks without a single node in use, go; the free list is rebuilt without
  * them. */
-void store_release_idle(struct store *s);
+void store_release_idle(struct store *s, size_t spare_bytes);
 
 /* Note what the frame holds, so that a change of it is found out. */
 void node_seal(struct store *s, uint32_t n);

@@ -160,10 +160,10 @@ void store_trim(struct store *s, const struct held *h)
     }
 }
 
-void store_release_idle(struct store *s)
+void store_release_idle(struct store *s, size_t spare_bytes)
 {
     uint32_t keep = n_chunks(s), used_chunks;
-    const uint32_t spare = (uint32_t)(((size_t)8 << 20) / s->chunk_size) + 1;
+    const uint32_t spare = (uint32_t)(spare_bytes / s->chunk_size) + 1;
 
     used_chunks = (n_chunks(s) * CHUNK_NODES - s->n_free + CHUNK_NODES - 1) / CHUNK_NODES;
     if (n_chunks(s) <= used_chunks + 2 * spare) {

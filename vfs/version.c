@@ -110,6 +110,20 @@ static void stage(struct store *s, struct version *v, const uint32_t *nodes, uin
     atomic_store(&s->head->head, v->seq);
 }
 
+/* Under the mutex: the seq of the next older node of the same page, 0 if there is none. */
+static uint64_t seq_before(const struct store *s, const struct store_node *d)
+{
+    uint32_t pgno = atomic_load_explicit(&d->pgno, memory_order_relaxed), n;
+
+    while ((n = atomic_load_explicit(&d->next, memory_order_relaxed)) != 0) {
+        d = node_at(s, n);
+        if (atomic_load_explicit(&d->pgno, memory_order_relaxed) == pgno) {
+            return atomic_load_explicit(&d->seq, memory_order_relaxed);
+        }
+    }
+    return 0;
+}
+
 /* Under the mutex. */
 static void publish(struct store *s, struct version *v, uint64_t index)
 {
@@ -120,6 +134,11 @@ static void publish(struct store *s, struct version *v, uint64_t index)
     atomic_store(&s->head->agreed, v->seq);
     if (s->applied < index) {
         set_applied(s, index);
+    }
+    for (uint32_t n = v->nodes; n != 0; n = node_at(s, n)->sibling) {
+        if (seq_before(s, node_at(s, n)) <= s->backlog_from) {
+            s->backlog_bytes += s->page_size;
+        }
     }
     store_trim_replaced(s, v);
     wake(s);

@@ -5,7 +5,7 @@ import os
 import threading
 import time
 
-from systems import Cost, address, median, memory, release, until
+from systems import TABLES, Cost, address, median, memory, release, until
 
 MEGABYTE = dict(rows=1000, size=1000)  # one transaction of the bulk load
 LOAD_MB = int(os.environ.get("BENCH_LOAD_MB", "1000"))
@@ -162,7 +162,7 @@ def memory_under_load(names, opt, say, make):
         stop = threading.Event()
 
         def watch():
-            while not stop.wait(0.5):
+            while not stop.wait(0.1):
                 memory_of(system, top)
                 for i in range(3):
                     folders[i] = max(folders[i], folder_bytes(os.path.join(system.dir, "%d.db-dust" % i)))
@@ -171,12 +171,16 @@ def memory_under_load(names, opt, say, make):
         watcher.start()
         try:
             r = fill(leader, MEMORY_MB)
-            u = run(leader, "insert 16 30 first=%d + update 16 30 + read 4 30" % (1 << 50))
+            leader.sql("DROP TABLE p; ALTER TABLE foo RENAME TO p; " + TABLES[0])  # reads and updates are of p
+            anywhere = "keys=%d size=%d" % (r["rows"], MEGABYTE["size"])
+            u = run(leader, "insert 16 30 first=%d + update 16 30 %s + read 4 30 %s" % (1 << 50, anywhere, anywhere))
+            u += run(leader, "update 64 30 first=%d %s" % (1 << 51, anywhere))
         finally:
             stop.set()
             watcher.join()
-        say("%d MB in %.0f s (%.1f MB/s), then 30 s of inserts (%.0f a second), updates (%.0f) and reads (%.0f)" % (
-            MEMORY_MB, r["seconds"], MEMORY_MB / r["seconds"], *(x["count"] / x["seconds"] for x in u)))
+        say("%d MB in %.0f s (%.1f MB/s), then 30 s of inserts (%.0f a second), updates (%.0f) and reads (%.0f) all over it, "
+            "and 30 s of updates by 64 writers (%.0f; longest time without a commit %.0f ms)" % (
+                MEMORY_MB, r["seconds"], MEMORY_MB / r["seconds"], *(x["rate"] for x in u), u[-1]["gap"] / 1e3))
         say("    at most: memory of its own of a member %s MB, resident %s MB; its folder %s MB" % (
             ", ".join("%.0f" % (m["RssAnon"] / 1e6) for m in top), ", ".join("%.0f" % (m["VmRSS"] / 1e6) for m in top),
             ", ".join("%.0f" % (s / 1e6) for s in folders)))
