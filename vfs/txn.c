@@ -5,7 +5,8 @@
 
 #include "vfs/lockpage.h"
 
-#define KEEP_CAPACITY 4096u /* a larger map is freed after its transaction */
+#define FIRST_CAPACITY 16u
+#define KEEP_CAPACITY 4096u /* a larger map is freed after its transaction; so is a nearly empty one, for a commit walks all of it */
 
 static uint32_t place_of(const struct txn *t, uint32_t pgno)
 {
@@ -21,7 +22,7 @@ static bool grow(struct txn *t)
 {
     struct txn old = *t;
 
-    t->capacity = old.capacity == 0 ? 64 : old.capacity * 2;
+    t->capacity = old.capacity == 0 ? FIRST_CAPACITY : old.capacity * 2;
     t->map = calloc(t->capacity, sizeof *t->map);
     if (t->map == NULL) {
         *t = old;
@@ -44,7 +45,7 @@ void txn_begin(struct txn *t, struct store *store, uint32_t n_pages)
 
 void txn_disown(struct txn *t)
 {
-    if (t->capacity > KEEP_CAPACITY) {
+    if (t->capacity > KEEP_CAPACITY || (t->capacity > FIRST_CAPACITY && t->n != 0 && t->n < t->capacity / 16)) {
         free(t->map);
         t->map = NULL;
         t->capacity = 0;
