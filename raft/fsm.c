@@ -178,7 +178,6 @@ static int apply(struct node *n, raft_index index, const struct raft_buffer *buf
     struct err e;
     int rv;
 
-    send_stored(n);
     n->fsm.log_bytes += buf->len;
     if (index <= n->fsm.skip_until || n->state == NODE_FAILED || n->fsm.stuck || n->fsm.paused) {
         return 0;
@@ -222,7 +221,8 @@ static int fsm_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void *
     struct node *n = node_of(fsm);
 
     *result = NULL;
-    promise_agreed(&n->promise, n->raft.commit_index); /* before anybody is told */
+    send_stored(n);
+    promise_agreed(&n->promise, n->raft.commit_index); /* before anybody is told of that */
     return apply(n, n->raft.last_applied + 1, buf);
 }
 
