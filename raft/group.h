@@ -28,7 +28,7 @@
 
 #define GROUP_WAIT_US 1000u
 #define GROUP_LOOK_MS 1u
-#define GROUP_FULL_MIN 12u /* transactions: fewer writers are better off as one group than as two */
+#define GROUP_FULL_MIN 8u  /* transactions: fewer writers are better off as one group than as two */
 #define GROUP_FULL_MAX 32u /* … while nothing is in flight; else up to half of all */
 #define GROUP_FULL_BYTES ((size_t)64 << 10)
 
