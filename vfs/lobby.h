@@ -4,7 +4,7 @@
  * in the queue for the turn: two wake-ups for a transaction, which cost as much as making it. So those that will be back at once
  * (pace.h) do their waiting before their commit returns, and are woken one by one, each when nobody has the turn.
  *
- *   asleep ──lobby_seat──▶ seated ──lobby_next: the turn is free, or the lobby is stuck──▶ woken
+ *   asleep ──lobby_seat──▶ seated ──lobby_next: it is due, or the lobby is stuck──▶ woken
  *
  * The order is that of their coming, but for a crowd. Hundreds of threads that take strict turns find nothing of theirs in the
  * processor's caches, and a transaction takes half as long again. So in a crowd a writer goes to the front for a run of
@@ -13,7 +13,7 @@
  * Invariant: while somebody is seated, the turn's owner asks each millisecond whether the lobby is stuck, and empties it then.
  *
  * Failure cases. Who was woken does not come for the turn, or a holder keeps it (perhaps waiting for one of these to return):
- * stuck after LOBBY_STILL_US. Others have the turn without a gap: stuck after LOBBY_WAIT_US. A writer has woken by itself, and is
+ * stuck after LOBBY_STILL_US, and as long again as it takes to wake all. A writer has woken by itself, and is
  * gone: its seat wakes nobody, or somebody in vain (wakeup.h), which is the first case.
  *
  * Time is given, in microseconds. Under the turn's mutex. */
@@ -28,7 +28,7 @@
 #define LOBBY_CROWD 64u
 #define LOBBY_RUN 8u
 #define LOBBY_STILL_US 1000u
-#define LOBBY_WAIT_US 10000u
+#define LOBBY_WAKE_US 10u /* what it costs to wake one in vain */
 
 struct sleeper {
     const void *call; /* for wakeup_call */
@@ -37,6 +37,7 @@ struct sleeper {
 
 struct lobby { /* begins as zeros */
     unsigned first, n;
+    bool passed_over;  /* the last time */
     uint64_t moved_us; /* when one last left, or the first one came */
     const void *seats[LOBBY_SEATS]; /* a ring, of what is to be given to wakeup_call */
 };
@@ -69,10 +70,17 @@ static inline const void *lobby_next(struct lobby *l, uint64_t now_us)
     return call;
 }
 
-/* granted_us: when somebody last got the turn. */
-static inline bool lobby_is_stuck(const struct lobby *l, uint64_t granted_us, uint64_t now_us)
+/* The turn has been passed on, to somebody or (`free`) to nobody. Is the next one to leave? While others queue for the turn, at
+ * every second time: so those here have half of it at least, and a queue that they have made themselves gets shorter. */
+static inline bool lobby_is_due(struct lobby *l, bool free)
 {
-    return l->n != 0 && now_us - l->moved_us >= (now_us - granted_us >= LOBBY_STILL_US ? LOBBY_STILL_US : LOBBY_WAIT_US);
+    l->passed_over = !free && !l->passed_over;
+    return l->n != 0 && !l->passed_over;
+}
+
+static inline bool lobby_is_stuck(const struct lobby *l, uint64_t now_us)
+{
+    return l->n != 0 && now_us - l->moved_us >= LOBBY_STILL_US + l->n * LOBBY_WAKE_US;
 }
 
 #endif

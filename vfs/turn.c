@@ -49,9 +49,9 @@ static bool is_to_be_had(const struct turn *t)
     return t->open && !t->closing && t->refusing == DUST_OK;
 }
 
-static void admit_if_free(struct turn *t)
+static void admit(struct turn *t)
 {
-    if (t->holder == NULL && t->lobby.n != 0) {
+    if (lobby_is_due(&t->lobby, t->holder == NULL)) {
         call_soon(t, lobby_next(&t->lobby, clock_us()));
     }
 }
@@ -97,17 +97,18 @@ static void dequeue(struct turn *t, struct ticket *k)
 static void grant_next(struct turn *t)
 {
     struct ticket *k = t->first;
+    uint64_t now_us;
 
     if (k == NULL || t->holder != NULL || !is_to_be_had(t)) {
         return;
     }
     dequeue(t, k);
     k->state = TICKET_GRANTED;
-    t->granted_us = clock_us();
-    k->granted_ms = t->granted_us / 1000;
+    now_us = clock_us();
+    k->granted_ms = now_us / 1000;
     t->holder = k;
     if (t->waits != NULL) {
-        times_add(t->waits, t->granted_us - k->asked_us);
+        times_add(t->waits, now_us - k->asked_us);
     }
     if (k->told != NULL) {
         k->told(k, DUST_OK);
@@ -262,7 +263,7 @@ static bool give_up(struct turn *t, struct ticket *k, bool place)
     if (t->holder == k) {
         t->holder = NULL;
         grant_next(t);
-        admit_if_free(t);
+        admit(t);
     }
     if (k->state != TICKET_WAITING) {
         k->state = TICKET_IDLE;
@@ -367,8 +368,8 @@ void turn_seat(struct turn *t, const struct sleeper *who, unsigned n)
     while (seated < n && is_to_be_had(t) && lobby_seat(&t->lobby, who[seated], now_us)) {
         seated++;
     }
-    if (first) {
-        admit_if_free(t);
+    if (first && t->holder == NULL) {
+        admit(t);
     }
     unlock(t);
     while (seated < n) {
@@ -381,7 +382,7 @@ bool turn_watch_lobby(struct turn *t)
     bool some;
 
     pthread_mutex_lock(&t->mutex);
-    if (lobby_is_stuck(&t->lobby, t->granted_us, clock_us())) {
+    if (lobby_is_stuck(&t->lobby, clock_us())) {
         empty_lobby(t);
     }
     some = t->lobby.n != 0;

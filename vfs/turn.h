@@ -46,7 +46,6 @@ struct turn {
     bool closing;
     int refusing; /* not 0: the code that everybody gets who asks */
     uint32_t timeout_ms; /* after which a holder loses it to one who waits */
-    uint64_t granted_us;  /* when somebody last got it */
     const void *call;     /* who has been told, and is to be woken when the mutex is free */
     struct times *waits;  /* how long they waited for it; NULL: nobody wants to know */
     /* Called without the mutex held, from any thread: the number of waiters or the holder has changed in a way that
