@@ -363,7 +363,7 @@ static void test_forged(void **state)
             at = p + rnd(rnd(2) ? 76 : (uint32_t)len - 8);
             was = *at;
             *at = rnd(2) ? (uint8_t)(*at ^ (1u << rnd(8))) : (uint8_t)rnd(256);
-            if (*at == was) {
+            if (*at == was || p[3] == 1) { /* in the older format it would be the same transaction */
                 *at ^= 0x40;
             }
             sum_again(p, len);
