@@ -17,10 +17,11 @@ import sys
 import tempfile
 import time
 
+import aims
 import figures
 import path
 import single
-from systems import BUILD, Cost, Dqlite, Dust, Etcd, Failed, Plain, at_once, median
+from systems import BUILD, Cost, Dqlite, Dust, Etcd, Failed, Plain, at_once, median, memory
 
 WARM_S = 0.5  # each system, before it is measured
 PLAIN = "plain WAL FULL"
@@ -29,18 +30,15 @@ EVERY = (PLAIN, "plain WAL NORMAL", "plain DELETE FULL", "dust 1", "dust 3", "du
 
 
 class Cell:
-    """One measurement. jobs: on which of the ordered workers what is run; a system with one worker does all of it there.
-    aims: the least ratio to plain SQLite that a system is to reach."""
+    """One measurement. jobs: on which of the ordered workers what is run; a system with one worker does all of it there."""
 
-    def __init__(self, name, jobs, systems, **aims):
+    def __init__(self, name, jobs, systems):
         self.name, self.jobs, self.systems = name, jobs, systems
-        self.aims = {k.replace("_", " "): v for k, v in aims.items()}
 
 
 def writers():
-    aims = {1: dict(dust_1=0.8, dust_3=0.4), 8: dict(dust_3=1.2), 64: dict(dust_3=2.0), 256: dict(dust_3=3.0)}
     for n in (1, 2, 8, 32, 64, 256):
-        yield Cell("insert, %d writer%s" % (n, "s" * (n > 1)), {0: "insert %d {s}" % n}, EVERY, **aims.get(n, {}))
+        yield Cell("insert, %d writer%s" % (n, "s" * (n > 1)), {0: "insert %d {s}" % n}, EVERY)
 
 
 def placed():
@@ -69,13 +67,12 @@ def updates():
 
 
 def reads():
-    both = dict(dust_3=1.0)
     for what, job in (("point read", "read"), ("scan of 1,000 rows", "scan")):
         rows = " rows=1000" if job == "scan" else ""
         for cache, how in ((20000, "all in the connection's cache"), (10, "nothing in it")):
             for n in (1, 8):
                 yield Cell("%s, %d reader%s, %s" % (what, n, "s" * (n > 1), how),
-                           {0: "%s %d {s} cache=%d%s" % (job, n, cache, rows)}, (PLAIN, "dust 3"), **both)
+                           {0: "%s %d {s} cache=%d%s" % (job, n, cache, rows)}, (PLAIN, "dust 3"))
 
 
 def beside():
@@ -86,6 +83,8 @@ def beside():
                    (PLAIN, "dust 3"))
         yield Cell("point read, %d reader%s, 8 writers" % (n, "s" * (n > 1)), {0: "read %d {s} + insert 8 {s}" % n},
                    (PLAIN, "dust 3"))
+    yield Cell("scan of 1,000 rows, idle", {0: "scan 1 {s} rows=1000"}, (PLAIN, "dust 3"))
+    yield Cell("scan of 1,000 rows, one writer", {0: "scan 1 {s} rows=1000 + insert 1 {s}"}, (PLAIN, "dust 3"))
 
 
 def linear():
@@ -142,6 +141,7 @@ def measure(system, cell, seconds, first):
     for name in ("p50", "p99", "p999", "max", "gap"):
         result[name] = max(a[name] for a in main)
     result.update(cost.each(count))
+    result["resident"] = max(memory(pid)["VmRSS"] for pid in system.pids())
     result["rows"] = sum(a["rows"] for a in every)
     return result
 
@@ -165,13 +165,11 @@ def show(say, cell, systems, found):
     base = found.get(PLAIN)
     for name in systems:
         r = found[name]
-        ratio = r["rate"] / base["rate"] if base and name != PLAIN else None
-        aim = cell.aims.get(name)
-        say("%-36s %-17s %8.0f %8.0f-%-8.0f %6s %9.2f %9.2f %9.2f %9.2f %8.1f %7.2f %6.2f %6.2f %s" % (
+        ratio = r["rate"] / base["rate"] if base and base["rate"] and name != PLAIN else None
+        say("%-36s %-17s %8.0f %8.0f-%-8.0f %6s %9.1f %9.1f %9.0f %9.0f %8.1f %7.2f %6.2f %6.2f %6.0f" % (
             cell.name if name == systems[0] else "", name, r["rate"], min(r["rates"]), max(r["rates"]),
-            "%.2f" % ratio if ratio is not None else "", r["p50"] / 1e3, r["p99"] / 1e3, r["p999"] / 1e3, r["max"] / 1e3,
-            r["cpu_us"], r["disk_bytes"] / 1e3, r["disk_flushes"], r["net_bytes"] / 1e3,
-            "" if aim is None or ratio is None else "%.1f %s" % (aim, "reached" if ratio >= aim else "MISSED")))
+            "%.2f" % ratio if ratio is not None else "", r["p50"], r["p99"], r["p999"], r["max"],
+            r["cpu_us"], r["disk_bytes"] / 1e3, r["disk_flushes"], r["net_bytes"] / 1e3, r["resident"] / 1e6))
         if r["errors"]:
             say("    %d errors: %s" % (r["errors"], r["why"]))
 
@@ -179,8 +177,9 @@ def show(say, cell, systems, found):
 def cells(group, names, opt, say, made):
     """A group's cells, with the systems that it has."""
     result = []
-    say("%-36s %-17s %8s %17s %6s %9s %9s %9s %9s %8s %7s %6s %6s" % (
-        group, "", "a second", "least-most", "ratio", "ms: 50%", "99%", "99.9%", "max", "CPU us", "disk kB", "flush", "net kB"))
+    say("%-36s %-17s %8s %17s %6s %9s %9s %9s %9s %8s %7s %6s %6s %6s" % (
+        group, "", "a second", "least-most", "ratio", "us: 50%", "99%", "99.9%", "max", "CPU us", "disk kB", "flush", "net kB",
+        "RSS MB"))
     for cell in CELLS[group]():
         systems = [s for s in cell.systems if s in names]
         every = {s: [] for s in systems}
@@ -192,7 +191,7 @@ def cells(group, names, opt, say, made):
                 made(s).errors += r["errors"]
         found = {s: summary(r) for s, r in every.items()}
         show(say, cell, systems, found)
-        result.append(dict(group=group, name=cell.name, aims=cell.aims, systems=found))
+        result.append(dict(group=group, name=cell.name, systems=found))
     return result
 
 
@@ -234,6 +233,7 @@ def main():
                 result += cells(group, names, opt, say, made)
             else:
                 result += SINGLE[group](names, opt, say, lambda name: make(name, box))
+        aims.show(result, say)
         for name, system in systems.items():
             rows = system.count()
             if len(set(rows)) != 1 or not system.rows <= rows[0] <= system.rows + system.errors * ROWS_MAX:

@@ -131,15 +131,16 @@ def long(names, opt, say, make):
         before = system.counters()
         r = run(leader, "insert 64 %g" % LONG_S)[0]
         after = system.counters()
+        flush_us = max(float(w.one("SELECT value FROM dust_metrics WHERE name = 'log_flush_us_max'")) for w in system.workers)
         sizes = [folder_bytes(os.path.join(system.dir, "%d.db-dust" % i)) for i in range(3)]
         rss = [memory(w.p.pid) for w in system.workers]
         say("64 writers for %g s: %.0f a second; 50 %% %.1f ms, 99.9 %% %.1f ms, longest commit %.1f ms, longest time without a "
-            "commit %.1f ms; least and most of a writer %d and %d; longest flush of the leader %.1f ms" % (
-                LONG_S, r["count"] / r["seconds"], r["p50"] / 1e3, r["p999"] / 1e3, r["max"] / 1e3, r["gap"] / 1e3, r["least"],
-                r["most"], after["log_flush_us_max"] / 1e3))
+            "commit %.1f ms; least and most of a writer %d and %d; longest flush of a log %.1f ms" % (
+                LONG_S, r["rate"], r["p50"] / 1e3, r["p999"] / 1e3, r["max"] / 1e3, r["gap"] / 1e3, r["least"],
+                r["most"], flush_us / 1e3))
         say("    memory of its own of a member: %s MB; its folder: %s MB" % (
             ", ".join("%.0f" % (m["RssAnon"] / 1e6) for m in rss), ", ".join("%.0f" % (s / 1e6) for s in sizes)))
-        return [dict(group="long", before=before, after=after, rss=rss, folders=sizes, **r)]
+        return [dict(group="long", before=before, after=after, flush_us=flush_us, rss=rss, folders=sizes, **r)]
     finally:
         system.end()
 
@@ -182,7 +183,7 @@ def memory_under_load(names, opt, say, make):
             "and 30 s of updates by 64 writers (%.0f; longest time without a commit %.0f ms)" % (
                 MEMORY_MB, r["seconds"], MEMORY_MB / r["seconds"], *(x["rate"] for x in u), u[-1]["gap"] / 1e3))
         say("    at most: memory of its own of a member %s MB, resident %s MB; its folder %s MB" % (
-            ", ".join("%.0f" % (m["RssAnon"] / 1e6) for m in top), ", ".join("%.0f" % (m["VmRSS"] / 1e6) for m in top),
+            ", ".join("%.0f" % (m["RssAnon"] / 1e6) for m in top), ", ".join("%.0f" % (m["VmHWM"] / 1e6) for m in top),
             ", ".join("%.0f" % (s / 1e6) for s in folders)))
         return [dict(group="memory", megabytes=MEMORY_MB, load=r, work=u, memory=top, folders=folders)]
     finally:

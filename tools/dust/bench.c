@@ -110,6 +110,7 @@ struct client {
     uint64_t errors;
     char error[300];
     struct times times;
+    uint64_t in_time; /* ended before the stage did. The others may sleep in the busy handler for seconds, with nothing going on */
 };
 
 static volatile sig_atomic_t interrupted;
@@ -148,6 +149,7 @@ static void *run_client(void *arg)
         } while (rc == SQLITE_ROW);
         if (rc == SQLITE_DONE) {
             times_add(&c->times, now_us() - t);
+            c->in_time += !atomic_load(&stage->over);
         } else {
             snprintf(c->error, sizeof c->error, "%s", sqlite3_errmsg(c->db));
             if (++c->errors > 1000 || ((rc & 0xff) != SQLITE_BUSY && sqlite3_get_autocommit(c->db) == 0)) {
@@ -191,7 +193,7 @@ static int run_stage(const struct request *r, struct stage *stage, const char *p
 {
     struct client *clients = calloc((size_t)n, sizeof *clients);
     int opened = 0, started = 0, rv = clients != NULL ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
-    uint64_t begun = 0;
+    uint64_t begun = 0, ended = 0, in_time = 0;
 
     while (rv == EXIT_OK && opened < n) {
         clients[opened] = (struct client){.stage = stage, .number = opened};
@@ -205,22 +207,24 @@ static int run_stage(const struct request *r, struct stage *stage, const char *p
         }
         rv = started == n ? EXIT_OK : complain(EXIT_FAILED, "cannot start %d threads", n);
         atomic_store(&stage->over, rv != EXIT_OK);
-        pthread_mutex_unlock(&stage->gate);
         begun = now_us();
+        pthread_mutex_unlock(&stage->gate);
         if (rv == EXIT_OK) {
             wait_seconds(r->seconds);
         }
         atomic_store(&stage->over, true);
+        ended = now_us();
     }
     for (int i = 0; i < started; i++) {
         pthread_join(clients[i].thread, NULL);
         times_sum(all, &clients[i].times);
+        in_time += clients[i].in_time;
         *errors += clients[i].errors;
         if (clients[i].errors != 0 && *errors == clients[i].errors) { /* of the first */
             complain(EXIT_OK, "%s: %s", stage->work->name, clients[i].error);
         }
     }
-    *per_second = started != 0 ? (double)all->n * 1e6 / (double)(now_us() - begun) : 0;
+    *per_second = ended > begun ? (double)in_time * 1e6 / (double)(ended - begun) : 0;
     for (int i = 0; i < opened; i++) {
         sqlite3_close(clients[i].db);
     }
