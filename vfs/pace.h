@@ -15,7 +15,9 @@
 #define PACE_PAUSE_US 500u
 #define PACE_SLOW_COST 2   /* of a return between the two */
 #define PACE_PAUSE_COST 64
+#ifndef PACE_EAGER /* the simulation has another */
 #define PACE_EAGER 4
+#endif
 #define PACE_CREDIT_MAX 128
 
 struct pace {             /* begins as zeros */

@@ -71,6 +71,31 @@ def test_kill_the_leader_again_and_again(box):
     assert not errors
 
 
+@pytest.mark.sanitize
+@pytest.mark.parametrize("whom", ["leader", "their member"])
+def test_kill_under_a_crowd_of_writers(box, whom):
+    """On a follower. Their transactions travel in groups, and some are held, and some writers in the lobby, at any moment."""
+    members = cluster_of_three(box)
+    leader = box.leader(*members)
+    home = next(m for m in members if m is not leader)
+    whos = [home.writer("w%d" % i) for i in range(scaled(100, 20))]
+
+    def all_go_on():
+        for who, n in [(who, home.writer_state(who)["n"]) for who in whos]:
+            wait_until("rows from " + who, lambda: home.writer_state(who)["n"] >= n + 20, 60)
+
+    all_go_on()
+    victim = leader if whom == "leader" else home
+    victim.kill9()
+    if victim is leader:
+        all_go_on()
+        assert [e for who in whos for e in home.writer_stop(who)["errors"]] == []
+    victim.restart()
+    home.sql("CREATE TABLE afterwards(x)")
+    box.same_files(*members)
+    check_rows(box, members, whos, whos if victim is home else ())
+
+
 def test_kill_all_at_once(box):
     members = cluster_of_three(box)
     for round_ in range(scaled(3, 1)):

@@ -91,3 +91,21 @@ def test_lone_commits_of_a_block_and_a_bit(box):
         """ % 6000, timeout=300)
     taken = m.one("SELECT value FROM dust_metrics WHERE name = 'checkpoints'")
     assert 2 <= taken <= 10, taken  # 47 MiB on disk, of which some 12 are cut at a time
+
+
+@pytest.mark.sanitize
+def test_pages_changed_by_little_log_are_not_all_kept(box):
+    """A few bytes in each page of 200 MB make a log that is too short to call for a checkpoint."""
+    m = box.member("a")
+    m.open(m.path)
+    m.script("""PRAGMA page_size = 65536; CREATE TABLE t(id INTEGER PRIMARY KEY, n, x);
+        WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < 3000) INSERT INTO t SELECT i, 2, zeroblob(40000) FROM r""")
+    m.sql("SELECT dust_start(?)", m.address)
+    largest = 0
+    for first in range(1, 3000, 20):
+        m.sql("UPDATE t SET n = 3 WHERE id BETWEEN ?1 AND ?1 + 19", first)
+        largest = max(largest, os.path.getsize(m.path + "-dust/pages"))
+    assert largest < 160 << 20
+    m.kill9()
+    m.restart()
+    assert m.one("SELECT sum(n) FROM t") == 9000

@@ -811,9 +811,46 @@ static void not_there_yet(void **state)
     assert_int_equal(store_attach(&other, path, 7, &e), DUST_AGAIN);
 }
 
+static void the_backlog_has_each_agreed_page_once(void **state)
+{
+    struct version *v = stage(1);
+
+    (void)state;
+    assert_int_equal(store_backlog_bytes(store), 0);
+    store_publish(store, v, 1);
+    for (uint64_t version = 2; version <= 200; version++) {
+        store_publish(store, stage(version), version);
+        if (version % 100 == 0) {
+            assert_int_equal(store_backlog_bytes(store), PAGES * PAGE);
+            fold();
+            assert_int_equal(store_backlog_bytes(store), 0);
+        }
+    }
+}
+
+/* There is always a speculative one, as with many writers. */
+static void trimming_is_not_put_off_for_long(void **state)
+{
+    struct store_stats st;
+
+    (void)state;
+    stage(1);
+    for (uint64_t version = 1; version < 200; version++) {
+        stage(version + 1);
+        store_publish(store, store_oldest_speculative(store), version);
+        store_stats(store, &st);
+        assert_in_range(st.frames_used, 1, 2 * PAGES + UNTRIMMED_MAX);
+    }
+    store_publish(store, store_oldest_speculative(store), 200);
+    store_stats(store, &st);
+    assert_int_equal(st.frames_used, PAGES);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(the_backlog_has_each_agreed_page_once, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(trimming_is_not_put_off_for_long, set_up, tear_down),
         cmocka_unit_test_setup_teardown(readers_see_their_version, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_version_comes_in_the_middle_of_a_checkpoint, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_reader_of_app_db_in_the_middle_of_a_checkpoint, set_up, tear_down),

@@ -351,6 +351,27 @@ static void test_one_that_was_lost_is_sent_again(void **state)
     n->submit.first = NULL;
 }
 
+static void test_proposals_pause_while_a_checkpoint_is_behind(void **state)
+{
+    struct fold fold;
+
+    (void)state;
+    for (unsigned round = 0; round < 2; round++) {
+        struct sealed *s = transaction(4, (33u << 20) / db->page_size, ENTRY_PART_MAX);
+
+        for (unsigned i = 0; i < s->n_parts; i++) {
+            apply(s, i);
+        }
+        sealed_free(s);
+        assert_int_equal(backlog_pause_ticks(n), round);
+        if (round == 0) {
+            assert_int_equal(store_fold_begin(db->store, &fold, NULL), DUST_OK);
+        }
+    }
+    store_fold_end(db->store, &fold, DUST_BUSY);
+    assert_int_equal(backlog_pause_ticks(n), 0);
+}
+
 static void *run_fence(void *arg)
 {
     struct err e;
@@ -478,6 +499,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_stopped, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_passed_over, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_one_that_was_lost_is_sent_again, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_proposals_pause_while_a_checkpoint_is_behind, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_nobody_builds_on_a_fence, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_memory_ends_within_a_proposal, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_gap_is_not_closed, set_up, tear_down),

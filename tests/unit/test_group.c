@@ -1,0 +1,134 @@
+/* group: which transactions leave together, and that none is left behind. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "raft/group.h"
+
+#define SMALL 200 /* bytes */
+#define NOW 5000000u
+
+/* So many eager writers have just been answered, and the loop sleeps. */
+static struct group answered(unsigned writers)
+{
+    struct group g = {.in_flight = writers};
+
+    group_answered(&g, writers, writers, NOW);
+    assert_false(group_look(&g, NOW));
+    return g;
+}
+
+/* How many come until the loop is woken, and takes them. */
+static unsigned next_group(struct group *g)
+{
+    unsigned n = 1;
+
+    while (!group_add(g, SMALL, NOW)) {
+        n++;
+    }
+    group_leave(g);
+    assert_false(group_look(g, NOW));
+    return n;
+}
+
+static void a_lone_writer_waits_for_nobody(void **state)
+{
+    struct group g = answered(1);
+
+    (void)state;
+    assert_false(g.watched);
+    assert_int_equal(next_group(&g), 1);
+    assert_false(g.watched);
+}
+
+static void few_writers_make_one_group_and_many_two(void **state)
+{
+    struct group few = answered(5), many = answered(40);
+
+    (void)state;
+    assert_int_equal(next_group(&few), 5);
+    assert_int_equal(next_group(&many), 20);
+    assert_int_equal(next_group(&many), 20);
+}
+
+static void a_crowd_keeps_the_disk_busy(void **state)
+{
+    struct group g = answered(200);
+
+    (void)state;
+    assert_int_equal(next_group(&g), GROUP_FULL_MAX);
+    assert_int_equal(next_group(&g), 100); /* the first is still in flight */
+}
+
+static void a_large_one_leaves_at_once(void **state)
+{
+    struct group g = answered(5);
+
+    (void)state;
+    assert_true(group_add(&g, GROUP_FULL_BYTES, NOW));
+}
+
+static void others_wait_only_for_what_is_in_flight(void **state)
+{
+    struct group g = answered(2);
+
+    (void)state;
+    assert_int_equal(next_group(&g), 2);
+    assert_false(group_add(&g, SMALL, NOW));
+    group_answered(&g, 2, 0, NOW);
+    assert_true(group_look(&g, NOW));
+}
+
+static void who_does_not_come_back_is_waited_for_once(void **state)
+{
+    struct group g = answered(2);
+
+    (void)state;
+    assert_false(group_add(&g, SMALL, NOW));
+    assert_false(group_look(&g, NOW + GROUP_WAIT_US - 1));
+    assert_true(g.watched);
+    assert_true(group_look(&g, NOW + GROUP_WAIT_US));
+    group_leave(&g);
+    group_answered(&g, 1, 1, NOW + GROUP_WAIT_US);
+    assert_false(group_look(&g, NOW + GROUP_WAIT_US));
+    assert_true(group_add(&g, SMALL, NOW + GROUP_WAIT_US));
+}
+
+static void a_trickle_does_not_hold_the_first_one(void **state)
+{
+    struct group g = answered(7);
+
+    (void)state;
+    assert_false(group_add(&g, SMALL, NOW));
+    assert_false(group_add(&g, SMALL, NOW + GROUP_WAIT_US / 2));
+    assert_true(group_add(&g, SMALL, NOW + GROUP_WAIT_US));
+}
+
+static void without_answers_the_loop_rests_and_is_woken(void **state)
+{
+    struct group g = answered(5);
+
+    (void)state;
+    next_group(&g);
+    assert_false(group_look(&g, NOW + GROUP_WAIT_US));
+    assert_false(g.watched);
+    assert_true(group_add(&g, SMALL, NOW + GROUP_WAIT_US));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_lone_writer_waits_for_nobody),
+        cmocka_unit_test(few_writers_make_one_group_and_many_two),
+        cmocka_unit_test(a_crowd_keeps_the_disk_busy),
+        cmocka_unit_test(a_large_one_leaves_at_once),
+        cmocka_unit_test(others_wait_only_for_what_is_in_flight),
+        cmocka_unit_test(who_does_not_come_back_is_waited_for_once),
+        cmocka_unit_test(a_trickle_does_not_hold_the_first_one),
+        cmocka_unit_test(without_answers_the_loop_rests_and_is_woken),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
