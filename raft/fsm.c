@@ -191,8 +191,9 @@ static int apply(struct node *n, raft_index index, const struct raft_buffer *buf
         n->fsm.missed_from = from;
     }
     if (n->fsm.paused && n->raft.configuration.n == 1) {
-        e.code = DUST_CORRUPT; /* there is nothing to wait for */
-        err_add(&e, ", and there is no other member to fetch it from. dust_recover() saves what can be");
+        e.code = n->fsm.parts.unreadable ? DUST_IO : DUST_CORRUPT; /* there is nothing to wait for */
+        err_add(&e, ", and there is no other member to fetch it from. %sdust_recover() saves what can be",
+            e.code == DUST_IO ? "Open it again when the disk is well; or " : "");
         stop_member(n, index, &e);
         return 0;
     }

@@ -30,7 +30,8 @@ static int old_page(struct assembly *a, uint32_t pgno, uint8_t *page, struct err
     rv = store_read(db->store, &a->snap, pgno, 0, db->page_size, page, database_read_base, db);
     if (damage_in(rv) != NULL) {
         database_found_damage(db, pgno, damage_in(rv));
-        return err_set(e, DUST_AGAIN, "page %u of the database is damaged", pgno);
+        a->unreadable = rv == -SQLITE_IOERR_CORRUPTFS;
+        return err_set(e, DUST_AGAIN, "page %u of the database %s", pgno, a->unreadable ? "cannot be read" : "is damaged");
     }
     if (rv == DUST_VOID) { /* the version was speculative, and another one took its place meanwhile */
         return err_set(e, rv, "another transaction took its place in the log; roll back and retry");

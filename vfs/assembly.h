@@ -15,6 +15,7 @@ struct assembly {
     struct snap snap;
     uint32_t n_pages; /* of the database afterwards */
     bool begun;
+    bool unreadable; /* after DUST_AGAIN: the page is not known to be wrong, the disk does not give it */
 };
 
 /* Begin with part 0, which is still to be added. `snap` holds the parent and is given over, on success only; the page

@@ -1,5 +1,6 @@
 """A sector of app.db that the disk does not give any more: noticed, named, fetched from another member."""
 import os
+import sqlite3
 import struct
 
 import pytest
@@ -26,10 +27,13 @@ class Disk:
         """The sector with this text. The number of its page."""
         with open(self.m.path, "rb") as f:
             at = max(f.read().index(text), 1)  # 0 is none
+        self.set_bad(at)
+        return at // 4096 + 1
+
+    def set_bad(self, at):
         with open(self.control, "r+b") as f:
             f.seek(BAD_AT)
             f.write(struct.pack("<q", at))
-        return at // 4096 + 1
 
     def is_bad(self):
         with open(self.control, "rb") as f:
@@ -121,3 +125,20 @@ def test_of_the_only_member(box):
     assert disk.is_bad()
     assert m.sql("SELECT x FROM other") == [("more",)]
     assert read(m, "two") is None
+
+
+def test_that_the_log_of_the_only_member_needs(box):
+    """It may be a cable: nobody is told that the database is damaged, and when the disk gives the sector again, all is there."""
+    (m,), disk = cluster(box, 0, n=1)
+    plain = sqlite3.connect(m.path, isolation_level=None)
+    plain.executescript("BEGIN; SELECT count(*) FROM t")  # keeps the next one out of app.db
+    m.sql("UPDATE t SET v = replace(v, 'row', 'new') WHERE id = 123")
+    m.kill9()
+    plain.close()
+    disk.lose(b"row 000123 ")
+    with pytest.raises(SqlError, match="cannot be read.*when the disk is well"):
+        m.restart()
+    m.kill9()
+    disk.set_bad(0)
+    m.restart()
+    assert m.one("SELECT id FROM t WHERE v LIKE 'new%'") == 123
