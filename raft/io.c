@@ -17,7 +17,7 @@
 #include "vfs/clock.h"
 
 #define RESERVED 16u
-#define HERE_BYTES ((size_t)128 << 10) /* the loop itself writes no more than that (log_do) */
+#define HERE_BYTES ((size_t)128 << 10) /* the loop itself writes no more than that (log_write) */
 #define STUCK_TICKS (10000u / TICK_MS)
 
 struct append_req {
@@ -150,6 +150,15 @@ static void count_append(struct node *n, const struct append_req *a, int status)
     times_add(&m->times[TIMING_LOG_WRITE], clock_us() - a->begun_us);
 }
 
+/* How far the log is agreed on, now that it is stored here up to `index`: others may have been faster, or there are none. */
+static raft_index agreed_with(const struct node *n, raft_index index)
+{
+    const struct raft *r = &n->raft;
+    bool alone = node_is_leader(n) && r->configuration.n == 1 && r->configuration_uncommitted_index == 0;
+
+    return alone && inside_term(r, index) == r->current_term ? index : r->commit_index;
+}
+
 static void on_append(struct storage_append *storage, int status)
 {
     struct append_req *a = (struct append_req *)storage; /* its first member */
@@ -157,8 +166,7 @@ static void on_append(struct storage_append *storage, int status)
 
     count_append(n, a, status);
     if (status == 0) {
-        /* Before anybody is told; and the others may have been faster, and have agreed. */
-        promise_stored(&n->promise, a->last_index, n->raft.commit_index);
+        promise_stored(&n->promise, a->last_index, agreed_with(n, a->last_index)); /* before anybody is told */
     } else if (!n->stopping) {
         n->io.write_code = code_of_raft(status) == DUST_FULL ? DUST_FULL : DUST_IO;
     }
@@ -326,10 +334,9 @@ void io_tick(struct node *n)
 bool io_write(struct node *n)
 {
     struct append_req *a = n->io.delayed, *next;
-    bool lone = a != NULL && a->delayed == NULL && a->bytes <= HERE_BYTES;
-    bool done = false;
+    size_t bytes = 0;
 
-    if (!n->running || n->stopping) {
+    if (a == NULL || !n->running || n->stopping) {
         return false; /* they are given back as cancelled */
     }
     n->io.delayed = NULL;
@@ -341,12 +348,10 @@ bool io_write(struct node *n)
             continue;
         }
         a->storage.done = on_append;
-        done = storage_append(n->io.storage, &a->storage, a->entries, a->n_entries, lone);
+        bytes += a->bytes;
+        storage_append(n->io.storage, &a->storage, a->entries, a->n_entries);
     }
-    if (done) {
-        storage_look(n->io.storage);
-    }
-    return done;
+    return storage_write(n->io.storage, bytes <= HERE_BYTES);
 }
 
 static void on_put(struct raft_io_snapshot_put *req, int status)

@@ -6,8 +6,8 @@
  * meanwhile is in the next. All of an operation is done when the batch that its last entry is in is durable.
  *
  * Who writes what: whoever has `writing` set, under the mutex, writes batches: the log's own thread, for all that it finds
- * queued; or the loop itself, for one operation that it hands over while nothing is being written. The latter spares a
- * lone transaction two wake-ups, of the thread and of the loop, and keeps the loop from all else meanwhile: so it is for
+ * queued; or the loop itself, for what it hands over while that thread has nothing to do. The latter spares
+ * two wake-ups, of the thread and of the loop, and keeps the loop from all else meanwhile: so it is for
  * disks whose flushes have been quick. Files are made and removed by whoever calls log_tend. All meet under the mutex,
  * which is held over no system call but the condition's, and the last wake.
  *
@@ -368,6 +368,7 @@ static void write_queued(struct log *l)
 
     l->queue = NULL;
     l->queue_tail = &l->queue;
+    l->called = false;
     l->writing = true;
     pthread_mutex_unlock(&l->mutex);
     write_all(l, ops);
@@ -381,7 +382,7 @@ static void *run(void *arg)
 
     pthread_mutex_lock(&l->mutex);
     while (!l->stop) {
-        if (l->queue != NULL && !l->writing) {
+        if (l->called && !l->writing) {
             write_queued(l);
         } else {
             pthread_cond_wait(&l->cond, &l->mutex);
@@ -487,18 +488,25 @@ int log_begin(
     return rv;
 }
 
-bool log_do(struct log *l, struct log_op *op, bool here)
+void log_add(struct log *l, struct log_op *op)
 {
     op->next = NULL;
     pthread_mutex_lock(&l->mutex);
-    here = here && l->begun && !l->stop && !l->writing && l->queue == NULL && l->flush_us <= QUICK_US;
     *l->queue_tail = op;
     l->queue_tail = &op->next;
+    pthread_mutex_unlock(&l->mutex);
+}
+
+bool log_write(struct log *l, bool here)
+{
+    pthread_mutex_lock(&l->mutex);
+    here = here && l->begun && !l->stop && !l->writing && l->queue != NULL && !l->called && l->flush_us <= QUICK_US;
     if (here) {
         l->here = true;
         write_queued(l); /* nobody is told after it: only this thread queues, so that nothing has come meanwhile */
         l->here = false;
-    } else {
+    } else if (l->queue != NULL) {
+        l->called = true;
         pthread_cond_signal(&l->cond);
     }
     pthread_mutex_unlock(&l->mutex);

@@ -3,7 +3,7 @@
  * What is handed over while a write is under way goes into the next one: with many writers many entries share a flush.
  * The model, its states and what may go wrong stand in log.c; how the files are read, in log_load.c.
  *
- * log_open, log_load, log_start, log_do, log_done, log_release, log_stop and log_close on one thread (the member's loop);
+ * log_open, log_load, log_start, log_add, log_write, log_done, log_release, log_stop and log_close on one thread (the member's loop);
  * log_tend on any other, one at a time, not during log_close. */
 #ifndef DUST_RAFT_LOG_H
 #define DUST_RAFT_LOG_H
@@ -62,10 +62,12 @@ void log_measure(struct log *l, struct times *flushes);
  * DUST_NOMEM. */
 int log_start(struct log *l, uint64_t life, void (*wake)(void *), void *ctx, struct err *e);
 
-/* Put it on disk, behind what was handed over before. After one that failed all fail. here: by this thread, before this
- * returns, if nothing is being written, and writes have been quick lately (a millisecond). True: so it was, and wake is
- * not called: log_done has it. */
-bool log_do(struct log *l, struct log_op *op, bool here);
+/* Hand it over, to be behind what was before. After one that failed all fail. */
+void log_add(struct log *l, struct log_op *op);
+
+/* Put on disk what has been handed over, together. here: by this thread, before this returns, if the log's own has nothing to do,
+ * and writes have been quick lately (a millisecond). True: so it was, and wake is not called: log_done has them. */
+bool log_write(struct log *l, bool here);
 
 /* Those that are done, in order, or NULL. Each has its status. */
 struct log_op *log_done(struct log *l);

@@ -61,6 +61,7 @@ struct log {
     struct log_op *queue, **queue_tail, *done, **done_tail;
     uint64_t floor;
     bool here;    /* the loop writes, and looks for itself what is done */
+    bool called; /* the thread is to write what is queued */
     bool writing; /* whoever has set it has key, seq, anew, buf, flush_us and files.current to itself */
     bool stop, stopped;
     struct err failure;

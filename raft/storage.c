@@ -210,11 +210,12 @@ static void end_install(struct storage *s, bool stored)
 
         next = op->next;
         if (stored) {
-            log_do(s->log, op, false);
+            log_add(s->log, op);
         } else {
             a->done(a, RAFT_IOERR);
         }
     }
+    log_write(s->log, false);
 }
 
 static void put_done(uv_work_t *work, int status)
@@ -253,7 +254,7 @@ void storage_put(struct storage *s, unsigned trailing, struct raft_io_snapshot_p
 
 /* ---- the log ---- */
 
-void storage_look(struct storage *s)
+static void give_back(struct storage *s)
 {
     struct log_op *op = log_done(s->log), *next;
 
@@ -275,7 +276,7 @@ void storage_look(struct storage *s)
 
 static void on_bell(void *ctx)
 {
-    storage_look(ctx);
+    give_back(ctx);
 }
 
 static void wake_loop(void *ctx)
@@ -285,8 +286,7 @@ static void wake_loop(void *ctx)
     bell_ring(&s->bell);
 }
 
-bool storage_append(
-    struct storage *s, struct storage_append *a, const struct raft_entry *entries, unsigned n, bool here)
+void storage_append(struct storage *s, struct storage_append *a, const struct raft_entry *entries, unsigned n)
 {
     a->op = (struct log_op){.index = s->next, .entries = entries, .n = n, .anew = s->anew};
     s->next += n;
@@ -294,9 +294,18 @@ bool storage_append(
     if (s->installing) {
         *s->held_tail = &a->op;
         s->held_tail = &a->op.next;
+    } else {
+        log_add(s->log, &a->op);
+    }
+}
+
+bool storage_write(struct storage *s, bool here)
+{
+    if (!log_write(s->log, here)) {
         return false;
     }
-    return log_do(s->log, &a->op, here);
+    give_back(s);
+    return true;
 }
 
 void storage_truncate(struct storage *s, raft_index index)

@@ -112,6 +112,12 @@ static inline struct raft_entry entry_of(uint64_t index, uint64_t term, size_t s
     return e;
 }
 
+static inline bool write_op(struct log_op *op, bool by_this_thread)
+{
+    log_add(l, op);
+    return log_write(l, by_this_thread);
+}
+
 static inline int append_some(uint64_t index, uint64_t term, unsigned n, size_t size, bool anew)
 {
     struct raft_entry *entries = calloc(n, sizeof *entries);
@@ -120,7 +126,7 @@ static inline int append_some(uint64_t index, uint64_t term, unsigned n, size_t 
     for (unsigned i = 0; i < n; i++) {
         entries[i] = entry_of(index + i, term, size);
     }
-    waited = log_do(l, &op, here);
+    waited = write_op(&op, here);
     assert_ptr_equal(wait_done(), &op);
     for (unsigned i = 0; i < n; i++) {
         free(entries[i].buf.base);

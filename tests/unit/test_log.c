@@ -79,7 +79,7 @@ static void test_many_at_once(void **state)
     for (i = 0; i < N; i++) {
         entries[i] = entry_of(i + 1, 1, 100);
         ops[i] = (struct log_op){.index = i + 1, .entries = &entries[i], .n = 1};
-        log_do(l, &ops[i], false);
+        write_op(&ops[i], false);
     }
     while (seen < N) {
         for (done = wait_done(); done != NULL; done = done->next) {
@@ -95,7 +95,30 @@ static void test_many_at_once(void **state)
     }
 }
 
-/* Written by whoever hands it over: done before log_do returns; but not by a thread that would have to wait for the one of
+static void test_added_together_are_one_block(void **state)
+{
+    enum { N = 10 };
+    struct raft_entry entries[N];
+    struct log_op ops[N];
+
+    (void)state;
+    open_log(0, 0);
+    for (unsigned i = 0; i < N; i++) {
+        entries[i] = entry_of(i + 1, 1, 100);
+        ops[i] = (struct log_op){.index = i + 1, .entries = &entries[i], .n = 1};
+        log_add(l, &ops[i]);
+    }
+    log_write(l, false);
+    assert_ptr_equal(wait_done(), &ops[0]);
+    assert_int_equal(log_disk_bytes(l), BATCH_BLOCK);
+    open_log(0, 0);
+    has(1, N, 1, 100);
+    for (unsigned i = 0; i < N; i++) {
+        free(entries[i].buf.base);
+    }
+}
+
+/* Written by whoever hands it over: done before log_write returns; but not by a thread that would have to wait for the one of
  * the log, or for a disk that has been slow. In order in any case. */
 static void test_here(void **state)
 {
@@ -112,12 +135,12 @@ static void test_here(void **state)
     open_log(0, 0);
     for (unsigned i = 0; i < 10; i++) {
         l->flush_us = 0;
-        assert_true(log_do(l, &ops[i], true));
+        assert_true(write_op(&ops[i], true));
         assert_ptr_equal(log_done(l), &ops[seen++]);
     }
     l->flush_us = 2000;
     for (unsigned i = 10; i < N; i++) {
-        log_do(l, &ops[i], i % 3 != 0);
+        write_op(&ops[i], i % 3 != 0);
     }
     while (seen < N) {
         for (const struct log_op *done = wait_done(); done != NULL; done = done->next) {
@@ -377,7 +400,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(test_empty), TEST(test_it_cannot_be_told), TEST(test_written_and_read), TEST(test_begun),
-        TEST(test_many_at_once), TEST(test_here), TEST(test_slow_disk), TEST(test_over_files), TEST(test_too_large),
+        TEST(test_many_at_once), TEST(test_added_together_are_one_block),
+        TEST(test_here), TEST(test_slow_disk), TEST(test_over_files), TEST(test_too_large),
         TEST(test_cut), TEST(test_cut_over_files), TEST(test_cut_and_beginning_gone), TEST(test_many_batches),
         TEST(test_descriptors), TEST(test_anew), TEST(test_files_used_again), TEST(test_files_are_removed),
     };

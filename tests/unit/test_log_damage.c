@@ -85,7 +85,7 @@ static void test_lookalike(void **state)
     b.size = (uint32_t)batch_put(inner + BATCH_BLOCK - BATCH_HEAD - BATCH_ENTRY_HEAD, BATCH_HEAD, &fake);
     batch_seal(inner + BATCH_BLOCK - BATCH_HEAD - BATCH_ENTRY_HEAD, &b, guess);
     e.buf = (struct raft_buffer){.base = inner, .len = 3 * BATCH_BLOCK};
-    log_do(l, &op, false);
+    write_op(&op, false);
     assert_int_equal(wait_done()->status, DUST_OK);
     log_close(l);
     l = NULL;
@@ -112,7 +112,7 @@ static void write_fails(void)
     for (unsigned i = 0; i < 3; i++) {
         entries[i] = entry_of(4 + i, 1, 10);
         ops[i] = (struct log_op){.index = 4 + i, .entries = &entries[i], .n = 1};
-        log_do(l, &ops[i], here);
+        write_op(&ops[i], here);
     }
     while (failed < 3) {
         for (done = wait_done(); done != NULL; done = done->next) {
@@ -254,7 +254,7 @@ static void test_stopped(void **state)
     open_log(0, 0);
     for (unsigned i = 0; i < N; i++) {
         ops[i] = (struct log_op){.index = i + 1, .entries = &e, .n = 1};
-        log_do(l, &ops[i], false);
+        write_op(&ops[i], false);
     }
     log_stop(l);
     while (!log_stopped(l)) {
