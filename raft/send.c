@@ -13,6 +13,7 @@
 #define PART_BYTES ((size_t)1 << 20)
 #define NOTICE_DELAY_MS 2
 #define QUIET_MS 5u /* without a commit end a row of them */
+#define STALL_MS 50u /* … however long it was */
 #define MANY 64u    /* in a row: only then it pays to let somebody hear of several together */
 #define RESERVED 256u /* messages of a turn of the loop while there is no memory */
 
@@ -172,6 +173,17 @@ static bool is_waiting(const struct node *n, raft_id id)
 static bool is_busy(const struct node *n)
 {
     return n->io.row >= MANY && node_now(n) - n->io.moved_ms < QUIET_MS;
+}
+
+/* So many more have been agreed on. A long row outlasts a short pause: that is a slow flush, and not the writer's doing. */
+static uint64_t row_now(const struct node *n, uint64_t more)
+{
+    uint64_t pause_ms = node_now(n) - n->io.moved_ms;
+
+    if (pause_ms < QUIET_MS) {
+        return n->io.row + more;
+    }
+    return pause_ms < STALL_MS ? n->io.row / 2 : 0;
 }
 
 /* A commit needs a majority, and the quickest make it. The others need not hear of each entry at once: several together
@@ -389,7 +401,7 @@ void send_commit(struct node *n, bool everybody)
     find_prompt(n);
     awaited = allot_awaited(n);
     if (n->io.moved != r->commit_index) {
-        n->io.row = node_now(n) - n->io.moved_ms < QUIET_MS ? n->io.row + (r->commit_index - n->io.moved) : 0;
+        n->io.row = row_now(n, r->commit_index - n->io.moved);
         n->io.news = is_busy(n) ? n->io.news : r->commit_index;
         n->io.moved = r->commit_index;
         n->io.moved_ms = node_now(n);
