@@ -4,7 +4,10 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "vfs/clock.h"
 #include "vfs/fd.h"
+
+#define LOOKS_PER_US 64u /* at most: a clock may be coarse */
 
 int bell_open(struct bell *b, void (*rung)(void *ctx), void *ctx, struct err *e)
 {
@@ -44,7 +47,28 @@ int bell_listen(struct bell *b, uv_loop_t *loop, struct err *e)
 
 void bell_ring(struct bell *b)
 {
-    eventfd_write(b->fd, 1);
+    if (!atomic_exchange(&b->awaited, false)) {
+        eventfd_write(b->fd, 1);
+    }
+}
+
+bool bell_await(struct bell *b, uint32_t us)
+{
+    uint64_t until_us = clock_us() + us, looks = (uint64_t)us * LOOKS_PER_US;
+
+    if (b->rests != 0) {
+        b->rests--;
+        return false;
+    }
+    atomic_store(&b->awaited, true);
+    while (atomic_load(&b->awaited) && clock_us() < until_us && looks-- != 0) {
+    }
+    if (atomic_exchange(&b->awaited, false)) {
+        b->rests = BELL_RESTS;
+        return false;
+    }
+    b->rung(b->ctx);
+    return true;
 }
 
 void bell_close(struct bell *b)

@@ -8,15 +8,21 @@
 #ifndef DUST_RAFT_BELL_H
 #define DUST_RAFT_BELL_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
+#include <stdint.h>
 #include <uv.h>
 
 #include "vfs/err.h"
+
+#define BELL_RESTS 32u
 
 struct bell { /* zeroed: closed */
     uv_poll_t poll;
     bool open;
     int fd;
+    atomic_bool awaited; /* whoever clears it, the loop or one that rings, has settled how that ring is heard */
+    unsigned rests;      /* so many times bell_await does nothing */
     void (*rung)(void *ctx);
     void *ctx;
 };
@@ -35,6 +41,11 @@ static inline uv_handle_t *bell_handle(struct bell *b)
 
 /* Any thread, while it is open. Never waits. */
 void bell_ring(struct bell *b);
+
+/* Wait for the next ring without sleeping, for so many microseconds at most: that spares both sides a wake-up. True: it has come,
+ * and rung(ctx) was called. After a wait in vain (who was to ring may want this very processor) the next BELL_RESTS are none. On
+ * the loop's thread. */
+bool bell_await(struct bell *b, uint32_t us);
 
 /* When its handle is closed, and nobody rings any more. Closed is fine. */
 void bell_close(struct bell *b);

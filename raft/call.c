@@ -7,6 +7,7 @@
 #include "vfs/clock.h"
 
 #define GRACE_MS 5000u /* the loop answers every call at its deadline at the latest; the rest is for one that is busy */
+#define AWAIT_US 150u  /* for a writer to wake up and make a small transaction */
 
 /* The loop is in want of the mutex as soon as it is woken. */
 static void unlock(struct node *n, bool wake)
@@ -43,8 +44,10 @@ void node_post(struct node *n, struct job *job)
 
 void node_post_grouped(struct node *n, struct job *job, size_t bytes)
 {
+    unsigned queued = turn_queued(&n->db->turn);
+
     pthread_mutex_lock(&n->mutex);
-    post(n, job, group_add(&n->group, bytes, clock_us()));
+    post(n, job, group_add(&n->group, bytes, queued, clock_us()));
 }
 
 void node_hurry(void *node)
@@ -60,21 +63,34 @@ static void on_gather(uv_timer_t *timer)
     (void)timer; /* node_look_at_group is called before the loop sleeps again */
 }
 
-void node_look_at_group(struct node *n)
+void node_look_at_group(struct node *n, bool at_once)
 {
     bool due, watched;
 
     pthread_mutex_lock(&n->mutex);
     due = group_look(&n->group, clock_us());
     watched = n->group.watched;
-    pthread_mutex_unlock(&n->mutex);
+    unlock(n, due && !at_once);
     watched = turn_watch_lobby(&n->db->turn) || watched;
     if (watched && !uv_is_active((uv_handle_t *)&n->gather)) {
         uv_timer_start(&n->gather, on_gather, GROUP_LOOK_MS, 0);
     }
-    if (due) {
+    if (due && at_once) {
         node_run_jobs(n);
     }
+}
+
+bool node_await_writer(struct node *n)
+{
+    bool soon;
+
+    if (!node_is_leader(n) || n->raft.configuration.n != 1) {
+        return false;
+    }
+    pthread_mutex_lock(&n->mutex);
+    soon = group_is_lone(&n->group) && !n->signalled;
+    pthread_mutex_unlock(&n->mutex);
+    return soon && bell_await(&n->bell, AWAIT_US);
 }
 
 void node_wake(struct node *n)

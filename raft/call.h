@@ -46,8 +46,13 @@ void node_post_grouped(struct node *n, struct job *job, size_t bytes);
 /* Those that do are to leave now (replicator.hurry). Any thread. */
 void node_hurry(void *node);
 
-/* Before the loop sleeps: run the jobs if a group is due, and see to it that none waits for long. Loop thread. */
-void node_look_at_group(struct node *n);
+/* Before the loop sleeps: if a group is due, run the jobs, `at_once` or in its next turn; and see to it that none waits for long.
+ * Loop thread. */
+void node_look_at_group(struct node *n, bool at_once);
+
+/* Before the loop of an only member sleeps: stay awake for a moment if its lone writer is about to come back. With no network on
+ * the way, that wake-up is a tenth of a commit. True: jobs have come, and were run. Loop thread. */
+bool node_await_writer(struct node *n);
 
 /* Let the loop look around (see on_prepare in node.c). Any thread. */
 void node_wake(struct node *n);

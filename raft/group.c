@@ -13,15 +13,18 @@ static bool is_full(const struct group *g)
 
 static bool is_due(const struct group *g, uint64_t now_us)
 {
-    return g->held != 0 && (g->held == writers(g) || is_full(g) || now_us >= g->held_us + GROUP_WAIT_US);
+    return g->held != 0 && (g->held == writers(g) || is_full(g) || now_us >= g->held_us + GROUP_HOLD_US);
 }
 
-bool group_add(struct group *g, size_t bytes, uint64_t now_us)
+bool group_add(struct group *g, size_t bytes, unsigned queued, uint64_t now_us)
 {
     g->held_us = g->held == 0 ? now_us : g->held_us;
     g->held++;
     g->held_bytes += bytes;
     g->away -= g->away != 0;
+    if (queued >= GROUP_FULL_MIN && queued > g->away) {
+        g->away = queued;
+    }
     g->moved_us = now_us;
     return !g->watched || is_due(g, now_us);
 }
@@ -38,6 +41,11 @@ void group_answered(struct group *g, unsigned count, unsigned eager, uint64_t no
     g->in_flight -= count;
     g->away += eager;
     g->moved_us = now_us;
+}
+
+bool group_is_lone(const struct group *g)
+{
+    return g->away == 1 && writers(g) == 1;
 }
 
 bool group_look(struct group *g, uint64_t now_us)

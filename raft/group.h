@@ -3,10 +3,11 @@
  * Whatever leaves costs a wake-up of the loop, messages and flushes, as much for one transaction as for fifty, and several
  * times what it costs to make one. So a transaction that has been staged stays among the loop's jobs, and the loop sleeps on,
  * while company is to be expected:
- *   - while earlier ones are in flight (as in RFC 896); or
- *   - while eager writers are away: those that have just been answered, and have lately come back at once (vfs/pace.h).
- * Not for longer than GROUP_WAIT_US and the loop's next look, and not when the group is full. Many writers make two groups, so
- * that one is being made while the other is in flight. A lone writer never waits.
+ *   - while earlier ones are in flight (as in RFC 896);
+ *   - while eager writers are away: those that have just been answered, and have lately come back at once (vfs/pace.h); or
+ *   - while many wait for the turn, which count as away.
+ * Not when the group is full, or its first one has waited for GROUP_HOLD_US, or the loop sees that none has come for GROUP_WAIT_US.
+ * Many writers make two groups, so that one is being made while the other is in flight. A lone writer never waits.
  *
  *   staged ──group_add──▶ held ──group_leave──▶ in flight ──group_answered──▶ away, if it is eager ──group_add──▶ …
  *
@@ -26,7 +27,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define GROUP_WAIT_US 1000u
+#define GROUP_WAIT_US 1000u /* for the next one */
+#define GROUP_HOLD_US 4000u /* … and for all of them */
 #define GROUP_LOOK_MS 1u
 #define GROUP_FULL_MIN 8u  /* transactions: fewer writers are better off as one group than as two */
 #define GROUP_FULL_MAX 32u /* … while nothing is in flight; else up to half of all */
@@ -40,14 +42,17 @@ struct group { /* begins as zeros */
     bool watched;
 };
 
-/* A transaction of so many bytes has been staged. True: the loop is to be woken. */
-bool group_add(struct group *g, size_t bytes, uint64_t now_us);
+/* A transaction of so many bytes has been staged, and so many writers wait for the turn. True: the loop is to be woken. */
+bool group_add(struct group *g, size_t bytes, unsigned queued, uint64_t now_us);
 
 /* The loop takes all that is held. */
 void group_leave(struct group *g);
 
 /* So many of those in flight have their outcome, and so many of their writers are eager. */
 void group_answered(struct group *g, unsigned count, unsigned eager, uint64_t now_us);
+
+/* Is there only one writer, which is eager, and away? */
+bool group_is_lone(const struct group *g);
 
 /* The loop is about to sleep. True: it is to take what is held now. It must look again within GROUP_LOOK_MS if `watched` is set
  * afterwards. */

@@ -22,6 +22,7 @@
 
 #define CLOSE_LIMIT_MS 3000u
 #define LOOP_RETRY_MS 300u
+#define UNPOLLED_US 2000u /* for so long one group after the other may keep the loop from its timers and sockets */
 #define DESCRIPTORS 24u /* libuv and nanomsg end the program if they have none when they are first used */
 
 /* ---- state ---- */
@@ -159,11 +160,14 @@ static void on_bell(void *ctx)
 static void on_prepare(uv_prepare_t *prepare)
 {
     struct node *n = prepare->data;
+    uint64_t begun_us = clock_us();
+    bool early;
 
     do {
+        early = clock_us() - begun_us < UNPOLLED_US;
         send_answer(n);
         submit_answer(n);
-        node_look_at_group(n);
+        node_look_at_group(n, early);
         watch(n);
         if (n->running && !n->stopping) {
             submit_look(n);
@@ -173,7 +177,7 @@ static void on_prepare(uv_prepare_t *prepare)
             send_commit(n, false);
         }
         node_run_deferred(n);
-    } while (io_write(n)); /* what was appended, nothing else has written before the loop sleeps */
+    } while (io_write(n) || (early && node_await_writer(n))); /* nothing else writes what was appended */
     send_answer(n);
 }
 

@@ -14,7 +14,8 @@
  *
  * Failure cases. Who was woken does not come for the turn, or a holder keeps it (perhaps waiting for one of these to return):
  * stuck after LOBBY_STILL_US, and as long again as it takes to wake all. A writer has woken by itself, and is
- * gone: its seat wakes nobody, or somebody in vain (wakeup.h), which is the first case.
+ * gone: its seat wakes nobody, or somebody in vain (wakeup.h), which is the first case. The whole machine stands still for a
+ * moment: that is not being stuck, so time counts from the first look after the last one left.
  *
  * Time is given, in microseconds. Under the turn's mutex. */
 #ifndef DUST_VFS_LOBBY_H
@@ -27,7 +28,7 @@
 #define LOBBY_SEATS 1024u
 #define LOBBY_CROWD 64u
 #define LOBBY_RUN 8u
-#define LOBBY_STILL_US 1000u
+#define LOBBY_STILL_US 700u
 #define LOBBY_WAKE_US 10u /* what it costs to wake one in vain */
 
 struct sleeper {
@@ -38,17 +39,18 @@ struct sleeper {
 struct lobby { /* begins as zeros */
     unsigned first, n;
     bool passed_over;  /* the last time */
-    uint64_t moved_us; /* when one last left, or the first one came */
+    bool moved;        /* one has left, or the first one has come, since it was last asked whether it is stuck */
+    uint64_t still_us; /* when it was, and that was so */
     const void *seats[LOBBY_SEATS]; /* a ring, of what is to be given to wakeup_call */
 };
 
 /* False: it is full, and the caller wakes this one. */
-static inline bool lobby_seat(struct lobby *l, struct sleeper who, uint64_t now_us)
+static inline bool lobby_seat(struct lobby *l, struct sleeper who)
 {
     if (l->n == LOBBY_SEATS) {
         return false;
     }
-    l->moved_us = l->n == 0 ? now_us : l->moved_us;
+    l->moved = l->moved || l->n == 0;
     if (l->n >= LOBBY_CROWD && who.commits % LOBBY_RUN != 0) {
         l->first = (l->first + LOBBY_SEATS - 1) % LOBBY_SEATS;
         l->seats[l->first] = who.call;
@@ -60,13 +62,13 @@ static inline bool lobby_seat(struct lobby *l, struct sleeper who, uint64_t now_
 }
 
 /* Who is at the front leaves. Somebody has to be there. */
-static inline const void *lobby_next(struct lobby *l, uint64_t now_us)
+static inline const void *lobby_next(struct lobby *l)
 {
     const void *call = l->seats[l->first];
 
     l->first = (l->first + 1) % LOBBY_SEATS;
     l->n--;
-    l->moved_us = now_us;
+    l->moved = true;
     return call;
 }
 
@@ -78,9 +80,11 @@ static inline bool lobby_is_due(struct lobby *l, bool free)
     return l->n != 0 && !l->passed_over;
 }
 
-static inline bool lobby_is_stuck(const struct lobby *l, uint64_t now_us)
+static inline bool lobby_is_stuck(struct lobby *l, uint64_t now_us)
 {
-    return l->n != 0 && now_us - l->moved_us >= LOBBY_STILL_US + l->n * LOBBY_WAKE_US;
+    l->still_us = l->moved ? now_us : l->still_us;
+    l->moved = false;
+    return l->n != 0 && now_us - l->still_us >= LOBBY_STILL_US + l->n * LOBBY_WAKE_US;
 }
 
 #endif

@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define PACE_QUICK_US 30u  /* what takes longer is better done beside other writers */
+#define PACE_QUICK_US 60u  /* what takes longer is better done beside other writers */
 #define PACE_PAUSE_US 500u
 #define PACE_SLOW_COST 2   /* of a return between the two */
 #define PACE_PAUSE_COST 64

@@ -52,14 +52,14 @@ static bool is_to_be_had(const struct turn *t)
 static void admit(struct turn *t)
 {
     if (lobby_is_due(&t->lobby, t->holder == NULL)) {
-        call_soon(t, lobby_next(&t->lobby, clock_us()));
+        call_soon(t, lobby_next(&t->lobby));
     }
 }
 
 static void empty_lobby(struct turn *t)
 {
     while (t->lobby.n != 0) {
-        call_soon(t, lobby_next(&t->lobby, 0));
+        call_soon(t, lobby_next(&t->lobby));
     }
 }
 
@@ -359,13 +359,11 @@ bool turn_is_open(struct turn *t)
 void turn_seat(struct turn *t, const struct sleeper *who, unsigned n)
 {
     unsigned seated = 0;
-    uint64_t now_us;
     bool first;
 
     pthread_mutex_lock(&t->mutex);
-    now_us = clock_us();
     first = t->lobby.n == 0; /* else one has been woken, and is on its way to the turn */
-    while (seated < n && is_to_be_had(t) && lobby_seat(&t->lobby, who[seated], now_us)) {
+    while (seated < n && is_to_be_had(t) && lobby_seat(&t->lobby, who[seated])) {
         seated++;
     }
     if (first && t->holder == NULL) {
@@ -388,6 +386,16 @@ bool turn_watch_lobby(struct turn *t)
     some = t->lobby.n != 0;
     unlock(t);
     return some;
+}
+
+unsigned turn_queued(struct turn *t)
+{
+    unsigned n;
+
+    pthread_mutex_lock(&t->mutex);
+    n = is_to_be_had(t) ? t->n_waiting + t->lobby.n : 0;
+    unlock(t);
+    return n;
 }
 
 void turn_state(struct turn *t, unsigned *waiting, bool *held)

@@ -98,6 +98,9 @@ void turn_seat(struct turn *t, const struct sleeper *who, unsigned n);
 /* Wake them all if they are stuck. True: some are left, and this is to be called again in a millisecond, or the gate shut. */
 bool turn_watch_lobby(struct turn *t);
 
+/* How many will have it without more ado, from the queue and the lobby. */
+unsigned turn_queued(struct turn *t);
+
 /* How many wait, and does anybody hold it. */
 void turn_state(struct turn *t, unsigned *waiting, bool *held);
 

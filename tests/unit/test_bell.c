@@ -5,6 +5,9 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include <pthread.h>
+#include <sys/eventfd.h>
+
 #include "raft/bell.h"
 
 struct ear {
@@ -46,10 +49,43 @@ static void rings_are_heard_once_by_the_next_loop(void **state)
     bell_close(&ear.bell);
 }
 
+static void *ring_when_awaited(void *bell)
+{
+    struct bell *b = bell;
+
+    while (!atomic_load(&b->awaited)) {
+    }
+    bell_ring(b);
+    return NULL;
+}
+
+static void a_ring_is_heard_by_who_awaits_it_or_else_by_the_loop(void **state)
+{
+    struct ear ear = {.heard = 1};
+    pthread_t thread;
+    eventfd_t rings;
+
+    (void)state;
+    assert_int_equal(bell_open(&ear.bell, on_rung, &ear, NULL), DUST_OK);
+    assert_false(bell_await(&ear.bell, 10));
+    bell_ring(&ear.bell);
+    assert_int_equal(eventfd_read(ear.bell.fd, &rings), 0);
+    assert_int_equal(pthread_create(&thread, NULL, ring_when_awaited, &ear.bell), 0);
+    for (unsigned i = 0; i < BELL_RESTS; i++) {
+        assert_false(bell_await(&ear.bell, 60000000));
+    }
+    assert_true(bell_await(&ear.bell, 60000000));
+    pthread_join(thread, NULL);
+    assert_int_equal(ear.heard, 2);
+    assert_int_equal(eventfd_read(ear.bell.fd, &rings), -1);
+    bell_close(&ear.bell);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rings_are_heard_once_by_the_next_loop),
+        cmocka_unit_test(a_ring_is_heard_by_who_awaits_it_or_else_by_the_loop),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

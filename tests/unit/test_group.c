@@ -25,7 +25,7 @@ static unsigned next_group(struct group *g)
 {
     unsigned n = 1;
 
-    while (!group_add(g, SMALL, NOW)) {
+    while (!group_add(g, SMALL, 0, NOW)) {
         n++;
     }
     group_leave(g);
@@ -67,7 +67,7 @@ static void a_large_one_leaves_at_once(void **state)
     struct group g = answered(5);
 
     (void)state;
-    assert_true(group_add(&g, GROUP_FULL_BYTES, NOW));
+    assert_true(group_add(&g, GROUP_FULL_BYTES, 0, NOW));
 }
 
 static void others_wait_only_for_what_is_in_flight(void **state)
@@ -76,7 +76,7 @@ static void others_wait_only_for_what_is_in_flight(void **state)
 
     (void)state;
     assert_int_equal(next_group(&g), 2);
-    assert_false(group_add(&g, SMALL, NOW));
+    assert_false(group_add(&g, SMALL, 0, NOW));
     group_answered(&g, 2, 0, NOW);
     assert_true(group_look(&g, NOW));
 }
@@ -86,14 +86,14 @@ static void who_does_not_come_back_is_waited_for_once(void **state)
     struct group g = answered(2);
 
     (void)state;
-    assert_false(group_add(&g, SMALL, NOW));
+    assert_false(group_add(&g, SMALL, 0, NOW));
     assert_false(group_look(&g, NOW + GROUP_WAIT_US - 1));
     assert_true(g.watched);
     assert_true(group_look(&g, NOW + GROUP_WAIT_US));
     group_leave(&g);
     group_answered(&g, 1, 1, NOW + GROUP_WAIT_US);
     assert_false(group_look(&g, NOW + GROUP_WAIT_US));
-    assert_true(group_add(&g, SMALL, NOW + GROUP_WAIT_US));
+    assert_true(group_add(&g, SMALL, 0, NOW + GROUP_WAIT_US));
 }
 
 static void a_trickle_does_not_hold_the_first_one(void **state)
@@ -101,9 +101,22 @@ static void a_trickle_does_not_hold_the_first_one(void **state)
     struct group g = answered(7);
 
     (void)state;
-    assert_false(group_add(&g, SMALL, NOW));
-    assert_false(group_add(&g, SMALL, NOW + GROUP_WAIT_US / 2));
-    assert_true(group_add(&g, SMALL, NOW + GROUP_WAIT_US));
+    for (unsigned us = 0; us < GROUP_HOLD_US; us += GROUP_WAIT_US - 1) {
+        assert_false(group_look(&g, NOW + us));
+        assert_false(group_add(&g, SMALL, 0, NOW + us));
+    }
+    assert_true(group_add(&g, SMALL, 0, NOW + GROUP_HOLD_US));
+}
+
+static void a_long_queue_for_the_turn_is_company(void **state)
+{
+    struct group few = answered(2), many = answered(2);
+
+    (void)state;
+    assert_false(group_add(&few, SMALL, GROUP_FULL_MIN - 1, NOW));
+    assert_int_equal(next_group(&few), 1);
+    assert_false(group_add(&many, SMALL, 39, NOW));
+    assert_int_equal(next_group(&many), 19);
 }
 
 static void without_answers_the_loop_rests_and_is_woken(void **state)
@@ -114,7 +127,7 @@ static void without_answers_the_loop_rests_and_is_woken(void **state)
     next_group(&g);
     assert_false(group_look(&g, NOW + GROUP_WAIT_US));
     assert_false(g.watched);
-    assert_true(group_add(&g, SMALL, NOW + GROUP_WAIT_US));
+    assert_true(group_add(&g, SMALL, 0, NOW + GROUP_WAIT_US));
 }
 
 int main(void)
@@ -127,6 +140,7 @@ int main(void)
         cmocka_unit_test(others_wait_only_for_what_is_in_flight),
         cmocka_unit_test(who_does_not_come_back_is_waited_for_once),
         cmocka_unit_test(a_trickle_does_not_hold_the_first_one),
+        cmocka_unit_test(a_long_queue_for_the_turn_is_company),
         cmocka_unit_test(without_answers_the_loop_rests_and_is_woken),
     };
 

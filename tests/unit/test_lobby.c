@@ -50,14 +50,14 @@ static unsigned circulate(unsigned writers, unsigned commits[CROWD])
 
     for (unsigned i = 0; i < writers; i++) {
         commits[i] = 0;
-        assert_true(lobby_seat(&l, (struct sleeper){.call = &words[i]}, 0));
+        assert_true(lobby_seat(&l, (struct sleeper){.call = &words[i]}));
     }
     for (unsigned t = 0; t < 10 * LOBBY_RUN * writers; t++) {
-        ptrdiff_t i = (const struct wakeup *)lobby_next(&l, 0) - words;
+        ptrdiff_t i = (const struct wakeup *)lobby_next(&l) - words;
 
         longest = t - last[i] > longest ? t - last[i] : longest;
         last[i] = t;
-        assert_true(lobby_seat(&l, (struct sleeper){&words[i], ++commits[i]}, 0));
+        assert_true(lobby_seat(&l, (struct sleeper){&words[i], ++commits[i]}));
     }
     return longest;
 }
@@ -108,8 +108,9 @@ static void all_leave_when_nobody_comes_for_the_turn(void **state)
 {
     (void)state;
     open_with(3);
-    assert_false(lobby_is_stuck(&turn.lobby, turn.lobby.moved_us + LOBBY_STILL_US));
-    turn.lobby.moved_us -= LOBBY_STILL_US + 3 * LOBBY_WAKE_US;
+    assert_true(turn_watch_lobby(&turn)); /* however late the first look is */
+    assert_false(lobby_is_stuck(&turn.lobby, turn.lobby.still_us + LOBBY_STILL_US));
+    turn.lobby.still_us -= LOBBY_STILL_US + 3 * LOBBY_WAKE_US;
     assert_false(turn_watch_lobby(&turn));
     assert_int_equal(turn.lobby.n, 0);
     turn_deinit(&turn);
@@ -141,7 +142,7 @@ static void a_full_one_takes_no_more(void **state)
     open_with(1);
     seat(LOBBY_SEATS + 1);
     assert_int_equal(turn.lobby.n, LOBBY_SEATS);
-    assert_ptr_equal(lobby_next(&turn.lobby, 0), &words[1]);
+    assert_ptr_equal(lobby_next(&turn.lobby), &words[1]);
     turn_deinit(&turn);
 }
 
