@@ -6,6 +6,7 @@
 
 #define STAGED_PATIENCE 10u /* election timeouts */
 #define BEHIND_FACTOR 4u    /* likewise */
+#define IDLE_MS 10u         /* without a transaction from the holder */
 
 static uint64_t echo_of(const struct node *n, raft_id id)
 {
@@ -247,6 +248,20 @@ static bool somebody_else_wants(struct node *n)
     return false;
 }
 
+/* To hand the turn over empties the pipeline, for two commits' time. A few writers are better served by a short wait, crowds by
+ * fewer changes; but nobody by a holder that has nothing to write. */
+static uint64_t slice_ms(const struct node *n)
+{
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        const struct wish *w = &n->grant.wish[i];
+
+        if (alive(n, w) && w->id != n->grant.holder && w->wants && !w->crowded) {
+            return SLICE_MS;
+        }
+    }
+    return node_now(n) - n->submit.taken_ms < IDLE_MS ? SLICE_CROWDED_MS : SLICE_MS;
+}
+
 /* Has the holder had the turn for long enough? That counts from when it holds it. Before, it waits for what the one
  * before it has written last, which may take longer than a slice; that is agreed on here first. */
 static bool slice_is_over(struct node *n)
@@ -260,7 +275,7 @@ static bool slice_is_over(struct node *n)
             g->granted_ms = node_now(n);
         }
     }
-    return node_now(n) - g->granted_ms >= (g->taken ? SLICE_MS : n->raft.election_timeout);
+    return node_now(n) - g->granted_ms >= (g->taken ? slice_ms(n) : n->raft.election_timeout);
 }
 
 static bool holder_is_gone(struct node *n)
@@ -343,6 +358,7 @@ void allot_wish_received(struct node *n, raft_id from, const struct note *note)
         w->since = ++g->order;
     }
     w->wants = note->num[0] != 0;
+    w->crowded = note->num[0] + note->num[2] >= GROUP_FULL_MIN;
     if (note->num[3] != 0 && note->num[3] == g->last_number && from == g->holder) {
         if (!g->released) { /* (who could not even take it says so with each TURN_STATE: nothing moves for that) */
             g->recalled_ms = node_now(n);

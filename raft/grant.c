@@ -11,13 +11,13 @@
  *               and id1 index and version of the leader's last entry that took effect; num6 its clock; num7 so long ago
  *               it knew a majority in its term; id0 the leader's tail; data, every BEACON_MS: the roster
  *   TURN_WISH   member to leader, when something changes and in answer to each TURN_STATE:
- *               term; num0 wants the turn; num1 number of the grant it holds (0 none); num2 transactions in flight
+ *               term; num0 writers that wait for the turn; num1 number of the grant it holds (0 none); num2 transactions in flight
  *               or being made; num3 number of a grant given back; num4 its clock; num5 the leader's clock, as the last
  *               TURN_STATE of this term told it; num6 number of the last grant it has held, in any term; id0 its own head
  *
  * Leader:   free ──first who asked──▶ granted ──it holds it──▶ taken
  *           granted ──it could hold it for an election timeout, and does not; somebody else wants it──▶ recalled
- *           taken ──SLICE_MS are over, and somebody else wants it──▶ recalled ──given back──▶ free
+ *           taken ──its slice is over, and somebody else wants it──▶ recalled ──given back──▶ free
  *           granted, taken, recalled ──not heard from for an election timeout──▶ free
  * Member:   none ──TURN_STATE names it──▶ offered ──head is the leader's tail──▶ held (gate open)
  *           held ──recalled: gate shut──▶ the local holder has passed it on ──▶ none
@@ -40,15 +40,6 @@ void grant_poke(struct node *n)
     node_wake(n); /* grant_look runs before the loop sleeps again */
 }
 
-static void local_turn(struct node *n, bool *wants, unsigned *active, bool *held)
-{
-    unsigned waiting;
-
-    turn_state(&n->db->turn, &waiting, held);
-    *wants = waiting != 0;
-    *active = atomic_load(&n->submit.count) + *held;
-}
-
 void grant_say(struct node *n, uint64_t given_back)
 {
     struct grant *g = &n->grant;
@@ -56,23 +47,23 @@ void grant_say(struct node *n, uint64_t given_back)
     struct head_info head;
     const char *address;
     raft_id leader = node_leader(n, &address);
-    unsigned active;
-    bool wants, held;
+    unsigned waiting;
+    bool held;
 
     if (leader == 0) {
         return;
     }
-    local_turn(n, &wants, &active, &held);
+    turn_state(&n->db->turn, &waiting, &held);
     store_head(n->db->store, &head);
-    w.num[0] = wants;
+    w.num[0] = waiting;
     w.num[1] = g->number;
-    w.num[2] = active;
+    w.num[2] = atomic_load(&n->submit.count) + held;
     w.num[3] = given_back;
     w.num[4] = clock_boot_ms();
     w.num[5] = g->leader_clock_ms;
     w.num[6] = g->last_held;
     w.id[0] = head.id;
-    g->told_want = wants;
+    g->told_want = waiting != 0;
     if (leader == n->self.id) {
         allot_wish_received(n, leader, &w);
     } else {
@@ -239,14 +230,14 @@ void grant_leader_changed(struct node *n)
 void grant_look(struct node *n)
 {
     struct grant *g = &n->grant;
-    unsigned active;
-    bool wants, held;
+    unsigned waiting;
+    bool held;
 
     try_open(n);
     try_give_back(n);
     if (g->number == 0 || node_is_leader(n)) {
-        local_turn(n, &wants, &active, &held);
-        if (wants && !g->told_want && g->leader_ready) {
+        turn_state(&n->db->turn, &waiting, &held);
+        if (waiting != 0 && !g->told_want && g->leader_ready) {
             grant_say(n, 0);
         }
     }

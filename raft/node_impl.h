@@ -35,6 +35,7 @@
 #define RESEND_MS 300u
 #define RESEND_MAX_MS 5000u
 #define SLICE_MS 20u       /* how long a member keeps the turn when another one wants it */
+#define SLICE_CROWDED_MS 50u /* … if all that want it have many writers */
 #define GATHER_MS 1000u    /* how long a new leader waits to hear what is in flight */
 #define TURN_READY 1u      /* TURN_STATE: the leader takes transactions */
 #define TURN_RECALLED 2u   /* … it asks for the turn back */
@@ -147,6 +148,7 @@ struct submit {
 struct wish {
     raft_id id;
     bool wants;
+    bool crowded; /* it has many writers */
     unsigned active; /* transactions in flight */
     bool reported;   /* in this term */
     uint64_t since;  /* order of asking */
