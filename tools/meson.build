@@ -3,6 +3,7 @@
 worker = files('benchmark/worker.c')
 
 executable('bench-sqlite', worker, files('benchmark/sqlite.c'), dependencies: [sqlite3, threads])
+executable('bench-floor', worker, files('benchmark/floor.c'), dependencies: [nanomsg, threads])
 
 nghttp2 = dependency('libnghttp2', required: false)
 if nghttp2.found()

@@ -3,7 +3,7 @@
     tools/bench [--seconds S] [--reps N] [--dir FOLDER] [--json FILE] [--figures FOLDER] [--systems A,B] [GROUP ...]
 
 GROUP is one of those below, or `all`; without any, writers, placed and reads. Every cell of a group is measured with each
-system in turn, and that again and again, so that a machine that is busy for a while is so for all of them; what counts is the
+system in turn, and the whole group again and again, so that a machine that is busy for a while is so for all of them; what counts is the
 median, and beside it the least and the most. How much the groups load and memory load, and how long the group long takes, is
 said by BENCH_LOAD_MB, BENCH_MEMORY_MB and BENCH_LONG_S. Members, servers and clients share the machine, as they do in none that is
 used: what is compared is what they cost.
@@ -21,12 +21,13 @@ import aims
 import figures
 import path
 import single
-from systems import BUILD, Cost, Dqlite, Dust, Etcd, Failed, Plain, at_once, median, memory
+from systems import BUILD, Cost, Dqlite, Dust, Etcd, Failed, Floor, Plain, at_once, median, memory
 
 WARM_S = 0.5  # each system, before it is measured
 PLAIN = "plain WAL FULL"
 REPLICATED = ("dust 3", "etcd 3", "dqlite 3")
 EVERY = (PLAIN, "plain WAL NORMAL", "plain DELETE FULL", "dust 1", "dust 3", "dust 5", "etcd 3", "dqlite 3")
+WITH_FLOOR = EVERY + ("floor",)
 
 
 class Cell:
@@ -38,7 +39,7 @@ class Cell:
 
 def writers():
     for n in (1, 2, 8, 32, 64, 256):
-        yield Cell("insert, %d writer%s" % (n, "s" * (n > 1)), {0: "insert %d {s}" % n}, EVERY)
+        yield Cell("insert, %d writer%s" % (n, "s" * (n > 1)), {0: "insert %d {s}" % n}, EVERY if n > 1 else WITH_FLOOR)
 
 
 def placed():
@@ -108,7 +109,7 @@ def make(name, folder):
         return Plain(folder, *rest.split())
     if kind == "dust":
         return Dust(folder, int(rest))
-    return {"etcd": Etcd, "dqlite": Dqlite}[kind](folder)
+    return {"etcd": Etcd, "dqlite": Dqlite, "floor": Floor}[kind](folder)
 
 
 def there(name):
@@ -174,23 +175,30 @@ def show(say, cell, systems, found):
             say("    %d errors: %s" % (r["errors"], r["why"]))
 
 
+def progress(text):
+    if sys.stderr.isatty():
+        print(text, end="", file=sys.stderr, flush=True)
+
+
 def cells(group, names, opt, say, made):
     """A group's cells, with the systems that it has."""
     result = []
     say("%-36s %-17s %8s %17s %6s %9s %9s %9s %9s %8s %7s %6s %6s %6s" % (
         group, "", "a second", "least-most", "ratio", "us: 50%", "99%", "99.9%", "max", "CPU us", "disk kB", "flush", "net kB",
         "RSS MB"))
-    for cell in CELLS[group]():
-        systems = [s for s in cell.systems if s in names]
-        every = {s: [] for s in systems}
-        for _ in range(opt.reps):
-            for s in systems:
+    measured = [(cell, {s: [] for s in cell.systems if s in names}) for cell in CELLS[group]()]
+    for _ in range(opt.reps):
+        for cell, every in measured:
+            for s, results in every.items():
                 r = measure(made(s), cell, opt.seconds, next(MEASUREMENTS) << 40)
-                every[s].append(r)
+                results.append(r)
                 made(s).rows += r["rows"]
                 made(s).errors += r["errors"]
+            progress(".")
+    progress("\r\033[K")
+    for cell, every in measured:
         found = {s: summary(r) for s, r in every.items()}
-        show(say, cell, systems, found)
+        show(say, cell, list(found), found)
         result.append(dict(group=group, name=cell.name, systems=found))
     return result
 
@@ -200,14 +208,14 @@ def main():
     arg.add_argument("groups", nargs="*", metavar="GROUP", help="%s; %s; all" % (", ".join(CELLS), ", ".join(SINGLE)))
     arg.add_argument("--seconds", type=float, default=2, help="for one measurement")
     arg.add_argument("--reps", type=int, default=3, help="repetitions of each")
-    arg.add_argument("--systems", default=",".join(EVERY), help="those to measure, parted by commas: " + ", ".join(EVERY))
+    arg.add_argument("--systems", default=",".join(WITH_FLOOR), help="those to measure, parted by commas: " + ", ".join(WITH_FLOOR))
     arg.add_argument("--dir", help="folder (and so the disk) to work in")
     arg.add_argument("--json", help="file for all figures")
     arg.add_argument("--figures", help="folder for the drawings (SVG)")
     opt = arg.parse_args()
     groups = list(CELLS) + list(SINGLE) if opt.groups == ["all"] else opt.groups or list(USUAL)
     names = [s for s in opt.systems.split(",") if s]
-    for what, known in ((groups, list(CELLS) + list(SINGLE)), (names, EVERY)):
+    for what, known in ((groups, list(CELLS) + list(SINGLE)), (names, WITH_FLOOR)):
         for x in what:
             if x not in known:
                 arg.error("%s is none of %s" % (x, ", ".join(known)))
@@ -236,7 +244,7 @@ def main():
         aims.show(result, say)
         for name, system in systems.items():
             rows = system.count()
-            if len(set(rows)) != 1 or not system.rows <= rows[0] <= system.rows + system.errors * ROWS_MAX:
+            if rows and (len(set(rows)) != 1 or not system.rows <= rows[0] <= system.rows + system.errors * ROWS_MAX):
                 say("%s: %d rows acknowledged, there are %s" % (name, system.rows, rows))
                 good = False
         say("every row acknowledged is there, on every member; %.0f s" % (time.monotonic() - begun) if good else "ROWS DIFFER")

@@ -1,5 +1,5 @@
 /* A system that is measured, as one connection of a client sees it. The worker (worker.c) is linked with one of these: sqlite.c
- * (plain SQLite, and dust), etcd.c, dqlite.c.
+ * (plain SQLite, and dust), etcd.c, dqlite.c, floor.c.
  *
  * The data: two tables, or their equivalent. `foo(id INTEGER PRIMARY KEY, name TEXT)` is what is inserted into;
  * `p(id INTEGER PRIMARY KEY, name TEXT)` holds the keys 1 to job.keys, made before by whoever runs the worker, for reads,

@@ -195,6 +195,21 @@ class Dust(System):
                     (row.split("|") for row in self.order()[0].sql("SELECT name, value FROM dust_metrics")))
 
 
+class Floor(System):
+    """One round trip and one flush (floor.c)."""
+
+    def __init__(self, folder):
+        super().__init__("floor", folder)
+        a, b = address(), address()
+        release()
+        for role, own, other in (("lead", a, b), ("follow", b, a)):
+            self.workers.append(Worker("bench-floor", os.path.join(self.dir, role)))
+            self.workers[-1].sql("%s tcp://%s tcp://%s" % (role, own, other))
+
+    def count(self):
+        return None  # it keeps no rows
+
+
 class Etcd(System):
     """Three servers; the clients of each in a worker."""
 
