@@ -71,10 +71,10 @@ def draw(result, folder):
             ("updates", "update by key, ", "Updates by key a second, by number of writers", "updates.svg")):
         mine = [c for c in result if c["group"] == group and c["name"].startswith(prefix)]
         numbers = [int(c["name"][len(prefix):].split()[0]) for c in mine]
-        if len(mine) < 2 or not mine[0]["systems"]:
+        if len(mine) < 2 or not mine[-1]["systems"]:
             continue
         plot = Plot(title, numbers, "writers")
-        for name in mine[0]["systems"]:
+        for name in mine[-1]["systems"]:
             plot.add(name, [(n, min(c["systems"][name]["rates"]), c["systems"][name]["rate"], max(c["systems"][name]["rates"]))
                             for n, c in zip(numbers, mine)])
         with open(os.path.join(folder, file), "w") as f:
