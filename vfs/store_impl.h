@@ -110,7 +110,7 @@ struct store {
     uint32_t free_list;
     uint32_t n_free;
     uint32_t untrimmed[UNTRIMMED_MAX]; /* pages that have got a newer agreed node since they were trimmed: see trim.c */
-    uint32_t n_untrimmed;
+    uint32_t n_untrimmed, n_replaced;  /* … how many, and how many nodes */
     uint64_t next_seq;
     struct version *oldest, *newest; /* above the base */
     uint64_t n_versions;             /* of these */

@@ -15,7 +15,7 @@
  *
  * When it is looked for: when a version is agreed on, among the nodes of its pages. That takes a look at all slots, and a walk
  * past the speculative nodes, which with many writers are many; so while more versions follow, it is put off for up to
- * UNTRIMMED_MAX nodes.
+ * UNTRIMMED_MAX pages, and as many nodes or one for each writer.
  *
  * Freeing is part of a change of the generation; so is the moment when app.db takes over from a node. */
 #include <string.h>
@@ -129,19 +129,22 @@ void store_trim_replaced(struct store *s, struct version *v)
     struct held h;
 
     while (v->nodes != 0 && s->n_untrimmed < UNTRIMMED_MAX) {
-        s->untrimmed[s->n_untrimmed++] = next_page_of(s, v);
+        uint32_t pgno = next_page_of(s, v);
+
+        if (!is_among(pgno, s->untrimmed, s->n_untrimmed)) {
+            s->untrimmed[s->n_untrimmed++] = pgno;
+        }
+        s->n_replaced++;
     }
-    if (v->next != NULL && s->n_untrimmed < UNTRIMMED_MAX) {
+    if (v->next != NULL && s->n_untrimmed < UNTRIMMED_MAX && (s->n_replaced < UNTRIMMED_MAX || s->n_replaced < n_slots(s) / 2)) {
         return;
     }
     held_scan(s, &h);
     gen_open(s);
     for (uint32_t i = 0; i < s->n_untrimmed; i++) {
-        if (!is_among(s->untrimmed[i], s->untrimmed, i)) {
-            trim_page(s, s->untrimmed[i], &h);
-        }
+        trim_page(s, s->untrimmed[i], &h);
     }
-    s->n_untrimmed = 0;
+    s->n_untrimmed = s->n_replaced = 0;
     while (v->nodes != 0) {
         trim_page(s, next_page_of(s, v), &h);
     }
