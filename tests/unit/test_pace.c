@@ -44,12 +44,27 @@ static void nor_who_writes_in_short_bursts(void **state)
     assert_int_equal(eager_of(PACE_PAUSE_COST / 2, 1), 0);
 }
 
+static void the_first_pause_is_soon_forgotten(void **state)
+{
+    struct pace p = {0};
+
+    (void)state;
+    for (unsigned pauses = 1; pauses <= 2; pauses++) {
+        for (unsigned i = 0; i <= PACE_EAGER; i++) {
+            pace_returned(&p, 1);
+            pace_asked(&p, i == 0 ? 1 + PACE_PAUSE_US : 1);
+        }
+        assert_int_equal(pace_is_eager(&p), pauses == 1);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(who_seldom_pauses_is_eager),
         cmocka_unit_test(who_works_between_commits_is_not),
         cmocka_unit_test(nor_who_writes_in_short_bursts),
+        cmocka_unit_test(the_first_pause_is_soon_forgotten),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
