@@ -6,8 +6,11 @@
  * its election timeout for over, and campaigns: the voter with the lowest id at once, the others one after the other some
  * tens of milliseconds later, for all find out at the same time, and who campaigns at the same time splits the votes.
  *
- *   hearing ──no connection, and quiet──▶ lost ──when it is its turn──▶ candidate (libraft)
- *      ▲──────a connection, or a word──────┘
+ * Nearly the same time: who asks a moment before the others have found out is refused, and may be the only one whose log is long
+ * enough to win. So for an election timeout they go on asking, by turns.
+ *
+ *   hearing ──no connection, and quiet──▶ lost ──when it is its turn──▶ asking ──a majority would vote──▶ candidate (libraft)
+ *      ▲──────a connection, or a word──────┘                            └─▲ its next turn
  *
  * Nothing rests on when a member campaigns. Who is asked for a vote says yes only if its own election timeout is over, by
  * the same clock (guard_recv.c, leader_lost), and the first question is one that changes nothing (pre-vote): so a member
@@ -43,17 +46,30 @@ static bool is_lost(const struct node *n)
     return heard >= 0 && (uint64_t)heard >= lost_quiet_ms(n);
 }
 
-/* How many voters campaign before this one. */
-static unsigned rank(const struct node *n, raft_id leader)
+/* How long the turns of all voters below this id take. */
+static unsigned turns_ms(const struct node *n, raft_id id)
 {
+    raft_id leader = node_leader(n, NULL);
     unsigned before = 0;
 
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *s = &n->raft.configuration.servers[i];
 
-        before += s->role == RAFT_VOTER && s->id < n->self.id && s->id != leader;
+        before += s->role == RAFT_VOTER && s->id < id && s->id != leader;
     }
-    return before;
+    return before * n->raft.heartbeat_timeout / STAGGER;
+}
+
+static void ask_again(struct node *n)
+{
+    struct raft *r = &n->raft;
+    raft_time now = r->io->time(r->io);
+
+    if (r->state == RAFT_CANDIDATE && r->candidate_state.in_pre_vote && now < n->lost.ask_until_ms &&
+        now - r->election_timer_start >= n->lost.round_ms) {
+        r->candidate_state.randomized_election_timeout = n->lost.round_ms;
+        io_elapse(n);
+    }
 }
 
 void lost_tick(struct node *n)
@@ -61,14 +77,14 @@ void lost_tick(struct node *n)
     struct raft *r = &n->raft;
 
     if (!is_lost(n)) {
-        n->leader_lost = false;
+        n->lost.noticed = false;
+        ask_again(n);
         return;
     }
-    if (!n->leader_lost) {
-        unsigned later = rank(n, node_leader(n, NULL)) * r->heartbeat_timeout / STAGGER;
-
-        n->leader_lost = true;
-        r->follower_state.randomized_election_timeout = r->election_timeout + later;
+    if (!n->lost.noticed) {
+        n->lost = (struct lost){
+            .noticed = true, .round_ms = turns_ms(n, UINT64_MAX), .ask_until_ms = r->io->time(r->io) + r->election_timeout};
+        r->follower_state.randomized_election_timeout = r->election_timeout + turns_ms(n, n->self.id);
         r->election_timer_start = r->io->time(r->io) - r->election_timeout;
     }
     if (r->io->time(r->io) - r->election_timer_start >= r->follower_state.randomized_election_timeout) {

@@ -281,6 +281,13 @@ struct repair {
     uv_work_t work;
 };
 
+/* lost.c */
+struct lost {
+    bool noticed;           /* this member follows a leader whose process has ended */
+    unsigned round_ms;      /* from one of its turns to ask for votes to the next … */
+    raft_time ask_until_ms; /* … until then */
+};
+
 struct node {
     struct database *db;
     struct node_options opt;
@@ -332,7 +339,6 @@ struct node {
     raft_id seen_leader;
     raft_index seen_applied;
     uint64_t changed_ms; /* when state, term or leader last changed */
-    bool leader_lost;    /* lost.c */
     uint64_t ticks;
 
     struct peers *peers;
@@ -351,6 +357,7 @@ struct node {
     struct send_req *send_reserve;
     struct repair repair;
     struct away away;
+    struct lost lost;
     struct backlog backlog;
     struct vid noted; /* what `member` on disk says app.db is at, or was brought to */
 };

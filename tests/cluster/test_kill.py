@@ -259,8 +259,8 @@ def test_transfers_of_leadership_under_writes(box):
 
 
 @pytest.mark.sanitize
-def test_a_leader_that_is_gone_is_not_waited_for(box):
-    """Its connections have ended. The election timeout of the others, half a minute at least, is for one that is silent."""
+def with_patient_followers(box):
+    """A leader, and two others by their ids, whose election timeout is half a minute at least."""
     members = box.cluster(3)
     members[0].sql("CREATE TABLE t(x)")
     leader = box.leader(*members)
@@ -272,6 +272,12 @@ def test_a_leader_that_is_gone_is_not_waited_for(box):
     leader.sql("INSERT INTO t VALUES(1)")
     box.settle(*members)
     assert leader.role() == "leader"
+    return [leader] + sorted(others, key=lambda m: m.id())
+
+
+def test_a_leader_that_is_gone_is_not_waited_for(box):
+    """Its connections have ended. The election timeout is for one that is silent."""
+    leader, *others = members = with_patient_followers(box)
     begun = time.monotonic()
     leader.kill9()
     wait_until("another one leads", lambda: any(m.role() == "leader" for m in others), 60)
@@ -279,3 +285,18 @@ def test_a_leader_that_is_gone_is_not_waited_for(box):
     others[0].sql("INSERT INTO t VALUES(2)", timeout=30)
     leader.restart()
     box.same_files(*members)
+
+
+def test_nor_if_the_only_one_that_can_win_asks_too_early(box):
+    """The other one has just heard from the leader, and says no; for itself it gets no vote, for its log is shorter."""
+    leader, first, behind = with_patient_followers(box)
+    behind.freeze()
+    leader.sql("INSERT INTO t VALUES(randomblob(12000000))")  # more than sockets hold
+    leader.kill9()
+    wait_until("it campaigns", lambda: first.role() == "candidate", 60)
+    begun = time.monotonic()
+    behind.thaw()
+    wait_until("it leads", lambda: first.role() == "leader", 90)
+    assert time.monotonic() - begun < 28
+    first.sql("INSERT INTO t VALUES(2)", timeout=30)
+    box.same_files(first, behind)
