@@ -118,8 +118,9 @@ void file_own_methods(struct dfile *f);
 
 /* ---- for the statement hook ---- */
 
-/* Take the write turn before a statement takes its snapshot, waiting a few milliseconds at most. DUST_OK; DUST_BUSY: it
- * has a place in the queue, which it keeps for file_take_turn or until file_return_turn; others: as that. */
+/* Take the write turn before a statement takes its snapshot, waiting 10 ms at most, and as long as those before it
+ * would take if they were quick. DUST_OK; DUST_BUSY: it has a place in the queue, which it keeps for file_take_turn or until
+ * file_return_turn; others: as that. */
 int file_await_turn(struct dfile *f);
 
 /* And wait longer. DUST_OK; DUST_BUSY: not within that time, the place is given up; DUST_CLOSED, DUST_FULL, DUST_IO. */

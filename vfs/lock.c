@@ -24,9 +24,12 @@
  * whether to go on. */
 #define TURN_SLICE_MS 30
 #define TURN_IN_TRANSACTION_MS 1000
-#define TURN_AWAIT_MS 10 /* before the connection is asked how long it would wait */
 /* … and the place that was reached in the queue is kept this long for the retry. */
 #define TURN_RETRY_LEASE_MS 300
+/* With the hook, the connection is asked how long it would wait only after a while: to wake up and ask costs half a small
+ * transaction. Behind a long queue that is later, or all in it would. */
+#define TURN_AWAIT_MS 10
+#define TURN_AWAIT_WRITERS_PER_MS 6
 /* A read that has to be confirmed waits this long by itself, whatever the busy timeout; then SQLite's busy handler
  * decides whether to go on, and each retry waits a little: what the handler counts is only its own sleep. A linearizable
  * read begins again each time, and must have time for a round of messages. */
@@ -620,7 +623,9 @@ int file_await_turn(struct dfile *f)
     if (f->snap.seq != 0 && head.seq != f->snap.seq && file_in_transaction(f)) {
         return DUST_OK; /* it is too old to write, and waiting makes it no younger */
     }
-    rv = store_attached(f->store) ? DUST_BUSY : take_place(f, TURN_AWAIT_MS, 0);
+    rv = store_attached(f->store)
+             ? DUST_BUSY
+             : take_place(f, TURN_AWAIT_MS + turn_queued(&f->db->turn) / TURN_AWAIT_WRITERS_PER_MS, 0);
     f->has_turn = f->by_hook = rv == DUST_OK;
     return rv;
 }

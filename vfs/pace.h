@@ -17,7 +17,7 @@
 #define PACE_SLOW_COST 2   /* of a return between the two */
 #define PACE_PAUSE_COST 64
 #ifndef PACE_EAGER /* the simulation has another */
-#define PACE_EAGER 4
+#define PACE_EAGER 1
 #endif
 #define PACE_CREDIT_MAX 128
 
