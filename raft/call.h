@@ -54,7 +54,7 @@ void node_look_at_group(struct node *n, bool at_once);
  * the way, that wake-up is a tenth of a commit. True: jobs have come, and were run. Loop thread. */
 bool node_await_writer(struct node *n);
 
-/* Let the loop look around (see on_prepare in node.c). Any thread. */
+/* Let the loop look around (watch.c). Any thread. */
 void node_wake(struct node *n);
 
 /* Run a job before the loop sleeps again. Loop thread. */

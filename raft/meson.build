@@ -54,6 +54,8 @@ dustraft_sources = files(
   'termfile.c',
   'transfer.c',
   'view.c',
+  'watch.c',
+  'watchdog.c',
   'wire.c',
 )
 dustraft = static_library('dustraft', dustraft_sources,

@@ -1,8 +1,4 @@
-/* The loop thread of one member: its start and end, and its heartbeat.
- *
- * Order within one turn of the loop: messages and disk completions are handled as they come; `prepare`, just before the
- * loop sleeps, looks at what has changed (state, term, commit index), proposes what was collected, and sends what is
- * due. So all that arrived together is proposed together, and leaves in one message.
+/* The loop thread of one member: its start and end. What it does in between: watch.c.
  *
  * Failure. A member whose log cannot be written latches itself dead (guard): it stops taking part, its writers get an
  * error that says why, its readers go on; it begins anew when the disk is well (again.c). One that cannot go on at all
@@ -22,7 +18,6 @@
 
 #define CLOSE_LIMIT_MS 3000u
 #define LOOP_RETRY_MS 300u
-#define UNPOLLED_US 2000u /* for so long one group after the other may keep the loop from its timers and sockets */
 #define DESCRIPTORS 24u /* libuv and nanomsg end the program if they have none when they are first used */
 
 /* ---- state ---- */
@@ -98,124 +93,6 @@ void node_fail(struct node *n, const struct err *e)
         ask_fail(n, e->code, e->text);
         read_fail(n, e->code, e->text);
     }
-}
-
-/* Look at what libraft has come to. */
-static void watch(struct node *n)
-{
-    raft_id leader = node_leader(n, NULL);
-    struct err e;
-
-    if (!n->running || n->stopping) {
-        return;
-    }
-    switch (guard_status(&n->io.guard, &e)) {
-    case DUST_OK:
-        break;
-    case DUST_AGAIN:
-        again_cut(n);
-        return;
-    default:
-        if (n->io.raft_io.errmsg[0] != '\0') {
-            err_add(&e, " (%s)", n->io.raft_io.errmsg);
-        }
-        again_later(n, &e);
-        return;
-    }
-    if (n->raft.state == RAFT_UNAVAILABLE) {
-        err_set(&e, DUST_IO, "this member cannot go on: %s", raft_errmsg(&n->raft));
-        again_later(n, &e);
-        return;
-    }
-    if (n->fsm.stuck) {
-        again_later(n, &n->fsm.stuck_on);
-        return;
-    }
-    store_set_durable(n->db->store, n->raft.last_stored, &n->noted);
-    if (n->state == NODE_FAILED) {
-        again_never(n);
-        return;
-    }
-    if (n->raft.last_applied != n->seen_applied && !n->fsm.paused) {
-        n->seen_applied = n->raft.last_applied;
-        store_set_applied(n->db->store, n->raft.last_applied);
-        grant_applied(n);
-    }
-    if (n->raft.current_term != n->seen_term || n->raft.state != n->seen_state || leader != n->seen_leader) {
-        n->seen_term = n->raft.current_term;
-        n->seen_state = n->raft.state;
-        n->seen_leader = leader;
-        n->changed_ms = node_now(n);
-        metrics_add(&n->db->metrics, METRIC_LEADER_CHANGES, 1);
-        submit_leader_changed(n);
-        grant_leader_changed(n);
-    }
-}
-
-static void on_bell(void *ctx)
-{
-    node_run_jobs(ctx);
-}
-
-static void on_prepare(uv_prepare_t *prepare)
-{
-    struct node *n = prepare->data;
-    uint64_t begun_us = clock_us();
-    bool early;
-
-    do {
-        early = clock_us() - begun_us < UNPOLLED_US;
-        send_answer(n);
-        submit_answer(n);
-        node_look_at_group(n, early);
-        watch(n);
-        if (n->running && !n->stopping) {
-            submit_look(n);
-            watch(n);
-            grant_look(n);
-            read_look(n);
-            send_commit(n, false);
-        }
-        node_run_deferred(n);
-    } while (io_write(n) || (early && node_await_writer(n))); /* nothing else writes what was appended */
-    send_answer(n);
-}
-
-static void on_timer(uv_timer_t *timer)
-{
-    struct node *n = timer->data;
-
-    n->ticks++;
-    if (n->stopping) {
-        return;
-    }
-    if (n->join.joining) {
-        join_tick(n);
-    }
-    if (n->running) {
-        lost_tick(n);
-        watch(n);
-        submit_tick(n);
-        grant_tick(n);
-        fsm_tick(n);
-        if (!n->stopping) {
-            repair_tick(n);
-        }
-        if (!n->stopping) {
-            io_tick(n);
-        }
-    }
-    if (n->running || n->state == NODE_FAILED) { /* that one is the host still */
-        backlog_tick(n);
-        away_tick(n);
-    }
-    again_tick(n);
-    ask_tick(n);
-    change_tick(n);
-    read_tick(n);
-    join_promote_tick(n);
-    give_tick(n);
-    transfer_tick(n);
 }
 
 /* ---- start ---- */
@@ -311,7 +188,7 @@ int node_begin_raft(struct node *n, struct err *e)
     n->running = true;
     n->loaded_index = n->loaded_index != 0 ? n->loaded_index : inside_last_index(&n->raft);
     greet_all(n);
-    watch(n);
+    watch_raft(n);
     return DUST_OK;
 }
 
@@ -417,7 +294,7 @@ static int start_on_loop(struct node *n, struct err *e)
     n->signalled = n->group.watched = false;
     pthread_mutex_unlock(&n->mutex);
     if (n->again.waiting) {
-        uv_timer_start(&n->timer, on_timer, TICK_MS, TICK_MS);
+        uv_timer_start(&n->timer, watch_tick, TICK_MS, TICK_MS);
         return DUST_OK;
     }
     if (n->up && database_in_place(n->db, e) != DUST_OK) { /* another folder would be read, and written to */
@@ -449,8 +326,8 @@ static int start_on_loop(struct node *n, struct err *e)
         }
     }
     snprintf(n->address, sizeof n->address, "%s", n->self.address);
-    uv_prepare_start(&n->prepare, on_prepare);
-    uv_timer_start(&n->timer, on_timer, TICK_MS, TICK_MS);
+    uv_prepare_start(&n->prepare, watch_prepare);
+    uv_timer_start(&n->timer, watch_tick, TICK_MS, TICK_MS);
     if (n->opt.mode == NODE_JOIN) {
         n->join.joining = true;
         join_tick(n);
@@ -541,6 +418,11 @@ static void *loop_thread(void *arg)
     pthread_mutex_unlock(&n->mutex);
     node_run_jobs(n);
     return NULL;
+}
+
+static void on_bell(void *ctx)
+{
+    node_run_jobs(ctx);
 }
 
 static void found_damage(void *ctx)

@@ -428,6 +428,11 @@ int64_t node_last_heard_ms(const struct node *n, const char *address);
 int node_begin_raft(struct node *n, struct err *e);
 int node_accept(struct node *n, struct err *e); /* the log and app.db have been found to belong together */
 
+/* watch.c */
+void watch_raft(struct node *n);           /* look at what libraft has come to */
+void watch_prepare(uv_prepare_t *prepare); /* before the loop sleeps */
+void watch_tick(uv_timer_t *timer);        /* each TICK_MS */
+
 /* send.c */
 int send_init(struct node *n, struct err *e);
 void send_deinit(struct node *n);

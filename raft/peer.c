@@ -1,8 +1,7 @@
 /* Peers over nanomsg.
  *
  * What nanomsg does not do, and is done here: bound its memory (finite NN_RCVMAXSIZE, our own bounded queues), notice a
- * dead connection (the watchdog: there is no keepalive, and TCP backs off after a partition), and give up old messages
- * (a peer that returns should not find a queue of stale heartbeats).
+ * dead connection and give up old messages (watchdog.c).
  *
  *   peer:  ready ──nn_send: EAGAIN──▶ blocked (NN_SNDFD polled, messages queue) ──writable──▶ ready
  *          ready ──patient message──▶ patient (messages queue) ──another message, or time──▶ ready, or blocked
@@ -77,7 +76,7 @@ static void finish(struct message *m, int status)
     free(m);
 }
 
-static void drop_queued(struct peer *peer, int status, uint64_t older_than_ms)
+void peer_drop_queued(struct peer *peer, int status, uint64_t older_than_ms)
 {
     for (int i = 0; i < 2; i++) {
         while (peer->queues[i].first != NULL && peer->queues[i].first->queued_ms <= older_than_ms) {
@@ -272,7 +271,7 @@ static void make_room(struct peers *p)
     if (n >= PEERS_MAX) {
         peer = *oldest;
         *oldest = peer->next;
-        drop_queued(peer, DUST_AGAIN, UINT64_MAX);
+        peer_drop_queued(peer, DUST_AGAIN, UINT64_MAX);
         uv_close((uv_handle_t *)&peer->poll, on_forgotten);
     }
 }
@@ -470,55 +469,12 @@ static void on_readable(uv_poll_t *poll, int status, int events)
 
 /* ---- watching ---- */
 
-static void reconnect(struct peer *peer)
-{
-    char url[LISTEN_URL_MAX];
-
-    listen_url(peer->address, url);
-    if (peer->endpoint >= 0) {
-        nn_shutdown(peer->socket, peer->endpoint);
-    }
-    peer->endpoint = nn_connect(peer->socket, url);
-    peer->owner->stats.reconnects++;
-    drop_queued(peer, DUST_AGAIN, UINT64_MAX);
-}
-
 /* Also if it failed before: else nobody would be heard. */
 static void listen_again(struct peers *p)
 {
     if (!uv_is_active((uv_handle_t *)&p->poll)) {
         uv_poll_start(&p->poll, UV_READABLE, on_readable);
     }
-}
-
-/* What is large takes its time on a slow network, and what is behind it waits: nothing is wrong while that moves. */
-static bool moves(const struct peer *peer, uint64_t now)
-{
-    return peer->moved_ms != 0 && now - peer->moved_ms < PEER_WATCHDOG_MS;
-}
-
-/* Has it to be connected anew? Without an endpoint (nn_connect has failed) nothing leaves, whatever is heard from
- * there. And nanomsg may believe in a connection that it has closed itself, for ever: one that broke just after the
- * greeting, as those of a process do that stood still and then began anew. */
-static bool is_dead(const struct peer *peer, uint64_t now)
-{
-    if (peer->endpoint < 0) {
-        return true;
-    }
-    if (moves(peer, now)) {
-        return false;
-    }
-    if (peer->sending_since_ms != 0 && now - peer->sending_since_ms >= PEER_WATCHDOG_MS) {
-        return true;
-    }
-    for (int i = 0; i < 2; i++) {
-        const struct message *m = peer->queues[i].first;
-
-        if (m != NULL && now - m->queued_ms >= PEER_WATCHDOG_MS && !socket_leads_to(peer->address)) {
-            return true;
-        }
-    }
-    return false;
 }
 
 static void on_housekeeping(uv_timer_t *timer)
@@ -528,13 +484,7 @@ static void on_housekeeping(uv_timer_t *timer)
 
     listen_again(p);
     for (struct peer *peer = p->first; peer != NULL; peer = peer->next) {
-        if (is_dead(peer, now)) {
-            peer->sending_since_ms = now;
-            reconnect(peer);
-        }
-        if (now > PEER_QUEUE_MS && !moves(peer, now)) {
-            drop_queued(peer, DUST_AGAIN, now - PEER_QUEUE_MS);
-        }
+        peer_watch(peer, now);
         if (peer->asking || (!is_open(peer) && peer->count != 0)) {
             peer_ask_session(peer);
         }
@@ -640,7 +590,7 @@ void peers_close(struct peers *p, void (*cb)(void *arg), void *arg)
     p->closed = cb;
     p->closed_arg = arg;
     for (struct peer *peer = p->first; peer != NULL; peer = peer->next) {
-        drop_queued(peer, DUST_CLOSED, UINT64_MAX);
+        peer_drop_queued(peer, DUST_CLOSED, UINT64_MAX);
         uv_close((uv_handle_t *)&peer->poll, on_peer_closed);
     }
     uv_close((uv_handle_t *)&p->poll, on_closed);

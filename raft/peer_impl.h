@@ -1,4 +1,4 @@
-/* What the parts of peer.h share: peer.c, sockets and queues; greet.c, keys. */
+/* What the parts of peer.h share: peer.c, sockets and queues; greet.c, keys; watchdog.c. */
 #ifndef DUST_RAFT_PEER_IMPL_H
 #define DUST_RAFT_PEER_IMPL_H
 
@@ -70,6 +70,14 @@ bool peer_try_send(struct peer *peer, void *msg, size_t len);
 /* Send what waits, as much as is taken now; the rest when the peer is writable. */
 void peer_flush(struct peer *peer);
 void peer_wait_writable(struct peer *peer);
+
+/* Complete with this status what was queued up to then. */
+void peer_drop_queued(struct peer *peer, int status, uint64_t older_than_ms);
+
+/* ---- watchdog.c ---- */
+
+/* Connect anew, and drop what is old, if that is due. `now`: the loop's time, in milliseconds. */
+void peer_watch(struct peer *peer, uint64_t now);
 
 /* ---- greet.c ---- */
 

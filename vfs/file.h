@@ -133,7 +133,7 @@ void file_return_turn(struct dfile *f);
  * head if the file has the turn. DUST_OK, DUST_VOID, DUST_BUSY. */
 int file_wait_to_show(struct dfile *f);
 
-/* ---- between file.c, page.c, forked.c, lock.c, seal.c and pragma.c ---- */
+/* ---- between file.c, page.c, forked.c, binding.c, lock.c, seal.c and pragma.c ---- */
 
 /* A connection has this file. A second one is refused, and from then on any lock: a file has one connection's hook and
  * transaction, and does not know which of them it is that calls. */
@@ -148,6 +148,7 @@ int file_pin(struct dfile *f);
 
 /* If no snapshot is held, go on in the store of the host as it is now, and have slot[0] there if that is another process. */
 void file_bind(struct dfile *f);
+void file_bind_now(struct dfile *f); /* none is; without the slot */
 
 /* Give up everything in the store, which must not be in use, and the store. */
 void file_unbind(struct dfile *f);
@@ -193,6 +194,7 @@ void file_pass_turn(struct dfile *f);
 
 /* An error of this code and text, as file_fail. */
 int file_refuse(struct dfile *f, int code, const char *text);
+int file_refuse_left(struct dfile *f); /* … that the member has left its cluster */
 
 /* Read page bytes as the file's transaction or snapshot sees them. Returns a SQLite code. */
 int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf);

@@ -15,7 +15,6 @@
 
 #include <sqlite3ext.h>
 
-#include "vfs/attachment.h"
 #include "vfs/bug.h"
 #include "vfs/clock.h"
 #include "vfs/forked.h"
@@ -37,101 +36,6 @@
 #define CONFIRM_RETRY_MS 2
 #define CONFIRM_ROUND_MS 100
 #define CONFIRM_RETRY_WITHIN_MS 500 /* SQLite's own handler sleeps 100 ms at most */
-
-/* Another process may take over from the one that hosts the member. */
-#define TAKEOVER_MS 8000u
-
-void file_unbind(struct dfile *f)
-{
-    if (f->next_store != NULL) {
-        store_slot_give(f->next_store, f->next_slot);
-        store_close(f->next_store);
-        f->next_store = NULL;
-    }
-    for (int i = 0; f->store != NULL && i < 2; i++) {
-        if (f->has_slot[i]) {
-            store_slot_give(f->store, f->slot[i]);
-            f->has_slot[i] = false;
-        }
-    }
-    store_close(f->store);
-    f->store = NULL;
-    ahead_deinit(&f->ahead);
-}
-
-/* No snapshot is held. */
-static void bind_now(struct dfile *f)
-{
-    struct store *s;
-
-    if (f->store != NULL && f->db->attachment == NULL) {
-        return; /* it has always been the same */
-    }
-    s = database_bound(f->db);
-    if (s == f->store) {
-        store_close(s);
-        return;
-    }
-    file_unbind(f);
-    f->store = s;
-    f->n_bound++;
-    f->pager_seq = f->pager_seq != 0 ? UINT64_MAX : 0; /* numbers of another store */
-}
-
-void file_bind(struct dfile *f)
-{
-    if (f->snap.seq == 0) {
-        bind_now(f);
-        if (store_attached(f->store)) {
-            (void)file_take_slot(f, 0); /* without one, the turn is not kept when the host ends */
-        }
-    }
-}
-
-static int refuse_left(struct dfile *f)
-{
-    return file_refuse(f, DUST_CLOSED, "this database has left its cluster: close the connection and open it again");
-}
-
-int file_pin(struct dfile *f)
-{
-    uint64_t until = clock_coarse_ms() + TAKEOVER_MS;
-
-    for (;;) {
-        uint32_t generation, owner;
-        struct err e;
-        int rv;
-
-        bind_now(f);
-        rv = file_take_slot(f, 0);
-        if (rv != SQLITE_OK) {
-            return rv;
-        }
-        if (!store_attached(f->store) || store_slot_is(f->store, f->slot[0], store_owner(f->store))) {
-            store_pin(f->store, f->slot[0], &f->snap);
-            if (store_state(f->store) == STORE_LIVE) {
-                return SQLITE_OK;
-            }
-            store_unpin(f->store, &f->snap);
-        }
-        if (store_state(f->store) == STORE_LEFT) {
-            return refuse_left(f);
-        }
-        rv = attachment_wait(f->db, until, &generation, &owner, &e);
-        if (rv != DUST_OK && rv != DUST_EXISTS) {
-            return file_fail(f, &e, false);
-        }
-        if (rv == DUST_EXISTS && !store_attached(f->store)) {
-            return file_refuse(f, DUST_CLOSED, "another process hosts this member now: start this program again");
-        }
-        if (rv == DUST_OK && clock_ms() >= until) {
-            return file_refuse(f, DUST_BUSY, "the process that hosted this member has ended, and no other has taken over yet");
-        }
-        if (rv == DUST_OK) {
-            attachment_lost(f->db, generation);
-        }
-    }
-}
 
 /* ---- the turn and waiting, here or with the host ---- */
 
@@ -245,9 +149,9 @@ static int pin_confirmed(struct dfile *f)
         uint32_t bound;
         int rc;
 
-        bind_now(f);
+        file_bind_now(f);
         bound = f->n_bound;
-        rc = store_state(f->store) == STORE_LEFT ? refuse_left(f) : confirm_read(f, f->consistency);
+        rc = store_state(f->store) == STORE_LEFT ? file_refuse_left(f) : confirm_read(f, f->consistency);
         if (rc == SQLITE_OK) {
             rc = file_pin(f);
         }
@@ -263,7 +167,7 @@ static int lock_shared(struct dfile *f)
     int rc;
 
     if (atomic_load_explicit(&f->db->left, memory_order_relaxed)) {
-        return refuse_left(f);
+        return file_refuse_left(f);
     }
     for (;;) {
         rc = pin_confirmed(f);

@@ -1,4 +1,4 @@
-/* store_impl - what store.c (readers, frames), version.c (stage, publish, void), trim.c, fold.c and store_attach.c (the
+/* store_impl - what store.c (readers), frame.c, version.c (stage, publish, void), trim.c, fold.c and store_attach.c (the
  * store of another process) share. Not for others. */
 #ifndef DUST_VFS_STORE_IMPL_H
 #define DUST_VFS_STORE_IMPL_H
@@ -198,7 +198,7 @@ struct store *store_new(const char *path);
 void store_place(struct store *s, uint32_t page_size);
 void store_find(struct store *s);
 
-/* Under the mutex. */
+/* frame.c; under the mutex. */
 int node_new(struct store *s, uint32_t pgno, uint32_t *node, struct err *e);
 void node_free(struct store *s, uint32_t n);
 void node_push(struct store *s, uint32_t n, uint64_t seq);      /* as the newest of its page */

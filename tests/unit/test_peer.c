@@ -218,7 +218,7 @@ static void test_a_peer_that_returns_is_reached_again(void **state)
     close_it(&b);
 }
 
-/* nanomsg may be left without a connection for good (peer.c, is_dead). What is heard from that peer comes by another one, and
+/* nanomsg may be left without a connection for good (watchdog.c, is_dead). What is heard from that peer comes by another one, and
  * must not keep it so. */
 static void test_a_lost_connection_is_made_anew_though_the_peer_is_heard(void **state)
 {
