@@ -24,6 +24,7 @@
 #include "raft/promise.h"
 #include "raft/read.h"
 #include "raft/roster.h"
+#include "raft/row.h"
 #include "raft/starts.h"
 #include "raft/wire.h"
 #include "vfs/assembly.h"
@@ -75,9 +76,8 @@ struct io {
     struct append_req *appends; /* not given back to libraft yet, newest first */
     struct reserve *reserve;    /* memory for when there is none */
     struct append_req *delayed, **delayed_tail; /* to be written by io_write, oldest first */
-    raft_index moved;  /* the commit index when it last changed … */
-    uint64_t moved_ms; /* … and when that was */
-    uint64_t row;      /* entries agreed on without a pause before */
+    raft_index moved;  /* the commit index when it last changed */
+    struct row row;
     raft_index news;   /* up to here all are to hear of it at once */
     raft_index noticed; /* the commit index when `notice` was last started */
     struct put_req *kept_put;

@@ -12,9 +12,6 @@
 #define PART_ENTRIES 1024
 #define PART_BYTES ((size_t)1 << 20)
 #define NOTICE_DELAY_MS 2
-#define QUIET_MS 5u /* without a commit end a row of them */
-#define STALL_MS 50u /* … however long it was */
-#define MANY 64u    /* in a row: only then it pays to let somebody hear of several together */
 #define RESERVED 256u /* messages of a turn of the loop while there is no memory */
 
 struct send_req {
@@ -169,23 +166,6 @@ static bool is_waiting(const struct node *n, raft_id id)
     return at >= 0 && n->io.told[at].told < n->io.told[at].wanted;
 }
 
-/* Who writes a little, a new table say, may look for it on another member at once. */
-static bool is_busy(const struct node *n)
-{
-    return n->io.row >= MANY && node_now(n) - n->io.moved_ms < QUIET_MS;
-}
-
-/* So many more have been agreed on. A long row outlasts a short pause: that is a slow flush, and not the writer's doing. */
-static uint64_t row_now(const struct node *n, uint64_t more)
-{
-    uint64_t pause_ms = node_now(n) - n->io.moved_ms;
-
-    if (pause_ms < QUIET_MS) {
-        return n->io.row + more;
-    }
-    return pause_ms < STALL_MS ? n->io.row / 2 : 0;
-}
-
 /* A commit needs a majority, and the quickest make it. The others need not hear of each entry at once: several together
  * cost them, and us, fewer messages, wake-ups and flushes, which the quickest have for themselves then. They hear so
  * little later (PEER_PATIENT_MS) that whoever falls behind has its place taken at once. */
@@ -223,7 +203,7 @@ static bool entries_can_wait(const struct node *n, const struct raft_message *m)
 {
     return m->type == RAFT_IO_APPEND_ENTRIES && m->append_entries.n_entries != 0 &&
            (n->io.prompt & bit_of(m->server_id)) == 0 && m->server_id != n->grant.holder &&
-           !is_waiting(n, m->server_id) && is_busy(n);
+           !is_waiting(n, m->server_id) && row_goes_on(&n->io.row, node_now(n));
 }
 
 /* An answer that the leader has had already, as to its heartbeats, need not hurry either. Remembers it. */
@@ -401,10 +381,9 @@ void send_commit(struct node *n, bool everybody)
     find_prompt(n);
     awaited = allot_awaited(n);
     if (n->io.moved != r->commit_index) {
-        n->io.row = row_now(n, r->commit_index - n->io.moved);
-        n->io.news = is_busy(n) ? n->io.news : r->commit_index;
+        row_add(&n->io.row, r->commit_index - n->io.moved, node_now(n));
+        n->io.news = row_goes_on(&n->io.row, node_now(n)) ? n->io.news : r->commit_index;
         n->io.moved = r->commit_index;
-        n->io.moved_ms = node_now(n);
     }
     for (unsigned i = 0; i < r->configuration.n; i++) {
         const struct raft_server *server = &r->configuration.servers[i];

@@ -4,20 +4,21 @@
 cmocka = dependency('cmocka')
 python = find_program('/usr/bin/python3')
 
-# Each is unit/test_NAME.c; those in the second list make allocations fail.
+# Each is unit/test_NAME.c; those in the second list take the place of some functions.
 unit = [
   'adopt', 'batch', 'bell', 'call', 'channel', 'checkpoint', 'commit', 'database', 'delta', 'descriptor', 'fetch', 'file', 'grant',
-  'group', 'guard_status', 'heads', 'lobby', 'pace',
+  'group', 'guard_status', 'heads', 'lobby', 'pace', 'row',
   'hostlock', 'intake', 'key', 'locals', 'log', 'log_damage', 'mark', 'member', 'metrics', 'peer', 'promise', 'report', 'roster', 'snapshot',
   'sqltext', 'starts', 'store', 'submit', 'sums', 'target', 'termfile', 'turn', 'txn', 'wakeup', 'wire',
 ]
-unit_wrapped = ['entry', 'memjournal', 'read']
-foreach name : unit + unit_wrapped
+allocations = '-Wl,--wrap=malloc,--wrap=realloc'
+unit_wrapped = {'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=node_await_writer'}
+foreach name : unit + unit_wrapped.keys()
   test(name,
     executable('test_' + name, 'unit/test_' + name + '.c',
       include_directories: root,
       link_with: [dustext, dustraft, dustvfs],
-      link_args: unit_wrapped.contains(name) ? ['-Wl,--wrap=malloc,--wrap=realloc'] : [],
+      link_args: unit_wrapped.get(name, []),
       dependencies: [cmocka, sqlite3, raft, libuv, nanomsg, libsodium, threads],
     ),
     suite: 'unit',

@@ -1,4 +1,4 @@
-/* Whom a new leader gives the turn. */
+/* Whom a new leader gives the turn, and for how long. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -126,6 +126,32 @@ static void test_who_cannot_take_the_turn_keeps_nobody_waiting(void **state)
     assert_int_equal(n->grant.holder, 3);
 }
 
+/* Member 2 has had the turn for so long, and has been idle for so long; member 3 wants it for so many writers. */
+static bool is_recalled(uint64_t held_ms, uint64_t idle_ms, unsigned writers)
+{
+    struct note wish = {.kind = NOTE_TURN_WISH, .term = TERM, .num = {writers}, .id = {first_id}};
+
+    n->grant.taken = true;
+    n->grant.recalling = false;
+    n->grant.granted_ms = node_now(n) - held_ms;
+    n->submit.taken_ms = node_now(n) - idle_ms;
+    allot_wish(n, 3, &wish);
+    assert_int_equal(n->grant.holder, 2);
+    return n->grant.recalling;
+}
+
+static void test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder(void **state)
+{
+    (void)state;
+    say(2, 0, 0);
+    say(3, 0, 0);
+    assert_false(is_recalled(SLICE_MS - 1, 0, 1));
+    assert_true(is_recalled(SLICE_MS, 0, 1));
+    assert_false(is_recalled(SLICE_CROWDED_MS - 1, 0, GROUP_FULL_MIN));
+    assert_true(is_recalled(SLICE_CROWDED_MS, 0, GROUP_FULL_MIN));
+    assert_true(is_recalled(SLICE_MS, SLICE_MS, GROUP_FULL_MIN));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -134,6 +160,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_begins_with_who_had_the_turn_last_also_if_it_speaks_first, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_who_has_nothing_in_flight_comes_later, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_who_cannot_take_the_turn_keeps_nobody_waiting, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
