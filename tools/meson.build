@@ -4,6 +4,7 @@ worker = files('benchmark/worker.c')
 
 executable('bench-sqlite', worker, files('benchmark/sqlite.c'), dependencies: [sqlite3, threads])
 executable('bench-floor', worker, files('benchmark/floor.c'), dependencies: [nanomsg, threads])
+shared_library('slower', files('benchmark/slower.c'), dependencies: cc.find_library('dl', required: false))
 
 nghttp2 = dependency('libnghttp2', required: false)
 if nghttp2.found()

@@ -1,6 +1,6 @@
 """Measures dust beside plain SQLite, etcd and dqlite, on one disk, in one run; run by tools/bench.
 
-    tools/bench [--seconds S] [--reps N] [--dir FOLDER] [--json FILE] [--figures FOLDER] [--systems A,B] [GROUP ...]
+    tools/bench [--seconds S] [--reps N] [--dir FOLDER] [--json FILE] [--figures FOLDER] [--systems A,B] [--flush-us N] [GROUP ...]
 
 GROUP is one of those below, or `all`; without any, writers, placed and reads. Every cell of a group is measured with each
 system in turn, and the whole group again and again, so that a machine that is busy for a while is so for all of them; what counts is the
@@ -209,6 +209,8 @@ def main():
     arg.add_argument("--seconds", type=float, default=2, help="for one measurement")
     arg.add_argument("--reps", type=int, default=3, help="repetitions of each")
     arg.add_argument("--systems", default=",".join(WITH_FLOOR), help="those to measure, parted by commas: " + ", ".join(WITH_FLOOR))
+    arg.add_argument("--flush-us", type=int, default=0,
+                     help="feign a disk whose flushes take so much longer; without etcd and dqlite, whose flushes cannot be reached")
     arg.add_argument("--dir", help="folder (and so the disk) to work in")
     arg.add_argument("--json", help="file for all figures")
     arg.add_argument("--figures", help="folder for the drawings (SVG)")
@@ -219,8 +221,12 @@ def main():
         for x in what:
             if x not in known:
                 arg.error("%s is none of %s" % (x, ", ".join(known)))
-    missing = [s for s in names if not there(s)]
-    names = [s for s in names if there(s)]
+    if opt.flush_us < 0:
+        arg.error("--flush-us cannot make a disk quicker")
+    if opt.flush_us:
+        os.environ.update(LD_PRELOAD=os.path.join(BUILD, "tools", "libslower.so"), BENCH_FLUSH_US=str(opt.flush_us))
+    missing = [s for s in names if not there(s) or (opt.flush_us and s in ("etcd 3", "dqlite 3"))]
+    names = [s for s in names if s not in missing]
     box = tempfile.mkdtemp(prefix="dust-bench-", dir=opt.dir)
     systems, result, good = {}, [], True
 
@@ -236,6 +242,8 @@ def main():
     try:
         say("in %s, %d CPUs; %d repetitions of %g s%s" % (
             box, os.cpu_count(), opt.reps, opt.seconds, "".join("; without " + s for s in missing)))
+        if opt.flush_us:
+            say("not this machine's disk: each flush is made %d us longer" % opt.flush_us)
         for group in groups:
             if group in CELLS:
                 result += cells(group, names, opt, say, made)
