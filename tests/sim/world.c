@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 struct world world = {.rng = {1, 2}, .now_ns = 1000 * S_NS};
 
@@ -67,16 +68,7 @@ uint64_t mix(uint64_t h, uint64_t x)
 
 uint64_t mix_bytes(uint64_t h, const void *p, size_t n)
 {
-    const uint8_t *b = p;
-    uint64_t w;
-
-    for (; n >= 8; n -= 8, b += 8) {
-        memcpy(&w, b, 8);
-        h = mix(h, w);
-    }
-    w = 0;
-    memcpy(&w, b, n);
-    return mix(h, w ^ (uint64_t)n << 56);
+    return mix(h, XXH3_64bits(p, n));
 }
 
 void trace(uint64_t what, uint64_t a, uint64_t b)
