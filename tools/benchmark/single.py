@@ -12,7 +12,7 @@ LOAD_MB = int(os.environ.get("BENCH_LOAD_MB", "1000"))
 MEMORY_MB = int(os.environ.get("BENCH_MEMORY_MB", "10000"))
 LONG_S = float(os.environ.get("BENCH_LONG_S", "600"))
 TRANSACTIONS = (1000, 10000, 100000)  # before a restart
-DEATHS = 5
+DEATHS = 15
 
 
 def run(worker, job):
