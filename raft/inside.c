@@ -114,3 +114,21 @@ bool inside_probing(const struct raft *r, raft_id id)
     }
     return r->leader_state.progress[s - r->configuration.servers].state == PROGRESS_PROBE;
 }
+
+raft_time inside_set_last_probe(struct raft *r, raft_id id, raft_time when)
+{
+    struct raft_progress *p = &r->leader_state.progress[inside_server(r, id) - r->configuration.servers];
+    raft_time before = p->last_send;
+
+    p->last_send = when;
+    return before;
+}
+
+void inside_unbatch(struct raft *r)
+{
+    struct raft_log *l = &r->log;
+
+    for (size_t i = l->front; i != l->back; i = (i + 1) % l->size) {
+        l->entries[i].batch = NULL;
+    }
+}

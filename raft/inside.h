@@ -1,7 +1,7 @@
 /* inside - what we look at inside `struct raft`, which has no accessor for it.
  *
- * canonical's libraft 0.15 keeps its log as a ring of entries within the struct, whose fields are public. Nothing here
- * changes anything. Loop thread only (the one that calls libraft); nothing is owned, nothing allocated; what is
+ * canonical's libraft 0.15 keeps its log as a ring of entries within the struct, whose fields are public. Only the last
+ * two change anything. Loop thread only (the one that calls libraft); nothing is owned, nothing allocated; what is
  * returned is valid until the next call into libraft. */
 #ifndef DUST_RAFT_INSIDE_H
 #define DUST_RAFT_INSIDE_H
@@ -53,5 +53,12 @@ raft_index inside_read_from(const struct raft *r, unsigned i);
 
 /* Whether the leader sends to this server one message a heartbeat only, without counting on it. */
 bool inside_probing(const struct raft *r, raft_id id);
+
+/* Say when such a server was last sent one. Returns what was noted before. */
+raft_time inside_set_last_probe(struct raft *r, raft_id id, raft_time when);
+
+/* After raft_start: the entries that were loaded, each a batch of its own, are of none. For each batch that it lets go of libraft
+ * searches the whole log (isBatchReferenced): the first snapshot after a restart would keep the loop for seconds. */
+void inside_unbatch(struct raft *r);
 
 #endif

@@ -88,8 +88,27 @@ static void deliver(void *ctx, struct raft_message *m)
     n->io.recv(&n->io.raft_io, m);
 }
 
+/* A new leader guesses where a follower's log ends (Raft, section 5.3), and libraft makes one guess a heartbeat or two, while
+ * all writers wait. Under load the first one is wrong as a rule; so the next is due at once. libraft makes it only if this
+ * rejection is of the last one, and further back: that comes to an end. */
+static void probe_again(struct node *n, struct raft_message *m)
+{
+    raft_id id = m->server_id;
+    raft_time before = inside_set_last_probe(&n->raft, id, 0);
+
+    guard_recv(&n->io.guard, m, deliver, n);
+    if (inside_probing(&n->raft, id)) {
+        inside_set_last_probe(&n->raft, id, before);
+    }
+}
+
 void io_deliver(struct node *n, struct raft_message *m)
 {
+    if (m->type == RAFT_IO_APPEND_ENTRIES_RESULT && m->append_entries_result.rejected != 0 && !n->submit.ready &&
+        inside_probing(&n->raft, m->server_id)) {
+        probe_again(n, m);
+        return;
+    }
     guard_recv(&n->io.guard, m, deliver, n);
 }
 
@@ -186,7 +205,7 @@ static void on_append(struct storage_append *storage, int status)
     guard_release(&n->io.guard, deliver, n);
 }
 
-/* Drop the entries from cut_index on. The memory of a batch goes when no entry is left in it. */
+/* Drop the entries from cut_index on. */
 static void cut_entries(struct node *n, raft_index start, struct raft_entry *entries[], size_t *n_entries)
 {
     raft_index cut = n->io.cut_index;
@@ -197,14 +216,7 @@ static void cut_entries(struct node *n, raft_index start, struct raft_entry *ent
         return;
     }
     for (size_t i = keep; i < *n_entries; i++) {
-        bool shared = (*entries)[i].batch != NULL && ((keep > 0 && (*entries)[keep - 1].batch == (*entries)[i].batch) ||
-                                                         (i > keep && (*entries)[i - 1].batch == (*entries)[i].batch));
-
-        if ((*entries)[i].batch == NULL) {
-            raft_free((*entries)[i].buf.base);
-        } else if (!shared) {
-            raft_free((*entries)[i].batch);
-        }
+        raft_free((*entries)[i].buf.base);
     }
     *n_entries = keep;
     if (keep == 0) {
@@ -231,6 +243,7 @@ static int io_truncate(struct raft_io *raft_io, raft_index index)
 
 void io_started(struct node *n)
 {
+    inside_unbatch(&n->raft);
     if (n->io.cut_index != 0) {
         truncate_from(n, n->io.cut_index);
         n->io.cut_index = 0;

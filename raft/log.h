@@ -31,7 +31,8 @@ struct log_op {
     struct log_op *next;
 };
 
-/* What was read: entries start .. start + n - 1, as libraft takes them over (raft_malloc; memory by the batch). */
+/* What was read: entries start .. start + n - 1, as libraft takes them over (raft_malloc). Each has memory of its
+ * own, which is its `batch` too: by that a raft_start that fails frees it. See inside_unbatch. */
 struct log_content {
     struct raft_entry *entries;
     size_t n;

@@ -208,11 +208,24 @@ static int refs_add(struct refs *r, struct found *f)
     return 0;
 }
 
-/* Read a batch again, into memory of libraft's, and hand its entries over, from the first up to `n`. */
-static int take_entries(struct search *s, const struct found *f, struct raft_entry *out, size_t n, struct err *e)
+static int take_entry(const struct batch_entry *entry, struct log_content *out, struct err *e)
 {
-    uint8_t *p = raft_malloc(f->batch.size);
-    size_t at = BATCH_HEAD, i = 0;
+    void *p = raft_malloc(entry->size != 0 ? entry->size : 1);
+
+    if (p == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    memcpy(p, entry->data, entry->size);
+    out->entries[out->n++] =
+        (struct raft_entry){.term = entry->term, .type = entry->type, .batch = p, .buf = {.base = p, .len = entry->size}};
+    return DUST_OK;
+}
+
+/* Read a batch again, and add its first `n` entries. */
+static int take_entries(struct search *s, const struct found *f, size_t n, struct log_content *out, struct err *e)
+{
+    uint8_t *p = malloc(f->batch.size);
+    size_t at = BATCH_HEAD;
     struct batch_entry entry;
     struct batch b;
     int rv;
@@ -221,18 +234,14 @@ static int take_entries(struct search *s, const struct found *f, struct raft_ent
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     rv = log_file_read(f->file, s->log->dir, p, f->batch.size, f->at, e);
-    if (rv == DUST_OK && (!batch_open(p, f->batch.size, s->log->key, &b) || b.seq != f->batch.seq)) {
+    if (rv == DUST_OK && (!batch_open(p, f->batch.size, s->log->key, &b) || b.seq != f->batch.seq || b.n < n)) {
         rv = err_set(e, DUST_IO, "%s/log-%u cannot be read twice alike", s->log->dir, f->file->number);
     }
-    if (rv != DUST_OK) {
-        raft_free(p);
-        return rv;
+    while (rv == DUST_OK && n-- > 0 && batch_next(p, &b, &at, &entry)) {
+        rv = take_entry(&entry, out, e);
     }
-    while (i < n && batch_next(p, &b, &at, &entry)) {
-        out[i++] = (struct raft_entry){.term = entry.term, .type = entry.type, .batch = p,
-            .buf = {.base = p + (entry.data - p), .len = entry.size}};
-    }
-    return DUST_OK;
+    free(p);
+    return rv;
 }
 
 static int take_all(struct search *s, const struct refs *r, struct log_content *out, struct err *e)
@@ -250,8 +259,7 @@ static int take_all(struct search *s, const struct refs *r, struct log_content *
         while (out->n + n < r->n && r->of[out->n + n] == f) {
             n++;
         }
-        rv = take_entries(s, f, out->entries + out->n, n, e);
-        out->n += rv == DUST_OK ? n : 0;
+        rv = take_entries(s, f, n, out, e);
     }
     return rv;
 }
@@ -259,9 +267,7 @@ static int take_all(struct search *s, const struct refs *r, struct log_content *
 void log_content_free(struct log_content *c)
 {
     for (size_t i = 0; i < c->n; i++) {
-        if (i + 1 == c->n || c->entries[i + 1].batch != c->entries[i].batch) {
-            raft_free(c->entries[i].batch);
-        }
+        raft_free(c->entries[i].buf.base);
     }
     raft_free(c->entries);
     *c = (struct log_content){0};

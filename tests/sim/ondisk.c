@@ -153,6 +153,9 @@ void ondisk_check(struct machine *m)
             violation("m%u: entry %llu of term %llu counts as stored, as all up to %llu do, and is not on its disk",
                 m->number, i, e->term, n->raft.last_stored);
         }
+        if (e->batch != NULL) {
+            violation("m%u: entry %llu is part of a batch, for which libraft will search the whole log", m->number, i);
+        }
     }
 }
 
