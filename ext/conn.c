@@ -148,6 +148,16 @@ static bool has_file(struct conn *c, const char *name, sqlite3_file **file)
     return c->lib->api->file_control(c->db, name, SQLITE_FCNTL_FILE_POINTER, file) == SQLITE_OK;
 }
 
+/* The temporary database is there as soon as a statement is prepared that needs it. */
+static bool is_only_file(struct conn *c, const struct dfile *f)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_file *file;
+
+    return api->libversion_number() >= 3039000 && api->db_name(c->db, 2) == NULL && !has_file(c, "temp", &file) &&
+           has_file(c, NULL, &file) && file_of(file) == f;
+}
+
 /* Does it write, make, or index a table of another database: a temporary one, or one of another file? That is nobody else's affair,
  * however long it takes. A write that is not recognized as one here gets the turn late. */
 static bool writes_elsewhere(struct conn *c, const struct dfile *f, const char *sql)
@@ -157,7 +167,7 @@ static bool writes_elsewhere(struct conn *c, const struct dfile *f, const char *
     sqlite3_file *file;
     struct target t;
 
-    if (!target_of(sql, &t) && !creates(sql, &t)) {
+    if (is_only_file(c, f) || (!target_of(sql, &t) && !creates(sql, &t))) {
         return false;
     }
     if (t.schema[0] != '\0') {
