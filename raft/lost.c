@@ -21,6 +21,8 @@
  *     another one, of its own.
  *   - The leader's machine goes without a word, or a network drops what it should carry: connections stay, as far as TCP
  *     knows, and the election timeout decides as before.
+ *   - A voter that stood still says that it would vote, then reads the leader's last words, and does not: the candidate
+ *     begins another term when that one has had time to find the leader lost again. So it does after a split vote.
  *   - Another process takes the member over (docs/PROCESSES.md): it comes back as a follower, as after any restart. */
 #include "raft/node_impl.h"
 
@@ -64,10 +66,16 @@ static void ask_again(struct node *n)
 {
     struct raft *r = &n->raft;
     raft_time now = r->io->time(r->io);
+    unsigned after_ms = n->lost.round_ms;
 
-    if (r->state == RAFT_CANDIDATE && r->candidate_state.in_pre_vote && now < n->lost.ask_until_ms &&
-        now - r->election_timer_start >= n->lost.round_ms) {
-        r->candidate_state.randomized_election_timeout = n->lost.round_ms;
+    if (r->state != RAFT_CANDIDATE || now >= n->lost.ask_until_ms) {
+        return;
+    }
+    if (!r->candidate_state.in_pre_vote) {
+        after_ms += (unsigned)lost_quiet_ms(n) + turns_ms(n, n->self.id);
+    }
+    if (now - r->election_timer_start >= after_ms) {
+        r->candidate_state.randomized_election_timeout = after_ms;
         io_elapse(n);
     }
 }
