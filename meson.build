@@ -56,12 +56,20 @@ subdir('raft')
 subdir('ext')
 
 dust_map = meson.current_source_dir() / 'ext' / 'dust.map'
+# Optimised as a whole, from the sources: a commit and a read pass through many small functions of other files. The tests cannot be,
+# for they put themselves between these files; and for a sanitizer it is not worth building everything twice.
+whole = get_option('b_sanitize') == 'none' and get_option('optimization') in ['2', '3'] and cc.get_id() == 'gcc'
 dust_lib = shared_library('dust',
-  link_whole: dustext,
-  link_with: [dustraft, dustvfs],
+  whole ? [dustvfs_sources, dustraft_sources, dustext_sources] : [],
+  link_whole: whole ? [] : dustext,
+  link_with: whole ? [] : [dustraft, dustvfs],
+  include_directories: root,
+  c_args: cc.get_supported_arguments('-fno-plt'),
   link_args: ['-Wl,--version-script=' + dust_map, '-Wl,-z,nodelete'],
   link_depends: files('ext/dust.map'),
-  dependencies: [raft, libuv, nanomsg, libsodium, threads],
+  dependencies: [sqlite3_headers, raft, libuv, nanomsg, libsodium, xxhash, threads],
+  gnu_symbol_visibility: 'hidden',
+  override_options: whole ? ['b_lto=true'] : [],
   install: true,
 )
 dust = declare_dependency(link_with: dust_lib, include_directories: include_directories('ext'))
