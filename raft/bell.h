@@ -16,6 +16,7 @@
 #include "vfs/err.h"
 
 #define BELL_RESTS 32u
+#define BELL_RESTS_MAX 2048u
 
 struct bell { /* zeroed: closed */
     uv_poll_t poll;
@@ -23,6 +24,7 @@ struct bell { /* zeroed: closed */
     int fd;
     atomic_bool awaited; /* whoever clears it, the loop or one that rings, has settled how that ring is heard */
     unsigned rests;      /* so many times bell_await does nothing */
+    unsigned rested;     /* … and so many it did since it last succeeded; <= BELL_RESTS_MAX */
     void (*rung)(void *ctx);
     void *ctx;
 };
@@ -43,8 +45,8 @@ static inline uv_handle_t *bell_handle(struct bell *b)
 void bell_ring(struct bell *b);
 
 /* Wait for the next ring without sleeping, for so many microseconds at most: that spares both sides a wake-up. True: it has come,
- * and rung(ctx) was called. After a wait in vain (who was to ring may want this very processor) the next BELL_RESTS are none. On
- * the loop's thread. */
+ * and rung(ctx) was called. After a wait in vain (who was to ring may want this very processor) the next BELL_RESTS are none, and
+ * twice as many after each further one, up to BELL_RESTS_MAX. On the loop's thread. */
 bool bell_await(struct bell *b, uint32_t us);
 
 /* When its handle is closed, and nobody rings any more. Closed is fine. */

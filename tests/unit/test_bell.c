@@ -81,11 +81,27 @@ static void a_ring_is_heard_by_who_awaits_it_or_else_by_the_loop(void **state)
     bell_close(&ear.bell);
 }
 
+static void who_waits_in_vain_again_and_again_does_so_ever_less_often(void **state)
+{
+    struct ear ear = {.heard = 1};
+    unsigned waits = 0;
+
+    (void)state;
+    assert_int_equal(bell_open(&ear.bell, on_rung, &ear, NULL), DUST_OK);
+    for (unsigned i = 0; i < 10 * BELL_RESTS_MAX; i++) {
+        waits += ear.bell.rests == 0;
+        assert_false(bell_await(&ear.bell, 1));
+    }
+    assert_in_range(waits, 10, 20);
+    bell_close(&ear.bell);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rings_are_heard_once_by_the_next_loop),
         cmocka_unit_test(a_ring_is_heard_by_who_awaits_it_or_else_by_the_loop),
+        cmocka_unit_test(who_waits_in_vain_again_and_again_does_so_ever_less_often),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
