@@ -7,7 +7,7 @@ python = find_program('/usr/bin/python3')
 # Each is unit/test_NAME.c; those in the second list take the place of some functions.
 unit = [
   'adopt', 'batch', 'bell', 'call', 'channel', 'checkpoint', 'commit', 'database', 'delta', 'descriptor', 'fetch', 'file', 'grant',
-  'group', 'guard_status', 'heads', 'lobby', 'pace', 'row',
+  'group', 'guard_status', 'heads', 'lobby', 'pace', 'pagecache', 'row',
   'hostlock', 'intake', 'key', 'locals', 'log', 'log_damage', 'mark', 'member', 'metrics', 'peer', 'promise', 'report', 'roster', 'snapshot',
   'sqltext', 'starts', 'store', 'submit', 'sums', 'target', 'termfile', 'turn', 'txn', 'wakeup', 'wire',
 ]

@@ -25,6 +25,7 @@ void file_unbind(struct dfile *f)
     store_close(f->store);
     f->store = NULL;
     ahead_deinit(&f->ahead);
+    pagecache_user_deinit(&f->cached);
 }
 
 void file_bind_now(struct dfile *f)

@@ -187,6 +187,7 @@ void database_free(struct database *db)
     applock_close(&db->app_lock);
     turn_deinit(&db->turn);
     report_deinit(&db->report);
+    pagecache_deinit(&db->cache);
     pthread_mutex_destroy(&db->fold_mutex);
     free(db->path);
     free(db->dir);

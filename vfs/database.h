@@ -13,6 +13,7 @@
 #include "vfs/checkpoint.h"
 #include "vfs/hostlock.h"
 #include "vfs/metrics.h"
+#include "vfs/pagecache.h"
 #include "vfs/place.h"
 #include "vfs/report.h"
 #include "vfs/replicator.h"
@@ -53,6 +54,7 @@ struct database {
     struct file_place app_place, host_place, raft_place; /* of app.db, and of two things in the folder */
     pthread_mutex_t fold_mutex; /* one fold at a time */
     struct sums *sums;          /* of the pages of app.db; NULL: not checked */
+    struct pagecache cache;     /* of some of them */
     _Atomic uint32_t damaged;   /* a page that was found damaged, 0: none since the last repair */
     _Atomic uint64_t origin;    /* this member's id */
     _Atomic uint64_t origin_seq;

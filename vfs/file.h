@@ -36,6 +36,7 @@ struct dfile {
     struct sqlite_lib *lib;
     struct database *db;
     struct ahead ahead;     /* hosted here: pages of app.db */
+    struct pagecache_user cached; /* … likewise */
     struct sums_peek *peek; /* hosted elsewhere: the checksums of app.db */
     struct store *store; /* in which `snap` is, or the next one will be; one reference */
     uint32_t n_bound;    /* how often that has become another one */

@@ -34,6 +34,7 @@ dustvfs_sources = files(
   'memjournal.c',
   'metrics.c',
   'page.c',
+  'pagecache.c',
   'pair.c',
   'place.c',
   'playback.c',

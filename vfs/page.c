@@ -1,9 +1,10 @@
-/* Reading a page: from the transaction that writes, else from the page store, else from app.db, checked by its sum. */
+/* Reading a page: from the transaction that writes, else from the page store, else from app.db or the cache of it, checked by its sum. */
 #include "vfs/file.h"
 
 #include <string.h>
 #include <time.h>
 
+#include "vfs/clock.h"
 #include "vfs/mark.h"
 
 #define PEEK_TRIES 5 /* at a page whose sum seems to be wrong, while another process may be changing both */
@@ -77,23 +78,50 @@ static int read_attached(struct dfile *f, void *buf, uint32_t n, uint64_t offset
     return rc;
 }
 
+/* Hosted here. */
+static int read_checked(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
+{
+    bool whole = n == f->db->page_size && offset % n == 0;
+    int rc;
+
+    do {
+        rc = whole ? ahead_read(&f->ahead, f->store, read_unchecked, f, (uint32_t)(offset / n) + 1, n, buf)
+                   : read_unchecked(f, buf, n, offset);
+        rc = rc == SQLITE_OK ? database_check(f->db, read_unchecked, f, buf, n, offset) : rc;
+    } while (rc == SQLITE_CORRUPT && ahead_drop(&f->ahead)); /* it may have been repaired since it was read */
+    return rc;
+}
+
+static int read_cached(struct dfile *f, uint32_t pgno, void *buf)
+{
+    struct database *db = f->db;
+    struct pagecache_key key = {
+        .pgno = pgno, .size_bytes = db->page_size, .sum = sums_get(db->sums, pgno), .now_ms = clock_coarse_ms()};
+    int rc;
+
+    if (pagecache_read(&db->cache, &f->cached, &key, buf)) {
+        return SQLITE_OK;
+    }
+    rc = read_checked(f, buf, db->page_size, (uint64_t)(pgno - 1) * db->page_size);
+    if (rc == SQLITE_OK) {
+        pagecache_note(&db->cache, &f->cached, &key, buf);
+    }
+    return rc;
+}
+
 int file_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset)
 {
     struct dfile *f = ctx;
-    bool whole = n == f->db->page_size && offset % n == 0;
     int rc;
 
     if (store_attached(f->store)) {
         return read_attached(f, buf, n, offset);
     }
-    do {
-        rc = whole ? ahead_read(&f->ahead, f->store, read_unchecked, f, (uint32_t)(offset / n) + 1, n, buf)
-                   : read_unchecked(f, buf, n, offset);
-        if (f->lock != SQLITE_LOCK_NONE && atomic_load(&f->db->left)) {
-            return SQLITE_BUSY_SNAPSHOT; /* anybody may have written app.db since */
-        }
-        rc = rc == SQLITE_OK ? database_check(f->db, read_unchecked, f, buf, n, offset) : rc;
-    } while (rc == SQLITE_CORRUPT && ahead_drop(&f->ahead)); /* it may have been repaired since it was read */
+    rc = n == f->db->page_size && offset % n == 0 && f->db->sums != NULL ? read_cached(f, (uint32_t)(offset / n) + 1, buf)
+                                                                         : read_checked(f, buf, n, offset);
+    if (f->lock != SQLITE_LOCK_NONE && atomic_load(&f->db->left)) {
+        return SQLITE_BUSY_SNAPSHOT; /* anybody may have written app.db since */
+    }
     return rc;
 }
 

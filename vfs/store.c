@@ -36,24 +36,6 @@
 #define READ_TRIES 256 /* lock-free attempts before the mutex is taken, */
 #define READ_YIELD 8   /* of which each such gives up the processor */
 
-#if defined(__SANITIZE_THREAD__)
-#define RACES_ARE_REPORTED 1 /* also those that the generation makes harmless */
-#else
-#define RACES_ARE_REPORTED 0
-#endif
-
-void copy_racy(void *dst, const void *src, size_t n)
-{
-#if RACES_ARE_REPORTED
-    for (size_t i = 0; i < n; i++) {
-        __atomic_store_n(
-            (uint8_t *)dst + i, __atomic_load_n((const uint8_t *)src + i, __ATOMIC_RELAXED), __ATOMIC_RELAXED);
-    }
-#else
-    memcpy(dst, src, n);
-#endif
-}
-
 struct store *store_new(const char *path)
 {
     struct store *s = calloc(1, sizeof *s);

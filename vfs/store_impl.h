@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 
 #include "vfs/locals.h"
+#include "vfs/racy.h"
 #include "vfs/region.h"
 #include "vfs/store.h"
 
@@ -259,8 +260,5 @@ void store_release_idle(struct store *s, size_t spare_bytes);
 
 /* Note what the frame holds, so that a change of it is found out. */
 void node_seal(struct store *s, uint32_t n);
-
-/* Copy that may race with a writer, the result being discarded then. */
-void copy_racy(void *dst, const void *src, size_t n);
 
 #endif

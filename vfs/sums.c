@@ -96,7 +96,7 @@ static unsigned array_of(uint32_t pgno)
     return 31 - (unsigned)__builtin_clz(pgno);
 }
 
-static uint64_t sum_of(const struct sums *s, uint32_t pgno)
+uint64_t sums_get(const struct sums *s, uint32_t pgno)
 {
     unsigned i = array_of(pgno);
     _Atomic uint64_t *sum = atomic_load_explicit(&s->sum[i], memory_order_acquire);
@@ -106,14 +106,14 @@ static uint64_t sum_of(const struct sums *s, uint32_t pgno)
 
 bool sums_check(const struct sums *s, uint32_t pgno, uint64_t sum)
 {
-    uint64_t known = sum_of(s, pgno);
+    uint64_t known = sums_get(s, pgno);
 
     return known == 0 || known == sum;
 }
 
 bool sums_known(const struct sums *s, uint32_t pgno)
 {
-    return sum_of(s, pgno) != 0;
+    return sums_get(s, pgno) != 0;
 }
 
 void sums_set(struct sums *s, uint32_t pgno, uint64_t value)
@@ -162,7 +162,7 @@ static int store_block(const struct sums *s, uint32_t block)
 
     for (uint32_t i = 0; i < PER_BLOCK; i++) {
         put(buf + 8 * i,
-            first + i <= UINT32_MAX ? sum_of(s, (uint32_t)(first + i)) : 0, 8);
+            first + i <= UINT32_MAX ? sums_get(s, (uint32_t)(first + i)) : 0, 8);
     }
     put(buf + BLOCK - 8, block_sum(buf, block), 8);
     return write_at(s->fd, buf, BLOCK, BLOCK * ((off_t)block + 1));

@@ -42,6 +42,7 @@ void sums_close(struct sums *s); /* NULL is fine */
 /* Is this the page? True if its sum is not known. */
 bool sums_check(const struct sums *s, uint32_t pgno, uint64_t sum);
 bool sums_known(const struct sums *s, uint32_t pgno);
+uint64_t sums_get(const struct sums *s, uint32_t pgno); /* 0: not known */
 
 /* For making them anew: set one (without memory for it, it is not known; one thread at a time), then store them all as
  * those of version `id` with n_pages. */
