@@ -7,7 +7,12 @@
  *   - while eager writers are away: those that have just been answered, and have lately come back at once (vfs/pace.h); or
  *   - while many wait for the turn, which count as away.
  * Not when the group is full, or its first one has waited for GROUP_HOLD_US, or the loop sees that none has come for GROUP_WAIT_US.
- * Many writers make two groups, so that one is being made while the other is in flight. A lone writer never waits.
+ * A lone writer never waits.
+ *
+ * Many writers make two groups, so that one is being made while the other is in flight. But the log takes one write after the other:
+ * if all of them together are made sooner than a group is written, two groups only wait for each other, and every commit takes two
+ * flushes. Then no number of transactions makes a group full. For the same reason GROUP_HOLD_US is longer by a write of the log, and so
+ * is GROUP_WAIT_US while something is in flight.
  *
  *   staged ──group_add──▶ held ──group_leave──▶ in flight ──group_answered──▶ away, if it is eager ──group_add──▶ …
  *
@@ -33,12 +38,17 @@
 #define GROUP_FULL_MIN 8u  /* transactions: fewer writers are better off as one group than as two */
 #define GROUP_FULL_MAX 32u /* … while nothing is in flight; else up to half of all */
 #define GROUP_FULL_BYTES ((size_t)64 << 10)
+#define GROUP_FLIGHT_US 100u /* what a flight takes beyond the write, at least */
+#define GROUP_WRITE_STEP_US 64u
+#define GROUP_WRITE_MAX_US 20000u
 
 struct group { /* begins as zeros */
     unsigned held, in_flight, away;
     size_t held_bytes;
-    uint64_t held_us;  /* since when the first one is */
-    uint64_t moved_us; /* when one last came, or was answered */
+    uint64_t held_us;   /* since when the first one is */
+    uint64_t moved_us;  /* when one last came, or was answered */
+    uint64_t making_us; /* of those that are held but the first, without the waits for an answer */
+    uint64_t write_us;  /* how long a write of this member's log has taken lately; <= GROUP_WRITE_MAX_US */
     bool watched;
 };
 
@@ -50,6 +60,9 @@ void group_leave(struct group *g);
 
 /* So many of those in flight have their outcome, and so many of their writers are eager. */
 void group_answered(struct group *g, unsigned count, unsigned eager, uint64_t now_us);
+
+/* An append to this member's log has taken so long. */
+void group_written(struct group *g, uint64_t took_us);
 
 /* Is there only one writer, which is eager, and away? */
 bool group_is_lone(const struct group *g);

@@ -158,6 +158,7 @@ static int io_start(struct raft_io *raft_io, unsigned ms, raft_io_tick_cb tick, 
 static void count_append(struct node *n, const struct append_req *a, int status)
 {
     struct metrics *m = &n->db->metrics;
+    uint64_t took_us = clock_us() - a->begun_us;
 
     if (status != 0) {
         metrics_add(m, METRIC_LOG_FAILURES, !n->stopping);
@@ -166,7 +167,10 @@ static void count_append(struct node *n, const struct append_req *a, int status)
     metrics_add(m, METRIC_LOG_WRITES, 1);
     metrics_add(m, METRIC_LOG_ENTRIES, a->n_entries);
     metrics_add(m, METRIC_LOG_BYTES, a->bytes);
-    times_add(&m->times[TIMING_LOG_WRITE], clock_us() - a->begun_us);
+    times_add(&m->times[TIMING_LOG_WRITE], took_us);
+    pthread_mutex_lock(&n->mutex);
+    group_written(&n->group, took_us);
+    pthread_mutex_unlock(&n->mutex);
 }
 
 /* How far the log is agreed on, now that it is stored here up to `index`: others may have been faster, or there are none. */
