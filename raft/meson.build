@@ -48,6 +48,7 @@ dustraft_sources = files(
   'smallfile.c',
   'snapshot.c',
   'socket.c',
+  'span.c',
   'starts.c',
   'storage.c',
   'submit.c',

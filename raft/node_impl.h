@@ -25,6 +25,7 @@
 #include "raft/read.h"
 #include "raft/roster.h"
 #include "raft/row.h"
+#include "raft/span.h"
 #include "raft/starts.h"
 #include "raft/wire.h"
 #include "vfs/assembly.h"
@@ -62,6 +63,7 @@ struct io {
         raft_id id;
         raft_index told;   /* the commit index last told to this member */
         raft_index wanted; /* … and the one that somebody there waits for, to read */
+        struct span span;  /* what it has been told, and not sent yet */
     } told[MAX_MEMBERS];
     struct raft_message answer; /* to the leader, that entries are stored: for the end of this turn of the loop */
     char answer_to[ADDRESS_TEXT_MAX];
@@ -309,6 +311,7 @@ struct node {
     uv_timer_t limit;  /* how long closing may take */
     uv_timer_t gather; /* the next look at what is held (group.h) */
     uv_timer_t notice; /* tell followers the commit index when nothing else does */
+    uv_timer_t patience; /* send the entries that wait for more (span.h) */
 
     pthread_mutex_t mutex;
     pthread_cond_t cond;

@@ -11,7 +11,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define ROW_LONG 64u    /* entries: only then it pays */
+#ifndef ROW_LONG /* the simulation has shorter ones */
+#define ROW_LONG 64u /* entries: only then it pays */
+#endif
 #define ROW_PAUSE_MS 5u /* without a commit halve it */
 #define ROW_END_MS 50u  /* … end it, however long it was */
 

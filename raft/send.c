@@ -168,7 +168,7 @@ static bool is_waiting(const struct node *n, raft_id id)
 
 /* A commit needs a majority, and the quickest make it. The others need not hear of each entry at once: several together
  * cost them, and us, fewer messages, wake-ups and flushes, which the quickest have for themselves then. They hear so
- * little later (PEER_PATIENT_MS) that whoever falls behind has its place taken at once. */
+ * little later (SPAN_WAIT_MS) that whoever falls behind has its place taken at once. */
 static void find_prompt(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -203,7 +203,7 @@ static bool entries_can_wait(const struct node *n, const struct raft_message *m)
 {
     return m->type == RAFT_IO_APPEND_ENTRIES && m->append_entries.n_entries != 0 &&
            (n->io.prompt & bit_of(m->server_id)) == 0 && m->server_id != n->grant.holder &&
-           !is_waiting(n, m->server_id) && row_goes_on(&n->io.row, node_now(n));
+           !is_waiting(n, m->server_id) && row_goes_on(&n->io.row, node_now(n)) && !inside_probing(&n->raft, m->server_id);
 }
 
 /* An answer that the leader has had already, as to its heartbeats, need not hurry either. Remembers it. */
@@ -222,7 +222,7 @@ static bool is_old_answer(struct node *n, const struct raft_message *m)
 }
 
 /* `s`: the request that it is a part of; NULL: of none. */
-static bool send_one(struct node *n, struct send_req *s, const struct raft_message *m)
+static bool put_message(struct node *n, struct send_req *s, const struct raft_message *m)
 {
     struct wire_head h;
     size_t size;
@@ -238,9 +238,68 @@ static bool send_one(struct node *n, struct send_req *s, const struct raft_messa
     if (s != NULL) {
         s->parts++;
     }
-    peers_send(n->peers, m->server_address, msg, size,
-        entries_can_wait(n, m) || is_old_answer(n, m) ? PEER_PATIENT : PEER_NORMAL, s != NULL ? part_sent : NULL, s);
+    peers_send(n->peers, m->server_address, msg, size, is_old_answer(n, m) ? PEER_PATIENT : PEER_NORMAL,
+        s != NULL ? part_sent : NULL, s);
     return true;
+}
+
+/* ---- entries that wait for more (span.h) ---- */
+
+static void send_span_at(struct node *n, int at)
+{
+    const struct raft_server *server = inside_server(&n->raft, n->io.told[at].id);
+    struct raft_message m = {.type = RAFT_IO_APPEND_ENTRIES, .server_id = n->io.told[at].id};
+    struct raft_entry entries[SPAN_ENTRIES_MAX];
+
+    if (span_message(&n->io.told[at].span, &n->raft, entries, &m.append_entries) && server != NULL && node_is_leader(n) &&
+        !n->self.refused) {
+        m.server_address = server->address;
+        put_message(n, NULL, &m);
+    }
+}
+
+/* Before anything else goes to this member. */
+static void send_span(struct node *n, raft_id id)
+{
+    int at = place_of(n, id);
+
+    if (at >= 0 && !span_is_empty(&n->io.told[at].span)) {
+        send_span_at(n, at);
+    }
+}
+
+static void on_patience(uv_timer_t *timer)
+{
+    struct node *n = timer->data;
+
+    for (int at = 0; at < MAX_MEMBERS && !n->stopping; at++) {
+        if (!span_is_empty(&n->io.told[at].span)) {
+            send_span_at(n, at);
+        }
+    }
+}
+
+/* False: it has to be sent now. */
+static bool send_later(struct node *n, const struct raft_message *m)
+{
+    int at = entries_can_wait(n, m) ? make_place(n, m->server_id) : -1;
+
+    if (at < 0 || !span_add(&n->io.told[at].span, &m->append_entries)) {
+        return false;
+    }
+    if (!uv_is_active((uv_handle_t *)&n->patience)) {
+        uv_timer_start(&n->patience, on_patience, SPAN_WAIT_MS, 0);
+    }
+    return true;
+}
+
+static bool send_one(struct node *n, struct send_req *s, const struct raft_message *m)
+{
+    if (send_later(n, m)) {
+        return true;
+    }
+    send_span(n, m->server_id);
+    return put_message(n, s, m);
 }
 
 /* ---- a leader is told once what is stored ---- */
@@ -337,6 +396,7 @@ static void put_note(struct node *n, const char *address, raft_id to, const stru
     if (n->peers == NULL || n->stopping || n->self.refused || address == NULL || address[0] == '\0') {
         return;
     }
+    send_span(n, to);
     head_for(n, to, &h);
     size = wire_note_size(&h, note);
     msg = peers_alloc(n->peers, size, &body);

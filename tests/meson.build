@@ -7,7 +7,7 @@ python = find_program('/usr/bin/python3')
 # Each is unit/test_NAME.c; those in the second list take the place of some functions.
 unit = [
   'adopt', 'batch', 'bell', 'call', 'channel', 'checkpoint', 'commit', 'database', 'delta', 'descriptor', 'fetch', 'file', 'grant',
-  'group', 'guard_status', 'heads', 'lobby', 'pace', 'pagecache', 'row',
+  'group', 'guard_status', 'heads', 'lobby', 'pace', 'pagecache', 'row', 'span',
   'hostlock', 'intake', 'key', 'locals', 'log', 'log_damage', 'mark', 'member', 'metrics', 'peer', 'promise', 'report', 'roster', 'snapshot',
   'sqltext', 'starts', 'store', 'submit', 'sums', 'target', 'termfile', 'turn', 'txn', 'wakeup', 'wire',
 ]
@@ -97,8 +97,10 @@ if get_option('b_sanitize') == 'none'
     'sim/alone.c', 'sim/client.c', 'sim/faults.c', 'sim/files.c', 'sim/filevfs.c', 'sim/history.c', 'sim/jobs.c', 'sim/loop.c',
     'sim/machine.c', 'sim/net.c', 'sim/node_sim.c', 'sim/ondisk.c', 'sim/points.c', 'sim/posix.c', 'sim/sched.c', 'sim/world.c',
     include_directories: root,
-    # Files of the log that are soon full, so that they are used again; and all writers are waited for, mostly in vain.
-    c_args: ['-DLOG_FILE_BYTES=((size_t)256<<10)', '-DLOG_FREE_MAX=2u', '-DLOG_FILES_MIN=2u', '-DPACE_EAGER=INT32_MIN+1'],
+    # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
+    # commits are a row.
+    c_args: ['-DLOG_FILE_BYTES=((size_t)256<<10)', '-DLOG_FREE_MAX=2u', '-DLOG_FILES_MIN=2u', '-DPACE_EAGER=INT32_MIN+1',
+      '-DROW_LONG=2u'],
     link_args: wraps,
     dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, threads],
     override_options: ['b_ndebug=false'],
