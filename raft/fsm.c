@@ -26,6 +26,7 @@
 #define LOG_BYTES_MAX ((uint64_t)8 << 20)  /* of entries, which libraft keeps in memory */
 #define DISK_BYTES_MAX ((uint64_t)24 << 20) /* of the blocks that they are in on disk */
 #define AWAITED_FACTOR 16u /* so many times as much, while somebody is being brought up to date */
+#define ABSENT_FACTOR 2u   /* … as many entries, for one that may never come: a small one takes three times its bytes of memory */
 #define TRAILING_BYTES ((uint64_t)8 << 20)  /* of these, kept behind a snapshot; and up to a file of the log more */
 #define KEPT_BYTES ((uint64_t)256 << 20) /* … at most, if somebody still reads them: pages would have to be compared anew */
 #define TRAILING_MAX ((unsigned)(TRAILING_BYTES / BATCH_BLOCK))
@@ -260,14 +261,22 @@ static bool is_up(const struct node *n, unsigned i)
     return heard >= 0 && heard < (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
 }
 
-/* Does a member that is up need our snapshot, and then the log behind it? With the next one that would be cut, and it would
+/* … but it can be connected to. One that cannot may be restarting, or may be gone. */
+static bool is_there(const struct node *n, unsigned i)
+{
+    const char *address = n->raft.configuration.servers[i].address;
+
+    return is_up(n, i) && (peers_connected(n->peers, address) || peers_last_heard_ms(n->peers, address) < n->raft.election_timeout);
+}
+
+/* Does such a member need our snapshot, and then the log behind it? With the next one that would be cut, and it would
  * have to begin again: for ever, if the database is large and much is written. */
-static bool is_awaited(const struct node *n)
+static bool is_awaited(const struct node *n, bool (*by)(const struct node *n, unsigned i))
 {
     const struct raft_configuration *conf = &n->raft.configuration;
 
     for (unsigned i = 0; node_is_leader(n) && i < conf->n; i++) {
-        if (conf->servers[i].id != n->self.id && inside_match(&n->raft, i) < inside_snapshot_index(&n->raft) && is_up(n, i)) {
+        if (conf->servers[i].id != n->self.id && inside_match(&n->raft, i) < inside_snapshot_index(&n->raft) && by(n, i)) {
             return true;
         }
     }
@@ -304,7 +313,8 @@ static void adapt_thresholds(struct node *n)
 {
     raft_index entries = n->raft.last_applied - inside_snapshot_index(&n->raft);
     uint64_t average = entries != 0 ? n->fsm.log_bytes / entries : 0;
-    unsigned factor = is_awaited(n) ? AWAITED_FACTOR : 1;
+    unsigned factor = is_awaited(n, is_up) ? AWAITED_FACTOR : 1;
+    unsigned count_factor = factor == 1 || is_awaited(n, is_there) ? factor : ABSENT_FACTOR;
     raft_index least, most, read;
 
     if (n->opt.mode != NODE_JOIN && inside_snapshot_index(&n->raft) == 0) {
@@ -313,7 +323,7 @@ static void adapt_thresholds(struct node *n)
         raft_set_snapshot_trailing(&n->raft, 1);
         return;
     }
-    raft_set_snapshot_threshold(&n->raft, log_is_long(n, factor) ? 1 : factor * THRESHOLD_ENTRIES);
+    raft_set_snapshot_threshold(&n->raft, log_is_long(n, factor) ? 1 : count_factor * THRESHOLD_ENTRIES);
     least = TRAILING_BYTES / (average + BATCH_BLOCK) + 1;
     most = KEPT_BYTES / (average + BATCH_BLOCK) + 1;
     read = still_read(n) + 1;

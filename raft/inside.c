@@ -105,6 +105,13 @@ raft_index inside_read_from(const struct raft *r, unsigned i)
     return p->match_index > p->snapshot_index ? p->match_index : p->snapshot_index;
 }
 
+raft_index inside_unsent(const struct raft *r, unsigned i)
+{
+    raft_index next = r->leader_state.progress[i].next_index, last = inside_last_index(r);
+
+    return next > inside_offset(r) && next <= last ? last - next + 1 : 0;
+}
+
 bool inside_probing(const struct raft *r, raft_id id)
 {
     const struct raft_server *s = inside_server(r, id);

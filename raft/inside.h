@@ -51,6 +51,9 @@ raft_index inside_match(const struct raft *r, unsigned i);
  * snapshot that it was sent is installed; 0: neither is known. */
 raft_index inside_read_from(const struct raft *r, unsigned i);
 
+/* As leader: how many entries it would send to the i-th server next. */
+raft_index inside_unsent(const struct raft *r, unsigned i);
+
 /* Whether the leader sends to this server one message a heartbeat only, without counting on it. */
 bool inside_probing(const struct raft *r, raft_id id);
 

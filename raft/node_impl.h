@@ -445,6 +445,7 @@ void send_note(struct node *n, const char *address, raft_id to, const struct not
 /* … together with others, or PEER_SOON_MS later. */
 void send_note_soon(struct node *n, const char *address, raft_id to, const struct note *note);
 void send_commit(struct node *n, bool everybody); /* tell followers the commit index */
+void send_tick(struct node *n);                   /* put off probes that cannot arrive */
 void send_answer(struct node *n);                 /* to the leader, what is due */
 void send_stored(struct node *n);                 /* before entries are applied: those that are on disk now */
 void send_wanted(

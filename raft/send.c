@@ -2,7 +2,8 @@
  * that says it all; our own notes; and the commit index, as soon as it matters to somebody.
  *
  * A request of libraft's is never completed before send_message returns, nor ever fails there: libraft would free it
- * twice. It is completed when its last part is on its way, or in a later turn of the loop if there was none. */
+ * twice. It is completed when its last part is on its way, or in a later turn of the loop if there was none. That of a probe does not wait:
+ * it holds an array of all entries that the member lacks, and if it failed, libraft would do nothing but probe. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,6 +12,7 @@
 
 #define PART_ENTRIES 1024
 #define PART_BYTES ((size_t)1 << 20)
+#define PROBE_CHEAP_ENTRIES 4096u
 #define NOTICE_DELAY_MS 2
 #define RESERVED 256u /* messages of a turn of the loop while there is no memory */
 
@@ -369,10 +371,12 @@ int send_message(
         return 0;
     }
     if (m.type == RAFT_IO_APPEND_ENTRIES) {
+        bool probe = inside_probing(&n->raft, m.server_id);
+
         guard_split_init(&split, &n->io.guard, &m, PART_ENTRIES, PART_BYTES);
         while (guard_split_next(&split, &part)) {
             m.append_entries = part;
-            if (!send_one(n, s, &m)) {
+            if (!send_one(n, probe ? NULL : s, &m)) {
                 s->status = RAFT_NOMEM;
                 break;
             }
@@ -385,6 +389,21 @@ int send_message(
     }
     complete_later(s, s->status);
     return 0;
+}
+
+/* For each probe libraft walks all entries that the member lacks, twice, while no commit gets on. */
+void send_tick(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+
+    for (unsigned i = 0; node_is_leader(n) && i < conf->n; i++) {
+        const struct raft_server *s = &conf->servers[i];
+
+        if (s->id != n->self.id && inside_probing(&n->raft, s->id) && inside_unsent(&n->raft, i) > PROBE_CHEAP_ENTRIES &&
+            !peers_connected(n->peers, s->address)) {
+            inside_set_last_probe(&n->raft, s->id, node_now(n));
+        }
+    }
 }
 
 static void put_note(struct node *n, const char *address, raft_id to, const struct note *note, enum peer_class cls)

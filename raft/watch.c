@@ -98,6 +98,7 @@ void watch_tick(uv_timer_t *timer)
         lost_tick(n);
         watch_raft(n);
         submit_tick(n);
+        send_tick(n);
         grant_tick(n);
         fsm_tick(n);
         if (!n->stopping) {

@@ -12,7 +12,10 @@ unit = [
   'sqltext', 'starts', 'store', 'submit', 'sums', 'target', 'termfile', 'turn', 'txn', 'wakeup', 'wire',
 ]
 allocations = '-Wl,--wrap=malloc,--wrap=realloc'
-unit_wrapped = {'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=node_await_writer'}
+unit_wrapped = {
+  'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=node_await_writer',
+  'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
+}
 foreach name : unit + unit_wrapped.keys()
   test(name,
     executable('test_' + name, 'unit/test_' + name + '.c',
