@@ -39,6 +39,7 @@ def of_cells(cells):
 def of_singles(found):
     yield "longest pause less the longest flush, ms", lambda: (found["long"]["gap"] - found["long"]["flush_us"]) / 1e3, "<=", 50
     yield "longest pause at a leader's death, s", lambda: max(found["death"]["gaps_s"]), "<=", 1.5
+    yield "a follower is away, MB resident", lambda: found["absent"]["resident"] / 1e6, "<=", 200
     yield "large database, MB resident", lambda: max(m["VmHWM"] for m in found["memory"]["memory"]) / 1e6, "<=", 200
     yield "large database, MB in the folder", lambda: max(found["memory"]["folders"]) / 1e6, "<=", 1000
 

@@ -96,8 +96,8 @@ def linear():
 
 
 CELLS = dict(writers=writers, placed=placed, sizes=sizes, updates=updates, reads=reads, beside=beside, linear=linear)
-SINGLE = dict(load=single.load, restart=single.restart, death=single.death, long=single.long, memory=single.memory_under_load,
-              path=path.path)
+SINGLE = dict(load=single.load, restart=single.restart, death=single.death, absent=single.absent, long=single.long,
+              memory=single.memory_under_load, path=path.path)
 USUAL = ("writers", "placed", "reads")
 ROWS_MAX = 1000  # of a transaction
 MEASUREMENTS = itertools.count(1)  # what they insert is different by their numbers

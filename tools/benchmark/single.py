@@ -12,6 +12,7 @@ LOAD_MB = int(os.environ.get("BENCH_LOAD_MB", "1000"))
 MEMORY_MB = int(os.environ.get("BENCH_MEMORY_MB", "10000"))
 LONG_S = float(os.environ.get("BENCH_LONG_S", "600"))
 TRANSACTIONS = (1000, 10000, 100000)  # before a restart
+ABSENT_S = 15  # longer than a leader keeps its log for it
 DEATHS = 15
 
 
@@ -121,6 +122,34 @@ def death(names, opt, say, make):
     return found
 
 
+def longest_flush_us(system):
+    return max(float(w.one("SELECT value FROM dust_metrics WHERE name = 'log_flush_us_max'")) for w in system.workers)
+
+
+def absent(names, opt, say, make):
+    """A follower's process is killed while 64 clients write on the leader, and stays away: pauses, and the leader's memory."""
+    if "dust 3" not in names:
+        return []
+    system = make("dust 3")
+    try:
+        leader, _, follower = system.order()
+        run(leader, "insert 64 5")
+        before = memory(leader.p.pid)["VmHWM"]
+        leader.do("begin insert 64 %d first=%d" % (ABSENT_S, 1 << 40))
+        follower.kill()
+        system.workers.remove(follower)
+        r = json.loads(leader.do("end")[0])
+        after = memory(leader.p.pid)["VmHWM"]
+        say("a follower is away for %d s: %.0f a second, longest time without a commit %.0f ms, longest flush %.0f ms; the leader "
+            "has at most %.0f MB resident (before: %.0f)" % (
+                ABSENT_S, r["rate"], r["gap"] / 1e3, longest_flush_us(system) / 1e3, after / 1e6, before / 1e6))
+        if r["errors"]:
+            say("    %d errors: %s" % (r["errors"], r["why"]))
+        return [dict(group="absent", resident=after, **r)]
+    finally:
+        system.end()
+
+
 def long(names, opt, say, make):
     """64 writers at full speed for ten minutes: pauses, memory, files."""
     if "dust 3" not in names:
@@ -131,7 +160,7 @@ def long(names, opt, say, make):
         before = system.counters()
         r = run(leader, "insert 64 %g" % LONG_S)[0]
         after = system.counters()
-        flush_us = max(float(w.one("SELECT value FROM dust_metrics WHERE name = 'log_flush_us_max'")) for w in system.workers)
+        flush_us = longest_flush_us(system)
         sizes = [folder_bytes(os.path.join(system.dir, "%d.db-dust" % i)) for i in range(3)]
         rss = [memory(w.p.pid) for w in system.workers]
         say("64 writers for %g s: %.0f a second; 50 %% %.1f ms, 99.9 %% %.1f ms, longest commit %.1f ms, longest time without a "
