@@ -184,6 +184,9 @@ static bool writes_elsewhere(struct conn *c, const struct dfile *f, const char *
 
 static bool may_be_pragma(const char *sql, const char *name)
 {
+    if (!may_begin_with(sql, 'P') && !may_begin_with(sql, 'E')) {
+        return false;
+    }
     sql += strspn(sql, " \t\r\n\f;");
     return strchr("PpEe-/", *sql) != NULL && strcasestr(sql, name) != NULL;
 }
@@ -338,7 +341,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
     c->writer = stmt;
     take_turn(c, f, sql);
-    if (f->db->options.statements != STATEMENTS_OFF && strncasecmp(sql, "BEGIN", 5) != 0) {
+    if (f->db->options.statements != STATEMENTS_OFF && (!may_begin_with(sql, 'B') || strncasecmp(sql, "BEGIN", 5) != 0)) {
         char *expanded = f->db->options.statements == STATEMENTS_EXPANDED ? api->expanded_sql(stmt) : NULL;
 
         sqltext_add(&f->sql, expanded != NULL ? expanded : sql);

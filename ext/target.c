@@ -86,7 +86,8 @@ static struct token first_token(const char **sql)
 
 bool is_vacuum_into(const char *sql)
 {
-    return is(first_token(&sql), "VACUUM") && (is(next_token(&sql), "INTO") || is(next_token(&sql), "INTO"));
+    return may_begin_with(sql, 'V') && is(first_token(&sql), "VACUUM") &&
+           (is(next_token(&sql), "INTO") || is(next_token(&sql), "INTO"));
 }
 
 /* A name, and the one of its schema before it. The text goes on behind them, and maybe a token more. */

@@ -11,6 +11,14 @@ struct target {
     char table[TARGET_NAME_MAX]; /* or index */
 };
 
+/* False if its first byte is another letter than this one, in either case. What is asked of every statement asks this first. */
+static inline bool may_begin_with(const char *sql, char letter)
+{
+    int first = sql[0] | 0x20;
+
+    return first == (letter | 0x20) || first < 'a' || first > 'z';
+}
+
 /* Is it an INSERT, REPLACE, UPDATE or DELETE? Then *t tells of which table, "" if it cannot be made out. */
 bool target_of(const char *sql, struct target *t);
 

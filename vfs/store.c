@@ -306,7 +306,7 @@ static void pin(struct store *s, uint32_t slot, struct snap *snap, _Atomic uint6
     for (;;) {
         uint32_t epoch = atomic_load(&s->head->epoch);
 
-        atomic_store(&mine->dead, 0);
+        atomic_store_explicit(&mine->dead, 0, memory_order_relaxed); /* before whatever is done on seeing the next */
         atomic_store(&mine->seq, seq);
         again = atomic_load(what);
         if (again == seq && atomic_load(&s->head->epoch) == epoch) {

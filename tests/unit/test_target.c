@@ -107,9 +107,22 @@ static void copies(void **state)
     }
 }
 
+static void only_another_letter_tells_that_it_is_something_else(void **state)
+{
+    static const char *const maybe[] = {"PRAGMA", "pragma", " select", ";", "-- x", "/**/", "[", "@", "\xef\xbb\xbf", ""};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof maybe / sizeof *maybe; i++) {
+        assert_true(may_begin_with(maybe[i], 'P'));
+    }
+    assert_false(may_begin_with("ALTER", 'P'));
+    assert_false(may_begin_with("select", 'P'));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_another_letter_tells_that_it_is_something_else),
         cmocka_unit_test(targets),
         cmocka_unit_test(long_names),
         cmocka_unit_test(new_ones),
