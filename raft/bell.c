@@ -64,11 +64,11 @@ bool bell_await(struct bell *b, uint32_t us)
     while (atomic_load(&b->awaited) && clock_us() < until_us && looks-- != 0) {
     }
     if (atomic_exchange(&b->awaited, false)) {
-        b->rested = b->rested == 0 ? BELL_RESTS : b->rested < BELL_RESTS_MAX ? 2 * b->rested : b->rested;
-        b->rests = b->rested;
+        b->backoff = b->backoff == 0 ? BELL_RESTS : b->backoff < BELL_RESTS_MAX ? 2 * b->backoff : b->backoff;
+        b->rests = b->backoff;
         return false;
     }
-    b->rested = 0;
+    b->backoff = 0;
     b->rung(b->ctx);
     return true;
 }

@@ -24,7 +24,7 @@ struct bell { /* zeroed: closed */
     int fd;
     atomic_bool awaited; /* whoever clears it, the loop or one that rings, has settled how that ring is heard */
     unsigned rests;      /* so many times bell_await does nothing */
-    unsigned rested;     /* … and so many it did since it last succeeded; <= BELL_RESTS_MAX */
+    unsigned backoff;    /* what `rests` began with, 0 after a wait that succeeded; <= BELL_RESTS_MAX */
     void (*rung)(void *ctx);
     void *ctx;
 };

@@ -155,10 +155,9 @@ static int io_start(struct raft_io *raft_io, unsigned ms, raft_io_tick_cb tick, 
     return rv;
 }
 
-static void count_append(struct node *n, const struct append_req *a, int status)
+static void count_append(struct node *n, const struct append_req *a, int status, uint64_t took_us)
 {
     struct metrics *m = &n->db->metrics;
-    uint64_t took_us = clock_us() - a->begun_us;
 
     if (status != 0) {
         metrics_add(m, METRIC_LOG_FAILURES, !n->stopping);
@@ -168,9 +167,6 @@ static void count_append(struct node *n, const struct append_req *a, int status)
     metrics_add(m, METRIC_LOG_ENTRIES, a->n_entries);
     metrics_add(m, METRIC_LOG_BYTES, a->bytes);
     times_add(&m->times[TIMING_LOG_WRITE], took_us);
-    pthread_mutex_lock(&n->mutex);
-    group_written(&n->group, took_us);
-    pthread_mutex_unlock(&n->mutex);
 }
 
 /* How far the log is agreed on, now that it is stored here up to `index`: others may have been faster, or there are none. */
@@ -186,9 +182,13 @@ static void on_append(struct storage_append *storage, int status)
 {
     struct append_req *a = (struct append_req *)storage; /* its first member */
     struct node *n = a->node;
+    uint64_t took_us = clock_us() - a->begun_us;
 
-    count_append(n, a, status);
+    count_append(n, a, status, took_us);
     if (status == 0) {
+        pthread_mutex_lock(&n->mutex);
+        group_written(&n->group, took_us);
+        pthread_mutex_unlock(&n->mutex);
         promise_stored(&n->promise, a->last_index, agreed_with(n, a->last_index)); /* before anybody is told */
     } else if (!n->stopping) {
         n->io.write_code = code_of_raft(status) == DUST_FULL ? DUST_FULL : DUST_IO;

@@ -15,7 +15,7 @@
 #define LOG_FREE_MAX 8u /* files that are kept for use again */
 #endif
 #ifndef LOG_FILES_MIN
-#define LOG_FILES_MIN 5u /* most of what lone entries fill until the log is cut (fsm.c): so many are made at once … */
+#define LOG_FILES_MIN 5u /* most of what lone entries fill until the log is cut (retention.c): so many are made at once … */
 #endif
 #define LOG_BUSY_BYTES ((size_t)256 << 10) /* … when so much has been written: not for somebody who hardly writes */
 

@@ -40,6 +40,7 @@ dustraft_sources = files(
   'read.c',
   'recv.c',
   'repair.c',
+  'retention.c',
   'roll.c',
   'roster.c',
   'salvage.c',

@@ -215,7 +215,7 @@ static void peers_closed(void *arg)
     close_handle((uv_handle_t *)&n->timer, NULL);
     close_handle((uv_handle_t *)&n->gather, NULL);
     close_handle((uv_handle_t *)&n->notice, NULL);
-    close_handle((uv_handle_t *)&n->patience, NULL);
+    close_handle((uv_handle_t *)&n->spans, NULL);
     close_handle((uv_handle_t *)&n->prepare, NULL);
 }
 
@@ -281,11 +281,11 @@ static int start_on_loop(struct node *n, struct err *e)
     uv_timer_init(&n->loop, &n->timer);
     uv_timer_init(&n->loop, &n->gather);
     uv_timer_init(&n->loop, &n->notice);
-    uv_timer_init(&n->loop, &n->patience);
+    uv_timer_init(&n->loop, &n->spans);
     uv_timer_init(&n->loop, &n->limit);
     uv_unref((uv_handle_t *)&n->limit); /* nobody waits for it */
     uv_prepare_init(&n->loop, &n->prepare);
-    n->timer.data = n->prepare.data = n->notice.data = n->patience.data = n->limit.data = n;
+    n->timer.data = n->prepare.data = n->notice.data = n->spans.data = n->limit.data = n;
     rv = bell_listen(&n->bell, &n->loop, e);
     if (rv != DUST_OK) {
         return rv;

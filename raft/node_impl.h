@@ -63,7 +63,7 @@ struct io {
         raft_id id;
         raft_index told;   /* the commit index last told to this member */
         raft_index wanted; /* … and the one that somebody there waits for, to read */
-        struct span span;  /* what it has been told, and not sent yet */
+        struct span span;  /* entries that libraft takes for sent to it, and that wait for more */
     } told[MAX_MEMBERS];
     struct raft_message answer; /* to the leader, that entries are stored: for the end of this turn of the loop */
     char answer_to[ADDRESS_TEXT_MAX];
@@ -311,7 +311,7 @@ struct node {
     uv_timer_t limit;  /* how long closing may take */
     uv_timer_t gather; /* the next look at what is held (group.h) */
     uv_timer_t notice; /* tell followers the commit index when nothing else does */
-    uv_timer_t patience; /* send the entries that wait for more (span.h) */
+    uv_timer_t spans;  /* send the entries that wait for more (span.h) */
 
     pthread_mutex_t mutex;
     pthread_cond_t cond;
@@ -436,6 +436,10 @@ void watch_raft(struct node *n);           /* look at what libraft has come to *
 void watch_prepare(uv_prepare_t *prepare); /* before the loop sleeps */
 void watch_tick(uv_timer_t *timer);        /* each TICK_MS */
 
+/* retention.c */
+void retention_adapt(struct node *n); /* at each tick, and before a snapshot */
+void retention_snapshot_taken(struct node *n);
+
 /* send.c */
 int send_init(struct node *n, struct err *e);
 void send_deinit(struct node *n);
@@ -479,7 +483,6 @@ void fsm_deinit(struct node *n);
 raft_index fsm_rest(const struct node *n); /* the last entry with something that is not in effect here, 0: none has */
 void fsm_apply_rest(struct node *n, raft_index last); /* of the log, which is agreed on up to there; libraft is not told */
 raft_index fsm_covered(const struct node *n); /* up to here all that the log holds is in the agreed version */
-void fsm_tick(struct node *n); /* adapts when the next snapshot is taken */
 int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_index start,
     const struct raft_entry *entries, size_t n_entries, struct err *e);
 /* Put into effect the entries beyond what app.db has, agreed or not; *count: of transactions. For salvage.c. */

@@ -270,7 +270,7 @@ static void send_span(struct node *n, raft_id id)
     }
 }
 
-static void on_patience(uv_timer_t *timer)
+static void on_spans_due(uv_timer_t *timer)
 {
     struct node *n = timer->data;
 
@@ -289,8 +289,8 @@ static bool send_later(struct node *n, const struct raft_message *m)
     if (at < 0 || !span_add(&n->io.told[at].span, &m->append_entries)) {
         return false;
     }
-    if (!uv_is_active((uv_handle_t *)&n->patience)) {
-        uv_timer_start(&n->patience, on_patience, SPAN_WAIT_MS, 0);
+    if (!uv_is_active((uv_handle_t *)&n->spans)) {
+        uv_timer_start(&n->spans, on_spans_due, SPAN_WAIT_MS, 0);
     }
     return true;
 }

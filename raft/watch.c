@@ -100,7 +100,7 @@ void watch_tick(uv_timer_t *timer)
         submit_tick(n);
         send_tick(n);
         grant_tick(n);
-        fsm_tick(n);
+        retention_adapt(n);
         if (!n->stopping) {
             repair_tick(n);
         }

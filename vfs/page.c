@@ -78,10 +78,14 @@ static int read_attached(struct dfile *f, void *buf, uint32_t n, uint64_t offset
     return rc;
 }
 
-/* Hosted here. */
+static bool is_whole_page(const struct dfile *f, uint32_t n, uint64_t offset)
+{
+    return n == f->db->page_size && offset % n == 0;
+}
+
 static int read_checked(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
 {
-    bool whole = n == f->db->page_size && offset % n == 0;
+    bool whole = is_whole_page(f, n, offset);
     int rc;
 
     do {
@@ -117,8 +121,8 @@ int file_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset)
     if (store_attached(f->store)) {
         return read_attached(f, buf, n, offset);
     }
-    rc = n == f->db->page_size && offset % n == 0 && f->db->sums != NULL ? read_cached(f, (uint32_t)(offset / n) + 1, buf)
-                                                                         : read_checked(f, buf, n, offset);
+    rc = is_whole_page(f, n, offset) && f->db->sums != NULL ? read_cached(f, (uint32_t)(offset / n) + 1, buf)
+                                                            : read_checked(f, buf, n, offset);
     if (f->lock != SQLITE_LOCK_NONE && atomic_load(&f->db->left)) {
         return SQLITE_BUSY_SNAPSHOT; /* anybody may have written app.db since */
     }

@@ -99,8 +99,8 @@ static int set_up(void **state)
     n->peers = (struct peers *)(void *)&net;
     guard_init(&n->io.guard, &n->raft);
     uv_loop_init(&n->loop);
-    uv_timer_init(&n->loop, &n->patience);
-    n->patience.data = n;
+    uv_timer_init(&n->loop, &n->spans);
+    n->spans.data = n;
     n->io.row = (struct row){.length = ROW_LONG, .last_ms = node_now(n)};
     return send_init(n, NULL);
 }
@@ -111,7 +111,7 @@ static int tear_down(void **state)
     if (net.waiting != NULL) {
         net.waiting(net.arg, DUST_CLOSED);
     }
-    uv_close((uv_handle_t *)&n->patience, NULL);
+    uv_close((uv_handle_t *)&n->spans, NULL);
     uv_run(&n->loop, UV_RUN_DEFAULT);
     uv_loop_close(&n->loop);
     send_deinit(n);
@@ -193,7 +193,7 @@ static unsigned entries_kept(bool connected, int64_t heard_ms)
 {
     net.connected = connected;
     net.heard_ms = heard_ms;
-    fsm_tick(n);
+    retention_adapt(n);
     return n->raft.snapshot.threshold;
 }
 
