@@ -103,7 +103,7 @@ if get_option('b_sanitize') == 'none'
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
     # commits are a row.
     c_args: ['-DLOG_FILE_BYTES=((size_t)256<<10)', '-DLOG_FREE_MAX=2u', '-DLOG_FILES_MIN=2u', '-DPACE_EAGER=INT32_MIN+1',
-      '-DROW_LONG=2u'],
+      '-DROW_LONG=2u', '-DPOINTER_LISTS=1u'],
     link_args: wraps,
     dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, threads],
     override_options: ['b_ndebug=false'],

@@ -453,6 +453,9 @@ static void without_chance_in_addresses(char **argv)
     int p = personality(0xffffffff);
 
     if (p != -1 && (p & ADDR_NO_RANDOMIZE) == 0 && personality((unsigned long)p | ADDR_NO_RANDOMIZE) != -1) {
+        /* libraft leaves the padding of a configuration entry uninitialized, and the trace covers every byte sent. So have
+         * malloc fill new memory with a constant, which it does only without its per-thread cache. */
+        setenv("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0:glibc.malloc.perturb=165", 1);
         execv("/proc/self/exe", argv);
     }
 }
