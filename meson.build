@@ -26,7 +26,7 @@ add_project_arguments(
 )
 
 if get_option('bug') != 'none'
-  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row'] # as numbered in vfs/bug.h
+  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row'] # as numbered in vfs/util/bug.h
   foreach number : range(bugs.length())
     if bugs[number] == get_option('bug')
       add_project_arguments('-DDUST_BUG=@0@'.format(number), language: 'c')
@@ -50,7 +50,7 @@ threads = dependency('threads')
 
 root = include_directories('.')
 
-# Rooms: each includes from those above it in this list only.
+# The layers, lowest first. docs/architecture.md gives the order of their sub-folders.
 subdir('vfs')
 subdir('raft')
 subdir('ext')

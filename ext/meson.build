@@ -1,19 +1,23 @@
 dustext_sources = files(
-  'backup.c',
-  'begin.c',
-  'call.c',
-  'conn.c',
-  'entry.c',
-  'folder.c',
-  'functions.c',
-  'leave.c',
-  'member_functions.c',
-  'recover.c',
-  'registry.c',
-  'resume.c',
-  'rows.c',
-  'tables.c',
-  'target.c',
+  'util/folder.c',
+  'util/rows.c',
+  'util/target.c',
+
+  'member/begin.c',
+  'member/leave.c',
+  'member/recover.c',
+  'member/registry.c',
+  'member/resume.c',
+
+  'conn/conn.c',
+
+  'sql/backup.c',
+  'sql/call.c',
+  'sql/functions.c',
+  'sql/member_functions.c',
+  'sql/tables.c',
+
+  'init.c',
 )
 dustext = static_library('dustext', dustext_sources,
   include_directories: root,

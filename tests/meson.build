@@ -4,29 +4,39 @@
 cmocka = dependency('cmocka')
 python = find_program('/usr/bin/python3')
 
-# Each is unit/test_NAME.c; those in the second list take the place of some functions.
-unit = [
-  'adopt', 'batch', 'bell', 'call', 'channel', 'checkpoint', 'commit', 'database', 'delta', 'descriptor', 'fetch', 'file', 'grant',
-  'group', 'guard_status', 'heads', 'lobby', 'pace', 'pagecache', 'row', 'span',
-  'hostlock', 'intake', 'key', 'locals', 'log', 'log_damage', 'mark', 'member', 'metrics', 'peer', 'promise', 'report', 'roster', 'snapshot',
-  'sqltext', 'starts', 'store', 'submit', 'sums', 'target', 'termfile', 'turn', 'txn', 'wakeup', 'wire',
-]
+# Each is unit/LAYER/test_NAME.c. Those in unit_wrapped replace some functions at link time.
+unit = {
+  'vfs': [
+    'checkpoint', 'commit', 'database', 'delta', 'entry', 'file', 'hostlock', 'intake', 'lobby', 'locals', 'mark',
+    'memjournal', 'metrics', 'pace', 'pagecache', 'report', 'sqltext', 'store', 'sums', 'turn', 'txn', 'wakeup',
+  ],
+  'raft': [
+    'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
+    'log_damage', 'member', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'starts',
+    'submit', 'termfile', 'watch', 'wire',
+  ],
+  'ext': [
+    'adopt', 'call', 'target',
+  ],
+}
 allocations = '-Wl,--wrap=malloc,--wrap=realloc'
 unit_wrapped = {
   'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=node_await_writer',
   'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
 }
-foreach name : unit + unit_wrapped.keys()
-  test(name,
-    executable('test_' + name, 'unit/test_' + name + '.c',
-      include_directories: root,
-      link_with: [dustext, dustraft, dustvfs],
-      link_args: unit_wrapped.get(name, []),
-      dependencies: [cmocka, sqlite3, raft, libuv, nanomsg, libsodium, threads],
-    ),
-    suite: 'unit',
-    timeout: 300,
-  )
+foreach layer, names : unit
+  foreach name : names
+    test(name,
+      executable('test_' + name, 'unit' / layer / 'test_' + name + '.c',
+        include_directories: root,
+        link_with: [dustext, dustraft, dustvfs],
+        link_args: unit_wrapped.get(name, []),
+        dependencies: [cmocka, sqlite3, raft, libuv, nanomsg, libsodium, threads],
+      ),
+      suite: 'unit',
+      timeout: 300,
+    )
+  endforeach
 endforeach
 
 # Each is fuzz/fuzz_NAME.c, run over its corpus and random changes of it; fuzz/run fuzzes with libFuzzer.
@@ -51,8 +61,8 @@ endforeach
 # The guard itself, with its assertions.
 guard_sim = executable('guard_sim',
   'sim/guard/copies.c', 'sim/guard/disk.c', 'sim/guard/facts.c', 'sim/guard/guard_sim.c', 'sim/guard/io.c', 'sim/guard/links.c',
-  'sim/guard/members.c', 'sim/guard/steps.c', 'sim/guard/world.c', 'sim/jobs.c', '../raft/guard.c',
-  '../raft/guard_recv.c', '../raft/guard_split.c', '../raft/inside.c',
+  'sim/guard/members.c', 'sim/guard/steps.c', 'sim/guard/world.c', 'sim/jobs.c', '../raft/libraft/guard.c',
+  '../raft/libraft/guard_recv.c', '../raft/libraft/guard_split.c', '../raft/libraft/inside.c',
   include_directories: root,
   link_with: dustvfs,
   dependencies: [raft, libuv, nanomsg, libsodium, threads],

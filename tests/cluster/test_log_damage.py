@@ -430,7 +430,7 @@ def test_power_is_lost_before_the_note(box):
 
 
 def renumbered(entry):
-    """The same entry (vfs/entry.c), of another number of its member's: its id is not the right one any more."""
+    """The same entry (vfs/format/entry.c), of another number of its member's: its id is not the right one any more."""
     body = b"dle\1" + entry[4:56] + struct.pack("<Q", 12345) + entry[64:-8]  # the format whose checksum Python has
     return body + hashlib.blake2b(body, digest_size=16).digest()[:8]
 

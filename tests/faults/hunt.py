@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Does the harness find faults? Builds dust with each fault put in on purpose (vfs/bug.h) and runs faults.py, seed after
+"""Does the harness find faults? Builds dust with each fault put in on purpose (vfs/util/bug.h) and runs faults.py, seed after
 seed, until it reports a violation.
 
     hunt.py [--limit SECONDS] [--seconds S] [--jobs N] [--members 3|5] [--keep DIR] [BUG ...]

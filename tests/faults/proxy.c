@@ -13,7 +13,7 @@
  *     reorder  so many of 1000 wait for up to 50 ms while later ones pass
  *
  * With a key (the file is the second argument) the address is sealed; but each message carries the session of its sender
- * in clear, and whose that is stands in the first hello of that session, which is opened here (raft/channel.h). What comes
+ * in clear, and whose that is stands in the first hello of that session, which is opened here (raft/net/channel.h). What comes
  * before, an answer to another's hello, is passed on unharmed.
  *
  * Commands on standard input, one a line; each is answered with one line, "ok" or what is wrong:
@@ -37,16 +37,16 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "raft/channel.h"
+#include "raft/net/channel.h"
 
 #define MEMBERS 16
 #define NAME_SIZE 16
 #define QUEUE_MAX ((size_t)256 << 20)
 #define MESSAGE_MAX ((uint64_t)80 << 20)
 #define GREETING 8
-#define OFFSET_ADDRESS 46 /* of the length of the sender's address in a message (raft/wire.c) */
+#define OFFSET_ADDRESS 46 /* of the length of the sender's address in a message (raft/net/wire.c) */
 
-#define OFFSET_KIND 4     /* of a sealed message (raft/channel.c) */
+#define OFFSET_KIND 4     /* of a sealed message (raft/net/channel.c) */
 #define OFFSET_SESSION 8
 
 enum link_state { LINK_OPEN, LINK_CUT, LINK_HOLD };

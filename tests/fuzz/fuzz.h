@@ -15,8 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "vfs/err.h"
-#include "vfs/vid.h"
+#include "vfs/format/vid.h"
+#include "vfs/util/err.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

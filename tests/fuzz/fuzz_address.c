@@ -1,7 +1,7 @@
 /* raft/member, address_parse: an address as people and other members write it. The input is the text. */
 #include <arpa/inet.h>
 
-#include "raft/member.h"
+#include "raft/identity/member.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_address(const struct address *a)

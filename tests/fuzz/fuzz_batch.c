@@ -10,7 +10,7 @@
  *
  * A second reader, written from the format, agrees on whether it is a batch and on what is in it; and what is read can
  * be written again, which gives the same bytes, save that those between entries are zeros then. */
-#include "raft/batch.h"
+#include "raft/storage/batch.h"
 #include "tests/fuzz/fuzz.h"
 
 #define HEAD 72u

@@ -2,7 +2,7 @@
  *
  * The first byte of the input: bit 0: it is one by its head, else the rest is what came, as it is. What is taken out is
  * what the format says, one behind the other, and put together again the same. */
-#include "raft/bundle.h"
+#include "raft/net/bundle.h"
 #include "tests/fuzz/fuzz.h"
 
 static void take_out(uint8_t *data, size_t len)

@@ -4,7 +4,7 @@
  * has sealed, of the kind in bits 1 to 3 (kinds that there are not, too), so that it gets past the tag; bit 4: it is for
  * this start of the receiver; bit 5: it is opened twice; bits 6 and 7: one byte of it is changed, at the place and by the
  * value that the next three bytes say. */
-#include "raft/channel.h"
+#include "raft/net/channel.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct channel *by;

@@ -5,7 +5,7 @@
  * by the format and byte by byte pages:    edits of the new page, of 3 bytes (where, how long) and the bytes; with bit
  * 1, the old page is zeros */
 #include "tests/fuzz/fuzz.h"
-#include "vfs/delta.h"
+#include "vfs/format/delta.h"
 
 static const uint32_t sizes[] = {64, 128, 192, 512, 1024, 4096, 16384, 65536};
 

@@ -1,5 +1,5 @@
 /* raft/descriptor: snapshots. The input is the descriptor, whole. */
-#include "raft/descriptor.h"
+#include "raft/storage/descriptor.h"
 #include "tests/fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -3,9 +3,9 @@
  * The first byte of the input: bit 0: an answer, else a question; bit 1: to a question for the pages that it is about,
  * of the size that it says; the upper bits choose the page size. Then the numbers of the note (8 bytes each; 0, 1 and 3
  * of them of one byte if bit 2 is set), and its data. */
-#include "raft/fetch.h"
+#include "raft/net/fetch.h"
 #include "tests/fuzz/fuzz.h"
-#include "vfs/lockpage.h"
+#include "vfs/format/lockpage.h"
 
 static void try_question(const struct note *note)
 {

@@ -18,7 +18,7 @@
 #include <sqlite3.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "vfs/checkpoint.h"
+#include "vfs/disk/checkpoint.h"
 
 #define ROOM (160u << 10) /* the disk is full beyond it */
 #define DB_PATH "/m/db"

@@ -1,5 +1,5 @@
 /* raft/key: files of keys. The input is the file. */
-#include "raft/key.h"
+#include "raft/identity/key.h"
 #include "tests/fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

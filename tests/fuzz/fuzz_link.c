@@ -2,7 +2,7 @@
  *
  * The input is a stream. Whatever is a message is also read as each kind of body. */
 #include "tests/fuzz/fuzz.h"
-#include "vfs/link.h"
+#include "vfs/ipc/link.h"
 
 static void try_commit(const struct link_msg *m)
 {

@@ -3,7 +3,7 @@
  * The first 4 bytes of the input are where a read begins and how long it is; 16 bytes a version id; the rest is the
  * header, zeros behind it. What is hidden is compared with what the format says, byte by byte. */
 #include "tests/fuzz/fuzz.h"
-#include "vfs/mark.h"
+#include "vfs/format/mark.h"
 
 #define PAGE 512
 

@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/member.h"
+#include "raft/identity/member.h"
 #include "tests/fuzz/fuzz.h"
 
 static char dir[64], path[80];

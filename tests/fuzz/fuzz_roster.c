@@ -1,5 +1,5 @@
 /* raft/roster: how the members are, as a beacon tells. The input is the roster, whole. */
-#include "raft/roster.h"
+#include "raft/net/roster.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_lines(const struct roster *r, const uint8_t *data, size_t size)

@@ -11,9 +11,9 @@
  *
  * Second readers, written from the formats, agree; and what is read can be written again, which gives the same bytes if
  * the configuration is of the form that libraft gives it. */
-#include "raft/member.h"
-#include "raft/servers.h"
-#include "raft/snapshot.h"
+#include "raft/identity/member.h"
+#include "raft/storage/servers.h"
+#include "raft/storage/snapshot.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/heap.h"
 

@@ -13,7 +13,7 @@
 #include <unistd.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "vfs/sums.h"
+#include "vfs/disk/sums.h"
 
 #define BLOCK 4096
 #define PAGES_MAX 1100 /* more than two blocks of sums */

@@ -9,7 +9,7 @@
  * A second reader, written from the format, agrees; what is read is what one block has, and can be written again; with
  * a byte changed in the key nothing is read, with one changed in a term that term is not; the term before is, if there
  * is one. */
-#include "raft/termfile.h"
+#include "raft/storage/termfile.h"
 #include "tests/fuzz/fuzz.h"
 
 #define BLOCK 4096u

@@ -3,7 +3,7 @@
  * The first byte of the input: bit 0: magic, version and length of the body are put right, else the rest is the message
  * as it is; bits 1 to 3: which allocation fails, if not 0. What decodes has values within bounds, and comes back the
  * same when it is encoded and decoded again. */
-#include "raft/wire.h"
+#include "raft/net/wire.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/heap.h"
 

@@ -3,22 +3,22 @@
  *     seeds FOLDER
  *
  * The folders must exist. How each target reads its input stands at the top of its file. */
-#include "raft/batch.h"
-#include "raft/bundle.h"
-#include "raft/channel.h"
-#include "raft/descriptor.h"
-#include "raft/fetch.h"
-#include "raft/member.h"
-#include "raft/roster.h"
-#include "raft/snapshot.h"
-#include "raft/termfile.h"
-#include "raft/wire.h"
+#include "raft/identity/member.h"
+#include "raft/net/bundle.h"
+#include "raft/net/channel.h"
+#include "raft/net/fetch.h"
+#include "raft/net/roster.h"
+#include "raft/net/wire.h"
+#include "raft/storage/batch.h"
+#include "raft/storage/descriptor.h"
+#include "raft/storage/snapshot.h"
+#include "raft/storage/termfile.h"
 #include "tests/fuzz/fuzz.h"
-#include "vfs/delta.h"
-#include "vfs/entry.h"
-#include "vfs/link.h"
-#include "vfs/mark.h"
-#include "vfs/pair.h"
+#include "vfs/disk/pair.h"
+#include "vfs/format/delta.h"
+#include "vfs/format/entry.h"
+#include "vfs/format/mark.h"
+#include "vfs/ipc/link.h"
 
 static const char *folder;
 

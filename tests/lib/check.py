@@ -221,7 +221,7 @@ def runs_of(build, suites):
                 if sanitized:
                     env.update(sanitizer_env(build, base))
                     env["DUST_PRELOAD"] = build["runtime"]
-                    # A member is stopped, and its threads joined, when all exit handlers have run (ext/registry.c): TSan
+                    # A member is stopped, and its threads joined, when all exit handlers have run (ext/member/registry.c): TSan
                     # has looked for them by then.
                     env["TSAN_OPTIONS"] += ":report_thread_leaks=0"
                 yield Run(build, suite, name, argv, env)

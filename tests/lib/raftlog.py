@@ -1,4 +1,4 @@
-"""A member's log as it lies on disk (raft/batch.h, raft/termfile.h), read without dust: for tests that look at it, or
+"""A member's log as it lies on disk (raft/storage/batch.h, raft/storage/termfile.h), read without dust: for tests that look at it, or
 damage it. Damaged files are no error here: what is not whole is not there."""
 import hashlib
 import os

@@ -1,7 +1,7 @@
 /* Each machine of the simulation has one process, so that there is nobody to serve: no thread, no socket. What several
  * processes do to one another is tried with real ones (tests/attach). */
-#include "vfs/attachment.h"
-#include "vfs/service.h"
+#include "vfs/ipc/attachment.h"
+#include "vfs/ipc/service.h"
 
 int __wrap_service_start(struct service **out, struct database *db, const struct service_calls *calls, struct err *e);
 int __wrap_attachment_open(struct database *db, const struct takeover *t, uint32_t timeout_ms, struct err *e);

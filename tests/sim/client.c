@@ -10,7 +10,7 @@
 
 #include "tests/sim/machine.h"
 #include "tests/sim/sched.h"
-#include "vfs/replicator.h"
+#include "vfs/db/replicator.h"
 
 #define CLIENTS_MAX 64
 #define FRESHNESS_MS 400

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "ext/registry.h"
+#include "ext/member/registry.h"
 #include "tests/sim/client.h"
 #include "tests/sim/history.h"
 #include "tests/sim/machine.h"

@@ -14,15 +14,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "ext/registry.h"
-#include "raft/descriptor.h"
-#include "raft/node_impl.h"
-#include "raft/storage.h"
+#include "ext/member/registry.h"
+#include "raft/node/node_impl.h"
+#include "raft/storage/descriptor.h"
+#include "raft/storage/storage.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/ondisk.h"
 #include "tests/sim/sched.h"
-#include "vfs/store.h"
+#include "vfs/store/store.h"
 
 #define TABLE_SIZE 65536
 

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "vfs/vid.h"
+#include "vfs/format/vid.h"
 
 struct machine;
 struct database;

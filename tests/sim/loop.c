@@ -9,7 +9,7 @@
 #include <string.h>
 #include <uv.h>
 
-#include "raft/bell.h"
+#include "raft/util/bell.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/net.h"
 #include "tests/sim/sched.h"

@@ -9,9 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "ext/registry.h"
-#include "raft/node_impl.h"
-#include "raft/smallfile.h"
+#include "ext/member/registry.h"
+#include "raft/node/node_impl.h"
+#include "raft/util/smallfile.h"
 #include "tests/sim/client.h"
 #include "tests/sim/net.h"
 #include "tests/sim/sched.h"

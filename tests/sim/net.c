@@ -7,7 +7,7 @@
  * refuses it. A cut holds back what is under way and lets no new connection come up.
  *
  * nn_send refuses (EAGAIN) while there is no connection, and when what is under way fills the buffer. nanomsg connects
- * again by itself, but for a few times, when it believes for ever in a connection that is gone (raft/watchdog.c). */
+ * again by itself, but for a few times, when it believes for ever in a connection that is gone (raft/net/watchdog.c). */
 #include "tests/sim/net.h"
 
 #include <errno.h>

@@ -4,11 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "ext/registry.h"
-#include "raft/log_impl.h"
-#include "raft/node_impl.h"
-#include "raft/snapshot.h"
-#include "raft/termfile.h"
+#include "ext/member/registry.h"
+#include "raft/node/node_impl.h"
+#include "raft/storage/log_impl.h"
+#include "raft/storage/snapshot.h"
+#include "raft/storage/termfile.h"
 #include "tests/sim/files_impl.h"
 #include "tests/sim/machine.h"
 

@@ -10,7 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/batch.h"
+#include "raft/storage/batch.h"
 
 struct file;
 struct machine;

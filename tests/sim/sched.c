@@ -24,7 +24,7 @@
 #include <ucontext.h>
 
 #include "tests/sim/machine.h"
-#include "vfs/wakeup.h"
+#include "vfs/util/wakeup.h"
 
 #define STACK_BYTES ((size_t)1 << 20)
 #define TASKS_MAX 256

@@ -5,8 +5,8 @@
 #include <unistd.h>
 
 #include "command.h"
-#include "raft/key.h"
-#include "raft/smallfile.h"
+#include "raft/identity/key.h"
+#include "raft/util/smallfile.h"
 
 static int refuse_member(const char *path)
 {

@@ -7,7 +7,7 @@
 
 #include "command.h"
 #include "dust.h"
-#include "vfs/mark.h"
+#include "vfs/format/mark.h"
 
 /* The database of this connection to a new file. */
 static int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)

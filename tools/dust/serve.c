@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "command.h"
-#include "vfs/hostlock.h"
+#include "vfs/disk/hostlock.h"
 
 #define LOOK_S 1
 #define HAND_OVER_MS 1000

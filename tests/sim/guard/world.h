@@ -13,7 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "raft/guard.h"
+#include "raft/libraft/guard.h"
 
 #define MEMBERS_MAX 5
 #define PAYLOAD_MAX 192  /* bytes of an entry: 8 for a command, a configuration of five for the longest */

@@ -1,0 +1,439 @@
+/* Connections, and the statement hook.
+ *
+ * The hook is SQLITE_TRACE_STMT and SQLITE_TRACE_PROFILE. Before a statement that may write takes its snapshot, it
+ * takes the write turn, waiting up to the connection's busy timeout; so that the snapshot is the head, and writers
+ * queue instead of colliding. When the statement ends and has written nothing, the turn goes back. Between, the
+ * statement's text is kept for the log.
+ *
+ * A row must not be handed out from a version that is not agreed (DESIGN.md, section 2, sentence 7). A statement that
+ * returns rows, within a transaction or as an INSERT … RETURNING, waits here until the version it will read is.
+ *
+ * All of this only makes things better: a host program may take the trace hook for itself, and then the file methods
+ * do without (vfs/file/file.c). */
+#include "ext/conn/conn.h"
+
+#include <pthread.h>
+#include <sqlite3ext.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "ext/util/lib.h"
+#include "ext/util/target.h"
+#include "vfs/file/forked.h"
+#include "vfs/util/pointer.h"
+
+static struct {
+    pthread_mutex_t mutex;
+    struct conn *lists[POINTER_LISTS]; /* by the connection */
+} conns = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+
+struct conn *conn_find(sqlite3 *db)
+{
+    struct conn *c;
+
+    pthread_mutex_lock(&conns.mutex);
+    for (c = conns.lists[pointer_list(db)]; c != NULL && c->db != db; c = c->next) {
+    }
+    pthread_mutex_unlock(&conns.mutex);
+    return c;
+}
+
+struct conn *conn_of(struct sqlite_lib *lib, sqlite3 *db)
+{
+    struct conn *c = conn_find(db);
+
+    if (c != NULL) {
+        return c;
+    }
+    c = calloc(1, sizeof *c);
+    if (c == NULL) {
+        return NULL;
+    }
+    c->lib = lib;
+    c->db = db;
+    c->saved_timeout = -1;
+    pthread_mutex_lock(&conns.mutex);
+    c->next = conns.lists[pointer_list(db)];
+    conns.lists[pointer_list(db)] = c;
+    pthread_mutex_unlock(&conns.mutex);
+    return c;
+}
+
+void conn_forget(struct conn *c)
+{
+    pthread_mutex_lock(&conns.mutex);
+    for (struct conn **p = &conns.lists[pointer_list(c->db)]; *p != NULL; p = &(*p)->next) {
+        if (*p == c) {
+            *p = c->next;
+            break;
+        }
+    }
+    pthread_mutex_unlock(&conns.mutex);
+    free(c);
+}
+
+void conns_forked(void)
+{
+    pthread_mutex_init(&conns.mutex, NULL);
+    for (unsigned i = 0; i < POINTER_LISTS; i++) {
+        for (struct conn *c = conns.lists[i]; c != NULL; c = c->next) {
+            for (struct dfile *f = c->files; f != NULL; f = f->next) {
+                file_forked(f);
+            }
+        }
+    }
+}
+
+/* ---- the hook ---- */
+
+static int busy_timeout_of(struct conn *c)
+{
+    int ms;
+
+    c->inside = true;
+    ms = lib_int(c->lib, c->db, "PRAGMA busy_timeout");
+    c->inside = false;
+    return ms;
+}
+
+bool conn_interrupted(struct conn *c)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_stmt *stmt = NULL;
+    int rc;
+
+    c->inside = true;
+    rc = api->prepare_v2(c->db, "SELECT 1", -1, &stmt, NULL);
+    if (rc == SQLITE_OK) {
+        rc = api->step(stmt);
+    }
+    api->finalize(stmt);
+    c->inside = false;
+    return rc == SQLITE_INTERRUPT;
+}
+
+/* A CREATE TABLE IF NOT EXISTS mostly has nothing to do, and temporary tables are nobody else's. SQLite does not call that
+ * read-only, but the steps tell: it marks the former by a question for the journal mode. (So does a PRAGMA that asks for that of
+ * another file; this one's is answered before.) Those of an INSERT, UPDATE or DELETE must not be looked at: that would make
+ * changes() 0, which the statement itself may use. */
+static bool steps_write_nothing_here(struct conn *c, const char *sql)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    bool elsewhere = false, here = false;
+    sqlite3_stmt *ops = NULL;
+    char *explain;
+
+    c->inside = true;
+    explain = api->mprintf("EXPLAIN %s", sql);
+    if (explain != NULL && api->prepare_v2(c->db, explain, -1, &ops, NULL) == SQLITE_OK) {
+        while (api->step(ops) == SQLITE_ROW) {
+            const char *opcode = (const char *)api->column_text(ops, 1);
+            bool begins = opcode != NULL && strcmp(opcode, "Transaction") == 0 && api->column_int(ops, 3) != 0;
+            bool is_temp = api->column_int(ops, 2) == 1;
+
+            here = here || (begins && !is_temp);
+            elsewhere = elsewhere || (begins && is_temp) || (opcode != NULL && strcmp(opcode, "JournalMode") == 0);
+        }
+    }
+    api->finalize(ops);
+    api->free(explain);
+    c->inside = false;
+    return elsewhere && !here;
+}
+
+static bool has_file(struct conn *c, const char *name, sqlite3_file **file)
+{
+    *file = NULL;
+    return c->lib->api->file_control(c->db, name, SQLITE_FCNTL_FILE_POINTER, file) == SQLITE_OK;
+}
+
+/* The temporary database is there as soon as a statement is prepared that needs it. */
+static bool is_only_file(struct conn *c, const struct dfile *f)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_file *file;
+
+    return api->libversion_number() >= 3039000 && api->db_name(c->db, 2) == NULL && !has_file(c, "temp", &file) &&
+           has_file(c, NULL, &file) && file_of(file) == f;
+}
+
+/* Does it write, make, or index a table of another database: a temporary one, or one of another file? That is nobody else's affair,
+ * however long it takes. A write that is not recognized as one here gets the turn late. */
+static bool writes_elsewhere(struct conn *c, const struct dfile *f, const char *sql)
+{
+    static const char *const first[] = {"temp", "main"}; /* in which SQLite looks for a table */
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_file *file;
+    struct target t;
+
+    if (is_only_file(c, f) || (!target_of(sql, &t) && !creates(sql, &t))) {
+        return false;
+    }
+    if (t.schema[0] != '\0') {
+        return has_file(c, t.schema, &file) && file_of(file) != f;
+    }
+    for (int i = 0; i < 2; i++) {
+        if (has_file(c, first[i], &file) && file_of(file) != f &&
+            api->table_column_metadata(c->db, first[i], t.table, NULL, NULL, NULL, NULL, NULL, NULL) == SQLITE_OK) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool may_be_pragma(const char *sql, const char *name)
+{
+    if (!may_begin_with(sql, 'P') && !may_begin_with(sql, 'E')) {
+        return false;
+    }
+    sql += strspn(sql, " \t\r\n\f;");
+    return strchr("PpEe-/", *sql) != NULL && strcasestr(sql, name) != NULL;
+}
+
+/* Take the turn, waiting as long as the connection's busy handler would. */
+static void take_turn(struct conn *c, struct dfile *f, const char *sql)
+{
+    sqlite3_file *temp;
+    struct target t;
+    int ms;
+
+    if (file_await_turn(f) == DUST_OK) {
+        return;
+    }
+    if ((has_file(c, "temp", &temp) || strcasestr(sql, "EXISTS") != NULL || may_be_pragma(sql, "journal_mode")) &&
+        !target_of(sql, &t) && steps_write_nothing_here(c, sql)) {
+        file_return_turn(f); /* the place in the queue */
+        return;
+    }
+    ms = busy_timeout_of(c);
+    if (file_take_turn(f, ms > 0 ? (uint32_t)ms : 0) != DUST_OK && ms > 0) {
+        /* The time is up: let the statement find the lock taken, and not wait all over again. */
+        c->saved_timeout = ms;
+        c->lib->api->busy_timeout(c->db, 0);
+    }
+}
+
+static void for_each_file(struct conn *c, void (*end_mode)(struct sqlite_lib *lib, sqlite3 *db, const char *name))
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_stmt *list = NULL;
+    sqlite3_file *file = NULL;
+
+    c->inside = true;
+    if (api->prepare_v2(c->db, "PRAGMA database_list", -1, &list, NULL) == SQLITE_OK) {
+        while (api->step(list) == SQLITE_ROW) {
+            const char *name = (const char *)api->column_text(list, 1);
+
+            if (api->file_control(c->db, name, SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK && file_of(file) != NULL) {
+                end_mode(c->lib, c->db, name);
+            }
+        }
+    }
+    api->finalize(list);
+    c->inside = false;
+}
+
+/* SQLite asks the main database whether PRAGMA locking_mode=EXCLUSIVE may be, and then makes every attached one so, and
+ * every one that is attached later; journal_mode=OFF, all that are attached. The former is so when the PRAGMA begins, the latter
+ * when it has ended. */
+static void end_modes(struct conn *c, const char *sql)
+{
+    if (c->maybe_exclusive || may_be_pragma(sql, "locking_mode")) {
+        for_each_file(c, lib_end_exclusive);
+    }
+    if (c->files->maybe_off) {
+        for_each_file(c, lib_have_journal);
+    }
+    c->maybe_exclusive = false;
+    for (struct dfile *f = may_be_pragma(sql, "journal_mode") ? c->files : NULL; f != NULL; f = f->next) {
+        f->maybe_off = !f->adopted;
+    }
+}
+
+static void hold_until_agreed(struct conn *c, struct dfile *f)
+{
+    if (file_wait_to_show(f) != DUST_OK) {
+        c->lib->api->interruptx(c->db);
+    }
+}
+
+/* SQLite tells of a trigger, and of a statement within another one, by a comment of its own making; but a program's
+ * statement may begin with a comment, too. */
+static bool is_inner(struct conn *c, sqlite3_stmt *stmt, const char *sql)
+{
+    return sql[0] == '-' && sql[1] == '-' && sql != c->lib->api->sql(stmt);
+}
+
+/* Plain SQLite keeps the transaction when COMMIT finds the database locked, and programs roll it back then. Some take the error of
+ * a ROLLBACK that finds none for a transaction that is still open, and begin no other any more (JDBC, PDO before 8.4). */
+static void have_something_to_roll_back(struct conn *c, const char *sql)
+{
+    if (c->rollback_due && is_rollback(sql) && c->lib->api->get_autocommit(c->db) != 0) {
+        c->inside = true;
+        c->lib->api->exec(c->db, "BEGIN", NULL, NULL, NULL);
+        c->inside = false;
+    }
+    c->rollback_due = false;
+}
+
+/* A RELEASE that was to commit, and could not: SQLite has rolled back, but keeps the savepoint. Another RELEASE, as of
+ * a program that tries again when the database is locked, would be an "ok" for nothing. */
+static void end_savepoint(struct conn *c, sqlite3_stmt *stmt)
+{
+    const char *sql;
+    bool undone = false, refused = false;
+
+    for (struct dfile *f = c->files; f != NULL; f = f->next) {
+        undone = undone || f->undone;
+        refused = refused || f->refused;
+        f->undone = f->refused = false;
+    }
+    if (undone && c->lib->api->get_autocommit(c->db) == 0) {
+        c->inside = true;
+        c->lib->api->exec(c->db, "ROLLBACK", NULL, NULL, NULL);
+        c->inside = false;
+    } else if (refused && (sql = c->lib->api->sql(stmt)) != NULL) {
+        c->rollback_due = is_commit(sql);
+    }
+}
+
+static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    struct dfile *f = c->files;
+    bool rows;
+
+    if (c->inside || f == NULL || sql == NULL) { /* no text: an inner statement's, for which there was no room */
+        return;
+    }
+    for (struct dfile *g = f; g != NULL; g = g->next) {
+        g->undone = g->refused = false; /* by what was no statement: a backup into it that was given up */
+    }
+    have_something_to_roll_back(c, sql);
+    end_modes(c, sql);
+    if (c->writer != NULL || is_inner(c, stmt, sql)) {
+        return;
+    }
+    rows = api->column_count(stmt) > 0;
+    if (api->stmt_readonly(stmt)) {
+        for (; rows && f != NULL; f = f->next) {
+            if (api->get_autocommit(c->db) == 0 || f->writing) {
+                hold_until_agreed(c, f);
+            }
+        }
+        return;
+    }
+    if (f->next != NULL) {
+        return; /* which of them it will write is not known here */
+    }
+    if (writes_elsewhere(c, f, sql)) {
+        if (rows && (api->get_autocommit(c->db) == 0 || f->writing)) {
+            hold_until_agreed(c, f);
+        }
+        return;
+    }
+    if (may_be_pragma(sql, "wal_checkpoint")) {
+        return; /* it writes nothing, and a program that does not care for the row leaves it unfinished */
+    }
+    if (is_vacuum_into(sql)) {
+        return; /* nor does this, and it takes its time */
+    }
+    c->writer = stmt;
+    take_turn(c, f, sql);
+    if (f->db->options.statements != STATEMENTS_OFF && (!may_begin_with(sql, 'B') || strncasecmp(sql, "BEGIN", 5) != 0)) {
+        char *expanded = f->db->options.statements == STATEMENTS_EXPANDED ? api->expanded_sql(stmt) : NULL;
+
+        sqltext_add(&f->sql, expanded != NULL ? expanded : sql);
+        api->free(expanded);
+    }
+    if (rows) {
+        hold_until_agreed(c, f);
+    }
+}
+
+static void on_end(struct conn *c, sqlite3_stmt *stmt)
+{
+    if (!c->inside) {
+        end_savepoint(c, stmt);
+    }
+    if (c->writer != stmt) {
+        return;
+    }
+    c->writer = NULL;
+    if (c->files != NULL) {
+        file_return_turn(c->files);
+    }
+    if (c->saved_timeout >= 0) {
+        c->lib->api->busy_timeout(c->db, c->saved_timeout);
+        c->saved_timeout = -1;
+    }
+}
+
+static int on_trace(unsigned event, void *ctx, void *p, void *x)
+{
+    struct conn *c = ctx;
+
+    switch (event) {
+    case SQLITE_TRACE_STMT:
+        on_statement(c, p, x);
+        break;
+    case SQLITE_TRACE_PROFILE:
+        on_end(c, p);
+        break;
+    default:
+        break;
+    }
+    return 0;
+}
+
+/* ---- for the VFS ---- */
+
+void conn_connected(struct sqlite_lib *lib, struct dfile *f, sqlite3 *db)
+{
+    struct conn *c = conn_of(lib, db);
+
+    if (c == NULL) {
+        return; /* without the hook then */
+    }
+    f->next = c->files;
+    c->files = f;
+    c->maybe_exclusive = true;
+    if (!c->hooked && lib->api->libversion_number() >= 3014000) {
+        lib->api->trace_v2(db, SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE, on_trace, c);
+        c->hooked = true;
+    }
+}
+
+struct dfile *conn_files(struct sqlite_lib *lib, sqlite3 *db)
+{
+    struct conn *c = conn_find(db);
+
+    (void)lib;
+    return c != NULL ? c->files : NULL;
+}
+
+/* The main file of a connection is closed last, when the connection is going away; an attached one earlier. */
+void conn_closing(struct sqlite_lib *lib, struct dfile *f)
+{
+    struct conn *c = f->conn != NULL ? conn_find(f->conn) : NULL;
+
+    if (c == NULL) {
+        return;
+    }
+    for (struct dfile **p = &c->files; *p != NULL; p = &(*p)->next) {
+        if (*p == f) {
+            *p = f->next;
+            break;
+        }
+    }
+    if (c->files == NULL) {
+        c->writer = NULL;
+        if (!c->end_told) { /* nothing else would forget it: it was open before dust was loaded, say */
+            if (c->hooked) {
+                lib->api->trace_v2(c->db, 0, NULL, NULL);
+            }
+            conn_forget(c);
+        }
+    }
+}

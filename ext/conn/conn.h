@@ -1,0 +1,43 @@
+/* conn - what dust keeps for one connection (sqlite3*): its dust files, and the state of the statement hook.
+ *
+ * Found by the connection's address, which the next connection may reuse. So it is forgotten with the connection: the
+ * destructor of a SQL function registered on it for that tells (functions.c), after all files were closed. */
+#ifndef DUST_EXT_CONN_H
+#define DUST_EXT_CONN_H
+
+#include "vfs/file/file.h"
+
+struct conn {
+    struct conn *next;
+    struct sqlite_lib *lib;
+    sqlite3 *db;
+    struct dfile *files;
+    bool end_told;    /* dust will hear of its end (functions.c) */
+    bool set_up;      /* dust's functions and tables are registered on it */
+    bool hooked;      /* the trace hook has been set by us (somebody may have replaced it since) */
+    void *writer;     /* the statement that is writing, between its STMT and PROFILE events */
+    bool rollback_due; /* the last statement was a COMMIT that has rolled back: a ROLLBACK may follow */
+    bool inside;      /* one of our own nested statements is running */
+    bool maybe_exclusive; /* a dust file may have been opened so: see end_modes */
+    int saved_timeout; /* busy timeout taken away for one statement, in ms; -1: none */
+};
+
+/* Get the connection's, made if need be; NULL without memory. */
+struct conn *conn_of(struct sqlite_lib *lib, sqlite3 *db);
+struct conn *conn_find(sqlite3 *db);
+
+/* The connection is gone. */
+void conn_forget(struct conn *c);
+
+/* From within a statement: is it to end, by sqlite3_interrupt()? SQLite before 3.41 tells only other statements. */
+bool conn_interrupted(struct conn *c);
+
+/* In a forked child, before anything else: all files that are open are the parent's (vfs/file/forked.h). */
+void conns_forked(void);
+
+/* The host callbacks of the VFS that are about connections. */
+void conn_connected(struct sqlite_lib *lib, struct dfile *f, sqlite3 *db);
+struct dfile *conn_files(struct sqlite_lib *lib, sqlite3 *db);
+void conn_closing(struct sqlite_lib *lib, struct dfile *f);
+
+#endif

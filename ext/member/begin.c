@@ -1,0 +1,296 @@
+/* See begin.h.
+ *
+ * What a start leaves behind if it is cut short, and how it is found again:
+ *   1. folder made        a folder without `member`: refused, with what to delete
+ *   2. `member` written   the start is finished when the database is next opened: it is unmarked, or still at the
+ *   3. app.db marked      cluster's first version, and there is no log
+ *   4. log begun          a member
+ */
+#include "ext/member/begin.h"
+
+#include <sodium.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "ext/member/resume.h"
+#include "ext/util/folder.h"
+#include "ext/util/log.h"
+#include "vfs/format/mark.h"
+
+int begin_own_address(const char *text, bool keyed, struct address *a, struct err *e)
+{
+    int rv;
+
+    if (text == NULL || *text == '\0') {
+        return err_set(e, DUST_MISUSE, "an own address is needed, as host:port (for example 127.0.0.1:4001)");
+    }
+    rv = address_parse(text, a, e);
+    if (rv == DUST_OK && !keyed && !address_is_loopback(a)) {
+        return err_set(e, DUST_REFUSED,
+            "%s is not a loopback address: without a key, members talk on 127.0.0.1 only. `dust key FILE` makes one, and "
+            "keyfile=FILE gives it to a member",
+            text);
+    }
+    return rv;
+}
+
+/* How others reach it, and whether they may. */
+static int own_addresses(const struct start_options *o, struct keys *keys, struct address *bind, struct address *advertise,
+    struct err *e)
+{
+    int rv = o->keyfile != NULL ? keys_read(o->keyfile, keys, e) : DUST_OK;
+
+    if (rv == DUST_OK) {
+        rv = begin_own_address(o->bind, keys->n != 0, bind, e);
+    }
+    if (rv == DUST_OK && o->advertise != NULL) {
+        rv = begin_own_address(o->advertise, keys->n != 0, advertise, e);
+    }
+    if (rv == DUST_OK && address_is_any(o->advertise != NULL ? advertise : bind)) {
+        return err_set(e, DUST_MISUSE,
+            "%s means every address of this host, and others cannot reach it by that: advertise=HOST:PORT says how they do",
+            (o->advertise != NULL ? advertise : bind)->text);
+    }
+    return rv;
+}
+
+int begin_check_own(const struct start_options *o, struct err *e)
+{
+    struct address bind, advertise;
+    struct keys keys = {.n = 0};
+
+    return own_addresses(o, &keys, &bind, &advertise, e);
+}
+
+static int whom_to_join(const char *text, const char *own, struct node_options *opt, struct err *e)
+{
+    char one[ADDRESS_TEXT_MAX];
+    struct err why;
+
+    while (text != NULL && *text != '\0') {
+        size_t n = strcspn(text, ",");
+        int rv;
+
+        if (n >= sizeof one || opt->n_join == sizeof opt->join / sizeof opt->join[0]) {
+            return err_set(e, DUST_MISUSE, "join: \"%s\" is not a list of addresses as host:port", text);
+        }
+        memcpy(one, text, n);
+        one[n] = '\0';
+        rv = address_parse(one, &opt->join[opt->n_join], &why);
+        if (rv != DUST_OK) {
+            return err_set(e, rv, "join: %s", why.text);
+        }
+        if (opt->join[opt->n_join].port == 0) {
+            return err_set(e, DUST_MISUSE, "join: %s has no port", one);
+        }
+        if (strcmp(opt->join[opt->n_join].text, own) == 0) {
+            return err_set(e, DUST_MISUSE, "join: %s is this member's own address", one);
+        }
+        opt->n_join++;
+        text += n + (text[n] == ',');
+    }
+    return opt->n_join != 0 ? DUST_OK
+                            : err_set(e, DUST_MISUSE, "join: the address of a member is needed, as host:port");
+}
+
+static int new_database(struct sqlite_lib *lib, const char *path, const struct start_options *o,
+    struct database_content *content, struct database **out, struct err *e)
+{
+    struct database *db;
+    int rv = database_new(&db, lib->base, path, &o->db, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    db->report.log = log_to_sqlite;
+    db->report.log_ctx = lib;
+    rv = database_open_file(db, content, e);
+    if (rv != DUST_OK) {
+        database_free(db);
+        return rv;
+    }
+    *out = db;
+    return DUST_OK;
+}
+
+/* Take the marks off again, if a start that failed got as far as to make them. False: they may still be there. */
+static bool unmark(struct database *db)
+{
+    return db->file == NULL || db->file->pMethods == NULL || store_page_size(db->store) == 0 ||
+           database_end(db, NULL) == DUST_OK;
+}
+
+/* A new one, just started or joined. It works without those that would attach, too. */
+static void enlist(struct hosted *h, struct node *node)
+{
+    struct node_view view;
+    struct err e;
+
+    node_view(node, &view);
+    if (registry_serve(h, &e) != DUST_OK) {
+        report_err(&h->db->report, &e);
+    }
+    atomic_store(&h->node, node);
+    registry_add(h, view.address);
+}
+
+/* Where it is, and by which keys it is known, as its folder has them. */
+static int set_addresses_and_keys(struct node_options *opt, const struct address *bind, const struct address *advertise,
+    const char *dir, struct err *e)
+{
+    memcpy(opt->self.bind, bind->text, sizeof opt->self.bind);
+    if (advertise != NULL) {
+        memcpy(opt->self.address, advertise->text, sizeof opt->self.address);
+    }
+    return opt->keys.n != 0 ? keys_save(dir, &opt->keys, e) : DUST_OK;
+}
+
+int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
+    struct err *e)
+{
+    struct node_options opt = {.mode = NODE_BOOTSTRAP, .election_ms = o->election_ms};
+    struct database_content content;
+    struct hosted *h = NULL;
+    struct database *db = NULL;
+    struct node *node;
+    struct address bind, advertise;
+    int rv;
+
+    rv = own_addresses(o, &opt.keys, &bind, &advertise, e);
+    if (rv == DUST_OK) {
+        rv = folder_make(path, e);
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = new_database(lib, path, o, &content, &db, e);
+    rv = rv == DUST_OK ? database_reserve(db, &content, e) : rv;
+    if (rv != DUST_OK) {
+        goto fail;
+    }
+    if (content.n_pages == 0 || content.wal || content.marked) {
+        rv = err_set(e, DUST_REFUSED, "%s %s", path,
+            content.marked ? "is a copy of a member's database, and no cluster can be started on it as it stands: dust_recover(src, "
+                             "dest), or `dust restore`, makes an ordinary one of it"
+            : content.wal  ? "is in WAL mode, and another connection keeps it there: close it and try again"
+                           : "is empty");
+        goto fail;
+    }
+    rv = set_addresses_and_keys(&opt, &bind, o->advertise != NULL ? &advertise : NULL, db->dir, e);
+    if (rv != DUST_OK) {
+        goto fail;
+    }
+    opt.self.id = 1;
+    opt.self.starts = 1;
+    opt.self.page_size = content.page_size;
+    if (sodium_init() < 0) {
+        rv = err_set(e, DUST_IO, "no source of random numbers");
+        goto fail;
+    }
+    randombytes_buf(opt.self.cluster.b, sizeof opt.self.cluster.b);
+    opt.n_pages = content.n_pages;
+    rv = store_format(db->store, content.page_size, &opt.self.cluster, 0, content.n_pages, e);
+    if (rv == DUST_OK) {
+        rv = database_sums_open(db, &opt.self.cluster, 0, e); /* made when the marks are */
+    }
+    if (rv == DUST_OK && (h = registry_entry(lib, db, o, e)) == NULL) {
+        rv = DUST_NOMEM;
+    }
+    if (rv == DUST_OK) {
+        rv = node_start(&node, db, &opt, e);
+    }
+    if (rv != DUST_OK) {
+        goto fail;
+    }
+    enlist(h, node);
+    *out = h;
+    return DUST_OK;
+fail:
+    registry_drop(h);
+    if (db == NULL || opt.n_pages == 0 || unmark(db)) {
+        folder_undo(path, e); /* with the lock: whoever gets it would finish the start */
+    } else {
+        err_add(e, "; and what was begun could not be undone: it is finished when the database is next opened");
+    }
+    database_free(db);
+    return rv;
+}
+
+/* What has come of the cluster's database is taken out again, so that another try finds the file as this one did. */
+static void empty_again(struct database *db)
+{
+    const sqlite3_io_methods *m = db->file->pMethods;
+    uint8_t header[HEADER_SIZE] = {0};
+
+    if (m->xRead(db->file, header, sizeof header, 0) == SQLITE_OK && mark_read(header, NULL) == MARK_DUST &&
+        m->xLock(db->file, SQLITE_LOCK_SHARED) == SQLITE_OK && m->xLock(db->file, SQLITE_LOCK_RESERVED) == SQLITE_OK &&
+        m->xLock(db->file, SQLITE_LOCK_EXCLUSIVE) == SQLITE_OK) {
+        m->xTruncate(db->file, 0);
+    }
+    m->xUnlock(db->file, SQLITE_LOCK_NONE);
+}
+
+int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
+    struct err *e)
+{
+    bool counted_on = false;
+    struct node_options opt = {.mode = NODE_JOIN, .election_ms = o->election_ms, .standby = o->standby,
+        .vote_later = o->vote_later,
+        .counted_on = &counted_on, .join_timeout_ms = 15000, .join_stall_ms = 3 * o->db.timeout_ms + 5000};
+    struct database_content content;
+    struct hosted *h = NULL;
+    struct database *db = NULL;
+    struct node *node;
+    struct address bind, advertise;
+    int rv;
+
+    rv = own_addresses(o, &opt.keys, &bind, &advertise, e);
+    if (rv == DUST_OK) {
+        rv = whom_to_join(o->join, bind.text, &opt, e);
+    }
+    if (rv == DUST_OK) {
+        rv = folder_make(path, e);
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = new_database(lib, path, o, &content, &db, e);
+    if (rv != DUST_OK) {
+        goto fail;
+    }
+    if (content.n_pages != 0) {
+        rv = err_set(e, DUST_REFUSED,
+            "%s is not empty: joining would replace what is in it; join with a new file (or start a cluster on "
+            "this one)",
+            path);
+        goto fail;
+    }
+    rv = set_addresses_and_keys(&opt, &bind, o->advertise != NULL ? &advertise : NULL, db->dir, e);
+    if (rv != DUST_OK) {
+        goto fail;
+    }
+    rv = database_sums_open(db, &content.id, 0, e); /* made when the pages have come */
+    if (rv != DUST_OK) {
+        goto fail;
+    }
+    opt.self.role = o->standby ? MEMBER_STANDBY : MEMBER_VOTER;
+    opt.self.starts = 1;
+    h = registry_entry(lib, db, o, e);
+    rv = h != NULL ? node_start(&node, db, &opt, e) : DUST_NOMEM;
+    if (rv != DUST_OK) {
+        goto fail;
+    }
+    enlist(h, node);
+    *out = h;
+    return DUST_OK;
+fail:
+    registry_drop(h);
+    if (!counted_on && db != NULL && content.n_pages == 0) {
+        empty_again(db); /* as long as there is the folder, with its lock: then somebody else may begin here */
+    }
+    if (!counted_on) {
+        folder_undo(path, e);
+    }
+    database_free(db);
+    return rv;
+}

@@ -1,0 +1,19 @@
+/* begin - a database becomes a member: the first of a new cluster, or one that joins (dust_start, dust_join). */
+#ifndef DUST_EXT_BEGIN_H
+#define DUST_EXT_BEGIN_H
+
+#include "ext/member/registry.h"
+
+/* See registry_start and registry_join. The entry is listed. Under the registry's lock: one at a time. */
+int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
+    struct err *e);
+int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
+    struct err *e);
+
+/* An address of ours, in a cluster with a key or without. */
+int begin_own_address(const char *text, bool keyed, struct address *a, struct err *e);
+
+/* Are `bind` and `advertise` addresses that a member may have? */
+int begin_check_own(const struct start_options *o, struct err *e);
+
+#endif

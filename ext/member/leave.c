@@ -1,0 +1,115 @@
+/* What a leave leaves behind if it is cut short, and how it is found again:
+ *   1. app.db unmarked    the folder is not that of such a file: refused, with what to delete
+ *   2. `member` removed   a folder without `member`: refused, with what to delete
+ *   3. folder removed     an ordinary database */
+#include "ext/member/leave.h"
+
+#include <stdlib.h>
+
+#include "raft/node/node.h"
+
+/* Out of the cluster, unless it is out already: it was removed by others, or by an earlier try that got no further. Only
+ * one that knows itself to be the only one need not ask: whose join was cut short knows nobody, but is known. */
+static int take_out(struct hosted *h, bool *alone, struct err *e)
+{
+    uint32_t timeout_ms = h->db->options.timeout_ms;
+    struct node_member *list;
+    unsigned n;
+    int rv;
+
+    *alone = false;
+    if (node_was_removed(h->node)) {
+        return DUST_OK;
+    }
+    rv = node_members(h->node, &list, &n, e);
+    if (rv != DUST_OK) {
+        return node_was_removed(h->node) ? DUST_OK : rv;
+    }
+    *alone = n == 1 && list[0].is_self;
+    free(list);
+    rv = *alone ? DUST_OK : node_catch_up(h->node, timeout_ms, e);
+    if (rv == DUST_OK && !*alone) {
+        rv = node_change(h->node, CHANGE_REMOVE, h->db->origin, timeout_ms, e);
+    }
+    if (rv == DUST_OK || rv == DUST_NOTFOUND || node_was_removed(h->node)) {
+        return DUST_OK; /* (the answer may have come behind the news) */
+    }
+    if (n == 0) {
+        err_add(e,
+            ". Its join was cut short, and it does not know its cluster yet: try again when a majority is up; or SELECT "
+            "dust_remove(%llu) at another member, and delete %s and the database here",
+            (unsigned long long)h->db->origin, h->db->dir);
+    } else if (rv == DUST_NOLEADER) {
+        err_add(e,
+            " (If the others are gone for good, dust_recover(src, dest) makes an ordinary database of what is here.)");
+    }
+    return rv;
+}
+
+static int half_left(int code, struct err *e)
+{
+    err_add(e, "; the member is out of its cluster: SELECT dust_leave() once more makes an ordinary database of the file");
+    return code;
+}
+
+/* Out of the cluster, and app.db complete but for what is written meanwhile. That may take long enough for somebody to join
+ * an only member: then it is none any more. */
+static int depart(struct hosted *h, struct err *e)
+{
+    bool alone;
+    int rv;
+
+    do {
+        rv = take_out(h, &alone, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        rv = node_checkpoint(h->node, e);
+        if (rv != DUST_OK) {
+            return node_was_removed(h->node) ? half_left(rv, e) : rv;
+        }
+        rv = alone ? node_change(h->node, CHANGE_CLOSE, h->db->origin, h->db->options.timeout_ms, e) : DUST_OK;
+    } while (rv == DUST_EXISTS);
+    return rv;
+}
+
+/* An ordinary database has no checksums: what is damaged would be served, and nothing would tell any more. */
+static int check(struct hosted *h, struct err *e)
+{
+    int rv = database_whole(h->db, e);
+
+    if (rv == DUST_CORRUPT) {
+        err_add(e, ": it is fetched from another member, if there is one; try again then. If not, close it: "
+                   "dust_recover(src, dest, 'force') makes an ordinary database of it as it is");
+    }
+    return rv;
+}
+
+int leave_cluster(struct hosted *h, struct err *e)
+{
+    int rv = DUST_OK;
+
+    if (atomic_load(&h->gone)) {
+        return DUST_OK;
+    }
+    if (!atomic_load(&h->db->left)) {
+        rv = check(h, e);
+        if (rv == DUST_OK) {
+            rv = depart(h, e);
+        }
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        atomic_store(&h->db->left, true);
+        node_halt(h->node);
+        store_set_durable(h->db->store, UINT64_MAX, &(struct vid){{0}}); /* app.db need not wait for the log any more */
+    }
+    rv = node_checkpoint(h->node, e); /* others may have written until it was halted */
+    if (rv == DUST_OK) {
+        rv = database_end(h->db, e);
+    }
+    if (rv != DUST_OK) {
+        return half_left(rv, e);
+    }
+    return registry_part(h, e);
+}

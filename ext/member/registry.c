@@ -1,0 +1,401 @@
+/* Bringing members up and down. See registry.h.
+ *
+ * Three locks: `list` for a moment when an entry is added; `opening` for as long as it takes to bring a member up, so
+ * that two threads that open the same path at once do not both try, and while the folder of one that has left is removed,
+ * which a thread that opens the path meanwhile would take for a member's: the lock on it is this process's. `leaving` for as
+ * long as one leaves, and while the process ends.
+ *
+ * At the end of the process each member that leads hands over, and each is checkpointed, so that app.db is complete for
+ * plain readers, and stopped. That is when all exit handlers of the program have run, for they may write yet: an exit handler
+ * of our own only notes that the end is a regular one. The libraries that we use are taken down after us. */
+#include "ext/member/registry.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/member/begin.h"
+#include "ext/member/leave.h"
+#include "ext/member/resume.h"
+#include "ext/sql/call.h"
+#include "ext/util/folder.h"
+#include "ext/util/lib.h"
+#include "raft/node/forked.h"
+#include "vfs/file/journals.h"
+#include "vfs/ipc/attachment.h"
+#include "vfs/ipc/link.h"
+#include "vfs/util/place.h"
+
+#define HAND_OVER_MS 500u
+
+_Thread_local bool registry_in_function;
+
+static struct {
+    pthread_mutex_t list;
+    pthread_mutex_t opening;
+    pthread_mutex_t leaving;
+    struct hosted *_Atomic first; /* entries are put in front and never taken out: readers take no lock */
+    struct hosted *_Atomic coming; /* the one that is being brought up; under `opening` */
+    struct file_place copied;      /* the folder that dust_recover copies; under `opening` */
+    bool at_fork, at_exit;
+    bool ending;
+} registry = {.list = PTHREAD_MUTEX_INITIALIZER, .opening = PTHREAD_MUTEX_INITIALIZER,
+    .leaving = PTHREAD_MUTEX_INITIALIZER};
+
+void start_options_init(struct start_options *o)
+{
+    *o = (struct start_options){
+        .db = {.timeout_ms = 10000, .turn_timeout_ms = 30000, .consistency = CONSISTENCY_LOCAL,
+            .statements = STATEMENTS_TEXT},
+        .election_ms = 1000,
+    };
+}
+
+/* Attached to what is there no more: its folder was removed, or another one took its place, while nobody hosted it. */
+static bool is_over(struct hosted *h)
+{
+    return h->db->attachment != NULL && atomic_load(&h->node) == NULL && atomic_load(&h->db->left);
+}
+
+/* Has the process that hosts it taken it out of its cluster? Or is it over? */
+static bool left_elsewhere(struct hosted *h)
+{
+    struct store *s;
+    bool left;
+
+    if (h->db->attachment == NULL || atomic_load(&h->node) != NULL) {
+        return false;
+    }
+    s = database_bound(h->db);
+    left = store_state(s) == STORE_LEFT || is_over(h);
+    store_close(s);
+    if (left) {
+        atomic_store(&h->gone, true);
+    }
+    return left;
+}
+
+struct hosted *registry_find(const char *path, int len)
+{
+    struct hosted *h;
+
+    for (h = atomic_load(&registry.first); h != NULL; h = h->next) {
+        if (!atomic_load_explicit(&h->gone, memory_order_relaxed) && strncmp(h->db->path, path, (size_t)len) == 0 &&
+            h->db->path[len] == '\0' && !left_elsewhere(h)) {
+            break;
+        }
+    }
+    return h;
+}
+
+struct hosted *registry_find_folder(const char *path)
+{
+    char name[4096 + 16];
+    struct hosted *h;
+
+    snprintf(name, sizeof name, "%s-dust/host", path);
+    for (h = atomic_load(&registry.first); h != NULL; h = h->next) {
+        if (!atomic_load(&h->gone) && place_is(&h->db->host_place, name)) {
+            break;
+        }
+    }
+    return h;
+}
+
+struct hosted *registry_of(const struct database *db)
+{
+    struct hosted *h;
+
+    for (h = atomic_load(&registry.first); h != NULL; h = h->next) {
+        if (h->db == db && !atomic_load(&h->gone) && !left_elsewhere(h)) {
+            break;
+        }
+    }
+    return h;
+}
+
+bool registry_is_member_path(const char *path)
+{
+    char dir[4096];
+    struct stat st;
+
+    if (snprintf(dir, sizeof dir, "%s-dust", path) >= (int)sizeof dir) {
+        return false;
+    }
+    if (stat(dir, &st) == 0) {
+        return S_ISDIR(st.st_mode);
+    }
+    switch (errno) {
+    case ENOENT:
+    case ENOTDIR:
+    case EACCES:
+    case ELOOP:
+    case ENAMETOOLONG:
+        return false;
+    default:
+        return true; /* the disk cannot tell: what opens it says so, and a member is not taken for a plain database */
+    }
+}
+
+static void forget(struct hosted *h)
+{
+    if (!atomic_exchange(&h->gone, true)) {
+        service_forked(h->service);
+        applock_forked(&h->db->app_lock);
+        forked_close(h->db);
+    }
+}
+
+/* A forked child has the memory, but neither the threads nor the locks. Whoever held a mutex of ours is not there to give
+ * it back; and the lists that they protect are whole at every moment. What is hosted or attached is the parent's: the
+ * child is a client of its own when it next uses a connection (vfs/file/forked.h), or opens one. */
+static void after_fork(void)
+{
+    struct hosted *coming = atomic_exchange(&registry.coming, NULL);
+
+    pthread_mutex_init(&registry.list, NULL);
+    pthread_mutex_init(&registry.opening, NULL);
+    pthread_mutex_init(&registry.leaving, NULL);
+    link_forked();
+    journals_forked();
+    applock_forked_all();
+    libs_forked();
+    conns_forked();
+    registry.copied.known = false;
+    for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
+        forget(h);
+    }
+    if (coming != NULL) {
+        forget(coming);
+    }
+}
+
+static void begin_opening(void)
+{
+    pthread_mutex_lock(&registry.opening);
+    if (!registry.at_fork) { /* before there is anything that a child must not have */
+        registry.at_fork = true;
+        pthread_atfork(NULL, NULL, after_fork);
+    }
+}
+
+int registry_rejoin(struct sqlite_lib *lib, const struct database *inherited, struct database **db, struct err *e)
+{
+    struct start_options o;
+    struct hosted *h = NULL;
+    int rv = DUST_OK;
+
+    start_options_init(&o);
+    o.db = inherited->options;
+    if (registry_is_member_path(inherited->path)) {
+        rv = registry_resume(lib, inherited->path, &o, &h, e);
+    }
+    if (rv == DUST_OK && h == NULL) {
+        rv = err_set(e, DUST_CLOSED, "this database has left its cluster: close the connection and open it again");
+    }
+    if (rv == DUST_OK) {
+        *db = h->db;
+    }
+    return rv;
+}
+
+static void note_exit(void)
+{
+    registry.ending = true;
+}
+
+__attribute__((destructor)) static void at_exit(void)
+{
+    if (!registry.ending) {
+        return;
+    }
+    if (registry_in_function) { /* exit() in a signal's handler, as the sqlite3 shell has it: what is locked stays so */
+        fflush(NULL);
+        _exit(EXIT_FAILURE);
+    }
+    pthread_mutex_lock(&registry.leaving);
+    for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
+        struct node *node;
+        struct err e;
+
+        if (atomic_load(&h->gone) || atomic_load(&h->db->left)) {
+            continue;
+        }
+        attachment_stop(h->db);
+        node = atomic_load(&h->node);
+        if (node != NULL) {
+            service_stop(h->service); /* those attached wait for the next host */
+            h->service = NULL;
+            node_hand_over(node, HAND_OVER_MS);
+            node_checkpoint(node, &e);
+            node_halt(node); /* libuv takes its thread pool down next, and ends whoever asks it for work then */
+        }
+    }
+    forked_before_exit();
+    pthread_mutex_unlock(&registry.leaving);
+}
+
+struct hosted *registry_entry(struct sqlite_lib *lib, struct database *db, const struct start_options *o, struct err *e)
+{
+    struct hosted *h = calloc(1, sizeof *h);
+
+    if (h == NULL) {
+        err_set(e, DUST_NOMEM, "out of memory");
+        return NULL;
+    }
+    h->lib = lib;
+    h->db = db;
+    h->election_ms = o->election_ms;
+    h->vote_later = o->vote_later;
+    atomic_store(&registry.coming, h);
+    return h;
+}
+
+void registry_drop(struct hosted *h)
+{
+    if (h != NULL) {
+        atomic_store(&registry.coming, NULL);
+        free(h->keyfile);
+        free(h);
+    }
+}
+
+int registry_serve(struct hosted *h, struct err *e)
+{
+    const struct service_calls calls = {.ctx = h, .call = call_serve};
+
+    return service_start(&h->service, h->db, &calls, e);
+}
+
+void registry_add(struct hosted *h, const char *address)
+{
+    snprintf(h->address, sizeof h->address, "%s", address);
+    pthread_mutex_lock(&registry.list);
+    h->next = atomic_load(&registry.first);
+    atomic_store(&registry.first, h);
+    atomic_store(&registry.coming, NULL);
+    if (!registry.at_exit) {
+        registry.at_exit = true;
+        atexit(note_exit);
+    }
+    pthread_mutex_unlock(&registry.list);
+}
+
+static bool is_copied(const char *path)
+{
+    char dir[4096 + 16];
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    return place_is(&registry.copied, dir);
+}
+
+int registry_begin_copy(const char *path, struct err *e)
+{
+    char dir[4096 + 16];
+    int rv = DUST_OK;
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    begin_opening();
+    if (registry_find(path, (int)strlen(path)) != NULL || registry_find_folder(path) != NULL) {
+        rv = err_set(e, DUST_BUSY, "%s is open in this process: recovering is for a member that nobody has open. One that was stays up until "
+                                   "its program ends: do it in another one then", path);
+    } else if (registry.copied.known) {
+        rv = err_set(e, DUST_BUSY, "this process is recovering another member just now");
+    } else {
+        place_note(&registry.copied, dir);
+    }
+    pthread_mutex_unlock(&registry.opening);
+    return rv;
+}
+
+void registry_end_copy(void)
+{
+    pthread_mutex_lock(&registry.opening);
+    registry.copied.known = false;
+    pthread_mutex_unlock(&registry.opening);
+}
+
+int registry_resume(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
+    struct err *e)
+{
+    int rv = DUST_OK;
+
+    *out = registry_find(path, (int)strlen(path));
+    if (*out != NULL) {
+        return DUST_OK;
+    }
+    begin_opening();
+    *out = registry_find(path, (int)strlen(path));
+    if (*out == NULL) {
+        const struct hosted *same = registry_find_folder(path);
+
+        if (same != NULL) {
+            rv = err_set(e, DUST_EXISTS, "%s is open in this process as %s: open it by that name", path, same->db->path);
+        } else if (is_copied(path)) {
+            rv = err_set(e, DUST_BUSY, "%s is being copied by dust_recover in this process", path);
+        } else {
+            rv = resume_member(lib, path, o, out, e);
+        }
+        if (rv != DUST_OK && !registry_is_member_path(path)) {
+            rv = DUST_OK; /* another process has made it leave meanwhile */
+        }
+    }
+    pthread_mutex_unlock(&registry.opening);
+    return rv;
+}
+
+int registry_start(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
+    struct err *e)
+{
+    int rv;
+
+    begin_opening();
+    rv = registry_find(path, (int)strlen(path)) != NULL
+             ? err_set(e, DUST_EXISTS, "%s is a member of a cluster already", path)
+             : begin_cluster(lib, path, o, out, e);
+    pthread_mutex_unlock(&registry.opening);
+    return rv;
+}
+
+int registry_join(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
+    struct err *e)
+{
+    int rv;
+
+    begin_opening();
+    rv = registry_find(path, (int)strlen(path)) != NULL
+             ? err_set(e, DUST_EXISTS, "%s is a member of a cluster already", path)
+             : begin_joined(lib, path, o, out, e);
+    pthread_mutex_unlock(&registry.opening);
+    return rv;
+}
+
+int registry_part(struct hosted *h, struct err *e)
+{
+    int rv;
+
+    pthread_mutex_lock(&registry.opening);
+    atomic_store(&h->gone, true);
+    store_set_state(h->db->store, STORE_LEFT); /* for those attached */
+    /* Connections that are open keep pointing at the database and the node: they stay, and answer with an error. */
+    rv = folder_remove(h->db->path, e);
+    if (rv != DUST_OK) {
+        hostlock_drop(&h->db->lock); /* else whoever opens it next would wait for us, not be told what to delete */
+    }
+    pthread_mutex_unlock(&registry.opening);
+    return rv;
+}
+
+int registry_leave(struct hosted *h, struct err *e)
+{
+    int rv;
+
+    pthread_mutex_lock(&registry.leaving);
+    rv = leave_cluster(h, e);
+    pthread_mutex_unlock(&registry.leaving);
+    return rv;
+}

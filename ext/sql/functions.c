@@ -1,0 +1,455 @@
+/* The SQL functions. All are registered on every connection; those about a member say so when there is none.
+ *
+ * Those of member_functions.c are answered by the process that hosts the member. The others are about this process and its
+ * connection.
+ *
+ * A function is called with SQLite's table of functions known only by which copy of SQLite calls: the trampolines, one
+ * for each copy, know it. user_data is a struct registration: the function and the connection. */
+#include <sqlite3ext.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "ext/member/begin.h"
+#include "ext/member/recover.h"
+#include "ext/sql/backup.h"
+#include "ext/sql/call.h"
+#include "ext/util/lib.h"
+#include "vfs/format/mark.h"
+#include "vfs/util/clock.h"
+
+#define WAIT_SLICE_MS 100 /* so soon sqlite3_interrupt() is heard */
+
+struct function;
+struct registration {
+    const struct function *f; /* one of these */
+    const struct callable *callable;
+    struct conn *c;
+};
+
+struct args {
+    const sqlite3_api_routines *api;
+    struct conn *c;
+    sqlite3_context *ctx;
+    int n;
+    sqlite3_value **v;
+};
+
+struct function {
+    const char *name;
+    int n_args;
+    void (*run)(struct args *a, struct hosted *h); /* h: NULL if the connection has no member */
+};
+
+static void fail(struct args *a, const struct err *e)
+{
+    int rc = sqlite_code(e->code);
+
+    /* result_error sets SQLITE_ERROR; the code that follows replaces it and keeps the text. */
+    a->api->result_error(a->ctx, e->text, -1);
+    a->api->result_error_code(a->ctx, rc);
+}
+
+static void text(struct args *a, const char *s)
+{
+    a->api->result_text(a->ctx, s, -1, SQLITE_TRANSIENT);
+}
+
+static const char *arg_text(struct args *a, int i);
+
+static void fn_version(struct args *a, struct hosted *h)
+{
+    (void)h;
+    text(a, DUST_VERSION_TEXT);
+}
+
+static void fn_recover(struct args *a, struct hosted *h)
+{
+    const char *word = arg_text(a, 2);
+    char said[ERR_TEXT_MAX];
+    struct err e;
+    int rv;
+
+    (void)h;
+    if (a->n > 2 && (word == NULL || strcmp(word, "force") != 0)) {
+        rv = err_set(&e, DUST_MISUSE, "dust_recover(src, dest, 'force'): the third argument can only be 'force'");
+    } else {
+        rv = recover_run(a->c->lib, arg_text(a, 0), arg_text(a, 1), a->n > 2, said, &e);
+    }
+    if (rv != DUST_OK) {
+        fail(a, &e);
+        return;
+    }
+    text(a, said);
+}
+
+static bool idle(struct args *a)
+{
+    struct err e;
+
+    if (a->api->get_autocommit(a->c->db) != 0) {
+        return true;
+    }
+    err_set(&e, DUST_MISUSE, "a transaction is open on this connection: end it first");
+    fail(a, &e);
+    return false;
+}
+
+/* A copy of a member's database cannot become a cluster as it stands; and a member's own may be open here without dust. */
+static int unmarked(struct args *a, const char *path, struct err *e)
+{
+    uint8_t header[HEADER_SIZE] = {0};
+    sqlite3_file *file = NULL;
+
+    if (a->api->file_control(a->c->db, "main", SQLITE_FCNTL_FILE_POINTER, &file) != SQLITE_OK || file == NULL ||
+        file->pMethods == NULL) {
+        return err_set(e, DUST_MISUSE, "the connection has no file for its main database");
+    }
+    file->pMethods->xRead(file, header, sizeof header, 0); /* zeros beyond its end */
+    return mark_read(header, NULL) == MARK_NONE ? DUST_OK
+           : registry_is_member_path(path)
+               ? err_set(e, DUST_MISUSE,
+                     "%s is a member's database, and this connection was opened before it was one, or without dust: open "
+                     "it again",
+                     path)
+               : err_set(e, DUST_REFUSED,
+                     "%s is a copy of a member's database (its folder %s-dust is not there): a cluster cannot be started "
+                     "on it as it stands; VACUUM INTO makes an ordinary database of it",
+                     path, path);
+}
+
+/* An ordinary rollback-mode database with at least a first page, by means of the connection itself. */
+static int make_ready(struct args *a, struct err *e)
+{
+    sqlite3_stmt *stmt = NULL;
+    const char *mode = NULL;
+    int rv = DUST_OK;
+
+    if (a->api->prepare_v2(a->c->db, "PRAGMA main.journal_mode=DELETE", -1, &stmt, NULL) == SQLITE_OK &&
+        a->api->step(stmt) == SQLITE_ROW) {
+        mode = (const char *)a->api->column_text(stmt, 0);
+    }
+    if (mode == NULL || strcmp(mode, "delete") != 0) {
+        rv = err_set(e, DUST_REFUSED,
+            "the database cannot be brought out of its journal mode (WAL, most likely): %s; close the other connections "
+            "to it and try again",
+            a->api->errmsg(a->c->db));
+    }
+    a->api->finalize(stmt);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    lib_end_exclusive(a->c->lib, a->c->db, "main");
+    return lib_first_page(a->c->lib, a->c->db) == SQLITE_OK
+               ? DUST_OK
+               : err_set(e, DUST_REFUSED, "the database cannot be used now: %s", a->api->errmsg(a->c->db));
+}
+
+static const char *main_path(struct args *a, struct err *e)
+{
+    const char *path = a->api->db_filename(a->c->db, "main");
+
+    if (path == NULL || *path == '\0') {
+        err_set(e, DUST_MISUSE, "this connection's main database has no file: open one first");
+        return NULL;
+    }
+    return lib_check_uri(a->c->lib, path, e) == DUST_OK ? path : NULL;
+}
+
+static const char *arg_text(struct args *a, int i)
+{
+    return i < a->n ? (const char *)a->api->value_text(a->v[i]) : NULL;
+}
+
+/* Fail if the main database is a member's already. `h` may be that of one that is attached. */
+static bool refuse_member(struct args *a, const struct hosted *h)
+{
+    const char *path = a->api->db_filename(a->c->db, "main");
+    struct err e;
+
+    if (h == NULL || path == NULL || strcmp(path, h->db->path) != 0) {
+        return false;
+    }
+    err_set(&e, DUST_EXISTS, "this database is a member of a cluster already (id %llu)", (unsigned long long)h->db->origin);
+    fail(a, &e);
+    return true;
+}
+
+static void fn_start(struct args *a, struct hosted *h)
+{
+    struct start_options o;
+    const char *path;
+    struct err e;
+
+    if (refuse_member(a, h)) {
+        return;
+    }
+    start_options_init(&o);
+    o.bind = arg_text(a, 0);
+    o.keyfile = arg_text(a, 1);
+    path = main_path(a, &e);
+    if (path == NULL || !idle(a)) {
+        if (path == NULL) {
+            fail(a, &e);
+        }
+        return;
+    }
+    if (begin_check_own(&o, &e) != DUST_OK || unmarked(a, path, &e) != DUST_OK || make_ready(a, &e) != DUST_OK ||
+        registry_start(a->c->lib, path, &o, &h, &e) != DUST_OK || lib_adopt(a->c, h, &e) != DUST_OK) {
+        fail(a, &e);
+        return;
+    }
+    text(a, h->address);
+}
+
+static void fn_join(struct args *a, struct hosted *h)
+{
+    struct start_options o;
+    const char *path;
+    struct err e;
+
+    if (refuse_member(a, h)) {
+        return;
+    }
+    start_options_init(&o);
+    o.bind = arg_text(a, 0);
+    o.join = arg_text(a, 1);
+    o.keyfile = arg_text(a, 2);
+    path = main_path(a, &e);
+    if (path == NULL) {
+        fail(a, &e);
+        return;
+    }
+    if (!idle(a)) {
+        return;
+    }
+    if (registry_join(a->c->lib, path, &o, &h, &e) != DUST_OK || lib_adopt(a->c, h, &e) != DUST_OK) {
+        fail(a, &e);
+        return;
+    }
+    text(a, h->address);
+}
+
+static void fn_backup(struct args *a, struct hosted *h)
+{
+    char said[100];
+    int n, size;
+    struct err e;
+    const char *path = main_path(a, &e);
+
+    if (path == NULL || (h == NULL && unmarked(a, path, &e) != DUST_OK) ||
+        backup_run(a->c->lib, path, lib_main_file(a->c), arg_text(a, 0), &n, &size, &e) != DUST_OK) {
+        fail(a, &e);
+        return;
+    }
+    snprintf(said, sizeof said, "%d pages of %d bytes", n, size);
+    text(a, said);
+}
+
+static void give(struct args *a, const struct rows *out);
+
+/* The table needs a read transaction, as any does for SQLite, and may not get it. */
+static void fn_status(struct args *a, struct hosted *h)
+{
+    const char *name = arg_text(a, 0);
+    struct rows out = {.n = 0};
+    struct err e;
+
+    if ((h != NULL || a->c->files != NULL) && (a->n == 0 || name != NULL) &&
+        tables_status(a->c, h, name, &out, &e) != DUST_OK) {
+        fail(a, &e);
+    } else {
+        give(a, &out); /* never a member, or no name: NULL */
+    }
+    rows_free(&out);
+}
+
+static const struct function functions[] = {
+    {"dust connection", 0, fn_version}, /* for its destructor; no program has one of this name, which would replace it */
+    {"dust_version", 0, fn_version},
+    {"dust_start", 1, fn_start},
+    {"dust_start", 2, fn_start},
+    {"dust_join", 2, fn_join},
+    {"dust_join", 3, fn_join},
+    {"dust_backup", 1, fn_backup},
+    {"dust_recover", 2, fn_recover},
+    {"dust_recover", 3, fn_recover},
+    {"dust_status", 0, fn_status},
+    {"dust_status", 1, fn_status},
+};
+#define N_FUNCTIONS (sizeof functions / sizeof functions[0])
+
+/* What would wait for this very connection is refused at once. */
+static bool may_call(struct args *a, const struct callable *what)
+{
+    struct err e;
+
+    if (strcmp(what->name, "dust_leave") == 0) {
+        return idle(a);
+    }
+    for (struct dfile *f = a->c->files; what->columns != 0 && strcmp(what->name, "dust_outcome") == 0 && f != NULL;
+         f = f->next) {
+        if (f->writing || f->has_turn) {
+            err_set(&e, DUST_MISUSE, "dust_outcome(id): a write transaction is open on this connection: end it first");
+            fail(a, &e);
+            return false;
+        }
+    }
+    return true;
+}
+
+static void give(struct args *a, const struct rows *out)
+{
+    const struct cell *c = out->n != 0 ? &out->cells[0] : NULL;
+
+    if (c == NULL || c->type == CELL_NULL) {
+        a->api->result_null(a->ctx);
+    } else if (c->type == CELL_INT) {
+        a->api->result_int64(a->ctx, c->i);
+    } else {
+        text(a, c->text);
+    }
+}
+
+/* dust_wait, in slices. */
+static int call_wait(struct args *a, const struct callable *what, struct hosted *h, const struct rows *args,
+    struct rows *out, struct err *e)
+{
+    struct cell *ms = &args->cells[1];
+    int64_t left = cell_get_int(ms);
+    uint64_t until = clock_ms() + (uint64_t)left;
+    int rv;
+
+    for (;;) {
+        cell_int(ms, (uint64_t)(left < WAIT_SLICE_MS || left > CALL_WAIT_MAX_MS ? left : WAIT_SLICE_MS));
+        rv = call_member(h, lib_main_file(a->c), CALL_FUNCTION, what, args, out, e);
+        left = (int64_t)(until - clock_ms());
+        if (rv != DUST_OK || out->n == 0 || out->cells[0].i != 0 || left <= 0) {
+            return rv;
+        }
+        if (conn_interrupted(a->c)) {
+            return err_set(e, DUST_INTERRUPTED, "interrupted");
+        }
+        rows_free(out);
+    }
+}
+
+static void call_callable(struct args *a, const struct callable *what, struct hosted *h)
+{
+    struct rows args = {.columns = what->n_args}, out = {.columns = 1};
+    struct cell *row = what->n_args != 0 ? row_new(&args) : NULL;
+    struct err e;
+    int rv;
+
+    if (!may_call(a, what)) {
+        rows_free(&args);
+        return;
+    }
+    for (unsigned i = 0; i < what->n_args; i++) {
+        switch (a->api->value_type(a->v[i])) {
+        case SQLITE_NULL:
+            break;
+        case SQLITE_INTEGER:
+        case SQLITE_FLOAT:
+            cell_int(&row[i], (uint64_t)a->api->value_int64(a->v[i]));
+            break;
+        default:
+            cell_text(&args, &row[i], arg_text(a, (int)i) != NULL ? arg_text(a, (int)i) : "");
+        }
+    }
+    rv = args.nomem             ? err_set(&e, DUST_NOMEM, "out of memory")
+         : strcmp(what->name, "dust_wait") == 0 ? call_wait(a, what, h, &args, &out, &e)
+                                : call_member(h, lib_main_file(a->c), CALL_FUNCTION, what, &args, &out, &e);
+    if (rv != DUST_OK) {
+        fail(a, &e);
+    } else {
+        give(a, &out);
+    }
+    rows_free(&args);
+    rows_free(&out);
+}
+
+static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v)
+{
+    struct sqlite_lib *lib = lib_at(number);
+    const struct registration *r = lib->api->user_data(ctx);
+    struct args a = {.api = lib->api, .c = r->c, .ctx = ctx, .n = n, .v = v};
+    struct hosted *h = lib_member(r->c);
+    bool within = registry_in_function; /* the SQL that one of them runs may call another */
+
+    registry_in_function = true;
+    if (r->f != NULL) {
+        r->f->run(&a, h);
+    } else if (h == NULL) {
+        const char *path = lib->api->db_filename(r->c->db, "main");
+        struct err e;
+
+        if (r->c->files != NULL || path == NULL || !registry_is_member_path(path) || unmarked(&a, path, &e) == DUST_OK) {
+            err_set(&e, DUST_MISUSE,
+                "%s(): this connection's database is not a member of a cluster (SELECT dust_start('127.0.0.1:4001') makes "
+                "it one)",
+                r->callable->name);
+        }
+        fail(&a, &e);
+    } else {
+        call_callable(&a, r->callable, h);
+    }
+    registry_in_function = within;
+}
+
+#define TRAMPOLINES(X) X(0) X(1) X(2) X(3) X(4) X(5) X(6) X(7)
+#define X(i)                                                                                                 \
+    static void call_##i(sqlite3_context *ctx, int n, sqlite3_value **v)                                     \
+    {                                                                                                        \
+        call(i, ctx, n, v);                                                                                  \
+    }
+TRAMPOLINES(X)
+#undef X
+
+static void (*const trampolines[LIBS_MAX])(sqlite3_context *, int, sqlite3_value **) = {
+#define X(i) call_##i,
+    TRAMPOLINES(X)
+#undef X
+};
+
+static void destroy(void *arg)
+{
+    free(arg);
+}
+
+/* The destructor of the first one tells that the connection is gone; or that it could not be registered. */
+static void destroy_last(void *arg)
+{
+    struct registration *r = arg;
+
+    if (r->c->end_told) {
+        conn_forget(r->c);
+    }
+    free(r);
+}
+
+int functions_register(struct conn *c)
+{
+    int rc = SQLITE_OK;
+
+    for (size_t i = c->end_told ? 1 : 0; rc == SQLITE_OK && i < N_FUNCTIONS + n_member_functions; i++) {
+        struct registration *r = calloc(1, sizeof *r);
+        bool here = i < N_FUNCTIONS;
+        const char *name = here ? functions[i].name : member_functions[i - N_FUNCTIONS].name;
+        int n_args = here ? functions[i].n_args : (int)member_functions[i - N_FUNCTIONS].n_args;
+
+        if (r == NULL) {
+            return SQLITE_NOMEM;
+        }
+        r->c = c;
+        r->f = here ? &functions[i] : NULL;
+        r->callable = here ? NULL : &member_functions[i - N_FUNCTIONS];
+        rc = c->lib->api->create_function_v2(c->db, name, n_args,
+            SQLITE_UTF8 | (here && functions[i].run == fn_version ? 0 : SQLITE_DIRECTONLY), r,
+            trampolines[c->lib->number], NULL, NULL, i == 0 ? destroy_last : destroy);
+        if (i == 0 && rc == SQLITE_OK) {
+            c->end_told = true; /* from here on the destructor forgets the connection */
+        }
+    }
+    return rc;
+}

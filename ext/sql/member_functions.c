@@ -1,0 +1,184 @@
+/* The SQL functions that are answered by the process that hosts the member: arguments and results are cells. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "ext/sql/call.h"
+
+#define CHANGE_TIMEOUT_MS 30000u
+#define OUTCOME_TIMEOUT_MS 5000u
+
+static int give_text(struct rows *out, const char *s)
+{
+    cell_text(out, row_new(out), s);
+    return DUST_OK;
+}
+
+static int give_int(struct rows *out, uint64_t v)
+{
+    cell_int(row_new(out), v);
+    return DUST_OK;
+}
+
+static int fn_id(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    (void)args;
+    (void)e;
+    return give_int(out, h->db->origin);
+}
+
+static int fn_role(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    struct node_view v;
+
+    (void)args;
+    (void)e;
+    node_view(h->node, &v);
+    return give_text(out, v.role);
+}
+
+static int fn_leader(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    struct node_view v;
+
+    (void)args;
+    (void)e;
+    node_view(h->node, &v);
+    if (v.leader_id != 0) {
+        return give_text(out, v.leader);
+    }
+    row_new(out);
+    return DUST_OK;
+}
+
+static int fn_head(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    char hex[VID_HEX_SIZE];
+    struct head_info head;
+
+    (void)args;
+    (void)e;
+    store_agreed(h->db->store, &head);
+    return give_text(out, vid_hex(&head.id, hex));
+}
+
+static int fn_index(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    (void)args;
+    (void)e;
+    return give_int(out, store_applied(h->db->store));
+}
+
+static int fn_wait(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    int64_t index = cell_get_int(&args[0]), ms = cell_get_int(&args[1]);
+
+    if (index < 0 || ms < 0 || ms > CALL_WAIT_MAX_MS) {
+        return err_set(e, DUST_MISUSE, "dust_wait(index, ms): an index and a time from 0 to 86400000 ms are needed");
+    }
+    return give_int(out, store_wait_applied(h->db->store, (uint64_t)index, (uint32_t)ms) == DUST_OK);
+}
+
+static int change(struct hosted *h, const struct cell *args, struct rows *out, enum node_change what, struct err *e)
+{
+    int64_t id = cell_get_int(&args[0]);
+    int rv;
+
+    if (id <= 0) {
+        return err_set(e, DUST_MISUSE, "the id of a member is needed (see SELECT id, address FROM dust_members)");
+    }
+    rv = node_change(h->node, what, (uint64_t)id, CHANGE_TIMEOUT_MS, e);
+    return rv == DUST_OK ? give_int(out, (uint64_t)id) : rv;
+}
+
+static int fn_remove(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return change(h, args, out, CHANGE_REMOVE, e);
+}
+
+static int fn_promote(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return change(h, args, out, CHANGE_PROMOTE, e);
+}
+
+static int fn_demote(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return change(h, args, out, CHANGE_DEMOTE, e);
+}
+
+static int fn_transfer(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return change(h, args, out, CHANGE_TRANSFER, e);
+}
+
+static int fn_checkpoint(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    int rv = node_checkpoint(h->node, e);
+
+    return rv == DUST_OK ? fn_head(h, args, out, e) : rv;
+}
+
+static int outcome(struct hosted *h, const struct cell *id_cell, int64_t after, struct rows *out, struct err *e)
+{
+    static const char *const names[] = {[OUTCOME_UNKNOWN] = "unknown", [OUTCOME_PENDING] = "pending",
+        [OUTCOME_AGREED] = "agreed", [OUTCOME_VOID] = "void"};
+    enum outcome what;
+    struct vid id;
+    int rv;
+
+    if (id_cell->type != CELL_TEXT || !vid_parse(&id, id_cell->text) || after < 0) {
+        return err_set(e, DUST_MISUSE,
+            "dust_outcome(id): the 32 hex digits of a transaction's id are needed, as the error of a commit names them");
+    }
+    rv = node_outcome(h->node, &id, (uint64_t)after, OUTCOME_TIMEOUT_MS, &what, e);
+    return rv == DUST_OK ? give_text(out, names[what]) : rv;
+}
+
+static int fn_outcome(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return outcome(h, &args[0], 0, out, e);
+}
+
+static int fn_outcome_after(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return outcome(h, &args[0], cell_get_int(&args[1]), out, e);
+}
+
+static int fn_leave(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    int rv = registry_leave(h, e);
+
+    (void)args;
+    return rv == DUST_OK ? give_text(out,
+                               "left the cluster: the file is an ordinary database again; close this connection and "
+                               "open it anew")
+                         : rv;
+}
+
+const struct callable member_functions[] = {
+    {"dust_leave", 0, 1, fn_leave, true},
+    {"dust_id", 0, 1, fn_id, false},
+    {"dust_role", 0, 1, fn_role, false},
+    {"dust_leader", 0, 1, fn_leader, false},
+    {"dust_head", 0, 1, fn_head, false},
+    {"dust_index", 0, 1, fn_index, false},
+    {"dust_wait", 2, 1, fn_wait, false},
+    {"dust_remove", 1, 1, fn_remove, true},
+    {"dust_promote", 1, 1, fn_promote, true},
+    {"dust_demote", 1, 1, fn_demote, true},
+    {"dust_transfer", 1, 1, fn_transfer, true},
+    {"dust_checkpoint", 0, 1, fn_checkpoint, false},
+    {"dust_outcome", 1, 1, fn_outcome, false},
+    {"dust_outcome", 2, 1, fn_outcome_after, false},
+};
+const size_t n_member_functions = sizeof member_functions / sizeof member_functions[0];
+
+const struct callable *function_find(const char *name, unsigned n_args)
+{
+    for (size_t i = 0; i < n_member_functions; i++) {
+        if (strcmp(member_functions[i].name, name) == 0 && member_functions[i].n_args == n_args) {
+            return &member_functions[i];
+        }
+    }
+    return NULL;
+}

@@ -1,0 +1,146 @@
+#include "ext/util/folder.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "raft/util/smallfile.h"
+#include "vfs/disk/hostlock.h"
+#include "vfs/util/fd.h"
+
+/* Make the folder in which a file lies know durably what is in it. */
+int folder_flush_parent(const char *path, struct err *e)
+{
+    char dir[4096];
+    const char *slash = strrchr(path, '/');
+
+    if (slash == NULL) {
+        return folder_flush(".", e);
+    }
+    snprintf(dir, sizeof dir, "%.*s", slash == path ? 1 : (int)(slash - path), path);
+    return folder_flush(dir, e);
+}
+
+static int useless(const char *path, struct err *e)
+{
+    return err_sys(e, errno, "delete %s-dust: it is of no use any more, and could not be removed", path);
+}
+
+/* Only what dust makes is removed. `member` goes first: without it what a crash leaves of the rest is nobody's. `has_been`: there was a
+ * member; with its file, and without its log, the folder would be taken for that of a start that was cut short, and the start be
+ * finished. */
+static int remove_all(const char *path, bool has_been, struct err *e)
+{
+    static const char *const names[] = {"member.new", "host", "socket", "pages", "pages.new", "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new"};
+    char name[4096 + 300];
+    struct dirent *d;
+    struct err why;
+    DIR *dir;
+
+    snprintf(name, sizeof name, "%s-dust/member", path);
+    if (unlink(name) != 0 && errno != ENOENT && has_been) {
+        return useless(path, e);
+    }
+    snprintf(name, sizeof name, "%s-dust", path);
+    if (folder_flush(name, &why) != DUST_OK && has_been && access(name, F_OK) == 0) {
+        return err_set(e, why.code, "delete %s-dust: it is of no use any more, and could not be removed: %s", path, why.text);
+    }
+    snprintf(name, sizeof name, "%s-dust/raft", path);
+    dir = opendir(name);
+    while (dir != NULL && (d = readdir(dir)) != NULL) {
+        if (d->d_name[0] != '.') {
+            snprintf(name, sizeof name, "%s-dust/raft/%s", path, d->d_name);
+            unlink(name);
+        }
+    }
+    if (dir != NULL) {
+        closedir(dir);
+    }
+    snprintf(name, sizeof name, "%s-dust/raft", path);
+    rmdir(name);
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        snprintf(name, sizeof name, "%s-dust/%s", path, names[i]);
+        unlink(name);
+    }
+    snprintf(name, sizeof name, "%s-dust", path);
+    if (rmdir(name) != 0 && errno != ENOENT) {
+        return useless(path, e);
+    }
+    return folder_flush_parent(path, e);
+}
+
+int folder_remove(const char *path, struct err *e)
+{
+    return remove_all(path, true, e);
+}
+
+int folder_check_new(const char *path, struct err *e)
+{
+    static const char *const suffixes[] = {"", "-dust", "-journal", "-wal"};
+    char name[4096 + 16];
+    struct stat st;
+
+    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
+        snprintf(name, sizeof name, "%s%s", path, suffixes[i]);
+        if (lstat(name, &st) == 0) {
+            return err_set(e, DUST_EXISTS,
+                i < 2 ? "%s exists: nothing is overwritten; give another name"
+                      : "%s is left of another database, and SQLite would put it into the new one: delete it, or give another "
+                        "name",
+                name);
+        }
+    }
+    return DUST_OK;
+}
+
+void folder_undo(const char *path, struct err *e)
+{
+    if (remove_all(path, false, NULL) != DUST_OK) {
+        err_add(e, "; and what was begun could not be removed: delete %s-dust before you try again", path);
+    }
+}
+
+bool folder_in_use(const char *dir)
+{
+    struct hostlock lock;
+    char name[4096 + 8];
+    bool yes;
+
+    snprintf(name, sizeof name, "%s/host", dir);
+    lock.fd = fd_high(open(name, O_RDWR | O_CLOEXEC | O_NOFOLLOW)); /* not made: it may be about to be removed */
+    yes = lock.fd >= 0 && hostlock_holder(&lock) != 0;
+    hostlock_close(&lock);
+    return yes;
+}
+
+int folder_make(const char *path, struct err *e)
+{
+    char dir[4096], member[sizeof dir + 8];
+    int rv;
+
+    if (snprintf(dir, sizeof dir, "%s-dust", path) >= (int)sizeof dir) {
+        return err_set(e, DUST_MISUSE, "the path is too long");
+    }
+    if (mkdir(dir, 0700) != 0) {
+        rv = errno;
+        snprintf(member, sizeof member, "%s/member", dir);
+        return rv != EEXIST ? err_sys(e, rv, "cannot make %s", dir)
+               : folder_in_use(dir)
+                   ? err_set(e, DUST_EXISTS, "%s exists already: another process has made it, or is about to start or join", dir)
+               : access(member, F_OK) != 0 && errno == ENOENT
+                   ? err_set(e, DUST_EXISTS,
+                         "%s exists already, without a file `member`: starting, joining or leaving was cut short, or files "
+                         "were removed; delete %s, unless it is needed, and try again",
+                         dir, dir)
+                   : err_set(e, DUST_EXISTS, "%s exists already: this database is a member of a cluster, or was one", dir);
+    }
+    rv = folder_flush_parent(path, e);
+    if (rv != DUST_OK) {
+        rmdir(dir);
+    }
+    return rv;
+}

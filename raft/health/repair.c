@@ -1,0 +1,152 @@
+/* Pages that were changed underneath: looked for, and fetched anew from another member.
+ *
+ * Found they are by whoever reads them: a query, an entry that is to be applied, a checkpoint, a transfer to somebody
+ * else; and by a slow walk through all of app.db (SCRUB_PAGES every SCRUB_TICKS), for what nobody reads. From then on
+ * the page is not served (database_check, read_frame); everything else is.
+ *
+ *   well ──a page is found damaged──▶ damaged ──this member leads: it hands over, to each in turn──▶ damaged
+ *                                     damaged ──another leads──▶ repairing: a transfer of all pages that differ
+ *                                     damaged ──this is the only voter, and a standby is up──▶ repairing: from that one
+ *                                     damaged ──it leads, and a change of the members does not end──▶ likewise
+ *                                     damaged ──tried in vain with all of them, and again──▶ damaged, left for a while
+ *                                     repairing ──folded into app.db──▶ well, and the instance is begun anew
+ *                                     repairing ──no answer, damaged there, too, or the leader changed──▶ damaged
+ *
+ * While it repairs, nothing is applied (fsm.paused), so that the version that is fetched is not older than what is
+ * here; what was passed over is applied when the instance has been begun anew; also if nobody is left to fetch from.
+ * Without another member the page stays as it is: an error for whoever reads it. */
+#include "raft/node/node_impl.h"
+
+#define RETRY_MS 500u
+#define AGAIN_MS 60000u /* while it repairs, nothing is put into effect: not all the time, if nothing comes */
+#define IN_VAIN_MAX 2u  /* times the number of members */
+#define GIVEN_UP_MAX 4u /* the time to the next try doubles so often */
+#define HELD_UP_MAX 10u
+#define SCRUB_TICKS 5u
+#define SCRUB_PAGES 64u
+
+/* In the thread pool. No checkpoint runs meanwhile: what is read is what was written. */
+static void scrub_run(uv_work_t *work)
+{
+    struct node *n = work->data;
+    struct database *db = n->db;
+    struct head_info base;
+    uint8_t page[65536];
+
+    if (pthread_mutex_trylock(&db->fold_mutex) != 0) {
+        return;
+    }
+    if (db->half_folded) {
+        goto unlock; /* it is not what `sums` says, and does not have to be */
+    }
+    store_base(db->store, &base);
+    for (unsigned i = 0; i < SCRUB_PAGES && base.n_pages != 0; i++) {
+        uint32_t pgno = n->repair.next_pgno % base.n_pages + 1;
+
+        n->repair.next_pgno = pgno;
+        if (!store_has(db->store, pgno, base.seq) && /* else that is read, and the next checkpoint writes it here */
+            damage_in(-database_read_base(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size)) != NULL) {
+            database_found_damage(db, pgno, "app.db");
+            break;
+        }
+        if (pgno == base.n_pages) {
+            break; /* once round is enough */
+        }
+    }
+unlock:
+    pthread_mutex_unlock(&db->fold_mutex);
+}
+
+static void scrub_done(uv_work_t *work, int status)
+{
+    struct node *n = work->data;
+
+    (void)status;
+    n->repair.scrubbing = false;
+}
+
+static void scrub(struct node *n)
+{
+    struct repair *r = &n->repair;
+
+    if (r->scrubbing || n->ticks % SCRUB_TICKS != 0 || n->db->page_size == 0) {
+        return;
+    }
+    r->scrubbing = true;
+    r->work.data = n;
+    if (uv_queue_work(&n->loop, &r->work, scrub_run, scrub_done) != 0) {
+        r->scrubbing = false;
+    }
+}
+
+/* A leader cannot hand over if there is no other voter; nor while a change of the members is under way. That may last: who is no
+ * voter any more has the page, and the voter whose consent is wanted waits for this very page. */
+static bool stays_leader(const struct node *n)
+{
+    return inside_sole_voter(&n->raft) || n->repair.held_up > HELD_UP_MAX;
+}
+
+bool repair_may_ask(const struct node *n, raft_id id)
+{
+    return node_is_leader(n) ? stays_leader(n) && node_knows(n, id) : node_leader(n, NULL) == id;
+}
+
+/* Does no entry need the page? Or is nobody there who could have it? fsm.c says so then. */
+static bool can_do_without(const struct node *n)
+{
+    return n->fsm.missed_from == 0 || n->raft.configuration.n == 1;
+}
+
+/* Nobody who is up has got what is missing here: leave it for a while. What was passed over is applied. */
+static void give_up_for_now(struct node *n)
+{
+    struct repair *r = &n->repair;
+
+    r->in_vain = 0;
+    r->again_ms = node_now(n) + (AGAIN_MS << r->given_up);
+    r->given_up += r->given_up < GIVEN_UP_MAX;
+    if (n->fsm.paused) {
+        again_now(n);
+    }
+}
+
+void repair_tick(struct node *n)
+{
+    struct repair *r = &n->repair;
+    struct asker nobody = {0};
+    const char *address;
+    raft_id id;
+
+    if (atomic_load(&n->db->damaged) == 0) {
+        r->asked = false;
+        r->in_vain = r->given_up = 0;
+        r->again_ms = 0;
+        scrub(n);
+        return;
+    }
+    if (node_now(n) - r->tried_ms < RETRY_MS || (node_now(n) < r->again_ms && can_do_without(n)) ||
+        transfer_page(n) != 0 || transfer_folding(n)) {
+        return;
+    }
+    r->tried_ms = node_now(n);
+    r->held_up = n->change.busy && n->raft.configuration_uncommitted_index != 0 ? r->held_up + 1 : 0;
+    /* (A leader that has been silent, or has no majority, has them still. The only voter has others waiting.) */
+    r->in_vain += r->asked && (r->refused || node_is_leader(n));
+    r->asked = r->refused = false;
+    if (r->in_vain > IN_VAIN_MAX * n->raft.configuration.n && can_do_without(n)) {
+        give_up_for_now(n);
+        return;
+    }
+    if (node_is_leader(n) && !stays_leader(n)) {
+        change_lead(n, &nobody, CHANGE_TRANSFER, 0);
+        r->in_vain += n->change.busy && n->change.what == CHANGE_TRANSFER;
+        return;
+    }
+    id = node_is_leader(n) ? change_next_up(n, r->from, RAFT_STANDBY, &address) : node_leader(n, &address);
+    if (id != 0 && (node_is_leader(n) || n->grant.leader_ready)) {
+        r->from = id;
+        r->asked = transfer_repair(n, id, address);
+    } else if (node_is_leader(n) && n->fsm.paused && can_do_without(n)) {
+        again_now(n); /* it was to repair, and is alone now: what was passed over is applied */
+    }
+}

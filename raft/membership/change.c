@@ -1,0 +1,495 @@
+/* Changes of the cluster, as the leader makes them: remove, promote, demote, transfer of leadership; and adding a
+ * member (join.c). One at a time, as libraft has it: a second is told DUST_AGAIN, and asked again by whoever wants it
+ * until its time is up (ask.c).
+ *
+ *   idle ──change_begin──▶ busy ──libraft calls back──▶ change_over: the asker is answered, idle
+ *                            └──the member stops, or its log is begun again──▶ change_fail: idle
+ *
+ * A leader never removes or demotes itself (guard.h): it transfers its leadership first, answers DUST_AGAIN, and the
+ * asker repeats its question to the new leader.
+ *
+ * A new list of voters counts from the moment it is in the leader's log. If no majority of it is up, nobody can agree on it,
+ * nor go back: those that have it need the votes of who is down, and do not vote for those that lack it. So such a change is
+ * not begun. */
+#include <stdio.h>
+
+#include "raft/node/node_impl.h"
+#include "raft/util/codes.h"
+#include "vfs/util/clock.h"
+
+#define CATCH_UP_MS 600000u
+#define SILENT_TIMEOUTS 3 /* election timeouts */
+#define LOOK_TICKS 50u
+#define NEARLY_ALL 256 /* entries that a member may lack that could lead: writers wait until it has them */
+
+void change_over(struct node *n, int code, const char *text)
+{
+    struct change *c = &n->change;
+
+    if (!c->busy) {
+        return; /* answered already: this member is stopping */
+    }
+    c->busy = false;
+    if (c->what == CHANGE_JOIN) {
+        join_over(n, code, text);
+    } else {
+        ask_answer(n, &c->asker, NOTE_CHANGE_REPLY, NULL, code, text);
+    }
+}
+
+void change_not_begun(struct node *n, int status, const struct raft_server *before)
+{
+    if (n->raft.configuration.servers != before) {
+        raft_configuration_init(&n->raft.configuration);
+        n->fsm.stuck = true;
+        err_set(&n->fsm.stuck_on, DUST_NOMEM, "out of memory: a change of the cluster could not be put into the log");
+    }
+    change_over(n, code_of_raft(status), raft_errmsg(&n->raft));
+}
+
+void change_done(struct raft_change *req, int status)
+{
+    struct node *n = req->data;
+
+    if (n->stopping) {
+        return;
+    }
+    change_over(n, code_of_raft(status), status != 0 ? raft_strerror(status) : NULL);
+}
+
+static void on_transfer(struct raft_transfer *req)
+{
+    struct node *n = req->data;
+
+    if (n->stopping) {
+        return;
+    }
+    if (n->change.what == CHANGE_REMOVE) {
+        change_over(n, DUST_AGAIN, "leadership is being handed over first"); /* whether it was or not */
+    } else if (node_leader(n, NULL) == n->change.subject || (n->change.subject == 0 && !node_is_leader(n))) {
+        change_over(n, DUST_OK, NULL);
+    } else {
+        change_over(n, DUST_BUSY, "the member did not take over within the election timeout; it may be down or behind");
+    }
+}
+
+/* A leader expects everybody to speak. */
+static bool is_silent(const struct node *n, const struct raft_server *s)
+{
+    return node_last_heard_ms(n, s->address) > (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
+}
+
+/* libraft lets a member that is to be a voter catch up for as long as it takes, and changes nothing else meanwhile. */
+static bool is_catching_up(const struct node *n, raft_id id)
+{
+    const struct raft_server *s = inside_server(&n->raft, id);
+
+    return n->change.busy && n->change.what == CHANGE_PROMOTE && n->change.subject == id && s != NULL &&
+           s->role != RAFT_VOTER;
+}
+
+/* It does so no more at its next tick. */
+static void give_up_promotion(struct node *n)
+{
+    raft_set_max_catch_up_round_duration(&n->raft, 0);
+}
+
+/* Who was removed while it did not hear of it is told when it speaks (recv.c). A voter that hears no leader asks for votes;
+ * who has none to give would wait for ever. So it asks who leads, of which nobody but a leader takes notice. */
+static void ask_whether_removed(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    const struct raft_server *self = inside_server(&n->raft, n->self.id);
+    raft_index last = inside_last_index(&n->raft);
+    struct note note = {.kind = NOTE_INDEX, .num = {last, inside_term(&n->raft, last)}};
+
+    if ((self != NULL && self->role == RAFT_VOTER) || node_is_led(n)) {
+        return;
+    }
+    for (unsigned i = 0; i < conf->n; i++) {
+        if (&conf->servers[i] != self) {
+            send_note(n, conf->servers[i].address, conf->servers[i].id, &note);
+        }
+    }
+}
+
+/* Who hands over before it ends does not wait longer than it said; who promotes asks again. */
+void change_tick(struct node *n)
+{
+    struct change *c = &n->change;
+    bool late = c->busy && c->asker.call != NULL && clock_ms() >= c->asker.call->deadline_ms;
+
+    if (n->running && !n->stopping && n->ticks % LOOK_TICKS == 0) {
+        ask_whether_removed(n);
+    }
+    if (is_catching_up(n, c->subject) && is_silent(n, inside_server(&n->raft, c->subject))) {
+        give_up_promotion(n);
+    }
+    if (late && c->what == CHANGE_TRANSFER && c->subject == 0) {
+        ask_answer(n, &c->asker, NOTE_CHANGE_REPLY, NULL, DUST_BUSY, "no other member has taken over yet");
+    } else if (late && c->what != CHANGE_JOIN && c->what != CHANGE_CLOSE) {
+        ask_answer(n, &c->asker, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN,
+            c->what == CHANGE_PROMOTE ? "the member is still catching up" : "the change is under way");
+    }
+}
+
+static unsigned voters(const struct node *n)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        count += n->raft.configuration.servers[i].role == RAFT_VOTER;
+    }
+    return count;
+}
+
+/* As strict as a leader is that looks whether it still has a majority: who is refused for a moment's silence asks
+ * again. */
+static bool answers_now(const struct node *n, const struct raft_server *s)
+{
+    return s->id == n->self.id || (peers_connected(n->peers, s->address) &&
+                                      node_last_heard_ms(n, s->address) < (int64_t)n->raft.election_timeout);
+}
+
+raft_id change_next_up(const struct node *n, raft_id after, int role, const char **address)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    const struct raft_server *best = NULL;
+    raft_index best_match = 0;
+    unsigned first = 0;
+
+    while (first < conf->n && conf->servers[first].id != after) {
+        first++;
+    }
+    for (unsigned k = 1; k <= conf->n; k++) {
+        unsigned i = (first + k) % conf->n;
+        const struct raft_server *s = &conf->servers[i];
+        raft_index match = s->id != n->self.id && s->role == role && answers_now(n, s) ? inside_match(&n->raft, i) : 0;
+
+        if (match > best_match && match >= inside_offset(&n->raft)) {
+            best = s;
+            best_match = match;
+        }
+        if (best == s && match + NEARLY_ALL >= n->raft.commit_index) {
+            break;
+        }
+    }
+    *address = best != NULL ? best->address : NULL;
+    return best != NULL ? best->id : 0;
+}
+
+/* Would a majority of the voters be up with this member as one, or without it? */
+static bool keeps_majority(const struct node *n, raft_id id, bool voter)
+{
+    unsigned count = 0, up = 0;
+
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        const struct raft_server *s = &n->raft.configuration.servers[i];
+
+        if (s->id == id ? voter : s->role == RAFT_VOTER) {
+            count++;
+            up += answers_now(n, s);
+        }
+    }
+    return up > count / 2;
+}
+
+bool change_begin(struct node *n, struct asker *a, int what, raft_id subject)
+{
+    struct change *c = &n->change;
+
+    if (c->busy || n->raft.configuration_uncommitted_index != 0 || !n->submit.ready) {
+        ask_answer(n, a, what == CHANGE_JOIN ? NOTE_JOIN_REPLY : NOTE_CHANGE_REPLY, NULL, DUST_AGAIN,
+            "another change of the cluster is under way");
+        return false;
+    }
+    c->busy = true;
+    c->what = what;
+    c->subject = subject;
+    c->asker = *a;
+    c->req.data = n;
+    c->transfer.data = n;
+    raft_set_max_catch_up_round_duration(&n->raft, CATCH_UP_MS);
+    return true;
+}
+
+/* ---- who was demoted ----
+ *
+ * A member whose join was cut short asks to be promoted when it is back (join.c). If it was demoted since, that is what
+ * holds. It may have been a standby already, and down: no log tells it. So the leader notes it in its file `member`, and
+ * says it with its beacons, and all note it, for any of them may lead when that member is back. */
+
+static unsigned find_demoted(const struct member *m, raft_id id)
+{
+    unsigned i = 0;
+
+    while (i < m->n_demoted && m->demoted[i] != id) {
+        i++;
+    }
+    return i;
+}
+
+bool change_was_demoted(const struct node *n, raft_id id)
+{
+    return find_demoted(&n->self, id) < n->self.n_demoted;
+}
+
+static void note_demoted(struct node *n, raft_id id, bool demoted)
+{
+    struct member *m = &n->self;
+    unsigned i = find_demoted(m, id);
+    struct err e;
+
+    if ((i < m->n_demoted) == demoted) {
+        return;
+    }
+    if (demoted) {
+        for (i = 0; i < m->n_demoted && node_knows(n, m->demoted[i]); i++) {
+        }
+        i %= MEMBER_SEEN_MAX;
+        m->demoted[i] = id;
+        m->n_demoted += i == m->n_demoted;
+    } else {
+        m->demoted[i] = m->demoted[--m->n_demoted];
+    }
+    n->grant.sent_ms = 0; /* as the leader: let all know soon */
+    if (member_save(n->db->dir, m, &e) != DUST_OK) {
+        report_err(&n->db->report, &e);
+    }
+}
+
+/* A leader may not have heard of it: only that a member is a voter shows that it was promoted since. */
+void change_roster(struct node *n, const struct roster *r)
+{
+    for (unsigned i = 0; i < r->n; i++) {
+        const struct raft_server *s = inside_server(&n->raft, r->line[i].id);
+
+        if (s != NULL && (r->line[i].demoted != 0 || s->role == RAFT_VOTER)) {
+            note_demoted(n, s->id, r->line[i].demoted != 0);
+        }
+    }
+}
+
+/* ---- as the leader ---- */
+
+void change_lead(struct node *n, struct asker *a, int what, raft_id id)
+{
+    struct change *c = &n->change;
+    const struct raft_server *s = inside_server(&n->raft, id), *before = n->raft.configuration.servers;
+    const char *address;
+    raft_id next = change_next_up(n, n->self.id, RAFT_VOTER, &address);
+    char text[128];
+    int rv = 0;
+
+    if (what == CHANGE_TRANSFER && id == 0) { /* to anybody */
+        if (voters(n) < 2) {
+            ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_OK, NULL);
+        } else if (next == 0) {
+            ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_BUSY, "no other voter is up");
+        } else if (change_begin(n, a, what, 0)) {
+            rv = raft_transfer(&n->raft, &c->transfer, next, on_transfer);
+            if (rv != 0) {
+                change_over(n, code_of_raft(rv), raft_errmsg(&n->raft));
+            }
+        }
+        return;
+    }
+    if (what == CHANGE_CLOSE) {
+        if (n->raft.configuration.n > 1) {
+            ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_EXISTS, "another member has joined meanwhile");
+        } else if (change_begin(n, a, what, id)) {
+            ask_answer(n, &c->asker, NOTE_CHANGE_REPLY, NULL, DUST_OK, NULL); /* and is busy until it ends */
+        }
+        return;
+    }
+    if (s == NULL && (n->raft.configuration_uncommitted_index != 0 || !n->submit.ready)) {
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN, "another change of the cluster is under way"); /* its removal? */
+        return;
+    }
+    if (s == NULL) {
+        snprintf(text, sizeof text, "there is no member %llu in this cluster", (unsigned long long)id);
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_NOTFOUND, text);
+        return;
+    }
+    if (what == CHANGE_PROMOTE || what == CHANGE_DEMOTE) {
+        note_demoted(n, id, what == CHANGE_DEMOTE);
+    }
+    if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && is_catching_up(n, id)) {
+        give_up_promotion(n);
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN, "the member was just to become a voter");
+        return;
+    }
+    if ((what == CHANGE_PROMOTE && s->role == RAFT_VOTER) || (what == CHANGE_DEMOTE && s->role == RAFT_STANDBY) ||
+        (what == CHANGE_TRANSFER && id == n->self.id)) {
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_OK, NULL);
+        return;
+    }
+    if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && s->role == RAFT_VOTER && voters(n) == 1) {
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_REFUSED,
+            "this is the only voter of the cluster: without it nothing can be agreed on");
+        return;
+    }
+    if (what == CHANGE_TRANSFER && s->role != RAFT_VOTER) {
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_REFUSED, "only a voter can lead: promote the member first");
+        return;
+    }
+    if (what == CHANGE_PROMOTE && is_silent(n, s)) {
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_BUSY, "the member is down: it can be made a voter when it is up");
+        return;
+    }
+    if (what != CHANGE_TRANSFER && !keeps_majority(n, id, what == CHANGE_PROMOTE)) {
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN,
+            "no majority of the voters would be up then: first start those that are down, or remove them");
+        return;
+    }
+    if (what != CHANGE_TRANSFER && id == n->self.id && next == 0) {
+        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN, "no other voter is up that could lead");
+        return;
+    }
+    if (!change_begin(n, a, what, id)) {
+        return;
+    }
+    switch (what) {
+    case CHANGE_REMOVE:
+    case CHANGE_DEMOTE:
+        if (id == n->self.id) {
+            c->what = CHANGE_REMOVE;
+            rv = raft_transfer(&n->raft, &c->transfer, next, on_transfer);
+        } else if (what == CHANGE_REMOVE) {
+            rv = raft_remove(&n->raft, &c->req, id, change_done);
+        } else {
+            rv = raft_assign(&n->raft, &c->req, id, RAFT_STANDBY, change_done);
+        }
+        break;
+    case CHANGE_PROMOTE:
+        rv = raft_assign(&n->raft, &c->req, id, RAFT_VOTER, change_done);
+        break;
+    case CHANGE_TRANSFER:
+        rv = raft_transfer(&n->raft, &c->transfer, id, on_transfer);
+        break;
+    default:
+        rv = RAFT_INVALID;
+    }
+    if (rv != 0) {
+        change_not_begun(n, rv, before);
+    }
+}
+
+void change_received(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    struct asker a = asker_of(from, note);
+
+    if (node_is_leader(n) && note->num[0] == CHANGE_PROMOTE && note->num[2] != 0 && change_was_demoted(n, note->num[1])) {
+        ask_answer(n, &a, NOTE_CHANGE_REPLY, NULL, DUST_REFUSED, "it was demoted on purpose");
+    } else if (node_is_leader(n)) {
+        change_lead(n, &a, (int)note->num[0], note->num[1]);
+    } else {
+        ask_answer(n, &a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN, "not the leader any more");
+    }
+}
+
+/* Say which entry we have that the leader may have, too. False: all that may be agreed on is in effect here. */
+static bool ask_what_is_agreed(struct node *n, const struct wire_head *leader, const struct note *note)
+{
+    raft_index rest = fsm_rest(n), has = rest < note->num[0] ? rest : note->num[0];
+    struct note ask = {.kind = NOTE_INDEX};
+
+    while (has > n->raft.last_applied && note->num[2] != 0 && inside_term(&n->raft, has) > note->num[2]) {
+        has--;
+    }
+    if (has <= n->raft.last_applied) {
+        return false;
+    }
+    ask.num[0] = has;
+    ask.num[1] = inside_term(&n->raft, has);
+    send_note(n, leader->address, leader->from, &ask);
+    return true;
+}
+
+/* Who was down when it was removed has entries of which it has not heard that they were agreed on, its own among them;
+ * and others behind them, perhaps, that were not. It counts as removed only when the former are in effect. If the leader's log
+ * does not reach back to them any more, what was known here counts, if that is all. */
+void change_removed(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    bool more = note->num[1] == REMOVED_AGREED && note->num[0] > n->promise.agreed;
+    raft_index agreed = more ? note->num[0] : n->promise.agreed;
+    struct err e;
+
+    if (n->raft.last_stored < inside_last_index(&n->raft)) {
+        return; /* what it is to keep is not on its disk yet. It is told again when it says that it is */
+    }
+    if ((from->from != node_leader(n, NULL) && node_is_led(n)) ||
+        (note->num[1] == REMOVED_ASK && ask_what_is_agreed(n, from, note))) {
+        return;
+    }
+    if (note->num[1] == REMOVED_UNKNOWN && fsm_rest(n) > agreed) {
+        err_set(&e, DUST_REFUSED,
+            "this member was removed from its cluster while it was down, and so long ago that nobody can tell any more "
+            "which of its last entries were agreed on. Close it: dust_recover(src, dest, 'force') makes an ordinary "
+            "database of all that is here; or delete it and %s, and join again",
+            n->db->dir);
+        node_fail(n, &e);
+        return;
+    }
+    fsm_apply_rest(n, agreed);
+    if (n->fsm.stuck || n->state == NODE_FAILED) {
+        return; /* begun anew, it is told anew; or it has said what is wrong */
+    }
+    if (n->fsm.paused) {
+        err_set(&e, DUST_CORRUPT,
+            "this member was removed from its cluster, and a page is damaged here that its last entries need: nobody gives "
+            "it another one. Close it: dust_recover(src, dest, 'force') makes an ordinary database of what is here; or "
+            "delete it and %s, and join again",
+            n->db->dir);
+        node_fail(n, &e);
+        return;
+    }
+    err_set(&e, DUST_REFUSED,
+        "this member was removed from its cluster: its data is as of then, and can only be read. SELECT dust_leave() "
+        "makes an ordinary database of it; or delete it and %s, and join again",
+        n->db->dir);
+    database_caught_up(n->db); /* there is nothing more to come */
+    atomic_store(&n->removed, true);
+    node_fail(n, &e);
+}
+
+void change_diverged(struct node *n, raft_index index, const struct vid *theirs)
+{
+    const struct vid *ours = heads_at(&n->fsm.heads, index);
+    char a[VID_HEX_SIZE], b[VID_HEX_SIZE];
+    struct err e;
+
+    if (index == 0 || index > fsm_covered(n) || ours == NULL || vid_equal(ours, theirs)) {
+        return;
+    }
+    err_set(&e, DUST_CORRUPT,
+        "this member's history is not that of its cluster: as of entry %llu it is version %s here and %s at the leader. It has "
+        "stopped, so as not to serve wrong data. Remove member %llu at another one, delete %s and the database here, "
+        "and join anew",
+        (unsigned long long)index, vid_hex(ours, a), vid_hex(theirs, b), (unsigned long long)n->self.id, n->db->dir);
+    database_strayed(n->db);
+    node_fail(n, &e);
+}
+
+void change_forgotten(struct node *n, raft_index had)
+{
+    struct err e;
+
+    err_set(&e, DUST_REFUSED,
+        "this member had stored its log up to entry %llu, as the leader knows, and had it up to %llu when it was started: its "
+        "folder was put back from an older copy. Remove member %llu at another one, delete %s and the database here, and join anew",
+        (unsigned long long)had, (unsigned long long)n->loaded_index, (unsigned long long)n->self.id,
+        n->db->dir);
+    roll_refused(n, &e);
+}
+
+void change_fail(struct node *n, int code, const char *text)
+{
+    struct change *c = &n->change;
+
+    if (c->busy && c->asker.call != NULL) {
+        call_answer(c->asker.call, code, text, 0, NULL);
+        c->asker.call = NULL;
+    }
+    c->busy = false;
+}

@@ -1,0 +1,103 @@
+/* How much of the log is kept: when a snapshot is due (fsm.c takes it), and how many entries stay behind it.
+ *
+ * libraft has all of its log in memory, so it is to be short. But a member whose entries were cut off has to compare all pages with
+ * the leader's, so a leader keeps more for one that is behind: for as long as that is heard from, and within bounds.
+ *
+ * Loop thread. */
+#include "raft/node/node_impl.h"
+#include "raft/storage/storage.h"
+
+#define LOG_BYTES_MAX ((uint64_t)8 << 20)  /* of entries, which libraft keeps in memory */
+#define DISK_BYTES_MAX ((uint64_t)24 << 20) /* of the blocks that they are in on disk */
+#define AWAITED_FACTOR 16u /* so many times as much, while somebody is being brought up to date */
+#define ABSENT_FACTOR 2u   /* … as many entries, for one that may never come: a small one takes three times its bytes of memory */
+#define TRAILING_BYTES ((uint64_t)8 << 20)  /* of these, kept behind a snapshot; and up to a file of the log more */
+#define KEPT_BYTES ((uint64_t)256 << 20) /* … at most, if somebody still reads them: pages would have to be compared anew */
+#define TRAILING_MAX ((unsigned)(TRAILING_BYTES / BATCH_BLOCK))
+#define SILENT_TIMEOUTS 10 /* election timeouts, until nothing is kept for a member */
+#define THRESHOLD_ENTRIES (1u << 16)
+
+/* One that has much to store or to fold is silent for a while. */
+static bool is_up(const struct node *n, unsigned i)
+{
+    int64_t heard = peers_last_heard_ms(n->peers, n->raft.configuration.servers[i].address);
+
+    return heard >= 0 && heard < (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
+}
+
+/* … but it can be connected to. One that cannot may be restarting, or may be gone. */
+static bool is_reachable(const struct node *n, unsigned i)
+{
+    const char *address = n->raft.configuration.servers[i].address;
+
+    return is_up(n, i) && (peers_connected(n->peers, address) || peers_last_heard_ms(n->peers, address) < n->raft.election_timeout);
+}
+
+/* Does such a member need our snapshot, and then the log behind it? With the next one that would be cut, and it would
+ * have to begin again: for ever, if the database is large and much is written. */
+static bool is_awaited(const struct node *n, bool (*by)(const struct node *n, unsigned i))
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+
+    for (unsigned i = 0; node_is_leader(n) && i < conf->n; i++) {
+        if (conf->servers[i].id != n->self.id && inside_match(&n->raft, i) < inside_snapshot_index(&n->raft) && by(n, i)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* How many entries back does a member that is up still read the log, or will when it has installed its snapshot? Of all
+ * of them the furthest; one that is too far behind for the log does not count. */
+static raft_index still_read(const struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    raft_index most = 0;
+
+    for (unsigned i = 0; node_is_leader(n) && i < conf->n; i++) {
+        raft_index from = inside_read_from(&n->raft, i);
+
+        if (conf->servers[i].id != n->self.id && is_up(n, i) && from > inside_offset(&n->raft) &&
+            n->raft.last_applied > from + most) {
+            most = n->raft.last_applied - from;
+        }
+    }
+    return most;
+}
+
+static bool log_is_long(const struct node *n, unsigned factor)
+{
+    return n->fsm.log_bytes >= factor * LOG_BYTES_MAX || storage_disk_bytes(n->io.storage) >= factor * DISK_BYTES_MAX;
+}
+
+/* Entries are counted by libraft, but what matters is their bytes: set its thresholds accordingly. A lone entry takes whole
+ * blocks, up to one more than its own bytes: what is kept must be well below what makes the log long, or it is long again at
+ * once, and every entry calls for a snapshot. */
+void retention_adapt(struct node *n)
+{
+    raft_index entries = n->raft.last_applied - inside_snapshot_index(&n->raft);
+    uint64_t average = entries != 0 ? n->fsm.log_bytes / entries : 0;
+    unsigned factor = is_awaited(n, is_up) ? AWAITED_FACTOR : 1;
+    unsigned count_factor = factor == 1 || is_awaited(n, is_reachable) ? factor : ABSENT_FACTOR;
+    raft_index least, most, read;
+
+    if (n->opt.mode != NODE_JOIN && inside_snapshot_index(&n->raft) == 0) {
+        /* The first snapshot is taken at once (node.c); also by a member that was killed before it had one. */
+        raft_set_snapshot_threshold(&n->raft, 2);
+        raft_set_snapshot_trailing(&n->raft, 1);
+        return;
+    }
+    raft_set_snapshot_threshold(&n->raft, log_is_long(n, factor) ? 1 : count_factor * THRESHOLD_ENTRIES);
+    least = TRAILING_BYTES / (average + BATCH_BLOCK) + 1;
+    most = KEPT_BYTES / (average + BATCH_BLOCK) + 1;
+    read = still_read(n) + 1;
+    raft_set_snapshot_trailing(&n->raft, (unsigned)(read < least ? least : read < most ? read : most));
+}
+
+void retention_snapshot_taken(struct node *n)
+{
+    raft_set_snapshot_threshold(&n->raft, THRESHOLD_ENTRIES); /* or the next entry, too, would call for one until the next tick */
+    if (n->opt.mode == NODE_BOOTSTRAP) {
+        raft_set_snapshot_trailing(&n->raft, TRAILING_MAX);
+    }
+}

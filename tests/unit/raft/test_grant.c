@@ -1,0 +1,167 @@
+/* Whom a new leader gives the turn, and for how long. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/node/node_impl.h"
+#include "tests/unit/lib/hosted.h"
+
+#define TERM 7u
+
+static struct hosted_test hosted;
+static struct node *n; /* member 1 of three; the others are not there, and the test says what they would */
+static struct raft_progress progress[3];
+static const struct vid first_id = {{7}};
+
+static int set_up(void **state)
+{
+    const struct database_options options = {.timeout_ms = 1500, .turn_timeout_ms = 30000};
+    const struct peers_options po = {.bind = "127.0.0.1:0", .address = ""};
+    static const char *const addresses[] = {"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"};
+
+    (void)state;
+    n = calloc(1, sizeof *n);
+    if (n == NULL || hosted_open(&hosted, &first_id, &options) != 0) {
+        return -1;
+    }
+    n->db = hosted.db;
+    n->self.id = n->raft.id = 1;
+    n->raft.address = (char *)addresses[0];
+    uv_loop_init(&n->loop);
+    if (peers_open(&n->peers, &n->loop, &po, NULL) != DUST_OK) {
+        return -1;
+    }
+    for (unsigned i = 0; i < 3; i++) {
+        if (raft_configuration_add(&n->raft.configuration, i + 1, addresses[i], RAFT_VOTER) != 0) {
+            return -1;
+        }
+    }
+    n->raft.state = RAFT_LEADER;
+    n->raft.current_term = TERM;
+    n->raft.election_timeout = 1000;
+    n->raft.leader_state.progress = progress;
+    n->running = n->submit.ready = true;
+    n->submit.tail = first_id;
+    allot_ready(n);
+    return 0;
+}
+
+static void peers_closed(void *arg)
+{
+    (void)arg;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    peers_close(n->peers, peers_closed, NULL);
+    uv_run(&n->loop, UV_RUN_DEFAULT);
+    raft_configuration_close(&n->raft.configuration);
+    uv_loop_close(&n->loop);
+    free(n);
+    return hosted_close(&hosted);
+}
+
+static void say(raft_id from, unsigned active, uint64_t last_held)
+{
+    struct note wish = {.kind = NOTE_TURN_WISH, .term = TERM, .num = {1, 0, active, 0, 0, 0, last_held}, .id = {first_id}};
+
+    allot_wish(n, from, &wish);
+}
+
+static void test_waits_until_all_have_said_what_they_have(void **state)
+{
+    (void)state;
+    assert_int_equal(n->grant.holder, 0);
+    say(3, 0, 0);
+    assert_int_equal(n->grant.holder, 0);
+    say(2, 0, 0);
+    assert_int_equal(n->grant.holder, 3); /* which asked first */
+}
+
+/* What the other one has in flight is what that one's transaction stands on. */
+static void test_begins_with_who_had_the_turn_last(void **state)
+{
+    (void)state;
+    say(2, 1, 5);
+    say(3, 1, 6);
+    assert_int_equal(n->grant.holder, 3);
+}
+
+static void test_begins_with_who_had_the_turn_last_also_if_it_speaks_first(void **state)
+{
+    (void)state;
+    say(2, 1, 6);
+    say(3, 1, 5);
+    assert_int_equal(n->grant.holder, 2);
+}
+
+static void test_who_has_nothing_in_flight_comes_later(void **state)
+{
+    (void)state;
+    say(2, 0, 6);
+    say(3, 1, 5);
+    assert_int_equal(n->grant.holder, 3);
+}
+
+/* It has something of before in flight, which is proposed, and cannot apply anything: what it gives back, again and again, is
+ * what it could not take. */
+static void test_who_cannot_take_the_turn_keeps_nobody_waiting(void **state)
+{
+    struct note back = {.kind = NOTE_TURN_WISH, .term = TERM, .num = {0, 0, 1}, .id = {{{9}}}};
+
+    (void)state;
+    say(2, 1, 5);
+    say(3, 0, 0);
+    assert_int_equal(n->grant.holder, 2);
+    back.num[3] = n->grant.last_number;
+    for (int i = 0; i < 3 && n->grant.holder == 2; i++) {
+        allot_wish(n, 2, &back);
+        n->grant.recalled_ms -= 600; /* so long later */
+    }
+    assert_int_equal(n->grant.holder, 3);
+}
+
+/* Member 2 has had the turn for so long, and has been idle for so long; member 3 wants it for so many writers. */
+static bool is_recalled(uint64_t held_ms, uint64_t idle_ms, unsigned writers)
+{
+    struct note wish = {.kind = NOTE_TURN_WISH, .term = TERM, .num = {writers}, .id = {first_id}};
+
+    n->grant.taken = true;
+    n->grant.recalling = false;
+    n->grant.granted_ms = node_now(n) - held_ms;
+    n->submit.taken_ms = node_now(n) - idle_ms;
+    allot_wish(n, 3, &wish);
+    assert_int_equal(n->grant.holder, 2);
+    return n->grant.recalling;
+}
+
+static void test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder(void **state)
+{
+    (void)state;
+    say(2, 0, 0);
+    say(3, 0, 0);
+    assert_false(is_recalled(SLICE_MS - 1, 0, 1));
+    assert_true(is_recalled(SLICE_MS, 0, 1));
+    assert_false(is_recalled(SLICE_CROWDED_MS - 1, 0, GROUP_FULL_MIN));
+    assert_true(is_recalled(SLICE_CROWDED_MS, 0, GROUP_FULL_MIN));
+    assert_true(is_recalled(SLICE_MS, SLICE_MS, GROUP_FULL_MIN));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_waits_until_all_have_said_what_they_have, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_begins_with_who_had_the_turn_last, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_begins_with_who_had_the_turn_last_also_if_it_speaks_first, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_who_has_nothing_in_flight_comes_later, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_who_cannot_take_the_turn_keeps_nobody_waiting, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder, set_up, tear_down),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,221 @@
+/* A leader, and a follower that no commit waits for: what is sent to it, and what is kept for it while it is away. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+#include <stdlib.h>
+
+#include "raft/node/node_impl.h"
+#include "raft/storage/storage.h"
+
+#define TERM 3u
+#define LAST 10000u /* of the leader's log */
+#define ELECTION_MS 1000
+#define PROBE 0 /* libraft's states of a follower */
+#define PIPELINE 1
+
+static struct node *n;
+static char address[] = "127.0.0.1:1";
+static struct raft_server servers[] = {{1, address, RAFT_VOTER}, {2, address, RAFT_VOTER}};
+static struct raft_progress progress[2], *const follower = &progress[1];
+static struct raft_entry entries[LAST + 1];
+static uint64_t payload;
+
+static struct network {
+    bool connected;
+    int64_t heard_ms;
+    unsigned n_sent, n_completed;
+    int n_entries[8]; /* of each message; -1: it is a note */
+    peer_sent_fn waiting;
+    void *arg;
+} net;
+
+__typeof__(peers_connected) __wrap_peers_connected;
+__typeof__(peers_last_heard_ms) __wrap_peers_last_heard_ms;
+__typeof__(peers_alloc) __wrap_peers_alloc;
+__typeof__(peers_send) __wrap_peers_send;
+__typeof__(storage_disk_bytes) __wrap_storage_disk_bytes;
+
+bool __wrap_peers_connected(const struct peers *p, const char *to)
+{
+    (void)p, (void)to;
+    return net.connected;
+}
+
+int64_t __wrap_peers_last_heard_ms(struct peers *p, const char *to)
+{
+    (void)p, (void)to;
+    return net.heard_ms;
+}
+
+void *__wrap_peers_alloc(struct peers *p, size_t len, void **body)
+{
+    (void)p;
+    return *body = malloc(len);
+}
+
+/* Without a connection a message waits, and so does who is to be told of it. */
+void __wrap_peers_send(struct peers *p, const char *to, void *msg, size_t len, enum peer_class cls, peer_sent_fn cb, void *arg)
+{
+    struct wire_head h;
+    struct wire_body b;
+
+    (void)p, (void)to, (void)cls;
+    assert_int_equal(wire_decode(msg, len, &h, &b, NULL), DUST_OK);
+    net.n_entries[net.n_sent++] = h.type == WIRE_NOTE ? -1 : (int)b.message.append_entries.n_entries;
+    wire_body_free(&h, &b);
+    free(msg);
+    if (cb != NULL && net.connected) {
+        cb(arg, DUST_OK);
+    } else {
+        net.waiting = cb;
+        net.arg = arg;
+    }
+}
+
+uint64_t __wrap_storage_disk_bytes(struct storage *s)
+{
+    (void)s;
+    return 0;
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    n = calloc(1, sizeof *n);
+    assert_non_null(n);
+    for (unsigned i = 0; i < LAST; i++) {
+        entries[i] = (struct raft_entry){.term = TERM, .type = RAFT_COMMAND, .buf = {&payload, sizeof payload}};
+    }
+    n->raft = (struct raft){.id = 1, .state = RAFT_LEADER, .current_term = TERM, .election_timeout = ELECTION_MS,
+        .last_stored = LAST, .last_applied = LAST, .configuration = {servers, 2}, .leader_state.progress = progress,
+        .log = {.entries = entries, .size = LAST + 1, .back = LAST, .snapshot = {100, TERM}}};
+    *follower = (struct raft_progress){.state = PIPELINE, .next_index = 11, .match_index = 10};
+    net = (struct network){.connected = true};
+    n->self.id = 1;
+    memcpy(n->address, address, sizeof address);
+    n->running = n->raft_open = true;
+    n->peers = (struct peers *)(void *)&net;
+    guard_init(&n->io.guard, &n->raft);
+    uv_loop_init(&n->loop);
+    uv_timer_init(&n->loop, &n->spans);
+    n->spans.data = n;
+    n->io.row = (struct row){.length = ROW_LONG, .last_ms = node_now(n)};
+    return send_init(n, NULL);
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    if (net.waiting != NULL) {
+        net.waiting(net.arg, DUST_CLOSED);
+    }
+    uv_close((uv_handle_t *)&n->spans, NULL);
+    uv_run(&n->loop, UV_RUN_DEFAULT);
+    uv_loop_close(&n->loop);
+    send_deinit(n);
+    free(n);
+    return 0;
+}
+
+static void on_completed(struct raft_io_send *req, int status)
+{
+    (void)req, (void)status;
+    net.n_completed++;
+}
+
+/* As libraft does, and then the loop before it sleeps. */
+static void append(raft_index after, unsigned count)
+{
+    struct raft_message m = {.type = RAFT_IO_APPEND_ENTRIES, .server_id = 2, .server_address = address,
+        .append_entries = {
+            .term = TERM, .prev_log_index = after, .prev_log_term = TERM, .entries = entries + after, .n_entries = count}};
+
+    assert_int_equal(send_message(&n->io.raft_io, NULL, &m, on_completed), 0);
+    node_run_deferred(n);
+}
+
+static void entries_in_a_row_leave_as_one_message_after_a_while(void **state)
+{
+    (void)state;
+    for (raft_index i = 10; i < 40; i++) {
+        append(i, 1);
+    }
+    assert_int_equal(net.n_completed, 30);
+    assert_int_equal(net.n_sent, 0);
+    uv_run(&n->loop, UV_RUN_DEFAULT);
+    assert_int_equal(net.n_sent, 1);
+    assert_int_equal(net.n_entries[0], 30);
+}
+
+static void nothing_overtakes_them(void **state)
+{
+    const int expected[] = {2, -1, 3, 0};
+
+    (void)state;
+    append(10, 2);
+    send_note(n, address, 2, &(struct note){.kind = NOTE_CONFIRM});
+    append(12, 3);
+    append(15, 0);
+    assert_int_equal(net.n_sent, 4);
+    assert_memory_equal(net.n_entries, expected, sizeof expected);
+}
+
+static void a_probe_leaves_at_once_and_holds_nothing_while_it_waits(void **state)
+{
+    (void)state;
+    follower->state = PROBE;
+    net.connected = false;
+    append(10, LAST - 10);
+    assert_int_equal(net.n_sent, 1);
+    assert_int_equal(net.n_completed, 1);
+}
+
+static bool probe_is_put_off(bool connected, raft_index next)
+{
+    *follower = (struct raft_progress){.state = PROBE, .next_index = next};
+    net.connected = connected;
+    send_tick(n);
+    return follower->last_send != 0;
+}
+
+static void only_a_costly_probe_that_cannot_arrive_is_put_off(void **state)
+{
+    (void)state;
+    assert_true(probe_is_put_off(false, 11));
+    assert_false(probe_is_put_off(true, 11));
+    assert_false(probe_is_put_off(false, LAST - 10));
+}
+
+/* Until the log is cut. */
+static unsigned entries_kept(bool connected, int64_t heard_ms)
+{
+    net.connected = connected;
+    net.heard_ms = heard_ms;
+    retention_adapt(n);
+    return n->raft.snapshot.threshold;
+}
+
+static void less_log_is_kept_for_one_that_is_away_than_for_one_that_is_silent(void **state)
+{
+    unsigned usual = entries_kept(false, 60 * ELECTION_MS), awaited = entries_kept(true, 0);
+
+    (void)state;
+    assert_int_equal(entries_kept(true, 5 * ELECTION_MS), awaited);
+    assert_int_equal(entries_kept(false, 10), awaited); /* it is being connected anew */
+    assert_in_range(entries_kept(false, 5 * ELECTION_MS), usual + 1, awaited / 4);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(entries_in_a_row_leave_as_one_message_after_a_while, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(nothing_overtakes_them, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_probe_leaves_at_once_and_holds_nothing_while_it_waits, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(only_a_costly_probe_that_cannot_arrive_is_put_off, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(less_log_is_kept_for_one_that_is_away_than_for_one_that_is_silent, set_up, tear_down),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

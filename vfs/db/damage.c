@@ -1,0 +1,155 @@
+/* Are the pages what was written? Their checksums, what is done when one is wrong, and looking at them without a reader. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "vfs/db/database.h"
+#include "vfs/format/mark.h"
+
+int app_read(const sqlite3_io_methods *m, sqlite3_file *file, void *buf, uint32_t n, uint64_t offset)
+{
+    int rc = m->xRead(file, buf, (int)n, (sqlite3_int64)offset);
+
+    if (rc == SQLITE_IOERR_CORRUPTFS) {
+        rc = m->xRead(file, buf, (int)n, (sqlite3_int64)offset);
+    }
+    if (rc == SQLITE_IOERR_CORRUPTFS) {
+        memset(buf, 0, n);
+    }
+    if (rc == SQLITE_IOERR_SHORT_READ) {
+        rc = SQLITE_OK; /* the rest has been zeroed */
+    }
+    if (rc == SQLITE_OK && offset < HEADER_SIZE) {
+        mark_hide(buf, (size_t)offset, n);
+    }
+    return rc == SQLITE_OK || rc == SQLITE_IOERR_CORRUPTFS ? rc : SQLITE_IOERR_READ;
+}
+
+const char *damage_in(int rv)
+{
+    if (rv == -SQLITE_CORRUPT || rv == -SQLITE_IOERR_CORRUPTFS) {
+        return "app.db";
+    }
+    return rv == DUST_CORRUPT ? "pages" : NULL;
+}
+
+static int renew(struct database *db, bool all, const struct vid *id, uint32_t n_pages, struct err *e)
+{
+    uint8_t *page = malloc(db->page_size + 1);
+    int rv = page != NULL ? DUST_OK : err_set(e, DUST_NOMEM, "out of memory");
+
+    for (uint32_t pgno = 1; rv == DUST_OK && pgno <= n_pages; pgno++) {
+        if (!all && sums_known(db->sums, pgno)) {
+            continue;
+        }
+        if (database_read_raw(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size) != SQLITE_OK) {
+            rv = err_set(e, DUST_IO, "cannot read page %u of %s", pgno, db->path);
+        } else {
+            sums_set(db->sums, pgno, page_sum(page, db->page_size));
+        }
+    }
+    free(page);
+    return rv == DUST_OK ? sums_store(db->sums, id, n_pages, e) : rv;
+}
+
+int database_sums_renew(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e)
+{
+    return renew(db, true, id, n_pages, e);
+}
+
+int database_sums_open(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e)
+{
+    bool known;
+    int rv = sums_open(&db->sums, db->dir, id, &known, e);
+
+    return rv == DUST_OK && !known ? renew(db, false, id, n_pages, e) : rv;
+}
+
+void database_found_damage(struct database *db, uint32_t pgno, const char *where)
+{
+    uint32_t none = 0;
+
+    if (atomic_compare_exchange_strong(&db->damaged, &none, pgno)) {
+        metrics_add(&db->metrics, METRIC_DAMAGE_FOUND, 1);
+        report(&db->report, DUST_CORRUPT,
+            "page %u of this member's database is damaged in %s: it was changed by something other than dust, or has "
+            "decayed, or the disk does not give it; it is not served, and is fetched from another member if there is one",
+            pgno, where);
+        if (db->rep.found_damage != NULL) {
+            db->rep.found_damage(db->rep.ctx);
+        }
+    }
+}
+
+void database_look_for_damage(struct database *db, uint32_t pgno)
+{
+    uint8_t page[65536];
+    struct snap snap;
+    uint32_t slot;
+
+    if (store_slot_take_own(db->store, &slot, NULL) != DUST_OK) {
+        return;
+    }
+    store_pin(db->store, slot, &snap);
+    if (pgno <= snap.n_pages) {
+        const char *where =
+            damage_in(store_read(db->store, &snap, pgno, 0, db->page_size, page, database_read_base, db));
+
+        if (where != NULL) {
+            database_found_damage(db, pgno, where);
+        }
+    }
+    store_unpin(db->store, &snap);
+    store_slot_give(db->store, slot);
+}
+
+int database_whole(struct database *db, struct err *e)
+{
+    uint8_t page[65536];
+    struct snap snap;
+    uint32_t slot;
+    int rv = store_slot_take_own(db->store, &slot, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    store_pin(db->store, slot, &snap);
+    for (uint32_t pgno = 1; rv == DUST_OK && pgno <= snap.n_pages; pgno++) {
+        rv = store_read(db->store, &snap, pgno, 0, db->page_size, page, database_read_base, db);
+        if (damage_in(rv) != NULL) {
+            database_found_damage(db, pgno, damage_in(rv));
+            rv = err_set(e, DUST_CORRUPT, "page %u of %s is damaged", pgno, db->path);
+        } else if (rv != DUST_OK) {
+            rv = err_set(e, DUST_IO, "cannot read page %u of %s", pgno, db->path);
+        }
+    }
+    store_unpin(db->store, &snap);
+    store_slot_give(db->store, slot);
+    return rv;
+}
+
+static int check_page(struct database *db, uint32_t pgno, const void *page)
+{
+    return sums_check(db->sums, pgno, page_sum(page, db->page_size)) ? SQLITE_OK : SQLITE_CORRUPT;
+}
+
+int database_check(struct database *db, store_base_fn read, void *ctx, const void *buf, uint32_t n, uint64_t offset)
+{
+    uint32_t size = db->page_size;
+    int rv = SQLITE_OK;
+
+    if (db->sums == NULL || size == 0) {
+        return SQLITE_OK;
+    }
+    if (n == size && offset % size == 0) {
+        return check_page(db, (uint32_t)(offset / size) + 1, buf);
+    }
+    for (uint64_t at = offset / size * size; rv == SQLITE_OK && at < offset + n; at += size) {
+        uint8_t page[65536];
+
+        rv = read(ctx, page, size, at);
+        if (rv == SQLITE_OK) {
+            rv = check_page(db, (uint32_t)(at / size) + 1, page);
+        }
+    }
+    return rv;
+}

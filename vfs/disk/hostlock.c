@@ -1,0 +1,106 @@
+#include "vfs/disk/hostlock.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "vfs/util/fd.h"
+
+int hostlock_open(struct hostlock *l, const char *dir, struct err *e)
+{
+    char path[PATH_MAX];
+
+    l->fd = -1;
+    if (snprintf(path, sizeof path, "%s/host", dir) >= (int)sizeof path) {
+        return err_set(e, DUST_MISUSE, "the path is too long");
+    }
+    l->fd = fd_high(open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
+    return l->fd >= 0 ? DUST_OK : err_sys(e, errno, "cannot open %s", path);
+}
+
+long hostlock_holder(const struct hostlock *l)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+
+    if (fcntl(l->fd, F_GETLK, &lock) != 0 || lock.l_type == F_UNLCK) {
+        return 0;
+    }
+    return lock.l_pid > 0 ? (long)lock.l_pid : -1;
+}
+
+const char *process_name(long pid, char *buf, unsigned size)
+{
+    char name[64] = "", proc[64];
+    FILE *f;
+
+    if (pid < 0) {
+        snprintf(buf, size, "a process of another container");
+        return buf;
+    }
+    snprintf(proc, sizeof proc, "/proc/%ld/comm", pid);
+    f = fopen(proc, "re");
+    if (f != NULL) {
+        if (fgets(name, sizeof name, f) != NULL) {
+            name[strcspn(name, "\n")] = '\0';
+        }
+        fclose(f);
+    }
+    snprintf(buf, size, "process %ld (%s)", pid, name[0] != '\0' ? name : "name unknown");
+    text_mend(buf); /* the kernel cuts names */
+    return buf;
+}
+
+int hostlock_take(struct hostlock *l, const char *dir, struct err *e)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    char name[128];
+    long pid;
+
+    if (fcntl(l->fd, F_SETLK, &lock) == 0) {
+        return DUST_OK;
+    }
+    if (errno != EACCES && errno != EAGAIN) {
+        return err_sys(e, errno, "cannot lock %s/host", dir);
+    }
+    pid = hostlock_holder(l);
+    if (pid == 0) {
+        return err_set(e, DUST_BUSY, "another process has just opened or closed this member (%s); try again", dir);
+    }
+    return err_set(e, DUST_BUSY,
+        "%s has this member of the cluster open; one process at a time can have it: close it there first",
+        process_name(pid, name, sizeof name));
+}
+
+void hostlock_drop(struct hostlock *l)
+{
+    struct flock lock = {.l_type = F_UNLCK, .l_whence = SEEK_SET};
+
+    if (l->fd >= 0) {
+        (void)fcntl(l->fd, F_SETLK, &lock);
+    }
+}
+
+void hostlock_close(struct hostlock *l)
+{
+    if (l->fd >= 0) {
+        close(l->fd);
+        l->fd = -1;
+    }
+}
+
+int hostlock_check_owner(const char *dir, struct err *e)
+{
+    struct stat st;
+
+    return geteuid() == 0 && stat(dir, &st) == 0 && st.st_uid != 0
+               ? err_set(e, DUST_REFUSED,
+                     "%s belongs to user %u, who could not open it any more if root hosted this member: do it as that user "
+                     "(sudo -u '#%u' …), or while a program of that user has the database open; or, if only root uses it, give the "
+                     "folder and the database to root (chown -R)",
+                     dir, (unsigned)st.st_uid, (unsigned)st.st_uid)
+               : DUST_OK;
+}

@@ -1,0 +1,529 @@
+/* The methods of a member's main database file.
+ *
+ * The pager's cache. SQLite keeps its cached pages from one transaction to the next if the 16 bytes at offset 24 are
+ * as it last saw them. Change counters repeat after a void transaction, so what decides here is the version: if the
+ * snapshot is at the version that the cache is of, the true bytes are returned, else bytes that differ from those the
+ * pager last saw. */
+#include "vfs/file/file.h"
+
+#include <sqlite3ext.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "vfs/format/mark.h"
+#include "vfs/util/bug.h"
+
+/* ---- reading ---- */
+
+int file_take_slot(struct dfile *f, int i)
+{
+    struct err e;
+
+    if (!f->has_slot[i]) {
+        int rv = store_slot_take(f->store, &f->slot[i], &e);
+
+        if (rv != DUST_OK) {
+            e.code = DUST_BUSY; /* until some other connection is closed */
+            return file_fail(f, &e, i == 1);
+        }
+        f->has_slot[i] = true;
+    }
+    return SQLITE_OK;
+}
+
+/* SQLite looks at the header before it takes its first lock. */
+static int pin_for_peek(struct dfile *f, bool *pinned)
+{
+    int rc;
+
+    *pinned = false;
+    if (f->snap.seq != 0) {
+        return SQLITE_OK;
+    }
+    rc = file_pin(f);
+    *pinned = rc == SQLITE_OK;
+    return rc;
+}
+
+static void unpin_after_peek(struct dfile *f, bool pinned)
+{
+    if (pinned) {
+        store_unpin(f->store, &f->snap);
+    }
+}
+
+static uint32_t n_pages_of(const struct dfile *f)
+{
+    return f->writing ? f->txn.n_pages : f->snap.n_pages;
+}
+
+static void pager_saw(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, const uint8_t *buf)
+{
+    if (pgno == 1 && offset <= 24 && offset + n >= 40 && n > 16) {
+        memcpy(f->pager_bytes, buf + 24 - offset, 16);
+        f->pager_known = true;
+    }
+}
+
+/* The 16 bytes by which the pager decides whether its cache is still good. What it saw last is known here, so nothing
+ * has to be read. */
+static void answer_pager(struct dfile *f, uint8_t *buf)
+{
+    if (f->pager_known) {
+        memcpy(buf, f->pager_bytes, 16);
+        buf[15] ^= f->pager_seq != f->snap.seq;
+    } else {
+        memset(buf, 0xa5, 16); /* a connection just adopted: no database's header looks like this */
+    }
+    f->pager_seq = f->snap.seq;
+}
+
+/* A statement may be copying to another file, or to a temporary table. In an open transaction SQLite leaves there what it has
+ * written until then, and lets it be committed, unless the error is one after which it rolls back. */
+static int fit_to_undo(const struct dfile *f, int rc)
+{
+    bool stays = (rc & 0xff) == SQLITE_BUSY && file_writes_others_only(f) && f->lib->api->get_autocommit(f->conn) == 0;
+
+    return stays ? SQLITE_INTERRUPT : rc;
+}
+
+static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
+{
+    struct dfile *f = file_of(file);
+    uint32_t size = f->db->page_size;
+    uint8_t *buf = out;
+    uint64_t end;
+    bool pinned;
+    int rc, left = n;
+
+    if (offset == 24 && n == 16 && f->snap.seq != 0 && !f->writing) {
+        answer_pager(f, out);
+        return SQLITE_OK;
+    }
+
+    rc = pin_for_peek(f, &pinned);
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    end = (uint64_t)n_pages_of(f) * size;
+    while (rc == SQLITE_OK && left > 0) {
+        uint32_t within = (uint32_t)((uint64_t)offset % size);
+        uint32_t part = size - within < (uint32_t)left ? size - within : (uint32_t)left;
+        uint32_t pgno = (uint32_t)((uint64_t)offset / size) + 1;
+
+        if ((uint64_t)offset >= end) {
+            memset(buf, 0, (size_t)left);
+            rc = SQLITE_IOERR_SHORT_READ;
+            break;
+        }
+        rc = file_read_page(f, pgno, within, part, buf);
+        f->torn = f->torn || (f->writing && rc != SQLITE_OK);
+        if (rc == SQLITE_IOERR_CORRUPTFS) {
+            rc = SQLITE_IOERR_READ; /* of the other SQLite says "malformed", and nobody has seen the page */
+        }
+        rc = fit_to_undo(f, rc);
+        if (rc == SQLITE_OK && pgno == 1 && !pinned) {
+            pager_saw(f, pgno, within, part, buf);
+        }
+        if (rc == SQLITE_OK && pgno == 1 && within == 0 && part >= HEADER_SIZE) {
+            rc = file_header_agreed(f, buf);
+        }
+        offset += part;
+        buf += part;
+        left -= (int)part;
+    }
+    unpin_after_peek(f, pinned);
+    return rc;
+}
+
+static int f_file_size(sqlite3_file *file, sqlite3_int64 *out)
+{
+    struct dfile *f = file_of(file);
+    bool pinned;
+    int rc = pin_for_peek(f, &pinned);
+
+    if (rc == SQLITE_OK) {
+        *out = (sqlite3_int64)n_pages_of(f) * f->db->page_size;
+        unpin_after_peek(f, pinned);
+    }
+    return rc;
+}
+
+/* ---- writing ---- */
+
+/* A restore brings the source's page 1 along as it is: its read and write versions (bytes 18 and 19), if that is in WAL
+ * mode, and dust's marks, if it is a copy of a member's file. No version has either (mark.c). The page is another one
+ * then than the pager has. */
+static void plain_header(struct dfile *f, uint32_t node)
+{
+    uint8_t given[HEADER_SIZE], plain[HEADER_SIZE];
+
+    store_frame_read(f->store, node, 0, given, sizeof given);
+    memcpy(plain, given, sizeof plain);
+    mark_hide(plain, 0, sizeof plain);
+    plain[19] = 1;
+    if (memcmp(given, plain, sizeof plain) != 0) {
+        store_frame_write(f->store, node, 0, plain, sizeof plain);
+        f->pager_differs = true;
+    }
+}
+
+/* SQLite goes on without a lock where it means to keep the one it had: in locking_mode=EXCLUSIVE. An error of this kind
+ * makes it drop its cache, and what it meant to write. */
+static int without_lock(struct dfile *f)
+{
+    file_refuse(f, DUST_MISUSE,
+        "a write without the write lock: a member's database cannot be kept locked; PRAGMA locking_mode=NORMAL for it");
+    return SQLITE_IOERR_LOCK;
+}
+
+/* SQLite drops its cache, with what it meant to write, only after these two kinds of errors. After any other one the pages that
+ * it could not put back would stay there, and be written with the next transaction. */
+static int write_failed(struct dfile *f, int rc)
+{
+    f->failed = true;
+    if (rc == SQLITE_FULL || (rc & 0xff) == SQLITE_IOERR) {
+        return rc;
+    }
+    return rc == SQLITE_NOMEM ? SQLITE_IOERR_NOMEM : SQLITE_IOERR_WRITE;
+}
+
+static int f_write(sqlite3_file *file, const void *in, int n, sqlite3_int64 offset)
+{
+    struct dfile *f = file_of(file);
+    uint32_t size = f->db->page_size;
+    const uint8_t *buf = in;
+
+    if (!f->writing) {
+        return without_lock(f);
+    }
+    if (f->committed) { /* the old pages, in vain: see file_unlock */
+        pager_saw(f, (uint32_t)((uint64_t)offset / size) + 1, (uint32_t)((uint64_t)offset % size), (uint32_t)n, buf);
+        return SQLITE_OK;
+    }
+    file_at_work(f);
+    while (n > 0) {
+        uint32_t pgno = (uint32_t)((uint64_t)offset / size) + 1, within = (uint32_t)((uint64_t)offset % size);
+        uint32_t part = size - within < (uint32_t)n ? size - within : (uint32_t)n, node;
+        struct err e;
+        bool fresh;
+        int rv = txn_frame(&f->txn, pgno, &node, &fresh, &e);
+
+        if (rv != DUST_OK) {
+            return write_failed(f, file_fail(f, &e, false));
+        }
+        if (fresh && part < size) {
+            uint8_t whole[65536];
+
+            memset(whole, 0, size);
+            if (pgno <= f->snap.n_pages) {
+                int rc = store_read(f->store, &f->snap, pgno, 0, size, whole, file_read_base, f);
+
+                if (rc != DUST_OK) {
+                    return write_failed(f, rc < 0 ? -rc : sqlite_code(rc));
+                }
+            }
+            store_frame_write(f->store, node, 0, whole, size);
+        }
+        store_frame_write(f->store, node, within, buf, part);
+        if (pgno == 1) {
+            plain_header(f, node);
+        }
+        pager_saw(f, pgno, within, part, buf);
+        if (pgno > f->txn.n_pages) {
+            f->txn.n_pages = pgno;
+        }
+        offset += part;
+        buf += part;
+        n -= (int)part;
+    }
+    return SQLITE_OK;
+}
+
+static int f_truncate(sqlite3_file *file, sqlite3_int64 size)
+{
+    struct dfile *f = file_of(file);
+
+    if (!f->writing) {
+        return without_lock(f);
+    }
+    if (!f->committed) { /* after the commit point the new size is part of the version already */
+        txn_truncate(&f->txn, (uint32_t)((size + f->db->page_size - 1) / f->db->page_size));
+    }
+    return SQLITE_OK;
+}
+
+static int f_sync(sqlite3_file *file, int flags)
+{
+    (void)file;
+    (void)flags;
+    return SQLITE_OK; /* FCNTL_SYNC has done it: durability does not hang on PRAGMA synchronous */
+}
+
+/* ---- locks, control ---- */
+
+static int f_lock(sqlite3_file *file, int level)
+{
+    return file_lock(file_of(file), level);
+}
+
+static int f_unlock(sqlite3_file *file, int level)
+{
+    file_unlock(file_of(file), level);
+    return SQLITE_OK;
+}
+
+static int f_check_reserved(sqlite3_file *file, int *out)
+{
+    (void)file;
+    *out = 1; /* a journal beside the file is a checkpoint's: never hot for dust */
+    return SQLITE_OK;
+}
+
+static int agreed_too(struct dfile *f)
+{
+    int rv;
+
+    if (!f->writing || f->committed || BUG(ROW)) {
+        return SQLITE_OK;
+    }
+    /* Nothing was changed. What the program saw meanwhile has to be true all the same. */
+    rv = file_wait_agreed(f, f->snap.seq, &f->snap_id);
+    f->snap_ahead = f->snap_ahead && rv != DUST_OK;
+    if (rv == DUST_VOID || (rv == DUST_OK && store_snap_void(f->store, &f->snap))) {
+        return SQLITE_BUSY_SNAPSHOT;
+    }
+    if (rv == DUST_OK && !file_is_newest(f)) { /* cut off from the others, this member may not know yet what they have written */
+        return file_refuse(f, DUST_STALE,
+            "a write that matched nothing may have missed what others have written meanwhile: run the transaction again");
+    }
+    return rv == DUST_OK ? SQLITE_OK : SQLITE_IOERR_COMMIT_ATOMIC;
+}
+
+/* SQLite lowers the lock next, unless it means to keep it. The transaction is over all the same. */
+static int commit_phase_two(struct dfile *f)
+{
+    int rc = agreed_too(f);
+
+    f->accepted = f->committed;
+    file_unlock(f, SQLITE_LOCK_SHARED);
+    return rc;
+}
+
+/* For the statement hook: SQLite rolls back now. */
+static int told(struct dfile *f, int rc)
+{
+    f->refused = f->refused || rc != SQLITE_OK;
+    return rc;
+}
+
+static int f_control(sqlite3_file *file, int op, void *arg)
+{
+    struct dfile *f = file_of(file);
+
+    switch (op) {
+    case SQLITE_FCNTL_SYNC:
+        return told(f, file_commit(f));
+    case SQLITE_FCNTL_COMMIT_PHASETWO:
+        return told(f, commit_phase_two(f));
+    case SQLITE_FCNTL_PRAGMA:
+        return file_pragma(f, arg);
+    case SQLITE_FCNTL_PDB:
+        file_connection(f, *(sqlite3 **)arg);
+        return SQLITE_OK;
+    case SQLITE_FCNTL_VFSNAME:
+        *(char **)arg = f->lib->api->mprintf("dust/%s", f->lib->base->zName);
+        return *(char **)arg != NULL ? SQLITE_OK : SQLITE_NOMEM;
+    case SQLITE_FCNTL_HAS_MOVED:
+        *(int *)arg = 0;
+        return SQLITE_OK;
+    case SQLITE_FCNTL_BUSYHANDLER:
+        f->busy = (int (*)(void *))((void **)arg)[0];
+        f->busy_arg = ((void **)arg)[1];
+        return SQLITE_OK;
+    case SQLITE_FCNTL_SIZE_HINT:
+    case SQLITE_FCNTL_CHUNK_SIZE:
+    case SQLITE_FCNTL_OVERWRITE:
+        return SQLITE_OK;
+    default:
+        return SQLITE_NOTFOUND;
+    }
+}
+
+static int f_sector_size(sqlite3_file *file)
+{
+    (void)file;
+    return 512;
+}
+
+static int f_characteristics(sqlite3_file *file)
+{
+    (void)file;
+    return SQLITE_IOCAP_POWERSAFE_OVERWRITE | SQLITE_IOCAP_SEQUENTIAL;
+}
+
+static int f_fetch(sqlite3_file *file, sqlite3_int64 offset, int n, void **page)
+{
+    (void)file;
+    (void)offset;
+    (void)n;
+    *page = NULL;
+    return SQLITE_OK;
+}
+
+/* Without a page it says that the whole map is to go. A connection that was taken over may have one, of a file that can
+ * become shorter than that. */
+static int f_unfetch(sqlite3_file *file, sqlite3_int64 offset, void *page)
+{
+    struct dfile *f = file_of(file);
+
+    return f->real_methods->iVersion >= 3 ? f->real_methods->xUnfetch(f->real, offset, page) : SQLITE_OK;
+}
+
+/* ---- life ---- */
+
+/* Let go of everything but the file underneath. */
+static void release(sqlite3_file *file, struct dfile *f)
+{
+    f->lib->host->closing(f->lib, f);
+    journals_remove(&f->journal);
+    if (f->forked) { /* what it holds is the parent's */
+        file->pMethods = f->adopted ? f->real_methods : NULL;
+        sqltext_deinit(&f->sql);
+        return;
+    }
+    file_unlock(f, SQLITE_LOCK_NONE);
+    turn_drop(&f->db->turn, &f->ticket);
+    remote_close(f);
+    txn_deinit(&f->txn);
+    sums_peek_free(f->peek);
+    file_unbind(f);
+    sqltext_deinit(&f->sql);
+    file->pMethods = f->adopted ? f->real_methods : NULL;
+    atomic_fetch_sub(&f->db->n_files, 1);
+    f->lib->host->close(f->db);
+}
+
+static int f_close(sqlite3_file *file)
+{
+    struct dfile *f = file_of(file);
+    int rc = SQLITE_OK;
+
+    release(file, f);
+    if (f->real->pMethods != NULL) {
+        rc = f->real_methods->xClose(f->real);
+    }
+    free(f);
+    return rc;
+}
+
+void file_own_methods(struct dfile *f)
+{
+    f->methods.m = (sqlite3_io_methods){
+        .iVersion = 1,
+        .xClose = f_close,
+        .xRead = f_read,
+        .xWrite = f_write,
+        .xTruncate = f_truncate,
+        .xSync = f_sync,
+        .xFileSize = f_file_size,
+        .xLock = f_lock,
+        .xUnlock = f_unlock,
+        .xCheckReservedLock = f_check_reserved,
+        .xFileControl = f_control,
+        .xSectorSize = f_sector_size,
+        .xDeviceCharacteristics = f_characteristics,
+        .xFetch = f_fetch, /* an adopted connection may call these two, whatever iVersion says */
+        .xUnfetch = f_unfetch,
+    };
+}
+
+static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
+{
+    struct dfile *f = calloc(1, sizeof *f);
+
+    if (f == NULL) {
+        return NULL;
+    }
+    f->lib = lib;
+    f->db = db;
+    f->methods.file = f;
+    file_own_methods(f);
+    f->remote.link.fd = -1;
+    f->consistency = (int)db->options.consistency;
+    f->freshness_ms = FRESHNESS_DEFAULT_MS;
+    ticket_init(&f->ticket);
+    atomic_fetch_add(&db->n_files, 1);
+    return f;
+}
+
+struct dfile *file_of(sqlite3_file *f)
+{
+    return f != NULL && f->pMethods != NULL && f->pMethods->xClose == f_close
+               ? ((const struct dfile_methods *)(const void *)f->pMethods)->file
+               : NULL;
+}
+
+int file_open(struct sqlite_lib *lib, struct database *db, int consistency, const char *name, sqlite3_file *memory,
+    int flags, int *out_flags)
+{
+    struct dfile *f = dfile_new(lib, db);
+    int rc;
+
+    if (f == NULL) {
+        return SQLITE_NOMEM;
+    }
+    f->real = (sqlite3_file *)((char *)memory + FILE_OWN_SIZE);
+    memset(f->real, 0, (size_t)lib->base->szOsFile);
+    /* A file that cannot be opened for writing just now is opened for reading only. That is enough here: it is the member
+     * that writes to it, and that has made it. */
+    rc = lib->base->xOpen(lib->base, name, f->real, flags & ~SQLITE_OPEN_CREATE, NULL);
+    if (rc != SQLITE_OK) {
+        if (f->real->pMethods != NULL) {
+            f->real->pMethods->xClose(f->real);
+        }
+        atomic_fetch_sub(&db->n_files, 1);
+        free(f);
+        return rc;
+    }
+    f->real_methods = f->real->pMethods;
+    f->pager_known = true; /* a new pager: its cache is empty */
+    journals_add(&f->journal, lib->api, name);
+    if (consistency >= 0) {
+        f->consistency = consistency;
+    }
+    if (out_flags != NULL) {
+        *out_flags = flags;
+    }
+    memory->pMethods = &f->methods.m;
+    return SQLITE_OK;
+}
+
+int file_adopt(struct sqlite_lib *lib, struct database *db, sqlite3_file *real, sqlite3 *conn, struct err *e)
+{
+    struct dfile *f = dfile_new(lib, db);
+
+    if (f == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    f->adopted = true;
+    f->adopting = true;
+    f->real = real;
+    f->real_methods = real->pMethods;
+    f->conn = conn;
+    real->pMethods = &f->methods.m;
+    journals_add(&f->journal, lib->api, lib->api->db_filename(conn, "main"));
+    lib->host->connected(lib, f, conn);
+    return DUST_OK;
+}
+
+void file_adopted(sqlite3_file *file, bool ok)
+{
+    struct dfile *f = file_of(file);
+
+    f->adopting = false;
+    if (!ok) {
+        release(file, f);
+        free(f);
+    }
+}

@@ -1,0 +1,217 @@
+/* file - the file methods that SQLite calls for the main database of a member.
+ *
+ * States of an open file, by its SQLite lock:
+ *
+ *   NONE ──xLock(SHARED): pin a snapshot──▶ SHARED ──xLock(RESERVED): have the turn, be at the head──▶ WRITING
+ *     ▲                                       ▲                                                          │
+ *     └────────────xUnlock(NONE)──────────────┴──xUnlock(SHARED): drop the pages, or move to the version ┘
+ *                                                committed; pass the turn
+ *
+ * In WRITING, FCNTL_SYNC is the commit point (seal.c), and FCNTL_COMMIT_PHASETWO says that SQLite takes it for
+ * committed. Everything is used by one thread at a time, under the mutex of SQLite's connection. */
+#ifndef DUST_VFS_FILE_H
+#define DUST_VFS_FILE_H
+
+#include "vfs/db/database.h"
+#include "vfs/disk/ahead.h"
+#include "vfs/file/journals.h"
+#include "vfs/file/lib.h"
+#include "vfs/file/remote.h"
+#include "vfs/file/sqltext.h"
+#include "vfs/format/mark.h"
+#include "vfs/store/txn.h"
+#include "vfs/write/pace.h"
+
+#define FRESHNESS_DEFAULT_MS 1000u
+#define FILE_OWN_SIZE 16  /* bytes at the start of SQLite's memory for a file, before the file underneath */
+
+struct dfile_methods {
+    sqlite3_io_methods m; /* first */
+    struct dfile *file;
+    int (*inherited)(sqlite3_file *, int op, void *); /* forked.c: xFileControl as it was */
+};
+
+struct dfile {
+    struct dfile_methods methods;
+    struct sqlite_lib *lib;
+    struct database *db;
+    struct ahead ahead;     /* hosted here: pages of app.db */
+    struct pagecache_user cached; /* … likewise */
+    struct sums_peek *peek; /* hosted elsewhere: the checksums of app.db */
+    struct store *store; /* in which `snap` is, or the next one will be; one reference */
+    uint32_t n_bound;    /* how often that has become another one */
+    struct remote remote; /* used while the member is hosted by another process */
+    struct dfile *next;  /* of the same connection */
+    struct journal_name journal;
+    sqlite3 *conn;       /* NULL until known */
+    bool shared;         /* another connection has it too, by a shared cache */
+    sqlite3_file *real;  /* the file underneath */
+    const sqlite3_io_methods *real_methods;
+    bool forked; /* inherited from the process that this one was forked from: see forked.h */
+    bool adopting;
+    bool adopted; /* an open connection's own file, taken over */
+    bool maybe_off; /* it may be in SQLite's journal_mode=OFF: see pragma.c */
+    int lock;     /* SQLITE_LOCK_… */
+    int consistency;
+    uint32_t freshness_ms;
+    uint64_t unconfirmed_ms; /* when a read was last refused for want of a confirmation, 0 if the last was not */
+
+    struct snap snap;
+    bool snap_ahead;    /* its version may not be agreed yet */
+    struct vid snap_id; /* … and, hosted elsewhere, is this one; none: not known */
+    uint32_t slot[2]; /* slot[0] holds snap; slot[1] a version just committed */
+    bool has_slot[2];
+    struct store *next_store; /* hosted elsewhere: where next_snap is, in next_slot; may be that of another host */
+    uint32_t next_slot;
+    uint64_t pager_seq; /* the version that the pager's cache is of; 0: unknown */
+    uint8_t pager_bytes[16]; /* bytes 24..39 as the pager last saw them */
+    bool pager_known;   /* pager_bytes is valid */
+    uint8_t lasting[HEADER_LASTING_SIZE]; /* of the header, as it last got to see them of an agreed version */
+    bool pager_differs; /* what the transaction being written has in page 1 is not what the pager has there */
+
+    struct ticket ticket;
+    struct pace pace;
+    bool has_turn;
+    uint64_t kept_ms; /* when it was last prolonged, by clock_coarse_ms */
+    bool has_place; /* … or its ticket may be in the queue, with nobody waiting on it */
+    bool by_hook; /* … taken by the statement hook, before the snapshot */
+    bool in_vain; /* … not to be had by the hook for the statement under way, within its time */
+    bool hooked;  /* the hook has told of a write, and so tells when one is over */
+    int (*busy)(void *); /* SQLite's busy handler; NULL: not known, the connection was open before */
+    void *busy_arg;
+    bool waits; /* it has one that waits */
+
+    struct txn txn;
+    bool writing;    /* RESERVED or more */
+    bool torn;       /* … and a page could not be read: a statement may have ended in its middle */
+    bool failed;     /* … and a write has failed, or the commit: SQLite is to roll back */
+    bool displaced;  /* `snap` is not what the pager has cached of, and a statement may be under way */
+    bool committed;  /* the commit point was passed: `next_snap` holds the new version */
+    bool accepted;   /* … and SQLite has not rolled back since */
+    bool undone;     /* the last transaction did not end so, for the statement hook */
+    bool refused;    /* a commit was; likewise */
+    struct snap next_snap;
+    struct vid next_id; /* of the version committed */
+    uint64_t next_after;
+    struct sqltext sql; /* of the transaction so far */
+    struct err last;   /* of the last failure */
+    uint64_t last_us;  /* … when */
+    struct vid unknown; /* the last transaction whose outcome was unknown; none: there was none */
+    uint64_t unknown_after;
+};
+
+/* Open the member's file in memory of lib->vfs.szOsFile bytes. Takes over the reference on db, on success only. */
+int file_open(struct sqlite_lib *lib, struct database *db, int consistency, const char *name, sqlite3_file *memory,
+    int flags, int *out_flags);
+
+/* Take over a file that a connection has open and idle. Takes over the reference on db. DUST_NOMEM. Until file_adopted
+ * is called, PRAGMA journal_mode is SQLite's own, so that the connection can be told to keep its journal in memory. */
+int file_adopt(struct sqlite_lib *lib, struct database *db, sqlite3_file *real, sqlite3 *conn, struct err *e);
+
+/* The adoption is complete (ok), or is to be undone. */
+void file_adopted(sqlite3_file *file, bool ok);
+
+/* Is this one of ours? Returns its dfile or NULL. */
+struct dfile *file_of(sqlite3_file *f);
+
+/* Give it the methods below, which it has when it is open. */
+void file_own_methods(struct dfile *f);
+
+/* ---- for the statement hook ---- */
+
+/* Take the write turn before a statement takes its snapshot, waiting 10 ms at most, and as long as those before it
+ * would take if they were quick. DUST_OK; DUST_BUSY: it has a place in the queue, which it keeps for file_take_turn or until
+ * file_return_turn; others: as that. */
+int file_await_turn(struct dfile *f);
+
+/* And wait longer. DUST_OK; DUST_BUSY: not within that time, the place is given up; DUST_CLOSED, DUST_FULL, DUST_IO. */
+int file_take_turn(struct dfile *f, uint32_t timeout_ms);
+
+/* A statement ended: give back the turn, or the place in the queue, if nothing is being written. */
+void file_return_turn(struct dfile *f);
+
+/* Wait until the version that the next row would come from is agreed: the snapshot held or, before one is taken, the
+ * head if the file has the turn. DUST_OK, DUST_VOID, DUST_BUSY. */
+int file_wait_to_show(struct dfile *f);
+
+/* ---- between file.c, page.c, forked.c, binding.c, lock.c, seal.c and pragma.c ---- */
+
+/* A connection has this file. A second one is refused, and from then on any lock: a file has one connection's hook and
+ * transaction, and does not know which of them it is that calls. */
+void file_connection(struct dfile *f, sqlite3 *conn);
+
+/* Take or raise, lower or give up SQLite's lock. A SQLite code. */
+int file_lock(struct dfile *f, int level);
+void file_unlock(struct dfile *f, int level);
+
+/* Hold the newest agreed version in the store as it is now. A SQLite code. */
+int file_pin(struct dfile *f);
+
+/* If no snapshot is held, go on in the store of the host as it is now, and have slot[0] there if that is another process. */
+void file_bind(struct dfile *f);
+void file_bind_now(struct dfile *f); /* none is; without the slot */
+
+/* Give up everything in the store, which must not be in use, and the store. */
+void file_unbind(struct dfile *f);
+
+/* Have a place for slot[i], 0 or 1, in the page store. A SQLite code. */
+int file_take_slot(struct dfile *f, int i);
+
+/* Wait until a version of the file's store is agreed, as store_wait_agreed, with store_patience. id: what is known of it,
+ * or none. */
+int file_wait_agreed(struct dfile *f, uint64_t seq, const struct vid *id);
+int file_wait_agreed_for(struct dfile *f, uint64_t seq, const struct vid *id, uint32_t timeout_ms); /* … so long */
+int file_wait_for_head(struct dfile *f); /* … the one that the next writer would stand on */
+
+/* SQLite gets this page 1, or its header. It keeps the schema that it reads next, and takes it for good wherever it finds the
+ * same number: so it has to be an agreed one. And so has the user_version, which may be copied to another file. A SQLite
+ * code. */
+int file_header_agreed(struct dfile *f, const uint8_t *page);
+
+/* Is the file's snapshot, which is agreed on, the newest there is anywhere? Asked of a majority, except at the level `stale`. False
+ * also if that cannot be told in time. */
+bool file_is_newest(struct dfile *f);
+
+/* Has the connection a transaction open here already, so that SQLite cannot begin it again on a newer snapshot? */
+bool file_in_transaction(const struct dfile *f);
+
+/* Does the transaction write other files, or temporary tables, and not this one? (BEGIN IMMEDIATE is for all of them.) With
+ * nothing to commit here, the answer would come too late for them, and SQLite may not even look at it. */
+bool file_writes_others_only(const struct dfile *f);
+
+/* A database in WAL mode that the same transaction writes, and that was opened or attached before this one: SQLite commits it
+ * first, and cannot take that back if this one's part is refused. NULL: none, or it cannot be told. */
+const char *file_wal_before(const struct dfile *f);
+
+/* The transaction has changed pages: has SQLite kept what they were? */
+bool file_has_journal(const struct dfile *f);
+
+/* The transaction is being worked on: what is called for each page and each statement of it, so that the turn is lost only
+ * by one that stands still, not by one that is long. */
+void file_at_work(struct dfile *f);
+
+/* Pass the turn on, if the file has it. */
+void file_pass_turn(struct dfile *f);
+
+/* An error of this code and text, as file_fail. */
+int file_refuse(struct dfile *f, int code, const char *text);
+int file_refuse_left(struct dfile *f); /* … that the member has left its cluster */
+
+/* Read page bytes as the file's transaction or snapshot sees them. Returns a SQLite code. */
+int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf);
+
+/* … as app.db has them. For store_read, with the file as `ctx`. */
+int file_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset);
+
+/* The commit point. Returns a SQLite code. */
+int file_commit(struct dfile *f);
+
+/* Answer a PRAGMA. Returns SQLITE_OK (answered), SQLITE_NOTFOUND (not ours), or an error with *arg[0] set. */
+int file_pragma(struct dfile *f, char **arg);
+
+/* dust's code as one of SQLite's; remembers and logs the error. `committing`: a plain SQLITE_BUSY would keep the
+ * transaction open, so it becomes SQLITE_BUSY_SNAPSHOT. */
+int file_fail(struct dfile *f, const struct err *e, bool committing);
+int sqlite_code(int code);
+
+#endif

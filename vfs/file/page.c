@@ -1,0 +1,181 @@
+/* Reading a page: from the transaction that writes, else from the page store, else from app.db or the cache of it, checked by its sum. */
+#include "vfs/file/file.h"
+
+#include <string.h>
+#include <time.h>
+
+#include "vfs/format/mark.h"
+#include "vfs/util/clock.h"
+
+#define PEEK_TRIES 5 /* at a page whose sum seems to be wrong, while another process may be changing both */
+
+static int read_unchecked(void *ctx, void *buf, uint32_t n, uint64_t offset)
+{
+    struct dfile *f = ctx;
+
+    return app_read(f->real_methods, f->real, buf, n, offset);
+}
+
+/* A page, as of the version that app.db is at; store_read sees to it that nothing changed meanwhile. */
+static int peek_at(struct dfile *f, uint32_t pgno, const uint8_t *page)
+{
+    struct head_info base;
+    uint64_t sum;
+
+    store_base(f->store, &base);
+    return !sums_peek(&f->peek, f->db->dir, &base.id, pgno, &sum) || sum == 0 || sum == page_sum(page, f->db->page_size)
+               ? SQLITE_OK
+               : SQLITE_CORRUPT;
+}
+
+/* The host that the store is of has ended, and a later one has written app.db since: it changes page 1 first. */
+static bool base_is_gone(struct dfile *f)
+{
+    uint8_t header[HEADER_SIZE];
+    struct vid id;
+
+    return store_state(f->store) != STORE_LIVE &&
+           (f->real_methods->xRead(f->real, header, sizeof header, 0) != SQLITE_OK ||
+               mark_read(header, &id) != MARK_DUST || !store_stands_on(f->store, &id));
+}
+
+/* Has the member left its cluster? Hosted elsewhere, the mark is gone before it is said: anybody may write app.db then. */
+static bool has_left(struct dfile *f)
+{
+    uint8_t header[HEADER_SIZE];
+
+    return atomic_load(&f->db->left) || store_state(f->store) == STORE_LEFT ||
+           (store_attached(f->store) && f->real_methods->xRead(f->real, header, sizeof header, 0) == SQLITE_OK &&
+               mark_read(header, NULL) != MARK_DUST);
+}
+
+/* Hosted elsewhere. What is found to be wrong may be so because the host is just writing page or sum. */
+static int read_attached(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
+{
+    const struct timespec ms2 = {.tv_nsec = 2000000};
+    uint32_t size = f->db->page_size, within = (uint32_t)(offset % size);
+    uint8_t page[65536];
+    int rc = SQLITE_OK;
+
+    for (int i = 0; i < PEEK_TRIES; i++) {
+        rc = read_unchecked(f, page, size, offset - within);
+        if (rc == SQLITE_OK && base_is_gone(f)) {
+            rc = SQLITE_BUSY_SNAPSHOT;
+        }
+        if (rc != SQLITE_OK) {
+            return rc;
+        }
+        rc = peek_at(f, (uint32_t)(offset / size) + 1, page);
+        if (rc == SQLITE_OK) {
+            memcpy(buf, page + within, n);
+            break;
+        }
+        if (has_left(f) || store_state(f->store) != STORE_LIVE) {
+            return SQLITE_BUSY_SNAPSHOT; /* of a later host, then: its checkpoint may be being undone, page 1 first */
+        }
+        nanosleep(&ms2, NULL);
+    }
+    return rc;
+}
+
+static bool is_whole_page(const struct dfile *f, uint32_t n, uint64_t offset)
+{
+    return n == f->db->page_size && offset % n == 0;
+}
+
+static int read_checked(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
+{
+    bool whole = is_whole_page(f, n, offset);
+    int rc;
+
+    do {
+        rc = whole ? ahead_read(&f->ahead, f->store, read_unchecked, f, (uint32_t)(offset / n) + 1, n, buf)
+                   : read_unchecked(f, buf, n, offset);
+        rc = rc == SQLITE_OK ? database_check(f->db, read_unchecked, f, buf, n, offset) : rc;
+    } while (rc == SQLITE_CORRUPT && ahead_drop(&f->ahead)); /* it may have been repaired since it was read */
+    return rc;
+}
+
+static int read_cached(struct dfile *f, uint32_t pgno, void *buf)
+{
+    struct database *db = f->db;
+    struct pagecache_key key = {
+        .pgno = pgno, .size_bytes = db->page_size, .sum = sums_get(db->sums, pgno), .now_ms = clock_coarse_ms()};
+    int rc;
+
+    if (pagecache_read(&db->cache, &f->cached, &key, buf)) {
+        return SQLITE_OK;
+    }
+    rc = read_checked(f, buf, db->page_size, (uint64_t)(pgno - 1) * db->page_size);
+    if (rc == SQLITE_OK) {
+        pagecache_note(&db->cache, &f->cached, &key, buf);
+    }
+    return rc;
+}
+
+int file_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset)
+{
+    struct dfile *f = ctx;
+    int rc;
+
+    if (store_attached(f->store)) {
+        return read_attached(f, buf, n, offset);
+    }
+    rc = is_whole_page(f, n, offset) && f->db->sums != NULL ? read_cached(f, (uint32_t)(offset / n) + 1, buf)
+                                                            : read_checked(f, buf, n, offset);
+    if (f->lock != SQLITE_LOCK_NONE && atomic_load(&f->db->left)) {
+        return SQLITE_BUSY_SNAPSHOT; /* anybody may have written app.db since */
+    }
+    return rc;
+}
+
+static void found_damage(struct dfile *f, uint32_t pgno, bool in_pages)
+{
+    if (store_attached(f->store)) {
+        remote_damage(f, pgno, in_pages);
+    } else {
+        database_found_damage(f->db, pgno, in_pages ? "pages" : "app.db");
+    }
+}
+
+int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf)
+{
+    uint32_t node = f->writing && !f->committed ? txn_find(&f->txn, pgno) : 0;
+    int rv;
+
+    file_at_work(f);
+    if (node != 0) {
+        store_frame_read(f->store, node, offset, buf, n);
+        return SQLITE_OK;
+    }
+    if (f->displaced) {
+        return file_refuse(f, DUST_VOID,
+            "the last transaction has taken effect, after which this connection was told otherwise, or another process became "
+            "the host: run the statement again");
+    }
+    if (f->snap_ahead && f->lock == SQLITE_LOCK_SHARED && pgno != 1) {
+        /* The turn was taken for a write, but that is to a temporary table or another file: no commit here would tell
+         * that what is copied there has not taken effect. */
+        rv = file_wait_to_show(f);
+        if (rv != DUST_OK) {
+            return sqlite_code(rv);
+        }
+    }
+    rv = store_read(f->store, &f->snap, pgno, offset, n, buf, file_read_base, f);
+    if (rv == DUST_VOID) {
+        return file_refuse(
+            f, DUST_VOID, "the transaction that this one was built on did not take effect; roll back and retry");
+    }
+    if (rv == DUST_CLOSED || rv == -SQLITE_BUSY_SNAPSHOT) {
+        return file_refuse(f, DUST_VOID,
+            has_left(f)
+                ? "this database has left its cluster, and what this transaction reads is gone: close the connection and "
+                  "open it again"
+                : "the process that hosted this member has ended, and what this transaction reads is gone with it; roll "
+                  "back and retry");
+    }
+    if (damage_in(rv) != NULL) {
+        found_damage(f, pgno, rv == DUST_CORRUPT);
+    }
+    return rv < 0 ? -rv : sqlite_code(rv);
+}

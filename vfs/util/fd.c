@@ -1,0 +1,77 @@
+#include "vfs/util/fd.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#define LOWEST 3
+
+void fd_reserve(void)
+{
+    int fd;
+
+    do {
+        fd = open("/dev/null", O_RDWR); /* as a shell would give it: programs that are executed have it, too */
+    } while (fd >= 0 && fd < LOWEST);
+    if (fd >= 0) {
+        close(fd);
+    }
+}
+
+int fd_high(int fd)
+{
+    int high, saved;
+
+    if (fd < 0 || fd >= LOWEST) {
+        return fd;
+    }
+    high = fcntl(fd, F_DUPFD_CLOEXEC, LOWEST);
+    saved = errno;
+    close(fd);
+    errno = saved;
+    return high;
+}
+
+void fd_close_those(bool (*is_one)(int fd, void *ctx), void *ctx)
+{
+    DIR *all = opendir("/proc/self/fd");
+    struct dirent *d;
+    struct rlimit most;
+
+    if (all == NULL && errno == EMFILE && getrlimit(RLIMIT_NOFILE, &most) == 0) {
+        for (int fd = 0; all == NULL && (rlim_t)fd < most.rlim_cur; fd++) {
+            if (is_one(fd, ctx)) {
+                close(fd);
+                all = opendir("/proc/self/fd"); /* there is room for it now */
+            }
+        }
+    }
+    while (all != NULL && (d = readdir(all)) != NULL) {
+        int fd = atoi(d->d_name);
+
+        if (d->d_name[0] != '.' && fd != dirfd(all) && is_one(fd, ctx)) {
+            close(fd);
+        }
+    }
+    if (all != NULL) {
+        closedir(all);
+    }
+}
+
+bool fd_left(unsigned n)
+{
+    int fds[FD_LEFT_MAX], error;
+    unsigned got = 0;
+
+    while (got < n && (fds[got] = open("/dev/null", O_RDONLY | O_CLOEXEC)) >= 0) {
+        got++;
+    }
+    error = got < n ? errno : 0; /* there may be no such file */
+    for (unsigned i = 0; i < got; i++) {
+        close(fds[i]);
+    }
+    return error != EMFILE && error != ENFILE;
+}

@@ -1,0 +1,448 @@
+#include "vfs/write/turn.h"
+
+#include <stddef.h>
+
+#include "vfs/util/clock.h"
+#include "vfs/util/err.h"
+
+void turn_init(struct turn *t, uint32_t timeout_ms, void (*notify)(void *ctx), void *ctx)
+{
+    *t = (struct turn){.timeout_ms = timeout_ms, .notify = notify, .ctx = ctx};
+    pthread_mutex_init(&t->mutex, NULL);
+}
+
+void turn_deinit(struct turn *t)
+{
+    pthread_mutex_destroy(&t->mutex);
+}
+
+void ticket_init(struct ticket *k)
+{
+    *k = (struct ticket){.state = TICKET_IDLE};
+}
+
+/* Who is woken is in want of the mutex at once. */
+static void unlock(struct turn *t)
+{
+    const void *call = t->call;
+
+    t->call = NULL;
+    pthread_mutex_unlock(&t->mutex);
+    wakeup_call(call);
+}
+
+static void call_soon(struct turn *t, const void *call)
+{
+    if (call != NULL) {
+        wakeup_call(t->call);
+        t->call = call;
+    }
+}
+
+static void tell(struct turn *t, struct ticket *k)
+{
+    call_soon(t, wakeup_tell(&k->news));
+}
+
+static bool is_to_be_had(const struct turn *t)
+{
+    return t->open && !t->closing && t->refusing == DUST_OK;
+}
+
+static void admit(struct turn *t)
+{
+    if (lobby_is_due(&t->lobby, t->holder == NULL)) {
+        call_soon(t, lobby_next(&t->lobby));
+    }
+}
+
+static void empty_lobby(struct turn *t)
+{
+    while (t->lobby.n != 0) {
+        call_soon(t, lobby_next(&t->lobby));
+    }
+}
+
+static void enqueue(struct turn *t, struct ticket *k)
+{
+    k->next = NULL;
+    k->prev = t->last;
+    if (t->last != NULL) {
+        t->last->next = k;
+    } else {
+        t->first = k;
+    }
+    t->last = k;
+    t->n_waiting++;
+    k->state = TICKET_WAITING;
+    k->asked_us = clock_us();
+}
+
+static void dequeue(struct turn *t, struct ticket *k)
+{
+    if (k->prev != NULL) {
+        k->prev->next = k->next;
+    } else {
+        t->first = k->next;
+    }
+    if (k->next != NULL) {
+        k->next->prev = k->prev;
+    } else {
+        t->last = k->prev;
+    }
+    k->next = k->prev = NULL;
+    t->n_waiting--;
+}
+
+static void grant_next(struct turn *t)
+{
+    struct ticket *k = t->first;
+    uint64_t now_us;
+
+    if (k == NULL || t->holder != NULL || !is_to_be_had(t)) {
+        return;
+    }
+    dequeue(t, k);
+    k->state = TICKET_GRANTED;
+    now_us = clock_us();
+    k->granted_ms = now_us / 1000;
+    t->holder = k;
+    if (t->waits != NULL) {
+        times_add(t->waits, now_us - k->asked_us);
+    }
+    if (k->told != NULL) {
+        k->told(k, DUST_OK);
+    } else {
+        tell(t, k);
+    }
+}
+
+/* Nobody who waits gets it: wake them, so that they find out why; or tell them. */
+static void turn_away(struct turn *t, int code)
+{
+    empty_lobby(t);
+    for (struct ticket *k = t->first, *next; k != NULL; k = next) {
+        next = k->next;
+        if (k->told != NULL) {
+            dequeue(t, k);
+            k->state = TICKET_IDLE;
+            k->told(k, code);
+        } else {
+            tell(t, k);
+        }
+    }
+}
+
+static bool expired(const struct turn *t)
+{
+    return t->holder != NULL && clock_ms() - t->holder->granted_ms >= t->holder->lease_ms;
+}
+
+static void take_away(struct turn *t)
+{
+    t->holder->state = TICKET_LOST;
+    t->holder = NULL;
+    grant_next(t);
+}
+
+static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t lease_ms, bool stay)
+{
+    uint64_t until = clock_ms() + timeout_ms, gate_until;
+    bool tell = false;
+    int rv = DUST_OK;
+
+    pthread_mutex_lock(&t->mutex);
+    if (k->state == TICKET_GRANTED) {
+        goto done;
+    }
+    k->lease_ms = lease_ms != 0 ? lease_ms : t->timeout_ms;
+    if (k->state != TICKET_WAITING) {
+        enqueue(t, k);
+    }
+    gate_until = k->asked_us / 1000 + TURN_GATE_GRACE_MS; /* from when it queued up, in whichever call */
+    grant_next(t);
+    tell = k->state != TICKET_GRANTED && !t->open;
+    if (tell) {
+        unlock(t);
+        t->notify(t->ctx);
+        pthread_mutex_lock(&t->mutex);
+    }
+    while (k->state == TICKET_WAITING) {
+        uint64_t now = clock_ms(), limit = until, wake;
+        struct timespec when;
+        uint32_t seen;
+
+        if (!stay && !t->open && t->holder == NULL && until < gate_until) { /* (a holder here is an ordinary conflict) */
+            limit = gate_until;
+        }
+        wake = limit;
+        if (t->closing) {
+            rv = DUST_CLOSED;
+        } else if (t->refusing != DUST_OK) {
+            rv = t->refusing;
+        } else if (now >= limit) {
+            rv = DUST_BUSY;
+        }
+        if (rv == DUST_BUSY && stay) {
+            break;
+        }
+        if (rv != DUST_OK) {
+            dequeue(t, k);
+            k->state = TICKET_IDLE;
+            break;
+        }
+        if (t->holder != NULL) {
+            uint64_t lost = t->holder->granted_ms + t->holder->lease_ms;
+
+            if (now >= lost) {
+                take_away(t);
+                continue;
+            }
+            wake = lost < wake ? lost : wake;
+        }
+        when = deadline_in_ms((uint32_t)(wake - now));
+        seen = wakeup_seen(&k->news);
+        unlock(t);
+        wakeup_wait(&k->news, seen, &when);
+        pthread_mutex_lock(&t->mutex);
+    }
+    tell = rv != DUST_OK && t->first == NULL && t->holder == NULL;
+done:
+    unlock(t);
+    if (tell && rv != DUST_OK) {
+        t->notify(t->ctx);
+    }
+    return rv;
+}
+
+int turn_take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t lease_ms)
+{
+    return take(t, k, timeout_ms, lease_ms, false);
+}
+
+int turn_take_place(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t lease_ms)
+{
+    return take(t, k, timeout_ms, lease_ms, true);
+}
+
+void turn_ask(struct turn *t, struct ticket *k, uint32_t lease_ms)
+{
+    bool tell;
+
+    pthread_mutex_lock(&t->mutex);
+    if (k->state == TICKET_GRANTED) {
+        k->told(k, DUST_OK);
+        tell = false;
+    } else if (t->closing || t->refusing != DUST_OK) {
+        k->told(k, t->closing ? DUST_CLOSED : t->refusing);
+        tell = false;
+    } else {
+        k->lease_ms = lease_ms != 0 ? lease_ms : t->timeout_ms;
+        if (k->state != TICKET_WAITING) {
+            enqueue(t, k);
+        }
+        grant_next(t);
+        tell = k->state != TICKET_GRANTED && !t->open;
+    }
+    unlock(t);
+    if (tell) {
+        t->notify(t->ctx);
+    }
+}
+
+/* Under the mutex: give up the place in the queue (if `place`) and the turn. True: the owner of the gate has to know. */
+static bool give_up(struct turn *t, struct ticket *k, bool place)
+{
+    bool had = t->holder == k;
+
+    if (place && k->state == TICKET_WAITING) {
+        dequeue(t, k);
+        k->state = TICKET_IDLE;
+        had = true;
+    }
+    if (t->holder == k) {
+        t->holder = NULL;
+        grant_next(t);
+        admit(t);
+    }
+    if (k->state != TICKET_WAITING) {
+        k->state = TICKET_IDLE;
+    }
+    return had && t->holder == NULL && !t->open;
+}
+
+static void give_up_and_tell(struct turn *t, struct ticket *k, bool place)
+{
+    bool tell;
+
+    pthread_mutex_lock(&t->mutex);
+    tell = give_up(t, k, place);
+    unlock(t);
+    if (tell) {
+        t->notify(t->ctx);
+    }
+}
+
+void turn_drop(struct turn *t, struct ticket *k)
+{
+    give_up_and_tell(t, k, true);
+}
+
+void turn_pass(struct turn *t, struct ticket *k)
+{
+    give_up_and_tell(t, k, false);
+}
+
+bool turn_held(struct turn *t, struct ticket *k)
+{
+    bool held;
+
+    pthread_mutex_lock(&t->mutex);
+    held = t->holder == k;
+    unlock(t);
+    return held;
+}
+
+bool turn_keep(struct turn *t, struct ticket *k)
+{
+    bool held;
+
+    pthread_mutex_lock(&t->mutex);
+    held = t->holder == k;
+    if (held) {
+        k->lease_ms = t->timeout_ms;
+        k->granted_ms = clock_ms();
+    }
+    unlock(t);
+    return held;
+}
+
+void turn_open(struct turn *t)
+{
+    pthread_mutex_lock(&t->mutex);
+    t->open = true;
+    grant_next(t);
+    for (struct ticket *k = t->first; k != NULL; k = k->next) {
+        tell(t, k); /* from now on their own time-outs count */
+    }
+    unlock(t);
+}
+
+void turn_shut(struct turn *t)
+{
+    pthread_mutex_lock(&t->mutex);
+    t->open = false;
+    empty_lobby(t);
+    unlock(t);
+}
+
+int turn_refuses(struct turn *t)
+{
+    int code;
+
+    pthread_mutex_lock(&t->mutex);
+    code = t->refusing;
+    unlock(t);
+    return code;
+}
+
+bool turn_is_open(struct turn *t)
+{
+    bool open;
+
+    pthread_mutex_lock(&t->mutex);
+    open = t->open;
+    unlock(t);
+    return open;
+}
+
+void turn_seat(struct turn *t, const struct sleeper *who, unsigned n)
+{
+    unsigned seated = 0;
+    bool first;
+
+    pthread_mutex_lock(&t->mutex);
+    first = t->lobby.n == 0; /* else one has been woken, and is on its way to the turn */
+    while (seated < n && is_to_be_had(t) && lobby_seat(&t->lobby, who[seated])) {
+        seated++;
+    }
+    if (first && t->holder == NULL) {
+        admit(t);
+    }
+    unlock(t);
+    while (seated < n) {
+        wakeup_call(who[seated++].call);
+    }
+}
+
+bool turn_watch_lobby(struct turn *t)
+{
+    bool some;
+
+    pthread_mutex_lock(&t->mutex);
+    if (lobby_is_stuck(&t->lobby, clock_us())) {
+        empty_lobby(t);
+    }
+    some = t->lobby.n != 0;
+    unlock(t);
+    return some;
+}
+
+unsigned turn_queued(struct turn *t)
+{
+    unsigned n;
+
+    pthread_mutex_lock(&t->mutex);
+    n = is_to_be_had(t) ? t->n_waiting + t->lobby.n : 0;
+    unlock(t);
+    return n;
+}
+
+void turn_state(struct turn *t, unsigned *waiting, bool *held)
+{
+    pthread_mutex_lock(&t->mutex);
+    *waiting = t->n_waiting;
+    *held = t->holder != NULL;
+    unlock(t);
+}
+
+void turn_expire(struct turn *t, bool contested)
+{
+    bool tell = false;
+
+    pthread_mutex_lock(&t->mutex);
+    if (expired(t) && (contested || t->first != NULL)) {
+        take_away(t);
+        tell = t->holder == NULL;
+    }
+    unlock(t);
+    if (tell) {
+        t->notify(t->ctx);
+    }
+}
+
+void turn_refuse(struct turn *t, int code)
+{
+    pthread_mutex_lock(&t->mutex);
+    t->refusing = code;
+    if (code != DUST_OK) {
+        turn_away(t, code);
+    }
+    unlock(t);
+}
+
+void turn_close(struct turn *t)
+{
+    pthread_mutex_lock(&t->mutex);
+    t->closing = true;
+    turn_away(t, DUST_CLOSED);
+    unlock(t);
+}
+
+void turn_reopen(struct turn *t)
+{
+    pthread_mutex_lock(&t->mutex);
+    t->closing = t->open = false;
+    t->refusing = DUST_OK;
+    unlock(t);
+}
