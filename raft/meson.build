@@ -1,4 +1,5 @@
 dustraft_sources = files(
+  'util/address.c',
   'util/bell.c',
   'util/codes.c',
   'util/smallfile.c',
@@ -28,6 +29,7 @@ dustraft_sources = files(
   'net/fetch.c',
   'net/greet.c',
   'net/listen.c',
+  'net/nanomsg_fork.c',
   'net/peer.c',
   'net/roster.c',
   'net/socket.c',

@@ -1,4 +1,4 @@
-/* A member's addresses, and the file app.db-dust/member.
+/* The file app.db-dust/member.
  *
  * The file is text, of lines that end with a newline, in this order:
  *     # ...                            any number of lines that begin so, for people
@@ -31,7 +31,6 @@
  * No state; the calls on files are for one thread at a time for one directory. */
 #include "raft/identity/member.h"
 
-#include <arpa/inet.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <sodium.h>
@@ -43,131 +42,6 @@
 
 #define FORMAT 1
 #define FILE_MAX 4096 /* bytes; member_save writes less than 3800 */
-#define QUOTE_MAX 80
-
-/* ---- addresses ---- */
-
-/* What somebody gave us, fit to be shown: cut, and without control characters. */
-static const char *quote(const char *text, char out[QUOTE_MAX])
-{
-    size_t n = 0;
-
-    for (; text[n] != '\0' && n < QUOTE_MAX - 1; n++) {
-        unsigned char c = (unsigned char)text[n];
-
-        out[n] = (char)(c < 0x20 || c == 0x7f ? '?' : c);
-    }
-    if (text[n] != '\0') {
-        memcpy(out + n - 3, "...", 3);
-    }
-    out[n] = '\0';
-    return out;
-}
-
-static int bad_address(struct err *e, const char *text, const char *what)
-{
-    char shown[QUOTE_MAX];
-
-    return err_set(e, DUST_MISUSE,
-        "address '%s': %s; expected is a numeric address and a port, as 10.0.0.1:4001 or [fd00::1]:4001",
-        quote(text, shown), what);
-}
-
-static bool parse_port(const char *text, uint16_t *port)
-{
-    unsigned v = 0;
-    size_t n = strlen(text);
-
-    if (n == 0 || n > 5) {
-        return false;
-    }
-    for (size_t i = 0; i < n; i++) {
-        if (text[i] < '0' || text[i] > '9') {
-            return false;
-        }
-        v = v * 10 + (unsigned)(text[i] - '0');
-    }
-    *port = (uint16_t)v;
-    return v <= 65535;
-}
-
-int address_parse(const char *text, struct address *out, struct err *e)
-{
-    struct address a = {.is_v6 = text[0] == '['};
-    const char *colon = strrchr(text, ':'), *first = text + a.is_v6, *end = colon;
-    char host[INET6_ADDRSTRLEN];
-
-    if (a.is_v6) {
-        end = strchr(text, ']');
-        if (end == NULL) {
-            return bad_address(e, text, "the closing bracket is missing");
-        }
-        colon = end[1] == ':' ? end + 1 : NULL;
-    }
-    if (colon == NULL) {
-        return bad_address(e, text, "there is no port, or something else stands before it");
-    }
-    if (!parse_port(colon + 1, &a.port)) {
-        return bad_address(e, text, "the port is not a number from 0 to 65535");
-    }
-    if (end == first) {
-        return bad_address(e, text, "there is no host before the port");
-    }
-    if (!a.is_v6 && memchr(text, ':', (size_t)(end - text)) != NULL) {
-        return bad_address(e, text, "an IPv6 address goes in brackets");
-    }
-    if ((size_t)(end - first) >= sizeof host) {
-        return bad_address(
-            e, text, "the host is not an IP address: names are not looked up, use a numeric address");
-    }
-    memcpy(host, first, (size_t)(end - first));
-    host[end - first] = '\0';
-    if (!a.is_v6 && strcmp(host, "localhost") == 0) {
-        memcpy(host, "127.0.0.1", sizeof "127.0.0.1");
-    }
-    if (inet_pton(a.is_v6 ? AF_INET6 : AF_INET, host, a.ip) != 1) {
-        return bad_address(e, text,
-            a.is_v6 ? "what stands in the brackets is not an IPv6 address"
-                    : "the host is not an IP address: names are not looked up, use a numeric address");
-    }
-    address_set_text(&a);
-    *out = a;
-    return DUST_OK;
-}
-
-void address_set_text(struct address *a)
-{
-    char host[INET6_ADDRSTRLEN];
-
-    inet_ntop(a->is_v6 ? AF_INET6 : AF_INET, a->ip, host, sizeof host);
-    snprintf(a->text, sizeof a->text, a->is_v6 ? "[%s]:%u" : "%s:%u", host, a->port);
-}
-
-bool address_is_loopback(const struct address *a)
-{
-    static const uint8_t one[16] = {[15] = 1}, mapped[13] = {[10] = 0xff, [11] = 0xff, [12] = 127};
-
-    if (!a->is_v6) {
-        return a->ip[0] == 127;
-    }
-    return memcmp(a->ip, one, sizeof one) == 0 || memcmp(a->ip, mapped, sizeof mapped) == 0;
-}
-
-bool address_is_any(const struct address *a)
-{
-    static const uint8_t any[16], mapped[16] = {[10] = 0xff, [11] = 0xff};
-
-    return memcmp(a->ip, any, sizeof any) == 0 || (a->is_v6 && memcmp(a->ip, mapped, sizeof mapped) == 0);
-}
-
-/* Is it an address, in canonical form? */
-static bool address_canonical(const char *text, bool needs_port)
-{
-    struct address a;
-
-    return memchr(text, '\0', ADDRESS_TEXT_MAX) != NULL && address_parse(text, &a, NULL) == DUST_OK &&
-           strcmp(a.text, text) == 0 && (a.port != 0 || !needs_port);
-}
 
 /* ---- the file's content ---- */
 
@@ -188,8 +62,8 @@ static bool seen_valid(const struct member *m)
 
 static bool member_valid(const struct member *m)
 {
-    return !vid_none(&m->cluster) && m->id != 0 && address_canonical(m->address, true) &&
-           address_canonical(m->bind, false) && m->page_size >= 512 && m->page_size <= 65536 &&
+    return !vid_none(&m->cluster) && m->id != 0 && address_is_canonical(m->address, true) &&
+           address_is_canonical(m->bind, false) && m->page_size >= 512 && m->page_size <= 65536 &&
            (m->page_size & (m->page_size - 1)) == 0 &&
            (m->role == MEMBER_VOTER || (m->role == MEMBER_STANDBY && m->promotion == 0)) && seen_valid(m) &&
            (m->file_index == 0 || !vid_none(&m->file_version)) &&

@@ -3,34 +3,11 @@
 #ifndef DUST_RAFT_MEMBER_H
 #define DUST_RAFT_MEMBER_H
 
+#include "raft/util/address.h"
 #include "vfs/format/vid.h"
 #include "vfs/util/err.h"
 #include <stdbool.h>
 #include <stdint.h>
-
-#define ADDRESS_TEXT_MAX 64 /* bytes of an address in text form, NUL included */
-
-/* Where a member listens: a numeric IP address and a TCP port. */
-struct address {
-    char text[ADDRESS_TEXT_MAX]; /* "10.0.0.1:4001", "[::1]:4001": canonical, so compare it as text */
-    bool is_v6;
-    uint8_t ip[16]; /* network order; the first 4 bytes if not is_v6, and zeros then */
-    uint16_t port;  /* 0: any free one */
-};
-
-/* Read "IPv4:port", "[IPv6]:port" or "localhost:port" (127.0.0.1). Names are refused: one cannot listen on
- * them, and what they mean may change. DUST_OK; DUST_MISUSE, with a text that quotes what was given and says
- * what is expected, and *out is untouched. Any thread. */
-int address_parse(const char *text, struct address *out, struct err *e);
-
-/* Write a->text, of the rest. Any thread. */
-void address_set_text(struct address *a);
-
-/* Can it be reached from this host only? (127.0.0.0/8, ::1, ::ffff:127.0.0.0/104) Any thread. */
-bool address_is_loopback(const struct address *a);
-
-/* Does it mean every interface (0.0.0.0, ::)? Good to listen on, of no use to tell others. Any thread. */
-bool address_is_any(const struct address *a);
 
 enum member_role { MEMBER_VOTER, MEMBER_STANDBY };
 

@@ -11,6 +11,7 @@
  * NN_RCVFD and NN_SNDFD are level-triggered descriptors that poll as readable; they belong to nanomsg and must be
  * closed by nn_close only after the poll handles on them are. nn_term is never called: others in the process may use
  * nanomsg. In a forked child nothing of this may be touched. */
+#include "raft/net/nanomsg_fork.h"
 #include "raft/net/peer_impl.h"
 
 #include <errno.h>
@@ -26,7 +27,6 @@
 #include "raft/net/bundle.h"
 #include "raft/net/listen.h"
 #include "raft/net/socket.h"
-#include "raft/node/forked.h"
 
 #define TOGETHER_BYTES ((size_t)64 << 10) /* larger ones cost more to copy than they save */
 #define DRAIN_MESSAGES 256
@@ -504,7 +504,7 @@ int peers_open(struct peers **out, uv_loop_t *loop, const struct peers_options *
     }
     p->loop = loop;
     p->opt = *opt;
-    forked_nanomsg();
+    nanomsg_fork_reset();
     p->socket = nn_socket(AF_SP, NN_PULL);
     if (p->socket < 0) {
         rv = err_set(e, DUST_NOMEM, "cannot open a nanomsg socket: %s", nn_strerror(nn_errno()));
