@@ -29,6 +29,7 @@ dustraft_sources = files(
   'net/fetch.c',
   'net/greet.c',
   'net/listen.c',
+  'net/messages.c',
   'net/nanomsg_fork.c',
   'net/peer.c',
   'net/roster.c',

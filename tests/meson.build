@@ -12,7 +12,7 @@ unit = {
   ],
   'raft': [
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
-    'log_damage', 'member', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'starts',
+    'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'starts',
     'submit', 'termfile', 'watch', 'wire',
   ],
   'ext': [

@@ -6,7 +6,39 @@
 
 #include <sodium.h>
 
+#include "raft/net/messages.h"
 #include "vfs/format/lockpage.h"
+
+struct note fetch_encode(uint64_t session, const struct fetch *f)
+{
+    return (struct note){.kind = RPC_FETCH, .req = session, .num = {f->first, f->n}, .data = f->hashes,
+        .data_len = f->n_hashes * FETCH_HASH_SIZE};
+}
+
+struct note fetch_reply_encode(uint64_t session, const struct fetch_reply *r, int code, const char *text)
+{
+    struct note note = status_reply_encode(RPC_FETCH_REPLY, session, code, text);
+
+    note.num[0] = r->first;
+    note.num[1] = r->n;
+    note.num[2] = r->index;
+    note.num[3] = r->n_pages;
+    note.num[4] = r->page_size;
+    note.id[0] = r->id;
+    note.data = r->next;
+    note.data_len = r->left;
+    return note;
+}
+
+struct note fetch_refusal_encode(const struct note *request)
+{
+    return (struct note){.kind = RPC_FETCH_REPLY, .req = request->req, .code = DUST_AGAIN, .num = {request->num[0]}};
+}
+
+bool fetch_reply_answers(const struct note *reply, uint64_t session, uint32_t first)
+{
+    return reply->req == session && reply->num[0] == first;
+}
 
 bool fetch_decode(const struct note *note, struct fetch *out)
 {

@@ -36,6 +36,17 @@ struct fetch_reply {
     uint32_t left;
 };
 
+/* The request for these pages, and the reply to one. In *r, `next` and `left` are the encoded pages and their length. `text`
+ * explains a code other than DUST_OK, and may be NULL. */
+struct note fetch_encode(uint64_t session, const struct fetch *f);
+struct note fetch_reply_encode(uint64_t session, const struct fetch_reply *r, int code, const char *text);
+
+/* The reply to a request that cannot be served now: DUST_AGAIN. */
+struct note fetch_refusal_encode(const struct note *request);
+
+/* Is this the reply, with any code, to the request of this session for the pages from `first` on? */
+bool fetch_reply_answers(const struct note *reply, uint64_t session, uint32_t first);
+
 /* Read the answer to a question for pages from `first` on, by a member whose pages have this size (not 0). False, with
  * *out untouched, if it is not one that a member gives: every page in it is looked at. */
 bool fetch_reply_decode(const struct note *note, uint32_t first, uint32_t page_size, struct fetch_reply *out);

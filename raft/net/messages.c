@@ -1,0 +1,286 @@
+/* Which slot of a note holds which field of a message. This assignment is the wire format: it must not change. */
+#include "raft/net/messages.h"
+
+#include <string.h>
+
+/* The flags of a lease state. */
+#define LEASE_LEADER_READY 1u
+#define LEASE_REVOKED 2u
+
+struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text)
+{
+    return (struct note){
+        .kind = (uint16_t)kind,
+        .req = request,
+        .code = code,
+        .text = text,
+        .text_len = text != NULL ? (uint32_t)strlen(text) : 0,
+    };
+}
+
+struct note submit_encode(const uint8_t *entry, uint32_t entry_len)
+{
+    return (struct note){.kind = RPC_SUBMIT, .data = entry, .data_len = entry_len};
+}
+
+struct note submit_refusal_encode(const struct submit_refusal *m)
+{
+    return (struct note){
+        .kind = RPC_SUBMIT_REFUSED,
+        .term = m->term,
+        .num[0] = m->leader_ready,
+        .num[1] = m->next_chunk,
+        .id[0] = m->id,
+        .id[1] = m->last_proposed,
+    };
+}
+
+struct submit_refusal submit_refusal_decode(const struct note *note)
+{
+    return (struct submit_refusal){
+        .term = note->term,
+        .leader_ready = note->num[0] != 0,
+        .next_chunk = note->num[1],
+        .id = note->id[0],
+        .last_proposed = note->id[1],
+    };
+}
+
+struct note lease_state_encode(const struct lease_state *m)
+{
+    return (struct note){
+        .kind = RPC_LEASE_STATE,
+        .term = m->term,
+        .num[0] = m->holder,
+        .num[1] = m->grant,
+        .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0),
+        .num[3] = m->commit_index,
+        .num[4] = m->member_clock_ms,
+        .num[5] = m->applied_index,
+        .num[6] = m->leader_clock_ms,
+        .num[7] = m->majority_age_ms,
+        .id[0] = m->last_proposed,
+        .id[1] = m->applied_version,
+        .data = m->roster,
+        .data_len = m->roster_len,
+    };
+}
+
+struct lease_state lease_state_decode(const struct note *note)
+{
+    return (struct lease_state){
+        .term = note->term,
+        .holder = note->num[0],
+        .grant = note->num[1],
+        .leader_ready = (note->num[2] & LEASE_LEADER_READY) != 0,
+        .revoked = (note->num[2] & LEASE_REVOKED) != 0,
+        .commit_index = note->num[3],
+        .member_clock_ms = note->num[4],
+        .applied_index = note->num[5],
+        .leader_clock_ms = note->num[6],
+        .majority_age_ms = note->num[7],
+        .last_proposed = note->id[0],
+        .applied_version = note->id[1],
+        .roster = note->data,
+        .roster_len = note->data_len,
+    };
+}
+
+struct note lease_request_encode(const struct lease_request *m)
+{
+    return (struct note){
+        .kind = RPC_LEASE_REQUEST,
+        .term = m->term,
+        .num[0] = m->waiting_writers,
+        .num[1] = m->held_grant,
+        .num[2] = m->in_flight,
+        .num[3] = m->released_grant,
+        .num[4] = m->member_clock_ms,
+        .num[5] = m->leader_clock_ms,
+        .num[6] = m->last_held_grant,
+        .id[0] = m->head,
+    };
+}
+
+struct lease_request lease_request_decode(const struct note *note)
+{
+    return (struct lease_request){
+        .term = note->term,
+        .waiting_writers = note->num[0],
+        .held_grant = note->num[1],
+        .in_flight = note->num[2],
+        .released_grant = note->num[3],
+        .member_clock_ms = note->num[4],
+        .leader_clock_ms = note->num[5],
+        .last_held_grant = note->num[6],
+        .head = note->id[0],
+    };
+}
+
+struct note join_request_encode(const struct join_request *m)
+{
+    return (struct note){
+        .kind = RPC_JOIN,
+        .req = m->request,
+        .num[0] = m->incarnation,
+        .num[1] = m->standby,
+        .num[2] = m->hops,
+        .text = m->address,
+        .text_len = m->address_len,
+    };
+}
+
+struct join_request join_request_decode(const struct note *note)
+{
+    return (struct join_request){
+        .request = note->req,
+        .incarnation = note->num[0],
+        .standby = note->num[1] != 0,
+        .hops = note->num[2],
+        .address = note->text,
+        .address_len = note->text_len,
+    };
+}
+
+struct note join_request_relay(const struct note *note)
+{
+    struct note relay = *note;
+
+    relay.num[2]++;
+    return relay;
+}
+
+struct note join_reply_encode(const struct join_reply *m)
+{
+    return (struct note){
+        .kind = RPC_JOIN_REPLY,
+        .req = m->request,
+        .num[0] = m->member_id,
+        .num[1] = m->page_size,
+        .num[2] = m->commit_index,
+        .data = m->cluster,
+        .data_len = m->cluster_len,
+    };
+}
+
+struct join_reply join_reply_decode(const struct note *note)
+{
+    return (struct join_reply){
+        .request = note->req,
+        .member_id = note->num[0],
+        .page_size = note->num[1],
+        .commit_index = note->num[2],
+        .cluster = note->data,
+        .cluster_len = note->data_len,
+    };
+}
+
+struct note change_request_encode(const struct change_request *m)
+{
+    return (struct note){
+        .kind = RPC_CHANGE,
+        .req = m->request,
+        .num[0] = m->what,
+        .num[1] = m->member_id,
+        .num[2] = m->by_join,
+    };
+}
+
+struct change_request change_request_decode(const struct note *note)
+{
+    return (struct change_request){
+        .request = note->req,
+        .what = note->num[0],
+        .member_id = note->num[1],
+        .by_join = note->num[2] != 0,
+    };
+}
+
+struct note removal_notice_encode(const struct removal_notice *m)
+{
+    return (struct note){
+        .kind = RPC_REMOVED,
+        .num[0] = m->index,
+        .num[1] = m->verdict,
+        .num[2] = m->term,
+    };
+}
+
+struct removal_notice removal_notice_decode(const struct note *note)
+{
+    return (struct removal_notice){
+        .index = note->num[0],
+        .verdict = note->num[1],
+        .term = note->num[2],
+    };
+}
+
+struct note clone_notice_encode(const struct clone_notice *m)
+{
+    return (struct note){
+        .kind = RPC_CLONE_DETECTED,
+        .num[0] = m->known_incarnation,
+    };
+}
+
+struct clone_notice clone_notice_decode(const struct note *note)
+{
+    return (struct clone_notice){
+        .known_incarnation = note->num[0],
+    };
+}
+
+struct note read_index_request_encode(const struct read_index_request *m)
+{
+    return (struct note){
+        .kind = RPC_READ_INDEX,
+        .req = m->request,
+        .num[0] = m->last_index,
+        .num[1] = m->last_term,
+    };
+}
+
+struct read_index_request read_index_request_decode(const struct note *note)
+{
+    return (struct read_index_request){
+        .request = note->req,
+        .last_index = note->num[0],
+        .last_term = note->num[1],
+    };
+}
+
+struct note read_index_reply_encode(const struct read_index_reply *m)
+{
+    return (struct note){
+        .kind = RPC_READ_INDEX_REPLY,
+        .req = m->request,
+        .code = m->code,
+        .num[0] = m->index,
+    };
+}
+
+struct read_index_reply read_index_reply_decode(const struct note *note)
+{
+    return (struct read_index_reply){
+        .request = note->req,
+        .code = note->code,
+        .index = note->num[0],
+    };
+}
+
+struct note confirmation_encode(enum rpc_kind kind, const struct confirmation *m)
+{
+    return (struct note){
+        .kind = (uint16_t)kind,
+        .term = m->term,
+        .num[0] = m->round,
+    };
+}
+
+struct confirmation confirmation_decode(const struct note *note)
+{
+    return (struct confirmation){
+        .term = note->term,
+        .round = note->num[0],
+    };
+}
