@@ -40,12 +40,15 @@ dustraft_sources = files(
   'core/forward.c',
   'core/group.c',
   'core/jobs.c',
+  'core/rpc.c',
+  'core/state.c',
 
   'replication/checkpointer.c',
   'replication/fsm.c',
   'replication/heads.c',
   'replication/io.c',
   'replication/outcome.c',
+  'replication/outcome_ring.c',
   'replication/read_index.c',
   'replication/replicate.c',
   'replication/retention.c',
@@ -71,6 +74,7 @@ dustraft_sources = files(
   'node/forked.c',
   'node/loop.c',
   'node/node.c',
+  'node/parts.c',
   'node/restart.c',
   'node/salvage.c',
 )

@@ -21,7 +21,7 @@ unit = {
 }
 allocations = '-Wl,--wrap=malloc,--wrap=realloc'
 unit_wrapped = {
-  'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=node_await_writer',
+  'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=jobs_await_writer',
   'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
 }
 foreach layer, names : unit

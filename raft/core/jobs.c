@@ -1,144 +1,271 @@
+/* The queue between SQL threads and the event loop thread.
+ *
+ *   detached ──jobs_start──▶ attached ──jobs_stop──▶ detached ──jobs_halt_locked──▶ halted
+ *
+ *   detached   there is no event loop, as during a restart: jobs are queued, and nobody is woken
+ *   attached   posting a job wakes the event loop, unless the job waits for a group commit
+ *   halted     the thread has ended: a job runs on the thread that posts it
+ *
+ * Invariants
+ *   - Every job runs exactly once, and queued jobs run in the order of posting.
+ *   - Every job function can handle a member that has stopped.
+ *   - The event loop is woken at most once between two calls of jobs_run_queued.
+ *
+ * Failure case: the event loop hangs, usually on its disk. A caller gives up GRACE_MS after its deadline. The call
+ * stays allocated until the event loop answers it. */
 #include "raft/core/jobs.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/group.h"
+#include "raft/core/state.h"
+#include "raft/util/bell.h"
 #include "vfs/util/clock.h"
 
-#define GRACE_MS 5000u /* the loop answers every call at its deadline at the latest; the rest is for one that is busy */
-#define AWAIT_US 150u  /* for a writer to wake up and make a small transaction */
+#define GRACE_MS 5000u /* the event loop answers a call by its deadline; this is extra time for a busy one */
+#define AWAIT_US 150u  /* enough for a writer to wake up and make a small transaction */
 
-/* The loop is in want of the mutex as soon as it is woken. */
+struct job_queue {
+    /* Under the node's mutex. */
+    struct job *first, **tail;
+    struct group group; /* the transactions among the jobs */
+    bool signalled;     /* the event loop has been woken for the queued jobs */
+    bool attached;
+    bool halted;
+
+    struct bell bell; /* any thread may ring it */
+
+    /* Event loop thread only. */
+    struct job *deferred;
+    bool listening; /* the bell has a handle in the event loop */
+    uv_timer_t group_timer;
+};
+
+/* ---- lifecycle ---- */
+
+struct job_queue *jobs_new(void)
+{
+    struct job_queue *q = calloc(1, sizeof *q);
+
+    if (q != NULL) {
+        q->tail = &q->first;
+    }
+    return q;
+}
+
+static void on_bell(void *node)
+{
+    jobs_run_queued(node);
+}
+
+int jobs_init(struct node *n, struct err *e)
+{
+    return bell_open(&n->jobs->bell, on_bell, n, e);
+}
+
+void jobs_deinit(struct node *n)
+{
+    bell_close(&n->jobs->bell);
+}
+
+int jobs_start(struct node *n, struct err *e)
+{
+    struct job_queue *q = n->jobs;
+    int rv;
+
+    uv_timer_init(&n->loop, &q->group_timer);
+    rv = bell_listen(&q->bell, &n->loop, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    q->listening = true;
+    pthread_mutex_lock(&n->mutex);
+    q->attached = true;
+    q->signalled = q->group.watched = false;
+    pthread_mutex_unlock(&n->mutex);
+    return DUST_OK;
+}
+
+void jobs_stop(struct node *n)
+{
+    struct job_queue *q = n->jobs;
+
+    pthread_mutex_lock(&n->mutex);
+    q->attached = false;
+    pthread_mutex_unlock(&n->mutex);
+    if (q->listening) {
+        q->listening = false;
+        node_close_handle(bell_handle(&q->bell));
+    }
+    node_close_handle((uv_handle_t *)&q->group_timer);
+}
+
+void jobs_halt_locked(struct node *n)
+{
+    n->jobs->halted = true;
+}
+
+/* ---- posting ---- */
+
+/* Release the mutex first and wake the event loop afterwards, because it needs the mutex as soon as it is awake. */
 static void unlock(struct node *n, bool wake)
 {
-    bool ring = wake && !n->signalled && !n->loop_done;
+    struct job_queue *q = n->jobs;
+    bool ring = wake && !q->signalled && q->attached;
 
-    n->signalled = n->signalled || ring;
+    q->signalled = q->signalled || ring;
     pthread_mutex_unlock(&n->mutex);
     if (ring) {
-        bell_ring(&n->bell);
+        bell_ring(&q->bell);
     }
 }
 
-/* With the mutex, which it lets go of. */
-static void post(struct node *n, struct job *job, bool wake)
+static void post_and_unlock(struct node *n, struct job *job, bool wake)
 {
+    struct job_queue *q = n->jobs;
+
     job->next = NULL;
-    if (n->halted) {
-        group_leave(&n->group);
+    if (q->halted) {
+        group_leave(&q->group);
         pthread_mutex_unlock(&n->mutex);
         job->run(n, job);
         return;
     }
-    *n->jobs_tail = job;
-    n->jobs_tail = &job->next;
+    *q->tail = job;
+    q->tail = &job->next;
     unlock(n, wake);
 }
 
-void node_post(struct node *n, struct job *job)
+void jobs_post(struct node *n, struct job *job)
 {
     pthread_mutex_lock(&n->mutex);
-    post(n, job, true);
+    post_and_unlock(n, job, true);
 }
 
-void node_post_grouped(struct node *n, struct job *job, size_t bytes)
+void jobs_post_grouped(struct node *n, struct job *job, size_t bytes)
 {
     unsigned queued = turn_queued(&n->db->turn);
 
     pthread_mutex_lock(&n->mutex);
-    post(n, job, group_add(&n->group, bytes, queued, clock_us()));
+    post_and_unlock(n, job, group_add(&n->jobs->group, bytes, queued, clock_us()));
 }
 
-void node_hurry(void *node)
+void jobs_hurry(void *node)
 {
     struct node *n = node;
 
     pthread_mutex_lock(&n->mutex);
-    unlock(n, n->group.held != 0);
+    unlock(n, n->jobs->group.held != 0);
 }
 
-static void on_gather(uv_timer_t *timer)
-{
-    (void)timer; /* node_look_at_group is called before the loop sleeps again */
-}
-
-void node_look_at_group(struct node *n, bool at_once)
-{
-    bool due, watched;
-
-    pthread_mutex_lock(&n->mutex);
-    due = group_look(&n->group, clock_us());
-    watched = n->group.watched;
-    unlock(n, due && !at_once);
-    watched = turn_watch_lobby(&n->db->turn) || watched;
-    if (watched && !uv_is_active((uv_handle_t *)&n->gather)) {
-        uv_timer_start(&n->gather, on_gather, GROUP_LOOK_MS, 0);
-    }
-    if (due && at_once) {
-        node_run_jobs(n);
-    }
-}
-
-bool node_await_writer(struct node *n)
-{
-    bool soon;
-
-    if (!node_is_leader(n) || n->raft.configuration.n != 1) {
-        return false;
-    }
-    pthread_mutex_lock(&n->mutex);
-    soon = group_is_lone(&n->group) && !n->signalled;
-    pthread_mutex_unlock(&n->mutex);
-    return soon && bell_await(&n->bell, AWAIT_US);
-}
-
-void node_wake(struct node *n)
+void jobs_wake(struct node *n)
 {
     pthread_mutex_lock(&n->mutex);
     unlock(n, true);
 }
 
-void node_run_jobs(struct node *n)
+/* ---- running ---- */
+
+void jobs_run_queued(struct node *n)
 {
+    struct job_queue *q = n->jobs;
     struct job *job, *next;
     bool transactions;
 
     pthread_mutex_lock(&n->mutex);
-    transactions = n->group.held != 0;
-    job = n->jobs;
-    n->jobs = NULL;
-    n->jobs_tail = &n->jobs;
-    n->signalled = false;
-    group_leave(&n->group);
+    transactions = q->group.held != 0;
+    job = q->first;
+    q->first = NULL;
+    q->tail = &q->first;
+    q->signalled = false;
+    group_leave(&q->group);
     pthread_mutex_unlock(&n->mutex);
     for (; job != NULL; job = next) {
         next = job->next;
         job->run(n, job);
     }
     if (transactions) {
-        submit_pump(n);
+        n->events->transactions_queued(n);
     }
 }
 
-void node_defer(struct node *n, struct job *job)
+void jobs_defer(struct node *n, struct job *job)
 {
-    job->next = n->deferred;
-    n->deferred = job;
+    job->next = n->jobs->deferred;
+    n->jobs->deferred = job;
 }
 
-void node_run_deferred(struct node *n)
+void jobs_run_deferred(struct node *n)
 {
-    while (n->deferred != NULL) {
-        struct job *job = n->deferred;
+    struct job_queue *q = n->jobs;
 
-        n->deferred = job->next;
+    while (q->deferred != NULL) {
+        struct job *job = q->deferred;
+
+        q->deferred = job->next;
         job->run(n, job);
     }
 }
 
-int node_call_args(struct node *n, void (*run)(struct node *n, struct job *job), const uint64_t arg[CALL_ARGS],
-    uint32_t timeout_ms, struct call_result *r, struct err *e)
+/* ---- group commit ---- */
+
+/* The timer only wakes the event loop, which calls jobs_check_group before it sleeps again. */
+static void on_group_timer(uv_timer_t *timer)
+{
+    (void)timer;
+}
+
+void jobs_check_group(struct node *n, bool at_once)
+{
+    struct job_queue *q = n->jobs;
+    bool due, watched;
+
+    pthread_mutex_lock(&n->mutex);
+    due = group_look(&q->group, clock_us());
+    watched = q->group.watched;
+    unlock(n, due && !at_once);
+    watched = turn_watch_lobby(&n->db->turn) || watched;
+    if (watched && !uv_is_active((uv_handle_t *)&q->group_timer)) {
+        uv_timer_start(&q->group_timer, on_group_timer, GROUP_LOOK_MS, 0);
+    }
+    if (due && at_once) {
+        jobs_run_queued(n);
+    }
+}
+
+bool jobs_await_writer(struct node *n)
+{
+    struct job_queue *q = n->jobs;
+    bool expected;
+
+    if (!node_is_leader(n) || n->raft.configuration.n != 1) {
+        return false;
+    }
+    pthread_mutex_lock(&n->mutex);
+    expected = group_is_lone(&q->group) && !q->signalled;
+    pthread_mutex_unlock(&n->mutex);
+    return expected && bell_await(&q->bell, AWAIT_US);
+}
+
+void jobs_group_written(struct node *n, uint64_t took_us)
+{
+    pthread_mutex_lock(&n->mutex);
+    group_written(&n->jobs->group, took_us);
+    pthread_mutex_unlock(&n->mutex);
+}
+
+void jobs_group_answered(struct node *n, unsigned count, unsigned back_to_back, uint64_t now_us)
+{
+    pthread_mutex_lock(&n->mutex);
+    group_answered(&n->jobs->group, count, back_to_back, now_us);
+    pthread_mutex_unlock(&n->mutex);
+}
+
+/* ---- calls ---- */
+
+int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
+    struct call_result *r, struct err *e)
 {
     struct commit *commit = commit_new(sizeof(struct call));
     struct call *c;
@@ -152,28 +279,41 @@ int node_call_args(struct node *n, void (*run)(struct node *n, struct job *job),
     c->commit = commit;
     memcpy(c->arg, arg, sizeof c->arg);
     c->deadline_ms = clock_ms() + timeout_ms;
-    node_post(n, &c->job);
+    jobs_post(n, &c->job);
     rv = commit_wait(commit, timeout_ms + GRACE_MS, e);
     if (rv == COMMIT_PENDING) {
-        rv = err_set(e, DUST_BUSY, "the member's own thread does not answer (is its disk stuck?)");
+        rv = err_set(e, DUST_BUSY, "this member's event loop thread does not answer. Check whether its disk is stuck");
     } else if (rv == DUST_OK && r != NULL) {
         r->num = c->num;
-        r->gift = commit->gift;
+        r->data = commit->gift;
         commit->gift = NULL;
     }
     commit_unref(commit);
     return rv;
 }
 
-int node_call(struct node *n, void (*run)(struct node *n, struct job *job), uint64_t a0, uint64_t a1,
-    uint32_t timeout_ms, struct call_result *r, struct err *e)
+int jobs_call(
+    struct node *n, job_fn run, uint64_t a0, uint64_t a1, uint32_t timeout_ms, struct call_result *r, struct err *e)
 {
-    return node_call_args(n, run, (uint64_t[CALL_ARGS]){a0, a1}, timeout_ms, r, e);
+    return jobs_call_args(n, run, (uint64_t[CALL_ARGS]){a0, a1}, timeout_ms, r, e);
 }
 
-void call_answer(struct call *c, int code, const char *text, uint64_t num, void *gift)
+void call_answer(struct call *c, int code, const char *text, uint64_t num, void *data)
 {
     c->num = num;
-    c->commit->gift = gift;
+    c->commit->gift = data;
     commit_done(c->commit, code, text);
+}
+
+bool call_refuse_if_offline(struct node *n, struct call *c)
+{
+    if (n->state == NODE_FAILED) {
+        call_answer(c, n->failure.code, n->failure.text, 0, NULL);
+        return true;
+    }
+    if (n->stopping) {
+        call_answer(c, node_is_ending(n) ? DUST_CLOSED : DUST_AGAIN, "this member is shutting down", 0, NULL);
+        return true;
+    }
+    return false;
 }

@@ -1,80 +1,112 @@
-/* call - how SQL threads reach the loop thread: jobs, and calls, which are jobs with an answer.
- *
- * A job is queued under the node's mutex and the loop is woken (bell.h); the loop runs jobs in the order of
- * their coming. Whoever posts to a node whose thread has ended runs the job itself: every job knows a node that has
- * stopped.
- *
- * A call lives beside its commit (the meeting point), in the same block: it is there until both the loop has answered
- * and the asker has looked or given up, whichever comes last. */
-#ifndef DUST_RAFT_CALL_H
-#define DUST_RAFT_CALL_H
+/* jobs - how SQL threads reach the event loop thread. A job is work for that thread; a call is a job with an answer.
+ * The states and invariants are at the top of jobs.c. */
+#ifndef DUST_RAFT_CORE_JOBS_H
+#define DUST_RAFT_CORE_JOBS_H
 
+#include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
+#include "vfs/util/err.h"
 #include "vfs/write/commit.h"
 
 struct node;
+struct job;
+
+typedef void (*job_fn)(struct node *n, struct job *job);
 
 struct job {
     struct job *next;
-    void (*run)(struct node *n, struct job *job);
+    job_fn run;
 };
 
 #define CALL_ARGS 4
 
+/* A call is allocated together with its `struct commit`, where the two threads meet. It lives until the event loop has
+ * answered and the caller has either read the answer or given up. */
 struct call {
     struct job job;
     struct commit *commit;
-    struct call *next; /* where it waits for an answer from elsewhere */
     uint64_t arg[CALL_ARGS];
-    uint64_t num; /* of the answer */
-    uint64_t req;
-    uint64_t deadline_ms;
+    uint64_t deadline_ms; /* by clock_ms(); whoever keeps the call has to answer it by then */
+    uint64_t num;         /* the number in the answer */
+    struct call *next;    /* for forward.c, while the call waits for the leader's reply */
+    uint64_t request;     /* for forward.c: the number of the request sent to the leader */
 };
 
 struct call_result {
     uint64_t num;
-    void *gift; /* from malloc, may be NULL; the asker's to free */
+    void *data; /* from malloc, or NULL; the caller frees it */
 };
 
-/* Queue a job, which stays the caller's until it is run. Any thread. */
-void node_post(struct node *n, struct job *job);
+/* ---- lifecycle ---- */
 
-/* The same for the job of a transaction of so many bytes, which may wait for others (group.h). */
-void node_post_grouped(struct node *n, struct job *job, size_t bytes);
+/* Allocate the state. NULL: out of memory. */
+struct job_queue *jobs_new(void);
 
-/* Those that do are to leave now (replicator.hurry). Any thread. */
-void node_hurry(void *node);
+/* Open and close the descriptor that wakes the event loop. jobs_deinit is safe without jobs_init. */
+int jobs_init(struct node *n, struct err *e);
+void jobs_deinit(struct node *n);
 
-/* Before the loop sleeps: if a group is due, run the jobs, `at_once` or in its next turn; and see to it that none waits for long.
- * Loop thread. */
-void node_look_at_group(struct node *n, bool at_once);
+/* Attach the queue to a new event loop, and detach it. jobs_stop has to follow even if jobs_start fails. */
+int jobs_start(struct node *n, struct err *e);
+void jobs_stop(struct node *n);
 
-/* Before the loop of an only member sleeps: stay awake for a moment if its lone writer is about to come back. With no network on
- * the way, that wake-up is a tenth of a commit. True: jobs have come, and were run. Loop thread. */
-bool node_await_writer(struct node *n);
+/* The event loop thread is ending: from now on, a job is run by the thread that posts it. The caller holds the node's
+ * mutex, and calls jobs_run_queued after releasing it. */
+void jobs_halt_locked(struct node *n);
 
-/* Let the loop look around (watch.c). Any thread. */
-void node_wake(struct node *n);
+/* ---- any thread ---- */
 
-/* Run a job before the loop sleeps again. Loop thread. */
-void node_defer(struct node *n, struct job *job);
+/* Queue a job and wake the event loop. The job's memory has to stay valid until it has run. */
+void jobs_post(struct node *n, struct job *job);
 
-/* The loop's own: run what is queued; run what was put off. Loop thread, or any when the loop has ended. */
-void node_run_jobs(struct node *n);
-void node_run_deferred(struct node *n);
+/* Queue the job of a transaction of this size. It may wait for others, to share a group commit (group.h). */
+void jobs_post_grouped(struct node *n, struct job *job, size_t bytes);
 
-/* Have `run` called on the loop thread with these arguments, and wait for its answer: its code, with *e, and with *r if
- * the code is DUST_OK. Waits timeout_ms, and some seconds for a loop that is busy; DUST_BUSY if it is stuck. r and e
- * may be NULL. SQL threads. */
-int node_call(struct node *n, void (*run)(struct node *n, struct job *job), uint64_t a0, uint64_t a1,
-    uint32_t timeout_ms, struct call_result *r, struct err *e);
+/* Stop waiting for more transactions to join the group. This is replicator.hurry; `node` is the node. */
+void jobs_hurry(void *node);
 
-/* The same, with more arguments. */
-int node_call_args(struct node *n, void (*run)(struct node *n, struct job *job), const uint64_t arg[CALL_ARGS],
-    uint32_t timeout_ms, struct call_result *r, struct err *e);
+/* Make the event loop go through one iteration. */
+void jobs_wake(struct node *n);
 
-/* The answer. `gift` is handed over. The call may be gone when this returns. text may be NULL. Loop thread. */
-void call_answer(struct call *c, int code, const char *text, uint64_t num, void *gift);
+/* ---- SQL threads ---- */
+
+/* Run `run` on the event loop thread, with these arguments in its `struct call`, and wait for the answer. Returns the
+ * answer's code; *r is filled in if that is DUST_OK. Waits for timeout_ms plus a few seconds for a busy event loop, and
+ * then returns DUST_BUSY. r and e may be NULL. */
+int jobs_call(
+    struct node *n, job_fn run, uint64_t a0, uint64_t a1, uint32_t timeout_ms, struct call_result *r, struct err *e);
+
+/* The same with more arguments. */
+int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
+    struct call_result *r, struct err *e);
+
+/* ---- the event loop thread ---- */
+
+/* Answer a call. Takes ownership of `data`; `text` may be NULL. The call may be gone when this returns. */
+void call_answer(struct call *c, int code, const char *text, uint64_t num, void *data);
+
+/* If the member has failed or its instance is closing, answer the call with the reason and return true. */
+bool call_refuse_if_offline(struct node *n, struct call *c);
+
+/* Run a job before the event loop sleeps again. */
+void jobs_defer(struct node *n, struct job *job);
+
+/* Run the posted jobs, or the deferred ones. Any thread once the event loop thread has ended. */
+void jobs_run_queued(struct node *n);
+void jobs_run_deferred(struct node *n);
+
+/* Call before the event loop sleeps. If a group commit is due, run its jobs: now if `at_once`, else in the next loop
+ * iteration. If one is still forming, set a timer to check again. */
+void jobs_check_group(struct node *n, bool at_once);
+
+/* In a single-member cluster with one back-to-back writer, stay awake for a moment in case it submits again. With no
+ * network involved, waking the event loop is a tenth of a commit's time. Returns true if jobs arrived and were run. */
+bool jobs_await_writer(struct node *n);
+
+/* Tell the group commit how long a log write took, and how many writers were answered (see group_answered). */
+void jobs_group_written(struct node *n, uint64_t took_us);
+void jobs_group_answered(struct node *n, unsigned count, unsigned back_to_back, uint64_t now_us);
 
 #endif

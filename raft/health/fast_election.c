@@ -1,55 +1,71 @@
-/* A leader whose process has ended is not waited for.
+/* Followers do not wait a whole election timeout for a leader whose process has ended.
  *
- * A follower campaigns when it has heard nothing for an election timeout (Raft, section 5.2): a leader that is silent may be
- * slow. But when a process ends, its connections do, and where nobody listens no new one is made: that tells more than
- * silence. So a follower that has no connection to its leader, and has heard nothing from it for lost_quiet_ms(), takes
- * its election timeout for over, and campaigns: the voter with the lowest id at once, the others one after the other some
- * tens of milliseconds later, for all find out at the same time, and who campaigns at the same time splits the votes.
+ * In Raft, a follower campaigns after an election timeout of silence (section 5.2), because a silent leader may only be
+ * slow. But when a process ends, its connections close and no new ones can be made, which says more than silence. So a
+ * follower that has no connection to its leader, and has not heard from it for fast_election_quiet_ms(), treats its
+ * election timeout as expired.
  *
- * Nearly the same time: who asks a moment before the others have found out is refused, and may be the only one whose log is long
- * enough to win. So for an election timeout they go on asking, by turns.
+ * All followers notice at about the same time, and simultaneous candidates split the vote. So the voter with the lowest
+ * id campaigns at once, and the others follow in time slots some tens of milliseconds apart. One that asks just before
+ * the others have noticed is refused, and it may be the only one whose log is long enough to win. So they keep asking,
+ * each in its slot, for one election timeout.
  *
- *   hearing ──no connection, and quiet──▶ lost ──when it is its turn──▶ asking ──a majority would vote──▶ candidate (libraft)
- *      ▲──────a connection, or a word──────┘                            └─▲ its next turn
+ *   following ──no connection, and quiet──▶ leader lost ──its slot──▶ pre-vote ──a majority agrees──▶ candidate
+ * (libraft) ▲─────a connection, or a message───────┘                      └──▲ its next slot
  *
- * Nothing rests on when a member campaigns. Who is asked for a vote says yes only if its own election timeout is over, by
- * the same clock (guard_recv.c, leader_lost), and the first question is one that changes nothing (pre-vote): so a member
- * that wrongly believes its leader lost deposes nobody, and follows it again at its next heartbeat.
+ * Safety does not depend on when a member campaigns. A voter agrees only if its own election timeout has expired by the
+ * same rule (leader_lost in libraft/guard_recv.c), and a pre-vote changes nothing. A member that is wrong about its
+ * leader deposes nobody, and follows it again at the next heartbeat.
  *
- * Failure cases, and what holds then:
- *   - A connection breaks, and the leader lives: it is made again within some 20 ms, and what the leader sends comes on
- *     another one, of its own.
- *   - The leader's machine goes without a word, or a network drops what it should carry: connections stay, as far as TCP
- *     knows, and the election timeout decides as before.
- *   - A voter that stood still says that it would vote, then reads the leader's last words, and does not: the candidate
- *     begins another term when that one has had time to find the leader lost again. So it does after a split vote.
- *   - Another process takes the member over (docs/PROCESSES.md): it comes back as a follower, as after any restart. */
-#include "raft/node/node_impl.h"
+ * Failure cases
+ *   - A connection breaks while the leader lives: it is made again within about 20 ms, and the leader's messages come
+ * on a connection of their own.
+ *   - The leader's machine goes silent, or the network drops packets: TCP keeps the connections, and the normal
+ * election timeout decides.
+ *   - A stalled voter grants a pre-vote, then reads the leader's last message and refuses the vote. The candidate
+ * starts another term once that voter has had time to notice again. It does the same after a split vote.
+ *   - Another process takes the leader's member over: it comes back as a follower, as after any restart. */
+#include "raft/health/fast_election.h"
+
+#include <stdlib.h>
+
+#include "raft/core/state.h"
+#include "raft/replication/io.h"
 
 #define QUIET_HEARTBEATS 2u
-#define STAGGER 2u /* parts of a heartbeat between one and the next */
+#define SLOTS_PER_HEARTBEAT 2u
 
-uint64_t lost_quiet_ms(const struct node *n)
+struct fast_election {
+    bool leader_lost;       /* this follower has noticed that its leader's process has ended */
+    unsigned round_ms;      /* from one of its slots to the next */
+    raft_time ask_until_ms; /* when it stops using its slots */
+};
+
+struct fast_election *fast_election_new(void)
 {
-    return QUIET_HEARTBEATS * n->raft.heartbeat_timeout;
+    return calloc(1, sizeof(struct fast_election));
 }
 
-static bool is_lost(const struct node *n)
+uint64_t fast_election_quiet_ms(const struct node *n)
+{
+    return (uint64_t)QUIET_HEARTBEATS * n->raft.heartbeat_timeout;
+}
+
+static bool leader_is_lost(const struct node *n)
 {
     const char *address = NULL;
     raft_id leader = node_leader(n, &address);
     int64_t heard;
 
-    if (n->raft.state != RAFT_FOLLOWER || leader == 0 || leader == n->self.id ||
-        peers_connected(n->peers, address)) {
+    if (n->raft.state != RAFT_FOLLOWER || leader == 0 || leader == n->self.id || peers_connected(n->peers, address)) {
         return false;
     }
     heard = peers_last_heard_ms(n->peers, address);
-    return heard >= 0 && (uint64_t)heard >= lost_quiet_ms(n);
+    return heard >= 0 && (uint64_t)heard >= fast_election_quiet_ms(n);
 }
 
-/* How long the turns of all voters below this id take. */
-static unsigned turns_ms(const struct node *n, raft_id id)
+/* The total length of the slots of the voters with a lower id. */
+static unsigned slots_before_ms(const struct node *n, raft_id id)
 {
     raft_id leader = node_leader(n, NULL);
     unsigned before = 0;
@@ -59,20 +75,20 @@ static unsigned turns_ms(const struct node *n, raft_id id)
 
         before += s->role == RAFT_VOTER && s->id < id && s->id != leader;
     }
-    return before * n->raft.heartbeat_timeout / STAGGER;
+    return before * n->raft.heartbeat_timeout / SLOTS_PER_HEARTBEAT;
 }
 
 static void ask_again(struct node *n)
 {
     struct raft *r = &n->raft;
     raft_time now = r->io->time(r->io);
-    unsigned after_ms = n->lost.round_ms;
+    unsigned after_ms = n->fast_election->round_ms;
 
-    if (r->state != RAFT_CANDIDATE || now >= n->lost.ask_until_ms) {
+    if (r->state != RAFT_CANDIDATE || now >= n->fast_election->ask_until_ms) {
         return;
     }
     if (!r->candidate_state.in_pre_vote) {
-        after_ms += (unsigned)lost_quiet_ms(n) + turns_ms(n, n->self.id);
+        after_ms += (unsigned)fast_election_quiet_ms(n) + slots_before_ms(n, n->self.id);
     }
     if (now - r->election_timer_start >= after_ms) {
         r->candidate_state.randomized_election_timeout = after_ms;
@@ -80,19 +96,20 @@ static void ask_again(struct node *n)
     }
 }
 
-void lost_tick(struct node *n)
+void fast_election_tick(struct node *n)
 {
     struct raft *r = &n->raft;
 
-    if (!is_lost(n)) {
-        n->lost.noticed = false;
+    if (!leader_is_lost(n)) {
+        n->fast_election->leader_lost = false;
         ask_again(n);
         return;
     }
-    if (!n->lost.noticed) {
-        n->lost = (struct lost){
-            .noticed = true, .round_ms = turns_ms(n, UINT64_MAX), .ask_until_ms = r->io->time(r->io) + r->election_timeout};
-        r->follower_state.randomized_election_timeout = r->election_timeout + turns_ms(n, n->self.id);
+    if (!n->fast_election->leader_lost) {
+        *n->fast_election = (struct fast_election){.leader_lost = true,
+            .round_ms = slots_before_ms(n, UINT64_MAX),
+            .ask_until_ms = r->io->time(r->io) + r->election_timeout};
+        r->follower_state.randomized_election_timeout = r->election_timeout + slots_before_ms(n, n->self.id);
         r->election_timer_start = r->io->time(r->io) - r->election_timeout;
     }
     if (r->io->time(r->io) - r->election_timer_start >= r->follower_state.randomized_election_timeout) {

@@ -1,54 +1,70 @@
-/* Files that were moved away: looked for once a second, so that nothing is acknowledged for long that no restart finds.
- * (A checkpoint looks for itself, database_checkpoint: the log is not cut for what went elsewhere.)
+/* Once a second, check that the member's paths still lead to the files that it has open. Otherwise it could keep
+ * acknowledging writes that no restart would find. (A checkpoint checks for itself, in database_checkpoint, so the log
+ * is never compacted for pages that went to a moved file.)
  *
- * Then the member takes no part, as with a disk that fails, and comes back when they are in their places: again.c. */
+ *   idle ──CHECK_TICKS──▶ checking in the thread pool ──in place──▶ idle
+ *                                                     ──moved──▶ the member goes offline, as with a failing disk
+ *
+ * It comes back when the files are in place again (node/restart.c). If the file system hangs, only the check waits. */
+#include "raft/health/moved_files.h"
+
 #include <stdio.h>
+#include <stdlib.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/state.h"
 
-#define LOOK_TICKS 50u
+#define CHECK_TICKS 50u
 
-/* app.db and the folder are known since they were opened (database.c); the folder of the log may have been made just now. */
-void away_begin(struct node *n)
+struct moved_files {
+    bool checking;
+    struct err result; /* written in the thread pool while `checking` */
+    uv_work_t work;
+};
+
+struct moved_files *moved_files_new(void)
+{
+    return calloc(1, sizeof(struct moved_files));
+}
+
+void moved_files_start(struct node *n)
 {
     char name[4096 + 8];
 
-    if (!n->db->raft_place.known) { /* the first instance */
+    if (!n->db->raft_place.known) { /* this is the first instance */
         snprintf(name, sizeof name, "%s/raft", n->db->dir);
         place_note(&n->db->raft_place, name);
     }
 }
 
-/* In the thread pool: a file system may take its time. */
-static void look_run(uv_work_t *work)
+/* In the thread pool. */
+static void check_run(uv_work_t *work)
 {
     struct node *n = work->data;
 
-    n->away.result.code = DUST_OK;
-    database_in_place(n->db, &n->away.result);
-    hostlock_take(&n->db->lock, n->db->dir, NULL); /* lost if the program has read its file, as for a copy of the folder */
+    n->moved_files->result.code = DUST_OK;
+    database_in_place(n->db, &n->moved_files->result);
+    /* The process loses the host lock if the application opens and closes that file, for example to copy it. */
+    hostlock_take(&n->db->lock, n->db->dir, NULL);
 }
 
-static void look_done(uv_work_t *work, int status)
+static void check_done(uv_work_t *work, int status)
 {
     struct node *n = work->data;
+    struct moved_files *m = n->moved_files;
 
-    n->away.looking = false;
-    if (status == 0 && n->away.result.code != DUST_OK && n->running && !n->stopping) {
-        again_later(n, &n->away.result);
+    m->checking = false;
+    if (status == 0 && m->result.code != DUST_OK && n->running && !n->stopping) {
+        n->events->restart_later(n, &m->result);
     }
 }
 
-void away_tick(struct node *n)
+void moved_files_tick(struct node *n)
 {
-    struct away *a = &n->away;
+    struct moved_files *m = n->moved_files;
 
-    if (a->looking || n->stopping || n->ticks % LOOK_TICKS != 0) {
+    if (m->checking || n->stopping || n->ticks % CHECK_TICKS != 0) {
         return;
     }
-    a->looking = true;
-    a->work.data = n;
-    if (uv_queue_work(&n->loop, &a->work, look_run, look_done) != 0) {
-        a->looking = false;
-    }
+    m->work.data = n;
+    m->checking = uv_queue_work(&n->loop, &m->work, check_run, check_done) == 0;
 }

@@ -15,7 +15,14 @@
  * While it repairs, nothing is applied (fsm.paused), so that the version that is fetched is not older than what is
  * here; what was passed over is applied when the instance has been begun anew; also if nobody is left to fetch from.
  * Without another member the page stays as it is: an error for whoever reads it. */
-#include "raft/node/node_impl.h"
+#include "raft/health/repair.h"
+
+#include <stdlib.h>
+
+#include "raft/core/state.h"
+#include "raft/membership/change.h"
+#include "raft/replication/fsm.h"
+#include "raft/transfer/receiver.h"
 
 #define RETRY_MS 500u
 #define AGAIN_MS 60000u /* while it repairs, nothing is put into effect: not all the time, if nothing comes */
@@ -24,6 +31,36 @@
 #define HELD_UP_MAX 10u
 #define SCRUB_TICKS 5u
 #define SCRUB_PAGES 64u
+
+struct repair {
+    uint64_t tried_ms;
+    bool asked;        /* pages were requested; the next attempt sees whether they came */
+    bool refused;      /* they are corrupt on that member too */
+    raft_id from;      /* the member that was asked last */
+    unsigned in_vain;  /* attempts that brought no pages, or that transferred the leadership */
+    unsigned given_up; /* how often the repair was postponed */
+    unsigned held_up;  /* attempts in a row at which a membership change prevented a leadership transfer */
+    uint64_t again_ms; /* no attempt before this time */
+
+    bool scrubbing;
+    uint32_t next_pgno; /* where the scrub continues */
+    uv_work_t work;
+};
+
+struct repair *repair_new(void)
+{
+    return calloc(1, sizeof(struct repair));
+}
+
+void repair_reset(struct node *n)
+{
+    n->repair->asked = false;
+}
+
+void repair_refused(struct node *n)
+{
+    n->repair->refused = true;
+}
 
 /* In the thread pool. No checkpoint runs meanwhile: what is read is what was written. */
 static void scrub_run(uv_work_t *work)
@@ -41,9 +78,9 @@ static void scrub_run(uv_work_t *work)
     }
     store_base(db->store, &base);
     for (unsigned i = 0; i < SCRUB_PAGES && base.n_pages != 0; i++) {
-        uint32_t pgno = n->repair.next_pgno % base.n_pages + 1;
+        uint32_t pgno = n->repair->next_pgno % base.n_pages + 1;
 
-        n->repair.next_pgno = pgno;
+        n->repair->next_pgno = pgno;
         if (!store_has(db->store, pgno, base.seq) && /* else that is read, and the next checkpoint writes it here */
             damage_in(-database_read_base(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size)) != NULL) {
             database_found_damage(db, pgno, "app.db");
@@ -62,12 +99,12 @@ static void scrub_done(uv_work_t *work, int status)
     struct node *n = work->data;
 
     (void)status;
-    n->repair.scrubbing = false;
+    n->repair->scrubbing = false;
 }
 
 static void scrub(struct node *n)
 {
-    struct repair *r = &n->repair;
+    struct repair *r = n->repair;
 
     if (r->scrubbing || n->ticks % SCRUB_TICKS != 0 || n->db->page_size == 0) {
         return;
@@ -83,7 +120,7 @@ static void scrub(struct node *n)
  * voter any more has the page, and the voter whose consent is wanted waits for this very page. */
 static bool stays_leader(const struct node *n)
 {
-    return inside_sole_voter(&n->raft) || n->repair.held_up > HELD_UP_MAX;
+    return inside_sole_voter(&n->raft) || n->repair->held_up > HELD_UP_MAX;
 }
 
 bool repair_may_ask(const struct node *n, raft_id id)
@@ -94,26 +131,26 @@ bool repair_may_ask(const struct node *n, raft_id id)
 /* Does no entry need the page? Or is nobody there who could have it? fsm.c says so then. */
 static bool can_do_without(const struct node *n)
 {
-    return n->fsm.missed_from == 0 || n->raft.configuration.n == 1;
+    return !fsm_missed_entry(n) || n->raft.configuration.n == 1;
 }
 
 /* Nobody who is up has got what is missing here: leave it for a while. What was passed over is applied. */
 static void give_up_for_now(struct node *n)
 {
-    struct repair *r = &n->repair;
+    struct repair *r = n->repair;
 
     r->in_vain = 0;
     r->again_ms = node_now(n) + (AGAIN_MS << r->given_up);
     r->given_up += r->given_up < GIVEN_UP_MAX;
-    if (n->fsm.paused) {
-        again_now(n);
+    if (fsm_paused(n)) {
+        n->events->restart_now(n);
     }
 }
 
 void repair_tick(struct node *n)
 {
-    struct repair *r = &n->repair;
-    struct asker nobody = {0};
+    struct repair *r = n->repair;
+    struct requester nobody = {0};
     const char *address;
     raft_id id;
 
@@ -125,11 +162,11 @@ void repair_tick(struct node *n)
         return;
     }
     if (node_now(n) - r->tried_ms < RETRY_MS || (node_now(n) < r->again_ms && can_do_without(n)) ||
-        transfer_page(n) != 0 || transfer_folding(n)) {
+        receiver_next_page(n) != 0 || receiver_writing(n)) {
         return;
     }
     r->tried_ms = node_now(n);
-    r->held_up = n->change.busy && n->raft.configuration_uncommitted_index != 0 ? r->held_up + 1 : 0;
+    r->held_up = change_busy(n) && n->raft.configuration_uncommitted_index != 0 ? r->held_up + 1 : 0;
     /* (A leader that has been silent, or has no majority, has them still. The only voter has others waiting.) */
     r->in_vain += r->asked && (r->refused || node_is_leader(n));
     r->asked = r->refused = false;
@@ -139,14 +176,14 @@ void repair_tick(struct node *n)
     }
     if (node_is_leader(n) && !stays_leader(n)) {
         change_lead(n, &nobody, CHANGE_TRANSFER, 0);
-        r->in_vain += n->change.busy && n->change.what == CHANGE_TRANSFER;
+        r->in_vain += change_running(n, CHANGE_TRANSFER);
         return;
     }
     id = node_is_leader(n) ? change_next_up(n, r->from, RAFT_STANDBY, &address) : node_leader(n, &address);
-    if (id != 0 && (node_is_leader(n) || n->grant.leader_ready)) {
+    if (id != 0 && (node_is_leader(n) || n->leader_ready)) {
         r->from = id;
-        r->asked = transfer_repair(n, id, address);
-    } else if (node_is_leader(n) && n->fsm.paused && can_do_without(n)) {
-        again_now(n); /* it was to repair, and is alone now: what was passed over is applied */
+        r->asked = receiver_repair(n, id, address);
+    } else if (node_is_leader(n) && fsm_paused(n) && can_do_without(n)) {
+        n->events->restart_now(n); /* it was to repair, and is alone now: what was passed over is applied */
     }
 }

@@ -10,11 +10,11 @@
  *     the same, other nonce   two folders that are copies of one another: the one heard first stays
  *     a lower number          an older copy, though a newer one was here
  *
- * The last two are not listened to, and are told so (NOTE_COPY), upon which they stop.
+ * The last two are not listened to, and are told so (RPC_CLONE_DETECTED), upon which they stop.
  *
  * A follower is heard by nobody but the leader. So the leader's beacon says which start it has heard of each member
  * (roster.h): all remember it too, and who knows of a newer one tells the member itself. A beacon may be late, and the
- * start that it names over since: so NOTE_COPY says which start is known, and whoever is that one goes on.
+ * start that it names over since: so RPC_CLONE_DETECTED says which start is known, and whoever is that one goes on.
  *
  * A copy made at rest before the last start, and put back, takes the number of that one: the nonce tells. A copy made
  * during the last start, and put back with none in between, has the right number; but the leader knows how far that member's log

@@ -1,26 +1,61 @@
-/* The write turn between members, as the leader grants it: see grant.c. */
+/* The write lease, as the leader grants it. lease_member.c says what the lease is for and describes the messages.
+ *
+ *   recovering ──every reachable member has reported, or RECOVERY_MS have passed──▶ free
+ *   free ──to the member that asked first, or to the leader itself if nobody asks──▶ granted ──it says so──▶ taken
+ *   granted ──not taken up for an election timeout, and another member wants it──▶ revoked
+ *   taken ──the time slice is over, and another member wants it──▶ revoked
+ *   revoked ──the holder releases it──▶ released ──everything that the holder staged is proposed──▶ free
+ *
+ * Invariant: a grant's number is never reused, not even in another term.
+ *
+ * Failure cases
+ *   - The holder is silent for an election timeout: the lease is free again.
+ *   - A large transaction is still arriving after the release. The next member waits as long as chunks come, so that
+ * its transaction does not take that one's place. The leader gives up after an election timeout without a chunk, or
+ * after ten if the holder is alive and says that it has something in flight.
+ *   - The leader changes. The new one grants nothing until it knows what is in flight, and then starts with the member
+ *     that has something, so that writers see a pause and not an error. If several have, it picks the one that held the
+ *     lease last, whose transactions are based on the others'.
+ *   - The leader's own event loop stalls: that time does not count as anybody's silence. */
+#include "raft/lease/lease_leader.h"
+
+#include <stdlib.h>
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/group.h"
+#include "raft/core/rpc.h"
+#include "raft/lease/lease_leader_impl.h"
+#include "raft/lease/lease_member.h"
+#include "raft/membership/change.h"
+#include "raft/replication/submit.h"
 #include "vfs/util/clock.h"
 
-#define STAGED_PATIENCE 10u /* election timeouts */
-#define BEHIND_FACTOR 4u    /* likewise */
-#define IDLE_MS 10u         /* without a transaction from the holder */
+#define HEARTBEAT_MS 100u
+#define RECOVERY_MS 1000u      /* how long a new leader waits for the members' reports */
+#define RECOVERY_MIN_MS 150u   /* the same, for a member that libraft has not heard from either */
+#define IN_FLIGHT_TIMEOUTS 10u /* election timeouts to wait for a released holder that has something in flight */
+#define PENALTY_TIMEOUTS 4u    /* election timeouts for which a member that could not take up a grant comes last */
+#define IDLE_MS 10u            /* without a transaction, after which the holder counts as idle */
+#define STALL_MS ((uint64_t)4 * TICK_MS)
+
+struct lease_leader *lease_leader_new(void)
+{
+    return calloc(1, sizeof(struct lease_leader));
+}
 
 static uint64_t echo_of(const struct node *n, raft_id id)
 {
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->grant.wish[i].id == id) {
-            return n->grant.wish[i].echo_ms;
+        if (n->lease_leader->applicants[i].id == id) {
+            return n->lease_leader->applicants[i].echo_ms;
         }
     }
     return 0;
 }
 
-/* How long ago, at most, a majority of the voters was in this leader's term: by its own clock, which they echo. When their
- * messages arrived tells nothing: they may have waited in a socket. */
-uint64_t allot_majority_age_ms(const struct node *n)
+/* Measured on the leader's own clock, which the members echo. The time at which their messages arrived proves nothing:
+ * they may have waited in a socket. */
+uint64_t lease_leader_majority_age_ms(const struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     uint64_t now = clock_boot_ms(), when[MAX_MEMBERS]; /* latest first; 0: not known */
@@ -40,50 +75,53 @@ uint64_t allot_majority_age_ms(const struct node *n)
     return voters != 0 && when[voters / 2] <= now ? now - when[voters / 2] : now;
 }
 
-static struct wish *wish_of(struct node *n, raft_id id)
+/* The member's record, new if it has none yet. NULL: the table is full. */
+static struct applicant *applicant_of(struct node *n, raft_id id)
 {
-    struct wish *unused = NULL;
+    struct applicant *unused = NULL;
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        struct wish *w = &n->grant.wish[i];
+        struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (w->id == id) {
-            return w;
+        if (a->id == id) {
+            return a;
         }
-        if (unused == NULL && !node_knows(n, w->id)) {
-            unused = w;
+        if (unused == NULL && !node_knows(n, a->id)) {
+            unused = a;
         }
     }
     if (unused != NULL) {
-        *unused = (struct wish){.id = id};
+        *unused = (struct applicant){.id = id};
     }
     return unused;
 }
 
 static void send_state(struct node *n, raft_id id, const char *address, const uint8_t *roster, size_t roster_len)
 {
-    struct grant *g = &n->grant;
-    const struct wish *w = wish_of(n, id);
-    struct note s = {.kind = NOTE_TURN_STATE, .term = n->raft.current_term};
-    struct head_info agreed;
+    const struct applicant *a = applicant_of(n, id);
+    struct lease_state state = {
+        .term = n->raft.current_term,
+        .holder = n->lease_holder,
+        .grant = n->lease_leader->grant,
+        .leader_ready = submit_ready(n),
+        .revoked = n->lease_leader->revoked,
+        .last_proposed = *submit_last_proposed(n),
+        .commit_index = n->raft.commit_index,
+        .member_clock_ms = a != NULL ? a->clock_ms : 0,
+        .roster = roster,
+        .roster_len = (uint32_t)roster_len,
+    };
+    struct head_info head;
 
-    s.num[0] = g->holder;
-    s.num[1] = g->last_number;
-    s.num[2] = (n->submit.ready ? TURN_READY : 0) | (g->recalling ? TURN_RECALLED : 0);
-    s.num[3] = n->raft.commit_index;
-    s.num[4] = w != NULL ? w->clock_ms : 0;
-    s.id[0] = n->submit.tail;
-    store_agreed(n->db->store, &agreed);
-    s.num[5] = agreed.index;
-    s.num[6] = clock_boot_ms();
-    s.num[7] = allot_majority_age_ms(n);
-    s.id[1] = agreed.id;
-    s.data = roster;
-    s.data_len = (uint32_t)roster_len;
+    store_agreed(n->db->store, &head);
+    state.applied_index = head.index;
+    state.applied_version = head.id;
+    state.leader_clock_ms = clock_boot_ms();
+    state.majority_age_ms = lease_leader_majority_age_ms(n);
     if (id == n->self.id) {
-        grant_state_received(n, &s);
+        lease_member_update(n, &state);
     } else {
-        send_note(n, address, id, &s);
+        rpc_send(n, address, id, lease_state_encode(&state));
     }
 }
 
@@ -118,12 +156,13 @@ static size_t write_roster(struct node *n, uint8_t *out)
     return (size_t)count * ROSTER_LINE_SIZE;
 }
 
-static void send_state_to_all(struct node *n)
+static void send_heartbeat(struct node *n)
 {
     uint8_t roster[ROSTER_MAX * ROSTER_LINE_SIZE];
     size_t len = write_roster(n, roster);
 
-    n->grant.sent_ms = node_now(n);
+    n->lease_leader->heartbeat_ms = node_now(n);
+    n->heartbeat_due = false;
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *s = &n->raft.configuration.servers[i];
 
@@ -135,51 +174,51 @@ static void send_state_to_all(struct node *n)
 
 static void grant_to(struct node *n, raft_id id)
 {
-    struct grant *g = &n->grant;
-    struct wish *w = wish_of(n, id);
+    struct lease_leader *l = n->lease_leader;
+    struct applicant *a = applicant_of(n, id);
 
-    g->holder = id;
-    g->last_number++;
-    g->granted_ms = node_now(n);
-    g->recalling = g->taken = g->released = false;
-    if (w != NULL) {
-        w->held = 0;
-        w->wants = false; /* it has to ask again, behind those who wait now */
-        w->active = 0;
-        w->heard_ms = g->granted_ms;
+    n->lease_holder = id;
+    l->grant++;
+    l->granted_ms = node_now(n);
+    l->revoked = l->taken = l->released = false;
+    if (a != NULL) {
+        a->held = 0;
+        a->wants = false; /* its next request goes to the end of the queue */
+        a->in_flight = 0;
+        a->heard_ms = l->granted_ms;
     }
     send_state_to(n, id);
 }
 
-/* Whoever has not said yet what it has in flight may not have been asked: the first message to it may be lost. */
-static void ask_again(struct node *n)
+/* During recovery: ask the members that have not reported yet, in case the first message was lost. */
+static void ask_for_reports(struct node *n)
 {
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *s = &n->raft.configuration.servers[i];
-        const struct wish *w = wish_of(n, s->id);
+        const struct applicant *a = applicant_of(n, s->id);
 
-        if (s->id != n->self.id && s->role != RAFT_SPARE && w != NULL && !w->reported) {
+        if (s->id != n->self.id && s->role != RAFT_SPARE && a != NULL && !a->reported) {
             send_state(n, s->id, s->address, NULL, 0);
         }
     }
 }
 
-/* Has every member that can be reached said what it has in flight? */
-static bool gathered(struct node *n)
+/* Has every reachable member reported what it has in flight? */
+static bool recovered(struct node *n)
 {
-    uint64_t now = node_now(n), since = n->grant.gather_until_ms - GATHER_MS;
+    uint64_t now = node_now(n), since = n->lease_leader->recovery_until_ms - RECOVERY_MS;
 
-    if (now >= n->grant.gather_until_ms) {
+    if (now >= n->lease_leader->recovery_until_ms) {
         return true;
     }
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *s = &n->raft.configuration.servers[i];
-        struct wish *w = wish_of(n, s->id);
+        struct applicant *a = applicant_of(n, s->id);
 
-        if (s->id == n->self.id || s->role == RAFT_SPARE || (w != NULL && w->reported)) {
+        if (s->id == n->self.id || s->role == RAFT_SPARE || (a != NULL && a->reported)) {
             continue;
         }
-        if (now - since < 150 || n->raft.leader_state.progress[i].recent_recv) {
+        if (now - since < RECOVERY_MIN_MS || n->raft.leader_state.progress[i].recent_recv) {
             return false;
         }
     }
@@ -187,47 +226,47 @@ static bool gathered(struct node *n)
 }
 
 /* Only a member that can still be heard is worth a grant. */
-static bool alive(const struct node *n, const struct wish *w)
+static bool alive(const struct node *n, const struct applicant *a)
 {
-    return w->id != 0 && (w->id == n->self.id || node_now(n) - w->heard_ms <= n->raft.election_timeout);
+    return a->id != 0 && (a->id == n->self.id || node_now(n) - a->heard_ms <= n->raft.election_timeout);
 }
 
-/* Does a come before b? */
-static bool is_before(const struct wish *a, const struct wish *b, uint64_t now)
+/* Is a ahead of b in the queue? */
+static bool is_before(const struct applicant *a, const struct applicant *b, uint64_t now)
 {
-    bool a_behind = now < a->behind_ms, b_behind = now < b->behind_ms;
+    bool a_penalized = now < a->penalty_ms, b_penalized = now < b->penalty_ms;
 
-    return a_behind != b_behind ? b_behind : a->since < b->since;
+    return a_penalized != b_penalized ? b_penalized : a->position < b->position;
 }
 
-/* Of those that have something in flight, who had the turn last. NULL: nobody has. */
-static const struct wish *last_active(const struct node *n)
+/* Of the members with transactions in flight, the one that held the lease last. NULL: there are none. */
+static const struct applicant *last_with_transactions(const struct node *n)
 {
-    const struct wish *last = NULL;
+    const struct applicant *last = NULL;
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct wish *w = &n->grant.wish[i];
+        const struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (alive(n, w) && w->active != 0 && (last == NULL || w->last_held > last->last_held)) {
-            last = w;
+        if (alive(n, a) && a->in_flight != 0 && (last == NULL || a->last_held > last->last_held)) {
+            last = a;
         }
     }
     return last;
 }
 
-/* For a new leader whoever has something in flight; else whoever asked first; else ourselves. */
+/* After recovery, a member with transactions in flight. Otherwise the first in the queue, or else the leader itself. */
 static raft_id next_holder(struct node *n)
 {
-    const struct wish *first = n->grant.gather_until_ms != 0 ? last_active(n) : NULL;
+    const struct applicant *first = n->lease_leader->recovery_until_ms != 0 ? last_with_transactions(n) : NULL;
 
     if (first != NULL) {
         return first->id;
     }
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct wish *w = &n->grant.wish[i];
+        const struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (alive(n, w) && w->wants && (first == NULL || is_before(w, first, node_now(n)))) {
-            first = w;
+        if (alive(n, a) && a->wants && (first == NULL || is_before(a, first, node_now(n)))) {
+            first = a;
         }
     }
     return first != NULL ? first->id : n->self.id;
@@ -235,207 +274,217 @@ static raft_id next_holder(struct node *n)
 
 static bool somebody_else_wants(struct node *n)
 {
-    const struct wish *holder = wish_of(n, n->grant.holder);
+    const struct applicant *holder = applicant_of(n, n->lease_holder);
     bool idle = holder == NULL || !holder->wants;
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct wish *w = &n->grant.wish[i];
+        const struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (alive(n, w) && w->id != n->grant.holder && w->wants && (idle || node_now(n) >= w->behind_ms)) {
+        if (alive(n, a) && a->id != n->lease_holder && a->wants && (idle || node_now(n) >= a->penalty_ms)) {
             return true;
         }
     }
     return false;
 }
 
-/* To hand the turn over empties the pipeline, for two commits' time. A few writers are better served by a short wait, crowds by
- * fewer changes; but nobody by a holder that has nothing to write. */
+/* Moving the lease empties the pipeline for about two commits. A few writers are better off with a short wait, and many
+ * with fewer moves. An idle holder never gets the longer slice. */
 static uint64_t slice_ms(const struct node *n)
 {
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct wish *w = &n->grant.wish[i];
+        const struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (alive(n, w) && w->id != n->grant.holder && w->wants && !w->crowded) {
+        if (alive(n, a) && a->id != n->lease_holder && a->wants && !a->many_writers) {
             return SLICE_MS;
         }
     }
-    return node_now(n) - n->submit.taken_ms < IDLE_MS ? SLICE_CROWDED_MS : SLICE_MS;
+    return node_now(n) - submit_last_taken_ms(n) < IDLE_MS ? SLICE_CONTENDED_MS : SLICE_MS;
 }
 
-/* Has the holder had the turn for long enough? That counts from when it holds it. Before, it waits for what the one
- * before it has written last, which may take longer than a slice; that is agreed on here first. */
+/* The slice begins when the holder takes up the lease. Until then it waits for its predecessor's last transaction,
+ * which can take longer than a slice; that wait is timed only once the transaction is committed on the leader. */
 static bool slice_is_over(struct node *n)
 {
-    struct grant *g = &n->grant;
-    struct head_info agreed;
+    struct lease_leader *l = n->lease_leader;
+    struct head_info head;
 
-    if (!g->taken) {
-        store_agreed(n->db->store, &agreed);
-        if (!vid_equal(&agreed.id, &n->submit.tail)) {
-            g->granted_ms = node_now(n);
+    if (!l->taken) {
+        store_agreed(n->db->store, &head);
+        if (!vid_equal(&head.id, submit_last_proposed(n))) {
+            l->granted_ms = node_now(n);
         }
     }
-    return node_now(n) - g->granted_ms >= (g->taken ? slice_ms(n) : n->raft.election_timeout);
+    return node_now(n) - l->granted_ms >= (l->taken ? slice_ms(n) : n->raft.election_timeout);
 }
 
 static bool holder_is_gone(struct node *n)
 {
-    const struct wish *w = wish_of(n, n->grant.holder);
+    const struct applicant *a = applicant_of(n, n->lease_holder);
 
-    return w == NULL || !alive(n, w);
+    return a == NULL || !alive(n, a);
 }
 
-/* The holder has given the turn back, and what it has staged is not proposed yet: when did something of it last come? */
-static uint64_t last_moved(const struct node *n)
+/* After a release: when the last of the transactions that the holder had staged made progress. */
+static uint64_t last_progress_ms(const struct node *n)
 {
-    return n->submit.taken_ms > n->grant.recalled_ms ? n->submit.taken_ms : n->grant.recalled_ms;
+    return submit_last_taken_ms(n) > n->lease_leader->revoked_ms ? submit_last_taken_ms(n)
+                                                                 : n->lease_leader->revoked_ms;
 }
 
-/* How long to wait for more of it. Not to say that it is coming is to say that it is lost; and who has not taken the
- * turn has something in flight that nobody waits for: it has been proposed, but cannot take effect there, perhaps for
- * long. */
-static uint64_t patience(struct node *n)
+/* How long to wait for more progress. If the holder reports nothing in flight, the rest is lost. If it never took up
+ * the lease, what it has in flight is proposed already, and it may be unable to apply that for a long time. */
+static uint64_t progress_limit_ms(struct node *n)
 {
-    const struct wish *w = wish_of(n, n->grant.holder);
+    const struct applicant *a = applicant_of(n, n->lease_holder);
 
-    return n->raft.election_timeout *
-           (w != NULL && alive(n, w) && w->active != 0 && n->grant.taken ? STAGED_PATIENCE : 1);
+    return (uint64_t)n->raft.election_timeout *
+           (a != NULL && alive(n, a) && a->in_flight != 0 && n->lease_leader->taken ? IN_FLIGHT_TIMEOUTS : 1);
 }
 
-void allot_decide(struct node *n)
+void lease_leader_poll(struct node *n)
 {
-    struct grant *g = &n->grant;
+    struct lease_leader *l = n->lease_leader;
     uint64_t now = node_now(n);
 
-    if (!node_is_leader(n) || !n->submit.ready) {
+    if (!node_is_leader(n) || !submit_ready(n)) {
         return;
     }
-    if (g->gather_until_ms != 0 && !gathered(n)) {
+    if (l->recovery_until_ms != 0 && !recovered(n)) {
         return;
     }
-    if (g->holder != 0) {
-        if (g->released && (vid_equal(&g->release_tail, &n->submit.tail) || now - last_moved(n) > patience(n))) {
-            g->holder = 0;
-        } else if (holder_is_gone(n)) {
-            g->holder = 0;
+    if (n->lease_holder != 0) {
+        bool drained = l->released && (vid_equal(&l->released_head, submit_last_proposed(n)) ||
+                                          now - last_progress_ms(n) > progress_limit_ms(n));
+
+        if (drained || holder_is_gone(n)) {
+            n->lease_holder = 0;
         }
     }
-    if (g->holder == 0) {
+    if (n->lease_holder == 0) {
         raft_id next = next_holder(n);
 
-        g->gather_until_ms = 0;
+        l->recovery_until_ms = 0;
         grant_to(n, next);
-    } else if (!g->recalling && slice_is_over(n) && somebody_else_wants(n)) {
-        g->recalling = true;
-        g->recalled_ms = now;
-        send_state_to(n, g->holder);
-        if (next_holder(n) != n->self.id) { /* it needs the entries now that it was to hear of later (send.c) */
+    } else if (!l->revoked && slice_is_over(n) && somebody_else_wants(n)) {
+        l->revoked = true;
+        l->revoked_ms = now;
+        send_state_to(n, n->lease_holder);
+        /* Any message flushes the entries that are held back for the next holder, which needs them now. */
+        if (next_holder(n) != n->self.id) {
             send_state_to(n, next_holder(n));
         }
     }
 }
 
-void allot_wish_received(struct node *n, raft_id from, const struct note *note)
+void lease_leader_update(struct node *n, raft_id from, const struct lease_request *request)
 {
-    struct grant *g = &n->grant;
-    struct wish *w = wish_of(n, from);
+    struct lease_leader *l = n->lease_leader;
+    struct applicant *a = applicant_of(n, from);
 
-    if (w == NULL) {
+    if (a == NULL) {
         return;
     }
-    w->reported = true;
-    w->heard_ms = node_now(n);
-    w->clock_ms = note->num[4];
-    w->echo_ms = note->num[5];
-    w->active = (unsigned)note->num[2];
-    w->held = note->num[1];
-    w->last_held = note->num[6];
-    if (from == g->holder && w->held == g->last_number && !g->taken) {
-        g->taken = true;
-        g->granted_ms = node_now(n);
+    a->reported = true;
+    a->heard_ms = node_now(n);
+    a->clock_ms = request->member_clock_ms;
+    a->echo_ms = request->leader_clock_ms;
+    a->in_flight = (unsigned)request->in_flight;
+    a->held = request->held_grant;
+    a->last_held = request->last_held_grant;
+    if (from == n->lease_holder && a->held == l->grant && !l->taken) {
+        l->taken = true;
+        l->granted_ms = node_now(n);
     }
-    if (note->num[0] != 0 && !w->wants) {
-        w->since = ++g->order;
+    if (request->waiting_writers != 0 && !a->wants) {
+        a->position = ++l->last_position;
     }
-    w->wants = note->num[0] != 0;
-    w->crowded = note->num[0] + note->num[2] >= GROUP_FULL_MIN;
-    if (note->num[3] != 0 && note->num[3] == g->last_number && from == g->holder) {
-        if (!g->released) { /* (who could not even take it says so with each TURN_STATE: nothing moves for that) */
-            g->recalled_ms = node_now(n);
+    a->wants = request->waiting_writers != 0;
+    a->many_writers = request->waiting_writers + request->in_flight >= GROUP_FULL_MIN;
+    if (request->released_grant != 0 && request->released_grant == l->grant && from == n->lease_holder) {
+        /* A member that never took up the lease repeats its release with every request. That is not progress. */
+        if (!l->released) {
+            l->revoked_ms = node_now(n);
         }
-        g->released = true;
-        g->release_tail = note->id[0];
-        if (!g->taken) {
-            w->behind_ms = node_now(n) + BEHIND_FACTOR * n->raft.election_timeout;
+        l->released = true;
+        l->released_head = request->head;
+        if (!l->taken) {
+            a->penalty_ms = node_now(n) + (uint64_t)PENALTY_TIMEOUTS * n->raft.election_timeout;
         }
-        if (!g->taken && w->active == 0) {
-            g->holder = 0; /* nothing was written in it, and nothing of before is on its way */
+        if (!l->taken && a->in_flight == 0) {
+            n->lease_holder = 0; /* nothing was written under this grant, and nothing older is in flight */
         }
     }
 }
 
-void allot_wish(struct node *n, raft_id from, const struct note *note)
+void lease_leader_received(struct node *n, raft_id from, const struct note *note)
 {
-    if (node_is_leader(n) && note->term == n->raft.current_term) {
-        allot_wish_received(n, from, note);
-        allot_decide(n);
+    struct lease_request request = lease_request_decode(note);
+
+    if (node_is_leader(n) && request.term == n->raft.current_term) {
+        lease_leader_update(n, from, &request);
+        lease_leader_poll(n);
     }
 }
 
-void allot_ready(struct node *n)
+void lease_leader_ready(struct node *n)
 {
-    struct grant *g = &n->grant;
+    struct lease_leader *l = n->lease_leader;
 
-    g->holder = 0;
-    g->recalling = g->released = false;
-    g->gather_until_ms = node_now(n) + GATHER_MS;
-    memset(g->wish, 0, sizeof g->wish);
-    if (g->last_number < ((uint64_t)n->raft.current_term << 32)) {
-        g->last_number = (uint64_t)n->raft.current_term << 32; /* never a number of an earlier term's */
+    n->lease_holder = 0;
+    l->revoked = l->released = false;
+    l->recovery_until_ms = node_now(n) + RECOVERY_MS;
+    memset(l->applicants, 0, sizeof l->applicants);
+    if (l->grant < ((uint64_t)n->raft.current_term << 32)) {
+        l->grant = (uint64_t)n->raft.current_term << 32;
     }
-    send_state_to_all(n);
-    grant_say(n, 0);
-    allot_decide(n);
+    send_heartbeat(n);
+    lease_member_report(n);
+    lease_leader_poll(n);
 }
 
-raft_id allot_awaited(struct node *n)
+void lease_leader_reset(struct node *n)
 {
-    struct grant *g = &n->grant;
-    struct wish *w;
+    n->lease_holder = 0;
+}
 
-    if (g->holder == 0 || g->holder == n->self.id) {
+raft_id lease_leader_awaited(struct node *n)
+{
+    struct lease_leader *l = n->lease_leader;
+    struct applicant *a;
+
+    if (n->lease_holder == 0 || n->lease_holder == n->self.id) {
         return 0;
     }
-    w = wish_of(n, g->holder);
-    return w != NULL && w->held != g->last_number ? g->holder : 0;
+    a = applicant_of(n, n->lease_holder);
+    return a != NULL && a->held != l->grant ? n->lease_holder : 0;
 }
 
-/* While this loop stood still it could hear nobody: that is no sign of anybody's absence. */
+/* While this event loop was stalled it could not hear anybody, so that time does not count as their silence. */
 static void forgive_silence(struct node *n)
 {
-    struct grant *g = &n->grant;
-    uint64_t now = node_now(n), late = g->ticked_ms != 0 ? now - g->ticked_ms : 0;
+    struct lease_leader *l = n->lease_leader;
+    uint64_t now = node_now(n), late = l->ticked_ms != 0 ? now - l->ticked_ms : 0;
 
-    g->ticked_ms = now;
-    for (unsigned i = 0; late > 4 * TICK_MS && i < MAX_MEMBERS; i++) {
-        g->wish[i].heard_ms = g->wish[i].heard_ms + late < now ? g->wish[i].heard_ms + late : now;
+    l->ticked_ms = now;
+    for (unsigned i = 0; late > STALL_MS && i < MAX_MEMBERS; i++) {
+        l->applicants[i].heard_ms = l->applicants[i].heard_ms + late < now ? l->applicants[i].heard_ms + late : now;
     }
 }
 
-void allot_tick(struct node *n)
+void lease_leader_tick(struct node *n)
 {
-    struct grant *g = &n->grant;
+    struct lease_leader *l = n->lease_leader;
 
     forgive_silence(n);
     if (node_is_leader(n)) {
-        if (n->submit.ready) {
-            grant_say(n, 0); /* keep our own wish up to date */
+        if (submit_ready(n)) {
+            lease_member_report(n); /* keep the leader's own record up to date */
         }
-        if (node_now(n) - g->sent_ms >= BEACON_MS) {
-            send_state_to_all(n);
-        } else if (n->submit.ready && g->gather_until_ms != 0) {
-            ask_again(n);
+        if (n->heartbeat_due || node_now(n) - l->heartbeat_ms >= HEARTBEAT_MS) {
+            send_heartbeat(n);
+        } else if (submit_ready(n) && l->recovery_until_ms != 0) {
+            ask_for_reports(n);
         }
-        allot_decide(n);
+        lease_leader_poll(n);
     }
 }

@@ -1,251 +1,263 @@
-/* The write turn between members: granted by the leader to one member at a time, in slices.
+/* The write lease: the leader grants the right to write to one member at a time, in time slices.
  *
- * It is for liveness only: it keeps members from building on the same parent at the same time. Nothing breaks when it
- * is lost, late or granted twice: what does not fit the log is void (DESIGN.md, section 2, rules 3 and 4).
+ * The lease only avoids wasted work, by keeping two members from basing transactions on the same parent. Safety does
+ * not depend on it, or on any clock: if it is lost, late or granted twice, the parent check rejects the transactions
+ * that do not fit (docs/architecture.md, "The parent check").
  *
- * Two messages, each complete in itself, so that losing or repeating one does no harm:
+ * There are two messages (net/messages.h). Each carries the sender's whole state, so losing or repeating one is
+ * harmless. RPC_LEASE_STATE     leader to member, when something changes for that member, and as the status heartbeat
+ *   RPC_LEASE_REQUEST   member to leader, when something changes, and in answer to each RPC_LEASE_STATE
  *
- *   TURN_STATE  leader to member, when something changes for it and every BEACON_MS:
- *               term; num0 holder; num1 number of its grant; num2 bit 0: the leader takes transactions, bit 1: the
- *               turn is recalled; num3 commit index; num4 the member's own clock, as its last TURN_WISH told it; num5
- *               and id1 index and version of the leader's last entry that took effect; num6 its clock; num7 so long ago
- *               it knew a majority in its term; id0 the leader's tail; data, every BEACON_MS: the roster
- *   TURN_WISH   member to leader, when something changes and in answer to each TURN_STATE:
- *               term; num0 writers that wait for the turn; num1 number of the grant it holds (0 none); num2 transactions in flight
- *               or being made; num3 number of a grant given back; num4 its clock; num5 the leader's clock, as the last
- *               TURN_STATE of this term told it; num6 number of the last grant it has held, in any term; id0 its own head
+ * A member's states (the leader's are at the top of lease_leader.c):
  *
- * Leader:   free ──first who asked──▶ granted ──it holds it──▶ taken
- *           granted ──it could hold it for an election timeout, and does not; somebody else wants it──▶ recalled
- *           taken ──its slice is over, and somebody else wants it──▶ recalled ──given back──▶ free
- *           granted, taken, recalled ──not heard from for an election timeout──▶ free
- * Member:   none ──TURN_STATE names it──▶ offered ──head is the leader's tail──▶ held (gate open)
- *           held ──recalled: gate shut──▶ the local holder has passed it on ──▶ none
+ *   none ──the leader names this member──▶ offered ──the head is the start version──▶ held: writers get the write lock
+ *   offered, held ──revoked──▶ no new writers ──the last writer has released the write lock──▶ released: none
+ *   any ──the leader names another member, or the leader changes──▶ none
  *
- * What was given back counts only when the leader has proposed all that its member had staged (its tail is the
- * member's head). A large transaction may be on its way for long: as long as parts of it come, or its member says that
- * it has something in flight, the next one waits, lest that one's transaction take its place. What comes no more for an
- * election timeout (for ten, if its member is alive and says that it has it) is given up.
+ * Invariant: a connection gets the write lock only while the lease is held and not revoked.
  *
- * A new leader first gathers: it grants nothing until every member it can reach has said what it has in flight, and
- * then begins with the member that has something, so that a change of leader is a pause and not an error. If several
- * have, it is the one that had the turn last: what that one writes stands on what the others have in flight.
- *
- * With nobody asking, the leader's own member holds the turn. */
-#include "raft/node/node_impl.h"
+ * Failure cases
+ *   - A message is lost: the next status heartbeat, and the answer to it, repeat its content.
+ *   - The start version does not arrive, because this member is behind: the leader revokes the lease, and the member
+ *     releases it without having held it. */
+#include "raft/lease/lease_member.h"
+
+#include <stdlib.h>
+
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/lease/lease_leader.h"
+#include "raft/membership/change.h"
+#include "raft/membership/clone_check.h"
+#include "raft/replication/read_index.h"
+#include "raft/replication/submit.h"
 #include "vfs/util/clock.h"
 
-void grant_poke(struct node *n)
+/* Each grant of the lease has a number, never 0. */
+struct lease_member {
+    raft_term term;           /* of the leader that the other fields refer to */
+    uint64_t leader_clock_ms; /* from its last lease state; 0: none in this term */
+    uint64_t held;            /* the grant that this member holds; 0: none */
+    uint64_t last_held;       /* the last grant that it held, in any term */
+    uint64_t offered;         /* a grant that waits for its start version; 0: none */
+    struct vid start_version;
+    bool revoked;
+    bool requested; /* the last lease request said that writers are waiting */
+    struct roster roster;
+};
+
+struct lease_member *lease_member_new(void)
 {
-    node_wake(n); /* grant_look runs before the loop sleeps again */
+    return calloc(1, sizeof(struct lease_member));
 }
 
-void grant_say(struct node *n, uint64_t given_back)
+bool lease_member_holds(const struct node *n)
 {
-    struct grant *g = &n->grant;
-    struct note w = {.kind = NOTE_TURN_WISH, .term = n->raft.current_term};
+    return n->lease_member->held != 0;
+}
+
+const struct roster *lease_member_roster(const struct node *n)
+{
+    return &n->lease_member->roster;
+}
+
+/* `released`: the grant to release with this request, or 0. */
+static void send_request(struct node *n, uint64_t released)
+{
+    struct lease_member *m = n->lease_member;
+    struct lease_request request;
     struct head_info head;
     const char *address;
     raft_id leader = node_leader(n, &address);
     unsigned waiting;
-    bool held;
+    bool locked;
 
     if (leader == 0) {
         return;
     }
-    turn_state(&n->db->turn, &waiting, &held);
+    turn_state(&n->db->turn, &waiting, &locked);
     store_head(n->db->store, &head);
-    w.num[0] = waiting;
-    w.num[1] = g->number;
-    w.num[2] = atomic_load(&n->submit.count) + held;
-    w.num[3] = given_back;
-    w.num[4] = clock_boot_ms();
-    w.num[5] = g->leader_clock_ms;
-    w.num[6] = g->last_held;
-    w.id[0] = head.id;
-    g->told_want = waiting != 0;
+    request = (struct lease_request){
+        .term = n->raft.current_term,
+        .waiting_writers = waiting,
+        .in_flight = submit_count(n) + locked,
+        .held_grant = m->held,
+        .released_grant = released,
+        .last_held_grant = m->last_held,
+        .head = head.id,
+        .member_clock_ms = clock_boot_ms(),
+        .leader_clock_ms = m->leader_clock_ms,
+    };
+    m->requested = waiting != 0;
     if (leader == n->self.id) {
-        allot_wish_received(n, leader, &w);
+        lease_leader_update(n, leader, &request);
     } else {
-        send_note(n, address, leader, &w);
+        rpc_send(n, address, leader, lease_request_encode(&request));
     }
 }
 
-static void try_open(struct node *n)
+void lease_member_report(struct node *n)
 {
-    struct grant *g = &n->grant;
-    struct head_info agreed, head;
+    send_request(n, 0);
+}
 
-    if (g->offered == 0 || g->recalled) {
+static void try_take(struct node *n)
+{
+    struct lease_member *m = n->lease_member;
+    struct head_info head, speculative_head;
+
+    if (m->offered == 0 || m->revoked) {
         return;
     }
-    store_agreed(n->db->store, &agreed);
-    store_head(n->db->store, &head);
-    if (vid_equal(&agreed.id, &g->base) || vid_equal(&head.id, &g->base)) {
-        g->number = g->last_held = g->offered;
-        g->offered = 0;
+    store_agreed(n->db->store, &head);
+    store_head(n->db->store, &speculative_head);
+    if (vid_equal(&head.id, &m->start_version) || vid_equal(&speculative_head.id, &m->start_version)) {
+        m->held = m->last_held = m->offered;
+        m->offered = 0;
         turn_open(&n->db->turn);
-        grant_say(n, 0);
+        send_request(n, 0);
     }
 }
 
-static void try_give_back(struct node *n)
+static void try_release(struct node *n)
 {
-    struct grant *g = &n->grant;
-    uint64_t number = g->number != 0 ? g->number : g->offered;
+    struct lease_member *m = n->lease_member;
+    uint64_t grant = m->held != 0 ? m->held : m->offered;
     unsigned waiting;
-    bool held;
+    bool locked;
 
-    if (!g->recalled || number == 0) {
+    if (!m->revoked || grant == 0) {
         return;
     }
-    turn_state(&n->db->turn, &waiting, &held);
-    if (!held) {
-        g->number = g->offered = 0;
-        g->recalled = false;
-        grant_say(n, number);
+    turn_state(&n->db->turn, &waiting, &locked);
+    if (!locked) {
+        m->held = m->offered = 0;
+        m->revoked = false;
+        send_request(n, grant);
     }
 }
 
 static void lose(struct node *n)
 {
+    struct lease_member *m = n->lease_member;
+
     turn_shut(&n->db->turn);
-    n->grant.number = n->grant.offered = 0;
-    n->grant.recalled = false;
+    m->held = m->offered = 0;
+    m->revoked = false;
 }
 
-/* Is all up to this entry in the database? While something is wrong libraft goes on, and entries are passed over. */
-static bool has_applied(const struct node *n, raft_index index)
+/* The part of a lease state that is about the health of the members. False: this member is an old backup, and has
+ * failed. */
+static bool check_members(struct node *n, const struct lease_state *state)
 {
-    return n->raft.last_applied >= index && n->state != NODE_FAILED && !n->fsm.paused && !n->fsm.stuck;
-}
-
-/* The leader says that `commit` is committed, at some moment after our clock showed `echo`; and that it was the leader
- * still, as far as it knows for certain, `age` before that. What others may have agreed on since without it, it cannot
- * know. Once that is applied here, this member is as fresh as it was then. When the message arrived tells nothing. */
-static void heard(struct node *n, raft_index commit, uint64_t echo, uint64_t age)
-{
-    struct grant *g = &n->grant;
-    uint64_t then = echo > age ? echo - age : 0;
-
-    if (g->told_ms == 0 && then != 0 && echo <= clock_boot_ms()) {
-        g->told_ms = then;
-        g->told_commit = commit;
-    }
-    grant_applied(n);
-}
-
-void grant_applied(struct node *n)
-{
-    struct grant *g = &n->grant;
-
-    if (g->told_ms == 0 || !has_applied(n, g->told_commit)) {
-        return;
-    }
-    if (g->told_ms > atomic_load(&g->fresh_ms)) {
-        atomic_store(&g->fresh_ms, g->told_ms);
-    }
-    if (g->told_ms >= n->started_ms && !atomic_load(&n->db->caught_up)) {
-        database_caught_up(n->db);
-        store_wake(n->db->store, false);
-    }
-    g->told_ms = 0;
-}
-
-void grant_state_received(struct node *n, const struct note *note)
-{
-    struct grant *g = &n->grant;
-    bool ready = (note->num[2] & TURN_READY) != 0, was_ready = g->leader_ready;
-    uint64_t number = note->num[1];
+    struct roster *roster = &n->lease_member->roster;
     const struct roster_line *self;
 
-    g->leader_ready = ready;
-    g->leader_clock_ms = note->num[6];
-    if (ready) { /* else it does not know yet what was committed before its term */
-        heard(n, note->num[3], note->num[4], note->num[7]);
-    }
-    if (roster_decode(&g->roster, note->data, note->data_len, node_now(n))) {
+    if (roster_decode(roster, state->roster, state->roster_len, node_now(n))) {
         if (!node_is_leader(n)) {
-            roll_roster(n, &g->roster);
-            change_roster(n, &g->roster);
+            clone_check_roster(n, roster);
+            change_roster(n, roster);
         }
-        for (unsigned i = 0; i < g->roster.n; i++) {
-            const struct roster_line *l = &g->roster.line[i];
+        for (unsigned i = 0; i < roster->n; i++) {
+            const struct roster_line *l = &roster->line[i];
 
-            starts_has(&n->starts, l->id, l->boot, l->match_index < note->num[3] ? l->match_index : note->num[3]);
+            starts_has(&n->starts, l->id, l->boot,
+                l->match_index < state->commit_index ? l->match_index : state->commit_index);
         }
     }
-    change_diverged(n, note->num[5], &note->id[1]);
-    self = roster_find(&g->roster, n->self.id);
-    if (note->data_len != 0 && self != NULL && !node_is_leader(n) && self->had > n->loaded_index) {
+    change_diverged(n, state->applied_index, &state->applied_version);
+    self = roster_find(roster, n->self.id);
+    if (state->roster_len != 0 && self != NULL && !node_is_leader(n) && self->had > n->loaded_index) {
         change_forgotten(n, self->had);
+        return false;
+    }
+    return true;
+}
+
+/* The leader names this member as the holder. */
+static void accept_grant(struct node *n, const struct lease_state *state)
+{
+    struct lease_member *m = n->lease_member;
+
+    if (state->grant != m->held) {
+        if (state->grant != m->offered) {
+            lose(n);
+        }
+        m->offered = state->grant;
+        m->start_version = state->last_proposed;
+    }
+    if (state->revoked) {
+        m->revoked = true;
+        turn_shut(&n->db->turn);
+    }
+}
+
+void lease_member_update(struct node *n, const struct lease_state *state)
+{
+    struct lease_member *m = n->lease_member;
+    bool was_ready = n->leader_ready;
+
+    n->leader_ready = state->leader_ready;
+    m->leader_clock_ms = state->leader_clock_ms;
+    if (state->leader_ready) { /* until then it does not know what was committed before its term */
+        read_index_leader_heard(n, state->commit_index, state->member_clock_ms, state->majority_age_ms);
+    }
+    if (!check_members(n, state)) {
         return;
     }
-    if (note->num[0] == n->self.id) {
-        if (number != g->number) {
-            if (number != g->offered) {
-                lose(n);
-            }
-            g->recalled = g->recalled && number == g->offered;
-            g->offered = number;
-            g->base = note->id[0];
-        }
-        if ((note->num[2] & TURN_RECALLED) != 0) {
-            g->recalled = true;
-            turn_shut(&n->db->turn);
-        }
-    } else if (g->number != 0 || g->offered != 0) {
+    if (state->holder == n->self.id) {
+        accept_grant(n, state);
+    } else if (m->held != 0 || m->offered != 0) {
         lose(n);
     }
-    if (ready && !was_ready) {
+    if (state->leader_ready && !was_ready) {
         submit_again(n);
     }
-    try_open(n);
-    try_give_back(n);
+    try_take(n);
+    try_release(n);
 }
 
-void grant_state(struct node *n, const struct wire_head *from, const struct note *note)
+void lease_member_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
-    if (!n->running || from->from != node_leader(n, NULL) || note->term != n->raft.current_term) {
+    struct lease_state state = lease_state_decode(note);
+
+    if (!n->running || from->from != node_leader(n, NULL) || state.term != n->raft.current_term) {
         return;
     }
-    grant_state_received(n, note);
-    grant_say(n, 0);
+    lease_member_update(n, &state);
+    send_request(n, 0);
 }
 
-void grant_leader_changed(struct node *n)
+void lease_member_leader_changed(struct node *n)
 {
-    struct grant *g = &n->grant;
+    struct lease_member *m = n->lease_member;
 
-    if (g->term != n->raft.current_term || !node_is_leader(n)) {
+    if (m->term != n->raft.current_term || !node_is_leader(n)) {
         lose(n);
-        g->leader_ready = false;
-        g->leader_clock_ms = 0;
-        g->holder = 0;
-        g->term = n->raft.current_term;
+        n->leader_ready = false;
+        m->leader_clock_ms = 0;
+        m->term = n->raft.current_term;
+        lease_leader_reset(n);
     }
 }
 
-/* Before the loop sleeps: has something changed for the turn? */
-void grant_look(struct node *n)
+void lease_member_poll(struct node *n)
 {
-    struct grant *g = &n->grant;
+    struct lease_member *m = n->lease_member;
     unsigned waiting;
-    bool held;
+    bool locked;
 
-    try_open(n);
-    try_give_back(n);
-    if (g->number == 0 || node_is_leader(n)) {
-        turn_state(&n->db->turn, &waiting, &held);
-        if (waiting != 0 && !g->told_want && g->leader_ready) {
-            grant_say(n, 0);
+    try_take(n);
+    try_release(n);
+    if (m->held == 0 || node_is_leader(n)) {
+        turn_state(&n->db->turn, &waiting, &locked);
+        if (waiting != 0 && !m->requested && n->leader_ready) {
+            send_request(n, 0);
         }
     }
-    allot_decide(n);
 }
 
-void grant_tick(struct node *n)
+void lease_member_tick(struct node *n)
 {
-    turn_expire(&n->db->turn, n->grant.recalled);
-    allot_tick(n);
+    turn_expire(&n->db->turn, n->lease_member->revoked);
 }

@@ -1,6 +1,6 @@
 /* Changes of the cluster, as the leader makes them: remove, promote, demote, transfer of leadership; and adding a
  * member (join.c). One at a time, as libraft has it: a second is told DUST_AGAIN, and asked again by whoever wants it
- * until its time is up (ask.c).
+ * until its time is up (forward.c).
  *
  *   idle ──change_begin──▶ busy ──libraft calls back──▶ change_over: the asker is answered, idle
  *                            └──the member stops, or its log is begun again──▶ change_fail: idle
@@ -11,9 +11,16 @@
  * A new list of voters counts from the moment it is in the leader's log. If no majority of it is up, nobody can agree on it,
  * nor go back: those that have it need the votes of who is down, and do not vote for those that lack it. So such a change is
  * not begun. */
-#include <stdio.h>
+#include "raft/membership/change.h"
 
-#include "raft/node/node_impl.h"
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/membership/clone_check.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/submit.h"
 #include "raft/util/codes.h"
 #include "vfs/util/clock.h"
 
@@ -22,18 +29,53 @@
 #define LOOK_TICKS 50u
 #define NEARLY_ALL 256 /* entries that a member may lack that could lead: writers wait until it has them */
 
+struct change {
+    bool busy;
+    int what; /* enum node_change, or CHANGE_JOIN */
+    raft_id subject;
+    struct requester asker;
+    change_over_fn over;
+    struct raft_change req;
+    struct raft_transfer transfer;
+};
+
+struct change *change_new(void)
+{
+    return calloc(1, sizeof(struct change));
+}
+
+bool change_busy(const struct node *n)
+{
+    return n->change->busy;
+}
+
+bool change_running(const struct node *n, int what)
+{
+    return n->change->busy && n->change->what == what;
+}
+
+raft_id change_subject(const struct node *n)
+{
+    return n->change->subject;
+}
+
+struct raft_change *change_raft_request(struct node *n)
+{
+    return &n->change->req;
+}
+
 void change_over(struct node *n, int code, const char *text)
 {
-    struct change *c = &n->change;
+    struct change *c = n->change;
 
     if (!c->busy) {
         return; /* answered already: this member is stopping */
     }
     c->busy = false;
-    if (c->what == CHANGE_JOIN) {
-        join_over(n, code, text);
+    if (c->over != NULL) {
+        c->over(n, &c->asker, code, text);
     } else {
-        ask_answer(n, &c->asker, NOTE_CHANGE_REPLY, NULL, code, text);
+        requester_answer(n, &c->asker, RPC_CHANGE_REPLY, code, text);
     }
 }
 
@@ -41,8 +83,7 @@ void change_not_begun(struct node *n, int status, const struct raft_server *befo
 {
     if (n->raft.configuration.servers != before) {
         raft_configuration_init(&n->raft.configuration);
-        n->fsm.stuck = true;
-        err_set(&n->fsm.stuck_on, DUST_NOMEM, "out of memory: a change of the cluster could not be put into the log");
+        fsm_set_out_of_memory(n, "out of memory: a change of the cluster could not be put into the log");
     }
     change_over(n, code_of_raft(status), raft_errmsg(&n->raft));
 }
@@ -64,9 +105,9 @@ static void on_transfer(struct raft_transfer *req)
     if (n->stopping) {
         return;
     }
-    if (n->change.what == CHANGE_REMOVE) {
+    if (n->change->what == CHANGE_REMOVE) {
         change_over(n, DUST_AGAIN, "leadership is being handed over first"); /* whether it was or not */
-    } else if (node_leader(n, NULL) == n->change.subject || (n->change.subject == 0 && !node_is_leader(n))) {
+    } else if (node_leader(n, NULL) == n->change->subject || (n->change->subject == 0 && !node_is_leader(n))) {
         change_over(n, DUST_OK, NULL);
     } else {
         change_over(n, DUST_BUSY, "the member did not take over within the election timeout; it may be down or behind");
@@ -84,7 +125,7 @@ static bool is_catching_up(const struct node *n, raft_id id)
 {
     const struct raft_server *s = inside_server(&n->raft, id);
 
-    return n->change.busy && n->change.what == CHANGE_PROMOTE && n->change.subject == id && s != NULL &&
+    return n->change->busy && n->change->what == CHANGE_PROMOTE && n->change->subject == id && s != NULL &&
            s->role != RAFT_VOTER;
 }
 
@@ -94,21 +135,21 @@ static void give_up_promotion(struct node *n)
     raft_set_max_catch_up_round_duration(&n->raft, 0);
 }
 
-/* Who was removed while it did not hear of it is told when it speaks (recv.c). A voter that hears no leader asks for votes;
+/* Who was removed while it did not hear of it is told when it speaks (dispatch.c). A voter that hears no leader asks for votes;
  * who has none to give would wait for ever. So it asks who leads, of which nobody but a leader takes notice. */
 static void ask_whether_removed(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     const struct raft_server *self = inside_server(&n->raft, n->self.id);
     raft_index last = inside_last_index(&n->raft);
-    struct note note = {.kind = NOTE_INDEX, .num = {last, inside_term(&n->raft, last)}};
+    struct read_index_request request = {.last_index = last, .last_term = inside_term(&n->raft, last)};
 
     if ((self != NULL && self->role == RAFT_VOTER) || node_is_led(n)) {
         return;
     }
     for (unsigned i = 0; i < conf->n; i++) {
         if (&conf->servers[i] != self) {
-            send_note(n, conf->servers[i].address, conf->servers[i].id, &note);
+            rpc_send(n, conf->servers[i].address, conf->servers[i].id, read_index_request_encode(&request));
         }
     }
 }
@@ -116,7 +157,7 @@ static void ask_whether_removed(struct node *n)
 /* Who hands over before it ends does not wait longer than it said; who promotes asks again. */
 void change_tick(struct node *n)
 {
-    struct change *c = &n->change;
+    struct change *c = n->change;
     bool late = c->busy && c->asker.call != NULL && clock_ms() >= c->asker.call->deadline_ms;
 
     if (n->running && !n->stopping && n->ticks % LOOK_TICKS == 0) {
@@ -126,9 +167,9 @@ void change_tick(struct node *n)
         give_up_promotion(n);
     }
     if (late && c->what == CHANGE_TRANSFER && c->subject == 0) {
-        ask_answer(n, &c->asker, NOTE_CHANGE_REPLY, NULL, DUST_BUSY, "no other member has taken over yet");
+        requester_answer(n, &c->asker, RPC_CHANGE_REPLY, DUST_BUSY, "no other member has taken over yet");
     } else if (late && c->what != CHANGE_JOIN && c->what != CHANGE_CLOSE) {
-        ask_answer(n, &c->asker, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN,
+        requester_answer(n, &c->asker, RPC_CHANGE_REPLY, DUST_AGAIN,
             c->what == CHANGE_PROMOTE ? "the member is still catching up" : "the change is under way");
     }
 }
@@ -194,12 +235,12 @@ static bool keeps_majority(const struct node *n, raft_id id, bool voter)
     return up > count / 2;
 }
 
-bool change_begin(struct node *n, struct asker *a, int what, raft_id subject)
+bool change_begin(struct node *n, struct requester *a, int what, raft_id subject, change_over_fn over)
 {
-    struct change *c = &n->change;
+    struct change *c = n->change;
 
-    if (c->busy || n->raft.configuration_uncommitted_index != 0 || !n->submit.ready) {
-        ask_answer(n, a, what == CHANGE_JOIN ? NOTE_JOIN_REPLY : NOTE_CHANGE_REPLY, NULL, DUST_AGAIN,
+    if (c->busy || n->raft.configuration_uncommitted_index != 0 || !submit_ready(n)) {
+        requester_answer(n, a, what == CHANGE_JOIN ? RPC_JOIN_REPLY : RPC_CHANGE_REPLY, DUST_AGAIN,
             "another change of the cluster is under way");
         return false;
     }
@@ -207,6 +248,7 @@ bool change_begin(struct node *n, struct asker *a, int what, raft_id subject)
     c->what = what;
     c->subject = subject;
     c->asker = *a;
+    c->over = over;
     c->req.data = n;
     c->transfer.data = n;
     raft_set_max_catch_up_round_duration(&n->raft, CATCH_UP_MS);
@@ -252,7 +294,7 @@ static void note_demoted(struct node *n, raft_id id, bool demoted)
     } else {
         m->demoted[i] = m->demoted[--m->n_demoted];
     }
-    n->grant.sent_ms = 0; /* as the leader: let all know soon */
+    node_request_heartbeat(n);
     if (member_save(n->db->dir, m, &e) != DUST_OK) {
         report_err(&n->db->report, &e);
     }
@@ -272,9 +314,9 @@ void change_roster(struct node *n, const struct roster *r)
 
 /* ---- as the leader ---- */
 
-void change_lead(struct node *n, struct asker *a, int what, raft_id id)
+void change_lead(struct node *n, struct requester *a, int what, raft_id id)
 {
-    struct change *c = &n->change;
+    struct change *c = n->change;
     const struct raft_server *s = inside_server(&n->raft, id), *before = n->raft.configuration.servers;
     const char *address;
     raft_id next = change_next_up(n, n->self.id, RAFT_VOTER, &address);
@@ -283,10 +325,10 @@ void change_lead(struct node *n, struct asker *a, int what, raft_id id)
 
     if (what == CHANGE_TRANSFER && id == 0) { /* to anybody */
         if (voters(n) < 2) {
-            ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_OK, NULL);
+            requester_answer(n, a, RPC_CHANGE_REPLY, DUST_OK, NULL);
         } else if (next == 0) {
-            ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_BUSY, "no other voter is up");
-        } else if (change_begin(n, a, what, 0)) {
+            requester_answer(n, a, RPC_CHANGE_REPLY, DUST_BUSY, "no other voter is up");
+        } else if (change_begin(n, a, what, 0, NULL)) {
             rv = raft_transfer(&n->raft, &c->transfer, next, on_transfer);
             if (rv != 0) {
                 change_over(n, code_of_raft(rv), raft_errmsg(&n->raft));
@@ -296,19 +338,19 @@ void change_lead(struct node *n, struct asker *a, int what, raft_id id)
     }
     if (what == CHANGE_CLOSE) {
         if (n->raft.configuration.n > 1) {
-            ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_EXISTS, "another member has joined meanwhile");
-        } else if (change_begin(n, a, what, id)) {
-            ask_answer(n, &c->asker, NOTE_CHANGE_REPLY, NULL, DUST_OK, NULL); /* and is busy until it ends */
+            requester_answer(n, a, RPC_CHANGE_REPLY, DUST_EXISTS, "another member has joined meanwhile");
+        } else if (change_begin(n, a, what, id, NULL)) {
+            requester_answer(n, &c->asker, RPC_CHANGE_REPLY, DUST_OK, NULL); /* and is busy until it ends */
         }
         return;
     }
-    if (s == NULL && (n->raft.configuration_uncommitted_index != 0 || !n->submit.ready)) {
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN, "another change of the cluster is under way"); /* its removal? */
+    if (s == NULL && (n->raft.configuration_uncommitted_index != 0 || !submit_ready(n))) {
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "another change of the cluster is under way"); /* its removal? */
         return;
     }
     if (s == NULL) {
         snprintf(text, sizeof text, "there is no member %llu in this cluster", (unsigned long long)id);
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_NOTFOUND, text);
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_NOTFOUND, text);
         return;
     }
     if (what == CHANGE_PROMOTE || what == CHANGE_DEMOTE) {
@@ -316,37 +358,37 @@ void change_lead(struct node *n, struct asker *a, int what, raft_id id)
     }
     if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && is_catching_up(n, id)) {
         give_up_promotion(n);
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN, "the member was just to become a voter");
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the member was just to become a voter");
         return;
     }
     if ((what == CHANGE_PROMOTE && s->role == RAFT_VOTER) || (what == CHANGE_DEMOTE && s->role == RAFT_STANDBY) ||
         (what == CHANGE_TRANSFER && id == n->self.id)) {
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_OK, NULL);
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_OK, NULL);
         return;
     }
     if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && s->role == RAFT_VOTER && voters(n) == 1) {
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_REFUSED,
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED,
             "this is the only voter of the cluster: without it nothing can be agreed on");
         return;
     }
     if (what == CHANGE_TRANSFER && s->role != RAFT_VOTER) {
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_REFUSED, "only a voter can lead: promote the member first");
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED, "only a voter can lead: promote the member first");
         return;
     }
     if (what == CHANGE_PROMOTE && is_silent(n, s)) {
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_BUSY, "the member is down: it can be made a voter when it is up");
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_BUSY, "the member is down: it can be made a voter when it is up");
         return;
     }
     if (what != CHANGE_TRANSFER && !keeps_majority(n, id, what == CHANGE_PROMOTE)) {
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN,
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN,
             "no majority of the voters would be up then: first start those that are down, or remove them");
         return;
     }
     if (what != CHANGE_TRANSFER && id == n->self.id && next == 0) {
-        ask_answer(n, a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN, "no other voter is up that could lead");
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "no other voter is up that could lead");
         return;
     }
-    if (!change_begin(n, a, what, id)) {
+    if (!change_begin(n, a, what, id, NULL)) {
         return;
     }
     switch (what) {
@@ -377,32 +419,33 @@ void change_lead(struct node *n, struct asker *a, int what, raft_id id)
 
 void change_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
-    struct asker a = asker_of(from, note);
+    struct requester a = requester_of(from, note);
+    struct change_request request = change_request_decode(note);
 
-    if (node_is_leader(n) && note->num[0] == CHANGE_PROMOTE && note->num[2] != 0 && change_was_demoted(n, note->num[1])) {
-        ask_answer(n, &a, NOTE_CHANGE_REPLY, NULL, DUST_REFUSED, "it was demoted on purpose");
+    if (node_is_leader(n) && request.what == CHANGE_PROMOTE && request.by_join && change_was_demoted(n, request.member_id)) {
+        requester_answer(n, &a, RPC_CHANGE_REPLY, DUST_REFUSED, "it was demoted on purpose");
     } else if (node_is_leader(n)) {
-        change_lead(n, &a, (int)note->num[0], note->num[1]);
+        change_lead(n, &a, (int)request.what, request.member_id);
     } else {
-        ask_answer(n, &a, NOTE_CHANGE_REPLY, NULL, DUST_AGAIN, "not the leader any more");
+        requester_answer(n, &a, RPC_CHANGE_REPLY, DUST_AGAIN, "not the leader any more");
     }
 }
 
 /* Say which entry we have that the leader may have, too. False: all that may be agreed on is in effect here. */
-static bool ask_what_is_agreed(struct node *n, const struct wire_head *leader, const struct note *note)
+static bool ask_what_is_agreed(struct node *n, const struct wire_head *leader, const struct removal_notice *notice)
 {
-    raft_index rest = fsm_rest(n), has = rest < note->num[0] ? rest : note->num[0];
-    struct note ask = {.kind = NOTE_INDEX};
+    raft_index rest = fsm_rest(n), has = rest < notice->index ? rest : notice->index;
+    struct read_index_request ask = {0};
 
-    while (has > n->raft.last_applied && note->num[2] != 0 && inside_term(&n->raft, has) > note->num[2]) {
+    while (has > n->raft.last_applied && notice->term != 0 && inside_term(&n->raft, has) > notice->term) {
         has--;
     }
     if (has <= n->raft.last_applied) {
         return false;
     }
-    ask.num[0] = has;
-    ask.num[1] = inside_term(&n->raft, has);
-    send_note(n, leader->address, leader->from, &ask);
+    ask.last_index = has;
+    ask.last_term = inside_term(&n->raft, has);
+    rpc_send(n, leader->address, leader->from, read_index_request_encode(&ask));
     return true;
 }
 
@@ -411,37 +454,38 @@ static bool ask_what_is_agreed(struct node *n, const struct wire_head *leader, c
  * does not reach back to them any more, what was known here counts, if that is all. */
 void change_removed(struct node *n, const struct wire_head *from, const struct note *note)
 {
-    bool more = note->num[1] == REMOVED_AGREED && note->num[0] > n->promise.agreed;
-    raft_index agreed = more ? note->num[0] : n->promise.agreed;
+    struct removal_notice notice = removal_notice_decode(note);
+    bool more = notice.verdict == REMOVED_COMMITTED && notice.index > n->promise.agreed;
+    raft_index agreed = more ? notice.index : n->promise.agreed;
     struct err e;
 
     if (n->raft.last_stored < inside_last_index(&n->raft)) {
         return; /* what it is to keep is not on its disk yet. It is told again when it says that it is */
     }
     if ((from->from != node_leader(n, NULL) && node_is_led(n)) ||
-        (note->num[1] == REMOVED_ASK && ask_what_is_agreed(n, from, note))) {
+        (notice.verdict == REMOVED_ASK && ask_what_is_agreed(n, from, &notice))) {
         return;
     }
-    if (note->num[1] == REMOVED_UNKNOWN && fsm_rest(n) > agreed) {
+    if (notice.verdict == REMOVED_UNKNOWN && fsm_rest(n) > agreed) {
         err_set(&e, DUST_REFUSED,
             "this member was removed from its cluster while it was down, and so long ago that nobody can tell any more "
             "which of its last entries were agreed on. Close it: dust_recover(src, dest, 'force') makes an ordinary "
             "database of all that is here; or delete it and %s, and join again",
             n->db->dir);
-        node_fail(n, &e);
+        n->events->fail(n, &e);
         return;
     }
     fsm_apply_rest(n, agreed);
-    if (n->fsm.stuck || n->state == NODE_FAILED) {
+    if (fsm_stuck(n) != NULL || n->state == NODE_FAILED) {
         return; /* begun anew, it is told anew; or it has said what is wrong */
     }
-    if (n->fsm.paused) {
+    if (fsm_paused(n)) {
         err_set(&e, DUST_CORRUPT,
             "this member was removed from its cluster, and a page is damaged here that its last entries need: nobody gives "
             "it another one. Close it: dust_recover(src, dest, 'force') makes an ordinary database of what is here; or "
             "delete it and %s, and join again",
             n->db->dir);
-        node_fail(n, &e);
+        n->events->fail(n, &e);
         return;
     }
     err_set(&e, DUST_REFUSED,
@@ -450,12 +494,12 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
         n->db->dir);
     database_caught_up(n->db); /* there is nothing more to come */
     atomic_store(&n->removed, true);
-    node_fail(n, &e);
+    n->events->fail(n, &e);
 }
 
 void change_diverged(struct node *n, raft_index index, const struct vid *theirs)
 {
-    const struct vid *ours = heads_at(&n->fsm.heads, index);
+    const struct vid *ours = heads_at(fsm_history(n), index);
     char a[VID_HEX_SIZE], b[VID_HEX_SIZE];
     struct err e;
 
@@ -468,7 +512,7 @@ void change_diverged(struct node *n, raft_index index, const struct vid *theirs)
         "and join anew",
         (unsigned long long)index, vid_hex(ours, a), vid_hex(theirs, b), (unsigned long long)n->self.id, n->db->dir);
     database_strayed(n->db);
-    node_fail(n, &e);
+    n->events->fail(n, &e);
 }
 
 void change_forgotten(struct node *n, raft_index had)
@@ -480,12 +524,12 @@ void change_forgotten(struct node *n, raft_index had)
         "folder was put back from an older copy. Remove member %llu at another one, delete %s and the database here, and join anew",
         (unsigned long long)had, (unsigned long long)n->loaded_index, (unsigned long long)n->self.id,
         n->db->dir);
-    roll_refused(n, &e);
+    clone_check_refuse_self(n, &e);
 }
 
 void change_fail(struct node *n, int code, const char *text)
 {
-    struct change *c = &n->change;
+    struct change *c = n->change;
 
     if (c->busy && c->asker.call != NULL) {
         call_answer(c->asker.call, code, text, 0, NULL);

@@ -1,7 +1,10 @@
-/* The roll: is whoever speaks the member that it says it is, or a copy of it? (starts.h) All on the loop thread. */
-#include "raft/node/node_impl.h"
+#include "raft/membership/clone_check.h"
 
-static void remember(struct node *n)
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/net/messages.h"
+
+static void save_incarnations(struct node *n)
 {
     struct err e;
 
@@ -11,8 +14,8 @@ static void remember(struct node *n)
     }
 }
 
-/* Ids grow, and with no line left the lowest one would go: that of a member that has always been there. So one goes
- * that is no member any more; there is one, for there are more lines than other members. */
+/* When the table is full, starts_judge drops the lowest id, which belongs to the oldest member. So drop a former member
+ * first. There always is one, because the table is larger than the number of other members. */
 static void make_room(struct node *n)
 {
     struct starts *s = &n->starts;
@@ -24,20 +27,20 @@ static void make_room(struct node *n)
     }
 }
 
-static enum starts_verdict judge(struct node *n, uint64_t id, uint64_t boot, uint64_t *known)
+static enum starts_verdict judge(struct node *n, uint64_t id, uint64_t incarnation, uint64_t *known)
 {
     make_room(n);
-    return starts_judge(&n->starts, id, boot, known);
+    return starts_judge(&n->starts, id, incarnation, known);
 }
 
-static void tell_copy(struct node *n, raft_id id, const char *address, uint64_t known)
+static void tell_clone(struct node *n, raft_id id, const char *address, uint64_t known)
 {
-    struct note copy = {.kind = NOTE_COPY, .num = {known}};
+    struct clone_notice notice = {.known_incarnation = known};
 
-    send_note(n, address, id, &copy);
+    rpc_send(n, address, id, clone_notice_encode(&notice));
 }
 
-bool roll_call(struct node *n, const struct wire_head *h)
+bool clone_check_sender(struct node *n, const struct wire_head *h)
 {
     uint64_t known;
 
@@ -45,22 +48,23 @@ bool roll_call(struct node *n, const struct wire_head *h)
     case STARTS_KNOWN:
         return true;
     case STARTS_NEW:
-        remember(n);
-        n->grant.sent_ms = 0; /* as the leader: let all know soon */
+        save_incarnations(n);
+        node_request_heartbeat(n);
         return true;
     default:
         report(&n->db->report, DUST_REFUSED,
-            "member %llu (%s) is there twice, or is an old copy of itself: what was started as its start number %u is not "
-            "listened to, for number %u has been here",
+            "ignoring member %llu (%s): it reports incarnation %u, but %u was already seen. Its data directory was "
+            "cloned "
+            "or restored from an old backup",
             (unsigned long long)h->from, h->address, STARTS_OF(h->boot), STARTS_OF(known));
-        tell_copy(n, h->from, h->address, known);
+        tell_clone(n, h->from, h->address, known);
         return false;
     }
 }
 
-void roll_roster(struct node *n, const struct roster *r)
+void clone_check_roster(struct node *n, const struct roster *r)
 {
-    bool anew = false;
+    bool changed = false;
     uint64_t known;
 
     for (unsigned i = 0; i < r->n; i++) {
@@ -71,42 +75,43 @@ void roll_roster(struct node *n, const struct roster *r)
         }
         switch (judge(n, s->id, r->line[i].boot, &known)) {
         case STARTS_NEW:
-            anew = true;
+            changed = true;
             break;
         case STARTS_COPY:
-            tell_copy(n, s->id, s->address, known); /* not reported: the beacon may only be late */
+            tell_clone(n, s->id, s->address, known); /* not logged: the heartbeat may merely be late */
             break;
         default:
             break;
         }
     }
-    if (anew) {
-        remember(n);
+    if (changed) {
+        save_incarnations(n);
     }
 }
 
-/* For good: the others count the starts of this member, and the next one of this folder would take a number that belongs
- * to the member itself. Nor is a word said any more, or listened to (recv.c, send.c): a vote of a member that has
- * forgotten what it had stored may cost the cluster an entry that was agreed on. */
-void roll_refused(struct node *n, const struct err *why)
+/* The refusal is permanent, because the next start from this directory would take an incarnation number that belongs to
+ * the real member. From now on no message is sent or accepted either (see self.refused): the vote of a member that has
+ * forgotten what it stored could cost the cluster a committed entry. */
+void clone_check_refuse_self(struct node *n, const struct err *why)
 {
     n->self.refused = true;
-    remember(n);
-    node_fail(n, why);
+    save_incarnations(n);
+    n->events->fail(n, why);
 }
 
-void roll_copied(struct node *n, const struct wire_head *from, const struct note *note)
+void clone_check_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
+    uint64_t known = clone_notice_decode(note).known_incarnation;
     struct err e;
 
-    if (!starts_is_copy(n->boot, note->num[0]) || !node_knows(n, from->from)) {
-        return; /* of a start before this one, or this one itself */
+    if (!starts_is_copy(n->boot, known) || !node_knows(n, from->from)) {
+        return; /* the sender knows this incarnation, or an earlier one */
     }
     err_set(&e, DUST_REFUSED,
-        "this is a copy, or an older state, of member %llu: %s says that another one was started %u times, this one %u. "
-        "Two with one identity damage a cluster: use the other one; or, if it is lost, remove member %llu, delete %s "
-        "and the database here, and join anew",
-        (unsigned long long)n->self.id, from->address, STARTS_OF(note->num[0]), n->self.starts,
-        (unsigned long long)n->self.id, n->db->dir);
-    roll_refused(n, &e);
+        "this is a clone or an old backup of member %llu: %s has seen incarnation %u, and this is incarnation %u. Two "
+        "copies of one member would corrupt the cluster, so use the original. If the original is lost, run "
+        "dust_remove(%llu) on another member, delete this database and its data directory %s, and join again",
+        (unsigned long long)n->self.id, from->address, STARTS_OF(known), n->self.starts, (unsigned long long)n->self.id,
+        n->db->dir);
+    clone_check_refuse_self(n, &e);
 }

@@ -1,9 +1,9 @@
 /* Joining, on both sides.
  *
- * The joiner asks any member it knows (NOTE_JOIN); one that is not the leader passes the question on, and the leader
+ * The joiner asks any member it knows (RPC_JOIN); one that is not the leader passes the question on, and the leader
  * answers the joiner. The leader gives it an id never used before (the index of the log at that moment plus one), adds
  * it, and lets it follow as a standby; the joiner writes its `member` file, starts an empty log, receives the pages
- * (transfer.c) and then the log, and when it has caught up asks to be made a voter, if it is to be one. Every step can
+ * (receiver.c) and then the log, and when it has caught up asks to be made a voter, if it is to be one. Every step can
  * be repeated: a joiner that asks again, with the same nonce, gets the same id, of another leader too.
  *
  *   joiner: asking ──JOIN_REPLY──▶ empty standby ──pages and log──▶ caught up ──CHANGE promote──▶ voter: up
@@ -13,37 +13,71 @@
  *
  * A joiner whose process ends on the way, once it has its `member` file, is a member: it resumes as an empty standby,
  * and the file says whether it is still to ask to be made a voter, and from which index on. */
+#include "raft/membership/join.h"
+
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/membership/change.h"
+#include "raft/transfer/receiver.h"
 #include "raft/util/codes.h"
 
 #define JOIN_REPEAT_MS 300
 #define PROMOTE_REPEAT_MS 200
 
-/* ---- the leader ---- */
+struct join {
+    /* On the leader. */
+    char joiner[ADDRESS_TEXT_MAX]; /* the process that is being added */
+    uint64_t joiner_boot;
+    struct {
+        char address[ADDRESS_TEXT_MAX];
+        uint64_t boot;
+        raft_id id;
+    } joined[MAX_MEMBERS]; /* recent joins, to repeat the reply if one of them asks again */
+    unsigned n_joined;
 
-static void reply_joined(struct node *n, struct asker *a, raft_id id)
+    /* On the process that joins. */
+    bool joining;
+    unsigned ask; /* counts the requests, to go round the addresses */
+    uint64_t asked_ms, joined_ms;
+    uint64_t moved_ms;     /* when the log or the pages last made progress */
+    raft_index seen_log;   /* how far the log had come then */
+    uint32_t seen_page;    /* and the pages */
+    struct err join_err;   /* the last refusal, for the message at the deadline */
+    raft_index join_index; /* the commit index when this member was added */
+};
+
+struct join *join_new(void)
 {
-    struct note r = {.num = {id, n->db->page_size, n->raft.commit_index}, .data = n->self.cluster.b, .data_len = 16};
-
-    ask_answer(n, a, NOTE_JOIN_REPLY, &r, DUST_OK, NULL);
+    return calloc(1, sizeof(struct join));
 }
 
-void join_over(struct node *n, int code, const char *text)
+/* ---- the leader ---- */
+
+static void reply_joined(struct node *n, struct requester *a, raft_id id)
 {
-    struct join *j = &n->join;
+    struct join_reply reply = {.request = a->request, .member_id = id, .page_size = n->db->page_size,
+        .commit_index = n->raft.commit_index, .cluster = n->self.cluster.b, .cluster_len = 16};
+
+    rpc_send(n, a->address, a->from, join_reply_encode(&reply));
+}
+
+static void join_over(struct node *n, struct requester *a, int code, const char *text)
+{
+    struct join *j = n->join;
 
     if (code == DUST_OK) {
         unsigned i = j->n_joined++ % MAX_MEMBERS;
 
         memcpy(j->joined[i].address, j->joiner, sizeof j->joiner);
         j->joined[i].boot = j->joiner_boot;
-        j->joined[i].id = n->change.subject;
-        reply_joined(n, &n->change.asker, n->change.subject);
+        j->joined[i].id = change_subject(n);
+        reply_joined(n, a, change_subject(n));
     } else {
-        ask_answer(n, &n->change.asker, NOTE_JOIN_REPLY, NULL, code, text);
+        requester_answer(n, a, RPC_JOIN_REPLY, code, text);
     }
 }
 
@@ -55,7 +89,7 @@ static void on_added(struct raft_change *req, int status)
         return;
     }
     if (status == 0) {
-        status = raft_assign(&n->raft, req, n->change.subject, RAFT_STANDBY, change_done);
+        status = raft_assign(&n->raft, req, change_subject(n), RAFT_STANDBY, change_done);
         if (status == 0) {
             return;
         }
@@ -73,32 +107,32 @@ static bool is_untold(const struct node *n, const struct raft_server *s, uint64_
 }
 
 /* As member `id`; there: its line of the list, NULL if it is to get one. */
-static void take_in(struct node *n, struct asker *a, uint64_t boot, raft_id id, const struct raft_server *there)
+static void take_in(struct node *n, struct requester *a, uint64_t boot, raft_id id, const struct raft_server *there)
 {
     const struct raft_server *before = n->raft.configuration.servers;
-    struct join *j = &n->join;
+    struct join *j = n->join;
     int rv = 0;
 
-    if (!change_begin(n, a, CHANGE_JOIN, id)) {
+    if (!change_begin(n, a, CHANGE_JOIN, id, join_over)) {
         return;
     }
     memcpy(j->joiner, a->address, sizeof j->joiner);
     j->joiner_boot = boot;
     if (there == NULL) {
-        rv = raft_add(&n->raft, &n->change.req, id, a->address, on_added);
+        rv = raft_add(&n->raft, change_raft_request(n), id, a->address, on_added);
     } else if (there->role == RAFT_STANDBY) {
         change_over(n, DUST_OK, NULL);
     } else {
-        rv = raft_assign(&n->raft, &n->change.req, id, RAFT_STANDBY, change_done);
+        rv = raft_assign(&n->raft, change_raft_request(n), id, RAFT_STANDBY, change_done);
     }
     if (rv != 0) {
         change_not_begun(n, rv, before);
     }
 }
 
-static void leader_join(struct node *n, struct asker *a, uint64_t boot)
+static void leader_join(struct node *n, struct requester *a, uint64_t boot)
 {
-    struct join *j = &n->join;
+    struct join *j = n->join;
     char text[200];
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
@@ -108,7 +142,7 @@ static void leader_join(struct node *n, struct asker *a, uint64_t boot)
             return;
         }
     }
-    if (n->change.busy && n->change.what == CHANGE_JOIN && j->joiner_boot == boot) {
+    if (change_running(n, CHANGE_JOIN) && j->joiner_boot == boot) {
         return; /* asked twice: the answer is on its way */
     }
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
@@ -122,16 +156,16 @@ static void leader_join(struct node *n, struct asker *a, uint64_t boot)
             snprintf(text, sizeof text,
                 "the address %s belongs to member %llu of this cluster: remove that one first, or use another address",
                 a->address, (unsigned long long)s->id);
-            ask_answer(n, a, NOTE_JOIN_REPLY, NULL, DUST_EXISTS, text);
+            requester_answer(n, a, RPC_JOIN_REPLY, DUST_EXISTS, text);
             return;
         }
     }
     if (n->raft.configuration.n >= MAX_MEMBERS) {
-        ask_answer(n, a, NOTE_JOIN_REPLY, NULL, DUST_TOOBIG, "this cluster has 32 members, which is the limit");
+        requester_answer(n, a, RPC_JOIN_REPLY, DUST_TOOBIG, "this cluster has 32 members, which is the limit");
         return;
     }
     if (inside_snapshot_index(&n->raft) == 0) {
-        ask_answer(n, a, NOTE_JOIN_REPLY, NULL, DUST_AGAIN, "the cluster is just being started");
+        requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, "the cluster is just being started");
         return;
     }
     take_in(n, a, boot, raft_last_index(&n->raft) + 1, NULL);
@@ -141,72 +175,71 @@ static void leader_join(struct node *n, struct asker *a, uint64_t boot)
 
 void join_received(struct node *n, const struct note *note)
 {
-    struct asker a = {.from = 0, .req = note->req};
+    struct join_request request = join_request_decode(note);
+    struct requester a = {.from = 0, .request = request.request};
     struct address address;
     const char *leader;
 
-    if (note->text_len == 0 || note->text_len >= sizeof a.address || n->join.joining) {
+    if (request.address_len == 0 || request.address_len >= sizeof a.address || n->join->joining) {
         return;
     }
-    memcpy(a.address, note->text, note->text_len);
+    memcpy(a.address, request.address, request.address_len);
     if (!n->running || address_parse(a.address, &address, NULL) != DUST_OK || address.port == 0 ||
         strcmp(address.text, a.address) != 0 || (n->opt.keys.n == 0 && !address_is_loopback(&address))) {
         return; /* nobody to answer: a member asks with an address that it listens on */
     }
     if (node_is_leader(n)) {
-        leader_join(n, &a, note->num[0]);
+        leader_join(n, &a, request.incarnation);
         return;
     }
-    if (note->num[2] < 3 && node_leader(n, &leader) != 0) {
-        struct note relay = *note;
-
-        relay.num[2]++;
-        send_note(n, leader, node_leader(n, NULL), &relay);
+    if (request.hops < 3 && node_leader(n, &leader) != 0) {
+        rpc_send(n, leader, node_leader(n, NULL), join_request_relay(note));
         return;
     }
-    ask_answer(n, &a, NOTE_JOIN_REPLY, NULL, DUST_AGAIN, "that member knows no leader at the moment");
+    requester_answer(n, &a, RPC_JOIN_REPLY, DUST_AGAIN, "that member knows no leader at the moment");
 }
 
 /* ---- the joiner ---- */
 
 void join_reply_received(struct node *n, const struct note *note)
 {
-    struct join *j = &n->join;
+    struct join *j = n->join;
+    struct join_reply reply = join_reply_decode(note);
     char text[ERR_TEXT_MAX];
     struct err e;
     int rv = DUST_OK;
 
-    if (!j->joining || n->running || note->req != n->boot) {
+    if (!j->joining || n->running || reply.request != n->boot) {
         return; /* (an answer to an earlier try may have been under way: the member it names may be gone) */
     }
     if (note->code != DUST_OK) {
         note_text(note, text, sizeof text);
         err_set(&j->join_err, note->code, "%s", text);
         if (note->code != DUST_AGAIN) {
-            node_fail(n, &j->join_err);
+            n->events->fail(n, &j->join_err);
         }
         return;
     }
-    if (note->data_len != 16 || note->num[0] == 0 || note->num[1] < 512 || note->num[1] > 65536 ||
-        (note->num[1] & (note->num[1] - 1)) != 0) {
+    if (reply.cluster_len != 16 || reply.member_id == 0 || reply.page_size < 512 || reply.page_size > 65536 ||
+        (reply.page_size & (reply.page_size - 1)) != 0) {
         return;
     }
-    memcpy(n->self.cluster.b, note->data, 16);
-    n->self.id = note->num[0];
-    n->self.page_size = (uint32_t)note->num[1];
+    memcpy(n->self.cluster.b, reply.cluster, 16);
+    n->self.id = reply.member_id;
+    n->self.page_size = (uint32_t)reply.page_size;
     n->db->origin = n->self.id;
     database_set_page_size(n->db, n->self.page_size);
-    j->join_index = note->num[2];
+    j->join_index = reply.commit_index;
     n->self.promotion = n->opt.standby ? 0 : j->join_index != 0 ? j->join_index : 1;
     rv = store_format(n->db->store, n->self.page_size, &(struct vid){{0}}, 0, 0, &e);
     if (rv == DUST_OK) {
         rv = member_save(n->db->dir, &n->self, &e);
     }
     if (rv == DUST_OK) {
-        rv = node_begin_raft(n, &e);
+        rv = n->events->start_raft(n, &e);
     }
     if (rv != DUST_OK) {
-        node_fail(n, &e);
+        n->events->fail(n, &e);
         return;
     }
     j->joined_ms = node_now(n);
@@ -217,33 +250,33 @@ void join_told(struct node *n, const struct note *note)
 {
     char text[ERR_TEXT_MAX];
 
-    if (n->join.joining && note->text_len != 0) {
+    if (n->join->joining && note->text_len != 0) {
         note_text(note, text, sizeof text);
-        err_set(&n->join.join_err, note->code, "%s", text);
+        err_set(&n->join->join_err, note->code, "%s", text);
     }
 }
 
 /* Taken in: is anything coming? That pages which have come are put into app.db takes as long as the disk does. */
 static bool stalled(struct node *n)
 {
-    struct join *j = &n->join;
+    struct join *j = n->join;
     raft_index log = n->raft.last_stored + n->raft.last_applied;
-    uint32_t page = transfer_page(n);
+    uint32_t page = receiver_next_page(n);
 
     if (j->moved_ms == 0 || log > j->seen_log || page > j->seen_page) {
         j->moved_ms = node_now(n);
         j->seen_log = log > j->seen_log ? log : j->seen_log;
         j->seen_page = page > j->seen_page ? page : j->seen_page;
     }
-    return !transfer_folding(n) && node_now(n) - j->moved_ms > n->opt.join_stall_ms;
+    return !receiver_writing(n) && node_now(n) - j->moved_ms > n->opt.join_stall_ms;
 }
 
 /* Ask the next of the members we were told of; and once taken in, see whether we have arrived. */
 void join_tick(struct node *n)
 {
-    struct join *j = &n->join;
-    struct note note = {.kind = NOTE_JOIN, .req = n->boot, .num = {n->boot, n->opt.standby}, .text = n->address,
-        .text_len = (uint32_t)strlen(n->address)};
+    struct join *j = n->join;
+    struct join_request request = {.request = n->boot, .incarnation = n->boot, .standby = n->opt.standby,
+        .address = n->address, .address_len = (uint32_t)strlen(n->address)};
     const struct raft_server *self;
     struct err e;
 
@@ -253,19 +286,19 @@ void join_tick(struct node *n)
             : n->opt.keys.n != 0 ? "nobody answered at the addresses given. Do they have the same key? (dust_status names it)"
                                  : "nobody answered at the addresses given. If the cluster has a key, this one needs it too: "
                                    "keyfile=FILE");
-        node_fail(n, &e);
+        n->events->fail(n, &e);
         return;
     }
     if (j->joined_ms == 0) {
         if (j->asked_ms == 0 || node_now(n) - j->asked_ms >= JOIN_REPEAT_MS) {
             j->asked_ms = node_now(n);
-            send_note(n, n->opt.join[j->ask++ % n->opt.n_join].text, 0, &note);
+            rpc_send(n, n->opt.join[j->ask++ % n->opt.n_join].text, 0, join_request_encode(&request));
         }
         return;
     }
-    self = inside_server(&n->raft, n->self.id); /* none while it waits for its disk (again.c) */
+    self = inside_server(&n->raft, n->self.id); /* none while it waits for its disk (restart.c) */
     if (self != NULL && n->raft.last_applied >= j->join_index && n->db->page_size != 0 &&
-        (n->opt.standby || n->opt.vote_later || self->role == RAFT_VOTER) && n->grant.leader_ready) {
+        (n->opt.standby || n->opt.vote_later || self->role == RAFT_VOTER) && n->leader_ready) {
         j->joining = false;
         node_set_up(n);
     } else if (stalled(n) && *n->opt.counted_on) {
@@ -274,18 +307,29 @@ void join_tick(struct node *n)
             "when its database is opened again: others may count on its vote by now",
             (unsigned long long)n->self.id, n->opt.join_stall_ms);
         j->joining = false;
-        node_fail(n, &e);
+        n->events->fail(n, &e);
     } else if (stalled(n)) {
-        err_set(&e, n->again.waiting ? n->failure.code : DUST_NOLEADER,
+        err_set(&e, n->restart_pending ? n->failure.code : DUST_NOLEADER,
             "this one was taken in as member %llu, but nothing of the database has come for %u ms. Remove member %llu at "
             "another one, and join again (%s)",
             (unsigned long long)n->self.id, n->opt.join_stall_ms, (unsigned long long)n->self.id,
-            n->again.waiting                ? n->failure.text
+            n->restart_pending                ? n->failure.text
             : j->join_err.text[0] != '\0' ? j->join_err.text
                                             : "is the leader well, and is a majority up?");
         j->joining = false;
-        node_fail(n, &e);
+        n->events->fail(n, &e);
     }
+}
+
+void join_start(struct node *n)
+{
+    n->join->joining = true;
+    join_tick(n);
+}
+
+bool join_active(const struct node *n)
+{
+    return n->join->joining;
 }
 
 /* ---- to be a voter ---- */
@@ -308,7 +352,7 @@ static void promotion_over(struct node *n, enum member_role role)
 void join_promote_tick(struct node *n)
 {
     const struct raft_server *self = inside_server(&n->raft, n->self.id);
-    struct note note = {.kind = NOTE_CHANGE, .num = {CHANGE_PROMOTE, n->self.id, 1}};
+    struct change_request request = {.what = CHANGE_PROMOTE, .member_id = n->self.id, .by_join = true};
     const char *address;
     raft_id leader;
 
@@ -321,10 +365,10 @@ void join_promote_tick(struct node *n)
             promotion_over(n, MEMBER_VOTER);
         }
     } else if (leader != 0 && n->raft.last_applied >= n->self.promotion) {
-        if (n->join.joining) {
+        if (n->join->joining) {
             *n->opt.counted_on = true;
         }
-        send_note(n, address, leader, &note);
+        rpc_send(n, address, leader, change_request_encode(&request));
     }
 }
 

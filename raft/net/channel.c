@@ -27,7 +27,7 @@
  * - A hello that is repeated has an answer that helps nobody. A hello, or a message for a start of ours that is over,
  *   makes the members greet each other anew; they go on with what they have until that is answered.
  * - A hello sent on to another member is answered by that one, whose session is then taken for the one meant: what is
- *   sealed for it is opened there, and ignored there, since it names the member it is for (recv.c).
+ *   sealed for it is opened there, and ignored there, since it names the member it is for (dispatch.c).
  *
  *   sender, for each address:  unknown ──hello──▶ asked ──welcome──▶ open ──stale or a new hello──▶ open, asked again
  *

@@ -1,4 +1,4 @@
-/* fetch - the two messages of a state transfer, as transfer.c and give.c send them: checked whole before anything of them is
+/* fetch - the two messages of a state transfer, as receiver.c and sender.c send them: checked whole before anything of them is
  * used. Their fields stand in fetch.c.
  *
  * Pure functions; any thread. What is decoded leads into the note, which must outlive it. */

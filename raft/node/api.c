@@ -1,13 +1,26 @@
-/* What SQL sees of a node: copies made on the loop thread for the SQL thread that asks. */
+/* The functions of node.h that inspect or change a running member. Each is called by an SQL thread and runs a job on
+ * the event loop thread, which answers with a copy of what was asked for. */
+#include "raft/node/node.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/forward.h"
+#include "raft/core/state.h"
+#include "raft/lease/lease_member.h"
+#include "raft/membership/change.h"
+#include "raft/replication/read_index.h"
+#include "raft/replication/retention.h"
+#include "raft/replication/submit.h"
+#include "vfs/format/entry.h"
 #include "vfs/util/clock.h"
 
 #define VIEW_TIMEOUT_MS 2000u
+#define CHECKPOINT_WAIT_MS 5000u
+
+/* ---- status ---- */
 
 static const char *role_of(const struct node *n)
 {
@@ -19,7 +32,7 @@ static const char *role_of(const struct node *n)
     if (n->stopping) {
         return "stopped";
     }
-    if (n->again.waiting) {
+    if (n->restart_pending) {
         return "recovering";
     }
     if (!n->running) {
@@ -41,14 +54,15 @@ static const char *role_of(const struct node *n)
     }
 }
 
-static void key_names(const struct node *n, char *out)
+static void key_fingerprints(const struct keys *keys, char *out, size_t size)
 {
     char hint[KEY_HINT_TEXT];
 
-    strcpy(out, n->opt.keys.n == 0 ? "none" : "");
-    for (unsigned i = 0; i < n->opt.keys.n; i++) {
-        strcat(out, i == 0 ? "" : ", ");
-        strcat(out, key_hint(&n->opt.keys, i, hint));
+    snprintf(out, size, "%s", keys->n == 0 ? "none" : "");
+    for (unsigned i = 0; i < keys->n; i++) {
+        size_t used = strlen(out);
+
+        snprintf(out + used, size - used, "%s%s", i == 0 ? "" : ", ", key_hint(keys, i, hint));
     }
 }
 
@@ -67,9 +81,9 @@ static void view_run(struct node *n, struct job *job)
     snprintf(v->address, sizeof v->address, "%s", n->address);
     v->role = role_of(n);
     v->promotion_due = n->self.promotion != 0;
-    key_names(n, v->key);
+    key_fingerprints(&n->opt.keys, v->key, sizeof v->key);
     v->failure = n->failure;
-    v->in_flight = atomic_load(&n->submit.count);
+    v->in_flight = submit_count(n);
     if (n->running && !n->stopping) {
         v->leader_id = node_is_led(n) ? node_leader(n, &leader) : 0;
         snprintf(v->leader, sizeof v->leader, "%s", v->leader_id != 0 ? leader : "");
@@ -77,9 +91,9 @@ static void view_run(struct node *n, struct job *job)
         v->applied = n->raft.last_applied;
         v->stored = n->raft.last_stored;
         v->commit = n->raft.commit_index;
-        v->ready = node_is_leader(n) ? n->submit.ready : n->grant.leader_ready;
-        v->turn_holder = node_is_leader(n) ? n->grant.holder : n->grant.number != 0 ? n->self.id : 0;
-        v->log_bytes = n->fsm.log_bytes;
+        v->ready = node_is_leader(n) ? submit_ready(n) : n->leader_ready;
+        v->turn_holder = node_is_leader(n) ? n->lease_holder : lease_member_holds(n) ? n->self.id : 0;
+        v->log_bytes = retention_log_bytes(n);
         v->snapshot_index = inside_snapshot_index(&n->raft);
     }
     if (n->peers != NULL && !n->stopping) {
@@ -88,7 +102,7 @@ static void view_run(struct node *n, struct job *job)
         v->messages_out = st.messages_out;
         v->bytes_in = st.bytes_in;
         v->bytes_out = st.bytes_out;
-        v->dropped = st.dropped + n->io.refused;
+        v->dropped = st.dropped + n->messages_rejected;
     }
     call_answer(call, DUST_OK, NULL, 0, v);
 }
@@ -97,18 +111,20 @@ void node_view(struct node *n, struct node_view *out)
 {
     struct call_result r;
 
-    if (n != NULL && node_call(n, view_run, 0, 0, VIEW_TIMEOUT_MS, &r, NULL) == DUST_OK) {
-        memcpy(out, r.gift, sizeof *out);
-        free(r.gift);
+    if (n != NULL && jobs_call(n, view_run, 0, 0, VIEW_TIMEOUT_MS, &r, NULL) == DUST_OK) {
+        memcpy(out, r.data, sizeof *out);
+        free(r.data);
     } else {
         *out = (struct node_view){.role = "stopped"};
     }
 }
 
-/* What is known of another member: heard by ourselves, or by the leader if its last beacon is not too old. */
-static void look_at(struct node *n, unsigned i, struct node_member *m)
+/* ---- members ---- */
+
+/* Fill in what this member has heard from another, and what the leader has if its status heartbeat is recent. */
+static void describe_member(struct node *n, unsigned i, struct node_member *m)
 {
-    const struct roster *roster = &n->grant.roster;
+    const struct roster *roster = lease_member_roster(n);
     const struct roster_line *line = roster_find(roster, m->id);
     uint64_t age = node_now(n) - roster->at_ms, fresh = 2ull * n->raft.election_timeout;
 
@@ -123,14 +139,16 @@ static void look_at(struct node *n, unsigned i, struct node_member *m)
             m->last_contact_ms = line->heard_ms + (int64_t)age;
         }
     } else if (!m->is_leader && m->last_contact_ms > (int64_t)fresh) {
-        m->last_contact_ms = -1; /* not heard because it has nothing to say to us: that tells nothing */
+        m->last_contact_ms = -1; /* followers do not talk to each other, so silence means nothing */
     }
     snprintf(m->state, sizeof m->state, "%s",
-        m->last_contact_ms < 0 ? "unknown" : m->last_contact_ms > (int64_t)fresh ? "down" : "up");
+        m->last_contact_ms < 0                ? "unknown"
+        : m->last_contact_ms > (int64_t)fresh ? "down"
+                                              : "up");
 }
 
-/* True: the call is answered, for there is nothing to look at. */
-static bool is_out(struct node *n, struct call *call)
+/* If no libraft instance is running, answer the call with the reason and return true. */
+static bool refuse_without_instance(struct node *n, struct call *call)
 {
     if (n->running && !n->stopping) {
         return false;
@@ -138,7 +156,7 @@ static bool is_out(struct node *n, struct call *call)
     if (n->state == NODE_FAILED) {
         call_answer(call, n->failure.code, n->failure.text, 0, NULL);
     } else {
-        call_answer(call, DUST_CLOSED, "this member is not running", 0, NULL);
+        call_answer(call, DUST_CLOSED, "this member is not running. SELECT dust_status() shows why", 0, NULL);
     }
     return true;
 }
@@ -151,7 +169,7 @@ static void members_run(struct node *n, struct job *job)
     struct node_member *list;
     raft_index last;
 
-    if (is_out(n, call)) {
+    if (refuse_without_instance(n, call)) {
         return;
     }
     list = calloc(conf->n + 1, sizeof *list);
@@ -173,7 +191,7 @@ static void members_run(struct node *n, struct job *job)
             m->match_index = n->raft.last_stored;
             snprintf(m->state, sizeof m->state, "up");
         } else {
-            look_at(n, i, m);
+            describe_member(n, i, m);
         }
         if (m->has_match) {
             m->lag = last > m->match_index ? last - m->match_index : 0;
@@ -182,15 +200,15 @@ static void members_run(struct node *n, struct job *job)
     call_answer(call, DUST_OK, NULL, conf->n, list);
 }
 
-/* A list that a call answers with. */
-static int ask_for_list(struct node *n, void (*run)(struct node *n, struct job *job), uint64_t a0, uint64_t a1,
-    void **list, unsigned *count, struct err *e)
+/* Make a call whose answer is an array and its length. */
+static int call_for_list(
+    struct node *n, job_fn run, uint64_t a0, uint64_t a1, void **list, unsigned *count, struct err *e)
 {
     struct call_result r;
-    int rv = node_call(n, run, a0, a1, VIEW_TIMEOUT_MS, &r, e);
+    int rv = jobs_call(n, run, a0, a1, VIEW_TIMEOUT_MS, &r, e);
 
     if (rv == DUST_OK) {
-        *list = r.gift;
+        *list = r.data;
         *count = (unsigned)r.num;
     }
     return rv;
@@ -198,10 +216,12 @@ static int ask_for_list(struct node *n, void (*run)(struct node *n, struct job *
 
 int node_members(struct node *n, struct node_member **list, unsigned *count, struct err *e)
 {
-    return ask_for_list(n, members_run, 0, 0, (void **)list, count, e);
+    return call_for_list(n, members_run, 0, 0, (void **)list, count, e);
 }
 
-static void describe(struct node_entry *out, raft_index index, const struct raft_entry *le)
+/* ---- the log ---- */
+
+static void describe_entry(struct node_entry *out, raft_index index, const struct raft_entry *le)
 {
     struct entry entry;
     struct err e;
@@ -239,7 +259,7 @@ static void log_run(struct node *n, struct job *job)
     struct node_entry *list;
     unsigned count = 0;
 
-    if (is_out(n, call)) {
+    if (refuse_without_instance(n, call)) {
         return;
     }
     if (index <= inside_offset(&n->raft)) {
@@ -251,14 +271,14 @@ static void log_run(struct node *n, struct job *job)
         return;
     }
     while (count < max && index <= n->raft.last_applied && (le = inside_entry(&n->raft, index)) != NULL) {
-        describe(&list[count++], index++, le);
+        describe_entry(&list[count++], index++, le);
     }
     call_answer(call, DUST_OK, NULL, count, list);
 }
 
 int node_log(struct node *n, uint64_t from, unsigned max, struct node_entry **list, unsigned *count, struct err *e)
 {
-    return ask_for_list(n, log_run, from, max, (void **)list, count, e);
+    return call_for_list(n, log_run, from, max, (void **)list, count, e);
 }
 
 void node_log_free(struct node_entry *list, unsigned count)
@@ -269,15 +289,78 @@ void node_log_free(struct node_entry *list, unsigned count)
     free(list);
 }
 
+/* ---- changes to the cluster ---- */
+
+static void change_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct requester who = {.call = call};
+    struct change_request request = {.what = call->arg[0], .member_id = call->arg[1]};
+
+    if (node_is_leader(n)) {
+        change_lead(n, &who, (int)request.what, request.member_id);
+    } else {
+        forward_to_leader(n, call, change_request_encode(&request));
+    }
+}
+
+static bool is_listed(struct node *n, uint64_t id)
+{
+    struct node_member *list = NULL;
+    unsigned count = 0;
+    bool found = false;
+
+    if (node_members(n, &list, &count, NULL) == DUST_OK) {
+        for (unsigned i = 0; i < count; i++) {
+            found = found || list[i].id == id;
+        }
+        free(list);
+    }
+    return found;
+}
+
+int node_change(struct node *n, enum node_change what, uint64_t id, uint32_t timeout_ms, struct err *e)
+{
+    bool was_member = what == CHANGE_REMOVE && is_listed(n, id);
+    int rv = forward_call(n, change_run, (uint64_t)what, id, NULL, timeout_ms, e);
+
+    /* An earlier attempt has removed the member, and its reply was lost. */
+    return rv == DUST_NOTFOUND && was_member ? DUST_OK : rv;
+}
+
+static void hand_over_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct requester who = {.call = call};
+
+    if (node_is_leader(n)) {
+        change_lead(n, &who, CHANGE_TRANSFER, 0);
+    } else {
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    }
+}
+
+void node_hand_over(struct node *n, uint32_t timeout_ms)
+{
+    forward_call(n, hand_over_run, 0, 0, NULL, timeout_ms, NULL);
+}
+
 bool node_was_removed(struct node *n)
 {
     return atomic_load(&n->removed);
 }
 
+/* ---- the database ---- */
+
+int node_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
+{
+    return read_index_catch_up(n, timeout_ms, e);
+}
+
 int node_checkpoint(struct node *n, struct err *e)
 {
-    uint64_t until = clock_ms() + 5000;
-    struct timespec ms2 = {.tv_nsec = 2000000};
+    uint64_t until = clock_ms() + CHECKPOINT_WAIT_MS;
+    struct timespec pause = {.tv_nsec = 2000000};
     int rv;
 
     for (;;) {
@@ -285,6 +368,6 @@ int node_checkpoint(struct node *n, struct err *e)
         if (rv != DUST_BUSY || clock_ms() >= until) {
             return rv;
         }
-        nanosleep(&ms2, NULL);
+        nanosleep(&pause, NULL);
     }
 }

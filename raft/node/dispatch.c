@@ -1,81 +1,237 @@
-/* What comes from other members: whether it is listened to, and whose it is. A message counts only if it was sealed for this
- * start of the member, in a cluster with a key (channel.c); if it is whole, of this cluster, for this member, from another
- * one, and not from a copy of one (roll.c). Messages of libraft's go through the guard; notes are dust's own. All on the
- * loop thread. */
+/* Incoming messages. In a cluster with a key, only those encrypted for this incarnation get here (net/channel.c).
+ *
+ * A message is dropped unless it is well-formed, from this cluster, addressed to this member, and sent by another
+ * member that is not a clone. The two messages of a join are exempt, because the joining process has no identity yet. A
+ * leader also drops messages from former members, and tells them that they were removed.
+ *
+ * libraft's messages then go through the guard to libraft, and dust's own to the part that they are for. */
+#include "raft/node/dispatch.h"
+
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/forward.h"
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/health/fast_election.h"
+#include "raft/lease/lease_leader.h"
+#include "raft/lease/lease_member.h"
+#include "raft/membership/change.h"
+#include "raft/membership/clone_check.h"
+#include "raft/membership/join.h"
+#include "raft/replication/io.h"
+#include "raft/replication/read_index.h"
+#include "raft/replication/submit.h"
+#include "raft/transfer/receiver.h"
+#include "raft/transfer/sender.h"
 
-static void note_received(struct node *n, const struct wire_head *h, const struct note *note)
+static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct note *note)
 {
     switch (note->kind) {
-    case NOTE_SUBMIT:
+    case RPC_SUBMIT:
         submit_received(n, h, note);
         break;
-    case NOTE_REFUSED:
+    case RPC_SUBMIT_REFUSED:
         submit_refused(n, note);
         break;
-    case NOTE_TURN_STATE:
-        grant_state(n, h, note);
+    case RPC_LEASE_STATE:
+        lease_member_received(n, h, note);
         break;
-    case NOTE_TURN_WISH:
-        allot_wish(n, h->from, note);
+    case RPC_LEASE_REQUEST:
+        lease_leader_received(n, h->from, note);
         break;
-    case NOTE_FETCH:
+    case RPC_FETCH:
         if (n->running) {
-            give_received(n, h, note);
+            sender_received(n, h, note);
         }
         break;
-    case NOTE_FETCH_REPLY:
+    case RPC_FETCH_REPLY:
         if (n->running) {
-            transfer_received(n, note);
+            receiver_received(n, note);
         }
         break;
-    case NOTE_JOIN:
+    case RPC_JOIN:
         join_received(n, note);
         break;
-    case NOTE_JOIN_REPLY:
+    case RPC_JOIN_REPLY:
         join_reply_received(n, note);
         break;
-    case NOTE_CHANGE:
+    case RPC_CHANGE:
         change_received(n, h, note);
         break;
-    case NOTE_INDEX:
-    case NOTE_INDEX_REPLY:
-    case NOTE_CONFIRM:
-    case NOTE_CONFIRMED:
-        read_received(n, h, note);
-        break;
-    case NOTE_CHANGE_REPLY:
+    case RPC_CHANGE_REPLY:
         if (note->req == 0) {
             join_promote_answered(n, note);
         } else {
-            ask_reply_received(n, note);
+            forward_reply_received(n, note);
         }
         break;
-    case NOTE_REMOVED:
+    case RPC_READ_INDEX:
+    case RPC_READ_INDEX_REPLY:
+    case RPC_CONFIRM_LEADER:
+    case RPC_LEADER_CONFIRMED:
+        read_index_received(n, h, note);
+        break;
+    case RPC_REMOVED:
         change_removed(n, h, note);
         break;
-    case NOTE_COPY:
-        roll_copied(n, h, note);
+    case RPC_CLONE_DETECTED:
+        clone_check_received(n, h, note);
         break;
     default:
-        report(&n->db->report, DUST_VERSION, "a message of unknown kind %u from %s was ignored", note->kind,
+        report(&n->db->report, DUST_VERSION,
+            "ignored a message of unknown kind %u from %s, which may run a newer version of dust", note->kind,
             h->address);
     }
 }
 
-void recv_refused(void *ctx, const struct err *why)
-{
-    struct node *n = ctx;
+/* ---- former members ---- */
 
-    n->io.refused++;
-    n->unopened = *why;
-    n->unopened_ms = node_now(n);
-    report_err(&n->db->report, why);
+/* Is this entry in the log, or was it before the log was compacted? One leader wrote all entries of a term and only
+ * appended, so a log that has one of them also has the earlier ones of that term. */
+static bool log_had(const struct node *n, struct log_position entry)
+{
+    const struct raft *r = &n->raft;
+    struct log_position elected = submit_elected_after(n);
+
+    return inside_has(r, entry.index, entry.term) ||
+           (entry.term != 0 && ((entry.term == inside_snapshot_term(r) && entry.index <= inside_snapshot_index(r)) ||
+                                   (entry.term == elected.term && entry.index <= elected.index)));
 }
 
-void recv_stale(void *ctx, void *data, size_t len)
+/* The entry that a message says its sender has. If it names none, one that is beyond everything in this log. */
+static struct log_position senders_entry(const struct node *n, const struct wire_head *h, const struct wire_body *b)
+{
+    if (h->type == RAFT_IO_REQUEST_VOTE) {
+        return (struct log_position){b->message.request_vote.last_log_index, b->message.request_vote.last_log_term};
+    }
+    if (h->type == WIRE_NOTE && b->note.kind == RPC_READ_INDEX) {
+        struct read_index_request request = read_index_request_decode(&b->note);
+
+        if (request.last_term != 0) {
+            return (struct log_position){request.last_index, request.last_term};
+        }
+    }
+    return (struct log_position){inside_last_index(&n->raft) + 1, UINT64_MAX};
+}
+
+/* How far is the log of a former member committed? If the leader has the same entry, the two logs are equal up to there
+ * (Raft, section 5.3). If not, the former member has to name an earlier entry. */
+static struct removal_notice judge_log(const struct node *n, struct log_position theirs)
+{
+    const struct raft *r = &n->raft;
+    struct log_position elected = submit_elected_after(n);
+    raft_index last = inside_last_index(r), index;
+
+    if (log_had(n, theirs)) {
+        return (struct removal_notice){
+            .verdict = REMOVED_COMMITTED, .index = theirs.index < r->commit_index ? theirs.index : r->commit_index};
+    }
+    if (theirs.term == elected.term && theirs.index > elected.index) {
+        return (struct removal_notice){.verdict = REMOVED_ASK, .index = elected.index, .term = elected.term};
+    }
+    if (theirs.index <= inside_offset(r)) {
+        return (struct removal_notice){.verdict = REMOVED_UNKNOWN};
+    }
+    index = theirs.index <= last ? theirs.index - 1 : last;
+    while (index > inside_offset(r) && inside_term(r, index) > theirs.term) {
+        index--;
+    }
+    return (struct removal_notice){.verdict = REMOVED_ASK, .index = index, .term = inside_term(r, index)};
+}
+
+/* A member that is told of its removal never comes back. So the removal has to be committed, and this leader has to be
+ * sure that it still leads: a successor might have added a member that is unknown here. */
+static void tell_removed(struct node *n, const struct wire_head *h, const struct wire_body *b)
+{
+    if (submit_ready(n) && n->raft.configuration_uncommitted_index == 0 &&
+        lease_leader_majority_age_ms(n) < fast_election_quiet_ms(n)) {
+        struct removal_notice notice = judge_log(n, senders_entry(n, h, b));
+
+        rpc_send(n, h->address, h->from, removal_notice_encode(&notice));
+    }
+}
+
+/* ---- checking the sender ---- */
+
+static bool is_addressed_here(struct node *n, const struct wire_head *h)
+{
+    char theirs[VID_HEX_SIZE], ours[VID_HEX_SIZE];
+
+    if (memcmp(h->cluster, n->self.cluster.b, sizeof h->cluster) != 0) {
+        report(&n->db->report, DUST_REFUSED,
+            "ignored a message from member %llu (%s) of another cluster, %s: this is member %llu of cluster %s",
+            (unsigned long long)h->from, h->address, vid_hex((const struct vid *)(const void *)h->cluster, theirs),
+            (unsigned long long)n->self.id, vid_hex(&n->self.cluster, ours));
+        return false;
+    }
+    if (h->to != n->self.id || h->from == n->self.id || h->from == 0) {
+        report(&n->db->report, DUST_REFUSED,
+            "ignored a message from member %llu (%s) for member %llu: this is member %llu", (unsigned long long)h->from,
+            h->address, (unsigned long long)h->to, (unsigned long long)n->self.id);
+        return false;
+    }
+    return true;
+}
+
+static bool admit(struct node *n, const struct wire_head *h, const struct wire_body *b)
+{
+    if (h->type == WIRE_NOTE && (b->note.kind == RPC_JOIN || b->note.kind == RPC_JOIN_REPLY)) {
+        return true;
+    }
+    if (vid_none(&n->self.cluster)) {
+        return false; /* the leader has added this member, and its join reply has not arrived yet */
+    }
+    if (!is_addressed_here(n, h) || !clone_check_sender(n, h)) {
+        n->messages_rejected++;
+        return false;
+    }
+    if (node_is_leader(n) && !node_knows(n, h->from)) {
+        tell_removed(n, h, b);
+        return false;
+    }
+    peers_heard(n->peers, h->address);
+    return true;
+}
+
+/* ---- the peers' callbacks ---- */
+
+/* Takes ownership of the message's content. */
+static void dispatch_raft(struct node *n, const struct wire_head *h, struct raft_message *m)
+{
+    m->server_id = h->from;
+    m->server_address = h->address;
+    if (m->type != RAFT_IO_INSTALL_SNAPSHOT || !receiver_intercept(n, m, h->from, h->address)) {
+        io_deliver(n, m);
+    }
+}
+
+void dispatch_message(void *ctx, void *data, size_t len)
+{
+    struct node *n = ctx;
+    struct wire_head h;
+    struct wire_body b;
+    struct err e = {0};
+
+    if (n->stopping || n->self.refused) {
+        return;
+    }
+    if (wire_decode(data, len, &h, &b, &e) != DUST_OK) {
+        n->messages_rejected++;
+        report_err(&n->db->report, &e);
+        return;
+    }
+    if (admit(n, &h, &b)) {
+        if (h.type == WIRE_NOTE) {
+            dispatch_rpc(n, &h, &b.note);
+        } else if (n->running) {
+            dispatch_raft(n, &h, &b.message);
+            return;
+        }
+    }
+    wire_body_free(&h, &b);
+}
+
+void dispatch_stale(void *ctx, void *data, size_t len)
 {
     struct node *n = ctx;
     struct wire_head h;
@@ -87,115 +243,12 @@ void recv_stale(void *ctx, void *data, size_t len)
     }
 }
 
-/* Do we have this entry, or had we before our log was cut? The entries of one term are of one leader, which only adds to
- * its log: who has one of them has those of that term before it. */
-static bool had(const struct node *n, raft_index index, raft_term term)
-{
-    const struct raft *r = &n->raft;
-
-    return inside_has(r, index, term) ||
-           (term != 0 && ((term == inside_snapshot_term(r) && index <= inside_snapshot_index(r)) ||
-                             (term == n->submit.before_term && index <= n->submit.before_last)));
-}
-
-/* To who is no member any more: up to where is its log agreed on? It says which entry it has, when it asks for votes or
- * who leads: if ours has that one, all before it are the same (Raft, section 5.3). If not, what we have there is of
- * other terms, and it is to look for one of its own before; or, if it has not said, for its last. */
-static struct note removed_note(const struct node *n, const struct wire_head *h, const struct wire_body *b)
-{
-    const struct raft *r = &n->raft;
-    raft_index last = inside_last_index(r), has = last + 1;
-    raft_term term = UINT64_MAX;
-
-    if (h->type == RAFT_IO_REQUEST_VOTE) {
-        has = b->message.request_vote.last_log_index;
-        term = b->message.request_vote.last_log_term;
-    } else if (h->type == WIRE_NOTE && b->note.kind == NOTE_INDEX && b->note.num[1] != 0) {
-        has = b->note.num[0];
-        term = b->note.num[1];
-    }
-    if (had(n, has, term)) {
-        return (struct note){
-            .kind = NOTE_REMOVED, .num = {has < r->commit_index ? has : r->commit_index, REMOVED_AGREED}};
-    }
-    if (term == n->submit.before_term && has > n->submit.before_last) {
-        return (struct note){.kind = NOTE_REMOVED, .num = {n->submit.before_last, REMOVED_ASK, term}};
-    }
-    if (has <= inside_offset(r)) {
-        return (struct note){.kind = NOTE_REMOVED, .num = {0, REMOVED_UNKNOWN}};
-    }
-    for (has = has <= last ? has - 1 : last; has > inside_offset(r) && inside_term(r, has) > term; has--) {
-    }
-    return (struct note){.kind = NOTE_REMOVED, .num = {has, REMOVED_ASK, inside_term(r, has)}};
-}
-
-void recv_message(void *ctx, void *data, size_t len)
+void dispatch_refused(void *ctx, const struct err *why)
 {
     struct node *n = ctx;
-    struct wire_head h;
-    struct wire_body b;
-    struct err e = {0};
-    char theirs[VID_HEX_SIZE], ours[VID_HEX_SIZE];
-    bool to_joiner;
 
-    if (n->stopping || n->self.refused) {
-        return;
-    }
-    if (wire_decode(data, len, &h, &b, &e) != DUST_OK) {
-        n->io.refused++;
-        report_err(&n->db->report, &e);
-        return;
-    }
-    to_joiner = h.type == WIRE_NOTE && (b.note.kind == NOTE_JOIN || b.note.kind == NOTE_JOIN_REPLY);
-    if (!to_joiner) {
-        if (vid_none(&n->self.cluster)) {
-            goto drop; /* being taken in, and not told of it yet */
-        }
-        if (memcmp(h.cluster, n->self.cluster.b, sizeof h.cluster) != 0) {
-            n->io.refused++;
-            report(&n->db->report, DUST_REFUSED, "a message from member %llu (%s) of another cluster, %s, was ignored: this is member %llu of cluster %s",
-                (unsigned long long)h.from, h.address, vid_hex((const struct vid *)(const void *)h.cluster, theirs),
-                (unsigned long long)n->self.id, vid_hex(&n->self.cluster, ours));
-            goto drop;
-        }
-        if (h.to != n->self.id || h.from == n->self.id || h.from == 0) {
-            n->io.refused++;
-            report(&n->db->report, DUST_REFUSED, "a message from %s was for member %llu, which this is not; ignored",
-                h.address, (unsigned long long)h.to);
-            goto drop;
-        }
-        if (!roll_call(n, &h)) {
-            n->io.refused++;
-            goto drop;
-        }
-        if (node_is_leader(n) && !node_knows(n, h.from)) {
-            struct note gone = removed_note(n, &h, &b);
-
-            /* A removal that is not agreed may be undone yet, and who was told of it does not come back; nor is it for one to
-             * tell whose place another leader may have taken meanwhile, with a member that is not known here. */
-            if (n->submit.ready && n->raft.configuration_uncommitted_index == 0 &&
-                allot_majority_age_ms(n) < lost_quiet_ms(n)) {
-                send_note(n, h.address, h.from, &gone);
-            }
-            goto drop;
-        }
-        peers_heard(n->peers, h.address);
-    }
-    if (h.type == WIRE_NOTE) {
-        note_received(n, &h, &b.note);
-        wire_body_free(&h, &b);
-        return;
-    }
-    if (!n->running) {
-        goto drop;
-    }
-    b.message.server_id = h.from;
-    b.message.server_address = h.address;
-    if (b.message.type == RAFT_IO_INSTALL_SNAPSHOT && transfer_wanted(n, &b.message, h.from, h.address)) {
-        return;
-    }
-    io_deliver(n, &b.message);
-    return;
-drop:
-    wire_body_free(&h, &b);
+    n->messages_rejected++;
+    n->undecrypted = *why;
+    n->undecrypted_ms = node_now(n);
+    report_err(&n->db->report, why);
 }

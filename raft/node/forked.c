@@ -8,8 +8,8 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "raft/core/state.h"
 #include "raft/net/nanomsg_fork.h"
-#include "raft/node/node_impl.h"
 #include "vfs/util/fd.h"
 
 static void nothing(uv_work_t *work)

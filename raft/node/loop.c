@@ -1,89 +1,156 @@
-/* What a member's loop looks at: in each of its turns, and at each tick.
+/* The order of work in the event loop.
  *
- * Order within one turn of the loop: messages and disk completions are handled as they come; `prepare`, just before the
- * loop sleeps, looks at what has changed (state, term, commit index), proposes what was collected, and sends what is
- * due. So all that arrived together is proposed together, and leaves in one message. */
-#include "raft/node/node_impl.h"
+ * Messages, jobs and finished disk writes are handled as they arrive. Just before the event loop sleeps, one function
+ * checks what has changed, proposes the collected transactions and sends what is due. So everything that arrived
+ * together is proposed together, and leaves in one message. Timeouts and periodic checks run on a tick, every TICK_MS.
+ */
+#include "raft/node/loop.h"
+
+#include <stdlib.h>
+
+#include "raft/core/forward.h"
+#include "raft/core/jobs.h"
+#include "raft/core/state.h"
+#include "raft/health/fast_election.h"
+#include "raft/health/moved_files.h"
+#include "raft/health/repair.h"
+#include "raft/lease/lease_leader.h"
+#include "raft/lease/lease_member.h"
+#include "raft/membership/change.h"
+#include "raft/membership/join.h"
+#include "raft/node/restart.h"
+#include "raft/replication/checkpointer.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/io.h"
+#include "raft/replication/read_index.h"
+#include "raft/replication/replicate.h"
+#include "raft/replication/retention.h"
+#include "raft/replication/submit.h"
+#include "raft/transfer/receiver.h"
+#include "raft/transfer/sender.h"
 #include "vfs/util/clock.h"
 
-#define UNPOLLED_US 2000u /* for so long one group after the other may keep the loop from its timers and sockets */
+#define UNPOLLED_US 2000u /* how long a series of group commits may keep the event loop from its timers and sockets */
 
-void watch_raft(struct node *n)
+struct event_loop {
+    uv_timer_t tick;
+    uv_prepare_t before_sleep;
+
+    /* libraft's state at the last loop_check_raft. */
+    raft_term seen_term;
+    int seen_state;
+    raft_id seen_leader;
+    raft_index seen_applied;
+};
+
+/* ---- what has changed in libraft ---- */
+
+/* If the instance cannot go on, begin its restart and return true. */
+static bool restart_if_broken(struct node *n)
 {
-    raft_id leader = node_leader(n, NULL);
+    const char *detail = io_raft_io(n)->errmsg;
     struct err e;
+    int status = guard_status(&n->guard, &e);
 
-    if (!n->running || n->stopping) {
-        return;
-    }
-    switch (guard_status(&n->io.guard, &e)) {
-    case DUST_OK:
-        break;
-    case DUST_AGAIN:
-        again_cut(n);
-        return;
-    default:
-        if (n->io.raft_io.errmsg[0] != '\0') {
-            err_add(&e, " (%s)", n->io.raft_io.errmsg);
+    if (status == DUST_AGAIN) {
+        restart_truncated(n);
+    } else if (status != DUST_OK) {
+        if (detail[0] != '\0') {
+            err_add(&e, " (%s)", detail);
         }
-        again_later(n, &e);
-        return;
+        restart_later(n, &e);
+    } else if (n->raft.state == RAFT_UNAVAILABLE) {
+        err_set(&e, DUST_IO, "this member is offline after an error in Raft, and will restart by itself: %s",
+            raft_errmsg(&n->raft));
+        restart_later(n, &e);
+    } else if (fsm_stuck(n) != NULL) {
+        restart_later(n, fsm_stuck(n));
+    } else {
+        return false;
     }
-    if (n->raft.state == RAFT_UNAVAILABLE) {
-        err_set(&e, DUST_IO, "this member cannot go on: %s", raft_errmsg(&n->raft));
-        again_later(n, &e);
-        return;
-    }
-    if (n->fsm.stuck) {
-        again_later(n, &n->fsm.stuck_on);
+    return true;
+}
+
+void loop_check_raft(struct node *n)
+{
+    struct event_loop *l = n->event_loop;
+    raft_id leader = node_leader(n, NULL);
+
+    if (!n->running || n->stopping || restart_if_broken(n)) {
         return;
     }
     store_set_durable(n->db->store, n->raft.last_stored, &n->noted);
     if (n->state == NODE_FAILED) {
-        again_never(n);
+        restart_never(n);
         return;
     }
-    if (n->raft.last_applied != n->seen_applied && !n->fsm.paused) {
-        n->seen_applied = n->raft.last_applied;
+    if (n->raft.last_applied != l->seen_applied && !fsm_paused(n)) {
+        l->seen_applied = n->raft.last_applied;
         store_set_applied(n->db->store, n->raft.last_applied);
-        grant_applied(n);
+        read_index_applied(n);
     }
-    if (n->raft.current_term != n->seen_term || n->raft.state != n->seen_state || leader != n->seen_leader) {
-        n->seen_term = n->raft.current_term;
-        n->seen_state = n->raft.state;
-        n->seen_leader = leader;
+    if (n->raft.current_term != l->seen_term || n->raft.state != l->seen_state || leader != l->seen_leader) {
+        l->seen_term = n->raft.current_term;
+        l->seen_state = n->raft.state;
+        l->seen_leader = leader;
         n->changed_ms = node_now(n);
         metrics_add(&n->db->metrics, METRIC_LEADER_CHANGES, 1);
         submit_leader_changed(n);
-        grant_leader_changed(n);
+        lease_member_leader_changed(n);
     }
 }
 
-void watch_prepare(uv_prepare_t *prepare)
+/* ---- before the event loop sleeps ---- */
+
+void loop_before_sleep(struct node *n)
 {
-    struct node *n = prepare->data;
     uint64_t begun_us = clock_us();
     bool early;
 
     do {
         early = clock_us() - begun_us < UNPOLLED_US;
-        send_answer(n);
+        replicate_ack(n);
         submit_answer(n);
-        node_look_at_group(n, early);
-        watch_raft(n);
+        jobs_check_group(n, early);
+        loop_check_raft(n);
         if (n->running && !n->stopping) {
             submit_look(n);
-            watch_raft(n);
-            grant_look(n);
-            read_look(n);
-            send_commit(n, false);
+            loop_check_raft(n);
+            lease_member_poll(n);
+            lease_leader_poll(n);
+            read_index_poll(n);
+            replicate_commit(n);
         }
-        node_run_deferred(n);
-    } while (io_write(n) || (early && node_await_writer(n))); /* nothing else writes what was appended */
-    send_answer(n);
+        jobs_run_deferred(n);
+    } while (io_write(n) || (early && jobs_await_writer(n))); /* this is the only place that writes the log */
+    replicate_ack(n);
 }
 
-void watch_tick(uv_timer_t *timer)
+static void on_before_sleep(uv_prepare_t *prepare)
+{
+    loop_before_sleep(prepare->data);
+}
+
+/* ---- ticks ---- */
+
+static void tick_instance(struct node *n)
+{
+    fast_election_tick(n);
+    loop_check_raft(n);
+    submit_tick(n);
+    replicate_tick(n);
+    lease_member_tick(n);
+    lease_leader_tick(n);
+    retention_adapt(n);
+    if (!n->stopping) {
+        repair_tick(n);
+    }
+    if (!n->stopping) { /* repair_tick may have begun a restart */
+        io_tick(n);
+    }
+}
+
+static void on_tick(uv_timer_t *timer)
 {
     struct node *n = timer->data;
 
@@ -91,32 +158,63 @@ void watch_tick(uv_timer_t *timer)
     if (n->stopping) {
         return;
     }
-    if (n->join.joining) {
+    if (join_active(n)) {
         join_tick(n);
     }
     if (n->running) {
-        lost_tick(n);
-        watch_raft(n);
-        submit_tick(n);
-        send_tick(n);
-        grant_tick(n);
-        retention_adapt(n);
-        if (!n->stopping) {
-            repair_tick(n);
-        }
-        if (!n->stopping) {
-            io_tick(n);
-        }
+        tick_instance(n);
     }
-    if (n->running || n->state == NODE_FAILED) { /* that one is the host still */
-        backlog_tick(n);
-        away_tick(n);
+    if (n->running || n->state == NODE_FAILED) { /* the process of a failed member is still its host process */
+        checkpointer_tick(n);
+        moved_files_tick(n);
     }
-    again_tick(n);
-    ask_tick(n);
+    restart_tick(n);
+    forward_tick(n);
     change_tick(n);
-    read_tick(n);
+    read_index_tick(n);
     join_promote_tick(n);
-    give_tick(n);
-    transfer_tick(n);
+    sender_tick(n);
+    receiver_tick(n);
+}
+
+/* ---- lifecycle ---- */
+
+struct event_loop *loop_new(void)
+{
+    return calloc(1, sizeof(struct event_loop));
+}
+
+void loop_open(struct node *n)
+{
+    struct event_loop *l = n->event_loop;
+
+    uv_timer_init(&n->loop, &l->tick);
+    uv_prepare_init(&n->loop, &l->before_sleep);
+    l->tick.data = l->before_sleep.data = n;
+}
+
+void loop_start_ticks(struct node *n)
+{
+    uv_timer_start(&n->event_loop->tick, on_tick, TICK_MS, TICK_MS);
+}
+
+void loop_start(struct node *n)
+{
+    uv_prepare_start(&n->event_loop->before_sleep, on_before_sleep);
+    loop_start_ticks(n);
+}
+
+void loop_close(struct node *n)
+{
+    node_close_handle((uv_handle_t *)&n->event_loop->tick);
+    node_close_handle((uv_handle_t *)&n->event_loop->before_sleep);
+}
+
+void loop_reset(struct node *n)
+{
+    struct event_loop *l = n->event_loop;
+
+    l->seen_term = 0;
+    l->seen_state = 0;
+    l->seen_leader = 0;
 }

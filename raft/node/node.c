@@ -1,8 +1,10 @@
-/* The loop thread of one member: its start and end. What it does in between: watch.c.
+/* The loop thread of one member: its start and end. What it does in between: loop.c.
  *
  * Failure. A member whose log cannot be written latches itself dead (guard): it stops taking part, its writers get an
- * error that says why, its readers go on; it begins anew when the disk is well (again.c). One that cannot go on at all
+ * error that says why, its readers go on; it begins anew when the disk is well (restart.c). One that cannot go on at all
  * (node_fail) takes no part until it is restarted. */
+#include "raft/node/node.h"
+
 #include <errno.h>
 #include <sodium.h>
 #include <stdio.h>
@@ -10,7 +12,21 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "raft/core/jobs.h"
+#include "raft/health/moved_files.h"
+#include "raft/membership/join.h"
+#include "raft/node/dispatch.h"
+#include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
+#include "raft/node/parts.h"
+#include "raft/node/restart.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/io.h"
+#include "raft/replication/read_index.h"
+#include "raft/replication/replicate.h"
+#include "raft/replication/submit.h"
+#include "raft/transfer/receiver.h"
+#include "raft/transfer/sender.h"
 #include "raft/util/codes.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
@@ -20,56 +36,16 @@
 #define LOOP_RETRY_MS 300u
 #define DESCRIPTORS 24u /* libuv and nanomsg end the program if they have none when they are first used */
 
-/* ---- state ---- */
+struct node_thread {
+    pthread_t id;
+    uv_timer_t limit; /* on the time that closing may take */
+    bool halting;     /* under the node's mutex: another thread waits for this one to end */
+    struct job halt;
+};
 
-bool node_is_leader(const struct node *n)
+struct node_thread *node_thread_new(void)
 {
-    return n->running && !n->stopping && n->raft.state == RAFT_LEADER && !guard_dead(&n->io.guard);
-}
-
-bool node_knows(const struct node *n, raft_id id)
-{
-    return inside_server(&n->raft, id) != NULL;
-}
-
-raft_id node_leader(const struct node *n, const char **address)
-{
-    raft_id id = 0;
-    const char *a = NULL;
-
-    if (n->running && !n->stopping) {
-        raft_leader((struct raft *)&n->raft, &id, &a);
-    }
-    if (address != NULL) {
-        *address = a;
-    }
-    return a != NULL ? id : 0;
-}
-
-bool node_is_led(const struct node *n)
-{
-    const struct raft *r = &n->raft;
-
-    return node_is_leader(n) || (node_leader(n, NULL) != 0 && r->io->time(r->io) - r->election_timer_start <
-                                                                  LED_TIMEOUTS * r->election_timeout);
-}
-
-int64_t node_last_heard_ms(const struct node *n, const char *address)
-{
-    int64_t ms = peers_last_heard_ms(n->peers, address);
-
-    return ms < 0 && node_is_leader(n) ? (int64_t)(node_now(n) - n->changed_ms) : ms;
-}
-
-void node_set_up(struct node *n)
-{
-    pthread_mutex_lock(&n->mutex);
-    if (!n->up && n->state == NODE_STARTING) {
-        n->state = NODE_RUNNING;
-        n->up = true;
-        pthread_cond_broadcast(&n->cond);
-    }
-    pthread_mutex_unlock(&n->mutex);
+    return calloc(1, sizeof(struct node_thread));
 }
 
 void node_fail(struct node *n, const struct err *e)
@@ -88,35 +64,11 @@ void node_fail(struct node *n, const struct err *e)
     if (first) {
         report_err(&n->db->report, e);
         turn_refuse(&n->db->turn, DUST_REFUSED);
-        submit_fail(n, DUST_UNKNOWN, e->text);
-        change_fail(n, e->code, e->text);
-        ask_fail(n, e->code, e->text);
-        read_fail(n, e->code, e->text);
+        parts_fail_waiters(n, e->text, e->code, e->text);
     }
 }
 
 /* ---- start ---- */
-
-/* A folder that is refused is left as it was. So only now is this start counted, and nobody has heard of it yet. */
-int node_accept(struct node *n, struct err *e)
-{
-    struct head_info file;
-    int rv = DUST_OK;
-
-    if (n->accepted || n->opt.mode != NODE_RESUME) {
-        return DUST_OK;
-    }
-    if (n->db->sums == NULL) {
-        store_agreed(n->db->store, &file);
-        rv = database_sums_open(n->db, &file.id, file.n_pages, e);
-    }
-    if (rv == DUST_OK) {
-        n->self.starts = STARTS_OF(n->boot);
-        rv = member_save(n->db->dir, &n->self, e);
-    }
-    n->accepted = rv == DUST_OK;
-    return rv;
-}
 
 /* What followers have sealed for an earlier start of ours nobody can open, and they send each other nothing until one of them
  * leads: then it would be votes, and the question what is in flight, that are lost. */
@@ -138,9 +90,8 @@ int node_begin_raft(struct node *n, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    fsm_init(n);
     snprintf(n->address, sizeof n->address, "%s", n->self.address);
-    rv = raft_init(&n->raft, &n->io.raft_io, &n->fsm.raft_fsm, n->self.id, n->address);
+    rv = raft_init(&n->raft, io_raft_io(n), fsm_init(n), n->self.id, n->address);
     if (rv != 0) {
         return err_set(e, code_of_raft(rv),
             "the log in %s/raft cannot be opened: %s (if other members are well: remove this one there, delete its "
@@ -148,7 +99,7 @@ int node_begin_raft(struct node *n, struct err *e)
             n->db->dir, raft_errmsg(&n->raft));
     }
     n->raft_open = true;
-    guard_init(&n->io.guard, &n->raft);
+    guard_init(&n->guard, &n->raft);
     raft_set_election_timeout(&n->raft, n->opt.election_ms);
     raft_set_heartbeat_timeout(&n->raft, n->opt.election_ms / 10 > 0 ? n->opt.election_ms / 10 : 1);
     raft_set_install_snapshot_timeout(&n->raft, 5 * n->opt.election_ms);
@@ -168,12 +119,12 @@ int node_begin_raft(struct node *n, struct err *e)
         raft_configuration_close(&conf);
         if (rv != 0) {
             return err_set(e, code_of_raft(rv), "cannot begin a log in %s/raft: %s",
-                n->db->dir, n->io.raft_io.errmsg[0] != '\0' ? n->io.raft_io.errmsg : raft_strerror(rv));
+                n->db->dir, io_raft_io(n)->errmsg[0] != '\0' ? io_raft_io(n)->errmsg : raft_strerror(rv));
         }
     }
     rv = raft_start(&n->raft);
-    if (rv != 0 && n->io.load_err.code != DUST_OK) {
-        *e = n->io.load_err;
+    if (rv != 0 && io_load_error(n)->code != DUST_OK) {
+        *e = *io_load_error(n);
         return e->code;
     }
     if (rv != 0) {
@@ -182,22 +133,20 @@ int node_begin_raft(struct node *n, struct err *e)
             "here, and join anew)",
             n->db->dir, raft_errmsg(&n->raft));
     }
-    store_set_applied(n->db->store, n->fsm.skip_until);
+    store_set_applied(n->db->store, fsm_skip_until(n));
     io_started(n);
-    away_begin(n);
+    moved_files_start(n);
     n->running = true;
     n->loaded_index = n->loaded_index != 0 ? n->loaded_index : inside_last_index(&n->raft);
     greet_all(n);
-    watch_raft(n);
+    loop_check_raft(n);
     return DUST_OK;
 }
 
 static void close_handle(uv_handle_t *h, void *arg)
 {
     (void)arg;
-    if (!uv_is_closing(h)) {
-        uv_close(h, NULL);
-    }
+    node_close_handle(h);
 }
 
 static void peers_closed(void *arg)
@@ -205,18 +154,9 @@ static void peers_closed(void *arg)
     struct node *n = arg;
 
     n->peers = NULL;
-    pthread_mutex_lock(&n->mutex);
-    n->loop_done = true;
-    pthread_mutex_unlock(&n->mutex);
-    if (n->listening) {
-        n->listening = false;
-        close_handle(bell_handle(&n->bell), NULL);
-    }
-    close_handle((uv_handle_t *)&n->timer, NULL);
-    close_handle((uv_handle_t *)&n->gather, NULL);
-    close_handle((uv_handle_t *)&n->notice, NULL);
-    close_handle((uv_handle_t *)&n->spans, NULL);
-    close_handle((uv_handle_t *)&n->prepare, NULL);
+    jobs_stop(n);
+    loop_close(n);
+    replicate_stop(n);
 }
 
 static void raft_has_closed(struct raft *r)
@@ -240,10 +180,10 @@ static void on_limit(uv_timer_t *timer)
 /* The loop ends when all handles are closed. */
 void node_close_all(struct node *n)
 {
-    uv_timer_start(&n->limit, on_limit, CLOSE_LIMIT_MS, CLOSE_LIMIT_MS);
+    uv_timer_start(&n->thread->limit, on_limit, CLOSE_LIMIT_MS, CLOSE_LIMIT_MS);
     if (n->raft_open) {
         n->raft.data = n;
-        guard_deinit(&n->io.guard);
+        guard_deinit(&n->guard);
         raft_close(&n->raft, raft_has_closed);
     }
     if (n->peers != NULL) {
@@ -258,15 +198,12 @@ static void shut_down(struct node *n)
 {
     bool closing = n->stopping;
 
-    n->restart = false;
+    n->restarting = false;
     n->stopping = true;
     turn_close(&n->db->turn);
-    submit_fail(n, DUST_UNKNOWN, "this member was stopped before the cluster had answered");
-    change_fail(n, DUST_CLOSED, "this member is shutting down");
-    ask_fail(n, DUST_CLOSED, "this member is shutting down");
-    read_fail(n, DUST_CLOSED, "this member is shutting down");
-    give_deinit(n);
-    transfer_deinit(n);
+    parts_fail_waiters(n, "this member was stopped before the cluster had answered", DUST_CLOSED, "this member is shutting down");
+    sender_stop(n);
+    receiver_stop(n);
     if (!closing) {
         node_close_all(n);
     }
@@ -274,29 +211,21 @@ static void shut_down(struct node *n)
 
 static int start_on_loop(struct node *n, struct err *e)
 {
-    struct peers_options po = {.bind = n->self.bind, .address = n->address, .keys = &n->opt.keys, .recv = recv_message,
-        .stale = recv_stale, .refused = recv_refused, .ctx = n};
+    struct peers_options po = {.bind = n->self.bind, .address = n->address, .keys = &n->opt.keys, .recv = dispatch_message,
+        .stale = dispatch_stale, .refused = dispatch_refused, .ctx = n};
     int rv;
 
-    uv_timer_init(&n->loop, &n->timer);
-    uv_timer_init(&n->loop, &n->gather);
-    uv_timer_init(&n->loop, &n->notice);
-    uv_timer_init(&n->loop, &n->spans);
-    uv_timer_init(&n->loop, &n->limit);
-    uv_unref((uv_handle_t *)&n->limit); /* nobody waits for it */
-    uv_prepare_init(&n->loop, &n->prepare);
-    n->timer.data = n->prepare.data = n->notice.data = n->spans.data = n->limit.data = n;
-    rv = bell_listen(&n->bell, &n->loop, e);
+    loop_open(n);
+    replicate_start(n);
+    uv_timer_init(&n->loop, &n->thread->limit);
+    uv_unref((uv_handle_t *)&n->thread->limit); /* nobody waits for it */
+    n->thread->limit.data = n;
+    rv = jobs_start(n, e);
     if (rv != DUST_OK) {
         return rv;
     }
-    n->listening = true;
-    pthread_mutex_lock(&n->mutex);
-    n->loop_done = false;
-    n->signalled = n->group.watched = false;
-    pthread_mutex_unlock(&n->mutex);
-    if (n->again.waiting) {
-        uv_timer_start(&n->timer, watch_tick, TICK_MS, TICK_MS);
+    if (n->restart_pending) {
+        loop_start_ticks(n);
         return DUST_OK;
     }
     if (n->up && database_in_place(n->db, e) != DUST_OK) { /* another folder would be read, and written to */
@@ -328,11 +257,9 @@ static int start_on_loop(struct node *n, struct err *e)
         }
     }
     snprintf(n->address, sizeof n->address, "%s", n->self.address);
-    uv_prepare_start(&n->prepare, watch_prepare);
-    uv_timer_start(&n->timer, watch_tick, TICK_MS, TICK_MS);
+    loop_start(n);
     if (n->opt.mode == NODE_JOIN) {
-        n->join.joining = true;
-        join_tick(n);
+        join_start(n);
         return DUST_OK;
     }
     if (n->opt.mode == NODE_BOOTSTRAP) {
@@ -346,7 +273,7 @@ static int start_on_loop(struct node *n, struct err *e)
         }
     }
     rv = node_begin_raft(n, e);
-    if (rv == DUST_OK && !n->join.joining) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
+    if (rv == DUST_OK && !join_active(n)) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
         node_set_up(n);
     }
     return rv;
@@ -360,20 +287,20 @@ static void run_loop(struct node *n)
         bool passes = e.code == DUST_IO || e.code == DUST_FULL || e.code == DUST_EXISTS || e.code == DUST_NOMEM ||
                       e.code == DUST_MOVED || (e.code == DUST_MISUSE && n->up); /* its address may come back */
 
-        if (passes && (n->again.tries != 0 || n->up)) {
-            again_later(n, &e);
+        if (passes && (restart_recovering(n) || n->up)) {
+            restart_later(n, &e);
         } else {
             node_fail(n, &e);
             shut_down(n);
         }
     }
-    node_run_jobs(n);
+    jobs_run_queued(n);
     uv_run(&n->loop, UV_RUN_DEFAULT);
-    close_handle((uv_handle_t *)&n->limit, NULL);
+    node_close_handle((uv_handle_t *)&n->thread->limit);
     uv_run(&n->loop, UV_RUN_DEFAULT);
     io_close_done(n);
     submit_answer(n);
-    node_run_deferred(n);
+    jobs_run_deferred(n);
     uv_loop_close(&n->loop);
 }
 
@@ -385,10 +312,10 @@ static bool new_loop(struct node *n)
         bool stop;
 
         pthread_mutex_lock(&n->mutex);
-        if (!n->halting) {
+        if (!n->thread->halting) {
             pthread_cond_timedwait(&n->cond, &n->mutex, &until);
         }
-        stop = n->halting;
+        stop = n->thread->halting;
         pthread_mutex_unlock(&n->mutex);
         if (stop) {
             return false;
@@ -402,15 +329,15 @@ static void *loop_thread(void *arg)
     struct node *n = arg;
 
     run_loop(n);
-    while (n->restart) {
-        again_forget_instance(n);
+    while (n->restarting) {
+        restart_forget_instance(n);
         if (!new_loop(n)) {
             break;
         }
         run_loop(n);
     }
     pthread_mutex_lock(&n->mutex);
-    n->halted = true;
+    jobs_halt_locked(n);
     n->stopping = true;
     if (n->state != NODE_FAILED) {
         n->state = NODE_STOPPED;
@@ -418,75 +345,38 @@ static void *loop_thread(void *arg)
     n->up = true;
     pthread_cond_broadcast(&n->cond);
     pthread_mutex_unlock(&n->mutex);
-    node_run_jobs(n);
+    jobs_run_queued(n);
     return NULL;
 }
 
-static void on_bell(void *ctx)
+static void wake(void *ctx)
 {
-    node_run_jobs(ctx);
-}
-
-static void found_damage(void *ctx)
-{
-    node_wake(ctx);
-}
-
-static void turn_changed(void *ctx)
-{
-    grant_poke(ctx);
-}
-
-static void node_free(struct node *n)
-{
-    read_deinit(n);
-    submit_deinit(n);
-    send_deinit(n);
-    fsm_deinit(n);
-    promise_close(&n->promise);
-    bell_close(&n->bell);
-    pthread_cond_destroy(&n->cond);
-    pthread_mutex_destroy(&n->mutex);
-    free(n);
+    jobs_wake(ctx);
 }
 
 int node_start(struct node **out, struct database *db, const struct node_options *opt, struct err *e)
 {
-    struct node *n = calloc(1, sizeof *n);
+    struct node *n = sodium_init() >= 0 ? parts_create(db) : NULL;
     int rv;
 
-    if (n == NULL || sodium_init() < 0) {
-        free(n);
+    if (n == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    n->db = db;
     n->opt = *opt;
     n->self = opt->self;
-    n->jobs_tail = &n->jobs;
-    n->loop_done = true;
     n->boot = STARTS_BOOT(n->self.starts + (opt->mode == NODE_RESUME), randombytes_random() | 1u);
-    n->ask.last_req = n->boot; /* an answer to what an earlier start had asked is not taken for one to this */
     n->started_ms = clock_boot_ms();
     starts_load(&n->starts, &n->self);
     db->origin = n->self.id;
     n->noted = n->self.file_version;
     store_set_durable(db->store, 0, &n->noted);
-    read_init(n);
-    pthread_mutex_init(&n->mutex, NULL);
-    cond_init_monotonic(&n->cond);
-    rv = submit_init(n, e);
-    if (rv == DUST_OK) {
-        rv = send_init(n, e);
-    }
-    if (rv != DUST_OK) {
-        goto fail;
-    }
+    read_index_init(n);
     if (!fd_left(DESCRIPTORS)) {
         rv = err_set(e, DUST_IO, "this program has too many files open: a member needs %u descriptors more (ulimit -n)",
             DESCRIPTORS);
         goto fail;
     }
-    rv = bell_open(&n->bell, on_bell, n, e);
+    rv = jobs_init(n, e);
     if (rv != DUST_OK) {
         goto fail;
     }
@@ -494,9 +384,9 @@ int node_start(struct node **out, struct database *db, const struct node_options
         rv = err_set(e, DUST_NOMEM, "cannot make an event loop");
         goto fail;
     }
-    db->rep = (struct replicator){.ctx = n, .room = sizeof(struct inflight), .submit = submit_from_sql, .hurry = node_hurry,
-        .confirm_read = read_confirm, .took_effect = node_took_effect, .found_damage = found_damage, .turn_changed = turn_changed};
-    if (thread_begin(&n->thread, loop_thread, n) != 0) {
+    db->rep = (struct replicator){.ctx = n, .room = submit_request_size(), .submit = submit_from_sql, .hurry = jobs_hurry,
+        .confirm_read = read_index_confirm, .took_effect = node_took_effect, .found_damage = wake, .turn_changed = wake};
+    if (thread_begin(&n->thread->id, loop_thread, n) != 0) {
         uv_loop_close(&n->loop);
         rv = err_set(e, DUST_NOMEM, "cannot start a thread");
         goto fail;
@@ -521,7 +411,7 @@ int node_start(struct node **out, struct database *db, const struct node_options
 
 fail:
     db->rep = (struct replicator){0};
-    node_free(n);
+    parts_destroy(n);
     return rv;
 }
 
@@ -534,13 +424,13 @@ static void stop_run(struct node *n, struct job *job)
 void node_halt(struct node *n)
 {
     pthread_mutex_lock(&n->mutex);
-    n->halting = true;
+    n->thread->halting = true;
     n->state = n->state == NODE_RUNNING ? NODE_STOPPING : n->state;
     pthread_cond_broadcast(&n->cond);
     pthread_mutex_unlock(&n->mutex);
-    n->halt.run = stop_run;
-    node_post(n, &n->halt);
-    pthread_join(n->thread, NULL);
+    n->thread->halt.run = stop_run;
+    jobs_post(n, &n->thread->halt);
+    pthread_join(n->thread->id, NULL);
 }
 
 void node_stop(struct node *n)
@@ -548,6 +438,6 @@ void node_stop(struct node *n)
     if (n != NULL) {
         node_halt(n);
         n->db->rep = (struct replicator){0};
-        node_free(n);
+        parts_destroy(n);
     }
 }

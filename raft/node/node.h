@@ -10,33 +10,11 @@
 #ifndef DUST_RAFT_NODE_H
 #define DUST_RAFT_NODE_H
 
-#include "raft/identity/key.h"
-#include "raft/identity/member.h"
+#include "raft/core/options.h"
 #include "raft/replication/outcome.h"
 #include "vfs/db/database.h"
 
 struct node;
-
-enum node_mode {
-    NODE_RESUME,    /* a member already: its identity is in `self` */
-    NODE_BOOTSTRAP, /* the first member of a new cluster; `self` says who, the database is laid out */
-    NODE_JOIN       /* ask `join` to be taken in; fills in `self` */
-};
-
-struct node_options {
-    enum node_mode mode;
-    struct member self;
-    struct address join[16]; /* members to ask */
-    unsigned n_join;
-    uint32_t election_ms;
-    uint32_t join_timeout_ms; /* until it is taken in */
-    uint32_t join_stall_ms;   /* from then on: without anything new */
-    bool *counted_on; /* NODE_JOIN: set when it has asked to be a voter: its folder is to stay, whatever becomes of the join */
-    struct keys keys; /* of the cluster; none: it has none, and listens on loopback only */
-    bool standby;     /* join as a standby, not a voter */
-    bool vote_later;  /* … as a voter, but do not ask to become one in this start */
-    uint32_t n_pages; /* NODE_BOOTSTRAP: of the database as it stands, which gets dust's marks */
-};
 
 /* Start the loop thread and all that runs on it, and wait until the member is up (NODE_JOIN: taken in, its database
  * caught up, and a voter if it is to be one). Fills in db->rep. On failure nothing is left running.
@@ -89,19 +67,6 @@ struct node_entry {
 /* Entries that this member's log holds, from `from` on, at most `max`. To be freed with node_log_free. */
 int node_log(struct node *n, uint64_t from, unsigned max, struct node_entry **list, unsigned *count, struct err *e);
 void node_log_free(struct node_entry *list, unsigned count);
-
-/* What became of transaction `id`; `after`: an index applied before it was made, 0 if not known. Waits for the leader,
- * and for the turn, at most timeout_ms each. DUST_NOLEADER, DUST_BUSY, DUST_UNKNOWN: not to be had now. SQL threads. */
-int node_outcome(struct node *n, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
-    struct err *e);
-
-enum node_change {
-    CHANGE_REMOVE,
-    CHANGE_PROMOTE,
-    CHANGE_DEMOTE,
-    CHANGE_TRANSFER,
-    CHANGE_CLOSE /* of the only member, which leaves: nobody joins any more. DUST_EXISTS: somebody has */
-};
 
 /* Change the cluster, through the leader, wherever it is. Waits at most timeout_ms. */
 int node_change(struct node *n, enum node_change what, uint64_t id, uint32_t timeout_ms, struct err *e);

@@ -1,28 +1,29 @@
-/* Beginning anew: this member's libraft instance is closed and started again from its folder, in the same process, with
- * the connections none the wiser.
+/* Restarting the libraft instance. The application's connections stay open and notice at most a pause.
  *
- *   running ──the guard wants the log cut──────────────────────────────▶ closing ──loop drained──▶ running
- *      └──a write of the log failed, or an entry could not be applied──▶ closing ──loop drained──▶ waiting
- *                                                                        waiting ──disk is well──▶ closing ──▶ running
- *                                                                        waiting ──it is not────▶ waiting, longer
- *      └──the member has failed──▶ closing ──loop drained──▶ out
- *      any ──shut down──▶ ended
+ *   running ──the log has to be truncated, or entries were skipped──▶ closing ──event loop ended──▶ running
+ *      ├──a log write failed, an entry could not be applied, or files were moved──▶ closing ──▶ waiting
+ *      └──the member has failed──▶ closing ──▶ offline for good
+ *   waiting ──the probe succeeds──▶ closing ──▶ running
+ *   waiting ──the probe or the start fails──▶ waiting, twice as long, up to WAIT_MAX_MS
+ *   any ──shut down──▶ ended
  *
- * Closing and starting need a libuv loop each: node.c's loop_thread runs one after the other while `restart` is set.
+ * Each instance, and each wait, has its own libuv loop. node.c runs one after the other while `restarting` is set.
  *
- * While it waits, the member takes no part in the cluster: no peers, no instance. Readers go on with what is agreed
- * here. Writers are told at once (turn_refuse). Transactions in flight stay, and are sent again when it is back, or end
- * as unknown when their time is up. Every now and then a file larger than one of the log is written beside the log and
- * removed, in the thread pool; if that works, the instance is started, and if that fails too, it waits again.
+ * A waiting member has no peers and no instance. Readers go on with what is committed here, and writers get an error at
+ * once. Transactions in flight stay: they are resent when the member is back, or end as unknown at their deadline. The
+ * probe runs in the thread pool. It checks that the files are in place, and writes and removes a file larger than a log
+ * segment.
  *
- * So it is, too, when app.db or the folder was moved away (away.c): what is looked at first is whether they are back.
+ * A failed member closes its instance so that the others see it as down, and elect a leader if it was the leader. If it
+ * stayed, it would store and vote for entries that it can never apply, and its log would grow without limit, because
+ * only a snapshot compacts it.
  *
- * A member that has failed (node_fail) is out until it is restarted: for the others it is down, so that one of them
- * leads if it did, and dust_members says so. If it took part still, it would store, and vote for, what it can never put
- * into effect, and its log, which is cut at snapshots only, would grow without end.
- *
- * What was applied stays applied: entries up to there are skipped when the log is read again (fsm_restart). A member
- * that stopped has promised nothing that it does not keep (guard.h), so it may come back at any time. */
+ * Invariants
+ *   - What was applied stays applied: the next instance skips those entries (fsm_restart).
+ *   - A member that went offline has acknowledged nothing that is not on its disk (libraft/guard.h), so it may come
+ * back at any time. */
+#include "raft/node/restart.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -30,54 +31,80 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "raft/health/repair.h"
+#include "raft/lease/lease_member.h"
+#include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
+#include "raft/node/parts.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/io.h"
+#include "raft/replication/replicate.h"
+#include "raft/replication/submit.h"
+#include "raft/transfer/receiver.h"
+#include "raft/transfer/sender.h"
 #include "vfs/util/fd.h"
 
-#define LOOK_FIRST_MS 300u
-#define LOOK_LAST_MS 5000u
-#define PROBE_BYTES ((off_t)10 << 20) /* more than a file of the log */
+#define WAIT_FIRST_MS 300u
+#define WAIT_MAX_MS 5000u
+#define PROBE_BYTES ((off_t)10 << 20) /* more than a log segment */
 
-static void close_instance(struct node *n)
+/* Whether the member is waiting is node.restart_pending. */
+struct restart {
+    unsigned failures; /* since the member was last healthy */
+    uint64_t next_probe_ms;
+    bool probing;
+    struct err result; /* written in the thread pool while `probing` */
+    uv_work_t work;
+};
+
+struct restart *restart_new(void)
 {
-    n->restart = true;
+    return calloc(1, sizeof(struct restart));
+}
+
+bool restart_recovering(const struct node *n)
+{
+    return n->restart->failures != 0;
+}
+
+/* ---- closing ---- */
+
+void restart_now(struct node *n)
+{
+    n->restarting = true;
     n->stopping = true;
     submit_leader_changed(n);
-    grant_leader_changed(n);
-    change_fail(n, DUST_AGAIN, NULL);
-    ask_fail(n, DUST_AGAIN, NULL);
-    read_fail(n, DUST_AGAIN, NULL);
-    give_deinit(n);
-    transfer_deinit(n);
+    lease_member_leader_changed(n);
+    parts_fail_waiters(n, NULL, DUST_AGAIN, NULL);
+    sender_stop(n);
+    receiver_stop(n);
     node_close_all(n);
 }
 
-void again_cut(struct node *n)
+void restart_truncated(struct node *n)
 {
-    report(&n->db->report, DUST_OK, "the log is cut from entry %llu on and begun again",
-        (unsigned long long)guard_cut_index(&n->io.guard));
-    n->io.cut_index = guard_cut_index(&n->io.guard);
-    close_instance(n);
+    raft_index index = guard_cut_index(&n->guard);
+
+    report(&n->db->report, DUST_OK, "truncating the log from entry %llu on, and restarting Raft",
+        (unsigned long long)index);
+    io_truncate_on_restart(n, index);
+    restart_now(n);
 }
 
-void again_now(struct node *n)
+void restart_never(struct node *n)
 {
-    close_instance(n);
+    n->restart_pending = true;
+    n->restart->next_probe_ms = UINT64_MAX;
+    restart_now(n);
 }
 
-void again_never(struct node *n)
-{
-    n->again.waiting = true;
-    n->again.next_ms = UINT64_MAX;
-    close_instance(n);
-}
-
-/* What writers get. */
-static int refusal(const struct err *e)
+/* The error that writers get while the member waits. */
+static int writers_code(const struct err *e)
 {
     return e->code == DUST_FULL || e->code == DUST_MOVED ? e->code : DUST_IO;
 }
 
-/* Why it waits, for dust_status. */
+/* Record why the member waits, for dust_status. */
 static void set_failure(struct node *n, const struct err *e)
 {
     pthread_mutex_lock(&n->mutex);
@@ -87,32 +114,55 @@ static void set_failure(struct node *n, const struct err *e)
     pthread_mutex_unlock(&n->mutex);
 }
 
-void again_later(struct node *n, const struct err *e)
+static void schedule_probe(struct node *n)
 {
-    struct again *a = &n->again;
-    int code = n->io.write_code != 0 ? n->io.write_code : refusal(e);
-    uint64_t wait = (uint64_t)LOOK_FIRST_MS << (a->tries < 5 ? a->tries : 5);
+    struct restart *r = n->restart;
+    uint64_t wait_ms = (uint64_t)WAIT_FIRST_MS << (r->failures < 5 ? r->failures : 5);
+
+    r->failures++;
+    r->next_probe_ms = node_now(n) + (wait_ms < WAIT_MAX_MS ? wait_ms : WAIT_MAX_MS);
+}
+
+void restart_later(struct node *n, const struct err *e)
+{
+    int code = io_write_code(n) != 0 ? io_write_code(n) : writers_code(e);
 
     report_err(&n->db->report, e);
     set_failure(n, e);
     turn_refuse(&n->db->turn, code);
-    a->waiting = true;
-    a->tries++;
-    a->next_ms = node_now(n) + (wait < LOOK_LAST_MS ? wait : LOOK_LAST_MS);
-    close_instance(n);
+    n->restart_pending = true;
+    schedule_probe(n);
+    restart_now(n);
 }
 
-/* In the thread pool: is all in its place, is the disk well, and has it space for another file of the log? */
+void restart_forget_instance(struct node *n)
+{
+    memset(&n->raft, 0, sizeof n->raft);
+    memset(&n->guard, 0, sizeof n->guard);
+    n->raft_open = n->running = n->raft_closed = n->stopping = n->restarting = false;
+    n->messages_rejected = 0;
+    n->opt.mode = NODE_RESUME;
+    io_reset(n);
+    replicate_reset(n);
+    loop_reset(n);
+    repair_reset(n);
+    fsm_restart(n);
+}
+
+/* ---- waiting ---- */
+
+/* In the thread pool. */
 static void probe_run(uv_work_t *work)
 {
     struct node *n = work->data;
-    struct err *e = &n->again.result;
+    struct err *e = &n->restart->result;
     char path[4096], bytes[4096] = {0};
     int fd, rv;
 
     e->code = DUST_OK;
+    /* The host lock may have been lost: see health/moved_files.c. */
     if (hostlock_take(&n->db->lock, n->db->dir, e) != DUST_OK || database_in_place(n->db, e) != DUST_OK) {
-        return; /* (the lock may be lost: away.c) */
+        return;
     }
     snprintf(path, sizeof path, "%s/probe", n->db->dir);
     fd = fd_high(open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
@@ -134,32 +184,31 @@ static void probe_run(uv_work_t *work)
 static void probe_done(uv_work_t *work, int status)
 {
     struct node *n = work->data;
-    struct again *a = &n->again;
-    uint64_t wait = (uint64_t)LOOK_FIRST_MS << (a->tries < 5 ? a->tries : 5);
+    struct restart *r = n->restart;
 
     (void)status;
-    a->looking = false;
+    r->probing = false;
     if (n->stopping) {
         return;
     }
-    if (a->result.code == DUST_OK) {
-        a->waiting = false;
-        close_instance(n); /* this loop ends, the next one has an instance */
+    if (r->result.code == DUST_OK) {
+        n->restart_pending = false;
+        restart_now(n); /* this event loop ends, and the next one starts an instance */
         return;
     }
-    if (a->result.code == DUST_MOVED) { /* that may be why the disk seemed to fail */
-        set_failure(n, &a->result);
+    if (r->result.code == DUST_MOVED) { /* that may be why the disk seemed to fail */
+        set_failure(n, &r->result);
     }
-    turn_refuse(&n->db->turn, refusal(&a->result));
-    a->tries++;
-    a->next_ms = node_now(n) + (wait < LOOK_LAST_MS ? wait : LOOK_LAST_MS);
+    turn_refuse(&n->db->turn, writers_code(&r->result));
+    schedule_probe(n);
 }
 
-/* A member that has failed for another reason, because it was removed say, stays so. */
-static void disk_well(struct node *n)
+/* A member that has failed meanwhile, for example because it was removed, stays failed. */
+static void declare_healthy(struct node *n)
 {
     bool failed;
 
+    n->restart->failures = 0;
     pthread_mutex_lock(&n->mutex);
     failed = n->state == NODE_FAILED;
     if (!failed) {
@@ -168,46 +217,24 @@ static void disk_well(struct node *n)
     pthread_mutex_unlock(&n->mutex);
     if (!failed) {
         turn_refuse(&n->db->turn, DUST_OK);
-        report(&n->db->report, DUST_OK, "this member's disk is well again, and its files are in place: it takes part in "
-                                        "the cluster");
+        report(&n->db->report, DUST_OK, "this member is back online: its disk works and its files are in place");
     }
 }
 
-void again_tick(struct node *n)
+void restart_tick(struct node *n)
 {
-    struct again *a = &n->again;
+    struct restart *r = n->restart;
 
-    if (!a->waiting) {
-        if (a->tries != 0 && n->running && n->grant.leader_ready && n->raft.last_stored >= n->raft.last_applied) {
-            a->tries = 0;
-            disk_well(n);
-        } else if (a->tries != 0 && n->running && n->raft.state == RAFT_CANDIDATE) {
-            turn_refuse(&n->db->turn, DUST_OK); /* what writers lack now is a leader */
+    if (n->restart_pending) {
+        if (!r->probing && !n->stopping && node_now(n) >= r->next_probe_ms) {
+            r->work.data = n;
+            r->probing = uv_queue_work(&n->loop, &r->work, probe_run, probe_done) == 0;
         }
-        return;
+    } else if (r->failures != 0 && n->running) {
+        if (n->leader_ready && n->raft.last_stored >= n->raft.last_applied) {
+            declare_healthy(n);
+        } else if (n->raft.state == RAFT_CANDIDATE) {
+            turn_refuse(&n->db->turn, DUST_OK); /* writers now wait for a leader, not for the disk */
+        }
     }
-    if (a->looking || n->stopping || node_now(n) < a->next_ms) {
-        return;
-    }
-    a->looking = true;
-    a->work.data = n;
-    if (uv_queue_work(&n->loop, &a->work, probe_run, probe_done) != 0) {
-        a->looking = false;
-    }
-}
-
-void again_forget_instance(struct node *n)
-{
-    raft_index cut = n->io.cut_index;
-
-    memset(&n->raft, 0, sizeof n->raft);
-    memset(&n->io, 0, sizeof n->io);
-    n->io.cut_index = cut;
-    n->raft_open = n->running = n->raft_closed = n->stopping = n->restart = false;
-    n->seen_term = 0;
-    n->seen_state = 0;
-    n->seen_leader = 0;
-    n->opt.mode = NODE_RESUME;
-    n->repair.asked = false;
-    fsm_restart(n);
 }

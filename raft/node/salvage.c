@@ -2,9 +2,11 @@
 
 #include <sodium.h>
 #include <stdio.h>
-#include <stdlib.h>
+#include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/node/parts.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/io.h"
 #include "raft/storage/log.h"
 #include "raft/storage/servers.h"
 #include "raft/storage/snapshot.h"
@@ -62,7 +64,7 @@ static void note_configuration(struct salvage *s, uint64_t self, const struct ra
 
 static int replay(struct node *n, struct salvage *out, struct err *e)
 {
-    struct raft_io *io = &n->io.raft_io;
+    struct raft_io *io = io_raft_io(n);
     struct raft_snapshot *snapshot = NULL;
     struct raft_entry *entries = NULL;
     raft_index start = 1;
@@ -74,7 +76,7 @@ static int replay(struct node *n, struct salvage *out, struct err *e)
     rv = io->load(io, &term, &voted_for, &snapshot, &start, &entries, &count);
     out->unreadable = rv != 0 && rv != RAFT_NOMEM;
     if (rv != 0) {
-        *e = n->io.load_err;
+        *e = *io_load_error(n);
         return e->code;
     }
     out->last_index = count != 0 ? start + count - 1 : snapshot != NULL ? snapshot->index : 0;
@@ -94,25 +96,23 @@ static void closed(struct raft *r)
 
 int salvage_run(struct database *db, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
 {
-    struct node *n = calloc(1, sizeof *n);
+    struct node *n = sodium_init() >= 0 ? parts_create(db) : NULL;
     int rv;
 
     memset(out, 0, sizeof *out);
-    if (n == NULL || sodium_init() < 0 || uv_loop_init(&n->loop) != 0) {
-        free(n);
+    if (n == NULL || uv_loop_init(&n->loop) != 0) {
+        parts_destroy(n);
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    n->db = db;
     n->self = *self;
     n->boot = STARTS_BOOT(self->starts, 0);
     n->opt.mode = NODE_RESUME;
     rv = io_init(n, e);
     if (rv == DUST_OK) {
         if (forgiving) {
-            storage_forgive(n->io.storage);
+            storage_forgive(n->storage);
         }
-        fsm_init(n);
-        rv = raft_init(&n->raft, &n->io.raft_io, &n->fsm.raft_fsm, self->id, self->address);
+        rv = raft_init(&n->raft, io_raft_io(n), fsm_init(n), self->id, self->address);
         if (rv != 0) {
             out->unreadable = rv != RAFT_NOMEM; /* nobody has looked at what is in it */
             rv = err_set(e, rv == RAFT_NOMEM ? DUST_NOMEM : DUST_IO, "the log in %s/raft cannot be opened: %s", db->dir,
@@ -124,10 +124,8 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
         }
         io_close_done(n);
     }
-    promise_close(&n->promise);
-    fsm_deinit(n);
     uv_run(&n->loop, UV_RUN_DEFAULT);
     uv_loop_close(&n->loop);
-    free(n);
+    parts_destroy(n);
     return rv;
 }

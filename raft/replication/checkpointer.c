@@ -1,80 +1,110 @@
-/* The backlog: pages that have changed since the last checkpoint began. They are in the page store, and so in memory.
+/* Dirty pages are those that have changed since the last checkpoint began. They are in the page store, and so in
+ * memory.
  *
- * Snapshots of the log bring checkpoints with them (fsm.c). Here two more are begun, in the thread pool:
- *   - shortly after writes stop, so that app.db is soon what it would be if the process ended now. A member that has failed, as
- *     one that was removed, still has its last one;
- *   - when the backlog is large. The log says little of that: ten bytes of it can change a page.
+ * Every Raft snapshot includes a checkpoint (fsm.c). This file starts one in the thread pool in two more cases:
+ *   - Shortly after writes stop, so that app.db is soon up to date for plain readers. A member that has failed or was
+ *     removed still gets this last checkpoint.
+ *   - When there are many dirty pages. The size of the log says little about that: ten bytes of log can change a page.
  *
- * If the backlog is large again before the checkpoint has ended, pages change faster than the disk takes them. Then a leader
- * pauses between its proposals, the longer the larger it is. It never stops: the checkpoint may hang. A follower slows nobody
- * down; with a slower disk than the leader's, its checkpoints get larger. After one that has failed, none is begun for IDLE_MS. */
-#include "raft/node/node_impl.h"
+ *   idle ──a checkpoint is due──▶ running in the thread pool ──done or failed──▶ idle
+ *
+ * Failure cases
+ *   - Pages change faster than the disk takes them, so there are many dirty pages again before the checkpoint ends. A
+ *     leader then pauses between proposals, longer the more there are. It never stops altogether, because the
+ *     checkpoint may be stuck. A follower slows nobody down: if its disk is slower, its checkpoints grow.
+ *   - A checkpoint fails: the next one waits for IDLE_MS. */
+#include "raft/replication/checkpointer.h"
+
+#include <stdlib.h>
+
+#include "raft/core/state.h"
 
 #define IDLE_MS 1000u
-#define LOOK_TICKS 16u
-#define LARGE_BYTES ((uint64_t)24 << 20)
-#define PAUSE_BYTES ((uint64_t)8 << 20) /* beyond that, for each tick of a pause */
-#define PAUSE_TICKS_MAX 8u              /* well below RESEND_MS */
+#define CHECK_TICKS 16u
+#define MANY_DIRTY_BYTES ((uint64_t)24 << 20)
+#define PAUSE_BYTES ((uint64_t)8 << 20) /* each this many dirty bytes beyond that add one tick of pause */
+#define PAUSE_TICKS_MAX 8u              /* well below the time after which submit.c resends */
 
-static void fold_run(uv_work_t *work)
+struct checkpointer {
+    bool running;
+    bool failed;            /* the last checkpoint did; written in the thread pool while `running` */
+    uint64_t ended_ms;      /* when the last checkpoint ended */
+    uint64_t seen_seq;      /* the head at the last check */
+    uint64_t idle_since_ms; /* since when the head has not moved */
+    uv_work_t work;
+};
+
+struct checkpointer *checkpointer_new(void)
+{
+    return calloc(1, sizeof(struct checkpointer));
+}
+
+/* In the thread pool. */
+static void checkpoint_run(uv_work_t *work)
 {
     struct node *n = work->data;
     struct err e;
 
-    n->backlog.failed = database_checkpoint(n->db, NULL, &e) != DUST_OK;
-    if (n->backlog.failed && e.code != DUST_BUSY) {
+    n->checkpointer->failed = database_checkpoint(n->db, NULL, &e) != DUST_OK;
+    if (n->checkpointer->failed && e.code != DUST_BUSY) {
         report_err(&n->db->report, &e);
     }
 }
 
-static void fold_done(uv_work_t *work, int status)
+static void checkpoint_done(uv_work_t *work, int status)
 {
     struct node *n = work->data;
+    struct checkpointer *c = n->checkpointer;
 
     (void)status;
-    n->backlog.folding = false;
-    n->backlog.since_ms = n->backlog.ended_ms = node_now(n);
+    c->running = false;
+    c->idle_since_ms = c->ended_ms = node_now(n);
 }
 
 static bool writes_have_stopped(struct node *n)
 {
-    struct backlog *b = &n->backlog;
+    struct checkpointer *c = n->checkpointer;
     struct store_stats st;
 
-    if (n->ticks % LOOK_TICKS != 0) {
+    if (n->ticks % CHECK_TICKS != 0) {
         return false;
     }
     store_stats(n->db->store, &st);
-    if (st.agreed_seq == st.base_seq || st.agreed_seq != b->seen_seq) {
-        b->seen_seq = st.agreed_seq; /* it has changed since the last look */
-        b->since_ms = node_now(n);
+    if (st.agreed_seq == st.base_seq || st.agreed_seq != c->seen_seq) {
+        c->seen_seq = st.agreed_seq;
+        c->idle_since_ms = node_now(n);
     }
-    return node_now(n) - b->since_ms >= IDLE_MS && n->raft.last_stored >= n->raft.last_applied;
+    return node_now(n) - c->idle_since_ms >= IDLE_MS && n->raft.last_stored >= n->raft.last_applied;
 }
 
-static bool is_large(const struct node *n)
+static bool many_pages_are_dirty(const struct node *n)
 {
-    return store_backlog_bytes(n->db->store) >= LARGE_BYTES && !store_is_folding(n->db->store) &&
-           (!n->backlog.failed || node_now(n) - n->backlog.ended_ms >= IDLE_MS);
+    return store_backlog_bytes(n->db->store) >= MANY_DIRTY_BYTES && !store_is_folding(n->db->store) &&
+           (!n->checkpointer->failed || node_now(n) - n->checkpointer->ended_ms >= IDLE_MS);
 }
 
-void backlog_tick(struct node *n)
+void checkpointer_tick(struct node *n)
 {
-    struct backlog *b = &n->backlog;
+    struct checkpointer *c = n->checkpointer;
 
-    if (!b->folding && !n->stopping && (writes_have_stopped(n) || is_large(n))) {
-        b->work.data = n;
-        b->folding = uv_queue_work(&n->loop, &b->work, fold_run, fold_done) == 0;
+    if (!c->running && !n->stopping && (writes_have_stopped(n) || many_pages_are_dirty(n))) {
+        c->work.data = n;
+        c->running = uv_queue_work(&n->loop, &c->work, checkpoint_run, checkpoint_done) == 0;
     }
 }
 
-unsigned backlog_pause_ticks(const struct node *n)
+bool checkpointer_busy(const struct node *n)
+{
+    return n->checkpointer->running;
+}
+
+unsigned checkpointer_pause_ticks(const struct node *n)
 {
     uint64_t bytes = store_backlog_bytes(n->db->store), ticks;
 
-    if (bytes < LARGE_BYTES || !store_is_folding(n->db->store)) {
+    if (bytes < MANY_DIRTY_BYTES || !store_is_folding(n->db->store)) {
         return 0;
     }
-    ticks = (bytes - LARGE_BYTES) / PAUSE_BYTES;
+    ticks = (bytes - MANY_DIRTY_BYTES) / PAUSE_BYTES;
     return ticks < PAUSE_TICKS_MAX ? (unsigned)ticks : PAUSE_TICKS_MAX;
 }

@@ -1,7 +1,7 @@
 /* What an agreed entry does to the page store: the state machine of this member.
  *
- * The one rule (DESIGN.md, section 2): an entry takes effect if its parent is the head, and is void otherwise, on every
- * member alike. Here `head` is the newest agreed version. What takes effect is
+ * The one rule (docs/architecture.md, "The parent check"): an entry takes effect if its parent is the head, and is void
+ * otherwise, on every member alike. Here `head` is the newest agreed version. What takes effect is
  *   - published, if it is the oldest speculative version: this member's own transaction, whose pages are here; or
  *   - built from the entry's records on top of the head, after every speculative version has been voided.
  *
@@ -15,10 +15,15 @@
  * Snapshots are descriptors: app.db itself is the snapshot (descriptor.c).
  *
  * All on the loop thread, save fsm_snapshot_async (thread pool), which only folds. */
+#include "raft/replication/fsm.h"
+
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/state.h"
+#include "raft/replication/fsm_impl.h"
+#include "raft/replication/replicate.h"
+#include "raft/replication/retention.h"
 #include "raft/storage/descriptor.h"
 #include "vfs/util/bug.h"
 
@@ -34,13 +39,13 @@ static void stop_member(struct node *n, raft_index index, const struct err *why)
 
     err_set(&e, why->code, "this member cannot apply entry %llu of the log and has stopped: %s",
         (unsigned long long)index, why->text);
-    node_fail(n, &e);
+    n->events->fail(n, &e);
 }
 
 static void drop_assembly(struct node *n)
 {
-    n->fsm.assembling = false;
-    assembly_drop(&n->fsm.parts);
+    n->fsm->assembling = false;
+    assembly_drop(&n->fsm->parts);
 }
 
 /* ---- effect ---- */
@@ -48,7 +53,7 @@ static void drop_assembly(struct node *n)
 /* The entry made a new version of the pages assembled. */
 static int effect_foreign(struct node *n, raft_index index, struct err *e)
 {
-    struct fsm *f = &n->fsm;
+    struct fsm *f = n->fsm;
     struct version *voided, *next;
     uint32_t *nodes, count;
     int rv = assembly_end(&f->parts, &nodes, &count, e);
@@ -63,7 +68,7 @@ static int effect_foreign(struct node *n, raft_index index, struct err *e)
     }
     assembly_taken(&f->parts);
     if (voided != NULL) {
-        submit_void(n);
+        n->events->aborted(n);
     }
     for (; voided != NULL; voided = next) {
         next = voided->next;
@@ -74,7 +79,7 @@ static int effect_foreign(struct node *n, raft_index index, struct err *e)
 
 static int take_effect(struct node *n, raft_index index, struct err *e)
 {
-    struct fsm *f = &n->fsm;
+    struct fsm *f = n->fsm;
     int rv = DUST_OK;
 
     if (f->own) {
@@ -95,7 +100,7 @@ static int take_effect(struct node *n, raft_index index, struct err *e)
 
 static int begin_assembly(struct node *n, const struct entry *entry, raft_index index, struct err *e)
 {
-    struct fsm *f = &n->fsm;
+    struct fsm *f = n->fsm;
     struct version *v = store_oldest_speculative(n->db->store);
     struct snap snap;
     int rv;
@@ -127,7 +132,7 @@ static int pass_over(struct node *n)
 /* One part of a transaction, agreed at `index`. */
 static int apply_part(struct node *n, const struct entry *entry, raft_index index, struct err *e)
 {
-    struct fsm *f = &n->fsm;
+    struct fsm *f = n->fsm;
     struct head_info head;
     int rv = DUST_OK;
 
@@ -168,31 +173,31 @@ static int apply(struct node *n, raft_index index, const struct raft_buffer *buf
     struct err e;
     int rv;
 
-    n->fsm.log_bytes += buf->len;
-    if (index <= n->fsm.skip_until || n->state == NODE_FAILED || n->fsm.stuck || n->fsm.paused) {
+    retention_count(n, buf->len);
+    if (index <= n->fsm->skip_until || n->state == NODE_FAILED || n->fsm->stuck || n->fsm->paused) {
         return 0;
     }
-    from = n->fsm.assembling ? n->fsm.assembling_from : index;
+    from = n->fsm->assembling ? n->fsm->assembling_from : index;
     rv = entry_decode(buf->base, buf->len, &entry, &e);
     if (rv == DUST_OK) {
         rv = apply_part(n, &entry, index, &e);
     }
-    if (rv != DUST_OK || n->fsm.paused) {
-        n->fsm.missed_from = from;
+    if (rv != DUST_OK || n->fsm->paused) {
+        n->fsm->missed_from = from;
     }
-    if (n->fsm.paused && n->raft.configuration.n == 1) {
-        e.code = n->fsm.parts.unreadable ? DUST_IO : DUST_CORRUPT; /* there is nothing to wait for */
+    if (n->fsm->paused && n->raft.configuration.n == 1) {
+        e.code = n->fsm->parts.unreadable ? DUST_IO : DUST_CORRUPT; /* there is nothing to wait for */
         err_add(&e, ", and there is no other member to fetch it from. %sdust_recover() saves what can be",
             e.code == DUST_IO ? "Open it again when the disk is well; or " : "");
         stop_member(n, index, &e);
         return 0;
     }
-    if (n->fsm.paused) {
+    if (n->fsm->paused) {
         return 0;
     }
     if (rv == DUST_FULL || rv == DUST_IO || rv == DUST_NOMEM) {
-        n->fsm.stuck = true; /* it is applied when the instance has been begun anew */
-        n->fsm.stuck_on = e;
+        n->fsm->stuck = true; /* it is applied when the instance has been begun anew */
+        n->fsm->stuck_on = e;
         return 0;
     }
     if (rv != DUST_OK) {
@@ -200,10 +205,10 @@ static int apply(struct node *n, raft_index index, const struct raft_buffer *buf
         return 0;
     }
     if (entry.last) {
-        n->fsm.urgent |= 1ull << (entry.origin % 64);
+        replicate_urgent(n, entry.origin);
     }
     store_set_applied(n->db->store, index);
-    submit_applied(n, &entry.id, entry.part, entry.last);
+    n->events->applied(n, &entry.id, entry.part, entry.last);
     return 0;
 }
 
@@ -212,7 +217,7 @@ static int fsm_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void *
     struct node *n = node_of(fsm);
 
     *result = NULL;
-    send_stored(n);
+    replicate_ack_early(n);
     promise_agreed(&n->promise, n->raft.commit_index); /* before anybody is told of that */
     return apply(n, n->raft.last_applied + 1, buf);
 }
@@ -221,10 +226,10 @@ raft_index fsm_rest(const struct node *n)
 {
     raft_index i = inside_last_index(&n->raft);
 
-    while (i > n->raft.last_applied && i > n->fsm.skip_until && inside_entry(&n->raft, i)->type != RAFT_COMMAND) {
+    while (i > n->raft.last_applied && i > n->fsm->skip_until && inside_entry(&n->raft, i)->type != RAFT_COMMAND) {
         i--;
     }
-    return i > n->raft.last_applied && i > n->fsm.skip_until ? i : 0;
+    return i > n->raft.last_applied && i > n->fsm->skip_until ? i : 0;
 }
 
 void fsm_apply_rest(struct node *n, raft_index last)
@@ -249,12 +254,12 @@ static int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsign
     struct head_info head;
     struct descriptor d;
 
-    if (n->fsm.assembling || n->fsm.stuck || n->fsm.paused || n->state == NODE_FAILED || !guard_snapshot_ok(&n->io.guard) ||
+    if (n->fsm->assembling || n->fsm->stuck || n->fsm->paused || n->state == NODE_FAILED || !guard_snapshot_ok(&n->guard) ||
         n->raft.last_stored < n->raft.last_applied) {
         return RAFT_BUSY;
     }
     store_agreed(n->db->store, &head);
-    if (head.index > n->raft.last_applied || n->fsm.skip_until > n->raft.last_applied) {
+    if (head.index > n->raft.last_applied || n->fsm->skip_until > n->raft.last_applied) {
         return RAFT_BUSY; /* after a transfer, or a start, the database is ahead of the log for a while */
     }
     *bufs = raft_malloc(sizeof **bufs);
@@ -271,8 +276,7 @@ static int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsign
     d = (struct descriptor){.index = head.index, .page_size = n->db->page_size, .n_pages = head.n_pages, .id = head.id,
         .cluster = n->self.cluster};
     descriptor_write(&d, (*bufs)[0].base);
-    n->fsm.snapshot_log_bytes = n->fsm.log_bytes;
-    retention_adapt(n); /* what is kept behind it counts from here */
+    retention_snapshot_started(n);
     return 0;
 }
 
@@ -303,13 +307,11 @@ static int fsm_snapshot_finalize(struct raft_fsm *fsm, struct raft_buffer *bufs[
     }
     *bufs = NULL;
     *n_bufs = 0;
-    n->fsm.log_bytes -= n->fsm.snapshot_log_bytes < n->fsm.log_bytes ? n->fsm.snapshot_log_bytes : n->fsm.log_bytes;
-    n->fsm.snapshot_log_bytes = 0;
     retention_snapshot_taken(n);
     return 0;
 }
 
-/* At start, and when a snapshot has been installed. transfer.c has brought app.db to the version by then (or beyond),
+/* At start, and when a snapshot has been installed. receiver.c has brought app.db to the version by then (or beyond),
  * and told fsm_adopt. */
 static int fsm_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 {
@@ -327,10 +329,10 @@ void fsm_adopt(struct node *n, const struct head_info *head)
 {
     drop_assembly(n);
     store_rewind_applied(n->db->store, head->index); /* if half a transaction was here, it is looked at anew */
-    n->fsm.skip_until = head->index;
-    n->fsm.missed_from = 0;
-    heads_begin(&n->fsm.heads, head->index, &head->id);
-    n->fsm.log_bytes = 0;
+    n->fsm->skip_until = head->index;
+    n->fsm->missed_from = 0;
+    heads_begin(&n->fsm->heads, head->index, &head->id);
+    retention_reset(n);
 }
 
 /* Follow the rule through the log from `head` on: the index of the entry that makes version `want`, 0 if none does. */
@@ -348,7 +350,7 @@ static int find_version(struct node *n, struct vid head, const struct vid *want,
         if (start + i <= after || entries[i].type != RAFT_COMMAND) {
             continue;
         }
-        n->fsm.log_bytes += entries[i].buf.len;
+        retention_count(n, entries[i].buf.len);
         if (entry_decode(entries[i].buf.base, entries[i].buf.len, &entry, &why) != DUST_OK) {
             return err_set(e, why.code, "entry %llu of the log in %s/raft: %s", (unsigned long long)(start + i),
                 n->db->dir, why.text);
@@ -397,7 +399,7 @@ void fsm_note(struct node *n, struct member *m, const struct vid *id, raft_index
 int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_index start,
     const struct raft_entry *entries, size_t n_entries, struct err *e)
 {
-    struct fsm *f = &n->fsm;
+    struct fsm *f = n->fsm;
     char want[VID_HEX_SIZE], have[VID_HEX_SIZE];
     struct descriptor descriptor;
     struct head_info file;
@@ -407,7 +409,7 @@ int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_in
 
     store_agreed(n->db->store, &file);
     f->skip_until = 0;
-    f->log_bytes = 0;
+    retention_reset(n);
     f->heads.n = 0;
     if (n->opt.mode == NODE_JOIN) {
         return DUST_OK; /* nothing yet: a snapshot will be installed first */
@@ -461,7 +463,7 @@ int fsm_replay(struct node *n, raft_index start, const struct raft_entry *entrie
     for (size_t i = 0; rv == DUST_OK && i < n_entries; i++) {
         struct entry entry;
 
-        if (start + i <= n->fsm.skip_until || entries[i].type != RAFT_COMMAND) {
+        if (start + i <= n->fsm->skip_until || entries[i].type != RAFT_COMMAND) {
             continue;
         }
         rv = entry_decode(entries[i].buf.base, entries[i].buf.len, &entry, e);
@@ -476,9 +478,14 @@ int fsm_replay(struct node *n, raft_index start, const struct raft_entry *entrie
     return rv;
 }
 
-void fsm_init(struct node *n)
+struct fsm *fsm_new(void)
 {
-    struct fsm *f = &n->fsm;
+    return calloc(1, sizeof(struct fsm));
+}
+
+struct raft_fsm *fsm_init(struct node *n)
+{
+    struct fsm *f = n->fsm;
 
     f->raft_fsm = (struct raft_fsm){
         .version = 3,
@@ -492,12 +499,13 @@ void fsm_init(struct node *n)
     if (!f->has_slot) {
         f->has_slot = store_slot_take_own(n->db->store, &f->slot, NULL) == DUST_OK;
     }
+    return &f->raft_fsm;
 }
 
 /* Half a transaction is not in it. Entries that were skipped, since app.db was ahead of the log, are. */
 raft_index fsm_covered(const struct node *n)
 {
-    const struct fsm *f = &n->fsm;
+    const struct fsm *f = n->fsm;
 
     return f->missed_from != 0 ? f->missed_from - 1
            : f->assembling     ? f->assembling_from - 1
@@ -511,16 +519,59 @@ void fsm_restart(struct node *n)
     store_agreed(n->db->store, &head);
     fsm_note(n, &n->self, &head.id, fsm_covered(n)); /* what is applied stays applied */
     store_rewind_applied(n->db->store, n->self.file_index);
-    n->fsm.stuck = n->fsm.paused = false;
-    n->fsm.missed_from = 0;
+    n->fsm->stuck = n->fsm->paused = false;
+    n->fsm->missed_from = 0;
     drop_assembly(n);
 }
 
 void fsm_deinit(struct node *n)
 {
     drop_assembly(n);
-    txn_deinit(&n->fsm.parts.txn);
-    if (n->fsm.has_slot) {
-        store_slot_give(n->db->store, n->fsm.slot);
+    txn_deinit(&n->fsm->parts.txn);
+    if (n->fsm->has_slot) {
+        store_slot_give(n->db->store, n->fsm->slot);
     }
+}
+
+/* ---- what other parts may see and change ---- */
+
+const struct err *fsm_stuck(const struct node *n)
+{
+    return n->fsm->stuck ? &n->fsm->stuck_on : NULL;
+}
+
+void fsm_set_out_of_memory(struct node *n, const char *text)
+{
+    n->fsm->stuck = true;
+    err_set(&n->fsm->stuck_on, DUST_NOMEM, "%s", text);
+}
+
+bool fsm_paused(const struct node *n)
+{
+    return n->fsm->paused;
+}
+
+void fsm_set_paused(struct node *n, bool paused)
+{
+    n->fsm->paused = paused;
+}
+
+bool fsm_missed_entry(const struct node *n)
+{
+    return n->fsm->missed_from != 0;
+}
+
+raft_index fsm_skip_until(const struct node *n)
+{
+    return n->fsm->skip_until;
+}
+
+const struct heads *fsm_history(const struct node *n)
+{
+    return &n->fsm->heads;
+}
+
+uint32_t fsm_chunks_applied(const struct node *n, const struct vid *id)
+{
+    return n->fsm->assembling && vid_equal(&n->fsm->id, id) ? n->fsm->next_part : 0;
 }

@@ -1,16 +1,22 @@
-/* raft_io: the storage underneath (storage.h), our peers for every message (recv.c, send.c), and the guard in between.
+/* raft_io: the storage underneath (storage.h), our peers for every message (dispatch.c, replicate.c), and the guard in between.
  *
  * What the guard must see passes here: sends, receipts, ticks, appends, snapshots, term and vote.
  *
  * A request that the guard withholds (the member is dead), or that was under way, is given back to libraft as cancelled
  * when the instance is closed, newest first: see guard.h. libraft hears that it is closed when the loop has ended
  * (io_close_done). */
+#include "raft/replication/io.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/jobs.h"
+#include "raft/core/state.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/replicate.h"
+#include "raft/replication/submit.h"
 #include "raft/storage/storage.h"
 #include "raft/util/codes.h"
 #include "raft/util/smallfile.h"
@@ -50,14 +56,30 @@ struct reserve {
     struct put_req put;
 };
 
+struct io {
+    struct raft_io raft_io; /* first, for io_node */
+    struct node *node;
+    raft_io_tick_cb tick;
+    raft_io_recv_cb recv;
+    raft_io_close_cb closed; /* libraft's; called once, after the event loop has ended */
+    int (*start)(struct raft_io *, unsigned, raft_io_tick_cb, raft_io_recv_cb); /* the storage's */
+    struct err load_err;
+    raft_index cut_index;                       /* leave out the log from here on when it is loaded; 0: keep all */
+    struct append_req *appends;                 /* not yet returned to libraft, newest first */
+    struct append_req *delayed, **delayed_tail; /* to be written by io_write, oldest first */
+    struct reserve *reserve;
+    struct put_req *kept_put; /* a snapshot request to cancel when the instance closes */
+    int write_code;
+};
+
 static struct append_req *append_req_new(struct node *n)
 {
     struct append_req *a = calloc(1, sizeof *a);
 
     for (unsigned i = 0; a == NULL && i < RESERVED; i++) {
-        if (!n->io.reserve->used[i]) {
-            n->io.reserve->used[i] = true;
-            a = &n->io.reserve->appends[i];
+        if (!n->io->reserve->used[i]) {
+            n->io->reserve->used[i] = true;
+            a = &n->io->reserve->appends[i];
             memset(a, 0, sizeof *a);
         }
     }
@@ -67,25 +89,24 @@ static struct append_req *append_req_new(struct node *n)
 static void append_req_free(struct node *n, struct append_req *a)
 {
     for (unsigned i = 0; i < RESERVED; i++) {
-        if (a == &n->io.reserve->appends[i]) {
-            n->io.reserve->used[i] = false;
+        if (a == &n->io->reserve->appends[i]) {
+            n->io->reserve->used[i] = false;
             return;
         }
     }
     free(a);
 }
 
-struct node *io_node(struct raft_io *raft_io)
+static struct node *io_node(struct raft_io *raft_io)
 {
-    /* raft_io is the first member of struct io, which is part of struct node */
-    return (struct node *)((char *)raft_io - offsetof(struct node, io) - offsetof(struct io, raft_io));
+    return ((struct io *)raft_io)->node;
 }
 
 static void deliver(void *ctx, struct raft_message *m)
 {
     struct node *n = ctx;
 
-    n->io.recv(&n->io.raft_io, m);
+    n->io->recv(&n->io->raft_io, m);
 }
 
 /* A new leader guesses where a follower's log ends (Raft, section 5.3), and libraft makes one guess a heartbeat or two, while
@@ -96,7 +117,7 @@ static void probe_again(struct node *n, struct raft_message *m)
     raft_id id = m->server_id;
     raft_time before = inside_set_last_probe(&n->raft, id, 0);
 
-    guard_recv(&n->io.guard, m, deliver, n);
+    guard_recv(&n->guard, m, deliver, n);
     if (inside_probing(&n->raft, id)) {
         inside_set_last_probe(&n->raft, id, before);
     }
@@ -104,12 +125,12 @@ static void probe_again(struct node *n, struct raft_message *m)
 
 void io_deliver(struct node *n, struct raft_message *m)
 {
-    if (m->type == RAFT_IO_APPEND_ENTRIES_RESULT && m->append_entries_result.rejected != 0 && !n->submit.ready &&
+    if (m->type == RAFT_IO_APPEND_ENTRIES_RESULT && m->append_entries_result.rejected != 0 && !submit_ready(n) &&
         inside_probing(&n->raft, m->server_id)) {
         probe_again(n, m);
         return;
     }
-    guard_recv(&n->io.guard, m, deliver, n);
+    guard_recv(&n->guard, m, deliver, n);
 }
 
 /* ---- disk ---- */
@@ -118,15 +139,15 @@ static void on_tick(struct raft_io *raft_io)
 {
     struct node *n = io_node(raft_io);
 
-    guard_release(&n->io.guard, deliver, n);
-    if (guard_tick(&n->io.guard)) {
-        n->io.tick(raft_io);
+    guard_release(&n->guard, deliver, n);
+    if (guard_tick(&n->guard)) {
+        n->io->tick(raft_io);
     }
 }
 
 void io_elapse(struct node *n)
 {
-    on_tick(&n->io.raft_io);
+    on_tick(&n->io->raft_io);
 }
 
 /* To whatever says that something here is damaged: what its owner can do. */
@@ -144,13 +165,13 @@ static int io_start(struct raft_io *raft_io, unsigned ms, raft_io_tick_cb tick, 
     struct node *n = io_node(raft_io);
     int rv;
 
-    n->io.tick = tick;
-    n->io.recv = recv;
-    rv = n->io.start(raft_io, ms, on_tick, recv);
+    n->io->tick = tick;
+    n->io->recv = recv;
+    rv = n->io->start(raft_io, ms, on_tick, recv);
     if (rv != 0) { /* libraft does not say why */
-        err_set(&n->io.load_err, code_of_raft(rv), "%s",
+        err_set(&n->io->load_err, code_of_raft(rv), "%s",
             raft_io->errmsg[0] != '\0' ? raft_io->errmsg : "the log cannot be written to");
-        damaged(n->io.load_err.code, &n->io.load_err);
+        damaged(n->io->load_err.code, &n->io->load_err);
     }
     return rv;
 }
@@ -186,37 +207,35 @@ static void on_append(struct storage_append *storage, int status)
 
     count_append(n, a, status, took_us);
     if (status == 0) {
-        pthread_mutex_lock(&n->mutex);
-        group_written(&n->group, took_us);
-        pthread_mutex_unlock(&n->mutex);
+        jobs_group_written(n, took_us);
         promise_stored(&n->promise, a->last_index, agreed_with(n, a->last_index)); /* before anybody is told */
     } else if (!n->stopping) {
-        n->io.write_code = code_of_raft(status) == DUST_FULL ? DUST_FULL : DUST_IO;
+        n->io->write_code = code_of_raft(status) == DUST_FULL ? DUST_FULL : DUST_IO;
     }
-    if (n->stopping || !guard_append_done(&n->io.guard, status)) {
+    if (n->stopping || !guard_append_done(&n->guard, status)) {
         return;
     }
-    for (struct append_req **p = &n->io.appends; *p != NULL; p = &(*p)->older) {
+    for (struct append_req **p = &n->io->appends; *p != NULL; p = &(*p)->older) {
         if (*p == a) {
             *p = a->older;
             break;
         }
     }
-    n->io.stored = status == 0 && n->io.appends == NULL; /* else the last of them says it of all */
+    replicate_stored_begin(n, status == 0 && n->io->appends == NULL); /* else the last of them says it of all */
     a->cb(a->theirs, status);
-    n->io.stored = n->io.answered = false;
+    replicate_stored_end(n);
     append_req_free(n, a);
-    guard_release(&n->io.guard, deliver, n);
+    guard_release(&n->guard, deliver, n);
 }
 
 /* Drop the entries from cut_index on. */
 static void cut_entries(struct node *n, raft_index start, struct raft_entry *entries[], size_t *n_entries)
 {
-    raft_index cut = n->io.cut_index;
+    raft_index cut = n->io->cut_index;
     size_t keep = cut > start ? (size_t)(cut - start) : 0;
 
     if (cut == 0 || keep >= *n_entries) {
-        n->io.cut_index = 0;
+        n->io->cut_index = 0;
         return;
     }
     for (size_t i = keep; i < *n_entries; i++) {
@@ -233,10 +252,10 @@ static void cut_entries(struct node *n, raft_index start, struct raft_entry *ent
 static void truncate_from(struct node *n, raft_index index)
 {
     if (!promise_lower(&n->promise, index - 1)) {
-        guard_metadata_failed(&n->io.guard);
+        guard_metadata_failed(&n->guard);
         return; /* nothing is written any more */
     }
-    storage_truncate(n->io.storage, index);
+    storage_truncate(n->storage, index);
 }
 
 static int io_truncate(struct raft_io *raft_io, raft_index index)
@@ -248,11 +267,11 @@ static int io_truncate(struct raft_io *raft_io, raft_index index)
 void io_started(struct node *n)
 {
     inside_unbatch(&n->raft);
-    if (n->io.cut_index != 0) {
-        truncate_from(n, n->io.cut_index);
-        n->io.cut_index = 0;
+    if (n->io->cut_index != 0) {
+        truncate_from(n, n->io->cut_index);
+        n->io->cut_index = 0;
     }
-    guard_started(&n->io.guard, deliver, n);
+    guard_started(&n->guard, deliver, n);
 }
 
 static raft_index last_loaded(const struct raft_snapshot *snapshot, raft_index start, size_t n_entries)
@@ -267,10 +286,10 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
     raft_index *start, struct raft_entry *entries[], size_t *n_entries)
 {
     struct node *n = io_node(raft_io);
-    struct err *e = &n->io.load_err;
+    struct err *e = &n->io->load_err;
     int rv;
 
-    rv = damaged(storage_load(n->io.storage, term, voted_for, snapshot, start, entries, n_entries, e), e);
+    rv = damaged(storage_load(n->storage, term, voted_for, snapshot, start, entries, n_entries, e), e);
     if (rv != DUST_OK) {
         return code_to_raft(rv);
     }
@@ -301,9 +320,9 @@ static int io_append(struct raft_io *raft_io, struct raft_io_append *req, const 
     a->theirs = req;
     a->cb = cb;
     a->node = n;
-    a->older = n->io.appends;
-    n->io.appends = a;
-    if (!guard_append_begin(&n->io.guard)) {
+    a->older = n->io->appends;
+    n->io->appends = a;
+    if (!guard_append_begin(&n->guard)) {
         return 0;
     }
     a->entries = entries;
@@ -314,26 +333,26 @@ static int io_append(struct raft_io *raft_io, struct raft_io_append *req, const 
         a->bytes += entries[i].buf.len;
     }
     a->last_index = inside_last_index(&n->raft); /* libraft has put them into its log in memory just now */
-    *n->io.delayed_tail = a;
-    n->io.delayed_tail = &a->delayed;
+    *n->io->delayed_tail = a;
+    n->io->delayed_tail = &a->delayed;
     return 0;
 }
 
 /* The disk has failed, and libraft has not been told: the instance is closed, and begun anew when the disk is well. */
 static void disk_failed(struct node *n, const struct err *e)
 {
-    n->io.write_code = e->code == DUST_FULL ? DUST_FULL : DUST_IO;
-    again_later(n, e);
+    n->io->write_code = e->code == DUST_FULL ? DUST_FULL : DUST_IO;
+    n->events->restart_later(n, e);
 }
 
 /* A member whose disk hangs would take part as if it wrote, and never finish. Ticks are counted, not time: a process that
  * was stopped is not a slow disk. */
 void io_tick(struct node *n)
 {
-    const struct append_req *oldest = n->io.appends;
+    const struct append_req *oldest = n->io->appends;
     struct err e;
 
-    if (guard_dead(&n->io.guard)) {
+    if (guard_dead(&n->guard)) {
         return;
     }
     while (oldest != NULL && oldest->older != NULL) {
@@ -350,25 +369,25 @@ void io_tick(struct node *n)
  * never written. What follows would be on disk in its place: it counts as failed, and the instance is begun anew. */
 bool io_write(struct node *n)
 {
-    struct append_req *a = n->io.delayed, *next;
+    struct append_req *a = n->io->delayed, *next;
     size_t bytes = 0;
 
     if (a == NULL || !n->running || n->stopping) {
         return false; /* they are given back as cancelled */
     }
-    n->io.delayed = NULL;
-    n->io.delayed_tail = &n->io.delayed;
+    n->io->delayed = NULL;
+    n->io->delayed_tail = &n->io->delayed;
     for (; a != NULL; a = next) {
         next = a->delayed;
-        if (a->last_index + 1 - a->n_entries != storage_next(n->io.storage)) {
+        if (a->last_index + 1 - a->n_entries != storage_next(n->storage)) {
             on_append(&a->storage, RAFT_NOMEM);
             continue;
         }
         a->storage.done = on_append;
         bytes += a->bytes;
-        storage_append(n->io.storage, &a->storage, a->entries, a->n_entries);
+        storage_append(n->storage, &a->storage, a->entries, a->n_entries);
     }
-    return storage_write(n->io.storage, bytes <= HERE_BYTES);
+    return storage_write(n->storage, bytes <= HERE_BYTES);
 }
 
 static void on_put(struct raft_io_snapshot_put *req, int status)
@@ -376,35 +395,35 @@ static void on_put(struct raft_io_snapshot_put *req, int status)
     struct put_req *p = (struct put_req *)req;
     struct node *n = p->node;
 
-    if (n->stopping || !guard_put_done(&n->io.guard, status)) {
-        n->io.kept_put = p;
+    if (n->stopping || !guard_put_done(&n->guard, status)) {
+        n->io->kept_put = p;
         return;
     }
     if (status == 0 && p->installs != 0) {
         promise_stored(&n->promise, p->installs, p->installs);
     }
     p->cb(p->theirs, status);
-    guard_release(&n->io.guard, deliver, n);
+    guard_release(&n->guard, deliver, n);
 }
 
 static int io_snapshot_put(struct raft_io *raft_io, unsigned trailing, struct raft_io_snapshot_put *req,
     const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb)
 {
     struct node *n = io_node(raft_io);
-    struct put_req *p = &n->io.reserve->put; /* one at a time */
+    struct put_req *p = &n->io->reserve->put; /* one at a time */
 
     p->theirs = req;
     p->cb = cb;
     p->node = n;
     p->installs = trailing == 0 ? snapshot->index : 0;
     if (p->installs != 0 && !promise_lower(&n->promise, p->installs)) {
-        guard_metadata_failed(&n->io.guard);
+        guard_metadata_failed(&n->guard);
     }
-    if (!guard_put_begin(&n->io.guard)) {
-        n->io.kept_put = p;
+    if (!guard_put_begin(&n->guard)) {
+        n->io->kept_put = p;
         return 0;
     }
-    storage_put(n->io.storage, trailing, &p->req, snapshot, on_put);
+    storage_put(n->storage, trailing, &p->req, snapshot, on_put);
     return 0;
 }
 
@@ -412,11 +431,11 @@ static int io_set_term(struct raft_io *raft_io, raft_term term)
 {
     struct node *n = io_node(raft_io);
 
-    if (guard_dead(&n->io.guard)) {
+    if (guard_dead(&n->guard)) {
         return 0;
     }
-    if (!storage_set_term(n->io.storage, term)) {
-        guard_metadata_failed(&n->io.guard);
+    if (!storage_set_term(n->storage, term)) {
+        guard_metadata_failed(&n->guard);
     } else {
         promise_term(&n->promise, term);
     }
@@ -427,11 +446,11 @@ static int io_set_vote(struct raft_io *raft_io, raft_id id)
 {
     struct node *n = io_node(raft_io);
 
-    if (guard_dead(&n->io.guard)) {
+    if (guard_dead(&n->guard)) {
         return 0; /* it may be of a term that could not be stored, and would go with the one before */
     }
-    if (!storage_set_vote(n->io.storage, id)) {
-        guard_metadata_failed(&n->io.guard);
+    if (!storage_set_vote(n->storage, id)) {
+        guard_metadata_failed(&n->guard);
     } else {
         promise_vote(&n->promise, id);
     }
@@ -442,16 +461,28 @@ static void io_close(struct raft_io *raft_io, raft_io_close_cb cb)
 {
     struct node *n = io_node(raft_io);
 
-    n->io.closed = cb;
-    storage_close(n->io.storage);
+    n->io->closed = cb;
+    storage_close(n->storage);
+}
+
+static int io_send(struct raft_io *raft_io, struct raft_io_send *req, const struct raft_message *message, raft_io_send_cb cb)
+{
+    replicate_send(io_node(raft_io), req, message, cb);
+    return 0;
+}
+
+struct io *io_new(void)
+{
+    return calloc(1, sizeof(struct io));
 }
 
 int io_init(struct node *n, struct err *e)
 {
-    struct raft_io *io = &n->io.raft_io;
+    struct raft_io *io = &n->io->raft_io;
     char dir[4096];
     int rv;
 
+    n->io->node = n;
     snprintf(dir, sizeof dir, "%s/raft", n->db->dir);
     mkdir(dir, 0700);
     rv = folder_flush(n->db->dir, e); /* the folder's own name */
@@ -461,18 +492,18 @@ int io_init(struct node *n, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    n->io.reserve = calloc(1, sizeof *n->io.reserve);
-    if (n->io.reserve == NULL) {
+    n->io->reserve = calloc(1, sizeof *n->io->reserve);
+    if (n->io->reserve == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    rv = damaged(storage_init(&n->io.storage, io, &n->loop, dir, e), e);
+    rv = damaged(storage_init(&n->storage, io, &n->loop, dir, e), e);
     if (rv != DUST_OK) {
         return rv;
     }
-    storage_measure(n->io.storage, &n->db->metrics.times[TIMING_LOG_FLUSH]);
-    n->io.delayed_tail = &n->io.delayed;
-    n->io.start = io->start;
-    io->send = send_message;
+    storage_measure(n->storage, &n->db->metrics.times[TIMING_LOG_FLUSH]);
+    n->io->delayed_tail = &n->io->delayed;
+    n->io->start = io->start;
+    io->send = io_send;
     io->load = io_load;
     io->start = io_start;
     io->append = io_append;
@@ -486,18 +517,18 @@ int io_init(struct node *n, struct err *e)
 
 static void cancel_all(struct node *n)
 {
-    struct put_req *p = n->io.kept_put;
+    struct put_req *p = n->io->kept_put;
 
-    n->io.delayed = NULL;
-    n->io.delayed_tail = &n->io.delayed;
-    while (n->io.appends != NULL) {
-        struct append_req *a = n->io.appends;
+    n->io->delayed = NULL;
+    n->io->delayed_tail = &n->io->delayed;
+    while (n->io->appends != NULL) {
+        struct append_req *a = n->io->appends;
 
-        n->io.appends = a->older;
+        n->io->appends = a->older;
         a->cb(a->theirs, RAFT_CANCELED);
         append_req_free(n, a);
     }
-    n->io.kept_put = NULL;
+    n->io->kept_put = NULL;
     if (p != NULL) {
         p->cb(p->theirs, RAFT_CANCELED);
     }
@@ -505,16 +536,41 @@ static void cancel_all(struct node *n)
 
 void io_close_done(struct node *n)
 {
-    storage_join(n->io.storage);
+    storage_join(n->storage);
     cancel_all(n);
-    if (n->io.closed != NULL) {
-        raft_io_close_cb cb = n->io.closed;
+    if (n->io->closed != NULL) {
+        raft_io_close_cb cb = n->io->closed;
 
-        n->io.closed = NULL;
-        cb(&n->io.raft_io);
+        n->io->closed = NULL;
+        cb(&n->io->raft_io);
     }
-    storage_deinit(n->io.storage);
-    n->io.storage = NULL;
-    free(n->io.reserve);
-    n->io.reserve = NULL;
+    storage_deinit(n->storage);
+    n->storage = NULL;
+    free(n->io->reserve);
+    n->io->reserve = NULL;
+}
+
+void io_reset(struct node *n)
+{
+    *n->io = (struct io){.cut_index = n->io->cut_index};
+}
+
+void io_truncate_on_restart(struct node *n, raft_index index)
+{
+    n->io->cut_index = index;
+}
+
+struct raft_io *io_raft_io(struct node *n)
+{
+    return &n->io->raft_io;
+}
+
+const struct err *io_load_error(const struct node *n)
+{
+    return &n->io->load_err;
+}
+
+int io_write_code(const struct node *n)
+{
+    return n->io->write_code;
 }

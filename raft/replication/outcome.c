@@ -1,50 +1,19 @@
 #include "raft/replication/outcome.h"
 
 #include <stdlib.h>
+#include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/jobs.h"
+#include "raft/core/state.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/read_index.h"
+#include "raft/replication/submit.h"
 #include "vfs/db/fence.h"
 #include "vfs/util/clock.h"
 
 #define LOOK_MS 2000u
 
-static unsigned n_notes(const struct outcomes *o)
-{
-    return o->n < OUTCOMES_MAX ? o->n : OUTCOMES_MAX;
-}
-
-const struct outcome_note *outcomes_find(const struct outcomes *o, const struct vid *id)
-{
-    for (unsigned i = 0; i < n_notes(o); i++) {
-        if (vid_equal(&o->note[i].id, id)) {
-            return &o->note[i];
-        }
-    }
-    return NULL;
-}
-
-void outcomes_set(struct outcomes *o, const struct vid *id, uint64_t after, enum outcome what)
-{
-    struct outcome_note *note = (struct outcome_note *)outcomes_find(o, id);
-
-    if (note == NULL) {
-        note = &o->note[o->n++ % OUTCOMES_MAX];
-        *note = (struct outcome_note){.id = *id, .after = after};
-    }
-    note->what = what;
-}
-
 /* ---- on the loop ---- */
-
-static bool in_flight(const struct node *n, const struct vid *id)
-{
-    for (const struct inflight *f = n->submit.first; f != NULL; f = f->next) {
-        if (vid_equal(&f->id, id)) {
-            return true;
-        }
-    }
-    return false;
-}
 
 /* From the head backwards: an entry took effect if the chain of parents leads to it. Only one of those that were made on
  * the same parent can. parent NULL: not known. */
@@ -57,8 +26,8 @@ static enum outcome in_log(struct node *n, const struct vid *id, const struct vi
 
     store_agreed(n->db->store, &agreed);
     /* The head is not beyond the log applied, and what was applied has been put into effect. */
-    anchored = agreed.index <= applied && n->fsm.skip_until <= applied && n->fsm.missed_from == 0 && !n->fsm.paused &&
-               !n->fsm.stuck && n->state != NODE_FAILED;
+    anchored = agreed.index <= applied && fsm_skip_until(n) <= applied && !fsm_missed_entry(n) && !fsm_paused(n) &&
+               fsm_stuck(n) == NULL && n->state != NODE_FAILED;
     for (raft_index i = inside_last_index(&n->raft); i >= first; i--) {
         const struct raft_entry *le = inside_entry(&n->raft, i);
         struct entry entry;
@@ -86,8 +55,7 @@ static enum outcome in_log(struct node *n, const struct vid *id, const struct vi
 static void outcome_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
-    struct outcome_note *r = calloc(1, sizeof *r);
-    const struct outcome_note *note;
+    struct outcome_record *r = calloc(1, sizeof *r);
     struct vid parent;
 
     if (r == NULL) {
@@ -96,13 +64,8 @@ static void outcome_run(struct node *n, struct job *job)
     }
     memcpy(r->id.b, call->arg, sizeof r->id.b);
     memcpy(parent.b, call->arg + 2, sizeof parent.b);
-    pthread_mutex_lock(&n->mutex);
-    note = outcomes_find(&n->outcomes, &r->id);
-    if (note != NULL) {
-        *r = *note;
-    }
-    pthread_mutex_unlock(&n->mutex);
-    if (r->what == OUTCOME_UNKNOWN && in_flight(n, &r->id)) {
+    outcome_ring_get(n, &r->id, r);
+    if (r->what == OUTCOME_UNKNOWN && submit_is_in_flight(n, &r->id)) {
         r->what = OUTCOME_PENDING;
     }
     if (r->what == OUTCOME_UNKNOWN && n->running && !n->stopping) {
@@ -118,7 +81,7 @@ static void outcome_run(struct node *n, struct job *job)
 static int look(struct node *n, const struct vid *id, const struct vid *parent, uint64_t *after, uint64_t *log_from,
     enum outcome *out, struct err *e)
 {
-    struct outcome_note *note;
+    struct outcome_record *note;
     struct call_result r;
     uint64_t arg[CALL_ARGS] = {0};
     int rv;
@@ -127,11 +90,11 @@ static int look(struct node *n, const struct vid *id, const struct vid *parent, 
     if (parent != NULL) {
         memcpy(arg + 2, parent->b, sizeof parent->b);
     }
-    rv = node_call_args(n, outcome_run, arg, LOOK_MS, &r, e);
+    rv = jobs_call_args(n, outcome_run, arg, LOOK_MS, &r, e);
     if (rv != DUST_OK) {
         return rv;
     }
-    note = r.gift;
+    note = r.data;
     *out = note->what;
     if (note->after != 0) {
         *after = note->after;
@@ -147,7 +110,7 @@ int node_took_effect(void *ctx, const struct vid *id, const struct vid *parent, 
     struct node *n = ctx;
     uint64_t after = 0, log_from;
     enum outcome what = OUTCOME_UNKNOWN;
-    int rv = node_catch_up(n, timeout_ms, e);
+    int rv = read_index_catch_up(n, timeout_ms, e);
 
     if (rv == DUST_OK) {
         rv = look(n, id, parent, &after, &log_from, &what, e);
@@ -165,7 +128,7 @@ int node_outcome(struct node *n, const struct vid *id, uint64_t after, uint32_t 
     if (rv != DUST_OK || *out != OUTCOME_UNKNOWN) {
         return rv;
     }
-    rv = node_catch_up(n, timeout_ms, e);
+    rv = read_index_catch_up(n, timeout_ms, e);
     if (rv == DUST_OK) {
         rv = look(n, id, NULL, &after, &log_from, out, e);
     }
@@ -178,9 +141,7 @@ int node_outcome(struct node *n, const struct vid *id, uint64_t after, uint32_t 
     }
     if (rv == DUST_OK && *out == OUTCOME_UNKNOWN && log_from <= after) {
         *out = OUTCOME_VOID;
-        pthread_mutex_lock(&n->mutex);
-        outcomes_set(&n->outcomes, id, after, OUTCOME_VOID);
-        pthread_mutex_unlock(&n->mutex);
+        outcome_ring_set(n, id, after, OUTCOME_VOID);
     }
     return rv;
 }

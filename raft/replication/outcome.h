@@ -1,6 +1,6 @@
 /* outcome - what became of a transaction that was reported as unknown.
  *
- * A transaction whose waiter has gone (time was up, or this member stopped) is noted here with the index applied when
+ * A transaction whose waiter has gone (time was up, or this member stopped) is noted (outcome_ring.h) with the index applied when
  * it was made: its entry can only come later. When it is decided after all, so is the note. A ring: the oldest note goes
  * when it is full; then the log alone can tell.
  *
@@ -18,36 +18,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "raft/replication/outcome_ring.h"
 #include "vfs/db/replicator.h"
 #include "vfs/format/vid.h"
 #include "vfs/util/err.h"
 
-#define OUTCOMES_MAX 1024
-
-enum outcome {
-    OUTCOME_UNKNOWN, /* neither in the log here nor known otherwise */
-    OUTCOME_PENDING, /* on its way: it may take effect */
-    OUTCOME_AGREED,  /* it took effect */
-    OUTCOME_VOID     /* it did not, and never will */
-};
-
-struct outcome_note {
-    struct vid id;
-    uint64_t after; /* its entry has a greater index */
-    enum outcome what;
-};
-
-/* Under the node's mutex. */
-struct outcomes {
-    struct outcome_note note[OUTCOMES_MAX];
-    unsigned n; /* ever noted */
-};
-
-/* Note it, or decide what was noted. */
-void outcomes_set(struct outcomes *o, const struct vid *id, uint64_t after, enum outcome what);
-
-/* NULL: not noted. */
-const struct outcome_note *outcomes_find(const struct outcomes *o, const struct vid *id);
+/* What became of transaction `id`; `after`: an index applied before it was made, 0 if not known. Waits for the leader,
+ * and for the turn, at most timeout_ms each. DUST_NOLEADER, DUST_BUSY, DUST_UNKNOWN: not to be had now. SQL threads. */
+int node_outcome(struct node *n, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
+    struct err *e);
 
 /* replicator.took_effect. */
 int node_took_effect(void *ctx, const struct vid *id, const struct vid *parent, uint32_t timeout_ms, enum effect *out,

@@ -1,262 +1,141 @@
-/* Linearizable reads: which index is committed by now? (Ongaro's thesis, section 6.4: the read index)
+/* Linearizable reads by ReadIndex (Ongaro's dissertation, section 6.4), and the bound on staleness for `fresh` reads.
  *
- * A reader may look as soon as this member has applied the index that the leader knew to be committed at some moment
- * after the read began. For that the leader has to be still the leader then, which it learns by asking: a majority of
- * the voters has to say, after that moment, that they are still in its term. No later leader can have been elected by
- * then, so nothing can have been committed that this one does not know. The log is not touched, and no clock is
- * trusted.
+ * A reader may go ahead once this member has applied an index that the leader knew to be its commit index at some
+ * moment after the read began. The leader has to prove that it was still the leader then, so it asks the voters whether
+ * they are still in its term. If a majority is, no later leader can have committed anything. Nothing is written to the
+ * log, and no clock is trusted.
  *
- * All who ask while a round is under way share the next one; so do the readers of a member, and at the leader those of
- * all members.
+ * Readers that arrive while a round is running share the next round. That holds for the readers of one member and, on
+ * the leader, for the requests of all members.
  *
- *             ask                       leader here: note the commit index, CONFIRM to all voters
- *   reader ─────────▶ asking ──begin──▶ asked ──a majority says CONFIRMED──▶ answered with the index
- *                        ▲              leader elsewhere: INDEX to it
- *                        │              asked ──INDEX_REPLY──▶ answered
- *                        └──this member became or ceased to be the leader: begin again──┘
+ *   reader ──▶ waiting ──a round starts──▶ in the round ──▶ answered with the index
+ *                 ▲                             │
+ *                 └──this member gained or lost the leadership
+ *
+ *   A round on the leader:    note the commit index, send RPC_CONFIRM_LEADER, wait for a majority of
+ * RPC_LEADER_CONFIRMED. A round on a follower:    send RPC_READ_INDEX to the leader, wait for RPC_READ_INDEX_REPLY.
  *
  * Invariants
- *   whoever is in `asked` was there before the first message of the round left: what arrives with its number is newer
- *   a number is never used twice, not by another start of this member either: it begins at a random one
- *   a leader begins no round before an entry of its own term is committed: until then it may not know what is
- *   the round of a leader is of one term; in another term it is void, and begun again or given up
+ *   - Every reader in a round arrived before the round's first message left.
+ *   - A round number is never reused, not even by another incarnation: each starts from a random number.
+ *   - A leader starts no round before it has committed an entry of its own term. Until then it may not know the commit
+ *     index.
+ *   - A leader's round belongs to one term. In any other term it is abandoned.
  *
- * Failure cases. A message is lost: the same ones are sent again after READ_RESEND_MS. The leader cannot answer (not
- * settled, deposed): it says AGAIN, or nothing, and is asked again, or its successor is. Nobody leads: those who ask
- * wait, each until its own time is up. A member restarts: its readers are gone, the number of its round is not used
- * again. A member is frozen and thawed: its term was passed on without it, and a CONFIRMED that it finds in its socket
- * is either of a round that counted only on terms at that time, or of no round any more.
- *
- * Messages (besides kind):
- *   INDEX        req = number
- *   INDEX_REPLY  req; code: OK, num0 the index; AGAIN: ask again
- *   CONFIRM      term, num0 = number of the leader's round
- *   CONFIRMED    term, num0: the sender is a voter or not, and in that term
- *
- * All on the loop thread. */
+ * Failure cases
+ *   - A message is lost: the round's messages are sent again after RESEND_MS.
+ *   - The leader is not ready or has been deposed: it replies DUST_AGAIN or not at all, and it or its successor is
+ * asked again.
+ *   - There is no leader: each reader waits until its own deadline.
+ *   - A member restarts: its readers are gone, and replies to its old rounds match no new one.
+ *   - A leader is stalled and then continues. A confirmation that it finds in its socket either belongs to no round any
+ *     more, or to one whose readers all arrived before the confirmation was sent. */
 #include "raft/replication/read_index.h"
 
 #include <sodium.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/rpc.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/read_index_impl.h"
+#include "raft/replication/replicate.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
-#define READ_RESEND_MS 60u
-#define UNOPENED_LATELY_MS 5000u /* a reason for there being no leader */
+#define RESEND_MS 60u
+#define UNDECRYPTED_RECENT_MS 5000u /* for this long, such a message is given as the reason for having no leader */
 
-void read_init(struct node *n)
+struct read_index *read_index_new(void)
 {
-    randombytes_buf(&n->read.number, sizeof n->read.number);
+    return calloc(1, sizeof(struct read_index));
 }
 
-void read_deinit(struct node *n)
+void read_index_init(struct node *n)
 {
-    free(n->read.asking.askers);
-    free(n->read.asked.askers);
-    n->read.asking = n->read.asked = (struct askers){0};
+    randombytes_buf(&n->read_index->round, sizeof n->read_index->round);
 }
 
-static bool add(struct askers *l, const struct asker *a)
+void read_index_deinit(struct node *n)
 {
-    if (l->n == l->room) {
-        unsigned more = l->room == 0 ? 16 : l->room * 2;
-        struct asker *p = realloc(l->askers, more * sizeof *p);
+    free(n->read_index->waiting.items);
+    free(n->read_index->in_round.items);
+}
 
-        if (p == NULL) {
+/* ---- requesters ---- */
+
+/* False: out of memory. */
+static bool add(struct requesters *list, const struct requester *who)
+{
+    if (list->n == list->capacity) {
+        unsigned capacity = list->capacity == 0 ? 16 : list->capacity * 2;
+        struct requester *items = realloc(list->items, capacity * sizeof *items);
+
+        if (items == NULL) {
             return false;
         }
-        l->askers = p;
-        l->room = more;
+        list->items = items;
+        list->capacity = capacity;
     }
-    l->askers[l->n++] = *a;
+    list->items[list->n++] = *who;
     return true;
 }
 
-/* A member asks for one round at a time: what it asked before, it asks no more. */
-static bool add_member(struct read *r, const struct asker *a)
+/* A member runs one round at a time, so its new request replaces its earlier one. */
+static bool add_member(struct read_index *r, const struct requester *who)
 {
-    for (unsigned i = 0; i < r->asked.n; i++) {
-        if (r->asked.askers[i].call == NULL && r->asked.askers[i].from == a->from &&
-            r->asked.askers[i].req == a->req) {
-            return true; /* asked again: the answer is to come */
+    for (unsigned i = 0; i < r->in_round.n; i++) {
+        const struct requester *other = &r->in_round.items[i];
+
+        if (other->call == NULL && other->from == who->from && other->request == who->request) {
+            return true; /* a resend: the running round answers it */
         }
     }
-    for (unsigned i = 0; i < r->asking.n; i++) {
-        if (r->asking.askers[i].call == NULL && r->asking.askers[i].from == a->from) {
-            r->asking.askers[i] = *a;
+    for (unsigned i = 0; i < r->waiting.n; i++) {
+        struct requester *other = &r->waiting.items[i];
+
+        if (other->call == NULL && other->from == who->from) {
+            *other = *who;
             return true;
         }
     }
-    return add(&r->asking, a);
+    return add(&r->waiting, who);
 }
 
-static void answer_all(struct node *n, struct askers *l, int code, raft_index index)
+static void answer(struct node *n, const struct requester *who, int code, raft_index index)
 {
-    struct note reply = {.num = {index}};
-    unsigned count = l->n;
+    struct read_index_reply reply = {.request = who->request, .code = code, .index = index};
 
-    l->n = 0;
-    for (unsigned i = 0; i < count; i++) {
-        if (l->askers[i].call == NULL) {
-            send_wanted(n, l->askers[i].from, index);
-        }
-        ask_answer(n, &l->askers[i], NOTE_INDEX_REPLY, &reply, code, NULL);
+    if (who->call != NULL) {
+        call_answer(who->call, code, NULL, index, NULL);
+    } else {
+        rpc_send(n, who->address, who->from, read_index_reply_encode(&reply));
     }
 }
 
-/* ---- a round ---- */
-
-/* Those who asked elsewhere ask again there; our own stay. */
-static void keep_own(struct node *n, struct askers *l)
+/* Tell the other members in the list to ask again, and keep this member's calls. */
+static void turn_members_away(struct node *n, struct requesters *list)
 {
     unsigned kept = 0;
 
-    for (unsigned i = 0; i < l->n; i++) {
-        if (l->askers[i].call == NULL) {
-            ask_answer(n, &l->askers[i], NOTE_INDEX_REPLY, NULL, DUST_AGAIN, NULL);
+    for (unsigned i = 0; i < list->n; i++) {
+        if (list->items[i].call == NULL) {
+            answer(n, &list->items[i], DUST_AGAIN, 0);
         } else {
-            l->askers[kept++] = l->askers[i];
+            list->items[kept++] = list->items[i];
         }
     }
-    l->n = kept;
+    list->n = kept;
 }
 
-static bool led_here(const struct read *r)
+/* ---- rounds ---- */
+
+static bool leads_round(const struct read_index *r)
 {
     return r->term != 0;
 }
 
-static void finish_if_confirmed(struct node *n)
-{
-    const struct raft_configuration *conf = &n->raft.configuration;
-    struct read *r = &n->read;
-    unsigned voters = 0, confirmed = 0;
-
-    for (unsigned i = 0; i < conf->n; i++) {
-        bool yes = conf->servers[i].id == n->self.id;
-
-        if (conf->servers[i].role != RAFT_VOTER) {
-            continue;
-        }
-        for (unsigned j = 0; j < r->n_confirmed && !yes; j++) {
-            yes = r->confirmed[j] == conf->servers[i].id;
-        }
-        voters++;
-        confirmed += yes;
-    }
-    if (confirmed > voters / 2 && guard_settled(&n->io.guard) && n->raft.current_term == r->term) {
-        answer_all(n, &r->asked, DUST_OK, r->index);
-    }
-}
-
-static void send_round(struct node *n)
-{
-    struct note note = {.kind = NOTE_CONFIRM, .term = n->read.term, .num = {n->read.number}};
-    const struct raft_configuration *conf = &n->raft.configuration;
-    const char *address;
-    raft_id leader;
-
-    n->read.sent_ms = node_now(n);
-    if (!led_here(&n->read)) {
-        note = (struct note){.kind = NOTE_INDEX, .req = n->read.number};
-        leader = node_leader(n, &address);
-        if (leader != 0 && leader != n->self.id) {
-            send_note(n, address, leader, &note);
-        }
-        return;
-    }
-    for (unsigned i = 0; i < conf->n; i++) {
-        if (conf->servers[i].role == RAFT_VOTER && conf->servers[i].id != n->self.id) {
-            send_note(n, conf->servers[i].address, conf->servers[i].id, &note);
-        }
-    }
-}
-
-/* A round that can come to nothing any more is begun again; one that is over is followed by the next. */
-void read_look(struct node *n)
-{
-    struct read *r = &n->read;
-    bool leads = node_is_leader(n);
-    struct askers swap;
-
-    if (r->asked.n != 0 && (leads != led_here(r) || (leads && r->term != n->raft.current_term))) {
-        keep_own(n, &r->asked);
-        for (unsigned i = 0; i < r->asked.n; i++) {
-            if (!add(&r->asking, &r->asked.askers[i])) {
-                ask_answer(n, &r->asked.askers[i], NOTE_INDEX_REPLY, NULL, DUST_NOMEM, NULL);
-            }
-        }
-        r->asked.n = 0;
-    }
-    if (!leads) {
-        keep_own(n, &r->asking);
-    }
-    if (r->asked.n != 0 || r->asking.n == 0 || (leads ? !guard_settled(&n->io.guard) : node_leader(n, NULL) == 0)) {
-        return;
-    }
-    swap = r->asked;
-    r->asked = r->asking;
-    r->asking = swap;
-    r->number++;
-    r->n_confirmed = 0;
-    r->term = leads ? n->raft.current_term : 0;
-    r->index = leads ? n->raft.commit_index : 0;
-    send_round(n);
-    if (leads) {
-        finish_if_confirmed(n); /* the only voter */
-    }
-}
-
-/* ---- asking ---- */
-
-int read_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
-{
-    struct node *n = ctx;
-    uint64_t begun_us;
-    int rv;
-
-    if (BUG(READ)) {
-        return DUST_OK;
-    }
-    if (consistency == CONSISTENCY_FRESH) {
-        uint64_t fresh = atomic_load(&n->grant.fresh_ms), now = clock_boot_ms();
-
-        if (fresh == 0 || (now > fresh && now - fresh > freshness_ms)) {
-            return err_set(e, DUST_NOLEADER,
-                "what this member has may be older than %u ms (PRAGMA dust_freshness): the leader was not heard from",
-                freshness_ms);
-        }
-        if (atomic_load(&n->db->caught_up)) {
-            return DUST_OK;
-        }
-    }
-    begun_us = clock_us();
-    rv = node_catch_up(n, timeout_ms, e);
-    times_add(&n->db->metrics.times[TIMING_CONFIRM], clock_us() - begun_us);
-    return rv != DUST_OK && consistency == CONSISTENCY_LOCAL && atomic_load(&n->db->caught_up) ? DUST_OK : rv;
-}
-
-void read_run(struct node *n, struct job *job)
-{
-    struct call *call = (struct call *)job;
-    struct asker a = {.call = call};
-
-    if (n->state == NODE_FAILED) {
-        call_answer(call, n->failure.code, n->failure.text, 0, NULL);
-    } else if (n->stopping) {
-        call_answer(call, node_is_ending(n) ? DUST_CLOSED : DUST_AGAIN, "this member is shutting down", 0, NULL);
-    } else if (!add(&n->read.asking, &a)) {
-        call_answer(call, DUST_NOMEM, NULL, 0, NULL);
-    }
-}
-
-/* ---- messages ---- */
-
-/* The round may have been asked for more than once. */
-static bool has_confirmed(const struct read *r, raft_id id)
+/* The round's messages may have been sent more than once. */
+static bool has_confirmed(const struct read_index *r, raft_id id)
 {
     for (unsigned i = 0; i < r->n_confirmed; i++) {
         if (r->confirmed[i] == id) {
@@ -266,99 +145,321 @@ static bool has_confirmed(const struct read *r, raft_id id)
     return false;
 }
 
-void read_received(struct node *n, const struct wire_head *from, const struct note *note)
+static void finish_round(struct node *n, raft_index index)
 {
-    struct read *r = &n->read;
-    struct asker a = asker_of(from, note);
-    struct note yes = {.kind = NOTE_CONFIRMED, .term = note->term, .num = {note->num[0]}};
+    struct requesters *list = &n->read_index->in_round;
+    unsigned count = list->n;
 
-    if (!n->running || guard_dead(&n->io.guard)) {
+    list->n = 0;
+    for (unsigned i = 0; i < count; i++) {
+        if (list->items[i].call == NULL) {
+            replicate_wanted(n, list->items[i].from, index);
+        }
+        answer(n, &list->items[i], DUST_OK, index);
+    }
+}
+
+static void finish_if_confirmed(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct read_index *r = n->read_index;
+    unsigned voters = 0, confirmed = 0;
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        if (conf->servers[i].role == RAFT_VOTER) {
+            voters++;
+            confirmed += conf->servers[i].id == n->self.id || has_confirmed(r, conf->servers[i].id);
+        }
+    }
+    if (confirmed > voters / 2 && guard_settled(&n->guard) && n->raft.current_term == r->term) {
+        finish_round(n, r->index);
+    }
+}
+
+static void send_round(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct read_index *r = n->read_index;
+    struct confirmation question = {.term = r->term, .round = r->round};
+
+    r->sent_ms = node_now(n);
+    if (!leads_round(r)) {
+        struct read_index_request request = {.request = r->round};
+        const char *address;
+        raft_id leader = node_leader(n, &address);
+
+        if (leader != 0 && leader != n->self.id) {
+            rpc_send(n, address, leader, read_index_request_encode(&request));
+        }
+        return;
+    }
+    for (unsigned i = 0; i < conf->n; i++) {
+        if (conf->servers[i].role == RAFT_VOTER && conf->servers[i].id != n->self.id) {
+            rpc_send(
+                n, conf->servers[i].address, conf->servers[i].id, confirmation_encode(RPC_CONFIRM_LEADER, &question));
+        }
+    }
+}
+
+/* This member's readers wait for the next round. */
+static void abandon_round(struct node *n)
+{
+    struct read_index *r = n->read_index;
+
+    turn_members_away(n, &r->in_round);
+    for (unsigned i = 0; i < r->in_round.n; i++) {
+        if (!add(&r->waiting, &r->in_round.items[i])) {
+            answer(n, &r->in_round.items[i], DUST_NOMEM, 0);
+        }
+    }
+    r->in_round.n = 0;
+}
+
+void read_index_poll(struct node *n)
+{
+    struct read_index *r = n->read_index;
+    bool leads = node_is_leader(n);
+    struct requesters empty;
+
+    if (r->in_round.n != 0 && (leads != leads_round(r) || (leads && r->term != n->raft.current_term))) {
+        abandon_round(n);
+    }
+    if (!leads) {
+        turn_members_away(n, &r->waiting);
+    }
+    if (r->in_round.n != 0 || r->waiting.n == 0 || (leads ? !guard_settled(&n->guard) : node_leader(n, NULL) == 0)) {
+        return;
+    }
+    empty = r->in_round;
+    r->in_round = r->waiting;
+    r->waiting = empty;
+    r->round++;
+    r->n_confirmed = 0;
+    r->term = leads ? n->raft.current_term : 0;
+    r->index = leads ? n->raft.commit_index : 0;
+    send_round(n);
+    if (leads) {
+        finish_if_confirmed(n); /* it may be the only voter */
+    }
+}
+
+void read_index_run(struct node *n, struct job *job)
+{
+    struct requester who = {.call = (struct call *)job};
+
+    if (!call_refuse_if_offline(n, who.call) && !add(&n->read_index->waiting, &who)) {
+        call_answer(who.call, DUST_NOMEM, NULL, 0, NULL);
+    }
+}
+
+/* ---- messages ---- */
+
+static void on_request(struct node *n, struct requester who)
+{
+    if (!node_is_leader(n) || !add_member(n->read_index, &who)) {
+        answer(n, &who, DUST_AGAIN, 0);
+    }
+}
+
+static void on_reply(struct node *n, struct read_index_reply reply)
+{
+    const struct read_index *r = n->read_index;
+
+    if (r->in_round.n != 0 && !leads_round(r) && reply.request == r->round && reply.code == DUST_OK) {
+        finish_round(n, reply.index);
+    }
+}
+
+static void on_confirm(struct node *n, const struct wire_head *from, struct confirmation question)
+{
+    if (question.term == n->raft.current_term && !node_is_leader(n)) {
+        rpc_send(n, from->address, from->from, confirmation_encode(RPC_LEADER_CONFIRMED, &question));
+    }
+}
+
+static void on_confirmed(struct node *n, raft_id from, struct confirmation yes)
+{
+    struct read_index *r = n->read_index;
+
+    if (r->in_round.n != 0 && leads_round(r) && yes.round == r->round && yes.term == r->term &&
+        r->n_confirmed < MAX_MEMBERS && !has_confirmed(r, from)) {
+        r->confirmed[r->n_confirmed++] = from;
+        finish_if_confirmed(n);
+    }
+}
+
+void read_index_received(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    if (!n->running || guard_dead(&n->guard)) {
         return;
     }
     switch (note->kind) {
-    case NOTE_INDEX:
-        if (!node_is_leader(n) || !add_member(r, &a)) {
-            ask_answer(n, &a, NOTE_INDEX_REPLY, NULL, DUST_AGAIN, NULL);
-        }
+    case RPC_READ_INDEX:
+        on_request(n, requester_of(from, note));
         break;
-    case NOTE_INDEX_REPLY:
-        if (r->asked.n != 0 && !led_here(r) && note->req == r->number && note->code == DUST_OK) {
-            answer_all(n, &r->asked, DUST_OK, note->num[0]);
-        }
+    case RPC_READ_INDEX_REPLY:
+        on_reply(n, read_index_reply_decode(note));
         break;
-    case NOTE_CONFIRM:
-        if (note->term == n->raft.current_term && !node_is_leader(n)) {
-            send_note(n, from->address, from->from, &yes);
-        }
+    case RPC_CONFIRM_LEADER:
+        on_confirm(n, from, confirmation_decode(note));
         break;
-    case NOTE_CONFIRMED:
-        if (r->asked.n != 0 && led_here(r) && note->num[0] == r->number && note->term == r->term &&
-            r->n_confirmed < MAX_MEMBERS && !has_confirmed(r, from->from)) {
-            r->confirmed[r->n_confirmed++] = from->from;
-            finish_if_confirmed(n);
-        }
+    case RPC_LEADER_CONFIRMED:
+        on_confirmed(n, from->from, confirmation_decode(note));
         break;
     default:
         break;
     }
 }
 
-/* ---- time, the end ---- */
+/* ---- deadlines and failure ---- */
 
 static void answer_late(struct node *n, struct call *call)
 {
     struct err e;
 
     if (node_leader(n, NULL) != 0) {
-        err_set(&e, DUST_NOLEADER, "no majority of the cluster could confirm in time that what this member has is the newest");
-    } else if (n->unopened_ms != 0 && node_now(n) - n->unopened_ms < UNOPENED_LATELY_MS) {
-        err_set(&e, DUST_NOLEADER, "no leader is known, and what others say is not understood: %s", n->unopened.text);
+        err_set(&e, DUST_NOLEADER,
+            "no majority confirmed in time that this member's data is up to date. Check that a majority of the voters "
+            "is running and reachable");
+    } else if (n->undecrypted_ms != 0 && node_now(n) - n->undecrypted_ms < UNDECRYPTED_RECENT_MS) {
+        err_set(&e, DUST_NOLEADER, "no leader is known, and messages from other members cannot be read: %s",
+            n->undecrypted.text);
     } else {
-        err_set(&e, DUST_NOLEADER, "no leader is known: is a majority of the cluster up and reachable?");
+        err_set(&e, DUST_NOLEADER, NO_LEADER_TEXT);
     }
     call_answer(call, e.code, e.text, 0, NULL);
 }
 
-static void drop_late(struct node *n, struct askers *l)
+static void drop_late(struct node *n, struct requesters *list)
 {
     uint64_t now = clock_ms();
     unsigned kept = 0;
 
-    for (unsigned i = 0; i < l->n; i++) {
-        struct call *call = l->askers[i].call;
+    for (unsigned i = 0; i < list->n; i++) {
+        struct call *call = list->items[i].call;
 
         if (call != NULL && now >= call->deadline_ms) {
             answer_late(n, call);
         } else {
-            l->askers[kept++] = l->askers[i];
+            list->items[kept++] = list->items[i];
         }
     }
-    l->n = kept;
+    list->n = kept;
 }
 
-void read_tick(struct node *n)
+void read_index_tick(struct node *n)
 {
-    struct read *r = &n->read;
+    struct read_index *r = n->read_index;
 
-    drop_late(n, &r->asking);
-    drop_late(n, &r->asked);
-    if (r->asked.n != 0 && node_now(n) - r->sent_ms >= READ_RESEND_MS) {
+    drop_late(n, &r->waiting);
+    drop_late(n, &r->in_round);
+    if (r->in_round.n != 0 && node_now(n) - r->sent_ms >= RESEND_MS) {
         send_round(n);
     }
 }
 
-static void answer_own(struct askers *l, int code, const char *text)
+static void fail_calls(struct requesters *list, int code, const char *text)
 {
-    for (unsigned i = 0; i < l->n; i++) {
-        if (l->askers[i].call != NULL) {
-            call_answer(l->askers[i].call, code, text, 0, NULL);
+    for (unsigned i = 0; i < list->n; i++) {
+        if (list->items[i].call != NULL) {
+            call_answer(list->items[i].call, code, text, 0, NULL);
         }
     }
-    l->n = 0;
+    list->n = 0;
 }
 
-void read_fail(struct node *n, int code, const char *text)
+void read_index_fail(struct node *n, int code, const char *text)
 {
-    answer_own(&n->read.asking, code, text);
-    answer_own(&n->read.asked, code, text);
+    fail_calls(&n->read_index->waiting, code, text);
+    fail_calls(&n->read_index->in_round, code, text);
+}
+
+/* ---- freshness ---- */
+
+/* Once the reported index is applied, this member is as fresh as the last moment at which the leader was sure of its
+ * leadership. The time of the report's arrival proves nothing: it may have waited in a socket. */
+void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms, uint64_t age_ms)
+{
+    struct read_index *r = n->read_index;
+    uint64_t sure_ms = echo_ms > age_ms ? echo_ms - age_ms : 0;
+
+    if (r->reported_ms == 0 && sure_ms != 0 && echo_ms <= clock_boot_ms()) {
+        r->reported_ms = sure_ms;
+        r->reported_commit = commit;
+    }
+    read_index_applied(n);
+}
+
+/* libraft's last_applied alone is not enough: it also advances while the state machine skips entries. */
+static bool has_applied(const struct node *n, raft_index index)
+{
+    return n->raft.last_applied >= index && n->state != NODE_FAILED && !fsm_paused(n) && fsm_stuck(n) == NULL;
+}
+
+void read_index_applied(struct node *n)
+{
+    struct read_index *r = n->read_index;
+
+    if (r->reported_ms == 0 || !has_applied(n, r->reported_commit)) {
+        return;
+    }
+    if (r->reported_ms > atomic_load(&r->fresh_ms)) {
+        atomic_store(&r->fresh_ms, r->reported_ms);
+    }
+    if (r->reported_ms >= n->started_ms && !atomic_load(&n->db->caught_up)) {
+        database_caught_up(n->db);
+        store_wake(n->db->store, false);
+    }
+    r->reported_ms = 0;
+}
+
+/* ---- SQL threads ---- */
+
+int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
+{
+    uint64_t until = clock_ms() + timeout_ms, index, now;
+    int rv = forward_call(n, read_index_run, 0, 0, &index, timeout_ms, e);
+
+    if (rv == DUST_AGAIN) {
+        return err_set(e, DUST_NOLEADER, "no leader could confirm the read within %u ms. Try again", timeout_ms);
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    now = clock_ms();
+    if (store_wait_applied(n->db->store, index, now < until ? (uint32_t)(until - now) : 1) != DUST_OK) {
+        return err_set(e, DUST_BUSY,
+            "this member has not caught up with the cluster within %u ms. Try again, or use another member",
+            timeout_ms);
+    }
+    database_caught_up(n->db);
+    return DUST_OK;
+}
+
+int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
+{
+    struct node *n = ctx;
+    uint64_t begun_us;
+    int rv;
+
+    if (BUG(READ)) {
+        return DUST_OK;
+    }
+    if (consistency == CONSISTENCY_FRESH) {
+        uint64_t fresh = atomic_load(&n->read_index->fresh_ms), now = clock_boot_ms();
+
+        if (fresh == 0 || (now > fresh && now - fresh > freshness_ms)) {
+            return err_set(e, DUST_NOLEADER,
+                "this member's data may be older than %u ms, because it has not heard from the leader. Try again, or "
+                "increase PRAGMA dust_freshness",
+                freshness_ms);
+        }
+        if (atomic_load(&n->db->caught_up)) {
+            return DUST_OK;
+        }
+    }
+    begun_us = clock_us();
+    rv = read_index_catch_up(n, timeout_ms, e);
+    times_add(&n->db->metrics.times[TIMING_CONFIRM], clock_us() - begun_us);
+    return rv != DUST_OK && consistency == CONSISTENCY_LOCAL && atomic_load(&n->db->caught_up) ? DUST_OK : rv;
 }

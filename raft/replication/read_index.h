@@ -1,51 +1,57 @@
-/* read - the read index: what a linearizable read has to have seen. The model is at the top of read.c. Loop thread
- * only. */
-#ifndef DUST_RAFT_READ_H
-#define DUST_RAFT_READ_H
+/* read_index - decide whether a read may go ahead at its consistency level. The protocol is described at the top of
+ * read_index.c. Event loop thread only, unless a comment says otherwise. */
+#ifndef DUST_RAFT_REPLICATION_READ_INDEX_H
+#define DUST_RAFT_REPLICATION_READ_INDEX_H
 
 #include <raft.h>
 #include <stdint.h>
 
-#include "raft/core/forward.h"
 #include "raft/core/jobs.h"
-#include "raft/net/roster.h"
 #include "raft/net/wire.h"
 
-struct askers {
-    struct asker *askers;
-    unsigned n, room;
-};
+/* Allocate the state. NULL: out of memory. */
+struct read_index *read_index_new(void);
 
-struct read {
-    struct askers asking; /* wait for the next round */
-    struct askers asked;  /* of the round under way; none: there is no round */
-    uint64_t number;      /* of the round under way, or of the last one */
-    raft_term term;       /* that this member leads the round in; 0: the leader was asked */
-    raft_index index;     /* committed when the round began, if this member leads it */
-    raft_id confirmed[ROSTER_MAX];
-    unsigned n_confirmed;
-    uint64_t sent_ms;
-};
+/* Choose a random first round number. libsodium has to be initialized. */
+void read_index_init(struct node *n);
 
-void read_init(struct node *n);
-void read_deinit(struct node *n);
+/* Free the lists of requesters. */
+void read_index_deinit(struct node *n);
 
-/* The replicator's confirm_read (vfs/db/replicator.h): may a connection of this consistency read what is here now? `ctx` is the
- * node. Waits at most timeout_ms. SQL threads. */
-int read_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);
+/* ---- SQL threads ---- */
 
-/* A call (call.h): answers with the index that has to be applied before the caller may read, DUST_NOLEADER when its
- * time is up. */
-void read_run(struct node *n, struct job *job);
+/* replicator.confirm_read (vfs/db/replicator.h); `ctx` is the node. Waits at most timeout_ms. */
+int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);
 
-/* NOTE_INDEX, NOTE_INDEX_REPLY, NOTE_CONFIRM, NOTE_CONFIRMED. */
-void read_received(struct node *n, const struct wire_head *from, const struct note *note);
+/* Wait until this member has applied everything that was committed before the call. DUST_NOLEADER: no leader confirmed
+ * the index in time. DUST_BUSY: this member did not reach it in time. */
+int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e);
 
-/* Before the loop sleeps: begin a round, if somebody waits for one. */
-void read_look(struct node *n);
-void read_tick(struct node *n);
+/* ---- linearizable reads ---- */
 
-/* Answer all calls of this member. */
-void read_fail(struct node *n, int code, const char *text);
+/* The job of a call (core/jobs.h). Its answer is the index to apply before reading, or DUST_NOLEADER at the deadline.
+ */
+void read_index_run(struct node *n, struct job *job);
+
+/* RPC_READ_INDEX, RPC_READ_INDEX_REPLY, RPC_CONFIRM_LEADER or RPC_LEADER_CONFIRMED has arrived. */
+void read_index_received(struct node *n, const struct wire_head *from, const struct note *note);
+
+/* Start a round if a reader waits for one. Call before the event loop sleeps. */
+void read_index_poll(struct node *n);
+
+/* Answer the calls whose deadline has passed, and resend the round's messages. */
+void read_index_tick(struct node *n);
+
+/* Answer every call of this member with this error. */
+void read_index_fail(struct node *n, int code, const char *text);
+
+/* ---- freshness ---- */
+
+/* The leader has reported its commit index. It sent the report after this member's clock showed echo_ms, and at most
+ * age_ms before that it knew for certain that it was still the leader. */
+void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms, uint64_t age_ms);
+
+/* More entries have been applied. */
+void read_index_applied(struct node *n);
 
 #endif

@@ -1,51 +1,76 @@
-/* What leaves for other members: libraft's messages, past the guard, in parts if they are long, and only the last where
- * that says it all; our own notes; and the commit index, as soon as it matters to somebody.
+/* Outgoing Raft traffic. Every message from libraft passes the guard, and is then adapted in four ways:
+ *   - A long AppendEntries is split.
+ *   - During a burst of commits, entries for followers outside the fast quorum are held back and coalesced (span.h).
+ *   - A follower sends one acknowledgement for all appends that finish in one loop iteration.
+ *   - A follower that needs the commit index gets it at once, not with the next entries or heartbeat.
  *
- * A request of libraft's is never completed before send_message returns, nor ever fails there: libraft would free it
- * twice. It is completed when its last part is on its way, or in a later turn of the loop if there was none. That of a probe does not wait:
- * it holds an array of all entries that the member lacks, and if it failed, libraft would do nothing but probe. */
+ *   send request ──replicate_send──▶ messages queued ──the last one has left, and the deferred job has run──▶ completed
+ *
+ * Invariants
+ *   - A request never fails, and is never completed, inside replicate_send: libraft would free it twice.
+ *   - No message to a member overtakes the entries that are held back for it.
+ *
+ * Failure cases
+ *   - Memory runs out: the request comes from a reserve, nothing is sent, and it completes with an error before the
+ * event loop sleeps.
+ *   - A probe goes to a member that is down. Its request does not wait for the messages to leave, because it holds an
+ *     array of all the entries that the member lacks, and after an error libraft would only probe again.
+ *   - A message is lost: Raft resends it. */
+#include "raft/replication/replicate.h"
+
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/rpc.h"
+#include "raft/replication/replicate_impl.h"
 
-#define PART_ENTRIES 1024
-#define PART_BYTES ((size_t)1 << 20)
+#define MESSAGE_ENTRIES_MAX 1024
+#define MESSAGE_BYTES_MAX ((size_t)1 << 20)
 #define PROBE_CHEAP_ENTRIES 4096u
-#define NOTICE_DELAY_MS 2
-#define RESERVED 256u /* messages of a turn of the loop while there is no memory */
+#define COMMIT_DELAY_MS 2
+#define EVERYBODY UINT64_MAX
 
-struct send_req {
-    struct node *node;
-    struct raft_io_send *theirs;
-    raft_io_send_cb cb;
-    unsigned parts; /* not yet sent */
-    int status;
-    struct job job; /* to complete it from a later turn, when nothing was sent */
-};
+/* ---- lifecycle ---- */
 
-int send_init(struct node *n, struct err *e)
+struct replicate *replicate_new(void)
 {
-    n->send_reserve = calloc(RESERVED, sizeof *n->send_reserve);
-    return n->send_reserve != NULL ? DUST_OK : err_set(e, DUST_NOMEM, "out of memory");
+    return calloc(1, sizeof(struct replicate));
 }
 
-void send_deinit(struct node *n)
+void replicate_start(struct node *n)
 {
-    free(n->send_reserve);
+    struct replicate *r = n->replicate;
+
+    uv_timer_init(&n->loop, &r->commit_timer);
+    uv_timer_init(&n->loop, &r->span_timer);
+    r->commit_timer.data = r->span_timer.data = n;
 }
 
-/* There is no way to tell libraft of a request without memory to remember it. So there is some beforehand: without
- * memory nothing leaves, and all of a turn are completed at its end. */
+void replicate_stop(struct node *n)
+{
+    node_close_handle((uv_handle_t *)&n->replicate->commit_timer);
+    node_close_handle((uv_handle_t *)&n->replicate->span_timer);
+}
+
+void replicate_reset(struct node *n)
+{
+    memset(&n->replicate->leader, 0, sizeof n->replicate->leader);
+    memset(&n->replicate->follower, 0, sizeof n->replicate->follower);
+}
+
+/* ---- send requests ---- */
+
+/* libraft has to be told about every request, and that takes memory to remember it. So this never fails. */
 static struct send_req *send_req_new(struct node *n)
 {
-    struct send_req *s;
+    struct send_req *reserve = n->replicate->reserve, *s;
 
     do {
         s = calloc(1, sizeof *s);
-        for (unsigned i = 0; s == NULL && i < RESERVED; i++) {
-            s = n->send_reserve[i].node == NULL ? &n->send_reserve[i] : NULL;
+        for (unsigned i = 0; s == NULL && i < SEND_RESERVE; i++) {
+            s = reserve[i].node == NULL ? &reserve[i] : NULL;
         }
     } while (s == NULL);
     memset(s, 0, sizeof *s);
@@ -55,29 +80,18 @@ static struct send_req *send_req_new(struct node *n)
 
 static void send_req_free(struct send_req *s)
 {
-    if (s >= s->node->send_reserve && s < s->node->send_reserve + RESERVED) {
+    const struct send_req *reserve = s->node->replicate->reserve;
+
+    if (s >= reserve && s < reserve + SEND_RESERVE) {
         s->node = NULL;
     } else {
         free(s);
     }
 }
 
-static void head_for(struct node *n, raft_id to, struct wire_head *h)
+static void send_req_unref(struct send_req *s)
 {
-    memset(h, 0, sizeof *h);
-    h->from = n->self.id;
-    h->to = to;
-    h->boot = n->boot;
-    memcpy(h->cluster, n->self.cluster.b, sizeof h->cluster);
-    snprintf(h->address, sizeof h->address, "%s", n->address);
-}
-
-static void finish_send(struct send_req *s, int status)
-{
-    if (status != 0) {
-        s->status = status;
-    }
-    if (--s->parts == 0) {
+    if (--s->references == 0) {
         if (s->cb != NULL && s->node->raft_open && !s->node->raft_closed) {
             s->cb(s->theirs, s->status);
         }
@@ -85,152 +99,152 @@ static void finish_send(struct send_req *s, int status)
     }
 }
 
-static void part_sent(void *arg, int status)
+static void on_message_sent(void *arg, int status)
 {
-    finish_send(arg, status == DUST_OK ? 0 : RAFT_NOCONNECTION);
+    struct send_req *s = arg;
+
+    if (status != DUST_OK) {
+        s->status = RAFT_NOCONNECTION;
+    }
+    send_req_unref(s);
 }
 
-static void nothing_sent(struct node *n, struct job *job)
+static void on_deferred(struct node *n, struct job *job)
 {
-    struct send_req *s = (struct send_req *)((char *)job - offsetof(struct send_req, job));
-
     (void)n;
-    finish_send(s, s->status);
+    send_req_unref((struct send_req *)((char *)job - offsetof(struct send_req, job)));
 }
 
-static void complete_later(struct send_req *s, int status)
-{
-    s->status = status;
-    s->job.run = nothing_sent;
-    node_defer(s->node, &s->job);
-}
+/* ---- what each follower has been told ---- */
 
 static uint64_t bit_of(raft_id id)
 {
     return 1ull << (id % 64);
 }
 
-/* ---- who is told what, and who can wait for it ---- */
-
-static int place_of(const struct node *n, raft_id id)
+static struct follower *find_follower(const struct node *n, raft_id id)
 {
-    for (int i = 0; i < MAX_MEMBERS; i++) {
-        if (n->io.told[i].id == id) {
-            return i;
+    struct follower *followers = n->replicate->leader.followers;
+
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        if (followers[i].id == id) {
+            return &followers[i];
         }
     }
-    return -1;
+    return NULL;
 }
 
-static int make_place(struct node *n, raft_id id)
+/* As find_follower, but reuse the record of a former member if there is none yet. NULL: the table is full. */
+static struct follower *get_follower(struct node *n, raft_id id)
 {
-    int at = place_of(n, id);
+    struct follower *followers = n->replicate->leader.followers, *f = find_follower(n, id);
 
-    for (int i = 0; i < MAX_MEMBERS && at < 0; i++) {
-        if (!node_knows(n, n->io.told[i].id)) {
-            memset(&n->io.told[i], 0, sizeof n->io.told[i]);
-            n->io.told[i].id = id;
-            at = i;
+    for (unsigned i = 0; i < MAX_MEMBERS && f == NULL; i++) {
+        if (!node_knows(n, followers[i].id)) {
+            f = &followers[i];
+            *f = (struct follower){.id = id};
         }
     }
-    return at;
+    return f;
 }
 
-static void told(struct node *n, raft_id id, raft_index commit)
+static void set_told(struct node *n, raft_id id, raft_index commit)
 {
-    int at = make_place(n, id);
+    struct follower *f = get_follower(n, id);
 
-    if (at >= 0) {
-        n->io.told[at].told = commit;
+    if (f != NULL) {
+        f->told = commit;
     }
 }
 
 static raft_index was_told(const struct node *n, raft_id id)
 {
-    int at = place_of(n, id);
+    const struct follower *f = find_follower(n, id);
 
-    return at >= 0 ? n->io.told[at].told : 0;
+    return f != NULL ? f->told : 0;
 }
 
-void send_wanted(struct node *n, raft_id id, raft_index index)
+static bool has_waiting_reader(const struct node *n, raft_id id)
 {
-    int at = make_place(n, id);
+    const struct follower *f = find_follower(n, id);
 
-    if (at >= 0) {
-        n->io.told[at].wanted = index;
+    return f != NULL && f->told < f->wanted;
+}
+
+void replicate_wanted(struct node *n, raft_id id, raft_index index)
+{
+    struct follower *f = get_follower(n, id);
+
+    if (f != NULL) {
+        f->wanted = index;
     }
 }
 
-static bool is_waiting(const struct node *n, raft_id id)
+void replicate_urgent(struct node *n, raft_id id)
 {
-    int at = place_of(n, id);
-
-    return at >= 0 && n->io.told[at].told < n->io.told[at].wanted;
+    n->replicate->urgent |= bit_of(id);
 }
 
-/* A commit needs a majority, and the quickest make it. The others need not hear of each entry at once: several together
- * cost them, and us, fewer messages, wake-ups and flushes, which the quickest have for themselves then. They hear so
- * little later (SPAN_WAIT_MS) that whoever falls behind has its place taken at once. */
-static void find_prompt(struct node *n)
+/* A commit needs only the fastest majority. The other followers get their entries coalesced, which saves messages,
+ * wake-ups and flushes on both sides. They are at most SPAN_WAIT_MS behind, so one of them can take over at once when a
+ * member of the fast quorum slows down. */
+static void choose_fast_quorum(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
-    uint64_t prompt = 0, first[3] = {0, 0, UINT64_MAX};
+    struct leader_side *l = &n->replicate->leader;
+    /* In order of preference. The lease holder comes first because it has to hear of its own commits at once anyway. */
+    const uint64_t candidates[] = {bit_of(n->lease_holder), l->fast_quorum, EVERYBODY};
+    uint64_t chosen = 0;
     unsigned voters = 0, found = 1;
 
-    if (n->raft.commit_index == n->io.prompt_at) {
+    if (n->raft.commit_index == l->fast_quorum_index) {
         return;
     }
-    n->io.prompt_at = n->raft.commit_index;
+    l->fast_quorum_index = n->raft.commit_index;
     for (unsigned i = 0; i < conf->n; i++) {
         voters += conf->servers[i].role == RAFT_VOTER;
     }
-    first[0] = bit_of(n->grant.holder); /* who has the turn has to hear of its own at once */
-    first[1] = n->io.prompt;
-    for (int choice = 0; choice < 3; choice++) {
+    for (size_t c = 0; c < sizeof candidates / sizeof *candidates; c++) {
         for (unsigned i = 0; i < conf->n && found < voters / 2 + 1; i++) {
             uint64_t bit = bit_of(conf->servers[i].id);
 
-            if (conf->servers[i].role == RAFT_VOTER && conf->servers[i].id != n->self.id && (prompt & bit) == 0 &&
-                (first[choice] & bit) != 0 && inside_match(&n->raft, i) >= n->raft.commit_index) {
-                prompt |= bit;
+            if (conf->servers[i].role == RAFT_VOTER && conf->servers[i].id != n->self.id && (chosen & bit) == 0 &&
+                (candidates[c] & bit) != 0 && inside_match(&n->raft, i) >= n->raft.commit_index) {
+                chosen |= bit;
                 found++;
             }
         }
     }
-    n->io.prompt = found == voters / 2 + 1 ? prompt : UINT64_MAX;
+    l->fast_quorum = found == voters / 2 + 1 ? chosen : EVERYBODY;
 }
 
-/* Who has the turn hears at once what it is to stand on. */
-static bool entries_can_wait(const struct node *n, const struct raft_message *m)
-{
-    return m->type == RAFT_IO_APPEND_ENTRIES && m->append_entries.n_entries != 0 &&
-           (n->io.prompt & bit_of(m->server_id)) == 0 && m->server_id != n->grant.holder &&
-           !is_waiting(n, m->server_id) && row_goes_on(&n->io.row, node_now(n)) && !inside_probing(&n->raft, m->server_id);
-}
+/* ---- sending one message ---- */
 
-/* An answer that the leader has had already, as to its heartbeats, need not hurry either. Remembers it. */
-static bool is_old_answer(struct node *n, const struct raft_message *m)
+/* Is this an acknowledgement that the leader has had before, such as the answer to a heartbeat? Remembers it. */
+static bool is_repeated_ack(struct node *n, const struct raft_message *m)
 {
-    const struct raft_append_entries_result *now = &m->append_entries_result;
-    bool same = m->server_id == n->io.last_answer_to && now->term == n->io.last_answer.term &&
-                now->last_log_index == n->io.last_answer.last_log_index;
+    const struct raft_append_entries_result *ack = &m->append_entries_result;
+    struct follower_side *f = &n->replicate->follower;
+    bool same;
 
-    if (m->type != RAFT_IO_APPEND_ENTRIES_RESULT || now->rejected != 0) {
+    if (m->type != RAFT_IO_APPEND_ENTRIES_RESULT || ack->rejected != 0) {
         return false;
     }
-    n->io.last_answer = *now;
-    n->io.last_answer_to = m->server_id;
+    same = m->server_id == f->last_ack_to && ack->term == f->last_ack.term &&
+           ack->last_log_index == f->last_ack.last_log_index;
+    f->last_ack = *ack;
+    f->last_ack_to = m->server_id;
     return same;
 }
 
-/* `s`: the request that it is a part of; NULL: of none. */
-static bool put_message(struct node *n, struct send_req *s, const struct raft_message *m)
+/* Queue a message for the network. `s` is the request that waits for it, or NULL. False: out of memory. */
+static bool transmit(struct node *n, struct send_req *s, const struct raft_message *m)
 {
     struct wire_head h;
     size_t size;
     void *msg, *body;
 
-    head_for(n, m->server_id, &h);
+    rpc_header(n, m->server_id, &h);
     size = wire_raft_size(&h, m);
     msg = peers_alloc(n->peers, size, &body);
     if (msg == NULL) {
@@ -238,261 +252,279 @@ static bool put_message(struct node *n, struct send_req *s, const struct raft_me
     }
     wire_raft_put(&h, m, body);
     if (s != NULL) {
-        s->parts++;
+        s->references++;
     }
-    peers_send(n->peers, m->server_address, msg, size, is_old_answer(n, m) ? PEER_PATIENT : PEER_NORMAL,
-        s != NULL ? part_sent : NULL, s);
+    peers_send(n->peers, m->server_address, msg, size, is_repeated_ack(n, m) ? PEER_PATIENT : PEER_NORMAL,
+        s != NULL ? on_message_sent : NULL, s);
     return true;
 }
 
-/* ---- entries that wait for more (span.h) ---- */
+/* ---- coalescing entries ---- */
 
-static void send_span_at(struct node *n, int at)
+static void send_span(struct node *n, struct follower *f)
 {
-    const struct raft_server *server = inside_server(&n->raft, n->io.told[at].id);
-    struct raft_message m = {.type = RAFT_IO_APPEND_ENTRIES, .server_id = n->io.told[at].id};
+    const struct raft_server *server = inside_server(&n->raft, f->id);
+    struct raft_message m = {.type = RAFT_IO_APPEND_ENTRIES, .server_id = f->id};
     struct raft_entry entries[SPAN_ENTRIES_MAX];
 
-    if (span_message(&n->io.told[at].span, &n->raft, entries, &m.append_entries) && server != NULL && node_is_leader(n) &&
+    if (span_message(&f->span, &n->raft, entries, &m.append_entries) && server != NULL && node_is_leader(n) &&
         !n->self.refused) {
         m.server_address = server->address;
-        put_message(n, NULL, &m);
+        transmit(n, NULL, &m);
     }
 }
 
-/* Before anything else goes to this member. */
-static void send_span(struct node *n, raft_id id)
+void replicate_flush(struct node *n, raft_id id)
 {
-    int at = place_of(n, id);
+    struct follower *f = find_follower(n, id);
 
-    if (at >= 0 && !span_is_empty(&n->io.told[at].span)) {
-        send_span_at(n, at);
+    if (f != NULL && !span_is_empty(&f->span)) {
+        send_span(n, f);
     }
 }
 
-static void on_spans_due(uv_timer_t *timer)
+static void on_span_timer(uv_timer_t *timer)
 {
     struct node *n = timer->data;
+    struct follower *followers = n->replicate->leader.followers;
 
-    for (int at = 0; at < MAX_MEMBERS && !n->stopping; at++) {
-        if (!span_is_empty(&n->io.told[at].span)) {
-            send_span_at(n, at);
+    for (unsigned i = 0; i < MAX_MEMBERS && !n->stopping; i++) {
+        if (!span_is_empty(&followers[i].span)) {
+            send_span(n, &followers[i]);
         }
     }
 }
 
-/* False: it has to be sent now. */
-static bool send_later(struct node *n, const struct raft_message *m)
+/* The lease holder gets entries at once, because its next transaction is based on them. */
+static bool may_hold_back(const struct node *n, const struct raft_message *m)
 {
-    int at = entries_can_wait(n, m) ? make_place(n, m->server_id) : -1;
+    const struct leader_side *l = &n->replicate->leader;
 
-    if (at < 0 || !span_add(&n->io.told[at].span, &m->append_entries)) {
+    return m->type == RAFT_IO_APPEND_ENTRIES && m->append_entries.n_entries != 0 &&
+           (l->fast_quorum & bit_of(m->server_id)) == 0 && m->server_id != n->lease_holder &&
+           !has_waiting_reader(n, m->server_id) && row_goes_on(&l->burst, node_now(n)) &&
+           !inside_probing(&n->raft, m->server_id);
+}
+
+/* False: the message has to be sent now. */
+static bool hold_back(struct node *n, const struct raft_message *m)
+{
+    struct follower *f = may_hold_back(n, m) ? get_follower(n, m->server_id) : NULL;
+    uv_timer_t *timer = &n->replicate->span_timer;
+
+    if (f == NULL || !span_add(&f->span, &m->append_entries)) {
         return false;
     }
-    if (!uv_is_active((uv_handle_t *)&n->spans)) {
-        uv_timer_start(&n->spans, on_spans_due, SPAN_WAIT_MS, 0);
+    if (!uv_is_active((uv_handle_t *)timer)) {
+        uv_timer_start(timer, on_span_timer, SPAN_WAIT_MS, 0);
     }
     return true;
 }
 
-static bool send_one(struct node *n, struct send_req *s, const struct raft_message *m)
+static bool send_or_hold_back(struct node *n, struct send_req *s, const struct raft_message *m)
 {
-    if (send_later(n, m)) {
+    if (hold_back(n, m)) {
         return true;
     }
-    send_span(n, m->server_id);
-    return put_message(n, s, m);
+    replicate_flush(n, m->server_id);
+    return transmit(n, s, m);
 }
 
-/* ---- a leader is told once what is stored ---- */
+/* ---- a follower's acknowledgements ---- */
 
-void send_answer(struct node *n)
+void replicate_ack(struct node *n)
 {
-    if (n->io.answer_due) {
-        n->io.answer_due = false;
+    struct follower_side *f = &n->replicate->follower;
+
+    if (f->ack_due) {
+        f->ack_due = false;
         if (n->peers != NULL && !n->stopping) {
-            send_one(n, NULL, &n->io.answer);
+            send_or_hold_back(n, NULL, &f->ack);
         }
     }
 }
 
-/* Several appends may come to their end together: that the last one is stored says it of all. */
-static void answer(struct node *n, const struct raft_message *m)
+/* Several appends can finish together. The acknowledgement of the last one covers them all. */
+static void queue_ack(struct node *n, const struct raft_message *m)
 {
-    struct raft_message *due = &n->io.answer;
+    struct follower_side *f = &n->replicate->follower;
+    const struct raft_append_entries_result *due = &f->ack.append_entries_result, *next = &m->append_entries_result;
 
-    if (n->io.answered) {
-        return; /* with these very words */
+    if (f->acked_early) {
+        return;
     }
-    if (n->io.answer_due &&
-        (due->server_id != m->server_id || due->append_entries_result.term != m->append_entries_result.term ||
-            due->append_entries_result.last_log_index > m->append_entries_result.last_log_index)) {
-        send_answer(n);
+    if (f->ack_due &&
+        (f->ack.server_id != m->server_id || due->term != next->term || due->last_log_index > next->last_log_index)) {
+        replicate_ack(n);
     }
-    snprintf(n->io.answer_to, sizeof n->io.answer_to, "%s", m->server_address);
-    *due = *m;
-    due->server_address = n->io.answer_to;
-    n->io.answer_due = true;
+    snprintf(f->ack_address, sizeof f->ack_address, "%s", m->server_address);
+    f->ack = *m;
+    f->ack.server_address = f->ack_address;
+    f->ack_due = true;
 }
 
-/* libraft answers when it has applied what is agreed on by now. The leader need not wait for that. */
-void send_stored(struct node *n)
+void replicate_stored_begin(struct node *n, bool all_stored)
 {
+    n->replicate->follower.just_stored = all_stored;
+}
+
+void replicate_stored_end(struct node *n)
+{
+    n->replicate->follower.just_stored = n->replicate->follower.acked_early = false;
+}
+
+void replicate_ack_early(struct node *n)
+{
+    struct follower_side *f = &n->replicate->follower;
     struct raft_message m = {.type = RAFT_IO_APPEND_ENTRIES_RESULT,
         .append_entries_result = {.term = n->raft.current_term, .last_log_index = n->raft.last_stored}};
 
-    if (!n->io.stored || n->raft.state != RAFT_FOLLOWER || n->self.refused) {
+    if (!f->just_stored || n->raft.state != RAFT_FOLLOWER || n->self.refused) {
         return;
     }
-    n->io.stored = false;
+    f->just_stored = false;
     m.server_id = node_leader(n, &m.server_address);
-    if (m.server_id != 0 && guard_send(&n->io.guard, &m)) {
-        answer(n, &m);
-        send_answer(n);
-        n->io.answered = true;
+    if (m.server_id != 0 && guard_send(&n->guard, &m)) {
+        queue_ack(n, &m);
+        replicate_ack(n);
+        f->acked_early = true;
     }
 }
 
-int send_message(
-    struct raft_io *raft_io, struct raft_io_send *req, const struct raft_message *message, raft_io_send_cb cb)
+/* ---- libraft's messages ---- */
+
+static void send_entries(struct node *n, struct send_req *s, struct raft_message *m)
 {
-    struct node *n = io_node(raft_io);
+    bool probe = inside_probing(&n->raft, m->server_id);
+    struct guard_split split;
+    struct raft_append_entries piece;
+
+    guard_split_init(&split, &n->guard, m, MESSAGE_ENTRIES_MAX, MESSAGE_BYTES_MAX);
+    while (guard_split_next(&split, &piece)) {
+        m->append_entries = piece;
+        if (!send_or_hold_back(n, probe ? NULL : s, m)) {
+            s->status = RAFT_NOMEM;
+            break;
+        }
+    }
+    set_told(n, m->server_id, m->append_entries.leader_commit);
+}
+
+static void send_message(struct node *n, struct send_req *s, struct raft_message *m)
+{
+    if (m->type == RAFT_IO_APPEND_ENTRIES) {
+        send_entries(n, s, m);
+    } else if (m->type == RAFT_IO_APPEND_ENTRIES_RESULT && m->append_entries_result.rejected == 0) {
+        queue_ack(n, m);
+    } else if (!send_or_hold_back(n, s, m)) {
+        s->status = RAFT_NOMEM;
+    }
+}
+
+void replicate_send(struct node *n, struct raft_io_send *req, const struct raft_message *message, raft_io_send_cb cb)
+{
     struct raft_message m = *message;
     struct send_req *s = send_req_new(n);
-    struct guard_split split;
-    struct raft_append_entries part;
 
     s->theirs = req;
     s->cb = cb;
-    s->parts = 1; /* ours, until all parts are on their way */
-    if (!guard_send(&n->io.guard, &m) || m.server_address == NULL || n->peers == NULL || n->stopping ||
-        n->self.refused) {
-        complete_later(s, 0);
-        return 0;
+    s->references = 1;
+    if (guard_send(&n->guard, &m) && m.server_address != NULL && n->peers != NULL && !n->stopping && !n->self.refused) {
+        send_message(n, s, &m);
     }
-    if (m.type == RAFT_IO_APPEND_ENTRIES) {
-        bool probe = inside_probing(&n->raft, m.server_id);
-
-        guard_split_init(&split, &n->io.guard, &m, PART_ENTRIES, PART_BYTES);
-        while (guard_split_next(&split, &part)) {
-            m.append_entries = part;
-            if (!send_one(n, probe ? NULL : s, &m)) {
-                s->status = RAFT_NOMEM;
-                break;
-            }
-        }
-        told(n, m.server_id, m.append_entries.leader_commit);
-    } else if (m.type == RAFT_IO_APPEND_ENTRIES_RESULT && m.append_entries_result.rejected == 0) {
-        answer(n, &m);
-    } else if (!send_one(n, s, &m)) {
-        s->status = RAFT_NOMEM;
-    }
-    complete_later(s, s->status);
-    return 0;
+    s->job.run = on_deferred;
+    jobs_defer(n, &s->job);
 }
 
-/* For each probe libraft walks all entries that the member lacks, twice, while no commit gets on. */
-void send_tick(struct node *n)
+/* For each probe, libraft walks twice through all the entries that the member lacks, and no commit advances meanwhile.
+ */
+void replicate_tick(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
 
     for (unsigned i = 0; node_is_leader(n) && i < conf->n; i++) {
         const struct raft_server *s = &conf->servers[i];
 
-        if (s->id != n->self.id && inside_probing(&n->raft, s->id) && inside_unsent(&n->raft, i) > PROBE_CHEAP_ENTRIES &&
-            !peers_connected(n->peers, s->address)) {
+        if (s->id != n->self.id && inside_probing(&n->raft, s->id) &&
+            inside_unsent(&n->raft, i) > PROBE_CHEAP_ENTRIES && !peers_connected(n->peers, s->address)) {
             inside_set_last_probe(&n->raft, s->id, node_now(n));
         }
     }
 }
 
-static void put_note(struct node *n, const char *address, raft_id to, const struct note *note, enum peer_class cls)
-{
-    struct wire_head h;
-    size_t size;
-    void *msg, *body;
+/* ---- the commit index ---- */
 
-    if (n->peers == NULL || n->stopping || n->self.refused || address == NULL || address[0] == '\0') {
-        return;
+/* An empty AppendEntries after the last entry that the follower is known to have. */
+static void send_commit_index(struct node *n, const struct raft_server *server, raft_index match, raft_index commit)
+{
+    struct raft_message m = {
+        .type = RAFT_IO_APPEND_ENTRIES, .server_id = server->id, .server_address = server->address};
+    raft_term term = inside_term(&n->raft, match);
+
+    if (term == 0) {
+        return; /* that entry has been compacted */
     }
-    send_span(n, to);
-    head_for(n, to, &h);
-    size = wire_note_size(&h, note);
-    msg = peers_alloc(n->peers, size, &body);
-    if (msg != NULL) {
-        wire_note_put(&h, note, body);
-        peers_send(n->peers, address, msg, size, cls, NULL, NULL);
+    m.append_entries = (struct raft_append_entries){
+        .term = n->raft.current_term, .prev_log_index = match, .prev_log_term = term, .leader_commit = commit};
+    if (guard_send(&n->guard, &m) && send_or_hold_back(n, NULL, &m)) {
+        set_told(n, server->id, m.append_entries.leader_commit);
     }
 }
 
-void send_note(struct node *n, const char *address, raft_id to, const struct note *note)
+static void on_commit_timer(uv_timer_t *timer);
+
+/* Outside a burst, every follower hears the commit index at once. During a burst only these do: the member whose
+ * transaction was just committed, the one that waits to take up the write lease, and those with a waiting reader. The
+ * others get it with the next entries, or from the timer. */
+static void announce_commit(struct node *n, bool to_everybody)
 {
-    put_note(n, address, to, note, PEER_NORMAL);
-}
+    struct replicate *r = n->replicate;
+    struct leader_side *l = &r->leader;
+    const struct raft *raft = &n->raft;
+    uint64_t urgent = r->urgent;
+    bool some_wait = false;
+    raft_id awaited;
 
-void send_note_soon(struct node *n, const char *address, raft_id to, const struct note *note)
-{
-    put_note(n, address, to, note, PEER_SOON);
-}
-
-/* ---- followers learn the commit index at once ---- */
-
-static void on_notice(uv_timer_t *timer)
-{
-    send_commit(timer->data, true);
-}
-
-/* libraft tells a follower the commit index only with the next entries or the next heartbeat. An empty AppendEntries
- * up to what the follower is known to have carries it at once. Urgent for the member whose transaction was just
- * agreed on, for the one that waits for the turn, and where somebody waits to read; the others hear it when nothing
- * else has told them for a while. */
-void send_commit(struct node *n, bool everybody)
-{
-    struct raft *r = &n->raft;
-    uint64_t urgent = n->fsm.urgent, awaited;
-    bool rest = false;
-
-    n->fsm.urgent = 0;
+    r->urgent = 0;
     if (!node_is_leader(n) || n->self.refused) {
-        n->io.prompt = UINT64_MAX;
+        l->fast_quorum = EVERYBODY;
         return;
     }
-    find_prompt(n);
-    awaited = allot_awaited(n);
-    if (n->io.moved != r->commit_index) {
-        row_add(&n->io.row, r->commit_index - n->io.moved, node_now(n));
-        n->io.news = row_goes_on(&n->io.row, node_now(n)) ? n->io.news : r->commit_index;
-        n->io.moved = r->commit_index;
+    choose_fast_quorum(n);
+    awaited = n->events->awaited_member(n);
+    if (l->seen_commit != raft->commit_index) {
+        row_add(&l->burst, raft->commit_index - l->seen_commit, node_now(n));
+        l->announce_until = row_goes_on(&l->burst, node_now(n)) ? l->announce_until : raft->commit_index;
+        l->seen_commit = raft->commit_index;
     }
-    for (unsigned i = 0; i < r->configuration.n; i++) {
-        const struct raft_server *server = &r->configuration.servers[i];
-        raft_index match = inside_match(r, i);
-        raft_index commit = r->commit_index < match ? r->commit_index : match;
-        struct raft_message m = {
-            .type = RAFT_IO_APPEND_ENTRIES, .server_id = server->id, .server_address = server->address};
-        raft_term term;
+    for (unsigned i = 0; i < raft->configuration.n; i++) {
+        const struct raft_server *server = &raft->configuration.servers[i];
+        raft_index match = inside_match(raft, i);
+        raft_index commit = raft->commit_index < match ? raft->commit_index : match;
 
         if (server->id == n->self.id || commit <= was_told(n, server->id)) {
             continue;
         }
-        if (!everybody && server->id != awaited && (urgent & bit_of(server->id)) == 0 && !is_waiting(n, server->id) &&
-            was_told(n, server->id) >= n->io.news) {
-            rest = true;
-            continue;
-        }
-        term = inside_term(r, match);
-        if (term == 0) {
-            continue;
-        }
-        m.append_entries = (struct raft_append_entries){
-            .term = r->current_term, .prev_log_index = match, .prev_log_term = term, .leader_commit = commit};
-        if (guard_send(&n->io.guard, &m) && send_one(n, NULL, &m)) {
-            told(n, server->id, m.append_entries.leader_commit);
+        if (to_everybody || server->id == awaited || (urgent & bit_of(server->id)) != 0 ||
+            has_waiting_reader(n, server->id) || was_told(n, server->id) < l->announce_until) {
+            send_commit_index(n, server, match, commit);
+        } else {
+            some_wait = true;
         }
     }
-    /* While entries follow each other faster than that, they carry it. */
-    if (rest && (n->io.noticed != r->commit_index || !uv_is_active((uv_handle_t *)&n->notice))) {
-        n->io.noticed = r->commit_index;
-        uv_timer_start(&n->notice, on_notice, NOTICE_DELAY_MS, 0);
+    /* Each new commit restarts the timer, so it fires only when the entries have stopped. */
+    if (some_wait && (l->timer_commit != raft->commit_index || !uv_is_active((uv_handle_t *)&r->commit_timer))) {
+        l->timer_commit = raft->commit_index;
+        uv_timer_start(&r->commit_timer, on_commit_timer, COMMIT_DELAY_MS, 0);
     }
+}
+
+static void on_commit_timer(uv_timer_t *timer)
+{
+    announce_commit(timer->data, true);
+}
+
+void replicate_commit(struct node *n)
+{
+    announce_commit(n, false);
 }

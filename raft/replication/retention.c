@@ -4,7 +4,11 @@
  * the leader's, so a leader keeps more for one that is behind: for as long as that is heard from, and within bounds.
  *
  * Loop thread. */
-#include "raft/node/node_impl.h"
+#include "raft/replication/retention.h"
+
+#include <stdlib.h>
+
+#include "raft/core/state.h"
 #include "raft/storage/storage.h"
 
 #define LOG_BYTES_MAX ((uint64_t)8 << 20)  /* of entries, which libraft keeps in memory */
@@ -16,6 +20,31 @@
 #define TRAILING_MAX ((unsigned)(TRAILING_BYTES / BATCH_BLOCK))
 #define SILENT_TIMEOUTS 10 /* election timeouts, until nothing is kept for a member */
 #define THRESHOLD_ENTRIES (1u << 16)
+
+struct retention {
+    uint64_t log_bytes;      /* of the entries applied since the last snapshot */
+    uint64_t snapshot_bytes; /* the part of that which the snapshot being taken covers */
+};
+
+struct retention *retention_new(void)
+{
+    return calloc(1, sizeof(struct retention));
+}
+
+uint64_t retention_log_bytes(const struct node *n)
+{
+    return n->retention->log_bytes;
+}
+
+void retention_count(struct node *n, uint64_t bytes)
+{
+    n->retention->log_bytes += bytes;
+}
+
+void retention_reset(struct node *n)
+{
+    n->retention->log_bytes = 0;
+}
 
 /* One that has much to store or to fold is silent for a while. */
 static bool is_up(const struct node *n, unsigned i)
@@ -67,7 +96,7 @@ static raft_index still_read(const struct node *n)
 
 static bool log_is_long(const struct node *n, unsigned factor)
 {
-    return n->fsm.log_bytes >= factor * LOG_BYTES_MAX || storage_disk_bytes(n->io.storage) >= factor * DISK_BYTES_MAX;
+    return n->retention->log_bytes >= factor * LOG_BYTES_MAX || storage_disk_bytes(n->storage) >= factor * DISK_BYTES_MAX;
 }
 
 /* Entries are counted by libraft, but what matters is their bytes: set its thresholds accordingly. A lone entry takes whole
@@ -76,7 +105,7 @@ static bool log_is_long(const struct node *n, unsigned factor)
 void retention_adapt(struct node *n)
 {
     raft_index entries = n->raft.last_applied - inside_snapshot_index(&n->raft);
-    uint64_t average = entries != 0 ? n->fsm.log_bytes / entries : 0;
+    uint64_t average = entries != 0 ? n->retention->log_bytes / entries : 0;
     unsigned factor = is_awaited(n, is_up) ? AWAITED_FACTOR : 1;
     unsigned count_factor = factor == 1 || is_awaited(n, is_reachable) ? factor : ABSENT_FACTOR;
     raft_index least, most, read;
@@ -94,8 +123,18 @@ void retention_adapt(struct node *n)
     raft_set_snapshot_trailing(&n->raft, (unsigned)(read < least ? least : read < most ? read : most));
 }
 
+void retention_snapshot_started(struct node *n)
+{
+    n->retention->snapshot_bytes = n->retention->log_bytes;
+    retention_adapt(n); /* the entries to keep are counted back from here */
+}
+
 void retention_snapshot_taken(struct node *n)
 {
+    struct retention *r = n->retention;
+
+    r->log_bytes -= r->snapshot_bytes < r->log_bytes ? r->snapshot_bytes : r->log_bytes;
+    r->snapshot_bytes = 0;
     raft_set_snapshot_threshold(&n->raft, THRESHOLD_ENTRIES); /* or the next entry, too, would call for one until the next tick */
     if (n->opt.mode == NODE_BOOTSTRAP) {
         raft_set_snapshot_trailing(&n->raft, TRAILING_MAX);

@@ -1,6 +1,6 @@
 /* row - do commits follow each other without a pause?
  *
- * While they do, a leader lets members that no commit waits for hear of several together (send.c). Who writes a little, a new
+ * While they do, a leader lets members that no commit waits for hear of several together (replicate.c). Who writes a little, a new
  * table say, may look for it on another member at once: that is no row. A long row outlasts a short pause, which is a slow flush
  * and not the writer's doing; it does not outlast many of them.
  *

@@ -1,4 +1,4 @@
-/* span - entries of a leader's log that a member has not been sent yet, because no commit waits for it (send.c).
+/* span - entries of a leader's log that a member has not been sent yet, because no commit waits for it (replicate.c).
  *
  * libraft makes an AppendEntries for each proposal. To the member that gets them, thirty of these are thirty appends, answers and
  * notes of what is stored; one with thirty entries is one. So only the place in the log is kept, and the message is made when it

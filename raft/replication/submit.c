@@ -3,7 +3,7 @@
  * At the member where it was written, a transaction is in the list of those in flight, in the order of staging, from
  * the moment it is sealed until it is applied (agreed) or voided. Its parts go to the leader in order; a message may be
  * lost, a leader may change: then everything in flight is sent again, which is safe because an entry takes effect only
- * on its parent (DESIGN.md, section 2, rule 3) and the leader knows what it has proposed already.
+ * on its parent (docs/architecture.md, "The parent check") and the leader knows what it has proposed already.
  *
  * The leader proposes a transaction only if its parent is the tail: the last one it has proposed or, with nothing on
  * its way, the head. So in one leader's log each transaction stands behind its parent, and void entries appear only
@@ -23,37 +23,50 @@
  * Large ones: at most PARTS_AHEAD parts beyond those applied are on their way, so that heartbeats and other
  * messages find room. Parts that are applied are not sent again in the same term, and the longer nothing is applied,
  * the less often the others are: a leader or a disk that is slow is not made slower. */
+#include "raft/replication/submit.h"
+
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/net/messages.h"
+#include "raft/replication/checkpointer.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/outcome_ring.h"
+#include "raft/replication/submit_impl.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
 #define BATCH_BYTES ((size_t)4 << 20)
+#define RESEND_MS 300u
+#define RESEND_MAX_MS 5000u
+#define PARTS_AHEAD 8 /* chunks of a large transaction in flight at a time */
 
-int submit_init(struct node *n, struct err *e)
+struct submit *submit_new(void)
 {
-    n->submit.resend_ms = RESEND_MS;
-    n->submit.proposed = calloc(PROPOSED_MAX, sizeof *n->submit.proposed);
-    return n->submit.proposed != NULL ? DUST_OK : err_set(e, DUST_NOMEM, "out of memory");
+    struct submit *s = calloc(1, sizeof *s);
+
+    if (s != NULL) {
+        s->resend_ms = RESEND_MS;
+    }
+    return s;
 }
 
 /* All but the first `kept`, which are libraft's. */
 static void drop_batch(struct node *n, size_t kept)
 {
-    for (size_t i = kept; i < n->submit.n_batch; i++) {
-        raft_free(n->submit.batch[i].base);
+    for (size_t i = kept; i < n->submit->n_batch; i++) {
+        raft_free(n->submit->batch[i].base);
     }
-    n->submit.n_batch = 0;
-    n->submit.batch_bytes = 0;
+    n->submit->n_batch = 0;
+    n->submit->batch_bytes = 0;
 }
 
 void submit_deinit(struct node *n)
 {
     drop_batch(n, 0);
-    free(n->submit.batch);
-    free(n->submit.proposed);
+    free(n->submit->batch);
 }
 
 /* ---- the leader's side ---- */
@@ -74,7 +87,7 @@ static bool was_proposed(const struct submit *s, const struct vid *id)
 
 static int add_to_batch(struct node *n, const void *data, size_t len)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     void *copy;
 
     if (s->n_batch == s->room) {
@@ -107,7 +120,7 @@ static void on_applied(struct raft_apply *req, int status, void *result)
  * log, and never writes them: all that follow would be on disk at wrong indexes. So the instance is begun anew. */
 static void flush(struct node *n)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     raft_index last = inside_last_index(&n->raft);
     size_t kept;
     struct raft_apply *req = node_is_leader(n) ? calloc(1, sizeof *req) : NULL;
@@ -123,8 +136,7 @@ static void flush(struct node *n)
     s->ready = false; /* the tail is wrong now: begin again behind a barrier */
     s->barrier_term = 0;
     if (kept != 0) {
-        n->fsm.stuck = true;
-        err_set(&n->fsm.stuck_on, DUST_NOMEM, "out of memory: a transaction could not be put into the log");
+        fsm_set_out_of_memory(n, "out of memory: a transaction could not be put into the log");
         return;
     }
     submit_leader_changed(n);
@@ -132,9 +144,9 @@ static void flush(struct node *n)
 
 void submit_look(struct node *n)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
 
-    if (s->n_batch != 0 && n->ticks - s->proposed_tick >= backlog_pause_ticks(n)) {
+    if (s->n_batch != 0 && n->ticks - s->proposed_tick >= checkpointer_pause_ticks(n)) {
         s->proposed_tick = n->ticks;
         flush(n);
     }
@@ -145,7 +157,7 @@ enum offer { OFFER_TAKEN, OFFER_KNOWN, OFFER_REFUSED };
 /* One part of a transaction for the log. Of *entry only its place counts: id, parent, part, last. */
 static enum offer offer(struct node *n, const void *data, size_t len, const struct entry *entry)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
 
     if (!s->ready) {
         return OFFER_REFUSED;
@@ -184,7 +196,6 @@ static enum offer offer(struct node *n, const void *data, size_t len, const stru
 
 void submit_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
-    struct note no = {.kind = NOTE_REFUSED};
     struct entry entry;
     struct err e;
 
@@ -194,19 +205,18 @@ void submit_received(struct node *n, const struct wire_head *from, const struct 
         return;
     }
     if (!node_is_leader(n) || offer(n, note->data, note->data_len, &entry) == OFFER_REFUSED) {
-        no.id[0] = entry.id;
-        no.id[1] = n->submit.tail;
-        no.term = n->raft.current_term;
-        no.num[0] = n->submit.ready;
-        no.num[1] = vid_equal(&n->submit.stream, &entry.id) ? n->submit.stream_next : 0;
-        send_note(n, from->address, from->from, &no);
+        struct submit_refusal no = {.term = n->raft.current_term, .id = entry.id, .last_proposed = n->submit->tail,
+            .leader_ready = n->submit->ready,
+            .next_chunk = vid_equal(&n->submit->stream, &entry.id) ? n->submit->stream_next : 0};
+
+        rpc_send(n, from->address, from->from, submit_refusal_encode(&no));
     }
 }
 
 static void on_barrier(struct raft_barrier *req, int status)
 {
     struct node *n = req->data;
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     struct head_info head;
 
     free(req);
@@ -215,16 +225,16 @@ static void on_barrier(struct raft_barrier *req, int status)
     }
     store_agreed(n->db->store, &head);
     s->ready = true;
-    s->tail = n->fsm.paused ? (struct vid){{0}} : head.id; /* entries were passed over: nothing fits until it is begun anew */
+    s->tail = fsm_paused(n) ? (struct vid){{0}} : head.id; /* entries were passed over: nothing fits until it is begun anew */
     s->stream_next = 0;
     s->n_proposed = 0;
-    allot_ready(n);
+    n->events->leader_ready(n);
     submit_again(n);
 }
 
 void submit_leader_changed(struct node *n)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     raft_index last = inside_last_index(&n->raft);
     struct raft_barrier *req;
 
@@ -242,8 +252,7 @@ void submit_leader_changed(struct node *n)
     }
     s->ready = false;
     if (inside_term(&n->raft, last) != n->raft.current_term) {
-        s->before_term = inside_term(&n->raft, last);
-        s->before_last = last;
+        s->elected_after = (struct log_position){.index = last, .term = inside_term(&n->raft, last)};
     }
     req = calloc(1, sizeof *req);
     if (req == NULL) {
@@ -262,12 +271,12 @@ void submit_leader_changed(struct node *n)
 static void send_part(struct node *n, const struct inflight *f, const char *leader, raft_id id)
 {
     const struct entry_part *part = &f->sealed->parts[f->sent];
-    struct note note = {.kind = NOTE_SUBMIT, .data = part->data, .data_len = (uint32_t)part->len};
+    struct note note = submit_encode(part->data, (uint32_t)part->len);
 
     if (f->next != NULL && f->sealed->n_parts == 1) { /* it leaves with that one */
-        send_note_soon(n, leader, id, &note);
+        rpc_send_soon(n, leader, id, note);
     } else {
-        send_note(n, leader, id, &note);
+        rpc_send(n, leader, id, note);
     }
 }
 
@@ -283,12 +292,12 @@ static bool offer_part(struct node *n, const struct inflight *f)
 /* Send what has not been sent, as far as the window allows. */
 void submit_pump(struct node *n)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     bool own = node_is_leader(n);
     const char *address;
     raft_id leader = node_leader(n, &address);
 
-    if (n->stopping || !n->running || (own ? !s->ready : leader == 0 || !n->grant.leader_ready)) {
+    if (n->stopping || !n->running || (own ? !s->ready : leader == 0 || !n->leader_ready)) {
         return;
     }
     for (struct inflight *f = s->first; f != NULL; f = f->next) {
@@ -331,14 +340,14 @@ static void send_again(struct node *n, struct inflight *from, bool all)
 
 void submit_again(struct node *n)
 {
-    n->submit.resend_ms = RESEND_MS;
-    send_again(n, n->submit.first, true);
+    n->submit->resend_ms = RESEND_MS;
+    send_again(n, n->submit->first, true);
 }
 
 /* What stands on the leader's tail has not come there, though what is behind it has. */
 static void send_lost(struct node *n, const struct vid *tail)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     struct inflight *f = s->first;
 
     while (f != NULL && !vid_equal(&f->parent, tail)) {
@@ -357,10 +366,11 @@ static void send_lost(struct node *n, const struct vid *tail)
  * else something earlier is still to be applied here. All behind the one that was lost are refused: once is enough. */
 void submit_refused(struct node *n, const struct note *note)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     struct inflight *f = s->first;
+    struct submit_refusal no = submit_refusal_decode(note);
 
-    if (f == NULL || note->num[0] == 0 || note->term != n->raft.current_term) {
+    if (f == NULL || !no.leader_ready || no.term != n->raft.current_term) {
         return;
     }
     if (f->sealed->n_parts > 1) {
@@ -369,11 +379,11 @@ void submit_refused(struct node *n, const struct note *note)
         }
         s->again_ms = node_now(n);
     }
-    if (note->num[1] != 0 && vid_equal(&f->id, &note->id[0])) {
-        f->sent = note->num[1] < f->sent ? (uint32_t)note->num[1] : f->sent;
+    if (no.next_chunk != 0 && vid_equal(&f->id, &no.id)) {
+        f->sent = no.next_chunk < f->sent ? (uint32_t)no.next_chunk : f->sent;
         submit_pump(n);
     } else {
-        send_lost(n, &note->id[1]);
+        send_lost(n, &no.last_proposed);
     }
 }
 
@@ -391,10 +401,8 @@ static void answer(struct node *n, struct inflight *list, int code, const char *
     }
     metrics_add(&n->db->metrics,
         what == OUTCOME_AGREED ? METRIC_COMMITS : what == OUTCOME_VOID ? METRIC_COMMITS_VOID : METRIC_COMMITS_UNKNOWN, count);
-    atomic_fetch_sub(&n->submit.count, count);
-    pthread_mutex_lock(&n->mutex);
-    group_answered(&n->group, count, eager, now_us);
-    pthread_mutex_unlock(&n->mutex);
+    atomic_fetch_sub(&n->submit->count, count);
+    jobs_group_answered(n, count, eager, now_us);
     while (list != NULL) {
         struct inflight f = *list; /* it goes with its commit */
         bool seated = eager > 1 && pace_is_eager(&f.commit->pace) && !n->stopping;
@@ -404,9 +412,7 @@ static void answer(struct node *n, struct inflight *list, int code, const char *
         times_add(&n->db->metrics.times[TIMING_COMMIT], now_us - f.begun_us);
         f.commit->spent = f.sealed;
         if (!commit_done_quietly(f.commit, code, text, &who.call) || what == OUTCOME_UNKNOWN) {
-            pthread_mutex_lock(&n->mutex);
-            outcomes_set(&n->outcomes, &f.id, f.after, what);
-            pthread_mutex_unlock(&n->mutex);
+            outcome_ring_set(n, &f.id, f.after, what);
         }
         if (seated && who.call != NULL) {
             seats[n_seats++] = who;
@@ -428,10 +434,10 @@ static void finish(struct node *n, struct inflight *f, int code, const char *tex
 
 void submit_answer(struct node *n)
 {
-    struct inflight *list = n->submit.agreed;
+    struct inflight *list = n->submit->agreed;
 
     if (list != NULL) {
-        n->submit.agreed = NULL;
+        n->submit->agreed = NULL;
         answer(n, list, DUST_OK, NULL);
     }
 }
@@ -439,7 +445,7 @@ void submit_answer(struct node *n)
 /* A part has been applied here. */
 void submit_applied(struct node *n, const struct vid *id, uint32_t part, bool last)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     struct inflight *f = s->first;
 
     if (f == NULL || !vid_equal(&f->id, id)) {
@@ -465,11 +471,11 @@ void submit_applied(struct node *n, const struct vid *id, uint32_t part, bool la
 
 void submit_settled(struct node *n)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
     struct head_info agreed;
 
     store_agreed(n->db->store, &agreed);
-    while (s->first != NULL && heads_has(&n->fsm.heads, &s->first->id) && s->first->seq <= agreed.seq) {
+    while (s->first != NULL && heads_has(fsm_history(n), &s->first->id) && s->first->seq <= agreed.seq) {
         struct inflight *f = s->first;
 
         s->first = f->next;
@@ -479,9 +485,9 @@ void submit_settled(struct node *n)
 
 void submit_void(struct node *n)
 {
-    struct inflight *f = n->submit.first, *next;
+    struct inflight *f = n->submit->first, *next;
 
-    n->submit.first = NULL;
+    n->submit->first = NULL;
     for (; f != NULL; f = next) {
         next = f->next;
         finish(n, f, DUST_VOID,
@@ -492,9 +498,9 @@ void submit_void(struct node *n)
 
 void submit_fail(struct node *n, int code, const char *text)
 {
-    struct inflight *f = n->submit.first, *next;
+    struct inflight *f = n->submit->first, *next;
 
-    n->submit.first = NULL;
+    n->submit->first = NULL;
     for (; f != NULL; f = next) {
         next = f->next;
         finish(n, f, code, text);
@@ -503,7 +509,7 @@ void submit_fail(struct node *n, int code, const char *text)
 
 void submit_tick(struct node *n)
 {
-    struct submit *s = &n->submit;
+    struct submit *s = n->submit;
 
     if (node_is_leader(n) && s->barrier_term != n->raft.current_term) {
         submit_leader_changed(n);
@@ -521,12 +527,12 @@ void submit_tick(struct node *n)
  * host had sent has been agreed on; or something else has. */
 static void overtaken(struct node *n, struct inflight *f)
 {
-    if (heads_has(&n->fsm.heads, &f->id)) {
+    if (heads_has(fsm_history(n), &f->id)) {
         finish(n, f, DUST_OK, NULL);
-    } else if (heads_at(&n->fsm.heads, f->after) != NULL && !n->fsm.paused) {
+    } else if (heads_at(fsm_history(n), f->after) != NULL && !fsm_paused(n)) {
         finish(n, f, DUST_VOID, NULL);
     } else { /* pages were fetched meanwhile, and nobody knows what made them; or are, and what is agreed on waits */
-        finish(n, f, DUST_UNKNOWN, "this member was brought up to date from another one meanwhile");
+        finish(n, f, DUST_UNKNOWN, SNAPSHOT_TRANSFER_TEXT);
     }
 }
 
@@ -534,7 +540,7 @@ static void overtaken(struct node *n, struct inflight *f)
 static void submit_run(struct node *n, struct job *job)
 {
     struct inflight *f = (struct inflight *)job;
-    struct inflight **p = &n->submit.first;
+    struct inflight **p = &n->submit->first;
     struct head_info agreed;
     struct vid id;
 
@@ -547,18 +553,16 @@ static void submit_run(struct node *n, struct job *job)
         overtaken(n, f);
         return;
     }
-    if (n->fsm.assembling && vid_equal(&n->fsm.id, &f->id)) {
-        f->applied = n->fsm.next_part; /* the rest of it is all that is wanted */
-    }
-    if (*p != NULL && n->submit.last->seq < f->seq) {
-        p = &n->submit.last->next;
+    f->applied = fsm_chunks_applied(n, &f->id); /* the rest of it is all that is wanted */
+    if (*p != NULL && n->submit->last->seq < f->seq) {
+        p = &n->submit->last->next;
     }
     while (*p != NULL && (*p)->seq < f->seq) {
         p = &(*p)->next;
     }
     f->next = *p;
     *p = f;
-    n->submit.last = f->next == NULL ? f : n->submit.last;
+    n->submit->last = f->next == NULL ? f : n->submit->last;
 }
 
 void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, struct commit *commit)
@@ -574,6 +578,48 @@ void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, 
     f->after = v->after;
     f->begun_us = clock_us();
     f->commit = commit;
-    atomic_fetch_add(&n->submit.count, 1);
-    node_post_grouped(n, &f->job, sealed->bytes);
+    atomic_fetch_add(&n->submit->count, 1);
+    jobs_post_grouped(n, &f->job, sealed->bytes);
+}
+
+/* ---- what other parts may see ---- */
+
+size_t submit_request_size(void)
+{
+    return sizeof(struct inflight);
+}
+
+unsigned submit_count(const struct node *n)
+{
+    return atomic_load(&n->submit->count);
+}
+
+bool submit_is_in_flight(const struct node *n, const struct vid *id)
+{
+    for (const struct inflight *f = n->submit->first; f != NULL; f = f->next) {
+        if (vid_equal(&f->id, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool submit_ready(const struct node *n)
+{
+    return n->submit->ready;
+}
+
+const struct vid *submit_last_proposed(const struct node *n)
+{
+    return &n->submit->tail;
+}
+
+uint64_t submit_last_taken_ms(const struct node *n)
+{
+    return n->submit->taken_ms;
+}
+
+struct log_position submit_elected_after(const struct node *n)
+{
+    return n->submit->elected_after;
 }

@@ -1,31 +1,36 @@
-/* Pages for a member that is too far behind for the log, or new to a database that has content.
+/* Snapshot transfer: pages for a member that is too far behind for the log, or new to a database that has content.
  *
- * libraft sends such a member an InstallSnapshot, which here is a descriptor only: app.db itself is the snapshot. The
- * receiver holds that message back, pulls the pages, and lets libraft have it when app.db is there.
+ * libraft sends such a member an InstallSnapshot. In dust that holds only a descriptor, because app.db itself is the
+ * snapshot. The receiver holds the message back, fetches the pages, and passes it to libraft once app.db is up to date.
+ * A repair (health/repair.c) fetches pages in the same way, without such a message.
  *
- *   receiver                                           leader
- *   InstallSnapshot held
- *   FETCH {session, from page, n, hashes of own} ───▶  first one: pin the newest agreed version
- *                                                ◀───  FETCH_REPLY {version, index, size; pages that differ}
- *   … until the last page …
- *   note version and index in `member`
- *   fold into app.db, or (with readers) through the page store
- *   InstallSnapshot delivered; entries up to the index are skipped when they come
+ *   state      receiver                                          sender (sender.c)
+ *   IDLE       hold the InstallSnapshot back
+ *   FETCHING   RPC_FETCH: first page, hashes of own pages ───▶   the first request pins the head
+ *                                                         ◀───   RPC_FETCH_REPLY: version, index, pages that differ
+ *              … until the last page …
+ *              record the version and index in the `member` file
+ *   WRITING    write the pages to app.db, in the thread pool
+ *   IDLE       deliver the InstallSnapshot; entries up to the index are skipped when they arrive
  *
- * Chunks are FETCH_CHUNK_BYTES of pages at most, one under way at a time, so that neither side's loop nor the log's
- * traffic waits. The version is the one pinned at the first FETCH, newer than the snapshot's as a rule: everything in
- * it is committed, so skipping the entries that lead to it is what applying them would do. The receiver begins again if
- * a reply does not come for RETRY_MS, with a new session if it must (another leader), keeping nothing: pages equal by
- * hash are not sent twice once folded.
+ * One request is outstanding at a time, for at most FETCH_CHUNK_BYTES of pages, so neither the event loops nor the
+ * log's traffic have to wait. The pinned version is usually newer than the snapshot. Everything in it is committed, so
+ * skipping the entries that lead to it has the same result as applying them. The messages are in net/fetch.h.
  *
- * Two ways in. An empty database has no readers: pages go to the file `incoming` and are folded from there, so that a
- * large database never passes through memory. Otherwise they become a version in the page store, and a checkpoint
- * folds it: readers go on with what they had.
+ * An empty database has no readers: its pages are collected in the file `incoming` and written from there, so that a
+ * large database never has to fit into memory. Otherwise the pages become a version in the page store and a checkpoint
+ * writes them, while readers keep their snapshots.
  *
- * A crash at any point: `incoming` is thrown away; app.db is at the old version or, by its journal, at the new one,
- * which the note in `member` then explains to fsm_find_start.
+ * Invariant: the database never goes back to an older version.
  *
- * The messages stand in fetch.c, the giving side in give.c. */
+ * Failure cases
+ *   - No reply comes for RETRY_MS: the request is repeated. After TRIES_MAX tries, or in a new term, the transfer is
+ *     abandoned and the leader starts another. Nothing is kept, but pages that are equal by hash are not sent again.
+ *   - The replies switch to another version, or entries are applied here meanwhile: a new session starts from page 1.
+ *   - The process crashes: `incoming` is discarded. app.db is at the old version or, through its journal, at the new
+ * one, which fsm_find_start then finds in the `member` file. */
+#include "raft/transfer/receiver.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -34,58 +39,81 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
 #include "raft/net/fetch.h"
-#include "raft/node/node_impl.h"
+#include "raft/replication/checkpointer.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/io.h"
+#include "raft/replication/submit.h"
+#include "vfs/store/txn.h"
 #include "vfs/util/fd.h"
 
 #define RETRY_MS 1000u
 #define TRIES_MAX 10
-#define AGAIN_MS 100u
+#define START_OVER_MS 100u
 
 struct transfer {
-    enum { IDLE, PULLING, FOLDING } state;
-    struct raft_message held;
+    enum { IDLE, FETCHING, WRITING } state;
+    bool repairing;           /* some pages are corrupt here; no message is held */
+    struct raft_message held; /* the InstallSnapshot */
     raft_id from;
     char address[ADDRESS_TEXT_MAX];
-    uint64_t req, asked_ms;
+    uint8_t *page; /* a buffer for one page */
+
+    /* The session. */
+    uint64_t session;
+    uint64_t own_seq; /* this member's head when the session began */
+    uint64_t asked_ms;
     unsigned tries;
     uint32_t next_pgno;
-    uint64_t agreed_seq; /* our version when this session was begun */
-    bool known; /* head and index are */
-    bool in_vain; /* what has come is of no use: a new session is begun a little later */
-    struct head_info head;
-    raft_index index;
-    bool repairing; /* no message is held: some of our pages are damaged */
-    bool empty;  /* our database has no content: through `incoming` */
-    int fd;
-    uint32_t *pgnos; /* in `incoming`, ascending */
-    uint32_t n, room;
-    struct txn txn; /* else */
+    bool start_over;       /* what has arrived is useless: a new session begins after START_OVER_MS */
+    bool known;            /* the first reply has arrived, so `head` is valid */
+    struct head_info head; /* the version being fetched */
+
+    /* Where the pages go. */
+    bool empty;           /* the database has no content: into `incoming` */
+    int fd;               /* `incoming`, or -1 */
+    uint32_t *pgnos;      /* the numbers of the pages in it, ascending */
+    uint32_t n, capacity; /* used and allocated elements of `pgnos` */
+    struct txn txn;       /* otherwise: into the page store */
+
+    /* WRITING. */
     uv_work_t work;
     struct err result;
-    uint32_t at;
-    uint8_t *page;
+    uint32_t at; /* the next element of `pgnos` to write */
 };
 
-static struct transfer *state_of(struct node *n)
+struct receiver {
+    struct transfer transfer;
+    uint64_t n_sessions; /* begun by this incarnation */
+};
+
+static void forget_transfer(struct receiver *r)
 {
-    if (n->transfer == NULL) {
-        n->transfer = calloc(1, sizeof *n->transfer);
-        if (n->transfer != NULL) {
-            n->transfer->fd = -1;
-        }
+    r->transfer = (struct transfer){.fd = -1};
+}
+
+struct receiver *receiver_new(void)
+{
+    struct receiver *r = calloc(1, sizeof *r);
+
+    if (r != NULL) {
+        forget_transfer(r);
     }
-    return n->transfer;
+    return r;
 }
 
-uint32_t transfer_page(const struct node *n)
+uint32_t receiver_next_page(const struct node *n)
 {
-    return n->transfer != NULL && n->transfer->state == PULLING ? n->transfer->next_pgno : 0;
+    const struct transfer *t = &n->receiver->transfer;
+
+    return t->state == FETCHING ? t->next_pgno : 0;
 }
 
-bool transfer_folding(const struct node *n)
+bool receiver_writing(const struct node *n)
 {
-    return n->transfer != NULL && n->transfer->state == FOLDING;
+    return n->receiver->transfer.state == WRITING;
 }
 
 static void free_held(struct raft_message *m)
@@ -102,7 +130,7 @@ static void incoming_path(const struct node *n, char *out, size_t size)
 
 static void stop_receiving(struct node *n, bool drop_message)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     char path[4096];
 
     if (drop_message) {
@@ -119,19 +147,20 @@ static void stop_receiving(struct node *n, bool drop_message)
     free(t->page);
     t->pgnos = NULL;
     t->page = NULL;
-    t->n = t->room = 0;
+    t->n = t->capacity = 0;
     txn_deinit(&t->txn);
-    if (t->state != FOLDING || t->empty) { /* else fold_incoming has let go, and a checkpoint may wait for this loop */
+    if (t->state != WRITING || t->empty) {
+        /* Otherwise write_run has released the hold already, and a checkpoint may be waiting for this thread. */
         database_hold(n->db, false);
     }
     t->state = IDLE;
 }
 
-static void ask(struct node *n)
+static void request_pages(struct node *n)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     uint32_t size = n->db->page_size, count = FETCH_CHUNK_BYTES / size, own = 0;
-    struct note note = {.kind = NOTE_FETCH, .req = t->req, .num = {t->next_pgno, count}};
+    struct fetch request = {.first = t->next_pgno, .n = count};
     struct head_info base;
     uint8_t *hashes = malloc((size_t)count * FETCH_HASH_SIZE);
 
@@ -139,53 +168,53 @@ static void ask(struct node *n)
     store_base(n->db->store, &base);
     for (; hashes != NULL && own < count && t->next_pgno + own <= base.n_pages; own++) {
         int rv = database_read_base(n->db, t->page, size, (uint64_t)(t->next_pgno + own - 1) * size);
-        bool damaged = damage_in(-rv) != NULL;
+        bool corrupt = damage_in(-rv) != NULL;
 
-        if (rv != SQLITE_OK && !damaged) {
+        if (rv != SQLITE_OK && !corrupt) {
             break;
         }
         fetch_hash(hashes + (size_t)own * FETCH_HASH_SIZE, t->page, size);
-        if (damaged || store_has(n->db->store, t->next_pgno + own, 0)) {
-            /* It, or its checksum, is damaged: both are written anew. Or what lies over it counts, and that may be
-             * another page than both of these, or damaged. Have it sent. */
+        if (corrupt || store_has(n->db->store, t->next_pgno + own, 0)) {
+            /* Have the page sent. Either it or its checksum is corrupt, and both must be rewritten; or the page store
+             * has a newer version of it, which may differ or be corrupt. */
             memset(hashes + (size_t)own * FETCH_HASH_SIZE, 0, FETCH_HASH_SIZE);
         }
     }
-    note.data = hashes;
-    note.data_len = own * FETCH_HASH_SIZE;
-    send_note(n, t->address, t->from, &note);
+    request.hashes = hashes;
+    request.n_hashes = own;
+    rpc_send(n, t->address, t->from, fetch_encode(t->session, &request));
     free(hashes);
 }
 
-static void begin_pulling(struct node *n)
+static void begin_session(struct node *n)
 {
-    struct transfer *t = n->transfer;
-    struct head_info agreed;
+    struct transfer *t = &n->receiver->transfer;
+    struct head_info own;
 
-    t->req = n->boot + ++n->fetches; /* never used before, in this start or another one */
-    store_agreed(n->db->store, &agreed);
-    t->agreed_seq = agreed.seq;
-    t->known = t->in_vain = false;
+    t->session = n->boot + ++n->receiver->n_sessions; /* unique, also among incarnations */
+    store_agreed(n->db->store, &own);
+    t->own_seq = own.seq;
+    t->known = t->start_over = false;
     t->next_pgno = 1;
     t->n = 0;
     txn_reset(&t->txn);
-    ask(n);
+    request_pages(n);
 }
 
 static bool begin_receiving(struct node *n, raft_id from, const char *address, bool repairing)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     struct store_stats st;
     struct head_info base;
     char path[4096];
 
     store_stats(n->db->store, &st);
     store_base(n->db->store, &base);
-    if (n->db->page_size == 0 || n->backlog.folding || !database_hold(n->db, true)) {
+    if (n->db->page_size == 0 || checkpointer_busy(n) || !database_hold(n->db, true)) {
         return false; /* a checkpoint is running */
     }
     n->db->repairing = t->repairing = repairing;
-    n->fsm.paused = n->fsm.paused || repairing;
+    fsm_set_paused(n, fsm_paused(n) || repairing);
     t->from = from;
     snprintf(t->address, sizeof t->address, "%s", address);
     t->empty = base.n_pages == 0 && st.versions == 0;
@@ -196,36 +225,34 @@ static bool begin_receiving(struct node *n, raft_id from, const char *address, b
         t->fd = fd_high(open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
     }
     if (t->page == NULL || (t->empty && t->fd < 0)) {
-        report(&n->db->report, DUST_IO, "cannot receive the database: %s", strerror(errno));
+        report(&n->db->report, DUST_IO, "cannot receive the database into %s: %s", n->db->dir, strerror(errno));
         stop_receiving(n, false);
         return false;
     }
-    t->state = PULLING;
+    t->state = FETCHING;
     txn_begin(&t->txn, n->db->store, 0);
-    begin_pulling(n);
+    begin_session(n);
     return true;
 }
 
-bool transfer_repair(struct node *n, raft_id from, const char *address)
+bool receiver_repair(struct node *n, raft_id from, const char *address)
 {
-    struct transfer *t = state_of(n);
-
-    return t != NULL && t->state == IDLE && begin_receiving(n, from, address, true);
+    return n->receiver->transfer.state == IDLE && begin_receiving(n, from, address, true);
 }
 
-/* Does app.db hold all up to this entry? A version that was received is in the page store before it is there; were its
- * snapshot installed meanwhile, nothing would lead to what app.db holds if the power failed. */
+/* Does app.db hold the log up to this entry? A received version is in the page store before it is in app.db. If its
+ * snapshot were installed during that time and the power failed, no log would lead from app.db to the snapshot. */
 static bool in_app_db(const struct node *n, raft_index index)
 {
     struct head_info base;
 
     store_base(n->db->store, &base);
-    return index <= n->fsm.skip_until && (base.index >= index || vid_equal(&base.id, &n->self.file_version));
+    return index <= fsm_skip_until(n) && (base.index >= index || vid_equal(&base.id, &n->self.file_version));
 }
 
-bool transfer_wanted(struct node *n, struct raft_message *m, raft_id from, const char *address)
+bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, const char *address)
 {
-    struct transfer *t = state_of(n);
+    struct transfer *t = &n->receiver->transfer;
 
     if (m->install_snapshot.term < n->raft.current_term) {
         return false; /* libraft rejects it */
@@ -233,30 +260,27 @@ bool transfer_wanted(struct node *n, struct raft_message *m, raft_id from, const
     if (m->install_snapshot.last_index <= n->raft.last_applied || in_app_db(n, m->install_snapshot.last_index)) {
         return false;
     }
-    if (t == NULL) {
-        free_held(m); /* no memory: the leader asks again */
-        return true;
-    }
     if (t->state != IDLE && !t->repairing && t->known && t->from == from &&
         m->install_snapshot.last_index <= t->head.index) {
-        free_held(&t->held); /* the leader has taken another one meanwhile, or asks again: what comes holds that, too */
+        /* A newer snapshot, or a resend: the version being fetched covers it too. */
+        free_held(&t->held);
         t->held = *m;
         t->held.server_address = NULL;
         return true;
     }
     if (t->state != IDLE) {
         if (t->held.install_snapshot.last_index == m->install_snapshot.last_index && t->from == from) {
-            free_held(m); /* asked again because we take long */
+            free_held(m); /* a resend, because the transfer takes long */
             return true;
         }
-        if (t->state == FOLDING) {
+        if (t->state == WRITING) {
             free_held(m);
             return true;
         }
         stop_receiving(n, true);
     }
     if (!begin_receiving(n, from, address, false)) {
-        free_held(m); /* the leader asks again */
+        free_held(m); /* the leader will send it again */
         return true;
     }
     t->held = *m;
@@ -266,7 +290,7 @@ bool transfer_wanted(struct node *n, struct raft_message *m, raft_id from, const
 
 static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct err *e)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     uint32_t node;
     bool fresh;
     int rv;
@@ -278,15 +302,15 @@ static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct 
         }
         return rv;
     }
-    if (t->n == t->room) {
-        uint32_t more = t->room == 0 ? 1024 : t->room * 2;
+    if (t->n == t->capacity) {
+        uint32_t more = t->capacity == 0 ? 1024 : t->capacity * 2;
         uint32_t *p = realloc(t->pgnos, more * sizeof *p);
 
         if (p == NULL) {
             return err_set(e, DUST_NOMEM, "out of memory");
         }
         t->pgnos = p;
-        t->room = more;
+        t->capacity = more;
     }
     if (pwrite(t->fd, page, n->db->page_size, (off_t)t->n * n->db->page_size) != (ssize_t)n->db->page_size) {
         return err_sys(e, errno != 0 ? errno : ENOSPC, "cannot write %s/incoming", n->db->dir);
@@ -298,7 +322,7 @@ static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct 
 static int next_incoming(void *ctx, uint32_t *pgno, const uint8_t **page, struct err *e)
 {
     struct node *n = ctx;
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
 
     *pgno = 0;
     if (t->at < t->n) {
@@ -314,7 +338,7 @@ static int next_incoming(void *ctx, uint32_t *pgno, const uint8_t **page, struct
 static int rewind_incoming(void *ctx, struct err *e)
 {
     (void)e;
-    ((struct node *)ctx)->transfer->at = 0;
+    ((struct node *)ctx)->receiver->transfer.at = 0;
     return DUST_OK;
 }
 
@@ -324,12 +348,18 @@ static int incoming_in_place(void *ctx, struct err *e)
 }
 
 /* In the thread pool. */
-static void fold_incoming(uv_work_t *work)
+static void write_run(uv_work_t *work)
 {
     struct node *n = work->data;
-    struct transfer *t = n->transfer;
-    struct fold_source src = {.ctx = n, .page_size = n->db->page_size, .n_pages_after = t->head.n_pages,
-        .id = t->head.id, .marked = true, .repeat_ok = true, .next = next_incoming, .rewind = rewind_incoming,
+    struct transfer *t = &n->receiver->transfer;
+    struct fold_source src = {.ctx = n,
+        .page_size = n->db->page_size,
+        .n_pages_after = t->head.n_pages,
+        .id = t->head.id,
+        .marked = true,
+        .repeat_ok = true,
+        .next = next_incoming,
+        .rewind = rewind_incoming,
         .in_place = incoming_in_place};
     struct err e;
 
@@ -349,42 +379,43 @@ static void fold_incoming(uv_work_t *work)
     }
 }
 
-static void folded(uv_work_t *work, int status)
+static void write_done(uv_work_t *work, int status)
 {
     struct node *n = work->data;
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     struct raft_message m = t->held;
 
     (void)status;
-    if (t->result.code == DUST_OK && t->empty) { /* else entries have been applied on top of it since adopt_version */
-        store_rebase(n->db->store, &t->head); /* the next instance has to know it, too */
+    /* Also when the instance is closing, for the sake of the next one. If the database was not empty, adopt_version has
+     * done this, and entries may have been applied since. */
+    if (t->result.code == DUST_OK && t->empty) {
+        store_rebase(n->db->store, &t->head);
         fsm_adopt(n, &t->head);
     }
     if (n->stopping) {
         stop_receiving(n, true);
-        free(t);
-        n->transfer = NULL;
+        forget_transfer(n->receiver);
         return;
     }
     if (t->result.code != DUST_OK) {
-        report_err(&n->db->report, &t->result); /* the leader asks again */
+        report_err(&n->db->report, &t->result); /* the leader will start another transfer */
         stop_receiving(n, true);
         return;
     }
     atomic_store(&n->db->damaged, 0);
     if (t->repairing) {
         metrics_add(&n->db->metrics, METRIC_DAMAGE_REPAIRED, 1);
-        report(&n->db->report, DUST_OK, "this member's database is repaired: what differed from %s was fetched", t->address);
+        report(&n->db->report, DUST_OK, "repaired this member's database with pages from %s", t->address);
         stop_receiving(n, true);
-        again_now(n); /* what was agreed on meanwhile was passed over */
+        n->events->restart_now(n); /* apply the entries that were skipped during the repair */
         return;
     }
-    if (n->fsm.paused && n->raft.last_applied > t->head.index) {
+    if (fsm_paused(n) && n->raft.last_applied > t->head.index) {
         stop_receiving(n, true);
-        again_now(n); /* what was agreed on while it was folded in was passed over */
+        n->events->restart_now(n); /* apply the entries that were skipped while the pages were written */
         return;
     }
-    n->fsm.paused = false; /* all that was passed over is in it */
+    fsm_set_paused(n, false); /* the new version includes every entry that was skipped */
     stop_receiving(n, false);
     m.server_id = t->from;
     m.server_address = t->address;
@@ -392,18 +423,18 @@ static void folded(uv_work_t *work, int status)
     if (m.install_snapshot.term == n->raft.current_term) {
         io_deliver(n, &m);
     } else {
-        free_held(&m); /* the new leader sends its own; next time nothing is left to pull */
+        free_held(&m); /* the new leader will send its own, and no page will differ then */
     }
 }
 
-/* The pages become a version of the page store. */
+/* Make the fetched pages the head in the page store. */
 static int adopt_version(struct node *n, struct err *e)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     struct txn_page *pages = txn_sorted(&t->txn);
     uint32_t *nodes = malloc((t->txn.n + 1) * sizeof *nodes), count = t->txn.n;
-    struct version *voided = NULL, *next;
-    struct head_info agreed;
+    struct version *aborted = NULL, *next;
+    struct head_info own;
     int rv;
 
     if (pages == NULL || nodes == NULL) {
@@ -412,38 +443,38 @@ static int adopt_version(struct node *n, struct err *e)
         for (uint32_t i = 0; i < count; i++) {
             nodes[i] = pages[i].node;
         }
-        store_agreed(n->db->store, &agreed);
-        rv = store_agree(
-            n->db->store, &t->head.id, &agreed.id, t->head.n_pages, nodes, count, t->head.index, &voided, e);
+        store_agreed(n->db->store, &own);
+        rv = store_agree(n->db->store, &t->head.id, &own.id, t->head.n_pages, nodes, count, t->head.index, &aborted, e);
         if (rv == DUST_EXISTS) {
-            /* It was staged here. What was fetched goes on top as it is: pages may be damaged that it does not change. */
+            /* The version is a transaction that was staged here. The fetched pages still go on top of it, because pages
+             * that it does not change may be corrupt. */
             rv = store_agree(
-                n->db->store, &t->head.id, &t->head.id, t->head.n_pages, nodes, count, t->head.index, &voided, e);
+                n->db->store, &t->head.id, &t->head.id, t->head.n_pages, nodes, count, t->head.index, &aborted, e);
         }
         if (rv == DUST_OK) {
             txn_disown(&t->txn);
             fsm_adopt(n, &t->head); /* from here on entries up to its index are skipped */
             submit_settled(n);
-            if (voided != NULL) {
-                submit_fail(n, DUST_UNKNOWN, "this member was brought up to date from another one meanwhile");
+            if (aborted != NULL) {
+                submit_fail(n, DUST_UNKNOWN, SNAPSHOT_TRANSFER_TEXT);
             }
         }
     }
-    for (; voided != NULL; voided = next) {
-        next = voided->next;
-        version_free(voided);
+    for (; aborted != NULL; aborted = next) {
+        next = aborted->next;
+        version_free(aborted);
     }
     free(pages);
     free(nodes);
     return rv;
 }
 
-/* What is received is to hold all that is in effect here, or was to be by the snapshot: a database never goes back.
- * Nobody else has more of a transaction that is half here; and the rest of it is not sent, if it is ours, while a
- * repair lasts. */
+/* The fetched version has to include everything that is applied here, and everything in the snapshot. A repair does not
+ * insist on a transaction that is half applied: no member has more of it, and if it is this member's own, the rest is
+ * not sent until the repair is over. */
 static raft_index oldest_wanted(struct node *n)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     raft_index applied = store_applied(n->db->store);
 
     if (t->repairing) {
@@ -452,17 +483,17 @@ static raft_index oldest_wanted(struct node *n)
     return t->held.install_snapshot.last_index < applied ? applied : t->held.install_snapshot.last_index;
 }
 
-static void all_pulled(struct node *n)
+static void all_fetched(struct node *n)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     struct member self = n->self;
-    struct head_info agreed;
+    struct head_info own;
     struct err e;
     int rv;
 
-    store_agreed(n->db->store, &agreed);
-    if (agreed.seq != t->agreed_seq) {
-        begin_pulling(n); /* entries were applied meanwhile: a page that was equal may not be so any more */
+    store_agreed(n->db->store, &own);
+    if (own.seq != t->own_seq) {
+        begin_session(n); /* entries were applied meanwhile, so a page that was equal may differ now */
         return;
     }
     fsm_note(n, &self, &t->head.id, t->head.index);
@@ -476,55 +507,55 @@ static void all_pulled(struct node *n)
     }
     if (rv == DUST_OK) {
         t->work.data = n;
-        if (uv_queue_work(&n->loop, &t->work, fold_incoming, folded) == 0) {
-            t->state = FOLDING;
+        if (uv_queue_work(&n->loop, &t->work, write_run, write_done) == 0) {
+            t->state = WRITING;
             return;
         }
-        rv = err_set(&e, DUST_NOMEM, "out of memory");
+        err_set(&e, DUST_NOMEM, "out of memory");
     }
     report_err(&n->db->report, &e);
     stop_receiving(n, true);
 }
 
-static void pull_later(struct node *n)
+static void start_over_soon(struct node *n)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
 
-    t->in_vain = true;
-    t->asked_ms = node_now(n) - RETRY_MS + AGAIN_MS;
+    t->start_over = true;
+    t->asked_ms = node_now(n) - RETRY_MS + START_OVER_MS;
 }
 
-void transfer_received(struct node *n, const struct note *note)
+void receiver_received(struct node *n, const struct note *note)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     struct fetch_reply r;
     const uint8_t *page;
     uint32_t pgno;
     struct err e;
 
-    if (t == NULL || t->state != PULLING || t->in_vain || note->req != t->req || note->num[0] != t->next_pgno) {
+    if (t->state != FETCHING || t->start_over || !fetch_reply_answers(note, t->session, t->next_pgno)) {
         return;
     }
     if (note->code == DUST_IO && t->repairing) {
-        n->repair.refused = true; /* repair.c knows who else may have it */
+        n->events->repair_refused(n);
         stop_receiving(n, true);
         return;
     }
     if (note->code != DUST_OK) {
-        join_told(n, note);
-        t->asked_ms = node_now(n) - RETRY_MS / 2; /* again a little later */
+        n->events->transfer_refused(n, note);
+        t->asked_ms = node_now(n) - RETRY_MS / 2; /* repeat the request a little later */
         return;
     }
     if (!fetch_reply_decode(note, t->next_pgno, n->db->page_size, &r) ||
         (t->known && (!vid_equal(&t->head.id, &r.id) || t->head.n_pages != r.n_pages))) {
-        pull_later(n);
+        start_over_soon(n);
         return;
     }
-    if (r.index < oldest_wanted(n)) { /* it has not applied yet what we have */
+    if (r.index < oldest_wanted(n)) { /* the sender is behind this member */
         if (t->repairing) {
-            pull_later(n);
+            start_over_soon(n);
         } else {
-            stop_receiving(n, true); /* the leader asks again */
+            stop_receiving(n, true); /* the leader will start another transfer */
         }
         return;
     }
@@ -542,46 +573,40 @@ void transfer_received(struct node *n, const struct note *note)
     t->tries = 0;
     t->next_pgno += r.n;
     if (t->next_pgno > t->head.n_pages) {
-        all_pulled(n);
+        all_fetched(n);
     } else {
-        ask(n);
+        request_pages(n);
     }
 }
 
-void transfer_tick(struct node *n)
+void receiver_tick(struct node *n)
 {
-    struct transfer *t = n->transfer;
+    struct transfer *t = &n->receiver->transfer;
     uint64_t now = node_now(n);
 
-    if (t == NULL) {
-        return;
-    }
-    if (t->state == PULLING && now - t->asked_ms >= RETRY_MS) {
-        bool gone = t->repairing ? !repair_may_ask(n, t->from) : t->held.install_snapshot.term != n->raft.current_term;
+    if (t->state == FETCHING && now - t->asked_ms >= RETRY_MS) {
+        bool gone = t->repairing ? !n->events->repair_may_ask(n, t->from)
+                                 : t->held.install_snapshot.term != n->raft.current_term;
 
         if (++t->tries > TRIES_MAX || gone) {
-            stop_receiving(n, true); /* the leader, whoever it is, asks again */
-        } else if (t->in_vain) {
-            begin_pulling(n);
+            stop_receiving(n, true); /* the leader will start another transfer */
+        } else if (t->start_over) {
+            begin_session(n);
         } else {
-            ask(n);
+            request_pages(n);
         }
     }
 }
 
-void transfer_deinit(struct node *n)
+void receiver_stop(struct node *n)
 {
-    struct transfer *t = n->transfer;
+    const struct transfer *t = &n->receiver->transfer;
 
-    if (t == NULL) {
-        return;
+    if (t->state == WRITING) {
+        return; /* the event loop waits for the thread pool, and write_done cleans up */
     }
-    if (t->state == FOLDING) {
-        return; /* folded() frees it: the loop waits for the pool */
-    }
-    if (t->state == PULLING) {
+    if (t->state == FETCHING) {
         stop_receiving(n, true);
     }
-    free(t);
-    n->transfer = NULL;
+    forget_transfer(n->receiver);
 }

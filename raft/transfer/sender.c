@@ -1,18 +1,50 @@
-/* The giving side of a state transfer: pages of one agreed version, for a member that asks (transfer.c).
+/* The sending side of a snapshot transfer: the pages of one committed version, for a member that asks for them.
  *
- * A session begins with the first question of its number and pins the newest agreed version; what is asked for is
- * read from that, however long it takes. It is ended by the next one of the same member, by silence (SESSION_MS), or
- * with the instance. Nothing waits for it: a session that was ended is told so by an answer of another version. */
+ *   no session ──the first request with a new session number──▶ the head is pinned ──requests──▶ served from that
+ * version A session ends with the same member's next session, after SESSION_MS of silence, or with the libraft
+ * instance.
+ *
+ * Invariant: all replies of one session come from one version, however long the transfer takes.
+ *
+ * Failure cases
+ *   - A request arrives for a session that has ended: it starts a new one. The receiver sees another version in the
+ *     reply and starts over.
+ *   - No session, reader slot or memory is free, or neither of the two members leads: the reply is DUST_AGAIN.
+ *   - A page is corrupt or unreadable: the reply is DUST_IO, and a corrupt page is reported for repair here. */
+#include "raft/transfer/sender.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
 #include "raft/net/fetch.h"
-#include "raft/node/node_impl.h"
+#include "raft/replication/fsm.h"
 #include "vfs/format/lockpage.h"
 
+#define SESSIONS_MAX 8
 #define SESSION_MS 15000u
-#define LAST_CHUNK_MS 3000u /* it may be asked for again, but not for long */
+#define LAST_REPLY_MS 3000u /* after its last reply, a session is kept this long in case the reply is lost */
+
+struct session {
+    raft_id to; /* 0: unused */
+    uint64_t number;
+    uint64_t used_ms;
+    uint32_t slot;
+    struct snap snap;
+    struct head_info head;
+    raft_index index; /* the pinned version holds the log up to here */
+};
+
+struct sender {
+    struct session sessions[SESSIONS_MAX];
+};
+
+struct sender *sender_new(void)
+{
+    return calloc(1, sizeof(struct sender));
+}
 
 static void end_session(struct node *n, struct session *s)
 {
@@ -23,15 +55,16 @@ static void end_session(struct node *n, struct session *s)
     }
 }
 
-static struct session *session_of(struct node *n, raft_id to, uint64_t req)
+/* Find this session or start it. NULL: too many sessions or readers. */
+static struct session *get_session(struct node *n, raft_id to, uint64_t number)
 {
     struct session *s = NULL;
 
     for (unsigned i = 0; i < SESSIONS_MAX; i++) {
-        struct session *one = &n->give.session[i];
+        struct session *one = &n->sender->sessions[i];
 
         if (one->to == to) {
-            if (one->req == req) {
+            if (one->number == number) {
                 return one;
             }
             end_session(n, one);
@@ -44,83 +77,108 @@ static struct session *session_of(struct node *n, raft_id to, uint64_t req)
         return NULL;
     }
     s->to = to;
-    s->req = req;
+    s->number = number;
     store_pin(n->db->store, s->slot, &s->snap);
     store_agreed(n->db->store, &s->head);
     s->index = fsm_covered(n);
     return s;
 }
 
-void give_received(struct node *n, const struct wire_head *from, const struct note *note)
+static int read_page(struct node *n, struct session *s, uint32_t pgno, uint8_t *page, struct err *e)
 {
-    struct note r = {.kind = NOTE_FETCH_REPLY, .req = note->req, .num = {note->num[0]}};
-    uint32_t size = n->db->page_size, pgno;
-    struct session *s;
-    struct fetch want;
-    uint8_t *out;
-    char text[100];
-    size_t len = 0;
-    bool damaged;
-    int rv;
+    int rv = store_read(n->db->store, &s->snap, pgno, 0, n->db->page_size, page, database_read_base, n->db);
+    const char *corrupt_file = damage_in(rv);
 
-    if ((!node_is_leader(n) && node_leader(n, NULL) != from->from) || !fetch_decode(note, &want)) {
-        r.code = DUST_AGAIN;
-        send_note(n, from->address, from->from, &r);
-        return;
+    if (corrupt_file != NULL) {
+        database_found_damage(n->db, pgno, corrupt_file);
     }
-    s = session_of(n, from->from, note->req);
-    out = s != NULL && s->head.n_pages != 0 ? malloc(FETCH_CHUNK_BYTES + 2 * (size_t)fetch_page_bytes(size)) : NULL;
-    if (out == NULL) {
-        r.code = DUST_AGAIN;
-        send_note(n, from->address, from->from, &r);
-        return;
+    if (rv != DUST_OK) {
+        return err_set(e, DUST_IO, "page %u of the leader's database %s", pgno,
+            corrupt_file != NULL ? "is damaged" : "cannot be read");
     }
-    s->used_ms = node_now(n);
-    for (pgno = want.first; pgno < want.first + want.n && pgno <= s->head.n_pages && len < FETCH_CHUNK_BYTES; pgno++) {
-        uint8_t hash[FETCH_HASH_SIZE], *page;
+    return DUST_OK;
+}
+
+static bool receiver_has(const struct fetch *request, uint32_t pgno, const uint8_t *page, uint32_t page_size)
+{
+    uint32_t i = pgno - request->first;
+    uint8_t hash[FETCH_HASH_SIZE];
+
+    if (i >= request->n_hashes) {
+        return false;
+    }
+    fetch_hash(hash, page, page_size);
+    return memcmp(hash, request->hashes + (size_t)i * sizeof hash, sizeof hash) == 0;
+}
+
+/* Describe the session's version in *reply, and encode into `out` the requested pages that the receiver lacks. After an
+ * error, the reply covers the pages before the one that failed. */
+static int collect_pages(struct node *n, struct session *s, const struct fetch *request, uint8_t *out,
+    struct fetch_reply *reply, struct err *e)
+{
+    uint32_t size = n->db->page_size, pgno = request->first, len = 0;
+    int rv = DUST_OK;
+
+    for (; pgno < request->first + request->n && pgno <= s->head.n_pages && len < FETCH_CHUNK_BYTES; pgno++) {
+        uint8_t *page;
 
         if (pgno == lock_page(size)) {
             continue;
         }
         page = fetch_page_put(out + len, pgno);
-        rv = store_read(n->db->store, &s->snap, pgno, 0, size, page, database_read_base, n->db);
-        damaged = damage_in(rv) != NULL;
-        if (damaged) {
-            database_found_damage(n->db, pgno, damage_in(rv));
-        }
+        rv = read_page(n, s, pgno, page, e);
         if (rv != DUST_OK) {
-            r.code = DUST_IO;
-            r.text_len = (uint32_t)snprintf(
-                text, sizeof text, "page %u of the leader's database %s", pgno, damaged ? "is damaged" : "cannot be read");
-            r.text = text;
             break;
         }
-        if (pgno - want.first < want.n_hashes) {
-            fetch_hash(hash, page, size);
-            if (memcmp(hash, want.hashes + (size_t)(pgno - want.first) * sizeof hash, sizeof hash) == 0) {
-                continue;
-            }
+        if (!receiver_has(request, pgno, page, size)) {
+            len += fetch_page_bytes(size);
         }
-        len += fetch_page_bytes(size);
     }
-    r.num[1] = pgno - want.first;
-    r.num[2] = s->index;
-    r.num[3] = s->head.n_pages;
-    r.num[4] = size;
-    r.id[0] = s->head.id;
-    r.data = out;
-    r.data_len = (uint32_t)len;
-    send_note(n, from->address, from->from, &r);
-    if (pgno > s->head.n_pages) {
-        s->used_ms = node_now(n) - SESSION_MS + LAST_CHUNK_MS;
+    *reply = (struct fetch_reply){
+        .first = request->first,
+        .n = pgno - request->first,
+        .n_pages = s->head.n_pages,
+        .page_size = size,
+        .index = s->index,
+        .id = s->head.id,
+        .next = out,
+        .left = len,
+    };
+    return rv;
+}
+
+void sender_received(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    struct session *s = NULL;
+    struct fetch request;
+    struct fetch_reply reply;
+    uint8_t *out = NULL;
+    struct err e;
+    int rv;
+
+    if ((node_is_leader(n) || node_leader(n, NULL) == from->from) && fetch_decode(note, &request)) {
+        s = get_session(n, from->from, note->req);
+    }
+    if (s != NULL && s->head.n_pages != 0) {
+        out = malloc(FETCH_CHUNK_BYTES + 2 * (size_t)fetch_page_bytes(n->db->page_size));
+    }
+    if (out == NULL) {
+        rpc_send(n, from->address, from->from, fetch_refusal_encode(note));
+        return;
+    }
+    s->used_ms = node_now(n);
+    rv = collect_pages(n, s, &request, out, &reply, &e);
+    rpc_send(n, from->address, from->from, fetch_reply_encode(note->req, &reply, rv, rv != DUST_OK ? e.text : NULL));
+    if (reply.first + reply.n > s->head.n_pages) {
+        s->used_ms = node_now(n) - SESSION_MS + LAST_REPLY_MS;
     }
     free(out);
 }
 
-void give_tick(struct node *n)
+void sender_tick(struct node *n)
 {
     for (unsigned i = 0; i < SESSIONS_MAX; i++) {
-        struct session *s = &n->give.session[i];
+        struct session *s = &n->sender->sessions[i];
 
         if (s->to != 0 && node_now(n) - s->used_ms > SESSION_MS) {
             end_session(n, s);
@@ -128,9 +186,9 @@ void give_tick(struct node *n)
     }
 }
 
-void give_deinit(struct node *n)
+void sender_stop(struct node *n)
 {
     for (unsigned i = 0; i < SESSIONS_MAX; i++) {
-        end_session(n, &n->give.session[i]);
+        end_session(n, &n->sender->sessions[i]);
     }
 }

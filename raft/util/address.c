@@ -120,7 +120,7 @@ bool address_is_any(const struct address *a)
 
 bool address_is_canonical(const char *text, bool needs_port)
 {
-    struct address a;
+    struct address a = {0};
 
     return memchr(text, '\0', ADDRESS_TEXT_MAX) != NULL && address_parse(text, &a, NULL) == DUST_OK &&
            strcmp(a.text, text) == 0 && (a.port != 0 || !needs_port);

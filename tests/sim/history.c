@@ -15,7 +15,8 @@
 #include <string.h>
 
 #include "ext/member/registry.h"
-#include "raft/node/node_impl.h"
+#include "raft/core/state.h"
+#include "raft/node/node.h"
 #include "raft/storage/descriptor.h"
 #include "raft/storage/storage.h"
 #include "tests/sim/faults.h"

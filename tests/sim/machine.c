@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "ext/member/registry.h"
-#include "raft/node/node_impl.h"
+#include "raft/core/state.h"
 #include "raft/util/smallfile.h"
 #include "tests/sim/client.h"
 #include "tests/sim/net.h"

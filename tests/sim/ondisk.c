@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "ext/member/registry.h"
-#include "raft/node/node_impl.h"
+#include "raft/core/state.h"
 #include "raft/storage/log_impl.h"
 #include "raft/storage/snapshot.h"
 #include "raft/storage/termfile.h"
@@ -131,7 +131,7 @@ static void check_term(const struct machine *m, const struct node *n)
     const struct ondisk *o = &m->ondisk;
     const struct raft *r = &n->raft;
 
-    if (!guard_dead(&n->io.guard) &&
+    if (!guard_dead(&n->guard) &&
         (o->term < r->current_term || (o->term == r->current_term && r->voted_for != 0 && o->vote != r->voted_for))) {
         violation("m%u: is in term %llu, with a vote for %llu; on its disk are term %llu and a vote for %llu",
             m->number, r->current_term, r->voted_for, (unsigned long long)o->term, (unsigned long long)o->vote);

@@ -7,7 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/group.h"
+#include "raft/lease/lease_leader_impl.h"
+#include "raft/node/parts.h"
+#include "raft/replication/submit_impl.h"
 #include "tests/unit/lib/hosted.h"
 
 #define TERM 7u
@@ -24,7 +27,7 @@ static int set_up(void **state)
     static const char *const addresses[] = {"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"};
 
     (void)state;
-    n = calloc(1, sizeof *n);
+    n = parts_create(NULL);
     if (n == NULL || hosted_open(&hosted, &first_id, &options) != 0) {
         return -1;
     }
@@ -44,9 +47,9 @@ static int set_up(void **state)
     n->raft.current_term = TERM;
     n->raft.election_timeout = 1000;
     n->raft.leader_state.progress = progress;
-    n->running = n->submit.ready = true;
-    n->submit.tail = first_id;
-    allot_ready(n);
+    n->running = n->submit->ready = true;
+    n->submit->tail = first_id;
+    lease_leader_ready(n);
     return 0;
 }
 
@@ -62,25 +65,33 @@ static int tear_down(void **state)
     uv_run(&n->loop, UV_RUN_DEFAULT);
     raft_configuration_close(&n->raft.configuration);
     uv_loop_close(&n->loop);
-    free(n);
+    parts_destroy(n);
     return hosted_close(&hosted);
+}
+
+static void receive(raft_id from, const struct lease_request *request)
+{
+    struct note note = lease_request_encode(request);
+
+    lease_leader_received(n, from, &note);
 }
 
 static void say(raft_id from, unsigned active, uint64_t last_held)
 {
-    struct note wish = {.kind = NOTE_TURN_WISH, .term = TERM, .num = {1, 0, active, 0, 0, 0, last_held}, .id = {first_id}};
+    struct lease_request wish = {
+        .term = TERM, .waiting_writers = 1, .in_flight = active, .last_held_grant = last_held, .head = first_id};
 
-    allot_wish(n, from, &wish);
+    receive(from, &wish);
 }
 
 static void test_waits_until_all_have_said_what_they_have(void **state)
 {
     (void)state;
-    assert_int_equal(n->grant.holder, 0);
+    assert_int_equal(n->lease_holder, 0);
     say(3, 0, 0);
-    assert_int_equal(n->grant.holder, 0);
+    assert_int_equal(n->lease_holder, 0);
     say(2, 0, 0);
-    assert_int_equal(n->grant.holder, 3); /* which asked first */
+    assert_int_equal(n->lease_holder, 3); /* which asked first */
 }
 
 /* What the other one has in flight is what that one's transaction stands on. */
@@ -89,7 +100,7 @@ static void test_begins_with_who_had_the_turn_last(void **state)
     (void)state;
     say(2, 1, 5);
     say(3, 1, 6);
-    assert_int_equal(n->grant.holder, 3);
+    assert_int_equal(n->lease_holder, 3);
 }
 
 static void test_begins_with_who_had_the_turn_last_also_if_it_speaks_first(void **state)
@@ -97,7 +108,7 @@ static void test_begins_with_who_had_the_turn_last_also_if_it_speaks_first(void 
     (void)state;
     say(2, 1, 6);
     say(3, 1, 5);
-    assert_int_equal(n->grant.holder, 2);
+    assert_int_equal(n->lease_holder, 2);
 }
 
 static void test_who_has_nothing_in_flight_comes_later(void **state)
@@ -105,39 +116,39 @@ static void test_who_has_nothing_in_flight_comes_later(void **state)
     (void)state;
     say(2, 0, 6);
     say(3, 1, 5);
-    assert_int_equal(n->grant.holder, 3);
+    assert_int_equal(n->lease_holder, 3);
 }
 
 /* It has something of before in flight, which is proposed, and cannot apply anything: what it gives back, again and again, is
  * what it could not take. */
 static void test_who_cannot_take_the_turn_keeps_nobody_waiting(void **state)
 {
-    struct note back = {.kind = NOTE_TURN_WISH, .term = TERM, .num = {0, 0, 1}, .id = {{{9}}}};
+    struct lease_request back = {.term = TERM, .in_flight = 1, .head = {{9}}};
 
     (void)state;
     say(2, 1, 5);
     say(3, 0, 0);
-    assert_int_equal(n->grant.holder, 2);
-    back.num[3] = n->grant.last_number;
-    for (int i = 0; i < 3 && n->grant.holder == 2; i++) {
-        allot_wish(n, 2, &back);
-        n->grant.recalled_ms -= 600; /* so long later */
+    assert_int_equal(n->lease_holder, 2);
+    back.released_grant = n->lease_leader->grant;
+    for (int i = 0; i < 3 && n->lease_holder == 2; i++) {
+        receive(2, &back);
+        n->lease_leader->revoked_ms -= 600; /* so long later */
     }
-    assert_int_equal(n->grant.holder, 3);
+    assert_int_equal(n->lease_holder, 3);
 }
 
 /* Member 2 has had the turn for so long, and has been idle for so long; member 3 wants it for so many writers. */
 static bool is_recalled(uint64_t held_ms, uint64_t idle_ms, unsigned writers)
 {
-    struct note wish = {.kind = NOTE_TURN_WISH, .term = TERM, .num = {writers}, .id = {first_id}};
+    struct lease_request wish = {.term = TERM, .waiting_writers = writers, .head = first_id};
 
-    n->grant.taken = true;
-    n->grant.recalling = false;
-    n->grant.granted_ms = node_now(n) - held_ms;
-    n->submit.taken_ms = node_now(n) - idle_ms;
-    allot_wish(n, 3, &wish);
-    assert_int_equal(n->grant.holder, 2);
-    return n->grant.recalling;
+    n->lease_leader->taken = true;
+    n->lease_leader->revoked = false;
+    n->lease_leader->granted_ms = node_now(n) - held_ms;
+    n->submit->taken_ms = node_now(n) - idle_ms;
+    receive(3, &wish);
+    assert_int_equal(n->lease_holder, 2);
+    return n->lease_leader->revoked;
 }
 
 static void test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder(void **state)
@@ -147,8 +158,8 @@ static void test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder(void **s
     say(3, 0, 0);
     assert_false(is_recalled(SLICE_MS - 1, 0, 1));
     assert_true(is_recalled(SLICE_MS, 0, 1));
-    assert_false(is_recalled(SLICE_CROWDED_MS - 1, 0, GROUP_FULL_MIN));
-    assert_true(is_recalled(SLICE_CROWDED_MS, 0, GROUP_FULL_MIN));
+    assert_false(is_recalled(SLICE_CONTENDED_MS - 1, 0, GROUP_FULL_MIN));
+    assert_true(is_recalled(SLICE_CONTENDED_MS, 0, GROUP_FULL_MIN));
     assert_true(is_recalled(SLICE_MS, SLICE_MS, GROUP_FULL_MIN));
 }
 

@@ -8,7 +8,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/node/parts.h"
+#include "raft/replication/read_index_impl.h"
 #include "vfs/util/clock.h"
 
 #define CALLS 40u
@@ -33,7 +34,7 @@ void *__wrap_malloc(size_t n)
 /* The leader has been deposed: its round is begun again, by whoever leads now. */
 static void test_a_round_begun_again_without_memory(void **state)
 {
-    struct node *n = calloc(1, sizeof *n);
+    struct node *n = parts_create(NULL);
     struct commit *commit[CALLS];
     unsigned waiting = 0;
 
@@ -47,25 +48,24 @@ static void test_a_round_begun_again_without_memory(void **state)
         assert_non_null(commit[i]);
         c = commit_room(commit[i]);
         c->commit = commit[i];
-        read_run(n, &c->job);
+        read_index_run(n, &c->job);
     }
-    n->read.asked = n->read.asking;
-    n->read.asking = (struct askers){0};
-    n->read.term = 1;
+    n->read_index->in_round = n->read_index->waiting;
+    n->read_index->waiting = (struct requesters){0};
+    n->read_index->term = 1;
     left = 2;
-    read_look(n);
+    read_index_poll(n);
     left = -1;
     for (unsigned i = 0; i < CALLS; i++) {
         waiting += commit[i]->state != COMMIT_DONE;
     }
-    assert_int_equal(n->read.asking.n + n->read.asked.n, waiting);
-    read_fail(n, DUST_CLOSED, NULL);
+    assert_int_equal(n->read_index->waiting.n + n->read_index->in_round.n, waiting);
+    read_index_fail(n, DUST_CLOSED, NULL);
     for (unsigned i = 0; i < CALLS; i++) {
         assert_true(commit[i]->state == COMMIT_DONE);
         commit_unref(commit[i]);
     }
-    read_deinit(n);
-    free(n);
+    parts_destroy(n);
 }
 
 static time_t slept_s;
@@ -81,7 +81,7 @@ int clock_gettime(clockid_t clock, struct timespec *t)
 /* What was fresh when the machine went to sleep is as old as that when it wakes up. */
 static void test_fresh_before_the_machine_slept(void **state)
 {
-    struct node *n = calloc(1, sizeof *n);
+    struct node *n = parts_create(NULL);
     struct database *db = calloc(1, sizeof *db);
 
     (void)state;
@@ -89,13 +89,13 @@ static void test_fresh_before_the_machine_slept(void **state)
     assert_non_null(db);
     n->db = db;
     atomic_store(&db->caught_up, true);
-    atomic_store(&n->grant.fresh_ms, clock_boot_ms());
-    assert_int_equal(read_confirm(n, CONSISTENCY_FRESH, 600000, 0, NULL), DUST_OK);
+    atomic_store(&n->read_index->fresh_ms, clock_boot_ms());
+    assert_int_equal(read_index_confirm(n, CONSISTENCY_FRESH, 600000, 0, NULL), DUST_OK);
     slept_s = 3600;
-    assert_int_equal(read_confirm(n, CONSISTENCY_FRESH, 600000, 0, NULL), DUST_NOLEADER);
+    assert_int_equal(read_index_confirm(n, CONSISTENCY_FRESH, 600000, 0, NULL), DUST_NOLEADER);
     slept_s = 0;
     free(db);
-    free(n);
+    parts_destroy(n);
 }
 
 int main(void)

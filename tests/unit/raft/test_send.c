@@ -5,8 +5,13 @@
 #include <stdint.h>
 #include <cmocka.h>
 #include <stdlib.h>
+#include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/rpc.h"
+#include "raft/net/messages.h"
+#include "raft/node/parts.h"
+#include "raft/replication/replicate_impl.h"
+#include "raft/replication/retention.h"
 #include "raft/storage/storage.h"
 
 #define TERM 3u
@@ -83,7 +88,7 @@ uint64_t __wrap_storage_disk_bytes(struct storage *s)
 static int set_up(void **state)
 {
     (void)state;
-    n = calloc(1, sizeof *n);
+    n = parts_create(NULL);
     assert_non_null(n);
     for (unsigned i = 0; i < LAST; i++) {
         entries[i] = (struct raft_entry){.term = TERM, .type = RAFT_COMMAND, .buf = {&payload, sizeof payload}};
@@ -97,12 +102,11 @@ static int set_up(void **state)
     memcpy(n->address, address, sizeof address);
     n->running = n->raft_open = true;
     n->peers = (struct peers *)(void *)&net;
-    guard_init(&n->io.guard, &n->raft);
+    guard_init(&n->guard, &n->raft);
     uv_loop_init(&n->loop);
-    uv_timer_init(&n->loop, &n->spans);
-    n->spans.data = n;
-    n->io.row = (struct row){.length = ROW_LONG, .last_ms = node_now(n)};
-    return send_init(n, NULL);
+    replicate_start(n);
+    n->replicate->leader.burst = (struct row){.length = ROW_LONG, .last_ms = node_now(n)};
+    return 0;
 }
 
 static int tear_down(void **state)
@@ -111,11 +115,10 @@ static int tear_down(void **state)
     if (net.waiting != NULL) {
         net.waiting(net.arg, DUST_CLOSED);
     }
-    uv_close((uv_handle_t *)&n->spans, NULL);
+    replicate_stop(n);
     uv_run(&n->loop, UV_RUN_DEFAULT);
     uv_loop_close(&n->loop);
-    send_deinit(n);
-    free(n);
+    parts_destroy(n);
     return 0;
 }
 
@@ -132,8 +135,8 @@ static void append(raft_index after, unsigned count)
         .append_entries = {
             .term = TERM, .prev_log_index = after, .prev_log_term = TERM, .entries = entries + after, .n_entries = count}};
 
-    assert_int_equal(send_message(&n->io.raft_io, NULL, &m, on_completed), 0);
-    node_run_deferred(n);
+    replicate_send(n, NULL, &m, on_completed);
+    jobs_run_deferred(n);
 }
 
 static void entries_in_a_row_leave_as_one_message_after_a_while(void **state)
@@ -155,7 +158,7 @@ static void nothing_overtakes_them(void **state)
 
     (void)state;
     append(10, 2);
-    send_note(n, address, 2, &(struct note){.kind = NOTE_CONFIRM});
+    rpc_send(n, address, 2, (struct note){.kind = RPC_CONFIRM_LEADER});
     append(12, 3);
     append(15, 0);
     assert_int_equal(net.n_sent, 4);
@@ -176,7 +179,7 @@ static bool probe_is_put_off(bool connected, raft_index next)
 {
     *follower = (struct raft_progress){.state = PROBE, .next_index = next};
     net.connected = connected;
-    send_tick(n);
+    replicate_tick(n);
     return follower->last_send != 0;
 }
 

@@ -8,7 +8,8 @@
 
 #include <cmocka.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/core/state.h"
+#include "raft/membership/clone_check.h"
 
 static void test_verdicts(void **state)
 {
@@ -111,7 +112,7 @@ static void hear(struct node *n, uint64_t id, uint32_t number)
     struct wire_head h = {.from = id, .boot = STARTS_BOOT(number, 1)};
     uint64_t before = starts_known(&n->starts, id);
 
-    assert_true(roll_call(n, &h));
+    assert_true(clone_check_sender(n, &h));
     n_news += before != h.boot;
 }
 

@@ -11,7 +11,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/net/messages.h"
+#include "raft/node/parts.h"
+#include "raft/replication/checkpointer.h"
+#include "raft/replication/fsm_impl.h"
+#include "raft/replication/io.h"
+#include "raft/replication/outcome.h"
+#include "raft/replication/submit_impl.h"
 #include "raft/storage/storage.h"
 #include "tests/unit/lib/hosted.h"
 #include "vfs/db/fence.h"
@@ -35,7 +41,7 @@ static void apply(const struct sealed *s, unsigned part)
 
     assert_non_null(buf.base);
     memcpy(buf.base, s->parts[part].data, buf.len);
-    assert_int_equal(n->fsm.raft_fsm.apply(&n->fsm.raft_fsm, &buf, &result), 0);
+    assert_int_equal(n->fsm->raft_fsm.apply(&n->fsm->raft_fsm, &buf, &result), 0);
     n->raft.last_applied++;
     free(buf.base);
 }
@@ -68,7 +74,6 @@ static int took_effect(void *ctx, const struct vid *id, const struct vid *parent
 static int set_up(void **state)
 {
     const struct database_options options = {.timeout_ms = 1500, .turn_timeout_ms = 30000};
-    struct err e;
 
     (void)state;
     if (hosted_open(&hosted, &first_id, &options) != 0) {
@@ -76,23 +81,21 @@ static int set_up(void **state)
     }
     db = hosted.db;
     db->origin = 3;
-    n = calloc(1, sizeof *n);
+    n = parts_create(db);
     if (n == NULL) {
         return -1;
     }
-    n->db = db;
     n->self.id = 3;
-    n->jobs_tail = &n->jobs;
-    pthread_mutex_init(&n->mutex, NULL);
     uv_loop_init(&n->loop);
     n->state = NODE_RUNNING;
-    n->running = n->halted = n->loop_done = true; /* there is no loop: jobs are run by whoever posts them */
+    n->running = true;
+    jobs_halt_locked(n); /* there is no loop: jobs are run by whoever posts them */
     fsm_init(n);
-    heads_begin(&n->fsm.heads, 0, &first_id);
+    heads_begin(&n->fsm->heads, 0, &first_id);
     db->rep = (struct replicator){.ctx = n, .room = sizeof(struct inflight), .submit = submit, .took_effect = took_effect};
     early = NULL;
     atomic_store(&posted, 0);
-    return submit_init(n, &e) == DUST_OK ? 0 : -1;
+    return 0;
 }
 
 static void ignore(uv_handle_t *handle, void *arg)
@@ -107,13 +110,10 @@ static int tear_down(void **state)
 {
     (void)state;
     submit_fail(n, DUST_CLOSED, "over");
-    fsm_deinit(n);
-    submit_deinit(n);
     uv_walk(&n->loop, ignore, NULL);
     uv_run(&n->loop, UV_RUN_DEFAULT);
     uv_loop_close(&n->loop);
-    pthread_mutex_destroy(&n->mutex);
-    free(n);
+    parts_destroy(n);
     return hosted_close(&hosted);
 }
 
@@ -206,13 +206,13 @@ static void test_between_its_parts(void **state)
     apply(s, 0);
     begin(&w, s, true);
     wait_posted(1);
-    assert_int_equal(n->submit.first->applied, 1); /* the first is not sent any more */
+    assert_int_equal(n->submit->first->applied, 1); /* the first is not sent any more */
     for (unsigned i = 1; i < s->n_parts; i++) {
         apply(s, i);
     }
     assert_int_equal(end(&w), DUST_OK);
     assert_true(is_agreed(s));
-    assert_int_equal(atomic_load(&n->submit.count), 0);
+    assert_int_equal(atomic_load(&n->submit->count), 0);
     sealed_free(s);
 }
 
@@ -227,7 +227,7 @@ static void test_before_its_job(void **state)
     begin(&w, s, true);
     assert_int_equal(end(&w), DUST_OK);
     assert_true(is_agreed(s));
-    assert_null(n->submit.first);
+    assert_null(n->submit->first);
     later = transaction(3, 1, ENTRY_PART_MAX);
     begin(&w, later, false);
     wait_posted(2);
@@ -293,8 +293,8 @@ static void test_passed_over(void **state)
     n->raft.log.size = 4;
     n->raft.log.back = 1;
     for (int i = 0; i < 3; i++) {
-        n->fsm.paused = i == 0;
-        n->fsm.stuck = i == 1;
+        n->fsm->paused = i == 0;
+        n->fsm->stuck = i == 1;
         n->state = i == 2 ? NODE_FAILED : NODE_RUNNING;
         n->raft.last_applied = 0;
         apply(s, 0);
@@ -302,7 +302,7 @@ static void test_passed_over(void **state)
         assert_int_equal(node_outcome(n, &s->id, 0, 100, &what, &e), DUST_OK);
         assert_int_equal(what, OUTCOME_PENDING);
     }
-    n->fsm.paused = n->fsm.stuck = false;
+    n->fsm->paused = n->fsm->stuck = false;
     n->state = NODE_RUNNING;
     n->raft.last_applied = 0;
     apply(s, 0);
@@ -313,12 +313,19 @@ static void test_passed_over(void **state)
     sealed_free(s);
 }
 
+static void refuse(const struct submit_refusal *no)
+{
+    struct note note = submit_refusal_encode(no);
+
+    submit_refused(n, &note);
+}
+
 /* Of three on their way the second was lost. The leader refuses the third, and says what it would take: it has the first. */
 static void test_one_that_was_lost_is_sent_again(void **state)
 {
     struct sealed one = {.n_parts = 1};
     struct inflight f[3];
-    struct note note = {.num = {1}};
+    struct submit_refusal no = {.leader_ready = true};
 
     (void)state;
     memset(f, 0, sizeof f);
@@ -330,25 +337,25 @@ static void test_one_that_was_lost_is_sent_again(void **state)
         f[i].sent = 1;
         f[i].next = i < 2 ? &f[i + 1] : NULL;
     }
-    n->submit.first = f;
-    note.id[0] = f[2].id;
-    note.id[1] = f[0].id;
-    submit_refused(n, &note); /* (there is no leader to send anything to) */
+    n->submit->first = f;
+    no.id = f[2].id;
+    no.last_proposed = f[0].id;
+    refuse(&no); /* (there is no leader to send anything to) */
     assert_true(f[0].sent == 1 && f[1].sent == 0 && f[2].sent == 0);
     f[1].sent = f[2].sent = 1;
-    submit_refused(n, &note);
+    refuse(&no);
     assert_true(f[1].sent == 1 && f[2].sent == 1); /* the same news again, of another one behind it */
-    note.id[1] = f[2].id;
-    submit_refused(n, &note); /* what it stands on is none of these: it is still to be applied here */
+    no.last_proposed = f[2].id;
+    refuse(&no); /* what it stands on is none of these: it is still to be applied here */
     assert_true(f[0].sent == 1 && f[1].sent == 1 && f[2].sent == 1);
     for (unsigned i = 1; i < 3; i++) { /* the first was lost, too: both behind it are refused for that */
-        note.id[0] = f[i].id;
-        note.id[1] = f[0].parent;
-        submit_refused(n, &note);
+        no.id = f[i].id;
+        no.last_proposed = f[0].parent;
+        refuse(&no);
         assert_true((f[0].sent == 1) == (i == 2) && (f[1].sent == 1) == (i == 2) && (f[2].sent == 1) == (i == 2));
         f[0].sent = f[1].sent = f[2].sent = 1;
     }
-    n->submit.first = NULL;
+    n->submit->first = NULL;
 }
 
 static void test_proposals_pause_while_a_checkpoint_is_behind(void **state)
@@ -363,13 +370,13 @@ static void test_proposals_pause_while_a_checkpoint_is_behind(void **state)
             apply(s, i);
         }
         sealed_free(s);
-        assert_int_equal(backlog_pause_ticks(n), round);
+        assert_int_equal(checkpointer_pause_ticks(n), round);
         if (round == 0) {
             assert_int_equal(store_fold_begin(db->store, &fold, NULL), DUST_OK);
         }
     }
     store_fold_end(db->store, &fold, DUST_BUSY);
-    assert_int_equal(backlog_pause_ticks(n), 0);
+    assert_int_equal(checkpointer_pause_ticks(n), 0);
 }
 
 static void *run_fence(void *arg)
@@ -392,7 +399,7 @@ static void test_nobody_builds_on_a_fence(void **state)
     assert_int_equal(pthread_create(&thread, NULL, run_fence, &rv), 0);
     wait_posted(1);
     ahead = store_ahead_of_host(db->store);
-    apply(n->submit.first->sealed, 0);
+    apply(n->submit->first->sealed, 0);
     pthread_join(thread, NULL);
     assert_true(ahead);
     assert_int_equal(rv, DUST_OK);
@@ -430,8 +437,8 @@ static void test_memory_ends_within_a_proposal(void **state)
     (void)state;
     n->raft.state = RAFT_LEADER;
     n->raft.current_term = 1;
-    n->submit.ready = true;
-    n->submit.tail = first_id;
+    n->submit->ready = true;
+    n->submit->tail = first_id;
     assert_true(s->n_parts >= 3);
     for (unsigned i = 0; i < s->n_parts; i++) {
         struct note note = {.data = s->parts[i].data, .data_len = (uint32_t)s->parts[i].len};
@@ -442,7 +449,7 @@ static void test_memory_ends_within_a_proposal(void **state)
     callocs_left = 2;
     submit_look(n);
     raft_heap_set_default();
-    assert_true(n->fsm.stuck); /* the instance is begun anew, before anything else is written */
+    assert_true(n->fsm->stuck); /* the instance is begun anew, before anything else is written */
     assert_int_equal(inside_last_index(&n->raft), 1);
     first = inside_entry(&n->raft, 1);
     assert_memory_equal(first->buf.base, s->parts[0].data, s->parts[0].len);
@@ -473,20 +480,20 @@ static void test_a_gap_is_not_closed(void **state)
 
     (void)state;
     assert_int_equal(io_init(n, &e), DUST_OK);
-    guard_init(&n->io.guard, &n->raft);
-    assert_int_equal(storage_load(n->io.storage, &term, &vote, &snapshot, &start, &none, &count, &e), DUST_OK);
+    guard_init(&n->guard, &n->raft);
+    assert_int_equal(storage_load(n->storage, &term, &vote, &snapshot, &start, &none, &count, &e), DUST_OK);
     n->raft.log.entries = entries;
     n->raft.log.size = 4;
     n->raft.log.back = 2;
     n->raft.state = RAFT_LEADER;
-    assert_int_equal(n->io.raft_io.append(&n->io.raft_io, &req, entries + 1, 1, on_append), 0);
+    assert_int_equal(io_raft_io(n)->append(io_raft_io(n), &req, entries + 1, 1, on_append), 0);
     io_write(n);
-    assert_true(guard_dead(&n->io.guard));
+    assert_true(guard_dead(&n->guard));
     io_close_done(n);
     assert_int_equal(status, RAFT_CANCELED);
     n->raft.log.entries = NULL;
     n->raft.log.size = n->raft.log.back = 0;
-    guard_deinit(&n->io.guard);
+    guard_deinit(&n->guard);
     promise_close(&n->promise);
 }
 

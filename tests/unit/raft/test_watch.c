@@ -5,14 +5,15 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "raft/node/node_impl.h"
+#include "raft/node/loop.h"
+#include "raft/node/parts.h"
 #include "vfs/util/clock.h"
 
 static uint64_t writes_until_ms;
 
 /* A writer that is always back at once. */
-bool __wrap_node_await_writer(struct node *n);
-bool __wrap_node_await_writer(struct node *n)
+bool __wrap_jobs_await_writer(struct node *n);
+bool __wrap_jobs_await_writer(struct node *n)
 {
     (void)n;
     return clock_ms() < writes_until_ms;
@@ -21,13 +22,15 @@ bool __wrap_node_await_writer(struct node *n)
 static void a_writer_does_not_keep_the_loop_from_its_sockets(void **state)
 {
     static struct database db;
-    static struct node n = {.db = &db, .mutex = PTHREAD_MUTEX_INITIALIZER, .prepare.data = &n};
+    struct node *n = parts_create(&db);
 
     (void)state;
+    assert_non_null(n);
     turn_init(&db.turn, 1000, NULL, NULL);
     writes_until_ms = clock_ms() + 20000;
-    watch_prepare(&n.prepare);
+    loop_before_sleep(n);
     assert_true(clock_ms() < writes_until_ms);
+    parts_destroy(n);
     turn_deinit(&db.turn);
 }
 

@@ -1,0 +1,48 @@
+/* options - what a member is started with, and the changes to its cluster that it can be asked for. */
+#ifndef DUST_RAFT_CORE_OPTIONS_H
+#define DUST_RAFT_CORE_OPTIONS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "raft/identity/key.h"
+#include "raft/identity/member.h"
+#include "raft/util/address.h"
+
+enum node_mode {
+    NODE_RESUME,    /* an existing member, whose identity is in `self` */
+    NODE_BOOTSTRAP, /* the first member of a new cluster; `self` is filled in and the database is ready */
+    NODE_JOIN,      /* a new member, which gets its identity from the cluster at `join` */
+};
+
+struct node_options {
+    enum node_mode mode;
+    struct member self;
+    struct keys keys; /* the cluster's keys; with none, the member listens on loopback only */
+    uint32_t election_ms;
+
+    /* NODE_JOIN only. */
+    struct address join[16]; /* members to ask */
+    unsigned n_join;
+    uint32_t join_timeout_ms; /* how long to wait until it is added */
+    uint32_t join_stall_ms;   /* after that, how long to wait without receiving any data */
+    bool standby;             /* join as a standby, not as a voter */
+    bool vote_later;          /* join as a voter, but do not ask for the promotion until the next start */
+    /* Set to true once the member has asked to be a voter. The cluster may count on its vote from then on, so the
+     * caller has to keep the data directory even if the join fails. */
+    bool *counted_on;
+
+    /* NODE_BOOTSTRAP only. */
+    uint32_t n_pages; /* in the existing database, which gets the header marker */
+};
+
+/* The values are part of the wire format (struct change_request). */
+enum node_change {
+    CHANGE_REMOVE,
+    CHANGE_PROMOTE,
+    CHANGE_DEMOTE,
+    CHANGE_TRANSFER,
+    CHANGE_CLOSE, /* a single-member cluster is leaving: accept no more joins. DUST_EXISTS if a member has joined */
+};
+
+#endif

@@ -1,0 +1,41 @@
+/* join - adding a member, on the leader and on the process that joins. The protocol is described at the top of join.c.
+ * Event loop thread only. */
+#ifndef DUST_RAFT_MEMBERSHIP_JOIN_H
+#define DUST_RAFT_MEMBERSHIP_JOIN_H
+
+#include <stdbool.h>
+
+#include "raft/net/wire.h"
+
+struct node;
+
+/* Allocate the state. NULL: out of memory. */
+struct join *join_new(void);
+
+/* RPC_JOIN has arrived: add the sender, or pass the request on to the leader. */
+void join_received(struct node *n, const struct note *note);
+
+/* ---- on the process that joins ---- */
+
+/* Send the first request. The join ends with node_set_up, or with a failed member. */
+void join_start(struct node *n);
+
+/* Is this member still joining? */
+bool join_active(const struct node *n);
+
+/* While it is: repeat the request, check the deadlines, and finish once it has caught up. */
+void join_tick(struct node *n);
+
+/* RPC_JOIN_REPLY has arrived. */
+void join_reply_received(struct node *n, const struct note *note);
+
+/* The leader has refused to send pages. Keep its reason for the error message, in case the join stalls. */
+void join_told(struct node *n, const struct note *note);
+
+/* If this member joined as a voter and is still a standby, ask for the promotion. That goes on after a restart. */
+void join_promote_tick(struct node *n);
+
+/* The leader's reply to that request has arrived. */
+void join_promote_answered(struct node *n, const struct note *note);
+
+#endif

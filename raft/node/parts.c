@@ -1,0 +1,125 @@
+#include "raft/node/parts.h"
+
+#include <stdlib.h>
+
+#include "raft/core/forward.h"
+#include "raft/core/jobs.h"
+#include "raft/health/fast_election.h"
+#include "raft/health/moved_files.h"
+#include "raft/health/repair.h"
+#include "raft/lease/lease_leader.h"
+#include "raft/lease/lease_member.h"
+#include "raft/membership/change.h"
+#include "raft/membership/join.h"
+#include "raft/node/loop.h"
+#include "raft/node/node_impl.h"
+#include "raft/node/restart.h"
+#include "raft/replication/checkpointer.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/io.h"
+#include "raft/replication/outcome_ring.h"
+#include "raft/replication/read_index.h"
+#include "raft/replication/replicate.h"
+#include "raft/replication/retention.h"
+#include "raft/replication/submit.h"
+#include "raft/transfer/receiver.h"
+#include "raft/transfer/sender.h"
+#include "vfs/util/clock.h"
+
+static const struct node_events events = {
+    .fail = node_fail,
+    .restart_later = restart_later,
+    .restart_now = restart_now,
+    .start_raft = node_begin_raft,
+    .transactions_queued = submit_pump,
+    .before_rpc = replicate_flush,
+    .applied = submit_applied,
+    .aborted = submit_void,
+    .leader_ready = lease_leader_ready,
+    .awaited_member = lease_leader_awaited,
+    .transfer_refused = join_told,
+    .repair_refused = repair_refused,
+    .repair_may_ask = repair_may_ask,
+};
+
+/* Each part: its field in `struct node`, and its constructor. A new part holds nothing but its own memory. */
+#define PARTS(X)                                                                                                       \
+    X(jobs, jobs_new)                                                                                                  \
+    X(forward, forward_new)                                                                                            \
+    X(checkpointer, checkpointer_new)                                                                                  \
+    X(fsm, fsm_new)                                                                                                    \
+    X(io, io_new)                                                                                                      \
+    X(outcomes, outcome_ring_new)                                                                                      \
+    X(read_index, read_index_new)                                                                                      \
+    X(replicate, replicate_new)                                                                                        \
+    X(retention, retention_new)                                                                                        \
+    X(submit, submit_new)                                                                                              \
+    X(receiver, receiver_new)                                                                                          \
+    X(sender, sender_new)                                                                                              \
+    X(change, change_new)                                                                                              \
+    X(join, join_new)                                                                                                  \
+    X(lease_leader, lease_leader_new)                                                                                  \
+    X(lease_member, lease_member_new)                                                                                  \
+    X(fast_election, fast_election_new)                                                                                \
+    X(moved_files, moved_files_new)                                                                                    \
+    X(repair, repair_new)                                                                                              \
+    X(event_loop, loop_new)                                                                                            \
+    X(restart, restart_new)                                                                                            \
+    X(thread, node_thread_new)
+
+static void free_parts(struct node *n)
+{
+#define FREE_PART(field, constructor) free(n->field);
+    PARTS(FREE_PART)
+#undef FREE_PART
+    free(n);
+}
+
+struct node *parts_create(struct database *db)
+{
+    struct node *n = calloc(1, sizeof *n);
+    bool complete = true;
+
+    if (n == NULL) {
+        return NULL;
+    }
+#define NEW_PART(field, constructor)                                                                                   \
+    n->field = (constructor)();                                                                                        \
+    complete = complete && n->field != NULL;
+    PARTS(NEW_PART)
+#undef NEW_PART
+    if (!complete) {
+        free_parts(n);
+        return NULL;
+    }
+    n->db = db;
+    n->events = &events;
+    pthread_mutex_init(&n->mutex, NULL);
+    cond_init_monotonic(&n->cond);
+    return n;
+}
+
+void parts_destroy(struct node *n)
+{
+    if (n == NULL) {
+        return;
+    }
+    read_index_deinit(n);
+    submit_deinit(n);
+    fsm_deinit(n);
+    promise_close(&n->promise);
+    jobs_deinit(n);
+    pthread_cond_destroy(&n->cond);
+    pthread_mutex_destroy(&n->mutex);
+    free_parts(n);
+}
+
+void parts_fail_waiters(struct node *n, const char *transaction_text, int code, const char *text)
+{
+    if (transaction_text != NULL) {
+        submit_fail(n, DUST_UNKNOWN, transaction_text);
+    }
+    change_fail(n, code, text);
+    forward_fail(n, code, text);
+    read_index_fail(n, code, text);
+}

@@ -1,0 +1,21 @@
+/* sender - the sending side of a snapshot transfer (receiver.c describes the whole). Event loop thread only. */
+#ifndef DUST_RAFT_TRANSFER_SENDER_H
+#define DUST_RAFT_TRANSFER_SENDER_H
+
+#include "raft/net/wire.h"
+
+struct node;
+
+/* Allocate the state. NULL: out of memory. */
+struct sender *sender_new(void);
+
+/* RPC_FETCH has arrived: reply with the requested pages that differ. */
+void sender_received(struct node *n, const struct wire_head *from, const struct note *note);
+
+/* End the sessions whose receivers have gone silent. */
+void sender_tick(struct node *n);
+
+/* End all sessions, because the libraft instance is closing. */
+void sender_stop(struct node *n);
+
+#endif
