@@ -12,6 +12,7 @@ dustvfs_sources = files(
   'format/entry.c',
   'format/entry_seal.c',
   'format/mark.c',
+  'format/page_sum.c',
 
   'store/fold.c',
   'store/frame.c',
@@ -38,13 +39,14 @@ dustvfs_sources = files(
   'db/damage.c',
   'db/database.c',
   'db/fence.c',
+  'db/in_place.c',
 
   'ipc/attachment.c',
   'ipc/guest.c',
-  'ipc/inherit.c',
   'ipc/intake.c',
   'ipc/link.c',
   'ipc/service.c',
+  'ipc/takeover.c',
 
   'file/agreed.c',
   'file/binding.c',

@@ -16,6 +16,7 @@
 #include "ext/util/folder.h"
 #include "ext/util/log.h"
 #include "vfs/format/mark.h"
+#include "vfs/ipc/takeover.h"
 
 int begin_own_address(const char *text, bool keyed, struct address *a, struct err *e)
 {

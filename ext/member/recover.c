@@ -24,6 +24,7 @@
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
 #include "raft/node/salvage.h"
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 

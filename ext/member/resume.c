@@ -18,6 +18,7 @@
 #include "ext/util/log.h"
 #include "raft/storage/storage.h"
 #include "vfs/ipc/attachment.h"
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 
 #define ATTACH_MS 15000u /* for a host that is just starting */

@@ -10,8 +10,8 @@
  *
  * Checksum and id are computed here a second time, by the format (entry.c). */
 #include "tests/fuzz/fuzz.h"
-#include "vfs/disk/sums.h"
 #include "vfs/format/entry.h"
+#include "vfs/format/page_sum.h"
 
 #define HEAD 76
 #define PARTS 16

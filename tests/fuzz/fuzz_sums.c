@@ -14,6 +14,7 @@
 
 #include "tests/fuzz/fuzz.h"
 #include "vfs/disk/sums.h"
+#include "vfs/format/page_sum.h"
 
 #define BLOCK 4096
 #define PAGES_MAX 1100 /* more than two blocks of sums */

@@ -4,6 +4,7 @@
 
 #include "vfs/db/database.h"
 #include "vfs/format/mark.h"
+#include "vfs/format/page_sum.h"
 
 int app_read(const sqlite3_io_methods *m, sqlite3_file *file, void *buf, uint32_t n, uint64_t offset)
 {

@@ -13,7 +13,7 @@
 #include <time.h>
 
 #include "vfs/format/mark.h"
-#include "vfs/ipc/attachment.h"
+#include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
@@ -78,29 +78,6 @@ fail:
     return rv;
 }
 
-int database_host(struct database *db, struct err *e)
-{
-    char pages[PATH_MAX + 16], old[PATH_MAX + 16];
-    struct old_turn turn;
-    int rv;
-
-    snprintf(pages, sizeof pages, "%s/pages.new", db->dir);
-    snprintf(old, sizeof old, "%s/pages", db->dir);
-    db->named = false;
-    database_look_at_old(db, &turn);
-    rv = store_open(&db->store, pages, e);
-    if (rv == DUST_FULL && store_remove(old, NULL) == DUST_OK) { /* the space may be what the host before has left */
-        rv = store_open(&db->store, pages, e);
-    }
-    if (rv == DUST_OK) {
-        database_inherit_turn(db, &turn);
-    }
-    if (rv == DUST_OK && db->attachment == NULL) {
-        db->bound = store_ref(db->store);
-    }
-    return rv;
-}
-
 static int supersede(struct database *db, struct err *e)
 {
     char pages[PATH_MAX + 16];
@@ -154,33 +131,14 @@ void database_unhost(struct database *db)
     turn_reopen(&db->turn); /* shut by the node that was to serve it */
 }
 
-int database_new(
-    struct database **out, sqlite3_vfs *base, const char *path, const struct database_options *opt, struct err *e)
-{
-    struct database *db;
-    int rv = database_prepare(&db, base, path, opt, e);
-
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    rv = hostlock_take(&db->lock, db->dir, e);
-    if (rv == DUST_OK) {
-        rv = database_host(db, e);
-    }
-    if (rv != DUST_OK) {
-        database_free(db);
-        return rv;
-    }
-    *out = db;
-    return DUST_OK;
-}
-
 void database_free(struct database *db)
 {
     if (db == NULL) {
         return;
     }
-    attachment_close(db->attachment);
+    if (db->attachment != NULL) {
+        db->close_attachment(db->attachment);
+    }
     database_unhost(db);
     store_close(db->bound);
     hostlock_close(&db->lock);

@@ -40,6 +40,7 @@ struct database {
     bool named; /* `store` has the name by which others find it */
     struct store *bound; /* in which snapshots are taken: by database_bound (attachment.h) only */
     struct attachment *attachment; /* NULL: this process has been the host from the beginning */
+    void (*close_attachment)(struct attachment *a); /* set together with `attachment`; called by database_free */
     struct turn turn;
     struct ticket reserved; /* holds the turn for an attached process that had it from the host before */
     _Atomic uint32_t reserved_for; /* that process's number then; 0: none; RESERVED_FOR_SENT: whoever has sent `awaited` */
@@ -71,20 +72,12 @@ struct database {
 int database_prepare(struct database **out, sqlite3_vfs *base, const char *path, const struct database_options *opt,
     struct err *e);
 
-/* The lock is this process's: make it the host, with an empty store, and the turn kept for whom the host before had
- * given it to. Nothing is replicated until `rep` is filled in. */
-int database_host(struct database *db, struct err *e);
-
 /* This process is the host: others find its page store, and nobody may begin in that of the one before any more. Before
  * anything is served, and before app.db is written. DUST_IO, DUST_NOMEM. */
 int database_supersede(struct database *db, struct err *e);
 
-/* Undo what was done since database_host, which has not led to a host. */
+/* Undo what was done since database_host (vfs/ipc/takeover.h), which has not led to a host. */
 void database_unhost(struct database *db);
-
-/* database_prepare, the lock, and database_host: DUST_BUSY, with a text naming the process, if another one is the host. */
-int database_new(struct database **out, sqlite3_vfs *base, const char *path, const struct database_options *opt,
-    struct err *e);
 
 /* Open app.db through the base VFS and learn page size, size and version of what it holds (its journal played back
  * first). *marked: it carries the marks of version *id. n_pages 0: the file is empty, page size unknown. */
@@ -104,10 +97,12 @@ bool database_set_page_size(struct database *db, uint32_t page_size);
  * closed, and learn what it holds now. DUST_BUSY; the rest as above. */
 int database_reserve(struct database *db, struct database_content *out, struct err *e);
 
-/* Are app.db and the folder, as they are open here, still under their names? DUST_MOVED, with what to do. Blocking; any
- * thread (place.c). */
+/* Checks that the paths of app.db and of the data directory still lead to the files that are open here. Returns
+ * DUST_MOVED, with advice in *e, if one does not. Blocking; any thread (in_place.c). */
 int database_in_place(struct database *db, struct err *e);
-int database_file_in_place(struct database *db, struct err *e); /* only app.db */
+
+/* The same check for app.db only. */
+int database_file_in_place(struct database *db, struct err *e);
 
 /* Host: as store_wait_agreed; and the replicator is told that it is waited for. */
 int database_wait_agreed(struct database *db, uint64_t seq, uint32_t timeout_ms);
@@ -154,20 +149,6 @@ int database_whole(struct database *db, struct err *e);
  * not under its name any more, and nothing was changed; then the log must not be cut. Blocking; any thread but the
  * loop's. *at (may be NULL): the version app.db is at afterwards. */
 int database_checkpoint(struct database *db, struct head_info *at, struct err *e);
-
-/* What the store of the host before says about the turn: that has the name until this one is served. */
-struct old_turn {
-    uint32_t owner, slot; /* who had it; owner 0: nobody */
-    struct vid awaited;   /* the newest of those versions that others will send again, if any */
-};
-void database_look_at_old(struct database *db, struct old_turn *out);
-
-/* Keep the turn as the host before has left it. */
-void database_inherit_turn(struct database *db, const struct old_turn *old);
-
-/* Give up what is kept for that process, or for those who had sent transactions to the host before. */
-#define RESERVED_FOR_SENT UINT32_MAX
-void database_unreserve_turn(struct database *db, uint32_t owner);
 
 /* As database_hold, waiting for the one that is running; for as long as what a former host had is still being read. */
 void database_hold_for_old(struct database *db, bool hold);

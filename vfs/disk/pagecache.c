@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#include "vfs/disk/sums.h"
+#include "vfs/format/page_sum.h"
 #include "vfs/util/racy.h"
 
 #define LINE 64u /* pages begin with a line of the processor's cache */

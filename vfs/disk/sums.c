@@ -29,13 +29,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#ifdef HAVE_XXH_DISPATCH
-#include <xxh_x86dispatch.h> /* the same sums, by the widest vectors that this processor has */
-#else
-#define XXH_INLINE_ALL
-#include <xxhash.h>
-#endif
-
+#include "vfs/format/page_sum.h"
 #include "vfs/util/fd.h"
 
 #define BLOCK 4096
@@ -72,24 +66,6 @@ static uint64_t get(const uint8_t *p, int n)
 }
 
 /* ---- one sum ---- */
-
-#ifdef HAVE_XXH_DISPATCH
-/* xxHash chooses at its first long input, without a lock: so before there are threads of ours. */
-__attribute__((constructor)) static void choose_vectors(void)
-{
-    static const uint8_t page[512];
-    volatile uint64_t sum = XXH3_64bits(page, sizeof page);
-
-    (void)sum;
-}
-#endif
-
-uint64_t page_sum(const void *page, size_t size)
-{
-    uint64_t sum = XXH3_64bits(page, size);
-
-    return sum != 0 ? sum : 1;
-}
 
 static unsigned array_of(uint32_t pgno)
 {

@@ -31,9 +31,6 @@ struct sums_change {
     uint64_t sum;
 };
 
-/* The checksum of a page (XXH3, 64 bits). Never 0. */
-uint64_t page_sum(const void *page, size_t size);
-
 /* Read the sums of app.db at version `id`. *known: all of them; false: none, or some (the files are of another version,
  * or not what was written). */
 int sums_open(struct sums **out, const char *dir, const struct vid *id, bool *known, struct err *e);

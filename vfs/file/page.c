@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "vfs/format/mark.h"
+#include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
 
 #define PEEK_TRIES 5 /* at a page whose sum seems to be wrong, while another process may be changing both */

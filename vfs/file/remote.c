@@ -7,6 +7,7 @@
 
 #include "vfs/file/file.h"
 #include "vfs/ipc/attachment.h"
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 
 #define LOOK_MS 2000u       /* after so long without an answer to a call: does the host live? */
@@ -237,7 +238,7 @@ static void pass_old_turn(struct dfile *f)
 
     remote_no_turn(f);
     if (rv == DUST_EXISTS) {
-        database_unreserve_turn(f->db, attachment_owner_before(f->db));
+        takeover_end_reservation(f->db, attachment_owner_before(f->db));
     } else if (rv == DUST_OK) {
         f->remote.link.number++;
         remote_say(f, LINK_RELEASE, &k, clock_ms() + SPARE_MS);

@@ -53,9 +53,9 @@
 #include <sodium.h>
 #include <stdlib.h>
 
-#include "vfs/disk/sums.h"
 #include "vfs/format/delta.h"
 #include "vfs/format/entry_impl.h"
+#include "vfs/format/page_sum.h"
 
 _Static_assert(HEAD_SIZE + 7 + CHECKSUM_SIZE <= ENTRY_OVERHEAD, "ENTRY_OVERHEAD is too small");
 _Static_assert(ENTRY_HASH_SIZE >= sizeof(crypto_generichash_state) + 63, "ENTRY_HASH_SIZE is too small");

@@ -370,6 +370,7 @@ int attachment_open(struct database *db, const struct takeover *t, uint32_t time
         goto fail;
     }
     db->attachment = a;
+    db->close_attachment = attachment_close;
     become_attached(db, a, &l, store, &w);
     rv = thread_begin(&a->thread, watch, db);
     if (rv == 0) {

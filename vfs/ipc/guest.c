@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "vfs/ipc/service_impl.h"
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 
 /* ---- hello ---- */
@@ -64,7 +65,7 @@ static bool hello(struct guest *g, const struct link_msg *m)
         } while (s->last_owner == 0 || s->last_owner == UINT32_MAX || primary_of(s, s->last_owner) != NULL);
         become(g, s->last_owner, true);
         if (!holds) {
-            database_unreserve_turn(s->db, g->owner_before);
+            takeover_end_reservation(s->db, g->owner_before);
         } else if (atomic_load(&s->db->reserved_for) == g->owner_before) {
             store_turn_of(s->db->store, &slot);
             store_set_turn_of(s->db->store, g->owner, slot);
@@ -117,7 +118,7 @@ static bool release(struct guest *g, const struct link_msg *m)
         return false;
     }
     if (m->len == 1) {
-        database_unreserve_turn(g->s->db, g->owner_before);
+        takeover_end_reservation(g->s->db, g->owner_before);
         return true;
     }
     atomic_store(&g->turn_number, 0);

@@ -19,6 +19,7 @@
 
 #include "vfs/db/assembly.h"
 #include "vfs/ipc/service_impl.h"
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 
 #define PARK_MS 5000u
@@ -276,7 +277,7 @@ int intake_here(struct database *db, const struct sealed *sealed, bool again, bo
 static void turn_used(struct guest *g)
 {
     if (g->intake.c.turn) {
-        database_unreserve_turn(g->s->db, g->owner_before);
+        takeover_end_reservation(g->s->db, g->owner_before);
     }
 }
 

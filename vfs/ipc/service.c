@@ -11,6 +11,7 @@
 
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/service_impl.h"
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
@@ -206,7 +207,7 @@ static void end_guest(struct service *s, struct guest *g)
         }
     }
     store_free_slots(s->db->store, owner);
-    database_unreserve_turn(s->db, before);
+    takeover_end_reservation(s->db, before);
 }
 
 /* ---- reading ---- */
@@ -309,7 +310,7 @@ static uint64_t look_at_sent(struct service *s, uint64_t now, bool *watch)
         busy = busy || g->intake.under_way;
     }
     if (store_seq_of(s->db->store, &s->db->awaited) != 0 || (!busy && now >= s->started_ms + RESERVE_MS)) {
-        database_unreserve_turn(s->db, RESERVED_FOR_SENT);
+        takeover_end_reservation(s->db, RESERVED_FOR_SENT);
         return UINT64_MAX;
     }
     *watch = true;
@@ -337,13 +338,13 @@ static uint64_t look_at_reserved(struct service *s, uint64_t now, bool *watch)
         if (store_turn_of(s->db->store, &slot) != owner || attachment_claimed(s->db, owner, slot)) {
             return now + OWN_MS;
         }
-        database_unreserve_turn(s->db, owner); /* before there was a host that it could have told */
+        takeover_end_reservation(s->db, owner); /* before there was a host that it could have told */
         return now;
     }
     if (now < s->started_ms + RESERVE_MS) {
         return s->started_ms + RESERVE_MS;
     }
-    database_unreserve_turn(s->db, owner);
+    takeover_end_reservation(s->db, owner);
     return now; /* it may be kept for others now */
 }
 

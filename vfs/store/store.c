@@ -29,7 +29,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "vfs/disk/sums.h"
+#include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 
 #include "vfs/db/database.h"
+#include "vfs/ipc/takeover.h"
 
 struct hosted_test {
     char folder[64];

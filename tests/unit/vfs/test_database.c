@@ -14,6 +14,7 @@
 
 #include "vfs/db/database.h"
 #include "vfs/format/mark.h"
+#include "vfs/ipc/takeover.h"
 
 static char folder[64], path[96];
 static struct database *db;
@@ -458,7 +459,7 @@ static void test_the_turn_of_a_former_host(void **state)
         turn_open(&next[i]->turn);
         assert_int_equal(turn_take(&next[i]->turn, &k, 0, 0), DUST_BUSY);
     }
-    database_unreserve_turn(next[1], 77);
+    takeover_end_reservation(next[1], 77);
     assert_int_equal(turn_take(&next[1]->turn, &k, 0, 0), DUST_OK);
     turn_drop(&next[1]->turn, &k);
     database_free(next[0]);

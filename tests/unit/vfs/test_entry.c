@@ -17,9 +17,9 @@
 #include <sqlite3.h>
 
 #include "vfs/format/delta.h"
+#include "vfs/format/page_sum.h"
 #include "vfs/util/bytes.h"
 #include "vfs/format/entry.h"
-#include "vfs/disk/sums.h"
 
 /* Allocations that fail on purpose. Link with -Wl,--wrap=malloc,--wrap=realloc; without them, tests are
  * skipped. */

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "vfs/file/file.h"
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 
 enum mode { AGREE, SAY_VOID, SILENT, LATER };

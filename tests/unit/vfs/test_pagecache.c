@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "vfs/disk/pagecache.h"
-#include "vfs/disk/sums.h"
+#include "vfs/format/page_sum.h"
 
 #define PAGE_MAX 65536u
 #define NOW 1000000u

@@ -14,6 +14,7 @@
 #include <cmocka.h>
 
 #include "vfs/disk/sums.h"
+#include "vfs/format/page_sum.h"
 
 static char dir[64];
 

@@ -1,0 +1,107 @@
+#include "vfs/ipc/takeover.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "vfs/ipc/attachment.h"
+
+/* What the previous host process left in its page store. */
+struct previous_host {
+    uint32_t owner;     /* the client process that held the write lock; 0 if none did */
+    uint32_t slot;      /* the reader slot of that client's connection */
+    struct vid awaited; /* the newest uncommitted version that a client will resend; all zeros if there is none */
+};
+
+/* The previous page store keeps the name `pages` until database_supersede gives that name to the new one. */
+static void read_previous_host(const char *pages, struct previous_host *out)
+{
+    struct head_info head, committed;
+    struct store *old;
+
+    memset(out, 0, sizeof *out);
+    if (store_attach(&old, pages, 0, NULL) != DUST_OK) {
+        return; /* there was no previous host process, or it left no page store */
+    }
+    out->owner = store_turn_of(old, &out->slot);
+    store_head(old, &head);
+    store_agreed(old, &committed);
+    out->awaited = head.seq != committed.seq && store_has_guests(old) ? head.id : (struct vid){{0}};
+    store_close(old);
+}
+
+static void reserve_write_lock(struct database *db, const struct previous_host *previous)
+{
+    uint32_t owner = attachment_claimed(db, previous->owner, previous->slot) ? previous->owner : 0;
+
+    db->awaited = previous->awaited;
+    /* Record the holder for the next host process, in case this one ends before the client uses its reservation. */
+    store_set_turn_of(db->store, owner, previous->slot);
+    if (owner == 0 && !vid_none(&db->awaited)) {
+        owner = RESERVED_FOR_SENT;
+    }
+    if (owner != 0) {
+        atomic_store(&db->reserved_for, owner);
+        turn_ask(&db->turn, &db->reserved, 0);
+    }
+}
+
+int database_host(struct database *db, struct err *e)
+{
+    char new_pages[PATH_MAX + 16], old_pages[PATH_MAX + 16];
+    struct previous_host previous;
+    int rv;
+
+    snprintf(new_pages, sizeof new_pages, "%s/pages.new", db->dir);
+    snprintf(old_pages, sizeof old_pages, "%s/pages", db->dir);
+    db->named = false;
+    read_previous_host(old_pages, &previous);
+    rv = store_open(&db->store, new_pages, e);
+    if (rv == DUST_FULL && store_remove(old_pages, NULL) == DUST_OK) { /* the old store may have used up the space */
+        rv = store_open(&db->store, new_pages, e);
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    reserve_write_lock(db, &previous);
+    if (db->attachment == NULL) {
+        db->bound = store_ref(db->store);
+    }
+    return DUST_OK;
+}
+
+int database_new(
+    struct database **out, sqlite3_vfs *base, const char *path, const struct database_options *opt, struct err *e)
+{
+    struct database *db;
+    int rv = database_prepare(&db, base, path, opt, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = hostlock_take(&db->lock, db->dir, e);
+    if (rv == DUST_OK) {
+        rv = database_host(db, e);
+    }
+    if (rv != DUST_OK) {
+        database_free(db);
+        return rv;
+    }
+    *out = db;
+    return DUST_OK;
+}
+
+void takeover_end_reservation(struct database *db, uint32_t owner)
+{
+    uint32_t next = owner == RESERVED_FOR_SENT || vid_none(&db->awaited) ? 0 : RESERVED_FOR_SENT;
+
+    if (owner == 0 || !atomic_compare_exchange_strong(&db->reserved_for, &owner, next)) {
+        return;
+    }
+    if (owner != RESERVED_FOR_SENT) {
+        store_set_turn_of(db->store, 0, 0);
+    }
+    if (next == 0) {
+        turn_drop(&db->turn, &db->reserved);
+    }
+}
