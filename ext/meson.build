@@ -1,15 +1,21 @@
 dustext_sources = files(
   'util/folder.c',
+  'util/pragma.c',
   'util/rows.c',
+  'util/sqlite_api.c',
   'util/target.c',
 
   'member/begin.c',
   'member/leave.c',
+  'member/options.c',
   'member/recover.c',
   'member/registry.c',
   'member/resume.c',
 
+  'conn/adopt.c',
   'conn/conn.c',
+  'conn/lookup.c',
+  'conn/vfs_hooks.c',
 
   'sql/backup.c',
   'sql/call.c',

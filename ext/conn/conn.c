@@ -18,7 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "ext/util/lib.h"
+#include "ext/util/pragma.h"
 #include "ext/util/target.h"
 #include "vfs/file/forked.h"
 #include "vfs/util/pointer.h"
@@ -92,7 +92,7 @@ static int busy_timeout_of(struct conn *c)
     int ms;
 
     c->inside = true;
-    ms = lib_int(c->lib, c->db, "PRAGMA busy_timeout");
+    ms = pragma_int(c->lib, c->db, "PRAGMA busy_timeout");
     c->inside = false;
     return ms;
 }
@@ -240,10 +240,10 @@ static void for_each_file(struct conn *c, void (*end_mode)(struct sqlite_lib *li
 static void end_modes(struct conn *c, const char *sql)
 {
     if (c->maybe_exclusive || may_be_pragma(sql, "locking_mode")) {
-        for_each_file(c, lib_end_exclusive);
+        for_each_file(c, pragma_normal_locking);
     }
     if (c->files->maybe_off) {
-        for_each_file(c, lib_have_journal);
+        for_each_file(c, pragma_enable_journal);
     }
     c->maybe_exclusive = false;
     for (struct dfile *f = may_be_pragma(sql, "journal_mode") ? c->files : NULL; f != NULL; f = f->next) {

@@ -14,7 +14,7 @@
 
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
-#include "ext/util/log.h"
+#include "ext/util/sqlite_api.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
 
@@ -103,7 +103,7 @@ static int new_database(struct sqlite_lib *lib, const char *path, const struct s
     if (rv != DUST_OK) {
         return rv;
     }
-    db->report.log = log_to_sqlite;
+    db->report.log = sqlite_api_log;
     db->report.log_ctx = lib;
     rv = database_open_file(db, content, e);
     if (rv != DUST_OK) {

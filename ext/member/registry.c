@@ -21,9 +21,8 @@
 #include "ext/member/begin.h"
 #include "ext/member/leave.h"
 #include "ext/member/resume.h"
-#include "ext/sql/call.h"
 #include "ext/util/folder.h"
-#include "ext/util/lib.h"
+#include "ext/util/sqlite_api.h"
 #include "raft/node/forked.h"
 #include "vfs/file/journals.h"
 #include "vfs/ipc/attachment.h"
@@ -41,18 +40,15 @@ static struct {
     struct hosted *_Atomic first; /* entries are put in front and never taken out: readers take no lock */
     struct hosted *_Atomic coming; /* the one that is being brought up; under `opening` */
     struct file_place copied;      /* the folder that dust_recover copies; under `opening` */
+    const struct registry_hooks *hooks;
     bool at_fork, at_exit;
     bool ending;
 } registry = {.list = PTHREAD_MUTEX_INITIALIZER, .opening = PTHREAD_MUTEX_INITIALIZER,
     .leaving = PTHREAD_MUTEX_INITIALIZER};
 
-void start_options_init(struct start_options *o)
+void registry_set_hooks(const struct registry_hooks *hooks)
 {
-    *o = (struct start_options){
-        .db = {.timeout_ms = 10000, .turn_timeout_ms = 30000, .consistency = CONSISTENCY_LOCAL,
-            .statements = STATEMENTS_TEXT},
-        .election_ms = 1000,
-    };
+    registry.hooks = hooks;
 }
 
 /* Attached to what is there no more: its folder was removed, or another one took its place, while nobody hosted it. */
@@ -163,8 +159,8 @@ static void after_fork(void)
     link_forked();
     journals_forked();
     applock_forked_all();
-    libs_forked();
-    conns_forked();
+    sqlite_api_forked();
+    registry.hooks->forked();
     registry.copied.known = false;
     for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
         forget(h);
@@ -266,7 +262,7 @@ void registry_drop(struct hosted *h)
 
 int registry_serve(struct hosted *h, struct err *e)
 {
-    const struct service_calls calls = {.ctx = h, .call = call_serve};
+    const struct service_calls calls = {.ctx = h, .call = registry.hooks->serve_call};
 
     return service_start(&h->service, h->db, &calls, e);
 }

@@ -5,6 +5,7 @@
 
 #include <stdatomic.h>
 
+#include "ext/member/options.h"
 #include "raft/node/node.h"
 #include "vfs/ipc/service.h"
 #include "vfs/file/lib.h"
@@ -23,16 +24,16 @@ struct hosted {
     char address[ADDRESS_TEXT_MAX];
 };
 
-/* What a program asks for when it starts or joins, or opens with parameters. Texts may be NULL. */
-struct start_options {
-    const char *bind, *join, *advertise; /* join: addresses with commas between */
-    const char *keyfile;
-    struct database_options db;
-    uint32_t election_ms;
-    bool standby;
-    bool vote_later; /* not become the voter that it joined as as long as this process hosts it: for one that ends soon */
+/* What the registry needs from the folders above it. */
+struct registry_hooks {
+    /* Answers a client process's call of a SQL function or table: `service_calls.call`, with a struct hosted as `ctx`. */
+    int (*serve_call)(void *ctx, const uint8_t *body, size_t n, struct service_reply *r, struct err *e);
+    /* Runs in a forked child, before the registry forgets the parent's members. */
+    void (*forked)(void);
 };
-void start_options_init(struct start_options *o);
+
+/* Call this once, before any member is started. *hooks must stay valid until the process ends. */
+void registry_set_hooks(const struct registry_hooks *hooks);
 
 /* The member at this full path, if this process hosts it. Any thread. */
 struct hosted *registry_find(const char *path, int len);

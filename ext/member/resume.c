@@ -15,7 +15,7 @@
 
 #include "ext/member/begin.h"
 #include "ext/util/folder.h"
-#include "ext/util/log.h"
+#include "ext/util/sqlite_api.h"
 #include "raft/storage/storage.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/takeover.h"
@@ -292,7 +292,7 @@ int resume_member(struct sqlite_lib *lib, const char *path, const struct start_o
     if (rv != DUST_OK) {
         return rv;
     }
-    db->report.log = log_to_sqlite;
+    db->report.log = sqlite_api_log;
     db->report.log_ctx = lib;
     h = registry_entry(lib, db, o, e);
     if (h == NULL) {

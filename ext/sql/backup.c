@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "ext/util/folder.h"
-#include "ext/util/lib.h"
+#include "ext/util/pragma.h"
 #include "vfs/util/fd.h"
 
 #define STEP_PAGES 256
@@ -75,7 +75,7 @@ static int copy(struct sqlite_lib *lib, const char *path, const struct dfile *as
     if (rc != SQLITE_OK) {
         rv = failed(api, to, rc, path, e);
     } else {
-        *page_size = lib_int(lib, from, "PRAGMA page_size");
+        *page_size = pragma_int(lib, from, "PRAGMA page_size");
     }
 out:
     api->close(to);

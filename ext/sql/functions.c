@@ -10,11 +10,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ext/conn/adopt.h"
+#include "ext/conn/lookup.h"
 #include "ext/member/begin.h"
 #include "ext/member/recover.h"
 #include "ext/sql/backup.h"
 #include "ext/sql/call.h"
-#include "ext/util/lib.h"
+#include "ext/sql/functions.h"
+#include "ext/sql/tables.h"
+#include "ext/util/pragma.h"
+#include "ext/util/sqlite_api.h"
+#include "ext/util/version.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/clock.h"
 
@@ -139,8 +145,8 @@ static int make_ready(struct args *a, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    lib_end_exclusive(a->c->lib, a->c->db, "main");
-    return lib_first_page(a->c->lib, a->c->db) == SQLITE_OK
+    pragma_normal_locking(a->c->lib, a->c->db, "main");
+    return pragma_create_first_page(a->c->lib, a->c->db) == SQLITE_OK
                ? DUST_OK
                : err_set(e, DUST_REFUSED, "the database cannot be used now: %s", a->api->errmsg(a->c->db));
 }
@@ -153,7 +159,7 @@ static const char *main_path(struct args *a, struct err *e)
         err_set(e, DUST_MISUSE, "this connection's main database has no file: open one first");
         return NULL;
     }
-    return lib_check_uri(a->c->lib, path, e) == DUST_OK ? path : NULL;
+    return options_check_uri(a->c->lib, path, e) == DUST_OK ? path : NULL;
 }
 
 static const char *arg_text(struct args *a, int i)
@@ -195,7 +201,7 @@ static void fn_start(struct args *a, struct hosted *h)
         return;
     }
     if (begin_check_own(&o, &e) != DUST_OK || unmarked(a, path, &e) != DUST_OK || make_ready(a, &e) != DUST_OK ||
-        registry_start(a->c->lib, path, &o, &h, &e) != DUST_OK || lib_adopt(a->c, h, &e) != DUST_OK) {
+        registry_start(a->c->lib, path, &o, &h, &e) != DUST_OK || adopt_connection(a->c, h, &e) != DUST_OK) {
         fail(a, &e);
         return;
     }
@@ -223,7 +229,7 @@ static void fn_join(struct args *a, struct hosted *h)
     if (!idle(a)) {
         return;
     }
-    if (registry_join(a->c->lib, path, &o, &h, &e) != DUST_OK || lib_adopt(a->c, h, &e) != DUST_OK) {
+    if (registry_join(a->c->lib, path, &o, &h, &e) != DUST_OK || adopt_connection(a->c, h, &e) != DUST_OK) {
         fail(a, &e);
         return;
     }
@@ -238,7 +244,7 @@ static void fn_backup(struct args *a, struct hosted *h)
     const char *path = main_path(a, &e);
 
     if (path == NULL || (h == NULL && unmarked(a, path, &e) != DUST_OK) ||
-        backup_run(a->c->lib, path, lib_main_file(a->c), arg_text(a, 0), &n, &size, &e) != DUST_OK) {
+        backup_run(a->c->lib, path, lookup_file(a->c), arg_text(a, 0), &n, &size, &e) != DUST_OK) {
         fail(a, &e);
         return;
     }
@@ -322,7 +328,7 @@ static int call_wait(struct args *a, const struct callable *what, struct hosted 
 
     for (;;) {
         cell_int(ms, (uint64_t)(left < WAIT_SLICE_MS || left > CALL_WAIT_MAX_MS ? left : WAIT_SLICE_MS));
-        rv = call_member(h, lib_main_file(a->c), CALL_FUNCTION, what, args, out, e);
+        rv = call_member(h, lookup_file(a->c), CALL_FUNCTION, what, args, out, e);
         left = (int64_t)(until - clock_ms());
         if (rv != DUST_OK || out->n == 0 || out->cells[0].i != 0 || left <= 0) {
             return rv;
@@ -359,7 +365,7 @@ static void call_callable(struct args *a, const struct callable *what, struct ho
     }
     rv = args.nomem             ? err_set(&e, DUST_NOMEM, "out of memory")
          : strcmp(what->name, "dust_wait") == 0 ? call_wait(a, what, h, &args, &out, &e)
-                                : call_member(h, lib_main_file(a->c), CALL_FUNCTION, what, &args, &out, &e);
+                                : call_member(h, lookup_file(a->c), CALL_FUNCTION, what, &args, &out, &e);
     if (rv != DUST_OK) {
         fail(a, &e);
     } else {
@@ -371,10 +377,10 @@ static void call_callable(struct args *a, const struct callable *what, struct ho
 
 static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v)
 {
-    struct sqlite_lib *lib = lib_at(number);
+    struct sqlite_lib *lib = sqlite_api_at(number);
     const struct registration *r = lib->api->user_data(ctx);
     struct args a = {.api = lib->api, .c = r->c, .ctx = ctx, .n = n, .v = v};
-    struct hosted *h = lib_member(r->c);
+    struct hosted *h = lookup_member(r->c);
     bool within = registry_in_function; /* the SQL that one of them runs may call another */
 
     registry_in_function = true;

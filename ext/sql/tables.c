@@ -11,8 +11,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "ext/conn/lookup.h"
 #include "ext/sql/call.h"
-#include "ext/util/lib.h"
+#include "ext/sql/tables.h"
+#include "ext/util/version.h"
 
 #define LOG_SLICE 512u /* entries at a time: the member has other things to do */
 
@@ -300,7 +302,7 @@ static int fetch(struct conn *c, struct hosted *h, const struct table *t, struct
     int rv;
 
     out->columns = t->fill.columns;
-    rv = h != NULL ? call_member(h, lib_main_file(c), CALL_TABLE, &t->fill, &no_args, out, e) : DUST_OK;
+    rv = h != NULL ? call_member(h, lookup_file(c), CALL_TABLE, &t->fill, &no_args, out, e) : DUST_OK;
     if (rv == DUST_OK && t->fill.run == fill_status) {
         add_connection(c, out);
     }
@@ -454,7 +456,7 @@ static int x_filter(sqlite3_vtab_cursor *cursor, int number, const char *name, i
 {
     struct cursor *c = (struct cursor *)cursor;
     struct vtab *v = (struct vtab *)cursor->pVtab;
-    struct hosted *h = lib_member(v->c);
+    struct hosted *h = lookup_member(v->c);
     struct err e;
     int rv;
 

@@ -1,0 +1,85 @@
+#include "ext/conn/adopt.h"
+
+#include <sqlite3ext.h>
+#include <strings.h>
+
+#include "ext/member/options.h"
+#include "ext/util/pragma.h"
+
+int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_file *file = NULL;
+    sqlite3_stmt *stmt = NULL;
+    bool memory = false;
+    int level, rv;
+
+    if (api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, &file) != SQLITE_OK || file == NULL ||
+        file->pMethods == NULL) {
+        return err_set(e, DUST_MISUSE, "the connection has no file for its main database");
+    }
+    if (file_of(file) != NULL) {
+        return DUST_OK;
+    }
+    if (api->get_autocommit(c->db) == 0) {
+        return err_set(e, DUST_MISUSE, "a transaction is open on this connection: end it first");
+    }
+    if (api->db_readonly(c->db, "main") != 0) {
+        return err_set(e, DUST_MISUSE,
+            "this connection has read the database as a read-only one already: load dust before using it, or open it "
+            "again");
+    }
+    rv = options_check_uri(c->lib, api->db_filename(c->db, "main"), e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = options_read_consistency(c->lib, api->db_filename(c->db, "main"), &level, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    /* Replace the file's methods first: the PRAGMA below reads the schema, and must not see the header marker. */
+    rv = file_adopt(c->lib, h->db, file, c->db, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    c->inside = true; /* otherwise the statement hook would take the write lock for these PRAGMAs */
+    pragma_normal_locking(c->lib, c->db, "main");
+    if (api->prepare_v2(c->db, "PRAGMA main.journal_mode=MEMORY", -1, &stmt, NULL) == SQLITE_OK &&
+        api->step(stmt) == SQLITE_ROW) {
+        const char *mode = (const char *)api->column_text(stmt, 0);
+
+        memory = mode != NULL && strcasecmp(mode, "memory") == 0;
+    }
+    api->finalize(stmt);
+    c->inside = false;
+    if (!memory) {
+        rv = err_set(e, DUST_MISUSE, "this connection is in use (%s): finish its statements, or open it again",
+            api->errmsg(c->db));
+        /* Drop the cached page 1. It lacks the header marker, so SQLite would write to the file directly. */
+        api->db_release_memory(c->db);
+    } else if (level >= 0) {
+        file_of(file)->consistency = level;
+    }
+    file_adopted(file, memory);
+    return rv;
+}
+
+int adopt_if_member(struct conn *c, struct err *e)
+{
+    const char *path = c->lib->api->db_filename(c->db, "main");
+    struct start_options o;
+    struct hosted *h;
+    int rv;
+
+    if (path == NULL || *path == '\0' || c->files != NULL || !registry_is_member_path(path)) {
+        return DUST_OK;
+    }
+    start_options_init(&o);
+    rv = options_read_uri(c->lib, path, &o, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    o.db.consistency = CONSISTENCY_LOCAL; /* the default for the other connections of this process */
+    rv = registry_resume(c->lib, path, &o, &h, e);
+    return rv == DUST_OK && h != NULL ? adopt_connection(c, h, e) : rv;
+}

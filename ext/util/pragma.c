@@ -1,0 +1,48 @@
+#include "ext/util/pragma.h"
+
+#include <sqlite3ext.h>
+#include <stddef.h>
+
+int pragma_int(struct sqlite_lib *lib, sqlite3 *db, const char *sql)
+{
+    const sqlite3_api_routines *api = lib->api;
+    sqlite3_stmt *stmt = NULL;
+    int n = 0;
+
+    if (api->prepare_v2(db, sql, -1, &stmt, NULL) == SQLITE_OK && api->step(stmt) == SQLITE_ROW) {
+        n = api->column_int(stmt, 0);
+    }
+    api->finalize(stmt);
+    return n;
+}
+
+int pragma_create_first_page(struct sqlite_lib *lib, sqlite3 *db)
+{
+    const sqlite3_api_routines *api = lib->api;
+    sqlite3_stmt *stmt = NULL;
+    int rc = api->prepare_v2(db, "PRAGMA main.page_count", -1, &stmt, NULL);
+    bool empty = rc == SQLITE_OK && api->step(stmt) == SQLITE_ROW && api->column_int(stmt, 0) == 0;
+
+    rc = api->finalize(stmt);
+    return rc == SQLITE_OK && empty ? api->exec(db, "PRAGMA main.user_version=0", NULL, NULL, NULL) : rc;
+}
+
+static void set_pragma(struct sqlite_lib *lib, sqlite3 *db, const char *name, const char *mode)
+{
+    char *sql = lib->api->mprintf("PRAGMA \"%w\".%s", name, mode);
+
+    if (sql != NULL) {
+        pragma_int(lib, db, sql);
+    }
+    lib->api->free(sql);
+}
+
+void pragma_normal_locking(struct sqlite_lib *lib, sqlite3 *db, const char *name)
+{
+    set_pragma(lib, db, name, "locking_mode=NORMAL");
+}
+
+void pragma_enable_journal(struct sqlite_lib *lib, sqlite3 *db, const char *name)
+{
+    set_pragma(lib, db, name, "journal_mode=DELETE");
+}

@@ -1,0 +1,59 @@
+#include "ext/util/sqlite_api.h"
+
+#include <pthread.h>
+#include <sqlite3ext.h>
+#include <stdlib.h>
+
+#include "vfs/file/file.h"
+
+static struct {
+    pthread_mutex_t mutex;
+    struct sqlite_lib *at[LIBS_MAX];
+    unsigned n;
+} libs = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+
+static struct sqlite_lib *find_lib(const sqlite3_api_routines *api)
+{
+    for (unsigned i = 0; i < libs.n; i++) {
+        if (libs.at[i]->api == api) {
+            return libs.at[i];
+        }
+    }
+    return NULL;
+}
+
+struct sqlite_lib *sqlite_api_find_or_add(const sqlite3_api_routines *api, void (*init)(struct sqlite_lib *lib))
+{
+    struct sqlite_lib *lib;
+
+    pthread_mutex_lock(&libs.mutex);
+    lib = find_lib(api);
+    if (lib == NULL && libs.n < LIBS_MAX && api->vfs_find("dust") == NULL) {
+        lib = calloc(1, sizeof *lib);
+        if (lib != NULL) {
+            lib->api = api;
+            lib->number = libs.n;
+            init(lib);
+            libs.at[libs.n++] = lib;
+        }
+    }
+    pthread_mutex_unlock(&libs.mutex);
+    return lib;
+}
+
+struct sqlite_lib *sqlite_api_at(unsigned number)
+{
+    return number < LIBS_MAX ? libs.at[number] : NULL;
+}
+
+void sqlite_api_forked(void)
+{
+    pthread_mutex_init(&libs.mutex, NULL);
+}
+
+void sqlite_api_log(void *ctx, int code, const char *text)
+{
+    const struct sqlite_lib *lib = ctx;
+
+    lib->api->log(code == DUST_OK ? SQLITE_NOTICE : sqlite_code(code), "dust: %s", text);
+}
