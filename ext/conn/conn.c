@@ -5,7 +5,7 @@
  * queue instead of colliding. When the statement ends and has written nothing, the turn goes back. Between, the
  * statement's text is kept for the log.
  *
- * A row must not be handed out from a version that is not agreed (DESIGN.md, section 2, sentence 7). A statement that
+ * A row must not be handed out from a version that is not agreed (docs/architecture.md, "Versions"). A statement that
  * returns rows, within a transaction or as an INSERT … RETURNING, waits here until the version it will read is.
  *
  * All of this only makes things better: a host program may take the trace hook for itself, and then the file methods

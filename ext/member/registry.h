@@ -13,7 +13,7 @@
 struct hosted {
     struct hosted *next;
     struct database *db;
-    struct node *_Atomic node; /* NULL: another process hosts it (docs/PROCESSES.md) */
+    struct node *_Atomic node; /* NULL: another process hosts it (docs/architecture.md, "Several processes") */
     struct service *service;   /* for those attached; set before `node` */
     struct sqlite_lib *lib;    /* by whose means it is hosted */
     uint32_t election_ms;

@@ -1,5 +1,6 @@
-/* attachment - this process's part in a member that another process hosts (docs/PROCESSES.md): the connection that says
- * that both live, the page store that reads are made from, and what happens when the host ends.
+/* attachment - this process's part in a member that another process hosts (docs/architecture.md, "Several processes"):
+ * the connection that says that both live, the page store that reads are made from, and what happens when the host
+ * ends.
  *
  *   ATTACHED ──connection ends──▶ LOST ──another one listens──▶ ATTACHED (a new generation)
  *                                  ├──we get the lock──▶ TAKING ──started──▶ HOST, for good

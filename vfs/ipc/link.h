@@ -1,4 +1,5 @@
-/* link - the messages between an attached process and the host of its member, over a UNIX socket (docs/PROCESSES.md).
+/* link - the messages between an attached process and the host of its member, over a UNIX socket (docs/architecture.md,
+ * "Several processes").
  *
  * Every connection begins with LINK_HELLO, answered by LINK_WELCOME. The first of a process, which it keeps, says owner 0
  * and is given a number; those of its SQLite connections say that number. Attached to a new

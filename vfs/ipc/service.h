@@ -1,5 +1,5 @@
-/* service - the host's side of processes that are attached to its member (docs/PROCESSES.md): a thread that listens on
- * app.db-dust/socket, hands out the write turn, takes transactions in, and answers.
+/* service - the host's side of processes that are attached to its member (docs/architecture.md, "Several processes"): a
+ * thread that listens on app.db-dust/socket, hands out the write turn, takes transactions in, and answers.
  *
  *   guest: a connection, from HELLO to its end
  *

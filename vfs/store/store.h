@@ -15,7 +15,8 @@
  * Changes are made under the store's mutex.
  *
  * All of this lives in one mapped file and refers to itself by numbers, never by address, so that other processes can
- * map it (docs/PROCESSES.md). It is made anew at each start and nothing in it is ever trusted after a crash. */
+ * map it (docs/architecture.md, "Several processes"). It is made anew at each start and nothing in it is ever trusted
+ * after a crash. */
 #ifndef DUST_VFS_STORE_H
 #define DUST_VFS_STORE_H
 
