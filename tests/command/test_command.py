@@ -69,6 +69,29 @@ def test_usage(box):
     assert "loopback" in run("start", box.path("y.db"), "--bind", "8.8.8.8:1", code=1)
 
 
+def test_errors_lack_the_prefix_of_sqlite(box):
+    """SQLite puts "automatic extension loading failed: " before the reason for a failed open. The command shows the reason."""
+    a, copy, short = box.path("a.db"), box.path("copy.db"), box.path("short.db")
+    run("start", a, "--bind", "127.0.0.1:0")
+    run("backup", copy, a)
+    run("start", short, "--bind", "127.0.0.1:0")
+    os.truncate(short, 100)
+    os.mkdir(box.path("out.db.partial-dust"))  # dust_backup then fails to open out.db.partial, and quotes SQLite's message
+    new = box.path("new.db")
+    for args, reason in ((["start", new, "--bind", "nonsense"], "'nonsense'"),
+                         (["join", new, "--bind", "nonsense", "--join", "127.0.0.1:1"], "'nonsense'"),
+                         (["serve", new, "--bind", "nonsense"], "'nonsense'"),
+                         (["restore", copy, box.path("restored.db"), "--bind", "nonsense"], "'nonsense'"),
+                         (["restore", short, box.path("restored.db"), "--bind", "127.0.0.1:0"], "truncated"),
+                         (["backup", box.path("out.db"), a], "out.db.partial-dust"),
+                         (["backup", box.path("other.db"), short], "truncated"),
+                         (["sql", "SELECT 1", short], "truncated"), (["remove", "2", short], "truncated"),
+                         *(([name, short], "truncated") for name in ("serve", "status", "members", "log", "leave", "bench"))):
+        said = run(*args, code=1)
+        assert reason in said and "automatic extension" not in said, (args, said)
+        assert said.splitlines()[-1].startswith("dust: ") and ": : " not in said, (args, said)
+
+
 def test_life_of_a_cluster(box, served):
     a, b, c = served.paths
     members = as_json("members", a)

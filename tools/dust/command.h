@@ -63,6 +63,10 @@ int open_new(const struct request *r, const char *path, sqlite3 **db);
 /* Either, to keep it up whatever its state: it may have much to fetch, or know no leader yet. */
 int open_to_serve(const struct request *r, const char *path, sqlite3 **db);
 
+/* Removes SQLite's "automatic extension loading failed: " from a message, wherever it occurs. SQLite puts it before the
+ * reason why dust could not open a database, and it misleads: the extension did load. `text` may be NULL. Any thread. */
+void strip_extension_prefix(char *text);
+
 /* Complain about what this connection was last told. */
 int complain_sql(sqlite3 *db, const char *what);
 

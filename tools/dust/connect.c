@@ -55,6 +55,17 @@ static char *reason(sqlite3 *db)
     return why;
 }
 
+void strip_extension_prefix(char *text)
+{
+    static const char prefix[] = "automatic extension loading failed: ";
+
+    while (text != NULL && (text = strstr(text, prefix)) != NULL) {
+        const char *rest = text + strlen(prefix);
+
+        memmove(text, rest, strlen(rest) + 1);
+    }
+}
+
 int complain_sql(sqlite3 *db, const char *what)
 {
     int rc = sqlite3_extended_errcode(db);
@@ -63,6 +74,8 @@ int complain_sql(sqlite3 *db, const char *what)
     if ((rc & 0xff) == SQLITE_BUSY || (rc & 0xff) == SQLITE_READONLY || rc == SQLITE_IOERR_COMMIT_ATOMIC) {
         why = reason(db);
     }
+    strip_extension_prefix(said);
+    strip_extension_prefix(why);
     complain(EXIT_OK, "%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "", said != NULL ? said : "out of memory",
         why != NULL ? ": " : "", why != NULL ? why : "");
     if (rc == SQLITE_IOERR_COMMIT_ATOMIC) {

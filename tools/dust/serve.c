@@ -43,6 +43,7 @@ static void say(const char *fmt, ...)
     va_start(ap, fmt);
     vsnprintf(line + n, sizeof line - 1 - n, fmt, ap);
     va_end(ap);
+    strip_extension_prefix(line);
     for (char *p = line; *p != '\0'; p++) {
         *p = *p == '\n' ? ' ' : *p;
     }
