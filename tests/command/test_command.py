@@ -57,12 +57,15 @@ def test_usage(box):
                        (["members", "a.db", "--timeout"], "missing"), (["join", "x.db", "--role", "king"], "voter or standby"),
                        (["start", box.path("x.db")], "--bind"), (["join", box.path("x.db"), "--bind", "127.0.0.1:0"], "--join"),
                        (["remove", "seven", "a.db"], "number"), (["help", "me"], "no subcommand"),
-                       (["serve", box.path("x.db")], "--bind"), (["run"], "usage")):
+                       (["serve", box.path("x.db")], "--bind"), (["run"], "usage"), (["status"], "too few arguments"),
+                       (["status", "a", "b"], "unexpected argument 'b'"), (["status", "a", "--json=1"], "not take a value")):
         assert word in run(*args, code=2), args
     for name in ("status", "members", "log", "leave"):
-        assert "no member of a cluster" in run(name, box.path("x.db"), code=5)
+        assert "not a member of a cluster" in run(name, box.path("x.db"), code=5)
     plain(box.path("plain.db"), "CREATE TABLE t(x)")
     assert "dust start" in run("sql", "SELECT 1", box.path("plain.db"), code=5)
+    assert "no data directory" in run("status", box.path("plain.db"), code=5)
+    assert "the database is the last argument" in run("sql", box.path("x.db"), "SELECT 1", code=5)
     assert not os.path.exists(box.path("x.db"))
     assert re.fullmatch(r"dust-key-1:[0-9a-f]{64}\n", run("key")) and run("key") != run("key")
     assert "keyfile" in run("serve", "--keyfile", box.path("none"), "--bind", address(), box.path("x.db"), code=1)
@@ -179,7 +182,7 @@ def test_serve_ends_in_good_order(box, served):
     print("ended in %.2f s" % took)
     assert errors == []
     assert took < 8 * SLOW  # the unit gives it 10 s
-    assert served.serves[leader].said("leadership handed over to member")
+    assert served.serves[leader].said("transferred leadership to member")
     assert sql(other, "SELECT count(*) FROM t") == [[sum(done)]]
     assert plain(served.paths[leader], "PRAGMA integrity_check") == [("ok",)]  # complete, and nobody has it open
     served.serves[leader] = Serve(served.paths[leader]).ready()
@@ -198,7 +201,7 @@ def test_serve_hands_over_to_the_furthest(box, served):
         served.serves[leader].end()
     finally:
         served.serves[slow].p.send_signal(signal.SIGCONT)
-    assert served.serves[leader].said("leadership handed over to member %d" % ids[other]), served.serves[leader].lines
+    assert served.serves[leader].said("transferred leadership to member %d" % ids[other]), served.serves[leader].lines
 
 
 def test_serve_takes_over(box):
@@ -206,7 +209,7 @@ def test_serve_takes_over(box):
     path = box.path("a.db")
     first = Serve(path, "--bind", address()).ready()
     second = Serve(path).ready()
-    assert second.said("attached to process %d" % first.p.pid)
+    assert second.said("process %d hosts the member; this process takes over" % first.p.pid)
     first.end(signal.SIGKILL)
     wait_until("it takes over", lambda: second.said("this process hosts the member"), 20)
     assert status(path)["host_pid"] == second.p.pid

@@ -205,7 +205,7 @@ static int run_stage(const struct request *r, struct stage *stage, const char *p
         while (started < n && pthread_create(&clients[started].thread, NULL, run_client, &clients[started]) == 0) {
             started++;
         }
-        rv = started == n ? EXIT_OK : complain(EXIT_FAILED, "cannot start %d threads", n);
+        rv = started == n ? EXIT_OK : complain(EXIT_FAILED, "cannot start %d threads. Use fewer --clients", n);
         atomic_store(&stage->over, rv != EXIT_OK);
         begun = now_us();
         pthread_mutex_unlock(&stage->gate);
@@ -221,7 +221,7 @@ static int run_stage(const struct request *r, struct stage *stage, const char *p
         in_time += clients[i].in_time;
         *errors += clients[i].errors;
         if (clients[i].errors != 0 && *errors == clients[i].errors) { /* of the first */
-            complain(EXIT_OK, "%s: %s", stage->work->name, clients[i].error);
+            complain(EXIT_OK, "a statement failed while measuring '%s': %s", stage->work->name, clients[i].error);
         }
     }
     *per_second = ended > begun ? (double)in_time * 1e6 / (double)(ended - begun) : 0;
@@ -275,8 +275,8 @@ static int parse_clients(const char *text, int *list, int *n)
             return EXIT_OK;
         }
     }
-    return complain(EXIT_USAGE, "--clients: up to %d numbers from 1 to %d, with commas between, are needed", STAGES_MAX,
-        CLIENTS_MAX);
+    return complain(EXIT_USAGE, "invalid --clients: expected up to %d numbers from 1 to %d, separated by commas",
+        STAGES_MAX, CLIENTS_MAX);
 }
 
 static void remove_plain(const char *plain)
@@ -352,7 +352,8 @@ static int make_plain(const char *plain)
     int rv = EXIT_OK;
 
     if (access(plain, F_OK) == 0) {
-        return complain(EXIT_FAILED, "%s exists: of an earlier run that was cut short? Remove it and try again", plain);
+        return complain(EXIT_FAILED,
+            "%s already exists. If an interrupted `dust bench` left it behind, delete it and try again", plain);
     }
     if (sqlite3_open_v2(plain, &db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, "unix") != SQLITE_OK ||
         sqlite3_exec(db, TABLE, NULL, NULL, NULL) != SQLITE_OK) {
@@ -378,8 +379,8 @@ int run_bench(struct request *r)
     }
     if (one_int(db, "SELECT count(*) FROM sqlite_master WHERE name = 'dust_bench'", 0) != 0) {
         rv = complain(EXIT_FAILED,
-            "there is a table dust_bench: of an earlier run that was cut short? `dust sql \"DROP TABLE dust_bench\" %s`, and "
-            "try again",
+            "the table dust_bench already exists: another `dust bench` is running, or one was interrupted. If none is "
+            "running, run `dust sql \"DROP TABLE dust_bench\" %s` and try again",
             r->args[0]);
         sqlite3_close(db);
         return rv;
@@ -412,7 +413,7 @@ int run_bench(struct request *r)
     sqlite3_finalize(stmt);
     sqlite3_close(results);
     if (sqlite3_exec(db, "DROP TABLE dust_bench", NULL, NULL, NULL) != SQLITE_OK) {
-        rv = complain_sql(db, "the table dust_bench could not be dropped");
+        rv = complain_sql(db, "cannot drop the table dust_bench");
     }
     remove_plain(plain);
     sqlite3_close(db);

@@ -10,7 +10,9 @@
 
 static int refuse_member(const char *path)
 {
-    return is_member(path) ? complain(EXIT_FAILED, "%s is a member of a cluster already: there is %s-dust", path, path)
+    return is_member(path) ? complain(EXIT_FAILED,
+                                 "%s is already a member of a cluster (%s-dust exists). To run it, use `dust serve %s`",
+                                 path, path, path)
                            : EXIT_OK;
 }
 
@@ -31,7 +33,7 @@ int run_start(struct request *r)
     int rv = refuse_member(r->args[0]);
 
     if (rv == EXIT_OK && r->bind == NULL) {
-        rv = complain(EXIT_USAGE, "start needs --bind H:P, the own address");
+        rv = complain(EXIT_USAGE, "`dust start` needs the address to listen on, for example --bind 127.0.0.1:4001");
     }
     if (rv == EXIT_OK) {
         rv = open_new(r, r->args[0], &db);
@@ -50,7 +52,8 @@ int run_join(struct request *r)
     int rv = refuse_member(r->args[0]);
 
     if (rv == EXIT_OK && (r->bind == NULL || r->join == NULL)) {
-        rv = complain(EXIT_USAGE, "join needs --bind H:P, the own address, and --join H:P, that of a member");
+        rv = complain(EXIT_USAGE, "`dust join` needs --bind IP:PORT (the address to listen on) and --join IP:PORT "
+                                  "(the address of an existing member)");
     }
     if (rv != EXIT_OK) {
         return rv;
@@ -64,7 +67,7 @@ int run_join(struct request *r)
     if (rv == EXIT_OK) {
         rv = made(db, r->args[0]);
         if (rv == EXIT_OK && strcmp(r->role, "later") == 0) {
-            printf("It becomes a voter then.\n");
+            printf("It becomes a voter when it is next opened.\n");
         }
         sqlite3_close(db);
     }
@@ -83,7 +86,7 @@ static int change(const struct request *r, const char *function, const char *don
     int rv;
 
     if (strtoull(id, &end, 10) == 0 || *end != '\0' || id[0] == '-') {
-        return complain(EXIT_USAGE, "%s: the id of a member is a number (`dust members` lists them)", id);
+        return complain(EXIT_USAGE, "invalid member id '%s': expected a positive number. `dust members` lists the ids", id);
     }
     rv = open_member(r, r->args[at], &db);
     if (rv == EXIT_OK) {
@@ -96,22 +99,22 @@ static int change(const struct request *r, const char *function, const char *don
 
 int run_remove(struct request *r)
 {
-    return change(r, "dust_remove", "is out of the cluster");
+    return change(r, "dust_remove", "was removed from the cluster");
 }
 
 int run_promote(struct request *r)
 {
-    return change(r, "dust_promote", "is a voter");
+    return change(r, "dust_promote", "is now a voter");
 }
 
 int run_demote(struct request *r)
 {
-    return change(r, "dust_demote", "is a standby");
+    return change(r, "dust_demote", "is now a standby");
 }
 
 int run_transfer(struct request *r)
 {
-    return change(r, "dust_transfer", "is to be the leader");
+    return change(r, "dust_transfer", "is taking over as the leader");
 }
 
 int run_leave(struct request *r)
@@ -148,8 +151,8 @@ int run_key(struct request *r)
     if (file == NULL) {
         fputs(line, stdout);
     } else {
-        printf("%s holds the key %s. Copy it to the other hosts by a safe way; each member takes it with --keyfile %s, or "
-               "keyfile=%s in its URI.\n",
+        printf("Wrote a new key to %s (fingerprint %s).\nCopy the file to the other machines over a secure channel. Give it "
+               "to each member with --keyfile %s, or with keyfile=%s in its URI.\n",
             file, key_hint(&keys, 0, hint), file, file);
     }
     return EXIT_OK;

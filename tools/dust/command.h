@@ -35,6 +35,7 @@ struct command {
     const char *name;
     const char *synopsis; /* behind the name */
     const char *summary;
+    const char *details; /* for --help; lines of at most 80 columns */
     unsigned options;
     int min, max; /* arguments that are no options; max -1: any number, and options end at the first of them or at `--` */
     int (*run)(struct request *r);
@@ -44,6 +45,8 @@ struct command {
 int complain(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* ---- connect.c ---- */
+
+#define CANNOT_REGISTER "cannot load dust into SQLite. Check that libdust.so and libsqlite3 are installed correctly"
 
 /* Which argument is the database: that beside which a member's folder is; if none is, or both are, the last one. */
 int database_argument(const struct request *r);

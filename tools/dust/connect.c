@@ -1,7 +1,9 @@
 /* Connections, and what their errors mean to whoever called the program. */
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "command.h"
 #include "dust.h"
@@ -79,7 +81,8 @@ int complain_sql(sqlite3 *db, const char *what)
     complain(EXIT_OK, "%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "", said != NULL ? said : "out of memory",
         why != NULL ? ": " : "", why != NULL ? why : "");
     if (rc == SQLITE_IOERR_COMMIT_ATOMIC) {
-        complain(EXIT_OK, "what became of the transaction is not known; `SELECT dust_outcome(id)` tells, with the id above");
+        complain(EXIT_OK, "the transaction may or may not have committed. Before you retry it, run "
+                          "`SELECT dust_outcome('ID')` with the id shown above");
     }
     sqlite3_free(said);
     sqlite3_free(why);
@@ -187,7 +190,7 @@ static int open_by_uri(const struct request *r, const char *path, const char *ro
 
     *db = NULL;
     if (dust_register() != SQLITE_OK) {
-        return complain(EXIT_FAILED, "cannot register dust with SQLite");
+        return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
     sqlite3_str_appendall(s, "file:");
     append_escaped(s, path);
@@ -207,14 +210,26 @@ static int open_by_uri(const struct request *r, const char *path, const char *ro
     return rv;
 }
 
+static int complain_no_member(const struct request *r, const char *path)
+{
+    if (access(path, F_OK) != 0) {
+        return complain(EXIT_NO_MEMBER,
+            "'%s' is not a member of a cluster: %s. Check the path%s, or create a member with `dust start` or `dust join`",
+            path, strerror(errno), r->n > 1 ? " (the database is the last argument)" : "");
+    }
+    return complain(EXIT_NO_MEMBER,
+        "'%s' is not a member of a cluster: it has no data directory %s-dust. Run `dust start` to make it the first member "
+        "of a new cluster",
+        path, path);
+}
+
 /* One that is a member's. Its role is "later": this process ends soon, and others are not to wait for the vote of a member that is
  * gone then. */
 static int open_at(const struct request *r, const char *path, const char *level, sqlite3 **db)
 {
     *db = NULL;
     if (!is_member(path)) {
-        return complain(EXIT_NO_MEMBER, "%s is no member of a cluster: there is no %s-dust (`dust start` makes it one)", path,
-            path);
+        return complain_no_member(r, path);
     }
     return open_by_uri(r, path, "later", level, db);
 }
@@ -246,7 +261,9 @@ int open_to_look(const struct request *r, const char *path, sqlite3 **db)
         char *why = one_text(*db, "SELECT value FROM dust_status WHERE name = 'failure'", NULL);
 
         complain(EXIT_OK, "%s: %s", path,
-            why != NULL ? why : "this member knows no leader: is a majority of the cluster up and reachable?");
+            why != NULL ? why
+                        : "this member knows no leader, so its information may be out of date. Check that a majority of "
+                          "the voters is running and reachable");
         sqlite3_free(why);
     }
     return rv;

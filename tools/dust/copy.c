@@ -1,4 +1,5 @@
 /* backup, restore, recover. */
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -35,7 +36,7 @@ int run_backup(struct request *r)
     int rv = open_member(r, r->args[at], &db);
 
     if (rv == EXIT_OK) {
-        rv = copy_to(db, "backup", dest, true);
+        rv = copy_to(db, "backing up", dest, true);
         sqlite3_close(db);
     }
     return rv;
@@ -66,7 +67,7 @@ static int copied(const struct request *r, const char *from, const char *to)
         rv = complain_sql(db, from);
     } else {
         sqlite3_busy_timeout(db, r->timeout_ms);
-        rv = copy_to(db, "restore", to, false);
+        rv = copy_to(db, "restoring", to, false);
     }
     sqlite3_close(db);
     return rv;
@@ -104,16 +105,18 @@ int run_restore(struct request *r)
     int rv;
 
     if (r->bind == NULL) {
-        return complain(EXIT_USAGE, "restore needs --bind H:P, the own address of the new cluster's first member");
+        return complain(EXIT_USAGE, "`dust restore` needs the address for the new member to listen on, for example "
+                                    "--bind 127.0.0.1:4001");
     }
     if (stat(from, &st) != 0) {
-        return complain(EXIT_NO_MEMBER, "there is no file %s", from);
+        return complain(EXIT_NO_MEMBER, "cannot restore from %s: %s", from, strerror(errno));
     }
     if (access(path, F_OK) == 0 || is_member(path)) {
-        return complain(EXIT_FAILED, "%s exists: nothing is overwritten; give another name", path);
+        return complain(EXIT_FAILED, "%s%s already exists and will not be overwritten. Restore to another name", path,
+            access(path, F_OK) == 0 ? "" : "-dust");
     }
     if (dust_register() != SQLITE_OK) {
-        return complain(EXIT_FAILED, "cannot register dust with SQLite");
+        return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
     rv = has_marks(from) && !is_member(from) ? recovered(from, path, false) : copied(r, from, path);
     if (rv != EXIT_OK) {
@@ -126,7 +129,7 @@ int run_restore(struct request *r)
         }
         return rv;
     }
-    printf("%s is the first member of a new cluster, with what %s holds.\n", path, from);
+    printf("%s is the first member of a new cluster, with the contents of %s.\n", path, from);
     print_stays(path);
     sqlite3_close(db);
     return EXIT_OK;
@@ -135,7 +138,7 @@ int run_restore(struct request *r)
 int run_recover(struct request *r)
 {
     if (dust_register() != SQLITE_OK) {
-        return complain(EXIT_FAILED, "cannot register dust with SQLite");
+        return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
     return recovered(r->args[0], r->args[1], r->force);
 }

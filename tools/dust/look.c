@@ -139,7 +139,7 @@ int run_sql(struct request *r)
         sqlite3_finalize(stmt);
     }
     if (rv == EXIT_OK && sqlite3_get_autocommit(db) == 0) {
-        rv = complain(EXIT_FAILED, "the transaction was not committed, and is rolled back");
+        rv = complain(EXIT_FAILED, "the transaction was not committed and has been rolled back. End the SQL with COMMIT");
     }
     sqlite3_close(db);
     return rv;

@@ -1,5 +1,6 @@
 /* dust - the command line of a cluster. Each subcommand opens the database as any other client does: if another process
  * hosts the member it is attached to that, else it is the host for as long as it runs. See dust(1). */
+#include <ctype.h>
 #include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -9,32 +10,72 @@
 #include "command.h"
 #include "dust.h"
 
+#define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
+
 static const struct command commands[] = {
-    {"serve", "app.db [--bind H:P [--join H:P,...]]", "host a member, until told to stop",
+    {"serve", "app.db [--bind IP:PORT [--join IP:PORT,...]]", "run a member in the foreground until it is stopped",
+        "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"
+        "--join joins an existing one. After that the path is enough. Events are logged\n"
+        "to stderr. Stop it with Ctrl-C or SIGTERM.",
         OPT_BIND | OPT_JOIN | OPT_ADVERTISE | OPT_ROLE | OPT_KEYFILE | OPT_TIMEOUT, 1, 1, run_serve},
-    {"start", "app.db --bind H:P", "make a database, as it stands, the first member of a new cluster",
+    {"start", "app.db --bind IP:PORT", "start a new cluster with this database as its first member",
+        "The database keeps its contents, and is created if it does not exist. The\n"
+        "command then exits: use `dust serve` or your program to keep the member running.",
         OPT_BIND | OPT_ADVERTISE | OPT_KEYFILE | OPT_TIMEOUT, 1, 1, run_start},
-    {"join", "app.db --bind H:P --join H:P,...", "make a new database a member of a cluster that there is",
+    {"join", "app.db --bind IP:PORT --join IP:PORT,...", "join an existing cluster with a new, empty database",
+        "The command exits when the new member has received the data. Use `dust serve` or\n"
+        "your program to keep it running; it becomes a voter only then.",
         OPT_BIND | OPT_JOIN | OPT_ADVERTISE | OPT_ROLE | OPT_KEYFILE | OPT_TIMEOUT, 1, 1, run_join},
-    {"status", "app.db", "what this member is, has and does", OPT_JSON | OPT_TIMEOUT, 1, 1, run_status},
-    {"members", "app.db", "the members of the cluster", OPT_JSON | OPT_TIMEOUT, 1, 1, run_members},
-    {"remove", "ID app.db", "take a member out of the cluster", OPT_TIMEOUT, 2, 2, run_remove},
-    {"promote", "ID app.db", "make a member a voter", OPT_TIMEOUT, 2, 2, run_promote},
-    {"demote", "ID app.db", "make a voter a standby, which only follows", OPT_TIMEOUT, 2, 2, run_demote},
-    {"transfer", "ID app.db", "make a voter the leader", OPT_TIMEOUT, 2, 2, run_transfer},
-    {"leave", "app.db", "leave the cluster: an ordinary database again", OPT_TIMEOUT, 1, 1, run_leave},
-    {"backup", "DEST app.db", "copy the database as of one moment to a plain file, while writes go on",
+    {"status", "app.db", "show the state of this member",
+        "Prints the table dust_status. It works even when the cluster has no leader.",
+        OPT_JSON | OPT_TIMEOUT, 1, 1, run_status},
+    {"members", "app.db", "list the members of the cluster",
+        "Prints the table dust_members. It works even when the cluster has no leader.",
+        OPT_JSON | OPT_TIMEOUT, 1, 1, run_members},
+    {"remove", "ID app.db", "remove a member from the cluster",
+        "ID is the member to remove, as `dust members` lists it. app.db is the database\n"
+        "of a member on this machine.",
+        OPT_TIMEOUT, 2, 2, run_remove},
+    {"promote", "ID app.db", "make a standby a voter",
+        "ID is the standby, as `dust members` lists it. Voters count towards a majority.",
+        OPT_TIMEOUT, 2, 2, run_promote},
+    {"demote", "ID app.db", "make a voter a standby",
+        "ID is the voter, as `dust members` lists it. A standby receives all data but\n"
+        "does not count towards a majority.",
+        OPT_TIMEOUT, 2, 2, run_demote},
+    {"transfer", "ID app.db", "transfer leadership to another voter",
+        "ID is the voter that should become the leader, as `dust members` lists it.",
+        OPT_TIMEOUT, 2, 2, run_transfer},
+    {"leave", "app.db", "leave the cluster and make the database a plain one again",
+        "app.db keeps its data. The data directory app.db-dust is deleted.",
+        OPT_TIMEOUT, 1, 1, run_leave},
+    {"backup", "DEST app.db", "copy a consistent snapshot to a plain SQLite file",
+        "DEST must not exist. Reads and writes continue during the backup.",
         OPT_TIMEOUT, 2, 2, run_backup},
-    {"restore", "SRC app.db --bind H:P", "make a new cluster of a backup, or of any SQLite database",
+    {"restore", "SRC app.db --bind IP:PORT", "start a new cluster from a backup or any SQLite database",
+        "Copies SRC to app.db, which must not exist, and makes app.db the first member.",
         OPT_BIND | OPT_ADVERTISE | OPT_KEYFILE | OPT_TIMEOUT, 2, 2, run_restore},
-    {"recover", "SRC DEST", "make a plain database of what is left of a member whose majority is lost",
+    {"recover", "SRC DEST", "salvage a member's data after the majority is lost for good",
+        "Writes the data of the stopped member SRC, including its log, to the new plain\n"
+        "database DEST. SRC is not changed. Then run `dust start` on DEST.",
         OPT_FORCE, 2, 2, run_recover},
-    {"log", "app.db", "the entries of the log", OPT_FOLLOW | OPT_JSON | OPT_TIMEOUT, 1, 1, run_log},
-    {"key", "[FILE]", "make a key for a cluster, in a new file, or print it", 0, 0, 1, run_key},
-    {"sql", "\"SQL\" app.db", "run statements", OPT_JSON | OPT_TIMEOUT, 2, 2, run_sql},
-    {"run", "-- PROGRAM [ARGUMENT ...]", "run a program that knows nothing of dust, with its databases going through it",
+    {"log", "app.db", "list the entries of the Raft log",
+        "Prints the table dust_log. It works even when the cluster has no leader.",
+        OPT_FOLLOW | OPT_JSON | OPT_TIMEOUT, 1, 1, run_log},
+    {"key", "[FILE]", "generate a cluster key",
+        "Writes the key to FILE, which must not exist, or prints it. Members need a key\n"
+        "to use addresses other than loopback. Give each the same key with --keyfile.",
+        0, 0, 1, run_key},
+    {"sql", "\"SQL\" app.db", "run SQL statements and print their rows",
+        "Separate statements with semicolons. The command stops at the first error.",
+        OPT_JSON | OPT_TIMEOUT, 2, 2, run_sql},
+    {"run", "-- PROGRAM [ARGUMENT ...]", "run an unmodified program with dust loaded",
+        "The program must use the system's shared SQLite library. Databases that are\n"
+        "already members need no options. Options go before the program's name.",
         OPT_DB | OPT_BIND | OPT_JOIN | OPT_KEYFILE, 1, -1, run_run},
-    {"bench", "app.db", "how fast this cluster is from here, beside plain SQLite on the same disk",
+    {"bench", "app.db", "measure this cluster against plain SQLite on the same disk",
+        "Inserts and reads rows in a table dust_bench, which it creates and then drops.\n"
+        "This puts the cluster under full load.",
         OPT_CLIENTS | OPT_SECONDS | OPT_JSON | OPT_TIMEOUT, 1, 1, run_bench},
 };
 #define N_COMMANDS (sizeof commands / sizeof commands[0])
@@ -43,18 +84,18 @@ static const struct option {
     unsigned bit;
     const char *name, *argument, *text;
 } options[] = {
-    {OPT_BIND, "--bind", "H:P", "own address; port 0: any that is free, and kept"},
-    {OPT_JOIN, "--join", "H:P,...", "addresses of members of the cluster to join"},
-    {OPT_ADVERTISE, "--advertise", "H:P", "address by which others reach it, if it is not that of --bind"},
-    {OPT_ROLE, "--role", "voter|standby", "what to join as"},
-    {OPT_KEYFILE, "--keyfile", "FILE", "the cluster's key, which `dust key` makes; needed for other than loopback addresses"},
-    {OPT_DB, "--db", "PATTERN", "the databases that are meant, as glob patterns with : between"},
-    {OPT_CLIENTS, "--clients", "N,...", "numbers of clients to try; 1,8,64 unless given"},
-    {OPT_SECONDS, "--seconds", "S", "how long each is tried; 3 unless given"},
+    {OPT_BIND, "--bind", "IP:PORT", "address to listen on (port 0 picks a free port and keeps it)"},
+    {OPT_JOIN, "--join", "IP:PORT,...", "addresses of one or more members of the cluster to join"},
+    {OPT_ADVERTISE, "--advertise", "IP:PORT", "address that other members connect to (default: --bind)"},
+    {OPT_ROLE, "--role", "voter|standby", "role to join with (default voter)"},
+    {OPT_KEYFILE, "--keyfile", "FILE", "cluster key from `dust key`; required except on loopback"},
+    {OPT_DB, "--db", "PATTERN", "databases to make members: glob patterns separated by ':'"},
+    {OPT_CLIENTS, "--clients", "N,...", "numbers of concurrent clients to measure (default 1,8,64)"},
+    {OPT_SECONDS, "--seconds", "S", "duration of each measurement, in seconds (default 3)"},
     {OPT_JSON, "--json", NULL, "print JSON"},
-    {OPT_FOLLOW, "--follow", NULL, "go on printing what is added, until interrupted"},
-    {OPT_FORCE, "--force", NULL, "even if the cluster may be alive, or pages are damaged"},
-    {OPT_TIMEOUT, "--timeout", "MS", "wait so long for what others hold; 30000 unless given"},
+    {OPT_FOLLOW, "--follow", NULL, "keep printing new entries until interrupted"},
+    {OPT_FORCE, "--force", NULL, "recover even if the cluster may be running or data is corrupt"},
+    {OPT_TIMEOUT, "--timeout", "MS", "how long to wait for a lock or a leader, in ms (default 30000)"},
 };
 #define N_OPTIONS (sizeof options / sizeof options[0])
 
@@ -75,16 +116,18 @@ int complain(int code, const char *fmt, ...)
 
 static void help_all(FILE *out)
 {
-    fputs("usage: dust SUBCOMMAND ... app.db [OPTION ...]\n\n", out);
+    fputs("usage: dust SUBCOMMAND [ARGUMENT ...] [OPTION ...]\n\n"
+          "Runs and manages the members of a replicated SQLite database.\n\n", out);
     for (size_t i = 0; i < N_COMMANDS; i++) {
         fprintf(out, "  %-9s %s\n", commands[i].name, commands[i].summary);
     }
-    fputs("\n`dust SUBCOMMAND --help` says more, dust(1) all.\n", out);
+    fputs("\nRun `dust SUBCOMMAND --help` for details, or `man dust` for the manual.\n", out);
 }
 
 static void help_one(const struct command *c, FILE *out)
 {
-    fprintf(out, "usage: dust %s %s\n\n%s\n", c->name, c->synopsis, c->summary);
+    fprintf(out, "usage: dust %s %s\n\n%c%s.\n\n%s\n", c->name, c->synopsis, toupper((unsigned char)c->summary[0]),
+        c->summary + 1, c->details);
     if (c->options != 0) {
         fputs("\n", out);
     }
@@ -137,7 +180,7 @@ static int set_option(struct request *r, const struct option *o, const char *val
         break;
     case OPT_ROLE:
         if (strcmp(value, "voter") != 0 && strcmp(value, "standby") != 0) {
-            return complain(EXIT_USAGE, "--role %s: it is voter or standby", value);
+            return complain(EXIT_USAGE, "invalid --role '%s': expected voter or standby", value);
         }
         r->role = value;
         break;
@@ -162,14 +205,14 @@ static int set_option(struct request *r, const struct option *o, const char *val
     case OPT_SECONDS:
         ms = strtol(value, &end, 10);
         if (*value < '0' || *value > '9' || *end != '\0' || ms < 1 || ms > 86400) {
-            return complain(EXIT_USAGE, "--seconds %s: a number from 1 to 86400 is needed", value);
+            return complain(EXIT_USAGE, "invalid --seconds '%s': expected a number from 1 to 86400", value);
         }
         r->seconds = (int)ms;
         break;
     case OPT_TIMEOUT:
         ms = strtol(value, &end, 10);
         if (*value < '0' || *value > '9' || *end != '\0' || ms > INT_MAX) {
-            return complain(EXIT_USAGE, "--timeout %s: a number of milliseconds is needed", value);
+            return complain(EXIT_USAGE, "invalid --timeout '%s': expected a number of milliseconds", value);
         }
         r->timeout_ms = (int)ms;
         break;
@@ -186,14 +229,14 @@ static int take_option(struct request *r, int argc, char **argv, int *i)
     const struct option *o = option_of(r->command, name, value != NULL ? (size_t)(value - name) : strlen(name));
 
     if (o == NULL) {
-        return complain(EXIT_USAGE, "%s: no option of `dust %s` (`dust %s --help` lists them)", name, r->command->name,
-            r->command->name);
+        return complain(EXIT_USAGE, "`dust %s` has no option %s. Run `dust %s --help` to list its options",
+            r->command->name, name, r->command->name);
     }
     if ((o->argument == NULL) != (value == NULL) && o->argument == NULL) {
-        return complain(EXIT_USAGE, "%s has no value", o->name);
+        return complain(EXIT_USAGE, "%s does not take a value", o->name);
     }
     if (o->argument != NULL && value == NULL && *i + 1 >= argc) {
-        return complain(EXIT_USAGE, "%s: its value is missing (%s)", o->name, o->argument);
+        return complain(EXIT_USAGE, "the value of %s is missing: use %s %s", o->name, o->name, o->argument);
     }
     return set_option(r, o, o->argument == NULL ? NULL : value != NULL ? value + 1 : argv[++*i]);
 }
@@ -221,6 +264,11 @@ static int read_line(struct request *r, int argc, char **argv)
         }
     }
     if (r->n < r->command->min || (r->command->max >= 0 && r->n > r->command->max)) {
+        if (r->n < r->command->min) {
+            complain(EXIT_USAGE, "too few arguments for `dust %s`", r->command->name);
+        } else {
+            complain(EXIT_USAGE, "unexpected argument '%s' for `dust %s`", r->args[r->command->max], r->command->name);
+        }
         help_one(r->command, stderr);
         return EXIT_USAGE;
     }
@@ -239,7 +287,7 @@ int main(int argc, char **argv)
     if (strcmp(argv[1], "help") == 0 || strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
         r.command = argc > 2 ? command_of(argv[2]) : NULL;
         if (argc > 2 && r.command == NULL) {
-            return complain(EXIT_USAGE, "there is no subcommand %s", argv[2]);
+            return complain(EXIT_USAGE, NO_SUBCOMMAND, argv[2]);
         }
         if (r.command != NULL) {
             help_one(r.command, stdout);
@@ -250,7 +298,7 @@ int main(int argc, char **argv)
     }
     r.command = command_of(argv[1]);
     if (r.command == NULL) {
-        return complain(EXIT_USAGE, "there is no subcommand %s (`dust help` lists them)", argv[1]);
+        return complain(EXIT_USAGE, NO_SUBCOMMAND, argv[1]);
     }
     r.args = calloc((size_t)argc + 1, sizeof *r.args);
     if (r.args == NULL) {
@@ -262,7 +310,7 @@ int main(int argc, char **argv)
     }
     rv = r.command->run(&r);
     if (fflush(stdout) != 0 || ferror(stdout)) {
-        return complain(EXIT_FAILED, "cannot write the output");
+        return complain(EXIT_FAILED, "cannot write to standard output; the output is incomplete");
     }
     return rv;
 }

@@ -48,7 +48,7 @@ static int find_program(const char *name, char out[PATH_MAX])
 
     if (strchr(name, '/') != NULL) {
         snprintf(out, PATH_MAX, "%s", name);
-        return access(out, F_OK) != 0   ? complain(EXIT_NOT_FOUND, "there is no program %s", name)
+        return access(out, F_OK) != 0   ? complain(EXIT_NOT_FOUND, "there is no program %s. Check the path", name)
                : access(out, X_OK) != 0 ? complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed: %s", name, strerror(errno))
                                         : EXIT_OK;
     }
@@ -63,8 +63,8 @@ static int find_program(const char *name, char out[PATH_MAX])
         }
         there = there || access(out, F_OK) == 0;
     }
-    return there ? complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed", name)
-                 : complain(EXIT_NOT_FOUND, "there is no program %s", name);
+    return there ? complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed: the file in PATH lacks execute permission", name)
+                 : complain(EXIT_NOT_FOUND, "there is no program %s in PATH", name);
 }
 
 /* A 64-bit program without PT_INTERP has no dynamic linker. What is no such file (a script) is not judged. */
@@ -93,9 +93,13 @@ static int check_program(const char *path)
     if (stat(path, &st) == 0 && (((st.st_mode & S_ISUID) != 0 && st.st_uid != geteuid()) ||
                                     ((st.st_mode & S_ISGID) != 0 && st.st_gid != getegid()) ||
                                     (geteuid() != 0 && getxattr(path, "security.capability", NULL, 0) > 0))) {
-        rv = complain(EXIT_FAILED, "%s runs with other rights than yours: nothing can be put before its libraries", path);
+        rv = complain(EXIT_FAILED,
+            "cannot load dust into %s: it is set-user-ID, set-group-ID or has file capabilities, so LD_PRELOAD is ignored. "
+            "Make the program load the extension itself",
+            path);
     } else if (fd >= 0 && is_static(fd)) {
-        rv = complain(EXIT_FAILED, "%s is linked statically: nothing can be put before its libraries", path);
+        rv = complain(EXIT_FAILED,
+            "cannot load dust into %s: it is statically linked. Use a build that links libsqlite3 dynamically", path);
     }
     if (fd >= 0) {
         close(fd);
@@ -110,10 +114,11 @@ int run_run(struct request *r)
     int rv;
 
     if (r->join != NULL && r->bind == NULL && getenv("DUST_BIND") == NULL) {
-        return complain(EXIT_USAGE, "--join needs --bind H:P, the own address");
+        return complain(EXIT_USAGE, "--join also needs --bind IP:PORT, the address for the new member to listen on");
     }
     if (!find_library(library)) {
-        return complain(EXIT_FAILED, LIBRARY " is neither beside this program nor in " DUST_LIBDIR);
+        return complain(EXIT_FAILED,
+            "cannot find " LIBRARY " next to this program or in " DUST_LIBDIR ". Build or install dust again");
     }
     rv = find_program(r->args[0], program);
     if (rv == EXIT_OK) {
@@ -130,5 +135,5 @@ int run_run(struct request *r)
         return complain(EXIT_FAILED, "out of memory");
     }
     execv(program, r->args);
-    return complain(errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "%s: %s", program, strerror(errno));
+    return complain(errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", program, strerror(errno));
 }

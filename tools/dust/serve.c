@@ -113,7 +113,7 @@ static void tell(const struct seen *was, const struct seen *now)
         if (now->host_pid == getpid()) {
             say("this process hosts the member");
         } else {
-            say("attached to process %lld, which hosts the member", (long long)now->host_pid);
+            say("process %lld hosts the member; this process takes over if that one exits", (long long)now->host_pid);
         }
     }
     if (strcmp(now->role, was->role) != 0) {
@@ -144,9 +144,9 @@ static void hand_over(sqlite3 *db, const struct seen *now)
         said = one_text(db, "SELECT dust_transfer(?)", to);
     }
     if (said != NULL) {
-        say("leadership handed over to member %s", to);
+        say("transferred leadership to member %s", to);
     } else if (sqlite3_errcode(db) != SQLITE_OK && sqlite3_errcode(db) != SQLITE_DONE && sqlite3_errcode(db) != SQLITE_ROW) {
-        say("leadership could not be handed over: %s", sqlite3_errmsg(db));
+        say("could not transfer leadership before stopping: %s", sqlite3_errmsg(db));
     }
     sqlite3_free(said);
     sqlite3_free(to);
@@ -189,7 +189,9 @@ int run_serve(struct request *r)
         r->keyfile = r->keyfile != NULL && r->keyfile[0] != '\0' ? r->keyfile : NULL;
     }
     if (!is_member(r->args[0]) && r->bind == NULL) {
-        return complain(EXIT_USAGE, "%s is no member of a cluster: serve needs --bind H:P to start one, and --join H:P to join",
+        return complain(EXIT_USAGE,
+            "%s is not a member of a cluster yet. Add --bind IP:PORT to start a new cluster, or --bind IP:PORT and "
+            "--join IP:PORT to join an existing one",
             r->args[0]);
     }
     snprintf(dir, sizeof dir, "%s-dust", r->args[0]);
@@ -213,7 +215,7 @@ int run_serve(struct request *r)
         was = now;
         number = sigtimedwait(&signals, NULL, &second);
     } while (number < 0 && (errno == EAGAIN || errno == EINTR));
-    say("%s: ending", number == SIGINT ? "interrupted" : "told to end");
+    say("received %s, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
     notify("STOPPING=1\n");
     look(db, &now);
     hand_over(db, &now);
