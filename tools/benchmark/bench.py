@@ -1,12 +1,27 @@
-"""Measures dust beside plain SQLite, etcd and dqlite, on one disk, in one run; run by tools/bench.
+"""Compares the speed of dust with plain SQLite, etcd and dqlite, on the same disk and in the same run.
 
-    tools/bench [--seconds S] [--reps N] [--dir FOLDER] [--json FILE] [--figures FOLDER] [--systems A,B] [--flush-us N] [GROUP ...]
+Each workload is measured with every system in turn, and the whole group is then repeated, so that a temporary load on
+the machine affects all systems alike. The tables show the median of the repetitions, and the lowest and highest rate.
+All members, servers and clients share this machine, unlike in production, so the results compare what each one costs.
 
-GROUP is one of those below, or `all`; without any, writers, placed and reads. Every cell of a group is measured with each
-system in turn, and the whole group again and again, so that a machine that is busy for a while is so for all of them; what counts is the
-median, and beside it the least and the most. How much the groups load and memory load, and how long the group long takes, is
-said by BENCH_LOAD_MB, BENCH_MEMORY_MB and BENCH_LONG_S. Members, servers and clients share the machine, as they do in none that is
-used: what is compared is what they cost.
+groups (default: writers, placed, reads):
+  writers   one-row inserts by 1 to 256 writers
+  placed    writers on the leader, on a follower, or on all members
+  sizes     transactions of 10 and of 1,000 rows
+  updates   updates by key, alone and mixed with reads
+  reads     point reads and scans, inside and outside the connection's page cache
+  beside    reads while other connections write
+  linear    linearizable reads
+  load      a bulk load of BENCH_LOAD_MB megabytes (default 1000), and then a join
+  restart   the time to reopen a member that was killed
+  death     the pause in commits when the leader is killed
+  absent    pauses and the leader's memory while a follower is down
+  long      64 writers for BENCH_LONG_S seconds (default 600)
+  memory    memory and disk use with a database of BENCH_MEMORY_MB megabytes (default 10000)
+  path      where the time of a single commit goes (needs perf and root)
+  all       all of the above
+
+The names in capitals are environment variables. docs/performance.md has the published results.
 """
 import argparse
 import itertools
@@ -184,7 +199,7 @@ def cells(group, names, opt, say, made):
     """A group's cells, with the systems that it has."""
     result = []
     say("%-36s %-17s %8s %17s %6s %9s %9s %9s %9s %8s %7s %6s %6s %6s" % (
-        group, "", "a second", "least-most", "ratio", "us: 50%", "99%", "99.9%", "max", "CPU us", "disk kB", "flush", "net kB",
+        group, "", "per sec", "min-max", "ratio", "us: 50%", "99%", "99.9%", "max", "CPU us", "disk kB", "flush", "net kB",
         "RSS MB"))
     measured = [(cell, {s: [] for s in cell.systems if s in names}) for cell in CELLS[group]()]
     for _ in range(opt.reps):
@@ -204,25 +219,28 @@ def cells(group, names, opt, say, made):
 
 
 def main():
-    arg = argparse.ArgumentParser(prog="tools/bench")
-    arg.add_argument("groups", nargs="*", metavar="GROUP", help="%s; %s; all" % (", ".join(CELLS), ", ".join(SINGLE)))
-    arg.add_argument("--seconds", type=float, default=2, help="for one measurement")
-    arg.add_argument("--reps", type=int, default=3, help="repetitions of each")
-    arg.add_argument("--systems", default=",".join(WITH_FLOOR), help="those to measure, parted by commas: " + ", ".join(WITH_FLOOR))
+    arg = argparse.ArgumentParser(prog="tools/bench", description=__doc__,
+                                  formatter_class=argparse.RawDescriptionHelpFormatter)
+    arg.add_argument("groups", nargs="*", metavar="GROUP", help="the groups to run (see above)")
+    arg.add_argument("--seconds", type=float, default=2, help="duration of one measurement (default 2)")
+    arg.add_argument("--reps", type=int, default=3, help="repetitions of each measurement (default 3)")
+    arg.add_argument("--systems", default=",".join(WITH_FLOOR),
+                     help="systems to measure, separated by commas (default: all): " + ", ".join(WITH_FLOOR))
     arg.add_argument("--flush-us", type=int, default=0,
-                     help="feign a disk whose flushes take so much longer; without etcd and dqlite, whose flushes cannot be reached")
-    arg.add_argument("--dir", help="folder (and so the disk) to work in")
-    arg.add_argument("--json", help="file for all figures")
-    arg.add_argument("--figures", help="folder for the drawings (SVG)")
+                     help="simulate a slower disk by adding this many microseconds to each flush; "
+                          "skips etcd and dqlite, whose flushes cannot be intercepted")
+    arg.add_argument("--dir", help="directory to work in, which selects the disk (default: the temporary directory)")
+    arg.add_argument("--json", help="write all results to this JSON file")
+    arg.add_argument("--figures", help="write SVG charts to this directory")
     opt = arg.parse_args()
     groups = list(CELLS) + list(SINGLE) if opt.groups == ["all"] else opt.groups or list(USUAL)
     names = [s for s in opt.systems.split(",") if s]
     for what, known in ((groups, list(CELLS) + list(SINGLE)), (names, WITH_FLOOR)):
         for x in what:
             if x not in known:
-                arg.error("%s is none of %s" % (x, ", ".join(known)))
+                arg.error("unknown name '%s': expected one of %s" % (x, ", ".join(known)))
     if opt.flush_us < 0:
-        arg.error("--flush-us cannot make a disk quicker")
+        arg.error("--flush-us must not be negative")
     if opt.flush_us:
         os.environ.update(LD_PRELOAD=os.path.join(BUILD, "tools", "libslower.so"), BENCH_FLUSH_US=str(opt.flush_us))
     missing = [s for s in names if not there(s) or (opt.flush_us and s in ("etcd 3", "dqlite 3"))]
@@ -241,9 +259,9 @@ def main():
     begun = time.monotonic()
     try:
         say("in %s, %d CPUs; %d repetitions of %g s%s" % (
-            box, os.cpu_count(), opt.reps, opt.seconds, "".join("; without " + s for s in missing)))
+            box, os.cpu_count(), opt.reps, opt.seconds, "".join("; skipping " + s for s in missing)))
         if opt.flush_us:
-            say("not this machine's disk: each flush is made %d us longer" % opt.flush_us)
+            say("simulating a slower disk: each flush takes %d us longer" % opt.flush_us)
         for group in groups:
             if group in CELLS:
                 result += cells(group, names, opt, say, made)
@@ -253,9 +271,9 @@ def main():
         for name, system in systems.items():
             rows = system.count()
             if rows and (len(set(rows)) != 1 or not system.rows <= rows[0] <= system.rows + system.errors * ROWS_MAX):
-                say("%s: %d rows acknowledged, there are %s" % (name, system.rows, rows))
+                say("%s: %d rows were acknowledged, but the members have %s" % (name, system.rows, rows))
                 good = False
-        say("every row acknowledged is there, on every member; %.0f s" % (time.monotonic() - begun) if good else "ROWS DIFFER")
+        say("every acknowledged row is on every member; the run took %.0f s" % (time.monotonic() - begun) if good else "ROWS DIFFER")
         if opt.json:
             with open(opt.json, "w") as f:
                 json.dump(result, f, indent=1)

@@ -67,8 +67,8 @@ class Plot:
 def draw(result, folder):
     os.makedirs(folder, exist_ok=True)
     for group, prefix, title, file in (
-            ("writers", "insert, ", "One-row transactions a second, by number of writers", "writers.svg"),
-            ("updates", "update by key, ", "Updates by key a second, by number of writers", "updates.svg")):
+            ("writers", "insert, ", "One-row transactions per second, by number of writers", "writers.svg"),
+            ("updates", "update by key, ", "Updates by key per second, by number of writers", "updates.svg")):
         mine = [c for c in result if c["group"] == group and c["name"].startswith(prefix)]
         numbers = [int(c["name"][len(prefix):].split()[0]) for c in mine]
         if len(mine) < 2 or not mine[-1]["systems"]:

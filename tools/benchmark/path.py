@@ -43,7 +43,7 @@ def record(file, work):
     events = [Event(int(m[1]), int(m[2]), float(m[3]) * 1e6, m[4], m[5])
               for m in map(LINE.match, script.stdout.splitlines()) if m]
     if not events:
-        raise Failed("perf has recorded nothing: %s" % (said + script.stderr).strip()[:300])
+        raise Failed("perf recorded no events: %s" % (said + script.stderr).strip()[:300])
     return result, events
 
 
@@ -120,7 +120,7 @@ def ways(system, events):
     woken = collections.Counter(t for t, name in threads.items() if name == "leader's writer" for s in found[t]
                                 if threads.get(s.by) == "leader's loop")
     if not woken:
-        raise Failed("no commit is in the trace")
+        raise Failed("the trace contains no commit")
     writer, by_way = woken.most_common(1)[0][0], collections.defaultdict(list)
     for sleep in found[writer]:
         steps = way_back(sleep, writer, threads, found) if threads.get(sleep.by) == "leader's loop" else None
@@ -138,7 +138,7 @@ def ways(system, events):
 def path(names, opt, say, make):
     """One writer of three members, and one of plain SQLite."""
     if shutil.which("perf") is None or os.geteuid() != 0:
-        say("path: needs perf (Debian: linux-perf), and root")
+        say("skipping the group path: it needs root and perf (Debian package linux-perf)")
         return []
     result = []
     for name in [s for s in ("plain WAL FULL", "dust 3") if s in names]:
@@ -151,14 +151,14 @@ def path(names, opt, say, make):
             say("%s, one writer: a commit takes %.0f us (median)" % (name, r["p50"]))
             if name == "dust 3":
                 for share, steps, us in list(ways(system, events))[:2]:
-                    say("    %-30s %7s %7s %7s  us" % ("%.0f %% of them, %.0f us:" % (100 * share, us), "woken", "runs", "disk"))
+                    say("    %-30s %7s %7s %7s  us" % ("%.0f %% of commits, %.0f us:" % (100 * share, us), "wake-up", "running", "disk"))
                     for thread, step in steps:
                         say("        %-26s %7.0f %7.0f %7.0f" % (thread, step["woken"], step["runs"], step["disk"]))
                     result.append(dict(group="path", system=name, share=share, steps=steps))
             else:
                 found, ours = sleeps(events), {e.thread for e in events if e.process in system.pids()}
                 waits = [s.end - s.begun for thread in ours for s in found[thread] if s.disk]
-                say("    of which %.0f us for the disk" % (sum(waits) / max(r["count"], 1)))
+                say("    of which %.0f us are spent waiting for the disk" % (sum(waits) / max(r["count"], 1)))
         finally:
             system.end()
             shutil.rmtree(folder)

@@ -46,12 +46,12 @@ def load(names, opt, say, make):
             r = fill(system.order()[0], LOAD_MB)
             r.update(cost.each(r["count"]))
             entry = dict(group="load", name="bulk load", system=name, megabytes=LOAD_MB, **r)
-            say("bulk load of %d MB, %-16s %7.1f s, %6.1f MB/s, transaction 50 %% %.1f ms, 99 %% %.1f ms, at most %.1f ms; "
-                "%.2f bytes to disk for each" % (LOAD_MB, name + ":", r["seconds"], LOAD_MB / r["seconds"], r["p50"] / 1e3,
+            say("bulk load of %d MB, %-16s %7.1f s, %6.1f MB/s, transaction median %.1f ms, 99 %% %.1f ms, max %.1f ms; "
+                "%.2f disk bytes per byte loaded" % (LOAD_MB, name + ":", r["seconds"], LOAD_MB / r["seconds"], r["p50"] / 1e3,
                                                 r["p99"] / 1e3, r["max"] / 1e3, r["disk_bytes"] / 1e6))
             if name.startswith("dust"):
                 entry["join_s"] = join(system)
-                say("%s of %d MB, one more joins:    %7.1f s" % (" " * len("bulk load"), LOAD_MB, entry["join_s"]))
+                say("%s of %d MB, a new member joins:%7.1f s" % (" " * len("bulk load"), LOAD_MB, entry["join_s"]))
             found.append(entry)
         finally:
             system.end()
@@ -86,7 +86,7 @@ def restart(names, opt, say, make):
             opened = time.monotonic() - begun
             w.sql("INSERT INTO foo(name) VALUES('again')")
             took = time.monotonic() - begun
-            say("killed after %6d transactions: open again after %.3f s, written to after %.3f s" % (n, opened, took))
+            say("killed after %6d transactions: reopened after %.3f s, first write after %.3f s" % (n, opened, took))
             found.append(dict(group="restart", transactions=n, opened_s=opened, written_s=took))
         finally:
             system.end()
@@ -114,7 +114,7 @@ def death(names, opt, say, make):
                 again = system.member(place)
                 until("the killed member is back", lambda: again.one("SELECT dust_role()") == "follower")
                 system.settle()
-            say("death of the leader, %s: no commit for %.2f s (median of %d; at most %.2f s)" % (
+            say("leader killed, %s: no commit for %.2f s (median of %d; max %.2f s)" % (
                 name, median(gaps), DEATHS, max(gaps)))
             found.append(dict(group="death", system=name, gaps_s=gaps))
         finally:
@@ -140,8 +140,8 @@ def absent(names, opt, say, make):
         system.workers.remove(follower)
         r = json.loads(leader.do("end")[0])
         after = memory(leader.p.pid)["VmHWM"]
-        say("a follower is away for %d s: %.0f a second, longest time without a commit %.0f ms, longest flush %.0f ms; the leader "
-            "has at most %.0f MB resident (before: %.0f)" % (
+        say("one follower down for %d s: %.0f commits/s, longest time without a commit %.0f ms, longest flush %.0f ms; the leader's "
+            "peak resident memory is %.0f MB (%.0f MB before)" % (
                 ABSENT_S, r["rate"], r["gap"] / 1e3, longest_flush_us(system) / 1e3, after / 1e6, before / 1e6))
         if r["errors"]:
             say("    %d errors: %s" % (r["errors"], r["why"]))
@@ -163,11 +163,11 @@ def long(names, opt, say, make):
         flush_us = longest_flush_us(system)
         sizes = [folder_bytes(os.path.join(system.dir, "%d.db-dust" % i)) for i in range(3)]
         rss = [memory(w.p.pid) for w in system.workers]
-        say("64 writers for %g s: %.0f a second; 50 %% %.1f ms, 99.9 %% %.1f ms, longest commit %.1f ms, longest time without a "
-            "commit %.1f ms; least and most of a writer %d and %d; longest flush of a log %.1f ms" % (
+        say("64 writers for %g s: %.0f commits/s; median %.1f ms, 99.9 %% %.1f ms, longest commit %.1f ms, longest time without a "
+            "commit %.1f ms; %d to %d commits per writer; longest log flush %.1f ms" % (
                 LONG_S, r["rate"], r["p50"] / 1e3, r["p999"] / 1e3, r["max"] / 1e3, r["gap"] / 1e3, r["least"],
                 r["most"], flush_us / 1e3))
-        say("    memory of its own of a member: %s MB; its folder: %s MB" % (
+        say("    private memory per member: %s MB; data directories: %s MB" % (
             ", ".join("%.0f" % (m["RssAnon"] / 1e6) for m in rss), ", ".join("%.0f" % (s / 1e6) for s in sizes)))
         return [dict(group="long", before=before, after=after, flush_us=flush_us, rss=rss, folders=sizes, **r)]
     finally:
@@ -208,10 +208,10 @@ def memory_under_load(names, opt, say, make):
         finally:
             stop.set()
             watcher.join()
-        say("%d MB in %.0f s (%.1f MB/s), then 30 s of inserts (%.0f a second), updates (%.0f) and reads (%.0f) all over it, "
-            "and 30 s of updates by 64 writers (%.0f; longest time without a commit %.0f ms)" % (
+        say("%d MB in %.0f s (%.1f MB/s), then 30 s of inserts (%.0f/s), updates (%.0f/s) and reads (%.0f/s) at random keys, "
+            "and 30 s of updates by 64 writers (%.0f/s; longest time without a commit %.0f ms)" % (
                 MEMORY_MB, r["seconds"], MEMORY_MB / r["seconds"], *(x["rate"] for x in u), u[-1]["gap"] / 1e3))
-        say("    at most: memory of its own of a member %s MB, resident %s MB; its folder %s MB" % (
+        say("    peak per member: private memory %s MB, resident memory %s MB, data directory %s MB" % (
             ", ".join("%.0f" % (m["RssAnon"] / 1e6) for m in top), ", ".join("%.0f" % (m["VmHWM"] / 1e6) for m in top),
             ", ".join("%.0f" % (s / 1e6) for s in folders)))
         return [dict(group="memory", megabytes=MEMORY_MB, load=r, work=u, memory=top, folders=folders)]

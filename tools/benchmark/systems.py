@@ -47,7 +47,7 @@ def until(what, test):
         if v:
             return v
         time.sleep(0.05)
-    raise Failed("%s: not within %d s" % (what, PATIENCE_S))
+    raise Failed("timed out waiting for '%s' after %d s" % (what, PATIENCE_S))
 
 
 class Worker:
@@ -62,7 +62,7 @@ class Worker:
         try:
             self.p.stdin.write(line + "\n")
         except BrokenPipeError:
-            raise Failed("%s: its worker has ended (%s)" % (self.target, self.p.wait(10))) from None
+            raise Failed("%s: the worker process exited with status %s" % (self.target, self.p.wait(10))) from None
 
     def answer(self, line):
         rows = []
@@ -73,7 +73,7 @@ class Worker:
             if text.startswith("error "):
                 raise Failed("%s: %s: %s" % (self.target, line[:60], text[6:]))
             rows.append(text)
-        raise Failed("%s: its worker has ended (%s)" % (self.target, self.p.wait(10)))
+        raise Failed("%s: the worker process exited with status %s" % (self.target, self.p.wait(10)))
 
     def do(self, line):
         self.tell(line)
@@ -184,7 +184,7 @@ class Dust(System):
         for w in self.workers:
             w.sql("SELECT dust_wait(%s, 60000)" % index)
         if len({w.one("SELECT dust_head()") for w in self.workers}) != 1:
-            raise Failed("%s: members with different heads" % self.name)
+            raise Failed("%s: the members are at different versions" % self.name)
 
     def count(self):
         self.settle()
@@ -257,7 +257,7 @@ class Dqlite(System):
                                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
             self.servers.append(p)
             if p.stdout.readline().strip() != "ready":
-                raise Failed("dqlite-node does not start")
+                raise Failed("dqlite-node did not start")
         w = Worker("bench-dqlite", nodes[0])
         self.workers.append(w)
         until("dqlite", lambda: w.one("leader"))
