@@ -46,23 +46,43 @@ dust_install() {
     }
 }
 
-# dust_build DIR [meson options]: configure once, then build what has changed. Output goes to DIR/build.log.
-dust_build() {
+# dust_configure DIR [meson options]: set the folder up, or apply the options to a folder that is set up already. Starts
+# DIR/build.log.
+dust_configure() {
     local dir=$1 log
     shift
     log=$dir/build.log
     mkdir -p "$dir"
-    : >"$log"
-    if [ ! -f "$dir/build.ninja" ]; then
-        # meson refuses a folder that has a broken build in it, not one with a log.
-        rm -rf "$dir/meson-private" "$dir/meson-info"
-        meson setup "$@" "$dir" "$dust_root" </dev/null >>"$log" 2>&1 || {
-            tail -40 "$log" >&2
-            return 1
-        }
-    fi
-    ninja -C "$dir" </dev/null >>"$log" 2>&1 || {
-        grep -E -A 12 'error|FAILED|undefined reference' "$log" | head -80 >&2
+    {
+        if [ ! -f "$dir/build.ninja" ]; then
+            # meson refuses a folder that has a broken build in it, not one with a log.
+            rm -rf "$dir/meson-private" "$dir/meson-info"
+            meson setup "$@" "$dir" "$dust_root"
+        elif [ $# -gt 0 ]; then
+            # The second command brings meson's list of tests up to date.
+            meson configure "$@" "$dir" && ninja -C "$dir" build.ninja
+        fi
+    } </dev/null >"$log" 2>&1 || {
+        tail -40 "$log" >&2
         return 1
     }
+}
+
+# dust_compile DIR [targets]: build what has changed; everything, if no target is named. Appends to DIR/build.log.
+dust_compile() {
+    local dir=$1 log
+    shift
+    log=$dir/build.log
+    ninja -C "$dir" "$@" </dev/null >>"$log" 2>&1 || {
+        grep -E -A 12 'error|FAILED|undefined reference' "$log" | head -80 >&2
+        if grep -q 'warnings being treated as errors' "$log"; then
+            dust_say "tools/check makes warnings errors in $dir. To build despite them: meson configure -Dwerror=false $dir" >&2
+        fi
+        return 1
+    }
+}
+
+# dust_build DIR [meson options]: configure, then build everything that has changed. Output goes to DIR/build.log.
+dust_build() {
+    dust_configure "$@" && dust_compile "$1"
 }

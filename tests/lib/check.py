@@ -1,10 +1,8 @@
 """Runs the tests of all suites, on up to three builds; called by tools/check, which installs what they need.
 
-    check.py [quick] [normal|asan|tsan ...] [unit|fuzz|sim|sql|cluster|attach|command|crash|nth|faults ...]
-
-With names of builds or suites, only those. Each unit program and each Python file is one run, with a time limit and a
-log of its own in BUILD/check/. What fails is printed, and named again at the end. The last line is the sum: N passed,
-N failed, N skipped.
+The arguments and the two tiers are in check_plan.py. Each unit program and each Python file is one run, with a time
+limit and a log of its own in BUILD/check/. What fails is printed, and named again at the end. The last line is the sum:
+N passed, N failed, N skipped.
 """
 import glob
 import os
@@ -18,17 +16,21 @@ import threading
 import time
 import xml.etree.ElementTree
 
+import check_lint
+import check_plan
+import check_programs
+
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 PYTHON = "/usr/bin/python3"
 CORES = os.cpu_count() or 1
-SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "crash", "nth", "faults"]
+SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "docs", "crash", "nth", "faults", "tools"]
 
 SANITIZED = {"cluster": "sanitize", "attach": "sanitize", "faults": "sanitize"}
 
 # san: what meson is told. suites: those that run. select: which Python tests (pytest -m). slow, scale: DUST_SLOW,
 # DUST_SCALE.
 BUILDS = {
-    "normal": {"dir": "build", "options": [], "suites": SUITES, "slow": 1, "scale": 1},
+    "normal": {"dir": "build", "options": ["-Dwerror=true", "-Dtests=true"], "suites": SUITES, "slow": 1, "scale": 1},
     "asan": {
         "dir": "build-asan",
         "options": ["-Db_sanitize=address,undefined", "-Db_lundef=false", "-Db_ndebug=false", "-Dbench=false"],
@@ -44,6 +46,7 @@ BUILDS = {
 }
 LIMIT = {  # seconds, one run
     "unit": 600, "fuzz": 300, "sim": 1800, "sql": 300, "cluster": 400, "attach": 400, "command": 300, "crash": 400, "nth": 600, "faults": 600,
+    "docs": 300, "tools": 300,
 }
 ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults")}
 LONG = {("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits")}  # begun first, so that all cores have work to the end
@@ -141,6 +144,8 @@ class Run:
             if status not in (0, 77) and passed + failed + skipped < planned:
                 failed = planned - passed - skipped
             return passed, failed, skipped
+        if self.suite == "sim" and "--seeds" in self.argv:  # all its seeds count as one test
+            return (1, 0, 0) if status == 0 and re.search(r"^[1-9]\d* seeds\b", text, re.M) else (0, 1, 0)
         if self.suite == "sim":
             m = re.findall(r"^(\d+) passed, (\d+) failed, (\d+) skipped", text, re.M)
             return tuple(int(x) for x in m[-1]) if m else (0, 1, 0)
@@ -174,36 +179,43 @@ def sanitizer_env(build, base):
     }
 
 
-def runs_of(build, suites):
+def runs_of(build, suites, plan):
     path = build["path"]
     sanitized = "preload" in build
     for suite in suites:
         if suite in ("unit", "fuzz"):
-            prefix = {"unit": "test_", "fuzz": "fuzz_"}[suite]
-            for exe in sorted(glob.glob(os.path.join(path, "tests", prefix + "*"))):
-                if os.access(exe, os.X_OK) and os.path.isfile(exe):
-                    name = os.path.basename(exe)[len(prefix):]
-                    base = os.path.join(path, "check", suite + "-" + name)
-                    env = {"CMOCKA_MESSAGE_OUTPUT": "TAP"}
-                    if sanitized:
-                        # A unit test is a whole program: its reports go to its log, and leaks count.
-                        env.update(sanitizer_env(build, base))
-                        env["ASAN_OPTIONS"] = "exitcode=66"
-                        env["UBSAN_OPTIONS"] = "print_stacktrace=1:halt_on_error=1:exitcode=66"
-                    argv = [exe]
-                    if suite == "fuzz":
-                        argv += [os.path.join(ROOT, "tests", "fuzz", "corpus", name), "--mutations", str(MUTATIONS),
-                                 "--keep", base + ".input"]
-                    yield Run(build, suite, name, argv, env)
+            prefix = check_programs.PREFIXES[suite]
+            for exe in check_programs.of_suite(path, suite):
+                name = os.path.basename(exe)[len(prefix):]
+                base = os.path.join(path, "check", suite + "-" + name)
+                env = {"CMOCKA_MESSAGE_OUTPUT": "TAP"}
+                if sanitized:
+                    # A unit test is a whole program: its reports go to its log, and leaks count.
+                    env.update(sanitizer_env(build, base))
+                    env["ASAN_OPTIONS"] = "exitcode=66"
+                    env["UBSAN_OPTIONS"] = "print_stacktrace=1:halt_on_error=1:exitcode=66"
+                argv = [exe]
+                if suite == "fuzz":
+                    argv += [os.path.join(ROOT, "tests", "fuzz", "corpus", name), "--mutations", str(MUTATIONS),
+                             "--keep", base + ".input"]
+                yield Run(build, suite, name, argv, env)
+        elif suite == "sim" and plan.short:
+            for name, command in check_plan.SHORT_SIMULATIONS.items():
+                program, *args = command.split()
+                yield Run(build, suite, name, [os.path.join(path, "tests", program), *args, "--jobs", str(min(CORES, 8))], {})
         elif suite == "sim":
             for name in ("guard", "node"):
                 yield Run(build, suite, name, [os.path.join(path, "tests", name + "_sim"), "--ci"], {})
         else:
-            for f in sorted(glob.glob(os.path.join(ROOT, "tests", suite, "test_*.py"))):
+            if plan.runs_whole(build["name"], suite):
+                files = {f: [f] for f in sorted(glob.glob(os.path.join(ROOT, "tests", suite, "test_*.py")))}
+            else:  # pytest fails if one of these files or tests does not exist
+                files = {f: ids for f, ids in plan.smoke.items() if os.path.dirname(f) == "tests/" + suite}
+            for f, tests in files.items():
                 name = os.path.basename(f)[5:-3]
                 base = os.path.join(path, "check", suite + "-" + name)
                 argv = [PYTHON, "-B", "-m", "pytest", "-q", "--tb=short", "-rfEsx", "-p", "no:cacheprovider",
-                        "--durations=5", "--junitxml=" + base + ".xml", f]
+                        "--durations=5", "--junitxml=" + base + ".xml", *tests]
                 select = build.get("select", {}).get(suite)
                 if select and "mark." + select not in open(f).read():
                     continue
@@ -251,14 +263,33 @@ def run_all(runs, jobs):
         t.join()
 
 
-def make(build):
+def fail(text):
+    """Count a failure that is not the result of a run."""
+    say(text)
+    total["failed"] += 1
+    failures.append(text)
+
+
+def shell(function, *args):
+    """Call a function of tools/lib.sh; whether it succeeded."""
+    argv = ["bash", "-c", '. tools/lib.sh; "$@"', "bash", function, *args]
+    return subprocess.run(argv, cwd=ROOT, stdin=subprocess.DEVNULL).returncode == 0
+
+
+def lint(plan):
+    say("lint")
+    counts, failed = check_lint.run(ROOT, plan.lint_files)
+    for k, n in counts.items():
+        total[k] += n
+    failures.extend("lint " + step for step in failed)
+
+
+def make(build, suites):
     path = build["path"]
     say("%s: building in %s/" % (build["name"], build["dir"]))
-    p = subprocess.run(["bash", "-c", '. tools/lib.sh; dust_build "$@"', "bash", path] + build["options"], cwd=ROOT,
-                       stdin=subprocess.DEVNULL)
-    if p.returncode != 0:
-        say("%s: does not build (%s/build.log)" % (build["name"], build["dir"]))
-        total["failed"] += 1
+    if not (shell("dust_configure", path, *build["options"]) and
+            shell("dust_compile", path, *check_programs.targets(path, suites))):
+        fail("%s: does not build (%s/build.log)" % (build["name"], build["dir"]))
         return False
     check = os.path.join(path, "check")
     shutil.rmtree(check, ignore_errors=True)
@@ -291,30 +322,41 @@ def usable(build):
 
 
 def main(args):
-    quick = "quick" in args
-    builds = [a for a in args if a in BUILDS] or (["normal"] if quick else list(BUILDS))
-    only = [a for a in args if a in SUITES]
-    unknown = [a for a in args if a not in BUILDS and a not in SUITES and a != "quick"]
-    if unknown:
-        print("usage: tools/check [quick] [%s ...] [%s ...]" % ("|".join(BUILDS), "|".join(SUITES)), file=sys.stderr)
+    available = {name: build["suites"] for name, build in BUILDS.items()}
+    if "--help" in args or "-h" in args:
+        print(check_plan.usage(available))
+        return 0
+    try:
+        plan = check_plan.parse(args, available)
+    except check_plan.UsageError as e:
+        print("tools/check: %s\n%s" % (e, check_plan.usage(available)), file=sys.stderr)
         return 2
-    jobs = int(os.environ.get("DUST_CHECK_JOBS", max(1, CORES)))
-    for name in builds:
+    # The tests of the short tier mostly wait, and none of them keeps several cores busy.
+    jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES + 1 if plan.short else max(1, CORES)))
+    if plan.lint and "normal" not in plan.builds:
+        lint(plan)
+    for name, suites in plan.builds.items():
         build = dict(BUILDS[name], name=name)
         build["path"] = os.path.join(ROOT, build["dir"])
-        if not make(build):
+        built = make(build, suites)
+        if plan.lint and name == "normal":  # after the build, whose object files it reads
+            lint(plan)
+        if not built:
             continue
         if not usable(build):
             total["skipped"] += 1
             continue
-        suites = [s for s in build["suites"] if not only or s in only]
-        runs = list(runs_of(build, suites))
+        runs = list(runs_of(build, suites, plan))
+        for suite in suites:
+            if not any(r.suite == suite for r in runs):
+                fail("%s %s: no tests were found" % (name, suite))
         # Each of the simulations takes all cores by itself; the others share them.
         run_all([r for r in runs if r.suite == "sim"], 1)
-        run_all([r for r in runs if r.suite in ("unit", "fuzz", "sql") and (r.suite, r.name) not in LONG], jobs)
+        # The short tier has too few runs to fill two phases, so all of them are in the second.
+        early = () if plan.short else ("unit", "fuzz", "sql", "tools")
+        run_all([r for r in runs if r.suite in early and (r.suite, r.name) not in LONG], jobs)
         # These wait more than they work; but members that get no processor lose their leadership, so a few are run alone.
-        others = [r for r in runs if r.suite in ("cluster", "attach", "command", "crash", "nth", "faults") or
-                  (r.suite, r.name) in LONG]
+        others = [r for r in runs if r.suite not in ("sim", *early) or (r.suite, r.name) in LONG]
         others.sort(key=lambda r: (r.suite, r.name) not in LONG)
         run_all([r for r in others if (r.suite, r.name) not in ALONE], jobs)
         run_all([r for r in others if (r.suite, r.name) in ALONE], 1)

@@ -1,0 +1,26 @@
+"""Runs tools/lint for tools/check, and reads its result."""
+import os
+import re
+import subprocess
+import sys
+
+
+def run(root: str, files: list[str]) -> tuple[dict[str, int], list[str]]:
+    """Prints the findings as they come. Returns the counts of steps by status, and the names of the failed steps."""
+    counts = {"passed": 0, "failed": 0, "skipped": 0}
+    failed = []
+    command = [sys.executable, "-B", os.path.join(root, "tools", "lint"), *files]
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          text=True, errors="replace") as lint:
+        assert lint.stdout is not None
+        for line in lint.stdout:
+            if step := re.match(r"(PASSED|FAILED|SKIPPED) ([a-z0-9-]+)(:|$)", line):
+                counts[step.group(1).lower()] += 1
+                if step.group(1) == "FAILED":
+                    failed.append(step.group(2))
+            if not re.fullmatch(r"\d+ passed, \d+ failed, \d+ skipped\n", line):  # tools/check prints the only sum
+                print("    " + line, end="", flush=True)
+    if lint.returncode != 0 and not failed:
+        counts["failed"] += 1
+        failed.append(f"tools/lint exited with status {lint.returncode}")
+    return counts, failed

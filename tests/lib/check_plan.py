@@ -1,0 +1,97 @@
+"""Turns the arguments of tools/check into a plan: which builds, which suites, and how much of each."""
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+SMOKE_LIST = Path(__file__).resolve().parents[1] / "smoke.txt"
+
+USAGE = """\
+usage: tools/check                        the short tier, for every commit
+       tools/check full                   lint, and every test on all three builds (about an hour)
+       tools/check quick                  every test of the normal build
+       tools/check lint [FILE ...]        lint the whole tree or the named files; runs no test
+       tools/check [BUILD ...] [SUITE ...]
+                                          the named suites, whole, on the named builds (default: all of either)
+
+builds: {builds}
+suites: {suites}
+
+Installs missing packages with apt. The last line is "N passed, N failed, N skipped", and the exit status is 0 only if
+nothing failed. Logs are in check/ under each build folder. docs/testing.md has the details."""
+
+# The short tier runs these suites whole. Of the others it runs SHORT_SIMULATIONS and the tests in SMOKE_LIST.
+SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "docs", "tools"], "asan": ["unit", "fuzz"]}
+
+# By name: a program in the build's tests/ folder, and its arguments.
+SHORT_SIMULATIONS = {
+    "guard-3": "guard_sim --seeds 1 300 --members 3 --disk-failures",
+    "guard-5": "guard_sim --seeds 1 200 --members 5",
+    "node-3": "node_sim --seeds 1 300 --members 3",
+    "node-5-keyed": "node_sim --seeds 1 100 --members 5 --keyed",
+}
+
+
+class UsageError(Exception):
+    """The arguments make no sense; the text says why."""
+
+
+@dataclass
+class Plan:
+    builds: dict[str, list[str]]  # the suites to run on each build, in the order of the builds
+    short: bool = False
+    lint: bool = False
+    lint_files: list[str] = field(default_factory=list)  # absolute paths; empty for the whole tree
+    smoke: dict[str, list[str]] = field(default_factory=dict)  # see read_smoke_list; empty unless short
+
+    def runs_whole(self, build: str, suite: str) -> bool:
+        return not self.short or suite in SHORT_WHOLE_SUITES[build]
+
+
+def usage(available: Mapping[str, Sequence[str]]) -> str:
+    return USAGE.format(builds=" ".join(available), suites=" ".join(available["normal"]))
+
+
+def read_smoke_list(path: Path, suites: Sequence[str]) -> dict[str, list[str]]:
+    """The pytest node ids in the list, grouped by test file. `suites` are those from which it may name tests."""
+    by_file: dict[str, list[str]] = {}
+    for number, line in enumerate(path.read_text().splitlines(), 1):
+        node_id = line.strip()
+        if not node_id or node_id.startswith("#"):
+            continue
+        file = node_id.partition("::")[0]
+        if os.path.dirname(file) not in [f"tests/{suite}" for suite in suites]:
+            raise UsageError(f"{path}:{number}: expected tests/SUITE/test_FILE.py::TEST, "
+                             f"where SUITE is one of: {' '.join(suites)}")
+        by_file.setdefault(file, []).append(node_id)
+    return by_file
+
+
+def _short_tier(available: Mapping[str, Sequence[str]]) -> Plan:
+    whole = SHORT_WHOLE_SUITES["normal"] + ["sim"]
+    smoke = read_smoke_list(SMOKE_LIST, [suite for suite in available["normal"] if suite not in whole])
+    normal = [suite for suite in available["normal"]
+              if suite in whole or any(file.startswith(f"tests/{suite}/") for file in smoke)]
+    return Plan({"normal": normal, "asan": SHORT_WHOLE_SUITES["asan"]}, short=True, lint=True, smoke=smoke)
+
+
+def parse(args: Sequence[str], available: Mapping[str, Sequence[str]]) -> Plan:
+    """`available` gives the suites of each build; the build "normal" has them all."""
+    if not args:
+        return _short_tier(available)
+    builds = [arg for arg in args if arg in available]
+    suites = [arg for arg in args if arg in available["normal"]]
+    files = [arg for arg in args if arg not in [*builds, *suites, "full", "quick", "lint"]]
+    for name in files:
+        if "lint" not in args:
+            raise UsageError(f"unknown argument: {name}")
+        if not os.path.isfile(name):
+            raise UsageError(f"no such file: {name}")
+
+    plan = Plan({}, lint="lint" in args or "full" in args, lint_files=[os.path.abspath(name) for name in files])
+    if builds or suites or "full" in args or "quick" in args:
+        for build in builds or (["normal"] if "quick" in args else available):
+            chosen = [suite for suite in available[build] if not suites or suite in suites]
+            if chosen or build in builds:
+                plan.builds[build] = chosen
+    return plan

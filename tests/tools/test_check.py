@@ -1,0 +1,101 @@
+"""tools/check: what its arguments select, the smoke list, and how it sets a build up."""
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import check_lint
+import check_plan
+import check_programs
+
+ROOT = Path(__file__).resolve().parents[2]
+NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "docs", "crash", "nth", "faults", "tools"]
+AVAILABLE = {"normal": NORMAL, "asan": ["unit", "fuzz", "sql", "cluster"], "tsan": ["unit", "cluster"]}
+
+
+def run(*argv, cwd=ROOT):
+    return subprocess.run(argv, cwd=cwd, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=200)
+
+
+@pytest.mark.parametrize("args, builds, lint", [
+    ("full", AVAILABLE, True),
+    ("quick", {"normal": NORMAL}, False),
+    ("tsan", {"tsan": ["unit", "cluster"]}, False),
+    ("sql", {"normal": ["sql"], "asan": ["sql"]}, False),
+    ("quick cluster", {"normal": ["cluster"]}, False),
+    ("docs", {"normal": ["docs"]}, False),
+    ("lint", {}, True),
+    ("lint asan unit", {"asan": ["unit"]}, True),
+])
+def test_arguments_select_whole_suites(args, builds, lint):
+    plan = check_plan.parse(args.split(), AVAILABLE)
+    assert (plan.builds, plan.lint) == (builds, lint)
+    assert all(plan.runs_whole(build, suite) for build in builds for suite in builds[build])
+
+
+def test_no_argument_selects_the_short_tier():
+    plan = check_plan.parse([], AVAILABLE)
+    assert plan.lint
+    assert set(plan.builds["normal"]) >= set(NORMAL) - {"crash", "nth"}
+    assert plan.builds["asan"] == ["unit", "fuzz"] and "tsan" not in plan.builds
+    assert plan.runs_whole("normal", "docs") and not plan.runs_whole("normal", "cluster")
+
+
+@pytest.mark.parametrize("args, message", [("clutser", "unknown argument"), ("lint missing.c", "no such file")])
+def test_bad_arguments_are_rejected(args, message):
+    done = run(sys.executable, "-B", "tests/lib/check.py", *args.split())
+    assert done.returncode == 2 and message in done.stdout and "usage:" in done.stdout
+
+
+def test_help_names_the_tiers_and_suites():
+    done = run("tools/check", "--help")
+    assert done.returncode == 0
+    assert "tools/check full" in done.stdout and "suites: " + " ".join(NORMAL) in done.stdout
+
+
+def test_every_test_in_the_smoke_list_exists():
+    """The short tier would notice by running them. This makes the full tier notice too."""
+    node_ids = [node_id for ids in check_plan.parse([], AVAILABLE).smoke.values() for node_id in ids]
+    collect = [sys.executable, "-B", "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider"]
+    done = run(*collect, *node_ids)
+    assert done.returncode == 0, done.stdout
+    assert run(*collect, node_ids[0], node_ids[0] + "_removed").returncode != 0
+
+
+def test_a_smoke_entry_outside_the_suites_is_rejected(tmp_path):
+    (tmp_path / "smoke.txt").write_text("# comment\ntests/clutser/test_kill.py::test_kill_a_follower\n")
+    with pytest.raises(check_plan.UsageError, match="smoke.txt:2"):
+        check_plan.read_smoke_list(tmp_path / "smoke.txt", ["cluster"])
+
+
+def test_a_lint_that_crashes_counts_as_a_failure(tmp_path):
+    (tmp_path / "tools/lint").mkdir(parents=True)
+    (tmp_path / "tools/lint/__main__.py").write_text("print('PASSED includes')\nraise OSError\n")
+    counts, _ = check_lint.run(str(tmp_path), [])
+    assert counts == {"passed": 1, "failed": 1, "skipped": 0}
+
+
+def scratch_project(root, tests):
+    """A meson project with a copy of tools/lib.sh, whose unit tests compile with a warning."""
+    (root / "tools").mkdir(exist_ok=True)
+    (root / "tools/lib.sh").write_text((ROOT / "tools/lib.sh").read_text())
+    (root / "main.c").write_text("int main(void) { int unused; return 0; }\n")
+    (root / "meson.build").write_text("project('dust', 'c')\n" + "".join(
+        f"test('{name}', executable('test_{name}', 'main.c'), suite: 'unit')\n" for name in tests))
+    return lambda *args: run("bash", "-c", '. tools/lib.sh; "$@"', "bash", *args, cwd=root)
+
+
+def test_werror_applies_to_a_folder_that_was_built_without_it(tmp_path):
+    shell = scratch_project(tmp_path, ["one"])
+    assert shell("dust_build", "build").returncode == 0
+    done = shell("dust_build", "build", "-Dwerror=true")
+    assert done.returncode != 0 and "unused" in done.stdout
+
+
+def test_the_program_of_a_removed_test_is_not_run(tmp_path):
+    assert scratch_project(tmp_path, ["kept", "removed"])("dust_build", "build").returncode == 0
+    assert scratch_project(tmp_path, ["kept", "added"])("dust_configure", "build", "-Dwerror=false").returncode == 0
+    (tmp_path / "build/test_removed").touch(0o755)
+    programs = check_programs.of_suite(str(tmp_path / "build"), "unit")
+    assert [Path(program).name for program in programs] == ["test_added", "test_kept"]
