@@ -1,0 +1,112 @@
+"""Runs the commands of the README's example and of getting-started.md as they are written.
+
+The `sh` blocks of a page go to one bash on its standard input, as if they were pasted. A `text` block is the exact
+output of the `sh` block before it, where a line "..." stands for any lines. An `sh` block without one must print
+nothing. A `python` block is saved under the file name in its first line.
+"""
+import contextlib
+import os
+import re
+import signal
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from cluster import LIB, SLOW, child_env
+from manual import README, ROOT, blocks
+
+GETTING_STARTED = ROOT / "docs" / "getting-started.md"
+BUILD_HEADING = "Build"  # needs root and the network; the test uses the existing build instead
+END_OF_STEP = "--- end of step ---\n"
+
+
+def steps_of(page):
+    """[commands, expected output] for each `sh` block."""
+    steps = []
+    for block in blocks(page.read_text()):
+        if block.heading == BUILD_HEADING:
+            continue
+        if block.language == "sh":
+            steps.append([block.text, ""])
+        elif block.language == "python":
+            name = block.text.splitlines()[0].removeprefix("# ")
+            steps.append([f"cat >{name} <<'END_OF_FILE'\n{block.text}END_OF_FILE\n", ""])
+        else:
+            assert block.language == "text" and steps[-1][1] == "", f"a block that is neither run nor checked: {block}"
+            steps[-1][1] = block.text
+    return steps
+
+
+def private_network(script):
+    """A command prefix that gives the script its own loopback interface, because the pages use fixed ports.
+
+    Where network namespaces are not allowed, the script runs on the machine's loopback, if its ports are free.
+    """
+    user = [] if os.geteuid() == 0 else ["--map-root-user"]
+    prefix = ["unshare", "--net", *user, "sh", "-c", 'PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@"', "sh"]
+    if subprocess.run([*prefix, "true"], capture_output=True).returncode == 0:
+        return prefix
+    for port in set(re.findall(r":(4\d{3})\b", script)):
+        with socket.socket() as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            try:
+                probe.bind(("127.0.0.1", int(port)))
+            except OSError:
+                pytest.skip(f"port {port} is in use, and network namespaces are not available")
+    return []
+
+
+def paste(script, directory):
+    """Runs the script in a stand-in for the repository. Returns its standard output."""
+    checkout, temporary = directory / "checkout", directory / "tmp"
+    checkout.mkdir()
+    temporary.mkdir()
+    (checkout / "build").symlink_to(Path(LIB).parent)
+    with open(directory / "stdout", "w") as stdout, open(directory / "stderr", "w") as stderr:
+        shell = subprocess.Popen([*private_network(script), "bash", "-e"], stdin=subprocess.PIPE, stdout=stdout,
+                                 stderr=stderr, cwd=checkout, env=child_env({"TMPDIR": str(temporary)}), text=True,
+                                 start_new_session=True)
+    left_running = False
+    try:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            shell.communicate(script, timeout=90 * SLOW)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)
+            left_running = True
+        shell.wait()
+    logs = [directory / "stdout", directory / "stderr", *sorted(temporary.glob("*/*.log"))]
+    report = "\n".join(f"{log.name}:\n{log.read_text()}" for log in logs)
+    assert shell.returncode == 0, f"a command failed or hung\n{report}"
+    assert not left_running, f"the commands left a process running\n{report}"
+    return (directory / "stdout").read_text()
+
+
+def matches(expected, output):
+    pattern = "".join(r"(?:.*\n)+" if line == "...\n" else re.escape(line) for line in expected.splitlines(True))
+    return re.fullmatch(pattern, output) is not None
+
+
+@pytest.mark.parametrize("page, least_outputs", [(README, 1), (GETTING_STARTED, 8)], ids=["README", "getting-started"])
+def test_commands_print_what_the_page_shows(box, page, least_outputs):
+    steps = steps_of(page)
+    assert sum(expected != "" for _, expected in steps) >= least_outputs
+
+    script = "".join(f"{commands}echo '{END_OF_STEP.strip()}'\n" for commands, _ in steps)
+    outputs = paste(script, Path(box.dir)).split(END_OF_STEP)[:-1]
+
+    assert len(outputs) == len(steps)
+    for (commands, expected), output in zip(steps, outputs):
+        assert matches(expected, output), f"{commands}printed:\n{output}but the page shows:\n{expected}"
+
+
+def test_build_instructions_name_real_packages_and_options():
+    build, = [block.text for block in blocks(GETTING_STARTED.read_text()) if block.heading == BUILD_HEADING]
+    packages = re.search(r"apt-get install (.*)", build.replace("\\\n", ""))[1].split()
+    installed_by_tools = re.findall(r"[\w.+-]+", (ROOT / "tools" / "lib.sh").read_text())
+    assert len(packages) >= 10
+    assert set(packages) <= set(installed_by_tools)
+    for option in re.findall(r"-D(\w+)=", build):
+        assert f"option('{option}'" in (ROOT / "meson_options.txt").read_text()

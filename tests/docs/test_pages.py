@@ -1,0 +1,52 @@
+"""Checks that the manual's links, anchors and source paths lead somewhere, and that the README stays short."""
+import re
+
+import pytest
+
+from manual import PAGES, README, ROOT, headings, prose
+
+each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+
+
+def links(page):
+    """(file, anchor) of each link or image that points into the repository."""
+    for target in re.findall(r"\]\(([^)\s]+)\)", prose(page.read_text())):
+        if "://" not in target:
+            path, _, anchor = target.partition("#")
+            yield (page.parent / path).resolve() if path else page, anchor
+
+
+def anchors(page):
+    """The anchors that GitHub gives to the page's headings."""
+    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in headings(page.read_text())}
+
+
+@each_page
+def test_links_resolve(page):
+    broken = [f"{path.name}#{anchor}" for path, anchor in links(page)
+              if not path.exists() or (anchor and anchor not in anchors(path))]
+    assert broken == []
+
+
+@each_page
+def test_cited_source_paths_exist(page):
+    cited = re.findall(r"`(?:\./)?((?:vfs|raft|ext|tools|tests|docs)/[^`\s:]*)", prose(page.read_text()))
+    in_data_directory = {"raft/log-N", "raft/term", "raft/snapshot"}
+    assert [path for path in cited if path not in in_data_directory and not any(ROOT.glob(path.rstrip("/")))] == []
+
+
+def test_architecture_lists_every_source_folder():
+    folders = {f"`{path.parent.relative_to(ROOT)}/`" for top in ("vfs", "raft", "ext")
+               for path in (ROOT / top).rglob("*.[ch]")}
+    assert len(folders) >= 25
+    text = (ROOT / "docs" / "architecture.md").read_text()
+    assert sorted(folder for folder in folders if f"| {folder} |" not in text) == []
+
+
+def test_readme_links_to_every_page():
+    assert len(PAGES) >= 10
+    assert set(PAGES) - {README} - {path for path, _ in links(README)} == set()
+
+
+def test_readme_has_fewer_than_1000_words():
+    assert len(README.read_text().split()) < 1000

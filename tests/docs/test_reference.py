@@ -1,0 +1,160 @@
+"""Checks that docs/reference.md explains every name that a user can meet.
+
+The names come from a running member or from the source, never from a list here. A name counts as explained if it is
+in the first cell of a table row, under the right heading, and the row has more text. Each extraction must find a
+plausible number of names, so that a change in the source cannot turn a check into an empty one.
+"""
+import json
+import re
+import sqlite3
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from cluster import LIB, PYTHON, SLOW, Box, child_env
+from manual import ROOT, section, table_rows
+
+REFERENCE = (ROOT / "docs" / "reference.md").read_text()
+
+# Runs in a child process, because a member stays up until its process exits.
+ASK_MEMBER = """
+import json, os, sqlite3, sys
+loader = sqlite3.connect(":memory:")
+loader.enable_load_extension(True)
+loader.load_extension(sys.argv[1])
+db = sqlite3.connect("file:app.db?vfs=dust&bind=127.0.0.1:0", uri=True, timeout=30)
+db.execute("CREATE TABLE t(x)")
+def names(sql):
+    return [row[0] for row in db.execute(sql)]
+tables = names("SELECT name FROM pragma_module_list WHERE name GLOB 'dust_*'")
+print(json.dumps({
+    "functions": names("SELECT name FROM pragma_function_list WHERE name GLOB 'dust_*'"),
+    "columns": {table: names(f"SELECT name FROM pragma_table_info('{table}')") for table in tables},
+    "status": names("SELECT name FROM dust_status"),
+    "metrics": names("SELECT name FROM dust_metrics"),
+    "files": [os.path.relpath(os.path.join(folder, name), "app.db-dust")
+              for folder, _, files in os.walk("app.db-dust") for name in files],
+}))
+"""
+
+
+@pytest.fixture(scope="module")
+def member():
+    """The names that a running member reports."""
+    with Box() as box:
+        run = subprocess.run([PYTHON, "-c", ASK_MEMBER, LIB], cwd=box.dir, env=child_env(), capture_output=True,
+                             text=True, timeout=60 * SLOW)
+    assert run.returncode == 0, run.stderr
+    return json.loads(run.stdout)
+
+
+def source(*folders):
+    """All C sources in the folders, without their comments."""
+    text = "\n".join(path.read_text() for folder in folders for path in sorted((ROOT / folder).rglob("*.[ch]")))
+    return re.sub(r'("(?:\\.|[^"\\\n])*")|/\*.*?\*/', lambda match: match[1] or "", text, flags=re.DOTALL)
+
+
+def body_of(function, text):
+    return re.search(rf"^\w[^\n;]*\b{function}\([^;{{]*\)\n{{\n(.*?)^}}", text, re.MULTILINE | re.DOTALL)[1]
+
+
+def numbered(name):
+    """attached_1, attached_%u and log-1 are documented as attached_N and log-N."""
+    return re.sub(r"(?<=[_-])(\d+|%[du])$", "N", name)
+
+
+def explained(heading):
+    """The names that have a row under the heading: the first word of each code span in the row's first cell."""
+    return {re.split(r"[ (]", span)[0]
+            for cells in table_rows(section(REFERENCE, heading)) if len(cells[-1]) > 5
+            for span in re.findall(r"`([^`]+)`", cells[0])}
+
+
+def assert_explained(names, heading, at_least):
+    names = set(names)
+    assert len(names) >= at_least, f"found only {sorted(names)}; has the source changed its shape?"
+    missing = sorted(names - explained(heading))
+    assert not missing, f"docs/reference.md does not explain {missing} under {heading!r}"
+
+
+def test_sql_functions(member):
+    assert_explained(member["functions"], "SQL functions", 19)
+
+
+def test_roles():
+    assert_explained(re.findall(r'return "(\w+)"', body_of("role_of", source("raft"))), "Roles", 8)
+
+
+def test_tables_and_columns(member):
+    assert len(member["columns"]) >= 4
+    for table, columns in member["columns"].items():
+        if columns == ["name", "value"]:
+            assert "`name` and `value`" in section(REFERENCE, table)
+        else:
+            assert_explained(columns, table, 9)
+
+
+def test_status_names(member):
+    """Some names appear only after a failure, so the source is read too."""
+    ext = source("ext")
+    names = member["status"] + re.findall(r'\bstatus_(?:int|text)\(\w+, "(\w+)"', ext)
+    for arguments in re.findall(r"snprintf\(name, sizeof name, ([^;]*);", ext):
+        names += re.findall(r'"([a-z]\w+(?:%[du])?)"', arguments)
+    assert_explained(map(numbered, names), "dust_status", 43)
+
+
+def test_metrics(member):
+    parts = explained("Timings")
+    timings = {prefix + suffix for prefix in parts for suffix in parts if suffix.startswith("_")}
+    assert len(member["metrics"]) >= 55
+    assert_explained(set(member["metrics"]) - timings, "Counters", 19)
+
+
+def test_pragmas():
+    assert_explained(re.findall(r'{"(\w+)", \w+}', body_of("file_pragma", source("vfs"))), "PRAGMAs", 6)
+
+
+def test_uri_parameters_and_their_values():
+    parser = body_of("set_parameter", source("ext"))
+    assert_explained(re.findall(r'strcmp\(name, "(\w+)"\)', parser), "URI parameters", 9)
+
+    values = re.findall(r'"(\w+)"', "".join(re.findall(r"\[\] = {(.*?)}", parser, re.DOTALL)))
+    assert len(values) >= 10
+    assert [value for value in values if f"`{value}`" not in section(REFERENCE, "URI parameters")] == []
+
+
+def test_environment_variables():
+    names = re.findall(r'\b[gs]etenv\("(\w+)"', source("vfs", "raft", "ext", "tools/dust"))
+    assert_explained(names, "Environment variables", 6)
+
+
+def test_subcommands():
+    names = set(re.findall(r"^int run_(\w+)\(struct request", source("tools/dust"), re.MULTILINE))
+    assert_explained(names, "Subcommands", 18)
+    for name in explained("Subcommands") - {"help"}:
+        usage = subprocess.run([Path(LIB).parent / "dust", "help", name], env=child_env(), capture_output=True)
+        assert usage.returncode == 0, f"docs/reference.md explains `dust {name}`, which does not exist"
+
+
+def test_flags():
+    assert_explained(re.findall(r'"(--[a-z-]+)"', source("tools/dust")), "Flags", 13)
+
+
+def test_exit_codes():
+    assert_explained(re.findall(r"\bEXIT_\w+ (?:= )?(\d+)", source("tools/dust")), "Exit codes", 8)
+
+
+def test_c_functions():
+    assert_explained(re.findall(r"^\w+ (\w+)\(", (ROOT / "ext" / "dust.h").read_text(), re.MULTILINE), "C functions", 2)
+
+
+def test_error_codes():
+    codes = set(re.findall(r"return (SQLITE_\w+)", body_of("sqlite_code", source("vfs")))) - {"SQLITE_OK"}
+    assert_explained(codes, "Error codes", 13)
+    assert [code for code in explained("Error codes") if not hasattr(sqlite3, code)] == []
+
+
+def test_files(member):
+    names = [numbered(name) for name in member["files"] if not name.endswith(".new")]
+    assert_explained(names, "Files", 8)
