@@ -116,7 +116,7 @@ static void test_address_refused(void **state)
         assert_int_equal(address_parse(given, &a, &e), DUST_MISUSE);
         given[n / 2] = ':';
         assert_int_equal(address_parse(given, &a, &e), DUST_MISUSE);
-        assert_non_null(strstr(e.text, "expected is"));
+        assert_non_null(strstr(e.text, "such as 10.0.0.1:4001"));
     }
 }
 
