@@ -6,6 +6,7 @@ All members, servers and clients share this machine, unlike in production, so th
 
 groups (default: writers, placed, reads):
   writers   one-row inserts by 1 to 256 writers
+  returning the same inserts with RETURNING
   placed    writers on the leader, on a follower, or on all members
   sizes     transactions of 10 and of 1,000 rows
   updates   updates by key, alone and mixed with reads
@@ -55,6 +56,12 @@ class Cell:
 def writers():
     for n in (1, 2, 8, 32, 64, 256):
         yield Cell("insert, %d writer%s" % (n, "s" * (n > 1)), {0: "insert %d {s}" % n}, EVERY if n > 1 else WITH_FLOOR)
+
+
+def returning():
+    for n in (1, 8, 64):
+        yield Cell("insert with RETURNING, %d writer%s" % (n, "s" * (n > 1)), {0: "insert %d {s} returning=1" % n},
+                   (PLAIN, "dust 1", "dust 3"))
 
 
 def placed():
@@ -110,7 +117,8 @@ def linear():
                        ("dust 3", "etcd 3"))
 
 
-CELLS = dict(writers=writers, placed=placed, sizes=sizes, updates=updates, reads=reads, beside=beside, linear=linear)
+CELLS = dict(writers=writers, returning=returning, placed=placed, sizes=sizes, updates=updates, reads=reads, beside=beside,
+             linear=linear)
 SINGLE = dict(load=single.load, restart=single.restart, death=single.death, absent=single.absent, long=single.long,
               memory=single.memory_under_load, path=path.path)
 USUAL = ("writers", "placed", "reads")

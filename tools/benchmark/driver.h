@@ -25,6 +25,7 @@ struct job {
     unsigned size;      /* bytes of text in a row */
     uint64_t keys;      /* of the table p */
     unsigned cache;     /* pages of a connection's cache; 0: as the system has it */
+    bool returning;     /* an insert returns its row id (RETURNING); SQLite and dust only */
     bool linearizable;  /* reads see everything acknowledged anywhere before they began */
 };
 

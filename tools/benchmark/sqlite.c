@@ -78,7 +78,7 @@ static bool prepare(struct conn *c)
         const char *sql;
     } all[] = {
         {&c->begin, "BEGIN IMMEDIATE"},
-        {&c->insert, "INSERT INTO foo(name) VALUES(?)"},
+        {&c->insert, c->job->returning ? "INSERT INTO foo(name) VALUES(?) RETURNING id" : "INSERT INTO foo(name) VALUES(?)"},
         {&c->commit, "COMMIT"},
         {&c->update, "UPDATE p SET name = ?2 WHERE id = ?1"},
         {&c->read, "SELECT name FROM p WHERE id = ?"},
@@ -146,7 +146,7 @@ static bool insert(void *ctx, uint64_t unique)
     (void)unique;
     for (unsigned i = 0; ok && i < c->job->rows; i++) {
         sqlite3_bind_text(c->insert, 1, c->text, (int)c->job->size, SQLITE_STATIC);
-        ok = rows_of(c->insert) == 0;
+        ok = rows_of(c->insert) == (c->job->returning ? 1 : 0);
     }
     ok = ok && (one || rows_of(c->commit) == 0);
     if (!ok && !sqlite3_get_autocommit(c->db)) {

@@ -9,7 +9,7 @@
  *     begin JOB [+ JOB ...]  and  end    the same in two parts: what is done between them is done meanwhile
  *
  * JOB is WORK THREADS SECONDS [NAME=VALUE ...]: WORK one of insert, update, read, scan, mix (nine reads to an update);
- * NAME one of the fields of struct job (driver.h): count, rows, size, keys, cache, linearizable; or first, what the unique
+ * NAME one of the fields of struct job (driver.h): count, rows, size, keys, cache, linearizable, returning; or first, what the unique
  * numbers of its inserts begin with.
  *
  * Times are taken around each operation, kept as counts of buckets 1/64 wide in proportion (as HDR histograms do), and
@@ -220,6 +220,8 @@ static bool parse_option(struct running *r, const char *word)
         r->job.keys = value;
     } else if (strcmp(name, "cache") == 0) {
         r->job.cache = (unsigned)value;
+    } else if (strcmp(name, "returning") == 0) {
+        r->job.returning = value != 0;
     } else if (strcmp(name, "linearizable") == 0) {
         r->job.linearizable = value != 0;
     } else if (strcmp(name, "first") == 0) {
