@@ -1,10 +1,13 @@
-/* dust - SQLite, replicated. For C programs that link libdust; everybody else loads it (see README.md).
+/* dust: SQLite, replicated. This header is for C programs that link against libdust. Other programs load dust as a
+ * SQLite extension (see README.md).
  *
- * dust_register() makes every connection that this process opens from now on, in the SQLite library it is linked with,
- * a dust connection: a database that is a member of a cluster is opened as such, any other one untouched. The same as
- * sqlite3_auto_extension((void (*)(void))sqlite3_dust_init). Call it once, before the first sqlite3_open; calling it
- * again does no harm. Any thread. Returns SQLITE_OK, SQLITE_NOMEM, or SQLITE_ERROR when the process has no SQLite
- * library that exports its functions. */
+ * dust_register() enables dust on every connection that this process opens from now on, in the SQLite library that the
+ * program is linked with. A database that is a member of a cluster is opened through dust; any other database is opened
+ * as usual. The call is equivalent to sqlite3_auto_extension((void (*)(void))sqlite3_dust_init).
+ *
+ * Call it before the first sqlite3_open, from any thread. Calling it again is harmless. It returns SQLITE_OK on
+ * success, SQLITE_NOMEM if memory runs out, or SQLITE_ERROR if the process has no SQLite library that exports its
+ * functions. */
 #ifndef DUST_H
 #define DUST_H
 
@@ -17,7 +20,7 @@ struct sqlite3_api_routines;
 
 int dust_register(void);
 
-/* SQLite's entry point for loadable extensions. */
+/* The entry point that SQLite calls when it loads the extension. */
 int sqlite3_dust_init(struct sqlite3 *db, char **error, const struct sqlite3_api_routines *api);
 
 #ifdef __cplusplus

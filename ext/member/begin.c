@@ -23,13 +23,14 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
     int rv;
 
     if (text == NULL || *text == '\0') {
-        return err_set(e, DUST_MISUSE, "an own address is needed, as host:port (for example 127.0.0.1:4001)");
+        return err_set(e, DUST_MISUSE,
+            "this member needs an address to listen on, as host:port (for example 127.0.0.1:4001)");
     }
     rv = address_parse(text, a, e);
     if (rv == DUST_OK && !keyed && !address_is_loopback(a)) {
         return err_set(e, DUST_REFUSED,
-            "%s is not a loopback address: without a key, members talk on 127.0.0.1 only. `dust key FILE` makes one, and "
-            "keyfile=FILE gives it to a member",
+            "%s is not a loopback address: without a cluster key, members can only use loopback addresses such as "
+            "127.0.0.1. Create a key with `dust key FILE` and pass it with keyfile=FILE",
             text);
     }
     return rv;
@@ -49,7 +50,8 @@ static int own_addresses(const struct start_options *o, struct keys *keys, struc
     }
     if (rv == DUST_OK && address_is_any(o->advertise != NULL ? advertise : bind)) {
         return err_set(e, DUST_MISUSE,
-            "%s means every address of this host, and others cannot reach it by that: advertise=HOST:PORT says how they do",
+            "%s is a wildcard address, which other members cannot connect to: set advertise=HOST:PORT to an address "
+            "that they can reach",
             (o->advertise != NULL ? advertise : bind)->text);
     }
     return rv;
@@ -73,7 +75,7 @@ static int whom_to_join(const char *text, const char *own, struct node_options *
         int rv;
 
         if (n >= sizeof one || opt->n_join == sizeof opt->join / sizeof opt->join[0]) {
-            return err_set(e, DUST_MISUSE, "join: \"%s\" is not a list of addresses as host:port", text);
+            return err_set(e, DUST_MISUSE, "join: \"%s\" is not a list of host:port addresses", text);
         }
         memcpy(one, text, n);
         one[n] = '\0';
@@ -91,7 +93,7 @@ static int whom_to_join(const char *text, const char *own, struct node_options *
         text += n + (text[n] == ',');
     }
     return opt->n_join != 0 ? DUST_OK
-                            : err_set(e, DUST_MISUSE, "join: the address of a member is needed, as host:port");
+                            : err_set(e, DUST_MISUSE, "join: expected the address of an existing member, as host:port");
 }
 
 static int new_database(struct sqlite_lib *lib, const char *path, const struct start_options *o,
@@ -171,9 +173,10 @@ int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_o
     }
     if (content.n_pages == 0 || content.wal || content.marked) {
         rv = err_set(e, DUST_REFUSED, "%s %s", path,
-            content.marked ? "is a copy of a member's database, and no cluster can be started on it as it stands: dust_recover(src, "
-                             "dest), or `dust restore`, makes an ordinary one of it"
-            : content.wal  ? "is in WAL mode, and another connection keeps it there: close it and try again"
+            content.marked ? "is a copy of a member's database, so a cluster cannot be started on it: first make a "
+                             "plain database from it with dust_recover(src, dest) or `dust restore`"
+            : content.wal  ? "is in WAL mode, and another connection prevents leaving that mode: close that connection "
+                             "and try again"
                            : "is empty");
         goto fail;
     }
@@ -185,7 +188,7 @@ int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_o
     opt.self.starts = 1;
     opt.self.page_size = content.page_size;
     if (sodium_init() < 0) {
-        rv = err_set(e, DUST_IO, "no source of random numbers");
+        rv = err_set(e, DUST_IO, "cannot initialize the random number generator");
         goto fail;
     }
     randombytes_buf(opt.self.cluster.b, sizeof opt.self.cluster.b);
@@ -211,7 +214,9 @@ fail:
     if (db == NULL || opt.n_pages == 0 || unmark(db)) {
         folder_undo(path, e); /* with the lock: whoever gets it would finish the start */
     } else {
-        err_add(e, "; and what was begun could not be undone: it is finished when the database is next opened");
+        err_add(e,
+            "; the partly created cluster could not be removed, so its creation will be completed when the database is "
+            "next opened");
     }
     database_free(db);
     return rv;
@@ -261,8 +266,8 @@ int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_op
     }
     if (content.n_pages != 0) {
         rv = err_set(e, DUST_REFUSED,
-            "%s is not empty: joining would replace what is in it; join with a new file (or start a cluster on "
-            "this one)",
+            "%s is not empty, and joining would replace its contents: join with a new, empty database, or start a "
+            "cluster on this one",
             path);
         goto fail;
     }

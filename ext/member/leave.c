@@ -36,19 +36,22 @@ static int take_out(struct hosted *h, bool *alone, struct err *e)
     }
     if (n == 0) {
         err_add(e,
-            ". Its join was cut short, and it does not know its cluster yet: try again when a majority is up; or SELECT "
-            "dust_remove(%llu) at another member, and delete %s and the database here",
+            ". This member's join was interrupted, so it does not know its cluster yet. Try again when a majority is "
+            "up; or run dust_remove(%llu) on another member, then delete %s and this database",
             (unsigned long long)h->db->origin, h->db->dir);
     } else if (rv == DUST_NOLEADER) {
         err_add(e,
-            " (If the others are gone for good, dust_recover(src, dest) makes an ordinary database of what is here.)");
+            " (If the other members are permanently lost, use dust_recover(src, dest) to copy the data into a plain "
+            "database.)");
     }
     return rv;
 }
 
 static int half_left(int code, struct err *e)
 {
-    err_add(e, "; the member is out of its cluster: SELECT dust_leave() once more makes an ordinary database of the file");
+    err_add(e,
+        "; the member is no longer in its cluster: run SELECT dust_leave() again to turn the file into a "
+        "plain database");
     return code;
 }
 
@@ -79,8 +82,10 @@ static int check(struct hosted *h, struct err *e)
     int rv = database_whole(h->db, e);
 
     if (rv == DUST_CORRUPT) {
-        err_add(e, ": it is fetched from another member, if there is one; try again then. If not, close it: "
-                   "dust_recover(src, dest, 'force') makes an ordinary database of it as it is");
+        err_add(e,
+            ". If there is another member, wait until the page has been fetched from it and try again. Otherwise close "
+            "the database and use dust_recover(src, dest, 'force') to copy the data, corrupt page included, into a "
+            "plain database");
     }
     return rv;
 }

@@ -88,8 +88,8 @@ static int copy_to(struct recovery *r, const struct source *in, int out, const c
         if (!read_at(in, buf, n, at)) {
             if (!r->force) {
                 rv = err_set(e, DUST_IO,
-                    "cannot read all of %s: if there is no other member to recover from, dust_recover(src, dest, "
-                    "'force') takes what can be read",
+                    "cannot read all of %s. If there is no other member to recover from, use dust_recover(src, dest, "
+                    "'force') to copy the readable parts",
                     in->name);
                 break;
             }
@@ -140,7 +140,7 @@ static int hold(struct recovery *r, sqlite3_file *db, struct err *e)
     while ((rc = db->pMethods->xLock(db, SQLITE_LOCK_SHARED)) == SQLITE_BUSY && clock_ms() < until) {
         poll(NULL, 0, LOCKED_TRY_MS);
     }
-    return rc == SQLITE_BUSY ? err_set(e, DUST_BUSY, "another program writes to %s", r->src) : DUST_OK;
+    return rc == SQLITE_BUSY ? err_set(e, DUST_BUSY, "another program is writing to %s; try again", r->src) : DUST_OK;
 }
 
 static int copy_journal(struct recovery *r, struct err *e)
@@ -200,7 +200,7 @@ static int copy_folder(struct recovery *r, struct err *e)
     }
     snprintf(to, sizeof to, "%s-dust/raft", r->dest);
     if (rv == DUST_OK && mkdir(to, 0700) != 0) {
-        rv = err_sys(e, errno, "cannot make %s", to);
+        rv = err_sys(e, errno, "cannot create %s", to);
     }
     snprintf(from, sizeof from, "%s-dust/raft", r->src);
     dir = rv == DUST_OK ? opendir(from) : NULL;
@@ -277,8 +277,8 @@ static int check_pages(struct recovery *r, struct err *e)
 
         if (rc == SQLITE_CORRUPT) {
             rv = err_set(e, DUST_CORRUPT,
-                "page %u of %s is damaged: if there is no other member to recover from, "
-                "dust_recover(src, dest, 'force') takes it as it is",
+                "page %u of %s is corrupt. If there is no other member to recover from, use dust_recover(src, dest, "
+                "'force') to copy the page as it is",
                 pgno, r->src);
         } else if (rc != SQLITE_OK) {
             rv = err_set(e, DUST_IO, "cannot read page %u of %s", pgno, r->dest);
@@ -307,8 +307,8 @@ static int use_log(struct recovery *r, struct err *e)
     snprintf(why, sizeof why, "%s", e->text);
     /* What is long comes last: the text may be cut. */
     return err_set(e, rv,
-        "if there is no other member to recover from, dust_recover(src, dest, 'force') takes app.db and what of the log can "
-        "be read; of %s-dust: %s",
+        "cannot replay the log. If there is no other member to recover from, use dust_recover(src, dest, 'force') to "
+        "copy the database and the readable part of the log. Error in %s-dust: %s",
         r->src, why);
 }
 
@@ -337,8 +337,8 @@ static int open_copy(struct recovery *r, struct err *e)
     }
     if (content.n_pages != 0 && !content.marked) {
         return err_set(e, DUST_MISUSE,
-            r->has_folder ? "%s is not the database that its folder belongs to: it does not carry dust's mark"
-                          : "%s is an ordinary SQLite database already",
+            r->has_folder ? "%s does not belong to the data directory next to it: it has no dust header marker"
+                          : "%s is already a plain SQLite database",
             r->src);
     }
     database_set_page_size(r->db, content.n_pages != 0 ? content.page_size : r->self.page_size);
@@ -392,8 +392,9 @@ static int check_majority(const struct recovery *r, struct err *e)
         return DUST_OK;
     }
     return err_set(e, DUST_REFUSED,
-        "the cluster is not lost: %s answers, and with this member that is a majority of its %u voters; open %s instead. "
-        "(If what answers there is not of this cluster: dust_recover(src, dest, 'force'))",
+        "the cluster is not lost: something is listening at %s, which with this member makes a majority of its %u "
+        "voters. Open %s instead of recovering it. If the listeners are not members of this cluster, use "
+        "dust_recover(src, dest, 'force')",
         who, r->found.voters, r->src);
 }
 
@@ -418,7 +419,7 @@ static void undo(struct recovery *r, struct err *e)
 static int full_name(struct sqlite_lib *lib, const char *given, char out[PATH_SIZE], struct err *e)
 {
     if (given == NULL || *given == '\0' || lib->base->xFullPathname(lib->base, given, PATH_SIZE, out) != SQLITE_OK) {
-        return err_set(e, DUST_MISUSE, "dust_recover(src, dest): two names of files are needed");
+        return err_set(e, DUST_MISUSE, "dust_recover(src, dest): expected two file names");
     }
     return DUST_OK;
 }
@@ -428,7 +429,7 @@ static int check_names(struct recovery *r, struct err *e)
     struct stat st;
 
     if (stat(r->src, &st) != 0) {
-        return err_set(e, DUST_NOTFOUND, "there is no file %s", r->src);
+        return err_set(e, DUST_NOTFOUND, "%s does not exist", r->src);
     }
     r->has_folder = registry_is_member_path(r->src);
     return folder_check_new(r->dest, e);
@@ -481,13 +482,13 @@ int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, bool 
     }
     if (rv == DUST_OK) {
         if (r->unread != 0) {
-            snprintf(unread, sizeof unread, ", in which %u sectors that could not be read are zeros", r->unread);
+            snprintf(unread, sizeof unread, ", with zeros in place of %u unreadable sectors", r->unread);
         }
         snprintf(said, ERR_TEXT_MAX,
-            "%.150s is an ordinary database%s: version %s, %u pages; the log %s entry %llu of term %llu, %llu "
-            "transactions beyond the last checkpoint; dust_start makes a new cluster of it",
+            "%.150s is a plain database%s: version %s, %u pages; the log %s entry %llu of term %llu, %llu transactions "
+            "after the last checkpoint. Run dust_start on it to create a new cluster",
             r->dest, unread, vid_hex(&r->found.head.id, hex), r->found.head.n_pages,
-            r->log_lost ? "could not be read: as far as it could, it went to" : "went to",
+            r->log_lost ? "could not be read completely; the readable part ended at" : "ended at",
             (unsigned long long)r->found.last_index, (unsigned long long)r->found.last_term,
             (unsigned long long)r->found.entries);
         text_mend(said);

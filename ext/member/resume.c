@@ -80,14 +80,15 @@ static int load(const char *path, const char *dir, const struct start_options *o
     int rv = member_load(dir, self, e);
 
     if (rv == DUST_NOTFOUND && stat(dir, &st) != 0) { /* taken for a member's since nobody could tell (registry.c) */
-        return err_sys(e, errno == ENOENT ? EIO : errno, "cannot look whether there is a folder %s: try again", dir);
+        return err_sys(e, errno == ENOENT ? EIO : errno,
+            "cannot check whether the data directory %s exists (try again)", dir);
     }
     if (rv == DUST_NOTFOUND && folder_in_use(dir)) {
-        return err_set(e, DUST_BUSY, "another process is about to make %s a member: try again", path);
+        return err_set(e, DUST_BUSY, "another process is making %s a member; try again", path);
     }
     if (rv == DUST_NOTFOUND) {
         return err_set(e, DUST_CORRUPT,
-            "%s has no file `member`: starting, joining or leaving was cut short, or files were removed; delete %s and "
+            "%s has no `member` file (a start, join or leave was interrupted, or files were removed): delete %s, then "
             "start or join again",
             dir, dir);
     }
@@ -96,9 +97,9 @@ static int load(const char *path, const char *dir, const struct start_options *o
     }
     if (self->refused) {
         return err_set(e, DUST_REFUSED,
-            "the folder %s is a copy, or an older state, of member %llu, as its cluster has told it, and is not started "
-            "again. Use the other one; or, if it is lost, remove member %llu at another one, delete this folder and the "
-            "database, and join anew",
+            "the data directory %s is a clone or stale backup of member %llu: its cluster has rejected it, and it "
+            "cannot be started again. Use the original. If the original is lost, run dust_remove(%llu) on another "
+            "member, delete this database and its data directory, and join again",
             dir, (unsigned long long)self->id, (unsigned long long)self->id);
     }
     if (o->bind != NULL && (rv = begin_own_address(o->bind, true, &a, e)) != DUST_OK) {
@@ -106,14 +107,16 @@ static int load(const char *path, const char *dir, const struct start_options *o
     }
     if (o->bind != NULL && a.port != 0 && strcmp(a.text, self->bind) != 0) {
         return err_set(e, DUST_EXISTS,
-            "bind: this member listens on %s; to move it, remove it and join again, or, if it is the only one, dust_leave() "
-            "and start again",
+            "bind: this member listens on %s, and its address cannot be changed. To move it, run dust_remove(id) on "
+            "another member, delete this database and its data directory, and join again. In a single-member cluster, "
+            "run dust_leave() and then dust_start with the new address",
             self->bind);
     }
     if (stat(path, &st) != 0) {
         return err_set(e, DUST_NOTFOUND,
-            "the database %s is gone, though its folder %s is there: put it back from a copy; or, if other members are "
-            "well, remove this one there, delete the folder, and join anew",
+            "the database %s is missing, but its data directory %s exists. Restore the database from a copy. Or, if "
+            "the rest of the cluster is healthy, run dust_remove(id) on another member, delete this database and its "
+            "data directory, and join again",
             path, dir);
     }
     return DUST_OK;
@@ -133,8 +136,8 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
         address_parse(opt->self.address, &advertise, NULL) == DUST_OK &&
         !(address_is_loopback(&bind) && address_is_loopback(&advertise))) {
         return err_set(e, DUST_NOTFOUND,
-            "%s/key is gone, and without a key members talk on 127.0.0.1 only: put it back, or give the cluster's with "
-            "keyfile=FILE",
+            "%s/key is missing, and without a cluster key members can only use loopback addresses such as 127.0.0.1: "
+            "restore the file, or pass the cluster key with keyfile=FILE",
             db->dir);
     }
     return rv;
@@ -181,10 +184,11 @@ static int host(struct database *db, const struct keys *given, struct node_optio
         content.id = opt->self.cluster;
     } else if (!fits || (content.n_pages != 0 && !content.marked)) {
         rv = err_set(e, DUST_CORRUPT,
-            "%s is not the database of this member (%s). If this file is the one to go on with (it was recovered or restored, or "
-            "dust_leave() was cut short): delete %s, or move it aside. If the member is: put its own file back; or, if other "
-            "members are well, remove this one there, delete both here, and join anew",
-            db->path, !fits ? "its page size differs" : "it does not carry dust's mark", db->dir);
+            "%s is not this member's database (%s). To keep this file (it was recovered or restored, or dust_leave() "
+            "was interrupted), delete %s or move it aside. To keep the member, put its own database file back. Or, if "
+            "the rest of the cluster is healthy, run dust_remove(id) on another member, delete this database and its "
+            "data directory, and join again",
+            db->path, !fits ? "its page size differs" : "it has no dust header marker", db->dir);
         goto fail;
     }
     rv = store_format(db->store, db->page_size, &content.id, 0, content.n_pages, e);

@@ -108,8 +108,9 @@ static int finish(const char *partial, const char *dest, struct err *e)
     }
     rv = give_name(partial, dest);
     return rv == 0        ? DUST_OK
-           : rv == EEXIST ? err_set(e, DUST_EXISTS, "%s exists: nothing is overwritten; give another name", dest)
-                          : err_sys(e, rv, "cannot make %s", dest);
+           : rv == EEXIST ? err_set(e, DUST_EXISTS,
+                                "%s already exists and will not be overwritten: choose another name", dest)
+                          : err_sys(e, rv, "cannot create %s", dest);
 }
 
 int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as, const char *dest, int *n_pages,
@@ -119,7 +120,7 @@ int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as,
     int fd, rv;
 
     if (dest == NULL || *dest == '\0' || lib->base->xFullPathname(lib->base, dest, PATH_SIZE, full) != SQLITE_OK) {
-        return err_set(e, DUST_MISUSE, "the name of a file to be made is needed");
+        return err_set(e, DUST_MISUSE, "expected the name of the backup file to create");
     }
     rv = folder_check_new(full, e);
     if (rv != DUST_OK) {
@@ -129,8 +130,9 @@ int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as,
     fd = fd_high(open(partial, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
     if (fd < 0) {
         return errno == EEXIST ? err_set(e, DUST_EXISTS,
-                                     "%s exists: another backup is being made, or was cut short; delete it in that case", partial)
-                               : err_sys(e, errno, "cannot make %s", partial);
+                                     "%s already exists: another backup is running or was interrupted. If none is "
+                                     "running, delete the file", partial)
+                               : err_sys(e, errno, "cannot create %s", partial);
     }
     close(fd);
     rv = copy(lib, path, as, partial, n_pages, page_size, e);

@@ -112,12 +112,12 @@ int call_serve(void *ctx, const uint8_t *bytes, size_t n, struct service_reply *
     if (k.bad || kind > CALL_TABLE || n_args > CALL_ARGS_MAX || (n_args == 0) != (k.left == 0) ||
         (n_args != 0 && (!rows_unpack(&args, k.p, k.left) || args.n != 1))) {
         rows_free(&args);
-        return err_set(e, DUST_MISUSE, "a call that cannot be");
+        return err_set(e, DUST_MISUSE, "malformed request from a client process");
     }
     what = kind == CALL_FUNCTION ? function_find(name, n_args) : table_find(name);
     if (what == NULL) {
-        rv = err_set(e, DUST_VERSION, "the process that hosts this member runs another version of dust, which has no %s",
-            name);
+        rv = err_set(e, DUST_VERSION,
+            "this member's host process runs a different version of dust, which does not have %s", name);
     } else {
         out.columns = what->columns;
         wait_for_node(h);

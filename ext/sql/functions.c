@@ -96,7 +96,7 @@ static bool idle(struct args *a)
     if (a->api->get_autocommit(a->c->db) != 0) {
         return true;
     }
-    err_set(&e, DUST_MISUSE, "a transaction is open on this connection: end it first");
+    err_set(&e, DUST_MISUSE, "a transaction is open on this connection: commit or roll back first");
     fail(a, &e);
     return false;
 }
@@ -115,12 +115,12 @@ static int unmarked(struct args *a, const char *path, struct err *e)
     return mark_read(header, NULL) == MARK_NONE ? DUST_OK
            : registry_is_member_path(path)
                ? err_set(e, DUST_MISUSE,
-                     "%s is a member's database, and this connection was opened before it was one, or without dust: open "
-                     "it again",
+                     "%s is a member's database, but this connection was opened without dust or before the database "
+                     "became a member: close the connection and open it again",
                      path)
                : err_set(e, DUST_REFUSED,
-                     "%s is a copy of a member's database (its folder %s-dust is not there): a cluster cannot be started "
-                     "on it as it stands; VACUUM INTO makes an ordinary database of it",
+                     "%s is a copy of a member's database (its data directory %s-dust is missing), so a cluster cannot "
+                     "be started on it: first make a plain database from it with VACUUM INTO",
                      path, path);
 }
 
@@ -137,8 +137,8 @@ static int make_ready(struct args *a, struct err *e)
     }
     if (mode == NULL || strcmp(mode, "delete") != 0) {
         rv = err_set(e, DUST_REFUSED,
-            "the database cannot be brought out of its journal mode (WAL, most likely): %s; close the other connections "
-            "to it and try again",
+            "cannot switch the database to journal_mode=DELETE (it is probably in WAL mode): %s; close the other "
+            "connections to it and try again",
             a->api->errmsg(a->c->db));
     }
     a->api->finalize(stmt);
@@ -156,7 +156,8 @@ static const char *main_path(struct args *a, struct err *e)
     const char *path = a->api->db_filename(a->c->db, "main");
 
     if (path == NULL || *path == '\0') {
-        err_set(e, DUST_MISUSE, "this connection's main database has no file: open one first");
+        err_set(e, DUST_MISUSE,
+            "this connection's main database is in memory or temporary: open a database file first");
         return NULL;
     }
     return options_check_uri(a->c->lib, path, e) == DUST_OK ? path : NULL;
@@ -176,7 +177,8 @@ static bool refuse_member(struct args *a, const struct hosted *h)
     if (h == NULL || path == NULL || strcmp(path, h->db->path) != 0) {
         return false;
     }
-    err_set(&e, DUST_EXISTS, "this database is a member of a cluster already (id %llu)", (unsigned long long)h->db->origin);
+    err_set(&e, DUST_EXISTS,
+        "this database is already a member of a cluster (id %llu)", (unsigned long long)h->db->origin);
     fail(a, &e);
     return true;
 }
@@ -296,7 +298,8 @@ static bool may_call(struct args *a, const struct callable *what)
     for (struct dfile *f = a->c->files; what->columns != 0 && strcmp(what->name, "dust_outcome") == 0 && f != NULL;
          f = f->next) {
         if (f->writing || f->has_turn) {
-            err_set(&e, DUST_MISUSE, "dust_outcome(id): a write transaction is open on this connection: end it first");
+            err_set(&e, DUST_MISUSE,
+                "dust_outcome(id): a write transaction is open on this connection: commit or roll back first");
             fail(a, &e);
             return false;
         }
@@ -392,8 +395,8 @@ static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v
 
         if (r->c->files != NULL || path == NULL || !registry_is_member_path(path) || unmarked(&a, path, &e) == DUST_OK) {
             err_set(&e, DUST_MISUSE,
-                "%s(): this connection's database is not a member of a cluster (SELECT dust_start('127.0.0.1:4001') makes "
-                "it one)",
+                "%s(): this connection's database is not a member of a cluster. To create a cluster, run SELECT "
+                "dust_start('127.0.0.1:4001')",
                 r->callable->name);
         }
         fail(&a, &e);

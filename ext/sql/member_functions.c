@@ -74,7 +74,8 @@ static int fn_wait(struct hosted *h, const struct cell *args, struct rows *out, 
     int64_t index = cell_get_int(&args[0]), ms = cell_get_int(&args[1]);
 
     if (index < 0 || ms < 0 || ms > CALL_WAIT_MAX_MS) {
-        return err_set(e, DUST_MISUSE, "dust_wait(index, ms): an index and a time from 0 to 86400000 ms are needed");
+        return err_set(e, DUST_MISUSE,
+            "dust_wait(index, ms): expected a log index and a timeout from 0 to 86400000 ms");
     }
     return give_int(out, store_wait_applied(h->db->store, (uint64_t)index, (uint32_t)ms) == DUST_OK);
 }
@@ -85,7 +86,7 @@ static int change(struct hosted *h, const struct cell *args, struct rows *out, e
     int rv;
 
     if (id <= 0) {
-        return err_set(e, DUST_MISUSE, "the id of a member is needed (see SELECT id, address FROM dust_members)");
+        return err_set(e, DUST_MISUSE, "expected the id of a member (see SELECT id, address FROM dust_members)");
     }
     rv = node_change(h->node, what, (uint64_t)id, CHANGE_TIMEOUT_MS, e);
     return rv == DUST_OK ? give_int(out, (uint64_t)id) : rv;
@@ -128,7 +129,8 @@ static int outcome(struct hosted *h, const struct cell *id_cell, int64_t after, 
 
     if (id_cell->type != CELL_TEXT || !vid_parse(&id, id_cell->text) || after < 0) {
         return err_set(e, DUST_MISUSE,
-            "dust_outcome(id): the 32 hex digits of a transaction's id are needed, as the error of a commit names them");
+            "dust_outcome(id): expected a transaction id of 32 hex digits, as given in the error message "
+            "of the commit");
     }
     rv = node_outcome(h->node, &id, (uint64_t)after, OUTCOME_TIMEOUT_MS, &what, e);
     return rv == DUST_OK ? give_text(out, names[what]) : rv;
@@ -150,8 +152,8 @@ static int fn_leave(struct hosted *h, const struct cell *args, struct rows *out,
 
     (void)args;
     return rv == DUST_OK ? give_text(out,
-                               "left the cluster: the file is an ordinary database again; close this connection and "
-                               "open it anew")
+                               "left the cluster: the file is a plain database again; close the connection and open it "
+                               "again")
                          : rv;
 }
 

@@ -88,7 +88,7 @@ static int fill_guests(struct hosted *h, struct rows *r, struct err *e)
 
         snprintf(name, sizeof name, "attached_%u", i + 1);
         snprintf(line, sizeof line, "%s: %u connections, %u snapshots%s", process_name(list[i].pid, who, sizeof who),
-            list[i].connections, list[i].snapshots, list[i].turn ? ", the write turn" : "");
+            list[i].connections, list[i].snapshots, list[i].turn ? ", holds the write lock" : "");
         status_text(r, name, line);
     }
     free(list);
@@ -118,7 +118,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     status_text(r, "key", v.key);
     status_text(r, "role", v.role);
     if (v.promotion_due) {
-        status_text(r, "promotion", "due: it asks to be made the voter that it joined as");
+        status_text(r, "promotion", "due: this member joined as a voter and is waiting to be promoted");
     }
     status_int(r, "leader_id", v.leader_id);
     status_text(r, "leader", v.leader);

@@ -27,7 +27,7 @@ int folder_flush_parent(const char *path, struct err *e)
 
 static int useless(const char *path, struct err *e)
 {
-    return err_sys(e, errno, "delete %s-dust: it is of no use any more, and could not be removed", path);
+    return err_sys(e, errno, "delete %s-dust: it is no longer needed, but dust could not remove it", path);
 }
 
 /* Only what dust makes is removed. `member` goes first: without it what a crash leaves of the rest is nobody's. `has_been`: there was a
@@ -47,7 +47,8 @@ static int remove_all(const char *path, bool has_been, struct err *e)
     }
     snprintf(name, sizeof name, "%s-dust", path);
     if (folder_flush(name, &why) != DUST_OK && has_been && access(name, F_OK) == 0) {
-        return err_set(e, why.code, "delete %s-dust: it is of no use any more, and could not be removed: %s", path, why.text);
+        return err_set(e, why.code,
+            "delete %s-dust: it is no longer needed, but dust could not remove it: %s", path, why.text);
     }
     snprintf(name, sizeof name, "%s-dust/raft", path);
     dir = opendir(name);
@@ -88,9 +89,9 @@ int folder_check_new(const char *path, struct err *e)
         snprintf(name, sizeof name, "%s%s", path, suffixes[i]);
         if (lstat(name, &st) == 0) {
             return err_set(e, DUST_EXISTS,
-                i < 2 ? "%s exists: nothing is overwritten; give another name"
-                      : "%s is left of another database, and SQLite would put it into the new one: delete it, or give another "
-                        "name",
+                i < 2 ? "%s already exists and will not be overwritten: choose another name"
+                      : "%s is left over from another database, and SQLite would apply it to the new one: delete it, "
+                        "or choose another name",
                 name);
         }
     }
@@ -100,7 +101,8 @@ int folder_check_new(const char *path, struct err *e)
 void folder_undo(const char *path, struct err *e)
 {
     if (remove_all(path, false, NULL) != DUST_OK) {
-        err_add(e, "; and what was begun could not be removed: delete %s-dust before you try again", path);
+        err_add(e,
+            "; the partly created data directory could not be removed: delete %s-dust before you try again", path);
     }
 }
 
@@ -128,15 +130,17 @@ int folder_make(const char *path, struct err *e)
     if (mkdir(dir, 0700) != 0) {
         rv = errno;
         snprintf(member, sizeof member, "%s/member", dir);
-        return rv != EEXIST ? err_sys(e, rv, "cannot make %s", dir)
+        return rv != EEXIST ? err_sys(e, rv, "cannot create %s", dir)
                : folder_in_use(dir)
-                   ? err_set(e, DUST_EXISTS, "%s exists already: another process has made it, or is about to start or join", dir)
+                   ? err_set(e, DUST_EXISTS,
+                         "%s already exists: another process is using it, or is starting or joining a cluster with it",
+                         dir)
                : access(member, F_OK) != 0 && errno == ENOENT
                    ? err_set(e, DUST_EXISTS,
-                         "%s exists already, without a file `member`: starting, joining or leaving was cut short, or files "
-                         "were removed; delete %s, unless it is needed, and try again",
+                         "%s already exists but has no `member` file (a start, join or leave was interrupted, or files "
+                         "were removed): delete %s unless you need it, and try again",
                          dir, dir)
-                   : err_set(e, DUST_EXISTS, "%s exists already: this database is a member of a cluster, or was one", dir);
+                   : err_set(e, DUST_EXISTS, "%s already exists: this database is or was a member of a cluster", dir);
     }
     rv = folder_flush_parent(path, e);
     if (rv != DUST_OK) {

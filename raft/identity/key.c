@@ -26,7 +26,7 @@ int key_make(char line[KEY_LINE_MAX], struct err *e)
     uint8_t secret[KEY_BYTES];
 
     if (sodium_init() < 0) {
-        return err_set(e, DUST_IO, "no source of random numbers");
+        return err_set(e, DUST_IO, "cannot initialize the random number generator");
     }
     randombytes_buf(secret, sizeof secret);
     print_line(secret, line);
@@ -54,7 +54,9 @@ static int add(struct keys *k, const uint8_t secret[KEY_BYTES], const char *name
     memcpy(k->key[k->n].hint, hash, KEY_HINT_BYTES);
     for (unsigned i = 0; i < k->n; i++) {
         if (memcmp(k->key[i].hint, hash, KEY_HINT_BYTES) == 0) {
-            return err_set(e, DUST_MISUSE, "%s holds a key twice, or two that cannot be told apart: make another one", name);
+            return err_set(e, DUST_MISUSE,
+                "%s holds the same key twice, or two keys with the same fingerprint: remove or replace one of them",
+                name);
         }
     }
     k->n++;
@@ -77,14 +79,15 @@ int keys_parse(const char *text, size_t n, const char *name, struct keys *out, s
         if (line != 0 && text[0] != '#') {
             rv = parse_line(text, line, secret)
                      ? add(&k, secret, name, e)
-                     : err_set(e, DUST_MISUSE, "%s: line %u is not a key (`dust key FILE` makes one)", name, number);
+                     : err_set(e, DUST_MISUSE,
+                           "%s: line %u is not a key (create one with `dust key FILE`)", name, number);
         }
         text += next;
         n -= next;
     }
     sodium_memzero(secret, sizeof secret);
     if (rv == DUST_OK && k.n == 0) {
-        rv = err_set(e, DUST_MISUSE, "%s holds no key (`dust key FILE` makes one)", name);
+        rv = err_set(e, DUST_MISUSE, "%s holds no key (create one with `dust key FILE`)", name);
     }
     if (rv == DUST_OK) {
         *out = k;
@@ -113,11 +116,13 @@ int keys_read(const char *path, struct keys *out, struct err *e)
     int rv;
 
     if (*path == '\0') {
-        return err_set(e, DUST_MISUSE, "keyfile: the name of a file is needed");
+        return err_set(e, DUST_MISUSE, "keyfile: expected a file name");
     }
     if (stat(path, &st) == 0 && (st.st_mode & (S_IROTH | S_IWOTH | S_IWGRP)) != 0) {
-        return err_set(e, DUST_REFUSED, "keyfile: the key in %s is no secret: %s (chmod 600 %s, and better make another one)",
-            smallfile_shown(path), (st.st_mode & S_IROTH) != 0 ? "everybody on this host may read it" : "others may change it",
+        return err_set(e, DUST_REFUSED,
+            "keyfile: %s is not private: %s. Run chmod 600 %s, and consider replacing the key",
+            smallfile_shown(path),
+            (st.st_mode & S_IROTH) != 0 ? "every user on this machine can read it" : "other users can modify it",
             smallfile_shown(path));
     }
     rv = read_file(path, out, &why);
@@ -141,7 +146,8 @@ int keys_load(const char *dir, struct keys *out, struct err *e)
 
 int keys_save(const char *dir, const struct keys *keys, struct err *e)
 {
-    static const char comment[] = "# dust: the keys of this member's cluster. Messages are sealed with the first one.\n";
+    static const char comment[] =
+        "# dust: the keys of this member's cluster. The first encrypts outgoing messages; any of them can decrypt.\n";
     char text[sizeof comment + KEYS_MAX * KEY_LINE_MAX] = "";
     size_t n = sizeof comment - 1;
     int rv;

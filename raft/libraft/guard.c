@@ -420,13 +420,13 @@ int guard_status(const struct guard *g, struct err *e)
 
     if (g->fault != GUARD_SOUND) {
         return err_set(e, DUST_IO,
-            "%s: this member takes no part for now, so as not to promise what it cannot keep; it comes back by itself when its "
-            "disk is well and has space",
+            "%s: this member is offline because it cannot store data safely. It resumes by itself when its disk works "
+            "and has free space",
             what[g->fault]);
     }
     if (g->cut_index != 0) {
         return err_set(e, DUST_AGAIN,
-            "the log is to be cut from entry %llu on, where a change of membership was not agreed",
+            "the log must be truncated from entry %llu, a membership change that was not committed",
             g->cut_index);
     }
     return DUST_OK;

@@ -10,7 +10,7 @@
 #include <stdbool.h>
 
 #ifdef RAFT_VERSION_NUMBER
-#error "this is cowsql's raft, which hides its log; dust needs canonical's libraft 0.15 (Debian: libraft-dev)"
+#error "found cowsql's raft, which does not expose its log; dust needs Canonical's libraft 0.15 (Debian: libraft-dev)"
 #endif
 
 /* The last index of the log in memory, whether on disk or not. */

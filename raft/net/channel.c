@@ -42,9 +42,9 @@
 #include "vfs/util/bytes.h"
 
 /* A member that was given a wrong key has kept it, and hears nobody: it is the one that has to say what to do. */
-#define IF_HERE                                                                                                             \
-    "If it is this member's that is wrong, end whatever has its database open, then open that with keyfile=FILE: what is in " \
-    "there takes the place of the file `key` in its folder"
+#define IF_HERE                                                                                                        \
+    "If this member has the wrong key, stop every program that has its database open, then open it with "              \
+    "keyfile=FILE, which replaces the `key` file in its data directory"
 
 #define MAGIC "dse1"
 #define AT_KIND 4
@@ -84,7 +84,7 @@ int channel_new(struct channel **out, const struct keys *keys, struct err *e)
     struct channel *c;
 
     if (sodium_init() < 0) {
-        return err_set(e, DUST_IO, "no source of random numbers");
+        return err_set(e, DUST_IO, "cannot initialize the random number generator");
     }
     c = calloc(1, sizeof *c);
     if (c == NULL) {
@@ -265,24 +265,26 @@ int channel_open(struct channel *c, void *data, size_t len, struct channel_recei
 
     if (!channel_is_sealed(data, len)) {
         return err_set(e, DUST_REFUSED,
-            "a message that is not sealed was ignored: this member has the key %s, and whoever sent it has none (keyfile=FILE, "
-            "when it is started, gives it one). If it is this member that is wrong, since its cluster has no key, end whatever "
-            "has its database open and delete the file `key` in its folder",
+            "ignored an unencrypted message: this member has the key %s, but the sender has none. Start the sender "
+            "with keyfile=FILE. If the cluster has no key, stop every program that has this member's database open and "
+            "delete the `key` file in its data directory",
             key_hint(&c->keys, 0, hint));
     }
     secret = secret_of(c, p + AT_HINT);
     if (secret == NULL) {
         return err_set(e, DUST_REFUSED,
-            "a message was ignored: it was sealed with the key %s, which this member does not have. " IF_HERE,
+            "ignored a message encrypted with the key %s, which this member does not have. " IF_HERE,
             sodium_bin2hex(hint, sizeof hint, p + AT_HINT, KEY_HINT_BYTES));
     }
     if (crypto_aead_xchacha20poly1305_ietf_decrypt_detached(p + AT_CIPHER, NULL, p + AT_CIPHER, n, p + AT_CIPHER + n, p,
             AT_NONCE, p + AT_NONCE, secret) != 0) {
-        return err_set(e, DUST_REFUSED, "a message was ignored: it was changed on its way, or made by somebody without the key");
+        return err_set(e, DUST_REFUSED,
+            "ignored a message that failed authentication: it was modified in transit, or its sender does not have the "
+            "key");
     }
     memcpy(r.from.b, p + AT_NONCE, sizeof r.from.b);
     if (memcmp(r.from.b, c->own.b, sizeof r.from.b) == 0) {
-        return err_set(e, DUST_REFUSED, "a message of this member's own came back to it, and was ignored");
+        return err_set(e, DUST_REFUSED, "ignored one of this member's own messages that was sent back to it");
     }
     r.kind = (enum channel_kind)p[AT_KIND];
     switch (p[AT_KIND]) {
@@ -303,8 +305,9 @@ int channel_open(struct channel *c, void *data, size_t len, struct channel_recei
     }
     if (rv != DUST_OK) {
         return err_set(e, rv, "%s",
-            rv == DUST_CORRUPT  ? "a sealed message that makes no sense was ignored: is another member of a newer dust?"
-            : rv == DUST_EXISTS ? "a message came twice, and was ignored"
+            rv == DUST_CORRUPT  ? "ignored a malformed encrypted message: check whether another member runs a newer "
+                                  "version of dust"
+            : rv == DUST_EXISTS ? "ignored a duplicate message"
                                 : "out of memory");
     }
     *out = r;

@@ -124,8 +124,8 @@ void peer_received(struct peers *p, void *msg, size_t len)
     if (p->channel == NULL) {
         if (channel_is_sealed(msg, len)) {
             err_set(&e, DUST_REFUSED,
-                "a sealed message was ignored: this member has no key, and whoever sent it has one (keyfile=FILE gives it the "
-                "cluster's)");
+                "ignored an encrypted message: the sender has a key, but this member has no key. Pass the cluster key "
+                "with keyfile=FILE");
             p->opt.refused(p->opt.ctx, &e);
         } else {
             hand_on(p, p->opt.recv, msg, len);

@@ -53,7 +53,7 @@ int listen_bind(int socket, const char *address, char bound[ADDRESS_TEXT_MAX], s
     int rv = EADDRINUSE;
 
     if (colon == NULL || host_len >= sizeof host || strlen(address) >= ADDRESS_TEXT_MAX) {
-        return err_set(e, DUST_MISUSE, "\"%s\" is not an address as host:port", address);
+        return err_set(e, DUST_MISUSE, "\"%s\" is not a host:port address", address);
     }
     strcpy(bound, address);
     if (strcmp(colon, ":0") != 0) {
@@ -72,7 +72,8 @@ int listen_bind(int socket, const char *address, char bound[ADDRESS_TEXT_MAX], s
     }
     if (rv == EADDRINUSE) {
         return err_set(e, DUST_EXISTS,
-            "the address %s is in use by another program or member: choose another one, or end that program", address);
+            "the address %s is in use by another program or member: choose another address, or stop that program",
+            address);
     }
     return rv == 0 ? DUST_OK : err_set(e, DUST_MISUSE, "cannot listen on %s: %s", address, nn_strerror(rv));
 }

@@ -60,7 +60,9 @@ static void use_file(struct log *l, struct log_file *f)
 static int in_place(const struct log *l, struct err *e)
 {
     return place_lost(&l->place, l->dir)
-               ? err_set(e, DUST_IO, "%s is not the folder any more that the log was opened in", l->dir)
+               ? err_set(e, DUST_IO,
+                     "%s is no longer the directory that the log was opened in: it was moved or replaced",
+                     l->dir)
                : DUST_OK;
 }
 
@@ -270,7 +272,7 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
     }
     b = fill(l, f->bytes - f->used, at);
     if (at->op == before.op && at->entry == before.entry) {
-        return err_set(e, DUST_TOOBIG, "an entry for the log is larger than %zu bytes", LOG_ENTRY_MAX);
+        return err_set(e, DUST_TOOBIG, "a log entry is larger than the limit of %zu bytes", LOG_ENTRY_MAX);
     }
     b.seq = l->seq >> BATCH_LIFE_SHIFT == l->life ? l->seq + 1 : (l->life << BATCH_LIFE_SHIFT) + 1;
     pthread_mutex_lock(&l->mutex);
@@ -429,7 +431,7 @@ static int write_last_again(struct log *l, struct err *e)
     }
     rv = log_file_read(f, l->dir, l->buf, f->used - l->last_at, l->last_at, e);
     if (rv == DUST_OK && (!batch_open(l->buf, f->used - l->last_at, l->key, &b) || b.seq != l->seq)) {
-        rv = err_set(e, DUST_IO, "%s/log-%u cannot be read twice alike", l->dir, f->number);
+        rv = err_set(e, DUST_IO, "two reads of %s/log-%u returned different data: check the disk", l->dir, f->number);
     }
     rv = rv == DUST_OK ? log_file_open(f, l->dir, e) : rv;
     return rv == DUST_OK ? log_file_write(f, l->buf, f->used - l->last_at, l->last_at, e) : rv;
@@ -446,7 +448,7 @@ int log_start(struct log *l, uint64_t life, void (*wake)(void *), void *ctx, str
 
     if (life <= l->seq >> BATCH_LIFE_SHIFT || life >> (64 - BATCH_LIFE_SHIFT) != 0) {
         return err_set(
-            e, DUST_CORRUPT, "the log in %s is damaged: it has been opened more often than its file `term` says", l->dir);
+            e, DUST_CORRUPT, "the log in %s is corrupt: it was opened more times than its `term` file records", l->dir);
     }
     rv = folder_flush(l->dir, e); /* what names stand for may be readable and not durable */
     rv = rv == DUST_OK ? write_last_again(l, e) : rv;
@@ -478,7 +480,7 @@ int log_begin(
     rv = rv == DUST_OK ? log_load(l, key, 0, 0, false, &content, e) : rv;
     if (rv == DUST_OK && content.n != 0) {
         log_content_free(&content);
-        rv = err_set(e, DUST_EXISTS, "there is a log in %s", dir);
+        rv = err_set(e, DUST_EXISTS, "a log already exists in %s", dir);
     }
     if (rv == DUST_OK) {
         l->life = life;

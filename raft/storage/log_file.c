@@ -102,7 +102,7 @@ int log_file_make(struct log_file **out, const char *dir, unsigned number, struc
     if (fd >= 0) {
         close(fd);
     }
-    rv = rv != 0 ? err_sys(e, rv, "cannot make %s", smallfile_shown(path)) : folder_flush(dir, e);
+    rv = rv != 0 ? err_sys(e, rv, "cannot create %s", smallfile_shown(path)) : folder_flush(dir, e);
     if (rv != DUST_OK) {
         if (fd >= 0) {
             unlink(path);
@@ -149,12 +149,12 @@ int log_file_look(struct log_file *f, const char *dir, struct err *e)
         return rv;
     }
     fd = fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
-    rv = fd < 0 || fstat(fd, &st) != 0 ? err_sys(e, errno, "cannot look at %s", smallfile_shown(path)) : DUST_OK;
+    rv = fd < 0 || fstat(fd, &st) != 0 ? err_sys(e, errno, "cannot examine %s", smallfile_shown(path)) : DUST_OK;
     if (fd >= 0) {
         close(fd);
     }
     if (rv == DUST_OK && (!S_ISREG(st.st_mode) || (size_t)st.st_size > LOG_FILE_MAX)) {
-        rv = err_set(e, DUST_CORRUPT, "%s is not a file of the log", smallfile_shown(path));
+        rv = err_set(e, DUST_CORRUPT, "%s is not a valid log file", smallfile_shown(path));
     }
     f->bytes = rv == DUST_OK ? (size_t)st.st_size / BATCH_BLOCK * BATCH_BLOCK : 0;
     return rv;
@@ -184,7 +184,7 @@ int log_file_read(struct log_file *f, const char *dir, uint8_t *p, size_t n, siz
         }
     }
     close(fd);
-    return n != 0 && rv == DUST_OK ? err_set(e, DUST_IO, "%s has become shorter", smallfile_shown(path)) : rv;
+    return n != 0 && rv == DUST_OK ? err_set(e, DUST_IO, "%s is shorter than expected", smallfile_shown(path)) : rv;
 }
 
 int log_file_write(struct log_file *f, const uint8_t *p, size_t n, size_t at, struct err *e)

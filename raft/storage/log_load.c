@@ -100,7 +100,7 @@ static int scan_all(struct search *s, struct err *e)
     int rv = DUST_OK;
 
     if (folder == NULL) {
-        return err_sys(e, errno, "cannot read the folder %s", s->log->dir);
+        return err_sys(e, errno, "cannot read the directory %s", s->log->dir);
     }
     while (rv == DUST_OK && (errno = 0, d = readdir(folder)) != NULL) {
         struct log_file *f;
@@ -120,7 +120,7 @@ static int scan_all(struct search *s, struct err *e)
         rv = scan_file(s, f, e);
     }
     if (rv == DUST_OK && errno != 0) {
-        rv = err_sys(e, errno, "cannot read the folder %s", s->log->dir);
+        rv = err_sys(e, errno, "cannot read the directory %s", s->log->dir);
     }
     closedir(folder);
     return rv;
@@ -166,7 +166,7 @@ static int find_way(struct search *s, uint64_t snapshot, struct found **first, s
         return DUST_OK; /* and what was before was not needed */
     }
     return err_set(e, DUST_CORRUPT,
-        "the log in %s is damaged: what stands before byte %zu of log-%u, entries up to %" PRIu64 ", cannot be read",
+        "the log in %s is corrupt: the data before byte %zu of log-%u (entries up to %" PRIu64 ") cannot be read",
         s->log->dir, at->at, at->file->number, at->batch.first - 1);
 }
 
@@ -235,7 +235,8 @@ static int take_entries(struct search *s, const struct found *f, size_t n, struc
     }
     rv = log_file_read(f->file, s->log->dir, p, f->batch.size, f->at, e);
     if (rv == DUST_OK && (!batch_open(p, f->batch.size, s->log->key, &b) || b.seq != f->batch.seq || b.n < n)) {
-        rv = err_set(e, DUST_IO, "%s/log-%u cannot be read twice alike", s->log->dir, f->file->number);
+        rv = err_set(e, DUST_IO,
+            "two reads of %s/log-%u returned different data: check the disk", s->log->dir, f->file->number);
     }
     while (rv == DUST_OK && n-- > 0 && batch_next(p, &b, &at, &entry)) {
         rv = take_entry(&entry, out, e);
@@ -284,7 +285,8 @@ static int collect(struct search *s, const struct found *first, struct log_conte
     out->start = refs.start;
     if (rv != 0) {
         rv = rv == ENOMEM ? err_set(e, DUST_NOMEM, "out of memory")
-                          : err_set(e, DUST_CORRUPT, "the log in %s is damaged: it does not hold together", s->log->dir);
+                          : err_set(e, DUST_CORRUPT,
+                                "the log in %s is corrupt: its entries do not form a continuous sequence", s->log->dir);
     } else if (refs.n != 0) {
         rv = take_all(s, &refs, out, e);
     }
@@ -390,7 +392,8 @@ static int load(struct search *s, uint64_t index, uint64_t term, struct log_cont
     }
     if (out->start > index + 1) {
         return err_set(e, DUST_CORRUPT,
-            "the log in %s is damaged: it begins with entry %" PRIu64 ", and the snapshot before it ends with entry %" PRIu64,
+            "the log in %s is corrupt: it starts at entry %" PRIu64 ", but the snapshot before it "
+            "ends at entry %" PRIu64,
             l->dir, out->start, index);
     }
     log_content_free(out); /* the snapshot was installed, and the log not begun anew yet */
@@ -444,7 +447,7 @@ int log_exists(const char *dir, bool *exists, struct err *e)
 
     *exists = false;
     if (folder == NULL) {
-        return errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot read the folder %s", dir);
+        return errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot read the directory %s", dir);
     }
     while (rv == 0 && !*exists) {
         errno = 0;
@@ -458,5 +461,5 @@ int log_exists(const char *dir, bool *exists, struct err *e)
         }
     }
     closedir(folder);
-    return rv == 0 ? DUST_OK : err_sys(e, rv, "cannot look for the log in %s", dir);
+    return rv == 0 ? DUST_OK : err_sys(e, rv, "cannot check for a log in %s", dir);
 }

@@ -91,7 +91,7 @@ int promise_open(struct promise *p, const char *dir, struct err *e)
         rv = posix_fallocate(p->fd, 0, SIZE); /* so that a full disk is no reason not to write to it */
         if (rv != 0) {
             close(p->fd);
-            return err_sys(e, rv, "cannot make %s", path);
+            return err_sys(e, rv, "cannot create %s", path);
         }
     }
     p->open = true;
@@ -110,14 +110,15 @@ int promise_check_log(const struct promise *p, const char *dir, uint64_t index, 
 {
     if (p->damaged) {
         return err_set(e, DUST_CORRUPT,
-            "how far the log in %s/raft had been stored is not known: the file `promise` beside it is damaged", dir);
+            "cannot tell whether the log in %s/raft is complete: the watermark file `promise` in the data directory is "
+            "corrupt", dir);
     }
     if (index >= p->index) {
         return DUST_OK;
     }
     return err_set(e, DUST_CORRUPT,
-        "the log in %s/raft is damaged: this member had stored it up to entry %" PRIu64 ", and what can be read of it ends "
-        "at %" PRIu64,
+        "the log in %s/raft is corrupt: this member had stored it up to entry %" PRIu64 ", but the readable part ends "
+        "at entry %" PRIu64,
         dir, p->index, index);
 }
 
@@ -127,8 +128,8 @@ int promise_check_vote(const struct promise *p, const char *dir, uint64_t term, 
         return DUST_OK;
     }
     return err_set(e, DUST_CORRUPT,
-        "the term in %s/raft is damaged: this member was in term %" PRIu64 ", with a vote for member %" PRIu64
-        ", and what can be read is term %" PRIu64 " with a vote for %" PRIu64,
+        "the term file in %s/raft is corrupt: this member was in term %" PRIu64 " with a vote for member %" PRIu64
+        ", but the file has term %" PRIu64 " with a vote for member %" PRIu64,
         dir, p->term, p->vote, term, vote);
 }
 

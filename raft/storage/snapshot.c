@@ -124,7 +124,8 @@ int snapshot_load(struct raft_snapshot **out, const char *dir, const uint8_t key
     if (rv == DUST_OK || rv == DUST_TOOBIG) {
         rv = rv == DUST_OK ? snapshot_decode(out, (const uint8_t *)text, n, key) : DUST_CORRUPT;
         if (rv != DUST_OK) {
-            err_set(e, rv, rv == DUST_NOMEM ? "out of memory" : "the snapshot of the log, %s, is damaged", smallfile_shown(path));
+            err_set(e, rv, rv == DUST_NOMEM ? "out of memory" : "the Raft snapshot %s is corrupt",
+                smallfile_shown(path));
         }
     }
     free(text);
@@ -138,7 +139,7 @@ int snapshot_exists(const char *dir, bool *exists, struct err *e)
 
     if (rv == DUST_OK) {
         *exists = access(path, F_OK) == 0;
-        rv = *exists || errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot look for %s", smallfile_shown(path));
+        rv = *exists || errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot check for %s", smallfile_shown(path));
     }
     return rv;
 }

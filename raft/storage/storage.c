@@ -156,7 +156,7 @@ static void get_done(uv_work_t *work, int status)
 
     (void)status;
     if (j->result == DUST_OK && j->get.snapshot == NULL) {
-        j->result = err_set(&j->err, DUST_CORRUPT, "the snapshot in %s is gone", j->storage->dir);
+        j->result = err_set(&j->err, DUST_CORRUPT, "the snapshot in %s is missing", j->storage->dir);
     }
     j->get.cb(j->get.req, j->get.snapshot, j->result == DUST_OK ? 0 : failed(j->storage, &j->err));
     job_end(j);
@@ -498,7 +498,7 @@ int storage_init(struct storage **out, struct raft_io *io, uv_loop_t *loop, cons
         rv = termfile_open(&s->term, dir, !begun, e);
     }
     if (rv == DUST_NOTFOUND) {
-        rv = err_set(e, DUST_CORRUPT, "the log in %s is damaged: its file `term` is missing", dir);
+        rv = err_set(e, DUST_CORRUPT, "the log in %s is corrupt: its `term` file is missing", dir);
     }
     if (rv != DUST_OK) {
         storage_deinit(s);

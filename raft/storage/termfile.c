@@ -93,7 +93,7 @@ int termfile_open(struct termfile *t, const char *dir, bool make, struct err *e)
         rv = rv == DUST_OK ? smallfile_read(path, data, TERMFILE_SIZE, &n, e) : rv;
     }
     if (rv == DUST_TOOBIG || (rv == DUST_OK && !termfile_decode(t, (const uint8_t *)data, n))) {
-        return err_set(e, DUST_CORRUPT, "%s is damaged: it does not hold a term", smallfile_shown(path));
+        return err_set(e, DUST_CORRUPT, "%s is corrupt: it does not hold a valid term", smallfile_shown(path));
     }
     if (rv != DUST_OK) {
         return rv;
@@ -132,7 +132,7 @@ int termfile_set(struct termfile *t, uint64_t term, uint64_t vote, uint64_t life
     } while (n < 0 && errno == EINTR);
     if (n != (ssize_t)sizeof block) {
         t->count += 2; /* whatever this one is found to hold, the other block has what is known, and is not written next */
-        return err_sys(e, n < 0 ? errno : ENOSPC, "cannot write the term of this member");
+        return err_sys(e, n < 0 ? errno : ENOSPC, "cannot write this member's term file");
     }
     *t = next;
     return DUST_OK;

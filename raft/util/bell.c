@@ -14,7 +14,7 @@ int bell_open(struct bell *b, void (*rung)(void *ctx), void *ctx, struct err *e)
     int fd = fd_high(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK));
 
     if (fd < 0) {
-        return err_sys(e, errno, "cannot make an event loop");
+        return err_sys(e, errno, "cannot create an event loop");
     }
     *b = (struct bell){.open = true, .fd = fd, .rung = rung, .ctx = ctx};
     return DUST_OK;
@@ -42,7 +42,7 @@ int bell_listen(struct bell *b, uv_loop_t *loop, struct err *e)
             uv_close(bell_handle(b), NULL);
         }
     }
-    return rv == 0 ? DUST_OK : err_set(e, DUST_IO, "cannot make an event loop: %s", uv_strerror(rv));
+    return rv == 0 ? DUST_OK : err_set(e, DUST_IO, "cannot create an event loop: %s", uv_strerror(rv));
 }
 
 void bell_ring(struct bell *b)

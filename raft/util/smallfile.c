@@ -116,7 +116,7 @@ int folder_flush(const char *dir, struct err *e)
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), rv = DUST_OK;
 
     if (fd < 0 || fsync(fd) != 0) {
-        rv = err_sys(e, errno, "cannot flush the folder %s", smallfile_shown(dir));
+        rv = err_sys(e, errno, "cannot flush the directory %s", smallfile_shown(dir));
     }
     if (fd >= 0) {
         close(fd);

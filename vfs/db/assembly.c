@@ -31,10 +31,12 @@ static int old_page(struct assembly *a, uint32_t pgno, uint8_t *page, struct err
     if (damage_in(rv) != NULL) {
         database_found_damage(db, pgno, damage_in(rv));
         a->unreadable = rv == -SQLITE_IOERR_CORRUPTFS;
-        return err_set(e, DUST_AGAIN, "page %u of the database %s", pgno, a->unreadable ? "cannot be read" : "is damaged");
+        return err_set(e, DUST_AGAIN, "page %u of the database %s", pgno,
+            a->unreadable ? "cannot be read" : "is corrupt");
     }
     if (rv == DUST_VOID) { /* the version was speculative, and another one took its place meanwhile */
-        return err_set(e, rv, "another transaction took its place in the log; roll back and retry");
+        return err_set(e, rv,
+            "the transaction was aborted because another one was committed first: roll back and retry");
     }
     return rv == DUST_OK ? rv : err_set(e, DUST_IO, "cannot read page %u of the database", pgno);
 }
@@ -56,7 +58,7 @@ int assembly_add(struct assembly *a, const struct entry *part, struct err *e)
         }
         rv = entry_record_apply(&r, size, page);
         if (rv != DUST_OK) {
-            return err_set(e, rv, "the difference for page %u does not fit", r.pgno);
+            return err_set(e, rv, "the delta for page %u is malformed", r.pgno);
         }
         rv = txn_frame(&a->txn, r.pgno, &node, &fresh, e);
         if (rv == DUST_OK) {

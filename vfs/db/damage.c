@@ -72,8 +72,8 @@ void database_found_damage(struct database *db, uint32_t pgno, const char *where
     if (atomic_compare_exchange_strong(&db->damaged, &none, pgno)) {
         metrics_add(&db->metrics, METRIC_DAMAGE_FOUND, 1);
         report(&db->report, DUST_CORRUPT,
-            "page %u of this member's database is damaged in %s: it was changed by something other than dust, or has "
-            "decayed, or the disk does not give it; it is not served, and is fetched from another member if there is one",
+            "page %u of this member's database is corrupt in %s: it was modified outside dust, or the disk corrupted "
+            "it or cannot read it. The page is not served; it will be fetched from another member if there is one",
             pgno, where);
         if (db->rep.found_damage != NULL) {
             db->rep.found_damage(db->rep.ctx);
@@ -118,7 +118,7 @@ int database_whole(struct database *db, struct err *e)
         rv = store_read(db->store, &snap, pgno, 0, db->page_size, page, database_read_base, db);
         if (damage_in(rv) != NULL) {
             database_found_damage(db, pgno, damage_in(rv));
-            rv = err_set(e, DUST_CORRUPT, "page %u of %s is damaged", pgno, db->path);
+            rv = err_set(e, DUST_CORRUPT, "page %u of %s is corrupt", pgno, db->path);
         } else if (rv != DUST_OK) {
             rv = err_set(e, DUST_IO, "cannot read page %u of %s", pgno, db->path);
         }

@@ -59,7 +59,8 @@ int database_fence(struct database *db, const char *why, uint32_t timeout_ms, st
     ticket_init(&ticket);
     rv = turn_take(&db->turn, &ticket, timeout_ms, 0);
     if (rv != DUST_OK) {
-        err_set(e, rv, rv == DUST_BUSY ? "the write turn was not to be had within %u ms" : "this member is shutting down",
+        err_set(e, rv,
+            rv == DUST_BUSY ? "timed out after %u ms waiting for the write lock" : "this member is shutting down",
             timeout_ms);
     } else {
         rv = begin(db, why, &commit, e);
@@ -71,9 +72,9 @@ int database_fence(struct database *db, const char *why, uint32_t timeout_ms, st
     rv = commit_wait_agreed(commit, db->store, db->options.timeout_ms, e);
     commit_unref(commit);
     if (rv == COMMIT_PENDING) {
-        rv = err_set(e, DUST_UNKNOWN, "no majority of the cluster answered within %u ms", db->options.timeout_ms);
+        rv = err_set(e, DUST_UNKNOWN, "a majority of the cluster did not respond within %u ms", db->options.timeout_ms);
     } else if (rv == DUST_VOID) {
-        rv = err_set(e, DUST_BUSY, "another transaction took its place in the log; try again");
+        rv = err_set(e, DUST_BUSY, "another transaction was committed first; try again");
     }
     return rv;
 }

@@ -132,15 +132,16 @@ static int survey(struct folding *f, struct err *e)
     }
     if (wal && header_valid(f->header) && f->header[19] == 2) {
         return err_set(e, DUST_MISUSE,
-            "%s is in WAL mode: bring it out of it first (PRAGMA journal_mode=DELETE)", f->p.path);
+            "%s is in WAL mode: run PRAGMA journal_mode=DELETE on it first", f->p.path);
     }
     if (mark_read(f->header, NULL) == MARK_NEWER) {
-        return err_set(e, DUST_VERSION, "%s was written by a newer dust", f->p.path);
+        return err_set(e, DUST_VERSION,
+            "%s was written by a newer version of dust: upgrade dust to open it", f->p.path);
     }
     unit = size > 0 && header_valid(f->header) ? header_page_size(f->header) : src->page_size;
     n = (size + unit - 1) / unit;
     if (n >= UINT32_MAX) {
-        return err_set(e, DUST_TOOBIG, "%s is larger than any database", f->p.path);
+        return err_set(e, DUST_TOOBIG, "%s is larger than the maximum size of a SQLite database", f->p.path);
     }
     f->old_page_size = unit;
     f->n_old = (uint32_t)n;
@@ -202,7 +203,7 @@ static int make_page1(struct folding *f, const uint8_t *supplied, struct err *e)
     }
     if (!header_valid(page1) || header_page_size(page1) != src->page_size || page1[19] > 1) {
         return err_set(e, DUST_CORRUPT,
-            "what is to be page 1 of %s is not a database header with page size %u and without WAL",
+            "the new page 1 of %s is not a valid header for a non-WAL database with page size %u",
             f->p.path, src->page_size);
     }
     mark_clear(page1);
@@ -242,8 +243,9 @@ static int check_versions(struct folding *f, uint32_t pgno, const uint8_t *page,
         return DUST_OK;
     }
     return err_set(e, DUST_MISUSE,
-        "page %u of %s would change but not its change counter (%u): other programs could not notice", pgno,
-        f->p.path, header_change_counter(f->page1));
+        "refusing to change page %u of %s without changing the file's change counter (%u): other programs would not "
+        "notice the change",
+        pgno, f->p.path, header_change_counter(f->page1));
 }
 
 /* Put the original of old pages first..last, and of those that share a sector with them, into the journal. */
@@ -402,7 +404,7 @@ static int write_page(struct folding *f, uint32_t pgno, const uint8_t *page, str
     for (uint64_t i = first; i <= last && i <= f->n_old; i++) {
         if (i != lock_page(f->old_page_size) && !is_saved(f, (uint32_t)i)) {
             return err_set(
-                e, DUST_CORRUPT, "page %u of %s was not among the pages at first", pgno, f->p.path);
+                e, DUST_CORRUPT, "page %u of %s was not saved in the checkpoint's rollback journal", pgno, f->p.path);
         }
     }
     return pair_write(&f->p, page, f->src->page_size, (int64_t)(pgno - 1) * f->src->page_size, e);
@@ -434,7 +436,7 @@ static int write_all(struct folding *f, struct err *e)
         }
     }
     if (rv == DUST_OK && f->order != order) {
-        rv = err_set(e, DUST_CORRUPT, "the pages to be written to %s changed meanwhile", f->p.path);
+        rv = err_set(e, DUST_CORRUPT, "the pages to be written to %s changed during the checkpoint", f->p.path);
     }
     if (rv == DUST_OK) {
         rv = pair_resize(&f->p, src->n_pages_after, src->page_size, f->scratch, e);
@@ -465,7 +467,9 @@ static void undo(struct folding *f, struct err *e)
         rv = journal_delete(&f->p, &second);
     }
     if (rv != DUST_OK) {
-        err_add(e, "; it is undone when %s is next opened: %s", f->p.path, second.text);
+        err_add(e,
+            "; the checkpoint will be rolled back when %s is next opened, because rolling it back now failed: %s",
+            f->p.path, second.text);
     }
 }
 
@@ -513,7 +517,7 @@ int checkpoint_fold(
     int rv, rv2;
 
     if (src->n_pages_after == 0 || !power_of_two(src->page_size, SECTOR_MIN, PAGE_SIZE_MAX)) {
-        return err_set(e, DUST_MISUSE, "%s cannot be folded to %u pages of %u bytes", path,
+        return err_set(e, DUST_MISUSE, "cannot checkpoint %s: %u pages of %u bytes is not a valid database size", path,
             src->n_pages_after, src->page_size);
     }
     rv = pair_init(&f.p, base, db, path, e);
@@ -541,7 +545,7 @@ int checkpoint_fold(
         rv = pair_exists(&f.p, f.p.jrnl_path, &exists, e);
     }
     if (rv == DUST_OK && exists) {
-        rv = err_set(e, DUST_BUSY, "another connection has just been writing %s", path);
+        rv = err_set(e, DUST_BUSY, "another connection has just written to %s; try again", path);
     }
     if (rv == DUST_OK) {
         rv = survey(&f, e);

@@ -38,7 +38,7 @@ const char *process_name(long pid, char *buf, unsigned size)
     FILE *f;
 
     if (pid < 0) {
-        snprintf(buf, size, "a process of another container");
+        snprintf(buf, size, "a process in another container");
         return buf;
     }
     snprintf(proc, sizeof proc, "/proc/%ld/comm", pid);
@@ -71,7 +71,7 @@ int hostlock_take(struct hostlock *l, const char *dir, struct err *e)
         return err_set(e, DUST_BUSY, "another process has just opened or closed this member (%s); try again", dir);
     }
     return err_set(e, DUST_BUSY,
-        "%s has this member of the cluster open; one process at a time can have it: close it there first",
+        "%s has this member open, and only one process can host it at a time: close the database in that process first",
         process_name(pid, name, sizeof name));
 }
 
@@ -98,9 +98,9 @@ int hostlock_check_owner(const char *dir, struct err *e)
 
     return geteuid() == 0 && stat(dir, &st) == 0 && st.st_uid != 0
                ? err_set(e, DUST_REFUSED,
-                     "%s belongs to user %u, who could not open it any more if root hosted this member: do it as that user "
-                     "(sudo -u '#%u' …), or while a program of that user has the database open; or, if only root uses it, give the "
-                     "folder and the database to root (chown -R)",
+                     "%s belongs to user %u, who could no longer open it if root hosted this member. Run as that user "
+                     "(sudo -u '#%u' ...), or while one of that user's programs has the database open. If only root "
+                     "uses it, make root the owner of the database and its data directory (chown -R)",
                      dir, (unsigned)st.st_uid, (unsigned)st.st_uid)
                : DUST_OK;
 }

@@ -14,7 +14,7 @@ int pair_err(const struct pair *p, int rc, struct err *e, const char *what, cons
     int code;
 
     if (rc == SQLITE_READONLY_DIRECTORY) { /* the system's own last error is of another question by now */
-        return err_set(e, DUST_REFUSED, "cannot %s %s: no permission to make a file in that folder", what, path);
+        return err_set(e, DUST_REFUSED, "cannot %s %s: no permission to create a file in that directory", what, path);
     }
     if (p->base->xGetLastError != NULL) {
         errnum = p->base->xGetLastError(p->base, (int)sizeof text, text);
@@ -108,7 +108,7 @@ int pair_open(
     }
     if ((flags & SQLITE_OPEN_READWRITE) && (out & SQLITE_OPEN_READONLY)) {
         pair_close_file(file);
-        return err_set(e, DUST_REFUSED, "cannot %s %s: no permission to write it", what, path);
+        return err_set(e, DUST_REFUSED, "cannot %s %s: no write permission", what, path);
     }
     return DUST_OK;
 }
@@ -119,7 +119,7 @@ int pair_exists(const struct pair *p, const char *path, bool *exists, struct err
     int rc = p->base->xAccess(p->base, path, SQLITE_ACCESS_EXISTS, &res);
 
     if (rc != SQLITE_OK) {
-        return pair_err(p, rc, e, "look for", path);
+        return pair_err(p, rc, e, "check for", path);
     }
     *exists = res != 0;
     return DUST_OK;
@@ -186,7 +186,7 @@ int pair_reserved(const struct pair *p, int *reserved, struct err *e)
 {
     int rc = p->lock != NULL ? applock_reserved(p->lock, reserved) : p->db->pMethods->xCheckReservedLock(p->db, reserved);
 
-    return rc == SQLITE_OK ? DUST_OK : pair_err(p, rc, e, "look at the locks of", p->path);
+    return rc == SQLITE_OK ? DUST_OK : pair_err(p, rc, e, "check the locks on", p->path);
 }
 
 int pair_resize(

@@ -224,7 +224,7 @@ static int delete_cold(struct pair *p, struct err *e)
         rv = look_at_journal(p, &heat, e);
     }
     if (rv == DUST_OK && heat == HEAT_HOT) {
-        rv = err_set(e, DUST_BUSY, "another connection has just been writing %s", p->path);
+        rv = err_set(e, DUST_BUSY, "another connection has just written to %s; try again", p->path);
     }
     if (rv == DUST_OK && heat == HEAT_COLD) {
         rv = pair_sync(p, e);
@@ -275,7 +275,7 @@ int pair_settle(struct pair *p, struct err *e)
         return rv;
     }
     if (reserved) {
-        return err_set(e, DUST_BUSY, "another connection is writing %s", p->path);
+        return err_set(e, DUST_BUSY, "another connection is writing to %s; try again", p->path);
     }
     rv = look_at_journal(p, &heat, e);
     if (rv != DUST_OK || heat == HEAT_NONE) {

@@ -59,8 +59,10 @@ int file_wait_to_show(struct dfile *f)
     f->snap_ahead = f->snap_ahead && rv != DUST_OK;
     if (rv != DUST_OK) {
         file_refuse(f, rv == DUST_VOID ? DUST_VOID : DUST_BUSY,
-            rv == DUST_VOID ? "the statement was interrupted: the transaction that its rows would rest on did not take effect"
-                            : "the statement was interrupted: the transaction that its rows would rest on is not agreed yet");
+            rv == DUST_VOID ? "the statement was interrupted: its rows are based on an earlier transaction that was "
+                              "aborted. Roll back and retry"
+                            : "the statement was interrupted: its rows are based on an earlier transaction that has "
+                              "not committed yet. Roll back and retry");
     }
     return rv;
 }

@@ -173,7 +173,8 @@ static void plain_header(struct dfile *f, uint32_t node)
 static int without_lock(struct dfile *f)
 {
     file_refuse(f, DUST_MISUSE,
-        "a write without the write lock: a member's database cannot be kept locked; PRAGMA locking_mode=NORMAL for it");
+        "cannot write without the write lock: a member's database does not support exclusive locking mode. Set PRAGMA "
+        "locking_mode=NORMAL on it");
     return SQLITE_IOERR_LOCK;
 }
 
@@ -295,7 +296,8 @@ static int agreed_too(struct dfile *f)
     }
     if (rv == DUST_OK && !file_is_newest(f)) { /* cut off from the others, this member may not know yet what they have written */
         return file_refuse(f, DUST_STALE,
-            "a write that matched nothing may have missed what others have written meanwhile: run the transaction again");
+            "the transaction changed nothing, but it may have missed newer commits from other members: roll back and "
+            "retry");
     }
     return rv == DUST_OK ? SQLITE_OK : SQLITE_IOERR_COMMIT_ATOMIC;
 }

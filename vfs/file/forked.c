@@ -4,8 +4,9 @@
 
 #include <string.h>
 
-#define IN_THE_MIDDLE                                                                                                    \
-    "this process was forked in the middle of a transaction of this connection, which is its parent's: roll back here"
+#define IN_THE_MIDDLE                                                                                                  \
+    "this process was forked while the connection had an open transaction, which belongs to the parent process: roll " \
+    "back in this process"
 
 int file_rejoin(struct dfile *f, struct err *e)
 {

@@ -220,19 +220,18 @@ static const char *no_turn(int code)
 {
     switch (code) {
     case DUST_FULL:
-        return "the disk that this member's log is on is full: nothing can be written here until there is space again; "
-               "reading goes on";
+        return "cannot write: the disk that holds this member's log is full. Free some space; reads still work";
     case DUST_CLOSED:
         return "this member is shutting down";
     case DUST_REFUSED:
-        return "this member takes no part in its cluster any more (SELECT dust_status('failure') says why): nothing can be "
-               "written here; reading goes on";
+        return "cannot write: this member is offline and no longer takes part in its cluster. SELECT "
+               "dust_status('failure') shows why; reads still work";
     case DUST_MOVED:
-        return "this member's database file or folder was removed, renamed or replaced (dust_status says more): nothing can "
-               "be written here until it is back under its name; reading goes on";
+        return "cannot write: this member's database file or data directory was removed, renamed or replaced. Move it "
+               "back (see dust_status for details); reads still work";
     default:
-        return "the disk that this member's log is on fails: nothing can be written here until it is well again "
-               "(dust_status says more); reading goes on";
+        return "cannot write: the disk that holds this member's log is failing (see dust_status for details). Writes "
+               "resume when the disk recovers; reads still work";
     }
 }
 
@@ -260,15 +259,17 @@ static int say_busy(struct dfile *f)
     turn_state(&f->db->turn, &waiting, &held);
     here = here && (held || turn_is_open(&f->db->turn));
     return file_refuse(f, DUST_BUSY,
-        here ? "another connection of this member is writing, and was not done in time: a busy timeout is how long one waits"
-             : "this member did not get the write turn in time: another one is writing, or there is no leader (SELECT "
-               "dust_leader() is NULL), since no majority of the voters is up");
+        here ? "timed out waiting for the write lock: another connection on this member is writing. Increase PRAGMA "
+               "busy_timeout to wait longer"
+             : "timed out waiting for the write lock or write lease: another connection or member is writing, or there "
+               "is no leader (SELECT dust_leader() returns NULL) because a majority of the voters is not reachable");
 }
 
 static int say_stale(struct dfile *f)
 {
     return file_refuse(f, DUST_STALE,
-        "others have written since this transaction read: roll back and begin anew (BEGIN IMMEDIATE waits its turn instead)");
+        "the database has changed since this transaction read it: roll back and retry. Use BEGIN IMMEDIATE to wait for "
+        "the write lock before reading");
 }
 
 /* Get the turn without the hook's help: the snapshot exists already. */
@@ -304,9 +305,9 @@ static int refuse_second(struct dfile *f)
     }
     return g == NULL ? SQLITE_OK
                      : file_refuse(f, DUST_REFUSED,
-                           "one transaction cannot write to two databases that are members of clusters: commit the "
-                           "first one before writing to the second (BEGIN IMMEDIATE is a write to all that are attached, but "
-                           "for those with mode=ro)");
+                           "one transaction cannot write to two databases that are cluster members: commit the first "
+                           "before writing to the second. BEGIN IMMEDIATE counts as a write to every attached database "
+                           "that was not opened with mode=ro");
 }
 
 static int lock_reserved(struct dfile *f)
@@ -360,8 +361,8 @@ static int lock_reserved(struct dfile *f)
 static void say_shared(struct err *e)
 {
     err_set(e, DUST_REFUSED,
-        "two connections share one cache of a member's database, which dust does not support: leave the shared cache out "
-        "and close both");
+        "two connections to a member's database use SQLite's shared cache, which dust does not support: close both and "
+        "open them without the shared cache");
 }
 
 void file_connection(struct dfile *f, sqlite3 *conn)
@@ -463,8 +464,8 @@ static void step_back(struct dfile *f)
     f->unknown = f->next_id;
     f->unknown_after = f->next_after;
     err_set(&e, DUST_UNKNOWN,
-        "another database of the same transaction could not be committed, but this one's part of it has taken effect: it is "
-        "transaction %s",
+        "the transaction was committed in this database, but failed to commit in another database that it wrote to. "
+        "The committed part is transaction %s",
         vid_hex(&f->next_id, hex));
     file_fail(f, &e, true);
 }

@@ -151,8 +151,8 @@ int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, 
     }
     if (f->displaced) {
         return file_refuse(f, DUST_VOID,
-            "the last transaction has taken effect, after which this connection was told otherwise, or another process became "
-            "the host: run the statement again");
+            "this statement's read snapshot is no longer valid: the previous transaction committed, but then its "
+            "COMMIT reported an error or another process became the host. Run the statement again");
     }
     if (f->snap_ahead && f->lock == SQLITE_LOCK_SHARED && pgno != 1) {
         /* The turn was taken for a write, but that is to a temporary table or another file: no commit here would tell
@@ -165,15 +165,15 @@ int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, 
     rv = store_read(f->store, &f->snap, pgno, offset, n, buf, file_read_base, f);
     if (rv == DUST_VOID) {
         return file_refuse(
-            f, DUST_VOID, "the transaction that this one was built on did not take effect; roll back and retry");
+            f, DUST_VOID, "this transaction is based on an earlier one that was aborted: roll back and retry");
     }
     if (rv == DUST_CLOSED || rv == -SQLITE_BUSY_SNAPSHOT) {
         return file_refuse(f, DUST_VOID,
             has_left(f)
-                ? "this database has left its cluster, and what this transaction reads is gone: close the connection and "
-                  "open it again"
-                : "the process that hosted this member has ended, and what this transaction reads is gone with it; roll "
-                  "back and retry");
+                ? "this database has left its cluster, so this transaction's read snapshot is gone: close the "
+                  "connection and open it again"
+                : "this member's host process has exited, so this transaction's read snapshot is gone: roll back and "
+                  "retry");
     }
     if (damage_in(rv) != NULL) {
         found_damage(f, pgno, rv == DUST_CORRUPT);

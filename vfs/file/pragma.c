@@ -84,7 +84,7 @@ static int dust_consistency(struct dfile *f, char **arg)
             return answer(f, arg, consistencies[i]);
         }
     }
-    arg[0] = f->lib->api->mprintf("dust_consistency: \"%s\" is none of stale, local, fresh, linearizable", arg[2]);
+    arg[0] = f->lib->api->mprintf("dust_consistency: \"%s\" is not one of stale, local, fresh, linearizable", arg[2]);
     return SQLITE_ERROR;
 }
 
@@ -95,7 +95,7 @@ static int dust_freshness(struct dfile *f, char **arg)
         unsigned long ms = strtoul(arg[2], &end, 10);
 
         if (*arg[2] == '\0' || *arg[2] == '-' || *end != '\0' || ms == 0 || ms > 86400000) {
-            arg[0] = f->lib->api->mprintf("dust_freshness: \"%s\" is not a number of milliseconds, 1 to 86400000",
+            arg[0] = f->lib->api->mprintf("dust_freshness: \"%s\" is not a number of milliseconds from 1 to 86400000",
                 arg[2]);
             return SQLITE_ERROR;
         }

@@ -113,7 +113,7 @@ int remote_connected(struct dfile *f, uint64_t until_ms, struct err *e)
         remote_disconnect(f);
         if (rv == DUST_VERSION || rv == DUST_NOMEM || clock_ms() >= until_ms) {
             return rv == DUST_NOTFOUND || rv == DUST_CLOSED || rv == DUST_AGAIN
-                       ? err_set(e, DUST_BUSY, "the process that hosts this member of the cluster does not answer")
+                       ? err_set(e, DUST_BUSY, "this member's host process is not responding")
                        : rv;
         }
         attachment_lost(f->db, generation);
@@ -167,7 +167,7 @@ int remote_answer(struct dfile *f, uint32_t number, struct link_msg *m, uint64_t
 static int stands_still(struct dfile *f, struct err *e)
 {
     remote_disconnect(f);
-    return err_set(e, DUST_BUSY, "the process that hosts this member of the cluster does not answer");
+    return err_set(e, DUST_BUSY, "this member's host process is not responding");
 }
 
 /* A request whose answer is a LINK_REPLY: its code. DUST_CLOSED as `answer`. */
@@ -368,7 +368,7 @@ int remote_confirm(struct dfile *f, int level, uint32_t wait_ms, struct err *e)
             continue;
         }
         if (rv != DUST_CLOSED || clock_ms() >= until) {
-            return rv == DUST_CLOSED ? err_set(e, DUST_BUSY, "the process that hosted this member has ended") : rv;
+            return rv == DUST_CLOSED ? err_set(e, DUST_BUSY, "this member's host process has exited") : rv;
         }
     }
 }
@@ -512,6 +512,6 @@ int remote_call(struct dfile *f, const void *body, size_t n, bool repeat, bool (
         }
     } while (repeat && rv == DUST_CLOSED && clock_ms() < change_until);
     return err_set(e, DUST_UNKNOWN,
-        "the process that hosted this member has ended in the middle of the call: look what has become of it, and try "
-        "again");
+        "this member's host process exited during the call, so its outcome is unknown: check whether the call "
+        "succeeded before you try again");
 }

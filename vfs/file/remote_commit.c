@@ -150,7 +150,7 @@ int remote_commit(struct dfile *f, struct sealed *sealed, uint64_t *after, struc
     }
     if (!known) {
         rv = again               ? COMMIT_PENDING
-             : rv == DUST_CLOSED ? err_set(e, DUST_BUSY, "the process that hosted this member has ended")
+             : rv == DUST_CLOSED ? err_set(e, DUST_BUSY, "this member's host process has exited")
                                  : rv;
     }
     sealed_free(sealed);

@@ -128,10 +128,11 @@ static int stage(struct dfile *f, struct commit *commit, struct sealed **sealed,
     store_frame_read(f->store, txn_find(&f->txn, 1), 0, header, sizeof header);
     n_pages = header_n_pages(header);
     if (n_pages == 0 || header_page_size(header) != f->db->page_size) {
-        return err_set(e, DUST_MISUSE, "the page size of a cluster cannot be changed: it is %u", f->db->page_size);
+        return err_set(e, DUST_MISUSE,
+            "the page size of a cluster's database cannot be changed: it is %u bytes", f->db->page_size);
     }
     if (!store_id_of(f->store, f->snap.seq, &parent)) {
-        return err_set(e, DUST_STALE, "the database has moved on since this transaction read it; roll back and retry");
+        return err_set(e, DUST_STALE, "the database has changed since this transaction read it: roll back and retry");
     }
     txn_truncate(&f->txn, n_pages);
     rv = txn_fill(&f->txn, f->snap.n_pages + 1, n_pages, f->db->page_size, e);
@@ -221,10 +222,10 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
         int disk = store_attached(f->store) ? DUST_OK : turn_refuses(&f->db->turn);
 
         err_set(e, DUST_UNKNOWN,
-            disk == DUST_FULL ? "this member's disk is full, and nobody answered within %u ms"
-            : disk == DUST_MOVED ? "this member's file or folder was moved away, and nobody answered within %u ms"
-            : disk == DUST_IO ? "this member's disk fails, and nobody answered within %u ms"
-                              : "no majority of the cluster answered within %u ms",
+            disk == DUST_FULL ? "this member's disk is full, and the commit timed out after %u ms"
+            : disk == DUST_MOVED ? "this member's files were moved, and the commit timed out after %u ms"
+            : disk == DUST_IO ? "this member's disk is failing, and the commit timed out after %u ms"
+                              : "a majority of the cluster did not respond within %u ms",
             f->db->options.timeout_ms);
     }
     if (e->code == DUST_UNKNOWN) {
@@ -233,12 +234,13 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
         f->unknown = *id;
         f->unknown_after = after;
         err_set(e, DUST_UNKNOWN,
-            "%.160s; transaction %s may yet take effect: SELECT dust_outcome('%s') tells (on another member: "
+            "%.160s; transaction %s may still commit. Run SELECT dust_outcome('%s') to find out (on another member: "
             "dust_outcome('%s', %llu))",
             why.text, vid_hex(id, hex), hex, hex, (unsigned long long)after);
     }
     if (wal != NULL) {
-        err_add(e, ". What the transaction has written to \"%.60s\" is committed: that database is in WAL mode", wal);
+        err_add(e,
+            ". The transaction's changes to \"%.60s\" were committed, because that database is in WAL mode", wal);
     }
     return file_fail(f, e, true);
 }
@@ -248,7 +250,7 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
  * gone). A rollback that was one has put back page 1, which every commit has changed. */
 static int not_rolled_back(struct dfile *f)
 {
-    file_refuse(f, DUST_IO, "a transaction that had failed was not rolled back: what it has changed is forgotten");
+    file_refuse(f, DUST_IO, "SQLite did not roll back a failed transaction, so dust discarded its changes");
     return SQLITE_IOERR_WRITE; /* which makes SQLite drop its cache */
 }
 
@@ -275,17 +277,18 @@ int file_commit(struct dfile *f)
         return SQLITE_OK;
     }
     if (store_attached(f->store) && store_state(f->store) >= STORE_CLOSED) { /* what it was made on was not there to read */
-        return file_refuse(f, DUST_VOID, "the process that hosted this member has ended long ago: roll back and retry");
+        return file_refuse(f, DUST_VOID,
+            "the host process that this transaction started under has exited: roll back and retry");
     }
     if (f->torn) { /* only after an error of the disk does SQLite undo by itself what the statement had done */
         return file_refuse(f, DUST_VOID,
-            "a statement of this transaction ended in its middle, when a page could not be read: roll back and retry");
+            "a statement in this transaction stopped partway because a page could not be read: roll back and retry");
     }
     if (!file_has_journal(f)) {
         f->maybe_off = true;
         return file_refuse(f, DUST_MISUSE,
-            "PRAGMA journal_mode=OFF is in force for this member's database, by way of the main one, and a statement that failed "
-            "may have left a part of what it did: PRAGMA journal_mode=DELETE for it");
+            "cannot commit: this member's database inherited PRAGMA journal_mode=OFF from the main database, so a "
+            "failed statement may have left partial changes. Set PRAGMA journal_mode=DELETE on it");
     }
     if (!store_attached(f->store)) {
         rv = file_take_slot(f, 1);

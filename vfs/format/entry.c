@@ -178,7 +178,7 @@ static bool all_zeros(const uint8_t *p, size_t n)
 
 static int damaged(struct err *e, const char *how)
 {
-    return err_set(e, DUST_CORRUPT, "the log entry is damaged: %s", how);
+    return err_set(e, DUST_CORRUPT, "the log entry is corrupt: %s", how);
 }
 
 int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
@@ -189,23 +189,23 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
     uint32_t used;
 
     if (p == NULL || len <= OFF_FORMAT || memcmp(p, ENTRY_MAGIC, 3) != 0) {
-        return damaged(e, "it does not begin as one");
+        return damaged(e, "it does not start with a valid header");
     }
     if (p[OFF_FORMAT] > FORMAT) {
         return err_set(e, DUST_VERSION,
-            "the log entry has format %u and this dust knows formats up to %u: a newer dust wrote it; "
-            "upgrade this one",
+            "the log entry has format %u, but this version of dust supports formats up to %u: a newer version wrote "
+            "it; upgrade dust",
             p[OFF_FORMAT], FORMAT);
     }
     if (p[OFF_FORMAT] == 0) {
-        return damaged(e, "it has no format");
+        return damaged(e, "its format number is 0");
     }
     if (len < part_size(HEAD_SIZE)) {
-        return damaged(e, "it is cut short");
+        return damaged(e, "it is truncated");
     }
     used = get32(p + OFF_USED);
     if (used < HEAD_SIZE || used > len || part_size(used) != len) {
-        return damaged(e, "it is cut short or has grown");
+        return damaged(e, "its length does not match its header");
     }
     entry_checksum(p, len, sum);
     if (memcmp(sum, p + len - CHECKSUM_SIZE, CHECKSUM_SIZE) != 0) {
@@ -213,9 +213,7 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
     }
     if (p[OFF_KIND] != KIND_PAGES || (p[OFF_FLAGS] & ~FLAG_LAST) != 0 || p[OFF_ZERO] != 0) {
         return err_set(e, DUST_VERSION,
-            "the log entry is of a kind (%u, flags %u) that this dust does not know: a newer one wrote it; "
-            "upgrade this "
-            "one",
+            "the log entry has an unknown kind (%u, flags %u): a newer version of dust wrote it; upgrade dust",
             p[OFF_KIND], p[OFF_FLAGS]);
     }
     x = (struct entry){
@@ -232,11 +230,11 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
     memcpy(x.parent.b, p + OFF_PARENT, 16);
     if (p[OFF_PAGE_SIZE] < 9 || p[OFF_PAGE_SIZE] > 16 || x.n_pages_after == 0 || vid_none(&x.id) ||
         !all_zeros(p + used, len - CHECKSUM_SIZE - used)) {
-        return damaged(e, "a value in it is out of range");
+        return damaged(e, "a header field is out of range");
     }
     x.page_size = (uint32_t)1 << p[OFF_PAGE_SIZE];
     if (x.sql_len > used - HEAD_SIZE || (x.sql_len != 0 && x.part != 0)) {
-        return damaged(e, "its SQL text does not fit");
+        return damaged(e, "the length of its SQL text is invalid");
     }
     x.records = p + HEAD_SIZE + x.sql_len;
     x.records_len = used - HEAD_SIZE - x.sql_len;
@@ -274,7 +272,7 @@ int entry_check_begin(struct entry_check *c, const struct entry *part0, struct e
 {
     c->begun = false;
     if (part0->part != 0) {
-        return err_set(e, DUST_MISUSE, "a transaction begins with part 0, not %u", part0->part);
+        return err_set(e, DUST_MISUSE, "a transaction must start with chunk 0, not chunk %u", part0->part);
     }
     c->id = part0->id;
     c->parent = part0->parent;
@@ -299,7 +297,7 @@ int entry_check_add(struct entry_check *c, const struct entry *entry, struct err
         entry->origin_seq != c->origin_seq || entry->page_size != c->page_size ||
         entry->n_pages_after != c->n_pages_after ||
         (entry->n_records != 0 && entry->first_pgno <= c->last_pgno)) {
-        return err_set(e, DUST_CORRUPT, "part %u of transaction %s does not fit what came before",
+        return err_set(e, DUST_CORRUPT, "chunk %u of transaction %s does not match the previous chunks",
             entry->part, vid_hex(&entry->id, hex));
     }
     entry_id_add(c->hash, entry->records, entry->records_len);
@@ -317,12 +315,12 @@ int entry_check_end(struct entry_check *c, struct err *e)
     struct vid id;
 
     if (!c->begun || !c->last) {
-        return err_set(e, DUST_CORRUPT, "the last part of a transaction is missing");
+        return err_set(e, DUST_CORRUPT, "the last chunk of a transaction is missing");
     }
     c->begun = false;
     entry_id_end(c->hash, &id);
     if (!vid_equal(&id, &c->id)) {
-        return err_set(e, DUST_CORRUPT, "the pages of transaction %s are not those that its id names",
+        return err_set(e, DUST_CORRUPT, "the pages of transaction %s do not match its id",
             vid_hex(&c->id, hex));
     }
     return DUST_OK;

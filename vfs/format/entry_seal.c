@@ -63,15 +63,15 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
     s->n_parts = s->parts_room = 0;
     if (!page_size_valid(meta->page_size)) {
         return err_set(
-            e, DUST_MISUSE, "cannot seal a transaction: a page size of %u is not possible", meta->page_size);
+            e, DUST_MISUSE, "cannot encode the transaction: %u is not a valid page size", meta->page_size);
     }
     if (meta->n_pages_after == 0) {
-        return err_set(e, DUST_MISUSE, "cannot seal a transaction that leaves the database without pages");
+        return err_set(e, DUST_MISUSE, "cannot encode a transaction that leaves the database with no pages");
     }
     if (part_max > INT32_MAX || part_max < ENTRY_OVERHEAD + ENTRY_RECORD_OVERHEAD + (size_t)meta->page_size ||
         meta->sql_len > part_max - ENTRY_OVERHEAD) {
         return err_set(e, DUST_MISUSE,
-            "cannot seal a transaction: %zu bytes of SQL text in parts of %zu bytes", meta->sql_len,
+            "cannot encode a transaction with %zu bytes of SQL text in chunks of %zu bytes", meta->sql_len,
             part_max);
     }
     s->meta = *meta;
@@ -156,8 +156,8 @@ int seal_page(
     size_t len;
 
     if (s->buf == NULL || pgno <= s->last_pgno || pgno > s->meta.n_pages_after) {
-        return err_set(e, DUST_MISUSE, "cannot seal page %u after page %u of %u", pgno, s->last_pgno,
-            s->meta.n_pages_after);
+        return err_set(e, DUST_MISUSE,
+            "cannot encode page %u after page %u in a database of %u pages", pgno, s->last_pgno, s->meta.n_pages_after);
     }
     if (make_room(s) != DUST_OK) {
         return err_set(e, DUST_NOMEM, "out of memory");
@@ -208,7 +208,7 @@ int seal_finish(struct seal *s, struct sealed **out, struct err *e)
     struct sealed *d;
 
     if (s->buf == NULL) {
-        return err_set(e, DUST_MISUSE, "cannot finish a transaction that was not begun");
+        return err_set(e, DUST_MISUSE, "cannot finish encoding a transaction that was not started");
     }
     d = malloc(sizeof *d + (s->n_parts + 1) * sizeof *d->parts);
     if (d == NULL) {

@@ -56,7 +56,8 @@ static bool hello(struct guest *g, const struct link_msg *m)
     }
     if (version != LINK_VERSION) {
         guest_reply(g, m->number, DUST_VERSION,
-            "the process that hosts this member runs another version of dust: end it, or use the same version here");
+            "this member's host process runs a different version of dust: stop that process, or use the same version "
+            "in this one");
         return false;
     }
     if (owner == 0) {
@@ -73,7 +74,7 @@ static bool hello(struct guest *g, const struct link_msg *m)
     } else {
         first = primary_of(s, owner);
         if (first == NULL || first->pid != g->pid) {
-            guest_reply(g, m->number, DUST_CLOSED, "no process of this number is attached");
+            guest_reply(g, m->number, DUST_CLOSED, "the host process does not know this client process");
             return false;
         }
         become(g, owner, false);
@@ -280,7 +281,7 @@ static void run_call(struct crew_job *job)
 static bool send_out(struct guest *g, struct errand *a, uint32_t number, void (*run)(struct crew_job *job))
 {
     if (a == NULL) {
-        return guest_reply(g, number, DUST_NOMEM, "the process that hosts this member is out of memory");
+        return guest_reply(g, number, DUST_NOMEM, "this member's host process is out of memory");
     }
     a->job.run = run;
     a->g = guest_ref(g);
@@ -290,7 +291,7 @@ static bool send_out(struct guest *g, struct errand *a, uint32_t number, void (*
         atomic_store(&g->calling, false);
         guest_unref(g);
         free(a);
-        return guest_reply(g, number, DUST_AGAIN, "the process that hosts this member has too much to do; try again");
+        return guest_reply(g, number, DUST_AGAIN, "this member's host process is too busy; try again");
     }
     return true;
 }

@@ -26,8 +26,8 @@
 #define LOOK_MS 10000u       /* for everything committed to be applied */
 #define ASK_MS 20u           /* between two tries to have the crew look */
 #define PARTS_MAX (1u << 20)
-#define OTHER_TEXT "another transaction took its place in the log; roll back and retry"
-#define LOST_TEXT "the transaction had been sent to a host that has ended, and could not be sent again: %.300s"
+#define OTHER_TEXT "the transaction was aborted because another one was committed first: roll back and retry"
+#define LOST_TEXT "the transaction was sent to a host process that has since exited, and it could not be resent: %.300s"
 
 static void done(struct guest *g, uint32_t number, int code, const char *text, const struct link_done *staged)
 {
@@ -72,7 +72,7 @@ static int assemble(struct database *db, uint32_t slot, struct sealed *sealed, s
     store_pin_head(db->store, slot, &snap);
     if (!store_id_of(db->store, snap.seq, &head) || !vid_equal(&head, &sealed->parent)) {
         store_unpin(db->store, &snap);
-        return err_set(e, DUST_STALE, "the database has moved on since this transaction read it; roll back and retry");
+        return err_set(e, DUST_STALE, "the database has changed since this transaction read it: roll back and retry");
     }
     sealed->n_pages = 0;
     for (uint32_t i = 0; rv == DUST_OK && i < sealed->n_parts; i++) {
@@ -85,7 +85,7 @@ static int assemble(struct database *db, uint32_t slot, struct sealed *sealed, s
         if (rv == DUST_OK && (!vid_equal(&entry.id, &sealed->id) || !vid_equal(&entry.parent, &sealed->parent) ||
                                  entry.origin != db->origin || entry.page_size != db->page_size || entry.part != i ||
                                  entry.last != (i + 1 == sealed->n_parts))) {
-            rv = err_set(e, DUST_MISUSE, "the transaction is not what it was said to be");
+            rv = err_set(e, DUST_MISUSE, "the transaction from the client process does not match its commit request");
         }
         if (rv == DUST_OK && i == 0) {
             sealed->origin_seq = entry.origin_seq;
@@ -225,7 +225,7 @@ static bool known(struct database *db, const struct sealed *sealed, uint32_t slo
     *rv = db->rep.took_effect(db->rep.ctx, &sealed->id, &sealed->parent, now < until_ms ? (uint32_t)(until_ms - now) : 1,
         &effect, e);
     if (*rv != DUST_OK) {
-        *rv = err_set(e, DUST_UNKNOWN, "it was not to be found out whether the transaction has taken effect");
+        *rv = err_set(e, DUST_UNKNOWN, "could not determine whether the transaction was committed");
         return true;
     }
     if (effect == EFFECT_TAKEN) {
@@ -251,7 +251,8 @@ static int take_here(struct database *db, const struct sealed *sealed, bool agai
     }
     rv = stage_here(db, sealed, slot, snap, after, until_ms, &staged, e);
     if (staged && again && rv == DUST_CLOSED) {
-        return err_set(e, DUST_UNKNOWN, "this member was stopped, and the host before it had sent the transaction");
+        return err_set(e, DUST_UNKNOWN,
+            "this member was stopped, and the previous host process had already sent the transaction");
     }
     if (staged || !again) {
         return rv;
@@ -454,8 +455,8 @@ void intake_look(struct guest *g, uint64_t now)
         return;
     }
     if (result != INTAKE_NOT_FOUND) {
-        err_set(&e, DUST_UNKNOWN, "it was not to be found out whether the transaction has taken effect: %s",
-            result > 0 ? err_text(result) : "no answer in time");
+        err_set(&e, DUST_UNKNOWN, "could not determine whether the transaction was committed: %s",
+            result > 0 ? err_text(result) : "the check timed out");
         refuse(g, &e);
         return;
     }
@@ -465,7 +466,7 @@ void intake_look(struct guest *g, uint64_t now)
         in->parked = false;
         stage_or_refuse(g);
     } else if (in->last_look) {
-        err_set(&e, DUST_UNKNOWN, LOST_TEXT, "what it was made on is not here");
+        err_set(&e, DUST_UNKNOWN, LOST_TEXT, "the transaction's parent version is not on this member");
         refuse(g, &e);
     } else if (now >= in->park_until_ms && in->c.again) {
         in->last_look = true;

@@ -117,7 +117,7 @@ static int name_of(struct sockaddr_un *a, const char *dir, int *dir_fd, struct e
 {
     *dir_fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (*dir_fd < 0) {
-        return err_sys(e, errno, "cannot open the folder %s", dir);
+        return err_sys(e, errno, "cannot open the data directory %s", dir);
     }
     *a = (struct sockaddr_un){.sun_family = AF_UNIX};
     snprintf(a->sun_path, sizeof a->sun_path, SOCKET_NAME, *dir_fd);
@@ -171,8 +171,8 @@ int link_connect(int *fd, const char *dir, struct err *e)
     if (*fd < 0 || connect(*fd, (struct sockaddr *)&a, sizeof a) != 0) {
         int why = errno;
 
-        rv = why == ENOENT || why == ECONNREFUSED ? err_set(e, DUST_NOTFOUND, "nobody listens on %s/socket", dir)
-             : why == EAGAIN                      ? err_set(e, DUST_AGAIN, "many wait for an answer on %s/socket", dir)
+        rv = why == ENOENT || why == ECONNREFUSED ? err_set(e, DUST_NOTFOUND, "no process listens on %s/socket", dir)
+             : why == EAGAIN                      ? err_set(e, DUST_AGAIN, "the backlog of %s/socket is full", dir)
                                                   : err_sys(e, why, "cannot connect to %s/socket", dir);
         if (*fd >= 0) {
             close(*fd);
@@ -181,7 +181,7 @@ int link_connect(int *fd, const char *dir, struct err *e)
     } else if (link_peer(*fd, &pid, &uid) && link_has_ended(pid)) { /* a child that it has forked listens, and does not know */
         close(*fd);
         *fd = -1;
-        rv = err_set(e, DUST_NOTFOUND, "who listened on %s/socket has ended", dir);
+        rv = err_set(e, DUST_NOTFOUND, "the process that listened on %s/socket has exited", dir);
     }
     close(dir_fd);
     return rv;

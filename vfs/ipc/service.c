@@ -274,14 +274,14 @@ static void listen_now(struct service *s, uint64_t now)
         link_listen(&s->listen_fd, s->db->dir, &e);
     }
     if (e.code == DUST_OK && !watch_fd(s, EPOLL_CTL_ADD, s->listen_fd, EPOLLIN, s)) {
-        err_sys(&e, errno, "cannot wait for other processes");
+        err_sys(&e, errno, "cannot wait for connections from client processes");
     }
     if (e.code == DUST_OK) {
         s->listen_again_ms = UINT64_MAX;
         return;
     }
     if (s->listen_again_ms == 0) {
-        report(&s->db->report, e.code, "other processes cannot attach to this member for now: %.500s", e.text);
+        report(&s->db->report, e.code, "other processes cannot connect to this member for now: %.500s", e.text);
     }
     s->listen_again_ms = now + LISTEN_AGAIN_MS;
 }
@@ -442,7 +442,7 @@ int service_start(struct service **out, struct database *db, const struct servic
     randombytes_buf(&s->mark, sizeof s->mark);
     randombytes_buf(&s->last_owner, sizeof s->last_owner); /* a number is good beyond its host: see owner_before */
     if (s->epoll_fd < 0 || s->wake_fd < 0 || !watch_fd(s, EPOLL_CTL_ADD, s->wake_fd, EPOLLIN, &s->wake_fd)) {
-        rv = err_sys(e, errno, "cannot serve other processes");
+        rv = err_sys(e, errno, "cannot start the server for client processes");
     } else {
         rv = store_slot_take_own(db->store, &s->slot, e);
     }
@@ -457,7 +457,7 @@ int service_start(struct service **out, struct database *db, const struct servic
         store_watch(db->store, NULL, NULL);
         crew_close(&s->crew);
         store_slot_give(db->store, s->slot);
-        rv = err_sys(e, rv, "cannot make a thread");
+        rv = err_sys(e, rv, "cannot start a thread");
         goto fail;
     }
     *out = s;

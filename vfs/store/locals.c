@@ -73,7 +73,9 @@ static int grow(struct locals *l, struct err *e)
     uint8_t *chunk;
 
     if (l->n_chunks == CHUNKS_MAX) {
-        return err_set(e, DUST_FULL, "transactions of this process hold %u pages, which is the limit", CHUNKS_MAX * CHUNK);
+        return err_set(e, DUST_FULL,
+            "this process's open transactions have reached the limit of %u changed pages: use smaller transactions",
+            CHUNKS_MAX * CHUNK);
     }
     chunk = malloc((size_t)CHUNK * l->page_size);
     if (chunk == NULL || !make_room(l)) {

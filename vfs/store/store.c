@@ -80,7 +80,7 @@ int store_open(struct store **out, const char *path, struct err *e)
     }
     s->fd = fd_high(open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600));
     if (s->fd < 0) {
-        rv = err_sys(e, errno, "cannot make %s", path);
+        rv = err_sys(e, errno, "cannot create %s", path);
         goto fail;
     }
     rv = region_open(&s->region, s->fd, PROT_READ | PROT_WRITE, STORE_RESERVE, e);
@@ -110,10 +110,10 @@ int store_format(
     struct store *s, uint32_t page_size, const struct vid *id, uint64_t index, uint32_t n_pages, struct err *e)
 {
     if (s->page_size != 0) {
-        return err_set(e, DUST_MISUSE, "the page store is laid out already");
+        return err_set(e, DUST_MISUSE, "the page store is already initialized");
     }
     if (page_size < 512 || page_size > 65536 || (page_size & (page_size - 1)) != 0) {
-        return err_set(e, DUST_CORRUPT, "%u is not a page size", page_size);
+        return err_set(e, DUST_CORRUPT, "%u is not a valid page size", page_size);
     }
     pthread_mutex_lock(&s->mutex);
     store_place(s, page_size);
@@ -195,7 +195,8 @@ int store_slot_take(struct store *s, uint32_t *slot, struct err *e)
     return take_slot(s, STORE_OWN_SLOTS, STORE_MAX_SLOTS, slot)
                ? DUST_OK
                : err_set(e, DUST_TOOBIG,
-                     "too many connections have this database open: there are %d places, and one that has written has two",
+                     "too many connections have this database open: all %d reader slots are in use (a connection that "
+                     "has written uses two). Close some connections",
                      STORE_MAX_SLOTS - STORE_OWN_SLOTS);
 }
 

@@ -124,12 +124,12 @@ int store_attach(struct store **out, const char *path, uint32_t owner, struct er
     if (s->fd < 0 && errno != ENOENT) {
         rv = err_sys(e, errno, "cannot open %s", path);
     } else if (s->fd < 0 || file_size(s->fd) < CHUNKS_AT) {
-        rv = err_set(e, DUST_AGAIN, "%s is not there yet", path);
+        rv = err_set(e, DUST_AGAIN, "%s has not been created yet", path);
     } else {
         rv = map(s, e);
     }
     if (rv == DUST_OK && !laid_out(s->head)) {
-        rv = err_set(e, DUST_AGAIN, "%s is not laid out yet, or is another version of dust's", path);
+        rv = err_set(e, DUST_AGAIN, "%s is not initialized yet, or was created by a different version of dust", path);
     }
     if (rv != DUST_OK) {
         store_close(s);
@@ -251,7 +251,7 @@ int store_take_name(struct store *s, const char *path, struct err *e)
     int rv = name != NULL ? supersede(path, e) : err_set(e, DUST_NOMEM, "out of memory");
 
     if (rv == DUST_OK && rename(s->path, path) != 0) {
-        rv = err_sys(e, errno, "cannot make the new %s", path);
+        rv = err_sys(e, errno, "cannot create the new %s", path);
     }
     if (rv != DUST_OK) {
         free(name);

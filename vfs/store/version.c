@@ -214,7 +214,7 @@ int store_stage(struct store *s, const struct vid *id, const struct vid *parent,
             s->watcher(s->watcher_ctx);
         }
     } else {
-        rv = err_set(e, DUST_STALE, "the database has moved on since this transaction read it; roll back and retry");
+        rv = err_set(e, DUST_STALE, "the database has changed since this transaction read it: roll back and retry");
     }
     pthread_mutex_unlock(&s->mutex);
     free(v);

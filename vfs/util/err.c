@@ -105,5 +105,5 @@ const char *err_text(int code)
 #undef X
     };
 
-    return code >= 0 && code < DUST_N_CODES ? texts[code] : "an unknown error";
+    return code >= 0 && code < DUST_N_CODES ? texts[code] : "unknown error";
 }

@@ -13,22 +13,22 @@
     X(NOMEM, "out of memory")                                                                                \
     X(IO, "disk I/O error")                                                                                  \
     X(FULL, "disk is full")                                                                                  \
-    X(CORRUPT, "damaged or malformed data")                                                                  \
-    X(VERSION, "a format or version this dust does not know")                                                \
-    X(MISUSE, "wrong parameter or wrong state for this call")                                                \
-    X(BUSY, "somebody else holds what is needed")                                                            \
-    X(STALE, "a newer version exists than the one read")                                                     \
-    X(VOID, "another transaction took this one's place in the log")                                          \
-    X(UNKNOWN, "the outcome is not known")                                                                   \
+    X(CORRUPT, "corrupt or malformed data")                                                                  \
+    X(VERSION, "unsupported format or version")                                                              \
+    X(MISUSE, "invalid parameter or state for this call")                                                    \
+    X(BUSY, "a required resource is busy")                                                                   \
+    X(STALE, "the database has changed since it was read")                                                   \
+    X(VOID, "aborted because another transaction was committed first")                                       \
+    X(UNKNOWN, "the outcome is unknown")                                                                     \
     X(NOLEADER, "no leader can be reached")                                                                  \
     X(REFUSED, "not permitted")                                                                              \
     X(EXISTS, "already in use")                                                                              \
-    X(NOTFOUND, "no such thing")                                                                             \
-    X(TOOBIG, "over a limit")                                                                                \
+    X(NOTFOUND, "not found")                                                                                 \
+    X(TOOBIG, "a limit was exceeded")                                                                        \
     X(CLOSED, "shutting down")                                                                               \
-    X(AGAIN, "not now, try again")                                                                           \
-    X(MOVED, "a file is not in its place any more")                                                          \
-    X(INTERRUPTED, "the program has interrupted it")
+    X(AGAIN, "temporarily unavailable; try again")                                                           \
+    X(MOVED, "a file was removed, renamed or replaced")                                                      \
+    X(INTERRUPTED, "interrupted by the application")
 
 enum dust_code {
     DUST_OK = 0,

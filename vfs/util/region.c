@@ -44,8 +44,8 @@ int region_grow(struct region *r, size_t size, struct err *e)
     }
     if (size > r->reserve) {
         return err_set(e, DUST_FULL,
-            "the page store would need %zu bytes, over the %zu reserved: a checkpoint has to run first "
-            "(is another program holding app.db locked?)",
+            "the page store is full: it needs %zu bytes, but only %zu are reserved. A checkpoint must run first; check "
+            "whether another program holds a lock on the database file",
             size, r->reserve);
     }
     rv = region_back(r, r->size, size - r->size, e);
