@@ -726,7 +726,7 @@ def test_one_that_stands_still(box):
     w.call("sql", conn="main", sql="INSERT INTO t VALUES('never')", params=[])
     w.freeze()
     s = a.status()
-    assert "process %d (" % w.pid in s["attached_1"] and "the write turn" in s["attached_1"], s
+    assert "process %d (" % w.pid in s["attached_1"] and "holds the write lock" in s["attached_1"], s
     assert a.sql("SELECT * FROM t") == []
     w.kill9()  # its connections end, and with them its turn
     a.sql("INSERT INTO t VALUES('after')", timeout=20)
@@ -749,14 +749,14 @@ def test_host_that_stands_still(box):
         w.sql("INSERT INTO t VALUES(2)", conn="wrote", timeout=25)
     with pytest.raises(SqlError) as e:  # as README says
         w.sql("SELECT dust_status('connection_error')", conn="wrote", timeout=25)
-    assert "does not answer" in e.value.text, e.value
+    assert "is not responding" in e.value.text, e.value
     for _ in range(2):
         with pytest.raises(SqlError) as e:
             w.sql("SELECT * FROM t", conn="read", timeout=25)
         assert e.value.name == "SQLITE_BUSY", e.value
     with pytest.raises(SqlError) as e:
         w.sql("SELECT dust_status()", conn="read", timeout=25)
-    assert "does not answer" in e.value.text, e.value
+    assert "is not responding" in e.value.text, e.value
     assert w.sql("SELECT * FROM t") == []
     a.thaw()
     w.sql("INSERT INTO t VALUES(1)", conn="read", timeout=20)
@@ -1039,7 +1039,7 @@ def test_removed(box):
     wait_until("c knows", lambda: c.role() == "failed")
     for m in (c, w):
         assert m.error("INSERT INTO counter VALUES(8, 8)").name == "SQLITE_READONLY"
-        assert "takes no part" in m.one("SELECT dust_status('connection_error')")
+        assert "no longer takes part" in m.one("SELECT dust_status('connection_error')")
         assert "was removed from its cluster" in m.one("SELECT dust_status('failure')")
         assert m.one("SELECT count(*) FROM counter") == 3
 

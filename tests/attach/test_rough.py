@@ -219,7 +219,7 @@ def test_a_commit_over_another_file_on_a_full_disk(box, small_disk, attached, mo
     n = value(w, "SELECT count(*) FROM t")
     assert n == 61
     assert value(w, "SELECT dust_outcome(?)", s["connection_unknown"]) == "agreed"
-    assert "has taken effect" in s["connection_error"]
+    assert "was committed in this database" in s["connection_error"]
     assert a.one("SELECT count(*) FROM t") == n
     assert value(w, "SELECT count(*) FROM p.q") == 1
     a.again(conn="other")

@@ -291,7 +291,7 @@ def test_database_file(box, ended):
     refused(box, a, "format", "newer", "mark")
     # Gone.
     os.unlink(a.path)
-    refused(box, a, "gone", "database")
+    refused(box, a, "missing", "database")
     assert not os.path.exists(a.path)
     with open(a.path, "wb") as f:
         f.write(good)
@@ -339,8 +339,8 @@ def test_log_files(box, ended):
             if (name, what) == ("snapshot", "gone") and log[0].first == 1:
                 continue  # the log is whole without it
             spoil(name, what)
-            e = refused(box, a, "damaged")
-            assert "raft" in e.text and a.path in e.text and "join anew" in e.text, "%s %s: %s" % (name, what, e)
+            e = refused(box, a, "is corrupt")
+            assert "raft" in e.text and a.path in e.text and "join again" in e.text, "%s %s: %s" % (name, what, e)
             restore()
     # … or nothing of it was needed.
     for what in ("garbage", "empty", "gone"):

@@ -136,7 +136,7 @@ def test_that_the_log_of_the_only_member_needs(box):
     m.kill9()
     plain.close()
     disk.lose(b"row 000123 ")
-    with pytest.raises(SqlError, match="cannot be read.*when the disk is well"):
+    with pytest.raises(SqlError, match="cannot be read.*when the disk works"):
         m.restart()
     m.kill9()
     disk.set_bad(0)

@@ -68,7 +68,7 @@ def refused(b, id_):
     starts = [x for x in member_file(b).split("\n") if x.startswith("starts=")]
     b.restart(open_=False)
     e = b.open_error(b.path)
-    assert "copy" in e.text and "member %d" % id_ in e.text and "join anew" in e.text, e
+    assert "clone" in e.text and "member %d" % id_ in e.text and "join again" in e.text, e
     assert starts == [x for x in member_file(b).split("\n") if x.startswith("starts=")]
 
 
@@ -103,7 +103,7 @@ def test_copy_of_a_folder_started_instead(box):
     twin.kill9()
     b.restart(open_=False)
     why = wait_until("the original is told", lambda: failure(b), 30)
-    assert "copy" in why and "member %d" % id_ in why, why
+    assert "stale backup" in why and "member %d" % id_ in why, why
     refused(b, id_)
     if "stored its log" not in why:  # else it was told before it had said a word: its log lacks what the twin's had
         wait_until("the others say so", lambda: "member %d" % id_ in errors(a) + errors(c), 10)
@@ -122,7 +122,7 @@ def test_two_processes_of_one_folder(box):
     copy(b, kept)
     twin = box.member("twin", path=kept, addr=b.address)
     e = twin.open_error(kept)
-    assert b.address in e.text and "member %d" % b.id() in e.text and "copy of its folder" in e.text, e
+    assert b.address in e.text and "member %d" % b.id() in e.text and "copy of a running member" in e.text, e
     still_well(box, a, b, c)
 
 
@@ -140,7 +140,7 @@ def test_old_backup_of_a_folder(box):
     put_back(b, kept)
     b.restart(open_=False)
     why = wait_until("it is told", lambda: failure(b), 30)
-    assert "older" in why and "member %d" % id_ in why and "join anew" in why, why
+    assert "stale backup" in why and "member %d" % id_ in why and "join again" in why, why
     refused(b, id_)
     still_well(box, a, c)
     # What the message says.
@@ -159,7 +159,7 @@ def put_back_in_vain(m, kept, id_):
     put_back(m, kept)
     m.restart(open_=False)
     why = wait_until("it finds out", lambda: failure(m), 30)
-    assert "older copy" in why, why
+    assert "restored from a stale backup" in why, why
     refused(m, id_)
 
 
@@ -224,7 +224,7 @@ def test_known_after_all_have_restarted(box, starts):
     opens = [m.start("open", conn="main", path=m.path) for m in (a, b, c)]
     for m, f in zip((a, b, c), opens):
         m.get(f, 60)
-    assert "older" in wait_until("it is told", lambda: failure(b), 30)
+    assert "stale backup" in wait_until("it is told", lambda: failure(b), 30)
     still_well(box, a, c)
 
 
@@ -250,7 +250,7 @@ def test_known_to_those_who_never_heard_it(box):
     put_back(b, kept)
     b.restart(open_=False)
     why = wait_until("it is told", lambda: failure(b), 30)
-    assert "older" in why and c.address in why, why
+    assert "stale backup" in why and c.address in why, why
     a.restart()
     still_well(box, a, c)
     assert a.one("SELECT count(*) FROM t WHERE v = 'later'") == 3
@@ -313,12 +313,13 @@ def alone(box):
 def away(m, name):
     """It has noticed, says so by name, and takes nothing."""
     m.sql("PRAGMA dust_consistency = stale")
-    wait_until("it is noticed", lambda: m.role() == "recovering" and name + " is not " in m.status().get("failure", ""), 30)
+    wait_until("it is noticed",
+               lambda: m.role() == "recovering" and name + " is no longer " in m.status().get("failure", ""), 30)
     e = m.error("INSERT INTO t(v) VALUES('never')")
     assert e.name == "SQLITE_READONLY_DBMOVED", e
     assert "removed, renamed or replaced" in m.status()["connection_error"]
     e = m.error("SELECT dust_checkpoint()")
-    assert name in e.text and "under its name" in e.text, e
+    assert name in e.text and "back (mv)" in e.text, e
 
 
 def write_until_refused(m):
@@ -374,7 +375,7 @@ def test_another_file_in_place_of_app_db(box):
     assert [r[0] for r in a.sql("SELECT v FROM t ORDER BY id")][:len(acked)] == acked  # reading goes on
     assert plain(a.path, "SELECT v FROM t") == [("first",)]  # nothing was written to it
     e = a.open_error(a.path, conn="later")
-    assert e.name == "SQLITE_CANTOPEN" and "is not the file any more" in e.text, e
+    assert e.name == "SQLITE_CANTOPEN" and "is no longer the file" in e.text, e
     a.kill9()
     a.restart()
     all_there(a, acked)
@@ -392,7 +393,7 @@ def test_moved_away_and_back(box, what):
     away(a, path)
     if what == "":
         e = a.open_error(a.path, conn="later")
-        assert e.name == "SQLITE_CANTOPEN" and "is not the file any more" in e.text, e
+        assert e.name == "SQLITE_CANTOPEN" and "is no longer the file" in e.text, e
     assert not os.path.exists(path)  # nothing is made in its place
     os.rename(path + ".aside", path)
     back(a)

@@ -38,7 +38,7 @@ def test_a_change_that_was_not_agreed(box):
     c.restart()
     b.sql("INSERT INTO t VALUES('agreed')", timeout=90)
     a.thaw()
-    wait_until("a has cut its log", lambda: any("the log is cut from entry" in r for r in reports(a)), 60)
+    wait_until("a has cut its log", lambda: any("truncating the log from entry" in r for r in reports(a)), 60)
     expected = ["after", "agreed", "alone"]
     try:
         a.get(row, 90)

@@ -203,7 +203,7 @@ def test_in_pages(box):
             assert got == "new 000222 " + "x" * 100, "damaged data was served: %r" % got
         return rows is not None and "repaired" in log_of(m)
     wait_until("it is repaired", seen, 40, every=0.1)
-    assert "damaged in pages" in log_of(m)
+    assert "corrupt in pages" in log_of(m)
     leader.writer_stop()
     box.same_files(a, b, c)
 
@@ -217,12 +217,12 @@ def test_the_only_member(box):
     m.sql("INSERT INTO other VALUES('more')")
     assert read(m, "three") is None
     # It is not made an ordinary database, which has no checksums.
-    assert "page %d of %s is damaged" % (page, m.path) in m.error("SELECT dust_leave()").text
+    assert "page %d of %s is corrupt" % (page, m.path) in m.error("SELECT dust_leave()").text
     # Who would join, and so need the page, is told of it.
     b = box.member("b")
     uri = "file:%s?vfs=dust&timeout=500&bind=%s&join=%s" % (b.path, b.address, m.address)
     said = str(b.start("open", conn="main", path=uri, uri=True).exception(60 * SLOW))
-    assert "page %d of the leader's database is damaged" % page in said, said
+    assert "page %d of the leader's database is corrupt" % page in said, said
     # Put right by hand, as from a backup of the file.
     flip(m.path, b"row 000123 ")
     assert right(read(m, "four"))
@@ -374,11 +374,11 @@ def test_the_only_member_needs_the_page_for_its_log(box):
     page = flip(m.path, b"row 000201 ")
     m.restart(open_=False)
     e = m.open_error(m.path)
-    assert "page %d of the database is damaged, and there is no other member" % page in e.text, e
+    assert "page %d of the database is corrupt, and there is no other member" % page in e.text, e
     to = box.path("recovered.db")
     m.open(":memory:")
     e = m.error("SELECT dust_recover(?, ?)", m.path, to)
-    assert "damaged" in e.text, e
+    assert "is corrupt" in e.text, e
     m.one("SELECT dust_recover(?, ?, 'force')", m.path, to)
     rows = dict(plain(to, "SELECT id, v FROM t WHERE id != 201"))
     assert len(rows) == ROWS - 1 and rows[200].startswith("new 000200 ")
@@ -417,7 +417,7 @@ def test_removed_and_needs_the_page_for_its_log(box):
     c.restart()
     c.error("SELECT * FROM other")
     assert "dust_recover" in c.one("SELECT dust_status('failure')")
-    assert "damaged" in c.error("SELECT dust_leave()").text
+    assert "is corrupt" in c.error("SELECT dust_leave()").text
 
 
 def test_checksums_survive_restarts_and_kills(box):
@@ -433,9 +433,9 @@ def test_checksums_survive_restarts_and_kills(box):
         m.kill9()
         m.restart()
         assert right(read(m, "r%d" % i))
-        assert "damaged" not in log_of(m)
+        assert "corrupt" not in log_of(m)
     time.sleep(1)
-    assert "damaged" not in log_of(m)
+    assert "corrupt" not in log_of(m)
     m.kill9()
     page = flip(m.path, b"row 000001 ")
     m.restart()
@@ -459,6 +459,6 @@ def test_in_the_checksums(box, at):
     m.restart()
     assert right(read(m, "r1"))
     time.sleep(0.5)  # the scrub goes over all pages
-    assert "damaged" not in log_of(m)
+    assert "corrupt" not in log_of(m)
     flip(m.path, b"row 000001 ")
     assert read(m, "r2") is None

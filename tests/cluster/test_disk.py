@@ -186,7 +186,7 @@ def test_join_without_space_for_a_log(box, small_disk):
     disk = small_disk("disk", 5, 2)
     b = box.member("b", path=os.path.join(disk, "b.db"))
     e = b.open_error("file:%s?vfs=dust&timeout=500&bind=%s&join=%s" % (b.path, b.address, a.address), uri=True, wait=30)
-    assert "taken in as member" in e.text and "log" in e.text, e
+    assert "added as member" in e.text and "log" in e.text, e
     assert not os.path.exists(b.path + "-dust")
 
 

@@ -133,7 +133,7 @@ def test_strangers(box):
         assert "key" in e.value.text, e.value
         assert not os.path.exists(m.path + "-dust")
     said = " ".join(str(v) for k, v in a.status().items() if "error" in k)
-    assert "sealed with the key" in said and "not sealed" in said, said
+    assert "encrypted with the key" in said and "unencrypted" in said, said
     assert a.one("SELECT count(*) FROM dust_members") == 2
     box.keyfile = key
     other.sql("SELECT dust_join(?, ?, ?)", other.address, a.address, key, timeout=60)
@@ -215,7 +215,7 @@ def test_a_wrong_key_is_told_of_and_replaced(box):
     a.sql("CREATE TABLE t(x)")
     box.settle(a, b, c)
     said = with_a_wrong_key(box, c)
-    assert "no leader" in said and "keyfile=FILE" in said and "takes the place" in said, said
+    assert "no leader" in said and "keyfile=FILE" in said and "replaces the `key` file" in said, said
     a.sql("INSERT INTO t VALUES (1)")
     c.restart(open_=False)
     c.open("file:%s?vfs=dust&keyfile=%s" % (c.path, key), uri=True)
@@ -232,7 +232,7 @@ def test_a_key_given_where_there_is_none_is_told_of(box):
     a.sql("CREATE TABLE t(x)")
     box.settle(a, b, c)
     said = with_a_wrong_key(box, c)
-    assert "no leader" in said and "delete the file `key`" in said, said
+    assert "no leader" in said and "delete the `key` file" in said, said
     os.unlink(c.path + "-dust/key")
     c.restart()
     c.sql("INSERT INTO t VALUES (1)")

@@ -97,8 +97,8 @@ def refused(m, what="", starts=False):
         e = m.open_error(m.path, timeout=2)
     except AssertionError as error:
         raise AssertionError("%s: %s" % (what, error)) from None
-    assert e.name == "SQLITE_CORRUPT" and raft_of(m) in e.text and "damaged" in e.text, "%s: %s" % (what, e)
-    assert "remove" in e.text and "delete" in e.text and "join anew" in e.text, "%s: %s" % (what, e)
+    assert e.name == "SQLITE_CORRUPT" and raft_of(m) in e.text and "is corrupt" in e.text, "%s: %s" % (what, e)
+    assert "remove" in e.text and "delete" in e.text and "join again" in e.text, "%s: %s" % (what, e)
     m.kill9()
     after = content(m)
     changed = [name for name in set(before) | set(after) if before.get(name) != after.get(name)]
@@ -259,7 +259,7 @@ def test_the_number_of_openings_is_damaged(box):
     else:
         pytest.fail("there is always an election")
     flip(file_of(b, "term"), t.newer + 32)
-    assert "more often" in refused(b, starts=True).text
+    assert "more times" in refused(b, starts=True).text
     anew(box, b, a, c)
 
 
@@ -367,10 +367,10 @@ def test_of_the_only_member(box):
     w = box.worker()
     w.open(":memory:")
     e = w.error("SELECT dust_recover(?, ?)", m.path, box.path("r1.db"))
-    assert "damaged" in e.text and "force" in e.text, e
+    assert "is corrupt" in e.text and "force" in e.text, e
     assert not os.path.exists(box.path("r1.db"))
     said = w.one("SELECT dust_recover(?, ?, 'force')", m.path, box.path("r2.db"))
-    assert "the log went to entry %d" % (last.first - 1) in said
+    assert "the log ended at entry %d" % (last.first - 1) in said
     assert [r[0] for r in plain(box.path("r2.db"), "SELECT v FROM t ORDER BY id")] == ALL[:-1]
     flip(last.path, last.at + 100)
     # In the middle: what is before it.
@@ -379,9 +379,9 @@ def test_of_the_only_member(box):
     flip(middle.path, middle.at + 100)
     refused(m)
     e = w.error("SELECT dust_recover(?, ?)", m.path, box.path("r3.db"))
-    assert "damaged" in e.text and "force" in e.text, e
+    assert "is corrupt" in e.text and "force" in e.text, e
     said = w.one("SELECT dust_recover(?, ?, 'force')", m.path, box.path("r4.db"))
-    assert "could not be read: as far as it could, it went to entry %d" % (middle.first - 1) in said
+    assert "could not be read completely; the readable part ended at entry %d" % (middle.first - 1) in said
     some = [r[0] for r in plain(box.path("r4.db"), "SELECT v FROM t ORDER BY id")]
     assert ROWS // 3 < len(some) < ROWS and some == ALL[:len(some)], some
     flip(middle.path, middle.at + 100)
@@ -512,5 +512,5 @@ def test_another_history(box):
     restart(a, b, c)
     wait_until("b has failed", lambda: b.role() == "failed")
     b.error("SELECT * FROM t")
-    assert "history is not that of its cluster" in b.one("SELECT dust_status('connection_error')")
+    assert "has diverged from its cluster" in b.one("SELECT dust_status('connection_error')")
     assert c.sql("SELECT * FROM t") == [("agreed",)]

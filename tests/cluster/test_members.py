@@ -328,7 +328,7 @@ def test_leave_when_another_one_is_down(box):
     assert "dust_recover" in b.error("SELECT dust_leave()").text
     a.restart()
     box.leader(a, b)
-    assert "no majority of the voters would be up" in b.error("SELECT dust_leave()").text
+    assert "without a running majority of voters" in b.error("SELECT dust_leave()").text
     b.sql("INSERT INTO t VALUES(1)")
     a.one("SELECT dust_remove(?)", number)
     b.one("SELECT dust_leave()")
@@ -368,7 +368,7 @@ def test_join_that_comes_to_a_stop(box):
     wait_until("it is taken in", lambda: os.path.exists(b.path + "-dust/member"), 20, every=0.001)
     a.freeze()
     said = str(joining.exception(30 * SLOW))
-    left = re.search(r"taken in as member (\d+), .*Remove member \1 at another one", said)
+    left = re.search(r"added as member (\d+), .*Run dust_remove\(\1\) on another member", said)
     assert left, said
     assert not os.path.exists(b.path + "-dust")
     a.thaw()
@@ -392,7 +392,7 @@ def test_join_that_comes_to_a_stop_behind_the_pages(box, role):
         a.thaw()
         if failed:
             number = a.one("SELECT max(id) FROM dust_members")
-            assert "Remove member %d at another one" % number in str(failed)
+            assert "Run dust_remove(%d) on another member" % number in str(failed)
             a.one("SELECT dust_remove(?)", number)
             b.join(a)
         else:
@@ -450,7 +450,7 @@ def test_leave_after_a_join_cut_short(box):
     b.restart(open_=False)
     b.open("file:%s?vfs=dust&timeout=500" % b.path, uri=True)
     e = b.error("SELECT dust_leave()")
-    assert "dust_remove(%d) at another member" % number in e.text, e
+    assert "dust_remove(%d) on another member" % number in e.text, e
     assert os.path.exists(b.path + "-dust/member")
     a.thaw()
     box.leader(a, b)

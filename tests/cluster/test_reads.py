@@ -114,7 +114,7 @@ def test_levels_without_a_majority(box):
     a.error("SELECT dust_backup(?)", box.path("linearizable.db"), conn="linearizable")
     wait_until("the leader has noticed", lambda: a.one("SELECT dust_leader()", conn="stale") is None, 20)
     assert a.error("INSERT INTO t(v) VALUES(2)", conn="local").name == "SQLITE_BUSY"
-    assert "no majority" in a.one("SELECT dust_status('connection_error')", conn="local")
+    assert "majority of the voters" in a.one("SELECT dust_status('connection_error')", conn="local")
     wait_until("not fresh any more", lambda: not fresh(a), 10)
     b.thaw()
     c.thaw()
@@ -256,7 +256,7 @@ def test_rows_that_rest_on_what_is_not_agreed(box):
     leader, others = leader_with_two_connections(box)
     with one_on_its_way(leader, others):
         assert leader.error("INSERT INTO t(v) VALUES('second') RETURNING id", conn="second").name == "SQLITE_INTERRUPT"
-        assert "interrupted: the transaction" in leader.one("SELECT dust_status('connection_error')", conn="second")
+        assert "interrupted: its rows" in leader.one("SELECT dust_status('connection_error')", conn="second")
 
 
 @pytest.mark.parametrize("select", ["SELECT v FROM t", "-- a comment\nSELECT v FROM t"])
@@ -362,7 +362,7 @@ def test_a_plain_main_in_wal_mode_keeps_its_part(box):
     leader.sql("INSERT INTO m.t(v) VALUES('new')", conn="p")
     leader.error("COMMIT", conn="p")
     assert leader.one("SELECT count(*) FROM mine", conn="p") == 1
-    assert '"main" is committed' in leader.one("SELECT dust_status('connection_error')", conn="p")
+    assert '"main" were committed' in leader.one("SELECT dust_status('connection_error')", conn="p")
     for m in others:
         m.thaw()
 

@@ -43,7 +43,7 @@ def test_from_one_survivor(box):
     w.open(":memory:")
     new = box.path("new.db")
     said = w.one("SELECT dust_recover(?, ?)", c.path, new)
-    assert "ordinary database" in said, said
+    assert "plain database" in said, said
     assert contents(new) == [("row %d" % i,) for i in range(50)]  # those that were never checkpointed, too
     assert plain(new, "PRAGMA integrity_check") == [("ok",)]
     assert not os.path.exists(new + "-dust") and not os.path.exists(new + "-journal")
@@ -170,8 +170,8 @@ def test_wrong_names(box):
     c.commit()
     c.close()
     new = box.path("new.db")
-    assert "no file" in w.error("SELECT dust_recover(?, ?)", box.path("nothing.db"), new).text
-    assert "ordinary" in w.error("SELECT dust_recover(?, ?)", box.path("plain.db"), new).text
+    assert "does not exist" in w.error("SELECT dust_recover(?, ?)", box.path("nothing.db"), new).text
+    assert "already a plain" in w.error("SELECT dust_recover(?, ?)", box.path("plain.db"), new).text
     assert not os.path.exists(new) and not os.path.exists(new + "-dust")
     open(new, "w").close()
     m = box.member("a").create()
@@ -181,7 +181,7 @@ def test_wrong_names(box):
     assert "exists" in w.error("SELECT dust_recover(?, ?)", m.path, new).text
     assert os.path.getsize(new) == 0
     for args in (("", new), (m.path, ""), (None, None)):
-        assert "two names" in w.error("SELECT dust_recover(?, ?)", *args).text
+        assert "two file names" in w.error("SELECT dust_recover(?, ?)", *args).text
     assert "force" in w.error("SELECT dust_recover(?, ?, 'please')", m.path, box.path("x.db")).text
     # A damaged log is refused, and says so.
     last = raftlog.log(m.path + "-dust/raft")[-1]
@@ -222,7 +222,7 @@ def test_a_sector_that_cannot_be_read(box):
             except sqlite3.Error as e:
                 result.append(str(e))
         """, [m.path, box.path("new.db"), at])
-    assert "cannot read all of" in said[0] and "force" in said[0] and "could not be read are zeros" in said[1], said
+    assert "cannot read all of" in said[0] and "force" in said[0] and "zeros in place of" in said[1], said
     rows = plain(box.path("new.db"), "SELECT v FROM t ORDER BY id")
     assert len(rows[0][0]) == 100000 and rows[0][0].count(b"x") == 100000 - 512 and rows[1] == ("after it",)
 

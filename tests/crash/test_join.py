@@ -134,7 +134,7 @@ def look_leave(opener, point, folder, leaver, stays):
     elif "SQLITE_READONLY" in error:
         read_only(opener, left)
     else:
-        assert "cut short" in error and "delete" in error, error
+        assert "was interrupted" in error and "delete" in error, error
 
 
 @pytest.mark.parametrize("leaver, stays", ["ab", "ba"])

@@ -14,8 +14,8 @@ ROWS = "SELECT count(*), sum(id), sum(length(data)) FROM t"
 N = 300
 RIGHT = [[N, N * (N + 1) // 2, N * 100]]
 WAYS_ON = (
-    "a.db-dust has no file `member`: starting, joining or leaving was cut short, or files were removed; delete ",
-    "dust_leave() was cut short): delete ",
+    "a.db-dust has no `member` file (a start, join or leave was interrupted, or files were removed): delete ",
+    "dust_leave() was interrupted), delete ",
 )
 FILL = ("WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < %d) "
         "INSERT INTO t SELECT i, randomblob(100) FROM r" % N)

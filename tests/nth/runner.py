@@ -123,7 +123,7 @@ class World:
     def as_told(self, name, text):
         """Deletes the folder, if that is what the text of an error says."""
         folder = self.path(name) + "-dust"
-        if "delete %s" % folder not in text:
+        if "delete %s" % folder not in text and "member, delete this database and %s" % folder not in text:
             return False
         shutil.rmtree(folder, ignore_errors=True)
         self.close(name)
@@ -424,7 +424,7 @@ class Join(Scenario):
                 text = str(e)
                 if "belongs to member " in text:  # what an earlier try left: done as it says
                     w.step("a", "SELECT dust_remove(%s)" % text.split("belongs to member ")[1].split()[0])
-                elif "is a member of a cluster already" in text:
+                elif "is already a member of a cluster" in text:
                     w.close("b")
                 else:
                     w.as_told("b", text)

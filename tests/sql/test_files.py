@@ -384,7 +384,7 @@ def test_what_was_cut_short(box):
     m.open(m.path)
     m.sql("CREATE TABLE t(x)")
     os.mkdir(m.path + "-dust")
-    with pytest.raises(SqlError, match="cut short.*delete %s" % re.escape(m.path + "-dust")):
+    with pytest.raises(SqlError, match="was interrupted.*delete %s" % re.escape(m.path + "-dust")):
         m.sql("SELECT dust_start(?)", m.address)
     os.rmdir(m.path + "-dust")
     m.sql("SELECT dust_start(?)", m.address)

@@ -212,7 +212,7 @@ def test_shared_cache_of_the_whole_process(two):
         again.close()
         sqlite3.enable_shared_cache(False)
         """, two.path)
-    assert "share one cache" in text, text
+    assert "use SQLite's shared cache" in text, text
     assert two.sql("SELECT x FROM t ORDER BY id") == [(0,), (1,), (3,)]
 
 

@@ -131,7 +131,7 @@ def test_leave_while_a_plain_program_reads(m):
     c = sqlite3.connect(m.path, isolation_level=None)
     c.execute("BEGIN")
     c.execute("SELECT * FROM t").fetchall()
-    assert "SELECT dust_leave() once more" in m.error("SELECT dust_leave()").text
+    assert "SELECT dust_leave() again" in m.error("SELECT dust_leave()").text
     m.again(conn="new")
     assert m.error("INSERT INTO t VALUES(1)", conn="new").name == "SQLITE_READONLY"
     c.execute("COMMIT")
@@ -317,7 +317,7 @@ def test_another_folder_that_cannot_be_looked_into(m):
     os.mkdir(other + "-dust")
     os.symlink("host", other + "-dust/host")
     e = m.open_error(other)
-    assert "no file `member`" in e.text, e
+    assert "no `member` file" in e.text, e
 
 
 def test_opened_while_it_leaves(box):

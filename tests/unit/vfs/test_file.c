@@ -493,7 +493,7 @@ static void test_a_folder_that_cannot_be_written_is_named(void **state)
     replace_call("open", (void (*)(void))open_without_making);
     assert_int_equal(database_checkpoint(db, NULL, &e), DUST_REFUSED);
     replace_call("open", NULL);
-    assert_non_null(strstr(e.text, "-journal: no permission to make a file in that folder"));
+    assert_non_null(strstr(e.text, "-journal: no permission to create a file in that directory"));
     assert_int_equal(database_checkpoint(db, NULL, &e), DUST_OK);
     sqlite3_close(a);
 }
