@@ -114,13 +114,14 @@ static int on_open(sqlite3 *db, char **error, const sqlite3_api_routines *api)
     int rc;
 
     if (api->libversion_number() < 3031000) {
-        *error = api->mprintf("dust needs SQLite 3.31 or later; this one is %s", api->libversion());
+        *error = api->mprintf("dust needs SQLite 3.31 or later, but this program uses %s", api->libversion());
         return SQLITE_ERROR;
     }
     lib = register_in_sqlite(api);
     if (lib == NULL) {
         *error = api->vfs_find("dust") != NULL
-                     ? api->mprintf("dust has been loaded into this program from another file: use that one")
+                     ? api->mprintf("dust is already loaded into this program from a different file: load that file "
+                                    "instead")
                      : api->mprintf("dust: out of memory, or more than %d copies of SQLite in one process", LIBS_MAX);
         return SQLITE_ERROR;
     }

@@ -22,12 +22,12 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
         return DUST_OK;
     }
     if (api->get_autocommit(c->db) == 0) {
-        return err_set(e, DUST_MISUSE, "a transaction is open on this connection: end it first");
+        return err_set(e, DUST_MISUSE, "a transaction is open on this connection: commit or roll back first");
     }
     if (api->db_readonly(c->db, "main") != 0) {
         return err_set(e, DUST_MISUSE,
-            "this connection has read the database as a read-only one already: load dust before using it, or open it "
-            "again");
+            "this connection has already opened the database as read-only: load dust before using the database, or "
+            "close the connection and open it again");
     }
     rv = options_check_uri(c->lib, api->db_filename(c->db, "main"), e);
     if (rv != DUST_OK) {
@@ -53,7 +53,8 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     api->finalize(stmt);
     c->inside = false;
     if (!memory) {
-        rv = err_set(e, DUST_MISUSE, "this connection is in use (%s): finish its statements, or open it again",
+        rv = err_set(e, DUST_MISUSE,
+            "this connection is in use (%s): finish its statements, or close the connection and open it again",
             api->errmsg(c->db));
         /* Drop the cached page 1. It lacks the header marker, so SQLite would write to the file directly. */
         api->db_release_memory(c->db);

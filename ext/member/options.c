@@ -42,7 +42,7 @@ static int parse_choice(
         }
         snprintf(all + strlen(all), sizeof all - strlen(all), "%s%s", i == 0 ? "" : ", ", names[i]);
     }
-    return err_set(e, DUST_MISUSE, "%s: \"%s\" is none of %s", name, text, all);
+    return err_set(e, DUST_MISUSE, "%s: \"%s\" is not one of %s", name, text, all);
 }
 
 static int set_parameter(struct start_options *o, const char *name, const char *value, struct err *e)
@@ -80,8 +80,8 @@ static int set_parameter(struct start_options *o, const char *name, const char *
         o->keyfile = value;
     } else {
         return err_set(e, DUST_MISUSE,
-            "unknown parameter \"%s\": dust knows bind, join, advertise, role, timeout, consistency, statements, "
-            "election, keyfile",
+            "unknown parameter \"%s\": dust's parameters are bind, join, advertise, role, timeout, consistency, "
+            "statements, election, keyfile",
             name);
     }
     return DUST_OK;
@@ -117,7 +117,7 @@ int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_opti
         return first.code;
     }
     if (o->join != NULL && o->bind == NULL) {
-        return err_set(e, DUST_MISUSE, "join needs bind: the own address, as host:port");
+        return err_set(e, DUST_MISUSE, "join requires bind: set bind to this member's own address, as host:port");
     }
     return DUST_OK;
 }
@@ -139,15 +139,14 @@ int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e)
 
     if (cache != NULL && strcmp(cache, "shared") == 0) {
         return err_set(e, DUST_MISUSE,
-            "cache=shared: a member's database cannot be opened with a shared cache; leave it out: its readers and "
-            "writers "
-            "do not hold up each other");
+            "cache=shared: a member's database cannot be opened with a shared cache. Remove the parameter; readers and "
+            "writers do not block each other in dust");
     }
     for (const char *const *p = (const char *const[]){"immutable", "nolock", NULL}; *p != NULL; p++) {
         if (lib->api->uri_boolean(name, *p, 0)) {
             return err_set(e, DUST_MISUSE,
-                "%s: a member's database cannot be opened so: others change it, and without a lock a reader has no "
-                "snapshot; mode=ro opens it for reading only",
+                "%s: a member's database cannot be opened with this parameter, because other members change it and a "
+                "reader needs a lock to get a read snapshot. Use mode=ro to open it read-only",
                 *p);
         }
     }

@@ -297,10 +297,11 @@ int registry_begin_copy(const char *path, struct err *e)
     snprintf(dir, sizeof dir, "%s-dust", path);
     begin_opening();
     if (registry_find(path, (int)strlen(path)) != NULL || registry_find_folder(path) != NULL) {
-        rv = err_set(e, DUST_BUSY, "%s is open in this process: recovering is for a member that nobody has open. One that was stays up until "
-                                   "its program ends: do it in another one then", path);
+        rv = err_set(e, DUST_BUSY,
+            "cannot recover %s: it is open in this process. A member keeps running until the program that opened it "
+            "exits, so exit this program and recover from another one", path);
     } else if (registry.copied.known) {
-        rv = err_set(e, DUST_BUSY, "this process is recovering another member just now");
+        rv = err_set(e, DUST_BUSY, "this process is already recovering another member; try again");
     } else {
         place_note(&registry.copied, dir);
     }
@@ -330,7 +331,8 @@ int registry_resume(struct sqlite_lib *lib, const char *path, const struct start
         const struct hosted *same = registry_find_folder(path);
 
         if (same != NULL) {
-            rv = err_set(e, DUST_EXISTS, "%s is open in this process as %s: open it by that name", path, same->db->path);
+            rv = err_set(e, DUST_EXISTS,
+                "%s is already open in this process as %s: open it by that name", path, same->db->path);
         } else if (is_copied(path)) {
             rv = err_set(e, DUST_BUSY, "%s is being copied by dust_recover in this process", path);
         } else {
@@ -351,7 +353,7 @@ int registry_start(struct sqlite_lib *lib, const char *path, const struct start_
 
     begin_opening();
     rv = registry_find(path, (int)strlen(path)) != NULL
-             ? err_set(e, DUST_EXISTS, "%s is a member of a cluster already", path)
+             ? err_set(e, DUST_EXISTS, "%s is already a member of a cluster", path)
              : begin_cluster(lib, path, o, out, e);
     pthread_mutex_unlock(&registry.opening);
     return rv;
@@ -364,7 +366,7 @@ int registry_join(struct sqlite_lib *lib, const char *path, const struct start_o
 
     begin_opening();
     rv = registry_find(path, (int)strlen(path)) != NULL
-             ? err_set(e, DUST_EXISTS, "%s is a member of a cluster already", path)
+             ? err_set(e, DUST_EXISTS, "%s is already a member of a cluster", path)
              : begin_joined(lib, path, o, out, e);
     pthread_mutex_unlock(&registry.opening);
     return rv;

@@ -196,7 +196,7 @@ static int read_content(struct database *db, struct database_content *out, struc
 
     memset(out, 0, sizeof *out);
     if (db->file->pMethods->xFileSize(db->file, &size) != SQLITE_OK) {
-        return err_set(e, DUST_IO, "cannot learn the size of %s", db->path);
+        return err_set(e, DUST_IO, "cannot get the size of %s", db->path);
     }
     if (size == 0) {
         return DUST_OK;
@@ -214,11 +214,11 @@ static int read_content(struct database *db, struct database_content *out, struc
         out->marked = true;
         break;
     case MARK_NEWER:
-        return err_set(e, DUST_VERSION, "%s was written by a newer version of dust: use that one", db->path);
+        return err_set(e, DUST_VERSION, "%s was written by a newer version of dust: upgrade dust to open it", db->path);
     case MARK_HALF:
         return err_set(e, DUST_CORRUPT,
-            "%s carries one of dust's two marks without the other: it was changed by something other than SQLite and "
-            "dust; restore it from another member",
+            "%s has only one of dust's two header markers: it was modified by something other than SQLite or dust. "
+            "Restore it from another member",
             db->path);
     case MARK_NONE:
         break;
@@ -264,7 +264,8 @@ int database_open_file(struct database *db, struct database_content *out, struct
         return err_set(e, DUST_IO, "cannot open %s for reading and writing", db->path);
     }
     if ((flags & SQLITE_OPEN_READONLY) != 0) {
-        return err_set(e, DUST_REFUSED, "%s is read-only for this user: a member has to be able to write it", db->path);
+        return err_set(e, DUST_REFUSED,
+            "%s is read-only for this user: a member needs write permission on its database", db->path);
     }
     place_note(&db->app_place, db->path);
     return read_content(db, out, e);
@@ -284,7 +285,7 @@ int database_reserve(struct database *db, struct database_content *out, struct e
     } while (rc == SQLITE_BUSY && wait_for_readers(NULL, ++tries));
     return rc == SQLITE_OK ? read_content(db, out, e)
                            : err_set(e, rc == SQLITE_BUSY ? DUST_BUSY : DUST_IO,
-                                 "cannot lock %s: another program is writing it; try again", db->path);
+                                 "cannot lock %s: another program is writing to it; try again", db->path);
 }
 
 int database_read_raw(void *ctx, void *buf, uint32_t n, uint64_t offset)
@@ -327,7 +328,7 @@ static int begin_sums(struct database *db, const struct fold *fold, struct err *
         changes[i].sum = page_sum(store_frame(db->store, fold->pages[i].node), db->page_size);
         if (!store_frame_sound(db->store, fold->pages[i].node, changes[i].sum)) {
             database_found_damage(db, changes[i].pgno, "pages");
-            rv = err_set(e, DUST_CORRUPT, "page %u is damaged in %s/pages: the checkpoint is put off", changes[i].pgno,
+            rv = err_set(e, DUST_CORRUPT, "checkpoint postponed: page %u is corrupt in %s/pages", changes[i].pgno,
                 db->dir);
         }
     }
@@ -379,8 +380,10 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
 
     pthread_mutex_lock(&db->fold_mutex);
     if (db->held || db->held_for_old) {
-        rv = err_set(e, DUST_BUSY, db->held ? "this member is receiving the database from another one"
-                                            : "what the process had that hosted this member before is still being read");
+        rv = err_set(e, DUST_BUSY, db->held ? "checkpoint postponed: this member is receiving the database from "
+                                              "another member"
+                                            : "checkpoint postponed: readers are still using the previous host "
+                                              "process's page store");
         goto unlock;
     }
     rv = database_in_place(db, e); /* before anything is done; and by checkpoint_fold, before it is declared done */
@@ -404,7 +407,8 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
     src.id = fold.target.id;
     src.repeat_ok = db->repairing;
     if (!fold.empty && store_wait_durable(db->store, &fold.target, DURABLE_WAIT_MS) != DUST_OK) {
-        rv = err_set(e, DUST_BUSY, "this member's log has not been flushed up to the version yet");
+        rv = err_set(e, DUST_BUSY,
+            "checkpoint postponed: this member's log has not been flushed up to the latest committed version yet");
     } else if (!fold.empty) {
         rv = store_fold_keep(db->store, &fold, database_read_base, db, e);
         if (rv == DUST_OK) {

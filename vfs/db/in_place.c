@@ -11,10 +11,10 @@
 static int moved_error(const char *name, const char *kind, struct err *e)
 {
     return err_set(e, DUST_MOVED,
-        "%s is not the %s any more that this member has open: it was removed, renamed or replaced. Nothing is "
-        "written here until that %s is back under its name (mv); then it goes on by itself. If it is lost: while "
-        "this program runs, VACUUM INTO saves what the member has; if other members are well, remove this one there "
-        "and join anew",
+        "%s is no longer the %s that this member opened: it was removed, renamed or replaced. Move that %s back (mv), "
+        "and the member resumes writing by itself. If it is lost, save the data with VACUUM INTO before this program "
+        "exits. If the rest of the cluster is healthy, run dust_remove(id) on another member, delete this database and "
+        "its data directory, and join again",
         name, kind, kind);
 }
 
@@ -32,8 +32,8 @@ int database_in_place(struct database *db, struct err *e)
     }
     snprintf(name, sizeof name, "%s/host", db->dir);
     if (place_lost(&db->host_place, name)) {
-        return moved_error(db->dir, "folder", e);
+        return moved_error(db->dir, "directory", e);
     }
     snprintf(name, sizeof name, "%s/raft", db->dir);
-    return place_lost(&db->raft_place, name) ? moved_error(name, "folder", e) : DUST_OK;
+    return place_lost(&db->raft_place, name) ? moved_error(name, "directory", e) : DUST_OK;
 }

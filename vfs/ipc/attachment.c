@@ -57,10 +57,10 @@ int attachment_hello(struct link *l, uint32_t owner, uint32_t owner_before, bool
         rv = link_recv(l, &m, until_ms);
     }
     if (rv != DUST_OK) {
-        return err_set(e, rv, "the process that hosts this member does not answer");
+        return err_set(e, rv, "this member's host process is not responding");
     }
     if (m.type == LINK_REPLY) {
-        return link_get_reply(&m, e) && e->code != DUST_OK ? e->code : err_set(e, DUST_CLOSED, "no answer");
+        return link_get_reply(&m, e) && e->code != DUST_OK ? e->code : err_set(e, DUST_CLOSED, "invalid reply");
     }
     u = (struct unpack){.p = m.body, .left = m.len};
     w->owner = (uint32_t)unpack_uint(&u, 4);
@@ -68,7 +68,9 @@ int attachment_hello(struct link *l, uint32_t owner, uint32_t owner_before, bool
     w->origin = unpack_uint(&u, 8);
     w->page_size = (uint32_t)unpack_uint(&u, 4);
     if (m.type != LINK_WELCOME || u.bad || w->owner == 0 || w->owner == UINT32_MAX) {
-        return err_set(e, DUST_VERSION, "the process that hosts this member does not speak as this dust does");
+        return err_set(e, DUST_VERSION,
+            "this member's host process uses a protocol that this version of dust does not understand: use the same "
+            "version in both processes");
     }
     return DUST_OK;
 }
@@ -90,13 +92,15 @@ static int connect_once(struct database *db, uint32_t owner_before, bool holds, 
         rv = store_attach(store, path, w->owner, e);
         if (rv == DUST_OK && store_page_size(*store) != w->page_size) {
             store_close(*store);
-            rv = err_set(e, DUST_AGAIN, "%s is another host's", path);
+            rv = err_set(e, DUST_AGAIN, "%s belongs to a different host process", path);
         } else if (rv == DUST_OK && !database_set_page_size(db, w->page_size)) {
             store_close(*store);
-            rv = err_set(e, DUST_CORRUPT, "%s was replaced by another database while it was open here: close it", db->path);
+            rv = err_set(e, DUST_CORRUPT,
+                "%s was replaced by another database while this process had it open: close the connection and open it "
+                "again", db->path);
         } else if (rv == DUST_OK && store_state(*store) == STORE_LEFT) {
             store_close(*store);
-            rv = err_set(e, DUST_STALE, "it has left its cluster");
+            rv = err_set(e, DUST_STALE, "the database has left its cluster");
         }
     }
     if (rv != DUST_OK) {
@@ -249,7 +253,7 @@ static bool take_over(struct database *db, struct attachment *a)
 static uint32_t after_failure(struct database *db, const struct attachment *a, unsigned failures)
 {
     if (failures == TRIES_SOON) {
-        report(&db->report, a->why.code, "this process could not take over from the one that hosted the member: %.500s",
+        report(&db->report, a->why.code, "this process could not take over as the member's host process: %.500s",
             a->why.text);
     }
     return failures < TRIES_SOON ? TRY_SOON_MS : TRY_AGAIN_MS;
@@ -325,7 +329,7 @@ int attachment_open(struct database *db, const struct takeover *t, uint32_t time
 
     if (a == NULL || pipe2(a->wake, O_CLOEXEC) != 0) {
         free(a);
-        return err_set(e, DUST_NOMEM, "out of memory, or of files");
+        return err_set(e, DUST_NOMEM, "out of memory or file descriptors");
     }
     a->takeover = *t;
     a->primary.fd = -1;
@@ -339,7 +343,7 @@ int attachment_open(struct database *db, const struct takeover *t, uint32_t time
             rv = DUST_BUSY;
         }
         if (rv == DUST_OK) {
-            rv = err_set(e, DUST_AGAIN, "this process is the host");
+            rv = err_set(e, DUST_AGAIN, "this process is now the host process");
             break;
         }
         if (rv == DUST_BUSY) {
@@ -348,17 +352,18 @@ int attachment_open(struct database *db, const struct takeover *t, uint32_t time
             rv = connect_once(db, 0, false, &l, &store, &w, &why);
             if (rv == DUST_STALE && unlocked && still_a_member(db)) {
                 rv = err_set(e, DUST_REFUSED,
-                    "%s has left its cluster, but its folder could not be removed then: delete %s", db->path, db->dir);
+                    "%s has left its cluster, but its data directory could not be removed: delete %s",
+                    db->path, db->dir);
             } else if (rv != DUST_OK && rv != DUST_NOTFOUND && rv != DUST_AGAIN && rv != DUST_CLOSED && rv != DUST_BUSY &&
                        rv != DUST_STALE) {
                 *e = why;
             } else if (rv != DUST_OK && clock_ms() >= until) {
                 char name[128];
 
-                rv = err_set(e, DUST_BUSY, "%s has this member of the cluster open, and does not answer (%.300s)",
+                rv = err_set(e, DUST_BUSY, "%s hosts this member but is not responding (%.300s)",
                     process_name(hostlock_holder(&db->lock), name, sizeof name), why.text);
             } else if (rv != DUST_OK && !still_a_member(db)) {
-                rv = err_set(e, DUST_CLOSED, "this database is just leaving its cluster: open it again");
+                rv = err_set(e, DUST_CLOSED, "this database is leaving its cluster: try to open it again");
             } else if (rv != DUST_OK) {
                 pause_ms(a, TRY_MS);
                 continue;
@@ -376,7 +381,7 @@ int attachment_open(struct database *db, const struct takeover *t, uint32_t time
     if (rv == 0) {
         return DUST_OK;
     }
-    rv = err_sys(e, rv, "cannot make a thread");
+    rv = err_sys(e, rv, "cannot start a thread");
     db->attachment = NULL;
     store_close(db->bound);
     db->bound = NULL;
@@ -475,7 +480,7 @@ int attachment_wait(struct database *db, uint64_t until_ms, uint32_t *generation
         break;
     default:
         rv = err_set(e, DUST_BUSY,
-            "the process that hosted this member of the cluster has ended, and no other one has taken over yet%s%.300s",
+            "this member's host process has exited, and no other process has taken over yet%s%.300s",
             a->why.code != DUST_OK ? ": " : "", a->why.code != DUST_OK ? a->why.text : "");
     }
     pthread_mutex_unlock(&a->mutex);
