@@ -30,7 +30,7 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
     if (rv == DUST_OK && !keyed && !address_is_loopback(a)) {
         return err_set(e, DUST_REFUSED,
             "%s is not a loopback address: without a cluster key, members can only use loopback addresses such as "
-            "127.0.0.1. Create a key with `dust key FILE` and pass it with keyfile=FILE",
+            "127.0.0.1. Create a key with `dust key FILE` and pass it with keyfile=FILE (or --keyfile FILE)",
             text);
     }
     return rv;

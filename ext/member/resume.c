@@ -97,7 +97,7 @@ static int load(const char *path, const char *dir, const struct start_options *o
     }
     if (self->refused) {
         return err_set(e, DUST_REFUSED,
-            "the data directory %s is a clone or stale backup of member %llu: its cluster has rejected it, and it "
+            "the data directory %s is a clone or an old backup of member %llu: its cluster has rejected it, and it "
             "cannot be started again. Use the original. If the original is lost, run dust_remove(%llu) on another "
             "member, delete this database and its data directory, and join again",
             dir, (unsigned long long)self->id, (unsigned long long)self->id);
@@ -137,7 +137,7 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
         !(address_is_loopback(&bind) && address_is_loopback(&advertise))) {
         return err_set(e, DUST_NOTFOUND,
             "%s/key is missing, and without a cluster key members can only use loopback addresses such as 127.0.0.1: "
-            "restore the file, or pass the cluster key with keyfile=FILE",
+            "restore the file, or pass the cluster key with keyfile=FILE (or --keyfile FILE)",
             db->dir);
     }
     return rv;

@@ -280,7 +280,7 @@ static int parse(char *text, size_t n, struct member *out, uint64_t *format, con
     struct member m = {.id = 0};
     char sum[VID_HEX_SIZE], *p = text, *body, *last, *given;
 
-    *why = "it does not begin as such a file";
+    *why = "it does not start with a valid header";
     if (n == 0) {
         *why = "it is empty";
         return DUST_CORRUPT;
@@ -291,7 +291,7 @@ static int parse(char *text, size_t n, struct member *out, uint64_t *format, con
     while (*p == '#') {
         p = strchr(p, '\n');
         if (p == NULL) {
-            *why = "it is cut short";
+            *why = "it is truncated";
             return DUST_CORRUPT;
         }
         p++;
@@ -304,7 +304,7 @@ static int parse(char *text, size_t n, struct member *out, uint64_t *format, con
         return DUST_VERSION;
     }
     body[-1] = '\n'; /* the checksum covers it */
-    *why = "it is cut short";
+    *why = "it is truncated";
     last = strstr(body, "checksum=");
     if (last == NULL || last[-1] != '\n') {
         return DUST_CORRUPT;
@@ -315,12 +315,12 @@ static int parse(char *text, size_t n, struct member *out, uint64_t *format, con
     if (given == NULL) {
         return DUST_CORRUPT;
     }
-    *why = "it was changed, or has decayed: its checksum is wrong";
+    *why = "its checksum is wrong, so it was edited or the disk corrupted it";
     if (strcmp(given, sum) != 0 || *p != '\0') {
         return DUST_CORRUPT;
     }
     *last = '\0';
-    *why = "a line in it is missing or has an impossible value";
+    *why = "a line is missing or has an invalid value";
     if (!parse_lines(body, &m)) {
         return DUST_CORRUPT;
     }
@@ -356,15 +356,14 @@ int member_load(const char *dir, struct member *out, struct err *e)
     }
     if (rv == DUST_VERSION) {
         return err_set(e, DUST_VERSION,
-            "%s has format %" PRIu64
-            " and this dust knows formats up to %d: a newer dust wrote it; upgrade this one",
+            "%s has format %" PRIu64 ", but this version of dust supports formats up to %d: a newer version wrote it; "
+            "upgrade dust",
             smallfile_shown(path), format, FORMAT);
     }
     if (rv == DUST_CORRUPT) {
         return err_set(e, DUST_CORRUPT,
-            "%s is damaged: %s. Put the original back; or remove this member at another one, delete its "
-            "folder and "
-            "app.db here, and join anew",
+            "%s is corrupt: %s. Restore the original file. Or, if the rest of the cluster is healthy, run "
+            "dust_remove(id) on another member, delete this database and its data directory, and join again",
             smallfile_shown(path), why);
     }
     return rv;
@@ -378,7 +377,7 @@ int member_save(const char *dir, const struct member *m, struct err *e)
         if (smallfile_path(path, dir, "member", e) != DUST_OK) {
             return DUST_MISUSE;
         }
-        return err_set(e, DUST_MISUSE, "%s was not written: a value for it is missing or impossible",
+        return err_set(e, DUST_MISUSE, "%s was not written: a value is missing or invalid",
             smallfile_shown(path));
     }
     return smallfile_save(dir, "member", text, member_print(m, text), e);

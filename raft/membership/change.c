@@ -83,7 +83,7 @@ void change_not_begun(struct node *n, int status, const struct raft_server *befo
 {
     if (n->raft.configuration.servers != before) {
         raft_configuration_init(&n->raft.configuration);
-        fsm_set_out_of_memory(n, "out of memory: a change of the cluster could not be put into the log");
+        fsm_set_out_of_memory(n, "out of memory: a membership change could not be appended to the log");
     }
     change_over(n, code_of_raft(status), raft_errmsg(&n->raft));
 }
@@ -106,11 +106,13 @@ static void on_transfer(struct raft_transfer *req)
         return;
     }
     if (n->change->what == CHANGE_REMOVE) {
-        change_over(n, DUST_AGAIN, "leadership is being handed over first"); /* whether it was or not */
+        change_over(n, DUST_AGAIN,
+            "leadership must be transferred to another member first; try again"); /* whether it was or not */
     } else if (node_leader(n, NULL) == n->change->subject || (n->change->subject == 0 && !node_is_leader(n))) {
         change_over(n, DUST_OK, NULL);
     } else {
-        change_over(n, DUST_BUSY, "the member did not take over within the election timeout; it may be down or behind");
+        change_over(n, DUST_BUSY,
+            "the member did not become leader within the election timeout; it may be down or lagging");
     }
 }
 
@@ -167,10 +169,10 @@ void change_tick(struct node *n)
         give_up_promotion(n);
     }
     if (late && c->what == CHANGE_TRANSFER && c->subject == 0) {
-        requester_answer(n, &c->asker, RPC_CHANGE_REPLY, DUST_BUSY, "no other member has taken over yet");
+        requester_answer(n, &c->asker, RPC_CHANGE_REPLY, DUST_BUSY, "no other member has become leader yet");
     } else if (late && c->what != CHANGE_JOIN && c->what != CHANGE_CLOSE) {
         requester_answer(n, &c->asker, RPC_CHANGE_REPLY, DUST_AGAIN,
-            c->what == CHANGE_PROMOTE ? "the member is still catching up" : "the change is under way");
+            c->what == CHANGE_PROMOTE ? "the member is still catching up" : "the membership change is in progress");
     }
 }
 
@@ -241,7 +243,7 @@ bool change_begin(struct node *n, struct requester *a, int what, raft_id subject
 
     if (c->busy || n->raft.configuration_uncommitted_index != 0 || !submit_ready(n)) {
         requester_answer(n, a, what == CHANGE_JOIN ? RPC_JOIN_REPLY : RPC_CHANGE_REPLY, DUST_AGAIN,
-            "another change of the cluster is under way");
+            "another membership change is in progress");
         return false;
     }
     c->busy = true;
@@ -338,14 +340,15 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
     }
     if (what == CHANGE_CLOSE) {
         if (n->raft.configuration.n > 1) {
-            requester_answer(n, a, RPC_CHANGE_REPLY, DUST_EXISTS, "another member has joined meanwhile");
+            requester_answer(n, a, RPC_CHANGE_REPLY, DUST_EXISTS, "another member has joined in the meantime");
         } else if (change_begin(n, a, what, id, NULL)) {
             requester_answer(n, &c->asker, RPC_CHANGE_REPLY, DUST_OK, NULL); /* and is busy until it ends */
         }
         return;
     }
     if (s == NULL && (n->raft.configuration_uncommitted_index != 0 || !submit_ready(n))) {
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "another change of the cluster is under way"); /* its removal? */
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN,
+            "another membership change is in progress"); /* its removal? */
         return;
     }
     if (s == NULL) {
@@ -358,7 +361,7 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
     }
     if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && is_catching_up(n, id)) {
         give_up_promotion(n);
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the member was just to become a voter");
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the member was being promoted to voter; try again");
         return;
     }
     if ((what == CHANGE_PROMOTE && s->role == RAFT_VOTER) || (what == CHANGE_DEMOTE && s->role == RAFT_STANDBY) ||
@@ -368,24 +371,28 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
     }
     if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && s->role == RAFT_VOTER && voters(n) == 1) {
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED,
-            "this is the only voter of the cluster: without it nothing can be agreed on");
+            "the member is the cluster's only voter, and nothing can be committed without it: promote another member "
+            "first");
         return;
     }
     if (what == CHANGE_TRANSFER && s->role != RAFT_VOTER) {
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED, "only a voter can lead: promote the member first");
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED,
+            "only a voter can become leader: promote the member first");
         return;
     }
     if (what == CHANGE_PROMOTE && is_silent(n, s)) {
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_BUSY, "the member is down: it can be made a voter when it is up");
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_BUSY,
+            "the member is down: start it before promoting it to voter");
         return;
     }
     if (what != CHANGE_TRANSFER && !keeps_majority(n, id, what == CHANGE_PROMOTE)) {
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN,
-            "no majority of the voters would be up then: first start those that are down, or remove them");
+            "the change would leave the cluster without a running majority of voters: first start or remove the voters "
+            "that are down");
         return;
     }
     if (what != CHANGE_TRANSFER && id == n->self.id && next == 0) {
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "no other voter is up that could lead");
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "no other voter is up to take over as leader");
         return;
     }
     if (!change_begin(n, a, what, id, NULL)) {
@@ -423,11 +430,13 @@ void change_received(struct node *n, const struct wire_head *from, const struct 
     struct change_request request = change_request_decode(note);
 
     if (node_is_leader(n) && request.what == CHANGE_PROMOTE && request.by_join && change_was_demoted(n, request.member_id)) {
-        requester_answer(n, &a, RPC_CHANGE_REPLY, DUST_REFUSED, "it was demoted on purpose");
+        requester_answer(n, &a, RPC_CHANGE_REPLY, DUST_REFUSED,
+            "the member was explicitly demoted, so it is not promoted automatically");
     } else if (node_is_leader(n)) {
         change_lead(n, &a, (int)request.what, request.member_id);
     } else {
-        requester_answer(n, &a, RPC_CHANGE_REPLY, DUST_AGAIN, "not the leader any more");
+        requester_answer(n, &a, RPC_CHANGE_REPLY, DUST_AGAIN,
+            "the member that received the request is no longer the leader; try again");
     }
 }
 
@@ -468,9 +477,9 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
     }
     if (notice.verdict == REMOVED_UNKNOWN && fsm_rest(n) > agreed) {
         err_set(&e, DUST_REFUSED,
-            "this member was removed from its cluster while it was down, and so long ago that nobody can tell any more "
-            "which of its last entries were agreed on. Close it: dust_recover(src, dest, 'force') makes an ordinary "
-            "database of all that is here; or delete it and %s, and join again",
+            "this member was removed from its cluster while it was down, too long ago to tell which of its last log "
+            "entries were committed. Close the database and use dust_recover(src, dest, 'force') to copy the data into "
+            "a plain database; or delete this database and its data directory %s, and join again",
             n->db->dir);
         n->events->fail(n, &e);
         return;
@@ -481,16 +490,17 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
     }
     if (fsm_paused(n)) {
         err_set(&e, DUST_CORRUPT,
-            "this member was removed from its cluster, and a page is damaged here that its last entries need: nobody gives "
-            "it another one. Close it: dust_recover(src, dest, 'force') makes an ordinary database of what is here; or "
-            "delete it and %s, and join again",
+            "this member was removed from its cluster, and its last log entries need a corrupt page that it can no "
+            "longer fetch. Close the database and use dust_recover(src, dest, 'force') to copy the data into a plain "
+            "database; or delete this database and its data directory %s, and join again",
             n->db->dir);
         n->events->fail(n, &e);
         return;
     }
     err_set(&e, DUST_REFUSED,
-        "this member was removed from its cluster: its data is as of then, and can only be read. SELECT dust_leave() "
-        "makes an ordinary database of it; or delete it and %s, and join again",
+        "this member was removed from its cluster: its data is read-only and no longer updated. Run SELECT "
+        "dust_leave() to turn the file into a plain database; or delete this database and its data directory %s, and "
+        "join again",
         n->db->dir);
     database_caught_up(n->db); /* there is nothing more to come */
     atomic_store(&n->removed, true);
@@ -507,9 +517,9 @@ void change_diverged(struct node *n, raft_index index, const struct vid *theirs)
         return;
     }
     err_set(&e, DUST_CORRUPT,
-        "this member's history is not that of its cluster: as of entry %llu it is version %s here and %s at the leader. It has "
-        "stopped, so as not to serve wrong data. Remove member %llu at another one, delete %s and the database here, "
-        "and join anew",
+        "this member has diverged from its cluster: at entry %llu it has version %s, but the leader has %s. It has "
+        "stopped to avoid serving wrong data. Run dust_remove(%llu) on another member, delete this database and its "
+        "data directory %s, and join again",
         (unsigned long long)index, vid_hex(ours, a), vid_hex(theirs, b), (unsigned long long)n->self.id, n->db->dir);
     database_strayed(n->db);
     n->events->fail(n, &e);
@@ -520,8 +530,9 @@ void change_forgotten(struct node *n, raft_index had)
     struct err e;
 
     err_set(&e, DUST_REFUSED,
-        "this member had stored its log up to entry %llu, as the leader knows, and had it up to %llu when it was started: its "
-        "folder was put back from an older copy. Remove member %llu at another one, delete %s and the database here, and join anew",
+        "this member's data directory was restored from an old backup: the leader knows that it had stored its log up "
+        "to entry %llu, but at startup the log ended at entry %llu. Run dust_remove(%llu) on another member, delete "
+        "this database and its data directory %s, and join again",
         (unsigned long long)had, (unsigned long long)n->loaded_index, (unsigned long long)n->self.id,
         n->db->dir);
     clone_check_refuse_self(n, &e);

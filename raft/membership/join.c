@@ -154,7 +154,8 @@ static void leader_join(struct node *n, struct requester *a, uint64_t boot)
         }
         if (strcmp(s->address, a->address) == 0) {
             snprintf(text, sizeof text,
-                "the address %s belongs to member %llu of this cluster: remove that one first, or use another address",
+                "the address %s belongs to member %llu of this cluster: remove that member first, or use another "
+                "address",
                 a->address, (unsigned long long)s->id);
             requester_answer(n, a, RPC_JOIN_REPLY, DUST_EXISTS, text);
             return;
@@ -165,7 +166,7 @@ static void leader_join(struct node *n, struct requester *a, uint64_t boot)
         return;
     }
     if (inside_snapshot_index(&n->raft) == 0) {
-        requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, "the cluster is just being started");
+        requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, "the cluster is still starting");
         return;
     }
     take_in(n, a, boot, raft_last_index(&n->raft) + 1, NULL);
@@ -196,7 +197,7 @@ void join_received(struct node *n, const struct note *note)
         rpc_send(n, leader, node_leader(n, NULL), join_request_relay(note));
         return;
     }
-    requester_answer(n, &a, RPC_JOIN_REPLY, DUST_AGAIN, "that member knows no leader at the moment");
+    requester_answer(n, &a, RPC_JOIN_REPLY, DUST_AGAIN, "the contacted member does not know a leader at the moment");
 }
 
 /* ---- the joiner ---- */
@@ -281,11 +282,12 @@ void join_tick(struct node *n)
     struct err e;
 
     if (j->joined_ms == 0 && n->ticks * TICK_MS > n->opt.join_timeout_ms) {
-        err_set(&e, DUST_NOLEADER, "no member of the cluster took this one in within %u ms: %s", n->opt.join_timeout_ms,
+        err_set(&e, DUST_NOLEADER, "could not join the cluster within %u ms: %s", n->opt.join_timeout_ms,
             j->join_err.text[0] != '\0' ? j->join_err.text
-            : n->opt.keys.n != 0 ? "nobody answered at the addresses given. Do they have the same key? (dust_status names it)"
-                                 : "nobody answered at the addresses given. If the cluster has a key, this one needs it too: "
-                                   "keyfile=FILE");
+            : n->opt.keys.n != 0 ? "no member responded at the given addresses. Check the addresses, and that all "
+                                   "members have the same key (dust_status shows its fingerprint)"
+                                 : "no member responded at the given addresses. Check the addresses. If the cluster "
+                                   "has a key, pass it with keyfile=FILE (or --keyfile FILE)");
         n->events->fail(n, &e);
         return;
     }
@@ -303,19 +305,19 @@ void join_tick(struct node *n)
         node_set_up(n);
     } else if (stalled(n) && *n->opt.counted_on) {
         err_set(&e, DUST_NOLEADER,
-            "this one was taken in as member %llu, and was about to become a voter, but nothing has come for %u ms. It goes on "
-            "when its database is opened again: others may count on its vote by now",
+            "join stalled: added as member %llu and about to become a voter, but received no data for %u ms. Open the "
+            "database again to resume the join, because the cluster may already depend on this member's vote",
             (unsigned long long)n->self.id, n->opt.join_stall_ms);
         j->joining = false;
         n->events->fail(n, &e);
     } else if (stalled(n)) {
         err_set(&e, n->restart_pending ? n->failure.code : DUST_NOLEADER,
-            "this one was taken in as member %llu, but nothing of the database has come for %u ms. Remove member %llu at "
-            "another one, and join again (%s)",
+            "join stalled: added as member %llu, but received no data for %u ms. Run dust_remove(%llu) on another "
+            "member, then join again (%s)",
             (unsigned long long)n->self.id, n->opt.join_stall_ms, (unsigned long long)n->self.id,
             n->restart_pending                ? n->failure.text
             : j->join_err.text[0] != '\0' ? j->join_err.text
-                                            : "is the leader well, and is a majority up?");
+                                            : "check that the leader is healthy and that a majority is up");
         j->joining = false;
         n->events->fail(n, &e);
     }

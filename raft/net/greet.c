@@ -125,7 +125,7 @@ void peer_received(struct peers *p, void *msg, size_t len)
         if (channel_is_sealed(msg, len)) {
             err_set(&e, DUST_REFUSED,
                 "ignored an encrypted message: the sender has a key, but this member has no key. Pass the cluster key "
-                "with keyfile=FILE");
+                "with keyfile=FILE (or --keyfile FILE)");
             p->opt.refused(p->opt.ctx, &e);
         } else {
             hand_on(p, p->opt.recv, msg, len);

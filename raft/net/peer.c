@@ -525,7 +525,7 @@ int peers_open(struct peers **out, uv_loop_t *loop, const struct peers_options *
     }
     len = sizeof fd;
     if (nn_getsockopt(p->socket, NN_SOL_SOCKET, NN_RCVFD, &fd, &len) < 0 || uv_poll_init(loop, &p->poll, fd) != 0) {
-        rv = err_set(e, DUST_IO, "cannot watch a nanomsg socket");
+        rv = err_set(e, DUST_IO, "cannot poll a nanomsg socket");
         goto fail_bind;
     }
     uv_timer_init(loop, &p->timer);

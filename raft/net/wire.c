@@ -302,7 +302,7 @@ static const uint8_t *get_bytes(struct in *i, size_t n)
 
 static int corrupt(struct err *e, const char *what)
 {
-    return err_set(e, DUST_CORRUPT, "a message was ignored: %s", what);
+    return err_set(e, DUST_CORRUPT, "ignored a malformed message: %s", what);
 }
 
 static int get_append_entries(struct in *i, struct raft_append_entries *a, struct err *e)
@@ -320,7 +320,7 @@ static int get_append_entries(struct in *i, struct raft_append_entries *a, struc
     a->entries = NULL;
     a->n_entries = 0;
     if (i->bad || n > WIRE_ENTRIES_MAX || (size_t)n * 13 > i->left) {
-        return corrupt(e, "AppendEntries is cut short");
+        return corrupt(e, "AppendEntries is truncated");
     }
     if (n == 0) {
         return DUST_OK;
@@ -331,7 +331,7 @@ static int get_append_entries(struct in *i, struct raft_append_entries *a, struc
         uint64_t type = get(&h, 1), len = get(&h, 4);
 
         if (type < RAFT_COMMAND || type > RAFT_CHANGE || len == 0 || len % 8 != 0 || len > LOG_ENTRY_MAX) {
-            return corrupt(e, "an entry has an impossible type or length");
+            return corrupt(e, "an entry has an invalid type or length");
         }
         total += len;
     }
@@ -378,7 +378,7 @@ static int get_install_snapshot(struct in *i, struct raft_install_snapshot *s, s
     raft_configuration_init(&s->conf);
     s->data = (struct raft_buffer){0};
     if (i->bad || n > SERVERS_MAX) {
-        return corrupt(e, "InstallSnapshot is cut short");
+        return corrupt(e, "InstallSnapshot is truncated");
     }
     for (uint32_t k = 0; k < n; k++) {
         raft_id id = get(i, 8);
@@ -388,20 +388,20 @@ static int get_install_snapshot(struct in *i, struct raft_install_snapshot *s, s
 
         if (i->bad || role > RAFT_SPARE || id == 0 || address_len >= sizeof address ||
             memchr(text, 0, address_len) != NULL) {
-            return corrupt(e, "a server of the configuration is impossible");
+            return corrupt(e, "a member in the configuration is invalid");
         }
         memcpy(address, text, address_len);
         address[address_len] = '\0';
         rv = raft_configuration_add(&s->conf, id, address, role);
         if (rv != 0) {
             return rv == RAFT_NOMEM ? err_set(e, DUST_NOMEM, "out of memory")
-                                    : corrupt(e, "the configuration does not hold together");
+                                    : corrupt(e, "the configuration is inconsistent");
         }
     }
     len = get(i, 4);
     data = get_bytes(i, len);
     if (i->bad || len == 0) {
-        return corrupt(e, "InstallSnapshot is cut short");
+        return corrupt(e, "InstallSnapshot is truncated");
     }
     s->data.base = raft_malloc(len);
     if (s->data.base == NULL) {
@@ -469,7 +469,7 @@ static int get_body(struct in *i, int type, struct wire_body *b, struct err *e)
         m->request_vote_result.vote_granted = get(i, 1) != 0;
         flags = (unsigned)get(i, 1);
         m->request_vote_result.pre_vote = (raft_tribool)flags;
-        return flags <= raft_tribool_false ? DUST_OK : corrupt(e, "RequestVoteResult is impossible");
+        return flags <= raft_tribool_false ? DUST_OK : corrupt(e, "RequestVoteResult is invalid");
     case RAFT_IO_INSTALL_SNAPSHOT:
         return get_install_snapshot(i, &m->install_snapshot, e);
     case RAFT_IO_TIMEOUT_NOW:
@@ -496,11 +496,12 @@ int wire_decode(const void *data, size_t len, struct wire_head *h, struct wire_b
     memset(h, 0, sizeof *h);
     memset(b, 0, sizeof *b);
     if (i.bad || memcmp(magic, MAGIC, 4) != 0) {
-        return corrupt(e, "it is not one of dust's");
+        return corrupt(e, "it is not a dust message");
     }
     if (version != WIRE_VERSION) {
         return err_set(e, DUST_VERSION,
-            "a message of wire version %u was ignored (this dust speaks version %u): bring all members to one version",
+            "ignored a message with protocol version %u (this member uses version %u): run the same version of dust on "
+            "all members",
             (unsigned)version, WIRE_VERSION);
     }
     h->type = (uint8_t)get(&i, 1);
@@ -514,7 +515,7 @@ int wire_decode(const void *data, size_t len, struct wire_head *h, struct wire_b
     n = get(&i, 1);
     p = get_bytes(&i, n);
     if (i.bad || n >= sizeof h->address || memchr(p, 0, n) != NULL) {
-        return corrupt(e, "its head is cut short");
+        return corrupt(e, "its header is truncated or invalid");
     }
     memcpy(h->address, p, n);
     n = get(&i, 4);
@@ -524,7 +525,7 @@ int wire_decode(const void *data, size_t len, struct wire_head *h, struct wire_b
     b->message.type = h->type;
     rv = get_body(&i, h->type, b, e);
     if (rv == DUST_OK && (i.bad || i.left != 0)) {
-        rv = corrupt(e, "its body is cut short, or has too much");
+        rv = corrupt(e, "its body is truncated or too long");
     }
     if (rv != DUST_OK) {
         wire_body_free(h, b);

@@ -94,8 +94,8 @@ int node_begin_raft(struct node *n, struct err *e)
     rv = raft_init(&n->raft, io_raft_io(n), fsm_init(n), n->self.id, n->address);
     if (rv != 0) {
         return err_set(e, code_of_raft(rv),
-            "the log in %s/raft cannot be opened: %s (if other members are well: remove this one there, delete its "
-            "files here, and join anew)",
+            "the log in %s/raft cannot be opened: %s. If the rest of the cluster is healthy, run dust_remove(id) on "
+            "another member, delete this database and its data directory, and join again",
             n->db->dir, raft_errmsg(&n->raft));
     }
     n->raft_open = true;
@@ -118,7 +118,7 @@ int node_begin_raft(struct node *n, struct err *e)
         }
         raft_configuration_close(&conf);
         if (rv != 0) {
-            return err_set(e, code_of_raft(rv), "cannot begin a log in %s/raft: %s",
+            return err_set(e, code_of_raft(rv), "cannot create a log in %s/raft: %s",
                 n->db->dir, io_raft_io(n)->errmsg[0] != '\0' ? io_raft_io(n)->errmsg : raft_strerror(rv));
         }
     }
@@ -129,8 +129,8 @@ int node_begin_raft(struct node *n, struct err *e)
     }
     if (rv != 0) {
         return err_set(e, code_of_raft(rv),
-            "the log in %s/raft cannot be read: %s (if other members are well: remove this one there, delete its files "
-            "here, and join anew)",
+            "the log in %s/raft cannot be read: %s. If the rest of the cluster is healthy, run dust_remove(id) on "
+            "another member, delete this database and its data directory, and join again",
             n->db->dir, raft_errmsg(&n->raft));
     }
     store_set_applied(n->db->store, fsm_skip_until(n));
@@ -172,7 +172,7 @@ static void on_limit(uv_timer_t *timer)
 {
     struct node *n = timer->data;
 
-    report(&n->db->report, DUST_IO, "a write of the log in %s/raft has not come to an end for %u ms; it is waited for",
+    report(&n->db->report, DUST_IO, "a write to the log in %s/raft has not finished after %u ms; still waiting for it",
         n->db->dir, CLOSE_LIMIT_MS);
     uv_walk(&n->loop, close_handle, NULL);
 }
@@ -201,7 +201,8 @@ static void shut_down(struct node *n)
     n->restarting = false;
     n->stopping = true;
     turn_close(&n->db->turn);
-    parts_fail_waiters(n, "this member was stopped before the cluster had answered", DUST_CLOSED, "this member is shutting down");
+    parts_fail_waiters(n,
+        "this member was stopped before the cluster responded", DUST_CLOSED, "this member is shutting down");
     sender_stop(n);
     receiver_stop(n);
     if (!closing) {
@@ -232,20 +233,21 @@ static int start_on_loop(struct node *n, struct err *e)
         return DUST_MOVED;
     }
     if (n->up && !fd_left(DESCRIPTORS)) { /* nanomsg begins anew, too, if this was its only socket */
-        return err_set(e, DUST_IO, "this program has too many files open: its member goes on when there are fewer");
+        return err_set(e, DUST_IO,
+            "this program has too many files open: the member resumes by itself when some are closed");
     }
     rv = peers_open(&n->peers, &n->loop, &po, e);
     if (rv == DUST_EXISTS && n->opt.mode == NODE_RESUME) {
         return err_set(e, DUST_EXISTS,
-            "this is member %llu, which listens on %s, and there somebody listens already. If it is that member, and %s a copy of "
-            "its folder: use the original, and join with a new file for another member. Else end the program that has the "
-            "address",
+            "member %llu cannot listen on %s: address already in use. Stop the program that uses it. If %s is a copy "
+            "of a running member's data directory, join with a new, empty database instead",
             (unsigned long long)n->self.id, n->self.bind, n->db->dir);
     }
     if (rv == DUST_MISUSE && n->opt.mode == NODE_RESUME) {
-        err_add(e, ". A member keeps its address. If this host has another one for good: remove this member at another one, "
-                   "and join anew with a new file; or, if there is none, dust_recover(src, dest) makes an ordinary database "
-                   "of it, which dust_start takes");
+        err_add(e,
+            ". A member's address cannot be changed. If this machine has a new address, run dust_remove(id) on another "
+            "member, delete this database and its data directory, and join again. If there is no other member, use "
+            "dust_recover(src, dest) to copy the data into a plain database, and run dust_start on it");
     }
     if (rv != DUST_OK) {
         return rv;
@@ -372,7 +374,9 @@ int node_start(struct node **out, struct database *db, const struct node_options
     store_set_durable(db->store, 0, &n->noted);
     read_index_init(n);
     if (!fd_left(DESCRIPTORS)) {
-        rv = err_set(e, DUST_IO, "this program has too many files open: a member needs %u descriptors more (ulimit -n)",
+        rv = err_set(e, DUST_IO,
+            "this program has too many files open: a member needs %u more file descriptors. Raise the limit with "
+            "ulimit -n",
             DESCRIPTORS);
         goto fail;
     }
@@ -381,7 +385,7 @@ int node_start(struct node **out, struct database *db, const struct node_options
         goto fail;
     }
     if (uv_loop_init(&n->loop) != 0) {
-        rv = err_set(e, DUST_NOMEM, "cannot make an event loop");
+        rv = err_set(e, DUST_NOMEM, "cannot create an event loop");
         goto fail;
     }
     db->rep = (struct replicator){.ctx = n, .room = submit_request_size(), .submit = submit_from_sql, .hurry = jobs_hurry,

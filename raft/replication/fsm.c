@@ -143,7 +143,7 @@ static int apply_part(struct node *n, const struct entry *entry, raft_index inde
             return pass_over(n);
         }
         if (entry->page_size != n->db->page_size) {
-            return err_set(e, DUST_CORRUPT, "its page size is %u, the database's %u", entry->page_size,
+            return err_set(e, DUST_CORRUPT, "its page size is %u, but the database's is %u", entry->page_size,
                 n->db->page_size);
         }
         rv = begin_assembly(n, entry, index, e);
@@ -187,8 +187,9 @@ static int apply(struct node *n, raft_index index, const struct raft_buffer *buf
     }
     if (n->fsm->paused && n->raft.configuration.n == 1) {
         e.code = n->fsm->parts.unreadable ? DUST_IO : DUST_CORRUPT; /* there is nothing to wait for */
-        err_add(&e, ", and there is no other member to fetch it from. %sdust_recover() saves what can be",
-            e.code == DUST_IO ? "Open it again when the disk is well; or " : "");
+        err_add(&e,
+            ", and there is no other member to fetch it from. To save the readable data, use dust_recover(src, dest)%s",
+            e.code == DUST_IO ? "; or open the database again when the disk works" : "");
         stop_member(n, index, &e);
         return 0;
     }
@@ -418,12 +419,15 @@ int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_in
         rv = snapshot->n_bufs == 1 ? descriptor_read(snapshot->bufs[0].base, snapshot->bufs[0].len, &descriptor)
                                    : DUST_CORRUPT;
         if (rv != DUST_OK) {
-            return err_set(e, rv, "the snapshot in %s/raft is not one of dust's, or of a newer version", n->db->dir);
+            return err_set(e, rv,
+                "the snapshot in %s/raft is not a dust snapshot, or was written by a newer version of dust",
+                n->db->dir);
         }
         if (!vid_equal(&descriptor.cluster, &n->self.cluster)) {
             return err_set(e, DUST_CORRUPT,
-                "the log in %s/raft is of another cluster than the file %s/member beside it says: put back what "
-                "belongs together; or, if other members are well, remove this one there, delete both here, and join anew",
+                "the log in %s/raft and the file %s/member belong to different clusters. Restore the matching files. "
+                "Or, if the rest of the cluster is healthy, run dust_remove(id) on another member, delete this "
+                "database and its data directory, and join again",
                 n->db->dir, n->db->dir);
         }
         head = descriptor.id;
@@ -447,9 +451,9 @@ int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_in
         return DUST_OK;
     }
     return err_set(e, DUST_CORRUPT,
-        "%s is at version %s, which the log in %s/raft does not lead to (it begins at %s): the file or the folder was "
-        "replaced. Put back what belongs together; or, if other members are well, remove this one there, delete both "
-        "here, and join anew",
+        "%s is at version %s, which the log in %s/raft does not lead to (it starts at %s): the database or its data "
+        "directory was replaced. Restore the matching files. Or, if the rest of the cluster is healthy, run "
+        "dust_remove(id) on another member, delete this database and its data directory, and join again",
         n->db->path, vid_hex(&file.id, want), n->db->dir, vid_hex(&head, have));
 }
 

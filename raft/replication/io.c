@@ -154,8 +154,10 @@ void io_elapse(struct node *n)
 static int damaged(int rv, struct err *e)
 {
     if (rv == DUST_CORRUPT) {
-        err_add(e, ". Its files were changed, or decayed. If other members are well: remove this one there, delete its files "
-                   "here, and join anew; if not: dust_recover()");
+        err_add(e,
+            ". The files were modified outside dust, or the disk corrupted them. If the rest of the cluster is "
+            "healthy, run dust_remove(id) on another member, delete this database and its data directory, and join "
+            "again; otherwise use dust_recover(src, dest)");
     }
     return rv;
 }
@@ -170,7 +172,7 @@ static int io_start(struct raft_io *raft_io, unsigned ms, raft_io_tick_cb tick, 
     rv = n->io->start(raft_io, ms, on_tick, recv);
     if (rv != 0) { /* libraft does not say why */
         err_set(&n->io->load_err, code_of_raft(rv), "%s",
-            raft_io->errmsg[0] != '\0' ? raft_io->errmsg : "the log cannot be written to");
+            raft_io->errmsg[0] != '\0' ? raft_io->errmsg : "cannot write to the log");
         damaged(n->io->load_err.code, &n->io->load_err);
     }
     return rv;
@@ -359,7 +361,7 @@ void io_tick(struct node *n)
         oldest = oldest->older;
     }
     if (oldest != NULL && n->ticks - oldest->begun >= STUCK_TICKS) {
-        err_set(&e, DUST_IO, "a write of the log in %s/raft has not come to an end for %u s", n->db->dir,
+        err_set(&e, DUST_IO, "a write to the log in %s/raft has not finished after %u s", n->db->dir,
             STUCK_TICKS * TICK_MS / 1000);
         disk_failed(n, &e);
     }

@@ -136,7 +136,7 @@ static void flush(struct node *n)
     s->ready = false; /* the tail is wrong now: begin again behind a barrier */
     s->barrier_term = 0;
     if (kept != 0) {
-        fsm_set_out_of_memory(n, "out of memory: a transaction could not be put into the log");
+        fsm_set_out_of_memory(n, "out of memory: a transaction could not be appended to the log");
         return;
     }
     submit_leader_changed(n);
@@ -200,7 +200,7 @@ void submit_received(struct node *n, const struct wire_head *from, const struct 
     struct err e;
 
     if (entry_decode(note->data, note->data_len, &entry, &e) != DUST_OK) {
-        report(&n->db->report, e.code, "a transaction from member %llu was ignored: %s",
+        report(&n->db->report, e.code, "ignored a transaction from member %llu: %s",
             (unsigned long long)from->from, e.text);
         return;
     }
@@ -491,8 +491,8 @@ void submit_void(struct node *n)
     for (; f != NULL; f = next) {
         next = f->next;
         finish(n, f, DUST_VOID,
-            "another transaction took this one's place in the log (the write turn was lost, or the leader changed "
-            "hands); nothing was written: roll back and retry");
+            "the transaction was aborted because another one was committed first (this member lost the write lease, or "
+            "the leader changed). Nothing was written: roll back and retry");
     }
 }
 

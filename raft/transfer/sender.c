@@ -94,7 +94,7 @@ static int read_page(struct node *n, struct session *s, uint32_t pgno, uint8_t *
     }
     if (rv != DUST_OK) {
         return err_set(e, DUST_IO, "page %u of the leader's database %s", pgno,
-            corrupt_file != NULL ? "is damaged" : "cannot be read");
+            corrupt_file != NULL ? "is corrupt" : "cannot be read");
     }
     return DUST_OK;
 }

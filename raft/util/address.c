@@ -73,7 +73,7 @@ int address_parse(const char *text, struct address *out, struct err *e)
         return bad_address(e, text, "there is no host before the port");
     }
     if (!a.is_v6 && memchr(text, ':', (size_t)(end - text)) != NULL) {
-        return bad_address(e, text, "an IPv6 address goes in brackets");
+        return bad_address(e, text, "an IPv6 address must be in brackets");
     }
     if ((size_t)(end - first) >= sizeof host) {
         return bad_address(e, text, "the host is not an IP address, and host names are not looked up");

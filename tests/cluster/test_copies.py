@@ -103,7 +103,7 @@ def test_copy_of_a_folder_started_instead(box):
     twin.kill9()
     b.restart(open_=False)
     why = wait_until("the original is told", lambda: failure(b), 30)
-    assert "stale backup" in why and "member %d" % id_ in why, why
+    assert "old backup" in why and "member %d" % id_ in why, why
     refused(b, id_)
     if "stored its log" not in why:  # else it was told before it had said a word: its log lacks what the twin's had
         wait_until("the others say so", lambda: "member %d" % id_ in errors(a) + errors(c), 10)
@@ -140,7 +140,7 @@ def test_old_backup_of_a_folder(box):
     put_back(b, kept)
     b.restart(open_=False)
     why = wait_until("it is told", lambda: failure(b), 30)
-    assert "stale backup" in why and "member %d" % id_ in why and "join again" in why, why
+    assert "old backup" in why and "member %d" % id_ in why and "join again" in why, why
     refused(b, id_)
     still_well(box, a, c)
     # What the message says.
@@ -159,7 +159,7 @@ def put_back_in_vain(m, kept, id_):
     put_back(m, kept)
     m.restart(open_=False)
     why = wait_until("it finds out", lambda: failure(m), 30)
-    assert "restored from a stale backup" in why, why
+    assert "restored from an old backup" in why, why
     refused(m, id_)
 
 
@@ -224,7 +224,7 @@ def test_known_after_all_have_restarted(box, starts):
     opens = [m.start("open", conn="main", path=m.path) for m in (a, b, c)]
     for m, f in zip((a, b, c), opens):
         m.get(f, 60)
-    assert "stale backup" in wait_until("it is told", lambda: failure(b), 30)
+    assert "old backup" in wait_until("it is told", lambda: failure(b), 30)
     still_well(box, a, c)
 
 
@@ -250,7 +250,7 @@ def test_known_to_those_who_never_heard_it(box):
     put_back(b, kept)
     b.restart(open_=False)
     why = wait_until("it is told", lambda: failure(b), 30)
-    assert "stale backup" in why and c.address in why, why
+    assert "old backup" in why and c.address in why, why
     a.restart()
     still_well(box, a, c)
     assert a.one("SELECT count(*) FROM t WHERE v = 'later'") == 3

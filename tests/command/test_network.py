@@ -81,7 +81,7 @@ def test_other_addresses(box, net):
         net.run("sql", "INSERT INTO t VALUES (2)", paths[1])
         # Back by its path alone; but not when its key is gone.
         os.rename(paths[0] + "-dust/key", box.path("aside"))
-        assert "key is gone" in net.run("status", paths[0], code=1)
+        assert "key is missing" in net.run("status", paths[0], code=1)
         served[0] = net.serve(paths[0], "--keyfile", key)
         wait_until("it has its key again", lambda: os.path.exists(paths[0] + "-dust/key"), 30)
         wait_until("it is back", lambda: net.run("sql", "SELECT count(*) FROM t", paths[0]).split()[-1] == "4", 30)
@@ -106,11 +106,11 @@ def test_an_address_that_is_gone_for_a_while(box, net):
         net.run("sql", "CREATE TABLE t(x)", path)
         net.address("del", "10.77.0.1")
         os.rename(path + "-dust", box.path("aside"))
-        wait_until("it has seen that its folder is gone", lambda: said("is not the folder any more"), 30)
+        wait_until("it has seen that its folder is gone", lambda: said("is no longer the directory"), 30)
         os.rename(box.path("aside"), path + "-dust")
         wait_until("it tries to begin anew", lambda: said("cannot listen on 10.77.0.1:4001"), 30)
         net.address("add", "10.77.0.1")
-        wait_until("it takes part again", lambda: said("it takes part in"), 30)
+        wait_until("it takes part again", lambda: said("is back online"), 30)
         net.run("sql", "INSERT INTO t VALUES (1)", path)
     finally:
         served.kill()

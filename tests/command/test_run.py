@@ -63,7 +63,7 @@ def test_program_that_loads_another_file_of_the_library(box, two):
             print(e)
         c.execute("INSERT INTO t VALUES(1)")
         """, a.path, second)
-    assert "from another file" in out
+    assert "from a different file" in out
     assert a.sql("SELECT x FROM t") == [(1,)]
 
 

@@ -123,7 +123,8 @@ class World:
     def as_told(self, name, text):
         """Deletes the folder, if that is what the text of an error says."""
         folder = self.path(name) + "-dust"
-        if "delete %s" % folder not in text and "member, delete this database and %s" % folder not in text:
+        rejoin = r"on another member, (then )?delete this database and its data directory " + re.escape(folder)
+        if "delete %s" % folder not in text and not re.search(rejoin, text):
             return False
         shutil.rmtree(folder, ignore_errors=True)
         self.close(name)

@@ -18,5 +18,5 @@ int __wrap_attachment_open(struct database *db, const struct takeover *t, uint32
     int rv = hostlock_take(&db->lock, db->dir, e);
 
     (void)t, (void)timeout_ms;
-    return rv == DUST_OK ? err_set(e, DUST_AGAIN, "this process is the host") : rv;
+    return rv == DUST_OK ? err_set(e, DUST_AGAIN, "this process is now the host process") : rv;
 }

@@ -277,7 +277,7 @@ static void test_another_key_is_named_and_the_second_of_two_opens(void **state)
     assert_int_equal(open_copy(b, msg, n, &r, &e), DUST_REFUSED);
     memset(msg, 'x', n);
     assert_int_equal(open_copy(b, msg, n, &r, &e), DUST_REFUSED);
-    assert_non_null(strstr(e.text, "not sealed"));
+    assert_non_null(strstr(e.text, "unencrypted"));
 
     both = keys;
     both.key[both.n++] = other.key[0];

@@ -23,7 +23,7 @@ static void test_comes_back(void **state)
     assert_true(guard_dead(&g));
     assert_int_equal(guard_status(&g, &e), DUST_IO);
     assert_non_null(strstr(e.text, "the term or the vote could not be stored"));
-    assert_non_null(strstr(e.text, "comes back by itself"));
+    assert_non_null(strstr(e.text, "resumes by itself"));
     assert_null(strstr(e.text, "start it"));
 }
 

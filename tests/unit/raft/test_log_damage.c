@@ -193,7 +193,7 @@ static void test_no_more_files(void **state)
     setrlimit(RLIMIT_FSIZE, &none);
     assert_true(log_wants(l));
     assert_int_not_equal(log_tend(l, &e), DUST_OK);
-    assert_non_null(strstr(e.text, "cannot make"));
+    assert_non_null(strstr(e.text, "cannot create"));
     assert_true(log_wants(l));
     assert_int_equal(files(), 1);
     while ((rv = append_some(next, 1, 1, 500000, false)) == DUST_OK) {
@@ -202,7 +202,7 @@ static void test_no_more_files(void **state)
     assert_true(next > 7);
     log_failure(l, &e);
     assert_int_equal(e.code, rv);
-    assert_non_null(strstr(e.text, "cannot make"));
+    assert_non_null(strstr(e.text, "cannot create"));
     assert_int_equal(files(), 1);
     setrlimit(RLIMIT_FSIZE, &before);
     open_log(0, 0);
@@ -232,7 +232,7 @@ static void test_folder_is_another(void **state)
     }
     assert_int_equal(rv, DUST_IO);
     log_failure(l, &e);
-    assert_non_null(strstr(e.text, "is not the folder any more"));
+    assert_non_null(strstr(e.text, "is no longer the directory"));
     assert_int_equal(log_tend(l, &e), DUST_IO);
     snprintf(command, sizeof command, "rm -r %s && mv %s %s", dir, aside, dir);
     assert_int_equal(system(command), 0);

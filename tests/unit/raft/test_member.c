@@ -279,7 +279,7 @@ static void test_damaged(void **state)
         assert_int_equal(rv, DUST_CORRUPT);
         assert_memory_equal(&got, &blank, sizeof got);
         assert_non_null(strstr(e.text, path));
-        assert_non_null(strstr(e.text, "join anew"));
+        assert_non_null(strstr(e.text, "join again"));
         for (size_t k = 0; k < sizeof masks; k++) {
             memcpy(changed, text, n);
             changed[i] ^= masks[k];

@@ -452,7 +452,7 @@ static void test_who_has_another_key_or_none_is_not_heard(void **state)
     open_at(&none, "127.0.0.1:0");
     refuses(&a, &b, key_hint(&some_keys, 0, hint));
     refuses(&b, &a, key_hint(&other_keys, 0, hint));
-    refuses(&none, &a, "not sealed");
+    refuses(&none, &a, "unencrypted");
     refuses(&a, &none, "has no key");
     close_it(&a);
     close_it(&b);

@@ -93,7 +93,7 @@ static void test_damaged(void **state)
     assert_int_equal(pwrite(fd, "x", 1, 50), 1);
     close(fd);
     assert_int_equal(snapshot_load(&s, dir, key, &e), DUST_CORRUPT);
-    assert_non_null(strstr(e.text, "/snapshot, is damaged"));
+    assert_non_null(strstr(e.text, "/snapshot is corrupt"));
     assert_int_equal(truncate(file, 0), 0);
     assert_int_equal(snapshot_load(&s, dir, key, &e), DUST_CORRUPT);
     assert_int_equal(truncate(file, (off_t)SNAPSHOT_FILE_MAX + 1), 0);

@@ -132,7 +132,7 @@ static void test_damaged(void **state)
         bad[i] ^= 0x40;
         write_file(bad, sizeof bad);
         assert_int_equal(termfile_open(&t, dir, true, &e), DUST_CORRUPT);
-        assert_non_null(strstr(e.text, "/term is damaged"));
+        assert_non_null(strstr(e.text, "/term is corrupt"));
     }
     memcpy(bad, data, sizeof bad);
     memset(bad + TERMFILE_BLOCK, 0, 2 * TERMFILE_BLOCK); /* both */
