@@ -747,7 +747,7 @@ def test_host_that_stands_still(box):
     a.freeze()
     with pytest.raises(SqlError):
         w.sql("INSERT INTO t VALUES(2)", conn="wrote", timeout=25)
-    with pytest.raises(SqlError) as e:  # as README says
+    with pytest.raises(SqlError) as e:  # as docs/sqlite-differences.md says
         w.sql("SELECT dust_status('connection_error')", conn="wrote", timeout=25)
     assert "is not responding" in e.value.text, e.value
     for _ in range(2):

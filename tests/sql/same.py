@@ -7,7 +7,7 @@ Several connections take turns, in the state that SQL and chance bring them into
 backups under way. With several processes on the member, those end now and then (--restarts: so many in a hundred steps), by
 themselves or not, and what the others are doing goes on. With --members, each has a member of its own.
 
-What is not the same, and said to be so in the README, is told in verdict()."""
+What is not the same, and said to be so in docs/sqlite-differences.md, is told in verdict()."""
 import argparse
 import json
 import os
@@ -290,7 +290,7 @@ def verdict(op, want, got, restarted):
     if op[0] == "backup_step" and code == "14":
         return None  # plain SQLite's own copy in memory says WAL
     if restarted and "517" in (code, answer):
-        return None  # what is read or written on since the host has ended: docs/PROCESSES.md
+        return None  # what is read or written on since the host has ended: docs/architecture.md, "Takeover"
     return False
 
 
