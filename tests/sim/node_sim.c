@@ -448,14 +448,16 @@ static bool number(const char *text, uint64_t *n)
 }
 
 /* Addresses are to be the same in every run. */
-static void without_chance_in_addresses(char **argv)
+static void without_chance_in_addresses(char **argv, bool prints_hashes)
 {
     int p = personality(0xffffffff);
 
     if (p != -1 && (p & ADDR_NO_RANDOMIZE) == 0 && personality((unsigned long)p | ADDR_NO_RANDOMIZE) != -1) {
         /* libraft leaves the padding of a configuration entry uninitialized, and the trace covers every byte sent. So have
-         * malloc fill new memory with a constant, which it does only without its per-thread cache. */
-        setenv("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0:glibc.malloc.perturb=165", 1);
+         * malloc fill new memory with a constant, which it does only without its per-thread cache. That is slow. */
+        if (prints_hashes) {
+            setenv("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0:glibc.malloc.perturb=165", 1);
+        }
         execv("/proc/self/exe", argv);
     }
 }
@@ -503,7 +505,7 @@ int main(int argc, char **argv)
             return usage(stderr, 2);
         }
     }
-    without_chance_in_addresses(argv);
+    without_chance_in_addresses(argv, opt.verbose != 0);
     if (opt.n_jobs == 0) {
         long cpus = opt.ci ? sysconf(_SC_NPROCESSORS_ONLN) : 1;
 
