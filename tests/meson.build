@@ -1,5 +1,5 @@
 # Suites: unit (cmocka), fuzz (decoders), sim (libraft, and whole members, in a simulated bad world), sql, cluster, attach,
-# command, crash, nth and faults (pytest, with real programs that load the real library). nth lets the nth call for memory, of the disk or
+# command, guest, clients, crash, nth and faults (pytest, with real programs that load the real library). nth lets the nth call for memory, of the disk or
 # of the network fail, for n = 1, 2, … `meson test --suite unit`; tools/check runs all of them, under sanitizers too.
 cmocka = dependency('cmocka')
 python = find_program('/usr/bin/python3')
@@ -145,7 +145,7 @@ if get_option('b_sanitize') == 'none'
   programs += record
   # Puts itself between libdust, and what it uses, and what they call.
   nth = shared_library('nth', 'nth/nth.c', dependencies: [threads, cc.find_library('dl', required: false)])
-  suites += ['nth', 'command', 'docs', 'tools']
+  suites += ['nth', 'command', 'guest', 'clients', 'docs', 'tools']
   env += {'NTH_LIBRARY': nth.full_path()}
   programs += nth
 endif

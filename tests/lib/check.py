@@ -17,13 +17,15 @@ import time
 import xml.etree.ElementTree
 
 import check_lint
+import check_packages
 import check_plan
 import check_programs
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 PYTHON = "/usr/bin/python3"
 CORES = os.cpu_count() or 1
-SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "docs", "crash", "nth", "faults", "tools"]
+SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "guest", "clients", "docs", "crash", "nth", "faults",
+          "tools"]
 
 SANITIZED = {"cluster": "sanitize", "attach": "sanitize", "faults": "sanitize"}
 
@@ -46,7 +48,7 @@ BUILDS = {
 }
 LIMIT = {  # seconds, one run
     "unit": 600, "fuzz": 300, "sim": 1800, "sql": 300, "cluster": 400, "attach": 400, "command": 300, "crash": 400, "nth": 600, "faults": 600,
-    "docs": 300, "tools": 300,
+    "guest": 400, "clients": 600, "docs": 300, "tools": 300,
 }
 ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults")}
 LONG = {("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits")}  # begun first, so that all cores have work to the end
@@ -331,6 +333,9 @@ def main(args):
     except check_plan.UsageError as e:
         print("tools/check: %s\n%s" % (e, check_plan.usage(available)), file=sys.stderr)
         return 2
+    packages = check_packages.needed(plan)
+    if packages and not shell("dust_install", *packages):
+        fail("cannot install the packages that the tests need: " + " ".join(packages))
     # The tests of the short tier mostly wait, and none of them keeps several cores busy.
     jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES + 1 if plan.short else max(1, CORES)))
     if plan.lint and "normal" not in plan.builds:

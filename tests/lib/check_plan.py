@@ -21,7 +21,7 @@ Installs missing packages with apt. The last line is "N passed, N failed, N skip
 nothing failed. Logs are in check/ under each build folder. docs/testing.md has the details."""
 
 # The short tier runs these suites whole. Of the others it runs SHORT_SIMULATIONS and the tests in SMOKE_LIST.
-SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "docs", "tools"], "asan": ["unit", "fuzz"]}
+SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "guest", "docs", "tools"], "asan": ["unit", "fuzz"]}
 
 # By name: a program in the build's tests/ folder, and its arguments.
 SHORT_SIMULATIONS = {

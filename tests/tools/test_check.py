@@ -6,11 +6,13 @@ from pathlib import Path
 import pytest
 
 import check_lint
+import check_packages
 import check_plan
 import check_programs
 
 ROOT = Path(__file__).resolve().parents[2]
-NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "docs", "crash", "nth", "faults", "tools"]
+NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "guest", "clients", "docs", "crash", "nth",
+          "faults", "tools"]
 AVAILABLE = {"normal": NORMAL, "asan": ["unit", "fuzz", "sql", "cluster"], "tsan": ["unit", "cluster"]}
 
 
@@ -37,9 +39,19 @@ def test_arguments_select_whole_suites(args, builds, lint):
 def test_no_argument_selects_the_short_tier():
     plan = check_plan.parse([], AVAILABLE)
     assert plan.lint
-    assert set(plan.builds["normal"]) >= set(NORMAL) - {"crash", "nth"}
+    assert set(plan.builds["normal"]) >= set(NORMAL) - {"clients", "crash", "nth"}
     assert plan.builds["asan"] == ["unit", "fuzz"] and "tsan" not in plan.builds
     assert plan.runs_whole("normal", "docs") and not plan.runs_whole("normal", "cluster")
+    assert plan.runs_whole("normal", "guest") and not plan.runs_whole("normal", "clients")
+
+
+def packages_for(args):
+    return set(check_packages.needed(check_plan.parse(args.split(), AVAILABLE)))
+
+
+def test_packages_are_installed_only_for_the_tests_that_run():
+    assert packages_for("lint") == packages_for("cluster") == set()
+    assert "libsqlite3-mod-spatialite" in packages_for("guest") & packages_for("") & packages_for("full")
 
 
 @pytest.mark.parametrize("args, message", [("clutser", "unknown argument"), ("lint missing.c", "no such file")])
