@@ -3,6 +3,7 @@ dustraft_sources = files(
   'util/bell.c',
   'util/codes.c',
   'util/smallfile.c',
+  'util/work.c',
 
   'libraft/guard.c',
   'libraft/guard_recv.c',

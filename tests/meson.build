@@ -13,7 +13,7 @@ unit = {
   'raft': [
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
     'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'starts',
-    'submit', 'termfile', 'watch', 'wire',
+    'submit', 'termfile', 'watch', 'wire', 'work',
   ],
   'ext': [
     'adopt', 'call', 'target',
@@ -22,6 +22,7 @@ unit = {
 allocations = '-Wl,--wrap=malloc,--wrap=realloc'
 unit_wrapped = {
   'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=jobs_await_writer',
+  'work': '-Wl,--wrap=pthread_create,--wrap=uv_loop_size',
   'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
 }
 foreach layer, names : unit
@@ -80,10 +81,10 @@ if get_option('b_sanitize') == 'none'
     'wakeup_call',
     'pthread_sigmask', 'pthread_atfork', 'atexit', 'clock_gettime', 'nanosleep', 'sched_yield',
     # sim/loop.c
-    'uv_loop_init', 'uv_loop_close', 'uv_run', 'uv_now', 'uv_hrtime', 'uv_walk', 'bell_open', 'bell_listen', 'bell_ring',
+    'work_loop_init', 'work_loop_close', 'uv_run', 'uv_now', 'uv_hrtime', 'uv_walk', 'bell_open', 'bell_listen', 'bell_ring',
     'uv_timer_init', 'uv_timer_start', 'uv_prepare_init', 'uv_prepare_start', 'uv_idle_init', 'uv_idle_start',
     'uv_idle_stop', 'uv_poll_init', 'uv_poll_start', 'uv_poll_stop', 'uv_close', 'uv_is_closing', 'uv_is_active',
-    'uv_unref', 'uv_queue_work',
+    'uv_unref', 'work_queue', 'work_owns',
     # sim/net.c
     'nn_socket', 'nn_close', 'nn_setsockopt', 'nn_getsockopt', 'nn_bind', 'nn_connect', 'nn_shutdown', 'nn_send',
     'nn_recv', 'nn_errno', 'nn_strerror', 'nn_get_statistic', 'nn_allocmsg', 'nn_freemsg',

@@ -228,10 +228,9 @@ __attribute__((destructor)) static void at_exit(void)
             h->service = NULL;
             node_hand_over(node, HAND_OVER_MS);
             node_checkpoint(node, &e);
-            node_halt(node); /* libuv takes its thread pool down next, and ends whoever asks it for work then */
+            node_halt(node); /* the libraries that it uses are finalized next */
         }
     }
-    forked_before_exit();
     pthread_mutex_unlock(&registry.leaving);
 }
 

@@ -12,13 +12,14 @@
 #include <stdlib.h>
 
 #include "raft/core/state.h"
+#include "raft/util/work.h"
 
 #define CHECK_TICKS 50u
 
 struct moved_files {
     bool checking;
     struct err result; /* written in the thread pool while `checking` */
-    uv_work_t work;
+    struct work work;
 };
 
 struct moved_files *moved_files_new(void)
@@ -37,7 +38,7 @@ void moved_files_start(struct node *n)
 }
 
 /* In the thread pool. */
-static void check_run(uv_work_t *work)
+static void check_run(struct work *work)
 {
     struct node *n = work->data;
 
@@ -47,13 +48,13 @@ static void check_run(uv_work_t *work)
     hostlock_take(&n->db->lock, n->db->dir, NULL);
 }
 
-static void check_done(uv_work_t *work, int status)
+static void check_done(struct work *work)
 {
     struct node *n = work->data;
     struct moved_files *m = n->moved_files;
 
     m->checking = false;
-    if (status == 0 && m->result.code != DUST_OK && n->running && !n->stopping) {
+    if (m->result.code != DUST_OK && n->running && !n->stopping) {
         n->events->restart_later(n, &m->result);
     }
 }
@@ -66,5 +67,6 @@ void moved_files_tick(struct node *n)
         return;
     }
     m->work.data = n;
-    m->checking = uv_queue_work(&n->loop, &m->work, check_run, check_done) == 0;
+    m->checking = true;
+    work_queue(&n->loop, &m->work, check_run, check_done);
 }

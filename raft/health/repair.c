@@ -23,6 +23,7 @@
 #include "raft/membership/change.h"
 #include "raft/replication/fsm.h"
 #include "raft/transfer/receiver.h"
+#include "raft/util/work.h"
 
 #define RETRY_MS 500u
 #define AGAIN_MS 60000u /* while it repairs, nothing is put into effect: not all the time, if nothing comes */
@@ -44,7 +45,7 @@ struct repair {
 
     bool scrubbing;
     uint32_t next_pgno; /* where the scrub continues */
-    uv_work_t work;
+    struct work work;
 };
 
 struct repair *repair_new(void)
@@ -63,7 +64,7 @@ void repair_refused(struct node *n)
 }
 
 /* In the thread pool. No checkpoint runs meanwhile: what is read is what was written. */
-static void scrub_run(uv_work_t *work)
+static void scrub_run(struct work *work)
 {
     struct node *n = work->data;
     struct database *db = n->db;
@@ -94,11 +95,10 @@ unlock:
     pthread_mutex_unlock(&db->fold_mutex);
 }
 
-static void scrub_done(uv_work_t *work, int status)
+static void scrub_done(struct work *work)
 {
     struct node *n = work->data;
 
-    (void)status;
     n->repair->scrubbing = false;
 }
 
@@ -111,9 +111,7 @@ static void scrub(struct node *n)
     }
     r->scrubbing = true;
     r->work.data = n;
-    if (uv_queue_work(&n->loop, &r->work, scrub_run, scrub_done) != 0) {
-        r->scrubbing = false;
-    }
+    work_queue(&n->loop, &r->work, scrub_run, scrub_done);
 }
 
 /* A leader cannot hand over if there is no other voter; nor while a change of the members is under way. That may last: who is no

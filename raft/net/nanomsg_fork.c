@@ -98,8 +98,3 @@ void nanomsg_fork_reset(void)
         memcpy(nanomsg.ranges[i].at, nanomsg.ranges[i].saved, nanomsg.ranges[i].size);
     }
 }
-
-pid_t nanomsg_fork_owner(void)
-{
-    return atomic_load(&nanomsg.pid);
-}

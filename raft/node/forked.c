@@ -6,37 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include <uv.h>
 
 #include "raft/core/state.h"
-#include "raft/net/nanomsg_fork.h"
 #include "vfs/util/fd.h"
-
-static void nothing(uv_work_t *work)
-{
-    (void)work;
-}
-
-static void nothing_done(uv_work_t *work, int status)
-{
-    (void)work;
-    (void)status;
-}
-
-void forked_before_exit(void)
-{
-    pid_t was = nanomsg_fork_owner();
-    uv_loop_t loop;
-    uv_work_t work;
-
-    if (was == 0 || was == getpid() || uv_loop_init(&loop) != 0) {
-        return;
-    }
-    if (uv_queue_work(&loop, &work, nothing, nothing_done) == 0) {
-        uv_run(&loop, UV_RUN_DEFAULT);
-    }
-    uv_loop_close(&loop);
-}
 
 static bool is_parents(int fd, void *ctx)
 {

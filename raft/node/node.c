@@ -28,6 +28,7 @@
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "raft/util/codes.h"
+#include "raft/util/work.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
@@ -146,7 +147,9 @@ int node_begin_raft(struct node *n, struct err *e)
 static void close_handle(uv_handle_t *h, void *arg)
 {
     (void)arg;
-    node_close_handle(h);
+    if (!work_owns(h)) {
+        node_close_handle(h);
+    }
 }
 
 static void peers_closed(void *arg)
@@ -303,13 +306,13 @@ static void run_loop(struct node *n)
     io_close_done(n);
     submit_answer(n);
     jobs_run_deferred(n);
-    uv_loop_close(&n->loop);
+    work_loop_close(&n->loop);
 }
 
 /* It may be that memory or descriptors are scarce: that passes. False: this member is to stop. */
 static bool new_loop(struct node *n)
 {
-    while (uv_loop_init(&n->loop) != 0) {
+    while (work_loop_init(&n->loop, NULL) != DUST_OK) {
         struct timespec until = deadline_in_ms(LOOP_RETRY_MS);
         bool stop;
 
@@ -384,14 +387,14 @@ int node_start(struct node **out, struct database *db, const struct node_options
     if (rv != DUST_OK) {
         goto fail;
     }
-    if (uv_loop_init(&n->loop) != 0) {
-        rv = err_set(e, DUST_NOMEM, "cannot create an event loop");
+    rv = work_loop_init(&n->loop, e);
+    if (rv != DUST_OK) {
         goto fail;
     }
     db->rep = (struct replicator){.ctx = n, .room = submit_request_size(), .submit = submit_from_sql, .hurry = jobs_hurry,
         .confirm_read = read_index_confirm, .took_effect = node_took_effect, .found_damage = wake, .turn_changed = wake};
     if (thread_begin(&n->thread->id, loop_thread, n) != 0) {
-        uv_loop_close(&n->loop);
+        work_loop_close(&n->loop);
         rv = err_set(e, DUST_NOMEM, "cannot start a thread");
         goto fail;
     }

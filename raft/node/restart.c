@@ -42,6 +42,7 @@
 #include "raft/replication/submit.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
+#include "raft/util/work.h"
 #include "vfs/util/fd.h"
 
 #define WAIT_FIRST_MS 300u
@@ -54,7 +55,7 @@ struct restart {
     uint64_t next_probe_ms;
     bool probing;
     struct err result; /* written in the thread pool while `probing` */
-    uv_work_t work;
+    struct work work;
 };
 
 struct restart *restart_new(void)
@@ -152,7 +153,7 @@ void restart_forget_instance(struct node *n)
 /* ---- waiting ---- */
 
 /* In the thread pool. */
-static void probe_run(uv_work_t *work)
+static void probe_run(struct work *work)
 {
     struct node *n = work->data;
     struct err *e = &n->restart->result;
@@ -181,12 +182,11 @@ static void probe_run(uv_work_t *work)
     }
 }
 
-static void probe_done(uv_work_t *work, int status)
+static void probe_done(struct work *work)
 {
     struct node *n = work->data;
     struct restart *r = n->restart;
 
-    (void)status;
     r->probing = false;
     if (n->stopping) {
         return;
@@ -228,7 +228,8 @@ void restart_tick(struct node *n)
     if (n->restart_pending) {
         if (!r->probing && !n->stopping && node_now(n) >= r->next_probe_ms) {
             r->work.data = n;
-            r->probing = uv_queue_work(&n->loop, &r->work, probe_run, probe_done) == 0;
+            r->probing = true;
+            work_queue(&n->loop, &r->work, probe_run, probe_done);
         }
     } else if (r->failures != 0 && n->running) {
         if (n->leader_ready && n->raft.last_stored >= n->raft.last_applied) {

@@ -11,6 +11,7 @@
 #include "raft/storage/servers.h"
 #include "raft/storage/snapshot.h"
 #include "raft/storage/storage.h"
+#include "raft/util/work.h"
 
 /* ---- who the others are ---- */
 
@@ -100,9 +101,10 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
     int rv;
 
     memset(out, 0, sizeof *out);
-    if (n == NULL || uv_loop_init(&n->loop) != 0) {
+    rv = n != NULL ? work_loop_init(&n->loop, e) : err_set(e, DUST_NOMEM, "out of memory");
+    if (rv != DUST_OK) {
         parts_destroy(n);
-        return err_set(e, DUST_NOMEM, "out of memory");
+        return rv;
     }
     n->self = *self;
     n->boot = STARTS_BOOT(self->starts, 0);
@@ -125,7 +127,7 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
         io_close_done(n);
     }
     uv_run(&n->loop, UV_RUN_DEFAULT);
-    uv_loop_close(&n->loop);
+    work_loop_close(&n->loop);
     parts_destroy(n);
     return rv;
 }

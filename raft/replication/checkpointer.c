@@ -18,6 +18,7 @@
 #include <stdlib.h>
 
 #include "raft/core/state.h"
+#include "raft/util/work.h"
 
 #define IDLE_MS 1000u
 #define CHECK_TICKS 16u
@@ -31,7 +32,7 @@ struct checkpointer {
     uint64_t ended_ms;      /* when the last checkpoint ended */
     uint64_t seen_seq;      /* the head at the last check */
     uint64_t idle_since_ms; /* since when the head has not moved */
-    uv_work_t work;
+    struct work work;
 };
 
 struct checkpointer *checkpointer_new(void)
@@ -40,7 +41,7 @@ struct checkpointer *checkpointer_new(void)
 }
 
 /* In the thread pool. */
-static void checkpoint_run(uv_work_t *work)
+static void checkpoint_run(struct work *work)
 {
     struct node *n = work->data;
     struct err e;
@@ -51,12 +52,11 @@ static void checkpoint_run(uv_work_t *work)
     }
 }
 
-static void checkpoint_done(uv_work_t *work, int status)
+static void checkpoint_done(struct work *work)
 {
     struct node *n = work->data;
     struct checkpointer *c = n->checkpointer;
 
-    (void)status;
     c->running = false;
     c->idle_since_ms = c->ended_ms = node_now(n);
 }
@@ -89,7 +89,8 @@ void checkpointer_tick(struct node *n)
 
     if (!c->running && !n->stopping && (writes_have_stopped(n) || many_pages_are_dirty(n))) {
         c->work.data = n;
-        c->running = uv_queue_work(&n->loop, &c->work, checkpoint_run, checkpoint_done) == 0;
+        c->running = true;
+        work_queue(&n->loop, &c->work, checkpoint_run, checkpoint_done);
     }
 }
 

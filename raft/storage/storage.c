@@ -1,7 +1,7 @@
 /* libraft's disk.
  *
  * Entries go to the log's thread, which tells of them by an event of the loop (on_bell). Snapshots are written, read,
- * and files of the log made and removed, in libuv's thread pool. Term and vote are written where libraft asks for it.
+ * and files of the log made and removed, in the thread pool (util/work.h). Term and vote are written where libraft asks for it.
  *
  * A snapshot that is installed takes the place of the log: what is appended after it waits until it is durable, and
  * begins the log anew. If a crash comes in between, the log's entries do not lead to the snapshot, and are void
@@ -20,12 +20,13 @@
 #include "raft/storage/snapshot.h"
 #include "raft/util/bell.h"
 #include "raft/util/codes.h"
+#include "raft/util/work.h"
 
 #define TEND_AGAIN_MS 1000u /* after one that failed */
 
 /* A request of libraft's that is done in the thread pool. */
 struct job {
-    uv_work_t work;
+    struct work work;
     struct storage *storage;
     struct err err;
     int result;
@@ -69,7 +70,7 @@ struct storage {
     struct log_op *held, **held_tail;
 
     bool tending;
-    uv_work_t tend;
+    struct work tend;
     int tended;
     uint64_t tend_ms; /* not before */
 };
@@ -90,20 +91,20 @@ static void close_handles(struct storage *s)
 
 /* ---- the thread pool ---- */
 
-static void tend_run(uv_work_t *work)
+static void tend_run(struct work *work)
 {
     struct storage *s = work->data;
 
     s->tended = log_tend(s->log, NULL);
 }
 
-static void tend_done(uv_work_t *work, int status)
+static void tend_done(struct work *work)
 {
     struct storage *s = work->data;
 
     s->jobs--;
     s->tending = false;
-    s->tend_ms = status != 0 || s->tended != DUST_OK ? uv_now(s->loop) + TEND_AGAIN_MS : 0;
+    s->tend_ms = s->tended != DUST_OK ? uv_now(s->loop) + TEND_AGAIN_MS : 0;
     close_handles(s);
 }
 
@@ -113,12 +114,13 @@ static void tend(struct storage *s)
         return;
     }
     s->tend.data = s;
-    s->tending = uv_queue_work(s->loop, &s->tend, tend_run, tend_done) == 0;
-    s->jobs += s->tending;
+    s->tending = true;
+    work_queue(s->loop, &s->tend, tend_run, tend_done);
+    s->jobs++;
 }
 
 /* Begin one like this, of which the request is filled in. */
-static int job_begin(struct raft_io *io, const struct job *like, uv_work_cb run, uv_after_work_cb done)
+static int job_begin(struct raft_io *io, const struct job *like, work_fn run, work_fn done)
 {
     struct storage *s = io->impl;
     struct job *j = malloc(sizeof *j);
@@ -130,7 +132,7 @@ static int job_begin(struct raft_io *io, const struct job *like, uv_work_cb run,
     j->storage = s;
     j->work.data = j;
     s->jobs++;
-    uv_queue_work(s->loop, &j->work, run, done);
+    work_queue(s->loop, &j->work, run, done);
     return 0;
 }
 
@@ -143,18 +145,17 @@ static void job_end(struct job *j)
     close_handles(s);
 }
 
-static void get_run(uv_work_t *work)
+static void get_run(struct work *work)
 {
     struct job *j = work->data;
 
     j->result = snapshot_load(&j->get.snapshot, j->storage->dir, j->storage->term.key, &j->err);
 }
 
-static void get_done(uv_work_t *work, int status)
+static void get_done(struct work *work)
 {
     struct job *j = work->data;
 
-    (void)status;
     if (j->result == DUST_OK && j->get.snapshot == NULL) {
         j->result = err_set(&j->err, DUST_CORRUPT, "the snapshot in %s is missing", j->storage->dir);
     }
@@ -167,18 +168,17 @@ static int get(struct raft_io *io, struct raft_io_snapshot_get *req, raft_io_sna
     return job_begin(io, &(struct job){.get = {.req = req, .cb = cb}}, get_run, get_done);
 }
 
-static void async_run(uv_work_t *work)
+static void async_run(struct work *work)
 {
     struct job *j = work->data;
 
     j->result = j->async.req->work(j->async.req);
 }
 
-static void async_done(uv_work_t *work, int status)
+static void async_done(struct work *work)
 {
     struct job *j = work->data;
 
-    (void)status;
     j->async.cb(j->async.req, j->result);
     job_end(j);
 }
@@ -190,7 +190,7 @@ static int async_work(struct raft_io *io, struct raft_io_async_work *req, raft_i
 
 /* ---- snapshots ---- */
 
-static void put_run(uv_work_t *work)
+static void put_run(struct work *work)
 {
     struct job *j = work->data;
 
@@ -218,14 +218,13 @@ static void end_install(struct storage *s, bool stored)
     log_write(s->log, false);
 }
 
-static void put_done(uv_work_t *work, int status)
+static void put_done(struct work *work)
 {
     struct job *j = work->data;
     struct storage *s = j->storage;
     raft_index index = j->put.snapshot->index;
     bool installed = s->installing, stored = j->result == DUST_OK;
 
-    (void)status;
     s->jobs--;
     if (stored && j->put.trailing != 0 && index > j->put.trailing) {
         log_release(s->log, index - j->put.trailing);
@@ -249,7 +248,7 @@ void storage_put(struct storage *s, unsigned trailing, struct raft_io_snapshot_p
         s->next = snapshot->index + 1;
     }
     s->jobs++;
-    uv_queue_work(s->loop, &s->put.work, put_run, put_done);
+    work_queue(s->loop, &s->put.work, put_run, put_done);
 }
 
 /* ---- the log ---- */

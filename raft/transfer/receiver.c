@@ -46,6 +46,7 @@
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/submit.h"
+#include "raft/util/work.h"
 #include "vfs/store/txn.h"
 #include "vfs/util/fd.h"
 
@@ -79,7 +80,7 @@ struct transfer {
     struct txn txn;       /* otherwise: into the page store */
 
     /* WRITING. */
-    uv_work_t work;
+    struct work work;
     struct err result;
     uint32_t at; /* the next element of `pgnos` to write */
 };
@@ -348,7 +349,7 @@ static int incoming_in_place(void *ctx, struct err *e)
 }
 
 /* In the thread pool. */
-static void write_run(uv_work_t *work)
+static void write_run(struct work *work)
 {
     struct node *n = work->data;
     struct transfer *t = &n->receiver->transfer;
@@ -379,13 +380,12 @@ static void write_run(uv_work_t *work)
     }
 }
 
-static void write_done(uv_work_t *work, int status)
+static void write_done(struct work *work)
 {
     struct node *n = work->data;
     struct transfer *t = &n->receiver->transfer;
     struct raft_message m = t->held;
 
-    (void)status;
     /* Also when the instance is closing, for the sake of the next one. If the database was not empty, adopt_version has
      * done this, and entries may have been applied since. */
     if (t->result.code == DUST_OK && t->empty) {
@@ -507,11 +507,9 @@ static void all_fetched(struct node *n)
     }
     if (rv == DUST_OK) {
         t->work.data = n;
-        if (uv_queue_work(&n->loop, &t->work, write_run, write_done) == 0) {
-            t->state = WRITING;
-            return;
-        }
-        err_set(&e, DUST_NOMEM, "out of memory");
+        t->state = WRITING;
+        work_queue(&n->loop, &t->work, write_run, write_done);
+        return;
     }
     report_err(&n->db->report, &e);
     stop_receiving(n, true);

@@ -708,7 +708,7 @@ def stacks(pid):
             name = m.group(1) if m else line
             if not name.startswith(("_Py", "Py", "__futex", "__GI___futex", "__pthread", "___pthread", "cfunction")):
                 threads[-1].append(name + (" " + m.group(2) if m and m.group(2) else ""))
-    return "\n".join(" < ".join(t) for t in threads if not any(x.startswith("uv_cond_wait") for x in t[:2]))[:6000]
+    return "\n".join(" < ".join(t) for t in threads if not any(x.startswith("worker_main") for x in t[:1]))[:6000]
 
 
 def serve(request, control):

@@ -10,6 +10,7 @@
 #include <uv.h>
 
 #include "raft/util/bell.h"
+#include "raft/util/work.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/net.h"
 #include "tests/sim/sched.h"
@@ -79,8 +80,8 @@ static void loop_post(struct loop *l, void (*fn)(void *arg), void *arg)
 
 /* ---- libuv ---- */
 
-int __wrap_uv_loop_init(uv_loop_t *uv);
-int __wrap_uv_loop_close(uv_loop_t *uv);
+int __wrap_work_loop_init(uv_loop_t *uv, struct err *e);
+void __wrap_work_loop_close(uv_loop_t *uv);
 int __wrap_uv_run(uv_loop_t *uv, uv_run_mode mode);
 uint64_t __wrap_uv_now(const uv_loop_t *uv);
 uint64_t __wrap_uv_hrtime(void);
@@ -102,7 +103,8 @@ void __wrap_uv_close(uv_handle_t *h, uv_close_cb cb);
 int __wrap_uv_is_closing(const uv_handle_t *h);
 int __wrap_uv_is_active(const uv_handle_t *h);
 void __wrap_uv_unref(uv_handle_t *h);
-int __wrap_uv_queue_work(uv_loop_t *uv, uv_work_t *req, uv_work_cb run, uv_after_work_cb after);
+void __wrap_work_queue(uv_loop_t *uv, struct work *req, work_fn run, work_fn after);
+bool __wrap_work_owns(const uv_handle_t *h);
 
 static struct handle *handle_new(uv_loop_t *uv, void *h, enum kind kind)
 {
@@ -116,13 +118,13 @@ static struct handle *handle_new(uv_loop_t *uv, void *h, enum kind kind)
     return n;
 }
 
-int __wrap_uv_loop_init(uv_loop_t *uv)
+int __wrap_work_loop_init(uv_loop_t *uv, struct err *e)
 {
     struct loop *l = must(calloc(1, sizeof *l));
 
     if (!world.healing && task_machine() != NULL && task_machine()->failing != 0 && chance(300)) {
         free(l);
-        return UV_EMFILE;
+        return err_set(e, DUST_NOMEM, "cannot create an event loop");
     }
     l->posts_tail = &l->posts;
     l->now_ms = world.now_ns / MS_NS;
@@ -131,10 +133,9 @@ int __wrap_uv_loop_init(uv_loop_t *uv)
     return 0;
 }
 
-int __wrap_uv_loop_close(uv_loop_t *uv)
+void __wrap_work_loop_close(uv_loop_t *uv)
 {
     (void)uv; /* events to come may know it: it is never freed */
-    return 0;
 }
 
 uint64_t __wrap_uv_now(const uv_loop_t *uv)
@@ -284,38 +285,43 @@ void __wrap_uv_unref(uv_handle_t *h)
 }
 
 /* Each runs on a thread of its own. */
-struct work {
+struct work_task {
     struct loop *loop;
-    uv_work_t *req;
-    uv_work_cb run;
-    uv_after_work_cb after;
+    struct work *req;
+    work_fn run;
+    work_fn after;
 };
 
 static void work_done(void *arg)
 {
-    struct work *w = arg;
+    struct work_task *w = arg;
 
     w->loop->works--;
-    w->after(w->req, 0);
+    w->after(w->req);
     free(w);
 }
 
 static void work_run(void *arg)
 {
-    struct work *w = arg;
+    struct work_task *w = arg;
 
     w->run(w->req);
     loop_post(w->loop, work_done, w);
 }
 
-int __wrap_uv_queue_work(uv_loop_t *uv, uv_work_t *req, uv_work_cb run, uv_after_work_cb after)
+void __wrap_work_queue(uv_loop_t *uv, struct work *req, work_fn run, work_fn after)
 {
-    struct work *w = must(calloc(1, sizeof *w));
+    struct work_task *w = must(calloc(1, sizeof *w));
 
-    *w = (struct work){.loop = loop_of(uv), .req = req, .run = run, .after = after};
+    *w = (struct work_task){.loop = loop_of(uv), .req = req, .run = run, .after = after};
     w->loop->works++;
     task_spawn(task_machine(), "work", work_run, w);
-    return 0;
+}
+
+bool __wrap_work_owns(const uv_handle_t *h)
+{
+    (void)h; /* finished work is posted to the loop, without a handle */
+    return false;
 }
 
 /* ---- a turn ---- */

@@ -1,0 +1,199 @@
+/* The states, invariants and failure cases are described in work.h. */
+#include "raft/util/work.h"
+
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+
+#define STACK_BYTES_MIN ((size_t)1 << 20) /* work keeps several 64 KiB page buffers on the stack */
+
+struct work_list {
+    struct work *first;
+    struct work **end;
+};
+
+struct workers {
+    /* Event loop thread only. */
+    uv_async_t wake;     /* keeps the loop alive while `unfinished` is not 0 */
+    unsigned unfinished; /* queued, and `done` has not been called yet */
+    unsigned n_threads;
+    pthread_t threads[WORKERS_MAX];
+
+    pthread_mutex_t mutex; /* for the rest */
+    pthread_cond_t changed;
+    struct work_list queued;
+    struct work_list finished;
+    bool closing;
+};
+
+static void list_clear(struct work_list *list)
+{
+    list->first = NULL;
+    list->end = &list->first;
+}
+
+static void list_append(struct work_list *list, struct work *work)
+{
+    work->next = NULL;
+    *list->end = work;
+    list->end = &work->next;
+}
+
+static void *worker_main(void *arg)
+{
+    struct workers *w = arg;
+
+    pthread_mutex_lock(&w->mutex);
+    while (!w->closing) {
+        struct work *work = w->queued.first;
+
+        if (work == NULL) {
+            pthread_cond_wait(&w->changed, &w->mutex);
+            continue;
+        }
+        w->queued.first = work->next;
+        if (w->queued.first == NULL) {
+            list_clear(&w->queued);
+        }
+        pthread_mutex_unlock(&w->mutex);
+        work->run(work);
+        pthread_mutex_lock(&w->mutex);
+        list_append(&w->finished, work);
+        pthread_mutex_unlock(&w->mutex);
+        uv_async_send(&w->wake); /* the handle is closed only after this thread has been joined */
+        pthread_mutex_lock(&w->mutex);
+    }
+    pthread_mutex_unlock(&w->mutex);
+    return NULL;
+}
+
+static bool start_worker(struct workers *w)
+{
+    pthread_attr_t attributes;
+    sigset_t all;
+    sigset_t before;
+    size_t stack_bytes = 0;
+    bool started;
+
+    if (pthread_attr_init(&attributes) != 0) {
+        return false;
+    }
+    if (pthread_attr_getstacksize(&attributes, &stack_bytes) != 0 || stack_bytes < STACK_BYTES_MIN) {
+        pthread_attr_setstacksize(&attributes, STACK_BYTES_MIN);
+    }
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+    started = pthread_create(&w->threads[w->n_threads], &attributes, worker_main, w) == 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    pthread_attr_destroy(&attributes);
+    w->n_threads += started;
+    return started;
+}
+
+static void on_finished(uv_async_t *wake)
+{
+    struct workers *w = wake->data;
+    struct work *work;
+
+    pthread_mutex_lock(&w->mutex);
+    work = w->finished.first;
+    list_clear(&w->finished);
+    pthread_mutex_unlock(&w->mutex);
+    while (work != NULL) {
+        struct work *next = work->next; /* `done` may free the work or queue it again */
+
+        if (--w->unfinished == 0) {
+            uv_unref((uv_handle_t *)&w->wake);
+        }
+        work->done(work);
+        work = next;
+    }
+}
+
+/* The dynamic linker prefers a libuv that the host program exports to the one that dust was linked with. All 1.x
+ * releases have the same binary interface, but a modified copy could write past the end of dust's structs. */
+static bool libuv_is_compatible(void)
+{
+    return uv_version() >> 16 == UV_VERSION_MAJOR && uv_loop_size() <= sizeof(uv_loop_t) &&
+           uv_handle_size(UV_ASYNC) <= sizeof(uv_async_t) && uv_handle_size(UV_POLL) <= sizeof(uv_poll_t) &&
+           uv_handle_size(UV_PREPARE) <= sizeof(uv_prepare_t) && uv_handle_size(UV_TIMER) <= sizeof(uv_timer_t);
+}
+
+int work_loop_init(uv_loop_t *loop, struct err *e)
+{
+    struct workers *w;
+
+    if (!libuv_is_compatible()) {
+        return err_set(e, DUST_MISUSE,
+            "this program contains its own libuv (%s), which is not compatible with the one that dust was built for. "
+            "Run the member with `dust serve`; this program can then open the database as a client process",
+            uv_version_string());
+    }
+    w = calloc(1, sizeof *w);
+    if (w == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    if (uv_loop_init(loop) != 0) {
+        free(w);
+        return err_set(e, DUST_NOMEM, "cannot create an event loop");
+    }
+    if (uv_async_init(loop, &w->wake, on_finished) != 0) {
+        uv_loop_close(loop);
+        free(w);
+        return err_set(e, DUST_NOMEM, "cannot create an event loop");
+    }
+    uv_unref((uv_handle_t *)&w->wake);
+    loop->data = w;
+    w->wake.data = w;
+    pthread_mutex_init(&w->mutex, NULL);
+    pthread_cond_init(&w->changed, NULL);
+    list_clear(&w->queued);
+    list_clear(&w->finished);
+    if (!start_worker(w)) {
+        work_loop_close(loop);
+        return err_set(e, DUST_NOMEM, "cannot start a thread");
+    }
+    return DUST_OK;
+}
+
+void work_loop_close(uv_loop_t *loop)
+{
+    struct workers *w = loop->data;
+
+    pthread_mutex_lock(&w->mutex);
+    w->closing = true;
+    pthread_cond_broadcast(&w->changed);
+    pthread_mutex_unlock(&w->mutex);
+    for (unsigned i = 0; i < w->n_threads; i++) {
+        pthread_join(w->threads[i], NULL);
+    }
+    uv_close((uv_handle_t *)&w->wake, NULL);
+    uv_run(loop, UV_RUN_NOWAIT);
+    uv_loop_close(loop);
+    pthread_cond_destroy(&w->changed);
+    pthread_mutex_destroy(&w->mutex);
+    free(w);
+}
+
+void work_queue(uv_loop_t *loop, struct work *work, work_fn run, work_fn done)
+{
+    struct workers *w = loop->data;
+
+    work->run = run;
+    work->done = done;
+    uv_ref((uv_handle_t *)&w->wake);
+    if (++w->unfinished > w->n_threads && w->n_threads < WORKERS_MAX) {
+        start_worker(w); /* if it fails, the work waits for an existing worker */
+    }
+    pthread_mutex_lock(&w->mutex);
+    list_append(&w->queued, work);
+    pthread_mutex_unlock(&w->mutex);
+    pthread_cond_signal(&w->changed);
+}
+
+bool work_owns(const uv_handle_t *handle)
+{
+    const struct workers *w = handle->loop->data;
+
+    return handle == (const uv_handle_t *)&w->wake;
+}
