@@ -14,6 +14,7 @@ dustext_sources = files(
 
   'conn/adopt.c',
   'conn/conn.c',
+  'conn/enroll.c',
   'conn/lookup.c',
   'conn/vfs_hooks.c',
 

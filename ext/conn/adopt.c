@@ -3,6 +3,7 @@
 #include <sqlite3ext.h>
 #include <strings.h>
 
+#include "ext/conn/enroll.h"
 #include "ext/member/options.h"
 #include "ext/util/pragma.h"
 
@@ -72,8 +73,12 @@ int adopt_if_member(struct conn *c, struct err *e)
     struct hosted *h;
     int rv;
 
-    if (path == NULL || *path == '\0' || c->files != NULL || !registry_is_member_path(path)) {
+    if (path == NULL || *path == '\0' || c->files != NULL) {
         return DUST_OK;
+    }
+    if (!registry_is_member_path(path)) {
+        rv = enroll_if_asked(c, path, &h, e);
+        return rv == DUST_OK && h != NULL ? adopt_connection(c, h, e) : rv;
     }
     start_options_init(&o);
     rv = options_read_uri(c->lib, path, &o, e);

@@ -14,7 +14,8 @@
 int adopt_connection(struct conn *c, struct hosted *h, struct err *e);
 
 /* If the connection's main database is a member's and was opened without dust, starts that member (or connects to its
- * host process) and adopts the connection. Does nothing for any other connection. */
+ * host process) and adopts the connection. The same if the URI or the environment asks for the database to become
+ * a member (enroll.h). Does nothing for any other connection. */
 int adopt_if_member(struct conn *c, struct err *e);
 
 #endif

@@ -43,10 +43,10 @@ static int open_database(
     }
     member = registry_find(name, (int)strlen(name)) != NULL || registry_is_member_path(name);
     if (!member && o.bind == NULL) {
-        options_read_environment(name, &o);
+        rv = options_read_environment(lib, name, &o, e);
     }
     if (!member && o.bind == NULL) {
-        return DUST_OK; /* a plain database */
+        return rv; /* a plain database, unless the environment is refused */
     }
     rv = options_check_uri(lib, name, e);
     rv = rv == DUST_OK ? options_read_consistency(lib, name, consistency, e) : rv;

@@ -153,12 +153,14 @@ int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e)
     return options_read_consistency(lib, name, &level, e);
 }
 
-void options_read_environment(const char *path, struct start_options *o)
+int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e)
 {
     const char *list = getenv("DUST_DB"), *bind = getenv("DUST_BIND"), *join = getenv("DUST_JOIN"),
                *keyfile = getenv("DUST_KEYFILE");
     char pattern[4096];
 
+    (void)lib;
+    (void)e;
     while (bind != NULL && list != NULL && *list != '\0') {
         size_t n = strcspn(list, ":");
 
@@ -169,9 +171,10 @@ void options_read_environment(const char *path, struct start_options *o)
                 o->bind = bind;
                 o->join = join != NULL && *join != '\0' ? join : NULL;
                 o->keyfile = keyfile != NULL && *keyfile != '\0' ? keyfile : NULL;
-                return;
+                return DUST_OK;
             }
         }
         list += n + (list[n] == ':');
     }
+    return DUST_OK;
 }

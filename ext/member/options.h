@@ -51,6 +51,6 @@ int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e);
 
 /* If DUST_BIND is set and `path` matches DUST_DB, sets `bind`, `join` and `keyfile` from the environment. Otherwise
  * leaves *o unchanged. */
-void options_read_environment(const char *path, struct start_options *o);
+int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
 #endif

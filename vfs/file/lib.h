@@ -49,4 +49,7 @@ struct sqlite_lib {
 /* Fill in lib->vfs, leading to lib->base. */
 void vfs_init(struct sqlite_lib *lib);
 
+/* Is this thread inside host.open? A connection that it opens then is dust's own. */
+bool vfs_is_opening(void);
+
 #endif

@@ -10,6 +10,13 @@
 #include "vfs/file/memjournal.h"
 #include "vfs/ipc/attachment.h"
 
+static _Thread_local unsigned opening;
+
+bool vfs_is_opening(void)
+{
+    return opening != 0;
+}
+
 static struct sqlite_lib *lib_of(sqlite3_vfs *vfs)
 {
     return vfs->pAppData;
@@ -48,8 +55,11 @@ static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int fl
         return memjournal_open(file);
     }
     if ((flags & SQLITE_OPEN_MAIN_DB) != 0 && name != NULL) {
-        int rv = lib->host->open(lib, name, &db, &consistency, &e);
+        int rv;
 
+        opening++;
+        rv = lib->host->open(lib, name, &db, &consistency, &e);
+        opening--;
         if (rv != DUST_OK) {
             if (out_flags != NULL) {
                 *out_flags = flags;

@@ -1,0 +1,176 @@
+/* See enroll.h.
+ *
+ * Every check that can refuse the connection comes before the first change to the file. If another thread or process
+ * makes the database a member at the same time, this connection uses that member. */
+#include "ext/conn/enroll.h"
+
+#include <sqlite3ext.h>
+#include <string.h>
+
+#include "ext/member/begin.h"
+#include "ext/member/options.h"
+#include "ext/util/pragma.h"
+#include "vfs/format/mark.h"
+
+#define BUSY_MS 5000
+
+/* Starting a member and some SQL functions open plain connections of their own, for example to the file of a backup. */
+static _Thread_local bool enrolling;
+
+static bool opened_by_dust(void)
+{
+    return enrolling || registry_in_function || vfs_is_opening();
+}
+
+static const char *vfs_name(struct conn *c)
+{
+    sqlite3_vfs *vfs = NULL;
+
+    c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_VFS_POINTER, (void *)&vfs);
+    return vfs != NULL ? vfs->zName : "";
+}
+
+static int check_connection(struct conn *c, const char *path, sqlite3_file *file, struct err *e)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    const char *vfs = vfs_name(c);
+    uint8_t header[HEADER_SIZE] = {0};
+
+    if (strncmp(vfs, "unix", 4) != 0 && strcmp(vfs, "dust") != 0 && strcmp(vfs, c->lib->base->zName) != 0) {
+        return err_set(e, DUST_MISUSE, "it was opened with the VFS \"%s\": open it with the default VFS", vfs);
+    }
+    if (api->get_autocommit(c->db) == 0) {
+        return err_set(e, DUST_MISUSE, "a transaction is open on this connection: load dust before you begin it");
+    }
+    for (sqlite3_stmt *s = api->next_stmt(c->db, NULL); s != NULL; s = api->next_stmt(c->db, s)) {
+        /* SELECT load_extension() is a running statement too, but it holds no lock. */
+        if (api->stmt_busy(s) && api->libversion_number() >= 3034000 &&
+            api->txn_state(c->db, "main") != SQLITE_TXN_NONE) {
+            return err_set(e, DUST_MISUSE, "a statement is still using it: finish that statement before you load dust");
+        }
+    }
+    file->pMethods->xRead(file, header, sizeof header, 0); /* zeros beyond its end */
+    if (mark_read(header, NULL) != MARK_NONE) {
+        return err_set(e, DUST_REFUSED,
+            "it is a copy of a member's database, without the data directory: first make a plain database from it "
+            "with `dust restore`");
+    }
+    return options_check_uri(c->lib, path, e);
+}
+
+static int leave_wal_mode(struct conn *c, struct err *e)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_stmt *stmt = NULL;
+    const char *mode = NULL;
+    int rv = DUST_OK;
+
+    if (api->prepare_v2(c->db, "PRAGMA main.journal_mode=DELETE", -1, &stmt, NULL) == SQLITE_OK &&
+        api->step(stmt) == SQLITE_ROW) {
+        mode = (const char *)api->column_text(stmt, 0);
+    }
+    if (mode == NULL || strcmp(mode, "delete") != 0) {
+        rv = err_set(e, DUST_REFUSED,
+            "it cannot be switched to journal_mode=DELETE (%s): close the other connections to it and try again",
+            api->errmsg(c->db));
+    }
+    api->finalize(stmt);
+    pragma_normal_locking(c->lib, c->db, "main");
+    pragma_int(c->lib, c->db, "PRAGMA main.schema_version"); /* a read gives up the lock of locking_mode=EXCLUSIVE */
+    return rv;
+}
+
+/* PRAGMA journal_mode=WAL gives a new database a first page, but only an empty file can join. Removes that page if it
+ * is the only one, and if it never had a schema, a user_version or an application_id. */
+static void drop_blank_page(struct conn *c, sqlite3_file *file)
+{
+    static const uint8_t zero[4];
+    const sqlite3_io_methods *m = file->pMethods;
+    int page_size = pragma_int(c->lib, c->db, "PRAGMA main.page_size");
+    uint8_t header[HEADER_SIZE];
+    sqlite3_int64 size = 0;
+
+    if (m->xLock(file, SQLITE_LOCK_SHARED) == SQLITE_OK && m->xFileSize(file, &size) == SQLITE_OK &&
+        size == page_size && m->xLock(file, SQLITE_LOCK_RESERVED) == SQLITE_OK &&
+        m->xLock(file, SQLITE_LOCK_EXCLUSIVE) == SQLITE_OK && m->xFileSize(file, &size) == SQLITE_OK &&
+        size == page_size && m->xRead(file, header, sizeof header, 0) == SQLITE_OK &&
+        memcmp(header + 40, zero, 4) == 0 && memcmp(header + 60, zero, 4) == 0 && memcmp(header + 68, zero, 4) == 0) {
+        m->xTruncate(file, 0);
+    }
+    m->xUnlock(file, SQLITE_LOCK_NONE);
+    c->lib->api->db_release_memory(c->db);
+}
+
+static int prepare_file(struct conn *c, sqlite3_file *file, bool joins, struct err *e)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    bool waits = pragma_int(c->lib, c->db, "PRAGMA busy_timeout") > 0;
+    sqlite3_int64 size = 0;
+    int rv;
+
+    if (joins && file->pMethods->xFileSize(file, &size) == SQLITE_OK && size == 0) {
+        return DUST_OK; /* a read could meet the header marker of another process's join, and make it read-only */
+    }
+    if (joins && pragma_int(c->lib, c->db, "PRAGMA main.page_count") > 1) {
+        return DUST_OK; /* the join refuses it, and it keeps its journal mode */
+    }
+    if (!waits) {
+        api->busy_timeout(c->db, BUSY_MS);
+    }
+    rv = leave_wal_mode(c, e);
+    if (rv == DUST_OK && joins) {
+        drop_blank_page(c, file);
+    } else if (rv == DUST_OK && pragma_create_first_page(c->lib, c->db) != SQLITE_OK) {
+        rv = err_set(e, DUST_REFUSED, "%s", api->errmsg(c->db));
+    }
+    if (!waits) {
+        api->busy_timeout(c->db, 0);
+    }
+    return rv;
+}
+
+static int enroll(struct conn *c, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
+{
+    sqlite3_file *file = NULL;
+    struct err why;
+    int rv;
+
+    c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    if (file == NULL || file->pMethods == NULL) {
+        return err_set(e, DUST_MISUSE, "the connection has no file for its main database");
+    }
+    rv = check_connection(c, path, file, &why);
+    rv = rv == DUST_OK ? begin_check_own(o, &why) : rv;
+    rv = rv == DUST_OK ? prepare_file(c, file, o->join != NULL, &why) : rv;
+    if (rv != DUST_OK) {
+        return err_set(e, rv, "%s cannot become a member: %s", path, why.text);
+    }
+    return o->join != NULL ? registry_join(c->lib, path, o, out, e) : registry_start(c->lib, path, o, out, e);
+}
+
+int enroll_if_asked(struct conn *c, const char *path, struct hosted **out, struct err *e)
+{
+    struct start_options o;
+    int rv;
+
+    *out = NULL;
+    if (opened_by_dust() || c->lib->api->db_readonly(c->db, "main") != 0 || strcmp(vfs_name(c), "memdb") == 0) {
+        return DUST_OK;
+    }
+    start_options_init(&o);
+    rv = options_read_uri(c->lib, path, &o, e);
+    if (rv == DUST_OK && o.bind == NULL) {
+        rv = options_read_environment(c->lib, path, &o, e);
+    }
+    if (rv != DUST_OK || o.bind == NULL) {
+        return rv;
+    }
+    o.db.consistency = CONSISTENCY_LOCAL; /* the default for the other connections of this process */
+    enrolling = true;
+    rv = enroll(c, path, &o, out, e);
+    if (rv != DUST_OK && registry_is_member_path(path)) {
+        rv = registry_resume(c->lib, path, &o, out, e);
+    }
+    enrolling = false;
+    return rv;
+}
