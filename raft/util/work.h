@@ -41,7 +41,8 @@ int work_loop_init(uv_loop_t *loop, struct err *e);
 /* Stops the workers and closes the loop. Call it when uv_run has returned and all other handles are closed. */
 void work_loop_close(uv_loop_t *loop);
 
-/* Calls `run` on a worker, and then `done` on the event loop. *work must stay valid until then. Event loop thread only. */
+/* Calls `run` on a worker, and then `done` on the event loop. *work must stay valid until then. Event loop thread only.
+ */
 void work_queue(uv_loop_t *loop, struct work *work, work_fn run, work_fn done);
 
 /* Is this the handle that wakes the loop for finished work? Only work_loop_close may close it. */
