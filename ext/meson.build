@@ -11,6 +11,7 @@ dustext_sources = files(
   'member/recover.c',
   'member/registry.c',
   'member/resume.c',
+  'member/tuning.c',
 
   'conn/adopt.c',
   'conn/conn.c',

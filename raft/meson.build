@@ -69,6 +69,7 @@ dustraft_sources = files(
   'health/fast_election.c',
   'health/moved_files.c',
   'health/repair.c',
+  'health/scrub.c',
 
   'node/api.c',
   'node/dispatch.c',

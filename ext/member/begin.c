@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "ext/member/resume.h"
+#include "ext/member/tuning.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "vfs/format/mark.h"
@@ -100,8 +101,9 @@ static int new_database(struct sqlite_lib *lib, const char *path, const struct s
     struct database_content *content, struct database **out, struct err *e)
 {
     struct database *db;
-    int rv = database_new(&db, lib->base, path, &o->db, e);
+    int rv = tuning_check_environment(e);
 
+    rv = rv == DUST_OK ? database_new(&db, lib->base, path, &o->db, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }

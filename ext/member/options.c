@@ -7,6 +7,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "ext/member/tuning.h"
+
 void start_options_init(struct start_options *o)
 {
     *o = (struct start_options){
@@ -16,6 +18,7 @@ void start_options_init(struct start_options *o)
             .statements = STATEMENTS_TEXT},
         .election_ms = 1000,
     };
+    tuning_init(&o->db);
 }
 
 static int parse_number(const char *name, const char *text, uint32_t min, uint32_t max, uint32_t *out, struct err *e)
@@ -78,10 +81,12 @@ static int set_parameter(struct start_options *o, const char *name, const char *
         return parse_number(name, value, 50, 60000, &o->election_ms, e);
     } else if (strcmp(name, "keyfile") == 0) {
         o->keyfile = value;
+    } else if ((rv = tuning_set(&o->db, name, value, e)) != DUST_NOTFOUND) {
+        return rv;
     } else {
         return err_set(e, DUST_MISUSE,
             "unknown parameter \"%s\": dust's parameters are bind, join, advertise, role, timeout, consistency, "
-            "statements, election, keyfile",
+            "statements, election, keyfile, checkpoint_age, scrub_rate, scrub_interval",
             name);
     }
     return DUST_OK;

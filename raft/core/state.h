@@ -143,6 +143,7 @@ struct node {
     struct fast_election *fast_election;
     struct moved_files *moved_files;
     struct repair *repair;
+    struct scrub *scrub;
     struct event_loop *event_loop;
     struct restart *restart;
     struct node_thread *thread;

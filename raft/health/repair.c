@@ -1,7 +1,7 @@
 /* Pages that were changed underneath: looked for, and fetched anew from another member.
  *
  * Found they are by whoever reads them: a query, an entry that is to be applied, a checkpoint, a transfer to somebody
- * else; and by a slow walk through all of app.db (SCRUB_PAGES every SCRUB_TICKS), for what nobody reads. From then on
+ * else; and by a slow walk through all of app.db (scrub.c), for what nobody reads. From then on
  * the page is not served (database_check, read_frame); everything else is.
  *
  *   well ──a page is found damaged──▶ damaged ──this member leads: it hands over, to each in turn──▶ damaged
@@ -20,18 +20,16 @@
 #include <stdlib.h>
 
 #include "raft/core/state.h"
+#include "raft/health/scrub.h"
 #include "raft/membership/change.h"
 #include "raft/replication/fsm.h"
 #include "raft/transfer/receiver.h"
-#include "raft/util/work.h"
 
 #define RETRY_MS 500u
 #define AGAIN_MS 60000u /* while it repairs, nothing is put into effect: not all the time, if nothing comes */
 #define IN_VAIN_MAX 2u  /* times the number of members */
 #define GIVEN_UP_MAX 4u /* the time to the next try doubles so often */
 #define HELD_UP_MAX 10u
-#define SCRUB_TICKS 5u
-#define SCRUB_PAGES 64u
 
 struct repair {
     uint64_t tried_ms;
@@ -42,10 +40,6 @@ struct repair {
     unsigned given_up; /* how often the repair was postponed */
     unsigned held_up;  /* attempts in a row at which a membership change prevented a leadership transfer */
     uint64_t again_ms; /* no attempt before this time */
-
-    bool scrubbing;
-    uint32_t next_pgno; /* where the scrub continues */
-    struct work work;
 };
 
 struct repair *repair_new(void)
@@ -61,57 +55,6 @@ void repair_reset(struct node *n)
 void repair_refused(struct node *n)
 {
     n->repair->refused = true;
-}
-
-/* In the thread pool. No checkpoint runs meanwhile: what is read is what was written. */
-static void scrub_run(struct work *work)
-{
-    struct node *n = work->data;
-    struct database *db = n->db;
-    struct head_info base;
-    uint8_t page[65536];
-
-    if (pthread_mutex_trylock(&db->fold_mutex) != 0) {
-        return;
-    }
-    if (db->half_folded) {
-        goto unlock; /* it is not what `sums` says, and does not have to be */
-    }
-    store_base(db->store, &base);
-    for (unsigned i = 0; i < SCRUB_PAGES && base.n_pages != 0; i++) {
-        uint32_t pgno = n->repair->next_pgno % base.n_pages + 1;
-
-        n->repair->next_pgno = pgno;
-        if (!store_has(db->store, pgno, base.seq) && /* else that is read, and the next checkpoint writes it here */
-            damage_in(-database_read_base(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size)) != NULL) {
-            database_found_damage(db, pgno, "app.db");
-            break;
-        }
-        if (pgno == base.n_pages) {
-            break; /* once round is enough */
-        }
-    }
-unlock:
-    pthread_mutex_unlock(&db->fold_mutex);
-}
-
-static void scrub_done(struct work *work)
-{
-    struct node *n = work->data;
-
-    n->repair->scrubbing = false;
-}
-
-static void scrub(struct node *n)
-{
-    struct repair *r = n->repair;
-
-    if (r->scrubbing || n->ticks % SCRUB_TICKS != 0 || n->db->page_size == 0) {
-        return;
-    }
-    r->scrubbing = true;
-    r->work.data = n;
-    work_queue(&n->loop, &r->work, scrub_run, scrub_done);
 }
 
 /* A leader cannot hand over if there is no other voter; nor while a change of the members is under way. That may last: who is no
@@ -156,7 +99,7 @@ void repair_tick(struct node *n)
         r->asked = false;
         r->in_vain = r->given_up = 0;
         r->again_ms = 0;
-        scrub(n);
+        scrub_tick(n);
         return;
     }
     if (node_now(n) - r->tried_ms < RETRY_MS || (node_now(n) < r->again_ms && can_do_without(n)) ||

@@ -7,6 +7,7 @@
 #include "raft/health/fast_election.h"
 #include "raft/health/moved_files.h"
 #include "raft/health/repair.h"
+#include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
@@ -63,6 +64,7 @@ static const struct node_events events = {
     X(fast_election, fast_election_new)                                                                                \
     X(moved_files, moved_files_new)                                                                                    \
     X(repair, repair_new)                                                                                              \
+    X(scrub, scrub_new)                                                                                                \
     X(event_loop, loop_new)                                                                                            \
     X(restart, restart_new)                                                                                            \
     X(thread, node_thread_new)

@@ -1,9 +1,10 @@
 /* Dirty pages are those that have changed since the last checkpoint began. They are in the page store, and so in
  * memory.
  *
- * Every Raft snapshot includes a checkpoint (fsm.c). This file starts one in the thread pool in two more cases:
+ * Every Raft snapshot includes a checkpoint (fsm.c). This file starts one in the thread pool in three more cases:
  *   - Shortly after writes stop, so that app.db is soon up to date for plain readers. A member that has failed or was
  *     removed still gets this last checkpoint.
+ *   - Early enough that app.db lags behind by no more than `checkpoint_age`, if writes do not stop.
  *   - When there are many dirty pages. The size of the log says little about that: ten bytes of log can change a page.
  *
  *   idle ──a checkpoint is due──▶ running in the thread pool ──done or failed──▶ idle
@@ -32,6 +33,8 @@ struct checkpointer {
     uint64_t ended_ms;      /* when the last checkpoint ended */
     uint64_t seen_seq;      /* the head at the last check */
     uint64_t idle_since_ms; /* since when the head has not moved */
+    uint64_t begun_ms;      /* when the last checkpoint began */
+    uint64_t complete_ms;   /* app.db has everything that was applied before this time */
     struct work work;
 };
 
@@ -59,6 +62,9 @@ static void checkpoint_done(struct work *work)
 
     c->running = false;
     c->idle_since_ms = c->ended_ms = node_now(n);
+    if (!c->failed) {
+        c->complete_ms = c->begun_ms;
+    }
 }
 
 static bool writes_have_stopped(struct node *n)
@@ -83,11 +89,33 @@ static bool many_pages_are_dirty(const struct node *n)
            (!n->checkpointer->failed || node_now(n) - n->checkpointer->ended_ms >= IDLE_MS);
 }
 
+/* A checkpoint has to end within the age limit, so it starts earlier by twice the time that the last one took: by at
+ * least a fifth of the limit, and by at most half of it. */
+static bool app_db_is_old(struct node *n)
+{
+    struct checkpointer *c = n->checkpointer;
+    uint64_t limit_ms = n->db->options.checkpoint_age_ms, lead_ms = 2 * (c->ended_ms - c->begun_ms);
+    struct head_info head, base;
+
+    if (limit_ms == 0 || !n->running) {
+        return false;
+    }
+    store_agreed(n->db->store, &head);
+    store_base(n->db->store, &base);
+    if (head.seq == base.seq || c->complete_ms == 0) {
+        c->complete_ms = node_now(n);
+        return false;
+    }
+    lead_ms = lead_ms < limit_ms / 5 ? limit_ms / 5 : lead_ms > limit_ms / 2 ? limit_ms / 2 : lead_ms;
+    return node_now(n) - c->complete_ms + lead_ms >= limit_ms && (!c->failed || node_now(n) - c->ended_ms >= IDLE_MS);
+}
+
 void checkpointer_tick(struct node *n)
 {
     struct checkpointer *c = n->checkpointer;
 
-    if (!c->running && !n->stopping && (writes_have_stopped(n) || many_pages_are_dirty(n))) {
+    if (!c->running && !n->stopping && (writes_have_stopped(n) || many_pages_are_dirty(n) || app_db_is_old(n))) {
+        c->begun_ms = node_now(n);
         c->work.data = n;
         c->running = true;
         work_queue(&n->loop, &c->work, checkpoint_run, checkpoint_done);

@@ -11,8 +11,8 @@ from tap import Tap
 ROWS = 400
 
 
-def cluster(box, n):
-    members = box.cluster(n) if n > 1 else [box.member("a").create()]
+def cluster(box, n, env=None):
+    members = box.cluster(n, env=env) if n > 1 else [box.member("a", env=env).create()]
     a = members[0]
     a.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)")
     a.sql("CREATE TABLE other(x)")
@@ -185,7 +185,7 @@ def test_while_it_was_down(box):
 
 def test_in_pages(box):
     """What is not in app.db yet."""
-    a, b, c = cluster(box, 3)
+    a, b, c = cluster(box, 3, env={"DUST_CHECKPOINT_AGE": "0"})
     leader = box.leader(a, b, c)
     m = [x for x in (a, b, c) if x is not leader][0]
     a.sql("CREATE TABLE acked(id INTEGER PRIMARY KEY, who TEXT, seq INT)")

@@ -83,7 +83,7 @@ def test_log_of_lone_commits_is_cut(box):
 
 def test_lone_commits_of_a_block_and_a_bit(box):
     """They take twice as much on disk as they hold: what is kept of the log must not make it too long again at once."""
-    m = box.member("a").create()
+    m = box.member("a", env={"DUST_CHECKPOINT_AGE": "0"}).create()
     m.sql("CREATE TABLE t(x)")
     m.py("""
         for i in range(%d):

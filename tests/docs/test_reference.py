@@ -117,7 +117,8 @@ def test_pragmas():
 
 def test_uri_parameters_and_their_values():
     parser = body_of("set_parameter", source("ext"))
-    assert_explained(re.findall(r'strcmp\(name, "(\w+)"\)', parser), "URI parameters", 9)
+    tuning = re.findall(r'{"(\w+)", "DUST_\w+",', source("ext"))
+    assert_explained(re.findall(r'strcmp\(name, "(\w+)"\)', parser) + tuning, "URI parameters", 12)
 
     values = re.findall(r'"(\w+)"', "".join(re.findall(r"\[\] = {(.*?)}", parser, re.DOTALL)))
     assert len(values) >= 10
@@ -126,6 +127,7 @@ def test_uri_parameters_and_their_values():
 
 def test_environment_variables():
     names = re.findall(r'\b[gs]etenv\("(\w+)"', source("vfs", "raft", "ext", "tools/dust"))
+    names += re.findall(r'{"\w+", "(DUST_\w+)",', source("ext"))
     assert_explained(names, "Environment variables", 6)
 
 

@@ -111,6 +111,7 @@ def child_env(extra=None):
         del env[k]
     if os.environ.get("DUST_PRELOAD"):
         env["LD_PRELOAD"] = os.environ["DUST_PRELOAD"]
+    env["DUST_SCRUB_INTERVAL"] = "0"  # the scrub never rests, so that every test also looks for corrupt pages
     env.update(extra or {})
     return env
 

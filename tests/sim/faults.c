@@ -19,7 +19,7 @@
 #define HEAL_NS (90 * S_NS)    /* for all clients to come through */
 #define REPLACE_NS (20 * S_NS) /* to remove a member takes no longer */
 #define AGREE_NS (60 * S_NS)   /* … and all members to agree */
-#define LOOK_NS (2 * S_NS)     /* to look at all pages, and a page more takes so much more: see repair.c */
+#define LOOK_NS (2 * S_NS)     /* to look at all pages, and a page more takes so much more: see scrub.c */
 #define LOOK_PAGE_NS (2 * MS_NS)
 #define REPAIR_NS (20 * S_NS)  /* … and for those that have decayed to be repaired */
 

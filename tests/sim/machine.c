@@ -96,7 +96,8 @@ static void remove_orphan(const struct machine *m, const char *error)
 static int common_parameters(struct machine *m, char *out, size_t size)
 {
     static const char line[] = "dust-key-1:5151515151515151515151515151515151515151515151515151515151515151\n";
-    int n = snprintf(out, size, "timeout=%u&election=%u", machine_habits.timeout_ms, machine_habits.election_ms);
+    int n = snprintf(out, size, "timeout=%u&election=%u&checkpoint_age=1500&scrub_interval=0",
+        machine_habits.timeout_ms, machine_habits.election_ms);
     char path[FILES_PATH_MAX];
     size_t there;
 

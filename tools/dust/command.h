@@ -17,6 +17,7 @@ enum exit_code {
 };
 
 /* Options: a bit each. */
+enum { OPT_CHECKPOINT_AGE = 1 << 24, OPT_SCRUB_RATE = 1 << 25, OPT_SCRUB_INTERVAL = 1 << 26 }; /* of `serve` */
 enum {
     OPT_BIND = 1, OPT_JOIN = 2, OPT_ADVERTISE = 4, OPT_ROLE = 8, OPT_KEYFILE = 16, OPT_JSON = 32, OPT_TIMEOUT = 64,
     OPT_FOLLOW = 128, OPT_FORCE = 256, OPT_DB = 512, OPT_CLIENTS = 1024, OPT_SECONDS = 2048

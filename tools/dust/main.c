@@ -9,6 +9,7 @@
 
 #include "command.h"
 #include "dust.h"
+#include "vfs/util/tuning_limits.h"
 
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
@@ -17,7 +18,8 @@ static const struct command commands[] = {
         "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"
         "--join joins an existing one. After that the path is enough. Events are logged\n"
         "to stderr. Stop it with Ctrl-C or SIGTERM.",
-        OPT_BIND | OPT_JOIN | OPT_ADVERTISE | OPT_ROLE | OPT_KEYFILE | OPT_TIMEOUT, 1, 1, run_serve},
+        OPT_BIND | OPT_JOIN | OPT_ADVERTISE | OPT_ROLE | OPT_KEYFILE | OPT_TIMEOUT | OPT_CHECKPOINT_AGE |
+            OPT_SCRUB_RATE | OPT_SCRUB_INTERVAL, 1, 1, run_serve},
     {"start", "app.db --bind IP:PORT", "start a new cluster with this database as its first member",
         "The database keeps its contents, and is created if it does not exist. The\n"
         "command then exits: use `dust serve` or your program to keep the member running.",
@@ -89,6 +91,9 @@ static const struct option {
     {OPT_ADVERTISE, "--advertise", "IP:PORT", "address that other members connect to (default: --bind)"},
     {OPT_ROLE, "--role", "voter|standby", "role to join with (default voter)"},
     {OPT_KEYFILE, "--keyfile", "FILE", "cluster key from `dust key`; required except on loopback"},
+    {OPT_CHECKPOINT_AGE, "--checkpoint-age", "MS", "how far app.db may lag behind (default 5000; 0: no limit)"},
+    {OPT_SCRUB_RATE, "--scrub-rate", "KIB", "KiB that the scrub reads a second (default 2048; 0: off)"},
+    {OPT_SCRUB_INTERVAL, "--scrub-interval", "MS", "rest between rounds of the scrub (default 6 hours)"},
     {OPT_DB, "--db", "PATTERN", "databases to make members: glob patterns separated by ':'"},
     {OPT_CLIENTS, "--clients", "N,...", "numbers of concurrent clients to measure (default 1,8,64)"},
     {OPT_SECONDS, "--seconds", "S", "duration of each measurement, in seconds (default 3)"},
@@ -163,6 +168,17 @@ static const struct option *option_of(const struct command *c, const char *name,
     return NULL;
 }
 
+/* For an option that the library reads from the environment. */
+static int set_variable(const struct option *o, const char *value, const char *variable, unsigned max)
+{
+    char *end;
+
+    if (*value < '0' || *value > '9' || strtoull(value, &end, 10) > max || *end != '\0') {
+        return complain(EXIT_USAGE, "invalid %s '%s': expected a number from 0 to %u", o->name, value, max);
+    }
+    return setenv(variable, value, 1) == 0 ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
+}
+
 static int set_option(struct request *r, const struct option *o, const char *value)
 {
     char *end;
@@ -187,6 +203,12 @@ static int set_option(struct request *r, const struct option *o, const char *val
     case OPT_KEYFILE:
         r->keyfile = value;
         break;
+    case OPT_CHECKPOINT_AGE:
+        return set_variable(o, value, "DUST_CHECKPOINT_AGE", CHECKPOINT_AGE_MAX_MS);
+    case OPT_SCRUB_RATE:
+        return set_variable(o, value, "DUST_SCRUB_RATE", SCRUB_RATE_MAX_KIB);
+    case OPT_SCRUB_INTERVAL:
+        return set_variable(o, value, "DUST_SCRUB_INTERVAL", SCRUB_INTERVAL_MAX_MS);
     case OPT_DB:
         r->db = value;
         break;

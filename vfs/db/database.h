@@ -28,6 +28,9 @@ struct database_options {
     uint32_t turn_timeout_ms;
     enum consistency consistency; /* of a connection that does not say */
     enum statements statements;
+    uint32_t checkpoint_age_ms; /* how far app.db may lag behind; 0: no limit */
+    uint32_t scrub_kib_per_s;   /* 0: no scrub */
+    uint32_t scrub_interval_ms; /* the rest between two rounds of the scrub */
 };
 
 struct database {

@@ -4,6 +4,9 @@
  *                 8  16  version
  *                24   8  number of pages
  *                32   8  page_sum over the 32 bytes before
+ *              2048   8  the scrub: when its last round ended, in ms since 1970
+ *              2056  24  the scrub: pages done in the current round (4), then zeros
+ *              2080   8  page_sum over the 32 bytes before
  *              4096      blocks of 4096: the sums of 511 pages, 8 bytes each, from page 1 on; then 8 bytes: page_sum
  *                        over the block, with its number, from 0, in their place
  *     sums-next   0   8  "dustsumN"
@@ -35,6 +38,7 @@
 #define BLOCK 4096
 #define PER_BLOCK (BLOCK / 8 - 1)
 #define HEAD_NEXT 48
+#define SCRUB_AT 2048 /* not in the header's sector, because it is written without a flush */
 
 struct sums {
     char dir[PATH_MAX - 16];
@@ -428,6 +432,28 @@ int sums_end(struct sums *s, bool done, struct err *e)
         unlink(path); /* else it is still needed */
     }
     return rv == 0 ? DUST_OK : err_sys(e, rv, "cannot write the checksums in %s", s->dir);
+}
+
+/* ---- the scrub's progress ---- */
+
+struct sums_scrub sums_load_scrub(const struct sums *s)
+{
+    uint8_t buf[40];
+
+    if (pread(s->fd, buf, sizeof buf, SCRUB_AT) != sizeof buf || get(buf + 32, 8) != page_sum(buf, 32)) {
+        return (struct sums_scrub){0};
+    }
+    return (struct sums_scrub){.round_ended_ms = get(buf, 8), .pages_done = (uint32_t)get(buf + 8, 4)};
+}
+
+void sums_save_scrub(struct sums *s, const struct sums_scrub *progress)
+{
+    uint8_t buf[40] = {0};
+
+    put(buf, progress->round_ended_ms, 8);
+    put(buf + 8, progress->pages_done, 4);
+    put(buf + 32, page_sum(buf, 32), 8);
+    (void)write_at(s->fd, buf, sizeof buf, SCRUB_AT);
 }
 
 /* ---- attached ---- */

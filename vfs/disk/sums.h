@@ -51,6 +51,15 @@ int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const str
     struct err *e);
 int sums_end(struct sums *s, bool done, struct err *e);
 
+/* The scrub's progress is kept in the same file. It is only a hint: it is not flushed, errors are ignored, and it reads
+ * as zeros if it is missing or corrupt. */
+struct sums_scrub {
+    uint64_t round_ended_ms; /* when the last round ended, since 1970 */
+    uint32_t pages_done;     /* of the current round; 0: between rounds */
+};
+struct sums_scrub sums_load_scrub(const struct sums *s);
+void sums_save_scrub(struct sums *s, const struct sums_scrub *progress);
+
 /* ---- for a process that is attached: from the file, as the host keeps it ---- */
 
 struct sums_peek; /* some blocks of it, for one thread at a time */

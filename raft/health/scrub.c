@@ -1,0 +1,124 @@
+/* A round reads every page of app.db once, in steps that run in the thread pool.
+ *
+ *   resting ──scrub_interval has passed──▶ reading at scrub_rate ──the last page──▶ resting
+ *
+ * The position and the end of the last round are saved in `sums` after each step. A restart therefore continues the
+ * round or the rest: a program that restarts often neither rereads the file each time nor fails to reach its end.
+ *
+ * Invariant: while `running`, only the worker uses the other fields.
+ *
+ * Failure cases
+ *   - The saved progress is missing or unreadable, or the last round seems to end in the future: a round starts now.
+ *   - A checkpoint is running, or has failed half way: the step is skipped, and its bytes are not made up for. */
+#include "raft/health/scrub.h"
+
+#include <stdlib.h>
+#include <time.h>
+
+#include "raft/core/state.h"
+#include "raft/util/work.h"
+#include "vfs/util/clock.h"
+
+#define STEP_TICKS 5u
+#define STEP_MS ((uint64_t)STEP_TICKS * TICK_MS)
+
+struct scrub {
+    bool running;
+    bool loaded; /* `progress` has been read from `sums` */
+    struct sums_scrub progress;
+    uint64_t rest_until_ms; /* by clock_boot_ms() */
+    uint64_t credit_bytes;  /* may be read now; less than a page is carried over to the next step */
+    struct work work;
+};
+
+struct scrub *scrub_new(void)
+{
+    return calloc(1, sizeof(struct scrub));
+}
+
+static uint64_t wall_clock_ms(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_REALTIME, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+static void load_progress(struct scrub *s, const struct database *db)
+{
+    uint64_t now_ms = wall_clock_ms();
+    uint64_t due_ms;
+
+    s->loaded = true;
+    s->progress = sums_load_scrub(db->sums);
+    due_ms = s->progress.round_ended_ms + db->options.scrub_interval_ms;
+    if (s->progress.pages_done == 0 && s->progress.round_ended_ms <= now_ms && now_ms < due_ms) {
+        s->rest_until_ms = clock_boot_ms() + (due_ms - now_ms);
+    }
+}
+
+/* The caller holds fold_mutex, so no checkpoint changes the pages or their checksums. */
+static void read_pages(struct scrub *s, struct database *db, const struct head_info *base)
+{
+    uint8_t page[65536];
+    uint32_t done_before = s->progress.pages_done;
+
+    s->credit_bytes = s->credit_bytes % db->page_size + (uint64_t)db->options.scrub_kib_per_s * 1024 * STEP_MS / 1000;
+    while (s->credit_bytes >= db->page_size && s->progress.pages_done < base->n_pages) {
+        uint32_t pgno = ++s->progress.pages_done;
+
+        s->credit_bytes -= db->page_size;
+        /* A page that is in the page store is read from there, and the next checkpoint overwrites it in app.db. */
+        if (!store_has(db->store, pgno, base->seq) &&
+            damage_in(-database_read_base(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size)) != NULL) {
+            database_found_damage(db, pgno, "app.db");
+            s->progress.pages_done--; /* so that a restart finds the page again if it has not been repaired */
+            break;
+        }
+    }
+    if (s->progress.pages_done >= base->n_pages) {
+        s->progress = (struct sums_scrub){.round_ended_ms = wall_clock_ms()};
+        s->rest_until_ms = clock_boot_ms() + db->options.scrub_interval_ms;
+    }
+    if (s->progress.pages_done != done_before || db->options.scrub_interval_ms != 0) {
+        sums_save_scrub(db->sums, &s->progress);
+    }
+}
+
+/* In the thread pool. */
+static void step_run(struct work *work)
+{
+    struct node *n = work->data;
+    struct database *db = n->db;
+    struct head_info base;
+
+    if (!n->scrub->loaded) {
+        load_progress(n->scrub, db);
+    }
+    if (clock_boot_ms() < n->scrub->rest_until_ms || pthread_mutex_trylock(&db->fold_mutex) != 0) {
+        return;
+    }
+    store_base(db->store, &base);
+    if (!db->half_folded && base.n_pages != 0) {
+        read_pages(n->scrub, db, &base);
+    }
+    pthread_mutex_unlock(&db->fold_mutex);
+}
+
+static void step_done(struct work *work)
+{
+    ((struct node *)work->data)->scrub->running = false;
+}
+
+void scrub_tick(struct node *n)
+{
+    struct scrub *s = n->scrub;
+
+    if (s->running || n->ticks % STEP_TICKS != 0 || n->db->page_size == 0 || n->db->sums == NULL ||
+        n->db->options.scrub_kib_per_s == 0 || clock_boot_ms() < s->rest_until_ms) {
+        return;
+    }
+    s->running = true;
+    s->work.data = n;
+    work_queue(&n->loop, &s->work, step_run, step_done);
+}
