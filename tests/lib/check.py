@@ -51,7 +51,7 @@ LIMIT = {  # seconds, one run
     "guest": 400, "clients": 600, "docs": 300, "tools": 300,
 }
 ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults")}
-LONG = {("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits")}  # begun first, so that all cores have work to the end
+LONG = {("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits"), ("clients", "node")}  # begun first, so that all cores have work to the end
 MUTATIONS = 20000  # of the corpus of a fuzz target
 
 started = time.monotonic()

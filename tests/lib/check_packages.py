@@ -1,11 +1,27 @@
 """The Debian packages that only some tests need. tools/check installs them when it is about to run those tests."""
+import shutil
+
 from check_plan import Plan
 
 # For any test of the suite.
 BY_SUITE = {
     "guest": ["libsqlite3-mod-spatialite"],
+    "clients": ["libdbd-sqlite3-perl"],
 }
+
+# For the tests of the suite "clients" that are not in the smoke list.
+HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "golang-go", "golang-github-mattn-go-sqlite3-dev", "openjdk-17-jdk-headless",
+                 "libxerial-sqlite-jdbc-java", "g++", "make"]
+
+# Only on a machine without Node.js, because these packages conflict with other builds of it.
+NODE = ["nodejs", "npm", "libnode-dev"]
 
 
 def needed(plan: Plan) -> list[str]:
-    return [package for suite in plan.builds.get("normal", []) for package in BY_SUITE.get(suite, [])]
+    suites = plan.builds.get("normal", [])
+    packages = [package for suite in suites for package in BY_SUITE.get(suite, [])]
+    if "clients" in suites and plan.runs_whole("normal", "clients"):
+        packages += HEAVY_CLIENTS
+        if not (shutil.which("node") and shutil.which("npm")):
+            packages += NODE
+    return packages

@@ -39,7 +39,7 @@ def test_arguments_select_whole_suites(args, builds, lint):
 def test_no_argument_selects_the_short_tier():
     plan = check_plan.parse([], AVAILABLE)
     assert plan.lint
-    assert set(plan.builds["normal"]) >= set(NORMAL) - {"clients", "crash", "nth"}
+    assert set(plan.builds["normal"]) >= set(NORMAL) - {"crash", "nth"}
     assert plan.builds["asan"] == ["unit", "fuzz"] and "tsan" not in plan.builds
     assert plan.runs_whole("normal", "docs") and not plan.runs_whole("normal", "cluster")
     assert plan.runs_whole("normal", "guest") and not plan.runs_whole("normal", "clients")
@@ -52,6 +52,16 @@ def packages_for(args):
 def test_packages_are_installed_only_for_the_tests_that_run():
     assert packages_for("lint") == packages_for("cluster") == set()
     assert "libsqlite3-mod-spatialite" in packages_for("guest") & packages_for("") & packages_for("full")
+    assert "libdbd-sqlite3-perl" in packages_for("")
+    assert {"ruby-sqlite3", "golang-go"} <= packages_for("clients") & packages_for("full") - packages_for("")
+
+
+def test_node_is_installed_only_where_there_is_none(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert "nodejs" in packages_for("full") - packages_for("")
+    for program in ("node", "npm"):
+        (tmp_path / program).touch(0o755)
+    assert "nodejs" not in packages_for("full")
 
 
 @pytest.mark.parametrize("args, message", [("clutser", "unknown argument"), ("lint missing.c", "no such file")])

@@ -1,0 +1,29 @@
+"""Each example of docs/clients.md joins a cluster, reads the others' writes, writes, and exits promptly.
+
+Node.js is in test_node.py.
+"""
+import pytest
+
+from page import BLOCKS
+
+# By test id: the example's heading, and the note that it adds.
+EXAMPLES = {
+    "shell": ("The sqlite3 shell", "from the shell"),
+    "python": ("Python", "from Python"),
+    "ruby": ("Ruby", "from Ruby"),
+    "php-sqlite3": ("PHP with SQLite3", "from PHP"),
+    "php-pdo": ("PHP with PDO", "from PDO"),
+    "perl": ("Perl", "from Perl"),
+    "go": ("Go", "from Go"),
+    "java": ("Java", "from Java"),
+}
+
+
+@pytest.mark.parametrize("client", EXAMPLES)
+def test_example(reader, client):
+    reader.check_example(*EXAMPLES[client])
+
+
+def test_every_example_on_the_page_is_run():
+    tested = {heading for heading, _ in EXAMPLES.values()} | {"Node.js", "Start a cluster", "Clean up"}
+    assert {block.heading for block in BLOCKS} == tested
