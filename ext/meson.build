@@ -8,6 +8,7 @@ dustext_sources = files(
   'member/begin.c',
   'member/leave.c',
   'member/options.c',
+  'member/permission.c',
   'member/recover.c',
   'member/registry.c',
   'member/resume.c',

@@ -1,8 +1,10 @@
 dustvfs_sources = files(
+  'util/acl.c',
   'util/crew.c',
   'util/err.c',
   'util/fd.c',
   'util/metrics.c',
+  'util/ownership.c',
   'util/place.c',
   'util/region.c',
   'util/report.c',

@@ -5,6 +5,7 @@
 
 #include "ext/conn/enroll.h"
 #include "ext/member/options.h"
+#include "ext/member/permission.h"
 #include "ext/util/pragma.h"
 
 int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
@@ -79,6 +80,9 @@ int adopt_if_member(struct conn *c, struct err *e)
     if (!registry_is_member_path(path)) {
         rv = enroll_if_asked(c, path, &h, e);
         return rv == DUST_OK && h != NULL ? adopt_connection(c, h, e) : rv;
+    }
+    if (permission_of(path) != PERMISSION_WRITE) {
+        return DUST_OK; /* it stays a plain connection, which the header marker makes read-only */
     }
     start_options_init(&o);
     rv = options_read_uri(c->lib, path, &o, e);

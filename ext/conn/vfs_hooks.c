@@ -6,6 +6,7 @@
 #include "ext/conn/conn.h"
 #include "ext/member/begin.h"
 #include "ext/member/options.h"
+#include "ext/member/permission.h"
 #include "ext/member/registry.h"
 #include "ext/util/pragma.h"
 
@@ -99,6 +100,7 @@ static void log_failure(struct sqlite_lib *lib, int rc, const struct err *e)
 }
 
 const struct host vfs_hooks = {
+    .permission = permission_at_open,
     .open = open_database,
     .rejoin = registry_rejoin,
     .close = close_database,

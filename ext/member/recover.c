@@ -39,6 +39,7 @@ struct recovery {
     struct sqlite_lib *lib;
     char src[PATH_SIZE], dest[PATH_SIZE];
     bool has_folder, force;
+    mode_t mode;                 /* for dest: nobody may read it who may not read src */
     bool made_file, made_folder; /* dest's */
     bool log_lost;               /* it could not be read, not all of it */
     unsigned unread;             /* sectors of src that the disk does not give back */
@@ -166,7 +167,7 @@ static int copy_database(struct recovery *r, struct err *e)
         in.db->pMethods->xFileSize(in.db, &in.size) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "cannot read %s", r->src);
     } else if ((rv = hold(r, in.db, e)) == DUST_OK) {
-        out = fd_high(open(r->dest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644));
+        out = fd_high(open(r->dest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, r->mode));
         r->made_file = out >= 0;
         rv = out < 0 ? err_sys(e, errno, "cannot create %s", r->dest) : copy_to(r, &in, out, r->dest, e);
         if (out >= 0) {
@@ -250,10 +251,7 @@ static int copy_locked(struct recovery *r, struct err *e)
         return rv;
     }
     snprintf(dir, sizeof dir, "%s-dust", r->src);
-    rv = hostlock_open(&lock, dir, e);
-    if (rv == DUST_OK) {
-        rv = hostlock_take(&lock, dir, e);
-    }
+    rv = hostlock_take_to_read(&lock, dir, e);
     if (rv == DUST_OK) {
         rv = copy_all(r, e);
     }
@@ -418,7 +416,8 @@ static void undo(struct recovery *r, struct err *e)
 
 static int full_name(struct sqlite_lib *lib, const char *given, char out[PATH_SIZE], struct err *e)
 {
-    if (given == NULL || *given == '\0' || lib->base->xFullPathname(lib->base, given, PATH_SIZE, out) != SQLITE_OK) {
+    if (given == NULL || *given == '\0' ||
+        (lib->base->xFullPathname(lib->base, given, PATH_SIZE, out) & 0xff) != SQLITE_OK) { /* or SQLITE_OK_SYMLINK */
         return err_set(e, DUST_MISUSE, "dust_recover(src, dest): expected two file names");
     }
     return DUST_OK;
@@ -431,6 +430,7 @@ static int check_names(struct recovery *r, struct err *e)
     if (stat(r->src, &st) != 0) {
         return err_set(e, DUST_NOTFOUND, "%s does not exist", r->src);
     }
+    r->mode = (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
     r->has_folder = registry_is_member_path(r->src);
     return folder_check_new(r->dest, e);
 }

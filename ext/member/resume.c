@@ -153,9 +153,6 @@ static int host(struct database *db, const struct keys *given, struct node_optio
     int rv = database_in_place(db, e);
 
     if (rv == DUST_OK) {
-        rv = hostlock_check_owner(db->dir, e);
-    }
-    if (rv == DUST_OK) {
         rv = database_host(db, e);
     }
     if (rv == DUST_OK) {

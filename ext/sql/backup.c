@@ -12,6 +12,7 @@
 
 #include "ext/util/folder.h"
 #include "ext/util/pragma.h"
+#include "vfs/format/mark.h"
 #include "vfs/util/fd.h"
 
 #define STEP_PAGES 256
@@ -92,12 +93,27 @@ static int give_name(const char *partial, const char *dest)
     return errno != EEXIST && renameat2(AT_FDCWD, partial, AT_FDCWD, dest, RENAME_NOREPLACE) == 0 ? 0 : errno;
 }
 
+/* A user who may only read the member copies its file as it is on disk, with the header marker. */
+static bool remove_marker(int fd)
+{
+    uint8_t header[HEADER_SIZE] = {0};
+
+    if (pread(fd, header, sizeof header, 0) < 0) {
+        return false;
+    }
+    if (mark_read(header, NULL) != MARK_DUST) {
+        return true;
+    }
+    mark_clear(header);
+    return pwrite(fd, header, sizeof header, 0) == sizeof header;
+}
+
 /* Flush it, and give it its name, unless somebody else has that by now. */
 static int finish(const char *partial, const char *dest, struct err *e)
 {
     int fd = fd_high(open(partial, O_RDWR | O_CLOEXEC)), rv = DUST_OK;
 
-    if (fd < 0 || fsync(fd) != 0) {
+    if (fd < 0 || !remove_marker(fd) || fsync(fd) != 0) {
         rv = err_sys(e, errno, "cannot flush %s", partial);
     }
     if (fd >= 0) {
@@ -119,7 +135,8 @@ int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as,
     char full[PATH_SIZE], partial[PATH_SIZE + 16];
     int fd, rv;
 
-    if (dest == NULL || *dest == '\0' || lib->base->xFullPathname(lib->base, dest, PATH_SIZE, full) != SQLITE_OK) {
+    if (dest == NULL || *dest == '\0' ||
+        (lib->base->xFullPathname(lib->base, dest, PATH_SIZE, full) & 0xff) != SQLITE_OK) { /* or SQLITE_OK_SYMLINK */
         return err_set(e, DUST_MISUSE, "expected the name of the backup file to create");
     }
     rv = folder_check_new(full, e);

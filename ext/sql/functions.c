@@ -13,6 +13,7 @@
 #include "ext/conn/adopt.h"
 #include "ext/conn/lookup.h"
 #include "ext/member/begin.h"
+#include "ext/member/permission.h"
 #include "ext/member/recover.h"
 #include "ext/sql/backup.h"
 #include "ext/sql/call.h"
@@ -113,6 +114,7 @@ static int unmarked(struct args *a, const char *path, struct err *e)
     }
     file->pMethods->xRead(file, header, sizeof header, 0); /* zeros beyond its end */
     return mark_read(header, NULL) == MARK_NONE ? DUST_OK
+           : permission_of(path) == PERMISSION_READ_CHECKPOINT ? permission_refuse(path, e)
            : registry_is_member_path(path)
                ? err_set(e, DUST_MISUSE,
                      "%s is a member's database, but this connection was opened without dust or before the database "
@@ -245,7 +247,7 @@ static void fn_backup(struct args *a, struct hosted *h)
     struct err e;
     const char *path = main_path(a, &e);
 
-    if (path == NULL || (h == NULL && unmarked(a, path, &e) != DUST_OK) ||
+    if (path == NULL || (h == NULL && permission_of(path) == PERMISSION_WRITE && unmarked(a, path, &e) != DUST_OK) ||
         backup_run(a->c->lib, path, lookup_file(a->c), arg_text(a, 0), &n, &size, &e) != DUST_OK) {
         fail(a, &e);
         return;

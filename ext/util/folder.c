@@ -11,6 +11,7 @@
 #include "raft/util/smallfile.h"
 #include "vfs/disk/hostlock.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 /* Make the folder in which a file lies know durably what is in it. */
 int folder_flush_parent(const char *path, struct err *e)
@@ -142,6 +143,7 @@ int folder_make(const char *path, struct err *e)
                          dir, dir)
                    : err_set(e, DUST_EXISTS, "%s already exists: this database is or was a member of a cluster", dir);
     }
+    ownership_inherit(dir);
     rv = folder_flush_parent(path, e);
     if (rv != DUST_OK) {
         rmdir(dir);

@@ -13,11 +13,13 @@
 
 #include "raft/core/state.h"
 #include "raft/util/work.h"
+#include "vfs/util/ownership.h"
 
 #define CHECK_TICKS 50u
 
 struct moved_files {
     bool checking;
+    struct ownership ownership; /* of app.db, as the last check found it */
     struct err result; /* written in the thread pool while `checking` */
     struct work work;
 };
@@ -44,6 +46,7 @@ static void check_run(struct work *work)
 
     n->moved_files->result.code = DUST_OK;
     database_in_place(n->db, &n->moved_files->result);
+    ownership_follow_change(n->db->path, &n->moved_files->ownership);
     /* The process loses the host lock if the application opens and closes that file, for example to copy it. */
     hostlock_take(&n->db->lock, n->db->dir, NULL);
 }

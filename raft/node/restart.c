@@ -43,7 +43,7 @@
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "raft/util/work.h"
-#include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define WAIT_FIRST_MS 300u
 #define WAIT_MAX_MS 5000u
@@ -166,7 +166,7 @@ static void probe_run(struct work *work)
         return;
     }
     snprintf(path, sizeof path, "%s/probe", n->db->dir);
-    fd = fd_high(open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
+    fd = ownership_open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0) {
         err_sys(e, errno, "cannot write to %s", n->db->dir);
         return;

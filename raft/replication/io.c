@@ -21,6 +21,7 @@
 #include "raft/util/codes.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/ownership.h"
 
 #define RESERVED 16u
 #define HERE_BYTES ((size_t)128 << 10) /* the loop itself writes no more than that (log_write) */
@@ -487,6 +488,7 @@ int io_init(struct node *n, struct err *e)
     n->io->node = n;
     snprintf(dir, sizeof dir, "%s/raft", n->db->dir);
     mkdir(dir, 0700);
+    ownership_inherit(dir);
     rv = folder_flush(n->db->dir, e); /* the folder's own name */
     if (rv == DUST_OK) {
         rv = promise_open(&n->promise, n->db->dir, e);

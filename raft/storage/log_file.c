@@ -11,6 +11,7 @@
 #include "raft/storage/log_impl.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define CHUNK ((size_t)256 << 10)
 
@@ -36,10 +37,10 @@ static int path_of(char path[PATH_MAX], const char *dir, unsigned number, struct
 /* Past the page cache where the file system can. */
 static int open_to_write(const char *path, int flags)
 {
-    int fd = fd_high(open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW | O_DIRECT | flags, 0600));
+    int fd = ownership_open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW | O_DIRECT | flags);
 
     if (fd < 0 && errno == EINVAL) {
-        fd = fd_high(open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW | (flags & ~O_EXCL), 0600));
+        fd = ownership_open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW | (flags & ~O_EXCL));
     }
     return fd;
 }

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define SIZE 64
 #define BODY 48
@@ -73,7 +73,7 @@ int promise_open(struct promise *p, const char *dir, struct err *e)
     }
     *p = (struct promise){0};
     snprintf(path, sizeof path, "%s/promise", dir);
-    p->fd = fd_high(open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
+    p->fd = ownership_open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
     if (p->fd < 0) {
         return err_sys(e, errno, "cannot open %s", path);
     }

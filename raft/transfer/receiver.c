@@ -48,7 +48,7 @@
 #include "raft/replication/submit.h"
 #include "raft/util/work.h"
 #include "vfs/store/txn.h"
-#include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define RETRY_MS 1000u
 #define TRIES_MAX 10
@@ -223,7 +223,7 @@ static bool begin_receiving(struct node *n, raft_id from, const char *address, b
     t->tries = 0;
     if (t->empty) {
         incoming_path(n, path, sizeof path);
-        t->fd = fd_high(open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
+        t->fd = ownership_open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW);
     }
     if (t->page == NULL || (t->empty && t->fd < 0)) {
         report(&n->db->report, DUST_IO, "cannot receive the database into %s: %s", n->db->dir, strerror(errno));

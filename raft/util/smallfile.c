@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define NAME_MAX_SHOWN 160
 
@@ -142,6 +143,7 @@ int smallfile_save(const char *dir, const char *name, const char *text, size_t n
     if (rv != DUST_OK) {
         return rv;
     }
+    ownership_inherit(fresh);
     if (rename(fresh, path) != 0) {
         rv = err_sys(e, errno, "cannot replace %s", smallfile_shown(path));
         unlink(fresh);

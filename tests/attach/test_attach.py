@@ -872,7 +872,8 @@ def test_another_user(box):
     a.sql("CREATE TABLE t(x)")
     a.sql("INSERT INTO t VALUES('secret')")
     os.chmod(box.dir, 0o755)
-    os.chmod(a.path, 0o644)  # the plain file is its owner's own business
+    os.chmod(a.path, 0o600)
+    wait_until("the data directory follows", lambda: os.stat(a.path + "-dust").st_mode & 0o777 == 0o700)
     code = """
 import os, socket, sqlite3, sys
 os.setgid(65534)
@@ -898,7 +899,7 @@ for sql in ("SELECT * FROM t", "INSERT INTO t VALUES(1)"):
         c = sqlite3.connect(path, timeout=5, isolation_level=None)
         print(sql, c.execute(sql).fetchall())
     except sqlite3.Error as e:
-        assert "cannot open" in str(e), e
+        assert e.sqlite_errorname == "SQLITE_CANTOPEN", e
 """
     lib = box.path("libdust.so")
     shutil.copy(LIB, lib)

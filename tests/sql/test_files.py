@@ -355,7 +355,8 @@ def test_changes_of_the_statement_before(m):
 def test_what_is_on_disk(m):
     fill(m, 10)
     d = m.path + "-dust"
-    assert stat.S_IMODE(os.stat(d).st_mode) == 0o700
+    mode = stat.S_IMODE(os.stat(m.path).st_mode)
+    assert stat.S_IMODE(os.stat(d).st_mode) == mode | (mode & 0o444) >> 2  # whoever may read the file may enter
     names = set(os.listdir(d))
     assert {"member", "raft", "pages"} <= names
     with open(d + "/member") as f:

@@ -385,7 +385,7 @@ int run_bench(struct request *r)
         sqlite3_close(db);
         return rv;
     }
-    snprintf(plain, sizeof plain, "%s-bench", r->args[0]);
+    snprintf(plain, sizeof plain, "%s-bench", sqlite3_db_filename(db, "main"));
     rv = make_plain(plain);
     if (rv == EXIT_OK && sqlite3_exec(db, TABLE, NULL, NULL, NULL) != SQLITE_OK) {
         rv = complain_sql(db, NULL);

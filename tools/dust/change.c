@@ -151,9 +151,10 @@ int run_key(struct request *r)
     if (file == NULL) {
         fputs(line, stdout);
     } else {
-        printf("Wrote a new key to %s (fingerprint %s).\nCopy the file to the other machines over a secure channel. Give it "
-               "to each member with --keyfile %s, or with keyfile=%s in its URI.\n",
-            file, key_hint(&keys, 0, hint), file, file);
+        print_line("Wrote a new key to %s (fingerprint %s).", file, key_hint(&keys, 0, hint));
+        print_line("Copy the file to the other machines over a secure channel. Give it to each member with --keyfile %s, "
+                   "or with keyfile=%s in its URI.",
+            file, file);
     }
     return EXIT_OK;
 }

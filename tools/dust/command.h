@@ -6,6 +6,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "tools/dust/text.h"
+
 /* Exit codes; dust(1) lists them. */
 enum exit_code {
     EXIT_OK = 0,
@@ -20,13 +22,15 @@ enum exit_code {
 enum { OPT_CHECKPOINT_AGE = 1 << 24, OPT_SCRUB_RATE = 1 << 25, OPT_SCRUB_INTERVAL = 1 << 26 }; /* of `serve` */
 enum {
     OPT_BIND = 1, OPT_JOIN = 2, OPT_ADVERTISE = 4, OPT_ROLE = 8, OPT_KEYFILE = 16, OPT_JSON = 32, OPT_TIMEOUT = 64,
-    OPT_FOLLOW = 128, OPT_FORCE = 256, OPT_DB = 512, OPT_CLIENTS = 1024, OPT_SECONDS = 2048
+    OPT_FOLLOW = 128, OPT_FORCE = 256, OPT_DB = 512, OPT_CLIENTS = 1024, OPT_SECONDS = 2048,
+    OPT_STALE = 1 << 20
 };
 
 struct request {
     const struct command *command;
     const char *bind, *join, *advertise, *role, *keyfile, *db, *clients;
-    bool json, follow, force;
+    bool json, follow, force, stale;
+    bool only_reads; /* a connection that reads only the last checkpoint will do */
     int timeout_ms, seconds;
     int n; /* what is left of the command line */
     char **args;
@@ -54,8 +58,16 @@ int database_argument(const struct request *r);
 
 bool is_member(const char *path);
 
+/* The path as SQLite resolves it, without symbolic links; the file need not exist. Returns `out`, or else `path`. */
+#define REAL_PATH_SIZE 4096
+const char *real_path(const char *path, char out[REAL_PATH_SIZE]);
+
 /* Open a database that is a member's, or complain: EXIT_NO_MEMBER, EXIT_BUSY, EXIT_FAILED. */
 int open_member(const struct request *r, const char *path, sqlite3 **db);
+
+/* As open_member, to read from it or run SQL: it does not fail for want of a leader, because the statements may need
+ * none. With `may_be_stale` it does not fail if a leader is known but does not answer, either. */
+int open_to_read(const struct request *r, const char *path, bool may_be_stale, sqlite3 **db);
 
 /* Open one to look at the member itself: that it has no leader, so that nothing it has can be confirmed, is a thing to
  * see, and is told on stderr. Otherwise as open_member. */
@@ -89,14 +101,23 @@ void print_stays(const char *path);
 
 /* ---- output.c ---- */
 
-/* Print the rows of one statement: columns aligned under their names, or a JSON array of objects. SQLite's code. */
+/* Print the rows of one statement: columns aligned under their names, or JSON objects in the command's one array.
+ * SQLite's code. */
 int print_rows(sqlite3_stmt *stmt, bool json);
 
 /* Print one row as a JSON object on a line of its own, or its columns with blanks between. */
 void print_row_line(sqlite3_stmt *stmt, bool json);
 
-/* Print text as a JSON string. */
-void print_json_text(const char *text, int n);
+/* Close that array, which is empty if no row was printed. */
+void print_json_end(void);
+
+/* ---- checkpoint_status.c ---- */
+
+/* Can this connection read only the member's last checkpoint, for want of write permission? */
+bool is_checkpoint_only(sqlite3 *db);
+
+/* Print the status that such a connection can tell, or complain. An exit code. */
+int print_checkpoint_status(sqlite3 *db, bool json);
 
 /* ---- progress.c ---- */
 

@@ -12,11 +12,20 @@
 #define STALE "PRAGMA dust_consistency = stale"
 #define LEADER_LOOK_MS 20
 
+const char *real_path(const char *path, char out[REAL_PATH_SIZE])
+{
+    sqlite3_vfs *vfs = sqlite3_vfs_find(NULL);
+
+    /* Through a link, the result is SQLITE_OK_SYMLINK. */
+    return vfs != NULL && (vfs->xFullPathname(vfs, path, REAL_PATH_SIZE, out) & 0xff) == SQLITE_OK ? out : path;
+}
+
 bool is_member(const char *path)
 {
-    char dir[4096];
+    char dir[4096], real[REAL_PATH_SIZE];
     struct stat st;
 
+    path = real_path(path, real);
     return snprintf(dir, sizeof dir, "%s-dust", path) < (int)sizeof dir && stat(dir, &st) == 0 && S_ISDIR(st.st_mode);
 }
 
@@ -119,14 +128,14 @@ int print_answer(sqlite3 *db, const char *sql, const char *arg)
     if (text == NULL) {
         return complain_sql(db, NULL);
     }
-    printf("%s\n", text);
+    print_line("%s", text);
     sqlite3_free(text);
     return EXIT_OK;
 }
 
 void print_stays(const char *path)
 {
-    printf("It is up as long as a program has it open: open %s in yours, or run `dust serve %s`.\n", path, path);
+    print_line("It is up as long as a program has it open: open %s in yours, or run `dust serve %s`.", path, path);
 }
 
 int64_t one_int(sqlite3 *db, const char *sql, int64_t or_else)
@@ -147,7 +156,9 @@ static int opened(const struct request *r, const char *path, const char *level, 
         if (level != NULL) {
             sqlite3_exec(*db, level, NULL, NULL, NULL);
         }
-        id = one_text(*db, "SELECT dust_id() FROM pragma_user_version", NULL); /* reads, so that what is wrong is known */
+        /* Each reads, so that what is wrong is known. The first does not load the schema, which may be out of date. */
+        id = one_text(*db,
+            r->only_reads ? "PRAGMA user_version" : "SELECT dust_id() FROM pragma_user_version", NULL);
         rc = id != NULL ? SQLITE_OK : sqlite3_errcode(*db);
     }
     if (id == NULL) {
@@ -253,11 +264,45 @@ static bool leader_known(sqlite3 *db)
     }
 }
 
+int open_to_read(const struct request *r, const char *path, bool may_be_stale, sqlite3 **db)
+{
+    struct request reading = *r;
+    bool confirm;
+    int rv;
+
+    reading.only_reads = true;
+    rv = open_at(&reading, path, STALE, db);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (is_checkpoint_only(*db)) {
+        complain(EXIT_OK, "%s: this user may not write to the member, and sees it as of its last checkpoint", path);
+        return EXIT_OK;
+    }
+    /* With a leader, one ordinary read waits until a member that has just been started has caught up. */
+    confirm = leader_known(*db);
+    sqlite3_exec(*db, "PRAGMA dust_consistency = local", NULL, NULL, NULL);
+    sqlite3_busy_timeout(*db, may_be_stale ? 0 : r->timeout_ms);
+    if (confirm && sqlite3_exec(*db, "PRAGMA user_version", NULL, NULL, NULL) != SQLITE_OK && !may_be_stale) {
+        rv = complain_sql(*db, path);
+        sqlite3_close(*db);
+        *db = NULL;
+        return rv;
+    }
+    sqlite3_busy_timeout(*db, r->timeout_ms);
+    if (r->stale) {
+        sqlite3_exec(*db, STALE, NULL, NULL, NULL);
+    }
+    return EXIT_OK;
+}
+
 int open_to_look(const struct request *r, const char *path, sqlite3 **db)
 {
     int rv = open_at(r, path, STALE, db);
 
-    if (rv == EXIT_OK && !leader_known(*db)) {
+    if (rv == EXIT_OK && is_checkpoint_only(*db)) {
+        complain(EXIT_OK, "%s: this user may not write to the member, and sees only what its files say", path);
+    } else if (rv == EXIT_OK && !leader_known(*db)) {
         char *why = one_text(*db, "SELECT value FROM dust_status WHERE name = 'failure'", NULL);
 
         complain(EXIT_OK, "%s: %s", path,

@@ -22,7 +22,7 @@ static int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
     if (text == NULL) {
         rv = complain_sql(db, NULL);
     } else if (say) {
-        printf("%s: %s\n", dest, text);
+        print_line("%s: %s", dest, text);
     }
     sqlite3_free(text);
     return rv;
@@ -33,10 +33,14 @@ int run_backup(struct request *r)
     int at = database_argument(r);
     const char *dest = r->args[1 - at];
     sqlite3 *db;
-    int rv = open_member(r, r->args[at], &db);
+    int rv = open_to_read(r, r->args[at], r->stale, &db);
 
     if (rv == EXIT_OK) {
-        rv = copy_to(db, "backing up", dest, true);
+        rv = sqlite3_exec(db, "PRAGMA user_version", NULL, NULL, NULL) == SQLITE_OK ? copy_to(db, "backing up", dest, true)
+                                                                                    : complain_sql(db, r->args[at]);
+        if (rv == EXIT_BUSY && !r->stale) {
+            complain(EXIT_OK, "to copy the data that this member has, which may be out of date, add --stale");
+        }
         sqlite3_close(db);
     }
     return rv;
@@ -88,7 +92,7 @@ static int recovered(const char *from, const char *to, bool force)
         rc = sqlite3_step(stmt);
     }
     if (rc == SQLITE_ROW) {
-        printf("%s\n", sqlite3_column_text(stmt, 0));
+        print_line("%s", sqlite3_column_text(stmt, 0));
     } else {
         rv = complain_sql(db, NULL);
     }
@@ -125,11 +129,13 @@ int run_restore(struct request *r)
     rv = open_new(r, path, &db);
     if (rv != EXIT_OK) {
         if (!is_member(path)) {
-            unlink(path);
+            char real[REAL_PATH_SIZE];
+
+            unlink(real_path(path, real));
         }
         return rv;
     }
-    printf("%s is the first member of a new cluster, with the contents of %s.\n", path, from);
+    print_line("%s is the first member of a new cluster, with the contents of %s.", path, from);
     print_stays(path);
     sqlite3_close(db);
     return EXIT_OK;

@@ -31,7 +31,7 @@ static int print_table(const struct request *r, const char *sql)
     int rv = open_to_look(r, r->args[0], &db);
 
     if (rv == EXIT_OK) {
-        rv = print_sql(db, sql, r->json);
+        rv = is_checkpoint_only(db) ? print_checkpoint_status(db, r->json) : print_sql(db, sql, r->json);
         sqlite3_close(db);
     }
     return rv;
@@ -39,6 +39,7 @@ static int print_table(const struct request *r, const char *sql)
 
 int run_status(struct request *r)
 {
+    r->only_reads = true;
     return print_table(r, "SELECT * FROM dust_status");
 }
 
@@ -120,7 +121,7 @@ int run_sql(struct request *r)
     int at = database_argument(r);
     const char *sql = r->args[1 - at];
     sqlite3 *db;
-    int rv = open_member(r, r->args[at], &db);
+    int rv = open_to_read(r, r->args[at], r->stale || strcasestr(sql, "dust_consistency") != NULL, &db);
 
     if (rv != EXIT_OK) {
         return rv;

@@ -9,6 +9,7 @@
 
 #include "command.h"
 #include "dust.h"
+#include "ext/util/version.h"
 #include "vfs/util/tuning_limits.h"
 
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
@@ -53,7 +54,7 @@ static const struct command commands[] = {
         OPT_TIMEOUT, 1, 1, run_leave},
     {"backup", "DEST app.db", "copy a consistent snapshot to a plain SQLite file",
         "DEST must not exist. Reads and writes continue during the backup.",
-        OPT_TIMEOUT, 2, 2, run_backup},
+        OPT_STALE | OPT_TIMEOUT, 2, 2, run_backup},
     {"restore", "SRC app.db --bind IP:PORT", "start a new cluster from a backup or any SQLite database",
         "Copies SRC to app.db, which must not exist, and makes app.db the first member.",
         OPT_BIND | OPT_ADVERTISE | OPT_KEYFILE | OPT_TIMEOUT, 2, 2, run_restore},
@@ -70,7 +71,7 @@ static const struct command commands[] = {
         0, 0, 1, run_key},
     {"sql", "\"SQL\" app.db", "run SQL statements and print their rows",
         "Separate statements with semicolons. The command stops at the first error.",
-        OPT_JSON | OPT_TIMEOUT, 2, 2, run_sql},
+        OPT_JSON | OPT_STALE | OPT_TIMEOUT, 2, 2, run_sql},
     {"run", "-- PROGRAM [ARGUMENT ...]", "run an unmodified program with dust loaded",
         "The program must use the system's shared SQLite library. Databases that are\n"
         "already members need no options. Options go before the program's name.",
@@ -100,6 +101,7 @@ static const struct option {
     {OPT_JSON, "--json", NULL, "print JSON"},
     {OPT_FOLLOW, "--follow", NULL, "keep printing new entries until interrupted"},
     {OPT_FORCE, "--force", NULL, "recover even if the cluster may be running or data is corrupt"},
+    {OPT_STALE, "--stale", NULL, "read what this member has, even without a leader"},
     {OPT_TIMEOUT, "--timeout", "MS", "how long to wait for a lock or a leader, in ms (default 30000)"},
 };
 #define N_OPTIONS (sizeof options / sizeof options[0])
@@ -110,9 +112,7 @@ int complain(int code, const char *fmt, ...)
 
     va_start(ap, fmt);
     fflush(stdout);
-    fputs("dust: ", stderr);
-    vfprintf(stderr, fmt, ap);
-    fputc('\n', stderr);
+    text_print_line(stderr, "dust: ", fmt, ap);
     va_end(ap);
     return code;
 }
@@ -126,7 +126,8 @@ static void help_all(FILE *out)
     for (size_t i = 0; i < N_COMMANDS; i++) {
         fprintf(out, "  %-9s %s\n", commands[i].name, commands[i].summary);
     }
-    fputs("\nRun `dust SUBCOMMAND --help` for details, or `man dust` for the manual.\n", out);
+    fputs("\nRun `dust SUBCOMMAND --help` for details, or `man dust` for the manual.\n"
+          "`dust --version` prints the version.\n", out);
 }
 
 static void help_one(const struct command *c, FILE *out)
@@ -221,6 +222,9 @@ static int set_option(struct request *r, const struct option *o, const char *val
     case OPT_FORCE:
         r->force = true;
         break;
+    case OPT_STALE:
+        r->stale = true;
+        break;
     case OPT_CLIENTS:
         r->clients = value;
         break;
@@ -263,6 +267,13 @@ static int take_option(struct request *r, int argc, char **argv, int *i)
     return set_option(r, o, o->argument == NULL ? NULL : value != NULL ? value + 1 : argv[++*i]);
 }
 
+/* SQL can begin with a comment, and so with two hyphens. */
+static bool is_option(const struct command *c, const char *arg)
+{
+    return arg[0] == '-' && arg[1] == '-' &&
+           !(c->run == run_sql && (strchr(arg, '\n') != NULL || isspace((unsigned char)arg[2])));
+}
+
 static int read_line(struct request *r, int argc, char **argv)
 {
     bool no_more = false;
@@ -275,7 +286,7 @@ static int read_line(struct request *r, int argc, char **argv)
         } else if (!no_more && (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0)) {
             help_one(r->command, stdout);
             exit(EXIT_OK);
-        } else if (!no_more && argv[i][0] == '-' && argv[i][1] == '-') {
+        } else if (!no_more && is_option(r->command, argv[i])) {
             rv = take_option(r, argc, argv, &i);
         } else {
             r->args[r->n++] = argv[i];
@@ -318,6 +329,10 @@ int main(int argc, char **argv)
         }
         return EXIT_OK;
     }
+    if (strcmp(argv[1], "--version") == 0) {
+        puts("dust " DUST_VERSION_TEXT);
+        return EXIT_OK;
+    }
     r.command = command_of(argv[1]);
     if (r.command == NULL) {
         return complain(EXIT_USAGE, NO_SUBCOMMAND, argv[1]);
@@ -331,6 +346,9 @@ int main(int argc, char **argv)
         return rv;
     }
     rv = r.command->run(&r);
+    if (r.json && !r.follow) {
+        print_json_end();
+    }
     if (fflush(stdout) != 0 || ferror(stdout)) {
         return complain(EXIT_FAILED, "cannot write to standard output; the output is incomplete");
     }

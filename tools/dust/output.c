@@ -7,22 +7,7 @@
 
 #define KEPT_ROWS 1000 /* by which the widths are found; what comes behind them is printed as wide */
 
-void print_json_text(const char *text, int n)
-{
-    putchar('"');
-    for (int i = 0; i < n; i++) {
-        unsigned char c = (unsigned char)text[i];
-
-        if (c == '"' || c == '\\') {
-            printf("\\%c", c);
-        } else if (c < 0x20) {
-            printf("\\u%04x", c);
-        } else {
-            putchar(c);
-        }
-    }
-    putchar('"');
-}
+static bool json_begun; /* the array has a row */
 
 static void print_hex(const unsigned char *blob, int n)
 {
@@ -33,6 +18,7 @@ static void print_hex(const unsigned char *blob, int n)
 
 static void print_json_value(sqlite3_stmt *stmt, int i)
 {
+    const char *utf8;
     char text[40];
     double v;
 
@@ -58,7 +44,8 @@ static void print_json_value(sqlite3_stmt *stmt, int i)
         putchar('"');
         break;
     default:
-        print_json_text((const char *)sqlite3_column_text(stmt, i), sqlite3_column_bytes(stmt, i));
+        utf8 = (const char *)sqlite3_column_text(stmt, i); /* first: it may convert the value */
+        print_json_text(utf8, sqlite3_column_bytes(stmt, i));
     }
 }
 
@@ -80,19 +67,32 @@ static int print_json(sqlite3_stmt *stmt)
 {
     int rc;
 
-    putchar('[');
-    for (bool first = true; (rc = sqlite3_step(stmt)) == SQLITE_ROW; first = false) {
-        fputs(first ? "\n  " : ",\n  ", stdout);
+    while ((rc = sqlite3_step(stmt)) == SQLITE_ROW) {
+        fputs(json_begun ? ",\n  " : "[\n  ", stdout);
+        json_begun = true;
         print_json_row(stmt);
     }
-    fputs("\n]\n", stdout);
     return rc;
+}
+
+void print_json_end(void)
+{
+    fputs(json_begun ? "\n]\n" : "[\n]\n", stdout);
 }
 
 /* ---- columns ---- */
 
+static char *name_text(sqlite3_stmt *stmt, int i)
+{
+    const char *name = sqlite3_column_name(stmt, i);
+
+    return name != NULL ? text_printable(name, strlen(name), stdout) : NULL;
+}
+
 static char *cell_text(sqlite3_stmt *stmt, int i)
 {
+    const char *utf8;
+
     if (sqlite3_column_type(stmt, i) == SQLITE_BLOB) {
         const unsigned char *p = sqlite3_column_blob(stmt, i);
         int n = sqlite3_column_bytes(stmt, i);
@@ -106,7 +106,8 @@ static char *cell_text(sqlite3_stmt *stmt, int i)
         }
         return text;
     }
-    return strdup(sqlite3_column_type(stmt, i) == SQLITE_NULL ? "" : (const char *)sqlite3_column_text(stmt, i));
+    utf8 = (const char *)sqlite3_column_text(stmt, i);
+    return text_printable(utf8, utf8 != NULL ? (size_t)sqlite3_column_bytes(stmt, i) : 0, stdout);
 }
 
 /* Characters, taking each code point for one column. */
@@ -120,7 +121,6 @@ static int width_of(const char *text)
     return n;
 }
 
-/* Line ends would break the columns. */
 static void put_cell(const char *text, int width, bool last, bool right)
 {
     int pad = width - width_of(text);
@@ -128,9 +128,7 @@ static void put_cell(const char *text, int width, bool last, bool right)
     if (right && pad > 0) {
         printf("%*s", pad, "");
     }
-    for (const char *p = text; *p != '\0'; p++) {
-        putchar(*p == '\n' || *p == '\r' || *p == '\t' ? ' ' : *p);
-    }
+    fputs(text, stdout);
     if (!right && !last && pad > 0) {
         printf("%*s", pad, "");
     }
@@ -167,7 +165,10 @@ static int print_columns(sqlite3_stmt *stmt)
         return SQLITE_NOMEM;
     }
     for (int i = 0; i < columns; i++) {
-        width[i] = width_of(sqlite3_column_name(stmt, i));
+        char *name = name_text(stmt, i);
+
+        width[i] = name != NULL ? width_of(name) : 0;
+        free(name);
         right[i] = true;
     }
     for (; rc == SQLITE_ROW && rows < KEPT_ROWS; rc = sqlite3_step(stmt)) {
@@ -182,7 +183,10 @@ static int print_columns(sqlite3_stmt *stmt)
         rows++;
     }
     for (int i = 0; i < columns; i++) {
-        put_cell(sqlite3_column_name(stmt, i), width[i], i == columns - 1, right[i] && rows != 0);
+        char *name = name_text(stmt, i);
+
+        put_cell(name != NULL ? name : "", width[i], i == columns - 1, right[i] && rows != 0);
+        free(name);
     }
     for (size_t k = 0; k < rows; k++) {
         put_row(cells + k * (size_t)columns, width, right, columns);

@@ -22,9 +22,10 @@ struct progress {
 
 static int64_t size_of(const char *file, const char *behind)
 {
-    char path[4096];
+    char path[4096], real[REAL_PATH_SIZE];
     struct stat st;
 
+    file = real_path(file, real);
     return snprintf(path, sizeof path, "%s%s", file, behind) < (int)sizeof path && stat(path, &st) == 0
                ? (int64_t)st.st_blocks * 512
                : 0;

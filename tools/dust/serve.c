@@ -16,7 +16,6 @@
 #include <unistd.h>
 
 #include "command.h"
-#include "vfs/disk/hostlock.h"
 
 #define LOOK_S 1
 #define HAND_OVER_MS 1000
@@ -28,7 +27,7 @@
 static void say(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 static void say(const char *fmt, ...)
 {
-    char line[1200], when[32] = "";
+    char line[1200], when[32] = "", *printable;
     va_list ap;
     size_t n;
 
@@ -44,11 +43,9 @@ static void say(const char *fmt, ...)
     vsnprintf(line + n, sizeof line - 1 - n, fmt, ap);
     va_end(ap);
     strip_extension_prefix(line);
-    for (char *p = line; *p != '\0'; p++) {
-        *p = *p == '\n' ? ' ' : *p;
-    }
-    strcat(line, "\n");
-    fputs(line, stderr);
+    printable = text_printable(line, strlen(line), stderr);
+    fprintf(stderr, "%s\n", printable != NULL ? printable : "out of memory");
+    free(printable);
 }
 
 /* What dust, and SQLite, report. Any thread. */
@@ -164,11 +161,10 @@ int run_serve(struct request *r)
 {
     const struct timespec second = {.tv_sec = LOOK_S};
     struct seen was = {.host_pid = -1}, now = {0};
-    char self[80], dir[4096];
+    char self[80];
     sigset_t signals;
     bool ready = false;
     int looks = 0;
-    struct err e;
     sqlite3 *db;
     int rv, number;
 
@@ -194,13 +190,13 @@ int run_serve(struct request *r)
             "--join IP:PORT to join an existing one",
             r->args[0]);
     }
-    snprintf(dir, sizeof dir, "%s-dust", r->args[0]);
-    if (hostlock_check_owner(dir, &e) != DUST_OK) { /* attached, it could never take over */
-        return complain(EXIT_FAILED, "%s", e.text);
-    }
     rv = open_to_serve(r, r->args[0], &db);
     if (rv != EXIT_OK) {
         return rv;
+    }
+    if (sqlite3_db_readonly(db, "main") == 1) { /* attached, it could never take over */
+        sqlite3_close(db);
+        return complain(EXIT_FAILED, "cannot serve %s: this user may not write to it or to its directory", r->args[0]);
     }
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM dust_members WHERE is_self");
     say("%s: %s", r->args[0], self);

@@ -16,6 +16,7 @@
 #include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define DURABLE_WAIT_MS 2000u /* for the log to be on disk up to the version that is to be folded */
 
@@ -268,6 +269,7 @@ int database_open_file(struct database *db, struct database_content *out, struct
             "%s is read-only for this user: a member needs write permission on its database", db->path);
     }
     place_note(&db->app_place, db->path);
+    ownership_follow(db->path);
     return read_content(db, out, e);
 }
 

@@ -5,10 +5,10 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 int hostlock_open(struct hostlock *l, const char *dir, struct err *e)
 {
@@ -18,7 +18,7 @@ int hostlock_open(struct hostlock *l, const char *dir, struct err *e)
     if (snprintf(path, sizeof path, "%s/host", dir) >= (int)sizeof path) {
         return err_set(e, DUST_MISUSE, "the path is too long");
     }
-    l->fd = fd_high(open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
+    l->fd = ownership_open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
     return l->fd >= 0 ? DUST_OK : err_sys(e, errno, "cannot open %s", path);
 }
 
@@ -54,13 +54,12 @@ const char *process_name(long pid, char *buf, unsigned size)
     return buf;
 }
 
-int hostlock_take(struct hostlock *l, const char *dir, struct err *e)
+static int take(struct hostlock *l, struct flock *lock, const char *dir, struct err *e)
 {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
     char name[128];
     long pid;
 
-    if (fcntl(l->fd, F_SETLK, &lock) == 0) {
+    if (fcntl(l->fd, F_SETLK, lock) == 0) {
         return DUST_OK;
     }
     if (errno != EACCES && errno != EAGAIN) {
@@ -73,6 +72,11 @@ int hostlock_take(struct hostlock *l, const char *dir, struct err *e)
     return err_set(e, DUST_BUSY,
         "%s has this member open, and only one process can host it at a time: close the database in that process first",
         process_name(pid, name, sizeof name));
+}
+
+int hostlock_take(struct hostlock *l, const char *dir, struct err *e)
+{
+    return take(l, &(struct flock){.l_type = F_WRLCK, .l_whence = SEEK_SET}, dir, e);
 }
 
 void hostlock_drop(struct hostlock *l)
@@ -92,15 +96,19 @@ void hostlock_close(struct hostlock *l)
     }
 }
 
-int hostlock_check_owner(const char *dir, struct err *e)
+int hostlock_take_to_read(struct hostlock *l, const char *dir, struct err *e)
 {
-    struct stat st;
+    struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
+    char path[PATH_MAX + 8];
+    int rv = hostlock_open(l, dir, NULL);
 
-    return geteuid() == 0 && stat(dir, &st) == 0 && st.st_uid != 0
-               ? err_set(e, DUST_REFUSED,
-                     "%s belongs to user %u, who could no longer open it if root hosted this member. Run as that user "
-                     "(sudo -u '#%u' ...), or while one of that user's programs has the database open. If only root "
-                     "uses it, make root the owner of the database and its data directory (chown -R)",
-                     dir, (unsigned)st.st_uid, (unsigned)st.st_uid)
-               : DUST_OK;
+    if (rv == DUST_OK) {
+        return hostlock_take(l, dir, e);
+    }
+    snprintf(path, sizeof path, "%s/host", dir);
+    l->fd = fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
+    if (l->fd < 0) { /* without the file, no process hosts the member */
+        return errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot read %s", path);
+    }
+    return take(l, &lock, dir, e);
 }

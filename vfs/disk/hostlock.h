@@ -31,8 +31,8 @@ void hostlock_close(struct hostlock *l);
 /* "process 4711 (python3)", of any process. Returns buf. */
 const char *process_name(long pid, char *buf, unsigned size);
 
-/* May this process host the member of this folder (app.db-dust)? DUST_REFUSED: it is root's process, and the folder another user's, who
- * could not open any more what root writes there. */
-int hostlock_check_owner(const char *dir, struct err *e);
+/* Opens and locks the file so that no process can host the member while this one reads its files. Read permission is
+ * enough. Call hostlock_close afterwards, whatever the result. */
+int hostlock_take_to_read(struct hostlock *l, const char *dir, struct err *e);
 
 #endif

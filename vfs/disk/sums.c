@@ -34,6 +34,7 @@
 
 #include "vfs/format/page_sum.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define BLOCK 4096
 #define PER_BLOCK (BLOCK / 8 - 1)
@@ -297,7 +298,7 @@ int sums_open(struct sums **out, const char *dir, const struct vid *id, bool *kn
     }
     snprintf(s->dir, sizeof s->dir, "%s", dir);
     name(s, "sums", path);
-    s->fd = fd_high(open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
+    s->fd = ownership_open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
     if (s->fd < 0) {
         rv = err_sys(e, errno, "cannot open the checksums in %s", path);
         sums_close(s);
@@ -385,7 +386,7 @@ int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const str
     }
     put(buf + len, page_sum(buf, padded), 8);
     name(s, "sums-next", path);
-    fd = fd_high(open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
+    fd = ownership_open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW);
     rv = fd < 0 ? errno : write_at(fd, buf, len + 8, 0);
     if (rv == 0 && fsync(fd) != 0) {
         rv = errno;

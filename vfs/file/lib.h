@@ -16,8 +16,13 @@ struct dfile;
 struct err;
 struct sqlite_lib;
 
+/* What the permissions of a member's files allow this process (ext/member/permission.h). */
+enum permission { PERMISSION_WRITE, PERMISSION_READ_LIVE, PERMISSION_READ_CHECKPOINT };
+
 /* What the VFS asks of the room above it (ext/). All may be called from any thread. */
 struct host {
+    /* Called before `open`, which is skipped for PERMISSION_READ_CHECKPOINT. May be NULL. */
+    int (*permission)(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e);
     /* The full path of a main database is being opened, with its URI parameters behind the name. If it is a member's,
      * *db is set and a reference taken; it stays NULL for any other file. */
     int (*open)(struct sqlite_lib *lib, const char *name, struct database **db, int *consistency, struct err *e);

@@ -55,11 +55,17 @@ static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int fl
         return memjournal_open(file);
     }
     if ((flags & SQLITE_OPEN_MAIN_DB) != 0 && name != NULL) {
-        int rv;
+        enum permission may = PERMISSION_WRITE;
+        int rv = lib->host->permission != NULL ? lib->host->permission(lib, name, &may, &e) : DUST_OK;
 
-        opening++;
-        rv = lib->host->open(lib, name, &db, &consistency, &e);
-        opening--;
+        if (may != PERMISSION_WRITE) {
+            flags = (flags & ~(SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE)) | SQLITE_OPEN_READONLY;
+        }
+        if (rv == DUST_OK && may != PERMISSION_READ_CHECKPOINT) {
+            opening++;
+            rv = lib->host->open(lib, name, &db, &consistency, &e);
+            opening--;
+        }
         if (rv != DUST_OK) {
             if (out_flags != NULL) {
                 *out_flags = flags;

@@ -14,6 +14,7 @@
 
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define BACKLOG 128
 
@@ -143,6 +144,8 @@ int link_listen(int *fd, const char *dir, struct err *e)
             close(*fd);
         }
         *fd = -1;
+    } else {
+        ownership_inherit(path); /* only those who may write the database can connect */
     }
     close(dir_fd);
     return rv;
@@ -172,6 +175,8 @@ int link_connect(int *fd, const char *dir, struct err *e)
         int why = errno;
 
         rv = why == ENOENT || why == ECONNREFUSED ? err_set(e, DUST_NOTFOUND, "no process listens on %s/socket", dir)
+             /* A new socket is private for a moment. */
+             : why == EACCES                      ? err_set(e, DUST_AGAIN, "no permission to connect to %s/socket", dir)
              : why == EAGAIN                      ? err_set(e, DUST_AGAIN, "the backlog of %s/socket is full", dir)
                                                   : err_sys(e, why, "cannot connect to %s/socket", dir);
         if (*fd >= 0) {

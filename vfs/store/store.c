@@ -31,7 +31,7 @@
 
 #include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define READ_TRIES 256 /* lock-free attempts before the mutex is taken, */
 #define READ_YIELD 8   /* of which each such gives up the processor */
@@ -78,7 +78,7 @@ int store_open(struct store **out, const char *path, struct err *e)
         rv = err_sys(e, errno, "cannot remove the old %s", path);
         goto fail;
     }
-    s->fd = fd_high(open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600));
+    s->fd = ownership_open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW);
     if (s->fd < 0) {
         rv = err_sys(e, errno, "cannot create %s", path);
         goto fail;

@@ -1,0 +1,100 @@
+/* See permission.h. */
+#include "ext/member/permission.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <sqlite3ext.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "ext/member/registry.h"
+#include "ext/util/folder.h"
+#include "vfs/util/ownership.h"
+
+/* Only a definite refusal counts. Any other failure is left for the open to report. */
+static bool is_denied(const char *path, int mode)
+{
+    if (faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0) {
+        return false;
+    }
+    /* EPERM means an immutable file, or a seccomp filter that does not know faccessat2. */
+    if (errno == EPERM && access(path, mode) == 0) {
+        return false;
+    }
+    return errno == EACCES || errno == EROFS || errno == EPERM;
+}
+
+static bool parent_is_denied(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    char parent[PATH_MAX];
+
+    if (slash == NULL) {
+        return false;
+    }
+    snprintf(parent, sizeof parent, "%.*s/", (int)(slash - path), path);
+    return is_denied(parent, W_OK);
+}
+
+static bool is_running(const char *path, const char *dir)
+{
+    /* If this process has the host file open, opening and closing it again would release the lock. */
+    struct hosted *h = registry_find_folder(path);
+
+    return h != NULL ? atomic_load(&h->node) != NULL || hostlock_holder(&h->db->lock) != 0 : folder_in_use(dir);
+}
+
+static bool has_data_directory(const char *path, char dir[PATH_MAX])
+{
+    return snprintf(dir, PATH_MAX, "%s-dust", path) < PATH_MAX && faccessat(AT_FDCWD, dir, F_OK, 0) == 0;
+}
+
+enum permission permission_of(const char *path)
+{
+    char dir[PATH_MAX];
+    bool shut_out;
+
+    if (!has_data_directory(path, dir) || faccessat(AT_FDCWD, path, F_OK, 0) != 0) {
+        return PERMISSION_WRITE;
+    }
+    shut_out = is_denied(dir, R_OK | W_OK | X_OK);
+    if ((!shut_out && !is_denied(path, W_OK) && !parent_is_denied(path)) || !registry_is_member_path(path)) {
+        return PERMISSION_WRITE;
+    }
+    return !shut_out && is_running(path, dir) ? PERMISSION_READ_LIVE : PERMISSION_READ_CHECKPOINT;
+}
+
+int permission_refuse(const char *path, struct err *e)
+{
+    if (is_denied(path, W_OK) || parent_is_denied(path)) {
+        return err_set(e, DUST_REFUSED,
+            "this user can only read the last checkpoint of %s. To use the member itself, run as a user who may write "
+            "to that file and to its directory",
+            path);
+    }
+    return err_set(e, DUST_REFUSED,
+        "this user may not write to the data directory, and so can only read the last checkpoint of %s. Run `dust "
+        "status` on it as root or as the owner of the data directory, which then takes the database's permissions",
+        path);
+}
+
+int permission_at_open(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e)
+{
+    const char *level;
+    struct err why;
+
+    ownership_follow_directory(name);
+    *out = permission_of(name);
+    if (*out != PERMISSION_READ_CHECKPOINT) {
+        return DUST_OK;
+    }
+    permission_refuse(name, &why);
+    level = lib->api->uri_parameter(name, "consistency");
+    if (level != NULL && (strcasecmp(level, "linearizable") == 0 || strcasecmp(level, "fresh") == 0)) {
+        return err_set(e, DUST_REFUSED, "consistency=%s: %s", level, why.text);
+    }
+    lib->api->log(SQLITE_NOTICE, "dust: %s", why.text);
+    return DUST_OK;
+}

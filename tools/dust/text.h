@@ -1,0 +1,25 @@
+/* text - prints text that came from a user, a database or another member, so that it cannot control a terminal. */
+#ifndef DUST_TOOLS_TEXT_H
+#define DUST_TOOLS_TEXT_H
+
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+
+/* A copy of `n` bytes that is safe to print to `out` as part of one line. The caller frees it. NULL: out of memory.
+ *
+ * A tab, line feed or carriage return becomes a space. Each byte of any other control character (C0, DEL, C1) becomes
+ * \xNN, in a pipe too, because pipes often end at a terminal. Bytes that are not UTF-8 become \xNN as well, except that
+ * those from 0xa0 up pass through to a file or a pipe: they are letters in Latin-1. Nothing else changes. */
+char *text_printable(const char *text, size_t n, FILE *out);
+
+/* Prints `prefix`, the formatted text as text_printable changes it, and a line feed, with one call. Any thread. */
+void text_print_line(FILE *out, const char *prefix, const char *fmt, va_list ap) __attribute__((format(printf, 3, 0)));
+
+/* The same on stdout, without a prefix. */
+void print_line(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+
+/* Prints a JSON string on stdout. Control characters are escaped, and each byte that is not UTF-8 becomes U+FFFD. */
+void print_json_text(const char *text, int n);
+
+#endif

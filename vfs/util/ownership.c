@@ -1,0 +1,242 @@
+/* See ownership.h. */
+#include "vfs/util/ownership.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "vfs/util/acl.h"
+#include "vfs/util/fd.h"
+
+#define SUFFIX "-dust"
+#define LOG_DIRECTORY "/raft"
+
+/* The database file, which everything is modelled on. */
+struct model {
+    struct stat st;
+    struct acl acl;
+};
+
+enum kind { KIND_DATA, KIND_DIRECTORY, KIND_KEY, KIND_SOCKET };
+
+static bool read_model(const char *db_path, struct model *m)
+{
+    if (lstat(db_path, &m->st) != 0 || !S_ISREG(m->st.st_mode)) {
+        return false;
+    }
+    return acl_read(db_path, m->st.st_mode, &m->acl);
+}
+
+static enum kind kind_of(const char *name, mode_t mode)
+{
+    if (S_ISDIR(mode)) {
+        return KIND_DIRECTORY;
+    }
+    if (S_ISSOCK(mode)) {
+        return KIND_SOCKET;
+    }
+    return strncmp(name, "key", 3) == 0 ? KIND_KEY : KIND_DATA;
+}
+
+/* The rights on a file of this kind for someone who has `on_database` on app.db. */
+static unsigned rights(enum kind kind, unsigned on_database)
+{
+    bool reads = (on_database & R_OK) != 0;
+    bool writes = reads && (on_database & W_OK) != 0;
+
+    if (!writes) {
+        return !reads ? 0 : kind == KIND_DIRECTORY ? R_OK | X_OK : kind == KIND_DATA ? R_OK : 0;
+    }
+    /* The key is replaced by a rename, so reading it is enough. */
+    return kind == KIND_DIRECTORY ? R_OK | W_OK | X_OK : kind == KIND_KEY ? R_OK : R_OK | W_OK;
+}
+
+static void wanted_acl(const struct model *m, enum kind kind, struct acl *out)
+{
+    *out = m->acl;
+    for (unsigned i = 0; i < out->n; i++) {
+        struct acl_entry *entry = &out->entries[i];
+
+        entry->rights = entry->tag == ACL_TAG_OWNER ? rights(kind, R_OK | W_OK) | W_OK : rights(kind, entry->rights);
+    }
+}
+
+static bool is_up_to_date(const struct model *m, const char *name, const struct stat *st)
+{
+    struct acl wanted;
+
+    wanted_acl(m, kind_of(name, st->st_mode), &wanted);
+    return st->st_uid == m->st.st_uid && st->st_gid == m->st.st_gid && acl_is_mode(&wanted) &&
+           (st->st_mode & ACCESSPERMS) == acl_narrowest_mode(&wanted);
+}
+
+/* `fd` is an O_PATH descriptor, so that the file that was examined is the one that is changed. */
+static void update_open_file(const struct model *m, const char *name, int fd)
+{
+    char path[sizeof "/proc/self/fd/" + 12];
+    struct acl wanted;
+    struct stat st;
+
+    if (fstatat(fd, "", &st, AT_EMPTY_PATH) != 0 || S_ISLNK(st.st_mode) || (!S_ISDIR(st.st_mode) && st.st_nlink != 1)) {
+        return;
+    }
+    snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+    if (st.st_uid != m->st.st_uid && geteuid() == 0 && fchownat(fd, "", m->st.st_uid, (gid_t)-1, AT_EMPTY_PATH) == 0) {
+        st.st_uid = m->st.st_uid;
+    }
+    if (st.st_gid != m->st.st_gid && fchownat(fd, "", (uid_t)-1, m->st.st_gid, AT_EMPTY_PATH) == 0) {
+        st.st_gid = m->st.st_gid;
+    }
+    wanted_acl(m, kind_of(name, st.st_mode), &wanted);
+    if (st.st_uid != m->st.st_uid) {
+        acl_name_owner(&wanted, m->st.st_uid);
+    }
+    if (st.st_gid != m->st.st_gid) {
+        acl_name_group(&wanted, m->st.st_gid);
+    }
+    acl_write(path, &wanted);
+}
+
+/* `name` is relative to `dir`, or is a whole path; `base` is its last component. */
+static void update(const struct model *m, int dir, const char *name, const char *base)
+{
+    struct stat st;
+    int fd;
+
+    if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW) != 0 || is_up_to_date(m, base, &st) ||
+        (geteuid() != 0 && st.st_uid != geteuid())) {
+        return;
+    }
+    fd = openat(dir, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd >= 0) {
+        update_open_file(m, base, fd);
+        close(fd);
+    }
+}
+
+/* Returns the directory, still open, or NULL. */
+static DIR *update_entries(const struct model *m, int parent, const char *name)
+{
+    int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
+    const struct dirent *entry;
+
+    if (dir == NULL && fd >= 0) {
+        close(fd);
+    }
+    while (dir != NULL && (entry = readdir(dir)) != NULL) {
+        if (entry->d_name[0] != '.') {
+            update(m, fd, entry->d_name, entry->d_name);
+        }
+    }
+    return dir;
+}
+
+/* The directory itself comes last: while it is out of date, ownership_follow_directory tries again. */
+static void update_all(const struct model *m, const char *path)
+{
+    DIR *dir = update_entries(m, AT_FDCWD, path);
+
+    if (dir != NULL) {
+        DIR *log = update_entries(m, dirfd(dir), &LOG_DIRECTORY[1]);
+
+        if (log != NULL) {
+            closedir(log);
+        }
+        closedir(dir);
+    }
+    update(m, AT_FDCWD, path, "");
+}
+
+static bool remove_suffix(char *text, const char *suffix)
+{
+    size_t n = strlen(text), m = strlen(suffix);
+
+    if (n <= m || strcmp(text + n - m, suffix) != 0) {
+        return false;
+    }
+    text[n - m] = '\0';
+    return true;
+}
+
+/* Turns X-dust, X-dust/NAME and X-dust/raft/NAME into X. */
+static bool to_database_path(char *path)
+{
+    char *slash = strrchr(path, '/');
+
+    if (remove_suffix(path, SUFFIX)) {
+        return true;
+    }
+    if (slash == NULL) {
+        return false;
+    }
+    *slash = '\0';
+    remove_suffix(path, LOG_DIRECTORY);
+    return remove_suffix(path, SUFFIX);
+}
+
+void ownership_inherit(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    char db_path[PATH_MAX];
+    int saved = errno;
+    struct model m;
+
+    if (snprintf(db_path, sizeof db_path, "%s", path) < (int)sizeof db_path && to_database_path(db_path) &&
+        read_model(db_path, &m)) {
+        update(&m, AT_FDCWD, path, slash != NULL ? slash + 1 : path);
+    }
+    errno = saved;
+}
+
+int ownership_open(const char *path, int flags)
+{
+    int fd = fd_high(open(path, flags, 0600));
+
+    if (fd >= 0 && (flags & O_CREAT) != 0) {
+        ownership_inherit(path);
+    }
+    return fd;
+}
+
+static void follow(const char *db_path, bool always)
+{
+    char dir[PATH_MAX];
+    int saved = errno;
+    struct model m;
+    struct stat st;
+
+    if (snprintf(dir, sizeof dir, "%s" SUFFIX, db_path) < (int)sizeof dir && lstat(dir, &st) == 0 &&
+        S_ISDIR(st.st_mode) && read_model(db_path, &m) && (always || !is_up_to_date(&m, "", &st))) {
+        update_all(&m, dir);
+    }
+    errno = saved;
+}
+
+void ownership_follow(const char *db_path)
+{
+    follow(db_path, true);
+}
+
+void ownership_follow_directory(const char *db_path)
+{
+    follow(db_path, false);
+}
+
+void ownership_follow_change(const char *db_path, struct ownership *seen)
+{
+    int saved = errno;
+    struct stat st;
+
+    if (lstat(db_path, &st) == 0 && (st.st_uid != seen->uid || st.st_gid != seen->gid || st.st_mode != seen->mode)) {
+        *seen = (struct ownership){.uid = st.st_uid, .gid = st.st_gid, .mode = st.st_mode};
+        ownership_follow(db_path);
+    }
+    errno = saved;
+}

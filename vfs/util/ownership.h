@@ -1,0 +1,45 @@
+/* ownership - the data directory and its files take their owner, group and mode from the database file.
+ *
+ * Whoever may read app.db may read the data directory, and whoever may write app.db may write it. The cluster key and
+ * the socket are only for those who may write app.db. The owner always keeps access, so that a running member survives
+ * `chmod a-w app.db`.
+ *
+ * Everything is created private (0600 or 0700) and opened up afterwards, so a failure or a crash in between gives too
+ * little access and never too much. Failures are therefore ignored, and the next ownership_follow tries again.
+ *
+ *   The process may not set the owner or the group   An access control list names app.db's owner and group instead.
+ *   The file system has no such lists either         The file's own group gets no more than everyone else does.
+ *   The file belongs to another user                 It stays as it is until that user or root uses the member.
+ *   The name is a symbolic link or has hard links    It stays as it is: root must not give away a file elsewhere.
+ *   app.db does not exist yet                        Everything stays private until ownership_follow.
+ *
+ * No function here opens a file for reading or writing, so the process keeps its POSIX locks. All preserve errno. Any
+ * thread; two processes that act at once arrive at the same result. */
+#ifndef DUST_VFS_OWNERSHIP_H
+#define DUST_VFS_OWNERSHIP_H
+
+#include <sys/types.h>
+
+/* What app.db had when it was last looked at. All zeros: it has not been looked at. */
+struct ownership {
+    uid_t uid;
+    gid_t gid;
+    mode_t mode;
+};
+
+/* Call this after creating `path`: a data directory, or a file, socket or directory in one. Other paths are ignored. */
+void ownership_inherit(const char *path);
+
+/* Opens a file in a data directory as open() does, above descriptor 2. With O_CREAT, it calls ownership_inherit. */
+int ownership_open(const char *path, int flags);
+
+/* Brings the whole data directory of the database at `db_path` up to date. */
+void ownership_follow(const char *db_path);
+
+/* The same, but only if the database's owner, group or mode differs from *seen, which is then updated. */
+void ownership_follow_change(const char *db_path, struct ownership *seen);
+
+/* The same, but only if the directory itself is out of date. This is cheap enough for every open. */
+void ownership_follow_directory(const char *db_path);
+
+#endif
