@@ -85,7 +85,7 @@ import('pkgconfig').generate(dust_lib,
 dust_command = executable('dust',
   files('tools/dust/bench.c', 'tools/dust/change.c', 'tools/dust/connect.c', 'tools/dust/copy.c', 'tools/dust/look.c', 'tools/dust/main.c',
     'tools/dust/output.c', 'tools/dust/progress.c', 'tools/dust/run.c', 'tools/dust/serve.c',
-    'tools/dust/checkpoint_status.c', 'tools/dust/text.c'),
+    'tools/dust/checkpoint_status.c', 'tools/dust/refetch.c', 'tools/dust/text.c'),
   c_args: '-DDUST_LIBDIR="@0@"'.format(get_option('prefix') / get_option('libdir')),
   include_directories: root,
   link_with: [dustraft, dustvfs], # what keys and marks look like

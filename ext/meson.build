@@ -7,10 +7,12 @@ dustext_sources = files(
 
   'member/begin.c',
   'member/leave.c',
+  'member/open.c',
   'member/options.c',
   'member/permission.c',
   'member/recover.c',
   'member/registry.c',
+  'member/replaced.c',
   'member/resume.c',
   'member/tuning.c',
 
@@ -18,6 +20,7 @@ dustext_sources = files(
   'conn/conn.c',
   'conn/enroll.c',
   'conn/lookup.c',
+  'conn/start_over.c',
   'conn/vfs_hooks.c',
 
   'sql/backup.c',

@@ -66,8 +66,10 @@ dustraft_sources = files(
   'lease/lease_leader.c',
   'lease/lease_member.c',
 
+  'health/alone.c',
   'health/fast_election.c',
   'health/moved_files.c',
+  'health/refetch.c',
   'health/repair.c',
   'health/scrub.c',
 

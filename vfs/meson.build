@@ -33,6 +33,7 @@ dustvfs_sources = files(
   'disk/pair.c',
   'disk/playback.c',
   'disk/sums.c',
+  'disk/unmark.c',
 
   'write/commit.c',
   'write/turn.c',
@@ -42,6 +43,7 @@ dustvfs_sources = files(
   'db/database.c',
   'db/fence.c',
   'db/in_place.c',
+  'db/users.c',
 
   'ipc/attachment.c',
   'ipc/guest.c',

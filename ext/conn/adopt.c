@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "ext/conn/enroll.h"
+#include "ext/member/open.h"
 #include "ext/member/options.h"
 #include "ext/member/permission.h"
 #include "ext/util/pragma.h"
@@ -70,7 +71,6 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
 int adopt_if_member(struct conn *c, struct err *e)
 {
     const char *path = c->lib->api->db_filename(c->db, "main");
-    struct start_options o;
     struct hosted *h;
     int rv;
 
@@ -84,12 +84,11 @@ int adopt_if_member(struct conn *c, struct err *e)
     if (permission_of(path) != PERMISSION_WRITE) {
         return DUST_OK; /* it stays a plain connection, which the header marker makes read-only */
     }
-    start_options_init(&o);
-    rv = options_read_uri(c->lib, path, &o, e);
-    if (rv != DUST_OK) {
-        return rv;
+    rv = open_member(
+        c->lib, path, c->lib->api->db_readonly(c->db, "main") ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE, &h, e);
+    if (rv == DUST_OK && h != NULL) {
+        rv = adopt_connection(c, h, e);
+        registry_unpin(h->db);
     }
-    o.db.consistency = CONSISTENCY_LOCAL; /* the default for the other connections of this process */
-    rv = registry_resume(c->lib, path, &o, &h, e);
-    return rv == DUST_OK && h != NULL ? adopt_connection(c, h, e) : rv;
+    return rv;
 }

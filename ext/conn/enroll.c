@@ -9,6 +9,7 @@
 
 #include "ext/member/begin.h"
 #include "ext/member/options.h"
+#include "ext/member/replaced.h"
 #include "ext/util/pragma.h"
 #include "vfs/format/mark.h"
 
@@ -52,8 +53,9 @@ static int check_connection(struct conn *c, const char *path, sqlite3_file *file
     file->pMethods->xRead(file, header, sizeof header, 0); /* zeros beyond its end */
     if (mark_read(header, NULL) != MARK_NONE) {
         return err_set(e, DUST_REFUSED,
-            "it is a copy of a member's database, without the data directory: first make a plain database from it "
-            "with `dust restore`");
+            "it is a copy of a member's database, without the data directory: run `dust recover %s NEW.db` to "
+            "make a plain database from it",
+            path);
     }
     return options_check_uri(c->lib, path, e);
 }
@@ -161,6 +163,13 @@ int enroll_if_asked(struct conn *c, const char *path, struct hosted **out, struc
     rv = options_read_uri(c->lib, path, &o, e);
     if (rv == DUST_OK && o.bind == NULL) {
         rv = options_read_environment(c->lib, path, &o, e);
+    }
+    if (rv == DUST_OK && strcmp(vfs_name(c), "dust") != 0) { /* else dust's VFS has done this */
+        struct err why;
+
+        if (replaced_adopt_copy(c->lib, path, &why) != DUST_OK) {
+            c->lib->api->log(SQLITE_WARNING, "dust: %s", why.text);
+        }
     }
     if (rv != DUST_OK || o.bind == NULL) {
         return rv;

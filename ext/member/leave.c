@@ -90,6 +90,18 @@ static int check(struct hosted *h, struct err *e)
     return rv;
 }
 
+/* Without this note, a data directory beside an unmarked file would look like a restored backup, and the file would become
+ * a member again (replaced.c). Leaving has to work on a full disk too, so a failure is ignored. */
+static void note_leaving(const struct database *db)
+{
+    struct member self;
+
+    if (member_load(db->dir, &self, NULL) == DUST_OK && member_is_alone(&self)) {
+        self.state = MEMBER_LEAVING;
+        member_save(db->dir, &self, NULL);
+    }
+}
+
 int leave_cluster(struct hosted *h, struct err *e)
 {
     int rv = DUST_OK;
@@ -111,6 +123,7 @@ int leave_cluster(struct hosted *h, struct err *e)
     }
     rv = node_checkpoint(h->node, e); /* others may have written until it was halted */
     if (rv == DUST_OK) {
+        note_leaving(h->db);
         rv = database_end(h->db, e);
     }
     if (rv != DUST_OK) {

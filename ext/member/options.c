@@ -79,6 +79,12 @@ static int set_parameter(struct start_options *o, const char *name, const char *
         return parse_number(name, value, 1, 3600000, &o->db.timeout_ms, e);
     } else if (strcmp(name, "election") == 0) {
         return parse_number(name, value, 50, 60000, &o->election_ms, e);
+    } else if (strcmp(name, "refetch") == 0) {
+        uint32_t yes = 0;
+
+        rv = parse_number(name, value, 0, 1, &yes, e);
+        o->refetch = yes != 0;
+        return rv;
     } else if (strcmp(name, "keyfile") == 0) {
         o->keyfile = value;
     } else if ((rv = tuning_set(&o->db, name, value, e)) != DUST_NOTFOUND) {
@@ -86,7 +92,7 @@ static int set_parameter(struct start_options *o, const char *name, const char *
     } else {
         return err_set(e, DUST_MISUSE,
             "unknown parameter \"%s\": dust's parameters are bind, join, advertise, role, timeout, consistency, "
-            "statements, election, keyfile, checkpoint_age, scrub_rate, scrub_interval",
+            "statements, election, keyfile, refetch, checkpoint_age, scrub_rate, scrub_interval",
             name);
     }
     return DUST_OK;

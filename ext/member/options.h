@@ -26,6 +26,7 @@ struct start_options {
     const char *keyfile;
     struct database_options db;
     uint32_t election_ms;
+    bool refetch; /* if app.db is lost or replaced, fetch it from another member */
     bool standby;
     /* Join as a voter, but do not get promoted while this process is the host. For a process that exits soon. */
     bool vote_later;

@@ -1,9 +1,10 @@
 /* Bringing members up and down. See registry.h.
  *
- * Three locks: `list` for a moment when an entry is added; `opening` for as long as it takes to bring a member up, so
+ * Four locks: `list` for a moment when an entry is added; `opening` for as long as it takes to bring a member up, so
  * that two threads that open the same path at once do not both try, and while the folder of one that has left is removed,
  * which a thread that opens the path meanwhile would take for a member's: the lock on it is this process's. `leaving` for as
- * long as one leaves, and while the process ends.
+ * long as one leaves, and while the process ends. `pinning` while a member without connections gets its first one, or is
+ * released because its file was replaced.
  *
  * At the end of the process each member that leads hands over, and each is checkpointed, so that app.db is complete for
  * plain readers, and stopped. That is when all exit handlers of the program have run, for they may write yet: an exit handler
@@ -24,6 +25,7 @@
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/node/forked.h"
+#include "vfs/file/file.h"
 #include "vfs/file/journals.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/link.h"
@@ -37,6 +39,7 @@ static struct {
     pthread_mutex_t list;
     pthread_mutex_t opening;
     pthread_mutex_t leaving;
+    pthread_mutex_t pinning;
     struct hosted *_Atomic first; /* entries are put in front and never taken out: readers take no lock */
     struct hosted *_Atomic coming; /* the one that is being brought up; under `opening` */
     struct file_place copied;      /* the folder that dust_recover copies; under `opening` */
@@ -44,7 +47,7 @@ static struct {
     bool at_fork, at_exit;
     bool ending;
 } registry = {.list = PTHREAD_MUTEX_INITIALIZER, .opening = PTHREAD_MUTEX_INITIALIZER,
-    .leaving = PTHREAD_MUTEX_INITIALIZER};
+    .leaving = PTHREAD_MUTEX_INITIALIZER, .pinning = PTHREAD_MUTEX_INITIALIZER};
 
 void registry_set_hooks(const struct registry_hooks *hooks)
 {
@@ -142,6 +145,7 @@ static void forget(struct hosted *h)
     if (!atomic_exchange(&h->gone, true)) {
         service_forked(h->service);
         applock_forked(&h->db->app_lock);
+        users_forked(&h->db->users);
         forked_close(h->db);
     }
 }
@@ -156,6 +160,7 @@ static void after_fork(void)
     pthread_mutex_init(&registry.list, NULL);
     pthread_mutex_init(&registry.opening, NULL);
     pthread_mutex_init(&registry.leaving, NULL);
+    pthread_mutex_init(&registry.pinning, NULL);
     link_forked();
     journals_forked();
     applock_forked_all();
@@ -194,6 +199,7 @@ int registry_rejoin(struct sqlite_lib *lib, const struct database *inherited, st
         rv = err_set(e, DUST_CLOSED, "this database has left its cluster: close the connection and open it again");
     }
     if (rv == DUST_OK) {
+        atomic_fetch_add(&h->db->n_files, 1);
         *db = h->db;
     }
     return rv;
@@ -343,6 +349,80 @@ int registry_resume(struct sqlite_lib *lib, const char *path, const struct start
     }
     pthread_mutex_unlock(&registry.opening);
     return rv;
+}
+
+bool registry_is_alone(const char *path)
+{
+    char dir[4096 + 16];
+    struct member self;
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    return member_load(dir, &self, NULL) == DUST_OK && member_is_alone(&self);
+}
+
+/* Stop a member that has no connections, and close its files. The entry stays in the list, which is read without a lock. */
+static void release(struct hosted *h)
+{
+    pthread_mutex_lock(&registry.leaving);
+    pthread_mutex_lock(&registry.opening); /* closing the host lock would also drop that of a successor */
+    atomic_store(&h->gone, true);
+    attachment_stop(h->db);
+    service_release(h->service);
+    node_stop(atomic_exchange(&h->node, NULL));
+    database_release(h->db);
+    pthread_mutex_unlock(&registry.opening);
+    pthread_mutex_unlock(&registry.leaving);
+}
+
+int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h))
+{
+    int pins = atomic_load(&h->db->n_files), rv = DUST_OK;
+
+    while (pins > 0) {
+        if (atomic_compare_exchange_weak(&h->db->n_files, &pins, pins + 1)) {
+            return DUST_OK;
+        }
+    }
+    pthread_mutex_lock(&registry.pinning);
+    if (atomic_load(&h->gone)) {
+        rv = DUST_AGAIN;
+    } else if (atomic_load(&h->db->n_files) == 0 && replaced(h)) {
+        release(h);
+        rv = DUST_REPLACED;
+    } else {
+        atomic_fetch_add(&h->db->n_files, 1);
+    }
+    pthread_mutex_unlock(&registry.pinning);
+    return rv;
+}
+
+void registry_unpin(struct database *db)
+{
+    atomic_fetch_sub(&db->n_files, 1);
+}
+
+void registry_last_closing(struct dfile *f)
+{
+    struct hosted *h = registry_of(f->db);
+    struct head_info base, head;
+    struct store *store;
+    struct err e;
+
+    if (h == NULL || atomic_load(&h->db->left)) {
+        return;
+    }
+    store = database_bound(h->db);
+    store_base(store, &base);
+    store_agreed(store, &head);
+    store_close(store);
+    if (vid_equal(&base.id, &head.id)) {
+        return;
+    }
+    if (atomic_load(&h->node) == NULL) {
+        registry.hooks->checkpoint(h, f);
+    } else if (database_checkpoint(h->db, NULL, &e) != DUST_OK) {
+        report_err(&h->db->report, &e);
+    }
 }
 
 int registry_start(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,

@@ -10,6 +10,9 @@
 #include "vfs/ipc/service.h"
 #include "vfs/file/lib.h"
 
+/* Did a new member get its address from the one whose database was deleted or replaced, rather than from its options? */
+enum inherited { INHERITED_NOT, INHERITED_EMPTY, INHERITED_CONTENT };
+
 struct hosted {
     struct hosted *next;
     struct database *db;
@@ -20,6 +23,7 @@ struct hosted {
     bool vote_later; /* as struct start_options has it */
     struct keys given; /* with keyfile=, for when this process hosts it; none: the member has its own */
     char *keyfile;     /* their full path; NULL: none, or it is not known */
+    _Atomic int inherited; /* enum inherited; says too whether the file was empty */
     _Atomic bool gone; /* it has left its cluster; or this is a forked child, and it is its parent's */
     char address[ADDRESS_TEXT_MAX];
 };
@@ -28,6 +32,8 @@ struct hosted {
 struct registry_hooks {
     /* Answers a client process's call of a SQL function or table: `service_calls.call`, with a struct hosted as `ctx`. */
     int (*serve_call)(void *ctx, const uint8_t *body, size_t n, struct service_reply *r, struct err *e);
+    /* Asks the host process for a checkpoint, through this connection. */
+    void (*checkpoint)(struct hosted *h, struct dfile *f);
     /* Runs in a forked child, before the registry forgets the parent's members. */
     void (*forked)(void);
 };
@@ -50,6 +56,17 @@ bool registry_is_member_path(const char *path);
  * *out is NULL if it has left its cluster meanwhile: an ordinary database. DUST_BUSY: that process does not answer. */
 int registry_resume(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
     struct err *e);
+
+/* Is the member beside this path the only one of its cluster, according to its `member` file? */
+bool registry_is_alone(const char *path);
+
+/* Keep the member from being released, for a connection that is about to use it. If it has no other connection in this
+ * process and `replaced` says so, it is released instead: DUST_REPLACED. DUST_AGAIN: it is gone already. */
+int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h));
+void registry_unpin(struct database *db);
+
+/* host.last_closing: bring app.db up to date. A failure is only logged, because the commits are safe in the log. */
+void registry_last_closing(struct dfile *f);
 
 /* Copy the folder of the member at `path`, until registry_end_copy: nobody opens it meanwhile in this process, for which its
  * lock is none. One at a time. DUST_BUSY: it is open; or another one is copied. */

@@ -14,10 +14,12 @@
 #include <unistd.h>
 
 #include "ext/member/begin.h"
+#include "ext/member/replaced.h"
 #include "ext/member/tuning.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/storage/storage.h"
+#include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
@@ -103,6 +105,12 @@ static int load(const char *path, const char *dir, const struct start_options *o
             "member, delete this database and its data directory, and join again",
             dir, (unsigned long long)self->id, (unsigned long long)self->id);
     }
+    if (!o->refetch && stat(path, &st) != 0) {
+        return errno == ENOENT ? replaced_error(path, "it is missing", e) : err_sys(e, errno, "cannot open %s", path);
+    }
+    if (member_is_alone(self) && stat(path, &st) == 0 && st.st_size == 0) {
+        return replaced_error(path, "it is empty", e);
+    }
     if (o->bind != NULL && (rv = begin_own_address(o->bind, true, &a, e)) != DUST_OK) {
         return rv;
     }
@@ -112,13 +120,6 @@ static int load(const char *path, const char *dir, const struct start_options *o
             "another member, delete this database and its data directory, and join again. In a single-member cluster, "
             "run dust_leave() and then dust_start with the new address",
             self->bind);
-    }
-    if (stat(path, &st) != 0) {
-        return err_set(e, DUST_NOTFOUND,
-            "the database %s is missing, but its data directory %s exists. Restore the database from a copy. Or, if "
-            "the rest of the cluster is healthy, run dust_remove(id) on another member, delete this database and its "
-            "data directory, and join again",
-            path, dir);
     }
     return DUST_OK;
 }
@@ -160,6 +161,9 @@ static int host(struct database *db, const struct keys *given, struct node_optio
     }
     if (rv == DUST_OK) {
         rv = database_open_file(db, &content, e);
+        if (rv == DUST_CORRUPT && !member_is_alone(&opt->self)) {
+            err_add(e, ". Run `dust refetch %s` to get the cluster's data back", db->path);
+        }
     }
     if (rv == DUST_OK) { /* the journal of a checkpoint may be gone without that being durable: it would undo it */
         rv = folder_flush_parent(db->path, e);
@@ -181,12 +185,7 @@ static int host(struct database *db, const struct keys *given, struct node_optio
         opt->n_pages = content.n_pages;
         content.id = opt->self.cluster;
     } else if (!fits || (content.n_pages != 0 && !content.marked)) {
-        rv = err_set(e, DUST_CORRUPT,
-            "%s is not this member's database (%s). To keep this file (it was recovered or restored, or dust_leave() "
-            "was interrupted), delete %s or move it aside. To keep the member, put its own database file back. Or, if "
-            "the rest of the cluster is healthy, run dust_remove(id) on another member, delete this database and its "
-            "data directory, and join again",
-            db->path, !fits ? "its page size differs" : "it has no dust header marker", db->dir);
+        rv = replaced_error(db->path, !fits ? "its page size differs" : "it has no dust header marker", e);
         goto fail;
     }
     rv = store_format(db->store, db->page_size, &content.id, 0, content.n_pages, e);
@@ -195,7 +194,13 @@ static int host(struct database *db, const struct keys *given, struct node_optio
     }
     if (rv == DUST_OK) {
         atomic_store(&db->caught_up, false);
+        (void)sums_stored_version(db->dir, &opt->checkpointed);
         rv = node_start(node, db, opt, e);
+    }
+    if (rv == DUST_REPLACED) {
+        struct err why = *e;
+
+        replaced_error(db->path, why.text, e);
     }
     if (rv == DUST_OK) {
         return DUST_OK;
@@ -221,6 +226,37 @@ static int host_and_serve(struct hosted *h, struct node_options *opt, struct err
     }
     atomic_store(&h->node, node);
     return DUST_OK;
+}
+
+static bool is_malformed(struct database *db)
+{
+    struct database_content content;
+    struct err e;
+    int rv = database_open_file(db, &content, &e);
+
+    database_unhost(db);
+    return rv == DUST_CORRUPT;
+}
+
+/* As host_and_serve; but if app.db is lost, replaced or no database, set it aside and fetch the pages from the others. */
+static int host_or_refetch(struct hosted *h, const struct start_options *o, struct node_options *opt, struct err *e)
+{
+    enum file_kind kind = unmark_inspect(h->db->base, h->db->path).kind;
+    struct node_options again = *opt;
+    int rv = kind == FILE_MISSING ? replaced_error(h->db->path, "it is missing", e) : host_and_serve(h, opt, e);
+
+    if ((rv != DUST_REPLACED && !(rv == DUST_CORRUPT && is_malformed(h->db))) || member_is_alone(&again.self)) {
+        return rv;
+    }
+    rv = replaced_make_room(h->db->path, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    h->db->page_size = 0; /* it may be that of the file that was set aside; no connection has seen it */
+    turn_refuse(&h->db->turn, DUST_OK);
+    again.refetch = true;
+    again.join_stall_ms = 3 * o->db.timeout_ms + 5000;
+    return host_and_serve(h, &again, e);
 }
 
 /* takeover.take_over */
@@ -257,7 +293,7 @@ static int attach_or_host(struct hosted *h, const char *path, const struct start
         if (rv != DUST_OK) {
             return rv;
         }
-        rv = host_and_serve(h, opt, e);
+        rv = o->refetch ? host_or_refetch(h, o, opt, e) : host_and_serve(h, opt, e);
         if (rv != DUST_EXISTS || clock_ms() >= until) {
             return rv;
         }

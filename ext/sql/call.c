@@ -59,6 +59,17 @@ int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const st
     return rv;
 }
 
+void call_checkpoint(struct hosted *h, struct dfile *f)
+{
+    struct rows none = {.n = 0}, out = {.n = 0};
+    struct err e;
+
+    if (call_member(h, f, CALL_FUNCTION, function_find("dust_checkpoint", 0), &none, &out, &e) != DUST_OK) {
+        report_err(&h->db->report, &e);
+    }
+    rows_free(&out);
+}
+
 /* ---- serving ---- */
 
 /* Who is attached may be faster than the thread that has begun to serve, and says next what is served. */

@@ -38,4 +38,7 @@ extern const size_t n_member_functions;
 const struct callable *function_find(const char *name, unsigned n_args);
 const struct callable *table_find(const char *name);
 
+/* registry_hooks.checkpoint. */
+void call_checkpoint(struct hosted *h, struct dfile *f);
+
 #endif

@@ -12,6 +12,7 @@
 
 #include "ext/conn/adopt.h"
 #include "ext/conn/lookup.h"
+#include "ext/conn/start_over.h"
 #include "ext/member/begin.h"
 #include "ext/member/permission.h"
 #include "ext/member/recover.h"
@@ -121,8 +122,8 @@ static int unmarked(struct args *a, const char *path, struct err *e)
                      "became a member: close the connection and open it again",
                      path)
                : err_set(e, DUST_REFUSED,
-                     "%s is a copy of a member's database (its data directory %s-dust is missing), so a cluster cannot "
-                     "be started on it: first make a plain database from it with VACUUM INTO",
+                     "%s is a copy of a cluster member's database, without its data directory. Run `dust recover %s NEW.db` to "
+                     "make a plain database from it, and start the cluster on that",
                      path, path);
 }
 
@@ -185,18 +186,34 @@ static bool refuse_member(struct args *a, const struct hosted *h)
     return true;
 }
 
+/* Answers the call, and returns true, if the member is one that only took the place of a deleted database. */
+static bool started_over(struct args *a, struct hosted *h, const struct start_options *o)
+{
+    struct err e;
+
+    if (!start_over_possible(a->c, h, o->join != NULL)) {
+        return false;
+    }
+    if (start_over(a->c, o, &h, &e) == DUST_OK) {
+        text(a, h->address);
+    } else {
+        fail(a, &e);
+    }
+    return true;
+}
+
 static void fn_start(struct args *a, struct hosted *h)
 {
     struct start_options o;
     const char *path;
     struct err e;
 
-    if (refuse_member(a, h)) {
-        return;
-    }
     start_options_init(&o);
     o.bind = arg_text(a, 0);
     o.keyfile = arg_text(a, 1);
+    if (started_over(a, h, &o) || refuse_member(a, h)) {
+        return;
+    }
     path = main_path(a, &e);
     if (path == NULL || !idle(a)) {
         if (path == NULL) {
@@ -218,13 +235,13 @@ static void fn_join(struct args *a, struct hosted *h)
     const char *path;
     struct err e;
 
-    if (refuse_member(a, h)) {
-        return;
-    }
     start_options_init(&o);
     o.bind = arg_text(a, 0);
     o.join = arg_text(a, 1);
     o.keyfile = arg_text(a, 2);
+    if ((o.join != NULL && started_over(a, h, &o)) || refuse_member(a, h)) {
+        return;
+    }
     path = main_path(a, &e);
     if (path == NULL) {
         fail(a, &e);

@@ -21,6 +21,10 @@ struct node_options {
     struct keys keys; /* the cluster's keys; with none, the member listens on loopback only */
     uint32_t election_ms;
 
+    /* NODE_RESUME only. */
+    struct vid checkpointed; /* the version that app.db was last brought to; all zeros: not known */
+    bool refetch;            /* app.db is empty: fetch its pages (health/refetch.c). Needs join_stall_ms */
+
     /* NODE_JOIN only. */
     struct address join[16]; /* members to ask */
     unsigned n_join;

@@ -140,8 +140,10 @@ struct node {
     struct join *join;
     struct lease_leader *lease_leader;
     struct lease_member *lease_member;
+    struct alone *alone;
     struct fast_election *fast_election;
     struct moved_files *moved_files;
+    struct refetch *refetch;
     struct repair *repair;
     struct scrub *scrub;
     struct event_loop *event_loop;

@@ -15,6 +15,7 @@
  *     seen=<id>:<number>[:<nonce>]     at most 32 times: how often another member has been started, from 1, and the last one's
  *                                      nonce, from 1
  *     demoted=<id>                     at most 32 times: a member that is no voter on purpose
+ *     state=alone                      optional: the other members are gone; or state=leaving: dust_leave() has begun
  *     refused=copy                     optional: the others have said that this folder is a copy of the member
  *     file_version=<32 hex digits>     optional, with the next: app.db holds this version, not all zeros,
  *     file_index=<number>              made by the log entry of this index, 0 if by none
@@ -71,6 +72,11 @@ static bool member_valid(const struct member *m)
            (vid_none(&m->prior_version) || !vid_none(&m->file_version));
 }
 
+bool member_is_alone(const struct member *m)
+{
+    return !m->refused && (m->state == MEMBER_ALONE || (m->state == MEMBER_ORDINARY && m->id == 1 && m->n_seen == 0));
+}
+
 static void checksum(const char *text, size_t n, char hex[VID_HEX_SIZE])
 {
     struct vid sum;
@@ -106,6 +112,9 @@ static size_t member_print(const struct member *m, char text[FILE_MAX])
     }
     for (unsigned i = 0; i < m->n_demoted; i++) {
         n += snprintf(text + n, FILE_MAX - (size_t)n, "demoted=%" PRIu64 "\n", m->demoted[i]);
+    }
+    if (m->state != MEMBER_ORDINARY) {
+        n += snprintf(text + n, FILE_MAX - (size_t)n, "state=%s\n", m->state == MEMBER_ALONE ? "alone" : "leaving");
     }
     if (m->refused) {
         n += snprintf(text + n, FILE_MAX - (size_t)n, "refused=copy\n");
@@ -238,7 +247,7 @@ static bool take_address(char **p, const char *key, char out[ADDRESS_TEXT_MAX])
 static bool parse_lines(char *p, struct member *m)
 {
     uint64_t page_size;
-    const char *role, *refused;
+    const char *role, *state, *refused;
 
     if (!take_vid(&p, "cluster", &m->cluster) || !take_number(&p, "id", &m->id) ||
         !take_address(&p, "address", m->address) || !take_address(&p, "bind", m->bind) ||
@@ -257,6 +266,11 @@ static bool parse_lines(char *p, struct member *m)
     if (!take_starts(&p, m)) {
         return false;
     }
+    state = take(&p, "state");
+    if (state != NULL && strcmp(state, "alone") != 0 && strcmp(state, "leaving") != 0) {
+        return false;
+    }
+    m->state = state == NULL ? MEMBER_ORDINARY : state[0] == 'a' ? MEMBER_ALONE : MEMBER_LEAVING;
     refused = take(&p, "refused");
     if (refused != NULL && strcmp(refused, "copy") != 0) {
         return false;

@@ -11,6 +11,12 @@
 
 enum member_role { MEMBER_VOTER, MEMBER_STANDBY };
 
+enum member_state {
+    MEMBER_ORDINARY,
+    MEMBER_ALONE,  /* the other members are gone */
+    MEMBER_LEAVING /* dust_leave() has begun to make app.db a plain database */
+};
+
 #define MEMBER_SEEN_MAX 32 /* other members whose starts are remembered */
 
 /* What app.db-dust/member holds. */
@@ -31,12 +37,16 @@ struct member {
     } seen[MEMBER_SEEN_MAX]; /* the newest start heard of each other member (starts.h) */
     unsigned n_demoted;                /* at most MEMBER_SEEN_MAX */
     uint64_t demoted[MEMBER_SEEN_MAX]; /* members that are no voters on purpose, whatever they ask for themselves (change.c) */
+    enum member_state state;
     bool refused; /* the others said that this folder is a copy, or an older state, of the member: it is not started again */
     struct vid file_version; /* app.db holds this version; vid_none: not said */
     uint64_t file_index;     /* of the log entry that made file_version; 0: by none, or not said */
     struct vid prior_version; /* … or still this one, of an earlier note; vid_none: not said */
     uint64_t prior_index;
 };
+
+/* Is it the only member of its cluster? The first member is, until it has heard from another. */
+bool member_is_alone(const struct member *m);
 
 /* Read dir/member. DUST_OK; DUST_NOTFOUND: there is none; DUST_VERSION: a newer dust wrote it; DUST_CORRUPT:
  * cut short or damaged; DUST_IO, DUST_NOMEM. The texts name the file and say what to do. On failure *out is

@@ -11,8 +11,10 @@
 #include "raft/core/forward.h"
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/health/alone.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/moved_files.h"
+#include "raft/health/refetch.h"
 #include "raft/health/repair.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
@@ -120,6 +122,7 @@ void loop_before_sleep(struct node *n)
             lease_leader_poll(n);
             read_index_poll(n);
             replicate_commit(n);
+            alone_poll(n);
         }
         jobs_run_deferred(n);
     } while (io_write(n) || (early && jobs_await_writer(n))); /* this is the only place that writes the log */
@@ -168,6 +171,7 @@ static void on_tick(uv_timer_t *timer)
         checkpointer_tick(n);
         moved_files_tick(n);
     }
+    refetch_tick(n);
     restart_tick(n);
     forward_tick(n);
     change_tick(n);

@@ -278,7 +278,7 @@ static int start_on_loop(struct node *n, struct err *e)
         }
     }
     rv = node_begin_raft(n, e);
-    if (rv == DUST_OK && !join_active(n)) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
+    if (rv == DUST_OK && !join_active(n) && !n->opt.refetch) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
         node_set_up(n);
     }
     return rv;

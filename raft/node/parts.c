@@ -4,8 +4,10 @@
 
 #include "raft/core/forward.h"
 #include "raft/core/jobs.h"
+#include "raft/health/alone.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/moved_files.h"
+#include "raft/health/refetch.h"
 #include "raft/health/repair.h"
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
@@ -61,8 +63,10 @@ static const struct node_events events = {
     X(join, join_new)                                                                                                  \
     X(lease_leader, lease_leader_new)                                                                                  \
     X(lease_member, lease_member_new)                                                                                  \
+    X(alone, alone_new)                                                                                                \
     X(fast_election, fast_election_new)                                                                                \
     X(moved_files, moved_files_new)                                                                                    \
+    X(refetch, refetch_new)                                                                                            \
     X(repair, repair_new)                                                                                              \
     X(scrub, scrub_new)                                                                                                \
     X(event_loop, loop_new)                                                                                            \

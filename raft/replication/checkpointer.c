@@ -110,11 +110,19 @@ static bool app_db_is_old(struct node *n)
     return node_now(n) - c->complete_ms + lead_ms >= limit_ms && (!c->failed || node_now(n) - c->ended_ms >= IDLE_MS);
 }
 
+/* The cluster has got its second member, or lost it (health/alone.h). */
+static bool marker_is_outdated(const struct node *n)
+{
+    return n->db->alone != n->db->marked_alone &&
+           (!n->checkpointer->failed || node_now(n) - n->checkpointer->ended_ms >= IDLE_MS);
+}
+
 void checkpointer_tick(struct node *n)
 {
     struct checkpointer *c = n->checkpointer;
 
-    if (!c->running && !n->stopping && (writes_have_stopped(n) || many_pages_are_dirty(n) || app_db_is_old(n))) {
+    if (!c->running && !n->stopping &&
+        (writes_have_stopped(n) || many_pages_are_dirty(n) || app_db_is_old(n) || marker_is_outdated(n))) {
         c->begun_ms = node_now(n);
         c->work.data = n;
         c->running = true;

@@ -397,6 +397,25 @@ void fsm_note(struct node *n, struct member *m, const struct vid *id, raft_index
     m->file_index = index;
 }
 
+/* At the first start: did the last checkpoint bring app.db to another version than the one that it has? */
+static bool was_elsewhere(const struct node *n, const struct vid *file)
+{
+    return !n->accepted && !vid_none(&n->opt.checkpointed) && !vid_equal(&n->opt.checkpointed, file);
+}
+
+/* … and to a later one? Then a backup was copied over it. Replaying the log would silently undo that. */
+static bool is_rolled_back(struct node *n, const struct vid *file, raft_index after, raft_index start,
+    const struct raft_entry *entries, size_t n_entries)
+{
+    raft_index found = 0;
+
+    if (was_elsewhere(n, file) && !vid_none(file)) {
+        find_version(n, *file, &n->opt.checkpointed, after, start, entries, n_entries, &found, NULL);
+        retention_reset(n);
+    }
+    return found != 0;
+}
+
 int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_index start,
     const struct raft_entry *entries, size_t n_entries, struct err *e)
 {
@@ -437,6 +456,15 @@ int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_in
     } else {
         head = n->self.cluster; /* the version of a cluster's first database has the cluster's id */
     }
+    if (n->opt.refetch && file.n_pages == 0) {
+        f->skip_until = after; /* what is fetched has to be at least as new as the log's start */
+        f->paused = true;
+        atomic_store(&n->db->damaged, 1);
+        return DUST_OK;
+    }
+    if (is_rolled_back(n, &file.id, after, start, entries, n_entries)) {
+        return err_set(e, DUST_REPLACED, "it is an older copy");
+    }
     f->skip_until = noted_index(&n->self, &file.id);
     if (f->skip_until != 0 && f->skip_until >= after) {
         heads_begin(&f->heads, f->skip_until, &file.id);
@@ -449,6 +477,9 @@ int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_in
     if (f->skip_until != 0 || vid_equal(&file.id, &head)) {
         heads_begin(&f->heads, f->skip_until != 0 ? f->skip_until : after, &file.id);
         return DUST_OK;
+    }
+    if (file.n_pages == 0 ? snapshot != NULL : was_elsewhere(n, &file.id)) {
+        return err_set(e, DUST_REPLACED, file.n_pages == 0 ? "it is empty" : "it is an older copy, or from another cluster");
     }
     return err_set(e, DUST_CORRUPT,
         "%s is at version %s, which the log in %s/raft does not lead to (it starts at %s): the database or its data "

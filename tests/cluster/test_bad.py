@@ -268,8 +268,18 @@ def test_member_file(box, ended):
     assert a.one("SELECT x FROM t") == "a"
 
 
+def add_standby(box, m):
+    """To the cluster of one whose process has ended."""
+    m.restart()
+    standby = box.worker("standby")
+    standby.open("file:%s?bind=%s&join=%s&role=standby" % (box.path("standby.db"), address(), m.address))
+    assert standby.end() == 0 and m.end() == 0
+
+
 def test_database_file(box, ended):
+    """Of a member that is not alone: a single member starts over from another database (guest/test_closed_files.py)."""
     a, b = ended
+    add_standby(box, a)
     with open(a.path, "rb") as f:
         good = f.read()
     with open(b.path, "rb") as f:
@@ -413,9 +423,10 @@ def test_torn_tail_is_cut(box):
 
 
 def test_database_without_its_folder(box, ended):
-    """A copy of a member's file: plain SQLite and dust read it; nobody writes it; it cannot be started or joined as it
-    stands."""
+    """A copy of the file of a member that is not alone: plain SQLite and dust read it; nobody writes it; it cannot be
+    started or joined as it stands."""
     a, b = ended
+    add_standby(box, a)
     shutil.rmtree(a.path + "-dust")
     before = snapshot(a.path)
     w = box.worker()

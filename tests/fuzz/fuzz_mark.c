@@ -17,7 +17,7 @@ static void check_read(const uint8_t *page)
     m = mark_read(page, &id);
     check(m == mark_read(page, NULL));
     check(m == (!header_valid(page) || (!named && !locked) ? MARK_NONE
-                   : named && page[75] != 1                ? MARK_NEWER
+                   : named && (page[75] & 127) != 1        ? MARK_NEWER
                    : named && locked                       ? MARK_DUST
                                                            : MARK_HALF));
     check(m == MARK_DUST ? memcmp(id.b, page + 76, 16) == 0 : all_are(&id, 0x5a, sizeof id));

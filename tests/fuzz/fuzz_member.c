@@ -78,7 +78,7 @@ static bool same_member(const struct member *a, const struct member *b)
            strcmp(a->bind, b->bind) == 0 && a->page_size == b->page_size && a->role == b->role &&
            a->promotion == b->promotion &&
            vid_equal(&a->file_version, &b->file_version) && a->file_index == b->file_index &&
-           vid_equal(&a->prior_version, &b->prior_version) && a->prior_index == b->prior_index && a->refused == b->refused &&
+           vid_equal(&a->prior_version, &b->prior_version) && a->prior_index == b->prior_index && a->refused == b->refused && a->state == b->state &&
            same_starts(a, b);
 }
 

@@ -8,12 +8,13 @@
 #include "raft/identity/key.h"
 #include "raft/util/smallfile.h"
 
+/* If the database was deleted or replaced, the library decides whether a new member may take the old one's place. */
 static int refuse_member(const char *path)
 {
-    return is_member(path) ? complain(EXIT_FAILED,
-                                 "%s is already a member of a cluster (%s-dust exists). To run it, use `dust serve %s`",
-                                 path, path, path)
-                           : EXIT_OK;
+    return is_member(path) && has_marks(path, false)
+               ? complain(EXIT_FAILED, "%s is already a member of a cluster (%s-dust exists). To run it, use `dust serve %s`",
+                     path, path, path)
+               : EXIT_OK;
 }
 
 static int made(sqlite3 *db, const char *path)

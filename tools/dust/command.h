@@ -29,7 +29,7 @@ enum {
 struct request {
     const struct command *command;
     const char *bind, *join, *advertise, *role, *keyfile, *db, *clients;
-    bool json, follow, force, stale;
+    bool json, follow, force, stale, refetch;
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     int timeout_ms, seconds;
     int n; /* what is left of the command line */
@@ -61,6 +61,9 @@ bool is_member(const char *path);
 /* The path as SQLite resolves it, without symbolic links; the file need not exist. Returns `out`, or else `path`. */
 #define REAL_PATH_SIZE 4096
 const char *real_path(const char *path, char out[REAL_PATH_SIZE]);
+
+/* Does the file have dust's header marker? With `alone`: that of a single-member cluster? (copy.c) */
+bool has_marks(const char *path, bool alone);
 
 /* Open a database that is a member's, or complain: EXIT_NO_MEMBER, EXIT_BUSY, EXIT_FAILED. */
 int open_member(const struct request *r, const char *path, sqlite3 **db);
@@ -142,6 +145,7 @@ int run_leave(struct request *r);
 int run_backup(struct request *r);
 int run_restore(struct request *r);
 int run_recover(struct request *r);
+int run_refetch(struct request *r);
 int run_log(struct request *r);
 int run_key(struct request *r);
 int run_sql(struct request *r);

@@ -211,12 +211,13 @@ static int open_by_uri(const struct request *r, const char *path, const char *ro
     append_parameter(s, "advertise", r->advertise);
     append_parameter(s, "role", role);
     append_parameter(s, "keyfile", r->keyfile);
+    append_parameter(s, "refetch", r->refetch ? "1" : NULL);
     uri = sqlite3_str_finish(s);
     if (uri == NULL) {
         return complain(EXIT_FAILED, "out of memory");
     }
     rv = opened(r, path, level,
-        sqlite3_open_v2(uri, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI | (is_member(path) ? 0 : SQLITE_OPEN_CREATE), NULL), db);
+        sqlite3_open_v2(uri, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI | (r->bind != NULL ? SQLITE_OPEN_CREATE : 0), NULL), db);
     sqlite3_free(uri);
     return rv;
 }
@@ -227,6 +228,12 @@ static int complain_no_member(const struct request *r, const char *path)
         return complain(EXIT_NO_MEMBER,
             "'%s' is not a member of a cluster: %s. Check the path%s, or create a member with `dust start` or `dust join`",
             path, strerror(errno), r->n > 1 ? " (the database is the last argument)" : "");
+    }
+    if (has_marks(path, false) && !has_marks(path, true)) {
+        return complain(EXIT_NO_MEMBER,
+            "'%s' is not a member of a cluster: it is a copy of a member's database. Run `dust recover %s NEW.db` to make a "
+            "plain database from it. If the member's own file was renamed, rename its data directory to %s-dust instead",
+            path, path, path);
     }
     return complain(EXIT_NO_MEMBER,
         "'%s' is not a member of a cluster: it has no data directory %s-dust. Run `dust start` to make it the first member "
@@ -323,5 +330,5 @@ int open_to_serve(const struct request *r, const char *path, sqlite3 **db)
 {
     const struct request known = {.timeout_ms = r->timeout_ms}; /* what else it needs the member knows */
 
-    return open_by_uri(is_member(path) && r->keyfile == NULL ? &known : r, path, r->role, STALE, db);
+    return open_by_uri(is_member(path) && has_marks(path, false) && r->keyfile == NULL ? &known : r, path, r->role, STALE, db);
 }

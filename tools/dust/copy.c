@@ -49,7 +49,7 @@ int run_backup(struct request *r)
 /* ---- restore ---- */
 
 /* A copy of a member's file, without its folder, has the marks of its cluster on it. */
-static bool has_marks(const char *path)
+bool has_marks(const char *path, bool alone)
 {
     unsigned char header[HEADER_SIZE] = {0};
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -58,7 +58,7 @@ static bool has_marks(const char *path)
     if (fd >= 0) {
         close(fd);
     }
-    return marks;
+    return marks && (!alone || mark_is_alone(header));
 }
 
 /* Whatever SQLite can read. */
@@ -122,7 +122,7 @@ int run_restore(struct request *r)
     if (dust_register() != SQLITE_OK) {
         return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
-    rv = has_marks(from) && !is_member(from) ? recovered(from, path, false) : copied(r, from, path);
+    rv = has_marks(from, false) && !is_member(from) ? recovered(from, path, false) : copied(r, from, path);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
     }

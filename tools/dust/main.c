@@ -62,6 +62,10 @@ static const struct command commands[] = {
         "Writes the data of the stopped member SRC, including its log, to the new plain\n"
         "database DEST. SRC is not changed. Then run `dust start` on DEST.",
         OPT_FORCE, 2, 2, run_recover},
+    {"refetch", "app.db", "fetch a deleted or replaced database from the other members",
+        "Stop the programs that use app.db first. The member keeps its id and its log. A\n"
+        "file that is in the way is renamed to app.db-replaced.",
+        OPT_TIMEOUT, 1, 1, run_refetch},
     {"log", "app.db", "list the entries of the Raft log",
         "Prints the table dust_log. It works even when the cluster has no leader.",
         OPT_FOLLOW | OPT_JSON | OPT_TIMEOUT, 1, 1, run_log},

@@ -70,6 +70,7 @@ int database_prepare(
     ticket_init(&db->reserved);
     db->reserved.told = reserved_told;
     pthread_mutex_init(&db->fold_mutex, NULL);
+    users_init(&db->users);
     *out = db;
     return DUST_OK;
 fail:
@@ -132,21 +133,27 @@ void database_unhost(struct database *db)
     turn_reopen(&db->turn); /* shut by the node that was to serve it */
 }
 
+void database_release(struct database *db)
+{
+    if (db->attachment != NULL) {
+        db->close_attachment(db->attachment);
+        db->attachment = NULL;
+    }
+    database_unhost(db);
+    hostlock_close(&db->lock);
+    applock_close(&db->app_lock);
+    users_close(&db->users);
+    pagecache_deinit(&db->cache);
+}
+
 void database_free(struct database *db)
 {
     if (db == NULL) {
         return;
     }
-    if (db->attachment != NULL) {
-        db->close_attachment(db->attachment);
-    }
-    database_unhost(db);
-    store_close(db->bound);
-    hostlock_close(&db->lock);
-    applock_close(&db->app_lock);
+    database_release(db);
     turn_deinit(&db->turn);
     report_deinit(&db->report);
-    pagecache_deinit(&db->cache);
     pthread_mutex_destroy(&db->fold_mutex);
     free(db->path);
     free(db->dir);
@@ -213,6 +220,7 @@ static int read_content(struct database *db, struct database_content *out, struc
     switch (mark_read(header, &out->id)) {
     case MARK_DUST:
         out->marked = true;
+        db->alone = db->marked_alone = mark_is_alone(header);
         break;
     case MARK_NEWER:
         return err_set(e, DUST_VERSION, "%s was written by a newer version of dust: upgrade dust to open it", db->path);
@@ -408,6 +416,7 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
     src.n_pages_after = fold.target.n_pages;
     src.id = fold.target.id;
     src.repeat_ok = db->repairing;
+    src.alone = db->alone;
     if (!fold.empty && store_wait_durable(db->store, &fold.target, DURABLE_WAIT_MS) != DUST_OK) {
         rv = err_set(e, DUST_BUSY,
             "checkpoint postponed: this member's log has not been flushed up to the latest committed version yet");
@@ -425,6 +434,11 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
         }
         metrics_add(&db->metrics, rv == DUST_OK ? METRIC_CHECKPOINTS : METRIC_CHECKPOINT_FAILURES, 1);
         times_add(&db->metrics.times[TIMING_CHECKPOINT], clock_us() - begun_us);
+    } else if (src.alone != db->marked_alone && src.n_pages_after != 0) {
+        rv = checkpoint_marker(db->base, db->file, db->path, src, e);
+    }
+    if (rv == DUST_OK) {
+        db->marked_alone = src.alone;
     }
     if (rv == DUST_OK && at != NULL) {
         *at = fold.target;
@@ -489,7 +503,7 @@ static int fold_marks(
     struct database *db, struct first_page *f, bool marked, const struct vid *id, uint32_t n_pages, struct err *e)
 {
     struct fold_source src = {.ctx = f, .page_size = db->page_size, .n_pages_after = n_pages, .id = *id,
-        .marked = marked, .next = next_first, .rewind = rewind_first, .in_place = first_in_place, .busy = wait_for_readers};
+        .marked = marked, .alone = true, .next = next_first, .rewind = rewind_first, .in_place = first_in_place, .busy = wait_for_readers};
     int rv;
 
     pthread_mutex_lock(&db->fold_mutex);
@@ -521,6 +535,7 @@ int database_begin(struct database *db, const struct vid *id, uint32_t n_pages, 
         mark_clear(f.page);
         header_advance(f.page);
         rv = fold_marks(db, &f, true, id, n_pages, e);
+        db->alone = db->marked_alone = true;
     }
     free(f.page);
     return rv;

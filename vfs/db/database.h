@@ -17,6 +17,7 @@
 #include "vfs/util/place.h"
 #include "vfs/util/report.h"
 #include "vfs/db/replicator.h"
+#include "vfs/db/users.h"
 #include "vfs/store/store.h"
 #include "vfs/disk/sums.h"
 #include "vfs/write/turn.h"
@@ -68,7 +69,10 @@ struct database {
     bool repairing; /* a checkpoint may change pages without a new version: they were damaged */
     _Atomic bool caught_up; /* a local read need not ask: the commit index known at start has been reached */
     _Atomic bool left;      /* no member any more: connections that are open are refused */
-    _Atomic int n_files;    /* open files on it */
+    _Atomic int n_files;    /* open files on it, and those being opened: while there are any, it is not released */
+    struct users users;
+    _Atomic bool alone;        /* the cluster has one member */
+    _Atomic bool marked_alone; /* what the header marker says about that; the next checkpoint makes it agree */
 };
 
 /* Make a database object for a member that another process may host. `dir` has to exist. */
@@ -109,6 +113,9 @@ int database_file_in_place(struct database *db, struct err *e);
 
 /* Host: as store_wait_agreed; and the replicator is told that it is waited for. */
 int database_wait_agreed(struct database *db, uint64_t seq, uint32_t timeout_ms);
+
+/* Close everything, but keep the object and its names for those who still point to it. No file may be open on it. */
+void database_release(struct database *db);
 
 /* Close and free everything. No file may be open on it. NULL is fine. */
 void database_free(struct database *db);

@@ -15,6 +15,7 @@
 #define RESERVED (LOCK_BYTE + 1)
 #define SHARED (LOCK_BYTE + 2)
 #define SHARED_BYTES 510
+#define USED (SHARED + SHARED_BYTES) /* the first byte behind those of SQLite */
 
 /* Descriptors that nobody uses now. To close one would give up what others in this process have locked in that file. */
 struct spare {
@@ -190,4 +191,18 @@ int applock_reserved(const struct applock *l, int *reserved)
     }
     *reserved = lock.l_type != F_UNLCK;
     return SQLITE_OK;
+}
+
+void applock_set_used(const struct applock *l, bool used)
+{
+    if (l->fd >= 0) {
+        set(l, used ? F_RDLCK : F_UNLCK, USED, 1);
+    }
+}
+
+bool applock_is_used(const struct applock *l)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = USED, .l_len = 1};
+
+    return fcntl(l->fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
 }

@@ -210,6 +210,9 @@ static int make_page1(struct folding *f, const uint8_t *supplied, struct err *e)
     f->same_versions = f->n_old > 0 && memcmp(f->header + 24, page1 + 24, 16) == 0;
     if (src->marked) {
         mark_write(page1, &src->id);
+        if (src->alone) {
+            mark_set_alone(page1);
+        }
     } else if (f->same_versions) {
         header_advance(page1);
         f->same_versions = false;
@@ -627,4 +630,24 @@ out:
     free(db);
     pair_deinit(&p);
     return rv;
+}
+
+static int no_page(void *ctx, uint32_t *pgno, const uint8_t **page, struct err *e)
+{
+    (void)ctx, (void)page, (void)e;
+    *pgno = 0;
+    return DUST_OK;
+}
+
+static int no_rewind(void *ctx, struct err *e)
+{
+    (void)ctx, (void)e;
+    return DUST_OK;
+}
+
+int checkpoint_marker(sqlite3_vfs *base, sqlite3_file *db, const char *path, struct fold_source src, struct err *e)
+{
+    src.next = no_page;
+    src.rewind = no_rewind;
+    return checkpoint_fold(base, db, path, &src, e);
 }

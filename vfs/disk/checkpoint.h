@@ -48,6 +48,7 @@ struct fold_source {
                              * becomes zeros */
     struct vid id;          /* the version the file is at afterwards; not looked at if !marked */
     bool marked;            /* true: write both marks; false: clear them (leave) */
+    bool alone;             /* with `marked`: the cluster has one member */
     bool repeat_ok; /* do not insist that bytes 24..39 change (see above): the caller knows that no plain
                      * connection is open */
     bool lost_ok;   /* of what is overwritten, the disk may not give a page any more: the caller knows by its checksum if the
@@ -118,6 +119,9 @@ struct fold_source {
  * Blocking (reads, writes and flushes); any thread, one fold at a time per file. */
 int checkpoint_fold(
     sqlite3_vfs *base, sqlite3_file *db, const char *path, const struct fold_source *src, struct err *e);
+
+/* As checkpoint_fold, but change only the marks. `src` needs no `next` and no `rewind`. */
+int checkpoint_marker(sqlite3_vfs *base, sqlite3_file *db, const char *path, struct fold_source src, struct err *e);
 
 /* Undo what a crash left half done: if the database at `path` (full name) has a hot journal, play it back,
  * flush, and remove it; remove a journal that is not hot (never finished, or of an empty database). Without a

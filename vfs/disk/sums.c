@@ -198,6 +198,31 @@ int sums_store(struct sums *s, const struct vid *id, uint32_t n_pages, struct er
     return rv == 0 ? DUST_OK : err_sys(e, rv, "cannot write the checksums in %s", s->dir);
 }
 
+static bool read_head(int fd, uint8_t head[40])
+{
+    return pread(fd, head, 40, 0) == 40 && memcmp(head, "dustsum3", 8) == 0 && get(head + 32, 8) == page_sum(head, 32);
+}
+
+bool sums_stored_version(const char *dir, struct vid *id)
+{
+    char path[PATH_MAX + 16];
+    uint8_t head[40];
+    bool ok;
+    int fd;
+
+    snprintf(path, sizeof path, "%s/sums", dir);
+    fd = fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
+    if (fd < 0) {
+        return false;
+    }
+    ok = read_head(fd, head);
+    close(fd);
+    if (ok) {
+        memcpy(id->b, head + 8, sizeof id->b);
+    }
+    return ok && !vid_none(id);
+}
+
 /* What cannot be read is not known, like what is damaged: it is made anew, and written over it. */
 static void load(struct sums *s, struct vid *id)
 {
@@ -206,8 +231,7 @@ static void load(struct sums *s, struct vid *id)
     uint64_t n, sum;
 
     *id = (struct vid){{0}};
-    if (fstat(s->fd, &st) != 0 || pread(s->fd, head, sizeof head, 0) != sizeof head ||
-        memcmp(head, "dustsum3", 8) != 0 || get(head + 32, 8) != page_sum(head, 32) ||
+    if (fstat(s->fd, &st) != 0 || !read_head(s->fd, head) ||
         get(head + 24, 8) > UINT32_MAX) {
         return;
     }

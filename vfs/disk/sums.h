@@ -60,6 +60,9 @@ struct sums_scrub {
 struct sums_scrub sums_load_scrub(const struct sums *s);
 void sums_save_scrub(struct sums *s, const struct sums_scrub *progress);
 
+/* The version that the stored checksums are of. False: there are none, or their header is corrupt. */
+bool sums_stored_version(const char *dir, struct vid *id);
+
 /* ---- for a process that is attached: from the file, as the host keeps it ---- */
 
 struct sums_peek; /* some blocks of it, for one thread at a time */

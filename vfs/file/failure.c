@@ -35,6 +35,8 @@ int sqlite_code(int code)
         return SQLITE_READONLY;
     case DUST_MOVED:
         return SQLITE_READONLY_DBMOVED;
+    case DUST_REPLACED:
+        return SQLITE_CANTOPEN;
     case DUST_INTERRUPTED:
         return SQLITE_INTERRUPT;
     case DUST_TOOBIG:

@@ -396,13 +396,15 @@ static void release(sqlite3_file *file, struct dfile *f)
     }
     file_unlock(f, SQLITE_LOCK_NONE);
     turn_drop(&f->db->turn, &f->ticket);
+    if (users_remove(&f->db->users) && f->lib->host->last_closing != NULL) {
+        f->lib->host->last_closing(f);
+    }
     remote_close(f);
     txn_deinit(&f->txn);
     sums_peek_free(f->peek);
     file_unbind(f);
     sqltext_deinit(&f->sql);
     file->pMethods = f->adopted ? f->real_methods : NULL;
-    atomic_fetch_sub(&f->db->n_files, 1);
     f->lib->host->close(f->db);
 }
 
@@ -455,7 +457,6 @@ static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
     f->consistency = (int)db->options.consistency;
     f->freshness_ms = FRESHNESS_DEFAULT_MS;
     ticket_init(&f->ticket);
-    atomic_fetch_add(&db->n_files, 1);
     return f;
 }
 
@@ -484,13 +485,13 @@ int file_open(struct sqlite_lib *lib, struct database *db, int consistency, cons
         if (f->real->pMethods != NULL) {
             f->real->pMethods->xClose(f->real);
         }
-        atomic_fetch_sub(&db->n_files, 1);
         free(f);
         return rc;
     }
     f->real_methods = f->real->pMethods;
     f->pager_known = true; /* a new pager: its cache is empty */
     journals_add(&f->journal, lib->api, name);
+    users_add(&db->users, db->base, db->path, db->dir);
     if (consistency >= 0) {
         f->consistency = consistency;
     }
@@ -515,6 +516,8 @@ int file_adopt(struct sqlite_lib *lib, struct database *db, sqlite3_file *real, 
     f->conn = conn;
     real->pMethods = &f->methods.m;
     journals_add(&f->journal, lib->api, lib->api->db_filename(conn, "main"));
+    atomic_fetch_add(&db->n_files, 1); /* given back by host->close */
+    users_add(&db->users, db->base, db->path, db->dir);
     lib->host->connected(lib, f, conn);
     return DUST_OK;
 }

@@ -24,7 +24,7 @@ int file_rejoin(struct dfile *f, struct err *e)
         return rv;
     }
     f->db = db;
-    atomic_fetch_add(&db->n_files, 1);
+    users_add(&db->users, db->base, db->path, db->dir);
     f->store = f->next_store = NULL;
     f->has_slot[0] = f->has_slot[1] = false;
     f->peek = NULL;

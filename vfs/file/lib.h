@@ -25,7 +25,7 @@ struct host {
     int (*permission)(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e);
     /* The full path of a main database is being opened, with its URI parameters behind the name. If it is a member's,
      * *db is set and a reference taken; it stays NULL for any other file. */
-    int (*open)(struct sqlite_lib *lib, const char *name, struct database **db, int *consistency, struct err *e);
+    int (*open)(struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e);
     /* In a forked child: the member that a file inherited from the parent belongs to, as this process's own client of it,
      * or its host. A reference is taken. */
     int (*rejoin)(struct sqlite_lib *lib, const struct database *inherited, struct database **db, struct err *e);
@@ -39,6 +39,8 @@ struct host {
     struct dfile *(*files_of)(struct sqlite_lib *lib, sqlite3 *conn);
     /* A file is about to be closed. */
     void (*closing)(struct sqlite_lib *lib, struct dfile *file);
+    /* … and it is the last one on this machine: app.db is to be complete. May be NULL. */
+    void (*last_closing)(struct dfile *file);
     /* A file could not be opened: to be logged. */
     void (*failed)(struct sqlite_lib *lib, int rc, const struct err *e);
 };

@@ -63,7 +63,7 @@ static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int fl
         }
         if (rv == DUST_OK && may != PERMISSION_READ_CHECKPOINT) {
             opening++;
-            rv = lib->host->open(lib, name, &db, &consistency, &e);
+            rv = lib->host->open(lib, name, flags, &db, &consistency, &e);
             opening--;
         }
         if (rv != DUST_OK) {

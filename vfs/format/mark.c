@@ -12,7 +12,7 @@
  *         28     4  database size in pages            the same
  *         40     4  schema cookie                     the same
  *         72     3  reserved, zero                    'd' 'u' 's'
- *         75     1  reserved, zero                    format of the mark: 1
+ *         75     1  reserved, zero                    format of the mark: 1; 129 in a single-member cluster
  *         76    16  reserved, zero                    id of the version that the file is at
  *         92     4  change counter when 28 was set    the same
  *
@@ -45,6 +45,7 @@ enum {
 #define WRITE_VERSION_DUST 3
 #define WRITE_VERSION_PLAIN 1
 #define FORMAT 1
+#define ALONE 0x80 /* added to the format */
 
 static const char magic[16] = "SQLite format 3";
 
@@ -56,7 +57,7 @@ enum mark mark_read(const uint8_t *header, struct vid *id)
     if (!header_valid(header) || (!named && !locked)) {
         return MARK_NONE;
     }
-    if (named && header[OFF_FORMAT] != FORMAT) {
+    if (named && (header[OFF_FORMAT] & ~ALONE) != FORMAT) {
         return MARK_NEWER;
     }
     if (!named || !locked) {
@@ -74,6 +75,16 @@ void mark_write(uint8_t *page1, const struct vid *id)
     memcpy(page1 + OFF_MARK, "dus", 3);
     page1[OFF_FORMAT] = FORMAT;
     memcpy(page1 + OFF_ID, id->b, sizeof id->b);
+}
+
+void mark_set_alone(uint8_t *page1)
+{
+    page1[OFF_FORMAT] |= ALONE;
+}
+
+bool mark_is_alone(const uint8_t *header)
+{
+    return (header[OFF_FORMAT] & ALONE) != 0;
 }
 
 void mark_clear(uint8_t *page1)

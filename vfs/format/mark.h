@@ -32,6 +32,10 @@ enum mark mark_read(const uint8_t *header, struct vid *id);
  * can read. */
 void mark_write(uint8_t *page1, const struct vid *id);
 
+/* After mark_write: say that the file is that of a single-member cluster. And ask that of a MARK_DUST header. */
+void mark_set_alone(uint8_t *page1);
+bool mark_is_alone(const uint8_t *header);
+
 /* Take both marks off page 1: byte 18 becomes what byte 19 is, bytes 72 to 91 become zeros. */
 void mark_clear(uint8_t *page1);
 

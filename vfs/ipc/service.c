@@ -537,3 +537,13 @@ int service_guests(struct service *s, struct service_guest **list, unsigned *n, 
     }
     return DUST_OK;
 }
+
+void service_release(struct service *s)
+{
+    if (s != NULL) {
+        service_stop(s);
+        crew_close(&s->crew);
+        close(s->epoll_fd);
+        close(s->wake_fd);
+    }
+}

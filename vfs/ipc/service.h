@@ -39,6 +39,9 @@ int service_start(struct service **out, struct database *db, const struct servic
  * replicator's. */
 void service_stop(struct service *s);
 
+/* As service_stop, for a process that goes on: also wait for what is under way, and close all descriptors. */
+void service_release(struct service *s);
+
 /* In a forked child: close what the parent's thread waits on. (The connections: link_forked.) */
 void service_forked(struct service *s);
 

@@ -31,7 +31,9 @@
 
 #include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/place.h"
 
 #define READ_TRIES 256 /* lock-free attempts before the mutex is taken, */
 #define READ_YIELD 8   /* of which each such gives up the processor */
@@ -152,8 +154,13 @@ void store_close(struct store *s)
     if (s->attached) {
         attach_unmap(s);
     } else if (s->head != NULL) {
+        struct file_place own;
+
         atomic_store(&s->head->state, STORE_CLOSED);
-        unlink(s->path); /* not emptied: others may have it mapped */
+        place_note_fd(&own, s->fd);
+        if (!place_lost(&own, s->path)) { /* else the data directory is another member's by now */
+            unlink(s->path); /* not emptied: others may have it mapped */
+        }
     }
     region_close(&s->region);
     if (s->fd >= 0) {

@@ -28,7 +28,8 @@
     X(CLOSED, "shutting down")                                                                               \
     X(AGAIN, "temporarily unavailable; try again")                                                           \
     X(MOVED, "a file was removed, renamed or replaced")                                                      \
-    X(INTERRUPTED, "interrupted by the application")
+    X(INTERRUPTED, "interrupted by the application")                                                         \
+    X(REPLACED, "the database file was deleted or replaced")
 
 enum dust_code {
     DUST_OK = 0,

@@ -90,8 +90,9 @@ static void turn_changed(void *ctx)
 
 /* ---- the room above the VFS ---- */
 
-static int h_open(struct sqlite_lib *l, const char *name, struct database **out, int *consistency, struct err *e)
+static int h_open(struct sqlite_lib *l, const char *name, int flags, struct database **out, int *consistency, struct err *e)
 {
+    (void)flags;
     (void)l;
     (void)consistency;
     (void)e;

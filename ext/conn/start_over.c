@@ -1,0 +1,48 @@
+#include "ext/conn/start_over.h"
+
+#include <errno.h>
+#include <sqlite3ext.h>
+#include <unistd.h>
+
+#include "ext/conn/lookup.h"
+#include "ext/member/begin.h"
+#include "vfs/file/forked.h"
+
+bool start_over_possible(struct conn *c, struct hosted *h, bool join)
+{
+    const struct dfile *f = lookup_file(c);
+    int inherited = h != NULL ? atomic_load(&h->inherited) : INHERITED_NOT;
+    struct head_info head;
+
+    if (inherited == INHERITED_NOT || (join && inherited != INHERITED_EMPTY) || f == NULL ||
+        f->lock != SQLITE_LOCK_NONE || atomic_load(&h->db->n_files) != 1 || atomic_load(&h->node) == NULL ||
+        !atomic_load(&h->db->alone)) {
+        return false;
+    }
+    store_agreed(h->db->store, &head);
+    return !join || head.index == 0; /* a join must not discard what was written meanwhile */
+}
+
+int start_over(struct conn *c, const struct start_options *o, struct hosted **h, struct err *e)
+{
+    struct dfile *f = lookup_file(c);
+    const char *path = (*h)->db->path;
+    int rv = begin_check_own(o, e);
+
+    if (rv == DUST_OK) {
+        rv = registry_leave(*h, e);
+    }
+    if (rv == DUST_OK && o->join != NULL && truncate(path, 0) != 0) {
+        rv = err_sys(e, errno, "cannot empty %s", path);
+    }
+    if (rv == DUST_OK) {
+        rv = o->join != NULL ? registry_join(c->lib, path, o, h, e) : registry_start(c->lib, path, o, h, e);
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    /* As in a forked child: forget what the file holds in the old member, and bind it to the one at its path. */
+    (void)users_remove(&f->db->users);
+    file_forked(f);
+    return file_rejoin(f, e);
+}

@@ -1,0 +1,244 @@
+/* Programs delete, copy, rename and overwrite closed database files, and know nothing of the data directory.
+ *
+ *   What is found at the next open        Single-member cluster                    Larger cluster
+ *   data directory, file missing/empty    directory set aside; a new cluster       refused: `dust refetch`
+ *   data directory, another database      directory set aside; a new cluster       refused: `dust refetch`
+ *   marked file, no data directory        it becomes a plain database              read-only: `dust restore`
+ *
+ * A larger cluster is never changed this way, because the other members did not see it happen.
+ *
+ * Invariants
+ *   - Nothing is set aside while any process has a connection to the member (vfs/db/users.h).
+ *   - The data directory that was last set aside is kept, as PATH-dust.old.
+ *
+ * Failure cases
+ *   - Two processes open the replaced file at once. flock() on the data directory orders them, and the second finds
+ *     that it has moved.
+ *   - Another process still runs the old member, without connections. It notices within a second that its directory has
+ *     moved, and goes offline (raft/health/moved_files.c). Its own next open releases that member.
+ *   - The new cluster cannot be started: the directory is put back.
+ *   - The process dies between the two steps: the file is a plain database, and the log says what was set aside. */
+#include "ext/member/replaced.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <sqlite3ext.h>
+#include <stdio.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/folder.h"
+#include "vfs/disk/unmark.h"
+#include "vfs/ipc/attachment.h"
+#include "vfs/util/fd.h"
+
+#define NAME_SIZE (4096 + 32)
+
+/* ---- noticing ---- */
+
+static bool is_used(const char *dir)
+{
+    int fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    bool used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return used;
+}
+
+/* Is it neither the checkpointed version nor, as a running checkpoint makes it, the head? */
+static bool holds_other_version(struct database *db, const struct file_facts *file)
+{
+    struct store *store = database_bound(db);
+    struct head_info base, head;
+
+    store_agreed(store, &head);
+    store_base(store, &base);
+    store_close(store);
+    if (file->kind == FILE_MARKED) {
+        return !vid_equal(&file->id, &base.id) && !vid_equal(&file->id, &head.id);
+    }
+    return file->kind != FILE_OTHER && base.n_pages != 0; /* a corrupt header is for the repair */
+}
+
+static bool replaced_under_host(struct database *db)
+{
+    struct file_facts file;
+    bool replaced = database_in_place(db, NULL) != DUST_OK;
+
+    /* A checkpoint or a snapshot transfer that is running, or has failed, makes the header meaningless. */
+    if (!replaced && pthread_mutex_trylock(&db->fold_mutex) == 0) {
+        file = unmark_inspect(db->base, db->path);
+        replaced = !db->held && !db->half_folded && holds_other_version(db, &file);
+        pthread_mutex_unlock(&db->fold_mutex);
+    }
+    return replaced;
+}
+
+/* The versions can be compared only if nothing is being written, which is so in a single-member cluster without
+ * connections. */
+static bool replaced_under_client(struct database *db)
+{
+    struct file_facts file = unmark_inspect(db->base, db->path);
+    struct member self;
+
+    return holds_other_version(db, &file) &&
+           (file.kind != FILE_MARKED || (member_load(db->dir, &self, NULL) == DUST_OK && member_is_alone(&self)));
+}
+
+bool replaced_since_close(struct hosted *h)
+{
+    struct database *db = h->db;
+
+    if (atomic_load(&db->left)) {
+        return false; /* a dust_leave() that failed half way has to be run again */
+    }
+    if (attachment_is_host(db)) {
+        return replaced_under_host(db) && !is_used(db->dir);
+    }
+    return !is_used(db->dir) && replaced_under_client(db) && !is_used(db->dir);
+}
+
+int replaced_error(const char *path, const char *reason, struct err *e)
+{
+    return err_set(e, DUST_REPLACED,
+        "%s is not this member's database (%s). Run `dust refetch %s` to get the cluster's data back. Or, to keep this "
+        "file as a plain database (it was restored, or dust_leave() was interrupted), delete %s-dust or move it aside",
+        path, reason, path, path);
+}
+
+/* ---- a single-member cluster starts over ---- */
+
+static int remove_entry(const char *name, const struct stat *st, int type, struct FTW *at)
+{
+    (void)st;
+    (void)type;
+    (void)at;
+    return remove(name);
+}
+
+/* With the data directory locked. */
+static int move_directory(const char *dir, int dir_fd, struct predecessor *old, struct err *e)
+{
+    struct file_place locked;
+
+    place_note_fd(&locked, dir_fd);
+    if (place_lost(&locked, dir)) {
+        return err_set(e, DUST_AGAIN, "another process has just set %s aside; try again", dir);
+    }
+    if (member_load(dir, &old->self, NULL) != DUST_OK || !member_is_alone(&old->self)) {
+        return DUST_REPLACED;
+    }
+    if (users_of_directory(dir_fd)) {
+        return err_set(e, DUST_MOVED,
+            "the database of the member in %s was removed, renamed or replaced while it is open. Put it back, or close "
+            "all connections to it first",
+            dir);
+    }
+    if ((nftw(old->dir, remove_entry, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0 && errno != ENOENT) ||
+        rename(dir, old->dir) != 0) {
+        return err_sys(
+            e, errno, "the database was deleted or replaced, but its data directory cannot be renamed to %s", old->dir);
+    }
+    return folder_flush_parent(dir, e);
+}
+
+int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predecessor *old, struct err *e)
+{
+    char dir[4096 + 8];
+    int fd, rv;
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    snprintf(old->dir, sizeof old->dir, "%s.old", dir);
+    fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (fd < 0) {
+        return errno == ENOENT ? DUST_AGAIN : DUST_REPLACED;
+    }
+    while (flock(fd, LOCK_EX) != 0 && errno == EINTR) {
+    }
+    rv = move_directory(dir, fd, old, e);
+    flock(fd, LOCK_UN); /* a child that was forked meanwhile has the descriptor too */
+    close(fd);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    lib->api->log(SQLITE_NOTICE, "dust: %s was deleted or replaced; its old data directory is now %s", path, old->dir);
+    snprintf(old->keyfile, sizeof old->keyfile, "%s/key", old->dir);
+    if (access(old->keyfile, F_OK) != 0) {
+        old->keyfile[0] = '\0';
+    }
+    rv = unmark_inspect(lib->base, path).kind == FILE_MARKED ? unmark_copy(lib->base, path, e) : DUST_OK;
+    if (rv != DUST_OK) {
+        replaced_put_back(path, old);
+    }
+    return rv;
+}
+
+void replaced_put_back(const char *path, const struct predecessor *old)
+{
+    char dir[NAME_SIZE];
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    (void)renameat2(AT_FDCWD, old->dir, AT_FDCWD, dir, RENAME_NOREPLACE);
+}
+
+/* ---- a member of a larger cluster fetches its pages again ---- */
+
+int replaced_make_room(const char *path, struct err *e)
+{
+    static const char *const suffixes[] = {"-journal", "-wal", "-shm", ""};
+    char from[NAME_SIZE], to[NAME_SIZE];
+    struct stat st;
+    bool exists = stat(path, &st) == 0;
+    int fd;
+
+    if (exists && st.st_size == 0) {
+        return DUST_OK; /* keep the file that an earlier attempt has set aside */
+    }
+    for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
+        snprintf(from, sizeof from, "%s%s", path, suffixes[i]);
+        snprintf(to, sizeof to, "%s-replaced%s", path, suffixes[i]);
+        if (exists) {
+            unlink(to);
+        }
+        if ((exists ? rename(from, to) : unlink(from)) != 0 && errno != ENOENT) {
+            return err_sys(e, errno, "cannot move %s aside", from);
+        }
+    }
+    fd = fd_high(open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, exists ? st.st_mode & 0777 : 0644));
+    if (fd < 0) {
+        return err_sys(e, errno, "cannot create %s", path);
+    }
+    snprintf(from, sizeof from, "%s-dust", path);
+    if (geteuid() == 0 && stat(from, &st) == 0 && fchown(fd, st.st_uid, st.st_gid) != 0) {
+        errno = 0; /* the file system has no owners */
+    }
+    close(fd);
+    return folder_flush_parent(path, e);
+}
+
+/* ---- copies ---- */
+
+int replaced_adopt_copy(struct sqlite_lib *lib, const char *path, struct err *e)
+{
+    struct file_facts file = unmark_inspect(lib->base, path);
+    int rv;
+
+    if (file.kind != FILE_MARKED) {
+        return DUST_OK;
+    }
+    if (!file.alone) {
+        return err_set(e, DUST_REFUSED,
+            "%s is a read-only copy of a cluster member's database. Run `dust recover %s NEW.db` to make a plain "
+            "database from it. If the member's own file was renamed, rename its data directory to %s-dust instead",
+            path, path, path);
+    }
+    rv = unmark_copy(lib->base, path, e);
+    if (rv == DUST_OK) {
+        lib->api->log(SQLITE_NOTICE, "dust: %s has no data directory, so it is now a plain database", path);
+    }
+    return rv;
+}

@@ -1,0 +1,73 @@
+#include "vfs/db/users.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "vfs/util/fd.h"
+
+static void lock_directory(int fd, short type)
+{
+    struct flock lock = {.l_type = type, .l_whence = SEEK_SET};
+
+    if (fd >= 0) {
+        (void)fcntl(fd, F_OFD_SETLK, &lock);
+    }
+}
+
+bool users_of_directory(int dir_fd)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+
+    return dir_fd < 0 || fcntl(dir_fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
+}
+
+void users_init(struct users *u)
+{
+    *u = (struct users){.dir_fd = -1, .file.fd = -1};
+    pthread_mutex_init(&u->mutex, NULL);
+}
+
+void users_close(struct users *u)
+{
+    if (u->dir_fd >= 0) {
+        close(u->dir_fd);
+        u->dir_fd = -1;
+    }
+    applock_close(&u->file);
+}
+
+void users_forked(struct users *u)
+{
+    applock_forked(&u->file);
+    users_close(u);
+}
+
+void users_add(struct users *u, const sqlite3_vfs *base, const char *path, const char *dir)
+{
+    pthread_mutex_lock(&u->mutex);
+    if (u->connections++ == 0) {
+        if (u->dir_fd < 0) {
+            u->dir_fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+        }
+        if (u->file.fd < 0) {
+            (void)applock_open(&u->file, base, path);
+        }
+        lock_directory(u->dir_fd, F_RDLCK);
+        applock_set_used(&u->file, true);
+    }
+    pthread_mutex_unlock(&u->mutex);
+}
+
+bool users_remove(struct users *u)
+{
+    bool last = false;
+
+    pthread_mutex_lock(&u->mutex);
+    if (--u->connections == 0) {
+        lock_directory(u->dir_fd, F_UNLCK);
+        applock_set_used(&u->file, false);
+        last = !users_of_directory(u->dir_fd);
+    }
+    pthread_mutex_unlock(&u->mutex);
+    return last;
+}

@@ -1,0 +1,82 @@
+#include "vfs/disk/unmark.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "vfs/disk/checkpoint.h"
+
+static void close_file(sqlite3_file *file)
+{
+    if (file != NULL && file->pMethods != NULL) {
+        file->pMethods->xClose(file);
+    }
+    free(file);
+}
+
+/* Open the file and read its header. NULL: that is not possible with these flags. */
+static sqlite3_file *open_file(sqlite3_vfs *base, const char *path, int flags, uint8_t header[HEADER_SIZE])
+{
+    sqlite3_file *file = calloc(1, (size_t)base->szOsFile);
+    int got = 0;
+
+    if (file != NULL && base->xOpen(base, path, file, flags | SQLITE_OPEN_MAIN_DB, &got) == SQLITE_OK &&
+        (got & flags) != 0 && file->pMethods->xRead(file, header, HEADER_SIZE, 0) == SQLITE_OK) {
+        return file;
+    }
+    close_file(file);
+    return NULL;
+}
+
+struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path)
+{
+    struct file_facts facts = {.kind = FILE_OTHER};
+    uint8_t header[HEADER_SIZE];
+    sqlite3_file *file;
+    struct stat st;
+
+    if (stat(path, &st) != 0) {
+        facts.kind = errno == ENOENT ? FILE_MISSING : FILE_OTHER;
+    } else if (S_ISREG(st.st_mode) && st.st_size == 0) {
+        facts.kind = FILE_EMPTY;
+    } else if (S_ISREG(st.st_mode) && (file = open_file(base, path, SQLITE_OPEN_READONLY, header)) != NULL) {
+        enum mark mark = mark_read(header, &facts.id);
+
+        facts.kind = mark == MARK_DUST                           ? FILE_MARKED
+                     : mark == MARK_NONE && header_valid(header) ? FILE_PLAIN
+                                                                 : FILE_OTHER;
+        facts.alone = mark == MARK_DUST && mark_is_alone(header);
+        close_file(file);
+    }
+    return facts;
+}
+
+int unmark_copy(sqlite3_vfs *base, const char *path, struct err *e)
+{
+    struct fold_source src = {.marked = false};
+    struct applock lock = {.fd = -1};
+    uint8_t header[HEADER_SIZE];
+    sqlite3_int64 size = 0;
+    sqlite3_file *file;
+    int rv = checkpoint_recover(base, path, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    file = open_file(base, path, SQLITE_OPEN_READWRITE, header);
+    if (file == NULL || file->pMethods->xFileSize(file, &size) != SQLITE_OK) {
+        close_file(file);
+        return err_set(e, DUST_REFUSED, "cannot open %s for writing: check its permissions", path);
+    }
+    src.lock = applock_open(&lock, base, path) ? &lock : NULL;
+    if (src.lock != NULL && applock_is_used(&lock)) {
+        rv = err_set(e, DUST_BUSY, "%s is open as a member's database under another name: use that name", path);
+    } else if (mark_read(header, NULL) == MARK_DUST) {
+        src.page_size = header_page_size(header);
+        src.n_pages_after = (uint32_t)(size / src.page_size);
+        rv = checkpoint_marker(base, file, path, src, e);
+    }
+    applock_close(&lock);
+    close_file(file);
+    return rv;
+}
