@@ -92,7 +92,8 @@ dust_command = executable('dust',
   dependencies: [dust, sqlite3, libsodium, threads],
   install: true,
 )
-dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c'),
+dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c', 'tools/dust/watch.c', 'vfs/util/patterns.c', 'vfs/util/typed.c'),
+  include_directories: root,
   # Loaded with it and for all to see, so that a program whose own SQLite is loaded by a module uses this very copy.
   link_args: ['-Wl,--no-as-needed', '-lsqlite3', '-Wl,--as-needed'],
   dependencies: [sqlite3_headers, threads, cc.find_library('dl', required: false)],

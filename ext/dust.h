@@ -3,7 +3,7 @@
  *
  * dust_register() enables dust on every connection that this process opens from now on, in the SQLite library that the
  * program is linked with. A database that is a member of a cluster is opened through dust; any other database is opened
- * as usual. The call is equivalent to sqlite3_auto_extension((void (*)(void))sqlite3_dust_init).
+ * as usual. Unlike sqlite3_auto_extension((void (*)(void))sqlite3_dust_init), the call also registers the VFS at once.
  *
  * Call it before the first sqlite3_open, from any thread. Calling it again is harmless. It returns SQLITE_OK on
  * success, SQLITE_NOMEM if memory runs out, or SQLITE_ERROR if the process has no SQLite library that exports its

@@ -2,7 +2,7 @@
  *
  * SQLite calls sqlite3_dust_init for a connection through .load, through load_extension() or as an automatic extension,
  * possibly several times for the same connection. The first call in each copy of SQLite registers dust's VFS as the
- * default VFS, and registers an automatic extension for later connections. sqlite3_shutdown() removes both, and the
+ * default VFS, and registers an automatic extension for later connections. sqlite3_shutdown() can remove both, and the
  * next call registers them again. Loading starts no thread unless the connection's database is a member's.
  *
  * An automatic extension must return SQLITE_OK, not SQLITE_OK_LOAD_PERMANENTLY. That is enough here, because the
@@ -19,6 +19,7 @@
 #include "ext/sql/call.h"
 #include "ext/sql/functions.h"
 #include "ext/sql/tables.h"
+#include "ext/util/api_check.h"
 #include "ext/util/sqlite_api.h"
 #include "vfs/file/broken.h"
 #include "vfs/file/file.h"
@@ -88,6 +89,7 @@ static void init_lib(struct sqlite_lib *lib)
     lib->host = &vfs_hooks;
     lib->base = lib->api->vfs_find(NULL);
     vfs_init(lib);
+    vfs_replace_unix(lib);
 }
 
 /* Makes sure that the VFS and the automatic extension are registered in this copy of SQLite. Returns its entry, or NULL
@@ -99,10 +101,10 @@ static struct sqlite_lib *register_in_sqlite(const sqlite3_api_routines *api)
     if (lib == NULL) {
         return NULL;
     }
-    /* The original VFS is the default on the first call, and again after sqlite3_shutdown(). If the application has
+    /* Unless dust has replaced it, the original VFS is the default on the first call. If the application has
      * since put a VFS of its own on top of dust's, that one stays the default. */
     if (api->vfs_find(NULL) == lib->base) {
-        api->vfs_register(&lib->vfs, 1);
+        api->vfs_register(lib->registered, 1);
     }
     api->auto_extension((void (*)(void))on_open); /* has no effect if it is registered already */
     return lib;
@@ -114,6 +116,9 @@ static int on_open(sqlite3 *db, char **error, const sqlite3_api_routines *api)
     struct conn *c;
     int rc;
 
+    if (api_check(api, error) != SQLITE_OK) {
+        return SQLITE_ERROR;
+    }
     if (api->libversion_number() < 3031000) {
         *error = api->mprintf("dust needs SQLite 3.31 or later, but this program uses %s", api->libversion());
         return SQLITE_ERROR;

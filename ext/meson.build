@@ -1,4 +1,5 @@
 dustext_sources = files(
+  'util/api_check.c',
   'util/folder.c',
   'util/pragma.c',
   'util/rows.c',
@@ -6,6 +7,7 @@ dustext_sources = files(
   'util/target.c',
 
   'member/begin.c',
+  'member/environment.c',
   'member/leave.c',
   'member/open.c',
   'member/options.c',

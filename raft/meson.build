@@ -1,5 +1,6 @@
 dustraft_sources = files(
   'util/address.c',
+  'util/address_input.c',
   'util/bell.c',
   'util/codes.c',
   'util/smallfile.c',
@@ -11,6 +12,7 @@ dustraft_sources = files(
   'libraft/inside.c',
 
   'identity/key.c',
+  'identity/key_text.c',
   'identity/member.c',
   'identity/starts.c',
 

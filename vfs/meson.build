@@ -5,9 +5,11 @@ dustvfs_sources = files(
   'util/fd.c',
   'util/metrics.c',
   'util/ownership.c',
+  'util/patterns.c',
   'util/place.c',
   'util/region.c',
   'util/report.c',
+  'util/typed.c',
   'util/wakeup.c',
 
   'format/delta.c',

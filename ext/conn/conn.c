@@ -174,7 +174,7 @@ static bool writes_elsewhere(struct conn *c, const struct dfile *f, const char *
         return has_file(c, t.schema, &file) && file_of(file) != f;
     }
     for (int i = 0; i < 2; i++) {
-        if (has_file(c, first[i], &file) && file_of(file) != f &&
+        if (has_file(c, first[i], &file) && file_of(file) != f && api->table_column_metadata != NULL &&
             api->table_column_metadata(c->db, first[i], t.table, NULL, NULL, NULL, NULL, NULL, NULL) == SQLITE_OK) {
             return true;
         }
@@ -399,7 +399,7 @@ void conn_connected(struct sqlite_lib *lib, struct dfile *f, sqlite3 *db)
     f->next = c->files;
     c->files = f;
     c->maybe_exclusive = true;
-    if (!c->hooked && lib->api->libversion_number() >= 3014000) {
+    if (!c->hooked && lib->api->trace_v2 != NULL) {
         lib->api->trace_v2(db, SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE, on_trace, c);
         c->hooked = true;
     }

@@ -12,10 +12,12 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "ext/member/environment.h"
 #include "ext/member/resume.h"
 #include "ext/member/tuning.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/util/address_input.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
 
@@ -27,7 +29,7 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
         return err_set(e, DUST_MISUSE,
             "this member needs an address to listen on, as host:port (for example 127.0.0.1:4001)");
     }
-    rv = address_parse(text, a, e);
+    rv = address_read(text, a, e);
     if (rv == DUST_OK && !keyed && !address_is_loopback(a)) {
         return err_set(e, DUST_REFUSED,
             "%s is not a loopback address: without a cluster key, members can only use loopback addresses such as "
@@ -68,30 +70,20 @@ int begin_check_own(const struct start_options *o, struct err *e)
 
 static int whom_to_join(const char *text, const char *own, struct node_options *opt, struct err *e)
 {
-    char one[ADDRESS_TEXT_MAX];
     struct err why;
+    int rv = address_read_list(text != NULL ? text : "", opt->join, sizeof opt->join / sizeof opt->join[0], &opt->n_join,
+        &why);
 
-    while (text != NULL && *text != '\0') {
-        size_t n = strcspn(text, ",");
-        int rv;
-
-        if (n >= sizeof one || opt->n_join == sizeof opt->join / sizeof opt->join[0]) {
-            return err_set(e, DUST_MISUSE, "join: \"%s\" is not a list of host:port addresses", text);
+    if (rv != DUST_OK) {
+        return err_set(e, rv, "join: %s", why.text);
+    }
+    for (unsigned i = 0; i < opt->n_join; i++) {
+        if (opt->join[i].port == 0) {
+            return err_set(e, DUST_MISUSE, "join: %s has no port", opt->join[i].text);
         }
-        memcpy(one, text, n);
-        one[n] = '\0';
-        rv = address_parse(one, &opt->join[opt->n_join], &why);
-        if (rv != DUST_OK) {
-            return err_set(e, rv, "join: %s", why.text);
+        if (strcmp(opt->join[i].text, own) == 0) {
+            return err_set(e, DUST_MISUSE, "join: %s is this member's own address", opt->join[i].text);
         }
-        if (opt->join[opt->n_join].port == 0) {
-            return err_set(e, DUST_MISUSE, "join: %s has no port", one);
-        }
-        if (strcmp(opt->join[opt->n_join].text, own) == 0) {
-            return err_set(e, DUST_MISUSE, "join: %s is this member's own address", one);
-        }
-        opt->n_join++;
-        text += n + (text[n] == ',');
     }
     return opt->n_join != 0 ? DUST_OK
                             : err_set(e, DUST_MISUSE, "join: expected the address of an existing member, as host:port");
@@ -243,9 +235,9 @@ int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_op
 {
     bool counted_on = false;
     struct node_options opt = {.mode = NODE_JOIN, .election_ms = o->election_ms, .standby = o->standby,
-        .vote_later = o->vote_later,
+        .vote_later = o->vote_later, .join_patterns = o->patterns,
         .counted_on = &counted_on, .join_timeout_ms = 15000, .join_stall_ms = 3 * o->db.timeout_ms + 5000};
-    struct database_content content;
+    struct database_content content = {.n_pages = 0};
     struct hosted *h = NULL;
     struct database *db = NULL;
     struct node *node;
@@ -262,7 +254,8 @@ int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_op
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = new_database(lib, path, o, &content, &db, e);
+    rv = environment_check_join(path, o, e);
+    rv = rv == DUST_OK ? new_database(lib, path, o, &content, &db, e) : rv;
     if (rv != DUST_OK) {
         goto fail;
     }
@@ -288,6 +281,7 @@ int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_op
     if (rv != DUST_OK) {
         goto fail;
     }
+    environment_joined(path, o);
     enlist(h, node);
     *out = h;
     return DUST_OK;

@@ -1,11 +1,12 @@
 #include "ext/member/options.h"
 
-#include <fnmatch.h>
 #include <sqlite3ext.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
+
+#include "ext/member/environment.h"
+#include "vfs/util/typed.h"
 
 #include "ext/member/tuning.h"
 
@@ -39,7 +40,7 @@ static int parse_choice(
     char all[128] = "";
 
     for (unsigned i = 0; i < n; i++) {
-        if (strcasecmp(text, names[i]) == 0) {
+        if (typed_is(text, names[i])) {
             *out = i;
             return DUST_OK;
         }
@@ -56,13 +57,13 @@ static int set_parameter(struct start_options *o, const char *name, const char *
     unsigned choice = 0;
     int rv;
 
-    if (strcmp(name, "bind") == 0) {
+    if (typed_is(name, "bind")) {
         o->bind = value;
-    } else if (strcmp(name, "join") == 0) {
+    } else if (typed_is(name, "join")) {
         o->join = value;
-    } else if (strcmp(name, "advertise") == 0) {
+    } else if (typed_is(name, "advertise")) {
         o->advertise = value;
-    } else if (strcmp(name, "role") == 0) {
+    } else if (typed_is(name, "role")) {
         rv = parse_choice(name, value, roles, 3, &choice, e);
         o->standby = rv == DUST_OK && choice == 1;
         o->vote_later = rv == DUST_OK && choice == 2;
@@ -85,7 +86,7 @@ static int set_parameter(struct start_options *o, const char *name, const char *
         rv = parse_number(name, value, 0, 1, &yes, e);
         o->refetch = yes != 0;
         return rv;
-    } else if (strcmp(name, "keyfile") == 0) {
+    } else if (typed_is(name, "keyfile")) {
         o->keyfile = value;
     } else if ((rv = tuning_set(&o->db, name, value, e)) != DUST_NOTFOUND) {
         return rv;
@@ -166,26 +167,5 @@ int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e)
 
 int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e)
 {
-    const char *list = getenv("DUST_DB"), *bind = getenv("DUST_BIND"), *join = getenv("DUST_JOIN"),
-               *keyfile = getenv("DUST_KEYFILE");
-    char pattern[4096];
-
-    (void)lib;
-    (void)e;
-    while (bind != NULL && list != NULL && *list != '\0') {
-        size_t n = strcspn(list, ":");
-
-        if (n < sizeof pattern) {
-            memcpy(pattern, list, n);
-            pattern[n] = '\0';
-            if (fnmatch(pattern, path, 0) == 0) {
-                o->bind = bind;
-                o->join = join != NULL && *join != '\0' ? join : NULL;
-                o->keyfile = keyfile != NULL && *keyfile != '\0' ? keyfile : NULL;
-                return DUST_OK;
-            }
-        }
-        list += n + (list[n] == ':');
-    }
-    return DUST_OK;
+    return environment_read(lib, path, o, e);
 }

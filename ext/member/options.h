@@ -24,6 +24,7 @@ struct start_options {
     const char *join;      /* addresses of existing members, separated by commas */
     const char *advertise; /* the address at which the other members reach this one */
     const char *keyfile;
+    const char *patterns;  /* DUST_DB, if the join comes from there and it can match files of different names */
     struct database_options db;
     uint32_t election_ms;
     bool refetch; /* if app.db is lost or replaced, fetch it from another member */
@@ -51,7 +52,8 @@ int options_read_consistency(struct sqlite_lib *lib, const char *name, int *leve
 int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e);
 
 /* If DUST_BIND is set and `path` matches DUST_DB, sets `bind`, `join` and `keyfile` from the environment. Otherwise
- * leaves *o unchanged. */
+ * leaves *o unchanged, and logs a warning if the variables look like a mistake. Returns DUST_MISUSE if `path` matches
+ * and DUST_JOIN is set without DUST_BIND. */
 int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
 #endif

@@ -28,6 +28,7 @@ struct node_options {
     /* NODE_JOIN only. */
     struct address join[16]; /* members to ask */
     unsigned n_join;
+    const char *join_patterns; /* NULL, or the patterns that chose the file; borrowed until node_start returns */
     uint32_t join_timeout_ms; /* how long to wait until it is added */
     uint32_t join_stall_ms;   /* after that, how long to wait without receiving any data */
     bool standby;             /* join as a standby, not as a voter */

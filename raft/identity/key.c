@@ -4,8 +4,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 
+#include "raft/identity/key_text.h"
 #include "raft/util/smallfile.h"
+#include "vfs/util/typed.h"
 
 #define PREFIX "dust-key-1:"
 #define PREFIX_LEN (sizeof PREFIX - 1)
@@ -103,14 +106,24 @@ static int read_file(const char *path, struct keys *out, struct err *e)
     int rv = smallfile_read(path, text, FILE_MAX, &n, e);
 
     if (rv == DUST_OK) {
-        rv = keys_parse(text, n, smallfile_shown(path), out, e);
+        rv = keys_parse(text, key_text_clean(text, n), smallfile_shown(path), out, e);
     }
     sodium_memzero(text, sizeof text);
     return rv == DUST_TOOBIG ? DUST_MISUSE : rv;
 }
 
+/* Container runtimes mount a secret read-only, with mode 0644 or 0444. There the mount limits who sees the file, and
+ * chmod is not possible. */
+static bool is_on_read_only_mount(const char *path)
+{
+    struct statvfs fs;
+
+    return statvfs(path, &fs) == 0 && (fs.f_flag & ST_RDONLY) != 0;
+}
+
 int keys_read(const char *path, struct keys *out, struct err *e)
 {
+    char cleaned[PATH_MAX];
     struct stat st;
     struct err why;
     int rv;
@@ -118,7 +131,13 @@ int keys_read(const char *path, struct keys *out, struct err *e)
     if (*path == '\0') {
         return err_set(e, DUST_MISUSE, "keyfile: expected a file name");
     }
-    if (stat(path, &st) == 0 && (st.st_mode & (S_IROTH | S_IWOTH | S_IWGRP)) != 0) {
+    if (stat(path, &st) != 0 && typed_path(path, strlen(path), cleaned)) {
+        path = cleaned;
+    }
+    if (stat(path, &st) == 0 && S_ISDIR(st.st_mode)) {
+        return err_set(e, DUST_MISUSE, "keyfile: %s is a directory: name the key file itself", smallfile_shown(path));
+    }
+    if (stat(path, &st) == 0 && (st.st_mode & (S_IROTH | S_IWOTH | S_IWGRP)) != 0 && !is_on_read_only_mount(path)) {
         return err_set(e, DUST_REFUSED,
             "keyfile: %s is not private: %s. Run chmod 600 %s, and consider replacing the key",
             smallfile_shown(path),

@@ -41,7 +41,7 @@ int key_make(char line[KEY_LINE_MAX], struct err *e);
 int keys_parse(const char *text, size_t n, const char *name, struct keys *out, struct err *e);
 
 /* Read a file that a person names. As keys_parse; and DUST_NOTFOUND, DUST_IO; DUST_REFUSED: everybody on this host may read
- * it, or others may write it. */
+ * it, or others may write it, unless it is on a read-only mount. The file may be in any form that key_text.h describes. */
 int keys_read(const char *path, struct keys *out, struct err *e);
 
 /* Read and replace the keys of a member, dir/key; keys_load: n is 0 if there are none. As smallfile_save and keys_read. */

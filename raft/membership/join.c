@@ -24,6 +24,7 @@
 #include "raft/membership/change.h"
 #include "raft/transfer/receiver.h"
 #include "raft/util/codes.h"
+#include "vfs/util/patterns.h"
 
 #define JOIN_REPEAT_MS 300
 #define PROMOTE_REPEAT_MS 200
@@ -172,6 +173,25 @@ static void leader_join(struct node *n, struct requester *a, uint64_t boot)
     take_in(n, a, boot, raft_last_index(&n->raft) + 1, NULL);
 }
 
+/* Refuses a file that was chosen by a pattern which also matches the different name of the leader's file. It is a second
+ * database of the same program, not a copy of this one (ext/member/environment.h). */
+static bool refuse_other_name(struct node *n, struct requester *a, const struct join_request *request)
+{
+    const char *name = (const char *)request->names, *own = patterns_file_name(n->db->path);
+    char text[ERR_TEXT_MAX];
+
+    if (request->names_len == 0 || name[request->names_len - 1] != '\0' || strlen(name) + 1 == request->names_len ||
+        strcmp(name, own) == 0 || !patterns_match_name(name + strlen(name) + 1, own)) {
+        return false;
+    }
+    snprintf(text, sizeof text,
+        "%.150s will not join the cluster: the cluster's database is named %.150s, DUST_DB matches both names, and two "
+        "files that join one cluster become the same database. Set DUST_DB to the one file that is to be replicated",
+        name, own);
+    requester_answer(n, a, RPC_JOIN_REPLY, DUST_REFUSED, text);
+    return true;
+}
+
 /* ---- whoever is asked ---- */
 
 void join_received(struct node *n, const struct note *note)
@@ -190,7 +210,9 @@ void join_received(struct node *n, const struct note *note)
         return; /* nobody to answer: a member asks with an address that it listens on */
     }
     if (node_is_leader(n)) {
-        leader_join(n, &a, request.incarnation);
+        if (!refuse_other_name(n, &a, &request)) {
+            leader_join(n, &a, request.incarnation);
+        }
         return;
     }
     if (request.hops < 3 && node_leader(n, &leader) != 0) {
@@ -272,6 +294,20 @@ static bool stalled(struct node *n)
     return !receiver_writing(n) && node_now(n) - j->moved_ms > n->opt.join_stall_ms;
 }
 
+/* Fills in request->names. Patterns that are too long for the buffer are sent as "*", which is stricter. */
+static void add_names(const struct node *n, struct join_request *request, char *buffer, size_t size)
+{
+    const char *patterns = n->opt.join_patterns;
+
+    if (patterns != NULL) {
+        int len = snprintf(buffer, size, "%.255s%c%s", patterns_file_name(n->db->path), '\0',
+            strlen(patterns) + 257 <= size ? patterns : "*");
+
+        request->names = (const uint8_t *)buffer;
+        request->names_len = (uint32_t)len + 1;
+    }
+}
+
 /* Ask the next of the members we were told of; and once taken in, see whether we have arrived. */
 void join_tick(struct node *n)
 {
@@ -293,6 +329,9 @@ void join_tick(struct node *n)
     }
     if (j->joined_ms == 0) {
         if (j->asked_ms == 0 || node_now(n) - j->asked_ms >= JOIN_REPEAT_MS) {
+            char names[2048];
+
+            add_names(n, &request, names, sizeof names);
             j->asked_ms = node_now(n);
             rpc_send(n, n->opt.join[j->ask++ % n->opt.n_join].text, 0, join_request_encode(&request));
         }

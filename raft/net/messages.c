@@ -127,6 +127,8 @@ struct note join_request_encode(const struct join_request *m)
         .num[2] = m->hops,
         .text = m->address,
         .text_len = m->address_len,
+        .data = m->names,
+        .data_len = m->names_len,
     };
 }
 
@@ -139,6 +141,8 @@ struct join_request join_request_decode(const struct note *note)
         .hops = note->num[2],
         .address = note->text,
         .address_len = note->text_len,
+        .names = note->data,
+        .names_len = note->data_len,
     };
 }
 

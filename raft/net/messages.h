@@ -104,6 +104,10 @@ struct join_request {
     uint64_t hops;       /* how often members have passed it on */
     const char *address; /* where the joining process listens; not NUL-terminated */
     uint32_t address_len;
+    /* Optional: the name of the joining file and the DUST_DB patterns that chose it, each followed by a NUL. A release
+     * that does not know this field passes it on or ignores it. */
+    const uint8_t *names;
+    uint32_t names_len;
 };
 struct note join_request_encode(const struct join_request *m);
 struct join_request join_request_decode(const struct note *note);

@@ -76,7 +76,7 @@ def test_made_members_by_the_environment(box):
                           "print('up', flush=True); sys.stdin.read()", a],
                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=child_env())
     assert p.stdout.readline() == "up\n"
-    out = run("run", "--db", box.path("app-*.db"), "--bind", address(), "--join", own, "--", SHELL, b,
+    out = run("run", "--db", box.path("*-b.db"), "--bind", address(), "--join", own, "--", SHELL, b,
               "INSERT INTO t VALUES(1); SELECT count(*), dust_role() FROM t; SELECT count(*) FROM dust_members")
     assert out.split() == ["1|follower", "2"]
     other = box.path("other.db")

@@ -118,7 +118,7 @@ def test_pragmas():
 def test_uri_parameters_and_their_values():
     parser = body_of("set_parameter", source("ext"))
     tuning = re.findall(r'{"(\w+)", "DUST_\w+",', source("ext"))
-    assert_explained(re.findall(r'strcmp\(name, "(\w+)"\)', parser) + tuning, "URI parameters", 12)
+    assert_explained(re.findall(r'(?:strcmp|typed_is)\(name, "(\w+)"\)', parser) + tuning, "URI parameters", 12)
 
     values = re.findall(r'"(\w+)"', "".join(re.findall(r"\[\] = {(.*?)}", parser, re.DOTALL)))
     assert len(values) >= 10

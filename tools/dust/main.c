@@ -11,6 +11,7 @@
 #include "dust.h"
 #include "ext/util/version.h"
 #include "vfs/util/tuning_limits.h"
+#include "vfs/util/typed.h"
 
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
@@ -200,10 +201,10 @@ static int set_option(struct request *r, const struct option *o, const char *val
         r->advertise = value;
         break;
     case OPT_ROLE:
-        if (strcmp(value, "voter") != 0 && strcmp(value, "standby") != 0) {
+        if (!typed_is(value, "voter") && !typed_is(value, "standby")) {
             return complain(EXIT_USAGE, "invalid --role '%s': expected voter or standby", value);
         }
-        r->role = value;
+        r->role = typed_is(value, "voter") ? "voter" : "standby";
         break;
     case OPT_KEYFILE:
         r->keyfile = value;

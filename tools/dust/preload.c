@@ -5,6 +5,9 @@
  * on its way, through sqlite3_vfs_register and others), dust is registered as the default VFS and as an automatic
  * extension. After sqlite3_shutdown() both are gone; the next call registers them again.
  *
+ * A libsqlite3 that was linked with -Bsymbolic-functions calls its own sqlite3_initialize() directly. So the functions that
+ * open a database are interposed too, and initialize first.
+ *
  * libdust is loaded only then: a program without SQLite loads nothing, and notices nothing. If it cannot be, the program
  * gets an error from sqlite3_initialize(), and so from whatever it does: better than writing where nothing is replicated.
  *
@@ -16,6 +19,8 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+
+#include "watch.h"
 
 #define EXPORT __attribute__((visibility("default")))
 
@@ -58,13 +63,16 @@ static int register_once(void)
     if (!atomic_load(&registered)) {
         fn = fn != NULL ? fn : dust_register_fn();
         rc = fn != NULL ? fn() : SQLITE_CANTOPEN;
+        if (rc == SQLITE_OK) {
+            watch_registered_in((void *)next_of("sqlite3_initialize"));
+        }
         atomic_store(&registered, rc == SQLITE_OK);
     }
     pthread_mutex_unlock(&mutex);
     return rc;
 }
 
-EXPORT int sqlite3_initialize(void)
+static int initialize(void)
 {
     static _Atomic(int_fn) real;
     int_fn fn = atomic_load_explicit(&real, memory_order_relaxed);
@@ -84,6 +92,45 @@ EXPORT int sqlite3_initialize(void)
     }
     depth--;
     return rc;
+}
+
+EXPORT int sqlite3_initialize(void)
+{
+    return initialize();
+}
+
+/* Initializes, and returns SQLite's own function of this name. On failure, returns NULL and sets *db and *rc as a failed
+ * open does. */
+static void *before_open(const char *name, sqlite3 **db, int *rc)
+{
+    void *fn = (void *)next_of(name);
+
+    *rc = fn != NULL ? initialize() : SQLITE_CANTOPEN;
+    if (*rc != SQLITE_OK && db != NULL) {
+        *db = NULL;
+    }
+    return *rc == SQLITE_OK ? fn : NULL;
+}
+
+EXPORT int sqlite3_open(const char *name, sqlite3 **db)
+{
+    int rc, (*fn)(const char *, sqlite3 **) = before_open("sqlite3_open", db, &rc);
+
+    return fn != NULL ? fn(name, db) : rc;
+}
+
+EXPORT int sqlite3_open16(const void *name, sqlite3 **db)
+{
+    int rc, (*fn)(const void *, sqlite3 **) = before_open("sqlite3_open16", db, &rc);
+
+    return fn != NULL ? fn(name, db) : rc;
+}
+
+EXPORT int sqlite3_open_v2(const char *name, sqlite3 **db, int flags, const char *vfs)
+{
+    int rc, (*fn)(const char *, sqlite3 **, int, const char *) = before_open("sqlite3_open_v2", db, &rc);
+
+    return fn != NULL ? fn(name, db, flags, vfs) : rc;
 }
 
 EXPORT int sqlite3_shutdown(void)

@@ -15,6 +15,8 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "vfs/util/patterns.h"
+#include "vfs/util/typed.h"
 
 #define LIBRARY "libdust-run.so"
 #define EXIT_NOT_EXECUTABLE 126
@@ -107,6 +109,30 @@ static int check_program(const char *path)
     return rv;
 }
 
+/* These set-ups still run, because databases that are already members need no options. */
+static void warn_of_mistakes(void)
+{
+    bool db = !typed_is_blank(getenv("DUST_DB")), bind = !typed_is_blank(getenv("DUST_BIND"));
+
+    if (!db && (bind || !typed_is_blank(getenv("DUST_JOIN")))) {
+        complain(EXIT_OK, "warning: no database will become a member, because --db (DUST_DB) is missing. Add --db PATH");
+    } else if (db && !bind) {
+        complain(EXIT_OK,
+            "warning: no database will become a member, because --bind (DUST_BIND) is missing. Add --bind IP:PORT");
+    }
+}
+
+/* A relative pattern starts at the directory in which `dust run` was called, even if the program leaves it. */
+static void anchor_patterns(void)
+{
+    char list[4 * PATH_MAX];
+    const char *given = getenv("DUST_DB");
+
+    if (given != NULL && patterns_add_absolute(given, list, sizeof list)) {
+        setenv("DUST_DB", list, 1);
+    }
+}
+
 int run_run(struct request *r)
 {
     char library[PATH_MAX], program[PATH_MAX], preload[2 * PATH_MAX];
@@ -134,6 +160,8 @@ int run_run(struct request *r)
         (r->keyfile != NULL && setenv("DUST_KEYFILE", r->keyfile, 1) != 0)) {
         return complain(EXIT_FAILED, "out of memory");
     }
+    warn_of_mistakes();
+    anchor_patterns();
     execv(program, r->args);
     return complain(errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", program, strerror(errno));
 }

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "vfs/util/typed.h"
 
 #define LOOK_S 1
 #define HAND_OVER_MS 1000
@@ -178,11 +179,14 @@ int run_serve(struct request *r)
     if (r->bind == NULL) { /* by the environment, for a unit */
         r->bind = getenv("DUST_BIND");
         r->join = r->join != NULL ? r->join : getenv("DUST_JOIN");
-        r->join = r->join != NULL && r->join[0] != '\0' ? r->join : NULL;
+        r->join = typed_is_blank(r->join) ? NULL : r->join;
+        if (r->bind != NULL && r->join == NULL && getenv("DUST_JOIN") != NULL && !is_member(r->args[0])) {
+            say("DUST_JOIN is empty, so a new cluster is started for %s", r->args[0]);
+        }
     }
     if (r->keyfile == NULL) {
         r->keyfile = getenv("DUST_KEYFILE");
-        r->keyfile = r->keyfile != NULL && r->keyfile[0] != '\0' ? r->keyfile : NULL;
+        r->keyfile = typed_is_blank(r->keyfile) ? NULL : r->keyfile;
     }
     if (!is_member(r->args[0]) && r->bind == NULL) {
         return complain(EXIT_USAGE,

@@ -444,7 +444,7 @@ void file_own_methods(struct dfile *f)
 
 static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
 {
-    struct dfile *f = calloc(1, sizeof *f);
+    struct dfile *f = calloc(1, sizeof *f + (size_t)lib->base->szOsFile); /* the underlying file follows it */
 
     if (f == NULL) {
         return NULL;
@@ -476,8 +476,7 @@ int file_open(struct sqlite_lib *lib, struct database *db, int consistency, cons
     if (f == NULL) {
         return SQLITE_NOMEM;
     }
-    f->real = (sqlite3_file *)((char *)memory + FILE_OWN_SIZE);
-    memset(f->real, 0, (size_t)lib->base->szOsFile);
+    f->real = (sqlite3_file *)(f + 1);
     /* A file that cannot be opened for writing just now is opened for reading only. That is enough here: it is the member
      * that writes to it, and that has made it. */
     rc = lib->base->xOpen(lib->base, name, f->real, flags & ~SQLITE_OPEN_CREATE, NULL);

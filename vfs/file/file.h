@@ -23,7 +23,6 @@
 #include "vfs/write/pace.h"
 
 #define FRESHNESS_DEFAULT_MS 1000u
-#define FILE_OWN_SIZE 16  /* bytes at the start of SQLite's memory for a file, before the file underneath */
 
 struct dfile_methods {
     sqlite3_io_methods m; /* first */

@@ -49,12 +49,23 @@ struct sqlite_lib {
     const struct sqlite3_api_routines *api;
     sqlite3_vfs *base; /* the VFS that was the default before us */
     sqlite3_vfs vfs;   /* ours */
+    sqlite3_vfs *registered; /* ours as SQLite knows it: &vfs, or the object that vfs_replace_unix has taken over */
+    sqlite3_vfs unix_copy;   /* what `base` points to after vfs_replace_unix */
+    struct sqlite_lib *next; /* in the list of vfs/file/vfs.c */
     const struct host *host;
     unsigned number; /* of this copy, from 0 */
 };
 
 /* Fill in lib->vfs, leading to lib->base. */
 void vfs_init(struct sqlite_lib *lib);
+
+/* If lib->base is SQLite's own VFS "unix", turns that very object into dust's VFS, and registers a copy as "unix".
+ *
+ * Connections that are already open point to the object. SQLite shares an in-memory database only among connections with
+ * the same VFS pointer, and ATTACH uses the connection's VFS, so a new default object would leave them behind. Another
+ * thread may be calling through the object: each field is valid before and after it changes. Any other default VFS may
+ * depend on its own address, and is left alone. Call it once, after vfs_init. */
+void vfs_replace_unix(struct sqlite_lib *lib);
 
 /* Is this thread inside host.open? A connection that it opens then is dust's own. */
 bool vfs_is_opening(void);

@@ -2,6 +2,7 @@
  * journal is opened by the VFS underneath in the very memory that SQLite gave us: from then on SQLite calls that VFS
  * directly, and nothing of dust is in the way. */
 #include <sqlite3ext.h>
+#include <stdatomic.h>
 #include <string.h>
 
 #include "vfs/file/broken.h"
@@ -17,9 +18,21 @@ bool vfs_is_opening(void)
     return opening != 0;
 }
 
+static struct sqlite_lib *_Atomic libs; /* newest first; entries are never removed */
+
+/* Another library may copy these methods into a VFS of its own, as PROJ does, so nothing in *vfs is certain to be dust's. */
 static struct sqlite_lib *lib_of(sqlite3_vfs *vfs)
 {
-    return vfs->pAppData;
+    struct sqlite_lib *first = atomic_load(&libs), *lib;
+
+    for (lib = first; lib != NULL; lib = lib->next) {
+        if (lib->registered == vfs) {
+            return lib;
+        }
+    }
+    for (lib = first; lib->next != NULL && lib->api->vfs_find(vfs->zName) != vfs; lib = lib->next) {
+    }
+    return lib;
 }
 
 /* Is `name` a member's path with `suffix` behind it? */
@@ -181,7 +194,7 @@ static const char *v_next_system_call(sqlite3_vfs *vfs, const char *name)
 
 void vfs_init(struct sqlite_lib *lib)
 {
-    int ours = FILE_OWN_SIZE + lib->base->szOsFile;
+    int ours = lib->base->szOsFile; /* not more: PROJ expects the default VFS to keep its size while a file is open */
 
     lib->vfs = (sqlite3_vfs){
         .iVersion = lib->base->iVersion < 3 ? lib->base->iVersion : 3,
@@ -206,4 +219,24 @@ void vfs_init(struct sqlite_lib *lib)
         .xGetSystemCall = v_get_system_call,
         .xNextSystemCall = v_next_system_call,
     };
+    lib->registered = &lib->vfs;
+    lib->next = atomic_load(&libs);
+    atomic_store(&libs, lib);
+}
+
+void vfs_replace_unix(struct sqlite_lib *lib)
+{
+    sqlite3_vfs *object = lib->base;
+
+    if (strcmp(object->zName, "unix") != 0 || object->szOsFile != lib->vfs.szOsFile) {
+        return;
+    }
+    lib->unix_copy = *object;
+    lib->base = &lib->unix_copy;
+    lib->registered = object;
+    lib->api->vfs_register(lib->base, 0);
+    __atomic_store_n(&object->xAccess, v_access, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&object->xDelete, v_delete, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&object->xOpen, v_open, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&object->zName, lib->vfs.zName, __ATOMIC_SEQ_CST);
 }

@@ -1,0 +1,152 @@
+"""DUST_DB and its companions: a database that is meant to be a member is one, or the program is told."""
+import os
+import subprocess
+
+import pytest
+
+from cluster import LIB, PYTHON, SHELL, SLOW, address, child_env
+from tool import DUST, run
+
+WRITER = """
+#include <sqlite3.h>
+#include <stdio.h>
+#include <unistd.h>
+int main(int argc, char **argv)
+{
+    sqlite3 *db;
+    printf("%d\\n", (int)getpid());
+    fflush(stdout);
+    if (sqlite3_open("app.db", &db) != SQLITE_OK || sqlite3_exec(db, argv[1], 0, 0, 0) != SQLITE_OK)
+        return 1;
+    if (argc > 2)
+        _exit(7);
+    sqlite3_close(db);
+    return 7;
+}
+"""
+
+
+def shell(box, path, env, sql="CREATE TABLE IF NOT EXISTS t(x)"):
+    """What the shell and SQLite's log print when the file is opened after dust was loaded."""
+    p = subprocess.run([SHELL, "-bail"], input=".log stderr\n.load %s\n.open %s\n%s;\n" % (LIB, path, sql), text=True,
+                       capture_output=True, cwd=box.dir, env=child_env(env), timeout=60 * SLOW)
+    return p.stdout + p.stderr
+
+
+@pytest.mark.parametrize("pattern", [
+    "data/app.db", "./data/*.db", "data/../data/app.db", '"@/data/app.db"', "'*/app.db'\r", " @/data/app.db ",
+    "/nowhere/x.db : @/data/app.db", "/nowhere/x.db,@/data/app.db", "~/data/app.db", "@/link/app.db", "@/link/*.db",
+    "@/l*k/app.db", "*/link/app.db", "@/alias.db", "@//data/app.db"])
+def test_patterns(box, pattern):
+    os.mkdir(box.path("data"))
+    os.symlink("data", box.path("link"))
+    os.symlink("data/app.db", box.path("alias.db"))
+    env = {"DUST_DB": pattern.replace("@", box.dir), "DUST_BIND": address(), "HOME": box.dir}
+    shell(box, "data/other.sqlite", env)
+    assert shell(box, "link/app.db", env, "SELECT dust_id()").split()[-1] == "1"
+    assert not os.path.exists(box.path("data/other.sqlite-dust"))
+
+
+@pytest.mark.parametrize("env, said, member", [
+    ({"DUST_BIND": "127.0.0.1:0"}, "without DUST_DB", False),
+    ({"DUST_DB": "app.db"}, "without DUST_BIND", False),
+    ({"DUST_DB": "app.db", "DUST_JOIN": "127.0.0.1:1"}, "DUST_BIND is not", False),
+    ({"DUST_DB": "$DATA/app.db", "DUST_BIND": "127.0.0.1:0"}, "not its directory", False),
+    ({"DUST_DB": "app.db", "DUST_BIND": "127.0.0.1:0", "DUST_JOIN": ""}, "DUST_JOIN is empty", True),
+    ({"DUST_DB": "app.db\r", "DUST_BIND": "127.0.0.1:0\r", "DUST_JOIN": "\r", "DUST_KEYFILE": '""'}, "is empty", True)])
+def test_mistakes_are_told(box, env, said, member):
+    assert said in shell(box, "app.db", env)
+    assert os.path.exists(box.path("app.db-dust")) == member
+
+
+def test_run_warns_of_a_missing_option(box):
+    assert "--db" in run("run", "--bind", address(), "--", "false", code=1)
+    assert "--bind" in run("run", "--db", "app.db", "--", "false", code=1)
+
+
+def test_run_keeps_a_relative_pattern_when_the_program_changes_directory(box):
+    program = "import os, sqlite3, sys; os.chdir('/'); sqlite3.connect(sys.argv[1]).execute('SELECT dust_id()')"
+    run("run", "--db", "'app.db'", "--bind", address(), "--", PYTHON, "-c", program, box.path("app.db"), cwd=box.dir)
+
+
+def cluster_of(box, name):
+    os.mkdir(box.path("leader"))
+    leader = box.member("leader", path=box.path("leader/" + name)).create()
+    leader.sql("CREATE TABLE t(x)")
+    leader.sql("INSERT INTO t VALUES(1)")
+    return leader
+
+
+def joining(leader, pattern):
+    return {"DUST_DB": pattern, "DUST_BIND": "127.0.0.1:0", "DUST_JOIN": leader.address}
+
+
+@pytest.mark.parametrize("pattern", ["*.sqlite3", "db.sqlite3:test_db.sqlite3"])
+def test_a_test_database_that_comes_first_does_not_join(box, pattern):
+    leader = cluster_of(box, "db.sqlite3")
+    assert "will not join" in shell(box, "test_db.sqlite3", joining(leader, pattern), "DELETE FROM t")
+    assert not os.path.exists(box.path("test_db.sqlite3-dust"))
+    assert leader.one("SELECT count(*) FROM dust_members") == 1
+    assert shell(box, "db.sqlite3", joining(leader, pattern), "SELECT 'rows', count(*) FROM t").count("rows|1") == 1
+
+
+def test_a_second_name_does_not_join_from_another_process(box):
+    leader = cluster_of(box, "main.db")
+    box.worker(env=joining(leader, "*.sqlite3")).open(box.path("db.sqlite3"))
+    assert "also matches the member" in shell(box, "test.sqlite3", joining(leader, "*.sqlite3"), "DELETE FROM t")
+    assert leader.one("SELECT count(*) FROM t") == 1 and not os.path.exists(box.path("test.sqlite3-dust"))
+
+
+def test_a_second_name_does_not_join_from_another_directory(box):
+    leader = cluster_of(box, "main.db")
+    os.makedirs(box.path("a/b"))
+    os.makedirs(box.path("c/d"))
+    w = box.worker(env=joining(leader, "*.sqlite3"))
+    w.open(box.path("a/b/db.sqlite3"))
+    assert "also matches the member" in w.open_error(box.path("c/d/test.sqlite3")).text
+
+
+@pytest.mark.parametrize("pattern", ["*/app.db", "*.db"])
+def test_one_name_joins_from_several_directories(box, pattern):
+    leader = cluster_of(box, "app.db")
+    for name in "ab":
+        os.mkdir(box.path(name))
+        w = box.worker(name, env=joining(leader, pattern))
+        w.open(box.path(name + "/app.db"))
+        assert w.one("SELECT count(*) FROM t") == 1
+    assert leader.one("SELECT count(*) FROM dust_members") == 3
+
+
+def run_writer(box, *args, env=None):
+    p = subprocess.Popen([DUST, "run", "--db", "*/app.db", "--bind", address(), "--", box.path("writer"), *args],
+                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=box.dir, env=child_env(env))
+    out, err = p.communicate(timeout=60 * SLOW)
+    assert (p.returncode, out) == (7, "%d\n" % p.pid), err
+    return err
+
+
+def compile_writer(box, *libraries):
+    subprocess.run(["gcc", "-x", "c", "-", "-o", box.path("writer"), *libraries], input=WRITER, text=True, check=True)
+
+
+def test_run_reports_a_program_with_its_own_sqlite(box):
+    compile_writer(box, "-l:libsqlite3.a", "-lm")
+    for args in (["CREATE TABLE a(x); CREATE TABLE b(x)"], ["CREATE TABLE c(x)", "no exit handlers"],
+                 ["PRAGMA journal_mode=OFF; CREATE TABLE d(x)"]):
+        said = run_writer(box, *args)
+        assert said.count("app.db is NOT replicated") == 1 and "load the extension" in said
+    assert run_writer(box, "SELECT * FROM a") == ""
+
+
+def test_run_with_a_library_that_calls_itself_directly(box):
+    """With -Bsymbolic-functions, sqlite3_open reaches sqlite3_initialize without the dynamic linker."""
+    with open(box.path("direct.c"), "w") as f:
+        f.write("""
+            #include <dlfcn.h>
+            int sqlite3_initialize(void)
+            {
+                return ((int (*)(void))dlsym(dlopen("libsqlite3.so.0", RTLD_NOW), "sqlite3_initialize"))();
+            }""")
+    compile_writer(box, box.path("direct.c"), "-rdynamic", "-lsqlite3")  # hides the interposed function in the same way
+    assert run_writer(box, "CREATE TABLE t(x)") == ""
+    assert os.path.isdir(box.path("app.db-dust"))

@@ -1,0 +1,218 @@
+#include "vfs/util/patterns.h"
+
+#include <fnmatch.h>
+#include <glob.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "vfs/util/typed.h"
+
+#define WILDCARDS "*?[\\"
+#define SEPARATORS ":,;\n"
+#define LINKS_MAX 8
+
+struct cursor {
+    const char *at, *end, *separators;
+    char pattern[PATH_MAX];
+};
+
+static void cursor_init(struct cursor *c, const char *list, const char *separators)
+{
+    size_t n = strlen(list);
+
+    c->at = typed_trim(list, &n);
+    c->end = c->at + n;
+    c->separators = separators;
+}
+
+static bool cursor_next(struct cursor *c)
+{
+    while (c->at < c->end) {
+        const char *start = c->at;
+        size_t n = strcspn(start, c->separators), left = (size_t)(c->end - start);
+
+        c->at = n < left ? start + n + 1 : c->end;
+        if (typed_path(start, n < left ? n : left, c->pattern)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *patterns_file_name(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+
+    return slash != NULL ? slash + 1 : path;
+}
+
+static bool has_wildcard(const char *text)
+{
+    return strpbrk(text, WILDCARDS) != NULL;
+}
+
+/* Resolves the directory in the first n bytes of `text`. Returns the rest of `path` if it is below that directory. */
+static const char *below(const char *text, size_t n, const char *path)
+{
+    char dir[PATH_MAX], real[PATH_MAX];
+
+    if (snprintf(dir, sizeof dir, "%.*s.", (int)n, text) >= (int)sizeof dir || realpath(dir, real) == NULL) {
+        return NULL;
+    }
+    n = strcmp(real, "/") == 0 ? 0 : strlen(real);
+    return strncmp(path, real, n) == 0 && path[n] == '/' ? path + n + 1 : NULL;
+}
+
+/* Does `name` lead to `path`? The file need not exist yet, even if `name` is a symbolic link to it. */
+static bool leads_to(const char *name, const char *path)
+{
+    char at[PATH_MAX], target[PATH_MAX];
+
+    snprintf(at, sizeof at, "%s", name);
+    for (int i = 0; i < LINKS_MAX; i++) {
+        size_t dir = (size_t)(patterns_file_name(at) - at);
+        ssize_t n = readlink(at, target, sizeof target - 1);
+
+        if (n <= 0) {
+            const char *rest = strcmp(at + dir, patterns_file_name(path)) == 0 ? below(at, dir, path) : NULL;
+
+            return rest != NULL && strcmp(rest, at + dir) == 0;
+        }
+        dir = target[0] == '/' ? 0 : dir;
+        if (dir + (size_t)n >= sizeof at) {
+            return false;
+        }
+        memcpy(at + dir, target, (size_t)n);
+        at[dir + (size_t)n] = '\0';
+    }
+    return false;
+}
+
+/* For a symbolic link to a directory at or after a wildcard. */
+static bool matches_in_expansion(const char *pattern, const char *path)
+{
+    const char *name = patterns_file_name(pattern);
+    char dirs[PATH_MAX];
+    bool found = false;
+    glob_t g = {0};
+
+    snprintf(dirs, sizeof dirs, "%.*s", (int)(name - pattern), pattern);
+    if (dirs[0] != '*' && has_wildcard(dirs) && glob(dirs, GLOB_NOSORT | GLOB_MARK, NULL, &g) == 0) {
+        for (size_t i = 0; i < g.gl_pathc && !found; i++) {
+            const char *rest = below(g.gl_pathv[i], strlen(g.gl_pathv[i]), path);
+
+            found = rest != NULL && strchr(rest, '/') == NULL;
+        }
+    }
+    globfree(&g);
+    return found;
+}
+
+static bool matches(const char *pattern, const char *path)
+{
+    size_t dir = strcspn(pattern, WILDCARDS);
+    const char *rest;
+
+    if (fnmatch(pattern, path, 0) == 0) {
+        return true;
+    }
+    if (pattern[0] == '*' && pattern[1] == '/') {
+        pattern += 2; /* the wildcard may stand for the current directory, and a symbolic link may follow it */
+        dir = strcspn(pattern, WILDCARDS);
+    }
+    if (leads_to(pattern, path)) {
+        return true;
+    }
+    while (dir > 0 && pattern[dir - 1] != '/') {
+        dir--;
+    }
+    rest = has_wildcard(pattern) ? below(pattern, dir, path) : NULL;
+    return (rest != NULL && fnmatch(pattern + dir, rest, 0) == 0) ||
+           (fnmatch(patterns_file_name(pattern), patterns_file_name(path), 0) == 0 &&
+               matches_in_expansion(pattern, path));
+}
+
+static bool any_matches(const char *list, const char *separators, const char *path)
+{
+    struct cursor c;
+
+    for (cursor_init(&c, list, separators); cursor_next(&c);) {
+        if (matches(c.pattern, path)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A file name may really end in a space. */
+static bool matches_verbatim(const char *list, const char *path)
+{
+    char pattern[PATH_MAX];
+
+    while (*list != '\0') {
+        size_t n = strcspn(list, ":");
+
+        if (snprintf(pattern, sizeof pattern, "%.*s", (int)n, list) < PATH_MAX && fnmatch(pattern, path, 0) == 0) {
+            return true;
+        }
+        list += n + (list[n] == ':');
+    }
+    return false;
+}
+
+bool patterns_match(const char *list, const char *path)
+{
+    return matches_verbatim(list, path) || any_matches(list, ":", path) ||
+           (strpbrk(list, ",;\n") != NULL && any_matches(list, SEPARATORS, path));
+}
+
+bool patterns_match_name(const char *list, const char *name)
+{
+    struct cursor c;
+
+    for (cursor_init(&c, list, SEPARATORS); cursor_next(&c);) {
+        if (fnmatch(patterns_file_name(c.pattern), name, 0) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool patterns_have_one_name(const char *list)
+{
+    char first[PATH_MAX] = "";
+    struct cursor c;
+
+    for (cursor_init(&c, list, SEPARATORS); cursor_next(&c);) {
+        const char *name = patterns_file_name(c.pattern);
+
+        if (has_wildcard(name) || (first[0] != '\0' && strcmp(first, name) != 0)) {
+            return false;
+        }
+        snprintf(first, sizeof first, "%s", name);
+    }
+    return true;
+}
+
+bool patterns_add_absolute(const char *list, char *out, size_t size)
+{
+    char cwd[PATH_MAX];
+    bool usable = getcwd(cwd, sizeof cwd) != NULL && strpbrk(cwd, WILDCARDS SEPARATORS) == NULL;
+    size_t n = (size_t)snprintf(out, size, "%s", list);
+    struct cursor c;
+
+    for (cursor_init(&c, list, SEPARATORS); usable && n < size && cursor_next(&c);) {
+        if (c.pattern[0] == '/' || c.pattern[0] == '*') {
+            continue;
+        }
+        if (n == strlen(list)) { /* quotes around the whole list would no longer be at its ends */
+            const char *trimmed = typed_trim(list, &n);
+
+            snprintf(out, size, "%.*s", (int)n, trimmed);
+        }
+        n += (size_t)snprintf(out + n, size - n, ":%s/%s", cwd, c.pattern);
+    }
+    return n < size;
+}

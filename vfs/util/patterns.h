@@ -1,0 +1,29 @@
+/* patterns - the list of glob patterns in DUST_DB.
+ *
+ * Patterns are separated by ':'. A comma, a semicolon or a line break is understood too. White space and quotes around
+ * the list or a pattern are ignored, and ~/ is the home directory. A wildcard also matches '/'. A relative pattern
+ * starts at the current directory. No state; any thread. */
+#ifndef DUST_VFS_UTIL_PATTERNS_H
+#define DUST_VFS_UTIL_PATTERNS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+/* Returns the part of a path after its last '/'. */
+const char *patterns_file_name(const char *path);
+
+/* Does a pattern match this absolute path? SQLite has resolved the symbolic links in the path, so those in the patterns
+ * are resolved too. Reads the file system. */
+bool patterns_match(const char *list, const char *path);
+
+/* Does the last component of a pattern match this file name? */
+bool patterns_match_name(const char *list, const char *name);
+
+/* Do all patterns end in the same file name, without a wildcard? */
+bool patterns_have_one_name(const char *list);
+
+/* Copies the list, and adds an absolute form of each relative pattern, so that it still matches after a change of the
+ * current directory. Returns false if `size` is too small. */
+bool patterns_add_absolute(const char *list, char *out, size_t size);
+
+#endif
