@@ -31,11 +31,22 @@ static const char *vfs_name(struct conn *c)
     return vfs != NULL ? vfs->zName : "";
 }
 
-static int check_connection(struct conn *c, const char *path, sqlite3_file *file, struct err *e)
+static bool has_marker(struct conn *c)
+{
+    uint8_t header[HEADER_SIZE] = {0};
+    sqlite3_file *file = NULL;
+
+    c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    if (file != NULL && file->pMethods != NULL) {
+        file->pMethods->xRead(file, header, sizeof header, 0); /* zeros beyond its end */
+    }
+    return mark_read(header, NULL) != MARK_NONE;
+}
+
+static int check_connection(struct conn *c, const char *path, struct err *e)
 {
     const sqlite3_api_routines *api = c->lib->api;
     const char *vfs = vfs_name(c);
-    uint8_t header[HEADER_SIZE] = {0};
 
     if (strncmp(vfs, "unix", 4) != 0 && strcmp(vfs, "dust") != 0 && strcmp(vfs, c->lib->base->zName) != 0) {
         return err_set(e, DUST_MISUSE, "it was opened with the VFS \"%s\": open it with the default VFS", vfs);
@@ -50,8 +61,7 @@ static int check_connection(struct conn *c, const char *path, sqlite3_file *file
             return err_set(e, DUST_MISUSE, "a statement is still using it: finish that statement before you load dust");
         }
     }
-    file->pMethods->xRead(file, header, sizeof header, 0); /* zeros beyond its end */
-    if (mark_read(header, NULL) != MARK_NONE) {
+    if (has_marker(c)) {
         return err_set(e, DUST_REFUSED,
             "it is a copy of a member's database, without the data directory: run `dust recover %s NEW.db` to "
             "make a plain database from it",
@@ -141,7 +151,7 @@ static int enroll(struct conn *c, const char *path, const struct start_options *
     if (file == NULL || file->pMethods == NULL) {
         return err_set(e, DUST_MISUSE, "the connection has no file for its main database");
     }
-    rv = check_connection(c, path, file, &why);
+    rv = check_connection(c, path, &why);
     rv = rv == DUST_OK ? begin_check_own(o, &why) : rv;
     rv = rv == DUST_OK ? prepare_file(c, file, o->join != NULL, &why) : rv;
     if (rv != DUST_OK) {
@@ -164,7 +174,7 @@ int enroll_if_asked(struct conn *c, const char *path, struct hosted **out, struc
     if (rv == DUST_OK && o.bind == NULL) {
         rv = options_read_environment(c->lib, path, &o, e);
     }
-    if (rv == DUST_OK && strcmp(vfs_name(c), "dust") != 0) { /* else dust's VFS has done this */
+    if (rv == DUST_OK && has_marker(c)) { /* the file may have been opened before dust was loaded */
         struct err why;
 
         if (replaced_adopt_copy(c->lib, path, &why) != DUST_OK) {

@@ -1,5 +1,6 @@
 """The connection that loads dust becomes a member when its URI or the environment asks for that."""
 import os
+import shutil
 import subprocess
 
 import pytest
@@ -85,3 +86,9 @@ def test_backup_that_matches_the_pattern_stays_plain(box):
     backup = "SELECT dust_backup('%s') IS NOT NULL" % box.path("copy.db")
     assert load(box.path("app.db"), asking(DUST_DB="*.db"), after=backup) == "[(1,)]"
     assert not os.path.exists(box.path("copy.db-dust"))
+
+
+def test_copy_of_a_single_member_becomes_plain(box):
+    assert load(box.path("app.db"), asking()) == "[(1, 1)]"
+    copy = shutil.copy(box.path("app.db"), box.path("copy.db"))
+    assert load(copy, after="INSERT INTO t VALUES(2); SELECT count(*) FROM t") == "[(2,)]"
