@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import stat
+import struct
 import subprocess
 
 import pytest
@@ -234,3 +235,44 @@ def test_links_in_the_data_directory_are_left_alone(site, box):
     site.dust(ROOT, "status", site.path)
     for name in ("soft", "hard"):
         assert (os.stat(box.path(name)).st_uid, stat.S_IMODE(os.stat(box.path(name)).st_mode)) == (0, 0o600)
+
+
+def test_an_access_control_list_is_followed(site):
+    """The mode shows the list's mask in place of the group's rights, which are none here."""
+    site.create(0o600)
+    entries = [(1, 6, -1), (2, 6, STRANGER["user"]), (4, 0, -1), (16, 6, -1), (32, 0, -1)]
+    os.setxattr(site.path, "system.posix_acl_access",
+                struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries))
+    site.serve(OWNER)
+    site.sql(STRANGER, "INSERT INTO t VALUES(2)")
+    assert site.may(COLLEAGUE, "-r") == set()
+
+
+def test_a_member_checkpoints_after_its_file_became_read_only(site):
+    site.create(0o644)
+    host = site.serve(OWNER)
+    site.sql(OWNER, "INSERT INTO t VALUES(2)")
+    os.chmod(site.path, 0o444)
+    assert "cannot serve" in site.dust(OWNER, "serve", site.path, code=1)
+    host.terminate()
+    assert host.wait() == 0
+    assert site.sql(OWNER, "SELECT count(*) FROM t") == [[2]]
+
+
+def test_a_live_reader_outlasts_the_host_process(site):
+    """It cannot take over. It must not keep others from hosting, and its new connections read the checkpoint."""
+    site.create(0o644)
+    host = site.serve(OWNER)
+    os.chmod(site.path, 0o444)
+    assert site.python(OWNER, f"""
+import select, subprocess
+live = sqlite3.connect(path)
+print(live.execute("SELECT dust_status('host_pid'), count(*) FROM t").fetchall())
+ended = os.pidfd_open({host.pid})
+os.kill({host.pid}, 15)
+select.select([ended], [], [])
+print(attempt("SELECT count(*) FROM t"))
+os.chmod(path, 0o644)
+subprocess.run([{site.bin + "/dust"!r}, "sql", "INSERT INTO t VALUES(2)", path], check=True)
+print(attempt("SELECT count(*) FROM t"))
+""") == [f"[({host.pid}, 1)]", "[(1,)]", "[(2,)]"]

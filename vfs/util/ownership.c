@@ -205,38 +205,73 @@ int ownership_open(const char *path, int flags)
     return fd;
 }
 
-static void follow(const char *db_path, bool always)
+static uint64_t mix(uint64_t hash, uint64_t value)
+{
+    return (hash ^ value) * 0x100000001b3u; /* as FNV-1a does */
+}
+
+/* Changes when the permissions of the database or of its data directory do, or when either is replaced. */
+static uint64_t fingerprint(const struct model *m, const struct stat *dir)
+{
+    const struct stat *both[] = {&m->st, dir};
+    uint64_t hash = mix(1, geteuid());
+
+    for (size_t i = 0; i < 2; i++) {
+        hash = mix(mix(mix(mix(hash, both[i]->st_ino), both[i]->st_uid), both[i]->st_gid), both[i]->st_mode);
+    }
+    for (unsigned i = 0; i < m->acl.n; i++) {
+        hash = mix(mix(hash, m->acl.entries[i].id), m->acl.entries[i].rights);
+    }
+    return hash;
+}
+
+static bool look(const char *db_path, struct model *m, char dir[PATH_MAX], struct stat *st)
+{
+    return snprintf(dir, PATH_MAX, "%s" SUFFIX, db_path) < PATH_MAX && lstat(dir, st) == 0 && S_ISDIR(st->st_mode) &&
+           read_model(db_path, m);
+}
+
+void ownership_follow(const char *db_path)
 {
     char dir[PATH_MAX];
     int saved = errno;
     struct model m;
     struct stat st;
 
-    if (snprintf(dir, sizeof dir, "%s" SUFFIX, db_path) < (int)sizeof dir && lstat(dir, &st) == 0 &&
-        S_ISDIR(st.st_mode) && read_model(db_path, &m) && (always || !is_up_to_date(&m, "", &st))) {
+    if (look(db_path, &m, dir, &st)) {
         update_all(&m, dir);
     }
     errno = saved;
 }
 
-void ownership_follow(const char *db_path)
+void ownership_follow_change(const char *db_path, struct ownership *seen)
 {
-    follow(db_path, true);
+    char dir[PATH_MAX];
+    int saved = errno;
+    struct model m;
+    struct stat st;
+
+    if (look(db_path, &m, dir, &st) && seen->fingerprint != fingerprint(&m, &st)) {
+        seen->fingerprint = fingerprint(&m, &st);
+        update_all(&m, dir);
+    }
+    errno = saved;
 }
 
 void ownership_follow_directory(const char *db_path)
 {
-    follow(db_path, false);
-}
-
-void ownership_follow_change(const char *db_path, struct ownership *seen)
-{
+    /* A directory that needs an access control list never looks up to date, and one try is enough. */
+    static _Atomic uint64_t last_tried;
+    char dir[PATH_MAX];
     int saved = errno;
+    struct model m;
     struct stat st;
 
-    if (lstat(db_path, &st) == 0 && (st.st_uid != seen->uid || st.st_gid != seen->gid || st.st_mode != seen->mode)) {
-        *seen = (struct ownership){.uid = st.st_uid, .gid = st.st_gid, .mode = st.st_mode};
-        ownership_follow(db_path);
+    if (look(db_path, &m, dir, &st) && !is_up_to_date(&m, "", &st) && last_tried != fingerprint(&m, &st)) {
+        update_all(&m, dir);
+        if (lstat(dir, &st) == 0) {
+            last_tried = fingerprint(&m, &st);
+        }
     }
     errno = saved;
 }

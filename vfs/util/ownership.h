@@ -18,13 +18,11 @@
 #ifndef DUST_VFS_OWNERSHIP_H
 #define DUST_VFS_OWNERSHIP_H
 
-#include <sys/types.h>
+#include <stdint.h>
 
-/* What app.db had when it was last looked at. All zeros: it has not been looked at. */
+/* The permissions of app.db and its data directory when they were last looked at. Zero: never. */
 struct ownership {
-    uid_t uid;
-    gid_t gid;
-    mode_t mode;
+    uint64_t fingerprint;
 };
 
 /* Call this after creating `path`: a data directory, or a file, socket or directory in one. Other paths are ignored. */
@@ -36,7 +34,7 @@ int ownership_open(const char *path, int flags);
 /* Brings the whole data directory of the database at `db_path` up to date. */
 void ownership_follow(const char *db_path);
 
-/* The same, but only if the database's owner, group or mode differs from *seen, which is then updated. */
+/* The same, but only if the permissions differ from *seen, which is then updated. */
 void ownership_follow_change(const char *db_path, struct ownership *seen);
 
 /* The same, but only if the directory itself is out of date. This is cheap enough for every open. */
