@@ -63,6 +63,7 @@ dustraft_sources = files(
 
   'membership/change.c',
   'membership/clone_check.c',
+  'membership/divergence.c',
   'membership/join.c',
 
   'lease/lease_leader.c',

@@ -14,7 +14,19 @@
  *
  * While it repairs, nothing is applied (fsm.paused), so that the version that is fetched is not older than what is
  * here; what was passed over is applied when the instance has been begun anew; also if nobody is left to fetch from.
- * Without another member the page stays as it is: an error for whoever reads it. */
+ * Without another member the page stays as it is: an error for whoever reads it.
+ *
+ * A member whose checksums were rebuilt is unverified (vfs/disk/sums.h), and goes through the same repair to compare all
+ * its pages. Until then it sends no page to others, and its reads and writes wait (database.verifying).
+ *
+ * Failure cases of an unverified member
+ *   - No other member has any data: there is nothing to compare with, and it counts as verified.
+ *   - No comparison has run for VERIFY_PATIENCE_MS although there is a leader: reads and writes go on. The member keeps
+ *     trying, and still sends no page.
+ *   - The other member is unverified too: the comparison succeeds only if all pages are equal. If they are not, the
+ *     member applies its log and tries again later.
+ *   - All voters are unverified: each hands the leadership over in turn. The one that gets it back keeps it for a while,
+ *     so that the others can compare with it. */
 #include "raft/health/repair.h"
 
 #include <stdlib.h>
@@ -24,12 +36,16 @@
 #include "raft/membership/change.h"
 #include "raft/replication/fsm.h"
 #include "raft/transfer/receiver.h"
+#include "raft/transfer/sender.h"
 
 #define RETRY_MS 500u
 #define AGAIN_MS 60000u /* while it repairs, nothing is put into effect: not all the time, if nothing comes */
 #define IN_VAIN_MAX 2u  /* times the number of members */
 #define GIVEN_UP_MAX 4u /* the time to the next try doubles so often */
 #define HELD_UP_MAX 10u
+#define VERIFY_PATIENCE_MS 10000u
+#define VERIFY_AGAIN_MS 1500u /* time enough to apply the log and run a checkpoint */
+#define VERIFY_STAY_MS 5000u
 
 struct repair {
     uint64_t tried_ms;
@@ -40,6 +56,9 @@ struct repair {
     unsigned given_up; /* how often the repair was postponed */
     unsigned held_up;  /* attempts in a row at which a membership change prevented a leadership transfer */
     uint64_t again_ms; /* no attempt before this time */
+
+    uint64_t patient_until_ms; /* while unverified: reads and writes wait until then */
+    uint64_t stay_until_ms;    /* while unverified: the leadership is not handed over again before then */
 };
 
 struct repair *repair_new(void)
@@ -88,6 +107,43 @@ static void give_up_for_now(struct node *n)
     }
 }
 
+static void verify_tick(struct node *n)
+{
+    struct repair *r = n->repair;
+    bool comparing = receiver_next_page(n) != 0 || receiver_writing(n);
+
+    if (node_is_leader(n) && !comparing && sender_others_are_empty(n)) {
+        report(&n->db->report, DUST_OK,
+            "the page checksums were lost and have been rebuilt; there is no other copy to compare the pages with");
+        database_verified(n->db);
+        if (fsm_paused(n) && atomic_load(&n->db->damaged) == 0) {
+            n->events->restart_now(n); /* apply what was skipped during an earlier attempt */
+        }
+    } else if (r->patient_until_ms == 0 || comparing || !node_is_led(n)) {
+        r->patient_until_ms = node_now(n) + VERIFY_PATIENCE_MS;
+    } else if (node_now(n) >= r->patient_until_ms && atomic_exchange(&n->db->verifying, false)) {
+        report(&n->db->report, DUST_AGAIN,
+            "the page checksums were lost and have been rebuilt, and no other member can confirm the pages yet. This "
+            "member serves them, but sends them to no other member. Start the members that are down");
+    }
+}
+
+/* With no page known to be corrupt: is it too early for the next comparison? */
+static bool verify_postponed(struct node *n)
+{
+    struct repair *r = n->repair;
+
+    if (r->refused) {
+        r->asked = r->refused = false;
+        r->again_ms = node_now(n) + (VERIFY_AGAIN_MS << r->given_up);
+        r->given_up += r->given_up < GIVEN_UP_MAX;
+        n->events->restart_now(n); /* apply what was skipped meanwhile */
+        return true;
+    }
+    return node_is_leader(n) && !stays_leader(n) && !fsm_paused(n) &&
+           (node_now(n) < r->stay_until_ms || sender_busy(n));
+}
+
 void repair_tick(struct node *n)
 {
     struct repair *r = n->repair;
@@ -95,11 +151,20 @@ void repair_tick(struct node *n)
     const char *address;
     raft_id id;
 
-    if (atomic_load(&n->db->damaged) == 0) {
+    if (database_unverified(n->db)) {
+        verify_tick(n);
+    }
+    if (n->stopping) {
+        return;
+    }
+    if (atomic_load(&n->db->damaged) == 0 && !database_unverified(n->db)) {
         r->asked = false;
         r->in_vain = r->given_up = 0;
         r->again_ms = 0;
         scrub_tick(n);
+        return;
+    }
+    if (atomic_load(&n->db->damaged) == 0 && verify_postponed(n)) {
         return;
     }
     if (node_now(n) - r->tried_ms < RETRY_MS || (node_now(n) < r->again_ms && can_do_without(n)) ||
@@ -118,6 +183,7 @@ void repair_tick(struct node *n)
     if (node_is_leader(n) && !stays_leader(n)) {
         change_lead(n, &nobody, CHANGE_TRANSFER, 0);
         r->in_vain += change_running(n, CHANGE_TRANSFER);
+        r->stay_until_ms = change_running(n, CHANGE_TRANSFER) ? node_now(n) + VERIFY_STAY_MS : 0;
         return;
     }
     id = node_is_leader(n) ? change_next_up(n, r->from, RAFT_STANDBY, &address) : node_leader(n, &address);

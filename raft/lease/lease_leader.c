@@ -27,6 +27,7 @@
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
+#include "raft/membership/divergence.h"
 #include "raft/replication/submit.h"
 #include "vfs/util/clock.h"
 
@@ -111,11 +112,11 @@ static void send_state(struct node *n, raft_id id, const char *address, const ui
         .roster = roster,
         .roster_len = (uint32_t)roster_len,
     };
-    struct head_info head;
+    struct history_point confirmed = divergence_confirmed(n);
 
-    store_agreed(n->db->store, &head);
-    state.applied_index = head.index;
-    state.applied_version = head.id;
+    state.applied_index = confirmed.index;
+    state.applied_version = confirmed.version;
+    state.disputed = n->disputed;
     state.leader_clock_ms = clock_boot_ms();
     state.majority_age_ms = lease_leader_majority_age_ms(n);
     if (id == n->self.id) {
@@ -384,6 +385,7 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
     if (a == NULL) {
         return;
     }
+    divergence_reported(n, from, &(struct history_point){request->applied_index, request->applied_version});
     a->reported = true;
     a->heard_ms = node_now(n);
     a->clock_ms = request->member_clock_ms;

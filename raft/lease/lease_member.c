@@ -29,6 +29,7 @@
 #include "raft/lease/lease_leader.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
+#include "raft/membership/divergence.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
 #include "vfs/util/clock.h"
@@ -65,6 +66,7 @@ const struct roster *lease_member_roster(const struct node *n)
 static void send_request(struct node *n, uint64_t released)
 {
     struct lease_member *m = n->lease_member;
+    struct history_point own = divergence_own(n);
     struct lease_request request;
     struct head_info head;
     const char *address;
@@ -79,12 +81,14 @@ static void send_request(struct node *n, uint64_t released)
     store_head(n->db->store, &head);
     request = (struct lease_request){
         .term = n->raft.current_term,
-        .waiting_writers = waiting,
+        .waiting_writers = atomic_load(&n->db->verifying) ? 0 : waiting,
         .in_flight = submit_count(n) + locked,
         .held_grant = m->held,
         .released_grant = released,
         .last_held_grant = m->last_held,
         .head = head.id,
+        .applied_index = own.index,
+        .applied_version = own.version,
         .member_clock_ms = clock_boot_ms(),
         .leader_clock_ms = m->leader_clock_ms,
     };
@@ -106,7 +110,7 @@ static void try_take(struct node *n)
     struct lease_member *m = n->lease_member;
     struct head_info head, speculative_head;
 
-    if (m->offered == 0 || m->revoked) {
+    if (m->offered == 0 || m->revoked || atomic_load(&n->db->verifying)) {
         return;
     }
     store_agreed(n->db->store, &head);
@@ -165,7 +169,10 @@ static bool check_members(struct node *n, const struct lease_state *state)
                 l->match_index < state->commit_index ? l->match_index : state->commit_index);
         }
     }
-    change_diverged(n, state->applied_index, &state->applied_version);
+    divergence_check(n, &(struct history_point){state->applied_index, state->applied_version});
+    if (state->disputed) {
+        database_strayed(n->db); /* reads have to ask the leader, which answers when the dispute is over */
+    }
     self = roster_find(roster, n->self.id);
     if (state->roster_len != 0 && self != NULL && !node_is_leader(n) && self->had > n->loaded_index) {
         change_forgotten(n, self->had);
@@ -199,7 +206,7 @@ void lease_member_update(struct node *n, const struct lease_state *state)
 
     n->leader_ready = state->leader_ready;
     m->leader_clock_ms = state->leader_clock_ms;
-    if (state->leader_ready) { /* until then it does not know what was committed before its term */
+    if (state->leader_ready && !state->disputed) { /* until then it does not know what was committed before its term */
         read_index_leader_heard(n, state->commit_index, state->member_clock_ms, state->majority_age_ms);
     }
     if (!check_members(n, state)) {
@@ -238,6 +245,7 @@ void lease_member_leader_changed(struct node *n)
         m->leader_clock_ms = 0;
         m->term = n->raft.current_term;
         lease_leader_reset(n);
+        divergence_reset(n);
     }
 }
 

@@ -507,24 +507,6 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
     n->events->fail(n, &e);
 }
 
-void change_diverged(struct node *n, raft_index index, const struct vid *theirs)
-{
-    const struct vid *ours = heads_at(fsm_history(n), index);
-    char a[VID_HEX_SIZE], b[VID_HEX_SIZE];
-    struct err e;
-
-    if (index == 0 || index > fsm_covered(n) || ours == NULL || vid_equal(ours, theirs)) {
-        return;
-    }
-    err_set(&e, DUST_CORRUPT,
-        "this member has diverged from its cluster: at entry %llu it has version %s, but the leader has %s. It has "
-        "stopped to avoid serving wrong data. Run dust_remove(%llu) on another member, delete this database and its "
-        "data directory %s, and join again",
-        (unsigned long long)index, vid_hex(ours, a), vid_hex(theirs, b), (unsigned long long)n->self.id, n->db->dir);
-    database_strayed(n->db);
-    n->events->fail(n, &e);
-}
-
 void change_forgotten(struct node *n, raft_index had)
 {
     struct err e;

@@ -70,9 +70,6 @@ void change_roster(struct node *n, const struct roster *r);
 /* RPC_REMOVED has arrived. */
 void change_removed(struct node *n, const struct wire_head *from, const struct note *note);
 
-/* The leader's version at `index` is `theirs`. Fail this member if its own differs. */
-void change_diverged(struct node *n, raft_index index, const struct vid *theirs);
-
 /* The leader knows that this member had stored the log up to `had`, and it started with less. Fail it as a clone. */
 void change_forgotten(struct node *n, raft_index had);
 

@@ -6,6 +6,7 @@
 /* The flags of a lease state. */
 #define LEASE_LEADER_READY 1u
 #define LEASE_REVOKED 2u
+#define LEASE_DISPUTED 4u
 
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text)
 {
@@ -53,7 +54,8 @@ struct note lease_state_encode(const struct lease_state *m)
         .term = m->term,
         .num[0] = m->holder,
         .num[1] = m->grant,
-        .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0),
+        .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0) |
+                  (m->disputed ? LEASE_DISPUTED : 0),
         .num[3] = m->commit_index,
         .num[4] = m->member_clock_ms,
         .num[5] = m->applied_index,
@@ -74,6 +76,7 @@ struct lease_state lease_state_decode(const struct note *note)
         .grant = note->num[1],
         .leader_ready = (note->num[2] & LEASE_LEADER_READY) != 0,
         .revoked = (note->num[2] & LEASE_REVOKED) != 0,
+        .disputed = (note->num[2] & LEASE_DISPUTED) != 0,
         .commit_index = note->num[3],
         .member_clock_ms = note->num[4],
         .applied_index = note->num[5],
@@ -98,7 +101,9 @@ struct note lease_request_encode(const struct lease_request *m)
         .num[4] = m->member_clock_ms,
         .num[5] = m->leader_clock_ms,
         .num[6] = m->last_held_grant,
+        .num[7] = m->applied_index,
         .id[0] = m->head,
+        .id[1] = m->applied_version,
     };
 }
 
@@ -113,7 +118,9 @@ struct lease_request lease_request_decode(const struct note *note)
         .member_clock_ms = note->num[4],
         .leader_clock_ms = note->num[5],
         .last_held_grant = note->num[6],
+        .applied_index = note->num[7],
         .head = note->id[0],
+        .applied_version = note->id[1],
     };
 }
 

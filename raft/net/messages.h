@@ -68,8 +68,9 @@ struct lease_state {
     bool revoked;               /* the leader wants the lease back */
     struct vid last_proposed;   /* the version that a new holder has to start from */
     uint64_t commit_index;      /* the leader's */
-    uint64_t applied_index;     /* of the last transaction that the leader applied */
-    struct vid applied_version; /* the version that this transaction made, for the divergence check */
+    uint64_t applied_index;     /* a majority has the leader's history up to here (membership/divergence.c) */
+    struct vid applied_version; /* the version at that index */
+    bool disputed;              /* a voter has another history, and no majority has decided yet */
     uint64_t member_clock_ms;   /* the receiver's clock, echoed from its last lease request */
     uint64_t leader_clock_ms;
     uint64_t majority_age_ms; /* at most this long ago, a majority was in the leader's term */
@@ -88,6 +89,8 @@ struct lease_request {
     uint64_t released_grant;  /* the grant that it releases with this message; 0: none */
     uint64_t last_held_grant; /* the last grant that it held, in any term */
     struct vid head;          /* its speculative head */
+    uint64_t applied_index;   /* it has applied the log up to here; 0: not known */
+    struct vid applied_version; /* the version at that index, for the divergence check */
     uint64_t member_clock_ms;
     uint64_t leader_clock_ms; /* echoed from the last lease state of this term; 0: none has arrived */
 };

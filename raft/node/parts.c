@@ -13,6 +13,7 @@
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
+#include "raft/membership/divergence.h"
 #include "raft/membership/join.h"
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
@@ -60,6 +61,7 @@ static const struct node_events events = {
     X(receiver, receiver_new)                                                                                          \
     X(sender, sender_new)                                                                                              \
     X(change, change_new)                                                                                              \
+    X(divergence, divergence_new)                                                                                      \
     X(join, join_new)                                                                                                  \
     X(lease_leader, lease_leader_new)                                                                                  \
     X(lease_member, lease_member_new)                                                                                  \

@@ -1,9 +1,9 @@
 /* heads - the running check that all members have one history.
  *
  * A version's id covers its parent's, so equal ids mean equal histories. Each member remembers the last entries that took
- * effect: index and id. With every beacon the leader tells its newest; who has applied that index compares.
+ * effect: index and id. membership/divergence.c compares them among the members.
  * A difference cannot be explained by anything that members or networks do: it means damaged memory, a log changed on
- * disk, or a bug. The member that sees it stops rather than serve what may be wrong. Loop thread. */
+ * disk, or a bug. The member that differs from the majority stops rather than serve what may be wrong. Loop thread. */
 #ifndef DUST_RAFT_HEADS_H
 #define DUST_RAFT_HEADS_H
 

@@ -227,7 +227,8 @@ void read_index_poll(struct node *n)
     if (!leads) {
         turn_members_away(n, &r->waiting);
     }
-    if (r->in_round.n != 0 || r->waiting.n == 0 || (leads ? !guard_settled(&n->guard) : node_leader(n, NULL) == 0)) {
+    if (r->in_round.n != 0 || r->waiting.n == 0 ||
+        (leads ? !guard_settled(&n->guard) || n->disputed : node_leader(n, NULL) == 0)) {
         return;
     }
     empty = r->in_round;
@@ -393,7 +394,8 @@ void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms
 /* libraft's last_applied alone is not enough: it also advances while the state machine skips entries. */
 static bool has_applied(const struct node *n, raft_index index)
 {
-    return n->raft.last_applied >= index && n->state != NODE_FAILED && !fsm_paused(n) && fsm_stuck(n) == NULL;
+    return n->raft.last_applied >= index && n->state != NODE_FAILED && !fsm_paused(n) && fsm_stuck(n) == NULL &&
+           !atomic_load(&n->db->verifying) && !n->disputed;
 }
 
 void read_index_applied(struct node *n)
@@ -431,6 +433,14 @@ int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
         return err_set(e, DUST_BUSY,
             "this member has not caught up with the cluster within %u ms. Try again, or use another member",
             timeout_ms);
+    }
+    while (atomic_load(&n->db->verifying)) {
+        if (clock_ms() >= until) {
+            return err_set(e, DUST_BUSY,
+                "this member has lost its page checksums, and is comparing its database with another member's. Try "
+                "again, or use another member");
+        }
+        nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
     }
     database_caught_up(n->db);
     return DUST_OK;

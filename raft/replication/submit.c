@@ -146,7 +146,7 @@ void submit_look(struct node *n)
 {
     struct submit *s = n->submit;
 
-    if (s->n_batch != 0 && n->ticks - s->proposed_tick >= checkpointer_pause_ticks(n)) {
+    if (s->n_batch != 0 && !n->disputed && n->ticks - s->proposed_tick >= checkpointer_pause_ticks(n)) {
         s->proposed_tick = n->ticks;
         flush(n);
     }
@@ -175,6 +175,9 @@ static enum offer offer(struct node *n, const void *data, size_t len, const stru
         return OFFER_REFUSED; /* another one on the same parent is coming: they would throw each other out for ever */
     }
     if (s->batch_bytes + len > BATCH_BYTES) {
+        if (n->disputed) {
+            return OFFER_REFUSED;
+        }
         flush(n); /* so that none waits long behind the others */
         if (!s->ready) {
             return OFFER_REFUSED;

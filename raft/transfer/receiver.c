@@ -385,6 +385,7 @@ static void write_done(struct work *work)
     struct node *n = work->data;
     struct transfer *t = &n->receiver->transfer;
     struct raft_message m = t->held;
+    bool compared_only;
 
     /* Also when the instance is closing, for the sake of the next one. If the database was not empty, adopt_version has
      * done this, and entries may have been applied since. */
@@ -402,10 +403,17 @@ static void write_done(struct work *work)
         stop_receiving(n, true);
         return;
     }
-    atomic_store(&n->db->damaged, 0);
+    compared_only = atomic_exchange(&n->db->damaged, 0) == 0 && database_unverified(n->db);
+    if (database_unverified(n->db)) {
+        report(&n->db->report, DUST_OK,
+            "compared this member's database with that of %s, because its page checksums had been rebuilt", t->address);
+        database_verified(n->db); /* every page was either equal to the sender's or replaced */
+    }
     if (t->repairing) {
-        metrics_add(&n->db->metrics, METRIC_DAMAGE_REPAIRED, 1);
-        report(&n->db->report, DUST_OK, "repaired this member's database with pages from %s", t->address);
+        if (!compared_only) {
+            metrics_add(&n->db->metrics, METRIC_DAMAGE_REPAIRED, 1);
+            report(&n->db->report, DUST_OK, "repaired this member's database with pages from %s", t->address);
+        }
         stop_receiving(n, true);
         n->events->restart_now(n); /* apply the entries that were skipped during the repair */
         return;

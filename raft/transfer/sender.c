@@ -10,7 +10,9 @@
  *   - A request arrives for a session that has ended: it starts a new one. The receiver sees another version in the
  *     reply and starts over.
  *   - No session, reader slot or memory is free, or neither of the two members leads: the reply is DUST_AGAIN.
- *   - A page is corrupt or unreadable: the reply is DUST_IO, and a corrupt page is reported for repair here. */
+ *   - A page is corrupt or unreadable: the reply is DUST_IO, and a corrupt page is reported for repair here.
+ *   - This member's checksums are unverified (health/repair.c): it confirms pages that are equal, but sends none. The
+ *     reply to a request that needs one is DUST_IO. */
 #include "raft/transfer/sender.h"
 
 #include <stdio.h>
@@ -25,6 +27,7 @@
 
 #define SESSIONS_MAX 8
 #define SESSION_MS 15000u
+#define BUSY_MS 500u
 #define LAST_REPLY_MS 3000u /* after its last reply, a session is kept this long in case the reply is lost */
 
 struct session {
@@ -39,6 +42,9 @@ struct session {
 
 struct sender {
     struct session sessions[SESSIONS_MAX];
+    raft_id empty[MAX_MEMBERS]; /* members that have asked for the pages of an empty database, in `empty_term` */
+    unsigned n_empty;
+    raft_term empty_term;
 };
 
 struct sender *sender_new(void)
@@ -130,9 +136,17 @@ static int collect_pages(struct node *n, struct session *s, const struct fetch *
         if (rv != DUST_OK) {
             break;
         }
-        if (!receiver_has(request, pgno, page, size)) {
-            len += fetch_page_bytes(size);
+        if (receiver_has(request, pgno, page, size)) {
+            continue;
         }
+        if (database_unverified(n->db)) {
+            rv = err_set(e, DUST_IO,
+                "page %u of the leader's database has not been compared with another member since its checksums were "
+                "lost. Start the members that are down, or remove them with dust_remove(id)",
+                pgno);
+            break;
+        }
+        len += fetch_page_bytes(size);
     }
     *reply = (struct fetch_reply){
         .first = request->first,
@@ -145,6 +159,51 @@ static int collect_pages(struct node *n, struct session *s, const struct fetch *
         .left = len,
     };
     return rv;
+}
+
+static bool is_empty(const struct node *n, raft_id id)
+{
+    for (unsigned i = 0; n->sender->empty_term == n->raft.current_term && i < n->sender->n_empty; i++) {
+        if (n->sender->empty[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void note_empty(struct node *n, raft_id id)
+{
+    struct sender *s = n->sender;
+
+    if (s->empty_term != n->raft.current_term || s->n_empty == MAX_MEMBERS) {
+        s->empty_term = n->raft.current_term;
+        s->n_empty = 0;
+    }
+    if (!is_empty(n, id)) {
+        s->empty[s->n_empty++] = id;
+    }
+}
+
+bool sender_others_are_empty(const struct node *n)
+{
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        raft_id id = n->raft.configuration.servers[i].id;
+
+        if (id != n->self.id && !is_empty(n, id)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool sender_busy(const struct node *n)
+{
+    for (unsigned i = 0; i < SESSIONS_MAX; i++) {
+        if (n->sender->sessions[i].to != 0 && node_now(n) - n->sender->sessions[i].used_ms < BUSY_MS) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void sender_received(struct node *n, const struct wire_head *from, const struct note *note)
@@ -166,10 +225,13 @@ void sender_received(struct node *n, const struct wire_head *from, const struct 
         rpc_send(n, from->address, from->from, fetch_refusal_encode(note));
         return;
     }
+    if (request.first == 1 && request.n_hashes == 0) {
+        note_empty(n, from->from);
+    }
     s->used_ms = node_now(n);
     rv = collect_pages(n, s, &request, out, &reply, &e);
     rpc_send(n, from->address, from->from, fetch_reply_encode(note->req, &reply, rv, rv != DUST_OK ? e.text : NULL));
-    if (reply.first + reply.n > s->head.n_pages) {
+    if (reply.first + reply.n > s->head.n_pages || (rv != DUST_OK && database_unverified(n->db))) {
         s->used_ms = node_now(n) - SESSION_MS + LAST_REPLY_MS;
     }
     free(out);

@@ -2,6 +2,8 @@
 #ifndef DUST_RAFT_TRANSFER_SENDER_H
 #define DUST_RAFT_TRANSFER_SENDER_H
 
+#include <stdbool.h>
+
 #include "raft/net/wire.h"
 
 struct node;
@@ -11,6 +13,12 @@ struct sender *sender_new(void);
 
 /* RPC_FETCH has arrived: reply with the requested pages that differ. */
 void sender_received(struct node *n, const struct wire_head *from, const struct note *note);
+
+/* Has a member asked for pages lately? */
+bool sender_busy(const struct node *n);
+
+/* Has every other member asked, in this term, for the pages of an empty database? True if there is no other member. */
+bool sender_others_are_empty(const struct node *n);
 
 /* End the sessions whose receivers have gone silent. */
 void sender_tick(struct node *n);

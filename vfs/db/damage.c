@@ -62,7 +62,24 @@ int database_sums_open(struct database *db, const struct vid *id, uint32_t n_pag
     bool known;
     int rv = sums_open(&db->sums, db->dir, id, &known, e);
 
+    if (rv == DUST_OK && !known && n_pages != 0) {
+        rv = sums_mark_unverified(db->sums, e);
+    }
+    atomic_store(&db->verifying, database_unverified(db));
     return rv == DUST_OK && !known ? renew(db, false, id, n_pages, e) : rv;
+}
+
+bool database_unverified(const struct database *db)
+{
+    return db->sums != NULL && sums_unverified(db->sums);
+}
+
+void database_verified(struct database *db)
+{
+    if (database_unverified(db)) {
+        sums_mark_verified(db->sums);
+    }
+    atomic_store(&db->verifying, false);
 }
 
 void database_found_damage(struct database *db, uint32_t pgno, const char *where)

@@ -61,6 +61,7 @@ struct database {
     struct sums *sums;          /* of the pages of app.db; NULL: not checked */
     struct pagecache cache;     /* of some of them */
     _Atomic uint32_t damaged;   /* a page that was found damaged, 0: none since the last repair */
+    _Atomic bool verifying;     /* reads and writes wait for app.db to be compared with another member's */
     _Atomic uint64_t origin;    /* this member's id */
     _Atomic uint64_t origin_seq;
     bool held; /* under fold_mutex: no checkpoint for now */
@@ -129,6 +130,12 @@ int database_read_raw(void *ctx, void *buf, uint32_t n, uint64_t offset);
 /* Read the checksums of app.db, which is at version `id`, and make those anew that are not known. Before anything reads.
  * DUST_IO, DUST_NOMEM, DUST_FULL. */
 int database_sums_open(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e);
+
+/* Were checksums rebuilt from app.db, which has not been compared with another member's since? Any thread. */
+bool database_unverified(const struct database *db);
+
+/* The pages have been compared, or there is nobody to compare them with. */
+void database_verified(struct database *db);
 
 /* Make all of them anew, as those of version `id`: of what app.db holds and has been found to be right. */
 int database_sums_renew(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e);

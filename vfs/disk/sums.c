@@ -4,6 +4,7 @@
  *                 8  16  version
  *                24   8  number of pages
  *                32   8  page_sum over the 32 bytes before
+ *                40   8  zeros; anything else: the sums are unverified
  *              2048   8  the scrub: when its last round ended, in ms since 1970
  *              2056  24  the scrub: pages done in the current round (4), then zeros
  *              2080   8  page_sum over the 32 bytes before
@@ -39,6 +40,7 @@
 #define BLOCK 4096
 #define PER_BLOCK (BLOCK / 8 - 1)
 #define HEAD_NEXT 48
+#define UNVERIFIED_AT 40
 #define SCRUB_AT 2048 /* not in the header's sector, because it is written without a flush */
 
 struct sums {
@@ -48,6 +50,7 @@ struct sums {
     uint32_t n_pages;
     struct vid id;      /* the version that they are of */
     bool behind;        /* the file is of an older one: it could not be written */
+    _Atomic bool unverified;
     struct vid next_id; /* under way: not none */
     uint32_t next_n_pages, n_changes;
     struct sums_change *changes;
@@ -226,7 +229,7 @@ bool sums_stored_version(const char *dir, struct vid *id)
 /* What cannot be read is not known, like what is damaged: it is made anew, and written over it. */
 static void load(struct sums *s, struct vid *id)
 {
-    uint8_t head[40], buf[BLOCK];
+    uint8_t head[40], mark[8] = {0}, buf[BLOCK];
     struct stat st;
     uint64_t n, sum;
 
@@ -235,6 +238,7 @@ static void load(struct sums *s, struct vid *id)
         get(head + 24, 8) > UINT32_MAX) {
         return;
     }
+    atomic_store(&s->unverified, pread(s->fd, mark, sizeof mark, UNVERIFIED_AT) < 0 || get(mark, 8) != 0);
     n = get(head + 24, 8);
     if (n != 0 && st.st_size < BLOCK * ((off_t)block_of((uint32_t)n) + 2)) {
         return; /* cut off */
@@ -376,6 +380,28 @@ void sums_close(struct sums *s)
         free(s->changes);
         free(s);
     }
+}
+
+bool sums_unverified(const struct sums *s)
+{
+    return atomic_load(&s->unverified);
+}
+
+int sums_mark_unverified(struct sums *s, struct err *e)
+{
+    int rv = write_at(s->fd, "rebuilt!", 8, UNVERIFIED_AT);
+
+    if (rv == 0 && fdatasync(s->fd) != 0) {
+        rv = errno;
+    }
+    atomic_store(&s->unverified, true);
+    return rv == 0 ? DUST_OK : err_sys(e, rv, "cannot write the checksums in %s", s->dir);
+}
+
+void sums_mark_verified(struct sums *s)
+{
+    (void)write_at(s->fd, (uint8_t[8]){0}, 8, UNVERIFIED_AT);
+    atomic_store(&s->unverified, false);
 }
 
 /* ---- with a checkpoint ---- */

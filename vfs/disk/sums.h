@@ -10,7 +10,8 @@
  *
  * After a crash app.db says by its mark which version it is at: that of `sums-next`, then it is brought into `sums`; or
  * that of `sums`. If it is neither (the files come from elsewhere), the sums are made anew from what is there; so are those
- * that were damaged themselves.
+ * that were damaged themselves. Rebuilt sums prove nothing about the pages, so they are marked as unverified until the
+ * pages have been compared with another member's (raft/health/repair.c).
  *
  * A sum of 0 means: not known, not checked. Checking takes no lock: it may be done by any number of threads while
  * another one changes the sums of pages that nobody reads from app.db (those being folded). */
@@ -45,6 +46,15 @@ uint64_t sums_get(const struct sums *s, uint32_t pgno); /* 0: not known */
  * those of version `id` with n_pages. */
 void sums_set(struct sums *s, uint32_t pgno, uint64_t sum);
 int sums_store(struct sums *s, const struct vid *id, uint32_t n_pages, struct err *e);
+
+/* Were some of the sums rebuilt, and the pages not compared since? Any thread. */
+bool sums_unverified(const struct sums *s);
+
+/* Marks the sums as unverified, durably. Call it before rebuilt sums are stored. */
+int sums_mark_unverified(struct sums *s, struct err *e);
+
+/* Removes that mark, without a flush: if that is lost, the pages are compared once more. */
+void sums_mark_verified(struct sums *s);
 
 /* See above. The changes are in ascending order, and are copied. One at a time. */
 int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const struct sums_change *changes, uint32_t n,

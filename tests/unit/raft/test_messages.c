@@ -70,6 +70,9 @@ static void test_lease_state(void **state)
     m.revoked = true;
     wire.num[2] = 2;
     ASSERT_FORMAT(lease_state, m, wire);
+    m.disputed = true;
+    wire.num[2] = 6;
+    ASSERT_FORMAT(lease_state, m, wire);
 }
 
 static void test_lease_request(void **state)
@@ -86,6 +89,9 @@ static void test_lease_request(void **state)
     struct note wire = {.kind = 4, .term = 9, .num = {10, 11, 12, 13, 14, 15, 16}, .id = {first_id}};
 
     (void)state;
+    ASSERT_FORMAT(lease_request, m, wire);
+    m.applied_index = wire.num[7] = 17;
+    m.applied_version = wire.id[1] = second_id;
     ASSERT_FORMAT(lease_request, m, wire);
 }
 

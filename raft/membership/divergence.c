@@ -1,0 +1,218 @@
+/* Each member reports its newest version to the leader, which compares it with its own at the same index. Equal
+ * versions mean equal histories up to there. The leader's status heartbeat carries the newest point that a majority of
+ * the voters shares with it, and each member compares itself with that point.
+ *
+ * The leader's states:
+ *
+ *   undisputed ──a voter differs beyond the confirmed point──▶ disputed
+ *   disputed ──a majority shares the leader's history up to there──▶ undisputed, and the members that differ stop
+ *   disputed ──a majority shares another history──▶ the leader stops, and the others elect a new one
+ *
+ * Invariants
+ *   - A member stops only if a majority of the voters has a history other than its own.
+ *   - While its history is disputed, the leader proposes no transaction and confirms no read.
+ *
+ * Failure cases
+ *   - Neither history has a majority, because voters are down or evenly split: the dispute lasts until more voters
+ *     report, or until the operator removes a member.
+ *   - A report is ahead of the leader, or older than the leader remembers: it is ignored, and the next one counts.
+ *   - A member of an older release reports nothing, and so counts for neither side. A leader of an older release sends
+ *     its own point unconfirmed, and a follower that differs stops. */
+#include "raft/membership/divergence.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/state.h"
+#include "raft/replication/fsm.h"
+
+struct witness {
+    raft_id id;
+    raft_index equal_until;      /* its history is the leader's up to here */
+    raft_index differs_from;     /* where it was first seen to differ; 0: it does not differ */
+    struct history_point newest; /* its last report that could be compared */
+};
+
+struct divergence {
+    struct witness witnesses[MAX_MEMBERS];
+};
+
+struct divergence *divergence_new(void)
+{
+    return calloc(1, sizeof(struct divergence));
+}
+
+void divergence_reset(struct node *n)
+{
+    memset(n->divergence, 0, sizeof *n->divergence);
+    n->disputed = false;
+}
+
+/* NULL: the entry has not been applied yet, or too long ago. */
+static const struct vid *own_version(const struct node *n, raft_index index)
+{
+    return index != 0 && index <= fsm_covered(n) ? heads_at(fsm_history(n), index) : NULL;
+}
+
+static struct history_point own_point(const struct node *n, raft_index index)
+{
+    const struct vid *version = own_version(n, index);
+
+    return version != NULL ? (struct history_point){.index = index, .version = *version} : (struct history_point){0};
+}
+
+struct history_point divergence_own(const struct node *n)
+{
+    return own_point(n, fsm_covered(n));
+}
+
+void divergence_check(struct node *n, const struct history_point *confirmed)
+{
+    const struct vid *ours = own_version(n, confirmed->index);
+    char ours_hex[VID_HEX_SIZE];
+    char theirs_hex[VID_HEX_SIZE];
+    struct err e;
+
+    if (ours == NULL || vid_equal(ours, &confirmed->version)) {
+        return;
+    }
+    err_set(&e, DUST_CORRUPT,
+        "this member has diverged from its cluster: at entry %llu it has version %s, but the majority has %s. It has "
+        "stopped to avoid serving wrong data. Run dust_remove(%llu) on another member, delete this database and its "
+        "data directory %s, and join again",
+        (unsigned long long)confirmed->index, vid_hex(ours, ours_hex), vid_hex(&confirmed->version, theirs_hex),
+        (unsigned long long)n->self.id, n->db->dir);
+    database_strayed(n->db);
+    n->events->fail(n, &e);
+}
+
+/* ---- on the leader ---- */
+
+static struct witness *find_witness(const struct node *n, raft_id id)
+{
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        if (n->divergence->witnesses[i].id == id) {
+            return &n->divergence->witnesses[i];
+        }
+    }
+    return NULL;
+}
+
+/* NULL: the table is full. */
+static struct witness *add_witness(struct node *n, raft_id id)
+{
+    struct witness *w = find_witness(n, id);
+
+    for (unsigned i = 0; w == NULL && i < MAX_MEMBERS; i++) {
+        if (!node_knows(n, n->divergence->witnesses[i].id)) {
+            w = &n->divergence->witnesses[i];
+            *w = (struct witness){.id = id};
+        }
+    }
+    return w;
+}
+
+/* Copies what is known of each voter, the leader included, and returns their number. */
+static unsigned list_voters(const struct node *n, struct witness voters[MAX_MEMBERS])
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < conf->n && count < MAX_MEMBERS; i++) {
+        raft_id id = conf->servers[i].id;
+        const struct witness *w;
+
+        if (conf->servers[i].role != RAFT_VOTER) {
+            continue;
+        }
+        w = id != n->self.id ? find_witness(n, id) : NULL;
+        voters[count++] =
+            w != NULL ? *w : (struct witness){.id = id, .equal_until = id == n->self.id ? fsm_covered(n) : 0};
+    }
+    return count;
+}
+
+static raft_index confirmed_index(const struct witness *voters, unsigned count)
+{
+    raft_index best = 0;
+
+    for (unsigned i = 0; i < count; i++) {
+        unsigned sharing = 0;
+
+        for (unsigned k = 0; k < count; k++) {
+            sharing += voters[k].equal_until >= voters[i].equal_until;
+        }
+        if (sharing > count / 2 && voters[i].equal_until > best) {
+            best = voters[i].equal_until;
+        }
+    }
+    return best;
+}
+
+struct history_point divergence_confirmed(const struct node *n)
+{
+    struct witness voters[MAX_MEMBERS];
+    unsigned count = list_voters(n, voters);
+
+    return own_point(n, confirmed_index(voters, count));
+}
+
+/* Does a majority differ from the leader, and have the same version as `one`? */
+static bool has_majority(const struct witness *voters, unsigned count, const struct witness *one)
+{
+    unsigned sharing = 0;
+
+    for (unsigned i = 0; i < count; i++) {
+        sharing += voters[i].differs_from != 0 && vid_equal(&voters[i].newest.version, &one->newest.version);
+    }
+    return sharing > count / 2;
+}
+
+static void judge(struct node *n)
+{
+    struct witness voters[MAX_MEMBERS];
+    unsigned count = list_voters(n, voters);
+    raft_index confirmed = confirmed_index(voters, count);
+    bool was_disputed = n->disputed;
+
+    n->disputed = false;
+    for (unsigned i = 0; i < count; i++) {
+        if (voters[i].differs_from <= confirmed) {
+            continue;
+        }
+        if (!was_disputed && !n->disputed) {
+            report(&n->db->report, DUST_CORRUPT,
+                "this member and member %llu have different histories at entry %llu. Reads and writes wait until a "
+                "majority of the voters has one of them. If this lasts, start the voters that are down",
+                (unsigned long long)voters[i].id, (unsigned long long)voters[i].differs_from);
+        }
+        n->disputed = true;
+        database_strayed(n->db);
+        if (has_majority(voters, count, &voters[i])) {
+            divergence_check(n, &voters[i].newest);
+        }
+    }
+    if (n->disputed != was_disputed) {
+        node_request_heartbeat(n);
+    }
+}
+
+void divergence_reported(struct node *n, raft_id from, const struct history_point *theirs)
+{
+    const struct vid *ours = from != n->self.id ? own_version(n, theirs->index) : NULL;
+    struct witness *w = ours != NULL ? add_witness(n, from) : NULL;
+    bool differs = w != NULL && !vid_equal(ours, &theirs->version);
+
+    if (w != NULL) {
+        w->newest = *theirs;
+        if (!differs) {
+            w->equal_until = theirs->index;
+            w->differs_from = 0;
+        } else if (w->differs_from == 0) {
+            w->differs_from = theirs->index;
+        }
+    }
+    if (differs || n->disputed) {
+        judge(n);
+    }
+}
