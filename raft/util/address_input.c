@@ -25,9 +25,9 @@ static int read_span(const char *text, size_t n, struct address *out, struct err
         unsigned char c = (unsigned char)text[i];
 
         ascii = ascii && c < 0x80;
-        copy[i] = (char)(c < 0x20 || c >= 0x7f ? '?' : c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
+        copy[i] = (char)(c < 0x20 || c == 0x7f ? '?' : c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
     }
-    if (!ascii) {
+    if (!ascii && strchr(copy, ':') != NULL) {
         return refuse(copy, "it contains a character that is not ASCII, such as a typographic quote or space", e);
     }
     if (strpbrk(copy, ",;") != NULL) {

@@ -26,6 +26,7 @@ def test_address_lists(box, form):
     ("http://127.0.0.1:1", "127.0.0.1:2", "plain TCP"), ("127.0.0.1:1,127.0.0.1:2", "127.0.0.1:3", "not a list"),
     ("127.0.0.1 :1", "127.0.0.1:2", "a space"), ("127.0.0.1:1\n", "127.0.0.1:2", "line break"),
     ("127.0.0.1:0", '"127.0.0.1:2', "quote"), ("127.0.0.1:0", "\u201c127.0.0.1:2\u201d", "not ASCII"),
+    ("x:x" + "\u00e9" * 200, "127.0.0.1:2", "not ASCII"),
     ("127.0.0.1:0", " , ", "expected the address"), ("127.0.0.1:0", "127.0.0.1:2 " * 17, "more than 16")])
 def test_bad_addresses_name_their_cause(box, bind, join, cause):
     w = box.worker()
