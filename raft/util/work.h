@@ -11,8 +11,8 @@
  *   - Workers block all signals.
  *
  * Failure cases
- *   - The first worker cannot be started: work_loop_init fails.
- *   - A further worker cannot be started: the work waits for one of the existing workers.
+ *   - No worker can be started: work_loop_init fails.
+ *   - Only some can be started: work waits for those, and work_queue tries again when they are all busy.
  *   - The process forks: the child has no workers and must not use its parent's loop. It can create its own.
  *   - The host program exports a libuv with larger structs than dust was compiled for: work_loop_init fails. */
 #ifndef DUST_RAFT_UTIL_WORK_H
@@ -35,7 +35,7 @@ struct work {
     work_fn done;
 };
 
-/* Initialises the loop and starts its first worker. Uses loop->data. `e` may be NULL. */
+/* Initialises the loop and starts its workers. Uses loop->data. `e` may be NULL. */
 int work_loop_init(uv_loop_t *loop, struct err *e);
 
 /* Stops the workers and closes the loop. Call it when uv_run has returned and all other handles are closed. */
