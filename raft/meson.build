@@ -64,6 +64,7 @@ dustraft_sources = files(
   'membership/change.c',
   'membership/clone_check.c',
   'membership/divergence.c',
+  'membership/features.c',
   'membership/join.c',
 
   'lease/lease_leader.c',

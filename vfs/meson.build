@@ -16,6 +16,7 @@ dustvfs_sources = files(
   'format/entry.c',
   'format/entry_seal.c',
   'format/mark.c',
+  'format/new_header.c',
   'format/page_sum.c',
 
   'store/fold.c',
@@ -57,10 +58,12 @@ dustvfs_sources = files(
   'file/agreed.c',
   'file/binding.c',
   'file/broken.c',
+  'file/cksumvfs.c',
   'file/failure.c',
   'file/file.c',
   'file/forked.c',
   'file/journals.c',
+  'file/layout.c',
   'file/lock.c',
   'file/memjournal.c',
   'file/page.c',
@@ -70,6 +73,7 @@ dustvfs_sources = files(
   'file/seal.c',
   'file/sqltext.c',
   'file/vfs.c',
+  'file/wal_answer.c',
 )
 dustvfs = static_library('dustvfs', dustvfs_sources,
   include_directories: root,

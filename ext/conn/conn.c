@@ -226,7 +226,9 @@ static void for_each_file(struct conn *c, void (*end_mode)(struct sqlite_lib *li
             const char *name = (const char *)api->column_text(list, 1);
 
             if (api->file_control(c->db, name, SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK && file_of(file) != NULL) {
+                file_of(file)->own_pragma = true;
                 end_mode(c->lib, c->db, name);
+                file_of(file)->own_pragma = false;
             }
         }
     }
@@ -242,12 +244,16 @@ static void end_modes(struct conn *c, const char *sql)
     if (c->maybe_exclusive || may_be_pragma(sql, "locking_mode")) {
         for_each_file(c, pragma_normal_locking);
     }
-    if (c->files->maybe_off) {
-        for_each_file(c, pragma_enable_journal);
+    for (struct dfile *f = c->files; f != NULL; f = f->next) {
+        if (f->maybe_off) {
+            for_each_file(c, pragma_enable_journal);
+            break;
+        }
     }
     c->maybe_exclusive = false;
     for (struct dfile *f = may_be_pragma(sql, "journal_mode") ? c->files : NULL; f != NULL; f = f->next) {
-        f->maybe_off = !f->adopted;
+        f->maybe_off = !f->adopted && !f->saw_journal_mode;
+        f->saw_journal_mode = false;
     }
 }
 
@@ -302,13 +308,18 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
     const sqlite3_api_routines *api = c->lib->api;
     struct dfile *f = c->files;
-    bool rows;
+    bool rows, sets_mode = false;
 
     if (c->inside || f == NULL || sql == NULL) { /* no text: an inner statement's, for which there was no room */
         return;
     }
     for (struct dfile *g = f; g != NULL; g = g->next) {
+        if (g->naming_wal) {
+            return; /* dust's own statement */
+        }
+        sets_mode = sets_mode || g->saw_journal_mode;
         g->undone = g->refused = false; /* by what was no statement: a backup into it that was given up */
+        file_drop_torn_pages(g);
     }
     have_something_to_roll_back(c, sql);
     end_modes(c, sql);
@@ -333,7 +344,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         }
         return;
     }
-    if (may_be_pragma(sql, "wal_checkpoint")) {
+    if (may_be_pragma(sql, "wal_checkpoint") || (sets_mode && may_be_pragma(sql, "journal_mode"))) {
         return; /* it writes nothing, and a program that does not care for the row leaves it unfinished */
     }
     if (is_vacuum_into(sql)) {

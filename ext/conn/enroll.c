@@ -11,6 +11,7 @@
 #include "ext/member/options.h"
 #include "ext/member/replaced.h"
 #include "ext/util/pragma.h"
+#include "vfs/file/cksumvfs.h"
 #include "vfs/format/mark.h"
 
 #define BUSY_MS 5000
@@ -150,6 +151,10 @@ static int enroll(struct conn *c, const char *path, const struct start_options *
     c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
     if (file == NULL || file->pMethods == NULL) {
         return err_set(e, DUST_MISUSE, "the connection has no file for its main database");
+    }
+    rv = cksumvfs_check_file(file, path, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
     rv = check_connection(c, path, &why);
     rv = rv == DUST_OK ? begin_check_own(o, &why) : rv;

@@ -18,6 +18,7 @@
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/util/address_input.h"
+#include "vfs/file/cksumvfs.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
 
@@ -162,6 +163,7 @@ int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_o
     }
     rv = new_database(lib, path, o, &content, &db, e);
     rv = rv == DUST_OK ? database_reserve(db, &content, e) : rv;
+    rv = rv == DUST_OK ? cksumvfs_check_file(db->file, path, e) : rv;
     if (rv != DUST_OK) {
         goto fail;
     }

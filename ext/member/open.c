@@ -8,6 +8,7 @@
 #include "ext/member/begin.h"
 #include "ext/member/replaced.h"
 #include "ext/util/pragma.h"
+#include "vfs/file/cksumvfs.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
 
@@ -45,9 +46,10 @@ static int prepare_first_member(struct sqlite_lib *lib, const char *path, struct
 
     if (api->open_v2(path, &db, flags, lib->base->zName) != SQLITE_OK ||
         api->busy_timeout(db, PREPARE_BUSY_MS) != SQLITE_OK ||
+        (rv = cksumvfs_check_connection(lib, db, e)) != DUST_OK ||
         api->exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK ||
         pragma_create_first_page(lib, db) != SQLITE_OK) {
-        rv = err_set(e, DUST_REFUSED, "%s cannot become a member: %s", path, api->errmsg(db));
+        rv = rv != DUST_OK ? rv : err_set(e, DUST_REFUSED, "%s cannot become a member: %s", path, api->errmsg(db));
     }
     api->close(db);
     return rv;

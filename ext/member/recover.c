@@ -325,6 +325,7 @@ static int open_copy(struct recovery *r, struct err *e)
         rv = database_new(&r->db, r->lib->base, r->dest, &opt, e);
     }
     if (rv == DUST_OK) {
+        database_set_page_size(r->db, r->self.page_size); /* the header may name another one; 0: not known */
         rv = database_open_file(r->db, &content, e);
     }
     if (rv != DUST_OK) {

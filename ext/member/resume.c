@@ -160,6 +160,7 @@ static int host(struct database *db, const struct keys *given, struct node_optio
         rv = use_keys(db, given, opt, e);
     }
     if (rv == DUST_OK) {
+        database_set_page_size(db, opt->self.page_size); /* the header may name another one */
         rv = database_open_file(db, &content, e);
         if (rv == DUST_CORRUPT && !member_is_alone(&opt->self)) {
             err_add(e, ". Run `dust refetch %s` to get the cluster's data back", db->path);

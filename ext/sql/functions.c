@@ -23,6 +23,7 @@
 #include "ext/util/pragma.h"
 #include "ext/util/sqlite_api.h"
 #include "ext/util/version.h"
+#include "vfs/file/cksumvfs.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/clock.h"
 
@@ -132,8 +133,11 @@ static int make_ready(struct args *a, struct err *e)
 {
     sqlite3_stmt *stmt = NULL;
     const char *mode = NULL;
-    int rv = DUST_OK;
+    int rv = cksumvfs_check_connection(a->c->lib, a->c->db, e);
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
     if (a->api->prepare_v2(a->c->db, "PRAGMA main.journal_mode=DELETE", -1, &stmt, NULL) == SQLITE_OK &&
         a->api->step(stmt) == SQLITE_ROW) {
         mode = (const char *)a->api->column_text(stmt, 0);

@@ -3,6 +3,8 @@
 #include <sqlite3ext.h>
 #include <stddef.h>
 
+#include "vfs/format/new_header.h"
+
 int pragma_int(struct sqlite_lib *lib, sqlite3 *db, const char *sql)
 {
     const sqlite3_api_routines *api = lib->api;
@@ -16,6 +18,26 @@ int pragma_int(struct sqlite_lib *lib, sqlite3 *db, const char *sql)
     return n;
 }
 
+/* A connection that has written the first page accepts no other page size afterwards. So another connection writes it,
+ * unless this one has settings for it. */
+static bool create_by_other_connection(struct sqlite_lib *lib, sqlite3 *db)
+{
+    const sqlite3_api_routines *api = lib->api;
+    sqlite3 *other = NULL;
+    int reserved = -1;
+    bool done;
+
+    api->file_control(db, "main", SQLITE_FCNTL_RESERVE_BYTES, &reserved);
+    if (reserved > 0 || pragma_int(lib, db, "PRAGMA main.page_size") != DEFAULT_PAGE_SIZE) {
+        return false;
+    }
+    done = api->open_v2(api->db_filename(db, "main"), &other, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE,
+               lib->base->zName) == SQLITE_OK &&
+           api->exec(other, "BEGIN IMMEDIATE; COMMIT", NULL, NULL, NULL) == SQLITE_OK;
+    api->close(other);
+    return done;
+}
+
 int pragma_create_first_page(struct sqlite_lib *lib, sqlite3 *db)
 {
     const sqlite3_api_routines *api = lib->api;
@@ -24,7 +46,10 @@ int pragma_create_first_page(struct sqlite_lib *lib, sqlite3 *db)
     bool empty = rc == SQLITE_OK && api->step(stmt) == SQLITE_ROW && api->column_int(stmt, 0) == 0;
 
     rc = api->finalize(stmt);
-    return rc == SQLITE_OK && empty ? api->exec(db, "PRAGMA main.user_version=0", NULL, NULL, NULL) : rc;
+    if (rc != SQLITE_OK || !empty || create_by_other_connection(lib, db)) {
+        return rc;
+    }
+    return api->exec(db, "PRAGMA main.user_version=0", NULL, NULL, NULL);
 }
 
 static void set_pragma(struct sqlite_lib *lib, sqlite3 *db, const char *name, const char *mode)

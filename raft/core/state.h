@@ -124,6 +124,8 @@ struct node {
     bool disputed;        /* on the leader: a voter has another history, and no majority has decided; divergence.c */
     bool heartbeat_due;   /* set by node_request_heartbeat, cleared by lease_leader.c */
 
+    raft_id any_page_size[MAX_MEMBERS]; /* the members known to support any page size, or 0; features.c */
+
     /* The parts, lowest folder first. They exist for as long as the node does. */
     struct job_queue *jobs;
     struct forward *forward;

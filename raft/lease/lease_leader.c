@@ -28,6 +28,7 @@
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
+#include "raft/membership/features.h"
 #include "raft/replication/submit.h"
 #include "vfs/util/clock.h"
 
@@ -106,6 +107,7 @@ static void send_state(struct node *n, raft_id id, const char *address, const ui
         .grant = n->lease_leader->grant,
         .leader_ready = submit_ready(n),
         .revoked = n->lease_leader->revoked,
+        .any_page_size = features_update(n),
         .last_proposed = *submit_last_proposed(n),
         .commit_index = n->raft.commit_index,
         .member_clock_ms = a != NULL ? a->clock_ms : 0,
@@ -423,6 +425,7 @@ void lease_leader_received(struct node *n, raft_id from, const struct note *note
     struct lease_request request = lease_request_decode(note);
 
     if (node_is_leader(n) && request.term == n->raft.current_term) {
+        features_member_reported(n, from, request.any_page_size);
         lease_leader_update(n, from, &request);
         lease_leader_poll(n);
     }

@@ -91,6 +91,7 @@ static void send_request(struct node *n, uint64_t released)
         .applied_version = own.version,
         .member_clock_ms = clock_boot_ms(),
         .leader_clock_ms = m->leader_clock_ms,
+        .any_page_size = true,
     };
     m->requested = waiting != 0;
     if (leader == n->self.id) {
@@ -231,6 +232,7 @@ void lease_member_received(struct node *n, const struct wire_head *from, const s
     if (!n->running || from->from != node_leader(n, NULL) || state.term != n->raft.current_term) {
         return;
     }
+    store_set_any_page_size(n->db->store, state.any_page_size);
     lease_member_update(n, &state);
     send_request(n, 0);
 }

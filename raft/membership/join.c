@@ -22,6 +22,7 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/membership/change.h"
+#include "raft/membership/features.h"
 #include "raft/transfer/receiver.h"
 #include "raft/util/codes.h"
 #include "vfs/util/patterns.h"
@@ -209,6 +210,12 @@ void join_received(struct node *n, const struct note *note)
         strcmp(address.text, a.address) != 0 || (n->opt.keys.n == 0 && !address_is_loopback(&address))) {
         return; /* nobody to answer: a member asks with an address that it listens on */
     }
+    if (node_is_leader(n) && !request.any_page_size && !features_allow_older_member(n)) {
+        requester_answer(n, &a, RPC_JOIN_REPLY, DUST_REFUSED,
+            "this cluster's database has changed its page size, which this version of dust does not support: upgrade "
+            "dust and join again");
+        return;
+    }
     if (node_is_leader(n)) {
         if (!refuse_other_name(n, &a, &request)) {
             leader_join(n, &a, request.incarnation);
@@ -313,6 +320,7 @@ void join_tick(struct node *n)
 {
     struct join *j = n->join;
     struct join_request request = {.request = n->boot, .incarnation = n->boot, .standby = n->opt.standby,
+        .any_page_size = true,
         .address = n->address, .address_len = (uint32_t)strlen(n->address)};
     const struct raft_server *self;
     struct err e;

@@ -76,7 +76,7 @@ bool fetch_reply_decode(const struct note *note, uint32_t first, uint32_t page_s
         return false;
     }
     while (fetch_reply_next(&at, &pgno, &page)) {
-        if (pgno < first || pgno - first >= n || pgno <= before || pgno == lock_page(page_size)) {
+        if (pgno < first || pgno - first >= n || pgno <= before || is_unused_lock_page(pgno, page, page_size)) {
             return false;
         }
         before = pgno;

@@ -7,6 +7,10 @@
 #define LEASE_LEADER_READY 1u
 #define LEASE_REVOKED 2u
 #define LEASE_DISPUTED 4u
+#define LEASE_ANY_PAGE_SIZE 8u
+
+/* What a member supports, in a lease request or a join request. */
+#define FEATURE_ANY_PAGE_SIZE 1u
 
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text)
 {
@@ -55,7 +59,8 @@ struct note lease_state_encode(const struct lease_state *m)
         .num[0] = m->holder,
         .num[1] = m->grant,
         .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0) |
-                  (m->disputed ? LEASE_DISPUTED : 0),
+                  (m->disputed ? LEASE_DISPUTED : 0) |
+                  (m->any_page_size ? LEASE_ANY_PAGE_SIZE : 0),
         .num[3] = m->commit_index,
         .num[4] = m->member_clock_ms,
         .num[5] = m->applied_index,
@@ -77,6 +82,7 @@ struct lease_state lease_state_decode(const struct note *note)
         .leader_ready = (note->num[2] & LEASE_LEADER_READY) != 0,
         .revoked = (note->num[2] & LEASE_REVOKED) != 0,
         .disputed = (note->num[2] & LEASE_DISPUTED) != 0,
+        .any_page_size = (note->num[2] & LEASE_ANY_PAGE_SIZE) != 0,
         .commit_index = note->num[3],
         .member_clock_ms = note->num[4],
         .applied_index = note->num[5],
@@ -102,6 +108,7 @@ struct note lease_request_encode(const struct lease_request *m)
         .num[5] = m->leader_clock_ms,
         .num[6] = m->last_held_grant,
         .num[7] = m->applied_index,
+        .req = m->any_page_size ? FEATURE_ANY_PAGE_SIZE : 0,
         .id[0] = m->head,
         .id[1] = m->applied_version,
     };
@@ -119,6 +126,7 @@ struct lease_request lease_request_decode(const struct note *note)
         .leader_clock_ms = note->num[5],
         .last_held_grant = note->num[6],
         .applied_index = note->num[7],
+        .any_page_size = (note->req & FEATURE_ANY_PAGE_SIZE) != 0,
         .head = note->id[0],
         .applied_version = note->id[1],
     };
@@ -132,6 +140,7 @@ struct note join_request_encode(const struct join_request *m)
         .num[0] = m->incarnation,
         .num[1] = m->standby,
         .num[2] = m->hops,
+        .num[7] = m->any_page_size ? FEATURE_ANY_PAGE_SIZE : 0,
         .text = m->address,
         .text_len = m->address_len,
         .data = m->names,
@@ -142,6 +151,7 @@ struct note join_request_encode(const struct join_request *m)
 struct join_request join_request_decode(const struct note *note)
 {
     return (struct join_request){
+        .any_page_size = (note->num[7] & FEATURE_ANY_PAGE_SIZE) != 0,
         .request = note->req,
         .incarnation = note->num[0],
         .standby = note->num[1] != 0,

@@ -66,6 +66,7 @@ struct lease_state {
     uint64_t grant;             /* the number of the holder's grant */
     bool leader_ready;          /* the leader accepts transactions */
     bool revoked;               /* the leader wants the lease back */
+    bool any_page_size;         /* all members support it (membership/features.c) */
     struct vid last_proposed;   /* the version that a new holder has to start from */
     uint64_t commit_index;      /* the leader's */
     uint64_t applied_index;     /* a majority has the leader's history up to here (membership/divergence.c) */
@@ -93,6 +94,7 @@ struct lease_request {
     struct vid applied_version; /* the version at that index, for the divergence check */
     uint64_t member_clock_ms;
     uint64_t leader_clock_ms; /* echoed from the last lease state of this term; 0: none has arrived */
+    bool any_page_size;       /* the member supports it (membership/features.c) */
 };
 struct note lease_request_encode(const struct lease_request *m);
 struct lease_request lease_request_decode(const struct note *note);
@@ -104,6 +106,7 @@ struct join_request {
     uint64_t request;
     uint64_t incarnation; /* of the joining process (identity/starts.h) */
     bool standby;
+    bool any_page_size;  /* the joining process supports it (membership/features.c) */
     uint64_t hops;       /* how often members have passed it on */
     const char *address; /* where the joining process listens; not NUL-terminated */
     uint32_t address_len;

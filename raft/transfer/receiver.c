@@ -359,6 +359,7 @@ static void write_run(struct work *work)
         .id = t->head.id,
         .marked = true,
         .repeat_ok = true,
+        .any_page_size = true,
         .next = next_incoming,
         .rewind = rewind_incoming,
         .in_place = incoming_in_place};

@@ -128,15 +128,12 @@ static int collect_pages(struct node *n, struct session *s, const struct fetch *
     for (; pgno < request->first + request->n && pgno <= s->head.n_pages && len < FETCH_CHUNK_BYTES; pgno++) {
         uint8_t *page;
 
-        if (pgno == lock_page(size)) {
-            continue;
-        }
         page = fetch_page_put(out + len, pgno);
         rv = read_page(n, s, pgno, page, e);
         if (rv != DUST_OK) {
             break;
         }
-        if (receiver_has(request, pgno, page, size)) {
+        if (is_unused_lock_page(pgno, page, size) || receiver_has(request, pgno, page, size)) {
             continue;
         }
         if (database_unverified(n->db)) {

@@ -20,7 +20,7 @@ from cluster import LIB, SqlError, plain
     ("locking_mode=EXCLUSIVE", [("exclusive",)]),
     ("locking_mode=NORMAL", [("normal",)]),
     ("locking_mode", [("normal",)]),
-    ("mmap_size=268435456", [("0",)]),
+    ("mmap_size=268435456", [(268435456,)]),
     ("synchronous=OFF", []),
     ("synchronous=NORMAL", []),
     ("synchronous=EXTRA", []),

@@ -13,6 +13,7 @@
 #include <time.h>
 
 #include "vfs/format/mark.h"
+#include "vfs/format/new_header.h"
 #include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
@@ -237,6 +238,10 @@ static int read_content(struct database *db, struct database_content *out, struc
     if (header_change_counter(header) != header_valid_for(header) || out->n_pages == 0) {
         out->n_pages = (uint32_t)(size / out->page_size);
     }
+    if (out->marked && db->page_size != 0) { /* count in dust's pages, which SQLite's need not equal */
+        out->n_pages = (uint32_t)(((uint64_t)out->n_pages * out->page_size + db->page_size - 1) / db->page_size);
+        out->page_size = db->page_size;
+    }
     if ((sqlite3_int64)out->n_pages * out->page_size > size) {
         return err_set(e, DUST_CORRUPT, "%s is truncated: %lld bytes instead of %lld", db->path, (long long)size,
             (long long)out->n_pages * out->page_size);
@@ -413,6 +418,7 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
     }
     src.lock = applock_open(&db->app_lock, db->base, db->path) ? &db->app_lock : NULL;
     src.page_size = db->page_size;
+    src.any_page_size = true;
     src.n_pages_after = fold.target.n_pages;
     src.id = fold.target.id;
     src.repeat_ok = db->repairing;
@@ -503,6 +509,7 @@ static int fold_marks(
     struct database *db, struct first_page *f, bool marked, const struct vid *id, uint32_t n_pages, struct err *e)
 {
     struct fold_source src = {.ctx = f, .page_size = db->page_size, .n_pages_after = n_pages, .id = *id,
+        .any_page_size = true,
         .marked = marked, .alone = true, .next = next_first, .rewind = rewind_first, .in_place = first_in_place, .busy = wait_for_readers};
     int rv;
 
@@ -533,7 +540,9 @@ int database_begin(struct database *db, const struct vid *id, uint32_t n_pages, 
         rv = err_set(e, DUST_IO, "cannot read page 1 of %s", db->path);
     } else {
         mark_clear(f.page);
-        header_advance(f.page);
+        if (!header_make_placeholder(f.page)) {
+            header_advance(f.page);
+        }
         rv = fold_marks(db, &f, true, id, n_pages, e);
         db->alone = db->marked_alone = true;
     }

@@ -37,7 +37,7 @@ struct database_options {
 struct database {
     char *path; /* full name of app.db */
     char *dir;  /* app.db-dust */
-    uint32_t page_size; /* set once: see database_set_page_size */
+    uint32_t page_size; /* of dust's pages (vfs/file/layout.c); set once: see database_set_page_size */
     struct database_options options;
     struct hostlock lock;
     struct store *store; /* NULL while another process hosts the member */

@@ -174,8 +174,8 @@ static int next_page(struct folding *f, uint32_t *pgno, const uint8_t **page, st
     if (rv != DUST_OK) {
         return rv;
     }
-    if (*pgno != 0 && (*pgno <= before || *pgno > src->n_pages_after || *pgno == lock_page(src->page_size) ||
-                          *page == NULL)) {
+    if (*pgno != 0 && (*pgno <= before || *pgno > src->n_pages_after || *page == NULL ||
+                          is_unused_lock_page(*pgno, *page, src->page_size))) {
         return err_set(e, DUST_CORRUPT,
             "the pages to be written to %s are out of order: page %u after page %u, of %u", f->p.path, *pgno,
             before, src->n_pages_after);
@@ -193,7 +193,7 @@ static int make_page1(struct folding *f, const uint8_t *supplied, struct err *e)
 
     if (supplied != NULL) {
         memcpy(page1, supplied, src->page_size);
-    } else if (f->n_old == 0 || f->old_page_size != src->page_size) {
+    } else if (f->n_old == 0 || (f->old_page_size != src->page_size && !src->any_page_size)) {
         return err_set(e, DUST_MISUSE, "page 1 of %s is missing", f->p.path);
     } else {
         rv = pair_read(&f->p, page1, src->page_size, 0, e);
@@ -201,7 +201,7 @@ static int make_page1(struct folding *f, const uint8_t *supplied, struct err *e)
             return rv;
         }
     }
-    if (!header_valid(page1) || header_page_size(page1) != src->page_size || page1[19] > 1) {
+    if (!header_valid(page1) || (header_page_size(page1) != src->page_size && !src->any_page_size) || page1[19] > 1) {
         return err_set(e, DUST_CORRUPT,
             "the new page 1 of %s is not a valid header for a non-WAL database with page size %u",
             f->p.path, src->page_size);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/file/layout.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/bug.h"
 
@@ -52,9 +53,9 @@ static void unpin_after_peek(struct dfile *f, bool pinned)
     }
 }
 
-static uint32_t n_pages_of(const struct dfile *f)
+static uint32_t n_pages_of(struct dfile *f)
 {
-    return f->writing ? f->txn.n_pages : f->snap.n_pages;
+    return f->writing ? f->txn.n_pages : layout_visible_pages(f);
 }
 
 static void pager_saw(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, const uint8_t *buf)
@@ -116,7 +117,8 @@ static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
             rc = SQLITE_IOERR_SHORT_READ;
             break;
         }
-        rc = file_read_page(f, pgno, within, part, buf);
+        rc = f->snap_lost ? SQLITE_BUSY_SNAPSHOT : file_read_page(f, pgno, within, part, buf);
+        f->snap_lost = f->writing && rc == SQLITE_BUSY_SNAPSHOT;
         f->torn = f->torn || (f->writing && rc != SQLITE_OK);
         if (rc == SQLITE_IOERR_CORRUPTFS) {
             rc = SQLITE_IOERR_READ; /* of the other SQLite says "malformed", and nobody has seen the page */
@@ -189,9 +191,8 @@ static int write_failed(struct dfile *f, int rc)
     return rc == SQLITE_NOMEM ? SQLITE_IOERR_NOMEM : SQLITE_IOERR_WRITE;
 }
 
-static int f_write(sqlite3_file *file, const void *in, int n, sqlite3_int64 offset)
+int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset)
 {
-    struct dfile *f = file_of(file);
     uint32_t size = f->db->page_size;
     const uint8_t *buf = in;
 
@@ -239,6 +240,11 @@ static int f_write(sqlite3_file *file, const void *in, int n, sqlite3_int64 offs
         n -= (int)part;
     }
     return SQLITE_OK;
+}
+
+static int f_write(sqlite3_file *file, const void *in, int n, sqlite3_int64 offset)
+{
+    return file_write(file_of(file), in, n, offset);
 }
 
 static int f_truncate(sqlite3_file *file, sqlite3_int64 size)
@@ -338,6 +344,9 @@ static int f_control(sqlite3_file *file, int op, void *arg)
         return *(char **)arg != NULL ? SQLITE_OK : SQLITE_NOMEM;
     case SQLITE_FCNTL_HAS_MOVED:
         *(int *)arg = 0;
+        return SQLITE_OK;
+    case SQLITE_FCNTL_MMAP_SIZE:
+        *(sqlite3_int64 *)arg = f->mmap_size;
         return SQLITE_OK;
     case SQLITE_FCNTL_BUSYHANDLER:
         f->busy = (int (*)(void *))((void **)arg)[0];
@@ -519,6 +528,14 @@ int file_adopt(struct sqlite_lib *lib, struct database *db, sqlite3_file *real, 
     users_add(&db->users, db->base, db->path, db->dir);
     lib->host->connected(lib, f, conn);
     return DUST_OK;
+}
+
+bool file_uses_dust_vfs(const struct dfile *f)
+{
+    sqlite3_vfs *vfs = NULL;
+
+    return !f->adopted || (f->lib->api->file_control(f->conn, "main", SQLITE_FCNTL_VFS_POINTER, &vfs) == SQLITE_OK &&
+                              vfs == f->lib->registered);
 }
 
 void file_adopted(sqlite3_file *file, bool ok)

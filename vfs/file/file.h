@@ -50,6 +50,13 @@ struct dfile {
     bool adopting;
     bool adopted; /* an open connection's own file, taken over */
     bool maybe_off; /* it may be in SQLite's journal_mode=OFF: see pragma.c */
+    bool own_pragma;          /* the PRAGMA being prepared comes from the statement hook, not from the program */
+    const char *journal_mode; /* the one that the program set last; NULL: none */
+    bool journal_mode_real;   /* SQLite is in that mode, and can report it itself */
+    bool saw_journal_mode;    /* the program's last PRAGMA journal_mode came here, so it has not set OFF */
+    bool naming_wal;          /* see wal_answer.c */
+    bool said_exclusive;      /* the program has set locking_mode=EXCLUSIVE */
+    int64_t mmap_size;        /* as the program has set it */
     int lock;     /* SQLITE_LOCK_… */
     int consistency;
     uint32_t freshness_ms;
@@ -83,6 +90,7 @@ struct dfile {
     struct txn txn;
     bool writing;    /* RESERVED or more */
     bool torn;       /* … and a page could not be read: a statement may have ended in its middle */
+    bool snap_lost;  /* … because the snapshot is gone: no page is read any more */
     bool failed;     /* … and a write has failed, or the commit: SQLite is to roll back */
     bool displaced;  /* `snap` is not what the pager has cached of, and a statement may be under way */
     bool committed;  /* the commit point was passed: `next_snap` holds the new version */
@@ -113,6 +121,9 @@ void file_adopted(sqlite3_file *file, bool ok);
 /* Is this one of ours? Returns its dfile or NULL. */
 struct dfile *file_of(sqlite3_file *f);
 
+/* Does the connection open its journal through dust? One that was taken over may have kept another VFS. */
+bool file_uses_dust_vfs(const struct dfile *f);
+
 /* Give it the methods below, which it has when it is open. */
 void file_own_methods(struct dfile *f);
 
@@ -125,6 +136,10 @@ int file_await_turn(struct dfile *f);
 
 /* And wait longer. DUST_OK; DUST_BUSY: not within that time, the place is given up; DUST_CLOSED, DUST_FULL, DUST_IO. */
 int file_take_turn(struct dfile *f, uint32_t timeout_ms);
+
+/* A statement begins. If an earlier one stopped partway with SQLITE_BUSY_SNAPSHOT, SQLite's cache holds its half-made
+ * changes, which would look like a malformed database. This empties the cache, so that the error is repeated instead. */
+void file_drop_torn_pages(struct dfile *f);
 
 /* A statement ended: give back the turn, or the place in the queue, if nothing is being written. */
 void file_return_turn(struct dfile *f);
@@ -201,6 +216,9 @@ int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, 
 
 /* … as app.db has them. For store_read, with the file as `ctx`. */
 int file_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset);
+
+/* Write into the file's transaction. Returns a SQLite code. */
+int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset);
 
 /* The commit point. Returns a SQLite code. */
 int file_commit(struct dfile *f);

@@ -16,6 +16,7 @@
 #include <sqlite3ext.h>
 
 #include "vfs/file/forked.h"
+#include "vfs/file/layout.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -162,6 +163,17 @@ static int pin_confirmed(struct dfile *f)
     }
 }
 
+/* The program's own busy handler has asked for another try. If the write lock came after the snapshot, the snapshot could
+ * be out of date, and SQLite would call the handler once more although the lock is free. */
+static void retry_before_snapshot(struct dfile *f)
+{
+    if (f->in_vain && f->has_place && !f->has_turn) {
+        file_bind(f);
+        f->has_turn = take_place(f, TURN_SLICE_MS, TURN_RETRY_LEASE_MS) == DUST_OK;
+        f->by_hook = false;
+    }
+}
+
 static int lock_shared(struct dfile *f)
 {
     int rc;
@@ -169,6 +181,7 @@ static int lock_shared(struct dfile *f)
     if (atomic_load_explicit(&f->db->left, memory_order_relaxed)) {
         return file_refuse_left(f);
     }
+    retry_before_snapshot(f);
     for (;;) {
         rc = pin_confirmed(f);
         if (rc != SQLITE_OK) {
@@ -213,7 +226,10 @@ void file_pass_turn(struct dfile *f)
 /* Within an open transaction SQLite does not ask again, so this is the only time to wait, unless the hook has done so. */
 static uint32_t late_wait_ms(const struct dfile *f)
 {
-    return file_in_transaction(f) && !f->in_vain ? TURN_IN_TRANSACTION_MS : TURN_SLICE_MS;
+    if (file_in_transaction(f)) {
+        return f->in_vain ? TURN_SLICE_MS : TURN_IN_TRANSACTION_MS;
+    }
+    return f->in_vain ? 0 : TURN_SLICE_MS; /* see retry_before_snapshot */
 }
 
 static const char *no_turn(int code)
@@ -243,7 +259,7 @@ static bool comes_back(struct dfile *f)
     if (file_in_transaction(f)) {
         return false;
     }
-    if (!f->hooked || f->busy == NULL) {
+    if (!f->hooked || f->busy == NULL || f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
         return true;
     }
     f->waits = f->waits || f->busy(f->busy_arg) != 0;
@@ -352,7 +368,7 @@ static int lock_reserved(struct dfile *f)
             return rv == DUST_VOID ? SQLITE_BUSY_SNAPSHOT : SQLITE_BUSY;
         }
     }
-    txn_begin(&f->txn, f->store, f->snap.n_pages);
+    txn_begin(&f->txn, f->store, layout_visible_pages(f));
     f->writing = true;
     f->committed = false;
     return SQLITE_OK;
@@ -399,7 +415,7 @@ int file_lock(struct dfile *f, int level)
     if (f->lock == SQLITE_LOCK_NONE) {
         rc = lock_shared(f);
     }
-    if (rc == SQLITE_OK && level >= SQLITE_LOCK_RESERVED && !f->writing) {
+    if (rc == SQLITE_OK && level >= SQLITE_LOCK_RESERVED && !f->writing && !f->naming_wal) {
         rc = lock_reserved(f);
     }
     if (rc == SQLITE_OK && level == SQLITE_LOCK_EXCLUSIVE && f->snap_ahead && file_writes_others_only(f) &&
@@ -487,6 +503,7 @@ static void end_writing(struct dfile *f)
     if (f->pager_differs) {
         f->pager_seq = UINT64_MAX;
     }
+    f->snap_lost = false;
     f->writing = f->torn = f->failed = f->committed = f->accepted = f->pager_differs = f->remote.resent = false;
     sqltext_forget(&f->sql);
     file_pass_turn(f);
@@ -543,6 +560,14 @@ int file_take_turn(struct dfile *f, uint32_t timeout_ms)
     f->has_turn = f->by_hook = rv == DUST_OK;
     f->in_vain = rv == DUST_BUSY;
     return rv;
+}
+
+void file_drop_torn_pages(struct dfile *f)
+{
+    if (f->snap_lost && !f->forked && f->conn != NULL) {
+        f->lib->api->db_cacheflush(f->conn); /* changed pages cannot be released until they are written */
+        f->lib->api->db_release_memory(f->conn);
+    }
 }
 
 void file_return_turn(struct dfile *f)

@@ -6,6 +6,10 @@
 #include <strings.h>
 
 #include "vfs/file/file.h"
+#include "vfs/file/layout.h"
+#include "vfs/file/wal_answer.h"
+
+#define MMAP_SIZE_MAX 0x7fff0000 /* SQLite's default limit */
 
 static const char *const consistencies[] = {"stale", "local", "fresh", "linearizable"};
 
@@ -15,24 +19,29 @@ static int answer(struct dfile *f, char **arg, const char *text)
     return arg[0] != NULL ? SQLITE_OK : SQLITE_NOMEM;
 }
 
-static bool one_of(const char *text, const char *const *list)
+/* The entry of the list that equals the text, or NULL. */
+static const char *one_of(const char *text, const char *const *list)
 {
-    for (; *list != NULL; list++) {
-        if (strcasecmp(text, *list) == 0) {
-            return true;
-        }
+    while (*list != NULL && (text == NULL || strcasecmp(text, *list) != 0)) {
+        list++;
     }
-    return false;
+    return *list;
 }
 
-static int answer_lower(struct dfile *f, char **arg)
+/* SQLite reads the schema for PRAGMA journal_mode. That must not make the PRAGMA wait for a leader. */
+static bool reads_at_once(const struct dfile *f)
 {
-    int rc = answer(f, arg, arg[2]);
+    return f->consistency == CONSISTENCY_STALE ||
+           (f->consistency == CONSISTENCY_LOCAL && f->store != NULL && store_caught_up(f->store));
+}
 
-    for (char *c = arg[0]; rc == SQLITE_OK && *c != '\0'; c++) {
-        *c = (char)(*c >= 'A' && *c <= 'Z' ? *c + 32 : *c);
-    }
-    return rc;
+/* SQLite names the column of a VFS's answer after its value, so SQLite itself answers wherever that is safe. It may
+ * really switch to the modes that only differ in what becomes of the journal, which is in memory here. A connection that
+ * has kept another VFS has to stay in MEMORY. */
+static bool sqlite_may_set(const struct dfile *f, const char *mode)
+{
+    return strcmp(mode, "wal") != 0 && strcmp(mode, "off") != 0 && (file_uses_dust_vfs(f) || strcmp(mode, "memory") == 0) &&
+           f->conn != NULL && f->lib->api->get_autocommit(f->conn) != 0 && reads_at_once(f);
 }
 
 /* Writers here never block readers nor readers writers: `wal` is the nearest name for that. But OFF may have been set by way
@@ -40,33 +49,75 @@ static int answer_lower(struct dfile *f, char **arg)
 static int journal_mode(struct dfile *f, char **arg)
 {
     static const char *const modes[] = {"delete", "truncate", "persist", "memory", "wal", "off", NULL};
+    const char *asked = one_of(arg[2], modes), *mode;
 
-    if (f->adopting || (f->maybe_off && arg[2] != NULL && strcasecmp(arg[2], "delete") == 0)) {
-        f->maybe_off = false;
+    if (f->naming_wal) {
         return SQLITE_NOTFOUND;
     }
-    return arg[2] != NULL && one_of(arg[2], modes) ? answer_lower(f, arg) : answer(f, arg, "wal");
+    if (f->adopting || (f->own_pragma && f->maybe_off)) {
+        f->maybe_off = f->journal_mode_real = false;
+        return SQLITE_NOTFOUND;
+    }
+    if (f->own_pragma) {
+        return answer(f, arg, "wal");
+    }
+    f->saw_journal_mode = true;
+    if (asked != NULL) {
+        f->journal_mode = asked;
+        f->journal_mode_real = sqlite_may_set(f, asked) || (f->maybe_off && strcmp(asked, "delete") == 0);
+        f->maybe_off = f->maybe_off && !f->journal_mode_real;
+    }
+    mode = f->journal_mode != NULL ? f->journal_mode : "wal";
+    if (asked == NULL && arg[2] != NULL) {
+        return answer(f, arg, mode); /* SQLite would take an abbreviation for a mode */
+    }
+    if (f->journal_mode_real) {
+        return asked != NULL || reads_at_once(f) ? SQLITE_NOTFOUND : answer(f, arg, mode);
+    }
+    /* The switch fixes the page size of a new database, as on a plain file. A mere question must not. */
+    if (strcmp(mode, "wal") == 0 && reads_at_once(f) && (f->journal_mode != NULL || !layout_is_new(f)) &&
+        wal_answer_prepare(f)) {
+        return SQLITE_NOTFOUND;
+    }
+    return answer(f, arg, mode);
 }
 
 /* EXCLUSIVE is answered only. But it may have been set by way of another database, which was main when SQLite asked, and
  * NORMAL undoes that. */
 static int locking_mode(struct dfile *f, char **arg)
 {
-    if (arg[2] != NULL && strcasecmp(arg[2], "exclusive") == 0) {
-        return answer_lower(f, arg);
+    static const char *const modes[] = {"normal", "exclusive", NULL};
+    const char *asked = one_of(arg[2], modes);
+
+    if (f->own_pragma || f->adopting) {
+        return SQLITE_NOTFOUND;
     }
-    return arg[2] != NULL && strcasecmp(arg[2], "normal") == 0 ? SQLITE_NOTFOUND : answer(f, arg, "normal");
+    if (asked != NULL) {
+        f->said_exclusive = strcmp(asked, "exclusive") == 0;
+    }
+    return f->said_exclusive ? answer(f, arg, "exclusive") : SQLITE_NOTFOUND;
 }
 
+/* Nothing is mapped. The value is only kept for SQLITE_FCNTL_MMAP_SIZE, by which SQLite reads it back. */
 static int mmap_size(struct dfile *f, char **arg)
 {
-    return answer(f, arg, "0");
+    if (arg[2] != NULL) {
+        long long size = strtoll(arg[2], NULL, strncasecmp(arg[2], "0x", 2) == 0 ? 16 : 10);
+
+        f->mmap_size = size < 0 ? 0 : size > MMAP_SIZE_MAX ? MMAP_SIZE_MAX : size;
+    }
+    return SQLITE_NOTFOUND;
 }
 
-/* Programs set it whenever they open a database. As in WAL mode, another one comes to nothing, also at the next VACUUM, for
- * which SQLite remembers it: so it gets to see 0, which is none. */
+/* Programs set it whenever they open a database. Once there are tables it is ignored, as in WAL mode. SQLite would
+ * remember it for the next VACUUM, so it gets to see 0, which means no change. */
 static int page_size(struct dfile *f, char **arg)
 {
+    long size = arg[2] != NULL ? strtol(arg[2], NULL, strncasecmp(arg[2], "0x", 2) == 0 ? 16 : 10) : 0;
+
+    if (size >= 512 && size <= 65536 && (size & (size - 1)) == 0 && layout_accepts_page_size(f, (uint32_t)size)) {
+        return SQLITE_NOTFOUND;
+    }
     if (arg[2] != NULL && arg[2][0] != '\0' && f->db->page_size != 0) {
         strcpy(arg[2], "0");
     }

@@ -15,7 +15,9 @@
 #include <string.h>
 
 #include "vfs/file/file.h"
+#include "vfs/file/layout.h"
 #include "vfs/format/mark.h"
+#include "vfs/format/new_header.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -31,10 +33,10 @@ static int old_page(struct dfile *f, uint32_t pgno, uint8_t *buf)
     return rc;
 }
 
-/* 1. True if page 1 is among the pages written and its change counter is a new one. */
-static int is_commit(struct dfile *f, bool *yes)
+/* 1. True if page 1 is among the pages written and its change counter is a new one. `before` gets the parent's header. */
+static int is_commit(struct dfile *f, uint8_t before[HEADER_SIZE], bool *yes)
 {
-    uint8_t before[HEADER_SIZE], after[HEADER_SIZE];
+    uint8_t after[HEADER_SIZE];
     uint32_t node = txn_find(&f->txn, 1);
     int rc = SQLITE_OK;
 
@@ -43,13 +45,14 @@ static int is_commit(struct dfile *f, bool *yes)
         return SQLITE_OK;
     }
     store_frame_read(f->store, node, 0, after, sizeof after);
-    memset(before, 0, sizeof before);
+    memset(before, 0, HEADER_SIZE);
     if (f->snap.n_pages > 0) {
         f->writing = false;
-        rc = file_read_page(f, 1, 0, sizeof before, before);
+        rc = file_read_page(f, 1, 0, HEADER_SIZE, before);
         f->writing = true;
     }
-    *yes = rc == SQLITE_OK && header_change_counter(before) != header_change_counter(after);
+    *yes = rc == SQLITE_OK &&
+           (header_change_counter(before) != header_change_counter(after) || header_is_placeholder(before));
     return rc;
 }
 
@@ -119,22 +122,14 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
 /* 2 and, if the member is hosted here, 3: on success *v is staged and held by slot 1. */
 static int stage(struct dfile *f, struct commit *commit, struct sealed **sealed, struct version *v, struct err *e)
 {
-    uint8_t header[HEADER_SIZE];
     struct txn_page *pages = NULL;
-    uint32_t *nodes = NULL, n_pages, n;
+    uint32_t *nodes = NULL, n_pages = f->txn.n_pages, n;
     struct vid parent;
     int rv;
 
-    store_frame_read(f->store, txn_find(&f->txn, 1), 0, header, sizeof header);
-    n_pages = header_n_pages(header);
-    if (n_pages == 0 || header_page_size(header) != f->db->page_size) {
-        return err_set(e, DUST_MISUSE,
-            "the page size of a cluster's database cannot be changed: it is %u bytes", f->db->page_size);
-    }
     if (!store_id_of(f->store, f->snap.seq, &parent)) {
         return err_set(e, DUST_STALE, "the database has changed since this transaction read it: roll back and retry");
     }
-    txn_truncate(&f->txn, n_pages);
     rv = txn_fill(&f->txn, f->snap.n_pages + 1, n_pages, f->db->page_size, e);
     if (rv != DUST_OK) {
         return rv;
@@ -247,7 +242,8 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
 
 /* SQLite has rolled back, it says. But if the transaction is one of several files, and a plain one is `main`, it finds that
  * one's part undone, takes this one's for that, too, and restores nothing (pager_playback, of a journal whose super-journal is
- * gone). A rollback that was one has put back page 1, which every commit has changed. */
+ * gone). A rollback that was one has put back page 1, which every commit has changed, or has emptied a new
+ * database again. */
 static int not_rolled_back(struct dfile *f)
 {
     file_refuse(f, DUST_IO, "SQLite did not roll back a failed transaction, so dust discarded its changes");
@@ -256,8 +252,10 @@ static int not_rolled_back(struct dfile *f)
 
 int file_commit(struct dfile *f)
 {
+    uint8_t before[HEADER_SIZE];
     struct vid id = {{0}};
     uint64_t after = 0;
+    uint32_t n_pages;
     struct err e;
     bool yes;
     int rv;
@@ -265,8 +263,8 @@ int file_commit(struct dfile *f)
     if (f->committed) {
         return SQLITE_OK; /* SQLite rolls back what is agreed on already: see file_unlock */
     }
-    rv = is_commit(f, &yes);
-    if (rv == SQLITE_OK && f->failed && (yes || txn_find(&f->txn, 1) == 0)) {
+    rv = is_commit(f, before, &yes);
+    if (rv == SQLITE_OK && f->failed && (yes || (txn_find(&f->txn, 1) == 0 && f->txn.n_pages != 0))) {
         return not_rolled_back(f);
     }
     if (rv != SQLITE_OK) {
@@ -296,7 +294,11 @@ int file_commit(struct dfile *f)
             return rv;
         }
     }
-    rv = store_attached(f->store) ? commit_there(f, &id, &after, &e) : commit_here(f, &id, &after, &e);
+    rv = layout_finish(f, before, &n_pages, &e);
+    if (rv == DUST_OK) {
+        txn_truncate(&f->txn, n_pages);
+        rv = store_attached(f->store) ? commit_there(f, &id, &after, &e) : commit_here(f, &id, &after, &e);
+    }
     if (rv != DUST_OK) {
         return failed(f, rv, &id, after, &e);
     }

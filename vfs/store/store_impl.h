@@ -56,6 +56,7 @@ struct store_head {
     _Atomic uint64_t hosts_own; /* seq of the newest version that was written in the host process */
     _Atomic uint32_t caught_up; /* see database.caught_up */
     _Atomic uint64_t turn_of; /* the attached process that has the write turn, and its slot, from 1; 0: none */
+    _Atomic uint32_t any_page_size; /* see store_any_page_size; a host of an older release leaves it 0 */
 };
 
 struct store_readers {

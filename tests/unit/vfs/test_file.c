@@ -637,6 +637,33 @@ static void test_what_was_left_in_the_middle_is_not_committed(void **state)
     sqlite3_close(b);
 }
 
+static void test_what_was_left_in_the_middle_is_not_called_malformed(void **state)
+{
+    sqlite3 *a = connection(), *b = connection();
+    sqlite3_file *file = NULL;
+
+    (void)state;
+    assert_int_equal(run(a, "CREATE TABLE u(id INTEGER PRIMARY KEY, k UNIQUE, v)"), SQLITE_OK);
+    assert_int_equal(run(a, "INSERT INTO u VALUES(1, 2, zeroblob(20000))"), SQLITE_OK);
+    assert_int_equal(database_checkpoint(db, NULL, NULL), DUST_OK);
+    assert_int_equal(sqlite3_file_control(b, "main", SQLITE_FCNTL_FILE_POINTER, &file), SQLITE_OK);
+    assert_int_equal(run(b, "BEGIN IMMEDIATE"), SQLITE_OK);
+    assert_int_equal(number(b, "SELECT k FROM u NOT INDEXED WHERE id = 1"), 2);
+    assert_int_equal(number(b, "SELECT id FROM u WHERE k = 2"), 1);
+    atomic_store(&db->left, true);
+    assert_int_equal(run(b, "DELETE FROM u WHERE id = 1"), SQLITE_BUSY_SNAPSHOT);
+    for (int i = 0; i < 2; i++) { /* the row is there, but its index entry is not */
+        file_drop_torn_pages(file_of(file));
+        assert_int_equal(run(b, "DELETE FROM u WHERE id = 1"), SQLITE_BUSY_SNAPSHOT);
+    }
+    atomic_store(&db->left, false);
+    assert_int_equal(run(b, "ROLLBACK"), SQLITE_OK);
+    assert_int_equal(number(b, "SELECT count(*) FROM pragma_integrity_check WHERE integrity_check = 'ok'"), 1);
+    assert_int_equal(number(b, "SELECT id FROM u WHERE k = 2"), 1);
+    sqlite3_close(a);
+    sqlite3_close(b);
+}
+
 static ssize_t no_space(int fd, const void *buf, size_t n, off_t offset)
 {
     (void)fd;
@@ -756,6 +783,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_the_schema_of_a_void_version_is_not_kept, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_what_has_not_begun_outlives_a_void_version, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_what_was_left_in_the_middle_is_not_committed, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_what_was_left_in_the_middle_is_not_called_malformed, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_rollback_after_the_commit_point_changes_nothing, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_what_keeps_its_lock_writes_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(

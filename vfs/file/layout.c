@@ -1,0 +1,133 @@
+/* dust stores and replicates a database in pages whose size is fixed when the cluster starts (database.page_size). It
+ * is SQLite's page size at that time. SQLite can choose another one later, by PRAGMA page_size on a new database or by
+ * a restore. For dust that is an ordinary transaction, which changes some bytes of the file: the log, the page store,
+ * the checksums and snapshot transfers go on in dust's pages, so a crash or a join needs no special handling.
+ *
+ * Invariants:
+ * - A version is a whole number of dust's pages. If SQLite's pages are smaller, the last one is padded with zeros.
+ *   SQLite ignores the padding, because it takes the size of the database from the header.
+ * - dust's page at 1 GiB is normally never stored, because SQLite keeps it for its locks. If SQLite's pages are
+ *   smaller, the rest of that page holds data, and it carries a tag that says so (lockpage.h).
+ * - A release that assumes equal sizes cannot checkpoint such a version. So the size changes only while every member
+ *   and the host process are known to cope (raft/membership/features.c). Otherwise PRAGMA page_size is ignored with a
+ *   log line, since programs send it on every open, and a commit that changes the size is refused. */
+#include "vfs/file/layout.h"
+
+#include <poll.h>
+#include <sqlite3ext.h>
+
+#include "vfs/file/cksumvfs.h"
+#include "vfs/format/lockpage.h"
+#include "vfs/format/new_header.h"
+#include "vfs/util/clock.h"
+
+#define FEATURE_WAIT_MS 2000 /* after a start, a join or an election, the news takes a few heartbeats */
+#define FEATURE_POLL_MS 2
+
+static const char not_every_member[] =
+    "the page size can be changed only while every member, and its host process, is reachable and runs a version of "
+    "dust that supports it. Start or upgrade them, then open the database again and retry";
+
+static bool read_header(struct dfile *f, uint8_t *header)
+{
+    return store_read(f->store, &f->snap, 1, 0, HEADER_SIZE, header, file_read_base, f) == DUST_OK;
+}
+
+uint32_t layout_visible_pages(struct dfile *f)
+{
+    uint8_t header[HEADER_SIZE];
+
+    return f->snap.n_pages == 1 && read_header(f, header) && header_is_placeholder(header) ? 0 : f->snap.n_pages;
+}
+
+static bool cluster_supports(struct dfile *f, uint32_t size)
+{
+    uint64_t until = clock_ms() + FEATURE_WAIT_MS;
+
+    while (size != f->db->page_size && !store_any_page_size(f->store)) {
+        if (clock_ms() >= until) {
+            return false;
+        }
+        poll(NULL, 0, FEATURE_POLL_MS);
+    }
+    return true;
+}
+
+/* The header in the file's snapshot or, outside a transaction, in the head. */
+static bool peek_at_header(struct dfile *f, uint8_t *header)
+{
+    bool pin = f->snap.seq == 0;
+    bool found;
+
+    if (pin && file_pin(f) != SQLITE_OK) {
+        return false;
+    }
+    found = f->snap.n_pages > 0 && read_header(f, header);
+    if (pin) {
+        store_unpin(f->store, &f->snap);
+    }
+    return found;
+}
+
+bool layout_is_new(struct dfile *f)
+{
+    uint8_t header[HEADER_SIZE];
+
+    return !peek_at_header(f, header) || header_is_placeholder(header);
+}
+
+bool layout_accepts_page_size(struct dfile *f, uint32_t size)
+{
+    uint8_t header[HEADER_SIZE];
+    bool no_tables = peek_at_header(f, header) && header_n_pages(header) == 1;
+    struct err e;
+
+    if (!no_tables || size == header_page_size(header) || cluster_supports(f, size)) {
+        return no_tables;
+    }
+    err_set(&e, DUST_REFUSED, "PRAGMA page_size=%u was ignored: %s", size, not_every_member);
+    file_fail(f, &e, false);
+    return false;
+}
+
+static int write_bytes(struct dfile *f, const void *bytes, uint32_t n, uint64_t offset, struct err *e)
+{
+    int rc = file_write(f, bytes, (int)n, (sqlite3_int64)offset);
+
+    return rc == SQLITE_OK ? DUST_OK
+                           : err_set(e, rc == SQLITE_FULL ? DUST_FULL : DUST_IO,
+                                 "cannot complete page %llu of the transaction (SQLite error %d): roll back and retry",
+                                 (unsigned long long)(offset / f->db->page_size) + 1, rc);
+}
+
+int layout_finish(struct dfile *f, const uint8_t *parent_header, uint32_t *n_pages, struct err *e)
+{
+    static const uint8_t zeros[65536];
+    uint8_t header[HEADER_SIZE];
+    uint32_t own_size = f->db->page_size;
+    uint32_t old_size = header_page_size(parent_header);
+    uint32_t size;
+    uint64_t bytes;
+    int rv;
+
+    store_frame_read(f->store, txn_find(&f->txn, 1), 0, header, sizeof header);
+    size = header_page_size(header);
+    bytes = (uint64_t)header_n_pages(header) * size;
+    if (bytes == 0 || bytes / own_size >= UINT32_MAX) {
+        return err_set(e, DUST_MISUSE, "cannot commit: the database header has no valid page size or page count");
+    }
+    if (size != old_size && !cluster_supports(f, size)) {
+        return err_set(
+            e, DUST_REFUSED, "cannot change the page size from %u to %u bytes: %s", old_size, size, not_every_member);
+    }
+    *n_pages = (uint32_t)((bytes + own_size - 1) / own_size);
+    rv = cksumvfs_check_commit(f, parent_header, header, e);
+    if (rv == DUST_OK && bytes % own_size != 0 && bytes < (uint64_t)header_n_pages(parent_header) * old_size) {
+        rv = write_bytes(f, zeros, own_size - (uint32_t)(bytes % own_size), bytes, e);
+    }
+    if (rv == DUST_OK && size < own_size && *n_pages >= lock_page(own_size) &&
+        (f->snap.n_pages < lock_page(own_size) || size != old_size)) {
+        rv = write_bytes(f, LOCK_PAGE_TAG, sizeof LOCK_PAGE_TAG, LOCK_BYTE, e);
+    }
+    return rv;
+}

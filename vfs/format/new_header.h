@@ -1,0 +1,23 @@
+/* new_header - the header of a member's database that nothing has been committed to yet.
+ *
+ * SQLite accepts a page size and an auto-vacuum mode only while the file is empty, but a member's file needs a first
+ * page for the header marker. So a cluster that starts on an empty file gets a placeholder page whose change counter is
+ * 0, and dust shows that version to SQLite as an empty file (vfs/file/layout.c). SQLite's first commit writes a new
+ * page 1 with counter 1. To a plain reader, or to an older release, the placeholder is a database without tables.
+ *
+ * Pure functions on the first HEADER_SIZE bytes of a database; any thread. */
+#ifndef DUST_VFS_FORMAT_NEW_HEADER_H
+#define DUST_VFS_FORMAT_NEW_HEADER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define DEFAULT_PAGE_SIZE 4096
+
+bool header_is_placeholder(const uint8_t *header);
+
+/* Turns the header into a placeholder if it is that of a file which was just given its first page, with no settings.
+ * Returns whether it is a placeholder now. */
+bool header_make_placeholder(uint8_t *header);
+
+#endif
