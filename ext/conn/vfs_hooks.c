@@ -7,6 +7,7 @@
 #include "ext/member/options.h"
 #include "ext/member/permission.h"
 #include "ext/member/registry.h"
+#include "vfs/util/ownership.h"
 
 static int open_database(
     struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e)
@@ -16,6 +17,7 @@ static int open_database(
 
     if (rv == DUST_OK && h != NULL) {
         *db = h->db;
+        ownership_follow_directory(name); /* only now is it certain that the directory belongs to this file */
         (void)options_read_consistency(lib, name, consistency, e); /* open_member has checked it */
     }
     return rv;

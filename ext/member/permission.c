@@ -85,11 +85,11 @@ int permission_at_open(struct sqlite_lib *lib, const char *name, enum permission
     const char *level;
     struct err why;
 
-    ownership_follow_directory(name);
     *out = permission_of(name);
     if (*out != PERMISSION_READ_CHECKPOINT) {
         return DUST_OK;
     }
+    ownership_follow_directory(name); /* any other connection does this once it has reached the member */
     permission_refuse(name, &why);
     level = lib->api->uri_parameter(name, "consistency");
     if (level != NULL && (strcasecmp(level, "linearizable") == 0 || strcasecmp(level, "fresh") == 0)) {

@@ -15,8 +15,8 @@
 /* For the database at this full path. PERMISSION_WRITE if it is no member's, or if that cannot be told. Any thread. */
 enum permission permission_of(const char *path);
 
-/* host.permission: permission_of, after the data directory has followed a chmod or chown of the database. It fails if
- * the URI asks for a consistency level that the last checkpoint cannot give. */
+/* host.permission: permission_of, but it fails if the URI asks for a consistency level that the last checkpoint
+ * cannot give. */
 int permission_at_open(struct sqlite_lib *lib, const char *name, enum permission *out, struct err *e);
 
 /* Sets *e to the reason why a connection with PERMISSION_READ_CHECKPOINT cannot reach the member. */

@@ -33,6 +33,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/ownership.h"
 
 #define NAME_SIZE (4096 + 32)
 
@@ -208,14 +209,13 @@ int replaced_make_room(const char *path, struct err *e)
             return err_sys(e, errno, "cannot move %s aside", from);
         }
     }
-    fd = fd_high(open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, exists ? st.st_mode & 0777 : 0644));
+    fd = fd_high(open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
     if (fd < 0) {
         return err_sys(e, errno, "cannot create %s", path);
     }
-    snprintf(from, sizeof from, "%s-dust", path);
-    if (geteuid() == 0 && stat(from, &st) == 0 && fchown(fd, st.st_uid, st.st_gid) != 0) {
-        errno = 0; /* the file system has no owners */
-    }
+    /* The `member` file has the permissions of the member's own database, whatever has taken its place. */
+    snprintf(from, sizeof from, "%s-dust/member", path);
+    ownership_copy(from, fd);
     close(fd);
     return folder_flush_parent(path, e);
 }

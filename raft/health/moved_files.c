@@ -20,7 +20,7 @@
 struct moved_files {
     bool checking;
     struct ownership ownership; /* of app.db, as the last check found it */
-    struct err result; /* written in the thread pool while `checking` */
+    struct err result;          /* written in the thread pool while `checking` */
     struct work work;
 };
 
@@ -45,8 +45,9 @@ static void check_run(struct work *work)
     struct node *n = work->data;
 
     n->moved_files->result.code = DUST_OK;
-    database_in_place(n->db, &n->moved_files->result);
-    ownership_follow_change(n->db->path, &n->moved_files->ownership);
+    if (database_in_place(n->db, &n->moved_files->result) == DUST_OK) {
+        ownership_follow_change(n->db->path, &n->moved_files->ownership);
+    }
     /* The process loses the host lock if the application opens and closes that file, for example to copy it. */
     hostlock_take(&n->db->lock, n->db->dir, NULL);
 }

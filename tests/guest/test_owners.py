@@ -276,3 +276,30 @@ os.chmod(path, 0o644)
 subprocess.run([{site.bin + "/dust"!r}, "sql", "INSERT INTO t VALUES(2)", path], check=True)
 print(attempt("SELECT count(*) FROM t"))
 """) == [f"[({host.pid}, 1)]", "[(1,)]", "[(2,)]"]
+
+
+def test_a_new_file_does_not_open_up_the_old_data(site):
+    site.create(0o600)
+    os.unlink(site.path)
+    assert site.python(OWNER, """
+os.umask(0o022)
+open(path, "w").close()
+print(attempt("CREATE TABLE u(x)"))
+""") == ["[]"]
+    assert stat.S_IMODE(os.stat(site.dir + ".old").st_mode) == 0o700
+
+
+def test_refetch_by_root_keeps_the_permissions(site, box):
+    site.create(0o660)
+    site.serve(OWNER)
+    other = box.path("data/other.db")
+    address = site.sql(ROOT, "SELECT dust_leader()")[0][0]
+    with open(other, "w"):
+        os.chown(other, OWNER["user"], GROUP)
+        os.chmod(other, 0o660)
+    site.dust(ROOT, "join", other, "--bind", "127.0.0.1:0", "--join", address, "--keyfile", site.key)
+    os.unlink(other)
+    site.dust(ROOT, "refetch", other)
+    st = os.stat(other)
+    assert (st.st_uid, st.st_gid, stat.S_IMODE(st.st_mode)) == (OWNER["user"], GROUP, 0o660)
+    assert site.dust(COLLEAGUE, "sql", "DELETE FROM t RETURNING x", other).split() == ["x", "1"]

@@ -76,7 +76,7 @@ static bool is_up_to_date(const struct model *m, const char *name, const struct 
            (st->st_mode & ACCESSPERMS) == acl_narrowest_mode(&wanted);
 }
 
-/* `fd` is an O_PATH descriptor, so that the file that was examined is the one that is changed. */
+/* It takes a descriptor, which may be O_PATH, so that the file that was examined is the one that is changed. */
 static void update_open_file(const struct model *m, const char *name, int fd)
 {
     char path[sizeof "/proc/self/fd/" + 12];
@@ -203,6 +203,17 @@ int ownership_open(const char *path, int flags)
         ownership_inherit(path);
     }
     return fd;
+}
+
+void ownership_copy(const char *from, int fd)
+{
+    int saved = errno;
+    struct model m;
+
+    if (read_model(from, &m)) {
+        update_open_file(&m, "", fd);
+    }
+    errno = saved;
 }
 
 static uint64_t mix(uint64_t hash, uint64_t value)

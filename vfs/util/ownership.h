@@ -31,6 +31,9 @@ void ownership_inherit(const char *path);
 /* Opens a file in a data directory as open() does, above descriptor 2. With O_CREAT, it calls ownership_inherit. */
 int ownership_open(const char *path, int flags);
 
+/* Gives the file that is open as `fd` the owner, group and mode of the file at `from`. */
+void ownership_copy(const char *from, int fd);
+
 /* Brings the whole data directory of the database at `db_path` up to date. */
 void ownership_follow(const char *db_path);
 
