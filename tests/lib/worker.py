@@ -161,6 +161,9 @@ def do_counter(a):
     return {"n": n, "worst": worst, "errors": errors}
 
 
+ending = threading.Event()
+
+
 class Writer(threading.Thread):
     """Inserts (who, seq) rows, each in a transaction, until told to stop. What was acknowledged goes into a file, one
     line each, written before the next row is tried: it outlives this process."""
@@ -213,6 +216,9 @@ class Writer(threading.Thread):
             self.worst = max(self.worst, self.last - t)
             if self.pause:
                 self.stop.wait(self.pause)
+        if ending.is_set():
+            # Python 3.11 crashes if it is finalized while a daemon thread closes a connection that has functions.
+            threading.Event().wait()
         c.close()
 
 
@@ -271,6 +277,7 @@ def main():
             q.thread = threading.Thread(target=serve, args=(q,), daemon=True)
             q.thread.start()
         q.put(a)
+    ending.set()
     for w in writers.values():
         w.stop.set()
     for q in threads.values():
