@@ -13,6 +13,7 @@ groups (default: writers, placed, reads):
   reads     point reads and scans, inside and outside the connection's page cache
   beside    reads while other connections write
   linear    linearizable reads
+  requests  a program that opens, writes and closes for each request
   load      a bulk load of BENCH_LOAD_MB megabytes (default 1000), and then a join
   restart   the time to reopen a member that was killed
   death     the pause in commits when the leader is killed
@@ -36,6 +37,7 @@ import time
 import aims
 import figures
 import path
+import per_request
 import single
 from systems import BUILD, Cost, Dqlite, Dust, Etcd, Failed, Floor, Plain, at_once, median, memory
 
@@ -120,7 +122,7 @@ def linear():
 CELLS = dict(writers=writers, returning=returning, placed=placed, sizes=sizes, updates=updates, reads=reads, beside=beside,
              linear=linear)
 SINGLE = dict(load=single.load, restart=single.restart, death=single.death, absent=single.absent, long=single.long,
-              memory=single.memory_under_load, path=path.path)
+              memory=single.memory_under_load, path=path.path, requests=per_request.measure)
 USUAL = ("writers", "placed", "reads")
 ROWS_MAX = 1000  # of a transaction
 MEASUREMENTS = itertools.count(1)  # what they insert is different by their numbers
