@@ -24,7 +24,7 @@ struct start_options {
     const char *join;      /* addresses of existing members, separated by commas */
     const char *advertise; /* the address at which the other members reach this one */
     const char *keyfile;
-    const char *patterns;  /* DUST_DB, if the join comes from there and it can match files of different names */
+    const char *patterns; /* DUST_DB, if the join comes from there and it can match files of different names */
     struct database_options db;
     uint32_t election_ms;
     bool refetch; /* if app.db is lost or replaced, fetch it from another member */

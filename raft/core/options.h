@@ -29,10 +29,10 @@ struct node_options {
     struct address join[16]; /* members to ask */
     unsigned n_join;
     const char *join_patterns; /* NULL, or the patterns that chose the file; borrowed until node_start returns */
-    uint32_t join_timeout_ms; /* how long to wait until it is added */
-    uint32_t join_stall_ms;   /* after that, how long to wait without receiving any data */
-    bool standby;             /* join as a standby, not as a voter */
-    bool vote_later;          /* join as a voter, but do not ask for the promotion until the next start */
+    uint32_t join_timeout_ms;  /* how long to wait until it is added */
+    uint32_t join_stall_ms;    /* after that, how long to wait without receiving any data */
+    bool standby;              /* join as a standby, not as a voter */
+    bool vote_later;           /* join as a voter, but do not ask for the promotion until the next start */
     /* Set to true once the member has asked to be a voter. The cluster may count on its vote from then on, so the
      * caller has to keep the data directory even if the join fails. */
     bool *counted_on;

@@ -14,7 +14,7 @@ from cluster import ROOT, SLOW, address, child_env, plain, wait_until
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
 NAMES = ["serve", "start", "join", "status", "members", "remove", "promote", "demote", "transfer", "leave", "backup", "restore",
-         "recover", "log", "key", "sql", "run", "bench"]
+         "recover", "refetch", "log", "key", "sql", "run", "bench"]
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""What programs do with a closed database file: delete, copy, rename and overwrite it. And when the file is complete."""
+"""What programs do with a closed database file (delete, copy, rename, overwrite), and when the file is complete."""
 import os
 import re
 import shutil
