@@ -35,6 +35,7 @@ def check_plain(path, size, rows):
 @pytest.mark.parametrize("script", [
     "",
     "PRAGMA page_size=8192",
+    "PRAGMA page_size=8192; PRAGMA journal_mode=WAL",
     "PRAGMA page_size=1024; PRAGMA auto_vacuum=FULL; CREATE TABLE t(x)",
     "PRAGMA auto_vacuum=INCREMENTAL; PRAGMA page_size=1024; CREATE TABLE t(x)",
     "PRAGMA encoding='UTF-16be'; PRAGMA page_size=65536; CREATE TABLE t(x)",

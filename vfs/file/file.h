@@ -56,6 +56,7 @@ struct dfile {
     bool saw_journal_mode;    /* the program's last PRAGMA journal_mode came here, so it has not set OFF */
     bool naming_wal;          /* see wal_answer.c */
     bool said_exclusive;      /* the program has set locking_mode=EXCLUSIVE */
+    bool page_size_set;       /* the program has asked for a page size other than dust's */
     int64_t mmap_size;        /* as the program has set it */
     int lock;     /* SQLITE_LOCK_… */
     int consistency;

@@ -90,6 +90,19 @@ bool layout_accepts_page_size(struct dfile *f, uint32_t size)
     return false;
 }
 
+void layout_keep_page_size(struct dfile *f)
+{
+    const sqlite3_api_routines *api = f->lib->api;
+
+    if (f->conn == NULL || f->lock != SQLITE_LOCK_NONE || api->get_autocommit(f->conn) == 0 || !layout_is_new(f)) {
+        return;
+    }
+    if (api->exec(f->conn, "BEGIN IMMEDIATE", NULL, NULL, NULL) == SQLITE_OK &&
+        api->exec(f->conn, "COMMIT", NULL, NULL, NULL) != SQLITE_OK) {
+        api->exec(f->conn, "ROLLBACK", NULL, NULL, NULL); /* the size still holds for this connection's first write */
+    }
+}
+
 static int write_bytes(struct dfile *f, const void *bytes, uint32_t n, uint64_t offset, struct err *e)
 {
     int rc = file_write(f, bytes, (int)n, (sqlite3_int64)offset);

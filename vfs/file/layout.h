@@ -13,6 +13,10 @@ bool layout_is_new(struct dfile *f);
 /* Is SQLite to act on PRAGMA page_size=`size`? Can wait briefly for news of the other members. */
 bool layout_accepts_page_size(struct dfile *f, uint32_t size);
 
+/* On a plain file, PRAGMA journal_mode=WAL writes the first page, so that the page size holds for later connections.
+ * This does the same for a new database, unless a transaction is open. */
+void layout_keep_page_size(struct dfile *f);
+
 /* At the commit point: checks the transaction's header against its parent's, and completes its pages. Sets *n_pages to
  * the size of the new version in dust's pages. */
 int layout_finish(struct dfile *f, const uint8_t *parent_header, uint32_t *n_pages, struct err *e);

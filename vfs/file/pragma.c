@@ -74,6 +74,9 @@ static int journal_mode(struct dfile *f, char **arg)
     if (f->journal_mode_real) {
         return asked != NULL || reads_at_once(f) ? SQLITE_NOTFOUND : answer(f, arg, mode);
     }
+    if (asked != NULL && strcmp(asked, "wal") == 0 && f->page_size_set) {
+        layout_keep_page_size(f);
+    }
     /* The switch fixes the page size of a new database, as on a plain file. A mere question must not. */
     if (strcmp(mode, "wal") == 0 && reads_at_once(f) && (f->journal_mode != NULL || !layout_is_new(f)) &&
         wal_answer_prepare(f)) {
@@ -116,6 +119,7 @@ static int page_size(struct dfile *f, char **arg)
     long size = arg[2] != NULL ? strtol(arg[2], NULL, strncasecmp(arg[2], "0x", 2) == 0 ? 16 : 10) : 0;
 
     if (size >= 512 && size <= 65536 && (size & (size - 1)) == 0 && layout_accepts_page_size(f, (uint32_t)size)) {
+        f->page_size_set = size != f->db->page_size;
         return SQLITE_NOTFOUND;
     }
     if (arg[2] != NULL && arg[2][0] != '\0' && f->db->page_size != 0) {
