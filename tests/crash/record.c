@@ -18,6 +18,7 @@
  *
  * A record: struct record, then path, path2 and data. Numbers are the machine's. */
 #undef _FILE_OFFSET_BITS /* each name stands for itself here */
+#include <dirent.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -313,6 +314,23 @@ int close(int fd)
     }
     lock();
     rv = real(fd);
+    fds[fd] = 0;
+    note(CLOSE, fd, 0, NULL, NULL, 0, 0);
+    unlock();
+    return rv;
+}
+
+/* After fdopendir(), this closes a descriptor that was followed, without a call of close(). */
+int closedir(DIR *stream)
+{
+    int fd = dirfd(stream), rv;
+    REAL(closedir)
+
+    if (!followed(fd)) {
+        return real(stream);
+    }
+    lock();
+    rv = real(stream);
     fds[fd] = 0;
     note(CLOSE, fd, 0, NULL, NULL, 0, 0);
     unlock();
