@@ -33,25 +33,28 @@ static bool is_idle_main_database(struct dfile *f)
            file_of(file) == f;
 }
 
+/* ROLLBACK would call the program's rollback hook. Finishing an incomplete backup rolls its destination back without
+ * that, so a backup is opened for this purpose alone. It copies nothing. */
 static bool switch_and_roll_back(struct dfile *f)
 {
     const sqlite3_api_routines *api = f->lib->api;
+    sqlite3 *source = NULL;
+    sqlite3_backup *backup = NULL;
     sqlite3_stmt *stmt = NULL;
-    const char *mode = NULL;
-    bool switched;
-    bool begun;
+    bool switched = false;
 
-    if (api->prepare_v2(f->conn, "PRAGMA main.journal_mode=WAL", -1, &stmt, NULL) == SQLITE_OK &&
+    if (api->open_v2(":memory:", &source, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE, NULL) == SQLITE_OK) {
+        backup = api->backup_init(f->conn, "main", source, "main");
+    }
+    if (backup != NULL && api->prepare_v2(f->conn, "PRAGMA main.journal_mode=WAL", -1, &stmt, NULL) == SQLITE_OK &&
         api->step(stmt) == SQLITE_ROW) {
-        mode = (const char *)api->column_text(stmt, 0);
+        const char *mode = (const char *)api->column_text(stmt, 0);
+
+        switched = mode != NULL && strcmp(mode, "wal") == 0;
     }
-    switched = mode != NULL && strcmp(mode, "wal") == 0;
-    /* BEGIN keeps the end of the statement from committing. Without it, the commit fails and rolls back. */
-    begun = switched && f->lock > SQLITE_LOCK_SHARED && api->exec(f->conn, "BEGIN", NULL, NULL, NULL) == SQLITE_OK;
+    api->backup_finish(backup);
     api->finalize(stmt);
-    if (begun) {
-        api->exec(f->conn, "ROLLBACK", NULL, NULL, NULL);
-    }
+    api->close(source);
     return switched;
 }
 
