@@ -68,7 +68,7 @@ static int copy(struct sqlite_lib *lib, const char *path, const struct dfile *as
         do {
             rc = api->backup_step(b, STEP_PAGES);
         } while (rc == SQLITE_OK);
-        *n_pages = api->backup_pagecount(b);
+        *n_pages = api->backup_pagecount(b) > 0 ? api->backup_pagecount(b) : 1; /* an empty source gives one page */
         rc = api->backup_finish(b);
     } else if (rc == SQLITE_OK) {
         rc = api->errcode(to);

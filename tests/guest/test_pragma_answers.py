@@ -90,6 +90,13 @@ def test_wal_mode_needs_no_write_lock_and_commits_nothing(m, trace):
     assert not os.path.exists(m.path + "-wal")
 
 
+def test_wal_mode_as_the_first_statement_after_a_restart(m):
+    m.kill9()
+    m.restart(open_=False)
+    name = m.py("result = connect(arg).execute('PRAGMA journal_mode=WAL').description[0][0]", arg=m.path)
+    assert name == "journal_mode"
+
+
 @pytest.mark.parametrize("commit_at", [0, 2, None])
 @pytest.mark.parametrize("sql", ["INSERT INTO t VALUES(2)", "BEGIN IMMEDIATE", "BEGIN; INSERT INTO t VALUES(2)"])
 def test_busy_handler_is_called_only_while_the_lock_is_taken(m, box, commit_at, sql):

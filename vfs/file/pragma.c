@@ -1,5 +1,6 @@
 /* PRAGMAs on a member's database. Those that would take dust's ground from under it are answered as programs expect
  * and change nothing; those of dust's own are handled; all others are SQLite's. */
+#include <poll.h>
 #include <sqlite3ext.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,7 +9,9 @@
 #include "vfs/file/file.h"
 #include "vfs/file/layout.h"
 #include "vfs/file/wal_answer.h"
+#include "vfs/util/clock.h"
 
+#define CATCH_UP_WAIT_MS 500
 #define MMAP_SIZE_MAX 0x7fff0000 /* SQLite's default limit */
 
 static const char *const consistencies[] = {"stale", "local", "fresh", "linearizable"};
@@ -28,11 +31,19 @@ static const char *one_of(const char *text, const char *const *list)
     return *list;
 }
 
-/* SQLite reads the schema for PRAGMA journal_mode. That must not make the PRAGMA wait for a leader. */
+/* SQLite reads the schema for PRAGMA journal_mode. That must not make the PRAGMA fail for want of a leader. Programs send
+ * it right after opening, so a member that has just started gets a moment to catch up. */
 static bool reads_at_once(const struct dfile *f)
 {
-    return f->consistency == CONSISTENCY_STALE ||
-           (f->consistency == CONSISTENCY_LOCAL && f->store != NULL && store_caught_up(f->store));
+    uint64_t until = clock_ms() + CATCH_UP_WAIT_MS;
+
+    if (f->consistency != CONSISTENCY_LOCAL || f->store == NULL) {
+        return f->consistency == CONSISTENCY_STALE;
+    }
+    while (!store_caught_up(f->store) && store_state(f->store) == STORE_LIVE && clock_ms() < until) {
+        poll(NULL, 0, 1);
+    }
+    return store_caught_up(f->store);
 }
 
 /* SQLite names the column of a VFS's answer after its value, so SQLite itself answers wherever that is safe. It may
