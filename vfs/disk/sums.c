@@ -436,9 +436,13 @@ int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const str
     }
     put(buf + len, page_sum(buf, padded), 8);
     name(s, "sums-next", path);
-    fd = ownership_open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW);
+    /* Overwriting the last checkpoint's file costs the file system much less than creating one. */
+    fd = ownership_open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
     rv = fd < 0 ? errno : write_at(fd, buf, len + 8, 0);
-    if (rv == 0 && fsync(fd) != 0) {
+    if (rv == 0 && lseek(fd, 0, SEEK_END) != (off_t)len + 8 && ftruncate(fd, (off_t)len + 8) != 0) {
+        rv = errno;
+    }
+    if (rv == 0 && fdatasync(fd) != 0) {
         rv = errno;
     }
     if (fd >= 0) {
@@ -479,8 +483,8 @@ int sums_end(struct sums *s, bool done, struct err *e)
     free(s->changes);
     s->changes = NULL;
     name(s, "sums-next", path);
-    if (rv == 0) {
-        unlink(path); /* else it is still needed */
+    if (!done) {
+        unlink(path);
     }
     return rv == 0 ? DUST_OK : err_sys(e, rv, "cannot write the checksums in %s", s->dir);
 }

@@ -6,7 +6,7 @@
  *
  *     1. sums_begin   the new sums and the new version, into `sums-next`, flushed
  *     2. the fold     app.db, by its journal
- *     3. sums_end     done: into `sums`, flushed, and `sums-next` removed; not done: `sums-next` removed
+ *     3. sums_end     done: into `sums`, flushed, and `sums-next` stays to be overwritten; not done: it is removed
  *
  * After a crash app.db says by its mark which version it is at: that of `sums-next`, then it is brought into `sums`; or
  * that of `sums`. If it is neither (the files come from elsewhere), the sums are made anew from what is there; so are those
