@@ -117,9 +117,10 @@ def test_one_name_joins_from_several_directories(box, pattern):
     assert leader.one("SELECT count(*) FROM dust_members") == 3
 
 
-def run_writer(box, *args, env=None):
+def run_writer(box, *args, env=None, cwd=None):
     p = subprocess.Popen([DUST, "run", "--db", "*/app.db", "--bind", address(), "--", box.path("writer"), *args],
-                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=box.dir, env=child_env(env))
+                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=cwd or box.dir,
+                         env=child_env(env))
     out, err = p.communicate(timeout=60 * SLOW)
     assert (p.returncode, out) == (7, "%d\n" % p.pid), err
     return err
@@ -136,6 +137,8 @@ def test_run_reports_a_program_with_its_own_sqlite(box):
         said = run_writer(box, *args)
         assert said.count("app.db is NOT replicated") == 1 and "load the extension" in said
     assert run_writer(box, "SELECT * FROM a") == ""
+    os.mkdir(box.path("\x1b[2J\x9b"))
+    assert "/?[2J??/app.db is NOT replicated" in run_writer(box, "CREATE TABLE a(x)", cwd=box.path("\x1b[2J\x9b"))
 
 
 def test_run_with_a_library_that_calls_itself_directly(box):

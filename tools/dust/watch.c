@@ -72,10 +72,21 @@ static bool is_member(const char *path)
 static void report(struct watched *w)
 {
     if (!is_member(w->path) && atomic_exchange(&w->state, REPORTED) == WATCHED) {
+        char shown[PATH_MAX];
+
+        /* This runs inside the program's own open(), where allocating may be unsafe, so it cannot use text.h. */
+        snprintf(shown, sizeof shown, "%s", w->path);
+        for (unsigned char *c = (unsigned char *)shown; *c != '\0'; c++) {
+            if (c[0] == 0xc2 && c[1] >= 0x80 && c[1] < 0xa0) { /* a C1 control character in UTF-8 */
+                c[0] = c[1] = '?';
+            } else if (*c < ' ' || *c == 0x7f) {
+                *c = '?';
+            }
+        }
         dprintf(STDERR_FILENO,
             "dust: %s is NOT replicated: %s writes to it without dust, probably with its own copy of SQLite. Make the "
             "program load the extension libdust, or use a build of it that links the system's libsqlite3\n",
-            w->path, program_invocation_short_name);
+            shown, program_invocation_short_name);
     }
 }
 
