@@ -339,7 +339,8 @@ def test_a_host_that_copies_its_folder(box):
     """It closes a descriptor of the lock's file, and with that gives up the lock; but not for long."""
     a = box.member("a").create()
     a.sql("CREATE TABLE t(x)")
-    a.py("import shutil; shutil.copytree(arg, arg + '-copy', ignore=shutil.ignore_patterns('socket', '*.new'))", a.path + "-dust")
+    a.py("import shutil; shutil.copytree(arg, arg + '-copy', ignore=shutil.ignore_patterns('socket', '*.new', '*-next'))",
+         a.path + "-dust")
     time.sleep(3)
     w = attach(box, a, "w")
     w.sql("INSERT INTO t VALUES(1)")
