@@ -351,7 +351,7 @@ def main(args):
         if not usable(build):
             total["skipped"] += 1
             continue
-        runs = list(runs_of(build, suites, plan))
+        runs = [r for r in runs_of(build, suites, plan) if not plan.leaves_out(name, r.suite, r.name)]
         for suite in suites:
             if not any(r.suite == suite for r in runs):
                 fail("%s %s: no tests were found" % (name, suite))

@@ -22,6 +22,8 @@ nothing failed. Logs are in check/ under each build folder. docs/testing.md has 
 
 # The short tier runs these suites whole. Of the others it runs SHORT_SIMULATIONS and the tests in SMOKE_LIST.
 SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "guest", "docs", "tools"], "asan": ["unit", "fuzz"]}
+# It leaves out these parts of them, which take a minute or more each: build, suite, and program or file.
+TOO_SLOW_FOR_SHORT = {("asan", "unit", "checkpoint"), ("normal", "guest", "trust")}
 
 # By name: a program in the build's tests/ folder, and its arguments.
 SHORT_SIMULATIONS = {
@@ -46,6 +48,9 @@ class Plan:
 
     def runs_whole(self, build: str, suite: str) -> bool:
         return not self.short or suite in SHORT_WHOLE_SUITES[build]
+
+    def leaves_out(self, build: str, suite: str, name: str) -> bool:
+        return self.short and (build, suite, name) in TOO_SLOW_FOR_SHORT
 
 
 def usage(available: Mapping[str, Sequence[str]]) -> str:

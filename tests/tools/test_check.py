@@ -43,6 +43,7 @@ def test_no_argument_selects_the_short_tier():
     assert plan.builds["asan"] == ["unit", "fuzz"] and "tsan" not in plan.builds
     assert plan.runs_whole("normal", "docs") and not plan.runs_whole("normal", "cluster")
     assert plan.runs_whole("normal", "guest") and not plan.runs_whole("normal", "clients")
+    assert plan.leaves_out("asan", "unit", "checkpoint") and not plan.leaves_out("normal", "unit", "checkpoint")
 
 
 def packages_for(args):
