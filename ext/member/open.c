@@ -8,8 +8,8 @@
 #include "ext/member/begin.h"
 #include "ext/member/replaced.h"
 #include "ext/util/pragma.h"
-#include "vfs/file/cksumvfs.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/file/cksumvfs.h"
 #include "vfs/util/clock.h"
 
 #define PREPARE_BUSY_MS 5000

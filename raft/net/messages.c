@@ -59,8 +59,7 @@ struct note lease_state_encode(const struct lease_state *m)
         .num[0] = m->holder,
         .num[1] = m->grant,
         .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0) |
-                  (m->disputed ? LEASE_DISPUTED : 0) |
-                  (m->any_page_size ? LEASE_ANY_PAGE_SIZE : 0),
+                  (m->disputed ? LEASE_DISPUTED : 0) | (m->any_page_size ? LEASE_ANY_PAGE_SIZE : 0),
         .num[3] = m->commit_index,
         .num[4] = m->member_clock_ms,
         .num[5] = m->applied_index,

@@ -84,13 +84,13 @@ struct lease_state lease_state_decode(const struct note *note);
 /* Member to leader, on every change and in answer to each lease state. */
 struct lease_request {
     uint64_t term;
-    uint64_t waiting_writers; /* connections waiting for the write lock */
-    uint64_t in_flight;       /* transactions submitted and not yet applied, plus one being written */
-    uint64_t held_grant;      /* the grant that the member holds; 0: none */
-    uint64_t released_grant;  /* the grant that it releases with this message; 0: none */
-    uint64_t last_held_grant; /* the last grant that it held, in any term */
-    struct vid head;          /* its speculative head */
-    uint64_t applied_index;   /* it has applied the log up to here; 0: not known */
+    uint64_t waiting_writers;   /* connections waiting for the write lock */
+    uint64_t in_flight;         /* transactions submitted and not yet applied, plus one being written */
+    uint64_t held_grant;        /* the grant that the member holds; 0: none */
+    uint64_t released_grant;    /* the grant that it releases with this message; 0: none */
+    uint64_t last_held_grant;   /* the last grant that it held, in any term */
+    struct vid head;            /* its speculative head */
+    uint64_t applied_index;     /* it has applied the log up to here; 0: not known */
     struct vid applied_version; /* the version at that index, for the divergence check */
     uint64_t member_clock_ms;
     uint64_t leader_clock_ms; /* echoed from the last lease state of this term; 0: none has arrived */
