@@ -29,8 +29,8 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     }
     if (api->db_readonly(c->db, "main") != 0) {
         return err_set(e, DUST_MISUSE,
-            "this connection has already opened the database as read-only: load dust before using the database. If "
-            "the driver runs PRAGMAs first, load dust on a connection to :memory: and then open the database");
+            "this connection has already opened the database as read-only: close it, and load dust before using the "
+            "database again. If the driver runs PRAGMAs first, load dust on a connection to :memory:");
     }
     rv = options_check_uri(c->lib, api->db_filename(c->db, "main"), e);
     if (rv != DUST_OK) {
