@@ -512,11 +512,11 @@ void change_forgotten(struct node *n, raft_index had)
     struct err e;
 
     err_set(&e, DUST_REFUSED,
-        "this member's data directory was restored from an old backup: the leader knows that it had stored its log up "
-        "to entry %llu, but at startup the log ended at entry %llu. Run dust_remove(%llu) on another member, delete "
-        "this database and its data directory %s, and join again",
-        (unsigned long long)had, (unsigned long long)n->loaded_index, (unsigned long long)n->self.id,
-        n->db->dir);
+        "the data directory of member %llu was restored from an old backup: the leader knows that it had "
+        "stored its log up to entry %llu, but at startup the log ended at entry %llu. Run dust_remove(%llu) on another "
+        "member, delete this database and its data directory %s, and join again",
+        (unsigned long long)n->self.id, (unsigned long long)had, (unsigned long long)n->loaded_index,
+        (unsigned long long)n->self.id, n->db->dir);
     clone_check_refuse_self(n, &e);
 }
 
