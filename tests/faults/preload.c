@@ -30,6 +30,7 @@
  *
  * Clock. The time of day (not the monotonic clock) is off by clock_ms. */
 #undef _FILE_OFFSET_BITS /* it would make one of open and open64 */
+#include <dirent.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -314,6 +315,18 @@ int close(int fd)
         __atomic_store_n(&paths[fd], NULL, __ATOMIC_RELEASE);
     }
     return (int)raw(SYS_close, fd, 0, 0, 0, 0, 0);
+}
+
+/* After fdopendir(), this closes a descriptor that was followed, without a call of close(). */
+int closedir(DIR *stream)
+{
+    int fd = dirfd(stream);
+    REAL(closedir);
+
+    if (fd >= 0 && fd < FDS) {
+        __atomic_store_n(&paths[fd], NULL, __ATOMIC_RELEASE);
+    }
+    return real(stream);
 }
 
 ssize_t pread(int fd, void *buf, size_t n, off_t offset)
