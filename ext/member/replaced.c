@@ -3,7 +3,7 @@
  *   What is found at the next open        Single-member cluster                    Larger cluster
  *   data directory, file missing/empty    directory set aside; a new cluster       refused: `dust refetch`
  *   data directory, another database      directory set aside; a new cluster       refused: `dust refetch`
- *   marked file, no data directory        it becomes a plain database              read-only: `dust restore`
+ *   marked file, no data directory        it becomes a plain database              read-only: `dust recover`
  *
  * A larger cluster is never changed this way, because the other members did not see it happen.
  *
@@ -105,6 +105,10 @@ bool replaced_since_close(struct hosted *h)
 
 int replaced_error(const char *path, const char *reason, struct err *e)
 {
+    if (access(path, F_OK) != 0 && errno == ENOENT) {
+        return err_set(e, DUST_REPLACED,
+            "the database %s is missing. Run `dust refetch %s` to get the cluster's data back", path, path);
+    }
     return err_set(e, DUST_REPLACED,
         "%s is not this member's database (%s). Run `dust refetch %s` to get the cluster's data back. Or, to keep this "
         "file as a plain database (it was restored, or dust_leave() was interrupted), delete %s-dust or move it aside",

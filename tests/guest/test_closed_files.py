@@ -244,6 +244,7 @@ def test_a_larger_cluster_refuses_and_the_named_command_helps(box, size, what):
         with open(m.path, "wb") as f:
             f.write(b"x" * 5000 if what == "garbage" else b"")
     refusal = box.worker().open_error(m.path).text
+    assert ("keep this file" in refusal) == (what not in ("deleted", "garbage"))
     assert "has the data of its cluster" in run(*re.search("`dust (.*?)`", refusal)[1].split())
     assert os.path.exists(m.path + "-replaced") == (what not in ("deleted", "empty"))
     m.restart()
