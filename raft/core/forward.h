@@ -11,7 +11,7 @@
 
 #define NO_LEADER_TEXT "no leader is known. Check that a majority of the voters is running and reachable"
 
-/* Who waits for an answer: a call from this process, or another member. All zeros: nobody. */
+/* The caller waiting for an answer: a call from this process, or another member. All zeros if there is none. */
 struct requester {
     struct call *call; /* NULL: the request came in a message, and the other fields describe it */
     raft_id from;      /* 0: a process that is joining */

@@ -120,7 +120,7 @@ struct node {
 
     uint64_t changed_ms;  /* when the Raft state, the term or the leader last changed; loop.c */
     bool leader_ready;    /* the leader has said that it accepts transactions; lease_member.c */
-    raft_id lease_holder; /* on the leader: who has the write lease, 0 for nobody; lease_leader.c */
+    raft_id lease_holder; /* on the leader: the member that holds the write lease, or 0; lease_leader.c */
     bool disputed;        /* on the leader: a voter has another history, and no majority has decided; divergence.c */
     bool heartbeat_due;   /* set by node_request_heartbeat, cleared by lease_leader.c */
 
