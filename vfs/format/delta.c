@@ -221,7 +221,7 @@ int delta_check(uint32_t page_size, const uint8_t *delta, size_t len)
 int delta_apply(uint8_t *page, uint32_t page_size, const uint8_t *delta, size_t len)
 {
     const uint8_t *p = delta, *end = delta + len;
-    size_t at = 0, n;
+    size_t at = 0, n = 0;
 
     if (delta_check(page_size, delta, len) != DUST_OK) {
         return DUST_CORRUPT;

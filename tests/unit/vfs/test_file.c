@@ -416,7 +416,7 @@ static void test_the_pragmas_that_are_answered(void **state)
     (void)state;
     assert_int_equal(sqlite3_prepare_v2(a, "PRAGMA journal_mode=WAL", -1, &s, NULL), SQLITE_OK);
     assert_int_equal(sqlite3_step(s), SQLITE_ROW);
-    assert_string_equal(sqlite3_column_text(s, 0), "wal");
+    assert_string_equal((const char *)sqlite3_column_text(s, 0), "wal");
     sqlite3_finalize(s);
     assert_int_equal(run(a, "INSERT INTO t VALUES(2)"), SQLITE_OK); /* and there is no WAL */
     assert_int_equal(number(a, "PRAGMA page_size"), 4096);
