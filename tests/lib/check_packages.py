@@ -10,7 +10,7 @@ BY_SUITE = {
 }
 
 # For the tests of the suite "clients" that are not in the smoke list.
-HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "golang-go", "golang-github-mattn-go-sqlite3-dev", "openjdk-17-jdk-headless",
+HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "golang-go", "golang-github-mattn-go-sqlite3-dev", "default-jdk-headless",
                  "libxerial-sqlite-jdbc-java", "g++", "make"]
 
 # Only on a machine without Node.js, because these packages conflict with other builds of it.
