@@ -13,13 +13,39 @@ dust_die() {
     exit 1
 }
 
-# Install what is missing of that, and of what is named, with apt. Does nothing, and needs neither root nor network, when
-# nothing is.
+# dust_require [PACKAGE ...]: for systems without apt. Exits with advice if the build lacks a program or a library. The
+# named Debian packages cannot be looked for, so they are only listed.
+dust_require() {
+    local missing=() name
+
+    for name in cc pkg-config meson ninja sqlite3 /usr/bin/python3; do
+        command -v "$name" >/dev/null || missing+=("$name")
+    done
+    if command -v pkg-config >/dev/null; then
+        for name in sqlite3 raft libuv nanomsg libsodium libxxhash cmocka; do
+            pkg-config --exists "$name" || missing+=("$name.pc")
+        done
+    fi
+    if [ ${#missing[@]} -gt 0 ]; then
+        dust_die "This system has no apt, so dust cannot install what the build needs. Missing: ${missing[*]}
+A .pc file comes with the development package of its library. On Fedora, run:
+    sudo dnf install gcc pkgconf-pkg-config meson ninja-build sqlite sqlite-devel 'pkgconfig(raft)' libuv-devel \\
+        nanomsg-devel libsodium-devel xxhash-devel libcmocka-devel python3 python3-pytest
+On other systems, install the equivalents of these Debian packages:
+    $dust_packages${*:+ $*}"
+    fi
+    if [ $# -gt 0 ]; then
+        dust_say "This system has no apt. If a step below fails, install the equivalents of these Debian packages: $*"
+    fi
+}
+
+# Install what is missing of dust_packages, and of what is named, with apt. Does nothing, and needs neither root nor
+# network, when nothing is.
 dust_install() {
     local missing=() p sudo=()
 
     if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
-        dust_say "no apt here: going on with what is there (needed, by their Debian names: $(echo $dust_packages "$@"))"
+        dust_require "$@"
         return 0
     fi
     for p in $dust_packages "$@"; do
