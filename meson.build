@@ -1,5 +1,5 @@
 project('dust', 'c',
-  version: '0.1.0',
+  version: files('VERSION'),
   license: 'MIT',
   meson_version: '>=0.64',
   default_options: [
@@ -22,6 +22,7 @@ add_project_arguments(
     '-fno-common',
   ),
   '-D_GNU_SOURCE',
+  '-DDUST_VERSION_TEXT="@0@"'.format(meson.project_version()),
   language: 'c',
 )
 
@@ -49,6 +50,7 @@ endif
 threads = dependency('threads')
 
 root = include_directories('.')
+standalone = get_option('standalone')
 
 # The layers, lowest first. docs/architecture.md gives the order of their sub-folders.
 subdir('vfs')
@@ -75,23 +77,39 @@ dust_lib = shared_library('dust',
 dust = declare_dependency(link_with: dust_lib, include_directories: include_directories('ext'))
 
 install_headers('ext/dust.h')
-import('pkgconfig').generate(dust_lib,
+# Not generate(dust_lib), which would make every user of the header install the development files of dust's libraries.
+import('pkgconfig').generate(
   name: 'dust',
-  filebase: 'dust',
   description: 'SQLite extension that makes a program a member of a Raft cluster',
+  libraries: ['-L${libdir}', '-ldust'],
 )
 
-# The command line. Beside the library, which both look for there first.
-dust_command = executable('dust',
-  files('tools/dust/bench.c', 'tools/dust/change.c', 'tools/dust/connect.c', 'tools/dust/copy.c', 'tools/dust/look.c', 'tools/dust/main.c',
-    'tools/dust/output.c', 'tools/dust/progress.c', 'tools/dust/run.c', 'tools/dust/serve.c',
-    'tools/dust/checkpoint_status.c', 'tools/dust/refetch.c', 'tools/dust/text.c'),
-  c_args: '-DDUST_LIBDIR="@0@"'.format(get_option('prefix') / get_option('libdir')),
+# The command. Once installed, it looks for the library relative to itself, so that the tree can be staged or moved,
+# and then in the configured folder.
+bindir = get_option('prefix') / get_option('bindir')
+libdir = get_option('prefix') / get_option('libdir')
+bindir_to_libdir = run_command('realpath', '-m', '-s', '--relative-to', bindir, libdir, check: true).stdout().strip()
+dust_command_sources = files('tools/dust/bench.c', 'tools/dust/change.c', 'tools/dust/connect.c', 'tools/dust/copy.c',
+  'tools/dust/look.c', 'tools/dust/main.c', 'tools/dust/output.c', 'tools/dust/progress.c', 'tools/dust/run.c',
+  'tools/dust/serve.c', 'tools/dust/checkpoint_status.c', 'tools/dust/refetch.c', 'tools/dust/text.c',
+  'tools/dust/preload_path.c')
+dust_command = executable('dust', dust_command_sources,
   include_directories: root,
   link_with: [dustraft, dustvfs], # what keys and marks look like
   dependencies: [dust, sqlite3, libsodium, threads],
+  install_rpath: standalone ? '' : ':'.join('$ORIGIN', '$ORIGIN' / bindir_to_libdir, libdir),
   install: true,
 )
+if standalone
+  # For the packages that cannot depend on the system's SQLite: all but the deb.
+  executable('dust-with-sqlite',
+    objects: dust_command.extract_all_objects(recursive: false),
+    link_with: [dustraft, dustvfs],
+    dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, threads],
+    install_rpath: '$ORIGIN:$ORIGIN/../lib',
+    install: true,
+  )
+endif
 dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c', 'tools/dust/watch.c', 'vfs/util/patterns.c', 'vfs/util/typed.c'),
   include_directories: root,
   # Loaded with it and for all to see, so that a program whose own SQLite is loaded by a module uses this very copy.
@@ -101,11 +119,15 @@ dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c', 'tools/d
   override_options: ['b_sanitize=none'],
   install: true,
 )
-install_man('tools/dust/dust.1')
+install_man(configure_file(
+  input: 'tools/dust/dust.1',
+  output: 'dust.1',
+  configuration: {'version': meson.project_version()},
+))
 configure_file(
   input: 'tools/systemd/dust@.service.in',
   output: 'dust@.service',
-  configuration: {'bindir': get_option('prefix') / get_option('bindir')},
+  configuration: {'bindir': bindir},
   install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system',
 )
 

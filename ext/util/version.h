@@ -2,6 +2,9 @@
 #ifndef DUST_EXT_VERSION_H
 #define DUST_EXT_VERSION_H
 
-#define DUST_VERSION_TEXT "0.1.0"
+/* meson.build defines it from the file VERSION. The fallback is for tools that compile single files without meson. */
+#ifndef DUST_VERSION_TEXT
+#define DUST_VERSION_TEXT "unknown"
+#endif
 
 #endif

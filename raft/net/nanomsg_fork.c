@@ -79,11 +79,17 @@ static int save_object(struct dl_phdr_info *info, size_t size, void *ctx)
     return found;
 }
 
+/* The self-contained library has nanomsg linked in, with all its variables in the section nanomsg_variables (see
+ * tools/packaging/standalone/nanomsg.ld). The linker defines these bounds. In other builds they are null. */
+extern uint8_t section_start[] __asm__("__start_nanomsg_variables") __attribute__((weak));
+extern uint8_t section_stop[] __asm__("__stop_nanomsg_variables") __attribute__((weak));
+
 __attribute__((constructor)) static void save_nanomsg(void)
 {
     Dl_info object, own;
 
-    /* If nanomsg is linked into the same object as dust, its variables cannot be told apart from dust's. */
+    save_range((uintptr_t)section_start, (uintptr_t)section_stop);
+    /* If nanomsg is linked into the same object as dust, that object's segments hold dust's variables too. */
     if (dladdr((void *)nn_socket, &object) != 0 && dladdr((void *)save_nanomsg, &own) != 0 &&
         object.dli_fbase != own.dli_fbase) {
         dl_iterate_phdr(save_object, (void *)nn_socket);

@@ -25,7 +25,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 PYTHON = "/usr/bin/python3"
 CORES = os.cpu_count() or 1
 SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "guest", "clients", "docs", "crash", "nth", "faults",
-          "tools"]
+          "tools", "packages"]
 
 SANITIZED = {"cluster": "sanitize", "attach": "sanitize", "faults": "sanitize"}
 
@@ -48,9 +48,9 @@ BUILDS = {
 }
 LIMIT = {  # seconds, one run
     "unit": 600, "fuzz": 300, "sim": 1800, "sql": 300, "cluster": 400, "attach": 400, "command": 300, "crash": 400, "nth": 600, "faults": 600,
-    "guest": 400, "clients": 600, "docs": 300, "tools": 300,
+    "guest": 400, "clients": 600, "docs": 300, "tools": 300, "packages": 2400,
 }
-ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults")}
+ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
 LONG = {("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits"), ("clients", "node")}  # begun first, so that all cores have work to the end
 MUTATIONS = 20000  # of the corpus of a fuzz target
 
@@ -213,6 +213,8 @@ def runs_of(build, suites, plan):
                 files = {f: [f] for f in sorted(glob.glob(os.path.join(ROOT, "tests", suite, "test_*.py")))}
             else:  # pytest fails if one of these files or tests does not exist
                 files = {f: ids for f, ids in plan.smoke.items() if os.path.dirname(f) == "tests/" + suite}
+            if suite == "packages":  # one run, because its files share the packages, which take minutes to build
+                files = {"test_all.py": list(files)}
             for f, tests in files.items():
                 name = os.path.basename(f)[5:-3]
                 base = os.path.join(path, "check", suite + "-" + name)

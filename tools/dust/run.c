@@ -15,32 +15,12 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "preload_path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
 
-#define LIBRARY "libdust-run.so"
 #define EXIT_NOT_EXECUTABLE 126
 #define EXIT_NOT_FOUND 127
-
-/* The library beside this program, as it is built; else where it is installed. */
-static bool find_library(char out[PATH_MAX])
-{
-    char self[PATH_MAX];
-    ssize_t n = readlink("/proc/self/exe", self, sizeof self - 1);
-    char *slash;
-
-    if (n > 0) {
-        self[n] = '\0';
-        slash = strrchr(self, '/');
-        if (slash != NULL) {
-            *slash = '\0';
-            if (snprintf(out, PATH_MAX, "%s/" LIBRARY, self) < PATH_MAX && access(out, R_OK) == 0) {
-                return true;
-            }
-        }
-    }
-    return snprintf(out, PATH_MAX, "%s/" LIBRARY, DUST_LIBDIR) < PATH_MAX && access(out, R_OK) == 0;
-}
 
 /* As execvp looks for it. */
 static int find_program(const char *name, char out[PATH_MAX])
@@ -142,11 +122,10 @@ int run_run(struct request *r)
     if (r->join != NULL && r->bind == NULL && getenv("DUST_BIND") == NULL) {
         return complain(EXIT_USAGE, "--join also needs --bind IP:PORT, the address for the new member to listen on");
     }
-    if (!find_library(library)) {
-        return complain(EXIT_FAILED,
-            "cannot find " LIBRARY " next to this program or in " DUST_LIBDIR ". Build or install dust again");
+    rv = preload_path_prepare(library);
+    if (rv == EXIT_OK) {
+        rv = find_program(r->args[0], program);
     }
-    rv = find_program(r->args[0], program);
     if (rv == EXIT_OK) {
         rv = check_program(program);
     }
