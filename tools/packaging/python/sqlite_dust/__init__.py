@@ -1,0 +1,33 @@
+"""dust for Python: a SQLite database that is replicated across machines with Raft.
+
+    db = sqlite_dust.connect("app.db", bind="127.0.0.1:4002", join="127.0.0.1:4001")
+"""
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable
+from typing import Any
+
+from ._arguments import DatabasePath, sqlite_arguments
+from ._files import loadable_path, version
+from ._loading import load, load_into_process
+
+__all__ = ["__version__", "connect", "load", "loadable_path"]
+__version__: str = version()
+
+
+def connect(path: DatabasePath, bind: str | None = None, join: str | Iterable[str] | None = None,
+            **options: Any) -> sqlite3.Connection:
+    """Opens a database with dust, and returns a standard connection.
+
+    With `bind`, a database that is not yet a member becomes one, and listens on that address. It joins the cluster of
+    the members in `join`, or creates a cluster if there are none. A database that is a member already needs neither.
+
+    The keyword arguments of sqlite3.connect() keep their meaning, so `timeout` is the busy timeout in seconds. Every
+    other option is passed to dust as a URI parameter, unless it is None. The URI parameter `timeout`, in milliseconds,
+    is called `commit_timeout` here.
+    """
+    arguments = sqlite_arguments(path, {"bind": bind, "join": join, **options})
+    load_into_process()
+    connection: sqlite3.Connection = sqlite3.connect(**arguments)
+    return connection

@@ -1,0 +1,14 @@
+"""The files that the package ships beside its Python code."""
+from pathlib import Path
+
+FOLDER = Path(__file__).resolve().parent
+COMMAND = FOLDER / "bin" / "dust"
+
+
+def loadable_path() -> str:
+    """Returns the absolute path of libdust.so, for drivers and programs that load extensions themselves."""
+    return str(FOLDER / "lib" / "libdust.so")
+
+
+def version() -> str:
+    return (FOLDER / "VERSION").read_text().strip()

@@ -1,0 +1,52 @@
+"""Django's SQLite backend, with connections that go through dust."""
+from __future__ import annotations
+
+import sqlite3
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured  # type: ignore[import]
+from django.db.backends.sqlite3 import base  # type: ignore[import]
+
+from .._arguments import sqlite_arguments, sqlite_keywords
+from .._loading import load_into_process
+from .client import DatabaseClient
+from .creation import DatabaseCreation, is_test_database
+
+TRANSACTION_MODES = ("DEFERRED", "EXCLUSIVE", "IMMEDIATE")
+
+
+class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
+    client_class = DatabaseClient
+    creation_class = DatabaseCreation
+
+    def get_connection_params(self) -> dict[str, Any]:
+        options = super().get_connection_params()
+        options.pop("transaction_mode", None)  # Django knows this option only since 5.1
+        name = options.pop("database")
+        self.transaction_mode = self._transaction_mode()
+        if is_test_database(self.settings_dict):
+            return {**sqlite_keywords(options), "database": name}
+        try:
+            arguments = sqlite_arguments(self.settings_dict["NAME"], options)
+        except ValueError as error:
+            raise ImproperlyConfigured(f"settings.DATABASES[{self.alias!r}]: {error}") from None
+        load_into_process()
+        return arguments
+
+    def _transaction_mode(self) -> str:
+        # A deferred transaction that reads and then writes fails if any member has committed in between. Test
+        # databases keep Django's default, because a TestCase opens a transaction on a database and on its mirrors.
+        default = "DEFERRED" if is_test_database(self.settings_dict) else "IMMEDIATE"
+        mode = str(self.settings_dict["OPTIONS"].get("transaction_mode", default) or "DEFERRED").upper()
+        if mode not in TRANSACTION_MODES:
+            raise ImproperlyConfigured(f"settings.DATABASES[{self.alias!r}]: transaction_mode is {mode!r}. "
+                                       f"Use one of {', '.join(TRANSACTION_MODES)}")
+        return mode
+
+    def _start_transaction_under_autocommit(self) -> None:
+        self.cursor().execute(f"BEGIN {self.transaction_mode}")
+
+    def start_member(self) -> None:
+        """The member keeps running until the process exits. This needs no leader, and may run in an event loop."""
+        with self.wrap_database_errors:
+            sqlite3.connect(**self.get_connection_params()).close()

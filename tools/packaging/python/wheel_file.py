@@ -1,0 +1,88 @@
+"""Writes the wheel sqlite-dust, from the Python sources and a folder with bin/dust, lib/ and licenses/."""
+from __future__ import annotations
+
+import base64
+import hashlib
+import platform
+import re
+import stat
+import zipfile
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
+VERSION = (ROOT / "VERSION").read_text().strip()
+NAME = f"sqlite_dust-{VERSION}"
+DIST_INFO = f"{NAME}.dist-info"
+BINARIES = ["bin/dust", "lib/libdust.so", "lib/libdust-run.so"]
+
+METADATA = f"""\
+Metadata-Version: 2.1
+Name: sqlite-dust
+Version: {VERSION}
+Summary: SQLite extension that replicates a database across machines with Raft
+License: MIT
+Keywords: sqlite,raft,replication,django
+Classifier: Framework :: Django
+Classifier: Operating System :: POSIX :: Linux
+Classifier: Programming Language :: Python :: 3
+Classifier: Topic :: Database
+Classifier: Typing :: Typed
+Requires-Python: >=3.8
+Description-Content-Type: text/markdown
+
+{(HERE / "README.md").read_text()}"""
+
+ENTRY_POINTS = "[console_scripts]\ndust = sqlite_dust.__main__:main\n"
+WHEEL = "Wheel-Version: 1.0\nGenerator: dust\nRoot-Is-Purelib: false\nTag: {tag}\n"
+
+
+def local_tag() -> str:
+    """For binaries that need the libraries of the machine that built them."""
+    return f"py3-none-linux_{platform.machine()}"
+
+
+def portable_tag(stage: Path) -> str:
+    """For the self-contained binaries. It names the newest version of glibc whose symbols they use."""
+    binaries = b"".join((stage / name).read_bytes() for name in BINARIES)
+    minors = map(int, re.findall(rb"\0GLIBC_2\.(\d+)", binaries))
+    return f"py3-none-manylinux_2_{max(minors)}_{platform.machine()}"
+
+
+def _contents(stage: Path, tag: str) -> dict[str, bytes]:
+    files = {f"sqlite_dust/{name}": stage / name for name in BINARIES}
+    for path in [*sorted((HERE / "sqlite_dust").rglob("*.py")), HERE / "sqlite_dust" / "py.typed"]:
+        files[str(path.relative_to(HERE))] = path
+    files["sqlite_dust/VERSION"] = ROOT / "VERSION"
+    files[f"{DIST_INFO}/licenses/LICENSE"] = ROOT / "LICENSE"
+    for path in sorted((stage / "licenses").rglob("*")):
+        if path.is_file():
+            files[f"{DIST_INFO}/{path.relative_to(stage)}"] = path
+
+    contents = {name: path.read_bytes() for name, path in files.items()}
+    contents[f"{DIST_INFO}/METADATA"] = METADATA.encode()
+    contents[f"{DIST_INFO}/entry_points.txt"] = ENTRY_POINTS.encode()
+    contents[f"{DIST_INFO}/WHEEL"] = WHEEL.format(tag=tag).encode()
+    return contents
+
+
+def _record(contents: dict[str, bytes]) -> bytes:
+    lines = []
+    for name, data in contents.items():
+        digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
+        lines.append(f"{name},sha256={digest},{len(data)}\n")
+    return "".join([*lines, f"{DIST_INFO}/RECORD,,\n"]).encode()
+
+
+def write(stage: Path, dist: Path, tag: str) -> Path:
+    contents = _contents(stage, tag)
+    contents[f"{DIST_INFO}/RECORD"] = _record(contents)
+    executables = {f"sqlite_dust/{name}" for name in BINARIES}
+    dist.mkdir(parents=True, exist_ok=True)
+    wheel = dist / f"{NAME}-{tag}.whl"
+    with zipfile.ZipFile(wheel, "w") as archive:
+        for name, data in contents.items():
+            entry = zipfile.ZipInfo(name)  # has a fixed date, so the same files give the same wheel
+            entry.external_attr = (stat.S_IFREG | (0o755 if name in executables else 0o644)) << 16
+            archive.writestr(entry, data, zipfile.ZIP_DEFLATED)
+    return wheel
