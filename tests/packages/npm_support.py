@@ -1,0 +1,32 @@
+"""A Node.js project for the tests of the npm package."""
+import shutil
+from pathlib import Path
+
+import pytest
+
+from language_support import attempt, from_conda_forge, run
+
+
+def npm_install(folder, package):
+    folder.mkdir()
+    (folder / "package.json").write_text('{"private": true}\n')
+    run("npm", "install", "--no-audit", "--no-fund", package, cwd=folder, timeout=600)
+    shutil.copy(Path(__file__).with_name("member.js"), folder)
+    return folder
+
+
+def add_better_sqlite3(project):
+    import better_sqlite3  # language_support has put it on the path
+    (project / "node_modules" / "better-sqlite3").symlink_to(better_sqlite3.node_modules() / "better-sqlite3")
+
+
+def node_for(driver):
+    """A `node` that has the driver."""
+    probe = "process.exit(require('node:sqlite').DatabaseSync.prototype.loadExtension ? 0 : 1)"
+    if driver == "node:sqlite" and attempt("node", "-e", probe).returncode != 0:
+        return from_conda_forge("node", "nodejs>=24") / "node"
+    return "node"
+
+
+needs_npm = pytest.mark.skipif(not shutil.which("npm"), reason="npm is not installed")
+each_driver = pytest.mark.parametrize("driver", ["better-sqlite3", "node:sqlite"])

@@ -1,0 +1,76 @@
+"""The npm package, with better-sqlite3 and with node:sqlite."""
+import json
+
+import pytest
+
+from language_support import VERSION, attempt, check_command, check_failover, failure, only, run
+from manual import ROOT
+from npm_support import add_better_sqlite3, each_driver, needs_npm, node_for, npm_install
+
+pytestmark = needs_npm
+
+
+@pytest.fixture(scope="module")
+def project(dist, tmp_path_factory):
+    project = npm_install(tmp_path_factory.mktemp("npm") / "my project", only(dist, "sqlite-dust-*.tgz"))
+    add_better_sqlite3(project)
+    return project
+
+
+@each_driver
+def test_three_members_survive_the_kill_of_the_leader(project, box, driver):
+    check_failover(box, [node_for(driver), "--no-warnings", project / "member.js", driver])
+
+
+def test_command(project, box):
+    check_command(box, project / "node_modules" / ".bin" / "dust")
+
+
+def test_version_and_licences(project):
+    installed = project / "node_modules" / "sqlite-dust"
+    assert json.loads((installed / "package.json").read_text())["version"] == VERSION
+    assert json.loads((ROOT / "package.json").read_text())["version"] == VERSION, "copy VERSION into package.json"
+    assert list(installed.glob("licenses/*raft*"))
+
+
+def test_every_kind_of_import(project):
+    assert run("node", "--input-type=module", cwd=project, stdin="""
+        import Database from 'better-sqlite3';
+        import dust, { load, getLoadablePath } from 'sqlite-dust';
+        import * as namespace from 'sqlite-dust';
+
+        for (const loader of [load, dust.load, namespace.load, (db) => db.loadExtension(getLoadablePath())]) {
+          const db = new Database(':memory:');
+          loader(db);
+          console.log(db.prepare('SELECT dust_version()').pluck().get());
+        }""") == f"{VERSION}\n" * 4
+
+
+def test_load_refuses_what_is_not_a_database(project):
+    assert "TypeError: load() needs a database" in failure("node", "-e", "require('sqlite-dust').load()", cwd=project)
+
+
+def test_node_sqlite_without_allow_extension(project):
+    code = "require('sqlite-dust').load(new (require('node:sqlite').DatabaseSync)(':memory:'))"
+    assert "Error: dust cannot be loaded" in failure(node_for("node:sqlite"), "-e", code, cwd=project)
+
+
+def test_types(project, tmp_path):
+    installed = attempt("npm", "install", "--prefix", tmp_path, "--no-audit", "--ignore-scripts", "typescript@5",
+                        "@types/better-sqlite3@7", "@types/node@24")
+    if installed.returncode != 0:
+        pytest.skip(f"npm could not install TypeScript: {installed.stderr[-300:]}")
+    (tmp_path / "node_modules" / "sqlite-dust").symlink_to(project / "node_modules" / "sqlite-dust")
+    (tmp_path / "typed.mts").write_text("""
+        import Database from 'better-sqlite3';
+        import { DatabaseSync } from 'node:sqlite';
+        import dust, { load, getLoadablePath } from 'sqlite-dust';
+
+        load(new Database(':memory:'));
+        dust.load(new DatabaseSync(':memory:', { allowExtension: true }));
+        const path: string = getLoadablePath();
+        // @ts-expect-error
+        load(path);
+        """)
+    assert run(tmp_path / "node_modules" / ".bin" / "tsc", "--strict", "--noEmit", "--skipLibCheck", "--module",
+               "nodenext", "typed.mts", cwd=tmp_path) == ""
