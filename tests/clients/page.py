@@ -4,6 +4,7 @@ from pathlib import Path
 
 import tool
 from cluster import LIB, SLOW, address, child_env, wait_until
+from language_packages import Packages
 from manual import ROOT, blocks
 from terminal import Terminal
 
@@ -18,7 +19,9 @@ class Reader:
     def __init__(self, directory: Path):
         (directory / "build").symlink_to(Path(LIB).parent)
         self.addresses = {f"127.0.0.1:{port}": address() for port in (4001, 4002, 4003)}
-        self.terminal = Terminal(directory, child_env({"TMPDIR": str(directory), "GOCACHE": str(CACHE / "go")}))
+        self.packages = Packages(directory / "packages")
+        self.terminal = Terminal(directory, child_env({"TMPDIR": str(directory), "GOCACHE": str(CACHE / "go"),
+                                                       **self.packages.environment}))
 
     def start(self):
         self.follow("Start a cluster")
@@ -27,11 +30,11 @@ class Reader:
     def follow(self, heading: str):
         """Saves the programs under the heading, and runs the commands. Returns the result of the last block."""
         for block in [block for block in BLOCKS if block.heading == heading]:
+            text = re.sub(r"127\.0\.0\.1:\d+", lambda match: self.addresses[match[0]], block.text)
             if block.language == "sh":
-                commands = re.sub(r"127\.0\.0\.1:\d+", lambda match: self.addresses[match[0]], block.text)
-                result = self.terminal.run(commands, timeout=120)
+                result = self.terminal.run(text, timeout=120)
             else:
-                (self.work / block.text.splitlines()[0].split()[-1]).write_text(block.text)
+                (self.work / block.text.splitlines()[0].split()[-1]).write_text(text)
         return result
 
     def sql(self, member: str, text: str):

@@ -10,6 +10,8 @@ from page import BLOCKS
 EXAMPLES = {
     "shell": ("The sqlite3 shell", "from the shell"),
     "python": ("Python", "from Python"),
+    "django": ("Django", "from Django"),
+    "sqlalchemy": ("SQLAlchemy", "from SQLAlchemy"),
     "ruby": ("Ruby", "from Ruby"),
     "php-sqlite3": ("PHP with SQLite3", "from PHP"),
     "php-pdo": ("PHP with PDO", "from PDO"),

@@ -20,7 +20,9 @@ def node_modules():
 
 @pytest.fixture
 def reader(node_modules, reader):
-    (reader.work / "node_modules").symlink_to(node_modules)
+    (reader.work / "node_modules").mkdir()
+    (reader.work / "node_modules" / "better-sqlite3").symlink_to(node_modules / "better-sqlite3")
+    (reader.work / "node_modules" / "sqlite-dust").symlink_to(reader.packages.npm)
     return reader
 
 
