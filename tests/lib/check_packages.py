@@ -12,7 +12,11 @@ BY_SUITE = {
 
 # For the tests of the suite "clients" that are not in the smoke list.
 HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "golang-go", "golang-github-mattn-go-sqlite3-dev", "default-jdk-headless",
-                 "libxerial-sqlite-jdbc-java", "g++", "make"]
+                 "libxerial-sqlite-jdbc-java", "g++", "make", "python3-django", "python3-sqlalchemy"]
+
+# For the tests of the wheel and the npm package in the suite "packages".
+LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "python3-gunicorn", "python3-mypy", "git",
+                     "g++", "make"]
 
 # Only on a machine without Node.js, because these packages conflict with other builds of it.
 NODE = ["nodejs", "npm", "libnode-dev"]
@@ -23,6 +27,9 @@ def needed(plan: Plan) -> list[str]:
     packages = [package for suite in suites for package in BY_SUITE.get(suite, [])]
     if "clients" in suites and plan.runs_whole("normal", "clients"):
         packages += HEAVY_CLIENTS
+    if "packages" in suites:
+        packages += LANGUAGE_PACKAGES
+    if "packages" in suites or ("clients" in suites and plan.runs_whole("normal", "clients")):
         if not (shutil.which("node") and shutil.which("npm")):
             packages += NODE
     return packages

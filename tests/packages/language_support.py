@@ -66,7 +66,8 @@ def from_conda_forge(name, *packages):
             if not shutil.which("micromamba"):
                 pytest.skip(f"micromamba is needed to install {' '.join(packages)}")
             shutil.rmtree(prefix, ignore_errors=True)
-            done = attempt("micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", *packages, timeout=400)
+            done = attempt("micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", *packages,
+                           timeout=400)
             if done.returncode != 0:
                 pytest.skip(f"micromamba could not install {' '.join(packages)}: {done.stderr[-300:]}")
             (prefix / "complete").touch()

@@ -197,8 +197,8 @@ def test_sqlalchemy_recipe(dist, box, kind):
     [recipe] = [block.text for block in blocks((ROOT / "docs" / "clients.md").read_text())
                 if (block.heading, block.language) == ("SQLAlchemy", "python")]
     recipe = recipe.replace('"127.0.0.1:4003"', repr(address())).replace('"127.0.0.1:4001"', "None")
-    run("/usr/bin/sqlite3", "app.db", "CREATE TABLE notes(id INTEGER PRIMARY KEY, body); INSERT INTO notes VALUES(1, 0)",
-        cwd=box.dir)
+    run("/usr/bin/sqlite3", "app.db", "CREATE TABLE notes(id INTEGER PRIMARY KEY, body)",
+        "INSERT INTO notes VALUES(1, 0)", cwd=box.dir)
     assert run(bin / "python", "-c", recipe + textwrap.dedent("""
         from concurrent.futures import ThreadPoolExecutor
         from sqlalchemy.orm import Session
