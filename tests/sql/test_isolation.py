@@ -193,7 +193,9 @@ def test_shared_cache(two):
 def test_shared_cache_of_the_whole_process(two):
     """No parameter tells. One connection is as good as any; a second one that shares with it is refused."""
     text = two.py("""
-        sqlite3.enable_shared_cache(True)
+        import ctypes
+        enable_shared_cache = ctypes.CDLL('libsqlite3.so.0').sqlite3_enable_shared_cache
+        enable_shared_cache(1)
         one = connect(arg)
         one.execute('INSERT INTO t(x) VALUES(1)')
         try:
@@ -210,7 +212,7 @@ def test_shared_cache_of_the_whole_process(two):
         again = connect(arg)
         again.execute('INSERT INTO t(x) VALUES(3)')
         again.close()
-        sqlite3.enable_shared_cache(False)
+        enable_shared_cache(0)
         """, two.path)
     assert "use SQLite's shared cache" in text, text
     assert two.sql("SELECT x FROM t ORDER BY id") == [(0,), (1,), (3,)]
