@@ -142,9 +142,9 @@ static void describe_member(struct node *n, unsigned i, struct node_member *m)
         m->last_contact_ms = -1; /* followers do not talk to each other, so silence means nothing */
     }
     snprintf(m->state, sizeof m->state, "%s",
-        m->last_contact_ms < 0                ? "unknown"
-        : m->last_contact_ms > (int64_t)fresh ? "down"
-                                              : "up");
+        (m->last_contact_ms < 0)                ? "unknown"
+        : (m->last_contact_ms > (int64_t)fresh) ? "down"
+                                                : "up");
 }
 
 /* If no libraft instance is running, answer the call with the reason and return true. */

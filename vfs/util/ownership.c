@@ -123,6 +123,7 @@ static void update(const struct model *m, int dir, const char *name, const char 
 /* Returns the directory, still open, or NULL. */
 static DIR *update_entries(const struct model *m, int parent, const char *name)
 {
+    // NOLINTNEXTLINE(clang-analyzer-unix.StdCLibraryFunctions): dirfd() of an open directory cannot fail
     int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
     const struct dirent *entry;
