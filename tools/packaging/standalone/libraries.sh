@@ -32,8 +32,8 @@ make_libuv() {
     fetch_patched libuv1 "$source"
     cmake_build "$source" uv_a -DLIBUV_BUILD_TESTS=OFF
     archive=("$source"/out/libuv*.a)
-    # libuv's destructor ends its thread pool, which dust's destructor needs for the last checkpoint. A destructor with
-    # a priority runs after those without one, whatever the order of the link.
+    # libuv's destructor must run after dust's, which stops the members' event loops. A destructor with a priority runs
+    # after those without one, whatever the order of the link.
     objcopy --rename-section .fini_array=.fini_array.00101 "${archive[0]}" "$out/libuv.a"
     describe "$out" libuv "$(source_version "$source")" "-I$source/include" "$out/libuv.a"
     cp "$source/debian/copyright" "$out/licenses/libuv.txt"
