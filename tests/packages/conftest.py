@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from native_support import ROOT, VERSION
 
 
 def clean_copy(destination):
@@ -37,3 +37,16 @@ def dist(tmp_path_factory):
     shutil.move(checkout / "dist", folder / "dist")
     shutil.rmtree(checkout)
     return folder / "dist"
+
+
+@pytest.fixture(scope="session")
+def tarball(dist):
+    path, = dist.glob(f"dust-{VERSION}-linux-*.tar.gz")
+    return path
+
+
+@pytest.fixture
+def unpacked(tarball, tmp_path):
+    """The folder that the tarball unpacks into."""
+    subprocess.run(["tar", "-xf", tarball, "-C", tmp_path], check=True)
+    return tmp_path / tarball.name.removesuffix(".tar.gz")

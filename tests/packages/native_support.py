@@ -1,0 +1,63 @@
+"""What the tests of the deb, the tarball and `meson install` share."""
+import os
+import shlex
+import subprocess
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+VERSION = (ROOT / "VERSION").read_text().strip()
+
+THREE_MEMBERS_OUTPUT = "before the kill\nafter the kill\n" * 3
+
+PROGRAM = r"""
+#include <dust.h>
+#include <sqlite3.h>
+#include <stdio.h>
+
+int main(void)
+{
+    sqlite3 *db;
+    sqlite3_stmt *query;
+
+    if (dust_register() != SQLITE_OK || sqlite3_open(":memory:", &db) != SQLITE_OK ||
+        sqlite3_prepare_v2(db, "SELECT dust_version()", -1, &query, NULL) != SQLITE_OK ||
+        sqlite3_step(query) != SQLITE_ROW) {
+        return 1;
+    }
+    puts((const char *)sqlite3_column_text(query, 0));
+    return 0;
+}
+"""
+
+
+def attempt(*argv, cwd=None, timeout=300, **variables):
+    """Runs a program without the variables that could lead it to another copy of dust."""
+    env = {name: value for name, value in os.environ.items() if not name.startswith(("DUST_", "LD_", "PKG_CONFIG_"))}
+    env.update({name: str(value) for name, value in variables.items()})
+    return subprocess.run([str(arg) for arg in argv], cwd=cwd, env=env, stdin=subprocess.DEVNULL, capture_output=True,
+                          text=True, timeout=timeout)
+
+
+def run(*argv, **options):
+    """The output of a program that must succeed."""
+    result = attempt(*argv, **options)
+    assert result.returncode == 0, f"{argv}: exit status {result.returncode}\n{result.stdout}{result.stderr}"
+    return result.stdout
+
+
+def assert_command_works(dust):
+    """The command finds libdust.so for itself, and libdust-run.so for another program."""
+    assert run(dust, "--version", cwd="/") == f"dust {VERSION}\n"
+    assert run(dust, "run", "--", "sqlite3", ":memory:", "SELECT dust_version()", cwd="/") == f"{VERSION}\n"
+
+
+def assert_program_builds(libdir, folder, **variables):
+    """Compiles a C program in `folder` with the flags that pkg-config gives for the dust in `libdir`, and runs it."""
+    # With only this folder to search, pkg-config fails if dust.pc requires the development files of other libraries.
+    variables["PKG_CONFIG_LIBDIR"] = libdir / "pkgconfig"
+    assert run("pkg-config", "--modversion", "dust", **variables) == f"{VERSION}\n"
+    flags = shlex.split(run("pkg-config", "--cflags", "--libs", "dust", **variables))
+    (folder / "program.c").write_text(PROGRAM)
+    run("cc", "-Wall", "-Werror", "program.c", "-o", "program", *flags, "-lsqlite3", cwd=folder)
+    assert run(folder / "program", LD_LIBRARY_PATH=libdir) == f"{VERSION}\n"

@@ -1,0 +1,85 @@
+"""The deb and the tarball in a minimal Debian, made by debootstrap, that has nothing else of dust or its libraries."""
+import os
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from native_support import HERE, THREE_MEMBERS_OUTPUT, VERSION, attempt, run
+
+RELEASES = ["bookworm", "trixie"]
+
+# The mounts and the processes end with their namespaces, so deleting a root cannot reach this machine's files.
+ISOLATED = ["unshare", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child"]
+ENTER = """
+    root=$1; shift
+    mount -t proc proc "$root/proc"
+    mount --rbind /dev "$root/dev"
+    mount -t tmpfs tmpfs "$root/dev/shm"
+    exec chroot "$root" env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive "$@"
+"""
+
+
+def debian_mirror():
+    """The address from this machine's apt configuration, as a list that is empty if debootstrap should choose."""
+    return run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian", "Label: Debian").split()[:1]
+
+
+def proxy():
+    """apt's proxy, as the variable that debootstrap and the apt in a root read."""
+    address = run("apt-config", "dump", "--format", "%v", "Acquire::http::Proxy").strip()
+    address = address or os.environ.get("http_proxy")
+    return {"http_proxy": address} if address else {}
+
+
+def inside(root, script, online=False):
+    """The output of a shell script in the root. Unless it is online, it has only a loopback interface of its own."""
+    network, setup = ([], "") if online else (["--net"], "ip link set lo up")
+    variables = [f"{name}={value}" for name, value in proxy().items()]
+    return run(*ISOLATED, *network, "sh", "-ec", setup + ENTER, "sh", root, *variables, "bash", "-ec", script,
+               timeout=600)
+
+
+@pytest.fixture(scope="module")
+def roots(dist, tmp_path_factory):
+    if os.geteuid() != 0 or attempt(*ISOLATED, "--net", "true").returncode != 0:
+        pytest.skip("needs root, and the privilege to create namespaces")
+    folder = tmp_path_factory.mktemp("roots")
+
+    def bootstrap(release):
+        root = folder / release
+        run(*ISOLATED, "--mount-proc", "debootstrap", "--variant=minbase", release, root, *debian_mirror(),
+            timeout=900, **proxy())
+        shutil.copytree(dist, root / "packages")
+        shutil.copy(HERE / "three_members.sh", root / "packages")
+        return root
+
+    try:
+        with ThreadPoolExecutor() as pool:
+            yield dict(zip(RELEASES, pool.map(bootstrap, RELEASES)))
+    finally:
+        run("rm", "-rf", "--one-file-system", folder)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_tarball_survives_the_kill_of_the_leader(roots, release):
+    output = inside(roots[release], """
+        mkdir /opt/dust
+        tar -xf /packages/dust-*.tar.gz -C /opt/dust --strip-components=1
+        PATH=/opt/dust/bin:$PATH /packages/three_members.sh dust
+        rm -r /opt/dust
+    """)
+    assert output == THREE_MEMBERS_OUTPUT
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_deb_survives_the_kill_of_the_leader_and_can_be_removed(roots, release):
+    root = roots[release]
+    inside(root, "apt-get update && apt-get install -y /packages/dust_*.deb", online=True)
+
+    assert inside(root, "/packages/three_members.sh sqlite3") == THREE_MEMBERS_OUTPUT
+    assert inside(root, "dust run -- sqlite3 :memory: 'SELECT dust_version()'") == f"{VERSION}\n"
+    assert inside(root, "dpkg --verify dust") == ""
+
+    inside(root, "dpkg --purge dust")
+    assert inside(root, "find /usr /etc -name 'dust*' -o -name 'libdust*'") == ""
