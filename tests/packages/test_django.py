@@ -118,5 +118,6 @@ def test_test_databases_stay_plain(new_site, name, parallel):
 
 
 def test_bad_options(new_site):
-    assert 'unknown parameter "jion"' in new_site(jion=address()).manage("migrate", how=failure)
+    assert 'Error: dust: unknown parameter "jion"' in new_site(jion=address()).manage("migrate", how=failure)
+    assert 'unknown parameter "jion"' in new_site(jion=address()).manage("dbshell", "--", "VACUUM", how=failure)
     assert "transaction_mode" in new_site(transaction_mode="soon").manage("migrate", how=failure)

@@ -108,7 +108,7 @@ def test_bad_arguments(python, box):
         def refused(kind, path, **options):
             return error_of(kind, sqlite_dust.connect, path, **options)
 
-        assert 'unknown parameter "bnid"' in refused(sqlite3.Error, "app.db", bnid="127.0.0.1:0")
+        assert refused(sqlite3.Error, "app.db", bnid="127.0.0.1:0").startswith('dust: unknown parameter "bnid"')
         assert "join requires bind" in refused(sqlite3.Error, "app.db", join="127.0.0.1:0")
         assert "nonsense" in refused(sqlite3.Error, "app.db", bind="nonsense")
         assert "not a number" in refused(sqlite3.Error, "app.db", bind="127.0.0.1:0", commit_timeout="soon")

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from ._arguments import DatabasePath, sqlite_arguments
+from ._errors import clear_open_errors
 from ._files import loadable_path, version
 from ._loading import load, load_into_process
 
@@ -29,5 +30,6 @@ def connect(path: DatabasePath, bind: str | None = None, join: str | Iterable[st
     """
     arguments = sqlite_arguments(path, {"bind": bind, "join": join, **options})
     load_into_process()
-    connection: sqlite3.Connection = sqlite3.connect(**arguments)
+    with clear_open_errors():
+        connection: sqlite3.Connection = sqlite3.connect(**arguments)
     return connection

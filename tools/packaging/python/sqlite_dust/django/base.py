@@ -8,6 +8,7 @@ from django.core.exceptions import ImproperlyConfigured  # type: ignore[import]
 from django.db.backends.sqlite3 import base  # type: ignore[import]
 
 from .._arguments import sqlite_arguments, sqlite_keywords
+from .._errors import clear_open_errors
 from .._loading import load_into_process
 from .client import DatabaseClient
 from .creation import DatabaseCreation, is_test_database
@@ -33,6 +34,10 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
         load_into_process()
         return arguments
 
+    def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
+        with clear_open_errors():
+            return super().get_new_connection(conn_params)
+
     def _transaction_mode(self) -> str:
         # A deferred transaction that reads and then writes fails if any member has committed in between. Test
         # databases keep Django's default, because a TestCase opens a transaction on a database and on its mirrors.
@@ -48,5 +53,5 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
 
     def start_member(self) -> None:
         """The member keeps running until the process exits. This needs no leader, and may run in an event loop."""
-        with self.wrap_database_errors:
+        with self.wrap_database_errors, clear_open_errors():
             sqlite3.connect(**self.get_connection_params()).close()

@@ -24,5 +24,6 @@ class DatabaseClient(client.DatabaseClient):  # type: ignore[misc]
         timeout_ms = round(1000 * options.get("timeout", DEFAULT_TIMEOUT))
         # The shell opens the database before it loads dust, so the URI cannot have vfs=dust.
         uri = database_uri(settings_dict["NAME"], uri_parameters(options))
-        commands = ["-cmd", f'.load "{library}"', "-cmd", f".timeout {timeout_ms}"]
+        # Without -bail, the shell would go on after a failed load, and write to a database that is not replicated.
+        commands = ["-bail", "-cmd", f'.load "{library}"', "-cmd", ".bail off", "-cmd", f".timeout {timeout_ms}"]
         return [cls.executable_name, *commands, uri, *parameters], None
