@@ -39,7 +39,12 @@ endif
 # Libraries. SQLite gives headers only: its functions come from whichever copy of it loads libdust.
 sqlite3 = dependency('sqlite3', version: '>=3.39')
 sqlite3_headers = sqlite3.partial_dependency(compile_args: true, includes: true)
-raft = dependency('raft', version: '>=0.15')
+raft = dependency('raft')
+cowsql = raft.version().startswith('0.22.') # driven by raft/cowsql/
+if not cowsql and not raft.version().startswith('0.15.')
+  error('found version @0@ of the raft library; dust needs 0.15 (Canonical) or 0.22 (cowsql). '.format(raft.version()) +
+    'Install one of them, and name its pkgconfig folder in PKG_CONFIG_PATH')
+endif
 libuv = dependency('libuv')
 nanomsg = dependency('nanomsg')
 libsodium = dependency('libsodium')

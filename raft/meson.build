@@ -86,6 +86,16 @@ dustraft_sources = files(
   'node/restart.c',
   'node/salvage.c',
 )
+cowsql_sources = cowsql ? files(
+  'cowsql/driver.c',
+  'cowsql/entries.c',
+  'cowsql/events.c',
+  'cowsql/output.c',
+  'cowsql/progress.c',
+  'cowsql/requests.c',
+  'cowsql/snapshots.c',
+) : []
+dustraft_sources += cowsql_sources
 dustraft = static_library('dustraft', dustraft_sources,
   include_directories: root,
   dependencies: [sqlite3_headers, raft, libuv, nanomsg, libsodium, threads],

@@ -25,6 +25,10 @@ unit_wrapped = {
   'work': '-Wl,--wrap=pthread_create,--wrap=uv_loop_size',
   'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
 }
+if cowsql
+  unit += {'cowsql': ['driver']}
+  unit_wrapped += {'driver': ['-Wl,--wrap=malloc']}
+endif
 foreach layer, names : unit
   foreach name : names
     test(name,
@@ -63,7 +67,7 @@ endforeach
 guard_sim = executable('guard_sim',
   'sim/guard/copies.c', 'sim/guard/disk.c', 'sim/guard/facts.c', 'sim/guard/guard_sim.c', 'sim/guard/io.c', 'sim/guard/links.c',
   'sim/guard/members.c', 'sim/guard/steps.c', 'sim/guard/world.c', 'sim/jobs.c', '../raft/libraft/guard.c',
-  '../raft/libraft/guard_recv.c', '../raft/libraft/guard_split.c', '../raft/libraft/inside.c',
+  '../raft/libraft/guard_recv.c', '../raft/libraft/guard_split.c', '../raft/libraft/inside.c', cowsql_sources,
   include_directories: root,
   link_with: dustvfs,
   dependencies: [raft, libuv, nanomsg, libsodium, threads],
@@ -98,8 +102,8 @@ if get_option('b_sanitize') == 'none'
     # sim/alone.c
     'service_start', 'attachment_open',
     # sim/history.c, which only looks on
-    'store_stage', 'store_publish', 'store_agree', 'store_fold_begin', 'seal_begin', 'seal_finish', 'raft_barrier',
-    'node_start', 'storage_put',
+    'store_stage', 'store_publish', 'store_agree', 'store_fold_begin', 'seal_begin', 'seal_finish',
+    cowsql ? 'cowsql_barrier' : 'raft_barrier', 'node_start', 'storage_put',
   ]
   wraps = []
   foreach name : wrapped

@@ -221,7 +221,7 @@ static bool recovered(struct node *n)
         if (s->id == n->self.id || s->role == RAFT_SPARE || (a != NULL && a->reported)) {
             continue;
         }
-        if (now - since < RECOVERY_MIN_MS || n->raft.leader_state.progress[i].recent_recv) {
+        if (now - since < RECOVERY_MIN_MS || libraft_heard_recently(&n->raft, i)) {
             return false;
         }
     }

@@ -224,7 +224,7 @@ void guard_learn(struct guard *g)
 
 static bool is_pre_vote_refusal(const struct raft_message *m)
 {
-    return m->type == RAFT_IO_REQUEST_VOTE_RESULT && m->request_vote_result.pre_vote == raft_tribool_true &&
+    return m->type == RAFT_IO_REQUEST_VOTE_RESULT && libraft_pre_vote(&m->request_vote_result) == raft_tribool_true &&
            !m->request_vote_result.vote_granted;
 }
 

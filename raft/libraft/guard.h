@@ -38,11 +38,11 @@
 #ifndef DUST_RAFT_GUARD_H
 #define DUST_RAFT_GUARD_H
 
-#include <raft.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
+#include "raft/libraft/api.h"
 #include "vfs/util/err.h"
 
 /* Hand a message, and the ownership of its payload, to the recv callback that libraft gave to io->start. */
@@ -122,8 +122,7 @@ struct guard {
     struct guard_counts counts;
 };
 
-/* Set up *g for r. Cannot fail. With a libraft whose log cannot be looked into (those that define
- * RAFT_VERSION_NUMBER) the guard is not enabled; tests switch it off through g->enabled. */
+/* Set up *g for r. Cannot fail. Tests switch the guard off through g->enabled. */
 void guard_init(struct guard *g, struct raft *r);
 
 /* Free what is held, when the instance has been closed. g may be all zeroes. */

@@ -353,6 +353,8 @@ void guard_recv(struct guard *g, struct raft_message *m, guard_deliver_fn delive
     case RAFT_IO_REQUEST_VOTE:
         recv_request_vote(g, m, deliver, ctx);
         return;
+    default:
+        break;
     }
     deliver(ctx, m);
 }

@@ -6,7 +6,7 @@
 
 raft_index inside_last_index(const struct raft *r)
 {
-    const struct raft_log *l = &r->log;
+    const struct raft_log *l = libraft_log(r);
 
     /* a ring of entries for offset + 1, offset + 2, ... */
     return l->offset + (l->front <= l->back ? l->back - l->front : l->size - l->front + l->back);
@@ -14,22 +14,22 @@ raft_index inside_last_index(const struct raft *r)
 
 raft_index inside_offset(const struct raft *r)
 {
-    return r->log.offset;
+    return libraft_log(r)->offset;
 }
 
 raft_index inside_snapshot_index(const struct raft *r)
 {
-    return r->log.snapshot.last_index;
+    return libraft_log(r)->snapshot.last_index;
 }
 
 raft_term inside_snapshot_term(const struct raft *r)
 {
-    return r->log.snapshot.last_term;
+    return libraft_log(r)->snapshot.last_term;
 }
 
 const struct raft_entry *inside_entry(const struct raft *r, raft_index index)
 {
-    const struct raft_log *l = &r->log;
+    const struct raft_log *l = libraft_log(r);
 
     if (index <= l->offset || index > inside_last_index(r)) {
         return NULL;
@@ -69,7 +69,7 @@ bool inside_has_change(const struct raft *r, raft_index from)
 
 bool inside_taking_snapshot(const struct raft *r)
 {
-    return r->snapshot.pending.term != 0 || r->snapshot.put.data != NULL;
+    return libraft_taking_snapshot(r);
 }
 
 struct raft_server *inside_server(const struct raft *r, raft_id id)
@@ -133,9 +133,5 @@ raft_time inside_set_last_probe(struct raft *r, raft_id id, raft_time when)
 
 void inside_unbatch(struct raft *r)
 {
-    struct raft_log *l = &r->log;
-
-    for (size_t i = l->front; i != l->back; i = (i + 1) % l->size) {
-        l->entries[i].batch = NULL;
-    }
+    libraft_unbatch(r);
 }

@@ -1,17 +1,14 @@
 /* inside - what we look at inside `struct raft`, which has no accessor for it.
  *
- * canonical's libraft 0.15 keeps its log as a ring of entries within the struct, whose fields are public. Only the last
- * two change anything. Loop thread only (the one that calls libraft); nothing is owned, nothing allocated; what is
+ * The log is a ring of entries, with either library (api.h). Only the last
+ * two functions change anything. Loop thread only (the one that calls libraft); nothing is owned, nothing allocated; what is
  * returned is valid until the next call into libraft. */
 #ifndef DUST_RAFT_INSIDE_H
 #define DUST_RAFT_INSIDE_H
 
-#include <raft.h>
 #include <stdbool.h>
 
-#ifdef RAFT_VERSION_NUMBER
-#error "found cowsql's raft, which does not expose its log; dust needs Canonical's libraft 0.15 (Debian: libraft-dev)"
-#endif
+#include "raft/libraft/api.h"
 
 /* The last index of the log in memory, whether on disk or not. */
 raft_index inside_last_index(const struct raft *r);

@@ -175,7 +175,7 @@ void wire_raft_put(const struct wire_head *h, const struct raft_message *m, void
     case RAFT_IO_REQUEST_VOTE_RESULT:
         put(&o, m->request_vote_result.term, 8);
         put(&o, m->request_vote_result.vote_granted, 1);
-        put(&o, (uint64_t)m->request_vote_result.pre_vote, 1);
+        put(&o, (uint64_t)libraft_pre_vote(&m->request_vote_result), 1);
         break;
     case RAFT_IO_INSTALL_SNAPSHOT:
         put_install_snapshot(&o, &m->install_snapshot);
@@ -468,7 +468,7 @@ static int get_body(struct in *i, int type, struct wire_body *b, struct err *e)
         m->request_vote_result.term = get(i, 8);
         m->request_vote_result.vote_granted = get(i, 1) != 0;
         flags = (unsigned)get(i, 1);
-        m->request_vote_result.pre_vote = (raft_tribool)flags;
+        libraft_set_pre_vote(&m->request_vote_result, (raft_tribool)flags);
         return flags <= raft_tribool_false ? DUST_OK : corrupt(e, "RequestVoteResult is invalid");
     case RAFT_IO_INSTALL_SNAPSHOT:
         return get_install_snapshot(i, &m->install_snapshot, e);

@@ -5,10 +5,10 @@
 #ifndef DUST_RAFT_WIRE_H
 #define DUST_RAFT_WIRE_H
 
-#include <raft.h>
 #include <stddef.h>
 #include <stdint.h>
 
+#include "raft/libraft/api.h"
 #include "raft/identity/member.h"
 #include "vfs/format/vid.h"
 #include "vfs/util/err.h"

@@ -504,7 +504,8 @@ int storage_init(struct storage **out, struct raft_io *io, uv_loop_t *loop, cons
         return rv;
     }
     *io = (struct raft_io){.version = 2, .data = io->data, .impl = s, .init = init, .bootstrap = bootstrap, .recover = recover,
-        .start = start, .snapshot_get = get, .time = now, .random = between, .async_work = async_work};
+        .start = start, .snapshot_get = get, .time = now, .random = between};
+    libraft_set_async_work(io, async_work);
     *out = s;
     return DUST_OK;
 }

@@ -7,9 +7,9 @@
 #ifndef DUST_RAFT_STORAGE_H
 #define DUST_RAFT_STORAGE_H
 
-#include <raft.h>
 #include <uv.h>
 
+#include "raft/libraft/api.h"
 #include "raft/storage/log.h"
 #include "vfs/util/err.h"
 

@@ -81,7 +81,7 @@ static void check_message(const struct wire_head *h, const struct wire_body *b, 
     if (h->type == RAFT_IO_APPEND_ENTRIES) {
         check_entries(&b->message.append_entries);
     } else if (h->type == RAFT_IO_REQUEST_VOTE_RESULT) {
-        check(b->message.request_vote_result.pre_vote <= raft_tribool_false);
+        check(libraft_pre_vote(&b->message.request_vote_result) <= raft_tribool_false);
     } else if (h->type == RAFT_IO_INSTALL_SNAPSHOT) {
         check_configuration(&b->message.install_snapshot.conf);
         check(b->message.install_snapshot.data.len != 0 && b->message.install_snapshot.data.base != NULL);

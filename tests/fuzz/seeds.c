@@ -118,7 +118,7 @@ static void wire_seeds(void)
     m = (struct raft_message){.type = RAFT_IO_REQUEST_VOTE_RESULT};
     m.request_vote_result.term = 5;
     m.request_vote_result.vote_granted = true;
-    m.request_vote_result.pre_vote = raft_tribool_true;
+    libraft_set_pre_vote(&m.request_vote_result, raft_tribool_true);
     save_message(&m);
     m = (struct raft_message){.type = RAFT_IO_INSTALL_SNAPSHOT};
     raft_configuration_init(&m.install_snapshot.conf);

@@ -466,6 +466,10 @@ int __wrap_store_agree(struct store *s, const struct vid *id, const struct vid *
     const uint32_t *nodes, uint32_t n, uint64_t index, struct version **voided, struct err *e);
 int __real_store_agree(struct store *s, const struct vid *id, const struct vid *parent, uint32_t n_pages,
     const uint32_t *nodes, uint32_t n, uint64_t index, struct version **voided, struct err *e);
+#ifdef RAFT_VERSION_NUMBER
+#define __wrap_raft_barrier __wrap_cowsql_barrier
+#define __real_raft_barrier __real_cowsql_barrier
+#endif
 int __wrap_raft_barrier(struct raft *r, struct raft_barrier *req, raft_barrier_cb cb);
 int __real_raft_barrier(struct raft *r, struct raft_barrier *req, raft_barrier_cb cb);
 int __wrap_seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, struct err *e);

@@ -153,7 +153,7 @@ void ondisk_check(struct machine *m)
             violation("m%u: entry %llu of term %llu counts as stored, as all up to %llu do, and is not on its disk",
                 m->number, i, e->term, n->raft.last_stored);
         }
-        if (e->batch != NULL) {
+        if (e->batch != NULL && !LIBRAFT_COWSQL) {
             violation("m%u: entry %llu is part of a batch, for which libraft will search the whole log", m->number, i);
         }
     }

@@ -228,7 +228,7 @@ static int io_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *req,
     return 0;
 }
 
-static int io_async_work(struct raft_io *io, struct raft_io_async_work *req, raft_io_async_work_cb cb)
+int io_async_work(struct raft_io *io, struct raft_io_async_work *req, raft_io_async_work_cb cb)
 {
     struct member *m = member_of(io);
 
@@ -265,7 +265,6 @@ const struct raft_io io_methods = {
     .snapshot_get = io_snapshot_get,
     .time = io_time,
     .random = io_random,
-    .async_work = io_async_work,
 };
 
 /* ---- The FSM ---- */

@@ -7,6 +7,7 @@ void member_start(struct member *m)
     unsigned i;
 
     m->io = io_methods;
+    libraft_set_async_work(&m->io, io_async_work);
     m->generation++;
     m->seq = 0;
     m->ops = NULL;
@@ -121,8 +122,8 @@ void member_close(struct member *m)
 
         m->put.pending = false;
         m->put.cb(m->put.req, RAFT_CANCELED);
-        if (m->put.install) {
-            raft_free(bufs); /* libraft forgets it; the leak checker does not */
+        if (m->put.install && !LIBRAFT_COWSQL) {
+            raft_free(bufs); /* libraft 0.15 forgets it; the leak checker does not */
         }
     }
     if (m->get != NULL) {

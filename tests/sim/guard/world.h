@@ -4,7 +4,6 @@
 
 #undef NDEBUG
 #include <assert.h>
-#include <raft.h>
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -13,6 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "raft/libraft/api.h"
 #include "raft/libraft/guard.h"
 
 #define MEMBERS_MAX 5
@@ -264,6 +264,7 @@ void deliver(struct sim *s, unsigned a, unsigned b);
 /* ---- io.c: raft_io, and the FSM ---- */
 
 extern const struct raft_io io_methods;
+int io_async_work(struct raft_io *io, struct raft_io_async_work *req, raft_io_async_work_cb cb);
 bool write_fails(struct member *m, unsigned per_10000);
 int fsm_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void **result);
 int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsigned *n_bufs);

@@ -13,6 +13,7 @@
 #include "raft/replication/replicate_impl.h"
 #include "raft/replication/retention.h"
 #include "raft/storage/storage.h"
+#include "tests/unit/lib/raft_state.h"
 
 #define TERM 3u
 #define LAST 10000u /* of the leader's log */
@@ -94,8 +95,8 @@ static int set_up(void **state)
         entries[i] = (struct raft_entry){.term = TERM, .type = RAFT_COMMAND, .buf = {&payload, sizeof payload}};
     }
     n->raft = (struct raft){.id = 1, .state = RAFT_LEADER, .current_term = TERM, .election_timeout = ELECTION_MS,
-        .last_stored = LAST, .last_applied = LAST, .configuration = {servers, 2}, .leader_state.progress = progress,
-        .log = {.entries = entries, .size = LAST + 1, .back = LAST, .snapshot = {100, TERM}}};
+        .last_stored = LAST, .last_applied = LAST, .configuration = {servers, 2}, .leader_state.progress = progress};
+    set_log(&n->raft, (struct raft_log){.entries = entries, .size = LAST + 1, .back = LAST, .snapshot = {100, TERM}});
     *follower = (struct raft_progress){.state = PIPELINE, .next_index = 11, .match_index = 10};
     net = (struct network){.connected = true};
     n->self.id = 1;
@@ -197,7 +198,7 @@ static unsigned entries_kept(bool connected, int64_t heard_ms)
     net.connected = connected;
     net.heard_ms = heard_ms;
     retention_adapt(n);
-    return n->raft.snapshot.threshold;
+    return snapshot_threshold(&n->raft);
 }
 
 static void less_log_is_kept_for_one_that_is_away_than_for_one_that_is_silent(void **state)

@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "raft/replication/span.h"
+#include "tests/unit/lib/raft_state.h"
 
 #define TERM 7u
 #define RING 8u
@@ -18,8 +19,8 @@ static struct raft leader;
 static int set_up(void **state)
 {
     (void)state;
-    leader = (struct raft){
-        .state = RAFT_LEADER, .current_term = TERM, .log = {.entries = ring, .size = RING, .front = 5, .back = 3, .offset = OFFSET}};
+    leader = (struct raft){.state = RAFT_LEADER, .current_term = TERM};
+    set_log(&leader, (struct raft_log){.entries = ring, .size = RING, .front = 5, .back = 3, .offset = OFFSET});
     for (unsigned i = 0; i < 6; i++) {
         ring[(5 + i) % RING] = (struct raft_entry){.term = TERM, .buf.len = OFFSET + 1 + i};
     }
@@ -116,8 +117,8 @@ static void a_leader_that_was_deposed_sends_nothing(void **state)
 static void nor_one_that_has_cut_them_off(void **state)
 {
     (void)state;
-    leader.log.offset += 2;
-    leader.log.front += 2;
+    libraft_log(&leader)->offset += 2;
+    libraft_log(&leader)->front += 2;
     assert_lost();
 }
 

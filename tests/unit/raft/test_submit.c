@@ -22,6 +22,7 @@
 #include "tests/unit/lib/hosted.h"
 #include "vfs/db/fence.h"
 #include "vfs/ipc/intake.h"
+#include "tests/unit/lib/raft_state.h"
 
 static struct hosted_test hosted;
 static struct database *db; /* hosted.db */
@@ -289,9 +290,7 @@ static void test_passed_over(void **state)
     struct err e;
 
     (void)state;
-    n->raft.log.entries = entries;
-    n->raft.log.size = 4;
-    n->raft.log.back = 1;
+    set_log(&n->raft, (struct raft_log){.entries = entries, .size = 4, .back = 1});
     for (int i = 0; i < 3; i++) {
         n->fsm->paused = i == 0;
         n->fsm->stuck = i == 1;
@@ -308,8 +307,7 @@ static void test_passed_over(void **state)
     apply(s, 0);
     assert_int_equal(node_outcome(n, &s->id, 0, 100, &what, &e), DUST_OK);
     assert_int_equal(what, OUTCOME_AGREED);
-    n->raft.log.entries = NULL;
-    n->raft.log.size = n->raft.log.back = 0;
+    set_log(&n->raft, (struct raft_log){0});
     sealed_free(s);
 }
 
@@ -406,6 +404,7 @@ static void test_nobody_builds_on_a_fence(void **state)
     assert_false(store_ahead_of_host(db->store));
 }
 
+#ifndef RAFT_VERSION_NUMBER /* with cowsql's raft a proposal is taken whole or not at all: cowsql/test_driver.c */
 static unsigned callocs_left;
 
 static void *heap_malloc(void *ctx, size_t size)
@@ -459,6 +458,7 @@ static void test_memory_ends_within_a_proposal(void **state)
     memset(&n->raft, 0, sizeof n->raft);
     sealed_free(s);
 }
+#endif
 
 static void on_append(struct raft_io_append *req, int status)
 {
@@ -482,17 +482,14 @@ static void test_a_gap_is_not_closed(void **state)
     assert_int_equal(io_init(n, &e), DUST_OK);
     guard_init(&n->guard, &n->raft);
     assert_int_equal(storage_load(n->storage, &term, &vote, &snapshot, &start, &none, &count, &e), DUST_OK);
-    n->raft.log.entries = entries;
-    n->raft.log.size = 4;
-    n->raft.log.back = 2;
+    set_log(&n->raft, (struct raft_log){.entries = entries, .size = 4, .back = 2});
     n->raft.state = RAFT_LEADER;
     assert_int_equal(io_raft_io(n)->append(io_raft_io(n), &req, entries + 1, 1, on_append), 0);
     io_write(n);
     assert_true(guard_dead(&n->guard));
     io_close_done(n);
     assert_int_equal(status, RAFT_CANCELED);
-    n->raft.log.entries = NULL;
-    n->raft.log.size = n->raft.log.back = 0;
+    set_log(&n->raft, (struct raft_log){0});
     guard_deinit(&n->guard);
     promise_close(&n->promise);
 }
@@ -508,7 +505,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_one_that_was_lost_is_sent_again, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_proposals_pause_while_a_checkpoint_is_behind, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_nobody_builds_on_a_fence, set_up, tear_down),
+#ifndef RAFT_VERSION_NUMBER
         cmocka_unit_test_setup_teardown(test_memory_ends_within_a_proposal, set_up, tear_down),
+#endif
         cmocka_unit_test_setup_teardown(test_a_gap_is_not_closed, set_up, tear_down),
     };
 

@@ -84,7 +84,7 @@ static void append_entries(void **state)
     struct wire_body b;
 
     (void)state;
-    m.append_entries = (struct raft_append_entries){5, 6, 7, 8, NULL, 0};
+    m.append_entries = (struct raft_append_entries){.term = 5, .prev_log_index = 6, .prev_log_term = 7, .leader_commit = 8};
     out = round_trip(&m, &b);
     assert_int_equal(out.append_entries.leader_commit, 8);
     assert_null(out.append_entries.entries);
@@ -174,7 +174,7 @@ static void fixed_messages(void **state)
     struct wire_body b;
 
     (void)state;
-    m.append_entries_result = (struct raft_append_entries_result){1, 2, 3};
+    m.append_entries_result = (struct raft_append_entries_result){.term = 1, .rejected = 2, .last_log_index = 3};
     out = round_trip(&m, &b);
     assert_memory_equal(&out.append_entries_result, &m.append_entries_result, sizeof m.append_entries_result);
     for (int flags = 0; flags < 4; flags++) {
@@ -194,13 +194,13 @@ static void fixed_messages(void **state)
         m = (struct raft_message){.type = RAFT_IO_REQUEST_VOTE_RESULT};
         m.request_vote_result.term = 8;
         m.request_vote_result.vote_granted = v == raft_tribool_true;
-        m.request_vote_result.pre_vote = (raft_tribool)v;
+        libraft_set_pre_vote(&m.request_vote_result, (raft_tribool)v);
         out = round_trip(&m, &b);
-        assert_int_equal(out.request_vote_result.pre_vote, v);
+        assert_int_equal(libraft_pre_vote(&out.request_vote_result), v);
         assert_int_equal(out.request_vote_result.vote_granted, v == raft_tribool_true);
     }
     m = (struct raft_message){.type = RAFT_IO_TIMEOUT_NOW};
-    m.timeout_now = (struct raft_timeout_now){9, 10, 11};
+    m.timeout_now = (struct raft_timeout_now){.term = 9, .last_log_index = 10, .last_log_term = 11};
     out = round_trip(&m, &b);
     assert_memory_equal(&out.timeout_now, &m.timeout_now, sizeof m.timeout_now);
 }
