@@ -8,7 +8,8 @@ history (history.py). Prints what was done and what was found; the exit status i
 the same choices of faults and of operations (their timing is the machine's). With --keep, or when something is found, the
 folder with histories, files and the log of faults stays, and its name is printed.
 
-DUST_LIB, DUST_FAULTS (folder of the built proxy and preload library) say what is tested.
+DUST_LIB, DUST_FAULTS (folder of the built proxy and preload library) say what is tested. With DUST_OTHER_LIB, a second build
+of the library, the cluster is mixed: neighbours begin with different builds, and a member changes its build at each start.
 """
 import argparse
 import json
@@ -35,6 +36,7 @@ import power  # noqa: E402
 from cluster import SLOW, SqlError, Dead, Late, wait_until  # noqa: E402
 
 TOOLS = os.environ.get("DUST_FAULTS", os.path.join(os.path.dirname(cluster.LIB), "tests"))
+LIBS = [cluster.LIB, os.environ.get("DUST_OTHER_LIB", cluster.LIB)]
 TIMEOUT_MS = 4000
 
 
@@ -114,9 +116,10 @@ class Member(cluster.Worker):
         self.frozen = False
         self.strike(0)
         self.strike_log(0)
-        cluster.Worker.__init__(self, self.box_, self.name, env={
+        cluster.Worker.__init__(self, self.box_, self.name, load=False, env={
             "LD_PRELOAD": ":".join(preload), "FAULTS_DIR": self.dir, "FAULTS_CONTROL": self.control_path,
             "FAULTS_UNDO": self.undo})
+        self.call("load", lib=LIBS[(ord(self.name) + self.start_number) % 2], conn="loader", timeout=60)
         self.py("import sys; sys.dont_write_bytecode = True; sys.path.insert(0, arg); import client", HERE)
 
     def uri(self, join=None):

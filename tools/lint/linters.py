@@ -1,6 +1,7 @@
 """Runs the external linters. Their settings are in the usual files at the top of the tree."""
 import os
 import re
+import shlex
 from concurrent.futures import ThreadPoolExecutor
 
 from outcome import Outcome
@@ -27,11 +28,24 @@ def clang_format(tree: Tree, paths: list[str]) -> Outcome:
     return Outcome("clang-format", short or findings)
 
 
-def _tidy_one(tree: Tree, path: str, checked: set[str]) -> list[tuple[str, str]]:
+def _needs_cowsql(path: str) -> bool:
+    return os.path.basename(os.path.dirname(path)) == "cowsql"
+
+
+def _cowsql_flags(tree: Tree) -> list[str] | None:
+    """The compiler flags that find the header of cowsql's raft, or None if it cannot be had."""
+    status, folder = tree.run("tools/fetch-cowsql")
+    if status != 0:
+        return None
+    status, flags = tree.run("pkg-config", "--cflags", os.path.join(folder.strip(), "raft.pc"))
+    return shlex.split(flags) if status == 0 else None
+
+
+def _tidy_one(tree: Tree, path: str, checked: set[str], cowsql: list[str]) -> list[tuple[str, str]]:
     """The findings of one translation unit, each as (location and message, full text)."""
     # Flags come from compile_flags.txt and not from a build, so a file need not be in a meson list. A header is
     # compiled by itself, which also shows that it includes what it uses.
-    flags = (tree.root / "compile_flags.txt").read_text().split()
+    flags = (tree.root / "compile_flags.txt").read_text().split() + (cowsql if _needs_cowsql(path) else [])
     status, output = tree.run("clang-tidy", "--quiet", "--config-file=.clang-tidy", path, "--", *flags)
     starts = list(TIDY_FINDING.finditer(output))
     if status != 0 and not starts:
@@ -51,12 +65,17 @@ def _tidy_one(tree: Tree, path: str, checked: set[str]) -> list[tuple[str, str]]
 
 def clang_tidy(tree: Tree, paths: list[str]) -> Outcome:
     """Reports only findings located in `paths`, so the exempt headers that they include are left alone."""
+    cowsql = _cowsql_flags(tree) if any(map(_needs_cowsql, paths)) else []
+    skipped = ""
+    if cowsql is None:
+        paths = [path for path in paths if not _needs_cowsql(path)]
+        skipped = "the files for cowsql's raft were left out, because tools/fetch-cowsql failed; the others passed"
     largest_first = sorted(paths, key=lambda path: -(tree.root / path).stat().st_size)
     checked = set(paths)
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        results = pool.map(lambda path: _tidy_one(tree, path, checked), largest_first)
+        results = pool.map(lambda path: _tidy_one(tree, path, checked, cowsql or []), largest_first)
         unique = dict(finding for findings in results for finding in findings)
-    return Outcome("clang-tidy", [unique[headline] for headline in sorted(unique)])
+    return Outcome("clang-tidy", [unique[headline] for headline in sorted(unique)], skipped)
 
 
 def flake8(tree: Tree, paths: list[str]) -> Outcome:

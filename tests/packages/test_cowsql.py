@@ -1,0 +1,50 @@
+"""The build with cowsql's raft 0.22, on a system whose own raft is Canonical's 0.15."""
+import os
+import subprocess
+import sys
+
+import pytest
+
+from native_support import ROOT
+
+
+def run(*argv, **env):
+    done = subprocess.run(argv, cwd=ROOT, env=dict(os.environ, **env), stdin=subprocess.DEVNULL,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=1200)
+    assert done.returncode == 0, done.stdout[-4000:]
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def build(tmp_path_factory):
+    if run("pkg-config", "--modversion", "raft").startswith("0.22."):
+        pytest.skip("every other test uses cowsql's raft on this system")
+    fetched = subprocess.run([ROOT / "tools/fetch-cowsql"], capture_output=True, text=True)
+    if fetched.returncode != 0:
+        pytest.skip(fetched.stderr.strip())
+    folder = tmp_path_factory.mktemp("cowsql")
+    run("meson", "setup", "-Dwerror=true", "-Dbench=false", "-Doptimization=1", folder,
+        PKG_CONFIG_PATH=fetched.stdout.strip())
+    run("ninja", "-C", folder, "libdust.so", "tests/test_driver", "tests/guard_sim", "tests/node_sim")
+    assert "libraft.so.0 " in run("ldd", folder / "libdust.so")
+    return folder
+
+
+def test_driver(build):
+    assert "PASSED" in run(build / "tests/test_driver")
+
+
+def test_raft_simulation(build):
+    output = run(build / "tests/guard_sim", "--seeds", "1", "1000", "--disk-failures", "--jobs", "2")
+    assert "0 break a promise, 0 crash, 0 get stuck" in output
+
+
+def test_cluster_simulation(build):
+    output = run(build / "tests/node_sim", "--seeds", "1", "300", "--jobs", "2")
+    assert "300 seeds, 3 members: 0 break a promise, 0 get stuck, 0 crash" in output
+
+
+def test_members_of_both_builds_under_faults(build):
+    output = run(sys.executable, "-B", "tests/faults/faults.py", "--quiet", "--seconds", "30",
+                 DUST_OTHER_LIB=str(build / "libdust.so"))
+    assert " 0 violations" in output
