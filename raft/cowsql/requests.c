@@ -49,9 +49,12 @@ static int propose(struct raft *r, struct request what, const struct raft_buffer
 {
     struct driver *d = driver_of(r);
     struct request *request = malloc(sizeof *request);
-    int rv = request != NULL ? submit(r, what.apply != NULL ? RAFT_COMMAND : RAFT_BARRIER, bufs, n)
-                             : driver_error(r, RAFT_NOMEM);
+    int rv;
 
+    if (request == NULL) {
+        return driver_error(r, RAFT_NOMEM);
+    }
+    rv = submit(r, what.apply != NULL ? RAFT_COMMAND : RAFT_BARRIER, bufs, n);
     if (rv != 0) {
         free(request);
         return rv;
