@@ -1,5 +1,5 @@
 """A Django database backend: `"ENGINE": "sqlite_dust.django"`, with dust's options in OPTIONS."""
-from django.db import connections  # type: ignore[import]
+from django.db import connections
 
 from .base import DatabaseWrapper
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 import sqlite3
 from typing import Any
 
-from django.core.exceptions import ImproperlyConfigured  # type: ignore[import]
-from django.db.backends.sqlite3 import base  # type: ignore[import]
+from django.core.exceptions import ImproperlyConfigured
+from django.db.backends.sqlite3 import base
 
 from .._arguments import sqlite_arguments, sqlite_keywords
 from .._errors import clear_open_errors

@@ -4,7 +4,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from django.db.backends.sqlite3 import client  # type: ignore[import]
+from django.db.backends.sqlite3 import client
 
 from .._arguments import database_uri, uri_parameters
 from .._files import loadable_path

@@ -4,7 +4,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from django.db.backends.sqlite3 import creation  # type: ignore[import]
+from django.db.backends.sqlite3 import creation
 
 # A key in the database's settings, because Django hands those to other threads and to the workers of --parallel.
 TESTING = "DUST_TESTING"
