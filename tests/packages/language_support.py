@@ -84,7 +84,7 @@ def pip_install(python, folder, requirement):
     """Makes a virtual environment that also sees the Python's own packages, and installs into it. Returns bin/."""
     run(python, "-m", "venv", "--system-site-packages", "--without-pip", folder)
     run(folder / "bin" / "python", "-m", "pip", "install", "--no-index", "--no-cache-dir", "--ignore-installed",
-        requirement, timeout=600)
+        requirement, timeout=1500)
     return folder / "bin"
 
 

@@ -10,7 +10,7 @@ from language_support import attempt, from_conda_forge, run
 def npm_install(folder, package):
     folder.mkdir()
     (folder / "package.json").write_text('{"private": true}\n')
-    run("npm", "install", "--no-audit", "--no-fund", package, cwd=folder, timeout=600)
+    run("npm", "install", "--no-audit", "--no-fund", package, cwd=folder, timeout=1500)
     shutil.copy(Path(__file__).with_name("member.js"), folder)
     return folder
 
