@@ -40,6 +40,7 @@ dustraft_sources = files(
   'net/watchdog.c',
   'net/wire.c',
 
+  'core/addresses.c',
   'core/forward.c',
   'core/group.c',
   'core/jobs.c',
@@ -61,6 +62,7 @@ dustraft_sources = files(
   'transfer/receiver.c',
   'transfer/sender.c',
 
+  'membership/admit.c',
   'membership/change.c',
   'membership/clone_check.c',
   'membership/divergence.c',

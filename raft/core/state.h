@@ -25,6 +25,7 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "raft/core/addresses.h"
 #include "raft/core/options.h"
 #include "raft/identity/member.h"
 #include "raft/identity/starts.h"
@@ -127,6 +128,7 @@ struct node {
     raft_id any_page_size[MAX_MEMBERS]; /* the members known to support any page size, or 0; features.c */
 
     /* The parts, lowest folder first. They exist for as long as the node does. */
+    struct addresses *addresses;
     struct job_queue *jobs;
     struct forward *forward;
     struct checkpointer *checkpointer;
@@ -139,6 +141,7 @@ struct node {
     struct submit *submit;
     struct receiver *receiver;
     struct sender *sender;
+    struct admit *admit;
     struct change *change;
     struct divergence *divergence;
     struct join *join;

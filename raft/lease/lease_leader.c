@@ -133,7 +133,7 @@ static void send_state_to(struct node *n, raft_id id)
     const struct raft_server *s = inside_server(&n->raft, id);
 
     if (s != NULL) {
-        send_state(n, id, s->address, NULL, 0);
+        send_state(n, id, node_address(n, s), NULL, 0);
     }
 }
 
@@ -149,7 +149,7 @@ static size_t write_roster(struct node *n, uint8_t *out)
         line[count++] = (struct roster_line){
             .id = conf->servers[i].id,
             .match_index = self ? n->raft.last_stored : inside_match(&n->raft, i),
-            .heard_ms = self ? 0 : node_last_heard_ms(n, conf->servers[i].address),
+            .heard_ms = self ? 0 : node_last_heard_ms(n, node_address(n, &conf->servers[i])),
             .boot = self ? n->boot : starts_known(&n->starts, conf->servers[i].id),
             .demoted = change_was_demoted(n, conf->servers[i].id),
             .had = starts_had_before(&n->starts, conf->servers[i].id),
@@ -170,7 +170,7 @@ static void send_heartbeat(struct node *n)
         const struct raft_server *s = &n->raft.configuration.servers[i];
 
         if (s->role != RAFT_SPARE) {
-            send_state(n, s->id, s->address, roster, len);
+            send_state(n, s->id, node_address(n, s), roster, len);
         }
     }
 }
@@ -201,7 +201,7 @@ static void ask_for_reports(struct node *n)
         const struct applicant *a = applicant_of(n, s->id);
 
         if (s->id != n->self.id && s->role != RAFT_SPARE && a != NULL && !a->reported) {
-            send_state(n, s->id, s->address, NULL, 0);
+            send_state(n, s->id, node_address(n, s), NULL, 0);
         }
     }
 }

@@ -119,7 +119,7 @@ static void on_transfer(struct raft_transfer *req)
 /* A leader expects everybody to speak. */
 static bool is_silent(const struct node *n, const struct raft_server *s)
 {
-    return node_last_heard_ms(n, s->address) > (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
+    return node_last_heard_ms(n, node_address(n, s)) > (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
 }
 
 /* libraft lets a member that is to be a voter catch up for as long as it takes, and changes nothing else meanwhile. */
@@ -151,7 +151,7 @@ static void ask_whether_removed(struct node *n)
     }
     for (unsigned i = 0; i < conf->n; i++) {
         if (&conf->servers[i] != self) {
-            rpc_send(n, conf->servers[i].address, conf->servers[i].id, read_index_request_encode(&request));
+            rpc_send(n, node_address(n, &conf->servers[i]), conf->servers[i].id, read_index_request_encode(&request));
         }
     }
 }
@@ -190,8 +190,8 @@ static unsigned voters(const struct node *n)
  * again. */
 static bool answers_now(const struct node *n, const struct raft_server *s)
 {
-    return s->id == n->self.id || (peers_connected(n->peers, s->address) &&
-                                      node_last_heard_ms(n, s->address) < (int64_t)n->raft.election_timeout);
+    return s->id == n->self.id || (peers_connected(n->peers, node_address(n, s)) &&
+                                      node_last_heard_ms(n, node_address(n, s)) < (int64_t)n->raft.election_timeout);
 }
 
 raft_id change_next_up(const struct node *n, raft_id after, int role, const char **address)
@@ -217,7 +217,7 @@ raft_id change_next_up(const struct node *n, raft_id after, int role, const char
             break;
         }
     }
-    *address = best != NULL ? best->address : NULL;
+    *address = best != NULL ? node_address(n, best) : NULL;
     return best != NULL ? best->id : 0;
 }
 

@@ -78,7 +78,7 @@ void clone_check_roster(struct node *n, const struct roster *r)
             changed = true;
             break;
         case STARTS_COPY:
-            tell_clone(n, s->id, s->address, known); /* not logged: the heartbeat may merely be late */
+            tell_clone(n, s->id, node_address(n, s), known); /* not logged: the heartbeat may merely be late */
             break;
         default:
             break;

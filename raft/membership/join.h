@@ -1,4 +1,4 @@
-/* join - adding a member, on the leader and on the process that joins. The protocol is described at the top of join.c.
+/* join - becoming a member of an existing cluster. The protocol is described at the top of join.c.
  * Event loop thread only. */
 #ifndef DUST_RAFT_MEMBERSHIP_JOIN_H
 #define DUST_RAFT_MEMBERSHIP_JOIN_H
@@ -11,11 +11,6 @@ struct node;
 
 /* Allocate the state. NULL: out of memory. */
 struct join *join_new(void);
-
-/* RPC_JOIN has arrived: add the sender, or pass the request on to the leader. */
-void join_received(struct node *n, const struct note *note);
-
-/* ---- on the process that joins ---- */
 
 /* Send the first request. The join ends with node_set_up, or with a failed member. */
 void join_start(struct node *n);

@@ -182,7 +182,7 @@ static void members_run(struct node *n, struct job *job)
         struct node_member *m = &list[i];
 
         m->id = conf->servers[i].id;
-        snprintf(m->address, sizeof m->address, "%s", conf->servers[i].address);
+        snprintf(m->address, sizeof m->address, "%s", node_address(n, &conf->servers[i]));
         m->role = conf->servers[i].role;
         m->is_self = m->id == n->self.id;
         m->is_leader = m->id == leader;

@@ -15,6 +15,7 @@
 #include "raft/health/fast_election.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
+#include "raft/membership/admit.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
 #include "raft/membership/join.h"
@@ -50,7 +51,7 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         }
         break;
     case RPC_JOIN:
-        join_received(n, note);
+        admit_received(n, note);
         break;
     case RPC_JOIN_REPLY:
         join_reply_received(n, note);
@@ -188,6 +189,9 @@ static bool admit(struct node *n, const struct wire_head *h, const struct wire_b
     if (node_is_leader(n) && !node_knows(n, h->from)) {
         tell_removed(n, h, b);
         return false;
+    }
+    if (node_knows(n, h->from)) {
+        addresses_heard(n, inside_server(&n->raft, h->from), h->address);
     }
     peers_heard(n->peers, h->address);
     return true;

@@ -77,7 +77,7 @@ static void greet_all(struct node *n)
 {
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         if (n->raft.configuration.servers[i].id != n->self.id) {
-            peers_greet(n->peers, n->raft.configuration.servers[i].address);
+            peers_greet(n->peers, node_address(n, &n->raft.configuration.servers[i]));
         }
     }
 }

@@ -12,6 +12,7 @@
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
+#include "raft/membership/admit.h"
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
 #include "raft/membership/join.h"
@@ -48,6 +49,7 @@ static const struct node_events events = {
 
 /* Each part: its field in `struct node`, and its constructor. A new part holds nothing but its own memory. */
 #define PARTS(X)                                                                                                       \
+    X(addresses, addresses_new)                                                                                        \
     X(jobs, jobs_new)                                                                                                  \
     X(forward, forward_new)                                                                                            \
     X(checkpointer, checkpointer_new)                                                                                  \
@@ -60,6 +62,7 @@ static const struct node_events events = {
     X(submit, submit_new)                                                                                              \
     X(receiver, receiver_new)                                                                                          \
     X(sender, sender_new)                                                                                              \
+    X(admit, admit_new)                                                                                                \
     X(change, change_new)                                                                                              \
     X(divergence, divergence_new)                                                                                      \
     X(join, join_new)                                                                                                  \

@@ -269,7 +269,7 @@ static void send_span(struct node *n, struct follower *f)
 
     if (span_message(&f->span, &n->raft, entries, &m.append_entries) && server != NULL && node_is_leader(n) &&
         !n->self.refused) {
-        m.server_address = server->address;
+        m.server_address = node_address(n, server);
         transmit(n, NULL, &m);
     }
 }
@@ -425,7 +425,11 @@ void replicate_send(struct node *n, struct raft_io_send *req, const struct raft_
 {
     struct raft_message m = *message;
     struct send_req *s = send_req_new(n);
+    const struct raft_server *to = inside_server(&n->raft, m.server_id);
 
+    if (to != NULL && m.server_address != NULL) {
+        m.server_address = node_address(n, to);
+    }
     s->theirs = req;
     s->cb = cb;
     s->references = 1;
@@ -446,7 +450,7 @@ void replicate_tick(struct node *n)
         const struct raft_server *s = &conf->servers[i];
 
         if (s->id != n->self.id && inside_probing(&n->raft, s->id) &&
-            inside_unsent(&n->raft, i) > PROBE_CHEAP_ENTRIES && !peers_connected(n->peers, s->address)) {
+            inside_unsent(&n->raft, i) > PROBE_CHEAP_ENTRIES && !peers_connected(n->peers, node_address(n, s))) {
             inside_set_last_probe(&n->raft, s->id, node_now(n));
         }
     }
@@ -458,7 +462,7 @@ void replicate_tick(struct node *n)
 static void send_commit_index(struct node *n, const struct raft_server *server, raft_index match, raft_index commit)
 {
     struct raft_message m = {
-        .type = RAFT_IO_APPEND_ENTRIES, .server_id = server->id, .server_address = server->address};
+        .type = RAFT_IO_APPEND_ENTRIES, .server_id = server->id, .server_address = node_address(n, server)};
     raft_term term = inside_term(&n->raft, match);
 
     if (term == 0) {

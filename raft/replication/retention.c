@@ -49,7 +49,7 @@ void retention_reset(struct node *n)
 /* One that has much to store or to fold is silent for a while. */
 static bool is_up(const struct node *n, unsigned i)
 {
-    int64_t heard = peers_last_heard_ms(n->peers, n->raft.configuration.servers[i].address);
+    int64_t heard = peers_last_heard_ms(n->peers, node_address(n, &n->raft.configuration.servers[i]));
 
     return heard >= 0 && heard < (int64_t)SILENT_TIMEOUTS * n->raft.election_timeout;
 }
@@ -57,7 +57,7 @@ static bool is_up(const struct node *n, unsigned i)
 /* … but it can be connected to. One that cannot may be restarting, or may be gone. */
 static bool is_reachable(const struct node *n, unsigned i)
 {
-    const char *address = n->raft.configuration.servers[i].address;
+    const char *address = node_address(n, &n->raft.configuration.servers[i]);
 
     return is_up(n, i) && (peers_connected(n->peers, address) || peers_last_heard_ms(n->peers, address) < n->raft.election_timeout);
 }

@@ -1,0 +1,76 @@
+#include "raft/core/addresses.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/state.h"
+
+struct sighting {
+    raft_id id; /* 0: unused */
+    uint64_t heard_ms;
+    char address[ADDRESS_TEXT_MAX]; /* empty: as in the configuration */
+    /* What the configuration said at the time. If it says something else, it is the newer of the two. */
+    char replaces[ADDRESS_TEXT_MAX];
+};
+
+struct addresses {
+    struct sighting members[MAX_MEMBERS];
+};
+
+struct addresses *addresses_new(void)
+{
+    return calloc(1, sizeof(struct addresses));
+}
+
+static struct sighting *find(const struct node *n, raft_id id)
+{
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        if (n->addresses->members[i].id == id) {
+            return &n->addresses->members[i];
+        }
+    }
+    return NULL;
+}
+
+const char *node_address(const struct node *n, const struct raft_server *server)
+{
+    const struct sighting *s = find(n, server->id);
+
+    if (server->id == n->self.id) {
+        return n->address;
+    }
+    return s != NULL && s->address[0] != '\0' && strcmp(s->replaces, server->address) == 0 ? s->address
+                                                                                           : server->address;
+}
+
+bool addresses_heard(struct node *n, const struct raft_server *server, const char *address)
+{
+    struct sighting *s = find(n, server->id);
+    bool news = strcmp(node_address(n, server), address) != 0;
+
+    for (unsigned i = 0; s == NULL && i < MAX_MEMBERS; i++) {
+        if (!node_knows(n, n->addresses->members[i].id)) {
+            s = &n->addresses->members[i];
+            *s = (struct sighting){.id = server->id};
+        }
+    }
+    if (s == NULL) {
+        return false;
+    }
+    s->heard_ms = node_now(n);
+    if (strcmp(server->address, address) == 0) {
+        s->address[0] = '\0';
+    } else if (news) {
+        snprintf(s->address, sizeof s->address, "%s", address);
+        snprintf(s->replaces, sizeof s->replaces, "%s", server->address);
+    }
+    return news;
+}
+
+uint64_t addresses_silence_ms(const struct node *n, raft_id id)
+{
+    const struct sighting *s = find(n, id);
+
+    return s != NULL ? node_now(n) - s->heard_ms : UINT64_MAX;
+}

@@ -1,0 +1,263 @@
+/* The cluster's side of a join: a member passes the request on to the leader, which adds the process that asks.
+ *
+ *   asked ──the address is free──▶ added as a spare ──▶ made a standby ──▶ answered
+ *     └──a member has that address──▶ waiting ──that member stays silent──▶ it is removed; the next request finds the
+ *                                                                           address free
+ *
+ * The second path is how a member that has lost its disk replaces its former self. With a key, the process has shown
+ * that it listens at that address, because the greeting that precedes its request was answered there.
+ *
+ * Invariants
+ *   - An id is handed out only to the process that it was made for. A process with an empty disk never gets the id, and
+ *     so never the vote, of an earlier one.
+ *   - The former member is removed by an ordinary membership change, which a majority has to commit.
+ *
+ * Failure cases
+ *   - A request or a reply is lost, or the leader changes: the process asks again. A new leader that cannot tell
+ * whether the standby at that address is the one that asks replaces it.
+ *   - A request of a process that is long gone arrives late: it removes nobody, because the same process has to go on
+ *     asking for an election timeout while the member is silent.
+ *   - Too few voters are left to commit the removal, as in a cluster of two: the join fails at its deadline. */
+#include "raft/membership/admit.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/membership/change.h"
+#include "raft/membership/features.h"
+#include "raft/membership/join.h"
+#include "raft/util/codes.h"
+#include "vfs/util/patterns.h"
+
+#define DEAD_TIMEOUTS 2 /* election timeouts of silence, after which a member may be replaced */
+
+struct admit {
+    char joiner[ADDRESS_TEXT_MAX]; /* the process that is being added */
+    uint64_t joiner_boot;
+    struct {
+        char address[ADDRESS_TEXT_MAX];
+        uint64_t boot;
+        raft_id id;
+    } joined[MAX_MEMBERS]; /* recent joins, to repeat the reply if one of them asks again */
+    unsigned n_joined;
+    struct claim {
+        uint64_t boot; /* of the process that wants the address */
+        uint64_t since_ms;
+    } claims[MAX_MEMBERS]; /* by position in the configuration */
+};
+
+struct admit *admit_new(void)
+{
+    return calloc(1, sizeof(struct admit));
+}
+
+/* ---- the leader ---- */
+
+static void reply_joined(struct node *n, struct requester *a, raft_id id)
+{
+    struct join_reply reply = {.request = a->request,
+        .member_id = id,
+        .page_size = n->db->page_size,
+        .commit_index = n->raft.commit_index,
+        .cluster = n->self.cluster.b,
+        .cluster_len = 16};
+
+    rpc_send(n, a->address, a->from, join_reply_encode(&reply));
+}
+
+static void join_over(struct node *n, struct requester *a, int code, const char *text)
+{
+    struct admit *j = n->admit;
+
+    if (code == DUST_OK) {
+        unsigned i = j->n_joined++ % MAX_MEMBERS;
+
+        memcpy(j->joined[i].address, j->joiner, sizeof j->joiner);
+        j->joined[i].boot = j->joiner_boot;
+        j->joined[i].id = change_subject(n);
+        reply_joined(n, a, change_subject(n));
+    } else {
+        requester_answer(n, a, RPC_JOIN_REPLY, code, text);
+    }
+}
+
+static void on_added(struct raft_change *req, int status)
+{
+    struct node *n = req->data;
+
+    if (n->stopping) {
+        return;
+    }
+    if (status == 0) {
+        status = raft_assign(&n->raft, req, change_subject(n), RAFT_STANDBY, change_done);
+        if (status == 0) {
+            return;
+        }
+    }
+    change_over(n, code_of_raft(status), raft_errmsg(&n->raft));
+}
+
+/* Was this member added for the process that asks, perhaps by another leader? A spare has not been told its id yet. */
+static bool is_untold(const struct node *n, const struct raft_server *s, uint64_t boot)
+{
+    uint64_t known = starts_known(&n->starts, s->id);
+
+    return known == 0 ? s->role == RAFT_SPARE : known == boot && s->role != RAFT_VOTER;
+}
+
+/* The process has the address of the i-th member, and none of its data. */
+static void replace(struct node *n, struct requester *a, uint64_t boot, unsigned i)
+{
+    struct claim *claim = &n->admit->claims[i];
+    raft_id id = n->raft.configuration.servers[i].id;
+    uint64_t now = node_now(n), dead_ms = (uint64_t)DEAD_TIMEOUTS * n->raft.election_timeout;
+    bool dead = id != n->self.id && addresses_silence_ms(n, id) >= dead_ms && now - n->changed_ms >= dead_ms;
+    struct requester nobody = {0};
+    char text[ERR_TEXT_MAX];
+
+    if (claim->boot != boot) {
+        *claim = (struct claim){.boot = boot, .since_ms = now};
+    }
+    if (dead && now - claim->since_ms >= n->raft.election_timeout && !change_busy(n)) {
+        change_lead(n, &nobody, CHANGE_REMOVE, id);
+        if (change_running(n, CHANGE_REMOVE)) {
+            report(&n->db->report, DUST_OK, "removing member %llu: a process without data has taken its place at %s",
+                (unsigned long long)id, a->address);
+        }
+    }
+    snprintf(text, sizeof text,
+        dead ? "the address %s belongs to member %llu of this cluster, which cannot be replaced until a majority of "
+               "the other voters is up"
+             : "the address %s belongs to member %llu of this cluster, which was running a moment ago: stop that "
+               "member, or use another address",
+        a->address, (unsigned long long)id);
+    requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, text);
+}
+
+/* As member `id`; there: its line of the list, NULL if it is to get one. */
+static void take_in(struct node *n, struct requester *a, uint64_t boot, raft_id id, const struct raft_server *there)
+{
+    const struct raft_server *before = n->raft.configuration.servers;
+    struct admit *j = n->admit;
+    int rv = 0;
+
+    if (!change_begin(n, a, CHANGE_JOIN, id, join_over)) {
+        return;
+    }
+    memcpy(j->joiner, a->address, sizeof j->joiner);
+    j->joiner_boot = boot;
+    if (there == NULL) {
+        rv = raft_add(&n->raft, change_raft_request(n), id, a->address, on_added);
+    } else if (there->role == RAFT_STANDBY) {
+        change_over(n, DUST_OK, NULL);
+    } else {
+        rv = raft_assign(&n->raft, change_raft_request(n), id, RAFT_STANDBY, change_done);
+    }
+    if (rv != 0) {
+        change_not_begun(n, rv, before);
+    }
+}
+
+static void leader_join(struct node *n, struct requester *a, uint64_t boot)
+{
+    struct admit *j = n->admit;
+    bool vacated = false;
+
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        if (j->joined[i].id != 0 && j->joined[i].boot == boot && strcmp(j->joined[i].address, a->address) == 0 &&
+            inside_server(&n->raft, j->joined[i].id) != NULL) {
+            reply_joined(n, a, j->joined[i].id);
+            return;
+        }
+    }
+    if (change_running(n, CHANGE_JOIN) && j->joiner_boot == boot) {
+        return; /* asked twice: the answer is on its way */
+    }
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        const struct raft_server *s = &n->raft.configuration.servers[i];
+
+        if (strcmp(node_address(n, s), a->address) != 0) {
+            vacated = vacated || strcmp(s->address, a->address) == 0;
+        } else if (is_untold(n, s, boot)) {
+            take_in(n, a, boot, s->id, s);
+            return;
+        } else {
+            if (starts_known(&n->starts, s->id) != boot) { /* else it is a late request of that very member */
+                replace(n, a, boot, i);
+            }
+            return;
+        }
+    }
+    if (vacated) {
+        requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN,
+            "a member has moved away from this address, and its new address is not committed yet");
+        return;
+    }
+    if (n->raft.configuration.n >= MAX_MEMBERS) {
+        requester_answer(n, a, RPC_JOIN_REPLY, DUST_TOOBIG, "this cluster has 32 members, which is the limit");
+        return;
+    }
+    if (inside_snapshot_index(&n->raft) == 0) {
+        requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, "the cluster is still starting");
+        return;
+    }
+    take_in(n, a, boot, raft_last_index(&n->raft) + 1, NULL);
+}
+
+/* Refuses a file that was chosen by a pattern which also matches the different name of the leader's file. It is a
+ * second database of the same program, not a copy of this one (ext/member/environment.h). */
+static bool refuse_other_name(struct node *n, struct requester *a, const struct join_request *request)
+{
+    const char *name = (const char *)request->names, *own = patterns_file_name(n->db->path);
+    char text[ERR_TEXT_MAX];
+
+    if (request->names_len == 0 || name[request->names_len - 1] != '\0' || strlen(name) + 1 == request->names_len ||
+        strcmp(name, own) == 0 || !patterns_match_name(name + strlen(name) + 1, own)) {
+        return false;
+    }
+    snprintf(text, sizeof text,
+        "%.150s will not join the cluster: the cluster's database is named %.150s, DUST_DB matches both names, and two "
+        "files that join one cluster become the same database. Set DUST_DB to the one file that is to be replicated",
+        name, own);
+    requester_answer(n, a, RPC_JOIN_REPLY, DUST_REFUSED, text);
+    return true;
+}
+
+/* ---- whoever is asked ---- */
+
+void admit_received(struct node *n, const struct note *note)
+{
+    struct join_request request = join_request_decode(note);
+    struct requester a = {.from = 0, .request = request.request};
+    struct address address;
+    const char *leader;
+
+    if (request.address_len == 0 || request.address_len >= sizeof a.address || join_active(n)) {
+        return;
+    }
+    memcpy(a.address, request.address, request.address_len);
+    if (!n->running || address_parse(a.address, &address, NULL) != DUST_OK || address.port == 0 ||
+        strcmp(address.text, a.address) != 0 || (n->opt.keys.n == 0 && !address_is_loopback(&address))) {
+        return; /* nobody to answer: a member asks with an address that it listens on */
+    }
+    if (node_is_leader(n) && !request.any_page_size && !features_allow_older_member(n)) {
+        requester_answer(n, &a, RPC_JOIN_REPLY, DUST_REFUSED,
+            "this cluster's database has changed its page size, which this version of dust does not support: upgrade "
+            "dust and join again");
+        return;
+    }
+    if (node_is_leader(n)) {
+        if (!refuse_other_name(n, &a, &request)) {
+            leader_join(n, &a, request.incarnation);
+        }
+        return;
+    }
+    if (request.hops < 3 && node_leader(n, &leader) != 0) {
+        rpc_send(n, leader, node_leader(n, NULL), join_request_relay(note));
+        return;
+    }
+    requester_answer(n, &a, RPC_JOIN_REPLY, DUST_AGAIN, "the contacted member does not know a leader at the moment");
+}
