@@ -80,6 +80,8 @@ static int set_parameter(struct start_options *o, const char *name, const char *
         return parse_number(name, value, 1, 3600000, &o->db.timeout_ms, e);
     } else if (strcmp(name, "election") == 0) {
         return parse_number(name, value, 50, 60000, &o->election_ms, e);
+    } else if (strcmp(name, "bootstrap_expect") == 0) {
+        return parse_number(name, value, 1, 16, &o->bootstrap_expect, e);
     } else if (strcmp(name, "refetch") == 0) {
         uint32_t yes = 0;
 

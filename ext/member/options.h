@@ -27,6 +27,7 @@ struct start_options {
     const char *patterns; /* DUST_DB, if the join comes from there and it can match files of different names */
     struct database_options db;
     uint32_t election_ms;
+    uint32_t bootstrap_expect; /* how many new members form the cluster; 0: not given */
     bool refetch; /* if app.db is lost or replaced, fetch it from another member */
     bool standby;
     /* Join as a voter, but do not get promoted while this process is the host. For a process that exits soon. */
