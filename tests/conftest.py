@@ -2,6 +2,7 @@
 import os
 import subprocess
 import sys
+import tempfile
 
 import pytest
 
@@ -13,6 +14,7 @@ import cluster as harness  # noqa: E402
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "sanitize: part of what runs on the sanitizer builds")
+    config.addinivalue_line("markers", "other_users: the box must be in a folder that other users can reach")
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -43,9 +45,18 @@ def state_of(box):
     return "\n".join(out)
 
 
+def open_to_all(folder):
+    """Whether every user can reach the folder. Nobody else can if the repository is under /root, for example."""
+    folder = os.path.realpath(folder)
+    return bool(os.stat(folder).st_mode & 0o001) and (folder == "/" or open_to_all(os.path.dirname(folder)))
+
+
 @pytest.fixture
 def box(request):
-    b = harness.Box(request.node.name.split("[")[0])
+    parent = os.environ.get("DUST_TMP", tempfile.gettempdir())
+    if request.node.get_closest_marker("other_users") and not open_to_all(parent):
+        parent = "/tmp"
+    b = harness.Box(request.node.name.split("[")[0], parent)
     yield b
     b.failed = getattr(request.node, "failed_call", False)
     b.shut()

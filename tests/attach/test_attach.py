@@ -867,6 +867,7 @@ def test_a_snapshot_held_for_long(box):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root")
+@pytest.mark.other_users
 def test_another_user(box):
     """Without rights on the files nothing can be read, mapped, or sent."""
     a = box.member("a").create()

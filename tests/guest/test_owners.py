@@ -6,13 +6,12 @@ import signal
 import stat
 import struct
 import subprocess
-import tempfile
 
 import pytest
 
 from cluster import LIB, PYTHON, SLOW, child_env, wait_until
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root")
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
 
 GROUP = 61000
 ROOT = {}
@@ -103,14 +102,6 @@ class Site:
 
     def owners(self):
         return {(os.lstat(f).st_uid, os.lstat(f).st_gid) for f in self.files()}
-
-
-@pytest.fixture(autouse=True)
-def reachable_folder(monkeypatch):
-    """Other users cannot reach the usual temporary folder if the repository is in a private one, such as /root."""
-    usual = os.environ.get("DUST_TMP", tempfile.gettempdir())
-    if subprocess.run(["test", "-x", usual], **STRANGER).returncode != 0:
-        monkeypatch.setenv("DUST_TMP", "/tmp")
 
 
 @pytest.fixture

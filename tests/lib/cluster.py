@@ -481,9 +481,9 @@ def shell_once(path, *sql, cwd=None, args=()):
 class Box:
     """A temporary folder and the processes that live in it."""
 
-    def __init__(self, name="box"):
+    def __init__(self, name="box", parent=None):
         self.keyfile = None
-        self.dir = tempfile.mkdtemp(prefix="dust-%s-" % name, dir=os.environ.get("DUST_TMP"))
+        self.dir = tempfile.mkdtemp(prefix="dust-%s-" % name, dir=parent or os.environ.get("DUST_TMP"))
         self.processes = []
         self.failed = False
 
