@@ -42,7 +42,7 @@
 #include "raft/util/smallfile.h"
 
 #define FORMAT 1
-#define FILE_MAX 4096 /* bytes; member_save writes less than 3800 */
+#define FILE_MAX 4608 /* bytes; member_save writes less than 4300, and less than 3900 without host names */
 
 /* ---- the file's content ---- */
 

@@ -6,7 +6,7 @@
  *      8  16  session of the sender: random, new whenever it begins to listen
  *     24   8  counter of the sender, never used twice; the highest bit is the lane
  *     32   n  encrypted:    message: 16 session of the receiver, then the body
- *                           hello:   16 challenge, 1 length of the own address, the address
+ *                           hello:   16 challenge, 1 length of the own address (255: that or more), the address
  *                           welcome: 16 challenge
  *   32+n  16  tag
  *
@@ -140,7 +140,7 @@ size_t channel_hello(struct channel *c, const struct challenge *challenge, const
     size_t n = strnlen(own_address, ADDRESS_TEXT_MAX - 1);
 
     memcpy(p, challenge->b, sizeof challenge->b);
-    p[16] = (uint8_t)n;
+    p[16] = (uint8_t)(n < UINT8_MAX ? n : UINT8_MAX);
     memcpy(p + 17, own_address, n);
     seal(c, CHANNEL_HELLO, 0, out, 17 + n);
     return OVERHEAD + 17 + n;
@@ -227,11 +227,12 @@ static bool read_hello(const uint8_t *p, size_t n, struct channel_received *r)
 {
     struct address a;
 
-    if (n < 17 || p[16] >= ADDRESS_TEXT_MAX || n != 17u + p[16] || memchr(p + 17, '\0', p[16]) != NULL) {
+    if (n < 17 || n - 17 >= ADDRESS_TEXT_MAX || p[16] != (n - 17 < UINT8_MAX ? n - 17 : UINT8_MAX) ||
+        memchr(p + 17, '\0', n - 17) != NULL) {
         return false;
     }
     memcpy(r->challenge.b, p, sizeof r->challenge.b);
-    memcpy(r->address, p + 17, p[16]);
+    memcpy(r->address, p + 17, n - 17);
     return address_parse(r->address, &a, NULL) == DUST_OK && a.port != 0 && strcmp(a.text, r->address) == 0;
 }
 

@@ -15,7 +15,7 @@
 
 #define CHANNEL_HEAD 48 /* bytes in front of the body of a sealed message */
 #define CHANNEL_TAIL 16 /* and behind it */
-#define CHANNEL_GREETING_MAX 160
+#define CHANNEL_GREETING_MAX 336
 
 /* A start of a sender or receiver. */
 struct session {

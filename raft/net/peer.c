@@ -389,6 +389,18 @@ void peers_send(
     }
 }
 
+unsigned peers_expand(struct peers *p, const char *address, struct address *out, unsigned max)
+{
+    (void)p;
+    return max != 0 && address_parse(address, out, NULL) == DUST_OK && !out->is_name;
+}
+
+bool peers_unresolved(const struct peers *p, const char *address, struct err *why)
+{
+    (void)p;
+    return address_is_name(address) && err_set(why, DUST_NOTFOUND, "the host name in %s does not resolve", address);
+}
+
 void peers_greet(struct peers *p, const char *address)
 {
     struct peer *peer = p->closing || p->channel == NULL ? NULL : peer_find_or_open(p, address);

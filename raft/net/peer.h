@@ -18,6 +18,7 @@
 #include <uv.h>
 
 #include "raft/identity/key.h"
+#include "raft/util/address.h"
 #include "vfs/util/err.h"
 
 #define PEER_QUEUE_BYTES ((size_t)64 << 20) /* for one peer; what is over is dropped */
@@ -66,6 +67,13 @@ void *peers_alloc(struct peers *p, size_t len, void **body);
 /* Send a message made by peers_alloc with this len; it becomes ours. cb may be NULL; it is called exactly once. */
 void peers_send(struct peers *p, const char *address, void *msg, size_t len, enum peer_class cls, peer_sent_fn cb,
     void *arg);
+
+/* The numeric addresses that `address` stands for at present, at most `max`, in a stable order; itself if it is numeric.
+ * Returns their number, which is 0 while a name does not resolve. Starts or refreshes a lookup, and never blocks. */
+unsigned peers_expand(struct peers *p, const char *address, struct address *out, unsigned max);
+
+/* Is `address` a name that stands for no usable address at present? Then *why names it and gives the reason. */
+bool peers_unresolved(const struct peers *p, const char *address, struct err *why);
 
 /* The peer at this address does not know yet that this is a new start: tell it. */
 void peers_greet(struct peers *p, const char *address);

@@ -7,7 +7,7 @@
  *    22   8  sender's member id
  *    30   8  receiver's member id
  *    38   8  sender's boot nonce
- *    46   1  length of the sender's address (at most 63), and the address
+ *    46   1  length of the sender's address, and the address
  *     …   4  length of the body; nothing follows it
  *
  * Bodies, by type:
@@ -17,11 +17,13 @@
  *   RequestVote           term 8, candidate 8, last index 8, last term 8, flags 1 (bit 0 disrupt, bit 1 pre-vote)
  *   RequestVoteResult     term 8, granted 1, pre-vote 1 (libraft's tribool)
  *   InstallSnapshot       term 8, last index 8, last term 8, configuration index 8, n servers 4,
- *                         n times: id 8, role 1, address length 1 (at most 63), address; data length 4, data
+ *                         n times: id 8, role 1, address length 1, address; data length 4, data
  *   TimeoutNow            term 8, last index 8, last term 8
  *   note                  kind 2, mask 2, then the fields whose bit is set, in this order: code 4 (bit 0), term 8 (1),
  *                         req 8 (2), num[i] 8 (3 to 10), id[i] 16 (11 to 13), text length 4 and text (14),
  *                         data length 4 and data (15)
+ *
+ * An address length of 255 is followed by one more byte, which is added to it. Version 0.1 accepts at most 63.
  *
  * Payloads of entries are a non-zero multiple of 8 bytes long, as all that dust and libraft make are, and fit into the log
  * (LOG_ENTRY_MAX). */
@@ -32,7 +34,7 @@
 #include "raft/storage/log.h"
 
 #define MAGIC "dust"
-#define HEAD_FIXED 47
+#define HEAD_FIXED 46
 #define SERVERS_MAX 1024u
 
 /* ---- writing ---- */
@@ -56,6 +58,20 @@ static void put_bytes(struct out *o, const void *data, size_t n)
     o->p += n;
 }
 
+static size_t address_size(size_t length)
+{
+    return (length < UINT8_MAX ? 1 : 2) + length;
+}
+
+static void put_address(struct out *o, const char *address, size_t length)
+{
+    put(o, length < UINT8_MAX ? length : UINT8_MAX, 1);
+    if (length >= UINT8_MAX) {
+        put(o, length - UINT8_MAX, 1);
+    }
+    put_bytes(o, address, length);
+}
+
 static void put_head(struct out *o, const struct wire_head *h, int type, size_t body)
 {
     size_t n = strnlen(h->address, sizeof h->address - 1);
@@ -67,14 +83,13 @@ static void put_head(struct out *o, const struct wire_head *h, int type, size_t 
     put(o, h->from, 8);
     put(o, h->to, 8);
     put(o, h->boot, 8);
-    put(o, n, 1);
-    put_bytes(o, h->address, n);
+    put_address(o, h->address, n);
     put(o, body, 4);
 }
 
 static size_t head_size(const struct wire_head *h)
 {
-    return HEAD_FIXED + strnlen(h->address, sizeof h->address - 1) + 4;
+    return HEAD_FIXED + address_size(strnlen(h->address, sizeof h->address - 1)) + 4;
 }
 
 static size_t body_size(const struct raft_message *m)
@@ -101,7 +116,7 @@ static size_t body_size(const struct raft_message *m)
     case RAFT_IO_INSTALL_SNAPSHOT:
         size = 40 + m->install_snapshot.data.len;
         for (unsigned i = 0; i < m->install_snapshot.conf.n; i++) {
-            size += 10 + strlen(m->install_snapshot.conf.servers[i].address);
+            size += 9 + address_size(strlen(m->install_snapshot.conf.servers[i].address));
         }
         break;
     default:
@@ -144,8 +159,7 @@ static void put_install_snapshot(struct out *o, const struct raft_install_snapsh
 
         put(o, s->conf.servers[i].id, 8);
         put(o, (uint64_t)s->conf.servers[i].role, 1);
-        put(o, n, 1);
-        put_bytes(o, s->conf.servers[i].address, n);
+        put_address(o, s->conf.servers[i].address, n);
     }
     put(o, s->data.len, 4);
     put_bytes(o, s->data.base, s->data.len);
@@ -300,6 +314,13 @@ static const uint8_t *get_bytes(struct in *i, size_t n)
     return p;
 }
 
+static size_t get_address_length(struct in *i)
+{
+    size_t length = get(i, 1);
+
+    return length < UINT8_MAX ? length : length + get(i, 1);
+}
+
 static int corrupt(struct err *e, const char *what)
 {
     return err_set(e, DUST_CORRUPT, "ignored a malformed message: %s", what);
@@ -383,7 +404,7 @@ static int get_install_snapshot(struct in *i, struct raft_install_snapshot *s, s
     for (uint32_t k = 0; k < n; k++) {
         raft_id id = get(i, 8);
         int role = (int)get(i, 1);
-        size_t address_len = get(i, 1);
+        size_t address_len = get_address_length(i);
         const uint8_t *text = get_bytes(i, address_len);
 
         if (i->bad || role > RAFT_SPARE || id == 0 || address_len >= sizeof address ||
@@ -512,7 +533,7 @@ int wire_decode(const void *data, size_t len, struct wire_head *h, struct wire_b
     h->from = get(&i, 8);
     h->to = get(&i, 8);
     h->boot = get(&i, 8);
-    n = get(&i, 1);
+    n = get_address_length(&i);
     p = get_bytes(&i, n);
     if (i.bad || n >= sizeof h->address || memchr(p, 0, n) != NULL) {
         return corrupt(e, "its header is truncated or invalid");

@@ -5,6 +5,8 @@
 #include <string.h>
 
 #define QUOTE_MAX 80
+#define LABEL_MAX 63
+#define NAME_TOO_LONG "the host is longer than 253 characters"
 
 /* Make a user's text safe to show in a message: shorten it and replace control characters. */
 static const char *quote(const char *text, char out[QUOTE_MAX])
@@ -27,9 +29,7 @@ static int bad_address(struct err *e, const char *text, const char *what)
 {
     char shown[QUOTE_MAX];
 
-    return err_set(e, DUST_MISUSE,
-        "address '%s': %s; use a numeric address and a port, such as 10.0.0.1:4001 or [fd00::1]:4001",
-        quote(text, shown), what);
+    return err_set(e, DUST_MISUSE, "address '%s': %s; " ADDRESS_EXAMPLES, quote(text, shown), what);
 }
 
 static bool parse_port(const char *text, uint16_t *port)
@@ -50,11 +50,38 @@ static bool parse_port(const char *text, uint16_t *port)
     return v <= 65535;
 }
 
+/* Why this host, in lower case, cannot be a name; NULL if it can. Underscores are allowed because compose uses them. */
+static const char *name_fault(const char *host)
+{
+    size_t n = strlen(host);
+    struct in_addr ip;
+
+    if (strspn(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != n) {
+        return "a host name may contain only letters, digits, hyphens, underscores and dots";
+    }
+    /* The system's resolver would take 127.1 or 0x7f000001 for an IP address. */
+    if ((strspn(host, "0123456789.") == n && strchr(host, '.') != NULL) || inet_aton(host, &ip) != 0) {
+        return "the host is numeric, but not an IP address of four numbers from 0 to 255";
+    }
+    if (n - (host[n - 1] == '.') > ADDRESS_NAME_MAX) {
+        return NAME_TOO_LONG;
+    }
+    for (const char *label = host; *label != '\0';) {
+        size_t length = strcspn(label, ".");
+
+        if (length == 0 || length > LABEL_MAX || label[0] == '-') {
+            return "each part of a host name must have 1 to 63 characters, and must not start with a hyphen";
+        }
+        label += length + (label[length] == '.');
+    }
+    return NULL;
+}
+
 int address_parse(const char *text, struct address *out, struct err *e)
 {
     struct address a = {.is_v6 = text[0] == '['};
-    const char *colon = strrchr(text, ':'), *first = text + a.is_v6, *end = colon;
-    char host[INET6_ADDRSTRLEN];
+    const char *colon = strrchr(text, ':'), *first = text + a.is_v6, *end = colon, *fault;
+    char host[ADDRESS_NAME_MAX + 2];
 
     if (a.is_v6) {
         end = strchr(text, ']');
@@ -76,17 +103,23 @@ int address_parse(const char *text, struct address *out, struct err *e)
         return bad_address(e, text, "an IPv6 address must be in brackets");
     }
     if ((size_t)(end - first) >= sizeof host) {
-        return bad_address(e, text, "the host is not an IP address, and host names are not looked up");
+        return bad_address(e, text, NAME_TOO_LONG);
     }
     memcpy(host, first, (size_t)(end - first));
     host[end - first] = '\0';
-    if (!a.is_v6 && strcmp(host, "localhost") == 0) {
+    for (char *c = host; *c != '\0'; c++) {
+        *c = (char)(*c >= 'A' && *c <= 'Z' ? *c - 'A' + 'a' : *c);
+    }
+    if (!a.is_v6 && (strcmp(host, "localhost") == 0 || strcmp(host, "localhost.") == 0)) {
         memcpy(host, "127.0.0.1", sizeof "127.0.0.1");
     }
     if (inet_pton(a.is_v6 ? AF_INET6 : AF_INET, host, a.ip) != 1) {
-        return bad_address(e, text,
-            a.is_v6 ? "the text in brackets is not an IPv6 address"
-                    : "the host is not an IP address, and host names are not looked up");
+        fault = a.is_v6 ? "the text in brackets is not an IPv6 address" : name_fault(host);
+        if (fault != NULL) {
+            return bad_address(e, text, fault);
+        }
+        a.is_name = true;
+        memcpy(a.text, host, strlen(host) + 1);
     }
     address_set_text(&a);
     *out = a;
@@ -97,8 +130,21 @@ void address_set_text(struct address *a)
 {
     char host[INET6_ADDRSTRLEN];
 
+    if (a->is_name) {
+        size_t n = strcspn(a->text, ":");
+
+        snprintf(a->text + n, sizeof a->text - n, ":%u", a->port);
+        return;
+    }
     inet_ntop(a->is_v6 ? AF_INET6 : AF_INET, a->ip, host, sizeof host);
     snprintf(a->text, sizeof a->text, a->is_v6 ? "[%s]:%u" : "%s:%u", host, a->port);
+}
+
+bool address_is_name(const char *text)
+{
+    struct address a = {0};
+
+    return address_parse(text, &a, NULL) == DUST_OK && a.is_name;
 }
 
 bool address_is_loopback(const struct address *a)
@@ -115,7 +161,8 @@ bool address_is_any(const struct address *a)
 {
     static const uint8_t any[16], mapped[16] = {[10] = 0xff, [11] = 0xff};
 
-    return memcmp(a->ip, any, sizeof any) == 0 || (a->is_v6 && memcmp(a->ip, mapped, sizeof mapped) == 0);
+    return !a->is_name &&
+           (memcmp(a->ip, any, sizeof any) == 0 || (a->is_v6 && memcmp(a->ip, mapped, sizeof mapped) == 0));
 }
 
 bool address_is_canonical(const char *text, bool needs_port)

@@ -6,12 +6,11 @@
 
 #define SPACES " \t\r\n"
 #define SCHEME "tcp://"
-#define TYPED_MAX 200
+#define TYPED_MAX (ADDRESS_TEXT_MAX + 40)
 
 static int refuse(const char *text, const char *why, struct err *e)
 {
-    return err_set(e, DUST_MISUSE,
-        "address '%.80s': %s; use a numeric address and a port, such as 10.0.0.1:4001 or [fd00::1]:4001", text, why);
+    return err_set(e, DUST_MISUSE, "address '%.80s': %s; " ADDRESS_EXAMPLES, text, why);
 }
 
 static int read_span(const char *text, size_t n, struct address *out, struct err *e)
@@ -55,14 +54,19 @@ int address_read(const char *text, struct address *out, struct err *e)
     return read_span(text, strlen(text), out, e);
 }
 
+static bool is_ipv6(const char *text, size_t n)
+{
+    return strspn(text, "0123456789abcdefABCDEF:") == n && memchr(text, ':', n) != memrchr(text, ':', n);
+}
+
 int address_read_list(const char *text, struct address *out, unsigned max, unsigned *n, struct err *e)
 {
     size_t left = strlen(text);
     bool separated = false; /* by a comma or a semicolon, since the last address */
 
     text = typed_trim(text, &left);
-    if (left >= 2 && text[0] == '[' && text[left - 1] == ']' && memchr(text, '.', left) != NULL) {
-        text++; /* a JSON or YAML list; without a dot it could be an IPv6 address that lacks its port */
+    if (left >= 2 && text[0] == '[' && text[left - 1] == ']' && !is_ipv6(text + 1, left - 2)) {
+        text++; /* a JSON or YAML list, not an IPv6 address that lacks its port */
         left -= 2;
     }
     for (*n = 0; left > 0;) {
