@@ -35,6 +35,7 @@ dustraft_sources = files(
   'net/messages.c',
   'net/nanomsg_fork.c',
   'net/peer.c',
+  'net/release.c',
   'net/roster.c',
   'net/socket.c',
   'net/watchdog.c',

@@ -47,6 +47,9 @@ static int fill_members(struct hosted *h, const struct cell *args, struct rows *
         if (list[i].last_contact_ms >= 0) {
             cell_int(&c[8], (uint64_t)list[i].last_contact_ms);
         }
+        if (r->columns > 9 && list[i].version[0] != '\0') {
+            cell_text(r, &c[9], list[i].version);
+        }
     }
     free(list);
     return DUST_OK;
@@ -268,9 +271,9 @@ static const struct table {
     struct callable fill; /* answered by the process that hosts the member */
     const char *schema;
 } tables[] = {
-    {{"dust_members", 0, 9, fill_members, false},
+    {{"dust_members", 0, 10, fill_members, false},
         "CREATE TABLE x(id INTEGER, address TEXT, role TEXT, state TEXT, is_self INTEGER, is_leader INTEGER, "
-        "match_index INTEGER, lag INTEGER, last_contact_ms INTEGER)"},
+        "match_index INTEGER, lag INTEGER, last_contact_ms INTEGER, version TEXT)"},
     {{"dust_status", 0, 2, fill_status, false}, "CREATE TABLE x(name TEXT, value)"},
     {{"dust_metrics", 0, 2, fill_metrics, false}, "CREATE TABLE x(name TEXT, value INTEGER)"},
     {{"dust_log", 0, 9, fill_log, false},
@@ -288,11 +291,46 @@ static const struct table *table_named(const char *name)
     return NULL;
 }
 
+/* Rows travel between processes without a column count, and version 0.1.0 has no `version` column. So each shape of
+ * dust_members has its own name there. */
+static const struct callable members_9 = {"dust_members", 0, 9, fill_members, false};
+static const struct callable members_10 = {"dust_members with versions", 0, 10, fill_members, false};
+
 const struct callable *table_find(const char *name)
 {
     const struct table *t = table_named(name);
 
+    if (strcmp(name, members_9.name) == 0) {
+        return &members_9;
+    }
+    if (strcmp(name, members_10.name) == 0) {
+        return &members_10;
+    }
     return t != NULL ? &t->fill : NULL;
+}
+
+static int fetch_members(struct conn *c, struct hosted *h, struct rows *out, struct err *e)
+{
+    struct rows no_args = {.n = 0}, old = {.n = 0};
+    int rv = call_member(h, lookup_file(c), CALL_TABLE, &members_10, &no_args, out, e);
+
+    if (rv != DUST_VERSION) {
+        return rv;
+    }
+    rv = call_member(h, lookup_file(c), CALL_TABLE, &members_9, &no_args, &old, e);
+    for (unsigned i = 0; rv == DUST_OK && i < old.n; i++) {
+        struct cell *from = &old.cells[(size_t)i * old.columns], *to = row_new(out);
+
+        if (!out->nomem) {
+            memcpy(to, from, old.columns * sizeof *to);
+            memset(from, 0, old.columns * sizeof *from); /* its texts belong to `out` now */
+            if (to[4].i != 0) {
+                cell_text(out, &to[9], "0.1.0"); /* the host process itself */
+            }
+        }
+    }
+    rows_free(&old);
+    return rv;
 }
 
 /* out->columns is set here. h NULL: only the connection has something to say. */
@@ -302,7 +340,11 @@ static int fetch(struct conn *c, struct hosted *h, const struct table *t, struct
     int rv;
 
     out->columns = t->fill.columns;
-    rv = h != NULL ? call_member(h, lookup_file(c), CALL_TABLE, &t->fill, &no_args, out, e) : DUST_OK;
+    if (h != NULL && t->fill.run == fill_members) {
+        rv = fetch_members(c, h, out, e);
+    } else {
+        rv = h != NULL ? call_member(h, lookup_file(c), CALL_TABLE, &t->fill, &no_args, out, e) : DUST_OK;
+    }
     if (rv == DUST_OK && t->fill.run == fill_status) {
         add_connection(c, out);
     }

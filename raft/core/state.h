@@ -125,8 +125,6 @@ struct node {
     bool disputed;        /* on the leader: a voter has another history, and no majority has decided; divergence.c */
     bool heartbeat_due;   /* set by node_request_heartbeat, cleared by lease_leader.c */
 
-    raft_id any_page_size[MAX_MEMBERS]; /* the members known to support any page size, or 0; features.c */
-
     /* The parts, lowest folder first. They exist for as long as the node does. */
     struct addresses *addresses;
     struct job_queue *jobs;
@@ -144,6 +142,7 @@ struct node {
     struct admit *admit;
     struct change *change;
     struct divergence *divergence;
+    struct features *features;
     struct join *join;
     struct lease_leader *lease_leader;
     struct lease_member *lease_member;

@@ -115,7 +115,12 @@ static void send_state(struct node *n, raft_id id, const char *address, const ui
         .roster_len = (uint32_t)roster_len,
     };
     struct history_point confirmed = divergence_confirmed(n);
+    uint8_t releases[FEATURES_TABLE_SIZE];
 
+    if (roster_len != 0) {
+        state.releases = releases;
+        state.releases_len = features_table(n, releases);
+    }
     state.applied_index = confirmed.index;
     state.applied_version = confirmed.version;
     state.disputed = n->disputed;
@@ -420,13 +425,15 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
     }
 }
 
-void lease_leader_received(struct node *n, raft_id from, const struct note *note)
+void lease_leader_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct lease_request request = lease_request_decode(note);
 
     if (node_is_leader(n) && request.term == n->raft.current_term) {
-        features_member_reported(n, from, request.any_page_size);
-        lease_leader_update(n, from, &request);
+        features_merge(n, request.releases, request.releases_len);
+        features_reported(n, from->from, from->boot, request.release);
+        features_update(n);
+        lease_leader_update(n, from->from, &request);
         lease_leader_poll(n);
     }
 }

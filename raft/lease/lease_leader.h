@@ -27,7 +27,7 @@ void lease_leader_poll(struct node *n);
 void lease_leader_tick(struct node *n);
 
 /* RPC_LEASE_REQUEST has arrived. */
-void lease_leader_received(struct node *n, raft_id from, const struct note *note);
+void lease_leader_received(struct node *n, const struct wire_head *from, const struct note *note);
 
 /* Record a member's request, without acting on it yet. lease_member.c calls this for the leader's own. */
 void lease_leader_update(struct node *n, raft_id from, const struct lease_request *request);

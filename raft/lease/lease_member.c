@@ -30,6 +30,7 @@
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
 #include "raft/membership/divergence.h"
+#include "raft/membership/features.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
 #include "vfs/util/clock.h"
@@ -67,6 +68,7 @@ static void send_request(struct node *n, uint64_t released)
 {
     struct lease_member *m = n->lease_member;
     struct history_point own = divergence_own(n);
+    uint8_t releases[FEATURES_TABLE_SIZE];
     struct lease_request request;
     struct head_info head;
     const char *address;
@@ -91,8 +93,12 @@ static void send_request(struct node *n, uint64_t released)
         .applied_version = own.version,
         .member_clock_ms = clock_boot_ms(),
         .leader_clock_ms = m->leader_clock_ms,
-        .any_page_size = true,
+        .release = release_own(),
     };
+    if (leader != n->self.id && features_leader_knows_less(n)) {
+        request.releases = releases;
+        request.releases_len = features_table(n, releases);
+    }
     m->requested = waiting != 0;
     if (leader == n->self.id) {
         lease_leader_update(n, leader, &request);
@@ -234,6 +240,9 @@ void lease_member_received(struct node *n, const struct wire_head *from, const s
     }
     store_set_any_page_size(n->db->store, state.any_page_size);
     lease_member_update(n, &state);
+    if (state.roster_len != 0) {
+        features_heartbeat(n, from, &state);
+    }
     send_request(n, 0);
 }
 

@@ -233,7 +233,7 @@ void admit_received(struct node *n, const struct note *note)
     struct join_request request = join_request_decode(note);
     struct requester a = {.from = 0, .request = request.request};
     struct address address;
-    const char *leader;
+    const char *leader, *why;
 
     if (request.address_len == 0 || request.address_len >= sizeof a.address || join_active(n)) {
         return;
@@ -243,10 +243,8 @@ void admit_received(struct node *n, const struct note *note)
         strcmp(address.text, a.address) != 0 || (n->opt.keys.n == 0 && !address_is_loopback(&address))) {
         return; /* nobody to answer: a member asks with an address that it listens on */
     }
-    if (node_is_leader(n) && !request.any_page_size && !features_allow_older_member(n)) {
-        requester_answer(n, &a, RPC_JOIN_REPLY, DUST_REFUSED,
-            "this cluster's database has changed its page size, which this version of dust does not support: upgrade "
-            "dust and join again");
+    if (node_is_leader(n) && !features_allow_joiner(n, request.release, &why)) {
+        requester_answer(n, &a, RPC_JOIN_REPLY, DUST_REFUSED, why);
         return;
     }
     if (node_is_leader(n)) {

@@ -1,63 +1,122 @@
-/* There is one feature so far: SQLite's page size may differ from dust's (vfs/file/layout.c).
+/* A cluster is upgraded one member at a time, so a new message or format is used only when all members support it.
  *
- * Each member says in its lease requests that it supports the feature; an older release says nothing. The leader says
- * in its status heartbeats whether all members of the configuration have said so. Each member puts the answer into its
- * page store, where its connections read it, including those of client processes. Nothing is kept on disk.
+ * Each member reports its release (net/release.h) in its join request and in its lease requests. The leader sends the
+ * table of all reports with its status heartbeats, and every member keeps it in memory. A follower that knows of more
+ * members than the leader does sends its table back. All of this travels in fields that version 0.1.0 ignores.
  *
- * Failure cases:
- * - A member is unreachable and this leader has never heard from it: the answer is no.
- * - The leader or the host process is of an older release: it never says yes.
- * - An older release asks to join a database that uses the feature: the leader refuses.
- * - An older release joins during the very transaction that first uses the feature, or a member is downgraded: that
- *   member logs failed checkpoints and keeps its log until it is upgraded. Nothing is lost. */
+ *   a member is unknown ──it reports, or a table lists it──▶ known ──a later incarnation reports──▶ known anew
+ *
+ * Invariant: a feature counts as supported only if every member is known to support it, or if it is in use already.
+ *
+ * Failure cases
+ *   - A member is down when the leader changes: what it last reported still counts.
+ *   - All members restart while one is down: that one is unknown until it is started or removed.
+ *   - The leader runs 0.1.0 and sends no table: it enables no feature. Followers probe each other for their versions.
+ *   - The host process runs 0.1.0: its client processes are never told that any page size is supported.
+ *   - An older release asks to join a cluster that uses a feature: the leader refuses.
+ *   - An older release joins during the very transaction that first changes the page size, or a member is downgraded:
+ *     that member logs failed checkpoints and keeps its log until it is upgraded. Nothing is lost. */
 #include "raft/membership/features.h"
 
-#include "raft/core/state.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/rpc.h"
 #include "vfs/format/mark.h"
 
-static raft_id *find(struct node *n, raft_id id)
+#define PROBE_MS 500u
+#define LISTED_MAX 3u /* members that a message names */
+
+struct features {
+    struct release_line lines[MAX_MEMBERS]; /* id 0: unused */
+    bool leader_knows_less;
+    uint64_t probed_ms;
+};
+
+struct features *features_new(void)
+{
+    return calloc(1, sizeof(struct features));
+}
+
+static struct release_line *find(const struct node *n, raft_id id)
 {
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->any_page_size[i] == id) {
-            return &n->any_page_size[i];
+        if (n->features->lines[i].id == id) {
+            return &n->features->lines[i];
         }
     }
     return NULL;
 }
 
-void features_member_reported(struct node *n, raft_id id, bool any_page_size)
-{
-    raft_id *place = find(n, id);
+/* ---- what is known ---- */
 
-    if ((place != NULL) == any_page_size) {
-        return;
-    }
-    for (unsigned i = 0; place == NULL && i < MAX_MEMBERS; i++) {
-        if (!node_knows(n, n->any_page_size[i])) {
-            place = &n->any_page_size[i];
+static bool supports(const struct node *n, raft_id id, enum feature feature)
+{
+    const struct release_line *line = find(n, id);
+
+    return id == n->self.id || (line != NULL && (line->release.features & feature) != 0);
+}
+
+static bool uses_host_names(const struct node *n)
+{
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        const char *address = n->raft.configuration.servers[i].address;
+
+        if (address[0] != '[' && address[strspn(address, "0123456789.:")] != '\0') {
+            return true;
         }
     }
-    if (place != NULL) {
-        *place = any_page_size ? id : 0;
-    }
-    features_update(n);
+    return false;
 }
 
-bool features_update(struct node *n)
+bool features_all(const struct node *n, enum feature feature)
 {
-    const struct raft_configuration *c = &n->raft.configuration;
-    bool all = true;
+    const struct raft_configuration *conf = &n->raft.configuration;
 
-    for (unsigned i = 0; all && i < c->n; i++) {
-        all = c->servers[i].id == n->self.id || find(n, c->servers[i].id) != NULL;
+    for (unsigned i = 0; i < conf->n; i++) {
+        if (!supports(n, conf->servers[i].id, feature)) {
+            return feature == FEATURE_HOST_NAMES && uses_host_names(n);
+        }
     }
-    if (all != store_any_page_size(n->db->store)) {
-        store_set_any_page_size(n->db->store, all);
-    }
-    return all;
+    return true;
 }
 
-bool features_allow_older_member(struct node *n)
+void features_version(const struct node *n, raft_id id, char out[RELEASE_TEXT_MAX])
+{
+    const struct release_line *line = find(n, id);
+
+    out[0] = '\0';
+    if (id == n->self.id) {
+        release_text(release_own(), out);
+    } else if (line != NULL) {
+        release_text(line->release, out);
+    }
+}
+
+void features_explain(const struct node *n, enum feature feature, const char *what, char *text, size_t size)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    char list[LISTED_MAX * 64] = "", version[RELEASE_TEXT_MAX];
+    unsigned lacking = 0;
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        raft_id id = conf->servers[i].id;
+        size_t used = strlen(list);
+
+        if (!supports(n, id, feature) && lacking++ < LISTED_MAX) {
+            features_version(n, id, version);
+            snprintf(list + used, sizeof list - used, "%smember %llu %s%s", used != 0 ? ", " : "",
+                (unsigned long long)id, version[0] != '\0' ? "runs " : "has not reported its version", version);
+        }
+    }
+    snprintf(text, size,
+        "%s needs every member to be upgraded, but %s%s. Upgrade and start those members, or remove them; dust_members "
+        "shows each member's version",
+        what, list, lacking > LISTED_MAX ? ", and more" : "");
+}
+
+static bool has_own_page_size(struct node *n)
 {
     struct database *db = n->db;
     uint8_t header[HEADER_SIZE];
@@ -75,4 +134,127 @@ bool features_allow_older_member(struct node *n)
     store_unpin(db->store, &snap);
     store_slot_give(db->store, slot);
     return same_size;
+}
+
+bool features_allow_joiner(struct node *n, struct release joiner, const char **why)
+{
+    if ((joiner.features & FEATURE_ANY_PAGE_SIZE) == 0 && !has_own_page_size(n)) {
+        *why = "this cluster's database has changed its page size, which this version of dust does not support: "
+               "upgrade dust and join again";
+        return false;
+    }
+    if ((joiner.features & FEATURE_HOST_NAMES) == 0 && uses_host_names(n)) {
+        *why = "this cluster's members have host names, which this version of dust does not support: upgrade dust and "
+               "join again";
+        return false;
+    }
+    return true;
+}
+
+bool features_update(struct node *n)
+{
+    bool all = features_all(n, FEATURE_ANY_PAGE_SIZE);
+
+    if (all != store_any_page_size(n->db->store)) {
+        store_set_any_page_size(n->db->store, all);
+    }
+    return all;
+}
+
+/* ---- how it becomes known ---- */
+
+void features_reported(struct node *n, raft_id id, uint64_t incarnation, struct release release)
+{
+    struct release_line *line = find(n, id);
+
+    if (id == n->self.id || !node_knows(n, id)) {
+        return;
+    }
+    for (unsigned i = 0; line == NULL && i < MAX_MEMBERS; i++) {
+        if (!node_knows(n, n->features->lines[i].id)) {
+            line = &n->features->lines[i];
+        }
+    }
+    if (line != NULL) {
+        *line = (struct release_line){.id = id, .incarnation = incarnation, .release = release};
+    }
+}
+
+uint32_t features_table(const struct node *n, uint8_t *out)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct release_line own = {.id = n->self.id, .incarnation = n->boot, .release = release_own()};
+    uint32_t len = 0;
+
+    for (unsigned i = 0; i < conf->n && i < MAX_MEMBERS; i++) {
+        const struct release_line *line = conf->servers[i].id == own.id ? &own : find(n, conf->servers[i].id);
+
+        if (line != NULL) {
+            release_line_put(line, out + len);
+            len += RELEASE_LINE_SIZE;
+        }
+    }
+    return len;
+}
+
+void features_merge(struct node *n, const uint8_t *table, uint32_t len)
+{
+    for (uint32_t at = 0; len - at >= RELEASE_LINE_SIZE; at += RELEASE_LINE_SIZE) {
+        struct release_line theirs = release_line_get(table + at);
+        const struct release_line *ours = find(n, theirs.id);
+
+        if (ours == NULL || STARTS_OF(theirs.incarnation) > STARTS_OF(ours->incarnation)) {
+            features_reported(n, theirs.id, theirs.incarnation, theirs.release);
+        }
+    }
+}
+
+/* Ask the other followers whose present incarnation is not known here. */
+static void probe(struct node *n, raft_id leader)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+
+    n->features->probed_ms = node_now(n);
+    for (unsigned i = 0; i < conf->n; i++) {
+        const struct raft_server *s = &conf->servers[i];
+        const struct release_line *line = find(n, s->id);
+
+        if (s->id != n->self.id && s->id != leader &&
+            (line == NULL || STARTS_OF(line->incarnation) < STARTS_OF(starts_known(&n->starts, s->id)))) {
+            rpc_send(n, node_address(n, s), s->id, release_probe_encode(RPC_FETCH, release_own()));
+        }
+    }
+}
+
+void features_heartbeat(struct node *n, const struct wire_head *from, const struct lease_state *state)
+{
+    uint8_t table[FEATURES_TABLE_SIZE];
+
+    features_merge(n, state->releases, state->releases_len);
+    n->features->leader_knows_less = state->releases_len != 0 && features_table(n, table) > state->releases_len;
+    if (state->releases_len == 0) {
+        features_reported(n, from->from, from->boot, (struct release){0});
+        if (node_now(n) - n->features->probed_ms >= PROBE_MS) {
+            probe(n, from->from);
+        }
+    }
+}
+
+bool features_leader_knows_less(const struct node *n)
+{
+    return n->features->leader_knows_less;
+}
+
+bool features_probe_received(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    struct release release;
+
+    if (!release_probe_decode(note, &release)) {
+        return false;
+    }
+    features_reported(n, from->from, from->boot, release);
+    if (note->kind == RPC_FETCH) {
+        rpc_send(n, from->address, from->from, release_probe_encode(RPC_FETCH_REPLY, release_own()));
+    }
+    return true;
 }

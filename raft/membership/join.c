@@ -135,7 +135,7 @@ void join_tick(struct node *n)
 {
     struct join *j = n->join;
     struct join_request request = {.request = n->boot, .incarnation = n->boot, .standby = n->opt.standby,
-        .any_page_size = true,
+        .release = release_own(),
         .address = n->address, .address_len = (uint32_t)strlen(n->address)};
     const struct raft_server *self;
     struct err e;

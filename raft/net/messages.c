@@ -9,9 +9,6 @@
 #define LEASE_DISPUTED 4u
 #define LEASE_ANY_PAGE_SIZE 8u
 
-/* What a member supports, in a lease request or a join request. */
-#define FEATURE_ANY_PAGE_SIZE 1u
-
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text)
 {
     return (struct note){
@@ -69,6 +66,8 @@ struct note lease_state_encode(const struct lease_state *m)
         .id[1] = m->applied_version,
         .data = m->roster,
         .data_len = m->roster_len,
+        .text = (const char *)m->releases,
+        .text_len = m->releases_len,
     };
 }
 
@@ -91,6 +90,8 @@ struct lease_state lease_state_decode(const struct note *note)
         .applied_version = note->id[1],
         .roster = note->data,
         .roster_len = note->data_len,
+        .releases = (const uint8_t *)note->text,
+        .releases_len = note->text_len,
     };
 }
 
@@ -107,7 +108,9 @@ struct note lease_request_encode(const struct lease_request *m)
         .num[5] = m->leader_clock_ms,
         .num[6] = m->last_held_grant,
         .num[7] = m->applied_index,
-        .req = m->any_page_size ? FEATURE_ANY_PAGE_SIZE : 0,
+        .req = release_pack(m->release),
+        .data = m->releases,
+        .data_len = m->releases_len,
         .id[0] = m->head,
         .id[1] = m->applied_version,
     };
@@ -125,7 +128,9 @@ struct lease_request lease_request_decode(const struct note *note)
         .leader_clock_ms = note->num[5],
         .last_held_grant = note->num[6],
         .applied_index = note->num[7],
-        .any_page_size = (note->req & FEATURE_ANY_PAGE_SIZE) != 0,
+        .release = release_unpack(note->req),
+        .releases = note->data,
+        .releases_len = note->data_len,
         .head = note->id[0],
         .applied_version = note->id[1],
     };
@@ -139,7 +144,7 @@ struct note join_request_encode(const struct join_request *m)
         .num[0] = m->incarnation,
         .num[1] = m->standby,
         .num[2] = m->hops,
-        .num[7] = m->any_page_size ? FEATURE_ANY_PAGE_SIZE : 0,
+        .num[7] = release_pack(m->release),
         .text = m->address,
         .text_len = m->address_len,
         .data = m->names,
@@ -150,7 +155,7 @@ struct note join_request_encode(const struct join_request *m)
 struct join_request join_request_decode(const struct note *note)
 {
     return (struct join_request){
-        .any_page_size = (note->num[7] & FEATURE_ANY_PAGE_SIZE) != 0,
+        .release = release_unpack(note->num[7]),
         .request = note->req,
         .incarnation = note->num[0],
         .standby = note->num[1] != 0,
@@ -248,6 +253,17 @@ struct clone_notice clone_notice_decode(const struct note *note)
     return (struct clone_notice){
         .known_incarnation = note->num[0],
     };
+}
+
+struct note release_probe_encode(enum rpc_kind kind, struct release own)
+{
+    return (struct note){.kind = (uint16_t)kind, .num[7] = release_pack(own)};
+}
+
+bool release_probe_decode(const struct note *note, struct release *out)
+{
+    *out = release_unpack(note->num[7]);
+    return (note->kind == RPC_FETCH || note->kind == RPC_FETCH_REPLY) && note->req == 0 && note->num[0] == 0;
 }
 
 struct note read_index_request_encode(const struct read_index_request *m)

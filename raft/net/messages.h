@@ -15,6 +15,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "raft/net/release.h"
 #include "raft/net/wire.h"
 #include "vfs/format/vid.h"
 
@@ -77,6 +78,8 @@ struct lease_state {
     uint64_t majority_age_ms; /* at most this long ago, a majority was in the leader's term */
     const uint8_t *roster;    /* status heartbeats only (roster.h) */
     uint32_t roster_len;
+    const uint8_t *releases; /* status heartbeats only: the members' releases (release.h) */
+    uint32_t releases_len;
 };
 struct note lease_state_encode(const struct lease_state *m);
 struct lease_state lease_state_decode(const struct note *note);
@@ -94,7 +97,9 @@ struct lease_request {
     struct vid applied_version; /* the version at that index, for the divergence check */
     uint64_t member_clock_ms;
     uint64_t leader_clock_ms; /* echoed from the last lease state of this term; 0: none has arrived */
-    bool any_page_size;       /* the member supports it (membership/features.c) */
+    struct release release;   /* the member's own (membership/features.c) */
+    const uint8_t *releases;  /* optional: those of the other members (release.h) */
+    uint32_t releases_len;
 };
 struct note lease_request_encode(const struct lease_request *m);
 struct lease_request lease_request_decode(const struct note *note);
@@ -106,7 +111,6 @@ struct join_request {
     uint64_t request;
     uint64_t incarnation; /* of the joining process (identity/starts.h) */
     bool standby;
-    bool any_page_size;  /* the joining process supports it (membership/features.c) */
     uint64_t hops;       /* how often members have passed it on */
     const char *address; /* where the joining process listens; not NUL-terminated */
     uint32_t address_len;
@@ -114,6 +118,7 @@ struct join_request {
      * that does not know this field passes it on or ignores it. */
     const uint8_t *names;
     uint32_t names_len;
+    struct release release; /* of the joining process (membership/features.c) */
 };
 struct note join_request_encode(const struct join_request *m);
 struct join_request join_request_decode(const struct note *note);
@@ -165,6 +170,11 @@ struct clone_notice {
 };
 struct note clone_notice_encode(const struct clone_notice *m);
 struct clone_notice clone_notice_decode(const struct note *note);
+
+/* One follower asks another for its release with an RPC_FETCH for page 0, and gets an RPC_FETCH_REPLY. Version 0.1.0
+ * refuses that request without logging anything, and its refusal decodes as a release that reports nothing. */
+struct note release_probe_encode(enum rpc_kind kind, struct release own);
+bool release_probe_decode(const struct note *note, struct release *out);
 
 /* ---- linearizable reads (replication/read_index.c) ---- */
 

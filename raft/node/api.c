@@ -11,6 +11,7 @@
 #include "raft/core/state.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
+#include "raft/membership/features.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
@@ -186,6 +187,7 @@ static void members_run(struct node *n, struct job *job)
         m->role = conf->servers[i].role;
         m->is_self = m->id == n->self.id;
         m->is_leader = m->id == leader;
+        features_version(n, m->id, m->version);
         if (m->is_self) {
             m->has_match = true;
             m->match_index = n->raft.last_stored;

@@ -18,6 +18,7 @@
 #include "raft/membership/admit.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
+#include "raft/membership/features.h"
 #include "raft/membership/join.h"
 #include "raft/replication/io.h"
 #include "raft/replication/read_index.h"
@@ -38,15 +39,15 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         lease_member_received(n, h, note);
         break;
     case RPC_LEASE_REQUEST:
-        lease_leader_received(n, h->from, note);
+        lease_leader_received(n, h, note);
         break;
     case RPC_FETCH:
-        if (n->running) {
+        if (n->running && !features_probe_received(n, h, note)) {
             sender_received(n, h, note);
         }
         break;
     case RPC_FETCH_REPLY:
-        if (n->running) {
+        if (n->running && !features_probe_received(n, h, note)) {
             receiver_received(n, note);
         }
         break;

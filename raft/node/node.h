@@ -52,6 +52,7 @@ struct node_member {
     uint64_t match_index, lag;
     int64_t last_contact_ms; /* -1: unknown */
     char state[16];
+    char version[16]; /* empty: unknown */
 };
 /* The members as this one knows them; *list is to be freed by the caller. */
 int node_members(struct node *n, struct node_member **list, unsigned *count, struct err *e);

@@ -15,6 +15,7 @@
 #include "raft/membership/admit.h"
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
+#include "raft/membership/features.h"
 #include "raft/membership/join.h"
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
@@ -65,6 +66,7 @@ static const struct node_events events = {
     X(admit, admit_new)                                                                                                \
     X(change, change_new)                                                                                              \
     X(divergence, divergence_new)                                                                                      \
+    X(features, features_new)                                                                                          \
     X(join, join_new)                                                                                                  \
     X(lease_leader, lease_leader_new)                                                                                  \
     X(lease_member, lease_member_new)                                                                                  \
