@@ -59,6 +59,8 @@ make_xxhash() {
         files+=(xxh_x86dispatch.c)
     fi
     (cd "$source" && cc "${library_flags[@]}" -O3 -c "${files[@]}" && ar rcs "$out/libxxhash.a" "${files[@]/%.c/.o}")
+    # Newer versions make that selection in a constructor. It must run before dust's, which computes a hash.
+    objcopy --rename-section .init_array=.init_array.00101 "$out/libxxhash.a"
     describe "$out" libxxhash "$(source_version "$source")" "-I$source" "$out/libxxhash.a"
     cp "$source/LICENSE" "$out/licenses/xxhash.txt"
 }
