@@ -31,7 +31,7 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
             "this member needs an address to listen on, as host:port (for example 127.0.0.1:4001)");
     }
     rv = address_read(text, a, e);
-    if (rv == DUST_OK && !keyed && !address_is_loopback(a)) {
+    if (rv == DUST_OK && !keyed && !a->is_name && !address_is_loopback(a)) { /* a name is judged when it resolves */
         return err_set(e, DUST_REFUSED,
             "%s is not a loopback address: without a cluster key, members can only use loopback addresses such as "
             "127.0.0.1. Create a key with `dust key FILE` and pass it with keyfile=FILE (or --keyfile FILE)",

@@ -23,6 +23,7 @@
 
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
+#include "raft/net/lookup.h"
 #include "raft/node/salvage.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
@@ -31,6 +32,7 @@
 #define PATH_SIZE 4096
 #define CHUNK 65536
 #define SECTOR 512
+#define LOOKUP_MS 3000u
 #define CALL_MS 700 /* for a voter to answer */
 #define LOCKED_MS 5000
 #define LOCKED_TRY_MS 20
@@ -347,18 +349,14 @@ static int open_copy(struct recovery *r, struct err *e)
 
 /* ---- is there a majority? ---- */
 
-static bool answers(const char *text)
+static bool answers_at(struct address a)
 {
     struct sockaddr_in v4 = {.sin_family = AF_INET};
     struct sockaddr_in6 v6 = {.sin6_family = AF_INET6};
     struct pollfd p = {.events = POLLOUT};
     socklen_t len = sizeof(int);
-    struct address a;
     int error = 0, rv;
 
-    if (address_parse(text, &a, NULL) != DUST_OK) {
-        return false;
-    }
     p.fd = socket(a.is_v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (p.fd < 0) {
         return false;
@@ -374,10 +372,25 @@ static bool answers(const char *text)
     return rv == 0;
 }
 
+static bool answers(const char *text)
+{
+    struct answer resolved = {.n = 0};
+    struct address a;
+    bool found = false;
+
+    if (address_parse(text, &a, NULL) == DUST_OK) {
+        lookup_wait(&a, false, LOOKUP_MS, &resolved);
+    }
+    for (unsigned i = 0; !found && i < resolved.n; i++) {
+        found = answers_at(resolved.addresses[i]);
+    }
+    return found;
+}
+
 static int check_majority(const struct recovery *r, struct err *e)
 {
     unsigned up = r->found.is_voter;
-    char who[200] = "";
+    char who[320] = "";
 
     for (unsigned i = 0; i < r->found.n_others; i++) {
         if (answers(r->found.others[i])) {

@@ -136,7 +136,7 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
     }
     if (rv == DUST_OK && opt->keys.n == 0 && address_parse(opt->self.bind, &bind, NULL) == DUST_OK &&
         address_parse(opt->self.address, &advertise, NULL) == DUST_OK &&
-        !(address_is_loopback(&bind) && address_is_loopback(&advertise))) {
+        !((bind.is_name || address_is_loopback(&bind)) && (advertise.is_name || address_is_loopback(&advertise)))) {
         return err_set(e, DUST_NOTFOUND,
             "%s/key is missing, and without a cluster key members can only use loopback addresses such as 127.0.0.1: "
             "restore the file, or pass the cluster key with keyfile=FILE (or --keyfile FILE)",
@@ -268,6 +268,7 @@ static int take_over(void *ctx, struct database *db, struct err *e)
     struct start_options none;
     int rv;
 
+    opt.taking_over = true;
     start_options_init(&none);
     if (h->given.n != 0 && h->keyfile != NULL) {
         keys_read(h->keyfile, &h->given, NULL); /* they may have been replaced since */

@@ -24,6 +24,7 @@ struct node_options {
     /* NODE_RESUME only. */
     struct vid checkpointed; /* the version that app.db was last brought to; all zeros: not known */
     bool refetch;            /* app.db is empty: fetch its pages (health/refetch.c). Needs join_stall_ms */
+    bool taking_over;        /* from another process, in the background: do not wait for a host name in `bind` */
 
     /* NODE_JOIN only. */
     struct address join[16]; /* members to ask */

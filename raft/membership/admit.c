@@ -226,7 +226,29 @@ static bool refuse_other_name(struct node *n, struct requester *a, const struct 
     return true;
 }
 
+/* Version 0.1.0 cannot read the messages of a member whose address has a host name. */
+static bool refuse_host_name(struct node *n, struct requester *a)
+{
+    char text[ERR_TEXT_MAX];
+
+    if (features_all(n, FEATURE_HOST_NAMES)) {
+        return false;
+    }
+    features_explain(n, FEATURE_HOST_NAMES, "a host name as a member's address", text, sizeof text);
+    requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, text);
+    return true;
+}
+
 /* ---- whoever is asked ---- */
+
+/* A name that does not resolve here yet is not added: the process asks again. */
+static bool may_answer(struct node *n, const struct address *address)
+{
+    struct address resolved;
+
+    return address->is_name ? peers_expand(n->peers, address->text, &resolved, 1) != 0
+                            : n->opt.keys.n != 0 || address_is_loopback(address);
+}
 
 void admit_received(struct node *n, const struct note *note)
 {
@@ -240,7 +262,7 @@ void admit_received(struct node *n, const struct note *note)
     }
     memcpy(a.address, request.address, request.address_len);
     if (!n->running || address_parse(a.address, &address, NULL) != DUST_OK || address.port == 0 ||
-        strcmp(address.text, a.address) != 0 || (n->opt.keys.n == 0 && !address_is_loopback(&address))) {
+        strcmp(address.text, a.address) != 0 || !may_answer(n, &address)) {
         return; /* nobody to answer: a member asks with an address that it listens on */
     }
     if (node_is_leader(n) && !features_allow_joiner(n, request.release, &why)) {
@@ -248,7 +270,7 @@ void admit_received(struct node *n, const struct note *note)
         return;
     }
     if (node_is_leader(n)) {
-        if (!refuse_other_name(n, &a, &request)) {
+        if (!refuse_other_name(n, &a, &request) && !(address.is_name && refuse_host_name(n, &a))) {
             leader_join(n, &a, request.incarnation);
         }
         return;

@@ -66,6 +66,17 @@ void peer_ask_session(struct peer *peer)
 
 /* ---- receiving ---- */
 
+/* A member with a host name may also be known by an address that the name stands for (peers_expand). Which peer that
+ * is cannot be told, so all that have never been heard are asked whether their session still holds. */
+static void ask_aliases(struct peers *p)
+{
+    for (struct peer *peer = p->first; peer != NULL; peer = peer->next) {
+        if (peer->open && !peer->named && peer->heard_ms == 0) {
+            peer_ask_session(peer);
+        }
+    }
+}
+
 static void hello_received(struct peers *p, const struct channel_received *r)
 {
     struct peer *peer = peer_find_or_open(p, r->address);
@@ -79,6 +90,9 @@ static void hello_received(struct peers *p, const struct channel_received *r)
         peer->open = false;
         peer->asked_ms = 0; /* what it was asked before its start it has not heard */
         peer_ask_session(peer);
+        if (peer->named) {
+            ask_aliases(p);
+        }
     }
     if (!peer_send_greetings(peer)) {
         peer_wait_writable(peer);

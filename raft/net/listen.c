@@ -36,19 +36,28 @@ static int free_port(const char *host, bool v6)
     return port;
 }
 
-static int try_bind(int socket, const char *address)
+bool listen_is_local(const struct address *address)
+{
+    char host[INET6_ADDRSTRLEN];
+
+    inet_ntop(address->is_v6 ? AF_INET6 : AF_INET, address->ip, host, sizeof host);
+    return free_port(host, address->is_v6) >= 0;
+}
+
+static int try_bind(int socket, const char *address, int *endpoint)
 {
     char url[LISTEN_URL_MAX];
 
     listen_url(address, url);
-    return nn_bind(socket, url) >= 0 ? 0 : nn_errno();
+    *endpoint = nn_bind(socket, url);
+    return *endpoint >= 0 ? 0 : nn_errno();
 }
 
-int listen_bind(int socket, const char *address, char bound[ADDRESS_TEXT_MAX], struct err *e)
+int listen_bind(int socket, const char *address, char bound[ADDRESS_TEXT_MAX], int *endpoint, struct err *e)
 {
     const char *colon = strrchr(address, ':');
     size_t host_len = colon != NULL ? (size_t)(colon - address) : 0;
-    char host[ADDRESS_TEXT_MAX];
+    char host[INET6_ADDRSTRLEN + 2];
     bool v6 = address[0] == '[';
     int rv = EADDRINUSE;
 
@@ -57,7 +66,7 @@ int listen_bind(int socket, const char *address, char bound[ADDRESS_TEXT_MAX], s
     }
     strcpy(bound, address);
     if (strcmp(colon, ":0") != 0) {
-        rv = try_bind(socket, address);
+        rv = try_bind(socket, address, endpoint);
     }
     for (int i = 0; strcmp(colon, ":0") == 0 && rv == EADDRINUSE && i < BIND_TRIES; i++) {
         int port;
@@ -68,7 +77,7 @@ int listen_bind(int socket, const char *address, char bound[ADDRESS_TEXT_MAX], s
             return err_set(e, DUST_IO, "no free port was found on %s", host);
         }
         snprintf(bound, ADDRESS_TEXT_MAX, v6 ? "[%s]:%d" : "%s:%d", host, port);
-        rv = try_bind(socket, bound);
+        rv = try_bind(socket, bound, endpoint);
     }
     if (rv == EADDRINUSE) {
         return err_set(e, DUST_EXISTS,

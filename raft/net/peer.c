@@ -224,9 +224,15 @@ static int open_push(struct peer *peer)
     if (is_v6(peer->address)) {
         set_int(peer->socket, NN_SOL_SOCKET, NN_IPV4ONLY, 0);
     }
-    listen_url(peer->address, url);
-    peer->endpoint = nn_connect(peer->socket, url);
-    if (peer->endpoint < 0 || nn_getsockopt(peer->socket, NN_SOL_SOCKET, NN_SNDFD, &fd, &len) < 0 ||
+    peer->endpoint = -1;
+    if (!peer->named) {
+        strcpy(peer->target, peer->address);
+        listen_url(peer->target, url);
+        peer->endpoint = nn_connect(peer->socket, url);
+        own_name_check_reach(peer->owner, peer->target);
+    }
+    if ((peer->endpoint < 0 && !peer->named) ||
+        nn_getsockopt(peer->socket, NN_SOL_SOCKET, NN_SNDFD, &fd, &len) < 0 ||
         uv_poll_init(peer->owner->loop, &peer->poll, fd) != 0) {
         nn_close(peer->socket);
         return DUST_IO;
@@ -294,6 +300,7 @@ struct peer *peer_find_or_open(struct peers *p, const char *address)
     peer->owner = p;
     peer->used_ms = uv_now(p->loop);
     strcpy(peer->address, address);
+    peer->named = address_is_name(address);
     queue_init(&peer->queues[0]);
     queue_init(&peer->queues[1]);
     if (open_push(peer) != DUST_OK) {
@@ -302,6 +309,9 @@ struct peer *peer_find_or_open(struct peers *p, const char *address)
     }
     peer->next = p->first;
     p->first = peer;
+    if (peer->named) {
+        route_peer(peer);
+    }
     return peer;
 }
 
@@ -389,18 +399,6 @@ void peers_send(
     }
 }
 
-unsigned peers_expand(struct peers *p, const char *address, struct address *out, unsigned max)
-{
-    (void)p;
-    return max != 0 && address_parse(address, out, NULL) == DUST_OK && !out->is_name;
-}
-
-bool peers_unresolved(const struct peers *p, const char *address, struct err *why)
-{
-    (void)p;
-    return address_is_name(address) && err_set(why, DUST_NOTFOUND, "the host name in %s does not resolve", address);
-}
-
 void peers_greet(struct peers *p, const char *address)
 {
     struct peer *peer = p->closing || p->channel == NULL ? NULL : peer_find_or_open(p, address);
@@ -440,11 +438,12 @@ bool peers_has_socket(const struct peers *p, int fd)
     struct address a, bound;
 
     if (socket_address(fd, false, &a) && address_parse(p->bound, &bound, NULL) == DUST_OK &&
-        (address_is_any(&bound) ? a.port == bound.port : strcmp(a.text, p->bound) == 0)) {
+        (address_is_any(&bound) ? a.port == bound.port
+                                : strcmp(a.text, p->bound) == 0 || own_name_listens_on(p, a.text))) {
         return true;
     }
     if (socket_address(fd, true, &a)) {
-        for (peer = p->first; peer != NULL && strcmp(peer->address, a.text) != 0; peer = peer->next) {
+        for (peer = p->first; peer != NULL && strcmp(peer->target, a.text) != 0; peer = peer->next) {
         }
     }
     return peer != NULL;
@@ -495,6 +494,7 @@ static void on_housekeeping(uv_timer_t *timer)
     uint64_t now = uv_now(p->loop);
 
     listen_again(p);
+    route_tick(p);
     for (struct peer *peer = p->first; peer != NULL; peer = peer->next) {
         peer_watch(peer, now);
         if (peer->asking || (!is_open(peer) && peer->count != 0)) {
@@ -509,7 +509,7 @@ int peers_open(struct peers **out, uv_loop_t *loop, const struct peers_options *
 {
     struct peers *p = calloc(1, sizeof *p);
     size_t len;
-    int fd, rv;
+    int fd, endpoint, rv;
 
     if (p == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
@@ -528,7 +528,7 @@ int peers_open(struct peers **out, uv_loop_t *loop, const struct peers_options *
         set_int(p->socket, NN_SOL_SOCKET, NN_IPV4ONLY, 0);
     }
     *out = p;
-    rv = listen_bind(p->socket, opt->bind, p->bound, e);
+    rv = address_is_name(opt->bind) ? own_name_open(p, e) : listen_bind(p->socket, opt->bind, p->bound, &endpoint, e);
     if (rv == DUST_OK && opt->keys != NULL && opt->keys->n != 0) {
         rv = channel_new(&p->channel, opt->keys, e);
     }
@@ -542,9 +542,11 @@ int peers_open(struct peers **out, uv_loop_t *loop, const struct peers_options *
     }
     uv_timer_init(loop, &p->timer);
     uv_timer_init(loop, &p->patience);
-    p->poll.data = p->timer.data = p->patience.data = p;
-    p->handles = 3;
+    uv_timer_init(loop, &p->lookups);
+    p->poll.data = p->timer.data = p->patience.data = p->lookups.data = p;
+    p->handles = 4;
     listen_again(p);
+    own_name_tick(p);
     uv_timer_start(&p->timer, on_housekeeping, HOUSEKEEPING_MS, HOUSEKEEPING_MS);
     return DUST_OK;
 
@@ -575,6 +577,7 @@ static void all_closed(struct peers *p)
     }
     nn_close(p->socket);
     channel_free(p->channel);
+    route_free(p);
     p->closed(p->closed_arg);
     free(p);
 }
@@ -608,4 +611,5 @@ void peers_close(struct peers *p, void (*cb)(void *arg), void *arg)
     uv_close((uv_handle_t *)&p->poll, on_closed);
     uv_close((uv_handle_t *)&p->timer, on_closed);
     uv_close((uv_handle_t *)&p->patience, on_closed);
+    uv_close((uv_handle_t *)&p->lookups, on_closed);
 }

@@ -8,6 +8,8 @@
  * With keys every message is sealed (channel.h). What is sent to a peer for the first time waits until it has been
  * greeted, as it waits for a connection.
  *
+ * An address may have a host name (route.c, own_name.c).
+ *
  * All calls on the loop's thread. */
 #ifndef DUST_RAFT_PEER_H
 #define DUST_RAFT_PEER_H
@@ -18,8 +20,9 @@
 #include <uv.h>
 
 #include "raft/identity/key.h"
-#include "raft/util/address.h"
+#include "raft/net/lookup.h"
 #include "vfs/util/err.h"
+#include "vfs/util/report.h"
 
 #define PEER_QUEUE_BYTES ((size_t)64 << 20) /* for one peer; what is over is dropped */
 #define PEER_QUEUE_COUNT 65536u
@@ -34,7 +37,10 @@
 struct peers;
 
 struct peers_options {
-    const char *bind;         /* host:port, numeric; port 0: any free one */
+    const char *bind;         /* host:port; port 0: any free one */
+    /* If `bind` has a name: what it resolves to (own_name.h); read by peers_open only. NULL: it is looked up later. */
+    const struct answer *bind_addresses;
+    struct report *report;    /* for names that do not resolve; may be NULL */
     const char *address;      /* where others reach it; read when one is greeted. Not used without keys */
     const struct keys *keys;  /* NULL, or none in it: messages are not sealed */
     void (*recv)(void *ctx, void *data, size_t len);  /* data is valid during the call */
@@ -58,7 +64,7 @@ enum peer_class {
  * failure nothing is left behind, and *out is NULL. */
 int peers_open(struct peers **out, uv_loop_t *loop, const struct peers_options *opt, struct err *e);
 
-/* Where it listens, with the port that was found. */
+/* Where it listens, with the port that was found. A host name stays a name. */
 const char *peers_bound_address(const struct peers *p);
 
 /* Memory for a message of len bytes, which are to be put at *body. NULL: there is none. */
@@ -72,7 +78,8 @@ void peers_send(struct peers *p, const char *address, void *msg, size_t len, enu
  * Returns their number, which is 0 while a name does not resolve. Starts or refreshes a lookup, and never blocks. */
 unsigned peers_expand(struct peers *p, const char *address, struct address *out, unsigned max);
 
-/* Is `address` a name that stands for no usable address at present? Then *why names it and gives the reason. */
+/* Is `address` a name that was looked up, and stands for no usable address at present?
+ * Then *why names it and gives the reason. */
 bool peers_unresolved(const struct peers *p, const char *address, struct err *why);
 
 /* The peer at this address does not know yet that this is a new start: tell it. */

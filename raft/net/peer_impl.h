@@ -1,4 +1,5 @@
-/* What the parts of peer.h share: peer.c, sockets and queues; greet.c, keys; watchdog.c. */
+/* What the parts of peer.h share: peer.c, sockets and queues; greet.c, keys; watchdog.c; route.c and own_name.c, host
+ * names. */
 #ifndef DUST_RAFT_PEER_IMPL_H
 #define DUST_RAFT_PEER_IMPL_H
 
@@ -24,6 +25,10 @@ struct peer {
     struct peer *next;
     struct peers *owner;
     char address[ADDRESS_TEXT_MAX];
+    char target[ADDRESS_TEXT_MAX]; /* the numeric address that it is connected to; empty while a name has none */
+    bool named;                    /* `address` has a host name */
+    uint64_t attempt_ms;           /* of a name: since when there has been no connection to the target */
+    uint64_t connect_errors;       /* of a name: nanomsg's count when the target was chosen */
     int socket, endpoint;
     uv_poll_t poll;
     bool polling;
@@ -44,6 +49,13 @@ struct peer {
     bool hello_due, welcome_due; /* to be sent; the latter in answer to `theirs` */
 };
 
+#define LISTENERS_MAX 8u
+
+struct listener {
+    struct address address;
+    int endpoint;
+};
+
 struct peers {
     uv_loop_t *loop;
     struct peers_options opt;
@@ -54,6 +66,12 @@ struct peers {
     uv_timer_t patience;    /* active if messages wait that are patient … */
     uint64_t patient_until; /* … and then it fires */
     struct peer *first;
+    struct known_name *names;
+    uv_timer_t lookups; /* polls for answers */
+    /* If `bound` has a host name: */
+    bool bound_to_name, warned_not_listening, warned_loopback;
+    struct listener listeners[LISTENERS_MAX];
+    unsigned n_listeners;
     struct peers_stats stats;
     struct channel *channel; /* NULL: no keys */
     unsigned handles; /* that are open */
@@ -78,6 +96,37 @@ void peer_drop_queued(struct peer *peer, int status, uint64_t older_than_ms);
 
 /* Connect anew, and drop what is old, if that is due. `now`: the loop's time, in milliseconds. */
 void peer_watch(struct peer *peer, uint64_t now);
+
+/* ---- route.c ---- */
+
+#define ROUTE_NO_LOOKUP 0u
+
+/* What is known of this name. It is looked up unless that was done in the last `age_ms`. NULL: out of memory. */
+struct name *route_name(struct peers *p, const char *address, unsigned age_ms);
+
+/* For a peer with a name: keep the name fresh, and change the target if that is due. */
+void route_peer(struct peer *peer);
+
+/* For a peer with a name, whose connection is dead: connect to its next address. */
+void route_reconnect(struct peer *peer);
+
+/* Take the answers to lookups, and act on them. */
+void route_tick(struct peers *p);
+
+void route_free(struct peers *p);
+
+/* ---- own_name.c ---- */
+
+/* Listen on the name in opt.bind, and set `bound`. Fails as listen_bind does. */
+int own_name_open(struct peers *p, struct err *e);
+
+/* Listen on the addresses that the name has now. */
+void own_name_tick(struct peers *p);
+
+bool own_name_listens_on(const struct peers *p, const char *address);
+
+/* Warn, once, if the name stands for loopback only and `target` is elsewhere. */
+void own_name_check_reach(struct peers *p, const char *target);
 
 /* ---- greet.c ---- */
 

@@ -12,6 +12,10 @@ static void reconnect(struct peer *peer)
 {
     char url[LISTEN_URL_MAX];
 
+    if (peer->named) {
+        route_reconnect(peer);
+        return;
+    }
     listen_url(peer->address, url);
     if (peer->endpoint >= 0) {
         nn_shutdown(peer->socket, peer->endpoint);
@@ -33,7 +37,7 @@ static bool moves(const struct peer *peer, uint64_t now)
 static bool is_dead(const struct peer *peer, uint64_t now)
 {
     if (peer->endpoint < 0) {
-        return true;
+        return peer->target[0] != '\0';
     }
     if (moves(peer, now)) {
         return false;
@@ -44,17 +48,24 @@ static bool is_dead(const struct peer *peer, uint64_t now)
     for (int i = 0; i < 2; i++) {
         const struct message *m = peer->queues[i].first;
 
-        if (m != NULL && now - m->queued_ms >= PEER_WATCHDOG_MS && !socket_leads_to(peer->address)) {
+        if (m != NULL && now - m->queued_ms >= PEER_WATCHDOG_MS && !socket_leads_to(peer->target)) {
             return true;
         }
     }
     return false;
 }
 
+/* An address that a name stood for in a join is never heard from, because the member there gives its name. Nor is a
+ * follower that was only greeted. Neither needs a new connection every few seconds. */
+static bool is_abandoned(const struct peer *peer, uint64_t now)
+{
+    return peer->owner->names != NULL && now - peer->used_ms >= PEER_WATCHDOG_MS;
+}
+
 void peer_watch(struct peer *peer, uint64_t now)
 {
     if (is_dead(peer, now)) {
-        peer->sending_since_ms = now;
+        peer->sending_since_ms = is_abandoned(peer, now) ? 0 : now;
         reconnect(peer);
     }
     if (now > PEER_QUEUE_MS && !moves(peer, now)) {

@@ -15,6 +15,7 @@
 #include "raft/core/jobs.h"
 #include "raft/health/moved_files.h"
 #include "raft/membership/join.h"
+#include "raft/net/own_name.h"
 #include "raft/node/dispatch.h"
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
@@ -42,6 +43,7 @@ struct node_thread {
     uv_timer_t limit; /* on the time that closing may take */
     bool halting;     /* under the node's mutex: another thread waits for this one to end */
     struct job halt;
+    struct answer bind_addresses; /* of a host name, for the first instance only */
 };
 
 struct node_thread *node_thread_new(void)
@@ -216,7 +218,8 @@ static void shut_down(struct node *n)
 static int start_on_loop(struct node *n, struct err *e)
 {
     struct peers_options po = {.bind = n->self.bind, .address = n->address, .keys = &n->opt.keys, .recv = dispatch_message,
-        .stale = dispatch_stale, .refused = dispatch_refused, .ctx = n};
+        .stale = dispatch_stale, .refused = dispatch_refused, .ctx = n,
+        .bind_addresses = &n->thread->bind_addresses, .report = &n->db->report};
     int rv;
 
     loop_open(n);
@@ -240,6 +243,7 @@ static int start_on_loop(struct node *n, struct err *e)
             "this program has too many files open: the member resumes by itself when some are closed");
     }
     rv = peers_open(&n->peers, &n->loop, &po, e);
+    n->thread->bind_addresses.n = 0;
     if (rv == DUST_EXISTS && n->opt.mode == NODE_RESUME) {
         return err_set(e, DUST_EXISTS,
             "member %llu cannot listen on %s: address already in use. Stop the program that uses it. If %s is a copy "
@@ -359,6 +363,19 @@ static void wake(void *ctx)
     jobs_wake(ctx);
 }
 
+static int wait_for_own_name(struct node *n, struct err *e)
+{
+    struct own_name_wait wait = {.bind = n->self.bind, .advertise = n->self.address, .keyed = n->opt.keys.n != 0,
+        .timeout_ms = n->opt.mode == NODE_JOIN ? n->opt.join_timeout_ms : n->db->options.timeout_ms,
+        .report = &n->db->report};
+    int rv = n->opt.taking_over ? DUST_OK : own_name_wait(&wait, &n->thread->bind_addresses, e);
+
+    if (rv == DUST_REFUSED && n->opt.mode == NODE_RESUME) {
+        err_add(e, ". If the cluster has a key already, %s/key is missing: restore it, or pass that key", n->db->dir);
+    }
+    return rv;
+}
+
 int node_start(struct node **out, struct database *db, const struct node_options *opt, struct err *e)
 {
     struct node *n = sodium_init() >= 0 ? parts_create(db) : NULL;
@@ -383,7 +400,8 @@ int node_start(struct node **out, struct database *db, const struct node_options
             DESCRIPTORS);
         goto fail;
     }
-    rv = jobs_init(n, e);
+    rv = wait_for_own_name(n, e);
+    rv = rv == DUST_OK ? jobs_init(n, e) : rv;
     if (rv != DUST_OK) {
         goto fail;
     }

@@ -1,0 +1,230 @@
+/* Listening on a host name: the member listens on every address of the name that belongs to this machine.
+ *
+ *   waiting (own_name_wait) ──the name has a local address──▶ listening ──it has other local ones──▶ listening on those
+ *
+ * The thread that opens the database does the first wait, so that it can report a failure. A member that restarts by
+ * itself, or is taken over by another process, has nobody to report to: it starts without listening, and keeps trying.
+ *
+ * Invariants
+ *   - Without keys, the member listens on loopback addresses only (lookup.h).
+ *   - The member stops listening on an address only when it listens on a newer one.
+ *
+ * Failure cases
+ *   - The name does not resolve yet, or still has the address of a former container: the wait goes on to its timeout.
+ *   - The name stands for loopback here, as a machine's own name does on Debian, while other members are elsewhere:
+ *     they cannot connect, and a warning says why. */
+#include "raft/net/own_name.h"
+
+#include <nanomsg/nn.h>
+#include <poll.h>
+#include <string.h>
+
+#include "raft/net/listen.h"
+#include "raft/net/name.h"
+#include "raft/net/peer_impl.h"
+#include "vfs/util/clock.h"
+
+#define RETRY_MS 200u
+#define REFRESH_MS 2000u
+#define POLL_MS 4
+#define LEAST_WAIT_MS 250u /* so that a very short timeout leaves time for one lookup */
+
+static int not_local(const struct name *name, struct err *e)
+{
+    return err_set(e, DUST_NOTFOUND, "%s resolves to %s, which is not an address of this machine", name->address.text,
+        name->answer.addresses[0].text);
+}
+
+/* ---- the first wait ---- */
+
+static bool has_local_address(const struct answer *answer)
+{
+    for (unsigned i = 0; i < answer->n; i++) {
+        if (listen_is_local(&answer->addresses[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int wait_for(struct name *name, bool must_be_local, uint64_t until, struct err *why)
+{
+    bool logged = false;
+
+    *why = name->answer.why;
+    for (uint64_t now = clock_ms(); now < until && why->code != DUST_REFUSED; now = clock_ms()) {
+        name_refresh(name, now, RETRY_MS);
+        poll(NULL, 0, POLL_MS);
+        if (!name_collect(name, now)) {
+            continue;
+        }
+        if (name->answer.n == 0) {
+            *why = name->answer.why;
+        } else if (!must_be_local || has_local_address(&name->answer)) {
+            return DUST_OK;
+        } else if (not_local(name, why) != DUST_OK && !logged) {
+            report(name->report, DUST_AGAIN, "%s; trying again", why->text);
+            logged = true;
+        }
+    }
+    return why->code;
+}
+
+int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct err *e)
+{
+    uint64_t until = clock_ms() + (wait->timeout_ms > LEAST_WAIT_MS ? wait->timeout_ms : LEAST_WAIT_MS);
+    const char *texts[] = {wait->bind, wait->keyed || strcmp(wait->advertise, wait->bind) == 0 ? "" : wait->advertise};
+    struct address address;
+    struct name name;
+    struct err why;
+
+    out->n = 0;
+    for (unsigned i = 0; i < 2; i++) {
+        bool is_bind = i == 0;
+        int rv;
+
+        if (address_parse(texts[i], &address, NULL) != DUST_OK || !address.is_name) {
+            continue;
+        }
+        name_init(&name, &address, !wait->keyed, wait->report);
+        rv = wait_for(&name, is_bind, until, &why);
+        name_deinit(&name);
+        if (rv == DUST_REFUSED) {
+            return err_set(e, rv, "%s", why.text);
+        }
+        if (rv != DUST_OK) {
+            return err_set(e, DUST_NOTFOUND, "cannot %s after waiting %u ms: %s. %s", is_bind ? "listen" : "advertise",
+                wait->timeout_ms, why.text,
+                is_bind ? "Check the name, or raise the timeout, or bind to 0.0.0.0 and give the name as advertise"
+                        : "Without a cluster key, the name has to resolve to a loopback address");
+        }
+        if (is_bind) {
+            *out = name.answer;
+        }
+    }
+    return DUST_OK;
+}
+
+/* ---- listening ---- */
+
+bool own_name_listens_on(const struct peers *p, const char *address)
+{
+    for (unsigned i = 0; i < p->n_listeners; i++) {
+        if (strcmp(p->listeners[i].address.text, address) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Listen on one more address. If *port is 0, it is set to a free one. */
+static int add_listener(struct peers *p, struct address address, uint16_t *port, struct err *e)
+{
+    struct listener *l = &p->listeners[p->n_listeners];
+    int v4_only = !address.is_v6, rv;
+    char bound[ADDRESS_TEXT_MAX];
+
+    address.port = *port;
+    address_set_text(&address);
+    nn_setsockopt(p->socket, NN_SOL_SOCKET, NN_IPV4ONLY, &v4_only, sizeof v4_only);
+    rv = listen_bind(p->socket, address.text, bound, &l->endpoint, e);
+    rv = rv == DUST_OK ? address_parse(bound, &l->address, e) : rv;
+    if (rv == DUST_OK) {
+        *port = l->address.port;
+        p->n_listeners++;
+    }
+    return rv;
+}
+
+int own_name_open(struct peers *p, struct err *e)
+{
+    const struct answer *answer = p->opt.bind_addresses;
+    struct address own;
+    int rv = address_parse(p->opt.bind, &own, e);
+
+    for (unsigned i = 0; rv == DUST_OK && answer != NULL && i < answer->n && p->n_listeners < LISTENERS_MAX; i++) {
+        if (listen_is_local(&answer->addresses[i])) {
+            rv = add_listener(p, answer->addresses[i], &own.port, e);
+        }
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (own.port == 0) {
+        return err_set(e, DUST_MISUSE, "cannot listen on %s: it has no address of this machine", own.text);
+    }
+    address_set_text(&own);
+    memcpy(p->bound, own.text, sizeof p->bound);
+    p->bound_to_name = true;
+    return DUST_OK;
+}
+
+static void drop_former_listeners(struct peers *p, const struct name *name)
+{
+    for (unsigned i = p->n_listeners; i > 0; i--) {
+        struct listener *l = &p->listeners[i - 1];
+
+        if (name_position(name, l->address.text) < 0) {
+            nn_shutdown(p->socket, l->endpoint);
+            *l = p->listeners[--p->n_listeners];
+        }
+    }
+}
+
+/* Returns whether the member listens on an address that the name has now. If not, *why is the reason. */
+static bool follow(struct peers *p, const struct name *name, struct err *why)
+{
+    uint16_t port = name->address.port;
+    bool listening = false;
+
+    not_local(name, why);
+    for (unsigned i = 0; i < name->answer.n; i++) {
+        const struct address *a = &name->answer.addresses[i];
+
+        if (own_name_listens_on(p, a->text) ||
+            (p->n_listeners < LISTENERS_MAX && listen_is_local(a) && add_listener(p, *a, &port, why) == DUST_OK)) {
+            listening = true;
+        }
+    }
+    if (listening) {
+        drop_former_listeners(p, name);
+    }
+    return listening;
+}
+
+void own_name_tick(struct peers *p)
+{
+    unsigned age_ms = p->n_listeners == 0 ? RETRY_MS : REFRESH_MS;
+    const struct name *name = p->bound_to_name ? route_name(p, p->bound, age_ms) : NULL;
+    struct err why;
+    bool listening;
+
+    if (name == NULL || name->answer.n == 0) {
+        return;
+    }
+    listening = follow(p, name, &why);
+    if (!listening && !p->warned_not_listening && p->opt.report != NULL) {
+        report(p->opt.report, DUST_AGAIN, "%s; trying again", why.text);
+    }
+    p->warned_not_listening = !listening;
+}
+
+void own_name_check_reach(struct peers *p, const char *target)
+{
+    struct address other;
+
+    if (p->n_listeners == 0 || p->warned_loopback || p->opt.report == NULL ||
+        address_parse(target, &other, NULL) != DUST_OK || address_is_loopback(&other)) {
+        return;
+    }
+    for (unsigned i = 0; i < p->n_listeners; i++) {
+        if (!address_is_loopback(&p->listeners[i].address)) {
+            return;
+        }
+    }
+    p->warned_loopback = true;
+    report(p->opt.report, DUST_OK,
+        "warning: %s resolves to the loopback address %s on this machine, so the member at %s cannot connect to it: "
+        "bind to 0.0.0.0 and give the name as advertise, or correct /etc/hosts",
+        p->bound, p->listeners[0].address.text, target);
+}

@@ -1,0 +1,21 @@
+/* own_name - waits until a member can listen on its host name. See own_name.c. */
+#ifndef DUST_RAFT_NET_OWN_NAME_H
+#define DUST_RAFT_NET_OWN_NAME_H
+
+#include "raft/net/lookup.h"
+#include "vfs/util/report.h"
+
+struct own_name_wait {
+    const char *bind;
+    const char *advertise; /* empty: the same as bind */
+    bool keyed;
+    uint32_t timeout_ms;
+    struct report *report;
+};
+
+/* Wait until `bind`, if it has a host name, resolves to an address of this machine; *out is then for peers_open.
+ * Without a key, also wait until a name in `advertise` resolves. DUST_REFUSED, at once: there is no key, and a name has
+ * no loopback address. DUST_NOTFOUND: the time is up. Blocks, so not on the event loop. */
+int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct err *e);
+
+#endif
