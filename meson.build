@@ -97,6 +97,7 @@ bindir_to_libdir = run_command('realpath', '-m', '-s', '--relative-to', bindir, 
 dust_command_sources = files('tools/dust/bench.c', 'tools/dust/change.c', 'tools/dust/connect.c', 'tools/dust/copy.c',
   'tools/dust/look.c', 'tools/dust/main.c', 'tools/dust/output.c', 'tools/dust/progress.c', 'tools/dust/run.c',
   'tools/dust/serve.c', 'tools/dust/checkpoint_status.c', 'tools/dust/refetch.c', 'tools/dust/text.c',
+  'ext/member/misspelled.c', 'ext/member/option_table.c', 'tools/dust/flags.c',
   'tools/dust/preload_path.c')
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,

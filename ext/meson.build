@@ -8,15 +8,18 @@ dustext_sources = files(
 
   'member/begin.c',
   'member/environment.c',
+  'member/in_effect.c',
+  'member/kept.c',
   'member/leave.c',
+  'member/misspelled.c',
   'member/open.c',
+  'member/option_table.c',
   'member/options.c',
   'member/permission.c',
   'member/recover.c',
   'member/registry.c',
   'member/replaced.c',
   'member/resume.c',
-  'member/tuning.c',
 
   'conn/adopt.c',
   'conn/conn.c',
@@ -35,7 +38,7 @@ dustext_sources = files(
 )
 dustext = static_library('dustext', dustext_sources,
   include_directories: root,
-  dependencies: [sqlite3_headers, raft, libsodium, threads],
+  dependencies: [sqlite3_headers, raft, libsodium, xxhash, threads],
   link_with: [dustraft, dustvfs],
   gnu_symbol_visibility: 'hidden',
   pic: true,

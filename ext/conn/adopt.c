@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "ext/conn/enroll.h"
+#include "ext/member/in_effect.h"
 #include "ext/member/open.h"
 #include "ext/member/options.h"
 #include "ext/member/permission.h"
@@ -15,7 +16,8 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     sqlite3_file *file = NULL;
     sqlite3_stmt *stmt = NULL;
     bool memory = false;
-    int level, rv;
+    struct database_options options;
+    int rv;
 
     if (api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, &file) != SQLITE_OK || file == NULL ||
         file->pMethods == NULL) {
@@ -36,7 +38,7 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = options_read_consistency(c->lib, api->db_filename(c->db, "main"), &level, e);
+    rv = in_effect_for_connection(c->lib, h, api->db_filename(c->db, "main"), &options, e);
     if (rv != DUST_OK) {
         return rv;
     }
@@ -61,8 +63,9 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
             api->errmsg(c->db));
         /* Drop the cached page 1. It lacks the header marker, so SQLite would write to the file directly. */
         api->db_release_memory(c->db);
-    } else if (level >= 0) {
-        file_of(file)->consistency = level;
+    } else {
+        file_of(file)->consistency = (int)options.consistency;
+        file_of(file)->statements = options.statements;
     }
     file_adopted(file, memory);
     return rv;

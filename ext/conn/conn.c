@@ -352,8 +352,8 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
     c->writer = stmt;
     take_turn(c, f, sql);
-    if (f->db->options.statements != STATEMENTS_OFF && (!may_begin_with(sql, 'B') || strncasecmp(sql, "BEGIN", 5) != 0)) {
-        char *expanded = f->db->options.statements == STATEMENTS_EXPANDED ? api->expanded_sql(stmt) : NULL;
+    if (f->statements != STATEMENTS_OFF && (!may_begin_with(sql, 'B') || strncasecmp(sql, "BEGIN", 5) != 0)) {
+        char *expanded = f->statements == STATEMENTS_EXPANDED ? api->expanded_sql(stmt) : NULL;
 
         sqltext_add(&f->sql, expanded != NULL ? expanded : sql);
         api->free(expanded);

@@ -176,7 +176,7 @@ int enroll_if_asked(struct conn *c, const char *path, struct hosted **out, struc
     }
     start_options_init(&o);
     rv = options_read_uri(c->lib, path, &o, e);
-    if (rv == DUST_OK && o.bind == NULL) {
+    if (rv == DUST_OK) {
         rv = options_read_environment(c->lib, path, &o, e);
     }
     if (rv == DUST_OK && has_marker(c)) { /* the file may have been opened before dust was loaded */
@@ -189,7 +189,6 @@ int enroll_if_asked(struct conn *c, const char *path, struct hosted **out, struc
     if (rv != DUST_OK || o.bind == NULL) {
         return rv;
     }
-    o.db.consistency = CONSISTENCY_LOCAL; /* the default for the other connections of this process */
     enrolling = true;
     rv = enroll(c, path, &o, out, e);
     if (rv != DUST_OK && registry_is_member_path(path)) {

@@ -3,24 +3,40 @@
 #include <sqlite3ext.h>
 
 #include "ext/conn/conn.h"
+#include "ext/member/in_effect.h"
 #include "ext/member/open.h"
-#include "ext/member/options.h"
 #include "ext/member/permission.h"
 #include "ext/member/registry.h"
+#include "vfs/file/file.h"
 #include "vfs/util/ownership.h"
+
+static _Thread_local enum statements statements; /* of the file that this thread is opening */
 
 static int open_database(
     struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e)
 {
+    struct database_options options;
     struct hosted *h = NULL;
     int rv = open_member(lib, name, flags, &h, e);
 
-    if (rv == DUST_OK && h != NULL) {
-        *db = h->db;
-        ownership_follow_directory(name); /* only now is it certain that the directory belongs to this file */
-        (void)options_read_consistency(lib, name, consistency, e); /* open_member has checked it */
+    if (rv != DUST_OK || h == NULL) {
+        return rv;
     }
-    return rv;
+    ownership_follow_directory(name); /* only now is it certain that the directory belongs to this file */
+    rv = in_effect_for_connection(lib, h, name, &options, e);
+    if (rv != DUST_OK) {
+        registry_unpin(h->db);
+        return rv;
+    }
+    *db = h->db;
+    *consistency = (int)options.consistency;
+    statements = options.statements;
+    return DUST_OK;
+}
+
+static void opened(struct dfile *f)
+{
+    f->statements = statements;
 }
 
 static bool is_member(const char *path, int len)
@@ -36,6 +52,7 @@ static void log_failure(struct sqlite_lib *lib, int rc, const struct err *e)
 const struct host vfs_hooks = {
     .permission = permission_at_open,
     .open = open_database,
+    .opened = opened,
     .rejoin = registry_rejoin,
     .close = registry_unpin,
     .is_member = is_member,

@@ -13,8 +13,8 @@
 #include <string.h>
 
 #include "ext/member/environment.h"
+#include "ext/member/kept.h"
 #include "ext/member/resume.h"
-#include "ext/member/tuning.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/util/address_input.h"
@@ -94,8 +94,9 @@ static int new_database(struct sqlite_lib *lib, const char *path, const struct s
     struct database_content *content, struct database **out, struct err *e)
 {
     struct database *db;
-    int rv = tuning_check_environment(e);
+    int rv = options_check_environment(e);
 
+    rv = rv == DUST_OK ? kept_create(path, o, e) : rv;
     rv = rv == DUST_OK ? database_new(&db, lib->base, path, &o->db, e) : rv;
     if (rv != DUST_OK) {
         return rv;

@@ -20,6 +20,9 @@
 /* See options_read_environment. */
 int environment_read(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
+/* The same for an existing member, before this process starts it or attaches to it. It needs no `bind`. */
+int environment_read_for_member(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
+
 /* The check on this machine, for o->patterns. Returns DUST_REFUSED if `path` must not join. Call both functions with
  * the registry's lock held, the second one when the join has succeeded. */
 int environment_check_join(const char *path, const struct start_options *o, struct err *e);

@@ -6,6 +6,8 @@
 #include <unistd.h>
 
 #include "ext/member/begin.h"
+#include "ext/member/environment.h"
+#include "ext/member/kept.h"
 #include "ext/member/replaced.h"
 #include "ext/util/pragma.h"
 #include "vfs/disk/unmark.h"
@@ -86,11 +88,9 @@ static int open_without_directory(struct opening *op, struct err *e)
     if (!may_change(op)) {
         return DUST_OK;
     }
-    if (op->o.bind == NULL) {
-        rv = options_read_environment(op->lib, op->name, &op->o, e);
-        if (rv != DUST_OK) {
-            return rv;
-        }
+    rv = options_read_environment(op->lib, op->name, &op->o, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
     rv = replaced_adopt_copy(op->lib, op->name, &why);
     if (op->o.bind == NULL) {
@@ -116,7 +116,8 @@ static int succeed(struct opening *op, const struct predecessor *old, struct err
     bool was_empty = unmark_inspect(op->lib->base, op->name).kind != FILE_PLAIN, inherits;
     int rv;
 
-    if (op->o.bind == NULL && (rv = options_read_environment(op->lib, op->name, &op->o, e)) != DUST_OK) {
+    if ((rv = options_read_environment(op->lib, op->name, &op->o, e)) != DUST_OK ||
+        (rv = kept_read(old->dir, &op->o, e)) != DUST_OK) {
         replaced_put_back(op->name, old);
         return rv;
     }
@@ -160,6 +161,9 @@ static int open_with_directory(struct opening *op, struct err *e)
 {
     int rv = options_check_uri(op->lib, op->name, e);
 
+    if (rv == DUST_OK && registry_find(op->name, (int)strlen(op->name)) == NULL) {
+        rv = environment_read_for_member(op->lib, op->name, &op->o, e);
+    }
     if (rv == DUST_OK) {
         rv = registry_resume(op->lib, op->name, &op->o, &op->h, e);
     }
@@ -182,7 +186,6 @@ static int attempt(struct opening *op, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    op->o.db.consistency = CONSISTENCY_LOCAL; /* the default for the other connections of this process */
     rv = known || registry_is_member_path(op->name) ? open_with_directory(op, e) : open_without_directory(op, e);
     if (rv != DUST_OK || op->h == NULL) {
         return rv;

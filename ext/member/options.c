@@ -1,104 +1,73 @@
 #include "ext/member/options.h"
 
 #include <sqlite3ext.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "ext/member/environment.h"
+#include "ext/member/option_table.h"
 #include "vfs/util/typed.h"
 
-#include "ext/member/tuning.h"
+/* Reads the variables that apply to every member. Returns the first error, and still reads the valid ones. */
+static int read_variables(struct start_options *o, struct err *e)
+{
+    int rv = DUST_OK;
+
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        const char *text = opt->scope != SCOPE_MEMBER ? option_variable(opt) : NULL;
+
+        if (text != NULL && option_parse(opt, FORM_VARIABLE, text, o, rv == DUST_OK ? e : NULL) != DUST_OK) {
+            rv = DUST_MISUSE;
+        }
+    }
+    return rv;
+}
 
 void start_options_init(struct start_options *o)
 {
-    *o = (struct start_options){
-        .db = {.timeout_ms = 10000,
-            .turn_timeout_ms = 30000,
-            .consistency = CONSISTENCY_LOCAL,
-            .statements = STATEMENTS_TEXT},
-        .election_ms = 1000,
-    };
-    tuning_init(&o->db);
-}
-
-static int parse_number(const char *name, const char *text, uint32_t min, uint32_t max, uint32_t *out, struct err *e)
-{
-    char *end;
-    unsigned long v = strtoul(text, &end, 10);
-
-    if (*text < '0' || *text > '9' || *end != '\0' || v < min || v > max) {
-        return err_set(e, DUST_MISUSE, "%s: \"%s\" is not a number from %u to %u", name, text, min, max);
-    }
-    *out = (uint32_t)v;
-    return DUST_OK;
-}
-
-static int parse_choice(
-    const char *name, const char *text, const char *const *names, unsigned n, unsigned *out, struct err *e)
-{
-    char all[128] = "";
-
-    for (unsigned i = 0; i < n; i++) {
-        if (typed_is(text, names[i])) {
-            *out = i;
-            return DUST_OK;
+    *o = (struct start_options){.db.turn_timeout_ms = 30000};
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if (opt->type >= OPTION_NUMBER) {
+            option_put(opt, o, opt->initial);
         }
-        snprintf(all + strlen(all), sizeof all - strlen(all), "%s%s", i == 0 ? "" : ", ", names[i]);
     }
-    return err_set(e, DUST_MISUSE, "%s: \"%s\" is not one of %s", name, text, all);
+    (void)read_variables(o, NULL);
+}
+
+void options_inherit(struct start_options *o, const struct start_options *parent)
+{
+    for (size_t i = 0; i < option_count; i++) {
+        if (option_table[i].scope != SCOPE_MEMBER && option_table[i].type >= OPTION_NUMBER) {
+            option_put(&option_table[i], o, option_get(&option_table[i], parent));
+            o->source[i] = parent->source[i];
+        }
+    }
+}
+
+int options_check_environment(struct err *e)
+{
+    struct start_options unused = {.bind = NULL};
+
+    return read_variables(&unused, e);
+}
+
+bool options_given(const struct start_options *o, const char *name)
+{
+    return o->source[option_named(name) - option_table] != SOURCE_DEFAULT;
 }
 
 static int set_parameter(struct start_options *o, const char *name, const char *value, struct err *e)
 {
-    static const char *const roles[] = {"voter", "standby", "later"};
-    static const char *const consistencies[] = {"stale", "local", "fresh", "linearizable"};
-    static const char *const statements[] = {"off", "text", "expanded"};
-    unsigned choice = 0;
-    int rv;
-
-    if (typed_is(name, "bind")) {
-        o->bind = value;
-    } else if (typed_is(name, "join")) {
-        o->join = value;
-    } else if (typed_is(name, "advertise")) {
-        o->advertise = value;
-    } else if (typed_is(name, "role")) {
-        rv = parse_choice(name, value, roles, 3, &choice, e);
-        o->standby = rv == DUST_OK && choice == 1;
-        o->vote_later = rv == DUST_OK && choice == 2;
-        return rv;
-    } else if (strcmp(name, "consistency") == 0) {
-        rv = parse_choice(name, value, consistencies, 4, &choice, e);
-        o->db.consistency = rv == DUST_OK ? (enum consistency)choice : o->db.consistency;
-        return rv;
-    } else if (strcmp(name, "statements") == 0) {
-        rv = parse_choice(name, value, statements, 3, &choice, e);
-        o->db.statements = rv == DUST_OK ? (enum statements)choice : o->db.statements;
-        return rv;
-    } else if (strcmp(name, "timeout") == 0) {
-        return parse_number(name, value, 1, 3600000, &o->db.timeout_ms, e);
-    } else if (strcmp(name, "election") == 0) {
-        return parse_number(name, value, 50, 60000, &o->election_ms, e);
-    } else if (strcmp(name, "bootstrap_expect") == 0) {
-        return parse_number(name, value, 1, 16, &o->bootstrap_expect, e);
-    } else if (strcmp(name, "refetch") == 0) {
-        uint32_t yes = 0;
-
-        rv = parse_number(name, value, 0, 1, &yes, e);
-        o->refetch = yes != 0;
-        return rv;
-    } else if (typed_is(name, "keyfile")) {
-        o->keyfile = value;
-    } else if ((rv = tuning_set(&o->db, name, value, e)) != DUST_NOTFOUND) {
-        return rv;
-    } else {
-        return err_set(e, DUST_MISUSE,
-            "unknown parameter \"%s\": dust's parameters are bind, join, advertise, role, timeout, consistency, "
-            "statements, election, keyfile, refetch, checkpoint_age, scrub_rate, scrub_interval",
-            name);
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        /* The other names have to match exactly: a driver may have a `Timeout` of its own. */
+        if (opt->scope == SCOPE_MEMBER ? typed_is(name, opt->name) : strcmp(name, opt->name) == 0) {
+            return option_parse(opt, FORM_PARAMETER, value, o, e);
+        }
     }
-    return DUST_OK;
+    err_set(e, DUST_MISUSE, "unknown parameter \"%s\": dust's parameters are", name);
+    for (size_t i = 0; i < option_count; i++) {
+        err_add(e, "%s %s", i == 0 ? "" : ",", option_table[i].name);
+    }
+    return DUST_MISUSE;
 }
 
 static bool is_sqlite_parameter(const char *name)
@@ -130,26 +99,14 @@ int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_opti
         *e = first;
         return first.code;
     }
-    if (o->join != NULL && o->bind == NULL) {
-        return err_set(e, DUST_MISUSE, "join requires bind: set bind to this member's own address, as host:port");
-    }
     return DUST_OK;
-}
-
-int options_read_consistency(struct sqlite_lib *lib, const char *name, int *level, struct err *e)
-{
-    const char *text = lib->api->uri_parameter(name, "consistency");
-    struct start_options o = {.bind = NULL};
-    int rv = text != NULL ? set_parameter(&o, "consistency", text, e) : DUST_OK;
-
-    *level = text != NULL && rv == DUST_OK ? (int)o.db.consistency : -1;
-    return rv;
 }
 
 int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e)
 {
     const char *cache = lib->api->uri_parameter(name, "cache");
-    int level;
+    const char *level = lib->api->uri_parameter(name, "consistency");
+    struct start_options unused = {.bind = NULL};
 
     if (cache != NULL && strcmp(cache, "shared") == 0) {
         return err_set(e, DUST_MISUSE,
@@ -164,7 +121,8 @@ int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e)
                 *p);
         }
     }
-    return options_read_consistency(lib, name, &level, e);
+    /* An unknown level is always an error, because the connection would read at a level that it did not ask for. */
+    return level != NULL ? set_parameter(&unused, "consistency", level, e) : DUST_OK;
 }
 
 int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e)

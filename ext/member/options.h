@@ -1,11 +1,8 @@
 /* options - the settings with which a member is started, joined or reopened, and where they come from.
  *
- * They come from the parameters of the database's URI or, for programs that cannot be changed, from the environment:
- *
- *   DUST_DB        the paths that the other variables apply to, as glob patterns separated by ':'
- *   DUST_BIND      as the parameter `bind`
- *   DUST_JOIN      as the parameter `join`
- *   DUST_KEYFILE   as the parameter `keyfile`
+ * option_table.c lists them. Each comes from the first of these that has it: a parameter of the database's URI, a DUST_
+ * variable, the member's data directory (kept.h), its default. The `dust` command passes its flags as one of the first
+ * two (tools/dust/flags.h).
  *
  * Below, `name` is a database file name that came from the copy of SQLite `lib`, which stores the URI parameters after
  * the name. */
@@ -18,6 +15,11 @@
 #include "vfs/db/database.h"
 #include "vfs/file/lib.h"
 
+#define OPTIONS_MAX 24
+
+enum option_source { SOURCE_DEFAULT, SOURCE_KEPT, SOURCE_ENVIRONMENT, SOURCE_URI };
+enum join_role { ROLE_VOTER, ROLE_STANDBY, ROLE_LATER };
+
 /* The strings are borrowed, and NULL if not given. */
 struct start_options {
     const char *bind;      /* the address to listen on */
@@ -27,34 +29,43 @@ struct start_options {
     const char *patterns; /* DUST_DB, if the join comes from there and it can match files of different names */
     struct database_options db;
     uint32_t election_ms;
+    uint32_t join_timeout_ms; /* how long a join waits for the cluster; 0: no limit */
     uint32_t bootstrap_expect; /* how many new members form the cluster; 0: not given */
-    bool refetch; /* if app.db is lost or replaced, fetch it from another member */
+    uint32_t refetch; /* 1: if app.db is lost or replaced, fetch it from another member */
+    enum join_role role; /* the next two follow from it */
     bool standby;
     /* Join as a voter, but do not get promoted while this process is the host. For a process that exits soon. */
     bool vote_later;
+    bool keep_variables; /* the variables of SCOPE_KEPT change what an existing member keeps */
+    uint8_t source[OPTIONS_MAX]; /* an enum option_source for each row of the table */
 };
 
-/* Sets every option to its default. */
+/* Sets every option to its default, or from its variable if that applies to every member and is valid. */
 void start_options_init(struct start_options *o);
+
+/* Copies the options that are not of SCOPE_MEMBER, for a forked child. */
+void options_inherit(struct start_options *o, const struct start_options *parent);
+
+/* Returns DUST_MISUSE if one of the variables that apply to every member is invalid. */
+int options_check_environment(struct err *e);
+
+/* Does the option with this parameter name come from anywhere but its default? */
+bool options_given(const struct start_options *o, const char *name);
 
 /* Reads the URI parameters into *o; its strings then point into `name`.
  *
  * An unknown parameter or a bad value gives DUST_MISUSE only if the URI is clearly meant for dust: it has `bind`,
  * `join` or `vfs=dust`. That way a typing mistake is reported, and other programs can still have parameters of their
- * own. `join` without `bind` gives DUST_MISUSE too. */
+ * own. */
 int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_options *o, struct err *e);
-
-/* Sets *level to the `consistency` parameter of the URI (an enum consistency), or to -1 if there is none. An unknown
- * value always gives DUST_MISUSE, because the connection would otherwise read at a level that it did not ask for. */
-int options_read_consistency(struct sqlite_lib *lib, const char *name, int *level, struct err *e);
 
 /* Returns DUST_MISUSE if the URI asks for something that a member's database does not support: `cache=shared`,
  * `immutable`, `nolock` or an unknown `consistency`. */
 int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e);
 
-/* If DUST_BIND is set and `path` matches DUST_DB, sets `bind`, `join` and `keyfile` from the environment. Otherwise
- * leaves *o unchanged, and logs a warning if the variables look like a mistake. Returns DUST_MISUSE if `path` matches
- * and DUST_JOIN is set without DUST_BIND. */
+/* For a database that is not a member. If `path` matches DUST_DB, sets the options of SCOPE_MEMBER that *o lacks from
+ * their variables. Logs a warning if the variables look like a mistake. Returns DUST_MISUSE if one is invalid, or if
+ * there is a `join` but no `bind`. */
 int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
 #endif

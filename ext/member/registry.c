@@ -20,15 +20,19 @@
 #include <unistd.h>
 
 #include "ext/member/begin.h"
+#include "ext/member/in_effect.h"
 #include "ext/member/leave.h"
+#include "ext/member/option_table.h"
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/node/forked.h"
+#include "raft/util/address_input.h"
 #include "vfs/file/file.h"
 #include "vfs/file/journals.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/link.h"
+#include "vfs/util/patterns.h"
 #include "vfs/util/place.h"
 
 #define HAND_OVER_MS 500u
@@ -192,6 +196,11 @@ int registry_rejoin(struct sqlite_lib *lib, const struct database *inherited, st
 
     start_options_init(&o);
     o.db = inherited->options;
+    for (struct hosted *parent = atomic_load(&registry.first); parent != NULL; parent = parent->next) {
+        if (parent->db == inherited) {
+            options_inherit(&o, &parent->options);
+        }
+    }
     if (registry_is_member_path(inherited->path)) {
         rv = registry_resume(lib, inherited->path, &o, &h, e);
     }
@@ -250,6 +259,7 @@ struct hosted *registry_entry(struct sqlite_lib *lib, struct database *db, const
     }
     h->lib = lib;
     h->db = db;
+    h->options = *o;
     h->election_ms = o->election_ms;
     h->vote_later = o->vote_later;
     atomic_store(&registry.coming, h);
@@ -269,6 +279,7 @@ int registry_serve(struct hosted *h, struct err *e)
 {
     const struct service_calls calls = {.ctx = h, .call = registry.hooks->serve_call};
 
+    in_effect_publish(h);
     return service_start(&h->service, h->db, &calls, e);
 }
 
@@ -328,6 +339,7 @@ int registry_resume(struct sqlite_lib *lib, const char *path, const struct start
 
     *out = registry_find(path, (int)strlen(path));
     if (*out != NULL) {
+        in_effect_reopened(*out, o);
         return DUST_OK;
     }
     begin_opening();
@@ -342,6 +354,9 @@ int registry_resume(struct sqlite_lib *lib, const char *path, const struct start
             rv = err_set(e, DUST_BUSY, "%s is being copied by dust_recover in this process", path);
         } else {
             rv = resume_member(lib, path, o, out, e);
+        }
+        if (rv == DUST_OK && *out != NULL) {
+            in_effect_resumed(*out, o);
         }
         if (rv != DUST_OK && !registry_is_member_path(path)) {
             rv = DUST_OK; /* another process has made it leave meanwhile */
@@ -425,6 +440,29 @@ void registry_last_closing(struct dfile *f)
     }
 }
 
+/* A new member was refused with DUST_EXISTS. If its address is the reason, says who has it, as far as that is known. */
+static void explain_taken_address(const char *path, const struct start_options *o, struct err *e)
+{
+    struct address a;
+    struct member other;
+
+    if (e == NULL || registry_is_member_path(path) || o->bind == NULL || address_read(o->bind, &a, NULL) != DUST_OK) {
+        return;
+    }
+    for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
+        if (!atomic_load(&h->gone) && member_load(h->db->dir, &other, NULL) == DUST_OK &&
+            strcmp(other.bind, a.text) == 0) {
+            err_set(e, DUST_EXISTS,
+                "the address %s is in use by the member %s, and two databases cannot share an address: give %s "
+                "another port with its own `bind`, or keep its tables in the first database",
+                a.text, h->db->path, path);
+        }
+    }
+    if (o->source[option_named("bind") - option_table] == SOURCE_ENVIRONMENT) {
+        err_add(e, ". If %s is not to be replicated, set DUST_DB so that it does not match", patterns_file_name(path));
+    }
+}
+
 int registry_start(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
     struct err *e)
 {
@@ -434,6 +472,11 @@ int registry_start(struct sqlite_lib *lib, const char *path, const struct start_
     rv = registry_find(path, (int)strlen(path)) != NULL
              ? err_set(e, DUST_EXISTS, "%s is already a member of a cluster", path)
              : begin_cluster(lib, path, o, out, e);
+    if (rv == DUST_OK) {
+        in_effect_started(*out, o);
+    } else if (rv == DUST_EXISTS) {
+        explain_taken_address(path, o, e);
+    }
     pthread_mutex_unlock(&registry.opening);
     return rv;
 }
@@ -447,6 +490,9 @@ int registry_join(struct sqlite_lib *lib, const char *path, const struct start_o
     rv = registry_find(path, (int)strlen(path)) != NULL
              ? err_set(e, DUST_EXISTS, "%s is already a member of a cluster", path)
              : begin_joined(lib, path, o, out, e);
+    if (rv == DUST_EXISTS) {
+        explain_taken_address(path, o, e);
+    }
     pthread_mutex_unlock(&registry.opening);
     return rv;
 }

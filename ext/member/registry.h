@@ -21,6 +21,8 @@ struct hosted {
     struct sqlite_lib *lib;    /* by whose means it is hosted */
     uint32_t election_ms;
     bool vote_later; /* as struct start_options has it */
+    struct start_options options; /* of the first open in this process; do not use its strings */
+    _Atomic uint64_t options_checked; /* a hash of the options that in_effect.c checked last */
     struct keys given; /* with keyfile=, for when this process hosts it; none: the member has its own */
     char *keyfile;     /* their full path; NULL: none, or it is not known */
     _Atomic int inherited; /* enum inherited; says too whether the file was empty */

@@ -15,7 +15,6 @@
 
 #include "ext/member/begin.h"
 #include "ext/member/replaced.h"
-#include "ext/member/tuning.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/storage/storage.h"
@@ -326,7 +325,7 @@ int resume_member(struct sqlite_lib *lib, const char *path, const struct start_o
             given.n = 0; /* it has them; when this process takes over, it may have newer ones */
         }
     }
-    rv = rv == DUST_OK ? tuning_check_environment(e) : rv;
+    rv = rv == DUST_OK ? options_check_environment(e) : rv;
     if (rv == DUST_OK) {
         rv = database_prepare(&db, lib->base, path, &o->db, e);
     }

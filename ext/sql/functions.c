@@ -206,15 +206,28 @@ static bool started_over(struct args *a, struct hosted *h, const struct start_op
     return true;
 }
 
+/* The options for dust_start and dust_join, whose arguments give `bind`, `join` and `keyfile`. */
+static void read_options(struct args *a, struct start_options *o, const char *join, const char *keyfile)
+{
+    const char *path = a->api->db_filename(a->c->db, "main");
+    struct err checked_at_open;
+
+    start_options_init(o);
+    if (path != NULL && *path != '\0') {
+        (void)options_read_uri(a->c->lib, path, o, &checked_at_open);
+    }
+    o->bind = arg_text(a, 0);
+    o->join = join;
+    o->keyfile = keyfile != NULL ? keyfile : o->keyfile;
+}
+
 static void fn_start(struct args *a, struct hosted *h)
 {
     struct start_options o;
     const char *path;
     struct err e;
 
-    start_options_init(&o);
-    o.bind = arg_text(a, 0);
-    o.keyfile = arg_text(a, 1);
+    read_options(a, &o, NULL, arg_text(a, 1));
     if (started_over(a, h, &o) || refuse_member(a, h)) {
         return;
     }
@@ -239,10 +252,7 @@ static void fn_join(struct args *a, struct hosted *h)
     const char *path;
     struct err e;
 
-    start_options_init(&o);
-    o.bind = arg_text(a, 0);
-    o.join = arg_text(a, 1);
-    o.keyfile = arg_text(a, 2);
+    read_options(a, &o, arg_text(a, 1), arg_text(a, 2));
     if ((o.join != NULL && started_over(a, h, &o)) || refuse_member(a, h)) {
         return;
     }

@@ -12,6 +12,8 @@
 #include <unistd.h>
 
 #include "ext/conn/lookup.h"
+#include "ext/member/kept.h"
+#include "ext/member/option_table.h"
 #include "ext/sql/call.h"
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
@@ -98,6 +100,25 @@ static int fill_guests(struct hosted *h, struct rows *r, struct err *e)
     return DUST_OK;
 }
 
+/* What a connection gets if neither its URI nor its environment says otherwise. */
+static void add_kept_options(struct hosted *h, struct rows *r)
+{
+    struct start_options o = {.bind = NULL};
+    char value[OPTION_VALUE_MAX];
+
+    if (kept_read(h->db->dir, &o, NULL) != DUST_OK) {
+        return;
+    }
+    for (size_t i = 0; i < option_count; i++) {
+        if (option_table[i].scope == SCOPE_KEPT) {
+            if (o.source[i] == SOURCE_DEFAULT) {
+                option_put(&option_table[i], &o, option_table[i].initial);
+            }
+            status_text(r, option_table[i].name, option_text(&option_table[i], &o, value));
+        }
+    }
+}
+
 static int fill_status(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
     struct report_line lines[REPORT_KEPT];
@@ -151,6 +172,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     status_int(r, "bytes_in", v.bytes_in);
     status_int(r, "bytes_out", v.bytes_out);
     status_int(r, "messages_dropped", v.dropped);
+    add_kept_options(h, r);
     if (v.failure.code != DUST_OK) {
         status_text(r, "failure", v.failure.text);
     }

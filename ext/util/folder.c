@@ -36,7 +36,8 @@ static int useless(const char *path, struct err *e)
  * finished. */
 static int remove_all(const char *path, bool has_been, struct err *e)
 {
-    static const char *const names[] = {"member.new", "host", "socket", "pages", "pages.new", "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new"};
+    static const char *const names[] = {"member.new", "host", "socket", "pages", "pages.new", "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new",
+        "options", "options.new"};
     char name[4096 + 300];
     struct dirent *d;
     struct err why;

@@ -55,5 +55,6 @@ void sqlite_api_log(void *ctx, int code, const char *text)
 {
     const struct sqlite_lib *lib = ctx;
 
-    lib->api->log(code == DUST_OK ? SQLITE_NOTICE : sqlite_code(code), "dust: %s", text);
+    lib->api->log(code == DUST_OK ? SQLITE_NOTICE : code == REPORT_WARNING ? SQLITE_WARNING : sqlite_code(code),
+        "dust: %s", text);
 }

@@ -54,7 +54,7 @@ def test_help_and_manual_agree():
 def test_usage(box):
     for args, word in (([], "usage"), (["nonsense"], "no subcommand"), (["status"], "usage"), (["status", "a", "b"], "usage"),
                        (["status", "--follow", "a.db"], "no option"), (["sql", "SELECT 1", "a.db", "--timeout", "x"], "number"),
-                       (["members", "a.db", "--timeout"], "missing"), (["join", "x.db", "--role", "king"], "voter or standby"),
+                       (["members", "a.db", "--timeout"], "missing"), (["join", "x.db", "--role", "king"], "not one of voter, standby"),
                        (["start", box.path("x.db")], "--bind"), (["join", box.path("x.db"), "--bind", "127.0.0.1:0"], "--join"),
                        (["remove", "seven", "a.db"], "number"), (["help", "me"], "no subcommand"),
                        (["serve", box.path("x.db")], "--bind"), (["run"], "usage"), (["status"], "too few arguments"),

@@ -52,7 +52,7 @@ def test_an_invalid_setting_is_named(box):
     b = box.member("b")
     error = b.open_error("file:%s?vfs=dust&bind=%s&checkpoint_age=5s" % (b.path, b.address), uri=True)
     assert 'checkpoint_age: "5s" is not a number of milliseconds' in error.text
-    assert "invalid --scrub-interval '-1'" in tool.run("serve", b.path, "--scrub-interval=-1", code=2)
+    assert '--scrub-interval: "-1" is not a number' in tool.run("serve", b.path, "--scrub-interval=-1", code=2)
 
 
 def bytes_read(pid):

@@ -18,19 +18,25 @@ enum exit_code {
     EXIT_NO_MEMBER = 5 /* the database is no member of a cluster, or does not exist */
 };
 
-/* Options: a bit each. */
-enum { OPT_CHECKPOINT_AGE = 1 << 24, OPT_SCRUB_RATE = 1 << 25, OPT_SCRUB_INTERVAL = 1 << 26 }; /* of `serve` */
+/* The options of the command itself: a bit each. Those of a member are in ext/member/option_table.c. */
 enum {
-    OPT_BIND = 1, OPT_JOIN = 2, OPT_ADVERTISE = 4, OPT_ROLE = 8, OPT_KEYFILE = 16, OPT_JSON = 32, OPT_TIMEOUT = 64,
+    OPT_JSON = 32, OPT_TIMEOUT = 64,
     OPT_FOLLOW = 128, OPT_FORCE = 256, OPT_DB = 512, OPT_CLIENTS = 1024, OPT_SECONDS = 2048,
     OPT_STALE = 1 << 20
 };
 
+#define FLAGS_MAX 32
+
 struct request {
     const struct command *command;
-    const char *bind, *join, *advertise, *role, *keyfile, *db, *clients;
+    const char *values[FLAGS_MAX]; /* the URI parameters, by row of the option table (flags.h) */
+    const char *bind, *join, *role, *keyfile; /* from a flag or a variable */
+    bool join_is_flag;
+    bool join_is_empty; /* DUST_JOIN is set, but empty */
+    const char *db, *clients;
     bool json, follow, force, stale, refetch;
     bool only_reads; /* a connection that reads only the last checkpoint will do */
+    char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
     int timeout_ms, seconds;
     int n; /* what is left of the command line */
     char **args;

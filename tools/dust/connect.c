@@ -7,9 +7,12 @@
 
 #include "command.h"
 #include "dust.h"
+#include "ext/member/option_table.h"
 
 #define LEADER_WAIT_MS 1500
 #define STALE "PRAGMA dust_consistency = stale"
+#define LOCAL "PRAGMA dust_consistency = local" /* whatever level the member keeps */
+#define OWN_LEVEL_SIZE 64
 #define LEADER_LOOK_MS 20
 
 const char *real_path(const char *path, char out[REAL_PATH_SIZE])
@@ -153,6 +156,10 @@ static int opened(const struct request *r, const char *path, const char *level, 
 
     if (rc == SQLITE_OK) {
         sqlite3_busy_timeout(*db, r->timeout_ms);
+        if (r->own_level != NULL && (id = one_text(*db, "PRAGMA dust_consistency", NULL)) != NULL) {
+            snprintf(r->own_level, OWN_LEVEL_SIZE, "PRAGMA dust_consistency = %s", id);
+            sqlite3_free(id);
+        }
         if (level != NULL) {
             sqlite3_exec(*db, level, NULL, NULL, NULL);
         }
@@ -206,11 +213,9 @@ static int open_by_uri(const struct request *r, const char *path, const char *ro
     sqlite3_str_appendall(s, "file:");
     append_escaped(s, path);
     sqlite3_str_appendall(s, "?vfs=dust");
-    append_parameter(s, "bind", r->bind);
-    append_parameter(s, "join", r->join);
-    append_parameter(s, "advertise", r->advertise);
-    append_parameter(s, "role", role);
-    append_parameter(s, "keyfile", r->keyfile);
+    for (size_t i = 0; i < option_count; i++) {
+        append_parameter(s, option_table[i].name, strcmp(option_table[i].name, "role") == 0 ? role : r->values[i]);
+    }
     append_parameter(s, "refetch", r->refetch ? "1" : NULL);
     uri = sqlite3_str_finish(s);
     if (uri == NULL) {
@@ -254,7 +259,7 @@ static int open_at(const struct request *r, const char *path, const char *level,
 
 int open_member(const struct request *r, const char *path, sqlite3 **db)
 {
-    return open_at(r, path, NULL, db);
+    return open_at(r, path, LOCAL, db);
 }
 
 /* A member that has just been started, by us perhaps, hears of its leader soon, or of none. */
@@ -274,10 +279,12 @@ static bool leader_known(sqlite3 *db)
 int open_to_read(const struct request *r, const char *path, bool may_be_stale, sqlite3 **db)
 {
     struct request reading = *r;
+    char own_level[OWN_LEVEL_SIZE] = LOCAL;
     bool confirm;
     int rv;
 
     reading.only_reads = true;
+    reading.own_level = own_level;
     rv = open_at(&reading, path, STALE, db);
     if (rv != EXIT_OK) {
         return rv;
@@ -288,7 +295,7 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
     }
     /* With a leader, one ordinary read waits until a member that has just been started has caught up. */
     confirm = leader_known(*db);
-    sqlite3_exec(*db, "PRAGMA dust_consistency = local", NULL, NULL, NULL);
+    sqlite3_exec(*db, own_level, NULL, NULL, NULL);
     sqlite3_busy_timeout(*db, may_be_stale ? 0 : r->timeout_ms);
     if (confirm && sqlite3_exec(*db, "PRAGMA user_version", NULL, NULL, NULL) != SQLITE_OK && !may_be_stale) {
         rv = complain_sql(*db, path);
@@ -323,12 +330,10 @@ int open_to_look(const struct request *r, const char *path, sqlite3 **db)
 
 int open_new(const struct request *r, const char *path, sqlite3 **db)
 {
-    return open_by_uri(r, path, r->role, NULL, db);
+    return open_by_uri(r, path, r->role, LOCAL, db);
 }
 
 int open_to_serve(const struct request *r, const char *path, sqlite3 **db)
 {
-    const struct request known = {.timeout_ms = r->timeout_ms}; /* what else it needs the member knows */
-
-    return open_by_uri(is_member(path) && has_marks(path, false) && r->keyfile == NULL ? &known : r, path, r->role, STALE, db);
+    return open_by_uri(r, path, r->role, STALE, db);
 }

@@ -10,8 +10,7 @@
 #include "command.h"
 #include "dust.h"
 #include "ext/util/version.h"
-#include "vfs/util/tuning_limits.h"
-#include "vfs/util/typed.h"
+#include "tools/dust/flags.h"
 
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
@@ -20,16 +19,15 @@ static const struct command commands[] = {
         "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"
         "--join joins an existing one. After that the path is enough. Events are logged\n"
         "to stderr. Stop it with Ctrl-C or SIGTERM.",
-        OPT_BIND | OPT_JOIN | OPT_ADVERTISE | OPT_ROLE | OPT_KEYFILE | OPT_TIMEOUT | OPT_CHECKPOINT_AGE |
-            OPT_SCRUB_RATE | OPT_SCRUB_INTERVAL, 1, 1, run_serve},
+        OPT_TIMEOUT, 1, 1, run_serve},
     {"start", "app.db --bind IP:PORT", "start a new cluster with this database as its first member",
         "The database keeps its contents, and is created if it does not exist. The\n"
         "command then exits: use `dust serve` or your program to keep the member running.",
-        OPT_BIND | OPT_ADVERTISE | OPT_KEYFILE | OPT_TIMEOUT, 1, 1, run_start},
+        OPT_TIMEOUT, 1, 1, run_start},
     {"join", "app.db --bind IP:PORT --join IP:PORT,...", "join an existing cluster with a new, empty database",
         "The command exits when the new member has received the data. Use `dust serve` or\n"
         "your program to keep it running; it becomes a voter only then.",
-        OPT_BIND | OPT_JOIN | OPT_ADVERTISE | OPT_ROLE | OPT_KEYFILE | OPT_TIMEOUT, 1, 1, run_join},
+        OPT_TIMEOUT, 1, 1, run_join},
     {"status", "app.db", "show the state of this member",
         "Prints the table dust_status. It works even when the cluster has no leader.",
         OPT_JSON | OPT_TIMEOUT, 1, 1, run_status},
@@ -58,7 +56,7 @@ static const struct command commands[] = {
         OPT_STALE | OPT_TIMEOUT, 2, 2, run_backup},
     {"restore", "SRC app.db --bind IP:PORT", "start a new cluster from a backup or any SQLite database",
         "Copies SRC to app.db, which must not exist, and makes app.db the first member.",
-        OPT_BIND | OPT_ADVERTISE | OPT_KEYFILE | OPT_TIMEOUT, 2, 2, run_restore},
+        OPT_TIMEOUT, 2, 2, run_restore},
     {"recover", "SRC DEST", "salvage a member's data after the majority is lost for good",
         "Writes the data of the stopped member SRC, including its log, to the new plain\n"
         "database DEST. SRC is not changed. Then run `dust start` on DEST.",
@@ -80,7 +78,7 @@ static const struct command commands[] = {
     {"run", "-- PROGRAM [ARGUMENT ...]", "run an unmodified program with dust loaded",
         "The program must use the system's shared SQLite library. Databases that are\n"
         "already members need no options. Options go before the program's name.",
-        OPT_DB | OPT_BIND | OPT_JOIN | OPT_KEYFILE, 1, -1, run_run},
+        OPT_DB, 1, -1, run_run},
     {"bench", "app.db", "measure this cluster against plain SQLite on the same disk",
         "Inserts and reads rows in a table dust_bench, which it creates and then drops.\n"
         "This puts the cluster under full load.",
@@ -92,14 +90,6 @@ static const struct option {
     unsigned bit;
     const char *name, *argument, *text;
 } options[] = {
-    {OPT_BIND, "--bind", "IP:PORT", "address to listen on (port 0 picks a free port and keeps it)"},
-    {OPT_JOIN, "--join", "IP:PORT,...", "addresses of one or more members of the cluster to join"},
-    {OPT_ADVERTISE, "--advertise", "IP:PORT", "address that other members connect to (default: --bind)"},
-    {OPT_ROLE, "--role", "voter|standby", "role to join with (default voter)"},
-    {OPT_KEYFILE, "--keyfile", "FILE", "cluster key from `dust key`; required except on loopback"},
-    {OPT_CHECKPOINT_AGE, "--checkpoint-age", "MS", "how far app.db may lag behind (default 5000; 0: no limit)"},
-    {OPT_SCRUB_RATE, "--scrub-rate", "KIB", "KiB that the scrub reads a second (default 2048; 0: off)"},
-    {OPT_SCRUB_INTERVAL, "--scrub-interval", "MS", "rest between rounds of the scrub (default 6 hours)"},
     {OPT_DB, "--db", "PATTERN", "databases to make members: glob patterns separated by ':'"},
     {OPT_CLIENTS, "--clients", "N,...", "numbers of concurrent clients to measure (default 1,8,64)"},
     {OPT_SECONDS, "--seconds", "S", "duration of each measurement, in seconds (default 3)"},
@@ -139,9 +129,7 @@ static void help_one(const struct command *c, FILE *out)
 {
     fprintf(out, "usage: dust %s %s\n\n%c%s.\n\n%s\n", c->name, c->synopsis, toupper((unsigned char)c->summary[0]),
         c->summary + 1, c->details);
-    if (c->options != 0) {
-        fputs("\n", out);
-    }
+    flags_help(c, out);
     for (size_t i = 0; i < N_OPTIONS; i++) {
         if ((c->options & options[i].bit) != 0) {
             char name[64];
@@ -174,47 +162,12 @@ static const struct option *option_of(const struct command *c, const char *name,
     return NULL;
 }
 
-/* For an option that the library reads from the environment. */
-static int set_variable(const struct option *o, const char *value, const char *variable, unsigned max)
-{
-    char *end;
-
-    if (*value < '0' || *value > '9' || strtoull(value, &end, 10) > max || *end != '\0') {
-        return complain(EXIT_USAGE, "invalid %s '%s': expected a number from 0 to %u", o->name, value, max);
-    }
-    return setenv(variable, value, 1) == 0 ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
-}
-
 static int set_option(struct request *r, const struct option *o, const char *value)
 {
     char *end;
     long ms;
 
     switch (o->bit) {
-    case OPT_BIND:
-        r->bind = value;
-        break;
-    case OPT_JOIN:
-        r->join = value;
-        break;
-    case OPT_ADVERTISE:
-        r->advertise = value;
-        break;
-    case OPT_ROLE:
-        if (!typed_is(value, "voter") && !typed_is(value, "standby")) {
-            return complain(EXIT_USAGE, "invalid --role '%s': expected voter or standby", value);
-        }
-        r->role = typed_is(value, "voter") ? "voter" : "standby";
-        break;
-    case OPT_KEYFILE:
-        r->keyfile = value;
-        break;
-    case OPT_CHECKPOINT_AGE:
-        return set_variable(o, value, "DUST_CHECKPOINT_AGE", CHECKPOINT_AGE_MAX_MS);
-    case OPT_SCRUB_RATE:
-        return set_variable(o, value, "DUST_SCRUB_RATE", SCRUB_RATE_MAX_KIB);
-    case OPT_SCRUB_INTERVAL:
-        return set_variable(o, value, "DUST_SCRUB_INTERVAL", SCRUB_INTERVAL_MAX_MS);
     case OPT_DB:
         r->db = value;
         break;
@@ -241,12 +194,7 @@ static int set_option(struct request *r, const struct option *o, const char *val
         r->seconds = (int)ms;
         break;
     case OPT_TIMEOUT:
-        ms = strtol(value, &end, 10);
-        if (*value < '0' || *value > '9' || *end != '\0' || ms > INT_MAX) {
-            return complain(EXIT_USAGE, "invalid --timeout '%s': expected a number of milliseconds", value);
-        }
-        r->timeout_ms = (int)ms;
-        break;
+        return flags_set_timeout(r, value);
     default:
         break;
     }
@@ -257,8 +205,15 @@ static int set_option(struct request *r, const struct option *o, const char *val
 static int take_option(struct request *r, int argc, char **argv, int *i)
 {
     const char *name = argv[*i], *value = strchr(name, '=');
-    const struct option *o = option_of(r->command, name, value != NULL ? (size_t)(value - name) : strlen(name));
+    const struct option *o = option_of(r->command, name, strcspn(name, "="));
+    const struct member_option *m = flags_find(r->command, name, strcspn(name, "="));
 
+    if (m != NULL && value == NULL && m->type != OPTION_SWITCH && *i + 1 >= argc) {
+        return complain(EXIT_USAGE, "the value of %s is missing: use %s %s", name, name, m->argument);
+    }
+    if (m != NULL) {
+        return flags_set(r, m, value != NULL ? value + 1 : m->type == OPTION_SWITCH ? "1" : argv[++*i]);
+    }
     if (o == NULL) {
         return complain(EXIT_USAGE, "`dust %s` has no option %s. Run `dust %s --help` to list its options",
             r->command->name, name, r->command->name);
@@ -347,6 +302,7 @@ int main(int argc, char **argv)
         return complain(EXIT_FAILED, "out of memory");
     }
     rv = read_line(&r, argc, argv);
+    rv = rv == EXIT_OK ? flags_finish(&r) : rv;
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -119,7 +119,7 @@ int run_run(struct request *r)
     const char *before = getenv("LD_PRELOAD");
     int rv;
 
-    if (r->join != NULL && r->bind == NULL && getenv("DUST_BIND") == NULL) {
+    if (r->join_is_flag && r->bind == NULL) {
         return complain(EXIT_USAGE, "--join also needs --bind IP:PORT, the address for the new member to listen on");
     }
     rv = preload_path_prepare(library);
@@ -134,9 +134,7 @@ int run_run(struct request *r)
     }
     snprintf(preload, sizeof preload, "%s%s%s", library, before != NULL && *before != '\0' ? ":" : "",
         before != NULL ? before : "");
-    if (setenv("LD_PRELOAD", preload, 1) != 0 || (r->db != NULL && setenv("DUST_DB", r->db, 1) != 0) ||
-        (r->bind != NULL && setenv("DUST_BIND", r->bind, 1) != 0) || (r->join != NULL && setenv("DUST_JOIN", r->join, 1) != 0) ||
-        (r->keyfile != NULL && setenv("DUST_KEYFILE", r->keyfile, 1) != 0)) {
+    if (setenv("LD_PRELOAD", preload, 1) != 0 || (r->db != NULL && setenv("DUST_DB", r->db, 1) != 0)) {
         return complain(EXIT_FAILED, "out of memory");
     }
     warn_of_mistakes();

@@ -16,7 +16,6 @@
 #include <unistd.h>
 
 #include "command.h"
-#include "vfs/util/typed.h"
 
 #define LOOK_S 1
 #define HAND_OVER_MS 1000
@@ -176,17 +175,8 @@ int run_serve(struct request *r)
     signal(SIGPIPE, SIG_IGN);
     setvbuf(stderr, NULL, _IOLBF, 1 << 12);
     sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
-    if (r->bind == NULL) { /* by the environment, for a unit */
-        r->bind = getenv("DUST_BIND");
-        r->join = r->join != NULL ? r->join : getenv("DUST_JOIN");
-        r->join = typed_is_blank(r->join) ? NULL : r->join;
-        if (r->bind != NULL && r->join == NULL && getenv("DUST_JOIN") != NULL && !is_member(r->args[0])) {
-            say("DUST_JOIN is empty, so a new cluster is started for %s", r->args[0]);
-        }
-    }
-    if (r->keyfile == NULL) {
-        r->keyfile = getenv("DUST_KEYFILE");
-        r->keyfile = typed_is_blank(r->keyfile) ? NULL : r->keyfile;
+    if (r->bind != NULL && r->join_is_empty && !is_member(r->args[0])) {
+        say("DUST_JOIN is empty, so a new cluster is started for %s", r->args[0]);
     }
     if (!is_member(r->args[0]) && r->bind == NULL) {
         return complain(EXIT_USAGE,

@@ -464,6 +464,7 @@ static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
     file_own_methods(f);
     f->remote.link.fd = -1;
     f->consistency = (int)db->options.consistency;
+    f->statements = db->options.statements;
     f->freshness_ms = FRESHNESS_DEFAULT_MS;
     ticket_init(&f->ticket);
     return f;
@@ -502,6 +503,9 @@ int file_open(struct sqlite_lib *lib, struct database *db, int consistency, cons
     users_add(&db->users, db->base, db->path, db->dir);
     if (consistency >= 0) {
         f->consistency = consistency;
+    }
+    if (lib->host->opened != NULL) {
+        lib->host->opened(f);
     }
     if (out_flags != NULL) {
         *out_flags = flags;

@@ -60,6 +60,7 @@ struct dfile {
     int64_t mmap_size;        /* as the program has set it */
     int lock;     /* SQLITE_LOCK_… */
     int consistency;
+    enum statements statements;
     uint32_t freshness_ms;
     uint64_t unconfirmed_ms; /* when a read was last refused for want of a confirmation, 0 if the last was not */
 

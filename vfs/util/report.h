@@ -33,6 +33,10 @@ void report_deinit(struct report *r);
 void report(struct report *r, int code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 void report_err(struct report *r, const struct err *e);
 
+/* The same for a warning. Its code, which the log gets too, is REPORT_WARNING. */
+#define REPORT_WARNING (-1)
+#define report_warning(r, ...) report(r, REPORT_WARNING, __VA_ARGS__)
+
 /* Copy the last lines, newest first. Returns how many. */
 int report_last(struct report *r, struct report_line *out, int max);
 

@@ -1,0 +1,222 @@
+#include "ext/member/in_effect.h"
+
+#include <sqlite3ext.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+#include <xxhash.h>
+
+#include "ext/member/kept.h"
+#include "ext/member/option_table.h"
+#include "raft/util/address_input.h"
+
+#define TEXT_MAX (OPTIONS_MAX * (OPTION_NAME_MAX + OPTION_VALUE_MAX))
+
+/* `why` completes the sentence. */
+static void warn(struct hosted *h, const char *name, const char *value, const char *why, ...)
+    __attribute__((format(printf, 4, 5)));
+static void warn(struct hosted *h, const char *name, const char *value, const char *why, ...)
+{
+    struct err reason;
+    va_list ap;
+
+    va_start(ap, why);
+    err_setv(&reason, DUST_MISUSE, why, ap);
+    va_end(ap);
+    report_warning(
+        &h->db->report, "the option %s=%s has no effect on %s, because %s", name, value, h->db->path, reason.text);
+}
+
+static bool is_given(const struct start_options *o, const struct member_option *opt)
+{
+    return o->source[opt - option_table] != SOURCE_DEFAULT;
+}
+
+static size_t format_host_options(const struct start_options *o, char text[TEXT_MAX])
+{
+    char value[OPTION_VALUE_MAX];
+    size_t n = 0;
+
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if (opt->scope == SCOPE_HOST) {
+            n += (size_t)snprintf(text + n, TEXT_MAX - n, "\n%s=%s", opt->name, option_text(opt, o, value));
+        }
+    }
+    return n;
+}
+
+static void read_host_options(const struct hosted *h, char text[TEXT_MAX])
+{
+    ssize_t n = pread(h->db->lock.fd, text, TEXT_MAX - 1, 0);
+
+    text[n > 0 ? n : 0] = '\0';
+}
+
+void in_effect_publish(const struct hosted *h)
+{
+    char text[TEXT_MAX], old[TEXT_MAX];
+    size_t n = format_host_options(&h->options, text);
+
+    read_host_options(h, old);
+    if (strcmp(text, old) != 0) {
+        (void)!pwrite(h->db->lock.fd, text, n + 1, 0); /* the NUL hides the rest of a longer text */
+    }
+}
+
+static void check_host_options(struct hosted *h, const struct start_options *o)
+{
+    char text[TEXT_MAX], start[OPTION_NAME_MAX + 2], value[OPTION_VALUE_MAX];
+
+    read_host_options(h, text);
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        int skip = snprintf(start, sizeof start, "\n%s=", opt->name);
+        const char *line = is_given(o, opt) ? strstr(text, start) : NULL;
+        size_t n = line != NULL ? strcspn(line + skip, "\n") : 0;
+
+        if (line != NULL && (strlen(option_text(opt, o, value)) != n || strncmp(line + skip, value, n) != 0)) {
+            warn(h, opt->name, value,
+                "another process hosts the member with the value %.*s. It applies if this process takes over", (int)n,
+                line + skip);
+        }
+    }
+}
+
+static void check_process_options(struct hosted *h, const struct start_options *o)
+{
+    char value[OPTION_VALUE_MAX], current[OPTION_VALUE_MAX];
+
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if ((opt->scope == SCOPE_PROCESS || opt->scope == SCOPE_HOST) && o->source[opt - option_table] == SOURCE_URI &&
+            option_get(opt, o) != option_get(opt, &h->options)) {
+            warn(h, opt->name, option_text(opt, o, value),
+                "this process has already opened it with the value %s. Give the option to the first connection",
+                option_text(opt, &h->options, current));
+        }
+    }
+}
+
+static void check_address(struct hosted *h, const char *name, const char *given, const char *current)
+{
+    struct address a;
+
+    if (given != NULL && address_read(given, &a, NULL) == DUST_OK && a.port != 0 && strcmp(a.text, current) != 0) {
+        warn(h, name, a.text,
+            "the member is already running with the address %s. To move it, stop every process that uses it first",
+            current);
+    }
+}
+
+static void check_keys(struct hosted *h, const struct start_options *o)
+{
+    struct keys given, own;
+
+    if (o->keyfile != NULL && keys_read(o->keyfile, &given, NULL) == DUST_OK &&
+        keys_load(h->db->dir, &own, NULL) == DUST_OK && !keys_equal(&given, &own)) {
+        warn(h, "keyfile", o->keyfile,
+            "the member is already running with other keys. Give the option to its host process, and restart that");
+    }
+}
+
+/* `running`: the member was running before this open. */
+static void check_member_options(struct hosted *h, const struct start_options *o, bool running)
+{
+    bool has_role = options_given(o, "role") && o->role != ROLE_LATER;
+    struct member self;
+
+    if (running) {
+        check_keys(h, o);
+    }
+    if (!(has_role || (running && (o->bind != NULL || o->advertise != NULL))) ||
+        member_load(h->db->dir, &self, NULL) != DUST_OK) {
+        return;
+    }
+    if (has_role && o->standby != (self.role == MEMBER_STANDBY)) {
+        warn(h, "role", o->standby ? "standby" : "voter",
+            "it only applies when a member joins. Run `dust %s %llu` to change the role",
+            o->standby ? "demote" : "promote", (unsigned long long)self.id);
+    }
+    if (running) {
+        check_address(h, "bind", o->bind, self.bind);
+        check_address(h, "advertise", o->advertise, self.address);
+    }
+}
+
+static uint64_t hash_text(const char *text, uint64_t seed)
+{
+    return text != NULL ? XXH64(text, strlen(text), seed) : seed + 1;
+}
+
+/* A program may open a connection for each request. Returns false if these options were the last to be checked. */
+static bool are_new(struct hosted *h, const struct start_options *o)
+{
+    uint64_t hash = hash_text(o->bind, hash_text(o->advertise, hash_text(o->keyfile, 0)));
+    bool any = o->bind != NULL || o->advertise != NULL || o->keyfile != NULL;
+
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if (opt->type >= OPTION_NUMBER && opt->scope != SCOPE_KEPT && o->source[opt - option_table] == SOURCE_URI) {
+            uint32_t value = option_get(opt, o);
+
+            hash = XXH64(&value, sizeof value, hash_text(opt->name, hash));
+            any = true;
+        }
+    }
+    return any && atomic_exchange(&h->options_checked, hash) != hash;
+}
+
+void in_effect_resumed(struct hosted *h, const struct start_options *o)
+{
+    bool attached = atomic_load(&h->node) == NULL;
+    struct err e;
+
+    if (kept_update(h->db->dir, o, &e) != DUST_OK) {
+        report_warning(&h->db->report,
+            "the options `consistency` and `statements` apply to this process only, because they cannot be kept: %s",
+            e.text);
+    }
+    (void)are_new(h, o);
+    check_member_options(h, o, attached);
+    if (attached) {
+        check_host_options(h, o);
+    }
+}
+
+void in_effect_reopened(struct hosted *h, const struct start_options *o)
+{
+    if (are_new(h, o)) {
+        check_member_options(h, o, true);
+        check_process_options(h, o);
+    }
+}
+
+void in_effect_started(struct hosted *h, const struct start_options *o)
+{
+    (void)are_new(h, o);
+    if (o->standby) {
+        warn(h, "role", "standby", "the first member of a cluster is always a voter. Add `join` to join a cluster");
+    }
+}
+
+int in_effect_for_connection(
+    struct sqlite_lib *lib, const struct hosted *h, const char *name, struct database_options *out, struct err *e)
+{
+    const struct member_option *statements = option_named("statements");
+    struct start_options o;
+    int rv;
+
+    start_options_init(&o);
+    if (h->options.source[statements - option_table] == SOURCE_URI) { /* the first connection sets it for the process */
+        o.db.statements = h->options.db.statements;
+        o.source[statements - option_table] = SOURCE_URI;
+    }
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        const char *text = opt->scope == SCOPE_KEPT ? lib->api->uri_parameter(name, opt->name) : NULL;
+
+        if (text != NULL) {
+            (void)option_parse(opt, FORM_PARAMETER, text, &o, NULL); /* it was checked, or belongs to the program */
+        }
+    }
+    rv = kept_read(h->db->dir, &o, e);
+    *out = o.db;
+    return rv;
+}

@@ -1,0 +1,96 @@
+#include "ext/member/misspelled.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "ext/member/option_table.h"
+#include "vfs/util/typed.h"
+
+#define PREFIX "DUST_"
+#define EDITS_MAX 2 /* between a misspelled name and the one that is suggested */
+
+/* Kubernetes and Docker's links describe a service named dust, or dust-anything, to each container. */
+static bool describes_a_service(const char *name, const char *value)
+{
+    const char *port = strstr(name, "_PORT_");
+
+    return strstr(name, "_SERVICE_HOST") != NULL || strstr(name, "_SERVICE_PORT") != NULL ||
+           (port != NULL && isdigit((unsigned char)port[strlen("_PORT_")])) ||
+           (strstr(name, "_PORT") != NULL && strstr(value, "://") != NULL) || strstr(name, "_ENV_") != NULL;
+}
+
+/* The variables that are no options: DUST_DB, and those of the build and the tests (docs/testing.md). */
+static bool has_another_use(const char *name)
+{
+    static const char *const others[] = {"DB", "AUTOEXT", "BUILD", "CHECK_JOBS", "DIST", "FAULTS", "KEEP", "LIB",
+        "OTHER_LIB", "PRELOAD", "SCALE", "SEED", "SLOW", "TESTING", "TMP", "VERSION"};
+
+    for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
+        if (strncmp(name, PREFIX, strlen(PREFIX)) == 0 && strcmp(name + strlen(PREFIX), others[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The Levenshtein distance, in any letter case. `known` is shorter than OPTION_NAME_MAX. */
+static size_t edits(const char *name, const char *known)
+{
+    size_t row[OPTION_NAME_MAX], n = strlen(known);
+
+    for (size_t j = 0; j <= n; j++) {
+        row[j] = j;
+    }
+    for (; *name != '\0'; name++) {
+        size_t diagonal = row[0]++;
+
+        for (size_t j = 1; j <= n; j++) {
+            size_t replaced = diagonal + (strncasecmp(name, &known[j - 1], 1) != 0);
+            size_t moved = 1 + (row[j] < row[j - 1] ? row[j] : row[j - 1]);
+
+            diagonal = row[j];
+            row[j] = replaced < moved ? replaced : moved;
+        }
+    }
+    return row[n];
+}
+
+static bool resembles(const char *name, const char *known)
+{
+    size_t n = strlen(name) < strlen(known) ? strlen(name) : strlen(known);
+
+    return edits(name, known) <= EDITS_MAX || (n > strlen(PREFIX) + EDITS_MAX && strncasecmp(name, known, n) == 0);
+}
+
+bool misspelled_variable(const char *entry, struct err *e)
+{
+    const char *value = strchr(entry, '=');
+    char name[128], known[OPTION_NAME_MAX], similar[OPTION_NAME_MAX] = "";
+
+    if (strncasecmp(entry, PREFIX, strlen(PREFIX)) != 0 || value == NULL || typed_is_blank(value + 1)) {
+        return false;
+    }
+    snprintf(name, sizeof name, "%.*s", (int)(value - entry), entry);
+    if (has_another_use(name) || describes_a_service(name, value)) {
+        return false;
+    }
+    for (size_t i = 0; i <= option_count; i++) {
+        const char *one = i < option_count ? option_spelling(&option_table[i], FORM_VARIABLE, known) : "DUST_DB";
+
+        if (strcmp(name, one) == 0) {
+            return false;
+        }
+        if (similar[0] == '\0' && resembles(name, one)) {
+            snprintf(similar, sizeof similar, "%s", one);
+        }
+    }
+    err_set(e, DUST_MISUSE, "the variable %s has no effect, because dust does not know it. ", name);
+    if (similar[0] != '\0') {
+        err_add(e, "Did you mean %s?", similar);
+    } else {
+        err_add(e, "`dust run --help` lists the options");
+    }
+    return true;
+}

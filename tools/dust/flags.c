@@ -1,0 +1,232 @@
+#include "tools/dust/flags.h"
+
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "ext/member/misspelled.h"
+#include "vfs/util/typed.h"
+
+#define NAME_COLUMNS 22
+
+_Static_assert(FLAGS_MAX >= OPTIONS_MAX, "raise FLAGS_MAX");
+
+static bool has_flag(const struct command *c, const struct member_option *opt)
+{
+    for (const char *at = opt->subcommands; *at != '\0'; at += *at == ' ') {
+        size_t n = strcspn(at, " ");
+
+        if (n == strlen(c->name) && strncmp(at, c->name, n) == 0) {
+            return true;
+        }
+        at += n;
+    }
+    return false;
+}
+
+static bool makes_members(const struct command *c)
+{
+    return has_flag(c, option_named("bind"));
+}
+
+/* Where --timeout is the busy timeout too, main.c handles the flag. */
+static bool is_listed(const struct command *c, const struct member_option *opt)
+{
+    return has_flag(c, opt) && !(opt == option_named("timeout") && (c->options & OPT_TIMEOUT) != 0);
+}
+
+const struct member_option *flags_find(const struct command *c, const char *name, size_t n)
+{
+    char flag[OPTION_NAME_MAX];
+
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if (is_listed(c, opt) && strlen(option_spelling(opt, FORM_FLAG, flag)) == n && memcmp(flag, name, n) == 0) {
+            return opt;
+        }
+    }
+    return NULL;
+}
+
+static void help_line(const struct member_option *opt, FILE *out)
+{
+    struct start_options defaults = {.bind = NULL};
+    char flag[OPTION_NAME_MAX], value[OPTION_VALUE_MAX], name[128];
+
+    if (snprintf(name, sizeof name, "%s %s", option_spelling(opt, FORM_FLAG, flag), opt->argument) > NAME_COLUMNS) {
+        fprintf(out, "  %s\n", name);
+        name[0] = '\0';
+    }
+    fprintf(out, "  %-*s %s", NAME_COLUMNS, name, opt->help);
+    if (opt->type == OPTION_CHOICE || (opt->type == OPTION_NUMBER && opt->scope != SCOPE_MEMBER)) {
+        option_put(opt, &defaults, opt->initial);
+        fprintf(out, " (default %s)", option_text(opt, &defaults, value));
+    }
+    fputc('\n', out);
+}
+
+void flags_help(const struct command *c, FILE *out)
+{
+    if (makes_members(c)) {
+        fputs("\nAn option such as --bind can also be set by a variable, such as DUST_BIND.\n\n", out);
+    } else if (c->options != 0) {
+        fputs("\n", out);
+    }
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if (is_listed(c, opt)) {
+            help_line(opt, out);
+        }
+    }
+}
+
+static int check(const struct member_option *opt, enum option_form form, const char *value, struct start_options *o)
+{
+    struct err e;
+
+    if (option_parse(opt, form, value, o, &e) == DUST_OK) {
+        return EXIT_OK;
+    }
+    return complain(opt->type >= OPTION_NUMBER && form == FORM_FLAG ? EXIT_USAGE : EXIT_FAILED, "%s", e.text);
+}
+
+int flags_set(struct request *r, const struct member_option *opt, const char *value)
+{
+    struct start_options o = {.bind = NULL};
+
+    r->values[opt - option_table] = value;
+    return check(opt, FORM_FLAG, value, &o);
+}
+
+int flags_set_timeout(struct request *r, const char *value)
+{
+    static char nearest[OPTION_VALUE_MAX];
+    const struct member_option *opt = option_named("timeout");
+    char *end;
+    unsigned long long ms = strtoull(value, &end, 10);
+
+    if (*value < '0' || *value > '9' || *end != '\0' || ms > INT_MAX) { /* a busy timeout has a wider range */
+        return complain(EXIT_USAGE, "--timeout: \"%s\" is not a number of milliseconds from 0 to %d", value, INT_MAX);
+    }
+    r->timeout_ms = (int)ms;
+    if (has_flag(r->command, opt) && ms >= opt->min) {
+        snprintf(nearest, sizeof nearest, "%u", ms < opt->max ? (unsigned)ms : opt->max);
+        r->values[opt - option_table] = nearest;
+    }
+    return EXIT_OK;
+}
+
+/* The library would log the same warning again, so this process forgets the variable unless it runs a program. */
+static void warn_of_misspelled_variables(const struct request *r)
+{
+    char name[256];
+    struct err e;
+
+    for (size_t i = 0; environ != NULL && environ[i] != NULL;) {
+        const char *entry = environ[i];
+
+        if (misspelled_variable(entry, &e)) {
+            complain(EXIT_OK, "warning: %s", e.text);
+            snprintf(name, sizeof name, "%.*s", (int)strcspn(entry, "="), entry);
+            if (r->command->run != run_run) {
+                unsetenv(name);
+            }
+        }
+        i += environ[i] == entry;
+    }
+}
+
+static int read_variable(struct request *r, const struct member_option *opt)
+{
+    const char *value = option_variable(opt);
+    struct start_options o = {.bind = NULL};
+    char name[OPTION_NAME_MAX];
+    int rv;
+
+    if (value == NULL || r->values[opt - option_table] != NULL) {
+        return EXIT_OK;
+    }
+    if (opt->scope == SCOPE_MEMBER && !has_flag(r->command, opt)) {
+        return complain(EXIT_OK, "warning: %s has no effect on `dust %s`. `dust serve` uses it",
+            option_spelling(opt, FORM_VARIABLE, name), r->command->name);
+    }
+    rv = check(opt, FORM_VARIABLE, value, &o);
+    if (rv == EXIT_OK && opt == option_named("timeout")) {
+        r->timeout_ms = (int)o.db.timeout_ms;
+    }
+    r->values[opt - option_table] = value; /* glibc's unsetenv and setenv do not free it */
+    return rv;
+}
+
+static bool goes_into_uri(const struct command *c, const struct member_option *opt)
+{
+    return c->run != run_run && opt->scope == (makes_members(c) ? SCOPE_MEMBER : SCOPE_KEPT);
+}
+
+/* Afterwards r->values has the option only if it goes into the URI. */
+static int pass_on(struct request *r, const struct member_option *opt)
+{
+    const char **value = &r->values[opt - option_table];
+    char name[OPTION_NAME_MAX];
+    int failed = 0;
+
+    option_spelling(opt, FORM_VARIABLE, name);
+    if (goes_into_uri(r->command, opt)) {
+        failed = unsetenv(name);
+    } else if (*value != NULL) {
+        failed = setenv(name, *value, 1);
+        *value = NULL;
+    }
+    return failed == 0 ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
+}
+
+static const char *value_of(const struct request *r, const char *name)
+{
+    return r->values[option_named(name) - option_table];
+}
+
+static void copy_fields(struct request *r)
+{
+    const char *role = value_of(r, "role");
+
+    r->bind = value_of(r, "bind");
+    r->join = value_of(r, "join");
+    r->keyfile = value_of(r, "keyfile");
+    r->role = role == NULL ? NULL : typed_is(role, "voter") ? "voter" : typed_is(role, "later") ? "later" : "standby";
+}
+
+/* Unless `join_timeout` is given, --timeout limits a join. Without either, a service waits as long as it takes. */
+static void default_join_timeout(struct request *r)
+{
+    const struct member_option *opt = option_named("join_timeout");
+    bool is_service = r->command->run == run_serve || r->command->run == run_run;
+    const char *db = getenv("DUST_DB");
+
+    if (is_service && r->join != NULL && value_of(r, "join_timeout") == NULL && value_of(r, "timeout") == NULL &&
+        (r->command->run == run_serve || r->db != NULL || !typed_is_blank(db))) {
+        r->values[opt - option_table] = "0";
+    }
+}
+
+int flags_finish(struct request *r)
+{
+    const struct command *c = r->command;
+    int rv = EXIT_OK;
+
+    r->join_is_flag = value_of(r, "join") != NULL;
+    if (makes_members(c)) {
+        warn_of_misspelled_variables(r);
+    }
+    for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {
+        rv = makes_members(c) || opt->scope == SCOPE_KEPT ? read_variable(r, opt) : EXIT_OK;
+    }
+    copy_fields(r);
+    default_join_timeout(r);
+    r->join_is_empty = r->join == NULL && getenv("DUST_JOIN") != NULL;
+    for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {
+        rv = pass_on(r, opt);
+    }
+    if (makes_members(c) && c->run != run_run) {
+        unsetenv("DUST_DB");
+    }
+    return rv;
+}
