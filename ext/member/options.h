@@ -29,14 +29,14 @@ struct start_options {
     const char *patterns; /* DUST_DB, if the join comes from there and it can match files of different names */
     struct database_options db;
     uint32_t election_ms;
-    uint32_t join_timeout_ms; /* how long a join waits for the cluster; 0: no limit */
+    uint32_t join_timeout_ms;  /* how long a join waits for the cluster; 0: no limit */
     uint32_t bootstrap_expect; /* how many new members form the cluster; 0: not given */
-    uint32_t refetch; /* 1: if app.db is lost or replaced, fetch it from another member */
-    enum join_role role; /* the next two follow from it */
+    uint32_t refetch;          /* 1: if app.db is lost or replaced, fetch it from another member */
+    enum join_role role;       /* the next two follow from it */
     bool standby;
     /* Join as a voter, but do not get promoted while this process is the host. For a process that exits soon. */
     bool vote_later;
-    bool keep_variables; /* the variables of SCOPE_KEPT change what an existing member keeps */
+    bool keep_variables;         /* the variables of SCOPE_KEPT change what an existing member keeps */
     uint8_t source[OPTIONS_MAX]; /* an enum option_source for each row of the table */
 };
 

@@ -195,8 +195,8 @@ static void send_round(struct node *n)
     }
     for (unsigned i = 0; i < conf->n; i++) {
         if (conf->servers[i].role == RAFT_VOTER && conf->servers[i].id != n->self.id) {
-            rpc_send(
-                n, node_address(n, &conf->servers[i]), conf->servers[i].id, confirmation_encode(RPC_CONFIRM_LEADER, &question));
+            rpc_send(n, node_address(n, &conf->servers[i]), conf->servers[i].id,
+                confirmation_encode(RPC_CONFIRM_LEADER, &question));
         }
     }
 }
