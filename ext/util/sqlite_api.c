@@ -55,6 +55,8 @@ void sqlite_api_log(void *ctx, int code, const char *text)
 {
     const struct sqlite_lib *lib = ctx;
 
-    lib->api->log(code == DUST_OK ? SQLITE_NOTICE : code == REPORT_WARNING ? SQLITE_WARNING : sqlite_code(code),
+    lib->api->log(code == DUST_OK          ? SQLITE_NOTICE
+                  : code == REPORT_WARNING ? SQLITE_WARNING
+                                           : sqlite_code(code),
         "dust: %s", text);
 }
