@@ -9,6 +9,8 @@
  *   - The term and the vote are on disk before a message of the same step is sent.
  *   - commit_index grows only up to last_stored, so nothing is applied before it is on this member's disk.
  *   - A new leader appends and commits nothing by itself. dust proposes the first entry of a term.
+ *   - Once there is a snapshot, entry 1 is not in the log. The library would replay the log from there to an empty
+ *     member, but what the database held when the cluster began is in no entry.
  *   - Callbacks run after all output of a step has been handed over, so they may propose entries.
  *   - A configuration is never cut off the log, because the guard restarts the instance instead (its rule 6). The
  *     library's copy of the committed configuration, which it would roll back to, is therefore not kept up to date.
@@ -20,6 +22,7 @@
  *   - The loaded library has another layout than compat.h describes: cowsql_init refuses. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "raft/cowsql/driver_impl.h"
 #include "raft/cowsql/entries.h"
@@ -262,6 +265,15 @@ static int restore(struct driver *d, struct raft_event *event, struct raft_entry
     return rv;
 }
 
+static void drop_first_entry(struct raft_event *event, struct raft_entry *entries, size_t *n)
+{
+    if (*n == 1 || entries[1].batch != entries[0].batch) {
+        raft_free(entries[0].batch);
+    }
+    memmove(entries, entries + 1, --*n * sizeof *entries);
+    event->start.start_index++;
+}
+
 int cowsql_start(struct raft *r)
 {
     struct raft_event event = {.type = RAFT_START};
@@ -290,6 +302,9 @@ int cowsql_start(struct raft *r)
             raft_free(entries);
         }
         snapshots_free_shell(snapshot);
+        if (rv == 0 && n != 0 && event.start.start_index == 1) {
+            drop_first_entry(&event, entries, &n);
+        }
     }
     if (rv == 0) {
         rv = restore(driver_of(r), &event, entries, n);

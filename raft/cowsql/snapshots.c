@@ -66,6 +66,9 @@ static void on_taken_stored(struct raft_io_snapshot_put *put, int status)
     if (status == 0 && !driver_stopped(d->r)) {
         event.snapshot.metadata = hand_over(&d->snapshot);
         event.snapshot.trailing = d->r->legacy.snapshot_trailing;
+        if (event.snapshot.trailing >= d->snapshot.index) {
+            event.snapshot.trailing = (unsigned)d->snapshot.index - 1; /* entry 1 has to go */
+        }
         driver_step(d->r, &event, NULL);
         follow_library(d);
     }

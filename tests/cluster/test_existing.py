@@ -198,3 +198,14 @@ def test_past_the_lock_byte_page(box):
     box.same_files(a, b)
     assert b.sql("SELECT count(*), sum(length(x)) FROM t") == [(5, 4010000)]
     assert plain(b.path, "SELECT count(*), sum(length(x)) FROM t") == [(5, 4010000)]
+
+
+def test_joining_a_restarted_first_member_brings_what_was_there_before_the_cluster(box):
+    """After a restart the log begins at entry 1 again, but those rows are in no entry."""
+    a = box.member("a")
+    plain(a.path, "CREATE TABLE t AS SELECT 'before' AS x")
+    a.create()
+    wait_until("the first snapshot", lambda: int(a.status()["snapshot_index"]) != 0)
+    a.kill9()
+    a.restart()
+    assert box.member("b").join(a).sql("SELECT x FROM t") == [("before",)]

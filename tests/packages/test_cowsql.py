@@ -34,6 +34,12 @@ def test_driver(build):
     assert "PASSED" in run(build / "tests/test_driver")
 
 
+def test_joining_a_restarted_first_member(build):
+    output = run(sys.executable, "-B", "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/cluster/test_existing.py",
+                 "-k", "restarted_first_member", DUST_LIB=str(build / "libdust.so"))
+    assert "1 passed" in output
+
+
 def test_raft_simulation(build):
     output = run(build / "tests/guard_sim", "--seeds", "1", "1000", "--disk-failures", "--jobs", "2")
     assert "0 break a promise, 0 crash, 0 get stuck" in output
