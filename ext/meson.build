@@ -18,6 +18,7 @@ dustext_sources = files(
   'member/permission.c',
   'member/recover.c',
   'member/registry.c',
+  'member/relocate.c',
   'member/replaced.c',
   'member/resume.c',
 

@@ -10,6 +10,7 @@ dustraft_sources = files(
   'libraft/guard_recv.c',
   'libraft/guard_split.c',
   'libraft/inside.c',
+  'libraft/readdress.c',
 
   'identity/key.c',
   'identity/key_text.c',
@@ -73,6 +74,8 @@ dustraft_sources = files(
   'membership/divergence.c',
   'membership/features.c',
   'membership/join.c',
+  'membership/move.c',
+  'membership/superseded.c',
 
   'lease/lease_leader.c',
   'lease/lease_member.c',

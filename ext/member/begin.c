@@ -17,6 +17,7 @@
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/membership/superseded.h"
 #include "raft/util/address_input.h"
 #include "vfs/file/cksumvfs.h"
 #include "vfs/format/mark.h"
@@ -190,6 +191,7 @@ int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_o
     }
     randombytes_buf(opt.self.cluster.b, sizeof opt.self.cluster.b);
     opt.n_pages = content.n_pages;
+    superseded_watch(&opt.self, content.n_pages > 1);
     rv = store_format(db->store, content.page_size, &opt.self.cluster, 0, content.n_pages, e);
     if (rv == DUST_OK) {
         rv = database_sums_open(db, &opt.self.cluster, 0, e); /* made when the marks are */

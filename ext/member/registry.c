@@ -271,6 +271,7 @@ void registry_drop(struct hosted *h)
     if (h != NULL) {
         atomic_store(&registry.coming, NULL);
         free(h->keyfile);
+        free(h->join);
         free(h);
     }
 }

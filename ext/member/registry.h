@@ -25,6 +25,7 @@ struct hosted {
     _Atomic uint64_t options_checked; /* a hash of the options that in_effect.c checked last */
     struct keys given; /* with keyfile=, for when this process hosts it; none: the member has its own */
     char *keyfile;     /* their full path; NULL: none, or it is not known */
+    char *join;        /* as struct start_options has it, for when this process hosts it */
     _Atomic int inherited; /* enum inherited; says too whether the file was empty */
     _Atomic bool gone; /* it has left its cluster; or this is a forked child, and it is its parent's */
     char address[ADDRESS_TEXT_MAX];

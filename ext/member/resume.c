@@ -14,9 +14,11 @@
 #include <unistd.h>
 
 #include "ext/member/begin.h"
+#include "ext/member/relocate.h"
 #include "ext/member/replaced.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
@@ -77,7 +79,6 @@ static void wait_for_member(const char *dir)
 /* Who it is, and whether it may be started. */
 static int load(const char *path, const char *dir, const struct start_options *o, struct member *self, struct err *e)
 {
-    struct address a;
     struct stat st;
     int rv = member_load(dir, self, e);
 
@@ -97,6 +98,9 @@ static int load(const char *path, const char *dir, const struct start_options *o
     if (rv != DUST_OK) {
         return rv;
     }
+    if (self->superseded) {
+        return superseded_error(self, dir, NULL, e);
+    }
     if (self->refused) {
         return err_set(e, DUST_REFUSED,
             "the data directory %s is a clone or an old backup of member %llu: its cluster has rejected it, and it "
@@ -109,16 +113,6 @@ static int load(const char *path, const char *dir, const struct start_options *o
     }
     if (member_is_alone(self) && stat(path, &st) == 0 && st.st_size == 0) {
         return replaced_error(path, "it is empty", e);
-    }
-    if (o->bind != NULL && (rv = begin_own_address(o->bind, true, &a, e)) != DUST_OK) {
-        return rv;
-    }
-    if (o->bind != NULL && a.port != 0 && strcmp(a.text, self->bind) != 0) {
-        return err_set(e, DUST_EXISTS,
-            "bind: this member listens on %s, and its address cannot be changed. To move it, run dust_remove(id) on "
-            "another member, delete this database and its data directory, and join again. In a single-member cluster, "
-            "run dust_leave() and then dust_start with the new address",
-            self->bind);
     }
     return DUST_OK;
 }
@@ -138,7 +132,8 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
         !((bind.is_name || address_is_loopback(&bind)) && (advertise.is_name || address_is_loopback(&advertise)))) {
         return err_set(e, DUST_NOTFOUND,
             "%s/key is missing, and without a cluster key members can only use loopback addresses such as 127.0.0.1: "
-            "restore the file, or pass the cluster key with keyfile=FILE (or --keyfile FILE)",
+            "restore the file, or pass the cluster key with keyfile=FILE (or --keyfile FILE). If the cluster has none "
+            "yet, create one with `dust key FILE`, and restart every member with it",
             db->dir);
     }
     return rv;
@@ -273,7 +268,31 @@ static int take_over(void *ctx, struct database *db, struct err *e)
         keys_read(h->keyfile, &h->given, NULL); /* they may have been replaced since */
     }
     rv = load(db->path, db->dir, &none, &opt.self, e);
+    rv = rv == DUST_OK ? relocate_seeds(h->join, &opt, e) : rv;
     return rv == DUST_OK ? host_and_serve(h, &opt, e) : rv;
+}
+
+/* Only the process that starts a member can move it. */
+static int check_same_place(struct hosted *h, const struct start_options *o, struct member *self, struct err *e)
+{
+    struct member wanted;
+    bool moved = false;
+    int rv = member_load(h->db->dir, self, e); /* the host may have moved it just now */
+
+    wanted = *self;
+    rv = rv == DUST_OK ? relocate_self(o, &wanted, &moved, e) : rv;
+    if (rv == DUST_OK && moved) {
+        rv = err_set(e, DUST_EXISTS,
+            "this member is running in another process, where it listens on %s and advertises %s. To move it to %s, "
+            "first stop every process that has the database open",
+            self->bind, self->address, wanted.address);
+    }
+    if (rv != DUST_OK) {
+        attachment_stop(h->db);
+        service_release(h->service); /* this process may have taken over meanwhile */
+        node_stop(atomic_exchange(&h->node, NULL));
+    }
+    return rv;
 }
 
 /* Whoever is the host by then. */
@@ -281,16 +300,19 @@ static int attach_or_host(struct hosted *h, const char *path, const struct start
     struct err *e)
 {
     uint64_t until = clock_ms() + FREED_MS;
+    bool moved;
 
     for (;;) {
         int rv = attachment_open(h->db, &(struct takeover){.ctx = h, .take_over = take_over}, ATTACH_MS, e);
 
         if (rv != DUST_AGAIN) {
-            return rv;
+            return rv == DUST_OK && (o->bind != NULL || o->advertise != NULL) ? check_same_place(h, o, &opt->self, e) : rv;
         }
         /* Nobody hosts it: we do. Who did until now may have written `member` since it was read. */
         *opt = (struct node_options){.mode = NODE_RESUME, .election_ms = o->election_ms, .vote_later = o->vote_later};
         rv = load(path, h->db->dir, o, &opt->self, e);
+        rv = rv == DUST_OK ? relocate_self(o, &opt->self, &moved, e) : rv;
+        rv = rv == DUST_OK ? relocate_seeds(o->join, opt, e) : rv;
         if (rv != DUST_OK) {
             return rv;
         }
@@ -341,6 +363,7 @@ int resume_member(struct sqlite_lib *lib, const char *path, const struct start_o
     }
     h->given = given;
     h->keyfile = given.n != 0 ? realpath(o->keyfile, NULL) : NULL;
+    h->join = o->join != NULL ? strdup(o->join) : NULL;
     rv = attach_or_host(h, path, o, &opt, e);
     if (rv != DUST_OK) {
         registry_drop(h);

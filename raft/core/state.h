@@ -144,6 +144,7 @@ struct node {
     struct divergence *divergence;
     struct features *features;
     struct join *join;
+    struct move *move;
     struct lease_leader *lease_leader;
     struct lease_member *lease_member;
     struct alone *alone;

@@ -16,7 +16,10 @@
  *                                      nonce, from 1
  *     demoted=<id>                     at most 32 times: a member that is no voter on purpose
  *     state=alone                      optional: the other members are gone; or state=leaving: dust_leave() has begun
- *     refused=copy                     optional: the others have said that this folder is a copy of the member
+ *     refused=copy                     optional: the others have said that this folder is a copy of the member; or
+ *                                      refused=superseded: another cluster has a member at this address
+ *     founded_empty=<number>           optional, until another member is heard: when the cluster was begun, in seconds
+ *                                      since 1970, not 0; or founded_on_data=<number>, if the database was not empty
  *     file_version=<32 hex digits>     optional, with the next: app.db holds this version, not all zeros,
  *     file_index=<number>              made by the log entry of this index, 0 if by none
  *     prior_version=<32 hex digits>    optional, with the next and behind those: or it still holds this one, not all
@@ -117,7 +120,11 @@ static size_t member_print(const struct member *m, char text[FILE_MAX])
         n += snprintf(text + n, FILE_MAX - (size_t)n, "state=%s\n", m->state == MEMBER_ALONE ? "alone" : "leaving");
     }
     if (m->refused) {
-        n += snprintf(text + n, FILE_MAX - (size_t)n, "refused=copy\n");
+        n += snprintf(text + n, FILE_MAX - (size_t)n, "refused=%s\n", m->superseded ? "superseded" : "copy");
+    }
+    if (m->founded != 0) {
+        n += snprintf(text + n, FILE_MAX - (size_t)n, "founded_%s=%" PRIu64 "\n",
+            m->founded_on_data ? "on_data" : "empty", m->founded);
     }
     if (!vid_none(&m->file_version)) {
         n += snprintf(text + n, FILE_MAX - (size_t)n, "file_version=%s\nfile_index=%" PRIu64 "\n",
@@ -272,10 +279,16 @@ static bool parse_lines(char *p, struct member *m)
     }
     m->state = state == NULL ? MEMBER_ORDINARY : state[0] == 'a' ? MEMBER_ALONE : MEMBER_LEAVING;
     refused = take(&p, "refused");
-    if (refused != NULL && strcmp(refused, "copy") != 0) {
+    m->refused = refused != NULL;
+    m->superseded = m->refused && strcmp(refused, "superseded") == 0;
+    if (m->refused && !m->superseded && strcmp(refused, "copy") != 0) {
         return false;
     }
-    m->refused = refused != NULL;
+    m->founded_on_data = strncmp(p, "founded_on_data=", 16) == 0;
+    if (strncmp(p, "founded_", 8) == 0 &&
+        (!take_number(&p, m->founded_on_data ? "founded_on_data" : "founded_empty", &m->founded) || m->founded == 0)) {
+        return false;
+    }
     if (*p != '\0' && (!take_vid(&p, "file_version", &m->file_version) ||
                           !take_number(&p, "file_index", &m->file_index) || vid_none(&m->file_version))) {
         return false;

@@ -39,6 +39,9 @@ struct member {
     uint64_t demoted[MEMBER_SEEN_MAX]; /* members that are no voters on purpose, whatever they ask for themselves (change.c) */
     enum member_state state;
     bool refused; /* the others said that this folder is a copy, or an older state, of the member: it is not started again */
+    bool superseded;      /* with `refused`: the reason is not that it is a copy, but membership/superseded.h */
+    uint64_t founded;     /* when `bind` alone began its cluster, in seconds since 1970; 0 once another member is heard */
+    bool founded_on_data; /* the database was not empty then */
     struct vid file_version; /* app.db holds this version; vid_none: not said */
     uint64_t file_index;     /* of the log entry that made file_version; 0: by none, or not said */
     struct vid prior_version; /* … or still this one, of an earlier note; vid_none: not said */

@@ -10,7 +10,9 @@
 #include "raft/core/options.h"
 #include "raft/net/roster.h"
 
-#define CHANGE_JOIN 100 /* a kind of change besides those of enum node_change */
+/* Kinds of change besides those of enum node_change. */
+#define CHANGE_JOIN 100
+#define CHANGE_MOVE 101
 
 /* Allocate the state. NULL: out of memory. */
 struct change *change_new(void);
@@ -38,7 +40,7 @@ bool change_running(const struct node *n, int what);
  * has most of it. It goes round the configuration, so repeated calls reach every candidate. 0: there is none. */
 raft_id change_next_up(const struct node *n, raft_id after, int role, const char **address);
 
-/* ---- for join.c, which calls libraft itself ---- */
+/* ---- for admit.c and move.c, which call libraft themselves ---- */
 
 /* Answers the requester of a change that has ended. */
 typedef void (*change_over_fn)(struct node *n, struct requester *a, int code, const char *text);

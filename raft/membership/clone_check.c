@@ -9,6 +9,10 @@ static void save_incarnations(struct node *n)
     struct err e;
 
     starts_save(&n->starts, &n->self);
+    if (n->self.n_seen != 0) { /* the cluster is established (superseded.h) */
+        n->self.founded = 0;
+        n->self.founded_on_data = false;
+    }
     if (n->running && member_save(n->db->dir, &n->self, &e) != DUST_OK) {
         report_err(&n->db->report, &e);
     }

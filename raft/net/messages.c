@@ -320,3 +320,26 @@ struct confirmation confirmation_decode(const struct note *note)
         .round = note->num[0],
     };
 }
+
+/* ---- members that move ---- */
+
+struct note locate_encode(const struct locate *m)
+{
+    return (struct note){
+        .kind = RPC_LOCATE,
+        .num[0] = m->step,
+        .num[1] = m->rival,
+        .data = (const uint8_t *)m->addresses,
+        .data_len = m->addresses_len,
+    };
+}
+
+struct locate locate_decode(const struct note *note)
+{
+    return (struct locate){
+        .step = note->num[0],
+        .rival = note->num[1],
+        .addresses = (const char *)note->data,
+        .addresses_len = note->data_len,
+    };
+}

@@ -37,6 +37,7 @@ enum rpc_kind {
     RPC_CONFIRM_LEADER,   /* struct confirmation */
     RPC_LEADER_CONFIRMED, /* struct confirmation */
     RPC_CLONE_DETECTED,   /* struct clone_notice */
+    RPC_LOCATE,           /* struct locate */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -203,5 +204,25 @@ struct confirmation {
 };
 struct note confirmation_encode(enum rpc_kind kind, const struct confirmation *m);
 struct confirmation confirmation_decode(const struct note *note);
+
+/* ---- members that move (membership/move.c) ---- */
+
+enum locate_step {
+    LOCATE_ASK,       /* where are the members? */
+    LOCATE_ANSWER,    /* at `addresses` */
+    LOCATE_ANNOUNCE,  /* the sender is at the address in the header */
+    LOCATE_CHALLENGE, /* the incarnation `rival` at `addresses` claims to be the receiver */
+    LOCATE_ALIVE,     /* the challenge, sent back by a member that is still running */
+};
+
+/* The only message that may be addressed to whichever member listens (wire_head.to is 0). */
+struct locate {
+    uint64_t step;
+    uint64_t rival;
+    const char *addresses; /* separated by commas; not NUL-terminated */
+    uint32_t addresses_len;
+};
+struct note locate_encode(const struct locate *m);
+struct locate locate_decode(const struct note *note);
 
 #endif

@@ -20,6 +20,8 @@
 #include "raft/membership/clone_check.h"
 #include "raft/membership/features.h"
 #include "raft/membership/join.h"
+#include "raft/membership/move.h"
+#include "raft/membership/superseded.h"
 #include "raft/replication/io.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
@@ -79,6 +81,8 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
     case RPC_CLONE_DETECTED:
         clone_check_received(n, h, note);
         break;
+    case RPC_LOCATE:
+        break; /* admit() has passed it on */
     default:
         report(&n->db->report, DUST_VERSION,
             "ignored a message of unknown kind %u from %s, which may run a newer version of dust", note->kind,
@@ -155,7 +159,12 @@ static void tell_removed(struct node *n, const struct wire_head *h, const struct
 
 /* ---- checking the sender ---- */
 
-static bool is_addressed_here(struct node *n, const struct wire_head *h)
+static bool is_locate(const struct wire_head *h, const struct wire_body *b)
+{
+    return h->type == WIRE_NOTE && b->note.kind == RPC_LOCATE;
+}
+
+static bool is_addressed_here(struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
     char theirs[VID_HEX_SIZE], ours[VID_HEX_SIZE];
 
@@ -164,9 +173,10 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h)
             "ignored a message from member %llu (%s) of another cluster, %s: this is member %llu of cluster %s",
             (unsigned long long)h->from, h->address, vid_hex((const struct vid *)(const void *)h->cluster, theirs),
             (unsigned long long)n->self.id, vid_hex(&n->self.cluster, ours));
+        superseded_check(n, h, b);
         return false;
     }
-    if (h->to != n->self.id || h->from == n->self.id || h->from == 0) {
+    if ((h->to != n->self.id && !is_locate(h, b)) || h->from == n->self.id || h->from == 0) {
         report(&n->db->report, DUST_REFUSED,
             "ignored a message from member %llu (%s) for member %llu: this is member %llu", (unsigned long long)h->from,
             h->address, (unsigned long long)h->to, (unsigned long long)n->self.id);
@@ -183,7 +193,20 @@ static bool admit(struct node *n, const struct wire_head *h, const struct wire_b
     if (vid_none(&n->self.cluster)) {
         return false; /* the leader has added this member, and its join reply has not arrived yet */
     }
-    if (!is_addressed_here(n, h) || !clone_check_sender(n, h)) {
+    if (is_locate(h, b) && (!n->running || h->boot == n->boot)) {
+        return false; /* `join` may name this member too */
+    }
+    if (!is_addressed_here(n, h, b)) {
+        n->messages_rejected++;
+        return false;
+    }
+    if (is_locate(h, b)) {
+        move_received(n, h, &b->note);
+    }
+    if (!move_screen(n, h)) {
+        return false;
+    }
+    if (!clone_check_sender(n, h)) {
         n->messages_rejected++;
         return false;
     }
@@ -191,9 +214,7 @@ static bool admit(struct node *n, const struct wire_head *h, const struct wire_b
         tell_removed(n, h, b);
         return false;
     }
-    if (node_knows(n, h->from)) {
-        addresses_heard(n, inside_server(&n->raft, h->from), h->address);
-    }
+    move_heard(n, h);
     peers_heard(n->peers, h->address);
     return true;
 }

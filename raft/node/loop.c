@@ -20,6 +20,7 @@
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
 #include "raft/membership/join.h"
+#include "raft/membership/move.h"
 #include "raft/node/restart.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/fsm.h"
@@ -175,6 +176,7 @@ static void on_tick(uv_timer_t *timer)
     restart_tick(n);
     forward_tick(n);
     change_tick(n);
+    move_tick(n);
     read_index_tick(n);
     join_promote_tick(n);
     sender_tick(n);

@@ -251,10 +251,7 @@ static int start_on_loop(struct node *n, struct err *e)
             (unsigned long long)n->self.id, n->self.bind, n->db->dir);
     }
     if (rv == DUST_MISUSE && n->opt.mode == NODE_RESUME) {
-        err_add(e,
-            ". A member's address cannot be changed. If this machine has a new address, run dust_remove(id) on another "
-            "member, delete this database and its data directory, and join again. If there is no other member, use "
-            "dust_recover(src, dest) to copy the data into a plain database, and run dust_start on it");
+        err_add(e, ". If this machine has a new address, give it with bind=HOST:PORT (or --bind), and the member moves there");
     }
     if (rv != DUST_OK) {
         return rv;

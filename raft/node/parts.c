@@ -17,6 +17,7 @@
 #include "raft/membership/divergence.h"
 #include "raft/membership/features.h"
 #include "raft/membership/join.h"
+#include "raft/membership/move.h"
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
 #include "raft/node/restart.h"
@@ -68,6 +69,7 @@ static const struct node_events events = {
     X(divergence, divergence_new)                                                                                      \
     X(features, features_new)                                                                                          \
     X(join, join_new)                                                                                                  \
+    X(move, move_new)                                                                                                  \
     X(lease_leader, lease_leader_new)                                                                                  \
     X(lease_member, lease_member_new)                                                                                  \
     X(alone, alone_new)                                                                                                \

@@ -282,7 +282,11 @@ def test_removed_member_returns(box):
 def test_stranger_on_a_reused_address(box):
     a, b, c = three(box)
     b.kill9()
-    other = box.member("other", addr=b.address).create()
+    other = box.member("other").create()
+    partner = box.member("partner").join(other)  # a cluster that was only just begun would stop: deploy/test_moves.py
+    other.kill9()
+    other.restart(open_=False)
+    other.open("file:%s?vfs=dust&bind=%s" % (other.path, b.address), uri=True)
     other.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
     other.sql("INSERT INTO t(v) VALUES('of another cluster')")
     wait_until("the stranger says who talks to it", lambda: a.address in errors(other) + " " and "another cluster" in
@@ -292,6 +296,7 @@ def test_stranger_on_a_reused_address(box):
     assert other.sql("SELECT v FROM t") == [("of another cluster",)]
     assert a.sql("SELECT count(*) FROM t WHERE v = 'of another cluster'") == [(0,)]
     other.kill9()
+    partner.kill9()
     b.restart()
     box.same_files(a, b, c)
     assert plain(other.path, "PRAGMA integrity_check") == [("ok",)]

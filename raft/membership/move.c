@@ -1,0 +1,276 @@
+/* A member is its id, and may start at another address. Every message names its sender's address, so whoever hears the
+ * member sends to the new address at once (core/addresses.h), and the leader then commits it to the configuration.
+ *
+ *   the member:  moved ──a leader reaches it──▶ led ──the leader commits the address──▶ settled
+ *                  └─ until it is led, it asks every address that it knows, those of `join` too, where the members are
+ *                     (RPC_LOCATE), and announces itself at each address in the answers
+ *
+ *   the others:  a new incarnation at a new address ──the old one is silent for an election timeout──▶ accepted
+ *                  └──the old one answers a question asked since──▶ the new one is a copy, and is told so
+ *
+ * Invariants
+ *   - Addresses decide only where messages go. Every message names the id that it is for, and votes and entries are
+ *     counted by id, so a wrong or outdated address costs time and nothing else.
+ *   - An address is taken only from the member's own message, and only from its newest incarnation.
+ *   - A follower that has a leader leaves the decision to it, because only the leader hears the old incarnation.
+ *
+ * Failure cases
+ *   - All members move at once: they find each other if their `join` lists lead to a common member.
+ *   - A member takes the address of another that has not come back yet: both cannot stand in one configuration, so the
+ *     new address is used, but committed only when the other has moved or has been removed.
+ *   - The leader changes before the commit: the next one hears the member, and commits the address.
+ *   - The leader is of a release that cannot do this: the member stays cut off, and says why. */
+#include "raft/membership/move.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/libraft/readdress.h"
+#include "raft/membership/change.h"
+#include "raft/membership/features.h"
+#include "raft/membership/join.h"
+#include "raft/util/codes.h"
+
+#define SEARCH_TICKS (200u / TICK_MS)
+#define COMMIT_TICKS (60u / TICK_MS)
+#define LOST_TIMEOUTS                                                                                                  \
+    3u /* election timeouts without a leader, after which a member that has not moved searches too                     \
+        */
+#define WARN_MS 10000u
+
+struct move {
+    uint64_t led_ticks;       /* when this member last had a leader */
+    uint64_t explained_ticks; /* when it last said why a host name cannot be committed */
+    bool warned;
+};
+
+struct move *move_new(void)
+{
+    return calloc(1, sizeof(struct move));
+}
+
+static void send_locate(struct node *n, const char *address, raft_id to, struct locate message)
+{
+    if (strcmp(address, n->address) != 0) {
+        rpc_send(n, address, to, locate_encode(&message));
+    }
+}
+
+/* ---- hearing a member that has moved ---- */
+
+bool move_screen(struct node *n, const struct wire_head *from)
+{
+    const struct raft_server *s = inside_server(&n->raft, from->from);
+    raft_id leader;
+
+    if (s == NULL || strcmp(node_address(n, s), from->address) == 0 ||
+        STARTS_OF(from->boot) <= STARTS_OF(starts_known(&n->starts, s->id))) {
+        return true;
+    }
+    leader = node_is_led(n) ? node_leader(n, NULL) : 0;
+    if (leader != 0 && leader != n->self.id && leader != s->id) {
+        return false; /* the leader's status heartbeat will name the incarnation */
+    }
+    if (addresses_silence_ms(n, s->id) >= n->raft.election_timeout) {
+        return true;
+    }
+    send_locate(n, node_address(n, s), s->id,
+        (struct locate){.step = LOCATE_CHALLENGE,
+            .rival = from->boot,
+            .addresses = from->address,
+            .addresses_len = (uint32_t)strlen(from->address)});
+    return false;
+}
+
+void move_heard(struct node *n, const struct wire_head *from)
+{
+    const struct raft_server *s = inside_server(&n->raft, from->from);
+
+    if (s != NULL && addresses_heard(n, s, from->address)) {
+        report(&n->db->report, DUST_OK, "member %llu is now at %s", (unsigned long long)s->id, from->address);
+    }
+}
+
+/* ---- RPC_LOCATE ---- */
+
+/* Takes the next address off the message's list. False: there is none, or it is malformed. */
+static bool next_address(const struct node *n, struct locate *m, struct address *out)
+{
+    const char *comma = m->addresses_len != 0 ? memchr(m->addresses, ',', m->addresses_len) : NULL;
+    uint32_t len = comma != NULL ? (uint32_t)(comma - m->addresses) : m->addresses_len;
+    char text[ADDRESS_TEXT_MAX];
+
+    if (len == 0 || len >= sizeof text) {
+        return false;
+    }
+    snprintf(text, sizeof text, "%.*s", (int)len, m->addresses);
+    m->addresses += len + (comma != NULL);
+    m->addresses_len -= len + (comma != NULL);
+    return address_parse(text, out, NULL) == DUST_OK &&
+           (n->opt.keys.n != 0 || out->is_name || address_is_loopback(out));
+}
+
+static void answer(struct node *n, const struct wire_head *from)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    char list[MAX_MEMBERS * ADDRESS_TEXT_MAX];
+    int len = 0;
+
+    for (unsigned i = 0; i < conf->n && i < MAX_MEMBERS; i++) {
+        len += snprintf(
+            list + len, sizeof list - (size_t)len, "%s%s", i != 0 ? "," : "", node_address(n, &conf->servers[i]));
+    }
+    send_locate(n, from->address, from->from,
+        (struct locate){.step = LOCATE_ANSWER, .addresses = list, .addresses_len = (uint32_t)len});
+}
+
+/* The rival's incarnation has a random part, so this reply was sent after the rival had started. */
+static void refuse_rival(struct node *n, const struct wire_head *original, struct locate *m)
+{
+    struct clone_notice notice = {.known_incarnation = STARTS_BOOT(STARTS_OF(m->rival), STARTS_NONCE(original->boot))};
+    struct address rival;
+
+    if (original->boot == starts_known(&n->starts, original->from) && m->rival != original->boot &&
+        next_address(n, m, &rival)) {
+        report(&n->db->report, DUST_REFUSED,
+            "ignoring a second member %llu at %s: the first is still running at %s. Its data directory was cloned",
+            (unsigned long long)original->from, rival.text, original->address);
+        rpc_send(n, rival.text, original->from, clone_notice_encode(&notice));
+    }
+}
+
+void move_received(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    struct locate m = locate_decode(note);
+    struct address address;
+
+    switch (m.step) {
+    case LOCATE_ASK:
+        answer(n, from);
+        break;
+    case LOCATE_ANSWER:
+        for (unsigned i = 0; i < MAX_MEMBERS && next_address(n, &m, &address); i++) {
+            send_locate(n, address.text, 0, (struct locate){.step = LOCATE_ANNOUNCE});
+        }
+        break;
+    case LOCATE_CHALLENGE:
+        m.step = LOCATE_ALIVE;
+        send_locate(n, from->address, from->from, m);
+        break;
+    case LOCATE_ALIVE:
+        refuse_rival(n, from, &m);
+        break;
+    default:
+        break; /* an announcement has done its work once its header is read */
+    }
+}
+
+/* ---- looking for the cluster ---- */
+
+static void search(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    const struct raft_server *self = inside_server(&n->raft, n->self.id);
+    uint64_t lost_ms = (n->ticks - n->move->led_ticks) * TICK_MS;
+    bool moved = self != NULL && strcmp(self->address, n->address) != 0;
+    struct locate ask = {.step = LOCATE_ASK};
+
+    if (!moved && lost_ms < (uint64_t)LOST_TIMEOUTS * n->raft.election_timeout) {
+        return;
+    }
+    for (unsigned i = 0; moved && i < conf->n; i++) {
+        send_locate(n, node_address(n, &conf->servers[i]), conf->servers[i].id, ask);
+    }
+    for (unsigned i = 0; i < n->opt.n_join; i++) {
+        struct address seeds[MAX_MEMBERS];
+        unsigned n_seeds = peers_expand(n->peers, n->opt.join[i].text, seeds, MAX_MEMBERS);
+
+        for (unsigned k = 0; k < n_seeds; k++) {
+            send_locate(n, seeds[k].text, 0, ask);
+        }
+    }
+    if (moved && lost_ms >= WARN_MS && !n->move->warned) {
+        n->move->warned = true;
+        report(&n->db->report, DUST_NOLEADER,
+            "this member has moved from %s to %s, and no leader has reached it there. If other members have moved too, "
+            "give their addresses with join=. If a member still runs dust 0.1.0, upgrade it or go back to the old "
+            "address",
+            self->address, n->address);
+    }
+}
+
+/* ---- committing ---- */
+
+static bool may_commit(struct node *n, const char *address)
+{
+    char why[ERR_TEXT_MAX];
+
+    if (!address_is_name(address) || features_all(n, FEATURE_HOST_NAMES)) {
+        return true;
+    }
+    if (n->ticks - n->move->explained_ticks >= WARN_MS / TICK_MS) {
+        n->move->explained_ticks = n->ticks;
+        features_explain(n, FEATURE_HOST_NAMES, "a host name as a member's address", why, sizeof why);
+        report(&n->db->report, DUST_VERSION, "%s", why);
+    }
+    return false;
+}
+
+/* Fills in the address that each server is to have. Returns whether any differs from the configuration. */
+static bool wanted_addresses(struct node *n, const char *wanted[MAX_MEMBERS])
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    bool conflict = true, differs = false;
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        wanted[i] = node_address(n, &conf->servers[i]);
+        if (strcmp(wanted[i], conf->servers[i].address) != 0 && !may_commit(n, wanted[i])) {
+            wanted[i] = conf->servers[i].address;
+        }
+    }
+    while (conflict) { /* each round puts a server back at its committed address, and those are distinct */
+        conflict = differs = false;
+        for (unsigned i = 0; i < conf->n; i++) {
+            for (unsigned k = 0; k < conf->n && strcmp(wanted[i], conf->servers[i].address) != 0; k++) {
+                if (k != i && strcmp(wanted[i], wanted[k]) == 0) {
+                    wanted[i] = conf->servers[i].address;
+                    conflict = true;
+                }
+            }
+            differs = differs || strcmp(wanted[i], conf->servers[i].address) != 0;
+        }
+    }
+    return differs;
+}
+
+static void commit_addresses(struct node *n)
+{
+    const struct raft_server *before = n->raft.configuration.servers;
+    const char *wanted[MAX_MEMBERS];
+    struct requester nobody = {0};
+    int rv;
+
+    if (n->raft.configuration.n > MAX_MEMBERS || !wanted_addresses(n, wanted) ||
+        !change_begin(n, &nobody, CHANGE_MOVE, 0, NULL)) {
+        return;
+    }
+    rv = readdress(&n->raft, change_raft_request(n), wanted, change_done);
+    if (rv != 0) {
+        change_not_begun(n, rv, before);
+    }
+}
+
+void move_tick(struct node *n)
+{
+    if (!n->running || n->stopping || join_active(n) || node_is_led(n)) {
+        n->move->led_ticks = n->ticks;
+    } else if (n->ticks % SEARCH_TICKS == 1) {
+        search(n);
+    }
+    if (node_is_leader(n) && n->ticks % COMMIT_TICKS == 0) {
+        commit_addresses(n);
+    }
+}

@@ -1,0 +1,52 @@
+#include "raft/membership/superseded.h"
+
+#include <time.h>
+
+#include "raft/core/state.h"
+#include "raft/membership/clone_check.h"
+#include "raft/net/messages.h"
+
+#define JUST_BEGUN_S (24 * 60 * 60)
+
+static uint64_t wall_clock_s(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_REALTIME, &t);
+    return t.tv_sec > 0 ? (uint64_t)t.tv_sec : 1;
+}
+
+void superseded_watch(struct member *self, bool has_data)
+{
+    self->founded = wall_clock_s();
+    self->founded_on_data = has_data;
+}
+
+static bool is_from_leader(const struct wire_head *h, const struct wire_body *b)
+{
+    return h->type == RAFT_IO_APPEND_ENTRIES || h->type == RAFT_IO_INSTALL_SNAPSHOT ||
+           (h->type == WIRE_NOTE && b->note.kind == RPC_LEASE_STATE);
+}
+
+void superseded_check(struct node *n, const struct wire_head *from, const struct wire_body *body)
+{
+    struct err e;
+
+    if (!n->running || n->self.founded == 0 || n->raft.configuration.n != 1 || from->to == 0 || from->from == 0 ||
+        wall_clock_s() > n->self.founded + JUST_BEGUN_S || (n->self.founded_on_data && !is_from_leader(from, body))) {
+        return;
+    }
+    n->self.superseded = true;
+    superseded_error(&n->self, n->db->dir, from->address, &e);
+    clone_check_refuse_self(n, &e);
+}
+
+int superseded_error(const struct member *self, const char *dir, const char *caller, struct err *e)
+{
+    return err_set(e, DUST_REFUSED,
+        "this new cluster has stopped, because another cluster counts its address as a member's. To rejoin that one, "
+        "delete this database and its data directory, and start with join=%s (or --join); dust_recover(src, dest) "
+        "saves what was written here. To begin a separate cluster, delete them and use another address than %s. The "
+        "data directory is %s",
+        caller != NULL ? caller : "ADDRESS", self->address, dir);
+}

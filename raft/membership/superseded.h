@@ -1,0 +1,34 @@
+/* superseded - stops a new cluster that has taken the address of a member of an existing one.
+ *
+ * A first member is started with `bind` alone. If it loses its disk, the same command line begins a second cluster, and
+ * the application would write to two databases. The members of the old cluster go on calling that address, which gives
+ * it away.
+ *
+ *   just begun ──another member joins, or a day passes──▶ established: such calls are only logged
+ *       └──called as a member of another cluster──▶ failed, and refused at every later start
+ *
+ * A cluster that was begun on existing data yields only to a leader. It may be the result of dust_recover, and a
+ * survivor of the old cluster that has no majority must not stop it.
+ *
+ * Failure cases
+ *   - Writes are accepted until the first call arrives. They stay in this member's files, where dust_recover finds
+ * them.
+ *   - The `member` file cannot be written: the member stops all the same, and the next call stops it again. */
+#ifndef DUST_RAFT_MEMBERSHIP_SUPERSEDED_H
+#define DUST_RAFT_MEMBERSHIP_SUPERSEDED_H
+
+#include "raft/identity/member.h"
+#include "raft/net/wire.h"
+
+struct node;
+
+/* Note in *self that its cluster is begun now, by `bind` alone. Any thread. */
+void superseded_watch(struct member *self, bool has_data);
+
+/* A message of another cluster has arrived. Event loop thread only. */
+void superseded_check(struct node *n, const struct wire_head *from, const struct wire_body *body);
+
+/* Fill in what has happened and what to do; `caller` may be NULL. Returns the error code. Any thread. */
+int superseded_error(const struct member *self, const char *dir, const char *caller, struct err *e);
+
+#endif

@@ -1,0 +1,221 @@
+"""Members that come back at another address, or with an empty disk, and copies that try to."""
+import os
+import shutil
+import signal
+
+import pytest
+
+import tool
+from cluster import address, copy_folder, wait_until
+
+
+class Three:
+    """Three `dust serve` processes with a row in the table t."""
+
+    def __init__(self, box, keyed):
+        self.key = ["--keyfile", box.make_key()] if keyed else []
+        self.paths = [box.path(name + ".db") for name in "abc"]
+        self.addresses = [address() for _ in self.paths]
+        self.started = []
+        self.serves = [None] * 3
+
+    def begin(self):
+        for i in range(3):
+            self.start(i, join=self.addresses[:1] if i else []).ready()
+        self.wait_for_voters()
+        tool.sql(self.paths[0], "CREATE TABLE t(x); INSERT INTO t VALUES('first')")
+        return self
+
+    def serve(self, path, *args):
+        self.started.append(tool.Serve(path, *args, *self.key))
+        return self.started[-1]
+
+    def start(self, i, join=()):
+        self.serves[i] = self.serve(self.paths[i], "--bind", self.addresses[i],
+                                    *(["--join", ",".join(join)] if join else []))
+        return self.serves[i]
+
+    def members(self, i=0):
+        return {m["id"]: m for m in tool.as_json("members", self.paths[i])}
+
+    def wait_for_voters(self):
+        wanted = sorted((own, "voter") for own in self.addresses)
+        wait_until("three voters at their addresses", lambda: all(
+            sorted((m["address"], m["role"]) for m in self.members(i).values()) == wanted for i in range(3)), 60)
+
+    def lose_disk(self, i):
+        self.serves[i].end(signal.SIGKILL)
+        wipe(self.paths[i])
+
+    def all_write(self):
+        before = rows(self.paths[0])
+        for path in self.paths:
+            tool.sql(path, "INSERT INTO t VALUES('later')")
+        assert [rows(path) for path in self.paths] == [before + ["later"] * 3] * 3
+        assert before[0] == "first"
+
+    def shut(self):
+        for serve in self.started:
+            if serve.p.poll() is None:
+                serve.end(signal.SIGKILL)
+
+
+def wipe(path):
+    os.remove(path)
+    shutil.rmtree(path + "-dust")
+
+
+def rows(path):
+    return [row[0] for row in tool.sql(path, "PRAGMA dust_consistency = linearizable; SELECT x FROM t")
+            if row[0] != "linearizable"]
+
+
+@pytest.fixture
+def three(box, request):
+    cluster = Three(box, getattr(request, "param", True))
+    try:
+        yield cluster.begin()
+    finally:
+        cluster.shut()
+
+
+def test_each_member_moves_in_turn_and_the_addresses_are_committed(three):
+    ids = set(three.members())
+    for i in range(3):
+        three.serves[i].end()
+        three.addresses[i] = address()
+        three.start(i).ready()
+        three.wait_for_voters()
+    three.all_write()
+    for serve in three.serves:
+        serve.end(signal.SIGKILL)
+    three.serves = [three.serve(path) for path in three.paths]  # no option: the files alone say where everybody is
+    for serve in three.serves:
+        serve.ready()
+    three.all_write()
+    assert set(three.members()) == ids
+
+
+@pytest.mark.parametrize("three", [True, False], indirect=True)
+def test_all_move_at_once_and_know_only_one_address(three):
+    for serve in three.serves:
+        serve.end(signal.SIGKILL)
+    three.addresses = [address() for _ in range(3)]
+    for i in range(3):
+        three.start(i, join=three.addresses[2:])
+    for serve in three.serves:
+        serve.ready()
+    three.wait_for_voters()
+    three.all_write()
+
+
+def test_members_swap_their_addresses(three):
+    for serve in three.serves:
+        serve.end(signal.SIGKILL)
+    three.addresses = three.addresses[1:] + three.addresses[:1]
+    for i in range(3):
+        three.start(i, join=three.addresses)
+    for serve in three.serves:
+        serve.ready()
+    three.wait_for_voters()
+    three.all_write()
+
+
+def test_a_single_member_moves_and_another_joins_at_its_old_address(box):
+    old, new, path = address(), address(), box.path("a.db")
+    tool.run("start", path, "--bind", old)
+    tool.sql(path, "CREATE TABLE t(x); INSERT INTO t VALUES('first')")
+    a = box.worker("a")
+    a.open(f"file:{path}?vfs=dust&bind={new}", uri=True)
+    assert a.sql("SELECT id, address FROM dust_members") == [(1, new)]
+    b = box.worker("b")
+    b.open(f"file:{box.path('b.db')}?vfs=dust&bind={old}&join={new}", uri=True)
+    assert b.sql("SELECT x FROM t") == [("first",)]
+    assert [row[0] for row in b.sql("SELECT address FROM dust_members ORDER BY id")] == [new, old]
+
+
+def test_a_new_advertised_address_alone(box):
+    path, own = box.path("a.db"), address()
+    port = own.split(":")[1]
+    key = box.make_key()
+    tool.run("start", path, "--bind", f"0.0.0.0:{port}", "--advertise", own, "--keyfile", key)
+    a = box.worker("a")
+    a.open(f"file:{path}?vfs=dust&bind=0.0.0.0:{port}&advertise=127.0.0.2:{port}", uri=True)
+    assert a.sql("SELECT address FROM dust_members") == [(f"127.0.0.2:{port}",)]
+
+
+def test_a_running_member_is_not_moved_by_another_process(box):
+    a = box.member("a").create()
+    error = box.worker("other").open_error(f"file:{a.path}?vfs=dust&bind={address()}", uri=True)
+    assert a.address in error.text and "stop every process" in error.text
+    assert a.sql("SELECT address FROM dust_members") == [(a.address,)]
+
+
+def test_a_move_that_fails_leaves_the_old_address(box):
+    path, own = box.path("a.db"), address()
+    tool.run("start", path, "--bind", own)
+    taken = box.member("other").create().address
+    assert "in use" in box.worker("w").open_error(f"file:{path}?vfs=dust&bind={taken}", uri=True).text
+    assert tool.as_json("members", path)[0]["address"] == own
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_copy_of_a_running_member_does_not_take_its_place(box, three, role):
+    i = next(i for i, path in enumerate(three.paths) if tool.status(path)["role"] == role)
+    copy = box.path("copy.db")
+    three.serves[i].p.send_signal(signal.SIGSTOP)
+    shutil.copy(three.paths[i], copy)
+    copy_folder(three.paths[i] + "-dust", copy + "-dust")
+    three.serves[i].p.send_signal(signal.SIGCONT)
+    twin = three.serve(copy, "--bind", address())
+    wait_until("the copy is refused", lambda: twin.said("clone"), 30)
+    three.wait_for_voters()
+    three.all_write()
+
+
+@pytest.mark.parametrize("three", [True, False], indirect=True)
+def test_each_member_in_turn_loses_its_disk(three):
+    for i in range(3):
+        before = set(three.members())
+        three.lose_disk(i)
+        three.start(i, join=three.addresses[:i] + three.addresses[i + 1:]).ready()
+        three.wait_for_voters()
+        new, = set(three.members()) - before
+        assert new > max(before)
+    three.all_write()
+
+
+def test_a_running_member_is_not_replaced(box):
+    a, b = box.cluster(2)
+    error = box.worker("w").open_error(f"file:{box.path('c.db')}?vfs=dust&bind={address()}&advertise={b.address}"
+                                       f"&join={a.address}&timeout=5000", uri=True)
+    assert "could not join" in error.text
+    assert a.sql("SELECT id, role FROM dust_members ORDER BY id") == [(a.id(), "voter"), (b.id(), "voter")]
+
+
+@pytest.mark.parametrize("three", [True, False], indirect=True)
+def test_a_wiped_first_member_stops_and_says_how_to_rejoin(three):
+    three.lose_disk(0)
+    first = three.start(0)
+    wait_until("it stops", lambda: first.said("this new cluster has stopped"), 30)
+    assert first.said("join=")
+    first.p.kill()
+    first.p.wait()
+    assert "another cluster" in tool.run("sql", "CREATE TABLE other(x)", three.paths[0], code=1)
+    wipe(three.paths[0])
+    three.start(0, join=three.addresses[1:]).ready()
+    three.wait_for_voters()
+    three.all_write()
+
+
+def test_a_lone_survivor_does_not_stop_a_cluster_made_from_recovered_data(box):
+    a, b, c = box.cluster(3)
+    a.sql("CREATE TABLE t(x)")
+    a.sql("INSERT INTO t VALUES('first')")
+    a.one("SELECT dust_backup(?)", box.path("new.db"))
+    for member in a, b:
+        member.kill9()
+    new = box.member("new", addr=a.address).create()
+    wait_until("the survivor calls", lambda: "another cluster" in str(new.status()), 30)
+    new.sql("INSERT INTO t VALUES('later')")
+    assert new.role() == "leader"
