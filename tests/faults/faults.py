@@ -16,7 +16,6 @@ import json
 import mmap
 import os
 import random
-import re
 import shutil
 import struct
 import subprocess
@@ -82,6 +81,7 @@ class Member(cluster.Worker):
         self.start_number = 0
         self.frozen = False
         self.is_member = False
+        self.moved = False
         os.makedirs(self.dir)
         self.control_path = os.path.join(run.box.dir, name + ".control")
         with open(self.control_path, "wb") as f:
@@ -124,6 +124,8 @@ class Member(cluster.Worker):
 
     def uri(self, join=None):
         u = "file:%s?vfs=dust&timeout=%d" % (self.path, TIMEOUT_MS)
+        if join is False and self.moved:
+            join = [m for m in self.run.members if m is not self]
         if join is not False:
             u += "&bind=127.0.0.1:%d&advertise=%s" % (self.port, self.address)
         if join is not False and self.run.keyed:
@@ -179,6 +181,13 @@ class Member(cluster.Worker):
         if found != 0:
             self.run.violations.append("damage: %s has found %d damaged pages" % (self.name, found))
 
+    def move(self):
+        """While it is down: its next start is at another address."""
+        self.port, self.front = cluster.free_port(), cluster.free_port()
+        self.address = "127.0.0.1:%d" % self.front
+        self.run.net.listen(self.front, self.port, self.name)
+        self.moved = True
+
     def wipe(self):
         self.kill9()
         shutil.rmtree(self.dir)
@@ -187,7 +196,7 @@ class Member(cluster.Worker):
         self.is_member = False
 
     def join_again(self, others):
-        """As a new member, with nothing. What an earlier try has left in the cluster is removed first, as dust says."""
+        """As a new member, with nothing."""
         for _ in range(8):
             self.launch()
             try:
@@ -196,9 +205,6 @@ class Member(cluster.Worker):
             except SqlError as e:
                 self.run.say("   %s cannot join yet: %s" % (self.name, str(e)[:150]))
                 self.wipe()
-                left = re.search(r"belongs to member (\d+) of this cluster", str(e))
-                if left:
-                    self.run.random.choice(others).ask("SELECT dust_remove(%s)" % left.group(1), 40)
         else:
             raise Late("%s could not join" % self.name)
         self.work()
@@ -278,8 +284,7 @@ class Run:
             n = self.random.choice([1, 1, 1, 2, 2, 3])
             chosen = []
             makes = self.random.sample(self.faults, min(n, len(self.faults)))
-            if replace in makes:
-                makes = [replace]  # it needs a majority all the while
+            makes = [f for f in makes if f in (replace, lose_disk)][:1] or makes  # these need a majority all the while
             for make in makes:
                 fault = make(self)
                 try:
@@ -706,9 +711,40 @@ def replace(run):
     yield "%s has joined" % m.name
 
 
+def move_members(members):
+    for m in members:
+        m.kill9()
+        m.move()
+    yield "%s killed, and given other addresses" % ", ".join(m.name for m in members)
+    for m in members:
+        m.come_back()
+
+
+def move(run):
+    m = run.pick()
+    if m is not None:
+        yield from move_members([m])
+
+
+def move_all(run):
+    yield from move_members(run.up())
+
+
+def lose_disk(run):
+    """A member comes back with nothing, at its address. Nobody removes it."""
+    m = run.pick()
+    if len(run.up()) < len(run.members) or run.leaving or \
+            m.ask("SELECT count(*) FROM dust_members WHERE role = 'voter' AND state = 'up'") != len(run.members):
+        return
+    m.wipe()
+    yield "%s has lost its disk" % m.name
+    m.join_again([x for x in run.members if x is not m])
+    yield "%s has replaced itself" % m.name
+
+
 FAULTS = [kill, kill_majority, kill_all, power_lost, power_lost_everywhere, freeze, partition, partition_one_way, bridge,
           bad_links, reset, transfer, checkpoint, long_reader, disk_full, disk_full_everywhere, disk_errors, clock_jump,
-          replace]
+          replace, move, move_all, lose_disk]
 BY_NAME_ONLY = []
 
 

@@ -445,14 +445,17 @@ static const char *do_listen(int port, int target, const char *name)
     struct epoll_event e = {.events = EPOLLIN};
     int i = by_name(name);
 
-    if (i >= 0) {
+    if (i >= 0 && members[i].port == port) {
         members[i].target = target;
         return "ok";
     }
-    if (n_members == MEMBERS) {
+    if (i >= 0) {
+        close(members[i].fd); /* the member moves */
+    } else if (n_members == MEMBERS) {
         return "too many members";
+    } else {
+        i = n_members;
     }
-    i = n_members;
     members[i].fd = socket_new();
     if (bind(members[i].fd, (struct sockaddr *)&a, sizeof a) != 0 || listen(members[i].fd, 64) != 0) {
         close(members[i].fd);
@@ -463,7 +466,7 @@ static const char *do_listen(int port, int target, const char *name)
     members[i].target = target;
     e.data.ptr = &members[i];
     epoll_ctl(ep, EPOLL_CTL_ADD, members[i].fd, &e);
-    n_members++;
+    n_members += i == n_members;
     return "ok";
 }
 

@@ -423,9 +423,7 @@ class Join(Scenario):
                 break
             except (sqlite3.Error, KeyError) as e:
                 text = str(e)
-                if "belongs to member " in text:  # what an earlier try left: done as it says
-                    w.step("a", "SELECT dust_remove(%s)" % text.split("belongs to member ")[1].split()[0])
-                elif "is already a member of a cluster" in text:
+                if "is already a member of a cluster" in text:
                     w.close("b")
                 else:
                     w.as_told("b", text)

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "ext/member/registry.h"
+#include "tests/sim/churn.h"
 #include "tests/sim/client.h"
 #include "tests/sim/history.h"
 #include "tests/sim/machine.h"
@@ -280,6 +281,31 @@ static void errand(struct machine *about, void (*run)(void *arg), const char *na
     }
 }
 
+/* ---- without a command ---- */
+
+/* A machine that is joining stays: its half-added member would be left behind at the old address. */
+static void move(struct machine *one)
+{
+    bool all = chance(3000);
+
+    for (unsigned i = 1; i <= n_machines; i++) {
+        if ((all || &machines[i] == one) && !machines[i].wiped && !machines[i].leaving) {
+            crash(&machines[i], chance(5000));
+            churn_move(&machines[i]);
+        }
+    }
+}
+
+static void lose_disk(struct machine *m)
+{
+    if (churn_can_lose_disk()) {
+        tally()->lost_disks++;
+        crash(m, true);
+        m->lost_id = m->id;
+        machine_wipe(m);
+    }
+}
+
 /* ---- snapshots ---- */
 
 void __wrap_raft_set_snapshot_threshold(struct raft *r, unsigned n);
@@ -361,6 +387,12 @@ static void do_fault(enum fault f)
             errand(m, role_run, "role");
         }
         break;
+    case FAULT_MOVE:
+        move(m);
+        break;
+    case FAULT_LOSE_DISK:
+        lose_disk(m);
+        break;
     case FAULT_DAMAGE:
         files_decay(&machines[faults.decaying], machines[faults.decaying].path);
         break;
@@ -412,6 +444,10 @@ void faults_vary(void)
     faults.has[FAULT_CRASH_ALL] = chance(1000);
     faults.has[FAULT_WRITE] = chance(3000);
     faults.has[FAULT_DAMAGE] = chance(2000);
+    faults.has[FAULT_MOVE] = chance(2500);
+    /* Together with these, a lost disk could take the majority, or the last good copy of a page. */
+    faults.has[FAULT_LOSE_DISK] =
+        chance(4000) && !faults.has[FAULT_REPLACE] && !faults.has[FAULT_ROLE] && !faults.has[FAULT_DAMAGE];
     faults.decaying = 1 + (unsigned)chance_below(n_machines);
     faults.pause_max_ns = chance(5000) ? 300 * MS_NS : 3 * S_NS;
     faults.end_ns = world.now_ns + chance_between(2, 6) * S_NS;
@@ -610,6 +646,12 @@ void faults_run(void *arg)
         if (world.now_ns > until) {
             stuck("m%u does not come to the end of the history: it is at version %llu of %llu", behind()->number,
                 (unsigned long long)machine_position(behind()), (unsigned long long)history_position());
+        }
+        task_sleep(20 * MS_NS);
+    }
+    while ((faults.has[FAULT_MOVE] || faults.has[FAULT_LOSE_DISK]) && !churn_settled(faults.has[FAULT_LOSE_DISK])) {
+        if (world.now_ns > until) {
+            stuck("the configuration does not come to list every member at its address");
         }
         task_sleep(20 * MS_NS);
     }

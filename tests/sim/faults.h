@@ -27,6 +27,8 @@ enum fault {
     FAULT_FOLD,   /* the power fails in a checkpoint */
     FAULT_WRITE,  /* … or in a write of the log, of term or vote; or the process is killed in it */
     FAULT_DAMAGE, /* a page of app.db decays */
+    FAULT_MOVE,   /* one machine, or all, come back at other addresses */
+    FAULT_LOSE_DISK,
     FAULT_KINDS
 };
 

@@ -59,39 +59,6 @@ static void come_up(struct machine *m, sqlite3 *db)
     m->wiped = false;
 }
 
-struct orphan {
-    struct machine *on;
-    unsigned long long id;
-};
-
-static void orphan_run(void *arg)
-{
-    struct orphan *o = arg;
-    char text[200];
-    sqlite3 *db;
-
-    if (client_open(o->on, "", &db, text, sizeof text) == SQLITE_OK) {
-        snprintf(text, sizeof text, "SELECT dust_remove(%llu)", o->id);
-        client_ask(db, text, text, sizeof text);
-        sqlite3_close(db);
-    }
-    free(o);
-}
-
-/* A join that was cut short may have left a member at this address in the cluster: as the message says. */
-static void remove_orphan(const struct machine *m, const char *error)
-{
-    const char *where = strstr(error, "belongs to member ");
-    unsigned i = 1 + (unsigned)chance_below(n_machines);
-    struct orphan *o;
-
-    if (m->wiped && where != NULL && machines[i].open) {
-        o = must(calloc(1, sizeof *o));
-        *o = (struct orphan){.on = &machines[i], .id = strtoull(where + strlen("belongs to member "), NULL, 10)};
-        task_spawn(&machines[i], "orphan", orphan_run, o);
-    }
-}
-
 /* What every open says. The key, if there is one, is put on the disk first, as by whoever looks after the machine. */
 static int common_parameters(struct machine *m, char *out, size_t size)
 {
@@ -120,16 +87,17 @@ static void boot(void *arg)
     size_t size;
 
     snprintf(member, sizeof member, "%s-dust/member", m->path);
-    for (unsigned i = 1; i <= n_machines; i++) {
-        if (&machines[i] != m) {
-            snprintf(others + strlen(others), sizeof others - strlen(others), "%s%s", *others != '\0' ? "," : "",
-                machines[i].address);
-        }
-    }
     for (;;) {
         int n = common_parameters(m, parameters, sizeof parameters);
 
-        if (m->wiped && files_content(m, member, &size) == NULL) {
+        others[0] = '\0';
+        for (unsigned i = 1; i <= n_machines; i++) {
+            if (&machines[i] != m) {
+                snprintf(others + strlen(others), sizeof others - strlen(others), "%s%s", *others != '\0' ? "," : "",
+                    machines[i].address);
+            }
+        }
+        if (m->moved || (m->wiped && files_content(m, member, &size) == NULL)) {
             snprintf(parameters + n, sizeof parameters - (size_t)n, "&bind=%s&join=%s", m->address, others);
         }
         if (client_open(m, parameters, &db, error, sizeof error) == SQLITE_OK) {
@@ -140,7 +108,6 @@ static void boot(void *arg)
             continue;
         }
         say(1, "m%u cannot come up: %s", m->number, error);
-        remove_orphan(m, error);
         task_sleep(chance_between(50 * MS_NS, 500 * MS_NS));
     }
     come_up(m, db);

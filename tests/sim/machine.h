@@ -21,8 +21,10 @@ struct machine {
     bool member;      /* it has been taken in, and not been removed since */
     bool open;        /* its member is up */
     bool wiped;       /* it has to join again */
+    bool moved;       /* its address has changed, so each start has to give it */
     bool leaving;     /* its member is being removed, or was: what it has then is as of then */
     uint64_t id;      /* its member's */
+    uint64_t lost_id; /* of the member whose disk it lost last; what that one had acknowledged cannot be checked */
     unsigned slow;    /* its disk is so many times slower; 1: as it should be */
     unsigned failing; /* its disk's writes fail, of 10,000 */
     uint64_t late_ns; /* its timers fire late by up to this */

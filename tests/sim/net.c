@@ -151,6 +151,7 @@ static void drop_out(struct socket *s, bool stray)
 
 /* ---- connections ---- */
 
+static struct machine *machine_at(const char *address);
 static void try_connect(void *arg);
 
 static void connect_later(struct socket *s, uint64_t ns)
@@ -170,6 +171,11 @@ static void try_connect(void *arg)
     if (!s->used || s->to == NULL || s->connected || !s->machine->up || s->life != s->machine->life) {
         return;
     }
+    if (machine_at(s->address) == NULL) {
+        connect_later(s, chance_between(20 * MS_NS, 300 * MS_NS));
+        return;
+    }
+    s->to = machine_at(s->address);
     a = s->machine->number;
     b = s->to->number;
     if (cut[a][b] || cut[b][a] || pull_of(s->to) == NULL) {
@@ -301,7 +307,7 @@ bool __wrap_socket_leads_to(const char *address)
     for (unsigned i = 0; i < SOCKETS_MAX && !found; i++) {
         const struct socket *s = &sockets[i];
 
-        found = s->used && s->connected && s->machine == m && strcmp(s->to->address, address) == 0;
+        found = s->used && s->connected && s->machine == m && strcmp(s->address, address) == 0;
     }
     return found;
 }
@@ -411,10 +417,8 @@ int __wrap_nn_connect(int i, const char *url)
 {
     struct socket *s = &sockets[i];
 
-    s->to = machine_at(url + strlen("tcp://"));
-    if (s->to == NULL) {
-        return fail(EINVAL);
-    }
+    snprintf(s->address, sizeof s->address, "%s", url + strlen("tcp://"));
+    s->to = s->machine; /* until try_connect finds a machine at that address */
     connect_later(s, chance_between(200 * US_NS, 2 * MS_NS));
     return 1;
 }

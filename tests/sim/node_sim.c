@@ -198,8 +198,9 @@ static void tally_print(const struct tally *t)
         "%llu disk errors; of synchronous writes %llu failed, %llu cut short\n",
         N(t->crashes), N(t->power_losses), N(t->cuts), N(t->one_way_cuts), N(t->resets), N(t->pauses),
         N(t->disk_faults), N(t->failed_writes), N(t->writes_cut));
-    printf("# membership: %llu elections, %llu transfers, %llu members replaced, %llu changes of role\n",
-        N(t->elections), N(t->transfers), N(t->removals), N(t->roles));
+    printf("# membership: %llu elections, %llu transfers, %llu members replaced, %llu changes of role, %llu moves, "
+           "%llu disks lost\n",
+        N(t->elections), N(t->transfers), N(t->removals), N(t->roles), N(t->moves), N(t->lost_disks));
     printf("# %llu versions, %llu checkpoints, %llu snapshots taken, %llu installed, pages fetched %llu times, %llu "
            "instances begun anew; the turn open at two members at once %llu times\n",
         N(t->versions), N(t->folds), N(t->snapshots), N(t->installs), N(t->pulls), N(t->loops - t->starts),
@@ -355,7 +356,7 @@ static bool everything_met(const struct tally *t)
            t->in_parts > 0 && t->reads[0] > 0 && t->reads[1] > 0 && t->reads[2] > 0 && t->reads[3] > 0 &&
            t->reads_refused > 0 && t->crashes > 0 && t->power_losses > 0 && t->cuts > 0 && t->one_way_cuts > 0 &&
            t->resets > 0 && t->pauses > 0 && t->disk_faults > 0 && t->transfers > 0 && t->removals > 0 &&
-           t->roles > 0 && t->elections > 0 && t->snapshots > 0 && t->installs > 0 && t->pulls > 0 &&
+           t->moves > 0 && t->lost_disks > 0 && t->roles > 0 && t->elections > 0 && t->snapshots > 0 && t->installs > 0 && t->pulls > 0 &&
            t->loops > t->starts && t->failed_writes > 0 && t->writes_cut > 0;
 }
 

@@ -10,6 +10,7 @@
 #include "raft/storage/snapshot.h"
 #include "raft/storage/termfile.h"
 #include "tests/sim/files_impl.h"
+#include "tests/sim/churn.h"
 #include "tests/sim/machine.h"
 
 static uint64_t hash_of(const void *p, size_t n)
@@ -171,7 +172,7 @@ static bool majority_has(
         }
         ++*voters;
         for (unsigned k = 1; k <= n_machines; k++) {
-            if (strcmp(machines[k].address, s->address) == 0 && has(&machines[k], index, e)) {
+            if (s->id == machines[k].lost_id || (churn_id_on_disk(&machines[k]) == s->id && has(&machines[k], index, e))) {
                 ++*have;
             }
         }
