@@ -18,6 +18,7 @@
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/membership/superseded.h"
+#include "raft/net/own_name.h"
 #include "raft/util/address_input.h"
 #include "vfs/file/cksumvfs.h"
 #include "vfs/format/mark.h"
@@ -66,8 +67,13 @@ int begin_check_own(const struct start_options *o, struct err *e)
 {
     struct address bind, advertise;
     struct keys keys = {.n = 0};
+    int rv = own_addresses(o, &keys, &bind, &advertise, e);
 
-    return own_addresses(o, &keys, &bind, &advertise, e);
+    if (rv == DUST_OK && keys.n == 0) {
+        rv = own_name_check_loopback(&bind, e);
+        rv = rv == DUST_OK && o->advertise != NULL ? own_name_check_loopback(&advertise, e) : rv;
+    }
+    return rv;
 }
 
 static int whom_to_join(const char *text, const char *own, struct node_options *opt, struct err *e)

@@ -72,7 +72,8 @@ static int wait_for(struct name *name, bool must_be_local, uint64_t until, struc
 
 int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct err *e)
 {
-    uint64_t until = clock_ms() + (wait->timeout_ms > LEAST_WAIT_MS ? wait->timeout_ms : LEAST_WAIT_MS);
+    uint32_t limit_ms = wait->timeout_ms > LEAST_WAIT_MS ? wait->timeout_ms : LEAST_WAIT_MS;
+    uint64_t until = wait->timeout_ms != 0 ? clock_ms() + limit_ms : UINT64_MAX;
     const char *texts[] = {wait->bind, wait->keyed || strcmp(wait->advertise, wait->bind) == 0 ? "" : wait->advertise};
     struct address address;
     struct name name;
@@ -103,6 +104,14 @@ int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct e
         }
     }
     return DUST_OK;
+}
+
+int own_name_check_loopback(const struct address *address, struct err *e)
+{
+    struct answer answer;
+
+    lookup_wait(address, true, LEAST_WAIT_MS, &answer);
+    return answer.n == 0 && answer.why.code == DUST_REFUSED ? err_set(e, DUST_REFUSED, "%s", answer.why.text) : DUST_OK;
 }
 
 /* ---- listening ---- */

@@ -9,7 +9,7 @@ struct own_name_wait {
     const char *bind;
     const char *advertise; /* empty: the same as bind */
     bool keyed;
-    uint32_t timeout_ms;
+    uint32_t timeout_ms; /* 0: no limit */
     struct report *report;
 };
 
@@ -17,5 +17,9 @@ struct own_name_wait {
  * Without a key, also wait until a name in `advertise` resolves. DUST_REFUSED, at once: there is no key, and a name has
  * no loopback address. DUST_NOTFOUND: the time is up. Blocks, so not on the event loop. */
 int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct err *e);
+
+/* For a member without a key, before any file is changed: DUST_REFUSED if this is a name that resolves, but not to
+ * loopback. Waits only a moment; own_name_wait decides about a name that takes longer. */
+int own_name_check_loopback(const struct address *address, struct err *e);
 
 #endif

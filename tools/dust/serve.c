@@ -27,7 +27,7 @@
 static void say(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 static void say(const char *fmt, ...)
 {
-    char line[1200], when[32] = "", *printable;
+    char line[10000], when[32] = "", *printable;
     va_list ap;
     size_t n;
 
@@ -84,7 +84,7 @@ static void notify(const char *state)
 
 struct seen {
     int64_t host_pid;
-    char role[16], leader[80], members[1024];
+    char role[16], leader[320], members[9800];
 };
 
 static void copy_text(char *out, size_t size, sqlite3 *db, const char *sql)
@@ -161,7 +161,7 @@ int run_serve(struct request *r)
 {
     const struct timespec second = {.tv_sec = LOOK_S};
     struct seen was = {.host_pid = -1}, now = {0};
-    char self[80];
+    char self[320];
     sigset_t signals;
     bool ready = false;
     int looks = 0;
