@@ -4,6 +4,21 @@
 #include "raft/identity/member.h"
 #include "tests/fuzz/fuzz.h"
 
+/* Nothing in a name means anything to a URL or to the member file, and the resolver does not take it for a number. */
+static void check_name(const struct address *a)
+{
+    size_t n = strspn(a->text, "abcdefghijklmnopqrstuvwxyz0123456789-_.");
+    char host[ADDRESS_TEXT_MAX], port[8];
+    struct in_addr ip;
+
+    snprintf(host, sizeof host, "%.*s", (int)n, a->text);
+    snprintf(port, sizeof port, ":%u", a->port);
+    check(n != 0 && n - (host[n - 1] == '.') <= 253 && strcmp(a->text + n, port) == 0);
+    check(host[0] != '.' && strstr(host, "..") == NULL && inet_aton(host, &ip) == 0);
+    check(!a->is_v6 && all_are(a->ip, 0, 16) && !address_is_any(a) && !address_is_loopback(a));
+    check(address_is_name(a->text) && address_is_canonical(a->text, false));
+}
+
 static void check_address(const struct address *a)
 {
     char host[INET6_ADDRSTRLEN], text[ADDRESS_TEXT_MAX];
@@ -46,7 +61,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     rv = address_parse(text, &a, &e);
     check_err(&e, rv);
     check(rv == DUST_OK || rv == DUST_MISUSE);
-    if (rv == DUST_OK) {
+    if (rv == DUST_OK && a.is_name) {
+        check_name(&a);
+    } else if (rv == DUST_OK) {
         check_address(&a);
     } else {
         check_refusal(&a, &e);

@@ -53,8 +53,9 @@ static void check_opened(const struct channel_received *r, unsigned kind, const 
     } else if (kind == 2) {
         struct address a;
 
-        check(n == 17u + plain[16] && memcmp(r->challenge.b, plain, 16) == 0 && strlen(r->address) == plain[16]);
-        check(memcmp(r->address, plain + 17, plain[16]) == 0);
+        check(n == 17 + strlen(r->address) && memcmp(r->challenge.b, plain, 16) == 0);
+        check(plain[16] == (n - 17 < 255 ? n - 17 : 255));
+        check(memcmp(r->address, plain + 17, n - 17) == 0);
         check(address_parse(r->address, &a, NULL) == DUST_OK && a.port != 0 && strcmp(a.text, r->address) == 0);
     } else {
         check(kind == 3 && n == 16 && memcmp(r->challenge.b, plain, 16) == 0);

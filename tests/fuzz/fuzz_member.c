@@ -138,8 +138,8 @@ static void try_struct(struct input *in)
     m.file_index = input_number(in, 8);
     m.page_size = (uint32_t)input_number(in, 4);
     m.role = (enum member_role)(input_number(in, 1) % 3);
-    input_bytes(in, m.address, sizeof m.address);
-    input_bytes(in, m.bind, sizeof m.bind);
+    input_bytes(in, m.address, 64); /* as in the corpus; the text mode has longer ones */
+    input_bytes(in, m.bind, 64);
     m.starts = (uint32_t)input_number(in, 4);
     m.n_seen = (unsigned)input_number(in, 1) % (MEMBER_SEEN_MAX + 2);
     for (unsigned i = 0; i < m.n_seen && i < MEMBER_SEEN_MAX; i++) {

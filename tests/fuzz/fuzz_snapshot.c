@@ -44,7 +44,7 @@ static int servers_code(const uint8_t *p, size_t len, size_t *used)
         while (end < len && p[end] != 0) {
             end++;
         }
-        if (len - at < 10 || len - end < 2 || end - text > 63 || p[end + 1] > 2 || all_are(p + at, 0, 8)) {
+        if (len - at < 10 || len - end < 2 || end - text > 263 || p[end + 1] > 2 || all_are(p + at, 0, 8)) {
             return DUST_CORRUPT;
         }
         for (size_t other = first; other < at;) { /* each is there once */

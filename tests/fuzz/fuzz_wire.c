@@ -21,8 +21,10 @@ static size_t put_right(uint8_t *p, size_t len)
     }
     memcpy(p, "dust", 4);
     p[4] = WIRE_VERSION;
-    p[46] &= 63;
     body = HEAD_FIXED + p[46] + 4u;
+    if (p[46] == 255 && len > HEAD_FIXED) {
+        body += 1u + p[47];
+    }
     if (len >= body) {
         le_put(p + body - 4, len - body, 4);
     }

@@ -287,8 +287,8 @@ static void member_seeds(void)
     add_number(m.file_index, 8);
     add_number(m.page_size, 4);
     add_number(0, 1);
-    add(m.address, sizeof m.address);
-    add(m.bind, sizeof m.bind);
+    add(m.address, 64);
+    add(m.bind, 64);
     save("member");
 }
 
@@ -318,7 +318,8 @@ static void address_seeds(void)
     static const char *const texts[] = {"10.0.0.1:4001", "localhost:0", "[::1]:65535", "[fd00::1:2]:80",
         "[::ffff:127.0.0.1]:1", "0.0.0.0:1", "[::]:1", "example.org:80", "1.2.3.4", "[::1", "::1:80", ":80",
         "1.2.3.4:65536", "[2001:db8:1111:2222:3333:4444:5555:6666]:12345",
-        "a-very-long-name-that-goes-on-and-on-until-no-address-could-be-that-long-and-then-some-more.example.org:80"};
+        "a-very-long-name-that-goes-on-and-on-until-no-address-could-be-that-long-and-then-some-more.example.org:80",
+        "App_DB-0.db.default.svc.cluster.local.:4001", "0x7f.1:80"};
 
     for (unsigned i = 0; i < sizeof texts / sizeof *texts; i++) {
         len = 0;

@@ -241,7 +241,7 @@ static void test_greetings_sent_back_are_not_answered(void **state)
 
 static void test_a_hello_from_nowhere(void **state)
 {
-    static const char *const bad[] = {"", "10.0.0.1", "10.0.0.1:0", "example.org:1", "010.0.0.1:4001", "localhost:1",
+    static const char *const bad[] = {"", "10.0.0.1", "10.0.0.1:0", "Example.org:1", "010.0.0.1:4001", "localhost:1",
         "1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1:1"};
     uint8_t greeting[CHANNEL_GREETING_MAX];
     struct channel_received r;

@@ -32,6 +32,11 @@ static void test_address(void **state)
         {"127.0.0.1:0", "127.0.0.1:0", false, true, false, 0},
         {"127.9.8.7:65535", "127.9.8.7:65535", false, true, false, 65535},
         {"localhost:00080", "127.0.0.1:80", false, true, false, 80},
+        {"LocalHost.:80", "127.0.0.1:80", false, true, false, 80},
+        {"db1.example.org:4001", "db1.example.org:4001", false, false, false, 4001},
+        {"App_DB-0.:080", "app_db-0.:80", false, false, false, 80},
+        {"3f2a9c01d4e7:0", "3f2a9c01d4e7:0", false, false, false, 0},
+        {"127.0.0.1.example:1", "127.0.0.1.example:1", false, false, false, 1},
         {"0.0.0.0:1", "0.0.0.0:1", false, false, true, 1},
         {"[::1]:4001", "[::1]:4001", true, true, false, 4001},
         {"[0:0::0:1]:4001", "[::1]:4001", true, true, false, 4001},
@@ -58,6 +63,25 @@ static void test_address(void **state)
     }
 }
 
+static void test_longest_name(void **state)
+{
+    char given[ADDRESS_TEXT_MAX + 8];
+    struct address a;
+    struct err e;
+
+    (void)state;
+    for (size_t i = 0; i <= ADDRESS_NAME_MAX; i++) {
+        given[i] = i % 64 == 63 ? '.' : 'a';
+    }
+    strcpy(given + ADDRESS_NAME_MAX + 1, ":65535");
+    assert_int_equal(address_parse(given, &a, &e), DUST_MISUSE);
+    assert_non_null(strstr(e.text, "longer than 253"));
+    given[ADDRESS_NAME_MAX] = '.';
+    assert_int_equal(address_parse(given, &a, &e), DUST_OK);
+    assert_true(a.is_name && address_is_name(given));
+    assert_string_equal(a.text, given);
+}
+
 static void test_address_refused(void **state)
 {
     static const struct {
@@ -77,8 +101,19 @@ static void test_address_refused(void **state)
         {"10.0.0:4001", "numeric"},
         {"10.0.0.256:4001", "numeric"},
         {"10.0.0.01:4001", "numeric"},
-        {"db1.example.org:4001", "use a numeric address"},
-        {"a-very-long-name-that-goes-on-and-on-and-on-and-on-and-on-for-ever.example.org:4001", "numeric"},
+        {"127.1:4001", "numeric"},
+        {"0x7f000001:4001", "numeric"},
+        {"2130706433:4001", "numeric"},
+        {"10.0.0.1.:4001", "numeric"},
+        {"db1.example.org", "port"},
+        {"db..example:4001", "1 to 63"},
+        {".db:4001", "1 to 63"},
+        {"db..:4001", "1 to 63"},
+        {"-db:4001", "hyphen"},
+        {"$(POD_NAME).db:4001", "only letters"},
+        {"*:4001", "only letters"},
+        {"eth0;db:4001", "only letters"},
+        {"a-very-long-name-that-goes-on-and-on-and-on-and-on-and-on-for-ever.example.org:4001", "1 to 63"},
         {"::1:4001", "brackets"},
         {"[::1]", "port"},
         {"[::1:4001", "closing bracket"},
@@ -425,6 +460,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_address),
+        cmocka_unit_test(test_longest_name),
         cmocka_unit_test(test_address_refused),
         cmocka_unit_test_setup_teardown(test_save_load, make_dir, remove_dir),
         cmocka_unit_test_setup_teardown(test_damaged, make_dir, remove_dir),

@@ -232,6 +232,35 @@ static void install_snapshot(void **state)
     raft_configuration_close(&m.install_snapshot.conf);
 }
 
+/* One byte holds a length up to 254, as in version 0.1. */
+static void long_addresses(void **state)
+{
+    struct raft_message m = {.type = RAFT_IO_INSTALL_SNAPSHOT};
+    struct wire_head sent = head, h;
+    char data[] = "a descriptor";
+    uint8_t buf[1024];
+    struct wire_body b;
+
+    (void)state;
+    m.install_snapshot.data = (struct raft_buffer){data, sizeof data};
+    for (size_t n = 253; n < ADDRESS_TEXT_MAX; n++) {
+        size_t len;
+
+        memset(sent.address, 'a', n);
+        raft_configuration_init(&m.install_snapshot.conf);
+        assert_int_equal(raft_configuration_add(&m.install_snapshot.conf, 1, sent.address, RAFT_VOTER), 0);
+        len = wire_raft_size(&sent, &m);
+        wire_raft_put(&sent, &m, buf);
+        assert_int_equal(buf[46], n < 255 ? n : 255);
+        assert_int_equal(decode(buf, len, &h, &b), DUST_OK);
+        assert_string_equal(h.address, sent.address);
+        assert_string_equal(b.message.install_snapshot.conf.servers[0].address, sent.address);
+        wire_body_free(&h, &b);
+        torment(buf, len);
+        raft_configuration_close(&m.install_snapshot.conf);
+    }
+}
+
 static void notes(void **state)
 {
     struct note full = {.kind = 3, .code = -4, .term = 5, .req = 6, .text = "text", .text_len = 4,
@@ -281,6 +310,7 @@ int main(void)
         cmocka_unit_test(hostile_entries),
         cmocka_unit_test(fixed_messages),
         cmocka_unit_test(install_snapshot),
+        cmocka_unit_test(long_addresses),
         cmocka_unit_test(notes),
     };
 
