@@ -24,8 +24,9 @@ static void warn(struct hosted *h, const char *name, const char *value, const ch
     va_start(ap, why);
     err_setv(&reason, DUST_MISUSE, why, ap);
     va_end(ap);
-    report_warning(
-        &h->db->report, "the option %s=%s has no effect on %s, because %s", name, value, h->db->path, reason.text);
+    /* SQLite cuts a line of its log at about 200 bytes, so what can be long comes last. */
+    report_warning(&h->db->report, "the option `%s` has no effect, because %s (%s=%s for %s)", name, reason.text, name,
+        value, h->db->path);
 }
 
 static bool is_given(const struct start_options *o, const struct member_option *opt)
@@ -170,9 +171,7 @@ void in_effect_resumed(struct hosted *h, const struct start_options *o)
     struct err e;
 
     if (kept_update(h->db->dir, o, &e) != DUST_OK) {
-        report_warning(&h->db->report,
-            "the options `consistency` and `statements` apply to this process only, because they cannot be kept: %s",
-            e.text);
+        report_warning(&h->db->report, "the options cannot be kept, and apply to this process only: %s", e.text);
     }
     (void)are_new(h, o);
     check_member_options(h, o, attached);

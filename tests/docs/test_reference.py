@@ -115,20 +115,43 @@ def test_pragmas():
     assert_explained(re.findall(r'{"(\w+)", \w+}', body_of("file_pragma", source("vfs"))), "PRAGMAs", 6)
 
 
-def test_uri_parameters_and_their_values():
-    parser = body_of("set_parameter", source("ext"))
-    tuning = re.findall(r'{"(\w+)", "DUST_\w+",', source("ext"))
-    assert_explained(re.findall(r'(?:strcmp|typed_is)\(name, "(\w+)"\)', parser) + tuning, "URI parameters", 12)
+def option_table():
+    """The rows of ext/member/option_table.c."""
+    rows = re.findall(r'{"(\w+)", OPTION_(\w+), SCOPE_(\w+), AT\([\w.]+\),\s+"([^"]*)",\s+(\w+),\s+(\w+),\s+(\w+),'
+                      r'\s+"([a-z ]+)"', source("ext"))
+    assert len(rows) == len(re.findall(r'{"\w+", OPTION_', source("ext"))) >= 15
+    return rows
 
-    values = re.findall(r'"(\w+)"', "".join(re.findall(r"\[\] = {(.*?)}", parser, re.DOTALL)))
-    assert len(values) >= 10
-    assert [value for value in values if f"`{value}`" not in section(REFERENCE, "URI parameters")] == []
+
+def test_options():
+    documented = {cells[0]: cells[1:] for cells in table_rows(section(REFERENCE, "All options")) if "DUST_" in cells[0]}
+    for name, kind, scope, argument, initial, least, most, _ in option_table():
+        default, documented_scope, meaning = documented.pop(
+            f"`{name}`, `DUST_{name.upper()}`, `--{name.replace('_', '-')}`")
+        assert documented_scope == scope.lower(), name
+        if kind == "CHOICE":
+            assert default == f"`{initial.split('_')[1].lower()}`", name
+            assert [value for value in argument.split("|") if f"`{value}`" not in meaning] == []
+        elif kind == "NUMBER":
+            assert default == (initial if int(initial) >= int(least) else "none"), name
+            assert f"({least} to {most})" in meaning or not most.isdigit(), name
+    assert documented == {}
+
+
+def test_which_subcommands_take_an_option():
+    flags = {}
+    for name, *_, subcommands in option_table():
+        assert {"serve", "run"} <= set(subcommands.split()), name
+        for subcommand in set(subcommands.split()) - {"serve", "run"}:
+            flags.setdefault(subcommand, set()).add("--" + name.replace("_", "-"))
+    assert flags == {subcommand: set(re.findall(r"`(.*?)`", cells[1]))
+                     for cells in table_rows(section(REFERENCE, "Flags")) if len(cells) == 2
+                     for subcommand in re.findall(r"`(.*?)`", cells[0])}
 
 
 def test_environment_variables():
-    names = re.findall(r'\b[gs]etenv\("(\w+)"', source("vfs", "raft", "ext", "tools/dust"))
-    names += re.findall(r'{"\w+", "(DUST_\w+)",', source("ext"))
-    assert_explained(names, "Environment variables", 6)
+    names = re.findall(r'\b(?:[gs]etenv|variable)\("(\w+)"', source("vfs", "raft", "ext", "tools/dust"))
+    assert_explained(set(names) - {"DUST_" + row[0].upper() for row in option_table()}, "Environment variables", 6)
 
 
 def test_subcommands():
@@ -140,7 +163,7 @@ def test_subcommands():
 
 
 def test_flags():
-    assert_explained(re.findall(r'"(--[a-z-]+)"', source("tools/dust")), "Flags", 13)
+    assert_explained(re.findall(r'"(--[a-z-]+)"', source("tools/dust")), "Flags", 10)
 
 
 def test_exit_codes():

@@ -97,6 +97,12 @@ def test_options(python, box):
         assert type(b) is sqlite3.Connection
         assert one(b, "SELECT role FROM dust_members WHERE is_self") == "standby"
 
+        c = sqlite_dust.connect("c.db", bind="{address()}", join=one(a, "SELECT dust_status('address')"),
+                                role="standby", keyfile="a key&more", join_timeout=60000, statements="off")
+        assert one(c, "SELECT dust_status('statements')") == "off"
+        assert 'bootstrap_expect: "0"' in error_of(sqlite3.Error, lambda: sqlite_dust.connect("d", bootstrap_expect=0))
+        assert one(sqlite_dust.connect("a.db"), "PRAGMA dust_consistency") == "linearizable"
+
         reader = sqlite_dust.connect("file:a.db?mode=ro", uri=True, consistency="stale")
         assert one(reader, "PRAGMA dust_consistency") == "stale"
         assert "readonly" in error_of(sqlite3.OperationalError, reader.execute, "CREATE TABLE t(x)")

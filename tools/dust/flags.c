@@ -207,6 +207,23 @@ static void default_join_timeout(struct request *r)
     }
 }
 
+/* run.c warns if `bind` or `join` is among them. */
+static void warn_without_patterns(const struct request *r)
+{
+    char flag[OPTION_NAME_MAX], variable[OPTION_NAME_MAX];
+
+    if (r->command->run != run_run || r->db != NULL || !typed_is_blank(getenv("DUST_DB")) || r->bind != NULL ||
+        r->join != NULL) {
+        return;
+    }
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if (opt->scope == SCOPE_MEMBER && r->values[opt - option_table] != NULL) {
+            complain(EXIT_OK, "warning: %s (%s) has no effect, because --db (DUST_DB) is missing. Add --db PATH",
+                option_spelling(opt, FORM_FLAG, flag), option_spelling(opt, FORM_VARIABLE, variable));
+        }
+    }
+}
+
 int flags_finish(struct request *r)
 {
     const struct command *c = r->command;
@@ -220,6 +237,7 @@ int flags_finish(struct request *r)
         rv = makes_members(c) || opt->scope == SCOPE_KEPT ? read_variable(r, opt) : EXIT_OK;
     }
     copy_fields(r);
+    warn_without_patterns(r);
     default_join_timeout(r);
     r->join_is_empty = r->join == NULL && getenv("DUST_JOIN") != NULL;
     for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {
