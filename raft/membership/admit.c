@@ -250,6 +250,22 @@ static bool may_answer(struct node *n, const struct address *address)
                             : n->opt.keys.n != 0 || address_is_loopback(address);
 }
 
+static void answer_without_leader(struct node *n, struct requester *a)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    char text[ERR_TEXT_MAX] = "the contacted member does not know a leader at the moment";
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        if (strcmp(node_address(n, &conf->servers[i]), a->address) == 0) {
+            snprintf(text, sizeof text,
+                "the address %s belongs to member %llu of this cluster, which has no leader to replace that member. "
+                "Start the other voters. If the majority is gone for good, run `dust recover` on a survivor",
+                a->address, (unsigned long long)conf->servers[i].id);
+        }
+    }
+    requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, text);
+}
+
 void admit_received(struct node *n, const struct note *note)
 {
     struct join_request request = join_request_decode(note);
@@ -279,5 +295,5 @@ void admit_received(struct node *n, const struct note *note)
         rpc_send(n, leader, node_leader(n, NULL), join_request_relay(note));
         return;
     }
-    requester_answer(n, &a, RPC_JOIN_REPLY, DUST_AGAIN, "the contacted member does not know a leader at the moment");
+    answer_without_leader(n, &a);
 }

@@ -91,7 +91,7 @@ def test_other_addresses(box, net):
             p.wait()
     # On a host that does not have the address.
     p = subprocess.run([DUST, "status", paths[0]], capture_output=True, text=True, env=child_env(), timeout=100)
-    assert "cannot listen on 10.77.0.1:4001" in p.stderr and "dust_recover" in p.stderr, p
+    assert "cannot listen on 10.77.0.1:4001" in p.stderr and "give it with bind=" in p.stderr, p
 
 
 def test_an_address_that_is_gone_for_a_while(box, net):
