@@ -12,6 +12,7 @@ dustext_sources = files(
   'member/kept.c',
   'member/leave.c',
   'member/misspelled.c',
+  'member/leftover.c',
   'member/open.c',
   'member/option_table.c',
   'member/options.c',

@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "ext/conn/enroll.h"
+#include "ext/member/begin.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/open.h"
 #include "ext/member/options.h"
@@ -77,7 +78,7 @@ int adopt_if_member(struct conn *c, struct err *e)
     struct hosted *h;
     int rv;
 
-    if (path == NULL || *path == '\0' || c->files != NULL) {
+    if (path == NULL || *path == '\0' || c->files != NULL || begin_is_preparing()) {
         return DUST_OK;
     }
     if (!registry_is_member_path(path)) {

@@ -8,6 +8,8 @@
 #include <string.h>
 
 #include "ext/member/begin.h"
+#include "ext/member/leftover.h"
+#include "ext/member/open.h"
 #include "ext/member/options.h"
 #include "ext/member/replaced.h"
 #include "ext/util/pragma.h"
@@ -114,8 +116,9 @@ static void drop_blank_page(struct conn *c, sqlite3_file *file)
     c->lib->api->db_release_memory(c->db);
 }
 
-static int prepare_file(struct conn *c, sqlite3_file *file, bool joins, struct err *e)
+static int prepare_file(struct conn *c, sqlite3_file *file, const struct start_options *o, struct err *e)
 {
+    bool joins = o->join != NULL;
     const sqlite3_api_routines *api = c->lib->api;
     bool waits = pragma_int(c->lib, c->db, "PRAGMA busy_timeout") > 0;
     sqlite3_int64 size = 0;
@@ -124,7 +127,7 @@ static int prepare_file(struct conn *c, sqlite3_file *file, bool joins, struct e
     if (joins && file->pMethods->xFileSize(file, &size) == SQLITE_OK && size == 0) {
         return DUST_OK; /* a read could meet the header marker of another process's join, and make it read-only */
     }
-    if (joins && pragma_int(c->lib, c->db, "PRAGMA main.page_count") > 1) {
+    if (joins && o->bootstrap_expect == 0 && pragma_int(c->lib, c->db, "PRAGMA main.page_count") > 1) {
         return DUST_OK; /* the join refuses it, and it keeps its journal mode */
     }
     if (!waits) {
@@ -158,7 +161,7 @@ static int enroll(struct conn *c, const char *path, const struct start_options *
     }
     rv = check_connection(c, path, &why);
     rv = rv == DUST_OK ? begin_check_own(o, &why) : rv;
-    rv = rv == DUST_OK ? prepare_file(c, file, o->join != NULL, &why) : rv;
+    rv = rv == DUST_OK ? prepare_file(c, file, o, &why) : rv;
     if (rv != DUST_OK) {
         return err_set(e, rv, "%s cannot become a member: %s", path, why.text);
     }
@@ -191,7 +194,13 @@ int enroll_if_asked(struct conn *c, const char *path, struct hosted **out, struc
     }
     enrolling = true;
     rv = enroll(c, path, &o, out, e);
-    if (rv != DUST_OK && registry_is_member_path(path)) {
+    if (o.join != NULL && (rv == DUST_BUSY || rv == DUST_AGAIN || (rv == DUST_NOLEADER && o.join_timeout_ms == 0))) {
+        rv = open_member(c->lib, path, SQLITE_OPEN_READWRITE, out, e); /* it waits, or starts over */
+        if (rv == DUST_OK && *out != NULL) {
+            registry_unpin((*out)->db);
+        }
+    } else if (rv != DUST_OK && registry_is_member_path(path) &&
+               !(o.join != NULL && (leftover_is(path) || (o.bootstrap_expect != 0 && rv == DUST_NOLEADER)))) {
         rv = registry_resume(c->lib, path, &o, out, e);
     }
     enrolling = false;

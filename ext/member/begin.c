@@ -1,7 +1,7 @@
 /* See begin.h.
  *
  * What a start leaves behind if it is cut short, and how it is found again:
- *   1. folder made        a folder without `member`: refused, with what to delete
+ *   1. folder made        a folder without `member`: the next start or join takes it over (leftover.h)
  *   2. `member` written   the start is finished when the database is next opened: it is unmarked, or still at the
  *   3. app.db marked      cluster's first version, and there is no log
  *   4. log begun          a member
@@ -9,20 +9,30 @@
 #include "ext/member/begin.h"
 
 #include <sodium.h>
+#include <sqlite3ext.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "ext/member/environment.h"
 #include "ext/member/kept.h"
+#include "ext/member/leftover.h"
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
+#include "ext/util/pragma.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/identity/bootstrap_file.h"
 #include "raft/membership/superseded.h"
 #include "raft/net/own_name.h"
 #include "raft/util/address_input.h"
 #include "vfs/file/cksumvfs.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
+
+#define PREPARE_BUSY_MS 5000
+#define JOIN_LEAST_MS 1000u
+#define STALL_LEAST_MS 5000u
 
 int begin_own_address(const char *text, bool keyed, struct address *a, struct err *e)
 {
@@ -69,6 +79,11 @@ int begin_check_own(const struct start_options *o, struct err *e)
     struct keys keys = {.n = 0};
     int rv = own_addresses(o, &keys, &bind, &advertise, e);
 
+    if (rv == DUST_OK && o->join == NULL && (o->bootstrap_expect > 1 || (o->bootstrap_expect != 0 && o->standby))) {
+        return err_set(e, DUST_MISUSE,
+            "bootstrap_expect=%u needs `join`: list the addresses of all members there, or a name that stands for them",
+            o->bootstrap_expect);
+    }
     if (rv == DUST_OK && keys.n == 0) {
         rv = own_name_check_loopback(&bind, e);
         rv = rv == DUST_OK && o->advertise != NULL ? own_name_check_loopback(&advertise, e) : rv;
@@ -76,8 +91,50 @@ int begin_check_own(const struct start_options *o, struct err *e)
     return rv;
 }
 
-static int whom_to_join(const char *text, const char *own, struct node_options *opt, struct err *e)
+static _Thread_local unsigned preparing;
+
+bool begin_is_preparing(void)
 {
+    return preparing != 0;
+}
+
+/* The cache has to be private: with a shared cache, the open that led here holds a mutex that this one would need. */
+int begin_prepare(struct sqlite_lib *lib, const char *path, struct err *e)
+{
+    const sqlite3_api_routines *api = lib->api;
+    const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_PRIVATECACHE;
+    sqlite3 *db = NULL;
+    int rv = DUST_OK;
+
+    preparing++;
+    if (api->open_v2(path, &db, flags, lib->base->zName) != SQLITE_OK ||
+        api->busy_timeout(db, PREPARE_BUSY_MS) != SQLITE_OK ||
+        (rv = cksumvfs_check_connection(lib, db, e)) != DUST_OK ||
+        api->exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK ||
+        pragma_create_first_page(lib, db) != SQLITE_OK) {
+        rv = rv != DUST_OK ? rv : err_set(e, DUST_REFUSED, "%s cannot become a member: %s", path, api->errmsg(db));
+    }
+    api->close(db);
+    preparing--;
+    return rv;
+}
+
+void begin_set_limits(const struct start_options *o, struct node_options *opt)
+{
+    opt->join_timeout_ms = JOIN_DEFAULT_MS;
+    opt->join_stall_ms = 3 * o->db.timeout_ms + STALL_LEAST_MS;
+    if (options_given(o, "join_timeout")) {
+        opt->join_timeout_ms = o->join_timeout_ms != 0 ? o->join_timeout_ms : JOIN_NO_LIMIT;
+    } else if (options_given(o, "timeout")) { /* a limit that suits a commit must not cut short a join under way */
+        opt->join_timeout_ms = o->db.timeout_ms > JOIN_LEAST_MS ? o->db.timeout_ms : JOIN_LEAST_MS;
+        opt->join_answered_ms = JOIN_DEFAULT_MS;
+    }
+}
+
+static int whom_to_join(const char *text, const char *own, const char *advertised, struct node_options *opt,
+    struct err *e)
+{
+    unsigned others = 0;
     struct err why;
     int rv = address_read_list(text != NULL ? text : "", opt->join, sizeof opt->join / sizeof opt->join[0], &opt->n_join,
         &why);
@@ -89,34 +146,80 @@ static int whom_to_join(const char *text, const char *own, struct node_options *
         if (opt->join[i].port == 0) {
             return err_set(e, DUST_MISUSE, "join: %s has no port", opt->join[i].text);
         }
-        if (strcmp(opt->join[i].text, own) == 0) {
-            return err_set(e, DUST_MISUSE, "join: %s is this member's own address", opt->join[i].text);
-        }
+        others += strcmp(opt->join[i].text, own) != 0 && strcmp(opt->join[i].text, advertised) != 0;
+    }
+    if (opt->n_join != 0 && others == 0 && opt->bootstrap_expect == 0) {
+        return err_set(e, DUST_MISUSE,
+            "join: %s is this member's own address: add the address of another member, or set bootstrap_expect=1 to "
+            "begin a cluster",
+            opt->join[0].text);
     }
     return opt->n_join != 0 ? DUST_OK
                             : err_set(e, DUST_MISUSE, "join: expected the address of an existing member, as host:port");
 }
 
-static int new_database(struct sqlite_lib *lib, const char *path, const struct start_options *o,
-    struct database_content *content, struct database **out, struct err *e)
+static int taken(const char *path, struct err *e)
 {
-    struct database *db;
+    return err_set(e, DUST_BUSY, "another process is making %s a member; try again", path);
+}
+
+static bool has_member_file(const struct database *db)
+{
+    char name[4096 + 16];
+
+    snprintf(name, sizeof name, "%s/member", db->dir);
+    return access(name, F_OK) == 0;
+}
+
+/* Make the data directory, or take over one that is left over, and get its host lock. DUST_BUSY: another process has the
+ * lock. DUST_AGAIN: another process has just removed the directory. */
+static int claim(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct database **out,
+    struct err *e)
+{
+    char host[4096 + 16];
+    struct database *db = NULL;
+    bool existed = registry_is_member_path(path);
+    int rv = existed && leftover_is(path) ? DUST_OK : folder_make(path, e);
+
+    if (rv != DUST_OK) {
+        return rv == DUST_EXISTS && leftover_is(path) ? taken(path, e) : rv;
+    }
+    snprintf(host, sizeof host, "%s-dust/host", path);
+    rv = database_prepare(&db, lib->base, path, &o->db, e);
+    rv = rv == DUST_OK ? hostlock_take(&db->lock, db->dir, e) : rv;
+    if (rv == DUST_BUSY) {
+        taken(path, e);
+    } else if (rv == DUST_OK ? existed && !place_is(&db->host_place, host) : !registry_is_member_path(path)) {
+        rv = err_set(e, DUST_AGAIN, "another process has just removed %s-dust; try again", path);
+    } else if (rv == DUST_OK) {
+        db->report.log = sqlite_api_log;
+        db->report.log_ctx = lib;
+        rv = existed || has_member_file(db) ? leftover_clear(db, e) : DUST_OK;
+    }
+    if (rv == DUST_OK) {
+        *out = db;
+        return DUST_OK;
+    }
+    if (!existed && rv != DUST_BUSY && rv != DUST_AGAIN && rv != DUST_EXISTS) {
+        folder_undo(path, e);
+    }
+    database_free(db);
+    return rv;
+}
+
+/* With the host lock. `bootstrapping`: what an earlier try has promised still holds. */
+static int open_database(struct database *db, const struct start_options *o, bool bootstrapping,
+    struct database_content *content, struct err *e)
+{
+    struct bootstrap_file file;
     int rv = options_check_environment(e);
 
-    rv = rv == DUST_OK ? kept_create(path, o, e) : rv;
-    rv = rv == DUST_OK ? database_new(&db, lib->base, path, &o->db, e) : rv;
-    if (rv != DUST_OK) {
-        return rv;
+    if (rv == DUST_OK && !bootstrapping && bootstrap_file_load(db->dir, &file, NULL) != DUST_NOTFOUND) {
+        rv = bootstrap_file_remove(db->dir, e);
     }
-    db->report.log = sqlite_api_log;
-    db->report.log_ctx = lib;
-    rv = database_open_file(db, content, e);
-    if (rv != DUST_OK) {
-        database_free(db);
-        return rv;
-    }
-    *out = db;
-    return DUST_OK;
+    rv = rv == DUST_OK ? kept_create(db->path, o, e) : rv;
+    rv = rv == DUST_OK ? database_host(db, e) : rv;
+    return rv == DUST_OK ? database_open_file(db, content, e) : rv;
 }
 
 /* Take the marks off again, if a start that failed got as far as to make them. False: they may still be there. */
@@ -140,36 +243,26 @@ static void enlist(struct hosted *h, struct node *node)
     registry_add(h, view.address);
 }
 
-/* Where it is, and by which keys it is known, as its folder has them. */
-static int set_addresses_and_keys(struct node_options *opt, const struct address *bind, const struct address *advertise,
-    const char *dir, struct err *e)
+static void set_addresses(struct node_options *opt, const struct address *bind, const struct address *advertise)
 {
     memcpy(opt->self.bind, bind->text, sizeof opt->self.bind);
     if (advertise != NULL) {
         memcpy(opt->self.address, advertise->text, sizeof opt->self.address);
     }
-    return opt->keys.n != 0 ? keys_save(dir, &opt->keys, e) : DUST_OK;
 }
 
-int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e)
+/* Begin a cluster on `db`, which has the host lock and is freed on failure. opt has the keys and the addresses.
+ * `bootstrapping`: other new members have chosen this one to begin it. */
+static int found(struct sqlite_lib *lib, struct database *db, const struct start_options *o, struct node_options opt,
+    bool bootstrapping, struct hosted **out, struct err *e)
 {
-    struct node_options opt = {.mode = NODE_BOOTSTRAP, .election_ms = o->election_ms};
+    const char *path = db->path;
     struct database_content content;
     struct hosted *h = NULL;
-    struct database *db = NULL;
     struct node *node;
-    struct address bind, advertise;
-    int rv;
+    int rv = bootstrapping ? begin_prepare(lib, path, e) : DUST_OK;
 
-    rv = own_addresses(o, &opt.keys, &bind, &advertise, e);
-    if (rv == DUST_OK) {
-        rv = folder_make(path, e);
-    }
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    rv = new_database(lib, path, o, &content, &db, e);
+    rv = rv == DUST_OK ? open_database(db, o, bootstrapping, &content, e) : rv;
     rv = rv == DUST_OK ? database_reserve(db, &content, e) : rv;
     rv = rv == DUST_OK ? cksumvfs_check_file(db->file, path, e) : rv;
     if (rv != DUST_OK) {
@@ -184,7 +277,7 @@ int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_o
                            : "is empty");
         goto fail;
     }
-    rv = set_addresses_and_keys(&opt, &bind, o->advertise != NULL ? &advertise : NULL, db->dir, e);
+    rv = opt.keys.n != 0 ? keys_save(db->dir, &opt.keys, e) : DUST_OK;
     if (rv != DUST_OK) {
         goto fail;
     }
@@ -197,7 +290,9 @@ int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_o
     }
     randombytes_buf(opt.self.cluster.b, sizeof opt.self.cluster.b);
     opt.n_pages = content.n_pages;
-    superseded_watch(&opt.self, content.n_pages > 1);
+    if (o->bootstrap_expect == 0) {
+        superseded_watch(&opt.self, content.n_pages > 1);
+    }
     rv = store_format(db->store, content.page_size, &opt.self.cluster, 0, content.n_pages, e);
     if (rv == DUST_OK) {
         rv = database_sums_open(db, &opt.self.cluster, 0, e); /* made when the marks are */
@@ -216,7 +311,11 @@ int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_o
     return DUST_OK;
 fail:
     registry_drop(h);
-    if (db == NULL || opt.n_pages == 0 || unmark(db)) {
+    if (bootstrapping && has_member_file(db)) {
+        database_free(db); /* the others may have joined it: the next open goes on from here */
+        return rv;
+    }
+    if (opt.n_pages == 0 || unmark(db)) {
         folder_undo(path, e); /* with the lock: whoever gets it would finish the start */
     } else {
         err_add(e,
@@ -227,27 +326,88 @@ fail:
     return rv;
 }
 
-/* What has come of the cluster's database is taken out again, so that another try finds the file as this one did. */
-static void empty_again(struct database *db)
+int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
+    struct err *e)
 {
-    const sqlite3_io_methods *m = db->file->pMethods;
-    uint8_t header[HEADER_SIZE] = {0};
+    struct node_options opt = {.mode = NODE_BOOTSTRAP, .election_ms = o->election_ms};
+    struct address bind, advertise;
+    struct database *db = NULL;
+    int rv = own_addresses(o, &opt.keys, &bind, &advertise, e);
 
-    if (m->xRead(db->file, header, sizeof header, 0) == SQLITE_OK && mark_read(header, NULL) == MARK_DUST &&
-        m->xLock(db->file, SQLITE_LOCK_SHARED) == SQLITE_OK && m->xLock(db->file, SQLITE_LOCK_RESERVED) == SQLITE_OK &&
-        m->xLock(db->file, SQLITE_LOCK_EXCLUSIVE) == SQLITE_OK) {
-        m->xTruncate(db->file, 0);
+    rv = rv == DUST_OK ? claim(lib, path, o, &db, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
     }
-    m->xUnlock(db->file, SQLITE_LOCK_NONE);
+    set_addresses(&opt, &bind, o->advertise != NULL ? &advertise : NULL);
+    return found(lib, db, o, opt, false, out, e);
+}
+
+/* Is it only a first page, with nothing that the application has stored? An interrupted founder leaves such a file. */
+static bool is_blank(struct database *db, const struct database_content *content)
+{
+    static const uint8_t zeros[4] = {0};
+    uint8_t page[HEADER_SIZE + 8];
+    char wal[4096 + 8];
+    struct stat st;
+
+    snprintf(wal, sizeof wal, "%s-wal", db->path);
+    return content->n_pages == 1 && !content->marked && stat(wal, &st) != 0 &&
+           db->file->pMethods->xRead(db->file, page, sizeof page, 0) == SQLITE_OK &&
+           memcmp(page + 60, zeros, 4) == 0 &&            /* user_version */
+           memcmp(page + 68, zeros, 4) == 0 &&            /* application_id */
+           memcmp(page + HEADER_SIZE + 3, zeros, 2) == 0; /* the number of rows in the schema */
+}
+
+/* Only an empty database can join. With bootstrap_expect, one that is not can still become the new cluster's. */
+static int check_content(struct database *db, struct database_content *content, struct node_options *opt, struct err *e)
+{
+    if (opt->bootstrap_expect != 0 && is_blank(db, content)) {
+        *content = (struct database_content){.n_pages = 0};
+        db->page_size = 0;
+        return leftover_empty_database(db, e);
+    }
+    opt->has_data = content->n_pages != 0;
+    if (opt->has_data && (opt->bootstrap_expect == 0 || content->marked)) {
+        return err_set(e, DUST_REFUSED,
+            content->marked && opt->bootstrap_expect != 0
+                ? "%s is a copy of a member's database, without its data directory. To join the cluster, move the file "
+                  "away. To begin a new cluster with it, first make a plain database from it with `dust restore`"
+                : "%s is not empty, and joining would replace its contents: join with a new, empty database, or start a "
+                  "cluster on this one",
+            db->path);
+    }
+    return DUST_OK;
+}
+
+/* Another try is to find the files as this one did, except for what this one has promised or seen. `was_empty`: what
+ * is in the database has come from the cluster. */
+static void undo_join(struct database *db, bool was_empty, struct err *e)
+{
+    uint8_t header[HEADER_SIZE] = {0};
+    struct bootstrap_file file;
+
+    if (was_empty && has_member_file(db)) {
+        abandoned_mark(db->dir, NULL); /* in case this is interrupted; it has to work on a full disk too */
+    }
+    if (was_empty && db->file->pMethods->xRead(db->file, header, sizeof header, 0) == SQLITE_OK &&
+        mark_read(header, NULL) == MARK_DUST) {
+        leftover_empty_database(db, NULL);
+    }
+    if (bootstrap_file_load(db->dir, &file, NULL) == DUST_OK && (file.formed || file.founder != 0)) {
+        folder_clear(db->path, NULL);
+    } else {
+        folder_undo(db->path, e);
+    }
 }
 
 int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
     struct err *e)
 {
-    bool counted_on = false;
+    bool counted_on = false, was_empty = false;
+    struct member founder = {.id = 0};
     struct node_options opt = {.mode = NODE_JOIN, .election_ms = o->election_ms, .standby = o->standby,
         .vote_later = o->vote_later, .join_patterns = o->patterns,
-        .counted_on = &counted_on, .join_timeout_ms = 15000, .join_stall_ms = 3 * o->db.timeout_ms + 5000};
+        .counted_on = &counted_on, .bootstrap_expect = o->standby ? 0 : o->bootstrap_expect, .founder = &founder};
     struct database_content content = {.n_pages = 0};
     struct hosted *h = NULL;
     struct database *db = NULL;
@@ -255,29 +415,26 @@ int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_op
     struct address bind, advertise;
     int rv;
 
+    begin_set_limits(o, &opt);
     rv = own_addresses(o, &opt.keys, &bind, &advertise, e);
     if (rv == DUST_OK) {
-        rv = whom_to_join(o->join, bind.text, &opt, e);
+        rv = whom_to_join(o->join, bind.text, o->advertise != NULL ? advertise.text : "", &opt, e);
     }
     if (rv == DUST_OK) {
-        rv = folder_make(path, e);
+        rv = claim(lib, path, o, &db, e);
     }
     if (rv != DUST_OK) {
         return rv;
     }
     rv = environment_check_join(path, o, e);
-    rv = rv == DUST_OK ? new_database(lib, path, o, &content, &db, e) : rv;
+    rv = rv == DUST_OK ? open_database(db, o, opt.bootstrap_expect != 0, &content, e) : rv;
+    rv = rv == DUST_OK ? check_content(db, &content, &opt, e) : rv;
     if (rv != DUST_OK) {
         goto fail;
     }
-    if (content.n_pages != 0) {
-        rv = err_set(e, DUST_REFUSED,
-            "%s is not empty, and joining would replace its contents: join with a new, empty database, or start a "
-            "cluster on this one",
-            path);
-        goto fail;
-    }
-    rv = set_addresses_and_keys(&opt, &bind, o->advertise != NULL ? &advertise : NULL, db->dir, e);
+    was_empty = !opt.has_data;
+    set_addresses(&opt, &bind, o->advertise != NULL ? &advertise : NULL);
+    rv = opt.keys.n != 0 ? keys_save(db->dir, &opt.keys, e) : DUST_OK;
     if (rv != DUST_OK) {
         goto fail;
     }
@@ -293,16 +450,23 @@ int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_op
         goto fail;
     }
     environment_joined(path, o);
+    if (founder.bind[0] != '\0') {
+        node_stop(node);
+        registry_drop(h);
+        database_unhost(db);
+        opt.mode = NODE_BOOTSTRAP;
+        opt.self = founder;
+        opt.counted_on = NULL;
+        opt.founder = NULL;
+        return found(lib, db, o, opt, true, out, e);
+    }
     enlist(h, node);
     *out = h;
     return DUST_OK;
 fail:
     registry_drop(h);
-    if (!counted_on && db != NULL && content.n_pages == 0) {
-        empty_again(db); /* as long as there is the folder, with its lock: then somebody else may begin here */
-    }
     if (!counted_on) {
-        folder_undo(path, e);
+        undo_join(db, was_empty, e); /* with the lock: then somebody else may begin here */
     }
     database_free(db);
     return rv;

@@ -16,4 +16,13 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
 /* Are `bind` and `advertise` addresses that a member may have? */
 int begin_check_own(const struct start_options *o, struct err *e);
 
+/* Takes the database of a new cluster out of WAL mode and gives it a first page, using the underlying VFS. */
+int begin_prepare(struct sqlite_lib *lib, const char *path, struct err *e);
+
+/* Is this thread inside begin_prepare? The connection that it opens has to stay a plain one. */
+bool begin_is_preparing(void);
+
+/* Sets the time limits of a join, or of the wait for a new cluster to form, from the options. */
+void begin_set_limits(const struct start_options *o, struct node_options *opt);
+
 #endif

@@ -3,20 +3,20 @@
 #include <poll.h>
 #include <sqlite3ext.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "ext/member/begin.h"
 #include "ext/member/environment.h"
 #include "ext/member/kept.h"
+#include "ext/member/leftover.h"
 #include "ext/member/replaced.h"
-#include "ext/util/pragma.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/file/cksumvfs.h"
 #include "vfs/util/clock.h"
 
-#define PREPARE_BUSY_MS 5000
 #define ADDRESS_WAIT_MS 3000u /* for an idle host process to notice that its data directory was set aside */
 #define ADDRESS_POLL_MS 50
+#define RETRY_NS 50000000
 #define ATTEMPTS_MAX 10
 
 /* One call of open_member. */
@@ -26,6 +26,7 @@ struct opening {
     int flags;
     struct start_options o;
     struct hosted *h;
+    uint64_t begun_ms;
 };
 
 /* May this connection make the file a member, or change it in any other way? */
@@ -37,26 +38,6 @@ static bool may_change(const struct opening *op)
 
 /* ---- a new member ---- */
 
-/* Takes the database of a new cluster out of WAL mode and gives it a first page, using the underlying VFS. The cache
- * has to be private: with a shared cache, the open that led here holds a mutex that this one would need. */
-static int prepare_first_member(struct sqlite_lib *lib, const char *path, struct err *e)
-{
-    const sqlite3_api_routines *api = lib->api;
-    const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_PRIVATECACHE;
-    sqlite3 *db = NULL;
-    int rv = DUST_OK;
-
-    if (api->open_v2(path, &db, flags, lib->base->zName) != SQLITE_OK ||
-        api->busy_timeout(db, PREPARE_BUSY_MS) != SQLITE_OK ||
-        (rv = cksumvfs_check_connection(lib, db, e)) != DUST_OK ||
-        api->exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK ||
-        pragma_create_first_page(lib, db) != SQLITE_OK) {
-        rv = rv != DUST_OK ? rv : err_set(e, DUST_REFUSED, "%s cannot become a member: %s", path, api->errmsg(db));
-    }
-    api->close(db);
-    return rv;
-}
-
 static int create(struct opening *op, struct err *e)
 {
     int rv;
@@ -66,11 +47,15 @@ static int create(struct opening *op, struct err *e)
     } else {
         rv = begin_check_own(&op->o, e);
         if (rv == DUST_OK) {
-            rv = prepare_first_member(op->lib, op->name, e);
+            rv = begin_prepare(op->lib, op->name, e);
         }
         if (rv == DUST_OK) {
             rv = registry_start(op->lib, op->name, &op->o, &op->h, e);
         }
+    }
+    if (op->o.join != NULL && rv != DUST_OK &&
+        (leftover_is(op->name) || (op->o.bootstrap_expect != 0 && rv == DUST_NOLEADER))) {
+        return rv; /* there is no member to resume, or its time is up */
     }
     if (rv != DUST_OK && registry_is_member_path(op->name)) {
         /* Another thread or process made it a member first. */
@@ -157,6 +142,13 @@ static int open_replaced(struct opening *op, struct err *e)
     return rv == DUST_OK ? succeed(op, &old, e) : rv;
 }
 
+/* Does this open repeat a start or a join that was interrupted? */
+static bool takes_over(const struct opening *op)
+{
+    return op->o.bind != NULL && may_change(op) && registry_find(op->name, (int)strlen(op->name)) == NULL &&
+           leftover_is(op->name);
+}
+
 static int open_with_directory(struct opening *op, struct err *e)
 {
     int rv = options_check_uri(op->lib, op->name, e);
@@ -164,8 +156,18 @@ static int open_with_directory(struct opening *op, struct err *e)
     if (rv == DUST_OK && registry_find(op->name, (int)strlen(op->name)) == NULL) {
         rv = environment_read_for_member(op->lib, op->name, &op->o, e);
     }
-    if (rv == DUST_OK) {
-        rv = registry_resume(op->lib, op->name, &op->o, &op->h, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (op->o.join != NULL && takes_over(op)) {
+        return create(op, e);
+    }
+    rv = registry_resume(op->lib, op->name, &op->o, &op->h, e);
+    if (rv == DUST_CORRUPT && op->o.join == NULL && takes_over(op)) { /* no other process is starting it, then */
+        return create(op, e);
+    }
+    if (rv != DUST_OK && op->o.join != NULL && takes_over(op)) { /* the join that was under way has been given up */
+        return DUST_AGAIN;
     }
     if (rv == DUST_REPLACED) {
         return open_replaced(op, e);
@@ -204,13 +206,35 @@ static int attempt(struct opening *op, struct err *e)
     return rv == DUST_OK && op->h != NULL && registry_pin(op->h, replaced_since_close) != DUST_OK ? DUST_AGAIN : rv;
 }
 
+/* Should a join that has ended with `rv` be tried again? It waits for another process that is making the file a member,
+ * and starts over if a new cluster was abandoned. Without a time limit it also starts over after it has stalled. */
+static bool goes_on(const struct opening *op, int rv, const struct err *e)
+{
+    struct node_options limits = {.mode = NODE_JOIN};
+
+    if (op->o.join == NULL || op->o.bind == NULL || rv == DUST_OK) {
+        return false;
+    }
+    begin_set_limits(&op->o, &limits);
+    if (limits.join_timeout_ms != JOIN_NO_LIMIT && clock_ms() - op->begun_ms >= limits.join_timeout_ms) {
+        return false;
+    }
+    if (rv == DUST_NOLEADER && limits.join_timeout_ms == JOIN_NO_LIMIT) {
+        op->lib->api->log(SQLITE_WARNING, "dust: trying again: %s", e->text);
+        return true;
+    }
+    return rv == DUST_AGAIN || (rv == DUST_BUSY && registry_is_member_path(op->name));
+}
+
 int open_member(struct sqlite_lib *lib, const char *name, int flags, struct hosted **out, struct err *e)
 {
-    struct opening op = {.lib = lib, .name = name, .flags = flags};
+    struct opening op = {.lib = lib, .name = name, .flags = flags, .begun_ms = clock_ms()};
     int rv = DUST_AGAIN;
 
     for (int i = 0; i < ATTEMPTS_MAX && rv == DUST_AGAIN; i++) {
-        rv = attempt(&op, e);
+        for (rv = attempt(&op, e); goes_on(&op, rv, e); rv = attempt(&op, e)) {
+            nanosleep(&(struct timespec){.tv_nsec = RETRY_NS}, NULL);
+        }
     }
     if (rv == DUST_AGAIN) {
         return err_set(e, DUST_BUSY, "other processes keep changing the files of %s; try again", name);

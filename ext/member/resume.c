@@ -92,7 +92,7 @@ static int load(const char *path, const char *dir, const struct start_options *o
     if (rv == DUST_NOTFOUND) {
         return err_set(e, DUST_CORRUPT,
             "%s has no `member` file (a start, join or leave was interrupted, or files were removed): delete %s, then "
-            "start or join again",
+            "start or join again. After an interrupted start or join, repeating it is enough",
             dir, dir);
     }
     if (rv != DUST_OK) {
@@ -310,6 +310,7 @@ static int attach_or_host(struct hosted *h, const char *path, const struct start
         }
         /* Nobody hosts it: we do. Who did until now may have written `member` since it was read. */
         *opt = (struct node_options){.mode = NODE_RESUME, .election_ms = o->election_ms, .vote_later = o->vote_later};
+        begin_set_limits(o, opt);
         rv = load(path, h->db->dir, o, &opt->self, e);
         rv = rv == DUST_OK ? relocate_self(o, &opt->self, &moved, e) : rv;
         rv = rv == DUST_OK ? relocate_seeds(o->join, opt, e) : rv;

@@ -34,9 +34,9 @@ static int useless(const char *path, struct err *e)
 /* Only what dust makes is removed. `member` goes first: without it what a crash leaves of the rest is nobody's. `has_been`: there was a
  * member; with its file, and without its log, the folder would be taken for that of a start that was cut short, and the start be
  * finished. */
-static int remove_all(const char *path, bool has_been, struct err *e)
+static int remove_content(const char *path, bool has_been, struct err *e)
 {
-    static const char *const names[] = {"member.new", "host", "socket", "pages", "pages.new", "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new",
+    static const char *const names[] = {"member.new", "bootstrap.new", "abandoned.new", "socket", "pages", "pages.new", "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new",
         "options", "options.new"};
     char name[4096 + 300];
     struct dirent *d;
@@ -67,6 +67,41 @@ static int remove_all(const char *path, bool has_been, struct err *e)
     rmdir(name);
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         snprintf(name, sizeof name, "%s-dust/%s", path, names[i]);
+        unlink(name);
+    }
+    return DUST_OK;
+}
+
+/* The file `abandoned` goes last: until then it says that the rest may be removed. */
+int folder_clear(const char *path, struct err *e)
+{
+    char name[4096 + 32], dir[4096 + 8];
+    int rv = remove_content(path, true, e);
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    snprintf(name, sizeof name, "%s/raft", dir);
+    if (rv == DUST_OK && access(name, F_OK) == 0) {
+        return err_set(e, DUST_IO, "cannot remove %s, which an earlier start has left: delete %s", name, dir);
+    }
+    rv = rv == DUST_OK ? folder_flush(dir, e) : rv;
+    snprintf(name, sizeof name, "%s/abandoned", dir);
+    if (rv == DUST_OK && unlink(name) != 0) {
+        return errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot remove %s", name);
+    }
+    return rv == DUST_OK ? folder_flush(dir, e) : rv;
+}
+
+static int remove_all(const char *path, bool has_been, struct err *e)
+{
+    static const char *const last[] = {"bootstrap", "abandoned", "host"};
+    char name[4096 + 32];
+    int rv = remove_content(path, has_been, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    for (size_t i = 0; i < sizeof last / sizeof last[0]; i++) {
+        snprintf(name, sizeof name, "%s-dust/%s", path, last[i]);
         unlink(name);
     }
     snprintf(name, sizeof name, "%s-dust", path);
@@ -121,9 +156,23 @@ bool folder_in_use(const char *dir)
     return yes;
 }
 
+int folder_refuse(const char *path, struct err *e)
+{
+    char dir[4096 + 8], member[sizeof dir + 8];
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    snprintf(member, sizeof member, "%s/member", dir);
+    return access(member, F_OK) != 0 && errno == ENOENT
+               ? err_set(e, DUST_EXISTS,
+                     "%s already exists but has no `member` file (a start, join or leave was interrupted, or files "
+                     "were removed): delete %s unless you need it, and try again",
+                     dir, dir)
+               : err_set(e, DUST_EXISTS, "%s already exists: this database is or was a member of a cluster", dir);
+}
+
 int folder_make(const char *path, struct err *e)
 {
-    char dir[4096], member[sizeof dir + 8];
+    char dir[4096];
     int rv;
 
     if (snprintf(dir, sizeof dir, "%s-dust", path) >= (int)sizeof dir) {
@@ -131,18 +180,12 @@ int folder_make(const char *path, struct err *e)
     }
     if (mkdir(dir, 0700) != 0) {
         rv = errno;
-        snprintf(member, sizeof member, "%s/member", dir);
         return rv != EEXIST ? err_sys(e, rv, "cannot create %s", dir)
                : folder_in_use(dir)
                    ? err_set(e, DUST_EXISTS,
                          "%s already exists: another process is using it, or is starting or joining a cluster with it",
                          dir)
-               : access(member, F_OK) != 0 && errno == ENOENT
-                   ? err_set(e, DUST_EXISTS,
-                         "%s already exists but has no `member` file (a start, join or leave was interrupted, or files "
-                         "were removed): delete %s unless you need it, and try again",
-                         dir, dir)
-                   : err_set(e, DUST_EXISTS, "%s already exists: this database is or was a member of a cluster", dir);
+                   : folder_refuse(path, e);
     }
     ownership_inherit(dir);
     rv = folder_flush_parent(path, e);

@@ -9,6 +9,12 @@
 /* Make the folder of the database `path`. DUST_EXISTS, DUST_IO, DUST_FULL. */
 int folder_make(const char *path, struct err *e);
 
+/* Say why the existing folder of the database `path` is in the way. Returns DUST_EXISTS. */
+int folder_refuse(const char *path, struct err *e);
+
+/* Remove all that dust makes in the folder, except the files `host` and `bootstrap`. */
+int folder_clear(const char *path, struct err *e);
+
 /* Is another process at work in this folder (app.db-dust)? Not for one that this process has open. */
 bool folder_in_use(const char *dir);
 

@@ -9,6 +9,9 @@
 #include "raft/identity/member.h"
 #include "raft/util/address.h"
 
+#define JOIN_DEFAULT_MS 15000u
+#define JOIN_NO_LIMIT UINT32_MAX
+
 enum node_mode {
     NODE_RESUME,    /* an existing member, whose identity is in `self` */
     NODE_BOOTSTRAP, /* the first member of a new cluster; `self` is filled in and the database is ready */
@@ -30,13 +33,19 @@ struct node_options {
     struct address join[16]; /* members to ask */
     unsigned n_join;
     const char *join_patterns; /* NULL, or the patterns that chose the file; borrowed until node_start returns */
-    uint32_t join_timeout_ms;  /* how long to wait until it is added */
+    uint32_t join_timeout_ms;  /* how long to wait until it is added; in any mode, until its cluster has formed */
+    uint32_t join_answered_ms; /* if longer: how long to wait instead, once a member has answered */
     uint32_t join_stall_ms;    /* after that, how long to wait without receiving any data */
     bool standby;              /* join as a standby, not as a voter */
     bool vote_later;           /* join as a voter, but do not ask for the promotion until the next start */
     /* Set to true once the member has asked to be a voter. The cluster may count on its vote from then on, so the
      * caller has to keep the data directory even if the join fails. */
     bool *counted_on;
+    uint32_t bootstrap_expect; /* form a cluster of so many if there is none (membership/bootstrap.c); 0: only join */
+    bool has_data;             /* with bootstrap_expect: the database is not empty */
+    /* With bootstrap_expect: gets the member's addresses if it is to begin the cluster. The caller then stops the node,
+     * and starts one with NODE_BOOTSTRAP without releasing the host lock. */
+    struct member *founder;
 
     /* NODE_BOOTSTRAP only. */
     uint32_t n_pages; /* in the existing database, which gets the header marker */

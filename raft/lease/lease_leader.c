@@ -105,7 +105,7 @@ static void send_state(struct node *n, raft_id id, const char *address, const ui
         .term = n->raft.current_term,
         .holder = n->lease_holder,
         .grant = n->lease_leader->grant,
-        .leader_ready = submit_ready(n),
+        .leader_ready = submit_ready(n) && !n->forming,
         .revoked = n->lease_leader->revoked,
         .any_page_size = features_update(n),
         .last_proposed = *submit_last_proposed(n),

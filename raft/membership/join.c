@@ -1,6 +1,6 @@
 /* Joining, in the process that joins. admit.c is the cluster's side.
  *
- * The joiner asks any member it knows (RPC_JOIN); one that is not the leader passes the question on, and the leader
+ * The joiner asks all members it knows (RPC_JOIN); one that is not the leader passes the question on, and the leader
  * answers the joiner. The leader gives it an id never used before (the index of the log at that moment plus one), adds
  * it, and lets it follow as a standby; the joiner writes its `member` file, starts an empty log, receives the pages
  * (receiver.c) and then the log, and when it has caught up asks to be made a voter, if it is to be one. Every step can
@@ -21,16 +21,21 @@
 
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
+#include "raft/membership/bootstrap.h"
+#include "raft/membership/contacts.h"
 #include "raft/net/messages.h"
 #include "raft/transfer/receiver.h"
 #include "vfs/util/patterns.h"
 
 #define JOIN_REPEAT_MS 300
 #define PROMOTE_REPEAT_MS 200
+#define LOG_CHANGED_MS 2000u /* between two log lines on what it waits for, if that has changed */
+#define LOG_AGAIN_MS 30000u  /* and if not */
 
 struct join {
     bool joining;
-    unsigned ask; /* counts the requests, to go round the addresses */
+    uint64_t logged_ms;        /* when it last logged what it waits for, or began to wait */
+    char logged[ERR_TEXT_MAX]; /* and what that was */
     uint64_t asked_ms, joined_ms;
     uint64_t moved_ms;     /* when the log or the pages last made progress */
     raft_index seen_log;   /* how far the log had come then */
@@ -54,7 +59,7 @@ void join_reply_received(struct node *n, const struct note *note)
     struct err e;
     int rv = DUST_OK;
 
-    if (!j->joining || n->running || reply.request != n->boot) {
+    if (!j->joining || n->self.id != 0 || n->state == NODE_FAILED || reply.request != n->boot) {
         return; /* (an answer to an earlier try may have been under way: the member it names may be gone) */
     }
     if (note->code != DUST_OK) {
@@ -130,35 +135,103 @@ static void add_names(const struct node *n, struct join_request *request, char *
     }
 }
 
-/* Ask the next of the members we were told of; and once taken in, see whether we have arrived. */
+static uint64_t time_limit_ms(const struct node *n)
+{
+    uint32_t ms = n->opt.join_timeout_ms != 0 ? n->opt.join_timeout_ms : JOIN_DEFAULT_MS;
+    bool answered = n->join->join_err.text[0] != '\0' || n->self.id != 0;
+
+    ms = answered && n->opt.join_answered_ms > ms ? n->opt.join_answered_ms : ms;
+    return ms == JOIN_NO_LIMIT ? UINT64_MAX : ms;
+}
+
+void join_wait(struct node *n, uint64_t waited_ms, const char *reason)
+{
+    struct join *j = n->join;
+    const char *verb = n->forming ? "form a" : "join the";
+    struct err e;
+
+    if (waited_ms > time_limit_ms(n)) {
+        err_set(&e, DUST_NOLEADER, "could not %s cluster within %llu ms: %s", verb, (unsigned long long)time_limit_ms(n),
+            reason);
+        n->events->fail(n, &e);
+    } else if (j->logged_ms == 0) {
+        j->logged_ms = node_now(n) - LOG_CHANGED_MS / 2;
+    } else if (node_now(n) - j->logged_ms >= (strcmp(j->logged, reason) != 0 ? LOG_CHANGED_MS : LOG_AGAIN_MS)) {
+        j->logged_ms = node_now(n);
+        snprintf(j->logged, sizeof j->logged, "%s", reason);
+        report(&n->db->report, DUST_OK, "waiting to %s cluster: %s", verb, reason);
+    }
+}
+
+static void describe_wait(const struct node *n, struct err *why)
+{
+    struct err name;
+
+    if (n->join->join_err.text[0] != '\0') {
+        *why = n->join->join_err;
+        return;
+    }
+    if (!bootstrap_may_join(n)) {
+        bootstrap_describe(n, why->text, sizeof why->text);
+    } else {
+        err_set(why, DUST_NOLEADER, "no member responded at the given addresses. Check the addresses%s%s",
+            n->opt.keys.n != 0 ? ", and that all members have the same key (dust_status shows its fingerprint)"
+                               : ". If the cluster has a key, pass it with keyfile=FILE (or --keyfile FILE)",
+            n->opt.bootstrap_expect == 0 ? ""
+                                         : ". This member has seen a cluster there before, so it does not form a new "
+                                           "one. If that cluster is gone for good, delete this member's data directory");
+    }
+    for (unsigned i = 0; i < n->opt.n_join; i++) {
+        if (peers_unresolved(n->peers, n->opt.join[i].text, &name)) {
+            err_add(why, " (%.300s)", name.text);
+            return;
+        }
+    }
+    if (bootstrap_may_join(n) && address_is_name(n->address)) {
+        err_add(why, ". The members have to be able to resolve %.100s, and version 0.1.0 ignores a host name", n->address);
+    }
+}
+
+/* Ask every member that `join` stands for, except this one. */
+static void ask(struct node *n)
+{
+    struct join_request request = {.request = n->boot, .incarnation = n->boot, .standby = n->opt.standby,
+        .bootstrapping = n->opt.bootstrap_expect != 0, .release = release_own(),
+        .address = n->address, .address_len = (uint32_t)strlen(n->address)};
+    struct address found[CONTACTS_MAX];
+    char names[2048];
+
+    add_names(n, &request, names, sizeof names);
+    bootstrap_ask_to_join(n, join_request_encode(&request));
+    for (unsigned i = 0; i < n->opt.n_join && bootstrap_may_join(n); i++) {
+        unsigned count = peers_expand(n->peers, n->opt.join[i].text, found, CONTACTS_MAX);
+
+        for (unsigned k = 0; k < count; k++) {
+            if (!contacts_is_own(n, found[k].text)) {
+                rpc_send(n, found[k].text, 0, join_request_encode(&request));
+            }
+        }
+    }
+}
+
+/* Ask the members we were told of; and once taken in, see whether we have arrived. */
 void join_tick(struct node *n)
 {
     struct join *j = n->join;
-    struct join_request request = {.request = n->boot, .incarnation = n->boot, .standby = n->opt.standby,
-        .release = release_own(),
-        .address = n->address, .address_len = (uint32_t)strlen(n->address)};
     const struct raft_server *self;
-    struct err e;
+    struct err e = {0};
 
-    if (j->joined_ms == 0 && n->ticks * TICK_MS > n->opt.join_timeout_ms) {
-        err_set(&e, DUST_NOLEADER, "could not join the cluster within %u ms: %s", n->opt.join_timeout_ms,
-            j->join_err.text[0] != '\0' ? j->join_err.text
-            : n->opt.keys.n != 0 ? "no member responded at the given addresses. Check the addresses, and that all "
-                                   "members have the same key (dust_status shows its fingerprint)"
-                                 : "no member responded at the given addresses. Check the addresses. If the cluster "
-                                   "has a key, pass it with keyfile=FILE (or --keyfile FILE)");
-        n->events->fail(n, &e);
-        return;
-    }
     if (j->joined_ms == 0) {
         if (j->asked_ms == 0 || node_now(n) - j->asked_ms >= JOIN_REPEAT_MS) {
-            char names[2048];
-
-            add_names(n, &request, names, sizeof names);
             j->asked_ms = node_now(n);
-            rpc_send(n, n->opt.join[j->ask++ % n->opt.n_join].text, 0, join_request_encode(&request));
+            ask(n);
         }
+        describe_wait(n, &e);
+        join_wait(n, n->ticks * TICK_MS, e.text);
         return;
+    }
+    if (n->forming) {
+        return; /* forming.c has the time limit */
     }
     self = inside_server(&n->raft, n->self.id); /* none while it waits for its disk (restart.c) */
     if (self != NULL && n->raft.last_applied >= j->join_index && n->db->page_size != 0 &&
@@ -174,8 +247,8 @@ void join_tick(struct node *n)
         n->events->fail(n, &e);
     } else if (stalled(n)) {
         err_set(&e, n->restart_pending ? n->failure.code : DUST_NOLEADER,
-            "join stalled: added as member %llu, but received no data for %u ms. Run dust_remove(%llu) on another "
-            "member, then join again (%s)",
+            "join stalled: added as member %llu, but received no data for %u ms. Join again from the same address. Run "
+            "dust_remove(%llu) on another member if this one is not to come back (%s)",
             (unsigned long long)n->self.id, n->opt.join_stall_ms, (unsigned long long)n->self.id,
             n->restart_pending                ? n->failure.text
             : j->join_err.text[0] != '\0' ? j->join_err.text
@@ -220,7 +293,8 @@ void join_promote_tick(struct node *n)
     const char *address;
     raft_id leader;
 
-    if (n->self.promotion == 0 || n->opt.vote_later || !n->running || n->ticks % (PROMOTE_REPEAT_MS / TICK_MS) != 0 || self == NULL) {
+    if (n->self.promotion == 0 || (n->opt.vote_later && !n->forming) || !n->running ||
+        n->ticks % (PROMOTE_REPEAT_MS / TICK_MS) != 0 || self == NULL) {
         return;
     }
     leader = node_leader(n, &address);

@@ -4,6 +4,7 @@
 #define DUST_RAFT_MEMBERSHIP_JOIN_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "raft/net/wire.h"
 
@@ -20,6 +21,9 @@ bool join_active(const struct node *n);
 
 /* While it is: repeat the request, check the deadlines, and finish once it has caught up. */
 void join_tick(struct node *n);
+
+/* The member has waited so long, for this reason. Log that now and then, and fail the member at its time limit. */
+void join_wait(struct node *n, uint64_t waited_ms, const char *reason);
 
 /* RPC_JOIN_REPLY has arrived. */
 void join_reply_received(struct node *n, const struct note *note);

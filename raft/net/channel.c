@@ -285,6 +285,9 @@ int channel_open(struct channel *c, void *data, size_t len, struct channel_recei
     }
     memcpy(r.from.b, p + AT_NONCE, sizeof r.from.b);
     if (memcmp(r.from.b, c->own.b, sizeof r.from.b) == 0) {
+        if (p[AT_KIND] == CHANNEL_HELLO && read_hello(p + AT_CIPHER, n, &r)) {
+            out->challenge = r.challenge; /* tells the caller which address leads back here */
+        }
         return err_set(e, DUST_REFUSED, "ignored one of this member's own messages that was sent back to it");
     }
     r.kind = (enum channel_kind)p[AT_KIND];

@@ -107,11 +107,33 @@ static void welcome_received(struct peers *p, const struct channel_received *r)
         peer = peer->next;
     }
     if (peer != NULL) {
-        peer->asking = peer->hello_due = false;
+        peer->asking = peer->hello_due = peer->is_self = false;
         peer->session = r->from;
         peer->open = true;
         peer_flush(peer);
     }
+}
+
+/* Has a hello come back to its sender? Then the address to which it was sent is one of this member's own. */
+static bool own_hello_received(struct peers *p, const struct challenge *challenge)
+{
+    for (struct peer *peer = p->first; peer != NULL; peer = peer->next) {
+        if (peer->asking && memcmp(peer->challenge.b, challenge->b, sizeof challenge->b) == 0) {
+            peer->is_self = true;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool peers_is_self(const struct peers *p, const char *address)
+{
+    const struct peer *peer = p->first;
+
+    while (peer != NULL && strcmp(peer->address, address) != 0) {
+        peer = peer->next;
+    }
+    return peer != NULL && peer->is_self;
 }
 
 /* To whom it may concern, one by one. What is behind one that is cut short is lost. */
@@ -131,7 +153,7 @@ static void hand_on(struct peers *p, void (*to)(void *ctx, void *data, size_t le
 
 void peer_received(struct peers *p, void *msg, size_t len)
 {
-    struct channel_received r;
+    struct channel_received r = {.len = 0};
     struct err e;
     int rv;
 
@@ -149,7 +171,7 @@ void peer_received(struct peers *p, void *msg, size_t len)
     rv = channel_open(p->channel, msg, len, &r, &e);
     if (rv != DUST_OK) {
         p->stats.dropped++;
-        if (rv != DUST_EXISTS) {
+        if (rv != DUST_EXISTS && !own_hello_received(p, &r.challenge)) {
             p->opt.refused(p->opt.ctx, &e);
         }
     } else if (r.kind == CHANNEL_MESSAGE) {

@@ -38,6 +38,7 @@ enum rpc_kind {
     RPC_LEADER_CONFIRMED, /* struct confirmation */
     RPC_CLONE_DETECTED,   /* struct clone_notice */
     RPC_LOCATE,           /* struct locate */
+    RPC_PROBE_REPLY = 20, /* probe.h */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -112,6 +113,7 @@ struct join_request {
     uint64_t request;
     uint64_t incarnation; /* of the joining process (identity/starts.h) */
     bool standby;
+    bool bootstrapping;  /* it has bootstrap_expect, and so may join a cluster that is still forming */
     uint64_t hops;       /* how often members have passed it on */
     const char *address; /* where the joining process listens; not NUL-terminated */
     uint32_t address_len;

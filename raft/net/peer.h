@@ -85,6 +85,9 @@ bool peers_unresolved(const struct peers *p, const char *address, struct err *wh
 /* The peer at this address does not know yet that this is a new start: tell it. */
 void peers_greet(struct peers *p, const char *address);
 
+/* Has a greeting shown that this address leads to this member itself? Always false without keys. */
+bool peers_is_self(const struct peers *p, const char *address);
+
 /* A message from this peer was accepted. */
 void peers_heard(struct peers *p, const char *address);
 

@@ -46,6 +46,7 @@ struct peer {
     bool asking; /* `challenge` has no answer yet */
     struct challenge challenge, theirs;
     uint64_t asked_ms;
+    bool is_self;                /* a hello that was sent there has come back */
     bool hello_due, welcome_due; /* to be sent; the latter in answer to `theirs` */
 };
 

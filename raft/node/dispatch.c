@@ -1,7 +1,7 @@
 /* Incoming messages. In a cluster with a key, only those encrypted for this incarnation get here (net/channel.c).
  *
  * A message is dropped unless it is well-formed, from this cluster, addressed to this member, and sent by another
- * member that is not a clone. The two messages of a join are exempt, because the joining process has no identity yet. A
+ * member that is not a clone. The messages of a join are exempt, because the joining process has no identity yet. A
  * leader also drops messages from former members, and tells them that they were removed.
  *
  * libraft's messages then go through the guard to libraft, and dust's own to the part that they are for. */
@@ -16,6 +16,7 @@
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/admit.h"
+#include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
 #include "raft/membership/features.h"
@@ -54,9 +55,15 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         }
         break;
     case RPC_JOIN:
-        admit_received(n, note);
+        if (!bootstrap_request_received(n, note)) {
+            admit_received(n, note);
+        }
+        break;
+    case RPC_PROBE_REPLY:
+        bootstrap_reply_received(n, h, note);
         break;
     case RPC_JOIN_REPLY:
+        bootstrap_reply_received(n, h, note);
         join_reply_received(n, note);
         break;
     case RPC_CHANGE:
@@ -187,7 +194,8 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
 
 static bool admit(struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
-    if (h->type == WIRE_NOTE && (b->note.kind == RPC_JOIN || b->note.kind == RPC_JOIN_REPLY)) {
+    if (h->type == WIRE_NOTE &&
+        (b->note.kind == RPC_JOIN || b->note.kind == RPC_JOIN_REPLY || b->note.kind == RPC_PROBE_REPLY)) {
         return true;
     }
     if (vid_none(&n->self.cluster)) {

@@ -18,6 +18,7 @@
 #include "raft/health/repair.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
+#include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
@@ -162,6 +163,7 @@ static void on_tick(uv_timer_t *timer)
     if (n->stopping) {
         return;
     }
+    bootstrap_tick(n);
     if (join_active(n)) {
         join_tick(n);
     }

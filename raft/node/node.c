@@ -14,6 +14,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/health/moved_files.h"
+#include "raft/membership/bootstrap.h"
 #include "raft/membership/join.h"
 #include "raft/net/own_name.h"
 #include "raft/node/dispatch.h"
@@ -242,6 +243,10 @@ static int start_on_loop(struct node *n, struct err *e)
         return err_set(e, DUST_IO,
             "this program has too many files open: the member resumes by itself when some are closed");
     }
+    rv = bootstrap_start(n, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
     rv = peers_open(&n->peers, &n->loop, &po, e);
     n->thread->bind_addresses.n = 0;
     if (rv == DUST_EXISTS && n->opt.mode == NODE_RESUME) {
@@ -279,7 +284,7 @@ static int start_on_loop(struct node *n, struct err *e)
         }
     }
     rv = node_begin_raft(n, e);
-    if (rv == DUST_OK && !join_active(n) && !n->opt.refetch) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
+    if (rv == DUST_OK && !join_active(n) && !n->opt.refetch && !n->forming) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
         node_set_up(n);
     }
     return rv;

@@ -13,6 +13,7 @@
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/admit.h"
+#include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
 #include "raft/membership/features.h"
@@ -65,6 +66,7 @@ static const struct node_events events = {
     X(receiver, receiver_new)                                                                                          \
     X(sender, sender_new)                                                                                              \
     X(admit, admit_new)                                                                                                \
+    X(bootstrap, bootstrap_new)                                                                                        \
     X(change, change_new)                                                                                              \
     X(divergence, divergence_new)                                                                                      \
     X(features, features_new)                                                                                          \

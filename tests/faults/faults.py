@@ -259,16 +259,42 @@ class Run:
         up = self.up()
         return self.random.choice(up) if up else None
 
+    def bootstrap(self):
+        """All members start with the same parameters, in any order, and one of them is killed on the way."""
+        def start(m):
+            uri = m.uri(self.members) + "&bootstrap_expect=%d&join_timeout=90000" % len(self.members)
+            return m.start("open", conn="main", path=uri, uri=True, timeout=5.0)
+
+        opening = {}
+        for m in self.random.sample(self.members, len(self.members)):
+            opening[m] = start(m)
+            time.sleep(self.random.uniform(0, 0.7))
+        victim = self.random.choice(self.members)
+        victim.kill9()
+        victim.launch()
+        opening[victim] = start(victim)
+        for m in self.members:
+            opening[m].result(120)
+            m.sql("PRAGMA user_version", timeout=90)
+            m.sql("PRAGMA dust_consistency = stale")
+            m.is_member = True
+        self.say("formed by bootstrap_expect; %s was killed meanwhile" % victim.name)
+
     def set_up(self):
         first = self.members[0]
         for m in self.members:
             m.launch()
-        first.open_db(join=None)
+        together = self.seed % 3 == 1
+        if together:
+            self.bootstrap()
+        else:
+            first.open_db(join=None)
         first.script(client.SCHEMA)
         first.many("INSERT INTO account VALUES(?, ?)", [[i + 1, client.START] for i in range(client.ACCOUNTS)])
         first.sql("INSERT INTO counter VALUES(1, 0), (2, 0)")
         for m in self.members[1:]:
-            m.open_db(join=[first])
+            if not together:
+                m.open_db(join=[first])
         for m in self.members:
             m.work()
         self.say("%d members at work, seed %d" % (len(self.members), self.seed))

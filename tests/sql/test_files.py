@@ -384,10 +384,10 @@ def test_what_was_cut_short(box):
     m = box.member("p")
     m.open(m.path)
     m.sql("CREATE TABLE t(x)")
-    os.mkdir(m.path + "-dust")
+    os.makedirs(m.path + "-dust/raft")
     with pytest.raises(SqlError, match="was interrupted.*delete %s" % re.escape(m.path + "-dust")):
         m.sql("SELECT dust_start(?)", m.address)
-    os.rmdir(m.path + "-dust")
+    os.rmdir(m.path + "-dust/raft")  # without a log there is nothing to lose, and the start takes the folder over
     m.sql("SELECT dust_start(?)", m.address)
     m.sql("INSERT INTO t VALUES(1)")
     assert m.one("SELECT dust_role()") == "leader"

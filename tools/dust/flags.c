@@ -205,6 +205,9 @@ static void default_join_timeout(struct request *r)
         (r->command->run == run_serve || r->db != NULL || !typed_is_blank(db))) {
         r->values[opt - option_table] = "0";
     }
+    if (r->join != NULL && value_of(r, "join_timeout") == NULL && r->command->run != run_run) {
+        r->values[opt - option_table] = value_of(r, "timeout");
+    }
 }
 
 /* run.c warns if `bind` or `join` is among them. */

@@ -1,0 +1,86 @@
+#include "ext/member/leftover.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/folder.h"
+#include "raft/identity/bootstrap_file.h"
+#include "raft/identity/member.h"
+#include "raft/util/smallfile.h"
+#include "vfs/disk/checkpoint.h"
+#include "vfs/disk/unmark.h"
+
+static bool is_missing(const char *path, const char *suffix)
+{
+    char name[PATH_MAX + 32];
+
+    snprintf(name, sizeof name, "%s%s", path, suffix);
+    return access(name, F_OK) != 0 && errno == ENOENT;
+}
+
+bool leftover_is(const char *path)
+{
+    char dir[PATH_MAX + 8];
+    struct stat st;
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    if (abandoned_is_marked(dir)) {
+        return true;
+    }
+    return is_missing(path, "-dust/member") &&
+           (is_missing(path, "-dust/raft") || is_missing(path, "") || (stat(path, &st) == 0 && st.st_size == 0));
+}
+
+/* Undo what the abandoned member has done to the database. */
+static int restore_database(struct database *db, const struct member *self, struct err *e)
+{
+    int rv = is_missing(db->path, "") ? DUST_OK : checkpoint_recover(db->base, db->path, e);
+    struct file_facts file = unmark_inspect(db->base, db->path);
+    struct database_content content;
+
+    if (rv != DUST_OK || file.kind == FILE_MISSING || file.kind == FILE_EMPTY || file.kind == FILE_PLAIN) {
+        return rv;
+    }
+    if (self->id == 1) {
+        return unmark_copy(db->base, db->path, e);
+    }
+    rv = database_open_file(db, &content, e);
+    if (rv == DUST_OK && content.marked) {
+        rv = leftover_empty_database(db, e);
+    }
+    database_unhost(db);
+    db->page_size = 0;
+    db->alone = db->marked_alone = false;
+    return rv;
+}
+
+int leftover_empty_database(struct database *db, struct err *e)
+{
+    const sqlite3_io_methods *m = db->file->pMethods;
+    bool done = m->xLock(db->file, SQLITE_LOCK_SHARED) == SQLITE_OK &&
+                m->xLock(db->file, SQLITE_LOCK_RESERVED) == SQLITE_OK &&
+                m->xLock(db->file, SQLITE_LOCK_EXCLUSIVE) == SQLITE_OK && m->xTruncate(db->file, 0) == SQLITE_OK &&
+                m->xSync(db->file, SQLITE_SYNC_NORMAL) == SQLITE_OK;
+
+    m->xUnlock(db->file, SQLITE_LOCK_NONE);
+    return done ? DUST_OK
+                : err_set(
+                      e, DUST_IO, "cannot empty %s: another program has locked it, or the disk has failed", db->path);
+}
+
+int leftover_clear(struct database *db, struct err *e)
+{
+    struct member self;
+    int rv = DUST_OK;
+
+    if (!leftover_is(db->path)) {
+        return folder_refuse(db->path, e);
+    }
+    if (!is_missing(db->path, "-dust/member")) {
+        rv = member_load(db->dir, &self, e);
+        rv = rv == DUST_OK ? restore_database(db, &self, e) : rv;
+    }
+    return rv == DUST_OK ? folder_clear(db->path, e) : rv;
+}
