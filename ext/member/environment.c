@@ -90,8 +90,7 @@ static bool has_own_address(struct sqlite_lib *lib, const char *list, const char
 {
     static atomic_bool done;
 
-    if (o->source[option_named("bind") - option_table] != SOURCE_URI || variable("DUST_BIND") == NULL ||
-        patterns_have_one_name(list)) {
+    if (!options_in_uri(o, "bind") || variable("DUST_BIND") == NULL || patterns_have_one_name(list)) {
         return false;
     }
     warn_unused(lib, &done, path, "DUST_DB can match several files, and this one has its own `bind`");

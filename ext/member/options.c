@@ -55,6 +55,11 @@ bool options_given(const struct start_options *o, const char *name)
     return o->source[option_named(name) - option_table] != SOURCE_DEFAULT;
 }
 
+bool options_in_uri(const struct start_options *o, const char *name)
+{
+    return o->source[option_named(name) - option_table] == SOURCE_URI;
+}
+
 static int set_parameter(struct start_options *o, const char *name, const char *value, struct err *e)
 {
     for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {

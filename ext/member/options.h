@@ -52,6 +52,9 @@ int options_check_environment(struct err *e);
 /* Does the option with this parameter name come from anywhere but its default? */
 bool options_given(const struct start_options *o, const char *name);
 
+/* Does it come from the URI? */
+bool options_in_uri(const struct start_options *o, const char *name);
+
 /* Reads the URI parameters into *o; its strings then point into `name`.
  *
  * An unknown parameter or a bad value gives DUST_MISUSE only if the URI is clearly meant for dust: it has `bind`,

@@ -306,7 +306,8 @@ static int attach_or_host(struct hosted *h, const char *path, const struct start
         int rv = attachment_open(h->db, &(struct takeover){.ctx = h, .take_over = take_over}, ATTACH_MS, e);
 
         if (rv != DUST_AGAIN) {
-            return rv == DUST_OK && (o->bind != NULL || o->advertise != NULL) ? check_same_place(h, o, &opt->self, e) : rv;
+            /* A variable, or `advertise` alone, only gets a warning (in_effect.h): many programs share an environment. */
+            return rv == DUST_OK && options_in_uri(o, "bind") ? check_same_place(h, o, &opt->self, e) : rv;
         }
         /* Nobody hosts it: we do. Who did until now may have written `member` since it was read. */
         *opt = (struct node_options){.mode = NODE_RESUME, .election_ms = o->election_ms, .vote_later = o->vote_later};

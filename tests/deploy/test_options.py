@@ -227,12 +227,29 @@ def test_a_client_process_is_told_what_has_no_effect(box, path, serve):
     assert "no effect" not in shell(".open " + path, env={"DUST_ELECTION": "700", "DUST_TIMEOUT": "500"})
     assert "another process hosts the member with the value 700" in shell(".open " + uri(path, {"election": 70}))
     assert "other keys" in shell(".open " + uri(path, {"keyfile": box.make_key()}))
+    said = shell(".open " + path, "SELECT dust_id();", env={"DUST_DB": path, "DUST_BIND": address()})
+    assert said.startswith("1\n") and "already running with the address" in said
     second = serve(path, "--scrub-rate", "5")
     wait_until("the warning", lambda: second.said("warning: dust: the option `scrub_rate` has no effect"))
 
 
 def test_the_first_member_cannot_be_a_standby(box):
     assert "always a voter" in shell(".open " + uri(box.path("app.db"), {"bind": address(), "role": "standby"}))
+
+
+@pytest.mark.parametrize("form", ["parameter", "variable", "serve", "run"])
+def test_addresses_reach_an_existing_member(path, serve, form):
+    port = address().split(":")[1]
+    options = {"bind": "127.0.0.2:" + port, "advertise": "127.0.0.2:" + port, "join": address()}
+    if form == "parameter":
+        shell(".open " + uri(path, options))
+    elif form == "variable":
+        shell(".open " + path, env={"DUST_DB": path, **variables(options)})
+    elif form == "serve":
+        serve(path, env=variables(options))
+    else:
+        run("run", "--db", path, *flags(options), "--", SHELL, path, "SELECT dust_id()")
+    assert status(path)["address"] == options["advertise"]
 
 
 def test_variables_move_no_member_that_they_may_not_mean(box, path):
