@@ -278,3 +278,16 @@ def test_recovery_finds_members_by_name(site):
     site.start("b", "--bind", "127.0.0.1:4002", "--join", "db-0:4001")
     site.kill("b")
     assert "listening at db-0:4001" in site.run("recover", site.path("b"), site.path("plain"), code=1)
+
+
+def test_a_member_moves_from_an_ip_address_to_a_name(site):
+    site.name("db-1", "127.0.1.2")
+    site.start("a", "--bind", "127.0.1.1:4001")
+    site.start("b", "--bind", "127.0.1.2:4001", "--join", "127.0.1.1:4001")
+    site.kill("b")
+    assert "does not resolve" in site.run("serve", site.path("b"), "--bind", "typo:4001", "--timeout", "300", code=1)
+    with open(site.path("b") + "-dust/member") as f:
+        assert "typo" not in f.read()
+    site.start("b", "--bind", "db-1:4001")
+    site.sql("b", "CREATE TABLE t(x)")
+    wait_until("the name is known", lambda: site.addresses("a") == ["127.0.1.1:4001", "db-1:4001"])
