@@ -86,6 +86,7 @@ struct node {
     char address[ADDRESS_TEXT_MAX]; /* where the others reach this member */
     uint64_t boot;                  /* this incarnation (identity/starts.h) */
     uint64_t started_ms;            /* when it started, by clock_boot_ms() */
+    uint64_t name_wait_ms;          /* how long the start waited for a host name in `bind` */
     raft_index loaded_index;        /* the last entry in the log at that time */
     bool accepted;                  /* node_accept has recorded this incarnation */
     struct starts starts;           /* the incarnations of the other members */

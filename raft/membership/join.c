@@ -227,7 +227,7 @@ void join_tick(struct node *n)
             ask(n);
         }
         describe_wait(n, &e);
-        join_wait(n, n->ticks * TICK_MS, e.text);
+        join_wait(n, n->name_wait_ms + n->ticks * TICK_MS, e.text);
         return;
     }
     if (n->forming) {

@@ -372,6 +372,9 @@ static int wait_for_own_name(struct node *n, struct err *e)
         .report = &n->db->report};
     int rv = n->opt.taking_over ? DUST_OK : own_name_wait(&wait, &n->thread->bind_addresses, e);
 
+    if (n->thread->bind_addresses.n != 0) {
+        n->name_wait_ms = clock_boot_ms() - n->started_ms;
+    }
     if (rv == DUST_REFUSED && n->opt.mode == NODE_RESUME) {
         err_add(e, ". If the cluster has a key already, %s/key is missing: restore it, or pass that key", n->db->dir);
     }

@@ -197,7 +197,7 @@ def test_a_member_comes_back_with_a_new_ip(site, key, old_ip):
         site.kill("a")
         site.name("db-0", "10.88.0.2")
         site.serve("a")
-        site.wait_for("a", "own messages")
+        site.wait_for("a", "this process hosts the member")
     site.name("db-1", "10.88.0.3")
     site.start("b")
     site.sql("b", "CREATE TABLE t(x)")
