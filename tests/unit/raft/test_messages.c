@@ -107,6 +107,9 @@ static void test_join(void **state)
     (void)state;
     ASSERT_FORMAT(join_request, request, request_wire);
     ASSERT_FORMAT(join_reply, reply, reply_wire);
+    request.release = (struct release){.features = FEATURE_ANY_PAGE_SIZE | FEATURE_HOST_NAMES, .version = 2 << 10};
+    request_wire.num[7] = 0x80000000003;
+    ASSERT_FORMAT(join_request, request, request_wire);
 }
 
 static void test_a_relayed_join_keeps_unknown_fields(void **state)

@@ -1,0 +1,139 @@
+"""Members of version 0.1.0 are upgraded one by one, and work beside those of this version."""
+import os
+
+import pytest
+
+import old_release
+from cluster import ROOT, wait_until
+
+OLD = old_release.VERSION
+with open(os.path.join(ROOT, "VERSION")) as version_file:
+    NEW = version_file.read().strip()
+
+
+@pytest.fixture(scope="module")
+def old_library():
+    return old_release.library()
+
+
+def old_member(box, name, library, **args):
+    m = box.member(name, load=False, **args)
+    m.call("load", lib=library, conn="loader")
+    return m
+
+
+def old_cluster(box, library):
+    members = [old_member(box, name, library) for name in "abc"]
+    members[0].create()
+    for m in members[1:]:
+        m.join(members[0])
+    return members
+
+
+def versions(m):
+    return dict(m.sql("SELECT address, version FROM dust_members"))
+
+
+def logged(m):
+    return [value for name, value in m.status().items() if value and name.startswith(("last_error", "error_"))]
+
+
+def wait_for_commits(writers):
+    """Until each writer has had more transactions acknowledged."""
+    for m, who in writers.items():
+        goal = m.writer_state(who)["n"] + 50
+        wait_until(who + " writes", lambda: m.writer_state(who)["n"] >= goal)
+
+
+@pytest.mark.parametrize("key, order", [(False, "bca"), (True, "abc")], ids=["leader last", "key, leader first"])
+def test_a_cluster_is_upgraded_under_writes(box, old_library, key, order):
+    if key:
+        box.make_key()
+    members = old_cluster(box, old_library)
+    members[0].sql("CREATE TABLE acked(id INTEGER PRIMARY KEY, who, seq)")
+    box.settle(*members)
+    writers = {m: m.writer("old-" + m.name) for m in members}
+    expected, upgraded = {m.address: OLD for m in members}, []
+    for m in sorted(members, key=lambda m: order.index(m.name)):
+        wait_for_commits(writers)
+        assert m.writer_stop(writers.pop(m))["errors"] == []
+        assert logged(m) == []
+        assert m.end() == 0
+        wait_for_commits(writers)
+        m.restart()
+        writers[m] = m.writer("new-" + m.name)
+        expected[m.address] = NEW
+        upgraded.append(m)
+        for viewer in upgraded:
+            wait_until(viewer.name + " shows the versions", lambda: versions(viewer) == expected)
+    wait_for_commits(writers)
+    for m in members:
+        assert m.writer_stop(writers[m])["errors"] == []
+        assert logged(m) == []
+    box.same_files(*members)
+    acknowledged = box.acked(*(age + m.name for age in ("old-", "new-") for m in members))
+    for m in members:
+        assert sorted(m.sql("SELECT who, seq FROM acked")) == sorted(acknowledged)
+
+
+@pytest.mark.parametrize("how", ["end", "kill9"])
+def test_an_old_single_member_is_opened(box, old_library, how):
+    a = old_member(box, "a", old_library).create()
+    a.sql("CREATE TABLE t(x)")
+    a.many("INSERT INTO t VALUES(?)", [(i,) for i in range(100)])
+    getattr(a, how)()
+    a.restart()
+    a.sql("INSERT INTO t VALUES(100)")
+    assert a.sql("SELECT x FROM t ORDER BY x") == [(i,) for i in range(101)]
+    assert versions(a) == {a.address: NEW}
+
+
+def test_an_old_member_joins_a_new_one(box, old_library):
+    a = box.member("a").create()
+    a.sql("CREATE TABLE t AS SELECT randomblob(1000000) AS x")
+    b = old_member(box, "b", old_library).join(a)
+    box.same_files(a, b)
+    assert versions(a) == {a.address: NEW, b.address: OLD}
+    assert logged(a) == logged(b) == []
+
+
+def test_an_old_client_process_reads_the_members(box, old_library):
+    host = box.member("a").create()
+    client = old_member(box, "client", old_library, path=host.path).again()
+    assert [row[:6] + (len(row),) for row in client.sql("SELECT * FROM dust_members")] == [
+        (host.id(), host.address, "voter", "up", 1, 1, 9)]
+
+
+def test_a_new_client_process_reads_the_members(box, old_library):
+    host = old_member(box, "a", old_library).create()
+    other = old_member(box, "b", old_library).join(host)
+    client = box.member("client", path=host.path).again()
+    assert versions(client) == {host.address: OLD, other.address: None}
+
+
+def test_the_version_of_a_dead_member_is_remembered(box):
+    """Also by members that were restarted since, whichever of them leads."""
+    a, b, c = members = box.cluster(3)
+    expected = {m.address: NEW for m in members}
+    for m in members:
+        wait_until(m.name + " shows the versions", lambda: versions(m) == expected)
+    c.kill9()
+    for restarted, other in ((a, b), (b, a)):
+        restarted.kill9()
+        restarted.restart()
+        wait_until("it knows again", lambda: box.leader(a, b) and versions(restarted) == expected)
+        box.led_by(restarted, other)
+        assert versions(restarted) == versions(other) == expected
+
+
+def test_an_unknown_version_is_null(box):
+    a, b, c = members = box.cluster(3)
+    for m in members:
+        m.kill9()
+    a.restart(open_=False)
+    b.restart(open_=False)
+    opening = a.start("open", conn="main", path=a.path, busy=30)
+    b.again()
+    a.get(opening)
+    box.leader(a, b)
+    wait_until("a shows the versions", lambda: versions(a) == {a.address: NEW, b.address: NEW, c.address: None})
