@@ -15,6 +15,7 @@ groups (default: writers, placed, reads):
   linear    linearizable reads
   requests  a program that opens, writes and closes for each request
   load      a bulk load of BENCH_LOAD_MB megabytes (default 1000), and then a join
+  join      a member joins a database of BENCH_JOIN_MB megabytes (default 1000) while 64 writers run
   restart   the time to reopen a member that was killed
   death     the pause in commits when the leader is killed
   absent    pauses and the leader's memory while a follower is down
@@ -36,6 +37,7 @@ import time
 
 import aims
 import figures
+import loaded_join
 import path
 import per_request
 import single
@@ -121,7 +123,8 @@ def linear():
 
 CELLS = dict(writers=writers, returning=returning, placed=placed, sizes=sizes, updates=updates, reads=reads, beside=beside,
              linear=linear)
-SINGLE = dict(load=single.load, restart=single.restart, death=single.death, absent=single.absent, long=single.long,
+SINGLE = dict(load=single.load, join=loaded_join.measure,
+              restart=single.restart, death=single.death, absent=single.absent, long=single.long,
               memory=single.memory_under_load, path=path.path, requests=per_request.measure)
 USUAL = ("writers", "placed", "reads")
 ROWS_MAX = 1000  # of a transaction

@@ -7,6 +7,7 @@
  *     sql STATEMENT                      the rows, columns parted by '|'
  *     run JOB [+ JOB ...]                jobs at the same time; a line of JSON for each
  *     begin JOB [+ JOB ...]  and  end    the same in two parts: what is done between them is done meanwhile
+ *     stop                               like end, but the jobs end now
  *
  * JOB is WORK THREADS SECONDS [NAME=VALUE ...]: WORK one of insert, update, read, scan, mix (nine reads to an update);
  * NAME one of the fields of struct job (driver.h): count, rows, size, keys, cache, linearizable, returning; or first, what the unique
@@ -60,6 +61,7 @@ static struct running jobs[JOBS_MAX];
 static unsigned njobs;
 static pthread_barrier_t ready, go;
 static uint64_t started;
+static atomic_bool stopped;
 
 static uint64_t now(void)
 {
@@ -128,7 +130,7 @@ static void work(struct worker *w, void *conn)
     const struct job *job = &w->job->job;
     uint64_t begun = now(), end = started + (uint64_t)(job->seconds * 1e9);
 
-    while (job->count != 0 ? w->count + w->errors < job->count : begun < end) {
+    while (!stopped && (job->count != 0 ? w->count + w->errors < job->count : begun < end)) {
         bool ok = operate(w, conn);
         uint64_t t = now(), before;
 
@@ -272,6 +274,7 @@ static void begin_jobs(void)
 {
     unsigned threads = 0;
 
+    stopped = false;
     for (unsigned i = 0; i < njobs; i++) {
         threads += jobs[i].job.threads;
     }
@@ -401,7 +404,8 @@ static void command(char *line)
     } else if (!begun && strncmp(line, "begin ", 6) == 0 && parse_jobs(line + 6)) {
         begin_jobs();
         begun = true;
-    } else if (begun && strcmp(line, "end") == 0) {
+    } else if (begun && (strcmp(line, "end") == 0 || strcmp(line, "stop") == 0)) {
+        stopped = strcmp(line, "stop") == 0;
         end_jobs();
         begun = false;
     } else {
