@@ -56,6 +56,7 @@ dustraft_sources = files(
   'core/state.c',
 
   'replication/checkpointer.c',
+  'replication/feed.c',
   'replication/fsm.c',
   'replication/heads.c',
   'replication/io.c',
@@ -66,6 +67,7 @@ dustraft_sources = files(
   'replication/retention.c',
   'replication/span.c',
   'replication/submit.c',
+  'replication/throttle.c',
 
   'transfer/receiver.c',
   'transfer/sender.c',

@@ -127,6 +127,8 @@ struct node {
     bool forming;         /* its cluster is not known to accept writes yet; bootstrap.c, forming.c */
     bool heartbeat_due;   /* set by node_request_heartbeat, cleared by lease_leader.c */
 
+    uint64_t waiting_writers; /* on the leader: connections of all members that wait to write; lease_leader.c */
+
     /* The parts, lowest folder first. They exist for as long as the node does. */
     struct addresses *addresses;
     struct job_queue *jobs;
@@ -139,6 +141,7 @@ struct node {
     struct replicate *replicate;
     struct retention *retention;
     struct submit *submit;
+    struct throttle *throttle;
     struct receiver *receiver;
     struct sender *sender;
     struct admit *admit;

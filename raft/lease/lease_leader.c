@@ -408,6 +408,7 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
         a->position = ++l->last_position;
     }
     a->wants = request->waiting_writers != 0;
+    a->waiting = (unsigned)request->waiting_writers;
     a->many_writers = request->waiting_writers + request->in_flight >= GROUP_FULL_MIN;
     if (request->released_grant != 0 && request->released_grant == l->grant && from == n->lease_holder) {
         /* A member that never took up the lease repeats its release with every request. That is not progress. */
@@ -483,6 +484,16 @@ static void forgive_silence(struct node *n)
     }
 }
 
+static void count_waiting_writers(struct node *n)
+{
+    n->waiting_writers = 0;
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        const struct applicant *a = &n->lease_leader->applicants[i];
+
+        n->waiting_writers += alive(n, a) ? a->waiting : 0;
+    }
+}
+
 void lease_leader_tick(struct node *n)
 {
     struct lease_leader *l = n->lease_leader;
@@ -492,6 +503,7 @@ void lease_leader_tick(struct node *n)
         if (submit_ready(n)) {
             lease_member_report(n); /* keep the leader's own record up to date */
         }
+        count_waiting_writers(n);
         if (n->heartbeat_due || node_now(n) - l->heartbeat_ms >= HEARTBEAT_MS) {
             send_heartbeat(n);
         } else if (submit_ready(n) && l->recovery_until_ms != 0) {

@@ -15,6 +15,7 @@ struct applicant {
     bool wants;    /* writers are waiting there */
     bool many_writers;
     uint64_t position;  /* in the queue for the lease; lower comes first */
+    unsigned waiting;   /* its connections that wait for the write lock */
     unsigned in_flight; /* transactions */
     uint64_t held;      /* the grant that it says it holds */
     uint64_t last_held; /* the last grant that it held, in any term */

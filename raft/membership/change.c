@@ -21,6 +21,7 @@
 #include "raft/membership/clone_check.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/submit.h"
+#include "raft/replication/throttle.h"
 #include "raft/util/codes.h"
 #include "vfs/util/clock.h"
 
@@ -164,6 +165,9 @@ void change_tick(struct node *n)
 
     if (n->running && !n->stopping && n->ticks % LOOK_TICKS == 0) {
         ask_whether_removed(n);
+    }
+    if (is_catching_up(n, c->subject)) {
+        throttle_catch_up(n, c->subject);
     }
     if (is_catching_up(n, c->subject) && is_silent(n, inside_server(&n->raft, c->subject))) {
         give_up_promotion(n);

@@ -30,6 +30,7 @@
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
+#include "raft/replication/throttle.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "vfs/util/clock.h"
@@ -146,6 +147,7 @@ static void tick_instance(struct node *n)
     replicate_tick(n);
     lease_member_tick(n);
     lease_leader_tick(n);
+    throttle_tick(n);
     retention_adapt(n);
     if (!n->stopping) {
         repair_tick(n);

@@ -30,6 +30,7 @@
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
+#include "raft/replication/throttle.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "vfs/util/clock.h"
@@ -63,6 +64,7 @@ static const struct node_events events = {
     X(replicate, replicate_new)                                                                                        \
     X(retention, retention_new)                                                                                        \
     X(submit, submit_new)                                                                                              \
+    X(throttle, throttle_new)                                                                                          \
     X(receiver, receiver_new)                                                                                          \
     X(sender, sender_new)                                                                                              \
     X(admit, admit_new)                                                                                                \

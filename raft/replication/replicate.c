@@ -1,5 +1,6 @@
-/* Outgoing Raft traffic. Every message from libraft passes the guard, and is then adapted in four ways:
+/* Outgoing Raft traffic. Every message from libraft passes the guard, and is then adapted in five ways:
  *   - A long AppendEntries is split.
+ *   - A follower that lacks much of the log gets it a window at a time (feed.h).
  *   - During a burst of commits, entries for followers outside the fast quorum are held back and coalesced (span.h).
  *   - A follower sends one acknowledgement for all appends that finish in one loop iteration.
  *   - A follower that needs the commit index gets it at once, not with the next entries or heartbeat.
@@ -8,7 +9,7 @@
  *
  * Invariants
  *   - A request never fails, and is never completed, inside replicate_send: libraft would free it twice.
- *   - No message to a member overtakes the entries that are held back for it.
+ *   - No message to a member overtakes the entries that are held back to be coalesced.
  *
  * Failure cases
  *   - Memory runs out: the request comes from a reserve, nothing is sent, and it completes with an error before the
@@ -330,6 +331,47 @@ static bool send_or_hold_back(struct node *n, struct send_req *s, const struct r
     return transmit(n, s, m);
 }
 
+/* ---- feeding a follower that is far behind ---- */
+
+/* Fill the window. If nothing can be sent, an empty message serves as the heartbeat and reveals a loss. */
+static void send_feed(struct node *n, struct follower *f)
+{
+    const struct raft_server *server = inside_server(&n->raft, f->id);
+    struct raft_message m = {.type = RAFT_IO_APPEND_ENTRIES, .server_id = f->id};
+    struct raft_entry entries[MESSAGE_ENTRIES_MAX];
+    struct guard_split split;
+
+    while (server != NULL && feed_is_on(&f->feed, &n->raft, f->id)) {
+        raft_index match = inside_match(&n->raft, (unsigned)(server - n->raft.configuration.servers));
+
+        m.server_address = node_address(n, server);
+        m.append_entries = feed_next(&f->feed, &n->raft, match, entries, MESSAGE_ENTRIES_MAX);
+        guard_split_init(&split, &n->guard, &m, MESSAGE_ENTRIES_MAX, MESSAGE_BYTES_MAX);
+        guard_split_next(&split, &m.append_entries);
+        if (m.append_entries.n_entries == 0 && node_now(n) - f->fed_ms < n->raft.heartbeat_timeout) {
+            return;
+        }
+        replicate_flush(n, f->id);
+        if (!guard_send(&n->guard, &m) || !transmit(n, NULL, &m)) {
+            return;
+        }
+        feed_sent(&f->feed, &m.append_entries);
+        f->fed_ms = node_now(n);
+        f->told = m.append_entries.leader_commit;
+    }
+}
+
+static void send_feeds(struct node *n)
+{
+    struct follower *followers = n->replicate->leader.followers;
+
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        if (followers[i].feed.term != 0) {
+            send_feed(n, &followers[i]);
+        }
+    }
+}
+
 /* ---- a follower's acknowledgements ---- */
 
 void replicate_ack(struct node *n)
@@ -398,7 +440,12 @@ static void send_entries(struct node *n, struct send_req *s, struct raft_message
     bool probe = inside_probing(&n->raft, m->server_id);
     struct guard_split split;
     struct raft_append_entries piece;
+    struct follower *f = get_follower(n, m->server_id);
 
+    if (f != NULL && feed_takes(&f->feed, &n->raft, f->id, &m->append_entries)) {
+        send_feed(n, f);
+        return;
+    }
     guard_split_init(&split, &n->guard, m, MESSAGE_ENTRIES_MAX, MESSAGE_BYTES_MAX);
     while (guard_split_next(&split, &piece)) {
         m->append_entries = piece;
@@ -494,6 +541,7 @@ static void announce_commit(struct node *n, bool to_everybody)
         l->fast_quorum = EVERYBODY;
         return;
     }
+    send_feeds(n);
     choose_fast_quorum(n);
     awaited = n->events->awaited_member(n);
     if (l->seen_commit != raft->commit_index) {

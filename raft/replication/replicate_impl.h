@@ -4,6 +4,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/replication/feed.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/row.h"
 #include "raft/replication/span.h"
@@ -25,6 +26,8 @@ struct follower {
     raft_index told;   /* the commit index last sent to it */
     raft_index wanted; /* the index that a reader there waits for */
     struct span span;  /* entries that libraft considers sent, and that are held back to be coalesced */
+    struct feed feed;  /* … and those that wait until it has stored earlier ones */
+    uint64_t fed_ms;   /* when the feed last sent it a message */
 };
 
 /* Sets of members are bit masks, with bit id % 64 for a member. A collision only sends a message earlier. */

@@ -6,9 +6,11 @@
  * Loop thread. */
 #include "raft/replication/retention.h"
 
+#include <limits.h>
 #include <stdlib.h>
 
 #include "raft/core/state.h"
+#include "raft/replication/throttle.h"
 #include "raft/storage/storage.h"
 
 #define LOG_BYTES_MAX ((uint64_t)8 << 20)  /* of entries, which libraft keeps in memory */
@@ -78,7 +80,7 @@ static bool is_awaited(const struct node *n, bool (*by)(const struct node *n, un
 
 /* How many entries back does a member that is up still read the log, or will when it has installed its snapshot? Of all
  * of them the furthest; one that is too far behind for the log does not count. */
-static raft_index still_read(const struct node *n)
+static raft_index still_read(const struct node *n, bool catching_up_only)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     raft_index most = 0;
@@ -87,7 +89,7 @@ static raft_index still_read(const struct node *n)
         raft_index from = inside_read_from(&n->raft, i);
 
         if (conf->servers[i].id != n->self.id && is_up(n, i) && from > inside_offset(&n->raft) &&
-            n->raft.last_applied > from + most) {
+            n->raft.last_applied > from + most && (!catching_up_only || throttle_keeps_log(n, conf->servers[i].id))) {
             most = n->raft.last_applied - from;
         }
     }
@@ -117,9 +119,14 @@ void retention_adapt(struct node *n)
         return;
     }
     raft_set_snapshot_threshold(&n->raft, log_is_long(n, factor) ? 1 : count_factor * THRESHOLD_ENTRIES);
+    if (throttle_keeps_snapshot(n)) {
+        raft_set_snapshot_threshold(&n->raft, UINT_MAX);
+    }
     least = TRAILING_BYTES / (average + BATCH_BLOCK) + 1;
     most = KEPT_BYTES / (average + BATCH_BLOCK) + 1;
-    read = still_read(n) + 1;
+    read = still_read(n, true) + 1; /* throttle.c bounds these by their exact size */
+    most = read > most ? read : most;
+    read = still_read(n, false) + 1;
     raft_set_snapshot_trailing(&n->raft, (unsigned)(read < least ? least : read < most ? read : most));
 }
 

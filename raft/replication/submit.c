@@ -35,6 +35,7 @@
 #include "raft/replication/fsm.h"
 #include "raft/replication/outcome_ring.h"
 #include "raft/replication/submit_impl.h"
+#include "raft/replication/throttle.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -116,18 +117,20 @@ static void on_applied(struct raft_apply *req, int status, void *result)
     free(req);
 }
 
-/* Propose what was collected, in one go. If memory ends in the middle of it, libraft keeps the first entries in its
- * log, and never writes them: all that follow would be on disk at wrong indexes. So the instance is begun anew. */
-static void flush(struct node *n)
+/* Propose the first `count` entries that were collected, `bytes` in all, in one go. If memory ends in the middle of it,
+ * libraft keeps the first entries in its log, and never writes them: all that follow would be on disk at wrong indexes.
+ * So the instance is begun anew. */
+static void propose(struct node *n, unsigned count, size_t bytes)
 {
     struct submit *s = n->submit;
     raft_index last = inside_last_index(&n->raft);
     size_t kept;
     struct raft_apply *req = node_is_leader(n) ? calloc(1, sizeof *req) : NULL;
 
-    if (req != NULL && raft_apply(&n->raft, req, s->batch, s->n_batch, on_applied) == 0) {
-        s->n_batch = 0;
-        s->batch_bytes = 0;
+    if (req != NULL && raft_apply(&n->raft, req, s->batch, count, on_applied) == 0) {
+        s->n_batch -= count;
+        s->batch_bytes -= bytes;
+        memmove(s->batch, s->batch + count, s->n_batch * sizeof *s->batch);
         return;
     }
     free(req);
@@ -140,6 +143,24 @@ static void flush(struct node *n)
         return;
     }
     submit_leader_changed(n);
+}
+
+/* Propose what was collected, as far as the throttle allows, in pieces of at most BATCH_BYTES. */
+static void flush(struct node *n)
+{
+    struct submit *s = n->submit;
+    unsigned left = throttle_admit(n, s->batch, s->n_batch, s->stream_next != 0 ? node_now(n) - s->stream_ms : 0);
+
+    while (left != 0 && left <= s->n_batch) { /* a failure empties the batch */
+        size_t bytes = s->batch[0].len;
+        unsigned count = 1;
+
+        while (count < left && bytes + s->batch[count].len <= BATCH_BYTES) {
+            bytes += s->batch[count++].len;
+        }
+        left -= count;
+        propose(n, count, bytes);
+    }
 }
 
 void submit_look(struct node *n)
@@ -190,6 +211,7 @@ static enum offer offer(struct node *n, const void *data, size_t len, const stru
     s->taken_ms = node_now(n);
     s->stream_next = entry->last ? 0 : entry->part + 1;
     s->stream = entry->id;
+    s->stream_ms = entry->part == 0 ? s->taken_ms : s->stream_ms;
     if (entry->last) {
         s->tail = entry->id;
         s->proposed[s->n_proposed++ % PROPOSED_MAX] = entry->id;

@@ -39,6 +39,7 @@ struct submit {
     unsigned n_proposed;
     struct vid stream;         /* the transaction whose chunks are being proposed */
     uint32_t stream_next;      /* its next chunk; 0: there is no such transaction */
+    uint64_t stream_ms;        /* when its first chunk was accepted */
     uint64_t taken_ms;         /* when a chunk was last accepted */
     struct raft_buffer *batch; /* entries collected for the next proposal */
     unsigned n_batch, room;    /* used and allocated elements of `batch` */

@@ -26,6 +26,8 @@
  * Failure cases
  *   - No reply comes for RETRY_MS: the request is repeated. After TRIES_MAX tries, or in a new term, the transfer is
  *     abandoned and the leader starts another. Nothing is kept, but pages that are equal by hash are not sent again.
+ *   - The leader compacts its log beyond the version being fetched: that version is installed, and another transfer
+ *     follows. The leader slows its writers to avoid this (replication/throttle.c).
  *   - The replies switch to another version, or entries are applied here meanwhile: a new session starts from page 1.
  *   - The process crashes: `incoming` is discarded. app.db is at the old version or, through its journal, at the new
  * one, which fsm_find_start then finds in the `member` file. */
@@ -88,6 +90,7 @@ struct transfer {
 struct receiver {
     struct transfer transfer;
     uint64_t n_sessions; /* begun by this incarnation */
+    uint32_t pages_done; /* in its finished transfers */
 };
 
 static void forget_transfer(struct receiver *r)
@@ -109,7 +112,7 @@ uint32_t receiver_next_page(const struct node *n)
 {
     const struct transfer *t = &n->receiver->transfer;
 
-    return t->state == FETCHING ? t->next_pgno : 0;
+    return t->state == FETCHING ? n->receiver->pages_done + t->next_pgno : 0;
 }
 
 bool receiver_writing(const struct node *n)
@@ -274,7 +277,9 @@ bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, co
             free_held(m); /* a resend, because the transfer takes long */
             return true;
         }
-        if (t->state == WRITING) {
+        /* A transfer that is under way is finished, so that the next one brings only the pages that have changed. */
+        if (t->state == WRITING || (t->known && !t->start_over && !t->repairing && t->from == from &&
+                                       t->held.install_snapshot.term == m->install_snapshot.term)) {
             free_held(m);
             return true;
         }
@@ -404,6 +409,7 @@ static void write_done(struct work *work)
         stop_receiving(n, true);
         return;
     }
+    n->receiver->pages_done += t->head.n_pages;
     compared_only = atomic_exchange(&n->db->damaged, 0) == 0 && database_unverified(n->db);
     if (database_unverified(n->db)) {
         report(&n->db->report, DUST_OK,

@@ -24,7 +24,7 @@ bool receiver_repair(struct node *n, raft_id from, const char *address);
 /* RPC_FETCH_REPLY has arrived. */
 void receiver_received(struct node *n, const struct note *note);
 
-/* The next page to fetch; 0 if no pages are being fetched. */
+/* The next page to fetch, counted on from the transfers that have finished; 0 if no pages are being fetched. */
 uint32_t receiver_next_page(const struct node *n);
 
 /* Have all pages arrived, and are they being written to app.db? */

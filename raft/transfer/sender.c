@@ -23,6 +23,7 @@
 #include "raft/core/state.h"
 #include "raft/net/fetch.h"
 #include "raft/replication/fsm.h"
+#include "raft/replication/throttle.h"
 #include "vfs/format/lockpage.h"
 
 #define SESSIONS_MAX 8
@@ -87,6 +88,7 @@ static struct session *get_session(struct node *n, raft_id to, uint64_t number)
     store_pin(n->db->store, s->slot, &s->snap);
     store_agreed(n->db->store, &s->head);
     s->index = fsm_covered(n);
+    metrics_add(&n->db->metrics, METRIC_TRANSFERS_SENT, 1);
     return s;
 }
 
@@ -228,6 +230,10 @@ void sender_received(struct node *n, const struct wire_head *from, const struct 
     s->used_ms = node_now(n);
     rv = collect_pages(n, s, &request, out, &reply, &e);
     rpc_send(n, from->address, from->from, fetch_reply_encode(note->req, &reply, rv, rv != DUST_OK ? e.text : NULL));
+    if (rv == DUST_OK) {
+        throttle_transfer(n, from->from, (uint64_t)(reply.first + reply.n - 1) * reply.page_size,
+            (uint64_t)reply.n_pages * reply.page_size);
+    }
     if (reply.first + reply.n > s->head.n_pages || (rv != DUST_OK && database_unverified(n->db))) {
         s->used_ms = node_now(n) - SESSION_MS + LAST_REPLY_MS;
     }

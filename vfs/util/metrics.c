@@ -15,6 +15,8 @@ static const char *const metric_names[METRIC_COUNT] = {
     [METRIC_LEADER_CHANGES] = "leader_changes",
     [METRIC_DAMAGE_FOUND] = "damage_found",
     [METRIC_DAMAGE_REPAIRED] = "damage_repaired",
+    [METRIC_TRANSFERS_SENT] = "transfers_sent",
+    [METRIC_THROTTLED_MS] = "throttled_ms",
 };
 
 static const char *const timing_names[TIMING_COUNT] = {

@@ -21,6 +21,8 @@ enum metric {
     METRIC_LEADER_CHANGES, /* a new term, or another leader, or none */
     METRIC_DAMAGE_FOUND,
     METRIC_DAMAGE_REPAIRED,
+    METRIC_TRANSFERS_SENT, /* snapshot transfers that this member has begun to send */
+    METRIC_THROTTLED_MS,   /* time in which it held proposals back for a member that was catching up */
     METRIC_COUNT
 };
 

@@ -1,0 +1,69 @@
+#include "raft/replication/feed.h"
+
+#include "raft/libraft/inside.h"
+
+static size_t bytes_of(const struct raft_append_entries *a)
+{
+    size_t bytes = 0;
+
+    for (unsigned i = 0; i < a->n_entries; i++) {
+        bytes += a->entries[i].buf.len;
+    }
+    return bytes;
+}
+
+bool feed_is_on(struct feed *f, const struct raft *r, raft_id id)
+{
+    if (f->term != 0 && (r->state != RAFT_LEADER || f->term != r->current_term || inside_probing(r, id) ||
+                            f->sent < inside_offset(r) || inside_term(r, f->sent) == 0)) {
+        f->term = 0;
+    }
+    return f->term != 0;
+}
+
+bool feed_takes(struct feed *f, const struct raft *r, raft_id id, const struct raft_append_entries *a)
+{
+    if (feed_is_on(f, r, id) && a->prev_log_index > f->sent) {
+        return true;
+    }
+    f->term = 0;
+    if (a->n_entries > FEED_WINDOW_ENTRIES || bytes_of(a) > FEED_WINDOW_BYTES) {
+        *f = (struct feed){.term = a->term, .sent = a->prev_log_index, .match = a->prev_log_index};
+    }
+    return feed_is_on(f, r, id);
+}
+
+/* Take what the follower has stored out of the window. */
+static void acknowledge(struct feed *f, const struct raft *r, raft_index match)
+{
+    if (match >= f->sent || f->match < inside_offset(r)) {
+        f->sent = f->match = match > f->sent ? match : f->sent;
+        f->bytes = 0;
+    }
+    while (f->match < match) {
+        f->bytes -= inside_entry(r, ++f->match)->buf.len;
+    }
+}
+
+struct raft_append_entries feed_next(
+    struct feed *f, const struct raft *r, raft_index match, struct raft_entry *room, unsigned max)
+{
+    struct raft_append_entries a = {.term = f->term, .leader_commit = r->commit_index, .entries = room};
+    const struct raft_entry *entry;
+
+    acknowledge(f, r, match);
+    a.prev_log_index = f->sent;
+    a.prev_log_term = inside_term(r, f->sent);
+    if (f->bytes < FEED_WINDOW_BYTES && f->sent - f->match < FEED_WINDOW_ENTRIES) {
+        while (a.n_entries < max && (entry = inside_entry(r, f->sent + 1 + a.n_entries)) != NULL) {
+            room[a.n_entries++] = *entry;
+        }
+    }
+    return a;
+}
+
+void feed_sent(struct feed *f, const struct raft_append_entries *a)
+{
+    f->sent += a->n_entries;
+    f->bytes += bytes_of(a);
+}
