@@ -112,7 +112,8 @@ if get_option('b_sanitize') == 'none'
   # The sources themselves, not the libraries: with their assertions.
   node_sim = executable('node_sim',
     dustvfs_sources, dustraft_sources, dustext_sources,
-    'sim/alone.c', 'sim/churn.c', 'sim/client.c', 'sim/faults.c', 'sim/files.c', 'sim/filevfs.c', 'sim/history.c', 'sim/jobs.c', 'sim/loop.c',
+    'sim/alone.c', 'sim/bootstrap.c',
+    'sim/churn.c', 'sim/client.c', 'sim/faults.c', 'sim/files.c', 'sim/filevfs.c', 'sim/history.c', 'sim/jobs.c', 'sim/loop.c',
     'sim/machine.c', 'sim/net.c', 'sim/node_sim.c', 'sim/ondisk.c', 'sim/points.c', 'sim/posix.c', 'sim/sched.c', 'sim/world.c',
     include_directories: root,
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two

@@ -68,7 +68,7 @@ void client_make_tables(sqlite3 *db, struct state *state)
 
 int client_open(struct machine *m, const char *parameters, sqlite3 **db, char *error, size_t size)
 {
-    char uri[256];
+    char uri[640];
     int rc;
 
     snprintf(uri, sizeof uri, "file:%s?vfs=dust%s%s", m->path, *parameters != '\0' ? "&" : "", parameters);

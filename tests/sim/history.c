@@ -309,6 +309,9 @@ static void published(struct store *s, const struct vid *id, const struct vid *p
     struct head_info was;
     uint64_t position;
 
+    if (world.forming) {
+        return;
+    }
     store_agreed(s, &was);
     if (!vid_equal(&was.id, parent)) {
         violation("m%u puts version %s into effect on %s, though it was made on %s", m->number, short_id(id),
@@ -382,13 +385,13 @@ static void compare_pages(struct store *s, const struct vid *id)
 {
     struct machine *m = task_machine();
     struct hosted *h = registry_find(m->path, (int)strlen(m->path));
-    struct place *p = &history.places[m->position];
+    struct place *p = world.forming ? NULL : &history.places[m->position];
     uint8_t page[1024];
     uint64_t hash = 1;
     struct snap snap;
     uint32_t slot, pgno;
 
-    if (h == NULL || h->db->store != s || h->db->page_size != sizeof page ||
+    if (p == NULL || h == NULL || h->db->store != s || h->db->page_size != sizeof page ||
         store_slot_take(s, &slot, NULL) != DUST_OK) {
         return;
     }
@@ -500,7 +503,7 @@ int __wrap_store_stage(struct store *s, const struct vid *id, const struct vid *
     struct op *op = task_note();
     struct made *made;
 
-    if (rv != DUST_OK) {
+    if (rv != DUST_OK || world.forming) {
         return rv;
     }
     made = made_slot(id);
@@ -545,6 +548,9 @@ int __wrap_store_agree(struct store *s, const struct vid *id, const struct vid *
 /* dust puts a barrier into the log of each of its terms as leader. */
 int __wrap_raft_barrier(struct raft *r, struct raft_barrier *req, raft_barrier_cb cb)
 {
+    if (world.forming) { /* a cluster that is abandoned has terms too */
+        return __real_raft_barrier(r, req, cb);
+    }
     if (r->current_term >= history.n_leaders) {
         uint64_t n = 2 * r->current_term + 64;
 

@@ -48,7 +48,7 @@ static struct hosted *hosted_of(const struct machine *m)
     return registry_find(m->path, (int)strlen(m->path));
 }
 
-static void come_up(struct machine *m, sqlite3 *db)
+void machine_is_up(struct machine *m, sqlite3 *db)
 {
     char text[64];
 
@@ -60,7 +60,7 @@ static void come_up(struct machine *m, sqlite3 *db)
 }
 
 /* What every open says. The key, if there is one, is put on the disk first, as by whoever looks after the machine. */
-static int common_parameters(struct machine *m, char *out, size_t size)
+int machine_parameters(struct machine *m, char *out, size_t size)
 {
     static const char line[] = "dust-key-1:5151515151515151515151515151515151515151515151515151515151515151\n";
     int n = snprintf(out, size, "timeout=%u&election=%u&checkpoint_age=1500&scrub_interval=0",
@@ -82,13 +82,11 @@ static int common_parameters(struct machine *m, char *out, size_t size)
 static void boot(void *arg)
 {
     struct machine *m = arg;
-    char parameters[512], others[128] = "", error[400], member[FILES_PATH_MAX];
+    char parameters[512], others[128] = "", error[400];
     sqlite3 *db;
-    size_t size;
 
-    snprintf(member, sizeof member, "%s-dust/member", m->path);
     for (;;) {
-        int n = common_parameters(m, parameters, sizeof parameters);
+        int n = machine_parameters(m, parameters, sizeof parameters);
 
         others[0] = '\0';
         for (unsigned i = 1; i <= n_machines; i++) {
@@ -97,7 +95,7 @@ static void boot(void *arg)
                     machines[i].address);
             }
         }
-        if (m->moved || (m->wiped && files_content(m, member, &size) == NULL)) {
+        if (m->moved || m->wiped) {
             snprintf(parameters + n, sizeof parameters - (size_t)n, "&bind=%s&join=%s", m->address, others);
         }
         if (client_open(m, parameters, &db, error, sizeof error) == SQLITE_OK) {
@@ -110,7 +108,7 @@ static void boot(void *arg)
         say(1, "m%u cannot come up: %s", m->number, error);
         task_sleep(chance_between(50 * MS_NS, 500 * MS_NS));
     }
-    come_up(m, db);
+    machine_is_up(m, db);
     say(1, "m%u is up as member %llu", m->number, (unsigned long long)m->id);
     for (unsigned i = 0; i < machine_habits.clients; i++) {
         client_spawn(m, i);
@@ -120,13 +118,6 @@ static void boot(void *arg)
 
 void machine_start(struct machine *m)
 {
-    size_t size;
-    char path[FILES_PATH_MAX];
-
-    snprintf(path, sizeof path, "%s-dust/member", m->path);
-    if (m->wiped && files_content(m, path, &size) == NULL) {
-        machine_wipe(m); /* of what a join that was cut short has left */
-    }
     m->up = true;
     m->open = false;
     m->life++;
@@ -152,7 +143,7 @@ static void found(void *arg)
     sqlite3_exec(db, "PRAGMA page_size=1024", NULL, NULL, NULL);
     client_make_tables(db, &state);
     sqlite3_close(db);
-    n = common_parameters(m, parameters, sizeof parameters);
+    n = machine_parameters(m, parameters, sizeof parameters);
     snprintf(parameters + n, sizeof parameters - (size_t)n, "&bind=%s", m->address);
     if (client_open(m, parameters, &db, error, sizeof error) != SQLITE_OK) {
         stuck("cannot begin a cluster: %s", error);
@@ -161,7 +152,7 @@ static void found(void *arg)
         stuck("no head: %s", id);
     }
     history_begin(&vid, &state);
-    come_up(m, db);
+    machine_is_up(m, db);
     sqlite3_close(db);
 }
 

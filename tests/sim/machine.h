@@ -49,6 +49,10 @@ void machines_init(unsigned n);
 /* Start the process: it brings its member up (or joins the others' cluster, if it has none), then its clients work. */
 void machine_start(struct machine *m);
 
+/* For a thread of the machine: the parameters that every open has, and their length; and that an open has succeeded. */
+int machine_parameters(struct machine *m, char *out, size_t size);
+void machine_is_up(struct machine *m, sqlite3 *db);
+
 /* Begin a cluster on this machine, with the tables in it. */
 void machine_found(struct machine *m);
 

@@ -13,7 +13,8 @@
  * What is not simulated: several processors (a thread loses the processor only at a call that is replaced), the
  * kernel's ways of failing that nothing here draws, and libraft's and SQLite's own use of files and threads.
  *
- * The cluster is set up once; each seed then runs in a child process that begins with it. See node_sim --help. */
+ * The cluster is set up once; each seed then runs in a child process that begins with it. With --bootstrap, each seed
+ * forms its own instead (bootstrap.c). See node_sim --help. */
 #include <errno.h>
 #include <signal.h>
 #include <sodium.h>
@@ -27,6 +28,7 @@
 #include <unistd.h>
 
 #include "ext/dust.h"
+#include "tests/sim/bootstrap.h"
 #include "tests/sim/client.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/history.h"
@@ -41,7 +43,7 @@
 struct options {
     uint64_t seed_from, n_seeds;
     unsigned n_members, n_jobs, verbose;
-    bool ci, keyed;
+    bool ci, keyed, bootstrap;
     uint64_t stop_after; /* that many have failed; 0: never */
     uint64_t *hashes;    /* of each seed's trace; NULL: not asked for */
     bool points;         /* power losses (points.h) after every `step`th change; a seed is one of them */
@@ -105,7 +107,7 @@ static void setup_run(void *arg)
 }
 
 /* A cluster of n members, all well, whose threads are ready to go on. */
-static void set_up(unsigned n, bool keyed, unsigned verbose, struct result *result)
+static void set_up(unsigned n, bool keyed, bool bootstrap, unsigned verbose, struct result *result)
 {
     machine_habits.keyed = keyed;
     world.result = result;
@@ -120,6 +122,9 @@ static void set_up(unsigned n, bool keyed, unsigned verbose, struct result *resu
         exit(2);
     }
     machines_init(n);
+    if (bootstrap) {
+        return;
+    }
     if (!sched_run(task_spawn(NULL, "setup", setup_run, NULL), world.now_ns + SETUP_NS) || !all_open()) {
         fprintf(stderr, "node_sim: the cluster does not come up\n");
         exit(2);
@@ -146,6 +151,12 @@ static struct point point_of(const struct options *opt, uint64_t seed)
     return p;
 }
 
+static void run_bootstrap(void *arg)
+{
+    (void)arg;
+    bootstrap_run();
+}
+
 /* One seed, in the child process; ends it. */
 static void run_seed(const struct options *opt, uint64_t seed, struct result *result)
 {
@@ -157,6 +168,9 @@ static void run_seed(const struct options *opt, uint64_t seed, struct result *re
     world.running = true;
     world.begun_ns = world.now_ns;
     chance_begin(seed);
+    if (opt->bootstrap) {
+        sched_run(task_spawn(NULL, "bootstrap", run_bootstrap, NULL), NEVER);
+    }
     if (opt->points) {
         points_begin(&p);
     } else {
@@ -253,8 +267,8 @@ static bool seed_ended(void *ctx, uint64_t seed, void *result, int status)
         if (opt->points) {
             snprintf(which, sizeof which, "--point %u %llu %u", p.scene, N(p.change), p.variant);
         }
-        printf("seed %llu: %s\n    again: node_sim --members %u%s %s --verbose\n", N(seed), o->reason, n_machines,
-            opt->keyed ? " --keyed" : "", which);
+        printf("seed %llu: %s\n    again: node_sim --members %u%s%s %s --verbose\n", N(seed), o->reason, n_machines,
+            opt->keyed ? " --keyed" : "", opt->bootstrap ? " --bootstrap" : "", which);
     } else if (opt->verbose) {
         printf("seed %llu: passed, trace %016llx\n", N(seed), N(o->hash));
     }
@@ -293,7 +307,7 @@ static void run_part(const struct options *opt, struct totals *totals)
     if (pid == 0) {
         struct result setup = {0};
 
-        set_up(opt->n_members, opt->keyed, 0, &setup);
+        set_up(opt->n_members, opt->keyed, opt->bootstrap, 0, &setup);
         run_seeds(opt, shared);
         fflush(NULL);
         _exit(0);
@@ -357,16 +371,17 @@ static bool everything_met(const struct tally *t)
            t->reads_refused > 0 && t->crashes > 0 && t->power_losses > 0 && t->cuts > 0 && t->one_way_cuts > 0 &&
            t->resets > 0 && t->pauses > 0 && t->disk_faults > 0 && t->transfers > 0 && t->removals > 0 &&
            t->moves > 0 && t->lost_disks > 0 && t->roles > 0 && t->elections > 0 && t->snapshots > 0 && t->installs > 0 && t->pulls > 0 &&
-           t->loops > t->starts && t->failed_writes > 0 && t->writes_cut > 0;
+           t->bootstraps > 0 && t->loops > t->starts && t->failed_writes > 0 && t->writes_cut > 0;
 }
 
 static int run_ci(const struct options *base)
 {
     static const struct {
         unsigned n_members;
-        bool keyed;
+        bool keyed, bootstrap;
         uint64_t n_seeds;
-    } plan[] = {{3, false, 5000}, {3, true, 2600}, {5, false, 1000}, {5, true, 1000}};
+    } plan[] = {{3, false, false, 5000}, {3, true, false, 2600}, {5, false, false, 1000}, {5, true, false, 1000},
+        {3, false, true, 1000}, {3, true, true, 500}, {5, false, true, 250}, {5, true, true, 250}};
     uint64_t *hashes =
         mmap(NULL, 2 * TWICE * sizeof *hashes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     struct report r = {0};
@@ -384,12 +399,13 @@ static int run_ci(const struct options *base)
     for (size_t i = 0; i < sizeof plan / sizeof plan[0]; i++) {
         opt.n_members = plan[i].n_members;
         opt.keyed = plan[i].keyed;
+        opt.bootstrap = plan[i].bootstrap;
         opt.seed_from = 1;
         opt.n_seeds = plan[i].n_seeds;
         run_part(&opt, &t);
-        snprintf(text, sizeof text, "%u members%s: of %llu seeds %llu break a promise, %llu get stuck, %llu crash",
-            opt.n_members, opt.keyed ? " with a key" : "", N(t.n_seeds), N(t.n_violations), N(t.n_stuck),
-            N(t.n_crashed));
+        snprintf(text, sizeof text, "%u members%s%s: of %llu seeds %llu break a promise, %llu get stuck, %llu crash",
+            opt.n_members, opt.keyed ? " with a key" : "", opt.bootstrap ? ", by bootstrap_expect" : "", N(t.n_seeds),
+            N(t.n_violations), N(t.n_stuck), N(t.n_crashed));
         report(&r, n_failed(&t) == 0, text);
         tally_add(&sum, &t.tally);
         n_seeds += plan[i].n_seeds;
@@ -425,12 +441,13 @@ static int usage(FILE *to, int status)
 {
     fprintf(to,
         "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--keyed] [--jobs J] [--stop-after N]\n"
-        "                [--verbose] [--verbose]\n"
+        "                [--bootstrap] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
         "       node_sim --ci [--jobs J]\n"
         "\n"
         "Runs a cluster through COUNT simulations; or through scenes in which the power fails after every STEPth\n"
         "change of a disk (points.h), or after one. --keyed: the cluster has a key. --stop-after: that many have failed.\n"
+        "--bootstrap: each cluster forms by bootstrap_expect, under faults.\n"
         "--verbose: what happens in each; twice: every transaction, and what dust logs. Exit status 0: none\n"
         "failed; 1: otherwise; 2: the simulation itself could not be run.\n");
     return status;
@@ -496,6 +513,8 @@ int main(int argc, char **argv)
             i++;
         } else if (strcmp(arg, "--keyed") == 0) {
             opt.keyed = true;
+        } else if (strcmp(arg, "--bootstrap") == 0) {
+            opt.bootstrap = true;
         } else if (strcmp(arg, "--verbose") == 0) {
             opt.verbose++;
         } else if (strcmp(arg, "--ci") == 0) {
@@ -522,7 +541,7 @@ int main(int argc, char **argv)
         return n_failed(&t) == 0 ? 0 : 1;
     }
     setup = calloc(1, sizeof *setup);
-    set_up(opt.n_members, opt.keyed, opt.verbose > 3 ? opt.verbose : 0, must(setup));
+    set_up(opt.n_members, opt.keyed, opt.bootstrap, opt.verbose > 3 ? opt.verbose : 0, must(setup));
     run_seeds(&opt, &t);
     tally_print(&t.tally);
     printf("%llu seeds, %u members: %llu break a promise, %llu get stuck, %llu crash\n", N(t.n_seeds), opt.n_members,

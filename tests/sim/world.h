@@ -25,6 +25,7 @@ struct tally {
     uint64_t reads_refused, reads_in_writes;
     uint64_t crashes, power_losses, cuts, one_way_cuts, resets, pauses, disk_faults;
     uint64_t transfers, removals, roles, moves, lost_disks;
+    uint64_t bootstraps;
     uint64_t elections, versions, snapshots, installs, pulls, folds, loops, starts, double_turns;
     uint64_t failed_writes, writes_cut; /* of those that are synchronous */
     uint64_t changes;                   /* of disks (points.h) */
@@ -48,6 +49,7 @@ struct world {
     struct result *result;
     unsigned verbose; /* 1: what happens; 2: each message and what dust logs */
     bool running;     /* a seed: before, the cluster is set up */
+    bool forming;     /* the cluster forms by bootstrap_expect: the history has not begun */
     bool healing;     /* the bad times are over: nothing fails any more */
 };
 extern struct world world;
