@@ -201,6 +201,17 @@ static void run_on(struct machine *m, void (*run)(void *arg))
     }
 }
 
+/* The first connection of the program registers the VFS. */
+static void load_dust(void *arg)
+{
+    sqlite3 *db;
+
+    (void)arg;
+    sqlite3_open(":memory:", &db);
+    sqlite3_close(db);
+    forming.tasks--;
+}
+
 static void make_database(void *arg)
 {
     struct machine *m = arg;
@@ -277,6 +288,9 @@ void bootstrap_run(void)
     uint64_t until;
 
     world.forming = true;
+    machines[1].up = true;
+    run_on(&machines[1], load_dust);
+    machines[1].up = false;
     forming.expect = chance(6000) ? n_machines : (unsigned)chance_between(1, n_machines);
     /* With fewer expected than listed, the others could be enough for a cluster, and so could the members they miss. */
     forming.may_lose_disk = forming.expect == n_machines && chance(6000);
