@@ -64,6 +64,9 @@ static int remove_content(const char *path, bool has_been, struct err *e)
         closedir(dir);
     }
     snprintf(name, sizeof name, "%s-dust/raft", path);
+    if (dir != NULL) {
+        folder_flush(name, NULL); /* another member may be made here */
+    }
     rmdir(name);
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         snprintf(name, sizeof name, "%s-dust/%s", path, names[i]);

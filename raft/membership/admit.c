@@ -273,7 +273,7 @@ void admit_received(struct node *n, const struct note *note)
     struct address address;
     const char *leader, *why;
 
-    if (request.address_len == 0 || request.address_len >= sizeof a.address || join_active(n)) {
+    if (request.address_len == 0 || request.address_len >= sizeof a.address || (join_active(n) && !n->forming)) {
         return;
     }
     memcpy(a.address, request.address, request.address_len);
