@@ -380,7 +380,7 @@ def test_checkpoint_comes_by_itself(m):
 
 
 def test_what_was_cut_short(box):
-    """A folder that nobody finished: the error says what to do, and that helps."""
+    """A folder with a log and no `member` file is refused, with what to do."""
     m = box.member("p")
     m.open(m.path)
     m.sql("CREATE TABLE t(x)")
