@@ -533,6 +533,10 @@ struct dirent64 *__wrap_readdir64(DIR *dir)
     unsigned n_names = d->certain ? f->n_safe : f->n_now;
     size_t n = strlen(d->path);
 
+    if (d->next != 0 && (d->next > n_names || strncmp(names[d->next - 1].path, d->path, n) != 0 ||
+                            strcmp(names[d->next - 1].path + n, d->entry.d_name) != 0)) {
+        d->next--; /* the last entry was removed, and another has taken its place */
+    }
     while (d->next < n_names) {
         const char *path = names[d->next++].path;
 
