@@ -1,4 +1,4 @@
-"""One command line for all members (bootstrap_expect), the time limit of a join, and going on from an interrupted one."""
+"""One command line for all members (bootstrap_expect), and joins that wait, time out or are interrupted."""
 import os
 import random
 import signal
