@@ -98,7 +98,9 @@ def test_an_old_member_joins_a_new_one(box, old_library):
 
 
 def test_an_old_client_process_reads_the_members(box, old_library):
-    host = box.member("a").create()
+    host = old_member(box, "a", old_library).create()
+    host.end()
+    host.restart()
     client = old_member(box, "client", old_library, path=host.path).again()
     assert [row[:6] + (len(row),) for row in client.sql("SELECT * FROM dust_members")] == [
         (host.id(), host.address, "voter", "up", 1, 1, 9)]
