@@ -77,6 +77,7 @@ dustraft_sources = files(
   'membership/change.c',
   'membership/clone_check.c',
   'membership/contacts.c',
+  'membership/committed.c',
   'membership/divergence.c',
   'membership/features.c',
   'membership/forming.c',

@@ -27,7 +27,7 @@ static int fill_members(struct hosted *h, const struct cell *args, struct rows *
     static const char *const roles[] = {"standby", "voter", "spare"};
     struct node_member *list;
     unsigned n;
-    int rv = node_members(h->node, &list, &n, e);
+    int rv = node_committed_members(h->node, &list, &n, e);
 
     (void)args;
     if (rv != DUST_OK) {

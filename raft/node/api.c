@@ -11,6 +11,7 @@
 #include "raft/core/state.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
+#include "raft/membership/committed.h"
 #include "raft/membership/features.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/retention.h"
@@ -19,6 +20,7 @@
 #include "vfs/util/clock.h"
 
 #define VIEW_TIMEOUT_MS 2000u
+#define COMMIT_WAIT_MS 400u /* a few heartbeats */
 #define CHECKPOINT_WAIT_MS 5000u
 
 /* ---- status ---- */
@@ -123,16 +125,17 @@ void node_view(struct node *n, struct node_view *out)
 /* ---- members ---- */
 
 /* Fill in what this member has heard from another, and what the leader has if its status heartbeat is recent. */
-static void describe_member(struct node *n, unsigned i, struct node_member *m)
+static void describe_member(struct node *n, struct node_member *m)
 {
+    const struct raft_server *server = inside_server(&n->raft, m->id); /* NULL: it is being removed */
     const struct roster *roster = lease_member_roster(n);
     const struct roster_line *line = roster_find(roster, m->id);
     uint64_t age = node_now(n) - roster->at_ms, fresh = 2ull * n->raft.election_timeout;
 
     m->last_contact_ms = node_last_heard_ms(n, m->address);
     if (node_is_leader(n)) {
-        m->has_match = true;
-        m->match_index = inside_match(&n->raft, i);
+        m->has_match = server != NULL;
+        m->match_index = server != NULL ? inside_match(&n->raft, (unsigned)(server - n->raft.configuration.servers)) : 0;
     } else if (line != NULL && age <= fresh) {
         m->has_match = true;
         m->match_index = line->match_index;
@@ -162,17 +165,12 @@ static bool refuse_without_instance(struct node *n, struct call *call)
     return true;
 }
 
-static void members_run(struct node *n, struct job *job)
+static void answer_members(struct node *n, struct call *call, const struct raft_configuration *conf)
 {
-    struct call *call = (struct call *)job;
-    const struct raft_configuration *conf = &n->raft.configuration;
     raft_id leader = node_is_led(n) ? node_leader(n, NULL) : 0;
     struct node_member *list;
     raft_index last;
 
-    if (refuse_without_instance(n, call)) {
-        return;
-    }
     list = calloc(conf->n + 1, sizeof *list);
     if (list == NULL) {
         call_answer(call, DUST_NOMEM, NULL, 0, NULL);
@@ -187,19 +185,37 @@ static void members_run(struct node *n, struct job *job)
         m->role = conf->servers[i].role;
         m->is_self = m->id == n->self.id;
         m->is_leader = m->id == leader;
+        m->superseded = conf != &n->raft.configuration;
         features_version(n, m->id, m->version);
         if (m->is_self) {
             m->has_match = true;
             m->match_index = n->raft.last_stored;
             snprintf(m->state, sizeof m->state, "up");
         } else {
-            describe_member(n, i, m);
+            describe_member(n, m);
         }
         if (m->has_match) {
             m->lag = last > m->match_index ? last - m->match_index : 0;
         }
     }
     call_answer(call, DUST_OK, NULL, conf->n, list);
+}
+
+/* arg[0]: only what is committed. */
+static void members_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct raft_configuration committed;
+
+    if (refuse_without_instance(n, call)) {
+        return;
+    }
+    if (call->arg[0] != 0 && committed_configuration(n, &committed)) {
+        answer_members(n, call, &committed);
+        raft_configuration_close(&committed);
+    } else {
+        answer_members(n, call, &n->raft.configuration);
+    }
 }
 
 /* Make a call whose answer is an array and its length. */
@@ -219,6 +235,23 @@ static int call_for_list(
 int node_members(struct node *n, struct node_member **list, unsigned *count, struct err *e)
 {
     return call_for_list(n, members_run, 0, 0, (void **)list, count, e);
+}
+
+/* A follower can hear that its request for a change has succeeded before it hears the new commit index. */
+int node_committed_members(struct node *n, struct node_member **list, unsigned *count, struct err *e)
+{
+    const struct timespec pause = {.tv_nsec = 10000000};
+    uint64_t until = clock_ms() + COMMIT_WAIT_MS;
+
+    for (;;) {
+        int rv = call_for_list(n, members_run, 1, 0, (void **)list, count, e);
+
+        if (rv != DUST_OK || !(*list)[0].superseded || clock_ms() >= until) {
+            return rv;
+        }
+        free(*list);
+        nanosleep(&pause, NULL);
+    }
 }
 
 /* ---- the log ---- */

@@ -49,6 +49,7 @@ struct node_member {
     char address[ADDRESS_TEXT_MAX];
     int role; /* RAFT_VOTER, RAFT_STANDBY, RAFT_SPARE */
     bool is_self, is_leader, has_match;
+    bool superseded; /* a newer configuration is waiting to be committed */
     uint64_t match_index, lag;
     int64_t last_contact_ms; /* -1: unknown */
     char state[16];
@@ -56,6 +57,8 @@ struct node_member {
 };
 /* The members as this one knows them; *list is to be freed by the caller. */
 int node_members(struct node *n, struct node_member **list, unsigned *count, struct err *e);
+/* The same according to the last committed configuration. If a change is under way, it waits a moment for that. */
+int node_committed_members(struct node *n, struct node_member **list, unsigned *count, struct err *e);
 
 struct node_entry {
     uint64_t index, term, origin;

@@ -332,6 +332,14 @@ void storage_forgive(struct storage *s)
     s->forgiving = true;
 }
 
+struct raft_snapshot *storage_read_snapshot(const struct storage *s)
+{
+    struct raft_snapshot *snapshot = NULL;
+    struct err e;
+
+    return snapshot_load(&snapshot, s->dir, s->term.key, &e) == DUST_OK ? snapshot : NULL;
+}
+
 int storage_load(struct storage *s, raft_term *term, raft_id *vote, struct raft_snapshot **snapshot, raft_index *start,
     struct raft_entry *entries[], size_t *n, struct err *e)
 {

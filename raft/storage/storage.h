@@ -52,6 +52,9 @@ void storage_truncate(struct storage *s, raft_index index);
 bool storage_set_term(struct storage *s, raft_term term);
 bool storage_set_vote(struct storage *s, raft_id vote);
 
+/* The snapshot on disk, for snapshot_free. NULL: there is none, or it cannot be read. Blocking. */
+struct raft_snapshot *storage_read_snapshot(const struct storage *s);
+
 /* As raft_io's snapshot_put: one at a time; cb is called even after storage_close. trailing 0: it was installed, and takes
  * the place of the log. Never fails at once. */
 void storage_put(struct storage *s, unsigned trailing, struct raft_io_snapshot_put *req,
