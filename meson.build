@@ -98,7 +98,8 @@ dust_command_sources = files('tools/dust/bench.c', 'tools/dust/change.c', 'tools
   'tools/dust/look.c', 'tools/dust/main.c', 'tools/dust/output.c', 'tools/dust/progress.c', 'tools/dust/run.c',
   'tools/dust/serve.c', 'tools/dust/checkpoint_status.c', 'tools/dust/refetch.c', 'tools/dust/text.c',
   'ext/member/misspelled.c', 'ext/member/option_table.c', 'tools/dust/flags.c',
-  'tools/dust/preload_path.c')
+  'tools/dust/databases.c', 'tools/dust/deadline.c', 'tools/dust/holder.c', 'tools/dust/keeper.c', 'tools/dust/ready.c',
+  'tools/dust/stop.c', 'ext/util/rows.c', 'tools/dust/preload_path.c')
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,
   link_with: [dustraft, dustvfs], # what keys and marks look like
@@ -116,7 +117,8 @@ if standalone
     install: true,
   )
 endif
-dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c', 'tools/dust/watch.c', 'vfs/util/patterns.c', 'vfs/util/typed.c'),
+dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c', 'tools/dust/watch.c', 'tools/dust/keeper_client.c',
+  'vfs/util/patterns.c', 'vfs/util/typed.c'),
   include_directories: root,
   # Loaded with it and for all to see, so that a program whose own SQLite is loaded by a module uses this very copy.
   link_args: ['-Wl,--no-as-needed', '-lsqlite3', '-Wl,--as-needed'],

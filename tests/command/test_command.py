@@ -13,7 +13,7 @@ import pytest
 from cluster import ROOT, SLOW, address, child_env, plain, wait_until
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
-NAMES = ["serve", "start", "join", "status", "members", "remove", "promote", "demote", "transfer", "leave", "backup", "restore",
+NAMES = ["serve", "start", "join", "status", "ready", "members", "remove", "promote", "demote", "transfer", "leave", "backup", "restore",
          "recover", "refetch", "log", "key", "sql", "run", "bench"]
 
 

@@ -3,7 +3,6 @@
  * thing for some seconds, each on a connection and a thread of its own. */
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +11,7 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "stop.h"
 
 #define CLIENTS_MAX 512
 #define STAGES_MAX 16
@@ -113,14 +113,6 @@ struct client {
     uint64_t in_time; /* ended before the stage did. The others may sleep in the busy handler for seconds, with nothing going on */
 };
 
-static volatile sig_atomic_t interrupted;
-
-static void on_signal(int number)
-{
-    (void)number;
-    interrupted = 1;
-}
-
 static void *run_client(void *arg)
 {
     struct client *c = arg;
@@ -181,10 +173,7 @@ static int open_client(const struct request *r, const struct work *w, const char
 
 static void wait_seconds(int seconds)
 {
-    struct timespec left = {.tv_sec = seconds};
-
-    while (!interrupted && nanosleep(&left, &left) != 0 && errno == EINTR) {
-    }
+    stop_wait(seconds * 1000);
 }
 
 /* All clients, for as long as the request says. *per_second, *all: of them together. */
@@ -336,7 +325,7 @@ static int measure_all(const struct request *r, sqlite3 *db, const char *plain, 
     for (int i = 0; i < n && rv == EXIT_OK; i++) {
         double plain_rate = 0;
 
-        for (size_t k = 0; k < N_WORKS && rv == EXIT_OK && !interrupted; k++) {
+        for (size_t k = 0; k < N_WORKS && rv == EXIT_OK && stop_requested() == 0; k++) {
             rv = measure(r, &works[k], clients[i], db, plain, &plain_rate, results);
         }
     }
@@ -365,7 +354,6 @@ static int make_plain(const char *plain)
 
 int run_bench(struct request *r)
 {
-    struct sigaction sa = {.sa_handler = on_signal};
     int clients[STAGES_MAX], n, rv = parse_clients(r->clients != NULL ? r->clients : "1,8,64", clients, &n);
     sqlite3 *db = NULL, *results = NULL;
     sqlite3_stmt *stmt = NULL;
@@ -395,8 +383,7 @@ int run_bench(struct request *r)
         sqlite3_close(db);
         return rv;
     }
-    sigaction(SIGINT, &sa, NULL);
-    sigaction(SIGTERM, &sa, NULL);
+    stop_orderly(r->args[0]);
     if (sqlite3_open(":memory:", &results) != SQLITE_OK ||
         sqlite3_exec(results, "CREATE TABLE r(what, clients, per_second, of_plain, p50_ms, p99_ms, p999_ms, max_ms, errors)",
             NULL, NULL, NULL) != SQLITE_OK) {
@@ -417,5 +404,6 @@ int run_bench(struct request *r)
     }
     remove_plain(plain);
     sqlite3_close(db);
-    return interrupted && rv == EXIT_OK ? EXIT_FAILED : rv;
+    stop_finishing();
+    return stop_requested() != 0 && rv == EXIT_OK ? EXIT_FAILED : rv;
 }

@@ -5,8 +5,11 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "deadline.h"
 #include "raft/identity/key.h"
 #include "raft/util/smallfile.h"
+
+#define NOT_CONFIRMED "the cluster has not confirmed the change, which may still take effect"
 
 /* If the database was deleted or replaced, the library decides whether a new member may take the old one's place. */
 static int refuse_member(const char *path)
@@ -92,7 +95,9 @@ static int change(const struct request *r, const char *function, const char *don
     rv = open_member(r, r->args[at], &db);
     if (rv == EXIT_OK) {
         snprintf(sql, sizeof sql, "SELECT printf('Member %%d %s.', %s(CAST(? AS INTEGER)))", done, function);
+        deadline_begin(r, r->args[at], NOT_CONFIRMED);
         rv = print_answer(db, sql, id);
+        deadline_end();
         sqlite3_close(db);
     }
     return rv;
@@ -124,7 +129,12 @@ int run_leave(struct request *r)
     int rv = open_member(r, r->args[0], &db);
 
     if (rv == EXIT_OK) {
+        /* A host process limits its own wait, and must not be interrupted while it converts the file. */
+        if (r->timeout_given && one_int(db, "SELECT value FROM dust_status WHERE name = 'host_pid'", 0) != getpid()) {
+            deadline_begin(r, r->args[0], NOT_CONFIRMED);
+        }
         rv = print_answer(db, "SELECT dust_leave()", NULL);
+        deadline_end();
         sqlite3_close(db);
     }
     return rv;

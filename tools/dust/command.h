@@ -15,7 +15,8 @@ enum exit_code {
     EXIT_USAGE = 2,   /* the command line makes no sense */
     EXIT_BUSY = 3,    /* no leader, no majority, or a lock held by somebody else, within the time */
     EXIT_UNKNOWN = 4, /* a transaction's outcome is not known */
-    EXIT_NO_MEMBER = 5 /* the database is no member of a cluster, or does not exist */
+    EXIT_NO_MEMBER = 5, /* the database is no member of a cluster, or does not exist */
+    EXIT_MEMBER_FAILED = 6 /* of `serve`: the member has failed for good */
 };
 
 /* The options of the command itself: a bit each. Those of a member are in ext/member/option_table.c. */
@@ -37,6 +38,7 @@ struct request {
     bool json, follow, force, stale, refetch;
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
+    bool timeout_given;
     int timeout_ms, seconds;
     int n; /* what is left of the command line */
     char **args;
@@ -88,6 +90,9 @@ int open_new(const struct request *r, const char *path, sqlite3 **db);
 /* Either, to keep it up whatever its state: it may have much to fetch, or know no leader yet. */
 int open_to_serve(const struct request *r, const char *path, sqlite3 **db);
 
+/* Open it as a program under `dust run` would, with the options in the environment. Returns SQLite's code. */
+int open_to_hold(const char *path, bool may_create, sqlite3 **db);
+
 /* Removes SQLite's "automatic extension loading failed: " from a message, wherever it occurs. SQLite puts it before the
  * reason why dust could not open a database, and it misleads: the extension did load. `text` may be NULL. Any thread. */
 void strip_extension_prefix(char *text);
@@ -136,12 +141,16 @@ struct progress;
 struct progress *progress_begin(const char *what, const char *file, int64_t whole);
 void progress_end(struct progress *p);
 
+/* The size of the file and of those that have to do with it. Any thread. */
+int64_t progress_bytes(const char *file);
+
 /* ---- the subcommands ---- */
 
 int run_serve(struct request *r);
 int run_start(struct request *r);
 int run_join(struct request *r);
 int run_status(struct request *r);
+int run_ready(struct request *r);
 int run_members(struct request *r);
 int run_remove(struct request *r);
 int run_promote(struct request *r);

@@ -1,11 +1,13 @@
 /* Connections, and what their errors mean to whoever called the program. */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "command.h"
+#include "deadline.h"
 #include "dust.h"
 #include "ext/member/option_table.h"
 
@@ -14,6 +16,8 @@
 #define LOCAL "PRAGMA dust_consistency = local" /* whatever level the member keeps */
 #define OWN_LEVEL_SIZE 64
 #define LEADER_LOOK_MS 20
+#define COMMIT_WAIT_MIN_MS 1000 /* --timeout 0 means not to wait for a lock, but every commit takes some time */
+#define NO_ANSWER "no leader is known, or the leader or the member's host process does not answer"
 
 const char *real_path(const char *path, char out[REAL_PATH_SIZE])
 {
@@ -246,15 +250,34 @@ static int complain_no_member(const struct request *r, const char *path)
         path, path);
 }
 
+/* --timeout also limits how long a commit waits for a majority. */
+static void limit_commits(const struct request *r)
+{
+    unsigned ms = r->timeout_ms > COMMIT_WAIT_MIN_MS ? (unsigned)r->timeout_ms : COMMIT_WAIT_MIN_MS;
+    unsigned max = option_named("timeout")->max;
+    char text[16];
+
+    if (r->timeout_given) {
+        snprintf(text, sizeof text, "%u", ms < max ? ms : max);
+        setenv("DUST_TIMEOUT", text, 1);
+    }
+}
+
 /* One that is a member's. Its role is "later": this process ends soon, and others are not to wait for the vote of a member that is
  * gone then. */
 static int open_at(const struct request *r, const char *path, const char *level, sqlite3 **db)
 {
+    int rv;
+
     *db = NULL;
     if (!is_member(path)) {
         return complain_no_member(r, path);
     }
-    return open_by_uri(r, path, "later", level, db);
+    limit_commits(r);
+    deadline_begin(r, path, NO_ANSWER);
+    rv = open_by_uri(r, path, "later", level, db);
+    deadline_end();
+    return rv;
 }
 
 int open_member(const struct request *r, const char *path, sqlite3 **db)
@@ -263,13 +286,13 @@ int open_member(const struct request *r, const char *path, sqlite3 **db)
 }
 
 /* A member that has just been started, by us perhaps, hears of its leader soon, or of none. */
-static bool leader_known(sqlite3 *db)
+static bool leader_known(const struct request *r, sqlite3 *db)
 {
     for (int waited = 0;; waited += LEADER_LOOK_MS) {
         char *leader = one_text(db, "SELECT dust_leader()", NULL);
 
         sqlite3_free(leader);
-        if (leader != NULL || waited >= LEADER_WAIT_MS) {
+        if (leader != NULL || waited >= LEADER_WAIT_MS || waited >= r->timeout_ms) {
             return leader != NULL;
         }
         sqlite3_sleep(LEADER_LOOK_MS);
@@ -294,10 +317,15 @@ int open_to_read(const struct request *r, const char *path, bool may_be_stale, s
         return EXIT_OK;
     }
     /* With a leader, one ordinary read waits until a member that has just been started has caught up. */
-    confirm = leader_known(*db);
+    confirm = leader_known(r, *db);
     sqlite3_exec(*db, own_level, NULL, NULL, NULL);
     sqlite3_busy_timeout(*db, may_be_stale ? 0 : r->timeout_ms);
-    if (confirm && sqlite3_exec(*db, "PRAGMA user_version", NULL, NULL, NULL) != SQLITE_OK && !may_be_stale) {
+    if (!may_be_stale) {
+        deadline_begin(r, path, NO_ANSWER);
+    }
+    rv = confirm ? sqlite3_exec(*db, "PRAGMA user_version", NULL, NULL, NULL) : SQLITE_OK;
+    deadline_end();
+    if (rv != SQLITE_OK && !may_be_stale) {
         rv = complain_sql(*db, path);
         sqlite3_close(*db);
         *db = NULL;
@@ -316,7 +344,7 @@ int open_to_look(const struct request *r, const char *path, sqlite3 **db)
 
     if (rv == EXIT_OK && is_checkpoint_only(*db)) {
         complain(EXIT_OK, "%s: this user may not write to the member, and sees only what its files say", path);
-    } else if (rv == EXIT_OK && !leader_known(*db)) {
+    } else if (rv == EXIT_OK && !leader_known(r, *db)) {
         char *why = one_text(*db, "SELECT value FROM dust_status WHERE name = 'failure'", NULL);
 
         complain(EXIT_OK, "%s: %s", path,
@@ -336,4 +364,9 @@ int open_new(const struct request *r, const char *path, sqlite3 **db)
 int open_to_serve(const struct request *r, const char *path, sqlite3 **db)
 {
     return open_by_uri(r, path, r->role, STALE, db);
+}
+
+int open_to_hold(const char *path, bool may_create, sqlite3 **db)
+{
+    return sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0), "dust");
 }

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "deadline.h"
 #include "dust.h"
 #include "vfs/format/mark.h"
 
@@ -36,8 +37,10 @@ int run_backup(struct request *r)
     int rv = open_to_read(r, r->args[at], r->stale, &db);
 
     if (rv == EXIT_OK) {
-        rv = sqlite3_exec(db, "PRAGMA user_version", NULL, NULL, NULL) == SQLITE_OK ? copy_to(db, "backing up", dest, true)
-                                                                                    : complain_sql(db, r->args[at]);
+        deadline_begin(r, r->args[at], "no leader is known. To copy the data that this member has, add --stale");
+        rv = sqlite3_exec(db, "PRAGMA user_version", NULL, NULL, NULL);
+        deadline_end();
+        rv = rv == SQLITE_OK ? copy_to(db, "backing up", dest, true) : complain_sql(db, r->args[at]);
         if (rv == EXIT_BUSY && !r->stale) {
             complain(EXIT_OK, "to copy the data that this member has, which may be out of date, add --stale");
         }

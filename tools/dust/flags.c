@@ -108,6 +108,7 @@ int flags_set_timeout(struct request *r, const char *value)
         return complain(EXIT_USAGE, "--timeout: \"%s\" is not a number of milliseconds from 0 to %d", value, INT_MAX);
     }
     r->timeout_ms = (int)ms;
+    r->timeout_given = true;
     if (has_flag(r->command, opt) && ms >= opt->min) {
         snprintf(nearest, sizeof nearest, "%u", ms < opt->max ? (unsigned)ms : opt->max);
         r->values[opt - option_table] = nearest;

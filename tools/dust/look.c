@@ -1,13 +1,13 @@
 /* What only looks: status, members, log, sql. */
-#include <poll.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "command.h"
+#include "deadline.h"
+#include "stop.h"
 
-#define FOLLOW_WAIT_MS 500
+#define FOLLOW_WAIT_MS 200
 #define FOLLOW_EACH_MS 100 /* each look reads all of the log */
 
 static int print_sql(sqlite3 *db, const char *sql, bool json)
@@ -50,14 +50,6 @@ int run_members(struct request *r)
 
 /* ---- log ---- */
 
-static volatile sig_atomic_t interrupted;
-
-static void on_signal(int number)
-{
-    (void)number;
-    interrupted = 1;
-}
-
 static int print_new(sqlite3 *db, bool json, int64_t *last)
 {
     sqlite3_stmt *stmt = NULL;
@@ -81,24 +73,21 @@ static void wait_for_more(sqlite3 *db, int64_t last)
 
     snprintf(sql, sizeof sql, "SELECT dust_wait(%lld, %d)", (long long)last + 1, FOLLOW_WAIT_MS);
     sqlite3_exec(db, sql, NULL, NULL, NULL);
-    poll(NULL, 0, FOLLOW_EACH_MS); /* (a signal ends it) */
+    stop_wait(FOLLOW_EACH_MS);
 }
 
 static int follow(sqlite3 *db, bool json)
 {
-    struct sigaction act = {.sa_handler = on_signal};
     int64_t last = 0;
     int rc = SQLITE_OK;
 
-    sigaction(SIGINT, &act, NULL);
-    sigaction(SIGTERM, &act, NULL);
-    while (rc == SQLITE_OK && !interrupted && !ferror(stdout)) {
+    while (rc == SQLITE_OK && stop_requested() == 0 && !ferror(stdout)) {
         rc = print_new(db, json, &last);
-        if (rc == SQLITE_OK && !interrupted) {
+        if (rc == SQLITE_OK && stop_requested() == 0) {
             wait_for_more(db, last);
         }
     }
-    return rc != SQLITE_OK && !interrupted ? complain_sql(db, NULL) : EXIT_OK;
+    return rc != SQLITE_OK && stop_requested() == 0 ? complain_sql(db, NULL) : EXIT_OK;
 }
 
 int run_log(struct request *r)
@@ -109,8 +98,12 @@ int run_log(struct request *r)
     if (rv != EXIT_OK) {
         return rv;
     }
+    if (r->follow) {
+        stop_orderly(r->args[0]);
+    }
     rv = r->follow ? follow(db, r->json) : print_sql(db, "SELECT * FROM dust_log", r->json);
     sqlite3_close(db);
+    stop_finishing();
     return rv;
 }
 
@@ -128,10 +121,15 @@ int run_sql(struct request *r)
     }
     while (rv == EXIT_OK && *sql != '\0') {
         sqlite3_stmt *stmt = NULL;
-        int rc = sqlite3_prepare_v2(db, sql, -1, &stmt, &sql);
+        int rc;
 
+        deadline_begin_statement(r, db, NULL);
+        rc = sqlite3_prepare_v2(db, sql, -1, &stmt, &sql);
+        deadline_end();
         if (rc == SQLITE_OK && stmt != NULL) {
+            deadline_begin_statement(r, db, stmt);
             rc = sqlite3_column_count(stmt) != 0 ? print_rows(stmt, r->json) : sqlite3_step(stmt);
+            deadline_end();
             rc = rc == SQLITE_DONE ? SQLITE_OK : rc;
         }
         if (rc != SQLITE_OK) {

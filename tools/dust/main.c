@@ -11,6 +11,7 @@
 #include "dust.h"
 #include "ext/util/version.h"
 #include "tools/dust/flags.h"
+#include "tools/dust/stop.h"
 
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
@@ -31,6 +32,10 @@ static const struct command commands[] = {
     {"status", "app.db", "show the state of this member",
         "Prints the table dust_status. It works even when the cluster has no leader.",
         OPT_JSON | OPT_TIMEOUT, 1, 1, run_status},
+    {"ready", "app.db", "exit with 0 if the member is running, caught up and has a leader",
+        "Otherwise it prints the reason and exits with 1, within a second unless --timeout\n"
+        "says otherwise. It never starts the member. Use it for health checks.",
+        OPT_TIMEOUT, 1, 1, run_ready},
     {"members", "app.db", "list the members of the cluster",
         "Prints the table dust_members. It works even when the cluster has no leader.",
         OPT_JSON | OPT_TIMEOUT, 1, 1, run_members},
@@ -305,6 +310,9 @@ int main(int argc, char **argv)
     rv = rv == EXIT_OK ? flags_finish(&r) : rv;
     if (rv != EXIT_OK) {
         return rv;
+    }
+    if (r.command->run != run_run && !stop_init(r.command->run == run_serve)) {
+        return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
     rv = r.command->run(&r);
     if (r.json && !r.follow) {

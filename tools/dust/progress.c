@@ -31,6 +31,11 @@ static int64_t size_of(const char *file, const char *behind)
                : 0;
 }
 
+int64_t progress_bytes(const char *file)
+{
+    return size_of(file, "") + size_of(file, ".partial") + size_of(file, "-dust/incoming");
+}
+
 static void *show(void *arg)
 {
     struct progress *p = arg;
@@ -39,7 +44,7 @@ static void *show(void *arg)
     pthread_mutex_lock(&p->mutex);
     while (!p->over) {
         struct timespec until;
-        int64_t n = size_of(p->file, "") + size_of(p->file, ".partial") + size_of(p->file, "-dust/incoming");
+        int64_t n = progress_bytes(p->file);
 
         fprintf(stderr, "\r%s: %.1f MB", p->what, (double)n / 1e6);
         if (p->whole > 0) {

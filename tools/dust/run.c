@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "keeper.h"
 #include "preload_path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
@@ -139,6 +140,7 @@ int run_run(struct request *r)
     }
     warn_of_mistakes();
     anchor_patterns();
+    keeper_start();
     execv(program, r->args);
     return complain(errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", program, strerror(errno));
 }

@@ -1,11 +1,12 @@
 /* A process that only hosts a member, in the foreground, for a service manager or a terminal.
  *
- * SIGTERM and SIGINT are blocked before any thread is made, and taken here one at a time; between them the member is
+ * Until SIGTERM or SIGINT comes (stop.h), or the member fails for good, the member is
  * looked at once a second, and what has changed is said. If another process hosts the member this one is attached, and
  * takes over when that one ends. At the end the member hands over what it leads, its file is completed, and it goes. */
-#include <errno.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,9 +17,14 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "ready.h"
+#include "stop.h"
 
 #define LOOK_S 1
 #define HAND_OVER_MS 1000
+#define HAND_OVER_MIN_MS 300
+#define HAND_OVER_MAX_MS 2000
+#define HAND_OVER_LOOK_MS 10
 #define LEADERLESS_LOOKS 10 /* without a leader, until nobody is to wait for this member */
 
 /* ---- saying ---- */
@@ -125,13 +131,10 @@ static void tell(const struct seen *was, const struct seen *now)
 }
 
 /* Give the leadership to the voter that is furthest, and see it taken. */
-static void hand_over(sqlite3 *db, const struct seen *now)
+static void *transfer(void *db)
 {
     char *to, *said = NULL;
 
-    if (strcmp(now->role, "leader") != 0 || now->host_pid != getpid()) {
-        return;
-    }
     sqlite3_busy_timeout(db, HAND_OVER_MS);
     /* (In one statement it would be given to each on the way to the last.) */
     to = one_text(db,
@@ -147,31 +150,83 @@ static void hand_over(sqlite3 *db, const struct seen *now)
     }
     sqlite3_free(said);
     sqlite3_free(to);
+    return NULL;
+}
+
+/* If the other voters stop at the same time, dust_transfer waits for a new leader that never comes. So it runs in a
+ * thread, which is given up once the member is not ready any more. Returns false if that thread still uses `db`. */
+static bool hand_over(sqlite3 *db, const char *path, const struct seen *now)
+{
+    char why[READY_TEXT_MAX];
+    pthread_t thread;
+
+    if (strcmp(now->role, "leader") != 0 || now->host_pid != getpid() || pthread_create(&thread, NULL, transfer, db) != 0) {
+        return true;
+    }
+    for (int waited = 0; waited < HAND_OVER_MAX_MS; waited += HAND_OVER_LOOK_MS) {
+        sqlite3_sleep(HAND_OVER_LOOK_MS);
+        if (pthread_tryjoin_np(thread, NULL) == 0) {
+            return true;
+        }
+        if (waited >= HAND_OVER_MIN_MS && !ready_probe(path, HAND_OVER_MIN_MS, why)) {
+            break;
+        }
+    }
+    if (pthread_tryjoin_np(thread, NULL) == 0) {
+        return true;
+    }
+    say("no other member has taken over the leadership");
+    return false;
 }
 
 /* Who waits for this member, as in a rolling restart, may go on when it has caught up; or if it cannot, for want of a leader, which
- * may only come with others that wait for this one, or because it has failed. */
+ * may only come with others that wait for this one. */
 static bool is_ready(sqlite3 *db, const struct seen *now, int looks)
 {
-    return one_int(db, "SELECT value FROM dust_status WHERE name = 'caught_up'", 0) != 0 || strcmp(now->role, "failed") == 0 ||
+    return one_int(db, "SELECT value FROM dust_status WHERE name = 'caught_up'", 0) != 0 ||
            (now->leader[0] == '\0' && looks > LEADERLESS_LOOKS);
+}
+
+static atomic_bool is_open;
+
+/* A new member may wait for others that are started only after this one has reported. */
+static void *report_long_wait(void *unused)
+{
+    (void)unused;
+    sleep(LEADERLESS_LOOKS * LOOK_S);
+    if (!atomic_load(&is_open)) {
+        notify("READY=1\n");
+    }
+    return NULL;
+}
+
+/* A member that leaves its cluster is "failed" for a moment too, so one look is not enough. */
+static bool has_failed(const struct seen *was, const struct seen *now)
+{
+    return strcmp(was->role, "failed") == 0 && strcmp(now->role, "failed") == 0;
+}
+
+static int give_up(sqlite3 *db)
+{
+    char why[1024];
+
+    copy_text(why, sizeof why, db, "SELECT value FROM dust_status WHERE name = 'failure'");
+    sqlite3_close(db);
+    notify("STOPPING=1\n");
+    say("error: stopping, because the member has failed: %s", why);
+    return EXIT_MEMBER_FAILED;
 }
 
 int run_serve(struct request *r)
 {
-    const struct timespec second = {.tv_sec = LOOK_S};
     struct seen was = {.host_pid = -1}, now = {0};
     char self[320];
-    sigset_t signals;
+    pthread_t thread;
     bool ready = false;
     int looks = 0;
     sqlite3 *db;
     int rv, number;
 
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGTERM);
-    sigaddset(&signals, SIGINT);
-    sigprocmask(SIG_BLOCK, &signals, NULL);
     signal(SIGPIPE, SIG_IGN);
     setvbuf(stderr, NULL, _IOLBF, 1 << 12);
     sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
@@ -184,7 +239,11 @@ int run_serve(struct request *r)
             "--join IP:PORT to join an existing one",
             r->args[0]);
     }
+    if (!is_member(r->args[0]) && pthread_create(&thread, NULL, report_long_wait, NULL) == 0) {
+        pthread_detach(thread);
+    }
     rv = open_to_serve(r, r->args[0], &db);
+    atomic_store(&is_open, true);
     if (rv != EXIT_OK) {
         return rv;
     }
@@ -192,6 +251,7 @@ int run_serve(struct request *r)
         sqlite3_close(db);
         return complain(EXIT_FAILED, "cannot serve %s: this user may not write to it or to its directory", r->args[0]);
     }
+    stop_orderly(r->args[0]);
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM dust_members WHERE is_self");
     say("%s: %s", r->args[0], self);
     sqlite3_busy_timeout(db, 0);
@@ -202,13 +262,20 @@ int run_serve(struct request *r)
             notify("READY=1\n");
         }
         tell(&was, &now);
+        if (has_failed(&was, &now) && is_member(r->args[0])) {
+            return give_up(db);
+        }
         was = now;
-        number = sigtimedwait(&signals, NULL, &second);
-    } while (number < 0 && (errno == EAGAIN || errno == EINTR));
+        number = stop_wait(LOOK_S * 1000);
+    } while (number == 0);
     say("received %s, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
     notify("STOPPING=1\n");
     look(db, &now);
-    hand_over(db, &now);
-    sqlite3_close(db);
+    if (now.host_pid == getpid()) {
+        stop_finishing();
+    }
+    if (hand_over(db, r->args[0], &now)) {
+        sqlite3_close(db);
+    }
     return EXIT_OK; /* leaving main() takes the member down */
 }

@@ -1,8 +1,8 @@
 /* See watch.h.
  *
  * dust cannot be put into a SQLite that is compiled into the program, but that SQLite still calls the C library's
- * open(), which this file interposes. The report comes from inside the program, so `dust run` needs no process of its
- * own, and the program keeps its pid, signals and exit status.
+ * open(), which this file interposes. The report comes from inside the program, so `dust run` need not trace it,
+ * and the program keeps its pid, signals and exit status.
  *
  * A file has one of three states in a process:
  *

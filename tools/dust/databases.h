@@ -1,0 +1,14 @@
+/* databases - finds the databases that a list of patterns (DUST_DB) stands for before a program has opened any. */
+#ifndef DUST_TOOLS_DATABASES_H
+#define DUST_TOOLS_DATABASES_H
+
+#include <stdbool.h>
+
+/* `path` is absolute, without symbolic links. With `may_create` it need not be a member yet, or even exist. */
+typedef void (*databases_found_fn)(void *ctx, const char *path, bool may_create);
+
+/* Calls `found` for each path that the list names literally, and for each member that matches it; possibly more than
+ * once. A wildcard also matches '/', but only a `deep` search follows it, and only for a few directories. */
+void databases_find(const char *list, bool deep, databases_found_fn found, void *ctx);
+
+#endif

@@ -1,0 +1,120 @@
+/* See holder.h. */
+#include "holder.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "command.h"
+#include "dust.h"
+#include "stop.h"
+#include "vfs/util/patterns.h"
+
+#define RETRY_MS 1000
+#define LOOK_MS 500
+
+static void on_silence(int number)
+{
+    int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+
+    (void)number;
+    dup2(null, STDERR_FILENO);
+    close(null);
+}
+
+/* The program has no log for what this process reports. Errors of the open itself are printed by open_database. */
+static void on_log(void *ctx, int code, const char *text)
+{
+    (void)ctx;
+    (void)code;
+    if (strncmp(text, "dust: ", strlen("dust: ")) == 0) {
+        complain(EXIT_OK, "%s", text + strlen("dust: "));
+    }
+}
+
+static bool stat_parent(const char *path, struct stat *st)
+{
+    char parent[REAL_PATH_SIZE + 1];
+
+    snprintf(parent, sizeof parent, "%.*s.", (int)(patterns_file_name(path) - path), path);
+    return stat(parent, st) == 0;
+}
+
+/* A server that is started as root often opens its database as another user, who then owns the directory. */
+static void create_for_owner(const char *path, const struct stat *parent)
+{
+    int fd = geteuid() == 0 && parent->st_uid != 0 ? open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0644) : -1;
+
+    if (fd >= 0) {
+        (void)!fchown(fd, parent->st_uid, parent->st_gid);
+        close(fd);
+    }
+}
+
+/* Returns whether the member is running now. */
+static bool open_database(const char *path, bool may_create)
+{
+    static char reported[1024];
+    char why[sizeof reported];
+    struct stat parent;
+    sqlite3 *db = NULL;
+    int rc;
+
+    if (!stat_parent(path, &parent)) {
+        return false; /* the program may yet create the directory */
+    }
+    if (may_create && !is_member(path)) {
+        create_for_owner(path, &parent);
+    }
+    rc = open_to_hold(path, may_create, &db);
+    snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
+    sqlite3_close(db);
+    strip_extension_prefix(why);
+    if (rc != SQLITE_OK && strcmp(why, reported) != 0) {
+        complain(EXIT_OK, "%s is not running yet, and will be tried again: %s", path, why);
+        memcpy(reported, why, sizeof reported);
+    }
+    return rc == SQLITE_OK;
+}
+
+static ino_t data_directory(const char *path)
+{
+    char dir[REAL_PATH_SIZE + 8];
+    struct stat st;
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    return stat(dir, &st) == 0 ? st.st_ino : 0;
+}
+
+void holder_run(const char *path, bool may_create, pid_t keeper)
+{
+    ino_t directory;
+
+    prctl(PR_SET_NAME, "dust-member");
+    signal(HOLDER_SILENCE, on_silence);
+    signal(SIGTERM, SIG_DFL);
+    signal(SIGINT, SIG_DFL);
+    prctl(PR_SET_PDEATHSIG, SIGTERM);
+    sqlite3_shutdown(); /* the keeper has used SQLite to resolve paths, and the log can only be set before that */
+    sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
+    if (getppid() != keeper || !stop_init(false) || dust_register() != SQLITE_OK) {
+        _exit(EXIT_FAILED);
+    }
+    while (!open_database(path, may_create)) {
+        poll(NULL, 0, RETRY_MS);
+        if (!may_create && (!is_member(path) || access(path, F_OK) != 0)) {
+            exit(EXIT_OK);
+        }
+    }
+    directory = data_directory(path);
+    stop_orderly(path);
+    while (stop_wait(LOOK_MS) == 0 && directory != 0 && data_directory(path) == directory) {
+    }
+    stop_finishing();
+    exit(EXIT_OK); /* libdust hands over the leadership and makes a checkpoint */
+}

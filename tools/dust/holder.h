@@ -1,0 +1,21 @@
+/* holder - a process that keeps one member running for `dust run` (keeper.h).
+ *
+ * It opens the database as the program would, and closes the connection again. The member then runs on in this process,
+ * or this process stands by to take it over. It holds no connection, so the program's last close still makes a
+ * checkpoint, and the program may still delete or replace the file.
+ *
+ *   opening   Tries until it succeeds, and logs each new reason for waiting. SIGTERM ends it at once.
+ *   holding   Ends on SIGTERM, with a hand-over and a checkpoint, or when the data directory is gone or replaced. */
+#ifndef DUST_TOOLS_HOLDER_H
+#define DUST_TOOLS_HOLDER_H
+
+#include <signal.h>
+#include <stdbool.h>
+#include <sys/types.h>
+
+#define HOLDER_SILENCE SIGURG /* makes a holder close its stderr; ignored until the holder is ready for it */
+
+/* Call this in a new child of the keeper. */
+_Noreturn void holder_run(const char *path, bool may_create, pid_t keeper);
+
+#endif

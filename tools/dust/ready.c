@@ -1,0 +1,152 @@
+/* dust ready. See ready.h.
+ *
+ * dust_status tells why a member is not ready, but it cannot show that one is: a member believes in its leader for an
+ * election timeout after it has lost it, and `caught_up` stays 1 when the member falls behind again. So the member also
+ * has to confirm a linearizable read, which takes one round of messages and writes nothing. */
+#include "ready.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "command.h"
+#include "ext/sql/call.h"
+#include "vfs/ipc/attachment.h"
+#include "vfs/util/clock.h"
+
+#define READY_TIMEOUT_MS 900
+#define REPLY_MS 100 /* of the time that is left, this much is for the reply to arrive */
+#define SILENT "its host process does not answer"
+
+/* Reads the answer to the last request. Its rows, if any, go to *rows. */
+static int receive(struct link *link, struct rows *rows, uint64_t until, struct err *e)
+{
+    struct link_msg m;
+
+    while (link_recv(link, &m, until) == DUST_OK) {
+        if (m.type == LINK_REPLY && link_get_reply(&m, e)) {
+            return e->code;
+        }
+        if (m.type != LINK_ROWS || rows == NULL || !rows_unpack(rows, m.body, m.len)) {
+            break;
+        }
+    }
+    return err_set(e, DUST_CLOSED, SILENT);
+}
+
+static int ask(
+    struct link *link, uint8_t type, const struct pack *body, struct rows *rows, uint64_t until, struct err *e)
+{
+    link->number++;
+    if (link_send(link, type, body->p, body->n, NULL, 0, until) != DUST_OK) {
+        return err_set(e, DUST_CLOSED, SILENT);
+    }
+    return receive(link, rows, until, e);
+}
+
+static const struct cell *value_of(const struct rows *status, const char *name)
+{
+    static const struct cell none = {.type = CELL_NULL};
+
+    for (size_t i = 0; i < status->n; i++) {
+        const struct cell *row = &status->cells[2 * i];
+
+        if (row[0].type == CELL_TEXT && strcmp(row[0].text, name) == 0) {
+            return &row[1];
+        }
+    }
+    return &none;
+}
+
+static int judge(const struct rows *status, struct err *e)
+{
+    const struct cell *role = value_of(status, "role"), *failure = value_of(status, "failure");
+    const char *state = role->type == CELL_TEXT ? role->text : "stopped";
+
+    if (strcmp(state, "failed") == 0) {
+        return err_set(e, DUST_REFUSED, "it has failed: %s", failure->type == CELL_TEXT ? failure->text : "");
+    }
+    if (strcmp(state, "recovering") == 0 || strcmp(state, "joining") == 0 || strcmp(state, "stopped") == 0) {
+        return err_set(e, DUST_BUSY, "it is %s. `dust status` shows more", state);
+    }
+    if (cell_get_int(value_of(status, "leader_id")) == 0) {
+        return err_set(
+            e, DUST_NOLEADER, "it has no leader. Check that a majority of the voters is running and reachable");
+    }
+    return cell_get_int(value_of(status, "caught_up")) != 0 ? DUST_OK
+                                                            : err_set(e, DUST_BUSY, "it has not caught up yet");
+}
+
+static int check_status(struct link *link, uint64_t until, struct err *e)
+{
+    static const char table[] = "dust_status";
+    struct rows status = {.columns = 2};
+    uint8_t bytes[32];
+    struct pack body = {.p = bytes, .room = sizeof bytes};
+    int rv;
+
+    pack_uint(&body, CALL_TABLE, 1);
+    pack_uint(&body, strlen(table), 1);
+    pack_bytes(&body, table, strlen(table));
+    pack_uint(&body, 0, 1);
+    rv = ask(link, LINK_CALL, &body, &status, until, e);
+    if (rv == DUST_OK) {
+        rv = judge(&status, e);
+    }
+    rows_free(&status);
+    return rv;
+}
+
+static int confirm_read(struct link *link, uint64_t until, struct err *e)
+{
+    uint64_t now = clock_ms();
+    uint64_t wait_ms = until > now + REPLY_MS ? until - now - REPLY_MS : 1;
+    uint8_t bytes[12];
+    struct pack body = {.p = bytes, .room = sizeof bytes};
+    struct err why;
+
+    pack_uint(&body, CONSISTENCY_LINEARIZABLE, 4);
+    pack_uint(&body, 0, 4);
+    pack_uint(&body, wait_ms < LINK_WAIT_MAX_MS ? wait_ms : LINK_WAIT_MAX_MS, 4);
+    if (ask(link, LINK_CONFIRM, &body, NULL, until, &why) != DUST_OK) {
+        return err_set(e, DUST_BUSY, "it is behind, or has lost its leader: %s", why.text);
+    }
+    return DUST_OK;
+}
+
+bool ready_probe(const char *path, int timeout_ms, char why[READY_TEXT_MAX])
+{
+    uint64_t until = clock_ms() + (uint64_t)timeout_ms;
+    char dir[REAL_PATH_SIZE + 8], real[REAL_PATH_SIZE];
+    struct link link = {.fd = -1};
+    struct welcome welcome;
+    struct err e;
+    int rv;
+
+    snprintf(dir, sizeof dir, "%s-dust", real_path(path, real));
+    rv = link_connect(&link.fd, dir, &e);
+    if (rv == DUST_NOTFOUND) {
+        err_set(&e, rv, "it is not running, or is still starting or joining");
+    }
+    rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
+    rv = rv == DUST_OK ? check_status(&link, until, &e) : rv;
+    rv = rv == DUST_OK ? confirm_read(&link, until, &e) : rv;
+    link_close(&link);
+    snprintf(why, READY_TEXT_MAX, "%s", rv == DUST_OK ? "" : e.text);
+    return rv == DUST_OK;
+}
+
+int run_ready(struct request *r)
+{
+    const char *path = r->args[0];
+    int timeout_ms = r->timeout_given ? r->timeout_ms : READY_TIMEOUT_MS;
+    char why[READY_TEXT_MAX];
+
+    /* Always status 1: Docker reserves others in a health check. */
+    if (!is_member(path)) {
+        return complain(EXIT_FAILED, "%s is not ready: it is not a member of a cluster", path);
+    }
+    if (!ready_probe(path, timeout_ms > 2 * REPLY_MS ? timeout_ms : 2 * REPLY_MS, why)) {
+        return complain(EXIT_FAILED, "%s is not ready: %s", path, why);
+    }
+    return EXIT_OK;
+}

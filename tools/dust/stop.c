@@ -1,0 +1,96 @@
+/* See stop.h. */
+#include "stop.h"
+
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "ready.h"
+#include "vfs/util/fd.h"
+
+#define STOP_PATIENCE_MS 500
+#define PROBE_MS 300
+
+static struct {
+    sigset_t signals;
+    bool is_service;
+    int wakeup;
+    const char *_Atomic path; /* NULL: the state is "at once" */
+    atomic_bool finishing;
+    atomic_int requested;
+} stop;
+
+static void end_process(int number)
+{
+    if (stop.is_service) {
+        dprintf(STDERR_FILENO, "received %s while waiting, stopping\n", number == SIGINT ? "SIGINT" : "SIGTERM");
+        _exit(0);
+    }
+    pthread_sigmask(SIG_UNBLOCK, &stop.signals, NULL);
+    raise(number);
+    _exit(128 + number); /* process 1 does not die of its own signal */
+}
+
+static void *take_signal(void *unused)
+{
+    char why[READY_TEXT_MAX];
+    const char *path;
+    int number = SIGTERM;
+
+    (void)unused;
+    sigwait(&stop.signals, &number);
+    path = atomic_load(&stop.path);
+    if (path != NULL) {
+        atomic_store(&stop.requested, number);
+        eventfd_write(stop.wakeup, 1);
+        do {
+            poll(NULL, 0, STOP_PATIENCE_MS);
+        } while (!atomic_load(&stop.finishing) && ready_probe(path, PROBE_MS, why));
+    }
+    if (!atomic_load(&stop.finishing)) {
+        end_process(number);
+    }
+    return NULL;
+}
+
+bool stop_init(bool is_service)
+{
+    struct sigaction inherited;
+    pthread_t thread;
+
+    stop.is_service = is_service;
+    sigemptyset(&stop.signals);
+    sigaddset(&stop.signals, SIGTERM);
+    /* A shell makes its background jobs ignore SIGINT. */
+    if (is_service || sigaction(SIGINT, NULL, &inherited) != 0 || inherited.sa_handler != SIG_IGN) {
+        sigaddset(&stop.signals, SIGINT);
+    }
+    stop.wakeup = fd_high(eventfd(0, EFD_CLOEXEC));
+    pthread_sigmask(SIG_BLOCK, &stop.signals, NULL);
+    return stop.wakeup >= 0 && pthread_create(&thread, NULL, take_signal, NULL) == 0 && pthread_detach(thread) == 0;
+}
+
+void stop_orderly(const char *path)
+{
+    atomic_store(&stop.path, path);
+}
+
+void stop_finishing(void)
+{
+    atomic_store(&stop.finishing, true);
+}
+
+int stop_requested(void)
+{
+    return atomic_load(&stop.requested);
+}
+
+int stop_wait(int ms)
+{
+    poll(&(struct pollfd){.fd = stop.wakeup, .events = POLLIN}, 1, ms);
+    return stop_requested();
+}

@@ -1,0 +1,31 @@
+/* stop - makes SIGTERM and SIGINT end the command within a second, whatever it waits for.
+ *
+ * Both signals are blocked in all threads, and one thread of this module takes them. That also works in process 1 of a
+ * container, where the kernel drops signals that have no handler. What a signal does depends on the state:
+ *
+ *   at once     The initial state. The process ends. A member survives that at any point, as it survives a crash.
+ *   orderly     The main thread is told, and cleans up. That may need the cluster, so the process ends anyway as soon
+ *               as the member is found not to be ready, which is first checked STOP_PATIENCE_MS after the signal.
+ *   finishing   The main thread has only local work left, such as a checkpoint, and is left to finish it. */
+#ifndef DUST_TOOLS_STOP_H
+#define DUST_TOOLS_STOP_H
+
+#include <stdbool.h>
+
+/* Call this before any other thread exists. A service exits with status 0 when it is stopped; any other command dies of
+ * the signal. Returns false if the thread cannot be created. */
+bool stop_init(bool is_service);
+
+/* Enter the state "orderly". `path` is the member's database, and must stay valid. */
+void stop_orderly(const char *path);
+
+/* Enter the state "finishing". */
+void stop_finishing(void);
+
+/* The signal that has asked for an orderly stop, or 0. Any thread. */
+int stop_requested(void);
+
+/* Wait up to `ms` for such a signal, and return as stop_requested does. Main thread only. */
+int stop_wait(int ms);
+
+#endif
