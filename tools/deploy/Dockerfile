@@ -1,0 +1,24 @@
+# An image that runs one member. Build it in the top folder of the repository:
+#
+#     docker build -f tools/deploy/Dockerfile -t dust:local .
+#
+# See "Deploying" in docs/operations.md.
+FROM debian:12-slim AS build
+RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev pkg-config meson ninja-build \
+    libsqlite3-dev libraft-dev libuv1-dev libnanomsg-dev libsodium-dev libxxhash-dev
+COPY . /src
+RUN meson setup /build /src --prefix=/usr/local --libdir=lib -Dtests=false -Dbench=false \
+    && meson install -C /build --destdir /stage
+
+FROM debian:12-slim
+RUN apt-get update && apt-get install -y --no-install-recommends \
+    libsqlite3-0 libraft2 libuv1 libnanomsg5 libsodium23 libxxhash0 \
+    && rm -rf /var/lib/apt/lists/*
+COPY --from=build /stage/usr/local/bin /usr/local/bin
+COPY --from=build /stage/usr/local/lib /usr/local/lib
+RUN ldconfig
+VOLUME /data
+EXPOSE 4001
+HEALTHCHECK --interval=5s --timeout=3s CMD ["dust", "ready", "/data/app.db"]
+ENTRYPOINT ["dust"]
+CMD ["serve", "/data/app.db"]
