@@ -178,7 +178,7 @@ def test_run_waits_for_its_cluster_while_the_program_runs(box, spawn):
     seed = address()
     p = spawn("run", "--db", "b.db", "--bind", address(), "--join", seed, "--", "sh", "-c", "echo started; exec cat")
     assert p.stdout.readline() == "started\n"
-    wait_until("it says what it waits for", lambda: seed in p.log.read_text(), 30)
+    wait_until("it says what it waits for", lambda: "waiting to join" in p.log.read_text(), 30)
     spawn("serve", "a.db", "--bind", seed)
     wait_ready(box.path("b.db"))
 
@@ -207,16 +207,18 @@ def test_run_as_root_creates_the_database_for_the_owner_of_its_directory(box, sp
 APPLICATION = """
 import contextlib, os, sqlite3
 def app(environ, start):
+    start("200 OK", [])
+    if environ["PATH_INFO"] == "/health":
+        return [b"up"]
     with contextlib.closing(sqlite3.connect(os.environ["APP_DB"], timeout=30, isolation_level=None)) as db:
         db.execute("CREATE TABLE IF NOT EXISTS hits(x)")
         db.execute("INSERT INTO hits VALUES(1)")
-    start("200 OK", [])
     return [b"written"]
 """
 
 
 def test_rolling_restart_of_three_gunicorns(box, spawn):
-    """Only the first gets requests, so the others never open their databases."""
+    """Only the first gets writes, so the others never open their databases."""
     Path(box.path("application.py")).write_text(APPLICATION)
     paths = [box.path(name + ".db") for name in "abc"]
     raft, http = [address() for _ in paths], [address() for _ in paths]
@@ -226,27 +228,32 @@ def test_rolling_restart_of_three_gunicorns(box, spawn):
         return spawn("run", "--db", paths[i], "--bind", raft[i], "--join", ",".join(raft), "--bootstrap-expect", "3",
                      "--", "gunicorn", "--bind", http[i], "--env", "APP_DB=" + paths[i], "application:app")
 
+    def wait_for_worker(i):
+        wait_until("it listens", lambda: "Listening at" in servers[i].log.read_text(), 30)
+        assert opener.open("http://%s/health" % http[i], timeout=60).read() == b"up"
+
     def write():
-        wait_until("it listens", lambda: "Listening at" in servers[0].log.read_text(), 30)
         assert opener.open("http://" + http[0], timeout=60).read() == b"written"
 
     servers = [start(i) for i in range(3)]
-    for path in paths:
-        wait_ready(path)
+    for i in range(3):
+        wait_ready(paths[i])
+        wait_for_worker(i)
     wait_until("three voters", lambda: roles(paths[0]) == ["voter"] * 3, 30)
     for i in (2, 1, 0):
-        wait_until("it has a worker", lambda: "Booting worker" in servers[i].log.read_text(), 30)
         servers[i].terminate()
         assert servers[i].wait(60 * SLOW) == 0
         if i != 0:
             write()
         servers[i] = start(i)
         wait_ready(paths[i])
+        wait_for_worker(i)
         write()
     wait_ready(paths[2])
     assert sql(paths[2], "SELECT count(*) FROM hits") == [[5]]
     for server in servers:
         server.terminate()
+    assert [server.wait(60 * SLOW) for server in servers] == [0, 0, 0]
 
 
 # ---- signals and --timeout ----
@@ -306,10 +313,8 @@ def test_timeout_does_not_limit_work(box):
 
 @pytest.mark.parametrize("subcommand", ["serve", "join"])
 def test_timeout_ends_a_join(box, subcommand):
-    seed = address()
-    said = run(subcommand, box.path("b.db"), "--bind", address(), "--join", seed, "--timeout", "300",
-               code=None, timeout=12)
-    assert seed in said and not os.path.exists(box.path("b.db-dust"))
+    said = run(subcommand, box.path("b.db"), "--bind", address(), "--join", address(), "--timeout", "300", code=None)
+    assert "within 300 ms" in said and not os.path.exists(box.path("b.db-dust"))
 
 
 # ---- what a member says about itself ----
