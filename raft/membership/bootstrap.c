@@ -240,6 +240,7 @@ static void refuse_to_join(struct node *n, const char *member, uint64_t ms)
         "%s is not empty, and %s already has a cluster: joining would replace the database's contents. Move the "
         "database away, and start this member again",
         n->db->path, member);
+    n->bootstrap->turned_away = true;
     refuse_in(n, ms);
 }
 
@@ -335,7 +336,7 @@ void bootstrap_tick(struct node *n)
     if (due) {
         b->probed_ms = node_now(n);
     }
-    if (due && n->peers != NULL && (n->forming || is_new(n))) {
+    if (due && n->peers != NULL && !b->turned_away && (n->forming || is_new(n))) {
         contacts_add(&b->contacts, b->file.address);
         contacts_probe(n, &b->contacts);
     }

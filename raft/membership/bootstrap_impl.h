@@ -19,6 +19,7 @@ struct bootstrap {
     bool chosen;        /* it is the founder, and is about to be stopped and started as such */
     uint64_t refuse_ms; /* when it fails with `refusal`; 0: it does not */
     struct err refusal;
+    bool turned_away; /* it has a database and has found a cluster, to which another probe might add it */
 
     /* While its cluster forms; forming.c. */
     uint64_t moved_ms, moved_bytes; /* when pages were last on their way, and the traffic up to then */

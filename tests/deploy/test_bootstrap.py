@@ -7,7 +7,9 @@ import time
 
 import pytest
 
-from cluster import SLOW, address, wait_until
+import old_release
+from cluster import LIB, SLOW, address, wait_until
+from test_host_names import site  # noqa: F401 (a fixture)
 from tool import Serve, as_json, run, sql
 
 
@@ -160,6 +162,48 @@ def test_a_database_does_not_join_an_existing_cluster(fleet):
     fleet.start(1)
     assert "already has a cluster" in fleet.fails(1)
     assert fleet.is_untouched(1, 5) and len(as_json("members", fleet.path(0))) == 1
+
+
+def test_a_cluster_of_the_last_release_is_found(fleet, box):
+    old = box.member("old", addr=fleet.addresses[0], load=False)
+    old.call("load", lib=old_release.library(), conn="loader", timeout=60)
+    old.create()
+    fleet.fill(2, 5)
+    fleet.start(2, expect=2)
+    assert "already has a cluster" in fleet.fails(2) and fleet.is_untouched(2, 5)
+    fleet.start(1, expect=2).ready()
+    assert sorted(row[0] for row in old.sql("SELECT address FROM dust_members")) == sorted(fleet.addresses[:2])
+
+
+def test_a_name_whose_addresses_appear_one_by_one(site, box):  # noqa: F811
+    """The name also has IPv6 addresses, at which nobody listens."""
+    keyfile = box.make_key()
+    ips = ["10.9.0.%d" % (i + 1) for i in range(3)]
+    for i, ip in enumerate(ips):
+        site.ip("add", ip)
+        site.serve("m%d" % i, "--bind", ip + ":4001", "--advertise", "db-%d:4001" % i, "--join", "db:4001",
+                   "--bootstrap-expect", "3", "--keyfile", keyfile)
+    site.wait_for("m0", "only 1 of the 3 members")
+    for i, ip in enumerate(ips):
+        site.name("db-%d" % i, ip)
+        site.name("db", *ips[:i + 1], *["fd00::%d" % (k + 1) for k in range(i + 1)])
+        site.wait_for("m0", ["only 1 of the 3", "only 2 of the 3", "leader: member"][i])
+    site.wait_for("m2", "leader: member")
+    assert sorted(site.addresses("m2")) == ["db-%d:4001" % i for i in range(3)]
+
+
+def test_the_connection_that_loads_dust(fleet, box):
+    """The options come from the environment, and the connection has read a database in WAL mode."""
+    fleet.fill(0, 3)
+    w = box.worker(load=False, env={"DUST_DB": fleet.path(0), "DUST_BIND": fleet.addresses[0],
+                                    "DUST_JOIN": ",".join(fleet.addresses[:2]), "DUST_BOOTSTRAP_EXPECT": "2"})
+    w.open(fleet.path(0))
+    assert w.one("SELECT x FROM old") == 3
+    fleet.start(1, expect=2, listed=2)
+    w.call("load", lib=LIB, conn="main", timeout=60)
+    w.sql("INSERT INTO old VALUES(4)")
+    fleet.serves[1].ready()
+    wait_until("the row arrives", lambda: sql(fleet.path(1), "SELECT x FROM old") == [[3], [4]], 30)
 
 
 def test_different_numbers_are_reported(fleet):
