@@ -92,8 +92,9 @@ int bootstrap_start(struct node *n, struct err *e)
         return DUST_OK;
     }
     if (abandoned_is_marked(n->db->dir)) {
-        return err_set(e, DUST_AGAIN,
-            "the join or bootstrap of %s was given up: open it with `bind` and `join`, as the first time", n->db->path);
+        return err_set(e, DUST_REFUSED,
+            "the join or bootstrap of %s was given up: open it with `bind` and `join` again, or delete %s", n->db->path,
+            n->db->dir);
     }
     rv = bootstrap_file_load(n->db->dir, &b->file, e);
     b->has_file = rv == DUST_OK || n->opt.bootstrap_expect != 0;

@@ -12,7 +12,7 @@ struct node;
 /* Allocate the state. NULL: out of memory. */
 struct bootstrap *bootstrap_new(void);
 
-/* At every start: read or create the `bootstrap` file, and set node.forming. DUST_AGAIN: the member was abandoned. */
+/* At every start: read or create the `bootstrap` file, and set node.forming. DUST_REFUSED: it was abandoned. */
 int bootstrap_start(struct node *n, struct err *e);
 
 void bootstrap_tick(struct node *n);

@@ -200,7 +200,7 @@ def test_the_connection_that_loads_dust(fleet, box):
     w.open(fleet.path(0))
     assert w.one("SELECT x FROM old") == 3
     fleet.start(1, expect=2, listed=2)
-    w.call("load", lib=LIB, conn="main", timeout=60)
+    w.py("conns['main'].enable_load_extension(True); conns['main'].load_extension(arg)", LIB, timeout=60)
     w.sql("INSERT INTO old VALUES(4)")
     fleet.serves[1].ready()
     wait_until("the row arrives", lambda: sql(fleet.path(1), "SELECT x FROM old") == [[3], [4]], 30)
@@ -294,6 +294,16 @@ def test_a_killed_join_goes_on(fleet):
 def test_an_interrupted_start_goes_on(fleet):
     os.mkdir(fleet.path(0) + "-dust")
     fleet.serves[0] = Serve(fleet.path(0), "--bind", fleet.addresses[0])
+    fleet.check_one_cluster()
+
+
+def test_the_commands_start_and_join_go_on(fleet):
+    for i in (0, 1):
+        os.mkdir(fleet.path(i) + "-dust")
+    run("start", fleet.path(0), "--bind", fleet.addresses[0])
+    fleet.start(0, expect=0).ready()
+    run("join", fleet.path(1), "--bind", fleet.addresses[1], "--join", fleet.addresses[0])
+    fleet.start(1, expect=0)
     fleet.check_one_cluster()
 
 
