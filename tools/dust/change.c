@@ -56,7 +56,7 @@ int run_join(struct request *r)
     int rv = refuse_member(r->args[0]);
 
     if (rv == EXIT_OK && (r->bind == NULL || r->join == NULL)) {
-        rv = complain(EXIT_USAGE, "`dust join` needs --bind IP:PORT (the address to listen on) and --join IP:PORT "
+        rv = complain(EXIT_USAGE, "`dust join` needs --bind HOST:PORT (the address to listen on) and --join HOST:PORT "
                                   "(the address of an existing member)");
     }
     if (rv != EXIT_OK) {

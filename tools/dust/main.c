@@ -16,16 +16,16 @@
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
 static const struct command commands[] = {
-    {"serve", "app.db [--bind IP:PORT [--join IP:PORT,...]]", "run a member in the foreground until it is stopped",
+    {"serve", "app.db [--bind HOST:PORT [--join HOST:PORT,...]]", "run a member in the foreground until it is stopped",
         "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"
         "--join joins an existing one. After that the path is enough. Events are logged\n"
         "to stderr. Stop it with Ctrl-C or SIGTERM.",
         OPT_TIMEOUT, 1, 1, run_serve},
-    {"start", "app.db --bind IP:PORT", "start a new cluster with this database as its first member",
+    {"start", "app.db --bind HOST:PORT", "start a new cluster with this database as its first member",
         "The database keeps its contents, and is created if it does not exist. The\n"
         "command then exits: use `dust serve` or your program to keep the member running.",
         OPT_TIMEOUT, 1, 1, run_start},
-    {"join", "app.db --bind IP:PORT --join IP:PORT,...", "join an existing cluster with a new, empty database",
+    {"join", "app.db --bind HOST:PORT --join HOST:PORT,...", "join an existing cluster with a new, empty database",
         "The command exits when the new member has received the data. Use `dust serve` or\n"
         "your program to keep it running; it becomes a voter only then.",
         OPT_TIMEOUT, 1, 1, run_join},
@@ -59,7 +59,7 @@ static const struct command commands[] = {
     {"backup", "DEST app.db", "copy a consistent snapshot to a plain SQLite file",
         "DEST must not exist. Reads and writes continue during the backup.",
         OPT_STALE | OPT_TIMEOUT, 2, 2, run_backup},
-    {"restore", "SRC app.db --bind IP:PORT", "start a new cluster from a backup or any SQLite database",
+    {"restore", "SRC app.db --bind HOST:PORT", "start a new cluster from a backup or any SQLite database",
         "Copies SRC to app.db, which must not exist, and makes app.db the first member.",
         OPT_TIMEOUT, 2, 2, run_restore},
     {"recover", "SRC DEST", "salvage a member's data after the majority is lost for good",

@@ -99,7 +99,7 @@ static void warn_of_mistakes(void)
         complain(EXIT_OK, "warning: no database will become a member, because --db (DUST_DB) is missing. Add --db PATH");
     } else if (db && !bind) {
         complain(EXIT_OK,
-            "warning: no database will become a member, because --bind (DUST_BIND) is missing. Add --bind IP:PORT");
+            "warning: no database will become a member, because --bind (DUST_BIND) is missing. Add --bind HOST:PORT");
     }
 }
 
@@ -121,7 +121,7 @@ int run_run(struct request *r)
     int rv;
 
     if (r->join_is_flag && r->bind == NULL) {
-        return complain(EXIT_USAGE, "--join also needs --bind IP:PORT, the address for the new member to listen on");
+        return complain(EXIT_USAGE, "--join also needs --bind HOST:PORT, the address for the new member to listen on");
     }
     rv = preload_path_prepare(library);
     if (rv == EXIT_OK) {

@@ -235,8 +235,8 @@ int run_serve(struct request *r)
     }
     if (!is_member(r->args[0]) && r->bind == NULL) {
         return complain(EXIT_USAGE,
-            "%s is not a member of a cluster yet. Add --bind IP:PORT to start a new cluster, or --bind IP:PORT and "
-            "--join IP:PORT to join an existing one",
+            "%s is not a member of a cluster yet. Add --bind HOST:PORT to start a new cluster, or --bind HOST:PORT and "
+            "--join HOST:PORT to join an existing one",
             r->args[0]);
     }
     if (!is_member(r->args[0]) && pthread_create(&thread, NULL, report_long_wait, NULL) == 0) {
