@@ -8,6 +8,7 @@
  */
 #include "ext/member/begin.h"
 
+#include <poll.h>
 #include <sodium.h>
 #include <sqlite3ext.h>
 #include <stdio.h>
@@ -29,8 +30,10 @@
 #include "vfs/file/cksumvfs.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/util/clock.h"
 
 #define PREPARE_BUSY_MS 5000
+#define PREPARE_RETRY_MS 1000u
 #define JOIN_LEAST_MS 1000u
 #define STALL_LEAST_MS 5000u
 
@@ -99,7 +102,7 @@ bool begin_is_preparing(void)
 }
 
 /* The cache has to be private: with a shared cache, the open that led here holds a mutex that this one would need. */
-int begin_prepare(struct sqlite_lib *lib, const char *path, struct err *e)
+static int prepare_once(struct sqlite_lib *lib, const char *path, bool *locked, struct err *e)
 {
     const sqlite3_api_routines *api = lib->api;
     const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_PRIVATECACHE;
@@ -114,8 +117,23 @@ int begin_prepare(struct sqlite_lib *lib, const char *path, struct err *e)
         pragma_create_first_page(lib, db) != SQLITE_OK) {
         rv = rv != DUST_OK ? rv : err_set(e, DUST_REFUSED, "%s cannot become a member: %s", path, api->errmsg(db));
     }
+    *locked = rv != DUST_OK && api->errcode(db) == SQLITE_BUSY;
     api->close(db);
     preparing--;
+    return rv;
+}
+
+/* SQLite does not wait for other connections when it leaves WAL mode. Two processes that try at the same time are in
+ * each other's way, so each closes its connection and tries again after a pause of its own. */
+int begin_prepare(struct sqlite_lib *lib, const char *path, struct err *e)
+{
+    uint64_t until = clock_ms() + PREPARE_RETRY_MS;
+    bool locked;
+    int rv;
+
+    while ((rv = prepare_once(lib, path, &locked, e)) != DUST_OK && locked && clock_ms() < until) {
+        poll(NULL, 0, 5 + (int)(clock_us() % 30));
+    }
     return rv;
 }
 

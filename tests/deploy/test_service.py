@@ -127,6 +127,17 @@ def test_run_of_a_short_command(box, spawn):
         assert plain(box.path("app.db"), "SELECT count(*) FROM t") == [(i + 1,)]
 
 
+def test_two_processes_make_a_database_in_wal_mode_a_member_at_once(box):
+    """As the program and the holder of `dust run` may."""
+    workers = [box.worker(name) for name in "ab"]
+    for i in range(8):
+        path = box.path("%d.db" % i)
+        subprocess.run([SHELL, path, "PRAGMA journal_mode = WAL; CREATE TABLE t(x)"], check=True, capture_output=True)
+        code = "result = connect(arg, timeout=30).execute('SELECT dust_id()').fetchone()[0]"
+        opens = [w.start("py", arg="file:%s?bind=127.0.0.1:0" % path, code=code) for w in workers]
+        assert [w.get(opened) for w, opened in zip(workers, opens)] == [1, 1]
+
+
 def test_run_follows_a_daemon(box):
     code = """if True:
         import os, signal
