@@ -83,7 +83,7 @@ bool misspelled_variable(const char *entry, struct err *e)
             return false;
         }
         if (similar[0] == '\0' && resembles(name, one)) {
-            snprintf(similar, sizeof similar, "%s", one);
+            snprintf(similar, sizeof similar, "%.*s", (int)sizeof similar - 1, one);
         }
     }
     err_set(e, DUST_MISUSE, "the variable %s has no effect, because dust does not know it. ", name);
