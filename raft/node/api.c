@@ -135,7 +135,8 @@ static void describe_member(struct node *n, struct node_member *m)
     m->last_contact_ms = node_last_heard_ms(n, m->address);
     if (node_is_leader(n)) {
         m->has_match = server != NULL;
-        m->match_index = server != NULL ? inside_match(&n->raft, (unsigned)(server - n->raft.configuration.servers)) : 0;
+        m->match_index =
+            server != NULL ? inside_match(&n->raft, (unsigned)(server - n->raft.configuration.servers)) : 0;
     } else if (line != NULL && age <= fresh) {
         m->has_match = true;
         m->match_index = line->match_index;
