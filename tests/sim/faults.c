@@ -474,6 +474,11 @@ void faults_vary(void)
     fast_net(NULL);
 }
 
+void faults_keep_voters_while_decaying(void)
+{
+    faults.has[FAULT_ROLE] = faults.has[FAULT_ROLE] && !faults.has[FAULT_DAMAGE];
+}
+
 void faults_choose(unsigned kinds, uint64_t ns)
 {
     for (int f = 0; f < FAULT_KINDS; f++) {

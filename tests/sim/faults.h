@@ -35,6 +35,9 @@ enum fault {
 /* Draw how this seed's world is: which faults there are, how busy the clients. */
 void faults_vary(void);
 
+/* Leave out changes of role if a disk decays. Together they can stop a cluster of two voters: see docs/limits.md. */
+void faults_keep_voters_while_decaying(void);
+
 /* Or say it: these kinds only (bits), for so long; and snapshots soon. */
 void faults_choose(unsigned kinds, uint64_t ns);
 

@@ -176,6 +176,9 @@ static void run_seed(const struct options *opt, uint64_t seed, struct result *re
     } else {
         faults_vary();
     }
+    if (opt->bootstrap) {
+        faults_keep_voters_while_decaying();
+    }
     spawn_clients();
     sched_run(task_spawn(NULL, "faults", faults_run, NULL), NEVER);
 }
