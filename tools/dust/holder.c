@@ -23,8 +23,10 @@ static void on_silence(int number)
     int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
 
     (void)number;
-    dup2(null, STDERR_FILENO);
-    close(null);
+    if (null >= 0) {
+        dup2(null, STDERR_FILENO);
+        close(null);
+    }
 }
 
 /* The program has no log for what this process reports. Errors of the open itself are printed by open_database. */
