@@ -39,7 +39,7 @@ class Site:
             ["unshare", "-nm" if root else "-rnm", "sh", "-ec", SETUP, "sh", box.dir, sys.executable],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.up = self.holder.stdout.readline() == "up\n"
-        self.prefix = ["nsenter", "-t", str(self.holder.pid), "-n", "-m"]
+        self.prefix = ["nsenter", "-t", str(self.holder.pid), "-n", "-m", "--root", "--wd"]
         self.prefix += [] if root else ["-U", "--preserve-credentials"]
 
     def write(self, name, text):

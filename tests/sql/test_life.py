@@ -400,8 +400,10 @@ def test_replaced_while_it_runs(box):
     """The old member's process ends when the new one of its name is up already: others can attach to the new one."""
     old = box.member("m").create()
     wait_until("it listens", lambda: os.path.exists(old.path + "-dust/socket"))
+    old.freeze()  # or its first snapshot may add a file while the folder is being removed
     os.unlink(old.path)
     shutil.rmtree(old.path + "-dust")
+    old.thaw()
     new = box.member("new", path=old.path).create()
     new.sql("CREATE TABLE t(x)")
     wait_until("that one listens", lambda: os.path.exists(old.path + "-dust/socket"))
