@@ -266,7 +266,8 @@ def test_serve_under_a_service_manager(box):
 
 def test_log_follow(box, served):
     a, b = served.paths[:2]
-    p = subprocess.Popen([DUST, "log", "--follow", "--json", b], stdout=subprocess.PIPE, text=True, env=child_env())
+    p = subprocess.Popen([DUST, "log", "--follow", "--json", b], stdout=subprocess.PIPE, text=True, env=child_env(),
+                         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_IGN))  # as in a script's background job
     run("sql", "CREATE TABLE t(x)", a)
     seen = []
     while not seen or "CREATE TABLE t(x)" not in (seen[-1]["statements"] or ""):

@@ -104,7 +104,7 @@ void holder_run(const char *path, bool may_create, pid_t keeper)
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     sqlite3_shutdown(); /* the keeper has used SQLite to resolve paths, and the log can only be set before that */
     sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
-    if (getppid() != keeper || !stop_init(false) || dust_register() != SQLITE_OK) {
+    if (getppid() != keeper || !stop_init(false, false) || dust_register() != SQLITE_OK) {
         _exit(EXIT_FAILED);
     }
     while (!open_database(path, may_create)) {

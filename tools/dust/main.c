@@ -311,7 +311,8 @@ int main(int argc, char **argv)
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (r.command->run != run_run && !stop_init(r.command->run == run_serve)) {
+    if (r.command->run != run_run &&
+        !stop_init(r.command->run == run_serve, r.command->run == run_log || r.command->run == run_bench)) {
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
     rv = r.command->run(&r);

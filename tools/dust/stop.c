@@ -57,7 +57,7 @@ static void *take_signal(void *unused)
     return NULL;
 }
 
-bool stop_init(bool is_service)
+bool stop_init(bool is_service, bool always_sigint)
 {
     struct sigaction inherited;
     pthread_t thread;
@@ -66,7 +66,7 @@ bool stop_init(bool is_service)
     sigemptyset(&stop.signals);
     sigaddset(&stop.signals, SIGTERM);
     /* A shell makes its background jobs ignore SIGINT. */
-    if (is_service || sigaction(SIGINT, NULL, &inherited) != 0 || inherited.sa_handler != SIG_IGN) {
+    if (is_service || always_sigint || sigaction(SIGINT, NULL, &inherited) != 0 || inherited.sa_handler != SIG_IGN) {
         sigaddset(&stop.signals, SIGINT);
     }
     stop.wakeup = fd_high(eventfd(0, EFD_CLOEXEC));

@@ -13,8 +13,9 @@
 #include <stdbool.h>
 
 /* Call this before any other thread exists. A service exits with status 0 when it is stopped; any other command dies of
- * the signal. Returns false if the thread cannot be created. */
-bool stop_init(bool is_service);
+ * the signal. If SIGINT is ignored, as in a script's background job, it stays so, except for a service and with
+ * `always_sigint`. Returns false if the thread cannot be created. */
+bool stop_init(bool is_service, bool always_sigint);
 
 /* Enter the state "orderly". `path` is the member's database, and must stay valid. */
 void stop_orderly(const char *path);
