@@ -189,8 +189,8 @@ static bool has_member_file(const struct database *db)
     return access(name, F_OK) == 0;
 }
 
-/* Make the data directory, or take over one that is left over, and get its host lock. DUST_BUSY: another process has the
- * lock. DUST_AGAIN: another process has just removed the directory. */
+/* Create the data directory, or reuse one from an interrupted start, and take its host lock. Returns DUST_BUSY if
+ * another process holds the lock, and DUST_AGAIN if another process has just removed the directory. */
 static int claim(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct database **out,
     struct err *e)
 {
@@ -376,7 +376,7 @@ static bool is_blank(struct database *db, const struct database_content *content
            memcmp(page + HEADER_SIZE + 3, zeros, 2) == 0; /* the number of rows in the schema */
 }
 
-/* Only an empty database can join. With bootstrap_expect, one that is not can still become the new cluster's. */
+/* Only an empty database can join. With bootstrap_expect, a database with data can begin the cluster instead. */
 static int check_content(struct database *db, struct database_content *content, struct node_options *opt, struct err *e)
 {
     if (opt->bootstrap_expect != 0 && is_blank(db, content)) {

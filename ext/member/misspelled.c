@@ -9,7 +9,7 @@
 #include "vfs/util/typed.h"
 
 #define PREFIX "DUST_"
-#define EDITS_MAX 2 /* between a misspelled name and the one that is suggested */
+#define EDITS_MAX 2 /* the largest edit distance at which a known name is suggested */
 
 /* Kubernetes and Docker's links describe a service named dust, or dust-anything, to each container. */
 static bool describes_a_service(const char *name, const char *value)

@@ -441,7 +441,7 @@ void registry_last_closing(struct dfile *f)
     }
 }
 
-/* A new member was refused with DUST_EXISTS. If its address is the reason, says who has it, as far as that is known. */
+/* Creating a member has failed with DUST_EXISTS. If its address is in use, add to the error what is using it. */
 static void explain_taken_address(const char *path, const struct start_options *o, struct err *e)
 {
     struct address a;

@@ -8,7 +8,7 @@ SMOKE_LIST = Path(__file__).resolve().parents[1] / "smoke.txt"
 
 USAGE = """\
 usage: tools/check                        the short tier, for every commit
-       tools/check full                   lint, and every test on all three builds (about an hour)
+       tools/check full                   lint, and every test on all three builds (over an hour)
        tools/check quick                  every test of the normal build
        tools/check lint [FILE ...]        lint the whole tree or the named files; runs no test
        tools/check [BUILD ...] [SUITE ...]
