@@ -3,6 +3,8 @@
 worker = files('benchmark/worker.c')
 
 executable('bench-sqlite', worker, files('benchmark/sqlite.c'), dependencies: [sqlite3, threads])
+executable('bench-script', files('benchmark/script.c'), dependencies: [sqlite3, threads])
+executable('bench-relay', files('benchmark/relay.c'))
 executable('bench-floor', worker, files('benchmark/floor.c'), dependencies: [nanomsg, threads])
 shared_library('slower', files('benchmark/slower.c'), dependencies: cc.find_library('dl', required: false))
 

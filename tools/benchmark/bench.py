@@ -4,7 +4,18 @@ Each workload is measured with every system in turn, and the whole group is then
 the machine affects all systems alike. The tables show the median of the repetitions, and the lowest and highest rate.
 All members, servers and clients share this machine, unlike in production, so the results compare what each one costs.
 
-groups (default: writers, placed, reads):
+The first groups print Markdown tables, and then each ratio that has a target. They check the data of every member
+after each measurement. The default is: transactions, light, django, vacuum, writers, placed, reads.
+
+transactions as applications send them:
+  transactions  64 writers on the leader: on loopback, with a 5 ms round trip, and in client processes
+  spread        64 writers on the leader, on a follower and on all members, with a 5 ms round trip
+  light         three writers that pause between transactions, with round trips of 2 and 20 ms
+  django        a Django application under gunicorn on three members, with a 2 ms round trip
+  vacuum        each member's memory during and after VACUUM of 1 GiB
+  against       blind inserts and point reads, compared with the build that --against names
+
+other groups:
   writers   one-row inserts by 1 to 256 writers
   returning the same inserts with RETURNING
   placed    writers on the leader, on a follower, or on all members
@@ -22,7 +33,7 @@ groups (default: writers, placed, reads):
   long      64 writers for BENCH_LONG_S seconds (default 600)
   memory    memory and disk use with a database of BENCH_MEMORY_MB megabytes (default 10000)
   path      where the time of a single commit goes (needs perf and root)
-  all       all of the above
+  all       all of the above, and `against` only with --against
 
 The names in capitals are environment variables. docs/performance.md has the published results.
 """
@@ -37,6 +48,7 @@ import time
 
 import aims
 import figures
+import groups as reported
 import loaded_join
 import path
 import per_request
@@ -126,17 +138,18 @@ CELLS = dict(writers=writers, returning=returning, placed=placed, sizes=sizes, u
 SINGLE = dict(load=single.load, join=loaded_join.measure,
               restart=single.restart, death=single.death, absent=single.absent, long=single.long,
               memory=single.memory_under_load, path=path.path, requests=per_request.measure)
-USUAL = ("writers", "placed", "reads")
+USUAL = ("transactions", "light", "django", "vacuum", "writers", "placed", "reads")
+UNDELAYED = ("load", "join", "restart", "path", "requests")  # --rtt-ms does not apply
 ROWS_MAX = 1000  # of a transaction
 MEASUREMENTS = itertools.count(1)  # what they insert is different by their numbers
 
 
-def make(name, folder):
+def make(name, folder, rtt_ms):
     kind, _, rest = name.partition(" ")
     if kind == "plain":
         return Plain(folder, *rest.split())
     if kind == "dust":
-        return Dust(folder, int(rest))
+        return Dust(folder, int(rest), rtt_ms=rtt_ms)
     return {"etcd": Etcd, "dqlite": Dqlite, "floor": Floor}[kind](folder)
 
 
@@ -231,11 +244,28 @@ def cells(group, names, opt, say, made):
     return result
 
 
+def show_saved(arg, opt):
+    result = []
+    for name in opt.show:
+        try:
+            with open(name) as f:
+                result += [r for r in json.load(f) if r["group"]]
+        except (OSError, ValueError, TypeError, KeyError) as e:
+            arg.error("--show needs a file that --json wrote; cannot read %s: %s" % (name, e))
+    for r in result:
+        if r["group"] in reported.GROUPS:
+            print(reported.render(r))
+    aims.show(result, print)
+    if opt.figures:
+        figures.draw(result, opt.figures)
+    return 0
+
+
 def main():
     arg = argparse.ArgumentParser(prog="tools/bench", description=__doc__,
                                   formatter_class=argparse.RawDescriptionHelpFormatter)
     arg.add_argument("groups", nargs="*", metavar="GROUP", help="the groups to run (see above)")
-    arg.add_argument("--seconds", type=float, default=2, help="duration of one measurement (default 2)")
+    arg.add_argument("--seconds", type=float, help="duration of one measurement (default 1 to 3, by group)")
     arg.add_argument("--reps", type=int, default=3, help="repetitions of each measurement (default 3)")
     arg.add_argument("--systems", default=",".join(WITH_FLOOR),
                      help="systems to measure, separated by commas (default: all): " + ", ".join(WITH_FLOOR))
@@ -245,10 +275,30 @@ def main():
     arg.add_argument("--dir", help="directory to work in, which selects the disk (default: the temporary directory)")
     arg.add_argument("--json", help="write all results to this JSON file")
     arg.add_argument("--figures", help="write SVG charts to this directory")
-    opt = arg.parse_args()
-    groups = list(CELLS) + list(SINGLE) if opt.groups == ["all"] else opt.groups or list(USUAL)
+    arg.add_argument("--show", action="append", metavar="FILE",
+                     help="measure nothing, and print the Markdown tables of a file that --json wrote; may be repeated, "
+                          "and combined with --figures")
+    reported.add_options(arg)
+    opt = arg.parse_intermixed_args()
+    if opt.show:
+        return show_saved(arg, opt)
+    every = list(reported.GROUPS) + list(CELLS) + list(SINGLE)
+    if opt.groups == ["all"]:
+        groups = [g for g in every if g != "against" and (not opt.rtt_ms or g not in UNDELAYED)]
+    else:
+        groups = opt.groups or ([] if opt.against else list(USUAL))
+    if opt.against and "against" not in groups:
+        groups.append("against")
+    if "against" in groups and not opt.against:
+        arg.error("the group 'against' needs --against LIB")
+    for group in groups:
+        if opt.rtt_ms and group in UNDELAYED:
+            arg.error("--rtt-ms does not apply to the group '%s'; run that group without it" % group)
+    if opt.reps < 1 or (opt.seconds is not None and not opt.seconds > 0):
+        arg.error("--reps and --seconds must be greater than 0")
+    seconds, opt.seconds = opt.seconds, opt.seconds or 2
     names = [s for s in opt.systems.split(",") if s]
-    for what, known in ((groups, list(CELLS) + list(SINGLE)), (names, WITH_FLOOR)):
+    for what, known in ((groups, every), (names, WITH_FLOOR)):
         for x in what:
             if x not in known:
                 arg.error("unknown name '%s': expected one of %s" % (x, ", ".join(known)))
@@ -256,7 +306,8 @@ def main():
         arg.error("--flush-us must not be negative")
     if opt.flush_us:
         os.environ.update(LD_PRELOAD=os.path.join(BUILD, "tools", "libslower.so"), BENCH_FLUSH_US=str(opt.flush_us))
-    missing = [s for s in names if not there(s) or (opt.flush_us and s in ("etcd 3", "dqlite 3"))]
+    missing = [s for s in names if not there(s) or (opt.flush_us and s in ("etcd 3", "dqlite 3"))
+               or (opt.rtt_ms and s in ("etcd 3", "dqlite 3", "floor"))]
     names = [s for s in names if s not in missing]
     box = tempfile.mkdtemp(prefix="dust-bench-", dir=opt.dir)
     systems, result, good = {}, [], True
@@ -266,30 +317,36 @@ def main():
 
     def made(name):
         if name not in systems:
-            systems[name] = warm_up(make(name, box))
+            systems[name] = warm_up(make(name, box, opt.rtt_ms))
         return systems[name]
 
     begun = time.monotonic()
     try:
-        say("in %s, %d CPUs; %d repetitions of %g s%s" % (
-            box, os.cpu_count(), opt.reps, opt.seconds, "".join("; skipping " + s for s in missing)))
+        say("in %s, %d CPUs; %d repetitions%s%s" % (
+            box, os.cpu_count(), opt.reps, " of %g s" % seconds if seconds else "", "".join("; skipping " + s for s in missing)))
         if opt.flush_us:
             say("simulating a slower disk: each flush takes %d us longer" % opt.flush_us)
+        if opt.rtt_ms:
+            say("simulating a network: a round trip between members takes %g ms" % opt.rtt_ms)
         for group in groups:
-            if group in CELLS:
+            if group in reported.GROUPS:
+                result.append(reported.measure(group, opt, seconds, box))
+                say(reported.render(result[-1]))
+                good = good and not result[-1]["errors"]
+            elif group in CELLS:
                 result += cells(group, names, opt, say, made)
             else:
-                result += SINGLE[group](names, opt, say, lambda name: make(name, box))
+                result += SINGLE[group](names, opt, say, lambda name: make(name, box, opt.rtt_ms))
+            if opt.json:
+                with open(opt.json, "w") as f:
+                    json.dump(result, f, indent=1)
         aims.show(result, say)
         for name, system in systems.items():
             rows = system.count()
             if rows and (len(set(rows)) != 1 or not system.rows <= rows[0] <= system.rows + system.errors * ROWS_MAX):
                 say("%s: %d rows were acknowledged, but the members have %s" % (name, system.rows, rows))
                 good = False
-        say("every acknowledged row is on every member; the run took %.0f s" % (time.monotonic() - begun) if good else "ROWS DIFFER")
-        if opt.json:
-            with open(opt.json, "w") as f:
-                json.dump(result, f, indent=1)
+        say("every acknowledged row is on every member; the run took %.0f s" % (time.monotonic() - begun) if good else "FAILED: see above")
         if opt.figures:
             figures.draw(result, opt.figures)
         return 0 if good else 1

@@ -2,6 +2,8 @@
 import math
 import os
 
+import bars
+
 COLORS = {"dust 1": "#7a9e3f", "dust 3": "#c2452d", "dust 5": "#8a2be2", "plain WAL FULL": "#222222", "plain WAL NORMAL": "#888888",
           "plain DELETE FULL": "#bbbbbb", "etcd 3": "#2b6cb0", "dqlite 3": "#c98a1b"}
 W, H, LEFT, TOP, RIGHT, BOTTOM = 760, 420, 70, 40, 150, 50
@@ -66,6 +68,10 @@ class Plot:
 
 def draw(result, folder):
     os.makedirs(folder, exist_ok=True)
+    for r in result:
+        if r["group"] == "transactions":
+            with open(os.path.join(folder, "transactions.svg"), "w") as f:
+                f.write(bars.svg(r["chart"]))
     for group, prefix, title, file in (
             ("writers", "insert, ", "One-row transactions per second, by number of writers", "writers.svg"),
             ("updates", "update by key, ", "Updates by key per second, by number of writers", "updates.svg")):

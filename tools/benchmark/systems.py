@@ -1,4 +1,5 @@
 """What is measured: systems, each with workers (worker.c), and what they cost the machine meanwhile."""
+import contextlib
 import os
 import shutil
 import socket
@@ -7,6 +8,8 @@ import subprocess
 import tempfile
 import threading
 import time
+
+from relay import Relay
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
@@ -53,18 +56,18 @@ def until(what, test):
 class Worker:
     """A worker process."""
 
-    def __init__(self, program, target, **env):
+    def __init__(self, program: str, target: str, **env: str):
         self.target = target
         self.p = subprocess.Popen([os.path.join(BUILD, "tools", program), target], stdin=subprocess.PIPE,
                                   stdout=subprocess.PIPE, text=True, bufsize=1, env=dict(os.environ, **env))
 
-    def tell(self, line):
+    def tell(self, line: str) -> None:
         try:
             self.p.stdin.write(line + "\n")
         except BrokenPipeError:
             raise Failed("%s: the worker process exited with status %s" % (self.target, self.p.wait(10))) from None
 
-    def answer(self, line):
+    def answer(self, line: str) -> list[str]:
         rows = []
         for text in self.p.stdout:
             text = text.rstrip("\n")
@@ -75,19 +78,20 @@ class Worker:
             rows.append(text)
         raise Failed("%s: the worker process exited with status %s" % (self.target, self.p.wait(10)))
 
-    def do(self, line):
+    def do(self, line: str) -> list[str]:
         self.tell(line)
         return self.answer(line)
 
-    def sql(self, sql):
+    def sql(self, sql: str) -> list[str]:
         return self.do("sql " + sql)
 
     def one(self, sql):
         rows = self.sql(sql)
         return rows[0] if rows else None
 
-    def end(self):
-        self.p.stdin.close()
+    def end(self) -> None:
+        with contextlib.suppress(BrokenPipeError):
+            self.p.stdin.close()
         try:
             self.p.wait(PATIENCE_S)
         except subprocess.TimeoutExpired:
@@ -113,10 +117,13 @@ class System:
         """Is its member the leader?"""
         return True
 
-    def order(self):
+    def order(self) -> list[Worker]:
         """The workers, the leader's first; the others may be members that follow."""
         lead = until("a leader", lambda: next((w for w in self.workers if self.leads(w)), None))
         return [lead] + [w for w in self.workers if w is not lead]
+
+    def settle(self) -> None:
+        """Waits until all members have everything."""
 
     def count(self):
         """Rows in foo, on each member, when all have everything."""
@@ -126,7 +133,7 @@ class System:
         """What it counts itself."""
         return {}
 
-    def end(self):
+    def end(self) -> None:
         for w in self.workers:
             w.end()
         for p in self.servers:
@@ -146,35 +153,53 @@ class System:
 class Plain(System):
     """One file, not replicated."""
 
-    def __init__(self, folder, journal, synchronous):
+    def __init__(self, folder: str, journal: str, synchronous: str, program: str = "bench-sqlite",
+                 tables: tuple[str, ...] = TABLES):
         super().__init__("plain %s %s" % (journal, synchronous), folder)
-        w = Worker("bench-sqlite", os.path.join(self.dir, "plain.db"), BENCH_SYNCHRONOUS=synchronous)
+        w = Worker(program, os.path.join(self.dir, "plain.db"), BENCH_SYNCHRONOUS=synchronous)
         self.workers.append(w)
         w.sql("PRAGMA journal_mode=" + journal)
-        for sql in TABLES:
+        for sql in tables:
             w.sql(sql)
 
 
 class Dust(System):
-    """Members in a process each, in which its clients are threads."""
+    """Members in a process each, in which its clients are threads. With `rtt_ms`, they reach each other through relays.
+    `seed` is a database file, which is moved to the first member."""
 
-    def __init__(self, folder, members, name=None, lib=None):
+    def __init__(self, folder: str, members: int, name: str | None = None, lib: str | None = None, rtt_ms: float = 0,
+                 program: str = "bench-sqlite", tables: tuple[str, ...] = TABLES, seed: str | None = None):
         super().__init__(name or "dust %d" % members, folder)
-        self.lib = lib or LIB
-        self.addresses = [address() for _ in range(members)]
+        self.lib, self.program = lib or LIB, program
+        self.binds = [address() for _ in range(members)]
+        self.addresses = [address() for _ in range(members)] if rtt_ms else self.binds
         release()
+        self.relays = [Relay(BUILD, a, b, rtt_ms) for a, b in zip(self.addresses, self.binds) if a != b]
+        if seed:
+            os.rename(seed, os.path.join(self.dir, "0.db"))
         for i in range(members):
             w = self.member(i)
-            w.sql("SELECT dust_start('%s')" % self.addresses[0] if i == 0 else
+            w.sql("SELECT dust_role()" if self.relays else "SELECT dust_start('%s')" % self.addresses[0] if i == 0 else
                   "SELECT dust_join('%s', '%s')" % (self.addresses[i], self.addresses[0]))
-            for sql in TABLES if i == 0 else ():
+            for sql in tables if i == 0 else ():
                 w.sql(sql)
+        until("all members to vote", lambda: self.order()[0].one(
+            "SELECT count(*) FROM dust_members WHERE role = 'voter'") == str(members))
         self.settle()
 
     def member(self, i):
-        w = Worker("bench-sqlite", os.path.join(self.dir, "%d.db" % i), BENCH_LOAD=self.lib)
+        path, env = os.path.join(self.dir, "%d.db" % i), {}
+        if self.relays:  # dust_start and dust_join take no address to advertise
+            env = dict(DUST_DB=path, DUST_BIND=self.binds[i], DUST_ADVERTISE=self.addresses[i],
+                       DUST_JOIN=self.addresses[0] if i else "")
+        w = Worker(self.program, path, BENCH_LOAD=self.lib, **env)
         self.workers.insert(i, w)
         return w
+
+    def end(self) -> None:
+        super().end()
+        for relay in self.relays:
+            relay.end()
 
     def leads(self, worker):
         return worker.one("SELECT dust_role()") == "leader"
@@ -304,7 +329,7 @@ class Cost:
         return {name: (now[name] - self.begun[name]) / max(count, 1) for name in now}
 
 
-def memory(pid):
+def memory(pid: int) -> dict[str, int]:
     """Of a process, in bytes: resident, and of that its own (not files)."""
     found = {}
     with open("/proc/%d/status" % pid) as f:

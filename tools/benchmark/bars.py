@@ -1,0 +1,42 @@
+"""Draws a chart of grouped horizontal bars as SVG."""
+from html import escape
+from typing import TypedDict
+
+WIDTH, LEFT, RIGHT, TOP = 760, 230, 60, 84
+BAR, GAP = 15, 14
+COLORS = ("#888888", "#2b6cb0", "#c2452d", "#c98a1b")
+
+
+class Chart(TypedDict):
+    title: str
+    conditions: str
+    series: list[str]
+    rows: dict[str, list[float]]  # one value for each series
+
+
+def text(x: float, y: float, content: str, attributes: str = "") -> str:
+    return f'<text x="{x:.1f}" y="{y:.1f}"{attributes}>{escape(content)}</text>'
+
+
+def box(x: float, y: float, width: float, height: float, color: str) -> str:
+    return f'<rect x="{x:.1f}" y="{y:.1f}" width="{width:.1f}" height="{height:.1f}" fill="{color}"/>'
+
+
+def svg(chart: Chart) -> str:
+    row_height = len(chart["series"]) * BAR + GAP
+    height = TOP + len(chart["rows"]) * row_height
+    largest = max(value for values in chart["rows"].values() for value in values) or 1
+    parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" '
+             'font-size="12">', box(0, 0, WIDTH, height, "white"), text(12, 24, chart["title"], ' font-size="15"'),
+             text(12, 42, chart["conditions"], ' fill="#555555"')]
+    for i, (name, color) in enumerate(zip(chart["series"], COLORS)):
+        x = 12 + i * (WIDTH - 24) / len(chart["series"])
+        parts += [box(x, 56, 12, 12, color), text(x + 18, 66, name)]
+    for i, (name, values) in enumerate(chart["rows"].items()):
+        top = TOP + i * row_height
+        parts.append(text(LEFT - 8, top + (row_height - GAP) / 2 + 4, name, ' text-anchor="end"'))
+        for k, (value, color) in enumerate(zip(values, COLORS)):
+            width = value / largest * (WIDTH - LEFT - RIGHT)
+            parts += [box(LEFT, top + k * BAR, width, BAR - 2, color),
+                      text(LEFT + width + 5, top + k * BAR + 11, f"{value:,.0f}")]
+    return "\n".join([*parts, "</svg>", ""])

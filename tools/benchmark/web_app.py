@@ -1,0 +1,62 @@
+"""The Django application that web.py runs under gunicorn. It uses Django's own SQLite backend.
+
+BENCH_DATABASE is the database's path. If BENCH_LOAD is set, it names the libdust to load.
+POST /ALIAS/N adds 1 to account N. The two database aliases differ only in dust's option `transactions`.
+"""
+import os
+import sqlite3
+import urllib.parse
+from typing import Any
+
+from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+from django.db import OperationalError, models, transaction
+from django.http import HttpResponse
+from django.urls import path
+
+
+def database(parameters: str) -> dict[str, Any]:
+    name = f"file:{urllib.parse.quote(os.environ['BENCH_DATABASE'])}{parameters}"
+    return {"ENGINE": "django.db.backends.sqlite3", "NAME": name, "CONN_MAX_AGE": None}
+
+
+if "BENCH_LOAD" in os.environ:
+    loader = sqlite3.connect(":memory:")
+    loader.enable_load_extension(True)
+    loader.load_extension(os.environ["BENCH_LOAD"])
+    loader.close()
+
+settings.configure(SECRET_KEY="benchmark", ALLOWED_HOSTS=["127.0.0.1"], ROOT_URLCONF=__name__,
+                   DATABASES={"default": database(""), "immediate": database("?transactions=immediate")})
+application = get_wsgi_application()
+
+
+class Account(models.Model):  # type: ignore[misc]
+    balance = models.IntegerField()
+
+    class Meta:
+        app_label = "bank"
+        db_table = "accounts"
+
+
+class Entry(models.Model):  # type: ignore[misc]
+    note = models.TextField()
+
+    class Meta:
+        app_label = "bank"
+        db_table = "history"
+
+
+def deposit(request: Any, alias: str, key: int) -> Any:
+    try:
+        with transaction.atomic(using=alias):
+            account = Account.objects.using(alias).get(pk=key)
+            account.balance += 1
+            account.save()
+            Entry.objects.using(alias).create(note=f"deposit to {key}")
+    except OperationalError as error:
+        return HttpResponse(str(error), status=503)
+    return HttpResponse(str(account.balance))
+
+
+urlpatterns = [path("<str:alias>/<int:key>", deposit)]

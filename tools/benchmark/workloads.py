@@ -1,0 +1,186 @@
+"""The transactions that are measured, and how one measurement is taken and checked.
+
+Every workload adds known amounts to the tables with each commit. After a measurement, every member must show exactly
+the amounts of the acknowledged commits. Otherwise the run stops.
+"""
+import contextlib
+import itertools
+import math
+import statistics
+import time
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from systems import LIB, Dust, Failed, Plain, System, Worker
+
+PROGRAM = "bench-script"
+ACCOUNTS = 10000
+TABLES = (
+    "CREATE TABLE history(id INTEGER PRIMARY KEY, note TEXT)",
+    "CREATE TABLE accounts(id INTEGER PRIMARY KEY, balance INT, filler TEXT)",
+    "CREATE TABLE tills(id INTEGER PRIMARY KEY, balance INT)",  # 0 to 9 are pgbench's tellers, and 10 is its branch
+    f"WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {ACCOUNTS}) "
+    "INSERT INTO history SELECT i, 'entry' FROM n",
+    "INSERT INTO accounts SELECT id, 0, printf('%80s', '') FROM history",
+    "INSERT INTO tills SELECT id - 1, 0 FROM history WHERE id <= 11",
+)
+WARM_UP_S = 0.25
+SEEDS = itertools.count(1)
+
+
+class Totals(NamedTuple):
+    history_rows: int = 0
+    accounts: int = 0
+    tellers: int = 0
+    branch: int = 0
+
+
+@dataclass(frozen=True)
+class Workload:
+    title: str
+    statements: tuple[str, ...]  # script.c explains the parameters
+    adds: Totals  # with each commit
+    speculative: bool = False
+
+
+INSERT = "INSERT INTO history(note) VALUES('entry')"
+SELECT = "SELECT balance FROM accounts WHERE id = ?1"
+# The new balance comes from the value that was read, so a stale read shows in the totals.
+READ_WRITE = ("BEGIN IMMEDIATE", SELECT, "UPDATE accounts SET balance = ?2 + 1 WHERE id = ?1", "COMMIT")
+PGBENCH = ("BEGIN IMMEDIATE", "UPDATE accounts SET balance = balance + 1 WHERE id = ?1", SELECT,
+           "UPDATE tills SET balance = balance + 1 WHERE id = ?1 % 10",
+           "UPDATE tills SET balance = balance + 1 WHERE id = 10", "INSERT INTO history(note) VALUES(?1)", "COMMIT")
+WORKLOADS = {
+    "blind": Workload("Blind `INSERT`", (INSERT,), Totals(history_rows=1)),
+    "returning": Workload("`INSERT … RETURNING id`", (INSERT + " RETURNING id",), Totals(history_rows=1)),
+    "read-write": Workload("Read, then write", READ_WRITE, Totals(accounts=1)),
+    "pgbench": Workload("pgbench", PGBENCH, Totals(1, 1, 1, 1)),
+    "read-write-speculative": Workload("Read, then write, speculative", READ_WRITE, Totals(accounts=1), True),
+    "pgbench-speculative": Workload("pgbench, speculative", PGBENCH, Totals(1, 1, 1, 1), True),
+}
+POINT_READ = Workload("Point read", (SELECT,), Totals())
+
+
+@dataclass
+class Samples:
+    """The repetitions of one measurement."""
+    rates: list[float] = field(default_factory=list)
+    latencies_ms: dict[int, list[float]] = field(default_factory=dict)  # by member; 0 is the leader
+    failures: int = 0
+    failure: str = ""
+
+    @property
+    def rate(self) -> float:
+        return statistics.median(self.rates)
+
+    def percentile_ms(self, percent: float, member: int | None = None) -> float:
+        times = sorted(ms for i, some in self.latencies_ms.items() if member in (None, i) for ms in some)
+        return times[int(len(times) * percent / 100)] if times else math.nan
+
+    def summary(self) -> dict[str, Any]:
+        times = {f"p{percent}_ms": self.percentile_ms(percent) for percent in (50, 99)}
+        return {"rates": self.rates, "failures": self.failures,
+                **{name: ms for name, ms in times.items() if not math.isnan(ms)}}
+
+
+def start_plain(stack: contextlib.ExitStack, folder: str) -> System:
+    system = Plain(folder, "WAL", "FULL", PROGRAM, TABLES)
+    stack.callback(system.end)
+    return system
+
+
+def start_cluster(stack: contextlib.ExitStack, folder: str, rtt_ms: float, lib: str = LIB) -> System:
+    system = Dust(folder, 3, lib=lib, rtt_ms=rtt_ms, program=PROGRAM, tables=TABLES)
+    stack.callback(system.end)
+    return system
+
+
+def has_pragma(system: System, name: str) -> bool:
+    """Older builds, which DUST_LIB can select, lack some options."""
+    try:
+        return bool(system.workers[0].sql(f"PRAGMA {name}"))
+    except Failed:
+        return False
+
+
+def totals(worker: Worker) -> Totals:
+    row, = worker.sql("SELECT (SELECT count(*) FROM history), (SELECT sum(balance) FROM accounts), "
+                      "(SELECT sum(balance) FROM tills WHERE id < 10), (SELECT balance FROM tills WHERE id = 10)")
+    return Totals(*map(int, row.split("|")))
+
+
+def check(system: System, what: str, before: Totals, adds: Totals, commits: int, in_doubt: int = 0) -> None:
+    """Raises Failed unless all members show `commits` whole transactions, and at most `in_doubt` more."""
+    system.settle()
+    found = {totals(worker) for worker in system.workers}
+    allowed = [Totals(*(old + count * add for old, add in zip(before, adds)))
+               for count in range(commits, commits + in_doubt + 1)]
+    if len(found) != 1 or not found.issubset(allowed):
+        raise Failed(f"{system.name}, {what}: wrong data after {commits} commits: expected {allowed[0]}, "
+                     f"but the members have {sorted(found)}")
+
+
+def shares(total: int, parts: int) -> list[int]:
+    """`total` divided as evenly as possible."""
+    return [(total + i) // parts for i in reversed(range(parts))]
+
+
+@dataclass
+class Case:
+    """One workload on one system. `writers` has their number on the leader, and then on each follower."""
+    system: System
+    workload: Workload
+    writers: Sequence[int]
+    client_processes: int = 0  # on each member; with 0, the writers run in the host process
+    think_ms: float = 0
+    samples: Samples = field(default_factory=Samples)
+
+    def _processes(self, stack: contextlib.ExitStack) -> list[tuple[int, Worker, int]]:
+        """The member, the process and its number of threads, for each process that writes."""
+        found = []
+        for member, (host, writers) in enumerate(zip(self.system.order(), self.writers)):
+            for threads in filter(None, shares(writers, self.client_processes or 1)):
+                worker = host
+                if self.client_processes:
+                    worker = Worker(PROGRAM, host.target, BENCH_LOAD=LIB)
+                    stack.callback(worker.end)
+                found.append((member, worker, threads))
+        return found
+
+    def _run(self, seconds: float) -> list[tuple[int, list[str]]]:
+        """The member and the answer of each process."""
+        setup = "PRAGMA synchronous = FULL" + "; PRAGMA dust_speculative_reads = 1" * self.workload.speculative
+        timed = int(self.workload is not POINT_READ)
+        with contextlib.ExitStack() as stack:
+            processes = self._processes(stack)
+            for _, worker, threads in processes:
+                numbers = f"{threads} {round(self.think_ms * 1000)} {ACCOUNTS} {next(SEEDS)} {timed}"
+                worker.do("\t".join([f"open {numbers}", setup, *self.workload.statements]))
+            from_ns = time.monotonic_ns() + round(min(WARM_UP_S, seconds) * 1e9)
+            for _, worker, _ in processes:
+                worker.tell(f"run {from_ns} {from_ns + round(seconds * 1e9)}")
+            answers = [(member, worker.answer("run")) for member, worker, _ in processes]
+        return answers
+
+    def measure(self, seconds: float) -> None:
+        """Adds one repetition to the samples, and checks the data."""
+        before = totals(self.system.workers[0])
+        counts = []
+        for member, (numbers, failure, latencies) in self._run(seconds):
+            counts.append([int(word) for word in numbers.split()])
+            self.samples.failure = failure or self.samples.failure
+            self.samples.latencies_ms.setdefault(member, []).extend(int(ns) / 1e6 for ns in latencies.split())
+        commits, measured, failures, value_sum = (sum(column) for column in zip(*counts))
+        self.samples.rates.append(measured / seconds)
+        self.samples.failures += failures
+        check(self.system, self.workload.title, before, self.workload.adds, commits, failures)
+        if self.workload is WORKLOADS["returning"] and not failures:
+            if value_sum != sum(range(before.history_rows + 1, before.history_rows + commits + 1)):
+                raise Failed(f"{self.system.name}: RETURNING gave ids other than those of the inserted rows")
+
+
+def measure_in_turn(cases: Iterable[Case], seconds: float, repetitions: int) -> None:
+    """Takes turns, so that a passing load on the machine affects all cases alike."""
+    for case in list(cases) * repetitions:
+        case.measure(seconds)
