@@ -258,6 +258,8 @@ def show_saved(arg, opt):
     aims.show(result, print)
     if opt.figures:
         figures.draw(result, opt.figures)
+    if opt.page:
+        reported.update_page(opt.page, result)
     return 0
 
 
@@ -277,7 +279,7 @@ def main():
     arg.add_argument("--figures", help="write SVG charts to this directory")
     arg.add_argument("--show", action="append", metavar="FILE",
                      help="measure nothing, and print the Markdown tables of a file that --json wrote; may be repeated, "
-                          "and combined with --figures")
+                          "and combined with --figures and --page")
     reported.add_options(arg)
     opt = arg.parse_intermixed_args()
     if opt.show:
@@ -349,6 +351,8 @@ def main():
         say("every acknowledged row is on every member; the run took %.0f s" % (time.monotonic() - begun) if good else "FAILED: see above")
         if opt.figures:
             figures.draw(result, opt.figures)
+        if opt.page:
+            reported.update_page(opt.page, result)
         return 0 if good else 1
     except Failed as e:
         print("tools/bench: %s" % e, file=sys.stderr)

@@ -3,15 +3,17 @@ import argparse
 import dataclasses
 import os
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
+import bars
 import transactions
 import vacuum
 import web
-from report import Report, render
+from report import Report, fill_page, render
 from workloads import WORKLOADS
 
-__all__ = ["GROUPS", "add_options", "measure", "render"]
+__all__ = ["GROUPS", "add_options", "measure", "render", "update_page"]
 
 # Each function takes the options, the seconds of one measurement, and a folder. The number is the default for seconds.
 GROUPS: dict[str, tuple[Callable[[argparse.Namespace, float, str], Report], float]] = {
@@ -45,12 +47,20 @@ def library(path: str) -> str:
     return os.path.abspath(path)
 
 
+def page(path: str) -> str:
+    if not os.path.isfile(path):
+        raise argparse.ArgumentTypeError(f"no such file: {path}; give a page such as docs/performance.md")
+    return path
+
+
 def add_options(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--rtt-ms", type=between(float, 0, 200), metavar="N",
         help="the round trip between members, which relays on loopback add (default: as the group says, or none); "
              "skips etcd, dqlite and the floor")
     add("--against", type=library, metavar="LIB", help="run the group 'against' with this other libdust.so")
+    add("--page", type=page, metavar="FILE",
+        help="write the Markdown tables into this page, such as docs/performance.md, and its chart beside it")
     add("--workloads", type=workload_names, metavar="A,B",
         help=f"for transactions, spread, light and against: some of {', '.join(WORKLOADS)}")
     add("--writers", type=between(int, 1, 1024), default=transactions.TARGET_WRITERS, metavar="N",
@@ -61,6 +71,15 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         help="for light: a writer's mean pause (default: ten round trips, and at least 20)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=vacuum.TARGET_MIB, metavar="N",
         help="for vacuum: the size of the database in MiB (default %(default)s); --seconds sets the wait afterwards")
+
+
+def update_page(path: str, results: list[dict[str, Any]]) -> None:
+    file = Path(path)
+    for saved in results:
+        if saved["group"] in GROUPS:
+            file.write_text(fill_page(file.read_text(), saved))
+            if saved["chart"]:
+                file.with_name(f"{saved['group']}.svg").write_text(bars.svg(saved["chart"]))
 
 
 def measure(group: str, opt: argparse.Namespace, seconds: float | None, folder: str) -> dict[str, Any]:

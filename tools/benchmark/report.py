@@ -1,5 +1,6 @@
 """The result of a group, in a form that JSON can hold, and its rendering as Markdown."""
 import math
+import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -35,6 +36,8 @@ def ratio(value: float, base: float) -> float:
 def number(value: float | None) -> str:
     if value is None or math.isnan(value):
         return "none"
+    if isinstance(value, int):
+        return f"{value:,}"
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.1f}" if abs(value) >= 10 else f"{value:.2f}"
 
 
@@ -56,3 +59,18 @@ def render(saved: dict[str, Any]) -> str:
              "reached" if target["reached"] else "MISSED"] for target in saved["targets"]]))
     parts += [f"ERROR: {error}" for error in saved["errors"]]
     return "\n" + "\n\n".join(parts) + "\n"
+
+
+def fill_page(page: str, saved: dict[str, Any]) -> str:
+    """Replaces what is between the lines `<!-- bench GROUP -->` and `<!-- end -->`, if the page has them."""
+    before, begin, rest = page.partition(f"<!-- bench {saved['group']} -->\n")
+    _, end, after = rest.partition("<!-- end -->\n")
+    if not end:
+        return page
+    parts = [textwrap.fill(saved["conditions"], 120), *map(markdown, saved["tables"])]
+    if saved["chart"]:
+        parts.insert(1, f"![{saved['chart']['title']}]({saved['group']}.svg)")
+    if saved["targets"]:
+        parts.append(markdown([["Figure", "Measured"]] + [[t["name"], number(t["value"])] for t in saved["targets"]]))
+    parts += [f"ERROR: {error}" for error in saved["errors"]]
+    return before + begin + "\n" + "\n\n".join(parts) + "\n\n" + end + after

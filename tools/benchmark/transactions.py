@@ -36,7 +36,9 @@ def flush_ms(folder: str) -> float:
 
 
 def machine(folder: str) -> str:
-    return f"{len(os.sched_getaffinity(0))} cores in all, and a disk flush takes {flush_ms(folder):.2f} ms"
+    with open("/proc/cpuinfo") as file:
+        model = next((f" ({line.partition(':')[2].strip()})" for line in file if line.startswith("model name")), "")
+    return f"{len(os.sched_getaffinity(0))} cores{model}, where a disk flush takes {flush_ms(folder):.2f} ms"
 
 
 def network(rtt_ms: float) -> str:
@@ -46,7 +48,7 @@ def network(rtt_ms: float) -> str:
 def conditions(opt: argparse.Namespace, seconds: float, folder: str, *rtts_ms: float) -> str:
     relays = "".join(f" The {rtt:g} ms round trip measures {measured_rtt_ms(BUILD, rtt):.2f} ms."
                      for rtt in rtts_ms if rtt)
-    return f"Three members, {machine(folder)}. Medians of {opt.reps} × {seconds:g} s.{relays}"
+    return f"Three members share {machine(folder)}. Medians of {opt.reps} × {seconds:g} s.{relays}"
 
 
 def chosen_workloads(opt: argparse.Namespace, cluster: System, default: list[str]) -> list[str]:
@@ -119,7 +121,7 @@ def transactions(opt: argparse.Namespace, seconds: float, folder: str) -> Report
     bars = {name: [cases.get((name.removesuffix("-speculative") if column == PLAIN else name, column))
                    for column in hosts] for name in names}
     report.chart = {"title": f"Commits per second with {opt.writers} writers", "series": list(hosts),
-                    "conditions": f"Three members on one machine: {machine(folder)}",
+                    "conditions": f"Three members share {machine(folder)}",
                     "rows": {WORKLOADS[name].title.replace("`", ""): [case.samples.rate for case in row if case]
                              for name, row in bars.items() if all(row)}}
     return report
@@ -176,8 +178,8 @@ def against(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
                   "other": start_cluster(stack, folder, rtt_ms, opt.against)}
         cases = {(row, build): Case(cluster, workload, [count])
                  for row, (workload, count) in rows.items() for build, cluster in builds.items()}
-        report = measured(cases, opt, seconds, f"This build and {opt.against} in turn, on the leader, "
-                          f"{network(rtt_ms)}. {conditions(opt, seconds, folder, rtt_ms)}")
+        report = measured(cases, opt, seconds, f"The two builds in turn, on the leader, {network(rtt_ms)}. "
+                          + conditions(opt, seconds, folder, rtt_ms))
     table = [["Per second (lowest to highest)", "This build", "The other build"]]
     for row in rows:
         this, other = (cases[row, build].samples for build in builds)

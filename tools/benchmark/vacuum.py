@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass
 
 from report import Report
 from systems import Dust, Failed, System, Worker, memory
+from transactions import machine
 from workloads import PROGRAM
 
 TARGET_MIB = 1024
@@ -94,11 +95,13 @@ def measure(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
         cluster.end()
 
     report = Report(f"VACUUM of {opt.megabytes:,} MiB takes {dust_seconds:.1f} s on three members, and "
-                    f"{plain_seconds:.1f} s in plain SQLite. Memory is sampled every {SAMPLE_S * 1000:g} ms.")
+                    f"{plain_seconds:.1f} s in plain SQLite. The members share {machine(folder)}.")
     usages = dict(zip(("Plain SQLite", "Leader", "Follower 1", "Follower 2"), plain_usage + members))
     report.measurements = {name: asdict(usage) for name, usage in usages.items()}
-    report.tables.append([["Anonymous memory, MB", "Before", "Peak", f"{seconds:g} s later", "Peak of shared memory"]]
-                         + [[name, *(f"{mb:,.0f}" for mb in asdict(usage).values())] for name, usage in usages.items()])
+    table = [["Anonymous memory, MB", "Before", "Peak", f"{seconds:g} s later", "Peak of shared memory"]]
+    table += [[name, *(f"{mb:,.0f}" for mb in asdict(usage).values())] for name, usage in usages.items()]
+    table[1][3] = ""  # the run does not wait for plain SQLite
+    report.tables.append(table)
     report.at_most("Highest peak of a member, MB", max(usage.peak for usage in members), 300)
     report.at_most(f"Most that a member has kept after {seconds:g} s, MB",
                    max(usage.later - usage.idle for usage in members), 64)
