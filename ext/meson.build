@@ -27,6 +27,7 @@ dustext_sources = files(
   'conn/conn.c',
   'conn/enroll.c',
   'conn/lookup.c',
+  'conn/queries.c',
   'conn/start_over.c',
   'conn/vfs_hooks.c',
 

@@ -71,7 +71,9 @@ dustvfs_sources = files(
   'file/remote.c',
   'file/remote_commit.c',
   'file/seal.c',
+  'file/speculation.c',
   'file/sqltext.c',
+  'file/statements.c',
   'file/vfs.c',
   'file/wal_answer.c',
 )

@@ -65,8 +65,7 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
         /* Drop the cached page 1. It lacks the header marker, so SQLite would write to the file directly. */
         api->db_release_memory(c->db);
     } else {
-        file_of(file)->consistency = (int)options.consistency;
-        file_of(file)->statements = options.statements;
+        file_set_options(file_of(file), &options);
     }
     file_adopted(file, memory);
     return rv;

@@ -5,8 +5,8 @@
  * queue instead of colliding. When the statement ends and has written nothing, the turn goes back. Between, the
  * statement's text is kept for the log.
  *
- * A row must not be handed out from a version that is not agreed (docs/architecture.md, "Versions"). A statement that
- * returns rows, within a transaction or as an INSERT … RETURNING, waits here until the version it will read is.
+ * With transactions=immediate, the first query of a transaction takes the turn in the same way. A query may also have to
+ * wait for an earlier transaction to commit (queries.h).
  *
  * All of this only makes things better: a host program may take the trace hook for itself, and then the file methods
  * do without (vfs/file/file.c). */
@@ -18,6 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "ext/conn/queries.h"
 #include "ext/util/pragma.h"
 #include "ext/util/target.h"
 #include "vfs/file/forked.h"
@@ -257,10 +258,33 @@ static void end_modes(struct conn *c, const char *sql)
     }
 }
 
-static void hold_until_agreed(struct conn *c, struct dfile *f)
+/* Only a write transaction can fail at its COMMIT, and so only such a one may read speculatively. The PRAGMA begins one,
+ * and changes nothing unless auto_vacuum is incremental. */
+static void begin_writing(struct conn *c, const struct dfile *f)
 {
-    if (file_wait_to_show(f) != DUST_OK) {
-        c->lib->api->interruptx(c->db);
+    sqlite3_file *file;
+
+    c->inside = true;
+    if (has_file(c, NULL, &file) && file_of(file) == f && pragma_int(c->lib, c->db, "PRAGMA main.auto_vacuum") != 2) {
+        c->lib->api->exec(c->db, "PRAGMA main.incremental_vacuum", NULL, NULL, NULL);
+    }
+    c->inside = false;
+}
+
+/* transactions=immediate. Most PRAGMAs and dust's functions read no table, and some of the latter need the turn themselves;
+ * if they do read one, xLock takes it. */
+static void lock_before_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
+{
+    struct dfile *f = c->files;
+
+    if (!file_locks_before_read(f) || f->next != NULL || c->writer != NULL || c->locker != NULL ||
+        may_be_pragma(sql, "pragma") || strcasestr(sql, "dust_") != NULL) {
+        return;
+    }
+    c->locker = stmt;
+    take_turn(c, f, sql);
+    if (f->has_turn && f->options.speculative_reads) {
+        begin_writing(c, f);
     }
 }
 
@@ -308,7 +332,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
     const sqlite3_api_routines *api = c->lib->api;
     struct dfile *f = c->files;
-    bool rows, sets_mode = false;
+    bool rows, reads_only, writes_here, sets_mode = false;
 
     if (c->inside || f == NULL || sql == NULL) { /* no text: an inner statement's, for which there was no room */
         return;
@@ -323,25 +347,23 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
     have_something_to_roll_back(c, sql);
     end_modes(c, sql);
-    if (c->writer != NULL || is_inner(c, stmt, sql)) {
+    if (is_inner(c, stmt, sql)) {
+        queries_begin_nested(c, stmt, sql);
         return;
     }
     rows = api->column_count(stmt) > 0;
-    if (api->stmt_readonly(stmt)) {
-        for (; rows && f != NULL; f = f->next) {
-            if (api->get_autocommit(c->db) == 0 || f->writing) {
-                hold_until_agreed(c, f);
-            }
-        }
-        return;
+    reads_only = api->stmt_readonly(stmt);
+    /* with several members, which of them it will write is not known here */
+    writes_here = !reads_only && f->next == NULL && !writes_elsewhere(c, f, sql);
+    if (rows && reads_only) {
+        lock_before_query(c, stmt, sql);
     }
-    if (f->next != NULL) {
-        return; /* which of them it will write is not known here */
+    if (rows && (!writes_here || may_be_pragma(sql, "pragma"))) {
+        queries_begin(c, sql);
+    } else {
+        queries_begin_write(c, stmt);
     }
-    if (writes_elsewhere(c, f, sql)) {
-        if (rows && (api->get_autocommit(c->db) == 0 || f->writing)) {
-            hold_until_agreed(c, f);
-        }
+    if (!writes_here || c->writer != NULL) {
         return;
     }
     if (may_be_pragma(sql, "wal_checkpoint") || (sets_mode && may_be_pragma(sql, "journal_mode"))) {
@@ -358,8 +380,8 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         sqltext_add(&f->sql, expanded != NULL ? expanded : sql);
         api->free(expanded);
     }
-    if (rows) {
-        hold_until_agreed(c, f);
+    if (rows && may_be_pragma(sql, "pragma")) {
+        queries_begin(c, sql); /* again, now that it has the turn */
     }
 }
 
@@ -368,10 +390,15 @@ static void on_end(struct conn *c, sqlite3_stmt *stmt)
     if (!c->inside) {
         end_savepoint(c, stmt);
     }
-    if (c->writer != stmt) {
+    queries_end(c, stmt);
+    if (c->writer != stmt && c->locker != stmt) {
+        if (!c->inside && c->files != NULL && c->files->before_read) {
+            file_return_turn(c->files); /* a COMMIT does not unlock the file while a query is unfinished */
+        }
         return;
     }
-    c->writer = NULL;
+    c->writer = c->writer == stmt ? NULL : c->writer;
+    c->locker = c->locker == stmt ? NULL : c->locker;
     if (c->files != NULL) {
         file_return_turn(c->files);
     }
@@ -439,7 +466,7 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
         }
     }
     if (c->files == NULL) {
-        c->writer = NULL;
+        c->writer = c->locker = c->unguarded = NULL;
         if (!c->end_told) { /* nothing else would forget it: it was open before dust was loaded, say */
             if (c->hooked) {
                 lib->api->trace_v2(c->db, 0, NULL, NULL);

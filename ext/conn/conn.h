@@ -16,6 +16,8 @@ struct conn {
     bool set_up;      /* dust's functions and tables are registered on it */
     bool hooked;      /* the trace hook has been set by us (somebody may have replaced it since) */
     void *writer;     /* the statement that is writing, between its STMT and PROFILE events */
+    void *locker;     /* likewise, the query that has asked for the write lock (transactions=immediate) */
+    void *unguarded;  /* likewise, the statement that may read uncommitted pages (queries.h) */
     bool rollback_due; /* the last statement was a COMMIT that has rolled back: a ROLLBACK may follow */
     bool inside;      /* one of our own nested statements is running */
     bool maybe_exclusive; /* a dust file may have been opened so: see end_modes */

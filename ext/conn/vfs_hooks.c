@@ -10,7 +10,7 @@
 #include "vfs/file/file.h"
 #include "vfs/util/ownership.h"
 
-static _Thread_local enum statements statements; /* of the file that this thread is opening */
+static _Thread_local struct database_options opening; /* of the file that this thread is opening */
 
 static int open_database(
     struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e)
@@ -30,13 +30,13 @@ static int open_database(
     }
     *db = h->db;
     *consistency = (int)options.consistency;
-    statements = options.statements;
+    opening = options;
     return DUST_OK;
 }
 
 static void opened(struct dfile *f)
 {
-    f->statements = statements;
+    file_set_options(f, &opening);
 }
 
 static bool is_member(const char *path, int len)

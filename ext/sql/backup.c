@@ -30,12 +30,16 @@ static int failed(const sqlite3_api_routines *api, sqlite3 *db, int rc, const ch
     return err_set(e, code, "cannot copy %s: %s", path, db != NULL ? api->errmsg(db) : "out of memory");
 }
 
-/* Read as that file does. */
+/* Read at the level of that file, and without the write lock. */
 static void same_level(const sqlite3_api_routines *api, sqlite3 *from, const struct dfile *as)
 {
     sqlite3_file *file = NULL;
 
-    if (as != NULL && api->file_control(from, "main", SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK && file_of(file) != NULL) {
+    if (api->file_control(from, "main", SQLITE_FCNTL_FILE_POINTER, &file) != SQLITE_OK || file_of(file) == NULL) {
+        return;
+    }
+    file_of(file)->options.immediate = false;
+    if (as != NULL) {
         file_of(file)->consistency = as->consistency;
         file_of(file)->freshness_ms = as->freshness_ms;
     }

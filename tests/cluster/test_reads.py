@@ -255,7 +255,9 @@ def test_rows_that_rest_on_what_is_not_agreed(box):
     """They are not handed out: the statement is interrupted, and the connection knows why."""
     leader, others = leader_with_two_connections(box)
     with one_on_its_way(leader, others):
-        assert leader.error("INSERT INTO t(v) VALUES('second') RETURNING id", conn="second").name == "SQLITE_INTERRUPT"
+        leader.sql("BEGIN IMMEDIATE", conn="second")
+        assert leader.error("SELECT v FROM t", conn="second").name == "SQLITE_INTERRUPT"
+        leader.sql("ROLLBACK", conn="second")
         assert "interrupted: its rows" in leader.one("SELECT dust_status('connection_error')", conn="second")
 
 

@@ -23,12 +23,15 @@
 #include "vfs/write/turn.h"
 
 enum statements { STATEMENTS_OFF, STATEMENTS_TEXT, STATEMENTS_EXPANDED };
+enum transactions { TRANSACTIONS_DEFERRED, TRANSACTIONS_IMMEDIATE };
 
 struct database_options {
     uint32_t timeout_ms; /* how long a commit waits for a majority that was lost */
     uint32_t turn_timeout_ms;
     enum consistency consistency; /* of a connection that does not say */
     enum statements statements;
+    enum transactions transactions;
+    uint32_t speculative_reads; /* 0 or 1 */
     uint32_t checkpoint_age_ms; /* how far app.db may lag behind; 0: no limit */
     uint32_t scrub_kib_per_s;   /* 0: no scrub */
     uint32_t scrub_interval_ms; /* the rest between two rounds of the scrub */

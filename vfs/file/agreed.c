@@ -41,12 +41,22 @@ int file_wait_for_head(struct dfile *f)
     return file_wait_agreed(f, head.seq, &head.id);
 }
 
+int file_refuse_to_show(struct dfile *f, int code)
+{
+    file_refuse(f, code == DUST_VOID ? DUST_VOID : DUST_BUSY,
+        code == DUST_VOID ? "the statement was interrupted: its rows are based on an earlier transaction that was "
+                            "aborted. Roll back and retry"
+                          : "the statement was interrupted: its rows are based on an earlier transaction that has "
+                            "not committed yet. Roll back and retry");
+    return code;
+}
+
 int file_wait_to_show(struct dfile *f)
 {
     uint64_t until;
     int rv;
 
-    if (BUG(ROW) || f->forked || (f->snap.seq == 0 && !f->has_turn)) {
+    if (f->forked || (f->snap.seq == 0 && !f->has_turn)) {
         return DUST_OK;
     }
     until = clock_ms() + f->db->options.timeout_ms;
@@ -57,18 +67,11 @@ int file_wait_to_show(struct dfile *f)
         rv = DUST_VOID;
     }
     f->snap_ahead = f->snap_ahead && rv != DUST_OK;
-    if (rv != DUST_OK) {
-        file_refuse(f, rv == DUST_VOID ? DUST_VOID : DUST_BUSY,
-            rv == DUST_VOID ? "the statement was interrupted: its rows are based on an earlier transaction that was "
-                              "aborted. Roll back and retry"
-                            : "the statement was interrupted: its rows are based on an earlier transaction that has "
-                              "not committed yet. Roll back and retry");
-    }
-    return rv;
+    return rv == DUST_OK ? rv : file_refuse_to_show(f, rv);
 }
 
 /* After a version that has become void, another one may have another schema of the same number: with that of the void one
- * SQLite would take one table for another. And file_read_page does not wait for page 1, which every writer reads. */
+ * SQLite would take one table for another. And file_read_guarded does not wait for page 1, which every writer reads. */
 int file_header_agreed(struct dfile *f, const uint8_t *page)
 {
     const uint8_t *lasting = page + HEADER_LASTING;

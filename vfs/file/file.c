@@ -12,7 +12,6 @@
 
 #include "vfs/file/layout.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/bug.h"
 
 /* ---- reading ---- */
 
@@ -94,7 +93,7 @@ static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
     uint32_t size = f->db->page_size;
     uint8_t *buf = out;
     uint64_t end;
-    bool pinned;
+    bool pinned, first_page = offset < HEADER_SIZE;
     int rc, left = n;
 
     if (offset == 24 && n == 16 && f->snap.seq != 0 && !f->writing) {
@@ -117,7 +116,7 @@ static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
             rc = SQLITE_IOERR_SHORT_READ;
             break;
         }
-        rc = f->snap_lost ? SQLITE_BUSY_SNAPSHOT : file_read_page(f, pgno, within, part, buf);
+        rc = f->snap_lost ? SQLITE_BUSY_SNAPSHOT : file_read_guarded(f, pgno, within, part, buf, first_page);
         f->snap_lost = f->writing && rc == SQLITE_BUSY_SNAPSHOT;
         f->torn = f->torn || (f->writing && rc != SQLITE_OK);
         if (rc == SQLITE_IOERR_CORRUPTFS) {
@@ -219,11 +218,13 @@ int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset)
 
             memset(whole, 0, size);
             if (pgno <= f->snap.n_pages) {
-                int rc = store_read(f->store, &f->snap, pgno, 0, size, whole, file_read_base, f);
+                uint64_t seq;
+                int rc = store_read_version(f->store, &f->snap, pgno, 0, size, whole, file_read_base, f, &seq);
 
                 if (rc != DUST_OK) {
                     return write_failed(f, rc < 0 ? -rc : sqlite_code(rc));
                 }
+                speculation_note(f, seq); /* SQLite will find its other pages in this frame */
             }
             store_frame_write(f->store, node, 0, whole, size);
         }
@@ -291,7 +292,7 @@ static int agreed_too(struct dfile *f)
 {
     int rv;
 
-    if (!f->writing || f->committed || BUG(ROW)) {
+    if (!f->writing || f->committed) {
         return SQLITE_OK;
     }
     /* Nothing was changed. What the program saw meanwhile has to be true all the same. */
@@ -451,6 +452,14 @@ void file_own_methods(struct dfile *f)
     };
 }
 
+void file_set_options(struct dfile *f, const struct database_options *o)
+{
+    f->consistency = (int)o->consistency;
+    f->statements = o->statements;
+    f->options.immediate = o->transactions == TRANSACTIONS_IMMEDIATE;
+    f->options.speculative_reads = o->speculative_reads != 0;
+}
+
 static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
 {
     struct dfile *f = calloc(1, sizeof *f + (size_t)lib->base->szOsFile); /* the underlying file follows it */
@@ -463,8 +472,7 @@ static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
     f->methods.file = f;
     file_own_methods(f);
     f->remote.link.fd = -1;
-    f->consistency = (int)db->options.consistency;
-    f->statements = db->options.statements;
+    file_set_options(f, &db->options);
     f->freshness_ms = FRESHNESS_DEFAULT_MS;
     ticket_init(&f->ticket);
     return f;
@@ -498,6 +506,7 @@ int file_open(struct sqlite_lib *lib, struct database *db, int consistency, cons
         return rc;
     }
     f->real_methods = f->real->pMethods;
+    f->options.read_only = (flags & SQLITE_OPEN_READONLY) != 0;
     f->pager_known = true; /* a new pager: its cache is empty */
     journals_add(&f->journal, lib->api, name);
     users_add(&db->users, db->base, db->path, db->dir);
@@ -526,6 +535,7 @@ int file_adopt(struct sqlite_lib *lib, struct database *db, sqlite3_file *real, 
     f->real = real;
     f->real_methods = real->pMethods;
     f->conn = conn;
+    f->options.read_only = lib->api->db_readonly(conn, "main") == 1;
     real->pMethods = &f->methods.m;
     journals_add(&f->journal, lib->api, lib->api->db_filename(conn, "main"));
     atomic_fetch_add(&db->n_files, 1); /* given back by host->close */

@@ -17,6 +17,7 @@
 #include "vfs/file/journals.h"
 #include "vfs/file/lib.h"
 #include "vfs/file/remote.h"
+#include "vfs/file/speculation.h"
 #include "vfs/file/sqltext.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/txn.h"
@@ -28,6 +29,14 @@ struct dfile_methods {
     sqlite3_io_methods m; /* first */
     struct dfile *file;
     int (*inherited)(sqlite3_file *, int op, void *); /* forked.c: xFileControl as it was */
+};
+
+/* How a connection's transactions behave. */
+struct file_options {
+    bool speculative_reads;
+    bool immediate;  /* transactions=immediate */
+    bool read_only;  /* opened so */
+    bool query_only; /* the PRAGMA */
 };
 
 struct dfile {
@@ -61,12 +70,14 @@ struct dfile {
     int lock;     /* SQLITE_LOCK_… */
     int consistency;
     enum statements statements;
+    struct file_options options;
     uint32_t freshness_ms;
     uint64_t unconfirmed_ms; /* when a read was last refused for want of a confirmation, 0 if the last was not */
 
     struct snap snap;
     bool snap_ahead;    /* its version may not be agreed yet */
     struct vid snap_id; /* … and, hosted elsewhere, is this one; none: not known */
+    struct speculation speculation;
     uint32_t slot[2]; /* slot[0] holds snap; slot[1] a version just committed */
     bool has_slot[2];
     struct store *next_store; /* hosted elsewhere: where next_snap is, in next_slot; may be that of another host */
@@ -83,6 +94,7 @@ struct dfile {
     uint64_t kept_ms; /* when it was last prolonged, by clock_coarse_ms */
     bool has_place; /* … or its ticket may be in the queue, with nobody waiting on it */
     bool by_hook; /* … taken by the statement hook, before the snapshot */
+    bool before_read; /* … taken before the transaction's first read, and kept until it ends (transactions=immediate) */
     bool in_vain; /* … not to be had by the hook for the statement under way, within its time */
     bool hooked;  /* the hook has told of a write, and so tells when one is over */
     int (*busy)(void *); /* SQLite's busy handler; NULL: not known, the connection was open before */
@@ -117,6 +129,9 @@ int file_open(struct sqlite_lib *lib, struct database *db, int consistency, cons
  * is called, PRAGMA journal_mode is SQLite's own, so that the connection can be told to keep its journal in memory. */
 int file_adopt(struct sqlite_lib *lib, struct database *db, sqlite3_file *real, sqlite3 *conn, struct err *e);
 
+/* Take the options that apply to one connection. */
+void file_set_options(struct dfile *f, const struct database_options *o);
+
 /* The adoption is complete (ok), or is to be undone. */
 void file_adopted(sqlite3_file *file, bool ok);
 
@@ -139,16 +154,22 @@ int file_await_turn(struct dfile *f);
 /* And wait longer. DUST_OK; DUST_BUSY: not within that time, the place is given up; DUST_CLOSED, DUST_FULL, DUST_IO. */
 int file_take_turn(struct dfile *f, uint32_t timeout_ms);
 
+/* With transactions=immediate: would a read be the first of a transaction, and so need the write lock? */
+bool file_locks_before_read(const struct dfile *f);
+
 /* A statement begins. If an earlier one stopped partway with SQLITE_BUSY_SNAPSHOT, SQLite's cache holds its half-made
  * changes, which would look like a malformed database. This empties the cache, so that the error is repeated instead. */
 void file_drop_torn_pages(struct dfile *f);
 
-/* A statement ended: give back the turn, or the place in the queue, if nothing is being written. */
+/* A statement ended: give back the turn, or the place in the queue, unless the transaction goes on with it. */
 void file_return_turn(struct dfile *f);
 
 /* Wait until the version that the next row would come from is agreed: the snapshot held or, before one is taken, the
  * head if the file has the turn. DUST_OK, DUST_VOID, DUST_BUSY. */
 int file_wait_to_show(struct dfile *f);
+
+/* Record why such a wait failed. Returns `code`. */
+int file_refuse_to_show(struct dfile *f, int code);
 
 /* ---- between file.c, page.c, forked.c, binding.c, lock.c, seal.c and pragma.c ---- */
 
@@ -215,6 +236,10 @@ int file_refuse_left(struct dfile *f); /* … that the member has left its clust
 
 /* Read page bytes as the file's transaction or snapshot sees them. Returns a SQLite code. */
 int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf);
+
+/* The same for SQLite, which gets no uncommitted page that a query could show (speculation.h). `first_page`: the bytes
+ * belong to SQLite's page 1. */
+int file_read_guarded(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf, bool first_page);
 
 /* … as app.db has them. For store_read, with the file as `ctx`. */
 int file_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset);

@@ -9,15 +9,17 @@
  *   PENDING, EXCLUSIVE  nothing more
  *
  * A writer without the hook that starts on a version not yet agreed waits here until it is; one with the hook is held
- * back only before it shows a row, or copies one to where no commit here would take it back (file_wait_to_show), and at
- * its commit. */
+ * back only as speculation.h says, and at its commit.
+ *
+ * With transactions=immediate, SHARED inside a transaction needs the turn too, and keeps it (`before_read`) until the
+ * transaction ends. If the turn is not to be had, the read fails with SQLITE_BUSY, as BEGIN IMMEDIATE would. */
 #include "vfs/file/file.h"
 
 #include <sqlite3ext.h>
 
 #include "vfs/file/forked.h"
 #include "vfs/file/layout.h"
-#include "vfs/util/bug.h"
+#include "vfs/file/statements.h"
 #include "vfs/util/clock.h"
 
 /* Without the hook, the write lock waits this long for the turn at a time, then lets SQLite's busy handler decide
@@ -72,7 +74,7 @@ static bool keep_turn(struct dfile *f, bool sure)
 
 void file_at_work(struct dfile *f)
 {
-    if (f->writing && !f->committed && !f->forked &&
+    if ((f->writing || f->before_read) && !f->committed && !f->forked &&
         clock_coarse_ms() - f->kept_ms >= f->db->options.turn_timeout_ms / 8) {
         (void)keep_turn(f, false); /* if it was lost, the commit tells */
     }
@@ -125,7 +127,7 @@ static void pin_with_turn(struct dfile *f)
     uint64_t agreed = f->snap.seq;
     struct head_info head;
 
-    if (ahead || BUG(ROW)) {
+    if (ahead) {
         store_pin_head(f->store, f->slot[0], &f->snap);
         f->snap_ahead = f->snap.seq != agreed;
         if (store_attached(f->store) && !store_id_of(f->store, f->snap.seq, &f->snap_id)) {
@@ -174,14 +176,31 @@ static void retry_before_snapshot(struct dfile *f)
     }
 }
 
+bool file_locks_before_read(const struct dfile *f)
+{
+    return f->options.immediate && f->lock == SQLITE_LOCK_NONE && !f->options.read_only && !f->options.query_only &&
+           f->conn != NULL && f->lib->api->get_autocommit(f->conn) == 0;
+}
+
+static int take_turn_late(struct dfile *f);
+
 static int lock_shared(struct dfile *f)
 {
+    bool before_read = file_locks_before_read(f);
     int rc;
 
     if (atomic_load_explicit(&f->db->left, memory_order_relaxed)) {
         return file_refuse_left(f);
     }
     retry_before_snapshot(f);
+    /* With no statement running, SQLite is only loading the schema, and gives up that snapshot at once. */
+    if (before_read && !f->has_turn && statements_any_is_running(f->lib, f->conn)) {
+        file_bind(f);
+        rc = take_turn_late(f);
+        if (rc != SQLITE_OK) {
+            return rc;
+        }
+    }
     for (;;) {
         rc = pin_confirmed(f);
         if (rc != SQLITE_OK) {
@@ -189,6 +208,7 @@ static int lock_shared(struct dfile *f)
         }
         f->snap_ahead = f->displaced = false;
         f->snap_id = (struct vid){{0}};
+        f->speculation.read_seq = 0;
         if (!f->has_turn || !holds_turn(f)) {
             break;
         }
@@ -201,6 +221,10 @@ static int lock_shared(struct dfile *f)
     }
     if (f->pager_seq == 0 && !f->adopted) {
         f->pager_seq = f->snap.seq; /* a new pager has nothing cached, and does not ask */
+    }
+    f->before_read = before_read && f->has_turn;
+    if (f->before_read && !f->by_hook) {
+        (void)keep_turn(f, false); /* it was only granted for the time of a retry */
     }
     f->lock = SQLITE_LOCK_SHARED;
     return SQLITE_OK;
@@ -218,7 +242,7 @@ static void drop_turn(struct dfile *f)
 void file_pass_turn(struct dfile *f)
 {
     if (f->has_turn) {
-        f->has_turn = f->has_place = false;
+        f->has_turn = f->has_place = f->before_read = false;
         drop_turn(f);
     }
 }
@@ -357,7 +381,7 @@ static int lock_reserved(struct dfile *f)
         }
         return SQLITE_BUSY; /* SQLite lets go of the snapshot and begins again; the turn waits for it a while */
     }
-    if (!f->by_hook && !BUG(ROW)) {
+    if (!f->by_hook) {
         int rv = file_wait_agreed(f, f->snap.seq, &head.id);
 
         if (rv == DUST_OK && store_snap_void(f->store, &f->snap)) {
@@ -517,6 +541,9 @@ void file_unlock(struct dfile *f, int level)
     if (level <= SQLITE_LOCK_SHARED) {
         end_writing(f);
     }
+    if (level == SQLITE_LOCK_NONE && f->before_read) {
+        file_pass_turn(f);
+    }
     if (level == SQLITE_LOCK_NONE && f->snap.seq != 0) {
         store_unpin(f->store, &f->snap);
         f->pager_seq = f->snap_ahead ? UINT64_MAX : f->pager_seq; /* nobody has waited for what is cached */
@@ -573,7 +600,7 @@ void file_drop_torn_pages(struct dfile *f)
 void file_return_turn(struct dfile *f)
 {
     f->in_vain = false;
-    if (!f->writing && !f->forked) {
+    if (!f->writing && !f->forked && !(f->before_read && f->lib->api->get_autocommit(f->conn) == 0)) {
         if (f->has_place && !f->has_turn) { /* nobody would wait at it */
             f->has_place = false;
             drop_turn(f);

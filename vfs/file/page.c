@@ -139,7 +139,8 @@ static void found_damage(struct dfile *f, uint32_t pgno, bool in_pages)
     }
 }
 
-int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf)
+/* *seq gets the version that changed the page last, if the page comes from the page store. */
+static int read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf, uint64_t *seq)
 {
     uint32_t node = f->writing && !f->committed ? txn_find(&f->txn, pgno) : 0;
     int rv;
@@ -154,15 +155,7 @@ int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, 
             "this statement's read snapshot is no longer valid: the previous transaction committed, but then its "
             "COMMIT reported an error or another process became the host. Run the statement again");
     }
-    if (f->snap_ahead && f->lock == SQLITE_LOCK_SHARED && pgno != 1) {
-        /* The turn was taken for a write, but that is to a temporary table or another file: no commit here would tell
-         * that what is copied there has not taken effect. */
-        rv = file_wait_to_show(f);
-        if (rv != DUST_OK) {
-            return sqlite_code(rv);
-        }
-    }
-    rv = store_read(f->store, &f->snap, pgno, offset, n, buf, file_read_base, f);
+    rv = store_read_version(f->store, &f->snap, pgno, offset, n, buf, file_read_base, f, seq);
     if (rv == DUST_VOID) {
         return file_refuse(
             f, DUST_VOID, "this transaction is based on an earlier one that was aborted: roll back and retry");
@@ -179,4 +172,24 @@ int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, 
         found_damage(f, pgno, rv == DUST_CORRUPT);
     }
     return rv < 0 ? -rv : sqlite_code(rv);
+}
+
+int file_read_page(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf)
+{
+    uint64_t seq;
+
+    return read_page(f, pgno, offset, n, buf, &seq);
+}
+
+int file_read_guarded(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t n, void *buf, bool first_page)
+{
+    uint64_t seq = 0;
+    int rv, rc = read_page(f, pgno, offset, n, buf, &seq);
+
+    if (rc != SQLITE_OK || first_page || !f->snap_ahead) {
+        return rc;
+    }
+    speculation_note(f, seq);
+    rv = speculation_wait(f, false);
+    return rv == DUST_BUSY ? SQLITE_INTERRUPT : sqlite_code(rv); /* as in file_header_agreed */
 }

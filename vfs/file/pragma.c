@@ -171,6 +171,50 @@ static int dust_freshness(struct dfile *f, char **arg)
     return arg[0] != NULL ? SQLITE_OK : SQLITE_NOMEM;
 }
 
+/* 0 or 1 for SQLite's usual spellings of a boolean, -1 for anything else. */
+static int boolean_of(const char *text)
+{
+    static const char *const no[] = {"0", "false", "no", "off", NULL}, *const yes[] = {"1", "true", "yes", "on", NULL};
+
+    return one_of(text, yes) != NULL ? 1 : one_of(text, no) != NULL ? 0 : -1;
+}
+
+static int dust_speculative_reads(struct dfile *f, char **arg)
+{
+    if (arg[2] != NULL && boolean_of(arg[2]) < 0) {
+        arg[0] = f->lib->api->mprintf("dust_speculative_reads: \"%s\" is not 0 or 1", arg[2]);
+        return SQLITE_ERROR;
+    }
+    if (arg[2] != NULL) {
+        f->options.speculative_reads = boolean_of(arg[2]) == 1;
+    }
+    return answer(f, arg, f->options.speculative_reads ? "1" : "0");
+}
+
+static int dust_transactions(struct dfile *f, char **arg)
+{
+    static const char *const modes[] = {"deferred", "immediate", NULL};
+    const char *asked = one_of(arg[2], modes);
+
+    if (arg[2] != NULL && asked == NULL) {
+        arg[0] = f->lib->api->mprintf("dust_transactions: \"%s\" is not one of deferred, immediate", arg[2]);
+        return SQLITE_ERROR;
+    }
+    if (asked != NULL) {
+        f->options.immediate = asked == modes[1];
+    }
+    return answer(f, arg, modes[f->options.immediate]);
+}
+
+/* SQLite handles it. A connection that cannot write has no use for the write lock. */
+static int query_only(struct dfile *f, char **arg)
+{
+    if (arg[2] != NULL) {
+        f->options.query_only = boolean_of(arg[2]) == 1;
+    }
+    return SQLITE_NOTFOUND;
+}
+
 int file_pragma(struct dfile *f, char **arg)
 {
     static const struct {
@@ -181,8 +225,11 @@ int file_pragma(struct dfile *f, char **arg)
         {"locking_mode", locking_mode},
         {"mmap_size", mmap_size},
         {"page_size", page_size},
+        {"query_only", query_only},
         {"dust_consistency", dust_consistency},
         {"dust_freshness", dust_freshness},
+        {"dust_speculative_reads", dust_speculative_reads},
+        {"dust_transactions", dust_transactions},
     };
 
     /* Two are left to SQLite because they change nothing here: wal_checkpoint, which finds no WAL and says so in the

@@ -236,6 +236,7 @@ static bool is_mapped(const struct store *s, uint32_t node)
 struct place {
     uint32_t node; /* 0: it is in app.db */
     uint32_t n_pages, sum;
+    uint64_t seq;
     bool lost; /* nobody knows: the chain leads nowhere, or in circles */
 };
 
@@ -254,6 +255,7 @@ static struct place lookup(struct store *s, uint32_t pgno, uint64_t seq)
         if (atomic_load_explicit(&d->pgno, memory_order_relaxed) == pgno &&
             atomic_load_explicit(&d->seq, memory_order_relaxed) <= seq) {
             return (struct place){.node = n,
+                .seq = atomic_load_explicit(&d->seq, memory_order_relaxed),
                 .n_pages = atomic_load_explicit(&d->n_pages, memory_order_relaxed),
                 .sum = atomic_load_explicit(&d->sum, memory_order_relaxed)};
         }
@@ -415,10 +417,11 @@ static int read_frame(struct store *s, const struct place *at, uint32_t offset, 
 }
 
 static int read_once(struct store *s, struct snap *snap, uint32_t pgno, uint32_t offset, uint32_t n, void *buf,
-    store_base_fn base, void *ctx)
+    store_base_fn base, void *ctx, uint64_t *seq)
 {
     struct place at = lookup(s, pgno, snap->seq);
 
+    *seq = at.seq;
     if (at.lost) {
         return FRAME_DAMAGED;
     }
@@ -431,6 +434,14 @@ static int read_once(struct store *s, struct snap *snap, uint32_t pgno, uint32_t
 int store_read(struct store *s, struct snap *snap, uint32_t pgno, uint32_t offset, uint32_t n, void *buf,
     store_base_fn base, void *ctx)
 {
+    uint64_t seq;
+
+    return store_read_version(s, snap, pgno, offset, n, buf, base, ctx, &seq);
+}
+
+int store_read_version(struct store *s, struct snap *snap, uint32_t pgno, uint32_t offset, uint32_t n, void *buf,
+    store_base_fn base, void *ctx, uint64_t *seq)
+{
     struct patience p = {.n = 0};
     int rv;
 
@@ -442,12 +453,12 @@ int store_read(struct store *s, struct snap *snap, uint32_t pgno, uint32_t offse
 
         if (i >= READ_TRIES && !s->attached) {
             pthread_mutex_lock(&s->mutex);
-            rv = read_once(s, snap, pgno, offset, n, buf, base, ctx);
+            rv = read_once(s, snap, pgno, offset, n, buf, base, ctx, seq);
             pthread_mutex_unlock(&s->mutex);
             break;
         }
         if (stands_still(s, gen, &p)) {
-            rv = read_once(s, snap, pgno, offset, n, buf, base, ctx);
+            rv = read_once(s, snap, pgno, offset, n, buf, base, ctx, seq);
             atomic_thread_fence(memory_order_acquire);
             if (atomic_load_explicit(&s->head->gen, memory_order_relaxed) == gen) {
                 break;

@@ -158,6 +158,10 @@ uint64_t store_generation(const struct store *s);
 int store_read(struct store *s, struct snap *snap, uint32_t pgno, uint32_t offset, uint32_t n, void *buf,
     store_base_fn base, void *ctx);
 
+/* The same. *seq gets the version that changed the page last. For a page in app.db that is 0. */
+int store_read_version(struct store *s, struct snap *snap, uint32_t pgno, uint32_t offset, uint32_t n, void *buf,
+    store_base_fn base, void *ctx, uint64_t *seq);
+
 /* ---- slots of attached processes, for the host; any thread ---- */
 
 /* Is it one of that owner's? */

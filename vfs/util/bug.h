@@ -8,7 +8,7 @@
 #define BUG_READ 3   /* a linearizable read is not confirmed */
 #define BUG_SYNC 4   /* a checkpoint does not flush its journal */
 #define BUG_RESEND 5 /* what is sent again gets a new id */
-#define BUG_ROW 6    /* rows are handed out from a head that is not agreed */
+#define BUG_ROW 6    /* a query does not wait for the uncommitted pages that its transaction has read */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0

@@ -1,0 +1,58 @@
+#include "ext/conn/queries.h"
+
+#include <sqlite3ext.h>
+#include <string.h>
+#include <strings.h>
+
+/* Can it show the counters in page 1, or the schema table, whose root is there? A false alarm only costs a wait. FTS5
+ * asks for data_version in each search, and that number belongs to the connection. */
+static bool may_show_first_page(const char *sql)
+{
+    static const char fts5[] = "-- PRAGMA 'main'.data_version";
+
+    return (strcasestr(sql, "pragma") != NULL && strcmp(sql, fts5) != 0) || strcasestr(sql, "sqlite_") != NULL;
+}
+
+static void wait_for_commit(struct conn *c, struct dfile *f, const char *sql)
+{
+    bool may_wait = f->snap.seq != 0 ? f->snap_ahead : f->has_turn;
+
+    if (may_wait && speculation_wait(f, may_show_first_page(sql)) != DUST_OK) {
+        c->lib->api->interruptx(c->db);
+    }
+}
+
+void queries_begin(struct conn *c, const char *sql)
+{
+    for (struct dfile *f = c->files; f != NULL; f = f->next) {
+        speculation_begin_query(f);
+        wait_for_commit(c, f, sql);
+    }
+}
+
+void queries_begin_nested(struct conn *c, sqlite3_stmt *stmt, const char *sql)
+{
+    if (c->lib->api->stmt_readonly(stmt) && c->lib->api->column_count(stmt) > 0) {
+        for (struct dfile *f = c->files; f != NULL; f = f->next) {
+            wait_for_commit(c, f, sql);
+        }
+    }
+}
+
+void queries_begin_write(struct conn *c, sqlite3_stmt *stmt)
+{
+    c->unguarded = stmt;
+    for (struct dfile *f = c->files; f != NULL; f = f->next) {
+        speculation_begin_write(f);
+    }
+}
+
+void queries_end(struct conn *c, const sqlite3_stmt *stmt)
+{
+    if (c->unguarded == stmt) {
+        c->unguarded = NULL;
+        for (struct dfile *f = c->files; f != NULL; f = f->next) {
+            speculation_end_write(f);
+        }
+    }
+}

@@ -1,0 +1,92 @@
+#include "vfs/file/speculation.h"
+
+#include "vfs/file/file.h"
+#include "vfs/file/statements.h"
+#include "vfs/util/bug.h"
+
+static bool is_speculative(const struct dfile *f)
+{
+    return f->snap_ahead && f->snap.seq != 0 && !f->forked;
+}
+
+void speculation_note(struct dfile *f, uint64_t seq)
+{
+    if (is_speculative(f) && seq > f->speculation.read_seq) {
+        f->speculation.read_seq = seq;
+    }
+}
+
+/* Versions are numbered in order, but an aborted one has a number too. The snapshot is marked as aborted before any
+ * later version commits, so the mark is looked at last. */
+static bool is_committed(struct dfile *f, uint64_t seq)
+{
+    struct head_info head;
+
+    store_agreed(f->store, &head);
+    return head.seq >= seq && store_slot_is(f->store, f->snap.slot, store_owner(f->store)) &&
+           !store_snap_void(f->store, &f->snap);
+}
+
+static int wait_for_what_was_read(struct dfile *f)
+{
+    static const struct vid no_id;
+    uint64_t seq = f->speculation.read_seq;
+
+    if (is_committed(f, seq)) {
+        return DUST_OK;
+    }
+    if (seq != f->snap.seq && store_state(f->store) == STORE_LIVE) {
+        int rv = file_wait_agreed(f, seq, &no_id);
+
+        if (rv == DUST_BUSY) {
+            return file_refuse_to_show(f, rv);
+        }
+        if (rv == DUST_OK && is_committed(f, seq)) {
+            return DUST_OK;
+        }
+    }
+    return file_wait_to_show(f); /* it reports an abort, and can wait across a takeover */
+}
+
+int speculation_wait(struct dfile *f, bool whole_snapshot)
+{
+    struct speculation *s = &f->speculation;
+    int rv;
+
+    if (BUG(ROW) || (f->writing && (s->in_write || f->options.speculative_reads))) {
+        return DUST_OK;
+    }
+    if (whole_snapshot && (f->snap.seq == 0 || f->snap_ahead)) {
+        return file_wait_to_show(f);
+    }
+    if (!is_speculative(f) || s->read_seq == 0) {
+        return DUST_OK;
+    }
+    rv = wait_for_what_was_read(f);
+    if (rv == DUST_OK) {
+        s->read_seq = 0;
+    }
+    return rv;
+}
+
+void speculation_begin_query(struct dfile *f)
+{
+    f->speculation.in_write = false;
+    f->speculation.had_query = true;
+}
+
+void speculation_begin_write(struct dfile *f)
+{
+    struct speculation *s = &f->speculation;
+    bool may_matter = s->had_query && is_speculative(f);
+
+    if (may_matter) {
+        s->had_query = statements_query_is_running(f->lib, f->conn);
+    }
+    s->in_write = !(may_matter && s->had_query);
+}
+
+void speculation_end_write(struct dfile *f)
+{
+    f->speculation.in_write = false;
+}

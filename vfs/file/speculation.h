@@ -1,0 +1,61 @@
+/* speculation - which reads of a write transaction must wait for an earlier transaction to commit.
+ *
+ * A writer's snapshot may include speculative versions: transactions that are not committed yet and can still abort.
+ * Their data may go into the writer's own changes, because those abort with them. It must not reach the application as
+ * the rows of a query.
+ *
+ * `read_seq` is the newest version that changed a page which SQLite has read from the snapshot. Everything in SQLite's
+ * cache, and every change of the transaction, derives from versions up to that one. So a query waits for that version
+ * twice: when it begins, for what earlier statements read, and after each page that it reads itself.
+ *
+ * States, while the snapshot is speculative:
+ *
+ *   guarded      A page is handed to SQLite only when `read_seq` is committed. This is the default, so it covers
+ *                whatever the statement hook does not see, such as a statement that SQLite prepares again.
+ *   unguarded    Pages are handed over at once. A write transaction is in this state while a statement runs that shows
+ *                no rows but those of RETURNING, and always with the option speculative_reads.
+ *
+ * Invariants:
+ * - A new snapshot begins with no uncommitted page in SQLite's cache, because the cache of a speculative snapshot is
+ *   discarded (file_unlock).
+ * - A write is guarded if a query on the connection is unfinished. That query would otherwise find the write's pages in
+ *   the cache, where dust does not see it read them.
+ * - SQLite's page 1 does not count, although every transaction changes it. Its lasting fields and the schema are checked
+ *   when it is read (file_header_agreed). A statement that can show its counters waits for the whole snapshot.
+ *
+ * Failure cases:
+ * - The version aborts: the read fails, and so does the commit.
+ * - It does not commit within `timeout`: the statement is interrupted.
+ * - The host process exits while a client process waits: the next host knows versions only by id, and the client has
+ *   the id of its snapshot alone. It waits for that.
+ *
+ * Used by the connection's thread only. */
+#ifndef DUST_VFS_FILE_SPECULATION_H
+#define DUST_VFS_FILE_SPECULATION_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct dfile;
+
+struct speculation {
+    uint64_t read_seq; /* 0 if it is known to be committed */
+    bool in_write;     /* the running statement needs no guard */
+    bool had_query;    /* a query has begun, and may be unfinished */
+};
+
+/* SQLite has read a page that version `seq` changed last. */
+void speculation_note(struct dfile *f, uint64_t seq);
+
+/* Unless the transaction is unguarded, waits until what it has read is committed, or its whole snapshot. Returns
+ * DUST_OK, DUST_VOID or DUST_BUSY, and records the error. */
+int speculation_wait(struct dfile *f, bool whole_snapshot);
+
+/* For the statement hook. A query begins, and calls speculation_wait next. */
+void speculation_begin_query(struct dfile *f);
+
+/* A statement that is not a query begins, or ends. */
+void speculation_begin_write(struct dfile *f);
+void speculation_end_write(struct dfile *f);
+
+#endif

@@ -1,0 +1,24 @@
+#include "vfs/file/statements.h"
+
+#include <sqlite3ext.h>
+#include <stddef.h>
+
+static bool is_running(const sqlite3_api_routines *api, sqlite3 *conn, bool queries_only)
+{
+    for (sqlite3_stmt *s = api->next_stmt(conn, NULL); s != NULL; s = api->next_stmt(conn, s)) {
+        if (api->stmt_busy(s) && (!queries_only || (api->stmt_readonly(s) && api->column_count(s) > 0))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    return is_running(lib->api, conn, false);
+}
+
+bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    return is_running(lib->api, conn, true);
+}

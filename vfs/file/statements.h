@@ -1,0 +1,16 @@
+/* statements - which statements of a connection have begun and are not finished or reset.
+ *
+ * Both functions look at every prepared statement. Call them only from the thread that is using the connection. */
+#ifndef DUST_VFS_FILE_STATEMENTS_H
+#define DUST_VFS_FILE_STATEMENTS_H
+
+#include <stdbool.h>
+
+#include "vfs/file/lib.h"
+
+bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
+
+/* A query returns rows and writes nothing. */
+bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
+
+#endif
