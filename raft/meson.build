@@ -56,6 +56,7 @@ dustraft_sources = files(
   'core/state.c',
 
   'replication/checkpointer.c',
+  'replication/early_commit.c',
   'replication/feed.c',
   'replication/fsm.c',
   'replication/heads.c',
@@ -85,6 +86,7 @@ dustraft_sources = files(
   'membership/move.c',
   'membership/superseded.c',
 
+  'lease/applicants.c',
   'lease/lease_leader.c',
   'lease/lease_member.c',
 

@@ -14,6 +14,7 @@ unit = {
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
     'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'starts',
     'submit', 'termfile', 'watch', 'wire', 'work',
+    'early_commit', 'holder',
   ],
   'ext': [
     'adopt', 'call', 'target',
@@ -22,6 +23,7 @@ unit = {
 allocations = '-Wl,--wrap=malloc,--wrap=realloc'
 unit_wrapped = {
   'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=jobs_await_writer',
+  'early_commit': '-Wl,--wrap=rpc_send,--wrap=io_deliver', 'holder': '-Wl,--wrap=rpc_send,--wrap=jobs_look_again',
   'work': '-Wl,--wrap=pthread_create,--wrap=uv_loop_size',
   'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
 }
@@ -119,7 +121,7 @@ if get_option('b_sanitize') == 'none'
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
     # commits are a row.
     c_args: ['-DLOG_FILE_BYTES=((size_t)256<<10)', '-DLOG_FREE_MAX=2u', '-DLOG_FILES_MIN=2u', '-DPACE_EAGER=INT32_MIN+1',
-      '-DROW_LONG=2u', '-DPOINTER_LISTS=1u'],
+      '-DROW_LONG=2u', '-DDISTANT_MS=0u', '-DPOINTER_LISTS=1u'],
     link_args: wraps,
     dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, threads],
     override_options: ['b_ndebug=false'],

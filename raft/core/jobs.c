@@ -216,6 +216,15 @@ static void on_group_timer(uv_timer_t *timer)
     (void)timer;
 }
 
+void jobs_look_again(struct node *n)
+{
+    uv_timer_t *timer = &n->jobs->group_timer;
+
+    if (!uv_is_active((uv_handle_t *)timer)) {
+        uv_timer_start(timer, on_group_timer, GROUP_LOOK_MS, 0);
+    }
+}
+
 void jobs_check_group(struct node *n, bool at_once)
 {
     struct job_queue *q = n->jobs;
@@ -226,8 +235,8 @@ void jobs_check_group(struct node *n, bool at_once)
     watched = q->group.watched;
     unlock(n, due && !at_once);
     watched = turn_watch_lobby(&n->db->turn) || watched;
-    if (watched && !uv_is_active((uv_handle_t *)&q->group_timer)) {
-        uv_timer_start(&q->group_timer, on_group_timer, GROUP_LOOK_MS, 0);
+    if (watched) {
+        jobs_look_again(n);
     }
     if (due && at_once) {
         jobs_run_queued(n);
@@ -260,6 +269,7 @@ void jobs_group_answered(struct node *n, unsigned count, unsigned back_to_back, 
     pthread_mutex_lock(&n->mutex);
     group_answered(&n->jobs->group, count, back_to_back, now_us);
     pthread_mutex_unlock(&n->mutex);
+    turn_answered(&n->db->turn, back_to_back != 0, now_us);
 }
 
 /* ---- calls ---- */

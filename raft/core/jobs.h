@@ -105,6 +105,9 @@ void jobs_check_group(struct node *n, bool at_once);
  * network involved, waking the event loop is a tenth of a commit's time. Returns true if jobs arrived and were run. */
 bool jobs_await_writer(struct node *n);
 
+/* Have the event loop wake up again within GROUP_LOOK_MS. */
+void jobs_look_again(struct node *n);
+
 /* Tell the group commit how long a log write took, and how many writers were answered (see group_answered). */
 void jobs_group_written(struct node *n, uint64_t took_us);
 void jobs_group_answered(struct node *n, unsigned count, unsigned back_to_back, uint64_t now_us);

@@ -134,6 +134,7 @@ struct node {
     struct job_queue *jobs;
     struct forward *forward;
     struct checkpointer *checkpointer;
+    struct early_commit *early_commit;
     struct fsm *fsm;
     struct io *io;
     struct outcome_ring *outcomes;

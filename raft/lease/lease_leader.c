@@ -4,7 +4,15 @@
  *   free ──to the member that asked first, or to the leader itself if nobody asks──▶ granted ──it says so──▶ taken
  *   granted ──not taken up for an election timeout, and another member wants it──▶ revoked
  *   taken ──the time slice is over, and another member wants it──▶ revoked
- *   revoked ──the holder releases it──▶ released ──everything that the holder staged is proposed──▶ free
+ *   revoked, or shared ──the holder releases it──▶ released ──everything that the holder staged is proposed──▶ free
+ *
+ * A grant becomes shared as soon as another member wants the lease, and an idle holder then releases it at once. Time
+ * slices only end the turn of a holder that stays busy. While several members write, a follower's grant is shared from
+ * the start, so that an idle lease waits at the leader, one round trip from everybody. A follower that turns out to be
+ * the only writer keeps the lease.
+ *
+ * The next grant does not wait for a commit. It leaves with the previous holder's last transaction, which the next
+ * holder can often commit by itself (replication/early_commit.c).
  *
  * Invariant: a grant's number is never reused, not even in another term.
  *
@@ -16,6 +24,7 @@
  *   - The leader changes. The new one grants nothing until it knows what is in flight, and then starts with the member
  *     that has something, so that writers see a pause and not an error. If several have, it picks the one that held the
  *     lease last, whose transactions are based on the others'.
+ *   - The holder runs an older release, and ignores that the lease is shared: it is revoked after a time slice.
  *   - The leader's own event loop stalls: that time does not count as anybody's silence. */
 #include "raft/lease/lease_leader.h"
 
@@ -29,6 +38,7 @@
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
 #include "raft/membership/features.h"
+#include "raft/replication/early_commit.h"
 #include "raft/replication/submit.h"
 #include "vfs/util/clock.h"
 
@@ -38,6 +48,7 @@
 #define IN_FLIGHT_TIMEOUTS 10u /* election timeouts to wait for a released holder that has something in flight */
 #define PENALTY_TIMEOUTS 4u    /* election timeouts for which a member that could not take up a grant comes last */
 #define IDLE_MS 10u            /* without a transaction, after which the holder counts as idle */
+#define STEPS_MAX 4u           /* of the lease in one poll; enough to pass through the leader itself */
 #define STALL_MS ((uint64_t)4 * TICK_MS)
 
 struct lease_leader *lease_leader_new(void)
@@ -77,27 +88,6 @@ uint64_t lease_leader_majority_age_ms(const struct node *n)
     return voters != 0 && when[voters / 2] <= now ? now - when[voters / 2] : now;
 }
 
-/* The member's record, new if it has none yet. NULL: the table is full. */
-static struct applicant *applicant_of(struct node *n, raft_id id)
-{
-    struct applicant *unused = NULL;
-
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        struct applicant *a = &n->lease_leader->applicants[i];
-
-        if (a->id == id) {
-            return a;
-        }
-        if (unused == NULL && !node_knows(n, a->id)) {
-            unused = a;
-        }
-    }
-    if (unused != NULL) {
-        *unused = (struct applicant){.id = id};
-    }
-    return unused;
-}
-
 static void send_state(struct node *n, raft_id id, const char *address, const uint8_t *roster, size_t roster_len)
 {
     const struct applicant *a = applicant_of(n, id);
@@ -107,9 +97,11 @@ static void send_state(struct node *n, raft_id id, const char *address, const ui
         .grant = n->lease_leader->grant,
         .leader_ready = submit_ready(n) && !n->forming,
         .revoked = n->lease_leader->revoked,
+        .shared = n->lease_leader->shared,
         .any_page_size = features_update(n),
         .last_proposed = *submit_last_proposed(n),
         .commit_index = n->raft.commit_index,
+        .early_index = early_commit_bound(n) > n->raft.commit_index ? early_commit_bound(n) : 0,
         .member_clock_ms = a != NULL ? a->clock_ms : 0,
         .roster = roster,
         .roster_len = (uint32_t)roster_len,
@@ -180,6 +172,31 @@ static void send_heartbeat(struct node *n)
     }
 }
 
+/* Record that this follower gets the lease. True: no other member has written lately. */
+static bool is_sole_writer(struct lease_leader *l, raft_id id)
+{
+    if (l->last_writer == 0) {
+        l->repeats = SOLE_WRITER_GRANTS;
+    } else if (l->last_writer != id) {
+        l->repeats = 0;
+    } else if (l->repeats < SOLE_WRITER_GRANTS) {
+        l->repeats++;
+    }
+    l->last_writer = id;
+    return l->repeats == SOLE_WRITER_GRANTS;
+}
+
+/* The leader has the lease without asking, so only its transactions show that it is a writer. */
+static void take_back(struct node *n)
+{
+    struct lease_leader *l = n->lease_leader;
+
+    if (n->lease_holder == n->self.id && !vid_equal(&l->granted_tail, submit_last_proposed(n))) {
+        l->last_writer = n->self.id;
+    }
+    n->lease_holder = 0;
+}
+
 static void grant_to(struct node *n, raft_id id)
 {
     struct lease_leader *l = n->lease_leader;
@@ -188,7 +205,9 @@ static void grant_to(struct node *n, raft_id id)
     n->lease_holder = id;
     l->grant++;
     l->granted_ms = node_now(n);
+    l->granted_tail = *submit_last_proposed(n);
     l->revoked = l->taken = l->released = false;
+    l->shared = (id != n->self.id && !is_sole_writer(l, id)) || applicants_contend(n);
     if (a != NULL) {
         a->held = 0;
         a->wants = false; /* its next request goes to the end of the queue */
@@ -233,68 +252,6 @@ static bool recovered(struct node *n)
     return true;
 }
 
-/* Only a member that can still be heard is worth a grant. */
-static bool alive(const struct node *n, const struct applicant *a)
-{
-    return a->id != 0 && (a->id == n->self.id || node_now(n) - a->heard_ms <= n->raft.election_timeout);
-}
-
-/* Is a ahead of b in the queue? */
-static bool is_before(const struct applicant *a, const struct applicant *b, uint64_t now)
-{
-    bool a_penalized = now < a->penalty_ms, b_penalized = now < b->penalty_ms;
-
-    return a_penalized != b_penalized ? b_penalized : a->position < b->position;
-}
-
-/* Of the members with transactions in flight, the one that held the lease last. NULL: there are none. */
-static const struct applicant *last_with_transactions(const struct node *n)
-{
-    const struct applicant *last = NULL;
-
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
-
-        if (alive(n, a) && a->in_flight != 0 && (last == NULL || a->last_held > last->last_held)) {
-            last = a;
-        }
-    }
-    return last;
-}
-
-/* After recovery, a member with transactions in flight. Otherwise the first in the queue, or else the leader itself. */
-static raft_id next_holder(struct node *n)
-{
-    const struct applicant *first = n->lease_leader->recovery_until_ms != 0 ? last_with_transactions(n) : NULL;
-
-    if (first != NULL) {
-        return first->id;
-    }
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
-
-        if (alive(n, a) && a->wants && (first == NULL || is_before(a, first, node_now(n)))) {
-            first = a;
-        }
-    }
-    return first != NULL ? first->id : n->self.id;
-}
-
-static bool somebody_else_wants(struct node *n)
-{
-    const struct applicant *holder = applicant_of(n, n->lease_holder);
-    bool idle = holder == NULL || !holder->wants;
-
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
-
-        if (alive(n, a) && a->id != n->lease_holder && a->wants && (idle || node_now(n) >= a->penalty_ms)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Moving the lease empties the pipeline for about two commits. A few writers are better off with a short wait, and many
  * with fewer moves. An idle holder never gets the longer slice. */
 static uint64_t slice_ms(const struct node *n)
@@ -302,7 +259,7 @@ static uint64_t slice_ms(const struct node *n)
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
         const struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (alive(n, a) && a->id != n->lease_holder && a->wants && !a->many_writers) {
+        if (applicant_alive(n, a) && a->id != n->lease_holder && a->wants && !a->many_writers) {
             return SLICE_MS;
         }
     }
@@ -329,7 +286,7 @@ static bool holder_is_gone(struct node *n)
 {
     const struct applicant *a = applicant_of(n, n->lease_holder);
 
-    return a == NULL || !alive(n, a);
+    return a == NULL || !applicant_alive(n, a);
 }
 
 /* After a release: when the last of the transactions that the holder had staged made progress. */
@@ -346,42 +303,80 @@ static uint64_t progress_limit_ms(struct node *n)
     const struct applicant *a = applicant_of(n, n->lease_holder);
 
     return (uint64_t)n->raft.election_timeout *
-           (a != NULL && alive(n, a) && a->in_flight != 0 && n->lease_leader->taken ? IN_FLIGHT_TIMEOUTS : 1);
+           (a != NULL && applicant_alive(n, a) && a->in_flight != 0 && n->lease_leader->taken ? IN_FLIGHT_TIMEOUTS : 1);
 }
 
-void lease_leader_poll(struct node *n)
+/* Tell the holder that its grant has changed. */
+static void tell_holder(struct node *n)
+{
+    raft_id next;
+
+    send_state_to(n, n->lease_holder);
+    /* Any message flushes the entries that are held back for the next holder, which needs them now. */
+    next = applicants_next(n);
+    if (n->lease_leader->revoked && next != n->self.id) {
+        send_state_to(n, next);
+    }
+}
+
+/* Take the next step, if one is due. True: it may have made another one due, because the leader itself answers at once.
+ */
+static bool advance(struct node *n)
 {
     struct lease_leader *l = n->lease_leader;
     uint64_t now = node_now(n);
 
-    if (!node_is_leader(n) || !submit_ready(n)) {
-        return;
-    }
-    if (l->recovery_until_ms != 0 && !recovered(n)) {
-        return;
-    }
     if (n->lease_holder != 0) {
         bool drained = l->released && (vid_equal(&l->released_head, submit_last_proposed(n)) ||
                                           now - last_progress_ms(n) > progress_limit_ms(n));
 
         if (drained || holder_is_gone(n)) {
-            n->lease_holder = 0;
+            take_back(n);
         }
     }
     if (n->lease_holder == 0) {
-        raft_id next = next_holder(n);
+        raft_id next = applicants_next(n);
 
         l->recovery_until_ms = 0;
         grant_to(n, next);
-    } else if (!l->revoked && slice_is_over(n) && somebody_else_wants(n)) {
+    } else if (!l->revoked && slice_is_over(n) && applicants_waiting(n)) {
         l->revoked = true;
         l->revoked_ms = now;
-        send_state_to(n, n->lease_holder);
-        /* Any message flushes the entries that are held back for the next holder, which needs them now. */
-        if (next_holder(n) != n->self.id) {
-            send_state_to(n, next_holder(n));
+        tell_holder(n);
+    } else if (!l->revoked && !l->shared && applicants_contend(n)) {
+        l->shared = true;
+        tell_holder(n);
+    } else {
+        return false;
+    }
+    return n->lease_holder == 0 || l->released;
+}
+
+/* The holder needs its start version, a member in the queue will, and one with transactions in flight waits for them.
+ */
+static void offer_early_commits(struct node *n)
+{
+    if (n->raft.last_stored <= n->raft.commit_index) {
+        return;
+    }
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        const struct applicant *a = &n->lease_leader->applicants[i];
+
+        if (a->id != 0 && a->id != n->self.id && (a->id == n->lease_holder || a->wants || a->in_flight != 0) &&
+            features_all(n, FEATURE_EARLY_COMMIT)) {
+            early_commit_offer(n, a->id);
         }
     }
+}
+
+void lease_leader_poll(struct node *n)
+{
+    if (!node_is_leader(n) || !submit_ready(n) || (n->lease_leader->recovery_until_ms != 0 && !recovered(n))) {
+        return;
+    }
+    for (unsigned steps = 0; steps < STEPS_MAX && advance(n); steps++) {
+    }
+    offer_early_commits(n);
 }
 
 void lease_leader_update(struct node *n, raft_id from, const struct lease_request *request)
@@ -396,11 +391,14 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
     a->reported = true;
     a->heard_ms = node_now(n);
     a->clock_ms = request->member_clock_ms;
+    if (from != n->self.id && request->leader_clock_ms > a->echo_ms) { /* a lease state is answered at once */
+        early_commit_round_trip(n, from, clock_boot_ms() - request->leader_clock_ms);
+    }
     a->echo_ms = request->leader_clock_ms;
     a->in_flight = (unsigned)request->in_flight;
     a->held = request->held_grant;
     a->last_held = request->last_held_grant;
-    if (from == n->lease_holder && a->held == l->grant && !l->taken) {
+    if (from == n->lease_holder && (a->held == l->grant || a->last_held == l->grant) && !l->taken) {
         l->taken = true;
         l->granted_ms = node_now(n);
     }
@@ -417,11 +415,11 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
         }
         l->released = true;
         l->released_head = request->head;
-        if (!l->taken) {
+        if (!l->taken && l->revoked) {
             a->penalty_ms = node_now(n) + (uint64_t)PENALTY_TIMEOUTS * n->raft.election_timeout;
         }
         if (!l->taken && a->in_flight == 0) {
-            n->lease_holder = 0; /* nothing was written under this grant, and nothing older is in flight */
+            take_back(n); /* nothing was written under this grant, and nothing older is in flight */
         }
     }
 }
@@ -444,7 +442,8 @@ void lease_leader_ready(struct node *n)
     struct lease_leader *l = n->lease_leader;
 
     n->lease_holder = 0;
-    l->revoked = l->released = false;
+    l->revoked = l->released = l->shared = false;
+    l->last_writer = 0;
     l->recovery_until_ms = node_now(n) + RECOVERY_MS;
     memset(l->applicants, 0, sizeof l->applicants);
     if (l->grant < ((uint64_t)n->raft.current_term << 32)) {
@@ -490,7 +489,7 @@ static void count_waiting_writers(struct node *n)
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
         const struct applicant *a = &n->lease_leader->applicants[i];
 
-        n->waiting_writers += alive(n, a) ? a->waiting : 0;
+        n->waiting_writers += applicant_alive(n, a) ? a->waiting : 0;
     }
 }
 

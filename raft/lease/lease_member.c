@@ -1,29 +1,45 @@
-/* The write lease: the leader grants the right to write to one member at a time, in time slices.
+/* The write lease: the leader grants the right to write to one member at a time.
  *
  * The lease only avoids wasted work, by keeping two members from basing transactions on the same parent. Safety does
  * not depend on it, or on any clock: if it is lost, late or granted twice, the parent check rejects the transactions
  * that do not fit (docs/architecture.md, "The parent check").
  *
  * There are two messages (net/messages.h). Each carries the sender's whole state, so losing or repeating one is
- * harmless. RPC_LEASE_STATE     leader to member, when something changes for that member, and as the status heartbeat
+ * harmless.
+ *
+ *   RPC_LEASE_STATE     leader to member, when something changes for that member, and as the status heartbeat
  *   RPC_LEASE_REQUEST   member to leader, when something changes, and in answer to each RPC_LEASE_STATE
  *
  * A member's states (the leader's are at the top of lease_leader.c):
  *
  *   none ──the leader names this member──▶ offered ──the head is the start version──▶ held: writers get the write lock
+ *   offered, held ──the lease is shared, and this member is idle──▶ released: none
  *   offered, held ──revoked──▶ no new writers ──the last writer has released the write lock──▶ released: none
  *   any ──the leader names another member, or the leader changes──▶ none
  *
- * Invariant: a connection gets the write lock only while the lease is held and not revoked.
+ * A member is idle when no connection holds or wants the write lock. It does not wait for its commits, so the release
+ * of a shared lease travels right behind the last transaction. Two kinds of holder wait a little longer:
+ *   - A busy one, whose writers come straight back (vfs/write/turn.h) or are many, waits until its commits have ended
+ *     and nobody has asked for BUSY_LINGER_US.
+ *   - One whose writers got the write lock and could not write, because their snapshots were out of date, waits for
+ *     their retry. Otherwise another member would write first each time.
+ *
+ * Invariants
+ *   - A connection gets the write lock only while the lease is held and not revoked.
+ *   - A grant that was released is never taken up again.
  *
  * Failure cases
  *   - A message is lost: the next status heartbeat, and the answer to it, repeat its content.
+ *   - A lease state crosses the release, and still names this member: the member repeats the release.
  *   - The start version does not arrive, because this member is behind: the leader revokes the lease, and the member
- *     releases it without having held it. */
+ *     releases it without having held it.
+ *   - The leader runs an older release: it never calls the lease shared, and revokes it after a time slice. */
 #include "raft/lease/lease_member.h"
 
 #include <stdlib.h>
 
+#include "raft/core/group.h"
+#include "raft/core/jobs.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/lease/lease_leader.h"
@@ -35,6 +51,19 @@
 #include "raft/replication/submit.h"
 #include "vfs/util/clock.h"
 
+#define BUSY_LINGER_US 2000u
+#define RETRY_LINGER_US 1000u /* doubles with each grant in a row under which nothing could be written */
+#define RETRY_DOUBLINGS 5u    /* then it starts over, in case the writers never meant to write */
+
+/* How the grant that this member holds has been used. */
+struct tenure {
+    bool awaited;           /* writers were waiting when it was taken up */
+    bool crowded;           /* there have been many writers at a time */
+    uint64_t writes;        /* turn_use.writes when it was taken up */
+    uint64_t grants;        /* turn_use.grants when the member was last seen to be idle */
+    uint64_t idle_since_us; /* 0: it is not idle */
+};
+
 /* Each grant of the lease has a number, never 0. */
 struct lease_member {
     raft_term term;           /* of the leader that the other fields refer to */
@@ -42,7 +71,11 @@ struct lease_member {
     uint64_t held;            /* the grant that this member holds; 0: none */
     uint64_t last_held;       /* the last grant that it held, in any term */
     uint64_t offered;         /* a grant that waits for its start version; 0: none */
+    uint64_t released;        /* the last grant that it released */
     struct vid start_version;
+    struct tenure tenure;
+    unsigned unused; /* grants in a row under which its waiting writers wrote nothing */
+    bool shared;     /* the lease is to be released whenever this member is idle */
     bool revoked;
     bool requested; /* the last lease request said that writers are waiting */
     struct roster roster;
@@ -123,6 +156,10 @@ static void try_take(struct node *n)
     store_agreed(n->db->store, &head);
     store_head(n->db->store, &speculative_head);
     if (vid_equal(&head.id, &m->start_version) || vid_equal(&speculative_head.id, &m->start_version)) {
+        struct turn_use use = turn_watch(&n->db->turn, false);
+
+        m->tenure = (struct tenure){
+            .awaited = use.waiting != 0, .crowded = use.waiting >= GROUP_FULL_MIN, .writes = use.writes};
         m->held = m->last_held = m->offered;
         m->offered = 0;
         turn_open(&n->db->turn);
@@ -130,20 +167,71 @@ static void try_take(struct node *n)
     }
 }
 
+/* Did writers wait for the grant that is held, and write nothing? A client process may write without turn_keep. */
+static bool is_unused(const struct node *n, const struct turn_use *use)
+{
+    const struct lease_member *m = n->lease_member;
+    struct head_info head;
+
+    if (!m->tenure.awaited || use->writes != m->tenure.writes) {
+        return false;
+    }
+    store_head(n->db->store, &head);
+    return vid_equal(&head.id, &m->start_version);
+}
+
+/* If the holder has been idle for long enough, let no more writers in and return true. */
+static bool stop_if_idle(struct node *n)
+{
+    struct lease_member *m = n->lease_member;
+    struct tenure *t = &m->tenure;
+    struct turn_use use = turn_watch(&n->db->turn, !t->crowded);
+    unsigned in_flight = submit_count(n);
+    uint64_t now_us = clock_us(), linger_us;
+    bool busy, unused;
+
+    t->crowded = t->crowded || use.waiting + in_flight >= GROUP_FULL_MIN;
+    busy = use.busy || t->crowded;
+    if (!use.idle || (busy && in_flight != 0)) {
+        t->idle_since_us = 0;
+        return false;
+    }
+    if (t->idle_since_us == 0 || t->grants != use.grants) {
+        t->idle_since_us = now_us;
+        t->grants = use.grants;
+    }
+    unused = is_unused(n, &use);
+    linger_us = (busy ? BUSY_LINGER_US : 0) + (unused ? RETRY_LINGER_US << m->unused % RETRY_DOUBLINGS : 0);
+    if (now_us - t->idle_since_us < linger_us || !turn_shut_if_idle(&n->db->turn)) {
+        jobs_look_again(n);
+        return false;
+    }
+    m->unused = unused ? m->unused + 1 : 0;
+    return true;
+}
+
 static void try_release(struct node *n)
 {
     struct lease_member *m = n->lease_member;
     uint64_t grant = m->held != 0 ? m->held : m->offered;
     unsigned waiting;
-    bool locked;
+    bool locked, due;
 
-    if (!m->revoked || grant == 0) {
+    if (grant == 0 || (!m->revoked && !m->shared)) {
         return;
     }
-    turn_state(&n->db->turn, &waiting, &locked);
-    if (!locked) {
+    if (m->revoked) {
+        turn_state(&n->db->turn, &waiting, &locked);
+        due = !locked;
+    } else if (m->held != 0) {
+        due = stop_if_idle(n);
+    } else { /* a new leader grants the lease for the sake of transactions in flight, which it may not have yet */
+        due = submit_count(n) == 0 && turn_watch(&n->db->turn, false).idle;
+    }
+    if (due) {
+        m->released = grant;
         m->held = m->offered = 0;
-        m->revoked = false;
+        m->revoked = m->shared = false;
         send_request(n, grant);
     }
 }
@@ -154,7 +242,7 @@ static void lose(struct node *n)
 
     turn_shut(&n->db->turn);
     m->held = m->offered = 0;
-    m->revoked = false;
+    m->revoked = m->shared = false;
 }
 
 /* The part of a lease state that is about the health of the members. False: this member is an old backup, and has
@@ -200,7 +288,8 @@ static void accept_grant(struct node *n, const struct lease_state *state)
         m->offered = state->grant;
         m->start_version = state->last_proposed;
     }
-    if (state->revoked) {
+    m->shared = m->shared || state->shared;
+    if (state->revoked || state->grant == m->released) {
         m->revoked = true;
         turn_shut(&n->db->turn);
     }
@@ -214,7 +303,9 @@ void lease_member_update(struct node *n, const struct lease_state *state)
     n->leader_ready = state->leader_ready;
     m->leader_clock_ms = state->leader_clock_ms;
     if (state->leader_ready && !state->disputed) { /* until then it does not know what was committed before its term */
-        read_index_leader_heard(n, state->commit_index, state->member_clock_ms, state->majority_age_ms);
+        uint64_t index = state->early_index > state->commit_index ? state->early_index : state->commit_index;
+
+        read_index_leader_heard(n, index, state->member_clock_ms, state->majority_age_ms);
     }
     if (!check_members(n, state)) {
         return;

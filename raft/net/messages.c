@@ -8,6 +8,7 @@
 #define LEASE_REVOKED 2u
 #define LEASE_DISPUTED 4u
 #define LEASE_ANY_PAGE_SIZE 8u
+#define LEASE_SHARED 16u
 
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text)
 {
@@ -48,6 +49,16 @@ struct submit_refusal submit_refusal_decode(const struct note *note)
     };
 }
 
+struct note leader_stored_encode(const struct leader_stored *m)
+{
+    return (struct note){.kind = RPC_LEADER_STORED, .term = m->term, .num[0] = m->index};
+}
+
+struct leader_stored leader_stored_decode(const struct note *note)
+{
+    return (struct leader_stored){.term = note->term, .index = note->num[0]};
+}
+
 struct note lease_state_encode(const struct lease_state *m)
 {
     return (struct note){
@@ -56,7 +67,9 @@ struct note lease_state_encode(const struct lease_state *m)
         .num[0] = m->holder,
         .num[1] = m->grant,
         .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0) |
-                  (m->disputed ? LEASE_DISPUTED : 0) | (m->any_page_size ? LEASE_ANY_PAGE_SIZE : 0),
+                  (m->disputed ? LEASE_DISPUTED : 0) | (m->any_page_size ? LEASE_ANY_PAGE_SIZE : 0) |
+                  (m->shared ? LEASE_SHARED : 0),
+        .req = m->early_index,
         .num[3] = m->commit_index,
         .num[4] = m->member_clock_ms,
         .num[5] = m->applied_index,
@@ -81,7 +94,9 @@ struct lease_state lease_state_decode(const struct note *note)
         .revoked = (note->num[2] & LEASE_REVOKED) != 0,
         .disputed = (note->num[2] & LEASE_DISPUTED) != 0,
         .any_page_size = (note->num[2] & LEASE_ANY_PAGE_SIZE) != 0,
+        .shared = (note->num[2] & LEASE_SHARED) != 0,
         .commit_index = note->num[3],
+        .early_index = note->req,
         .member_clock_ms = note->num[4],
         .applied_index = note->num[5],
         .leader_clock_ms = note->num[6],

@@ -39,6 +39,7 @@ enum rpc_kind {
     RPC_CLONE_DETECTED,   /* struct clone_notice */
     RPC_LOCATE,           /* struct locate */
     RPC_PROBE_REPLY = 20, /* probe.h */
+    RPC_LEADER_STORED,    /* struct leader_stored */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -60,6 +61,16 @@ struct submit_refusal {
 struct note submit_refusal_encode(const struct submit_refusal *m);
 struct submit_refusal submit_refusal_decode(const struct note *note);
 
+/* ---- early commit (replication/early_commit.c) ---- */
+
+/* Leader to a voter: the log up to `index` is on the leader's disk, and the two of them are a majority. */
+struct leader_stored {
+    uint64_t term;
+    uint64_t index;
+};
+struct note leader_stored_encode(const struct leader_stored *m);
+struct leader_stored leader_stored_decode(const struct note *note);
+
 /* ---- the write lease (lease/lease_member.c) ---- */
 
 /* Leader to member, on every change and as the status heartbeat. Clocks are clock_boot_ms() values. */
@@ -69,9 +80,11 @@ struct lease_state {
     uint64_t grant;             /* the number of the holder's grant */
     bool leader_ready;          /* the leader accepts transactions */
     bool revoked;               /* the leader wants the lease back */
+    bool shared;                /* other members write too: the holder is to release the lease whenever it is idle */
     bool any_page_size;         /* all members support it (membership/features.c) */
     struct vid last_proposed;   /* the version that a new holder has to start from */
     uint64_t commit_index;      /* the leader's */
+    uint64_t early_index;       /* a follower may have committed up to here; 0: no further than commit_index */
     uint64_t applied_index;     /* a majority has the leader's history up to here (membership/divergence.c) */
     struct vid applied_version; /* the version at that index */
     bool disputed;              /* a voter has another history, and no majority has decided yet */

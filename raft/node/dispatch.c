@@ -23,6 +23,7 @@
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/membership/superseded.h"
+#include "raft/replication/early_commit.h"
 #include "raft/replication/io.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
@@ -37,6 +38,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     case RPC_SUBMIT_REFUSED:
         submit_refused(n, note);
+        break;
+    case RPC_LEADER_STORED:
+        early_commit_received(n, h, note);
         break;
     case RPC_LEASE_STATE:
         lease_member_received(n, h, note);

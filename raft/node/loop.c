@@ -24,6 +24,7 @@
 #include "raft/membership/move.h"
 #include "raft/node/restart.h"
 #include "raft/replication/checkpointer.h"
+#include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/read_index.h"
@@ -115,6 +116,7 @@ void loop_before_sleep(struct node *n)
     do {
         early = clock_us() - begun_us < UNPOLLED_US;
         replicate_ack(n);
+        early_commit_poll(n);
         submit_answer(n);
         jobs_check_group(n, early);
         loop_check_raft(n);

@@ -23,6 +23,7 @@
 #include "raft/node/node_impl.h"
 #include "raft/node/restart.h"
 #include "raft/replication/checkpointer.h"
+#include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/outcome_ring.h"
@@ -57,6 +58,7 @@ static const struct node_events events = {
     X(jobs, jobs_new)                                                                                                  \
     X(forward, forward_new)                                                                                            \
     X(checkpointer, checkpointer_new)                                                                                  \
+    X(early_commit, early_commit_new)                                                                                  \
     X(fsm, fsm_new)                                                                                                    \
     X(io, io_new)                                                                                                      \
     X(outcomes, outcome_ring_new)                                                                                      \

@@ -20,6 +20,8 @@
  *   - A round number is never reused, not even by another incarnation: each starts from a random number.
  *   - A leader starts no round before it has committed an entry of its own term. Until then it may not know the commit
  *     index.
+ *   - The index of a round includes what followers may have committed before the leader knows (early_commit.c). The
+ *     round ends only when the leader has committed that much.
  *   - A leader's round belongs to one term. In any other term it is abandoned.
  *
  * Failure cases
@@ -36,6 +38,7 @@
 #include <stdlib.h>
 
 #include "raft/core/rpc.h"
+#include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/read_index_impl.h"
 #include "raft/replication/replicate.h"
@@ -171,7 +174,8 @@ static void finish_if_confirmed(struct node *n)
             confirmed += conf->servers[i].id == n->self.id || has_confirmed(r, conf->servers[i].id);
         }
     }
-    if (confirmed > voters / 2 && guard_settled(&n->guard) && n->raft.current_term == r->term) {
+    if (confirmed > voters / 2 && guard_settled(&n->guard) && n->raft.current_term == r->term &&
+        n->raft.commit_index >= r->index) {
         finish_round(n, r->index);
     }
 }
@@ -226,6 +230,8 @@ void read_index_poll(struct node *n)
     }
     if (!leads) {
         turn_members_away(n, &r->waiting);
+    } else if (r->in_round.n != 0) {
+        finish_if_confirmed(n); /* it may have waited for the commit index */
     }
     if (r->in_round.n != 0 || r->waiting.n == 0 ||
         (leads ? !guard_settled(&n->guard) || n->disputed : node_leader(n, NULL) == 0)) {
@@ -237,7 +243,7 @@ void read_index_poll(struct node *n)
     r->round++;
     r->n_confirmed = 0;
     r->term = leads ? n->raft.current_term : 0;
-    r->index = leads ? n->raft.commit_index : 0;
+    r->index = leads ? early_commit_bound(n) : 0;
     send_round(n);
     if (leads) {
         finish_if_confirmed(n); /* it may be the only voter */
@@ -384,7 +390,10 @@ void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms
     struct read_index *r = n->read_index;
     uint64_t sure_ms = echo_ms > age_ms ? echo_ms - age_ms : 0;
 
-    if (r->reported_ms == 0 && sure_ms != 0 && echo_ms <= clock_boot_ms()) {
+    /* The log may never reach an index that an earlier leader reported before it was committed. */
+    if ((r->reported_ms == 0 || r->reported_term != n->raft.current_term) && sure_ms != 0 &&
+        echo_ms <= clock_boot_ms()) {
+        r->reported_term = n->raft.current_term;
         r->reported_ms = sure_ms;
         r->reported_commit = commit;
     }

@@ -3,6 +3,7 @@
  * The first byte of the input: bit 0: magic, version and length of the body are put right, else the rest is the message
  * as it is; bits 1 to 3: which allocation fails, if not 0. What decodes has values within bounds, and comes back the
  * same when it is encoded and decoded again. */
+#include "raft/net/messages.h"
 #include "raft/net/wire.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/heap.h"
@@ -66,6 +67,20 @@ static void check_configuration(const struct raft_configuration *c)
     }
 }
 
+/* What a message keeps of any note comes back the same. */
+static void check_lease_messages(const struct note *note)
+{
+    struct leader_stored stored = leader_stored_decode(note);
+    struct lease_state state = lease_state_decode(note), state_again;
+    struct note again = leader_stored_encode(&stored);
+
+    check(again.term == note->term && again.num[0] == note->num[0]);
+    again = lease_state_encode(&state);
+    state_again = lease_state_decode(&again);
+    check(again.req == note->req && (again.num[2] & ~note->num[2]) == 0);
+    check(state_again.shared == state.shared && state_again.revoked == state.revoked);
+}
+
 static void check_message(const struct wire_head *h, const struct wire_body *b, const uint8_t *buf, size_t len)
 {
     const struct note *note = &b->note;
@@ -77,6 +92,7 @@ static void check_message(const struct wire_head *h, const struct wire_body *b, 
         check(within(note->text, note->text_len, buf, len) && within(note->data, note->data_len, buf, len));
         note_text(note, text, sizeof text);
         check(strlen(text) <= note->text_len);
+        check_lease_messages(note);
         return;
     }
     check(b->message.type == h->type);

@@ -63,6 +63,27 @@ static void empty_lobby(struct turn *t)
     }
 }
 
+static bool is_idle(const struct turn *t)
+{
+    return t->holder == NULL && t->first == NULL && t->lobby.n == 0;
+}
+
+/* Only the first writer to ask after a commit has ended counts. */
+static void score_arrival(struct turn *t, uint64_t now_us)
+{
+    uint64_t answered_us = atomic_load_explicit(&t->answered_us, memory_order_relaxed);
+
+    if (answered_us == 0) {
+        return;
+    }
+    atomic_store_explicit(&t->answered_us, 0, memory_order_relaxed);
+    if (now_us < answered_us || now_us - answered_us < TURN_BUSY_US) {
+        t->busy_score += t->busy_score < TURN_BUSY_SCORE_MAX;
+    } else {
+        t->busy_score = t->busy_score > 2 ? t->busy_score - 2 : 0;
+    }
+}
+
 static void enqueue(struct turn *t, struct ticket *k)
 {
     k->next = NULL;
@@ -76,6 +97,7 @@ static void enqueue(struct turn *t, struct ticket *k)
     t->n_waiting++;
     k->state = TICKET_WAITING;
     k->asked_us = clock_us();
+    score_arrival(t, k->asked_us);
 }
 
 static void dequeue(struct turn *t, struct ticket *k)
@@ -107,6 +129,7 @@ static void grant_next(struct turn *t)
     now_us = clock_us();
     k->granted_ms = now_us / 1000;
     t->holder = k;
+    t->grants++;
     if (t->waits != NULL) {
         times_add(t->waits, now_us - k->asked_us);
     }
@@ -268,6 +291,10 @@ static bool give_up(struct turn *t, struct ticket *k, bool place)
     if (k->state != TICKET_WAITING) {
         k->state = TICKET_IDLE;
     }
+    if (t->watched && is_idle(t)) {
+        t->watched = false;
+        return true;
+    }
     return had && t->holder == NULL && !t->open;
 }
 
@@ -312,6 +339,7 @@ bool turn_keep(struct turn *t, struct ticket *k)
     if (held) {
         k->lease_ms = t->timeout_ms;
         k->granted_ms = clock_ms();
+        t->writes++;
     }
     unlock(t);
     return held;
@@ -331,9 +359,40 @@ void turn_open(struct turn *t)
 void turn_shut(struct turn *t)
 {
     pthread_mutex_lock(&t->mutex);
-    t->open = false;
+    t->open = t->watched = false;
     empty_lobby(t);
     unlock(t);
+}
+
+bool turn_shut_if_idle(struct turn *t)
+{
+    bool idle;
+
+    pthread_mutex_lock(&t->mutex);
+    idle = is_idle(t);
+    if (idle) {
+        t->open = t->watched = false;
+    }
+    unlock(t);
+    return idle;
+}
+
+struct turn_use turn_watch(struct turn *t, bool notify)
+{
+    struct turn_use use;
+
+    pthread_mutex_lock(&t->mutex);
+    use = (struct turn_use){.waiting = t->n_waiting, .idle = is_idle(t), .busy = t->busy_score >= TURN_BUSY_SCORE,
+        .grants = t->grants, .writes = t->writes};
+    t->watched = notify && !use.idle && !use.busy;
+    unlock(t);
+    return use;
+}
+
+/* An eager writer counts as quick even if it is woken late. */
+void turn_answered(struct turn *t, bool eager, uint64_t now_us)
+{
+    atomic_store_explicit(&t->answered_us, eager ? UINT64_MAX : now_us, memory_order_relaxed);
 }
 
 int turn_refuses(struct turn *t)

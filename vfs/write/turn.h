@@ -13,6 +13,7 @@
 #define DUST_VFS_TURN_H
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -24,6 +25,12 @@
  * another member has the turn, or that a leader is being elected, is not the kind of conflict that a program with no
  * busy timeout means to be told of at once. That somebody here holds it still is. */
 #define TURN_GATE_GRACE_MS 5000u
+
+/* A member is busy if, as a rule, a writer asks for the turn within TURN_BUSY_US after a commit has ended. Each time one
+ * does adds 1 to a score, and each time none does takes 2 away. */
+#define TURN_BUSY_US 500u
+#define TURN_BUSY_SCORE 4u
+#define TURN_BUSY_SCORE_MAX 8u
 
 struct ticket {
     struct ticket *next, *prev;
@@ -49,10 +56,25 @@ struct turn {
     const void *call;     /* who has been told, and is to be woken when the mutex is free */
     struct times *waits;  /* how long they waited for it; NULL: nobody wants to know */
     /* Called without the mutex held, from any thread: the number of waiters or the holder has changed in a way that
-     * the owner of the gate has to know (somebody waits at a shut gate; a recalled turn has come back). */
+     * the owner of the gate has to know (somebody waits at a shut gate; a recalled turn has come back; see also
+     * turn_watch). */
     void (*notify)(void *ctx);
     void *ctx;
     struct lobby lobby; /* empty while the turn is not to be had here */
+
+    bool watched;                 /* notify when the turn is next idle */
+    uint64_t grants, writes;      /* see struct turn_use */
+    unsigned busy_score;          /* 0 .. TURN_BUSY_SCORE_MAX */
+    _Atomic uint64_t answered_us; /* when a commit last ended; 0: somebody has asked since. Not under the mutex */
+};
+
+/* What the owner of the gate needs to decide whether another member should have the turn. */
+struct turn_use {
+    unsigned waiting;
+    bool idle;       /* nobody holds the turn or waits for it, in the queue or in the lobby */
+    bool busy;       /* see TURN_BUSY_US */
+    uint64_t grants; /* how often the turn has been granted */
+    uint64_t writes; /* changes when a holder begins to write (turn_keep) */
 };
 
 void turn_init(struct turn *t, uint32_t timeout_ms, void (*notify)(void *ctx), void *ctx);
@@ -88,6 +110,16 @@ bool turn_keep(struct turn *t, struct ticket *k);
 /* The replicator's side: open or shut the gate. A holder keeps the turn across turn_shut until it passes. */
 void turn_open(struct turn *t);
 void turn_shut(struct turn *t);
+
+/* Shut the gate, but only if the turn is idle. True: it is shut. */
+bool turn_shut_if_idle(struct turn *t);
+
+/* Say how the turn is used. If `notify` is set, and the turn is neither idle nor busy, the owner of the gate is notified
+ * once when it becomes idle. A busy turn never notifies, because that would split its group commits. */
+struct turn_use turn_watch(struct turn *t, bool notify);
+
+/* Commits have ended. `eager`: one of their writers is known to come back at once (pace.h). Takes no lock. */
+void turn_answered(struct turn *t, bool eager, uint64_t now_us);
 
 bool turn_is_open(struct turn *t);
 

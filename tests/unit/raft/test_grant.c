@@ -163,6 +163,80 @@ static void test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder(void **s
     assert_true(is_recalled(SLICE_MS, SLICE_MS, GROUP_FULL_MIN));
 }
 
+/* Nobody has asked, so the leader has the lease. */
+static void report_nothing(void)
+{
+    receive(2, &(struct lease_request){.term = TERM});
+    receive(3, &(struct lease_request){.term = TERM});
+    assert_int_equal(n->lease_holder, 1);
+}
+
+/* The holder writes one transaction, which is proposed and not committed, and releases the lease. */
+static void write_and_release(raft_id holder)
+{
+    uint64_t grant = n->lease_leader->grant;
+
+    assert_int_equal(n->lease_holder, holder);
+    n->submit->tail.b[1]++;
+    receive(holder, &(struct lease_request){
+        .term = TERM, .in_flight = 1, .last_held_grant = grant, .released_grant = grant, .head = n->submit->tail});
+}
+
+static void test_an_idle_leader_grants_at_once(void **state)
+{
+    (void)state;
+    report_nothing();
+    say(2, 0, 0);
+    assert_int_equal(n->lease_holder, 2);
+    assert_false(n->lease_leader->shared);
+}
+
+static void test_a_wanted_lease_is_shared_and_moves_before_the_commit(void **state)
+{
+    (void)state;
+    report_nothing();
+    say(2, 0, 0);
+    say(3, 0, 0);
+    assert_true(n->lease_leader->shared);
+    assert_false(n->lease_leader->revoked);
+    write_and_release(2);
+    assert_true(n->lease_leader->shared);
+    write_and_release(3);
+    assert_int_equal(n->lease_holder, 1);
+    say(2, 0, 0); /* the leader has not even got its start version */
+    assert_int_equal(n->lease_holder, 2);
+    for (raft_id id = 1; id <= 3; id++) {
+        assert_int_equal(applicant_of(n, id)->penalty_ms, 0);
+    }
+}
+
+static void test_a_member_that_writes_alone_again_keeps_the_lease(void **state)
+{
+    (void)state;
+    report_nothing();
+    say(3, 0, 0);
+    write_and_release(3);
+    for (unsigned i = 0; i < SOLE_WRITER_GRANTS; i++) {
+        say(2, 0, 0);
+        assert_true(n->lease_leader->shared);
+        write_and_release(2);
+    }
+    say(2, 0, 0);
+    assert_false(n->lease_leader->shared);
+}
+
+static void test_a_member_that_failed_to_take_a_grant_waits_for_the_slice(void **state)
+{
+    (void)state;
+    report_nothing();
+    applicant_of(n, 2)->penalty_ms = node_now(n) + 1;
+    say(2, 0, 0);
+    assert_int_equal(n->lease_holder, 1);
+    n->lease_leader->granted_ms -= SLICE_MS;
+    lease_leader_poll(n);
+    assert_int_equal(n->lease_holder, 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -172,6 +246,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_who_has_nothing_in_flight_comes_later, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_who_cannot_take_the_turn_keeps_nobody_waiting, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_an_idle_leader_grants_at_once, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_wanted_lease_is_shared_and_moves_before_the_commit, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_member_that_writes_alone_again_keeps_the_lease, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_member_that_failed_to_take_a_grant_waits_for_the_slice, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -73,6 +73,19 @@ static void test_lease_state(void **state)
     m.disputed = true;
     wire.num[2] = 6;
     ASSERT_FORMAT(lease_state, m, wire);
+    m.shared = true;
+    wire.num[2] = 22;
+    m.early_index = wire.req = 18;
+    ASSERT_FORMAT(lease_state, m, wire);
+}
+
+static void test_leader_stored(void **state)
+{
+    struct leader_stored m = {.term = 9, .index = 10};
+    struct note wire = {.kind = 21, .term = 9, .num = {10}};
+
+    (void)state;
+    ASSERT_FORMAT(leader_stored, m, wire);
 }
 
 static void test_lease_request(void **state)
@@ -179,6 +192,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_transactions),
         cmocka_unit_test(test_lease_state),
+        cmocka_unit_test(test_leader_stored),
         cmocka_unit_test(test_lease_request),
         cmocka_unit_test(test_join),
         cmocka_unit_test(test_a_relayed_join_keeps_unknown_fields),

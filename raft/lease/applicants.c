@@ -1,0 +1,95 @@
+#include "raft/lease/applicants.h"
+
+#include "raft/lease/lease_leader_impl.h"
+
+struct applicant *applicant_of(struct node *n, raft_id id)
+{
+    struct applicant *unused = NULL;
+
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        struct applicant *a = &n->lease_leader->applicants[i];
+
+        if (a->id == id) {
+            return a;
+        }
+        if (unused == NULL && !node_knows(n, a->id)) {
+            unused = a;
+        }
+    }
+    if (unused != NULL) {
+        *unused = (struct applicant){.id = id};
+    }
+    return unused;
+}
+
+bool applicant_alive(const struct node *n, const struct applicant *a)
+{
+    return a->id != 0 && (a->id == n->self.id || node_now(n) - a->heard_ms <= n->raft.election_timeout);
+}
+
+/* Is a ahead of b in the queue? */
+static bool is_before(const struct applicant *a, const struct applicant *b, uint64_t now)
+{
+    bool a_penalized = now < a->penalty_ms, b_penalized = now < b->penalty_ms;
+
+    return a_penalized != b_penalized ? b_penalized : a->position < b->position;
+}
+
+/* Of the members with transactions in flight, the one that held the lease last. NULL: there are none. */
+static const struct applicant *last_with_transactions(const struct node *n)
+{
+    const struct applicant *last = NULL;
+
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        const struct applicant *a = &n->lease_leader->applicants[i];
+
+        if (applicant_alive(n, a) && a->in_flight != 0 && (last == NULL || a->last_held > last->last_held)) {
+            last = a;
+        }
+    }
+    return last;
+}
+
+raft_id applicants_next(const struct node *n)
+{
+    const struct applicant *first = n->lease_leader->recovery_until_ms != 0 ? last_with_transactions(n) : NULL;
+
+    if (first != NULL) {
+        return first->id;
+    }
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        const struct applicant *a = &n->lease_leader->applicants[i];
+
+        if (applicant_alive(n, a) && a->wants && (first == NULL || is_before(a, first, node_now(n)))) {
+            first = a;
+        }
+    }
+    return first != NULL ? first->id : n->self.id;
+}
+
+bool applicants_waiting(struct node *n)
+{
+    const struct applicant *holder = applicant_of(n, n->lease_holder);
+    bool idle = holder == NULL || !holder->wants;
+
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        const struct applicant *a = &n->lease_leader->applicants[i];
+
+        if (applicant_alive(n, a) && a->id != n->lease_holder && a->wants && (idle || node_now(n) >= a->penalty_ms)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool applicants_contend(const struct node *n)
+{
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        const struct applicant *a = &n->lease_leader->applicants[i];
+
+        if (a->wants && a->id != n->lease_holder && applicant_alive(n, a) && node_now(n) >= a->penalty_ms) {
+            return true;
+        }
+    }
+    return false;
+}
