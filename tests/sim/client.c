@@ -1,15 +1,19 @@
 /* The clients: what they do, what they are told, and what they make of it.
  *
  * The tables: `head` has one row, which every writing transaction advances by one and signs with its number (an INSERT
- * into `item` by a trigger). So whatever is read tells which state of the history it belongs to. */
+ * into `item` by a trigger). So whatever is read tells which state of the history it belongs to. That row always has
+ * the latest change, so a read of it waits for every uncommitted version. The transactions on the cells (statements.h) read
+ * other pages, and advance `head` last. */
 #include "tests/sim/client.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/sim/faults.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/sched.h"
+#include "tests/sim/statements.h"
 #include "vfs/db/replicator.h"
 
 #define CLIENTS_MAX 64
@@ -21,6 +25,10 @@ struct client {
     sqlite3 *db;
     sqlite3_stmt *read, *insert, *head;
     int level; /* enum consistency */
+    struct session session;
+    bool hooked;    /* dust has the trace hook */
+    bool immediate; /* transactions=immediate */
+    bool at_once;   /* the next operation uses the cells, and follows without a pause */
     uint64_t seen_n;
     bool done, gone;
     char complaint[160];
@@ -53,10 +61,8 @@ static const char read_all[] =
 
 void client_make_tables(sqlite3 *db, struct state *state)
 {
-    char *error = NULL;
-
-    if (sqlite3_exec(db, tables, NULL, NULL, &error) != SQLITE_OK) {
-        stuck("cannot make the tables: %s", error);
+    if (sqlite3_exec(db, tables, NULL, NULL, NULL) != SQLITE_OK || statements_make_tables(db) != SQLITE_OK) {
+        stuck("cannot make the tables: %s", sqlite3_errmsg(db));
     }
     *state = (struct state){0};
     for (int i = 0; i < ACCOUNTS; i++) {
@@ -181,12 +187,33 @@ static void close_db(struct client *c)
     c->read = c->insert = c->head = NULL;
 }
 
+/* Opens the connection with the settings that the seed chooses, given in the URI or by PRAGMA. */
+static int open_with_settings(struct client *c)
+{
+    bool speculative = chance_below(100) < client_habits.speculative, in_uri = chance(5000);
+    char text[128] = "";
+    int rc;
+
+    c->immediate = chance_below(100) < client_habits.immediate;
+    if (speculative || c->immediate) {
+        snprintf(text, sizeof text,
+            in_uri ? "speculative_reads=%d&transactions=%s" : "PRAGMA dust_speculative_reads=%d; PRAGMA dust_transactions=%s",
+            speculative, c->immediate ? "immediate" : "deferred");
+    }
+    rc = client_open(c->machine, in_uri ? text : "", &c->db, c->complaint, sizeof c->complaint);
+    if (rc == SQLITE_OK && !in_uri && sqlite3_exec(c->db, text, NULL, NULL, NULL) != SQLITE_OK) {
+        stuck("%s: %s", text, sqlite3_errmsg(c->db));
+    }
+    c->session = (struct session){.db = c->db, .speculative = speculative, .changes_schema = client_habits.changes_schema};
+    return rc;
+}
+
 static bool open_db(struct client *c)
 {
     static const char *const levels[] = {"stale", "local", "fresh", "linearizable"};
     static const int timeouts[] = {0, 100, 1000, 5000};
     char text[96];
-    int rc = client_open(c->machine, "", &c->db, c->complaint, sizeof c->complaint);
+    int rc = open_with_settings(c);
 
     if (rc != SQLITE_OK) {
         return false;
@@ -195,10 +222,13 @@ static bool open_db(struct client *c)
     c->level = chance(4000) ? CONSISTENCY_LOCAL : (int)chance_below(4);
     c->seen_n = 0;
     snprintf(text, sizeof text, "PRAGMA dust_consistency=%s; PRAGMA dust_freshness=%d", levels[c->level], FRESHNESS_MS);
-    if (chance_below(100) < client_habits.hookless) {
+    c->hooked = chance_below(100) >= client_habits.hookless;
+    if (!c->hooked) {
         sqlite3_trace_v2(c->db, SQLITE_TRACE_STMT, own_trace, NULL);
     }
     if (sqlite3_exec(c->db, text, NULL, NULL, NULL) != SQLITE_OK ||
+        (chance(1500) && statements_make_temp(&c->session) != SQLITE_OK) ||
+        (chance(1000) && sqlite3_exec(c->db, "PRAGMA cache_size=2", NULL, NULL, NULL) != SQLITE_OK) ||
         sqlite3_prepare_v3(c->db, read_all, -1, SQLITE_PREPARE_PERSISTENT, &c->read, NULL) != SQLITE_OK ||
         sqlite3_prepare_v3(c->db, "INSERT INTO item VALUES (?, randomblob(?))", -1, SQLITE_PREPARE_PERSISTENT,
             &c->insert, NULL) != SQLITE_OK ||
@@ -244,7 +274,7 @@ static void do_read(struct client *c)
 {
     static const char *const how[] = {"stale read", "local read", "fresh read", "linearizable read"};
     uint64_t least = least_to_see(c);
-    bool twice = chance(1500);
+    bool twice = !c->immediate && chance(1500); /* otherwise BEGIN starts a write transaction */
     struct state s, again;
 
     if (twice && sqlite3_exec(c->db, "BEGIN", NULL, NULL, NULL) != SQLITE_OK) {
@@ -270,6 +300,14 @@ static void do_read(struct client *c)
     }
 }
 
+static void do_read_cells(struct client *c)
+{
+    struct script script = {.least = least_to_see(c)};
+
+    statements_begin(&c->session, &script, false);
+    statements_read(&c->session);
+}
+
 /* ---- writing ---- */
 
 static int run(struct client *c, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -291,7 +329,7 @@ static int step_once(sqlite3_stmt *stmt)
     return rc == SQLITE_DONE ? again : rc == SQLITE_ROW ? SQLITE_OK : again != SQLITE_OK ? again : rc;
 }
 
-/* What is read in a write transaction is agreed, and is what it will be built on. */
+/* What a write transaction reads is the state that it commits on. Without speculative_reads, that is committed already. */
 static int read_within(struct client *c, struct op *op, struct state *s)
 {
     uint64_t least = c->level == CONSISTENCY_STALE || c->machine->leaving ? 0 : c->machine->acked_at_start;
@@ -299,9 +337,11 @@ static int read_within(struct client *c, struct op *op, struct state *s)
 
     if (rc == SQLITE_OK) {
         tally()->reads_in_writes++;
-        history_check_read(c->machine, s, c->seen_n > least ? c->seen_n : least, "read in a write transaction");
+        if (!c->session.speculative || !c->session.writing) {
+            history_check_read(c->machine, s, c->seen_n > least ? c->seen_n : least, "read in a write transaction");
+        }
         op->has_read = true;
-        op->read_n = s->n;
+        op->read = *s;
     }
     return rc;
 }
@@ -310,6 +350,20 @@ static int advance(struct client *c, const struct op *op)
 {
     sqlite3_bind_int64(c->head, 1, (sqlite3_int64)op->tx);
     return step_once(c->head);
+}
+
+/* The statements of a transaction on the cells. */
+static int cells_body(struct client *c, const struct op *op, bool reads_first)
+{
+    int rc = reads_first ? statements_read(&c->session) : statements_write(&c->session);
+
+    for (uint64_t n = chance_below(4); n > 0 && rc == SQLITE_OK; n--) {
+        if (chance(100)) {
+            task_sleep(chance_below(100 * MS_NS));
+        }
+        rc = op->kind == OP_KIND_CELLS && chance(4000) ? statements_write(&c->session) : statements_read(&c->session);
+    }
+    return rc == SQLITE_OK && op->kind != OP_KIND_NONE ? advance(c, op) : rc;
 }
 
 /* The statements between BEGIN and COMMIT. */
@@ -361,21 +415,78 @@ static int body(struct client *c, struct op *op)
     return rc == SQLITE_OK && op->kind != OP_KIND_NONE ? advance(c, op) : rc;
 }
 
+static int commit(struct client *c, const struct op *op, bool savepoint)
+{
+    bool only_read = op->kind == OP_KIND_NONE;
+    int rc = run(c, "%s", savepoint ? "RELEASE outermost" : "COMMIT");
+
+    if (rc == SQLITE_OK && only_read && op->script != NULL) {
+        cells_check(op->script, true, "COMMIT of a transaction that only read");
+    } else if (rc == SQLITE_OK && only_read) {
+        history_check_read(c->machine, &op->read, c->seen_n, "COMMIT of a transaction that only read");
+    }
+    cover(COVERED_PROVISIONAL_FAILED, c->session.uncommitted && rc != SQLITE_OK);
+    cover(rc == SQLITE_OK ? COVERED_ONLY_READ_COMMIT : COVERED_ONLY_READ_FAILED, c->session.uncommitted && only_read);
+    return rc;
+}
+
+/* With transactions=immediate, only a fault can make a snapshot out of date. The setting needs the trace hook. */
+static void check_deferred(struct client *c, const struct op *op, int rc)
+{
+    bool immediate = c->immediate && c->hooked;
+
+    cover(immediate ? COVERED_IMMEDIATE : COVERED_DEFERRED, rc == SQLITE_OK);
+    if (!immediate || !faults_none_yet()) {
+        return;
+    }
+    cover(COVERED_IMMEDIATE_CALM, rc == SQLITE_OK);
+    if (rc != SQLITE_OK && sqlite3_extended_errcode(c->db) == SQLITE_BUSY_SNAPSHOT) {
+        violation("m%u: tx %llu fails with SQLITE_BUSY_SNAPSHOT, with transactions=immediate and without any fault",
+            c->machine->number, (unsigned long long)op->tx);
+    }
+}
+
 static int transaction(struct client *c, struct op *op)
 {
-    int rc = run(c, "%s", chance(6500) ? "BEGIN IMMEDIATE" : "BEGIN");
+    bool deferred = chance(c->immediate ? 7000 : 3500), savepoint = deferred && chance(2500);
+    bool reads_first = op->kind != OP_KIND_CELLS || chance(5000);
+    int rc = run(c, "%s", savepoint ? "SAVEPOINT outermost" : deferred ? "BEGIN" : "BEGIN IMMEDIATE");
 
+    statements_begin(&c->session, op->script, !deferred || c->immediate);
     if (rc == SQLITE_OK) {
-        rc = body(c, op);
+        rc = op->script != NULL ? cells_body(c, op, reads_first) : body(c, op);
     }
-    if (rc == SQLITE_OK && chance(200)) {
+    if (rc == SQLITE_OK && chance(op->script != NULL ? 2500 : 200)) {
+        /* The next operation finds this transaction's pages in SQLite's cache. */
+        c->session.rolled_back = c->session.writing && machine_is_ahead(c->machine);
+        c->at_once = true;
         run(c, "ROLLBACK");
         return SQLITE_ABORT;
     }
     if (rc == SQLITE_OK) {
-        rc = run(c, "COMMIT");
+        rc = commit(c, op, savepoint);
+    }
+    if (deferred && reads_first && op->kind != OP_KIND_NONE) {
+        check_deferred(c, op, rc);
     }
     return rc;
+}
+
+/* One statement that commits by itself. */
+static int insert_item(struct client *c, struct op *op)
+{
+    char sql[96];
+
+    op->bytes = 1 + chance_below(chance(client_habits.large) ? client_habits.bytes : 40);
+    if (op->script == NULL) {
+        sqlite3_bind_int64(c->insert, 1, (sqlite3_int64)op->tx);
+        sqlite3_bind_int64(c->insert, 2, (sqlite3_int64)op->bytes);
+        return step_once(c->insert);
+    }
+    snprintf(sql, sizeof sql, "INSERT INTO item VALUES (%llu, randomblob(%llu))", (unsigned long long)op->tx,
+        (unsigned long long)op->bytes);
+    statements_begin(&c->session, op->script, true);
+    return statements_insert_returning(&c->session, sql);
 }
 
 /* What became of it? On this machine, or on another one. */
@@ -410,24 +521,22 @@ static void ask_outcome(struct client *c, struct op *op)
     }
 }
 
-static void do_write(struct client *c)
+static void do_write(struct client *c, bool cells)
 {
     static const enum op_kind kinds[] = {OP_KIND_ITEM, OP_KIND_ITEM, OP_KIND_ITEM, OP_KIND_COUNTER, OP_KIND_COUNTER,
         OP_KIND_LIST, OP_KIND_TRANSFER, OP_KIND_TRANSFER, OP_KIND_CLEAR, OP_KIND_NONE};
     enum op_kind kind = kinds[chance_below(sizeof kinds / sizeof kinds[0])];
-    struct op *op = op_new(kind == OP_KIND_CLEAR && chance(7000) ? OP_KIND_ITEM : kind);
+    enum op_kind cells_kind = chance(1500) ? OP_KIND_ITEM : chance(3500) ? OP_KIND_NONE : OP_KIND_CELLS;
+    struct op *op = op_new(cells ? cells_kind : kind == OP_KIND_CLEAR && chance(7000) ? OP_KIND_ITEM : kind);
     uint64_t acked_n;
     int rc, extended;
 
     task_set_note(op);
-    if (op->kind == OP_KIND_ITEM) {
-        op->bytes = 1 + chance_below(chance(client_habits.large) ? client_habits.bytes : 40);
-        sqlite3_bind_int64(c->insert, 1, (sqlite3_int64)op->tx);
-        sqlite3_bind_int64(c->insert, 2, (sqlite3_int64)op->bytes);
-        rc = step_once(c->insert);
-    } else {
-        rc = transaction(c, op);
+    if (cells) {
+        op->script = must(calloc(1, sizeof *op->script));
+        op->script->least = least_to_see(c);
     }
+    rc = op->kind == OP_KIND_ITEM ? insert_item(c, op) : transaction(c, op);
     extended = rc == SQLITE_OK ? SQLITE_OK : sqlite3_extended_errcode(c->db);
     if (rc != SQLITE_OK) {
         say(2, "m%u: tx %llu: %s (%d)", c->machine->number, (unsigned long long)op->tx, sqlite3_errmsg(c->db),
@@ -451,7 +560,7 @@ static void do_write(struct client *c)
         run(c, "ROLLBACK");
     }
     task_set_note(NULL);
-    if (op->fate == OP_REFUSED) {
+    if (op->fate == OP_REFUSED && !c->at_once) {
         task_sleep(chance_below(5 * MS_NS));
     }
     if (op->fate == OP_UNKNOWN && chance(7000)) {
@@ -466,20 +575,24 @@ static void client_run(void *arg)
     char text[160];
 
     while (!c->done) {
+        bool cells = c->at_once || chance_below(100) < client_habits.cells;
+
+        c->at_once = false;
         if (c->db == NULL && !open_db(c)) {
             task_sleep(chance_between(20 * MS_NS, 200 * MS_NS));
             continue;
         }
         if (clients.finishing || chance_below(100) < client_habits.write) {
-            do_write(c);
+            do_write(c, cells);
         } else if (chance(9700)) {
-            do_read(c);
+            (cells ? do_read_cells : do_read)(c);
         } else if (chance(3000)) {
             client_ask(c->db, "SELECT dust_checkpoint()", text, sizeof text);
         } else {
             close_db(c);
         }
-        if (client_habits.think_ns != 0 && chance(7000)) {
+        c->session.rolled_back = c->session.rolled_back && c->at_once;
+        if (client_habits.think_ns != 0 && !c->at_once && chance(7000)) {
             task_sleep(chance_below(client_habits.think_ns));
         }
     }

@@ -38,6 +38,9 @@ struct client_habits {
     unsigned hookless; /* of 100 connections */
     uint64_t bytes;    /* of an item, at most: of so many of 10,000; the others have 40 */
     unsigned large;
+    unsigned cells;                  /* of 100 operations: those that use the cells (cells.h) */
+    unsigned speculative, immediate; /* of 100 connections: those with speculative_reads, with transactions=immediate */
+    bool changes_schema;
 };
 extern struct client_habits client_habits;
 

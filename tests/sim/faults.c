@@ -16,6 +16,7 @@
 #include "tests/sim/machine.h"
 #include "tests/sim/net.h"
 #include "tests/sim/sched.h"
+#include "tests/sim/statements.h"
 
 #define HEAL_NS (90 * S_NS)    /* for all clients to come through */
 #define REPLACE_NS (20 * S_NS) /* to remove a member takes no longer */
@@ -31,6 +32,7 @@ static struct {
     unsigned finals;
     unsigned threshold, trailing; /* how soon libraft takes snapshots, how much it keeps behind them; 0: as dust says */
     unsigned decaying; /* the machine whose disk does: one, so that there is always another that has the page */
+    bool begun;                   /* do_fault() has run */
     bool over;                    /* the last one has been */
 } faults;
 
@@ -331,6 +333,7 @@ static void do_fault(enum fault f)
     struct machine *m = any_machine();
 
     trace('f', f, m->number);
+    faults.begun = true;
     switch (f) {
     case FAULT_CRASH:
         crash(m, false);
@@ -401,6 +404,11 @@ static void do_fault(enum fault f)
     }
 }
 
+bool faults_none_yet(void)
+{
+    return !faults.begun && !faults.has[FAULT_RESET] && tally()->crashes + tally()->power_losses + tally()->bootstraps == 0;
+}
+
 static void power_fails(void *arg)
 {
     if (!world.healing) {
@@ -454,6 +462,10 @@ void faults_vary(void)
     client_habits.think_ns = thinks_ms[chance_below(6)] * MS_NS;
     client_habits.write = (unsigned)chance_between(30, 90);
     client_habits.hookless = chance(3000) ? 100 : chance(3000) ? 0 : 20;
+    client_habits.cells = chance(3000) ? 85 : 35;
+    client_habits.speculative = chance(4000) ? 0 : chance(3000) ? 100 : 40;
+    client_habits.immediate = chance(4000) ? 0 : chance(3000) ? 100 : 40;
+    client_habits.changes_schema = chance(2500);
     client_habits.bytes = chance(1000) ? 20000 : chance(3000) ? 3000 : 300;
     if (chance(400)) { /* what is sent together may need more than one file of the log */
         client_habits.bytes = 200000;
@@ -556,7 +568,7 @@ static void final_run(void *arg)
     if (client_open(m, "", &db, text, sizeof text) != SQLITE_OK) {
         stuck("m%u cannot be opened at the end: %s", m->number, text);
     }
-    if (client_read_state(db, &s) != SQLITE_OK) {
+    if (client_read_state(db, &s) != SQLITE_OK || statements_read_all(db, history_n()) != SQLITE_OK) {
         stuck("m%u cannot be read at the end: %s", m->number, sqlite3_errmsg(db));
     }
     if (world.verbose >= 2) {

@@ -53,4 +53,7 @@ void faults_fold(struct machine *m);
 /* A synchronous write begins on it; the first one to a file of the log, maybe one that is used again. */
 void faults_write(struct machine *m, bool first);
 
+/* True until the first fault of the run. */
+bool faults_none_yet(void);
+
 #endif

@@ -110,6 +110,7 @@ void history_begin(const struct vid *id, const struct state *state)
     m->used = true;
     m->id = *id;
     push_state(state);
+    cells_begin();
     push_place(id, 0);
 }
 
@@ -252,6 +253,7 @@ static void op_effect(const struct op *op, struct state *s)
         s->account[op->which] = op->value;
         s->account[op->other] = op->other_value;
         break;
+    case OP_KIND_CELLS:
     case OP_KIND_NONE:
         break;
     }
@@ -278,9 +280,10 @@ static void append(const struct machine *m, const struct vid *id, uint64_t index
         if (op->fate == OP_REFUSED) {
             violation("tx %llu takes effect on m%u, and was refused", (unsigned long long)op->tx, m->number);
         }
-        if (op->has_read && op->read_n != s.n) {
-            violation("tx %llu has read state %llu, and takes effect on state %llu", (unsigned long long)op->tx,
-                (unsigned long long)op->read_n, (unsigned long long)s.n);
+        if (op->has_read && memcmp(&op->read, &s, sizeof s) != 0) {
+            violation("tx %llu has read state %llu (tx %llu), and takes effect on state %llu (tx %llu)",
+                (unsigned long long)op->tx, (unsigned long long)op->read.n, (unsigned long long)op->read.tx,
+                (unsigned long long)s.n, (unsigned long long)s.tx);
         }
         if (op->acked_before >= history.n_places) {
             violation(
@@ -288,6 +291,7 @@ static void append(const struct machine *m, const struct vid *id, uint64_t index
         }
         op_effect(op, &s);
         push_state(&s);
+        cells_commit(op->script, op->tx, op->n_pages);
     }
     if (op != NULL) {
         op->position = history.n_places;
@@ -521,6 +525,7 @@ int __wrap_store_stage(struct store *s, const struct vid *id, const struct vid *
         op->staged = true;
         op->id = *id;
         op->after = copy->after;
+        op->n_pages = n_pages;
     }
     return rv;
 }

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "tests/sim/cells.h"
 #include "vfs/format/vid.h"
 
 struct machine;
@@ -30,7 +31,8 @@ enum op_kind {
     OP_KIND_CLEAR, /* of the items */
     OP_KIND_COUNTER,
     OP_KIND_LIST,
-    OP_KIND_TRANSFER
+    OP_KIND_TRANSFER,
+    OP_KIND_CELLS /* what its script says */
 };
 
 /* One try of a client to write. */
@@ -41,11 +43,13 @@ struct op {
     bool staged;
     struct vid id;     /* if staged */
     uint64_t after;    /* index applied then */
+    uint32_t n_pages;  /* of its version */
     uint64_t position; /* in the history; 0: none */
     enum { OP_PENDING, OP_ACKED, OP_REFUSED, OP_UNKNOWN } fate;
     uint64_t acked_before; /* the newest position acknowledged to anybody before it began */
     bool has_read;
-    uint64_t read_n; /* what it found */
+    struct state read;     /* what it found */
+    struct script *script; /* NULL: it does not use the cells */
     /* what it writes */
     int which, other;
     int64_t value, other_value;

@@ -211,6 +211,19 @@ uint64_t machine_position(const struct machine *m)
     return position;
 }
 
+bool machine_is_ahead(const struct machine *m)
+{
+    struct hosted *h = hosted_of(m);
+    struct head_info head, agreed;
+
+    if (h == NULL) {
+        return false;
+    }
+    store_head(h->db->store, &head);
+    store_agreed(h->db->store, &agreed);
+    return head.seq != agreed.seq;
+}
+
 bool machine_is_removed(const struct machine *m)
 {
     struct hosted *h = m->up ? hosted_of(m) : NULL;

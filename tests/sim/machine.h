@@ -64,6 +64,7 @@ void machine_wipe(struct machine *m);
 
 /* Where its member is: its agreed version's place in the history, 0 if that is not known. */
 uint64_t machine_position(const struct machine *m);
+bool machine_is_ahead(const struct machine *m); /* does it have an uncommitted version? */
 bool machine_is_removed(const struct machine *m); /* its member has heard that it is none any more */
 bool machine_leads(const struct machine *m);
 

@@ -210,6 +210,7 @@ static void tally_print(const struct tally *t)
         N(t->outcomes_open), N(t->in_parts));
     printf("# reads: %llu stale, %llu local, %llu fresh, %llu linearizable, %llu in write transactions; %llu refused\n",
         N(t->reads[0]), N(t->reads[1]), N(t->reads[2]), N(t->reads[3]), N(t->reads_in_writes), N(t->reads_refused));
+    coverage_print(t->covered);
     printf(
         "# faults: %llu kills, %llu power losses, %llu cuts, %llu one-way cuts, %llu connections reset, %llu pauses, "
         "%llu disk errors; of synchronous writes %llu failed, %llu cut short\n",
@@ -433,6 +434,7 @@ static int run_ci(const struct options *base)
     report(&r, memcmp(hashes, hashes + TWICE, TWICE * sizeof *hashes) == 0 && hashes[0] != 0, text);
     tally_print(&sum);
     report(&r, everything_met(&sum), "every kind of fault, of answer and of way to catch up was met");
+    report(&r, coverage_complete(sum.covered), "every kind of read occurred");
     printf("# %llu seeds in %lld s\n", N(n_seeds + 2 * TWICE), (long long)(time(NULL) - begun));
     printf("%u passed, %u failed, 0 skipped\n", r.n_passed, r.n_failed);
     return r.n_failed == 0 ? 0 : 1;

@@ -21,7 +21,8 @@ void points_begin(const struct point *p)
 {
     point = *p;
     chance_begin(1 + p->scene);
-    client_habits = (struct client_habits){.think_ns = 10 * MS_NS, .write = 80, .hookless = 20, .bytes = 3000, .large = 2000};
+    client_habits = (struct client_habits){.think_ns = 10 * MS_NS, .write = 80, .hookless = 20, .bytes = 3000, .large = 2000,
+        .cells = 20, .speculative = 30, .immediate = 30};
     machine_habits.clients = 1;
     faults_choose(scene_faults[p->scene], S_NS + (p->scene == 0 ? 0 : S_NS));
 }

@@ -9,6 +9,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "tests/sim/coverage.h"
+
 #define MACHINES_MAX 5
 #define REASON_MAX 800
 
@@ -23,6 +25,7 @@ struct tally {
     uint64_t outcomes_agreed, outcomes_void, outcomes_open;
     uint64_t reads[4]; /* by enum consistency */
     uint64_t reads_refused, reads_in_writes;
+    uint64_t covered[COVERED_KINDS];
     uint64_t crashes, power_losses, cuts, one_way_cuts, resets, pauses, disk_faults;
     uint64_t transfers, removals, roles, moves, lost_disks;
     uint64_t bootstraps;

@@ -1,0 +1,54 @@
+/* See coverage.h. */
+#include "tests/sim/coverage.h"
+
+#include <stdio.h>
+
+#include "tests/sim/world.h"
+
+static const char *const names[COVERED_KINDS] = {
+    [COVERED_BY_KEY] = "SELECT by key",
+    [COVERED_SCAN] = "rows of scans",
+    [COVERED_NO_ROW] = "SELECT that found no row",
+    [COVERED_OWN_WRITE] = "SELECT of the transaction's own write",
+    [COVERED_COPY] = "SELECT after INSERT ... SELECT",
+    [COVERED_TEMP] = "SELECT through a temporary table",
+    [COVERED_HEADER] = "reads of user_version",
+    [COVERED_PAGE_COUNT] = "reads of page_count",
+    [COVERED_SCHEMA] = "SELECT from a view that changes",
+    [COVERED_OUTSIDE] = "reads outside write transactions with speculative_reads",
+    [COVERED_AFTER_ROLLBACK] = "reads after a rollback on an uncommitted version",
+    [COVERED_NO_WAIT] = "default reads that did not wait for an uncommitted version",
+    [COVERED_WAIT] = "default reads that waited for one",
+    [COVERED_WAIT_IN_SCAN] = "scans that waited after their first row",
+    [COVERED_RETURNING] = "RETURNING rows",
+    [COVERED_RETURNING_UNCOMMITTED] = "RETURNING rows based on uncommitted data",
+    [COVERED_SPECULATIVE_UNCOMMITTED] = "speculative reads of uncommitted data",
+    [COVERED_PROVISIONAL_FAILED] = "failed commits after reads of uncommitted data",
+    [COVERED_ONLY_READ_COMMIT] = "commits that only read, and read uncommitted data",
+    [COVERED_ONLY_READ_FAILED] = "such commits that failed",
+    [COVERED_DEFERRED] = "deferred read-then-write transactions",
+    [COVERED_IMMEDIATE] = "the same with transactions=immediate",
+    [COVERED_IMMEDIATE_CALM] = "of those, before the first fault",
+};
+
+void cover(enum covered kind, bool happened)
+{
+    tally()->covered[kind] += happened;
+}
+
+void coverage_print(const uint64_t counts[COVERED_KINDS])
+{
+    for (int i = 0; i < COVERED_KINDS; i++) {
+        printf("# %10llu %s\n", (unsigned long long)counts[i], names[i]);
+    }
+}
+
+bool coverage_complete(const uint64_t counts[COVERED_KINDS])
+{
+    for (int i = 0; i < COVERED_KINDS; i++) {
+        if (counts[i] == 0) {
+            return false;
+        }
+    }
+    return true;
+}
