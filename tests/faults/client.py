@@ -1,15 +1,18 @@
-"""What the programs of a cluster under faults do: runs inside a member's process (worker.py), threads of several
+"""What the programs of a cluster under faults do: runs inside a host or client process (worker.py), threads of several
 workloads, each operation recorded before it begins and after it ends.
 
 The history is one file for each process, of lines that a kill cannot take back:
     B <op> <thread> <t> <what, JSON>        an operation begins, at t (monotonic, nanoseconds; one clock for all)
     S <op> <saw, JSON>                      rows that it was given in the middle of a write transaction
+    R <op> <step, JSON>                     a read or a write of the workload cells (cells.py)
     E <op> <t> <outcome> <result, JSON>     it has ended: ok, fail (certainly not written), unknown
 An operation without its second line is unknown.
 
-Write transactions of the workloads bank, list and counter insert a row into `hist`, whose key is the place they take
+Write transactions of the workloads bank, list, counter and cells insert a row into `hist`, whose key is the place they take
 among all of them; so what a reader sees is to be exactly what replaying `hist` up to the last row it sees gives
 (history.py). The workloads set and register do without, and use single statements.
+
+Each connection chooses speculative_reads and transactions at random, and changes them now and then.
 """
 import json
 import os
@@ -18,10 +21,14 @@ import sqlite3
 import threading
 import time
 
+import cells
+
 ACCOUNTS = 8
 START = 100
 KEYS = 6
 REGISTERS = 3
+MODES = {False: "deferred", True: "immediate"}
+BEGINS = ["BEGIN IMMEDIATE", "BEGIN IMMEDIATE", "BEGIN IMMEDIATE", "BEGIN", "BEGIN", "SAVEPOINT outermost"]
 
 SCHEMA = """
 CREATE TABLE hist(n INTEGER PRIMARY KEY, op TEXT NOT NULL, effect TEXT NOT NULL);
@@ -31,7 +38,7 @@ CREATE TABLE counter(id INTEGER PRIMARY KEY, v INT NOT NULL);
 CREATE TABLE element(value TEXT NOT NULL, pad BLOB);
 CREATE INDEX element_value ON element(value);
 CREATE TABLE register(k TEXT PRIMARY KEY, v TEXT);
-"""
+""" + cells.SCHEMA
 
 
 class Stop(Exception):
@@ -55,6 +62,9 @@ class History:
     def seen(self, op, saw):
         os.write(self.fd, ("S %s %s\n" % (op, json.dumps(saw))).encode())
 
+    def step(self, op, step):
+        os.write(self.fd, ("R %s %s\n" % (op, json.dumps(step))).encode())
+
     def end(self, op, outcome, result):
         os.write(self.fd, ("E %s %d %s %s\n" % (op, time.monotonic_ns(), outcome, json.dumps(result))).encode())
 
@@ -63,6 +73,12 @@ def classify(e):
     """What an error says of the transaction."""
     name = getattr(e, "sqlite_errorname", None) or type(e).__name__
     return ("unknown" if name == "SQLITE_IOERR_COMMIT_ATOMIC" else "fail"), name
+
+
+class Connection(sqlite3.Connection):
+    speculative = False  # speculative_reads
+    immediate = False  # transactions=immediate
+    cell = 0  # the cell that it used last, which is likely to be in SQLite's cache
 
 
 class Client(threading.Thread):
@@ -78,24 +94,46 @@ class Client(threading.Thread):
         self.pause = 0.0
         self.ops = 0
         self.crash = None
+        self.hookless = 0.3
+        self.running = running
 
     # ---- connections ----
 
     def conn(self, level="local"):
         c = self.conns.get(level)
         if c is None:
-            c = sqlite3.connect(self.path, timeout=self.busy, isolation_level=None, check_same_thread=False)
+            speculative, immediate = self.settings(level)
+            c = sqlite3.connect(
+                "file:%s?speculative_reads=%d&transactions=%s" % (self.path, speculative, MODES[immediate]), uri=True,
+                timeout=self.busy, isolation_level=None, check_same_thread=False, factory=Connection)
+            c.speculative, c.immediate = speculative, immediate
             if level != "local":
                 c.execute("PRAGMA dust_consistency = " + level)
-            if self.random.random() < 0.3:
+            if self.random.random() < self.hookless:
                 c.set_trace_callback(lambda sql: None)  # the statement hook is the program's
             self.conns[level] = c
         return c
+
+    def settings(self, level="local"):
+        """speculative_reads and transactions=immediate. The connections of the other levels never take the write lock."""
+        return self.random.random() < 0.35, level == "local" and self.random.random() < 0.35
+
+    def op_settings(self):
+        c = self.conns.get("local")
+        if c is not None:
+            c.speculative, c.immediate = self.settings()
+            try:
+                c.execute("PRAGMA dust_speculative_reads = %d" % c.speculative)
+                c.execute("PRAGMA dust_transactions = " + MODES[c.immediate])
+            except sqlite3.Error:
+                self.conns.pop("local").close()
 
     def run(self):
         names = [n for n, w in self.mix.items() for _ in range(w)]
         try:
             while not self.stop.is_set():
+                if not self.running.wait(0.05):
+                    continue
                 getattr(self, "op_" + self.random.choice(names))()
                 self.ops += 1
                 if self.pause:
@@ -168,7 +206,10 @@ class Client(threading.Thread):
     # ---- transactions with a place in hist ----
 
     def begin(self, c):
-        c.execute(self.random.choice(["BEGIN IMMEDIATE", "BEGIN IMMEDIATE", "BEGIN"]))
+        """Returns whether the reads before the first write are provisional."""
+        sql = self.random.choice(["BEGIN IMMEDIATE", "BEGIN IMMEDIATE", "BEGIN"])
+        c.execute(sql)
+        return c.speculative and (c.immediate or sql != "BEGIN")
 
     def place(self, c, op, effect):
         sql = "INSERT INTO hist(op, effect) VALUES(?, ?)"
@@ -183,8 +224,8 @@ class Client(threading.Thread):
         return c.execute("SELECT n, op FROM hist ORDER BY n DESC LIMIT 1").fetchone() or (0, None)
 
     def perhaps_give_up(self, op, saw):
-        """Some transactions only look, from within a write transaction, and roll back. What was seen counts in any case,
-        also if the process is killed right after."""
+        """Some transactions only look, from within a write transaction, and roll back. Unless it is provisional, what was
+        seen counts in any case, also if the process is killed right after."""
         self.history.seen(op, saw)
         if self.random.random() < 0.05:
             raise Stop()
@@ -194,10 +235,10 @@ class Client(threading.Thread):
         amount = self.random.randrange(1, 10)
 
         def body(c, op):
-            self.begin(c)
+            provisional = self.begin(c)
             n, last = self.last(c)
             rows = c.execute("SELECT balance FROM account ORDER BY id").fetchall()
-            self.perhaps_give_up(op, {"n": n, "last": last, "accounts": [r[0] for r in rows]})
+            self.perhaps_give_up(op, {"n": n, "last": last, "accounts": [r[0] for r in rows], "provisional": provisional})
             c.execute("UPDATE account SET balance = balance - ? WHERE id = ?", (amount, a))
             c.execute("UPDATE account SET balance = balance + ? WHERE id = ?", (amount, b))
             n = self.place(c, op, ["move", a, b, amount])
@@ -212,9 +253,9 @@ class Client(threading.Thread):
         base = int(time.monotonic() / 30) * KEYS  # lists stay short
 
         def body(c, op):
-            self.begin(c)
+            provisional = self.begin(c)
             n, last = self.last(c)
-            self.history.seen(op, {"n": n, "last": last})
+            self.history.seen(op, {"n": n, "last": last, "provisional": provisional})
             read, effect = {}, ["append"]
             for i, (kind, key) in enumerate(steps):
                 key += base
@@ -226,7 +267,7 @@ class Client(threading.Thread):
                     value = int(op.split(".")[-1]) * 10 + i
                     c.execute("INSERT INTO list(key, value) VALUES(?, ?)", (key, value))
                     effect.append([key, value])
-            self.perhaps_give_up(op, {"n": n, "last": last, "lists": read})
+            self.perhaps_give_up(op, {"n": n, "last": last, "lists": read, "provisional": c.speculative})
             m = self.place(c, op, effect)
             c.execute("COMMIT")
             return {"n": m}
@@ -235,9 +276,9 @@ class Client(threading.Thread):
 
     def op_counter(self):
         def body(c, op):
-            self.begin(c)
+            provisional = self.begin(c)
             n, last = self.last(c)
-            self.history.seen(op, {"n": n, "last": last})
+            self.history.seen(op, {"n": n, "last": last, "provisional": provisional})
             v = c.execute("UPDATE counter SET v = v + 1 WHERE id = 1 RETURNING v").fetchone()[0]
             n = self.place(c, op, ["count", v])
             c.execute("COMMIT")
@@ -250,10 +291,38 @@ class Client(threading.Thread):
         def body(c, op):
             c.execute("BEGIN IMMEDIATE")
             n, last = self.last(c)
-            self.history.seen(op, {"n": n, "last": last})
-            raise Stop()
+            self.history.seen(op, {"n": n, "last": last, "provisional": c.speculative})
+            if self.random.random() < 0.5:
+                raise Stop()
+            c.execute("COMMIT")
 
         self.do({"op": "peek"}, body)
+
+    def on_cells(self, begin, fill, writes, commits, **what):
+        """One transaction of the workload cells, whose statements fill(statements) runs. begin None: no transaction."""
+        def body(c, op):
+            if begin is not None:
+                c.execute(begin)
+            s = cells.Statements(c, self.random, self.history, op,
+                                 writing=begin is not None and (c.immediate or begin == "BEGIN IMMEDIATE"))
+            fill(s)
+            if not commits:
+                raise Stop()
+            n = self.place(c, op, ["cells"] + s.writes) if writes else None
+            if begin is not None:
+                c.execute("RELEASE outermost" if begin.startswith("SAVEPOINT") else "COMMIT")
+            return {"n": n}
+
+        immediate = "local" in self.conns and self.conns["local"].immediate
+        self.do(dict(what, op="cells" if writes else "cells_read", begin=begin, immediate=immediate), body)
+
+    def op_cells(self):
+        writes = self.random.random() < 0.65
+        self.on_cells(self.random.choice(BEGINS), lambda s: s.mixed(writes), writes, self.random.random() < 0.75)
+
+    def op_cell(self):
+        """A read outside any transaction."""
+        self.on_cells(None, cells.Statements.read, False, True)
 
     def op_read(self):
         """A snapshot of everything, at some level."""
@@ -319,10 +388,51 @@ class Client(threading.Thread):
         self.do({"op": "look", "k": k}, body, "linearizable")
 
 
+class Doomed(Client):
+    """Takes the write lock and writes, and commits once the harness has cut its member off. That version will abort."""
+
+    def __init__(self, like):
+        super().__init__(like.path, like.history, like.history.who + "/doomed", like.random.random(), {"doomed": 1}, 2.0)
+        self.hookless, self.running = 0, ALWAYS
+        self.written, self.cut_off = threading.Event(), threading.Event()
+        self.op = None
+
+    def op_doomed(self):
+        def fill(s):
+            s.to_be_aborted()
+            self.op = s.op
+            self.written.set()
+            self.cut_off.wait(30)
+
+        self.stop.set()
+        self.on_cells("BEGIN IMMEDIATE", fill, True, True)
+        self.written.set()
+
+
+class Witness(Client):
+    """Runs transactions on top of the doomed one. A commit or a wait lasts until the abort, so it seldom commits."""
+
+    def __init__(self, doomed):
+        super().__init__(doomed.path, doomed.history, doomed.history.who + "/witness", doomed.random.random(),
+                         {"witness": 8, "settings": 3, "cell": 1}, 2.0)
+        self.hookless, self.running, self.pause = 0.1, ALWAYS, 0.004
+        self.doomed = doomed
+
+    def op_witness(self):
+        writes = self.random.random() < 0.65
+        self.on_cells(self.random.choice(BEGINS), lambda s: s.mixed(writes), writes, self.random.random() < 0.05,
+                      after=self.doomed.op if self.doomed.is_alive() else None)
+
+
 clients = []
 readers = []
+running = threading.Event()  # the ordinary clients go on
+running.set()
+ALWAYS = threading.Event()
+ALWAYS.set()
 
-MIX = {"bank": 3, "list": 4, "counter": 2, "peek": 4, "read": 5, "add": 3, "bump": 1, "write": 2, "cas": 1, "look": 2}
+MIX = {"bank": 3, "list": 4, "counter": 2, "peek": 4, "read": 5, "add": 3, "bump": 1, "write": 2, "cas": 1, "look": 2,
+       "cells": 12, "cell": 2, "settings": 1}
 
 
 def start(path, history_path, who, seed, threads, busy=8.0, pause=0.0):
@@ -347,6 +457,32 @@ def stop(timeout=120.0):
     done = {"ops": sum(c.ops for c in clients), "stuck": stuck, "crashes": [c.crash for c in clients if c.crash]}
     clients.clear()
     return done
+
+
+def begin_doomed():
+    """Returns whether the doomed transaction has written, and waits to commit."""
+    doomed = Doomed(clients[0])
+    clients.append(doomed)
+    doomed.start()
+    doomed.written.wait(5)
+    return doomed.op is not None
+
+
+def commit_doomed():
+    doomed = clients[-1]
+    doomed.cut_off.set()
+    clients.append(Witness(doomed))
+    clients[-1].start()
+
+
+def resume():
+    """Ends the doomed transaction and its witness, and lets the ordinary clients go on."""
+    for c in clients:
+        if isinstance(c, Doomed):
+            c.cut_off.set()
+        elif isinstance(c, Witness):
+            c.stop.set()
+    running.set()
 
 
 def hold_snapshot(path):

@@ -28,6 +28,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(HERE), "lib"))
 sys.path.insert(0, HERE)
 sys.dont_write_bytecode = True
 
+import cells  # noqa: E402
 import cluster  # noqa: E402
 import client  # noqa: E402
 import history  # noqa: E402
@@ -70,7 +71,7 @@ class Network:
 
 
 class Member(cluster.Worker):
-    """A member whose disk, power and clock can be made bad."""
+    """A member whose disk, power and clock can be made bad. It is the host process; a client process works beside it."""
 
     def __init__(self, run, name):
         self.run, self.box_, self.name = run, run.box, name
@@ -82,6 +83,7 @@ class Member(cluster.Worker):
         self.frozen = False
         self.is_member = False
         self.moved = False
+        self.client_process = None
         os.makedirs(self.dir)
         self.control_path = os.path.join(run.box.dir, name + ".control")
         with open(self.control_path, "wb") as f:
@@ -99,10 +101,12 @@ class Member(cluster.Worker):
 
     def strike(self, writes):
         """Its process is killed after so many more writes to app.db."""
+        self.kill_client_process()
         self.control[4:8] = struct.pack("<i", writes)
 
     def strike_log(self, writes):
         """… in so many writes to its log, in the middle of the last one."""
+        self.kill_client_process()
         self.control[16:20] = struct.pack("<i", writes)
 
     def wall_clock(self, ms):
@@ -110,17 +114,39 @@ class Member(cluster.Worker):
 
     def launch(self):
         """A new process, without the database."""
-        preload = [x for x in (os.environ.get("DUST_PRELOAD"), os.path.join(TOOLS, "libfaults_preload.so")) if x]
+        self.kill_client_process()
         power.mend(self.undo)
         self.start_number += 1
         self.frozen = False
         self.strike(0)
         self.strike_log(0)
-        cluster.Worker.__init__(self, self.box_, self.name, load=False, env={
-            "LD_PRELOAD": ":".join(preload), "FAULTS_DIR": self.dir, "FAULTS_CONTROL": self.control_path,
-            "FAULTS_UNDO": self.undo})
-        self.call("load", lib=LIBS[(ord(self.name) + self.start_number) % 2], conn="loader", timeout=60)
-        self.py("import sys; sys.dont_write_bytecode = True; sys.path.insert(0, arg); import client", HERE)
+        cluster.Worker.__init__(self, self.box_, self.name, load=False, env=self.environment())
+        self.load(self)
+
+    def environment(self):
+        preload = [x for x in (os.environ.get("DUST_PRELOAD"), os.path.join(TOOLS, "libfaults_preload.so")) if x]
+        return {"LD_PRELOAD": ":".join(preload), "FAULTS_DIR": self.dir, "FAULTS_CONTROL": self.control_path,
+                "FAULTS_UNDO": self.undo, "DUST_TIMEOUT": str(TIMEOUT_MS)}
+
+    def load(self, process):
+        process.call("load", lib=LIBS[(ord(self.name) + self.start_number) % 2], conn="loader", timeout=60)
+        process.py("import sys; sys.dont_write_bytecode = True; sys.path.insert(0, arg); import client", HERE)
+
+    def processes(self):
+        return [self] + ([self.client_process] if self.client_process else [])
+
+    def kill_client_process(self):
+        """This comes before every end of the host process. Otherwise the client process would take over."""
+        process, self.client_process = self.client_process, None
+        if process is not None:
+            if not process.alive():
+                self.run.violations.append("client: %s has ended by itself (%s): %s" % (
+                    process.name, process.p.returncode, "".join(process.stderr[-20:])))
+            process.kill9()
+
+    def kill9(self):
+        self.kill_client_process()
+        super().kill9()
 
     def uri(self, join=None):
         u = "file:%s?vfs=dust&timeout=%d" % (self.path, TIMEOUT_MS)
@@ -142,10 +168,18 @@ class Member(cluster.Worker):
         self.is_member = True
 
     def work(self):
-        self.py("import client; client.start(**arg)", {
-            "path": self.path, "history_path": os.path.join(self.box_.dir, "history-" + self.name),
-            "who": "%s#%d" % (self.name, self.start_number), "seed": self.run.seed, "threads": self.run.threads,
-            "pause": self.run.pause})
+        """Starts the clients: half of the threads, rounded down, in a client process."""
+        def start(process, suffix, threads):
+            process.py("import client; client.start(**arg)", {
+                "path": self.path, "history_path": os.path.join(self.box_.dir, "history-" + process.name),
+                "who": "%s#%d%s" % (self.name, self.start_number, suffix), "seed": self.run.seed, "threads": threads,
+                "pause": self.run.pause})
+
+        start(self, "", (self.run.threads + 1) // 2)
+        if self.run.threads > 1:
+            self.client_process = cluster.Worker(self.box_, self.name + "-client", load=False, env=self.environment())
+            self.load(self.client_process)
+            start(self.client_process, "c", self.run.threads // 2)
 
     def halt_work(self, timeout=150.0):
         return self.py("import client; result = client.stop()", timeout=timeout)
@@ -307,30 +341,37 @@ class Run:
         self.until = time.monotonic() + self.seconds
         while time.monotonic() < self.until:
             self.wait(0.3, 2.5)
+            # Few other faults abort a version that somebody has read, so this one comes first, and often.
+            if abort_version in self.faults and ("abort_version" not in self.counts or self.random.random() < 0.25):
+                self.inflict([abort_version])
+                self.wait(0.3)
             n = self.random.choice([1, 1, 1, 2, 2, 3])
-            chosen = []
             makes = self.random.sample(self.faults, min(n, len(self.faults)))
-            makes = [f for f in makes if f in (replace, lose_disk)][:1] or makes  # these need a majority all the while
-            for make in makes:
-                fault = make(self)
-                try:
-                    begun = next(fault, None)
-                except (SqlError, Dead, Late) as e:
-                    begun = "could not: %s" % str(e).split("\n")[0][:150]
-                if begun is None:
-                    continue
-                self.counts[make.__name__] = self.counts.get(make.__name__, 0) + 1
-                self.say("%s: %s" % (make.__name__, begun))
-                chosen.append(fault)
+            self.inflict([f for f in makes if f in ALONE][:1] or makes)
+
+    def inflict(self, makes):
+        chosen = []
+        for make in makes:
+            fault = make(self)
+            try:
+                begun = next(fault, None)
+            except (SqlError, Dead, Late) as e:
+                begun = "could not: %s" % str(e).split("\n")[0][:150]
+            if begun is None:
+                continue
+            self.counts[make.__name__] = self.counts.get(make.__name__, 0) + 1
+            self.say("%s: %s" % (make.__name__, begun))
+            chosen.append(fault)
+        if makes != [abort_version]:  # which is over by now
             self.wait(0.3, 5.0)
-            for fault in chosen:
-                try:
-                    end = next(fault, None)
-                    if end:
-                        self.say("   " + end)
-                except (SqlError, Dead, Late) as e:
-                    self.say("   ended with: %s" % str(e).split("\n")[0][:150])
-            self.revive()
+        for fault in chosen:
+            try:
+                end = next(fault, None)
+                if end:
+                    self.say("   " + end)
+            except (SqlError, Dead, Late) as e:
+                self.say("   ended with: %s" % str(e).split("\n")[0][:150])
+        self.revive()
 
     def revive(self):
         """Who could not come back while another fault lasted."""
@@ -367,12 +408,15 @@ class Run:
         self.heal()
         self.wait_for_all()
         ops = 0
-        stops = [(m, m.start("py", conn="main", code="import client; result = client.stop()")) for m in self.members]
+        stops = [(p, p.start("py", conn="main", code="import client; result = client.stop()"))
+                 for m in self.members for p in m.processes()]
         for m, f in stops:
             done = m.get(f, 180)
             ops += done["ops"]
             if done["stuck"] or done["crashes"]:
                 self.violations.append("client: %s: %s" % (m.name, done))
+        for m in self.members:
+            m.kill_client_process()
         self.say("work is over")
         self.wait_for_all()
         head = self.settle()
@@ -434,10 +478,11 @@ class Run:
             "accounts": [r[0] for r in m.sql("SELECT balance FROM account ORDER BY id")],
             "counters": dict(m.sql("SELECT id, v FROM counter")),
             "register": dict(m.sql("SELECT k, v FROM register")),
+            "cells": cells.read_slots(m.sql),
         }
 
     def check(self, final):
-        paths = [os.path.join(self.box.dir, "history-" + m.name) for m in self.members]
+        paths = [os.path.join(self.box.dir, "history-" + m.name + suffix) for m in self.members for suffix in ("", "-client")]
         ops = history.load([p for p in paths if os.path.exists(p)])
         c = history.Checker(ops, final, client.ACCOUNTS, client.START)
         self.violations += c.check()
@@ -491,13 +536,19 @@ def kill(run):
     yield m.name + " is back"
 
 
+def kill_together(members):
+    for m in members:
+        m.kill_client_process()
+    for m in members:
+        m.p.kill()
+    for m in members:
+        m.kill9()
+
+
 def kill_majority(run):
     up = run.up()
     victims = run.random.sample(up, min(len(up), len(run.members) // 2 + 1))
-    for m in victims:
-        m.p.kill()
-    for m in victims:
-        m.kill9()
+    kill_together(victims)
     yield " ".join(m.name for m in victims)
     for m in victims:
         m.come_back()
@@ -506,10 +557,7 @@ def kill_majority(run):
 
 def kill_all(run):
     victims = run.up()
-    for m in victims:
-        m.p.kill()
-    for m in victims:
-        m.kill9()
+    kill_together(victims)
     yield "all"
     for m in victims:
         m.come_back()
@@ -533,10 +581,7 @@ def power_lost_everywhere(run):
     if not victims:
         return
     wait_for_moment(run, run.random.choice(victims))
-    for m in victims:
-        m.p.kill()
-    for m in victims:
-        m.kill9()
+    kill_together(victims)
     yield "all, not flushed: %s" % {m.name: power.lose(m.undo, run.random) for m in victims}
     for m in victims:
         m.come_back()
@@ -768,9 +813,55 @@ def lose_disk(run):
     yield "%s has replaced itself" % m.name
 
 
+def takeover(run):
+    """Only the host process is killed, and the client process takes over."""
+    m = run.pick()
+    if m is None or m.client_process is None:
+        return
+    m.client_process.freeze()  # it must not append to the undo log before that is mended
+    cluster.Worker.kill9(m)
+    power.mend(m.undo)
+    m.client_process.thaw()
+    yield m.name
+    m.kill9()
+    m.come_back()
+    yield m.name + " is back"
+
+
+def abort_version(run):
+    """A member is cut off just before a commit, and runs more transactions on top of that version (client.Witness). The other
+    members go on writing, so the version aborts. The member's ordinary clients rest, or they would hold the write lock."""
+    m = run.pick()
+    if len(run.up()) < len(run.members):
+        return
+    writer = run.random.choice(m.processes())
+    others = [x for x in run.members if x is not m]
+    pairs = between([m], others)
+
+    def writes_elsewhere():
+        return others[0].ask("SELECT max(n) FROM hist", 3) or 0
+
+    try:
+        for p in m.processes():
+            p.py("import client; client.running.clear()")
+        if not writer.py("import client; result = client.begin_doomed()"):
+            return
+        links(run, pairs, state="cut")
+        writer.py("import client; client.commit_doomed()")
+        before, end = writes_elsewhere(), time.monotonic() + 5 * SLOW
+        while writes_elsewhere() < before + 3 and time.monotonic() < end:  # a few may have been on their way
+            time.sleep(0.05)
+    finally:
+        links(run, pairs)
+        for p in m.processes():
+            p.py("import client; client.resume()")
+    yield "in " + writer.name
+
+
 FAULTS = [kill, kill_majority, kill_all, power_lost, power_lost_everywhere, freeze, partition, partition_one_way, bridge,
           bad_links, reset, transfer, checkpoint, long_reader, disk_full, disk_full_everywhere, disk_errors, clock_jump,
-          replace, move, move_all, lose_disk]
+          replace, move, move_all, lose_disk, takeover, abort_version]
+ALONE = [replace, lose_disk, takeover, abort_version]  # never combined with another fault
 BY_NAME_ONLY = []
 
 
@@ -779,8 +870,8 @@ def main():
     p.add_argument("--seed", type=int, default=None)
     p.add_argument("--seconds", type=float, default=60)
     p.add_argument("--members", type=int, default=3, choices=[3, 5])
-    p.add_argument("--threads", type=int, default=3)
-    p.add_argument("--pause", type=float, default=0.02, help="of each client between operations, seconds at most")
+    p.add_argument("--threads", type=int, default=4, help="of each member; half run in a client process")
+    p.add_argument("--pause", type=float, default=0.025, help="of each client between operations, seconds at most")
     p.add_argument("--faults", default="", help="comma list of " + " ".join(f.__name__ for f in FAULTS))
     p.add_argument("--key", choices=["yes", "no"], help="whether the cluster has a key; else the seed says")
     p.add_argument("--keep", default=None, help="move the folder there")

@@ -5,7 +5,9 @@ violations.
     time        what began after another operation had ended comes after it (strict serializability): all write
                 transactions, and reads that are linearizable; the reads of one member never go backwards; what is fresh
                 is not older than it may be
-    snapshot    whatever a read shows is what replaying `hist` up to its last row gives, sums included
+    snapshot    whatever a read shows is what replaying `hist` up to its last row gives, sums included; a provisional
+                read counts only if its transaction commits
+    cells       reads of single pages show committed data, or count only if their transaction commits (cells.py)
     set         every element added is there once; none that failed is
     counter     no value is handed out twice
     register    the operations on one key have an order that explains them (Wing and Gong's search, with memory)
@@ -13,17 +15,21 @@ violations.
 """
 import json
 
+import cells
+
+PLACED = ("bank", "list", "counter", "cells")  # the operations that have a row in hist
 FRESH_NS = 1_000_000_000
 FRESH_SLACK_NS = 1_500_000_000  # while leadership changes: one election timeout, and a little
 
 
 class Op:
-    __slots__ = ("id", "who", "member", "start", "end", "what", "outcome", "result", "saw")
+    __slots__ = ("id", "who", "member", "start", "end", "what", "outcome", "result", "saw", "steps")
 
     def __init__(self, id_, thread, start, what):
         self.id, self.who, self.start, self.what = id_, thread.split("/")[0], start, what
         self.member = self.who.split("#")[0]
-        self.end, self.outcome, self.result, self.saw = None, "unknown", {}, None
+        self.end, self.outcome, self.result, self.saw = None, "unknown", {}, []
+        self.steps = []
 
 
 def load(paths):
@@ -38,7 +44,9 @@ def load(paths):
                     thread, t, what = rest.split(" ", 2)
                     ops[id_] = Op(id_, thread, int(t), json.loads(what))
                 elif kind == "S":
-                    ops[id_].saw = json.loads(rest)
+                    ops[id_].saw.append(json.loads(rest))
+                elif kind == "R":
+                    ops[id_].steps.append(json.loads(rest))
                 else:
                     t, outcome, result = rest.split(" ", 2)
                     op = ops[id_]
@@ -78,7 +86,7 @@ class State:
 
 class Checker:
     def __init__(self, ops, final, accounts=8, start=100):
-        """final: hist [(n, op, effect)], elements [value], accounts, counters {id: v}, register {k: v}."""
+        """final: hist [(n, op, effect)], elements [value], accounts, counters {id: v}, register {k: v}, cells [value]."""
         self.ops, self.final = ops, final
         self.n_accounts, self.start = accounts, start
         self.violations = []
@@ -90,6 +98,7 @@ class Checker:
     def check(self):
         self.order()
         self.snapshots()
+        self.notes["reads"] = cells.check(self.ops.values(), self.final, self.places, lambda text: self.wrong("cells", text))
         self.time()
         self.set()
         self.counter()
@@ -109,7 +118,7 @@ class Checker:
         if ns != list(range(1, len(ns) + 1)):
             self.wrong("order", "hist has gaps")
         for op in self.ops.values():
-            if op.what["op"] not in ("bank", "list", "counter"):
+            if op.what["op"] not in PLACED:
                 continue
             if op.outcome == "ok" and places.get(op.id) != op.result["n"]:
                 self.wrong("order", "%s was acknowledged at place %s, and is at %s" % (op.id, op.result["n"],
@@ -126,8 +135,9 @@ class Checker:
         for op in self.ops.values():
             if op.what["op"] == "read" and op.outcome == "ok":
                 yield op.result["n"], op.result, op
-            if op.saw is not None:
-                yield op.saw["n"], op.saw, op
+            for saw in op.saw:
+                if not saw["provisional"] or op.outcome == "ok" or op.id in self.places:
+                    yield saw["n"], saw, op
 
     def snapshots(self):
         state = State(self.n_accounts, self.start)
@@ -144,6 +154,8 @@ class Checker:
             why = state.contradicts(seen)
             if n > 0 and seen.get("last") != hist[n - 1][1]:
                 why = "it is %s, seen was %s" % (hist[n - 1][1], seen.get("last"))
+            if self.places.get(op.id, n + 1) != n + 1:
+                why = "it has committed at place %d" % self.places[op.id]
             if why is not None:
                 self.wrong("snapshot", "%s at place %d: %s" % (op.id, n, why))
         while at < len(hist):
@@ -163,7 +175,7 @@ class Checker:
     def time(self):
         points = []  # (time, 0 = end before 1 = start, op, place)
         for op in self.ops.values():
-            if op.outcome != "ok" or op.what["op"] not in ("bank", "list", "counter", "read"):
+            if op.outcome != "ok" or op.what["op"] not in PLACED + ("read",):
                 continue
             points.append((op.start, 1, op, op.result["n"] or 0))
             points.append((op.end, 0, op, op.result["n"] or 0))
@@ -276,7 +288,7 @@ class Checker:
         for op in self.ops.values():
             answer = op.result.get("answer") if op.what["op"] == "outcome" else None
             of = self.ops.get(op.what.get("of")) if answer in ("agreed", "void") else None
-            if of is None or of.what["op"] not in ("bank", "list", "counter", "add"):
+            if of is None or of.what["op"] not in PLACED + ("add",):
                 continue
             asked += 1
             there = of.id in self.places or of.id in elements

@@ -22,7 +22,7 @@ BUGS = {
     "read": "a linearizable read is not confirmed",
     "sync": "a checkpoint does not flush its journal",
     "resend": "what is sent again gets a new id",
-    "row": "rows are handed out from a head that is not agreed",
+    "row": "a read does not wait for the uncommitted version that changed its pages",
 }
 
 

@@ -4,7 +4,7 @@
     long.py [--minutes M] [--seconds S] [--seed N]
 
 Prints a line for each run, and at the end the sums: seconds of faults, operations, faults of each kind, violations. The
-exit status is 0 if there were none; the folder of a run that found something stays, and is named.
+exit status is 0 if there were none and every kind of read occurred; the folder of a run that found something stays, and is named.
 """
 import argparse
 import collections
@@ -36,7 +36,7 @@ def main():
     p.add_argument("--seed", type=int, default=1)
     args = p.parse_args()
     seed, done, violations = args.seed, 0, 0
-    sums = collections.Counter()
+    sums, reads = collections.Counter(), collections.Counter()
     kinds, outcomes, network = collections.Counter(), collections.Counter(), collections.Counter()
     while done < args.minutes * 60:
         members = 3 if (seed - args.seed) % 2 == 0 else 5
@@ -50,14 +50,19 @@ def main():
         kinds.update(result.get("by_fault", {}))
         outcomes.update(result.get("outcomes", {}))
         network.update(result.get("network", {}))
+        reads.update(result.get("notes", {}).get("reads", {}))
         done += args.seconds
         seed += 1
     print("faults: " + ", ".join("%s %d" % i for i in sorted(kinds.items())))
     print("outcomes: " + ", ".join("%s %d" % i for i in sorted(outcomes.items(), key=lambda i: -i[1])))
     print("messages: " + ", ".join("%s %d" % i for i in network.items()))
+    print("reads: " + "; ".join("%s %d" % i for i in reads.items()))
+    missing = [kind for kind, n in reads.items() if n == 0]
+    if missing:
+        print("these kinds of read never occurred: " + "; ".join(missing))
     print("%d runs, %d minutes of faults, %d operations, %d faults, %d violations" % (
         seed - args.seed, done / 60, sums["operations"], sums["faults"], violations))
-    return 1 if violations else 0
+    return 1 if violations or missing else 0
 
 
 if __name__ == "__main__":
