@@ -361,7 +361,11 @@ static int cells_body(struct client *c, const struct op *op, bool reads_first)
         if (chance(100)) {
             task_sleep(chance_below(100 * MS_NS));
         }
-        rc = op->kind == OP_KIND_CELLS && chance(4000) ? statements_write(&c->session) : statements_read(&c->session);
+        if (op->kind != OP_KIND_CELLS || chance(5500)) {
+            rc = statements_read(&c->session);
+        } else {
+            rc = chance(1500) ? statements_write_in_scan(&c->session) : statements_write(&c->session);
+        }
     }
     return rc == SQLITE_OK && op->kind != OP_KIND_NONE ? advance(c, op) : rc;
 }
@@ -460,8 +464,10 @@ static int transaction(struct client *c, struct op *op)
         /* The next operation finds this transaction's pages in SQLite's cache. */
         c->session.rolled_back = c->session.writing && machine_is_ahead(c->machine);
         c->at_once = true;
-        run(c, "ROLLBACK");
-        return SQLITE_ABORT;
+        if (op->script != NULL && chance(2500)) {
+            statements_read_past_rollback(&c->session);
+        }
+        return SQLITE_ABORT; /* the caller rolls back */
     }
     if (rc == SQLITE_OK) {
         rc = commit(c, op, savepoint);

@@ -199,6 +199,20 @@ int statements_read_all(sqlite3 *db, uint64_t least)
     return rc;
 }
 
+void statements_read_past_rollback(struct session *s)
+{
+    struct script script = {.least = s->script->least};
+    sqlite3_stmt *stmt = NULL;
+
+    if (sqlite3_prepare_v2(s->db, "SELECT k FROM cell ORDER BY k DESC", -1, &stmt, NULL) == SQLITE_OK &&
+        sqlite3_step(stmt) == SQLITE_ROW && run(s->db, "ROLLBACK") == SQLITE_OK) {
+        statements_begin(s, &script, false);
+        cover(COVERED_PAST_ROLLBACK, read_slot(s, s->cell) == SQLITE_OK);
+        s->script = NULL;
+    }
+    sqlite3_finalize(stmt);
+}
+
 /* ---- writing ---- */
 
 /* A failed statement ends its transaction, so a write can be recorded before it runs. */
@@ -239,6 +253,29 @@ int statements_write(struct session *s)
     }
     return ask(s, (struct query){.kind = COVERED_RETURNING, .slot = s->cell},
         "UPDATE cell SET v = v + %lld WHERE k = %d RETURNING v", value, s->cell);
+}
+
+int statements_write_in_scan(struct session *s)
+{
+    static const char sql[] = "SELECT v FROM cell ORDER BY k DESC";
+    const struct query q = {.kind = COVERED_SCAN, .slot = CELLS - 1, .stride = -1};
+    sqlite3_stmt *stmt = NULL;
+    int rc = sqlite3_prepare_v2(s->db, sql, -1, &stmt, NULL);
+
+    for (int row = 0; row < CELLS && rc == SQLITE_OK && sqlite3_step(stmt) == SQLITE_ROW; row++) {
+        got(s, &q, row, sqlite3_column_int64(stmt, 0), false, sql);
+        if (row == 0) {
+            s->writing = s->changed = true;
+            s->cell = (int)chance_below(CELLS - 1);
+            will_write(s, ACTION_ADD, s->cell, 2);
+            rc = run(s->db, "UPDATE cell SET v = v + 2 WHERE k = %d", s->cell);
+            cover(COVERED_WRITE_IN_SCAN, rc == SQLITE_OK);
+            if (rc == SQLITE_OK && chance(5000)) { /* reads every page into SQLite's cache, and changes none */
+                rc = run(s->db, "DELETE FROM cell WHERE v < 0");
+            }
+        }
+    }
+    return sqlite3_finalize(stmt) == SQLITE_OK ? rc : SQLITE_ABORT;
 }
 
 int statements_insert_returning(struct session *s, const char *insert)

@@ -1,5 +1,4 @@
-/* statements - random reads and writes of the cells (cells.h), in SQL. Each row is checked as soon as it is returned.
- */
+/* statements - random reads and writes of the cells (cells.h), in SQL. Each row is checked when it is returned. */
 #ifndef DUST_SIM_STATEMENTS_H
 #define DUST_SIM_STATEMENTS_H
 
@@ -33,6 +32,12 @@ int statements_make_temp(struct session *s);
 void statements_begin(struct session *s, struct script *script, bool writing);
 int statements_read(struct session *s);
 int statements_write(struct session *s);
+
+/* Updates a cell in the middle of a scan. */
+int statements_write_in_scan(struct session *s);
+
+/* Rolls back while a query is unfinished, which keeps the snapshot, and then reads outside the transaction. */
+void statements_read_past_rollback(struct session *s);
 
 /* Runs an INSERT with a RETURNING clause that reads a cell. */
 int statements_insert_returning(struct session *s, const char *insert);
