@@ -114,7 +114,7 @@ if get_option('b_sanitize') == 'none'
   # The sources themselves, not the libraries: with their assertions.
   node_sim = executable('node_sim',
     dustvfs_sources, dustraft_sources, dustext_sources,
-    'sim/alone.c', 'sim/bootstrap.c', 'sim/cells.c', 'sim/coverage.c', 'sim/statements.c',
+    'sim/alone.c', 'sim/bootstrap.c', 'sim/cells.c', 'sim/coverage.c', 'sim/statements.c', 'sim/thread_locals.c',
     'sim/churn.c', 'sim/client.c', 'sim/faults.c', 'sim/files.c', 'sim/filevfs.c', 'sim/history.c', 'sim/jobs.c', 'sim/loop.c',
     'sim/machine.c', 'sim/net.c', 'sim/node_sim.c', 'sim/ondisk.c', 'sim/points.c', 'sim/posix.c', 'sim/sched.c', 'sim/world.c',
     include_directories: root,

@@ -445,8 +445,11 @@ static void check_deferred(struct client *c, const struct op *op, int rc)
     }
     cover(COVERED_IMMEDIATE_CALM, rc == SQLITE_OK);
     if (rc != SQLITE_OK && sqlite3_extended_errcode(c->db) == SQLITE_BUSY_SNAPSHOT) {
-        violation("m%u: tx %llu fails with SQLITE_BUSY_SNAPSHOT, with transactions=immediate and without any fault",
-            c->machine->number, (unsigned long long)op->tx);
+        char why[200];
+
+        client_ask(c->db, "SELECT dust_status('connection_error')", why, sizeof why);
+        violation("m%u: tx %llu fails with SQLITE_BUSY_SNAPSHOT, with transactions=immediate and without any fault: %s",
+            c->machine->number, (unsigned long long)op->tx, why);
     }
 }
 
@@ -456,6 +459,9 @@ static int transaction(struct client *c, struct op *op)
     bool reads_first = op->kind != OP_KIND_CELLS || chance(5000);
     int rc = run(c, "%s", savepoint ? "SAVEPOINT outermost" : deferred ? "BEGIN" : "BEGIN IMMEDIATE");
 
+    say(2, "m%u: tx %llu begins%s%s%s%s%s", c->machine->number, (unsigned long long)op->tx,
+        savepoint ? " with SAVEPOINT" : deferred ? "" : " IMMEDIATE", c->immediate ? ", transactions=immediate" : "",
+        c->session.speculative ? ", speculative_reads" : "", c->hooked ? "" : ", no hook", c->session.has_temp ? ", temp" : "");
     statements_begin(&c->session, op->script, !deferred || c->immediate);
     if (rc == SQLITE_OK) {
         rc = op->script != NULL ? cells_body(c, op, reads_first) : body(c, op);

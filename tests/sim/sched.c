@@ -24,6 +24,7 @@
 #include <ucontext.h>
 
 #include "tests/sim/machine.h"
+#include "tests/sim/thread_locals.h"
 #include "vfs/util/wakeup.h"
 
 #define STACK_BYTES ((size_t)1 << 20)
@@ -46,6 +47,7 @@ struct task {
     void *arg;
     void *note;
     jmp_buf here;
+    struct thread_locals locals;
     void *stack;
     struct task *free_next;
 };
@@ -171,6 +173,7 @@ struct task *task_spawn(struct machine *m, const char *name, void (*run)(void *a
     t->arg = arg;
     snprintf(t->name, sizeof t->name, "%s", name);
     t->stack = stack_take();
+    thread_locals_init(&t->locals);
     sched.tasks[sched.n_tasks++] = t;
     return t;
 }
@@ -207,6 +210,7 @@ static void run_slice(struct task *t)
 
     sched.self = t;
     trace('r', t->id, 0);
+    thread_locals_swap(&t->locals);
     if (_setjmp(sched.main) == 0) {
         if (t->begun) {
             _longjmp(t->here, 1);
@@ -219,6 +223,7 @@ static void run_slice(struct task *t)
         makecontext(&context, begin, 0);
         setcontext(&context);
     }
+    thread_locals_swap(&sched.self->locals);
     sched.self = NULL;
     tally()->slices++;
     world.now_ns += chance_between(300, 4000);
