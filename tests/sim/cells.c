@@ -107,6 +107,16 @@ void cells_record(struct script *script, struct step step)
     trace('c', (uint64_t)step.slot, (uint64_t)step.value);
 }
 
+int cells_changed(const struct script *script)
+{
+    for (unsigned i = 0; i < script->n; i++) {
+        if (script->steps[i].action == ACTION_ADD) {
+            return script->steps[i].slot;
+        }
+    }
+    return -1;
+}
+
 bool cells_committed(const struct script *script, bool all)
 {
     for (uint64_t n = model.n; n > script->least; n--) {

@@ -30,7 +30,7 @@ struct client {
     bool immediate; /* transactions=immediate */
     bool at_once;   /* the next operation uses the cells, and follows without a pause */
     uint64_t seen_n;
-    bool done, gone;
+    bool pausing, done, gone;
     char complaint[160];
 };
 
@@ -489,7 +489,7 @@ static int insert_item(struct client *c, struct op *op)
 {
     char sql[96];
 
-    op->bytes = 1 + chance_below(chance(client_habits.large) ? client_habits.bytes : 40);
+    op->bytes = 1 + chance_below(op->script == NULL && chance(client_habits.large) ? client_habits.bytes : 40);
     if (op->script == NULL) {
         sqlite3_bind_int64(c->insert, 1, (sqlite3_int64)op->tx);
         sqlite3_bind_int64(c->insert, 2, (sqlite3_int64)op->bytes);
@@ -587,6 +587,7 @@ static void client_run(void *arg)
     char text[160];
 
     while (!c->done) {
+        unsigned writes = c->at_once ? 85 : client_habits.write;
         bool cells = c->at_once || chance_below(100) < client_habits.cells;
 
         c->at_once = false;
@@ -594,7 +595,7 @@ static void client_run(void *arg)
             task_sleep(chance_between(20 * MS_NS, 200 * MS_NS));
             continue;
         }
-        if (clients.finishing || chance_below(100) < client_habits.write) {
+        if (clients.finishing || chance_below(100) < writes) {
             do_write(c, cells);
         } else if (chance(9700)) {
             (cells ? do_read_cells : do_read)(c);
@@ -604,9 +605,13 @@ static void client_run(void *arg)
             close_db(c);
         }
         c->session.rolled_back = c->session.rolled_back && c->at_once;
+        c->pausing = true;
         if (client_habits.think_ns != 0 && !c->at_once && chance(7000)) {
-            task_sleep(chance_below(client_habits.think_ns));
+            task_wait(c, world.now_ns + chance_below(client_habits.think_ns));
+        } else if (cells && !c->at_once) { /* these seldom wait, and would make a seed slow */
+            task_wait(c, world.now_ns + chance_below(15 * MS_NS));
         }
+        c->pausing = false;
     }
     if (c->db != NULL) {
         close_db(c);
@@ -633,6 +638,19 @@ void client_spawn(struct machine *m, unsigned number)
     c->number = number;
     clients.at[clients.n++] = c;
     task_spawn(m, "client", client_run, c);
+}
+
+void client_hurry(const struct machine *m, int cell)
+{
+    for (unsigned i = 0; i < clients.n; i++) {
+        struct client *c = clients.at[i];
+
+        if (c->machine == m && c->pausing) {
+            c->at_once = true;
+            c->session.cell = cell;
+            task_wake(c);
+        }
+    }
 }
 
 void client_finish(void)

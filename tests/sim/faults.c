@@ -32,7 +32,8 @@ static struct {
     unsigned finals;
     unsigned threshold, trailing; /* how soon libraft takes snapshots, how much it keeps behind them; 0: as dust says */
     unsigned decaying; /* the machine whose disk does: one, so that there is always another that has the page */
-    bool begun;                   /* do_fault() has run */
+    bool begun;                   /* the first fault has come */
+    uint64_t abort_ns;            /* the first version staged after this time is made to abort; 0: none is */
     bool over;                    /* the last one has been */
 } faults;
 
@@ -85,9 +86,9 @@ static void cut_both(unsigned a, unsigned b)
     net_cut(b, a, true);
 }
 
-static void cut_links(enum fault f)
+static void cut_links(enum fault f, const struct machine *m)
 {
-    unsigned one = any_machine()->number, two = 1 + (unsigned)chance_below(n_machines), side = 0;
+    unsigned one = m->number, two = 1 + (unsigned)chance_below(n_machines), side = 0;
 
     say(1, "links of m%u are cut (%d)", one, f);
     tally()->cuts += f != FAULT_ONE_WAY;
@@ -356,7 +357,7 @@ static void do_fault(enum fault f)
     case FAULT_HALVES:
     case FAULT_ONE_WAY:
     case FAULT_BRIDGE:
-        cut_links(f);
+        cut_links(f, m);
         break;
     case FAULT_RESET:
         net_reset(m->number, 1 + (unsigned)chance_below(n_machines));
@@ -438,6 +439,22 @@ void faults_write(struct machine *m, bool first)
     }
 }
 
+/* Few other faults abort a version while the member's clients read on top of it. */
+void faults_staged(struct machine *m, int cell)
+{
+    if (cell < 0) {
+        return;
+    }
+    if (faults.abort_ns != 0 && world.now_ns >= faults.abort_ns && !world.healing) {
+        faults.abort_ns = world.now_ns + chance_between(S_NS, 4 * S_NS);
+        faults.begun = true;
+        cut_links(FAULT_CUT, m);
+        client_hurry(m, cell);
+    } else if (chance(6000)) {
+        client_hurry(m, cell);
+    }
+}
+
 void faults_vary(void)
 {
     static const uint64_t thinks_ms[] = {0, 2, 10, 50, 50, 200};
@@ -459,10 +476,11 @@ void faults_vary(void)
     faults.decaying = 1 + (unsigned)chance_below(n_machines);
     faults.pause_max_ns = chance(5000) ? 300 * MS_NS : 3 * S_NS;
     faults.end_ns = world.now_ns + chance_between(2, 6) * S_NS;
+    faults.abort_ns = chance(7000) ? world.now_ns + chance_below(2 * S_NS) : 0;
     client_habits.think_ns = thinks_ms[chance_below(6)] * MS_NS;
     client_habits.write = (unsigned)chance_between(30, 90);
     client_habits.hookless = chance(3000) ? 100 : chance(3000) ? 0 : 20;
-    client_habits.cells = chance(3000) ? 85 : 35;
+    client_habits.cells = chance(2500) ? 0 : chance(4000) ? 85 : 35;
     client_habits.speculative = chance(4000) ? 0 : chance(3000) ? 100 : 40;
     client_habits.immediate = chance(4000) ? 0 : chance(3000) ? 100 : 40;
     client_habits.changes_schema = chance(2500);

@@ -167,7 +167,7 @@ int statements_read(struct session *s)
 {
     uint64_t dice = chance_below(100);
 
-    if (chance(5000)) {
+    if (chance(4000)) {
         s->cell = (int)chance_below(CELLS);
     }
     if ((s->written >> SLOT_COPY & 1) != 0 && chance(6000)) {
@@ -228,7 +228,7 @@ int statements_write(struct session *s)
     long long value = (long long)chance_between(1, 1U << 30);
 
     s->writing = s->changed = true;
-    if (chance(7000)) {
+    if (chance(5000)) {
         s->cell = (int)chance_below(1 + chance_below(CELLS));
     }
     if (dice < 15) {
