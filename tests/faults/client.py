@@ -410,17 +410,23 @@ class Doomed(Client):
 
 
 class Witness(Client):
-    """Runs transactions on top of the doomed one. A commit or a wait lasts until the abort, so it seldom commits."""
+    """Runs transactions on top of the doomed one. A commit or a wait lasts until the abort, so it seldom commits, and it
+    begins with some speculative transactions, which also fill SQLite's cache."""
 
     def __init__(self, doomed):
         super().__init__(doomed.path, doomed.history, doomed.history.who + "/witness", doomed.random.random(),
-                         {"witness": 8, "settings": 3, "cell": 1}, 2.0)
-        self.hookless, self.running, self.pause = 0.1, ALWAYS, 0.004
+                         {"witness": 8, "cell": 1}, 2.0)
+        self.hookless, self.running, self.pause = 0.05, ALWAYS, 0.004
         self.doomed = doomed
+        self.speculative_ops = self.random.randrange(12)
+
+    def settings(self, level="local"):
+        return self.ops < self.speculative_ops, self.random.random() < 0.7
 
     def op_witness(self):
         writes = self.random.random() < 0.65
-        self.on_cells(self.random.choice(BEGINS), lambda s: s.mixed(writes), writes, self.random.random() < 0.05,
+        self.op_settings()
+        self.on_cells(self.random.choice(BEGINS), lambda s: s.mixed(writes), writes, self.random.random() < 0.03,
                       after=self.doomed.op if self.doomed.is_alive() else None)
 
 
