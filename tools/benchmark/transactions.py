@@ -1,6 +1,7 @@
 """The groups that run the workloads of workloads.py: `transactions`, `spread`, `light` and `against`."""
 import argparse
 import contextlib
+import functools
 import os
 import statistics
 import tempfile
@@ -35,6 +36,7 @@ def flush_ms(folder: str) -> float:
     return statistics.median(times) * 1e3
 
 
+@functools.cache  # one run states one flush time
 def machine(folder: str) -> str:
     with open("/proc/cpuinfo") as file:
         model = next((f" ({line.partition(':')[2].strip()})" for line in file if line.startswith("model name")), "")
