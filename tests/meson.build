@@ -138,13 +138,20 @@ autoext = executable('autoext', 'cluster/autoext.c',
   dependencies: [dust, sqlite3, threads],
 )
 
+# The network between the members of a cluster, with delays and faults (faults/faults.py).
+proxy = executable('faults_proxy', 'faults/proxy.c',
+  include_directories: root,
+  link_with: [dustraft, dustvfs],
+  dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, threads],
+)
+
 suites = ['sql', 'cluster', 'attach']
 env = {
   'DUST_LIB': dust_lib.full_path(),
   'DUST_AUTOEXT': autoext.full_path(),
   'PYTHONDONTWRITEBYTECODE': '1',
 }
-programs = [dust_lib, dust_command, dust_run_lib, autoext]
+programs = [dust_lib, dust_command, dust_run_lib, autoext, proxy]
 if get_option('b_sanitize') == 'none'
   # Comes before libc, which a sanitizer wants to do as well.
   record = shared_library('record', 'crash/record.c', dependencies: [threads, cc.find_library('dl', required: false)])
@@ -169,11 +176,6 @@ foreach suite : suites
   )
 endforeach
 
-# The network and the disk of a cluster under faults (faults/faults.py).
-executable('faults_proxy', 'faults/proxy.c',
-  include_directories: root,
-  link_with: [dustraft, dustvfs],
-  dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, threads],
-)
+# The disk of a cluster under faults (faults/faults.py).
 shared_library('faults_preload', 'faults/preload.c', dependencies: [threads], link_args: ['-ldl'],
   override_options: ['b_sanitize=none'])
