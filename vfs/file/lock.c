@@ -72,10 +72,20 @@ static bool keep_turn(struct dfile *f, bool sure)
                                                           : turn_keep(&f->db->turn, &f->ticket);
 }
 
+static bool is_time_to_keep(const struct dfile *f)
+{
+    return clock_coarse_ms() - f->kept_ms >= f->db->options.turn_timeout_ms / 8;
+}
+
+/* The host has given the hook's turn its full time. To say so again would wake both processes while all writers wait. */
+static bool keep_turn_to_write(struct dfile *f)
+{
+    return (f->by_hook && f->remote.turn && !is_time_to_keep(f)) || keep_turn(f, !f->by_hook);
+}
+
 void file_at_work(struct dfile *f)
 {
-    if ((f->writing || f->before_read) && !f->committed && !f->forked &&
-        clock_coarse_ms() - f->kept_ms >= f->db->options.turn_timeout_ms / 8) {
+    if ((f->writing || f->before_read) && !f->committed && !f->forked && is_time_to_keep(f)) {
         (void)keep_turn(f, false); /* if it was lost, the commit tells */
     }
 }
@@ -371,7 +381,7 @@ static int lock_reserved(struct dfile *f)
         }
     }
     store_head(f->store, &head);
-    if (head.seq != f->snap.seq || !keep_turn(f, !f->by_hook)) {
+    if (head.seq != f->snap.seq || !keep_turn_to_write(f)) {
         if (file_in_transaction(f)) {
             file_pass_turn(f);
             return say_stale(f);
@@ -586,6 +596,7 @@ int file_take_turn(struct dfile *f, uint32_t timeout_ms)
     f->has_place = false;
     f->has_turn = f->by_hook = rv == DUST_OK;
     f->in_vain = rv == DUST_BUSY;
+    f->kept_ms = clock_coarse_ms();
     return rv;
 }
 

@@ -33,9 +33,9 @@ static int have_next_slot(struct dfile *f, struct store **of, uint32_t *slot, st
 /* Time counts from the last part that was taken: a large transaction is longer on its way than a host is waited for. */
 static int send_commit(struct dfile *f, const struct sealed *sealed, uint32_t slot, bool again, uint64_t *until)
 {
-    uint8_t head[64];
+    uint8_t head[LINK_HELD_MAX];
     struct pack k = {.p = head, .room = sizeof head};
-    int rv;
+    int rv = DUST_OK;
 
     f->remote.link.number++;
     pack_uint(&k, slot, 4);
@@ -44,7 +44,7 @@ static int send_commit(struct dfile *f, const struct sealed *sealed, uint32_t sl
     pack_uint(&k, (again ? 1u : 0u) | (f->remote.old_turn ? 2u : 0u), 1);
     pack_bytes(&k, sealed->parent.b, sizeof sealed->parent.b);
     pack_bytes(&k, sealed->id.b, sizeof sealed->id.b);
-    rv = remote_say(f, LINK_COMMIT, &k, *until);
+    link_hold(&f->remote.link, LINK_COMMIT, k.p, k.n);
     for (uint32_t i = 0; rv == DUST_OK && i < sealed->n_parts; i++) {
         uint64_t now = clock_ms();
 

@@ -171,9 +171,9 @@ static void look_at_turn(struct guest *g, uint64_t now, uint64_t *next)
     if (number == 0) {
         return;
     }
-    turn_state(&g->s->db->turn, &waiting, &held);
-    if (!turn_is_open(&g->s->db->turn) && !held && until < g->turn_gate_ms) {
-        until = g->turn_gate_ms;
+    if (now >= until && until < g->turn_gate_ms) { /* not before: this runs for every waiter, at every message */
+        turn_state(&g->s->db->turn, &waiting, &held);
+        until = !turn_is_open(&g->s->db->turn) && !held ? g->turn_gate_ms : until;
     }
     if (now < until) {
         *next = until < *next ? until : *next;

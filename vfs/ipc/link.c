@@ -273,13 +273,21 @@ static int wait_for(int fd, short events, uint64_t until_ms)
     }
 }
 
+void link_hold(struct link *l, uint8_t type, const void *body, size_t n)
+{
+    link_head(l->held, type, l->number, (uint32_t)n);
+    memcpy(l->held + LINK_HEAD, body, n);
+    l->n_held = LINK_HEAD + n;
+}
+
 int link_send(struct link *l, uint8_t type, const void *head, size_t n_head, const void *body, size_t n_body,
     uint64_t until_ms)
 {
     uint8_t first[LINK_HEAD];
-    struct iovec v[3] = {{first, sizeof first}, {(void *)head, n_head}, {(void *)body, n_body}};
-    struct msghdr m = {.msg_iov = v, .msg_iovlen = 3};
+    struct iovec v[4] = {{l->held, l->n_held}, {first, sizeof first}, {(void *)head, n_head}, {(void *)body, n_body}};
+    struct msghdr m = {.msg_iov = v, .msg_iovlen = 4};
 
+    l->n_held = 0;
     if (n_head + n_body > LINK_BODY_MAX) {
         return DUST_MISUSE;
     }

@@ -171,14 +171,21 @@ bool link_peer(int fd, long *pid, unsigned *uid);
 bool link_has_ended(long pid);
 
 /* One connection as its user has it, one thread at a time. */
+#define LINK_HELD_MAX 64
+
 struct link {
     int fd; /* -1: none */
     uint32_t number; /* of the last request */
     uint8_t *in;
     size_t have, used, room; /* of `in`: read; of these, already handed out */
+    uint8_t held[LINK_HEAD + LINK_HELD_MAX]; /* a message that goes with the next one */
+    size_t n_held;
 };
 
 void link_close(struct link *l);
+
+/* Keep a message of at most LINK_HELD_MAX bytes for the link_send that follows, so that the other end wakes only once. */
+void link_hold(struct link *l, uint8_t type, const void *body, size_t n);
 
 /* Send a message whose body is these two pieces (either may be empty). DUST_CLOSED: the other end is gone. DUST_BUSY: it
  * does not take anything until `until_ms` (clock_ms). DUST_MISUSE: over LINK_BODY_MAX. After a failure the connection is

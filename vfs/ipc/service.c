@@ -256,6 +256,9 @@ static bool read_guest(struct guest *g)
             if (!take_all(g)) {
                 return false;
             }
+            if ((size_t)n < READ_SIZE) {
+                return true; /* that was all; epoll reports whatever comes later */
+            }
         } else if (n == 0 || (errno != EAGAIN && errno != EINTR)) {
             return false;
         } else if (errno == EAGAIN) {
