@@ -54,7 +54,7 @@ int kept_read(const char *dir, struct start_options *o, struct err *e)
     }
     return rv == DUST_OK
                ? DUST_OK
-               : err_set(e, DUST_CORRUPT, "%s is corrupt (%s): delete it, and set the kept options (`consistency` and others) again",
+               : err_set(e, DUST_CORRUPT, "%s is corrupt (%s): delete it, and set the member's kept options again",
                      smallfile_shown(path), why.text);
 }
 

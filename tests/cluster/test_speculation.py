@@ -27,7 +27,8 @@ class Scene:
         self.box = box
         self.members = [box.member(name) for name in "abc"]
         self.leader, *self.followers = self.members
-        self.leader.open("file:%s?vfs=dust&bind=%s&timeout=%d" % (self.leader.path, self.leader.address, timeout_ms), uri=True)
+        uri = "file:%s?timeout=%d" % (self.leader.path, timeout_ms)
+        self.leader.open(uri + "&bind=" + self.leader.address, uri=True)
         for m in self.followers:
             m.join(self.leader)
         self.followers[0].script(SCHEMA)
@@ -35,7 +36,7 @@ class Scene:
         self.writer = box.worker("writer")
         self.writer.open(self.leader.path)
         self.reader = self.leader if place == "host" else box.worker("reader")
-        self.reader.open("file:%s?timeout=%d" % (self.leader.path, timeout_ms), conn="reader", uri=True)
+        self.reader.open(uri, conn="reader", uri=True)
 
     def sql(self, sql):
         return self.reader.sql(sql, conn="reader")

@@ -20,8 +20,8 @@
  *   discarded (file_unlock).
  * - A write is guarded if a query on the connection is unfinished. That query would otherwise find the write's pages in
  *   the cache, where dust does not see it read them.
- * - SQLite's page 1 does not count, although every transaction changes it. Its lasting fields and the schema are checked
- *   when it is read (file_header_agreed). A statement that can show its counters waits for the whole snapshot.
+ * - SQLite's page 1 does not count, although every transaction changes it. The schema's version is checked when it is
+ *   read (file_header_agreed). A statement that can show its other fields waits for the whole snapshot.
  *
  * Failure cases:
  * - The version aborts: the read fails, and so does the commit.
