@@ -11,6 +11,15 @@
 #include "ext/member/permission.h"
 #include "ext/util/pragma.h"
 
+/* SQLite's own in-memory journal grows with the transaction. A connection whose VFS is dust's now can use dust's
+ * journal, which does not. If the switch fails, it keeps SQLite's. */
+static void use_dust_journal(struct conn *c, const struct dfile *f)
+{
+    if (file_uses_dust_vfs(f)) {
+        c->lib->api->exec(c->db, "PRAGMA main.journal_mode=DELETE", NULL, NULL, NULL);
+    }
+}
+
 int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -57,6 +66,9 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
         memory = mode != NULL && strcasecmp(mode, "memory") == 0;
     }
     api->finalize(stmt);
+    if (memory) {
+        use_dust_journal(c, file_of(file));
+    }
     c->inside = false;
     if (!memory) {
         rv = err_set(e, DUST_MISUSE,
