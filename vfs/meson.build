@@ -9,6 +9,7 @@ dustvfs_sources = files(
   'util/place.c',
   'util/region.c',
   'util/report.c',
+  'util/scratch.c',
   'util/typed.c',
   'util/wakeup.c',
 

@@ -44,6 +44,27 @@ void journals_remove(struct journal_name *j)
     pthread_mutex_unlock(&journals.mutex);
 }
 
+/* With the mutex. */
+static struct journal_name *find(const char *name)
+{
+    struct journal_name *j = journals.lists[pointer_list(name)];
+
+    while (j != NULL && j->name != name) {
+        j = j->next;
+    }
+    return j;
+}
+
+struct journal_name *journals_find(const char *name)
+{
+    struct journal_name *j;
+
+    pthread_mutex_lock(&journals.mutex);
+    j = find(name);
+    pthread_mutex_unlock(&journals.mutex);
+    return j;
+}
+
 bool journals_has(const char *name)
 {
     const struct journal_name *j;
@@ -52,8 +73,7 @@ bool journals_has(const char *name)
         return name != NULL;
     }
     pthread_mutex_lock(&journals.mutex);
-    for (j = journals.lists[pointer_list(name)]; j != NULL && j->name != name; j = j->next) {
-    }
+    j = find(name);
     if (j != NULL) {
         atomic_store(&journals.asked[pointer_list(name)], name);
     }

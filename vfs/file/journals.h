@@ -23,6 +23,9 @@ void journals_add(struct journal_name *j, const struct sqlite3_api_routines *api
 void journals_remove(struct journal_name *j); /* if it was added */
 bool journals_has(const char *name);
 
+/* NULL if there is none. Only for the thread that uses that connection. */
+struct journal_name *journals_find(const char *name);
+
 /* In a forked child: whoever held the mutex is not there. */
 void journals_forked(void);
 

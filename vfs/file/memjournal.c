@@ -5,18 +5,26 @@
  * n_chunks - 1 exist and hold at least `size` bytes; what lies behind `size` in them is undefined, and zeroed
  * when the file grows over it.
  *
+ * The first HEAP_CHUNKS are on the heap, and the others in scratch files, which are freed all at once. A forked
+ * child does not have those. Its reads and writes fail, so SQLite drops its cache instead of playing the journal back.
+ *
  * Nobody else can see the file, so locks and syncs succeed and do nothing. One thread at a time, which SQLite
  * sees to. */
 #include "vfs/file/memjournal.h"
 
+#include <limits.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/util/scratch.h"
+
 #define CHUNK ((size_t)16 << 10)
 #define N_FEW 4
+#define HEAP_CHUNKS (SCRATCH_AFTER_BYTES / CHUNK + 1)
 
 struct memjournal {
     sqlite3_file file; /* first: SQLite knows us by it */
@@ -25,6 +33,9 @@ struct memjournal {
     size_t room;         /* pointers that fit into `many`, 0 while it is NULL */
     uint8_t **many;      /* the chunks, once they are more than N_FEW */
     uint8_t *few[N_FEW]; /* the chunks until then */
+    struct scratch scratch;
+    const char *name;
+    memjournal_full_fn full;
 };
 
 static struct memjournal *journal_of(sqlite3_file *f)
@@ -60,6 +71,21 @@ static bool make_pointers(struct memjournal *j, size_t n)
     return true;
 }
 
+static int take_scratch_chunk(struct memjournal *j, void **chunk)
+{
+    char dir[PATH_MAX];
+    struct err e;
+    int rv;
+
+    snprintf(dir, sizeof dir, "%.*s-dust", (int)(strlen(j->name) - strlen("-journal")), j->name);
+    rv = scratch_take(&j->scratch, dir, CHUNK, chunk, &e);
+    if (rv == DUST_FULL) {
+        j->full(j->name, &e);
+        return SQLITE_FULL;
+    }
+    return rv == DUST_OK ? SQLITE_OK : SQLITE_IOERR_NOMEM;
+}
+
 /* Make sure that there are chunks for `size` bytes. What was made before a failure stays, to no harm. */
 static int reserve(struct memjournal *j, sqlite3_int64 size)
 {
@@ -72,9 +98,15 @@ static int reserve(struct memjournal *j, sqlite3_int64 size)
         return SQLITE_IOERR_NOMEM;
     }
     while (j->n_chunks < n) {
-        uint8_t *chunk = malloc(CHUNK);
+        void *chunk;
 
-        if (chunk == NULL) {
+        if (j->n_chunks >= HEAP_CHUNKS) {
+            int rc = take_scratch_chunk(j, &chunk);
+
+            if (rc != SQLITE_OK) {
+                return rc;
+            }
+        } else if ((chunk = malloc(CHUNK)) == NULL) {
             return SQLITE_IOERR_NOMEM;
         }
         chunks(j)[j->n_chunks++] = chunk;
@@ -84,6 +116,11 @@ static int reserve(struct memjournal *j, sqlite3_int64 size)
 
 static void release(struct memjournal *j, size_t keep)
 {
+    if (keep > HEAP_CHUNKS) {
+        return;
+    }
+    scratch_free(&j->scratch);
+    j->n_chunks = j->n_chunks < HEAP_CHUNKS ? j->n_chunks : HEAP_CHUNKS;
     while (j->n_chunks > keep) {
         free(chunks(j)[--j->n_chunks]);
     }
@@ -128,7 +165,7 @@ static int j_read(sqlite3_file *f, void *buf, int n, sqlite3_int64 offset)
     uint8_t *out = buf;
     size_t left, want = n > 0 ? (size_t)n : 0;
 
-    if (n < 0 || offset < 0) {
+    if (n < 0 || offset < 0 || scratch_is_lost(&j->scratch)) {
         return SQLITE_IOERR_READ;
     }
     left = offset >= j->size ? 0 : (size_t)(j->size - offset);
@@ -150,7 +187,7 @@ static int j_write(sqlite3_file *f, const void *buf, int n, sqlite3_int64 offset
     const uint8_t *in = buf;
     int rc;
 
-    if (n < 0 || offset < 0) {
+    if (n < 0 || offset < 0 || scratch_is_lost(&j->scratch)) {
         return SQLITE_IOERR_WRITE;
     }
     if (offset > MEMJOURNAL_MAX - n) {
@@ -181,7 +218,7 @@ static int j_truncate(sqlite3_file *f, sqlite3_int64 size)
     struct memjournal *j = journal_of(f);
     int rc;
 
-    if (size < 0) {
+    if (size < 0 || (size > j->size && scratch_is_lost(&j->scratch))) {
         return SQLITE_IOERR_TRUNCATE;
     }
     if (size > MEMJOURNAL_MAX) {
@@ -251,7 +288,7 @@ int memjournal_size(void)
     return (int)sizeof(struct memjournal);
 }
 
-int memjournal_open(sqlite3_file *f)
+int memjournal_open(sqlite3_file *f, const char *name, memjournal_full_fn full)
 {
     static const struct sqlite3_io_methods methods = {
         .iVersion = 1,
@@ -271,5 +308,7 @@ int memjournal_open(sqlite3_file *f)
 
     memset(f, 0, sizeof(struct memjournal));
     f->pMethods = &methods;
+    journal_of(f)->name = name;
+    journal_of(f)->full = full;
     return SQLITE_OK;
 }

@@ -86,6 +86,7 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
         .n_pages_after = n_pages,
         .sql = f->sql.text,
         .sql_len = f->sql.len,
+        .dir = f->db->dir,
     };
     struct seal seal;
     uint8_t *old = malloc(f->db->page_size);

@@ -3,6 +3,7 @@
  * directly, and nothing of dust is in the way. */
 #include <sqlite3ext.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <string.h>
 
 #include "vfs/file/broken.h"
@@ -50,6 +51,15 @@ static bool is_our_journal(struct sqlite_lib *lib, const char *name)
     return journals_known(lib->api) ? journals_has(name) : member_with(lib, name, "-journal");
 }
 
+static void journal_is_full(const char *name, const struct err *e)
+{
+    struct journal_name *j = journals_find(name);
+
+    if (j != NULL) {
+        file_fail((struct dfile *)((char *)j - offsetof(struct dfile, journal)), e, false);
+    }
+}
+
 static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags, int *out_flags)
 {
     struct sqlite_lib *lib = lib_of(vfs);
@@ -65,7 +75,7 @@ static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int fl
         if (out_flags != NULL) {
             *out_flags = flags;
         }
-        return memjournal_open(file);
+        return memjournal_open(file, name, journal_is_full);
     }
     if ((flags & SQLITE_OPEN_MAIN_DB) != 0 && name != NULL) {
         enum permission may = PERMISSION_WRITE;

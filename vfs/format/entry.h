@@ -7,13 +7,15 @@
  * arrived as it was made (checksum); that the records are those the id names is known when all parts have
  * gone through an entry_check.
  *
- * Nothing here touches more than the memory it is given. Any thread; one object by one thread at a time. */
+ * The parts of a large transaction are kept in scratch files. Nothing else here touches more than the memory it is
+ * given. Any thread; one object by one thread at a time. */
 #ifndef DUST_VFS_ENTRY_H
 #define DUST_VFS_ENTRY_H
 
 #include "vfs/format/vid.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/err.h"
+#include "vfs/util/scratch.h"
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -34,13 +36,15 @@ struct entry_meta {
     uint32_t n_pages_after; /* size of the database after it, in pages; at least 1 */
     const char *sql;        /* its text, not NUL-terminated, or NULL: for the record only */
     size_t sql_len;         /* bytes; ENTRY_OVERHEAD + sql_len must fit into a part */
+    const char *dir;        /* for the scratch files of a large one, or NULL; has to live until the seal ends */
 };
 
 /* ---- making one ---- */
 
 struct entry_part {
-    uint8_t *data; /* malloc */
+    uint8_t *data; /* malloc, unless in_scratch */
     size_t len;    /* bytes, a multiple of 8, at most the part_max it was sealed with */
+    bool in_scratch;
 };
 
 /* A finished transaction. Free with sealed_free. */
@@ -51,6 +55,7 @@ struct sealed {
     uint32_t n_parts; /* at least 1 */
     size_t bytes;     /* of all parts */
     struct entry_part *parts;
+    struct scratch scratch;
 };
 
 /* One in the making: begin, any number of pages, then finish or abort. Its fields are entry.c's own. Must
@@ -64,6 +69,8 @@ struct seal {
     uint32_t last_pgno, n_pages;
     struct entry_part *parts; /* those that are full */
     uint32_t n_parts, parts_room;
+    size_t bytes; /* of these */
+    struct scratch scratch;
     uint8_t hash[ENTRY_HASH_SIZE];
 };
 
@@ -76,7 +83,7 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
 /* Add one page, in ascending order of page numbers from 1 to n_pages_after. `page` is its new content, `old`
  * the content in the parent version, or NULL if the page lies beyond the end of that (it then counts as
  * zeros). A page that did not change is left out. *kept (may be NULL) says whether it was taken in. DUST_OK,
- * DUST_NOMEM, DUST_MISUSE (number out of range or out of order). After a failure, abort. */
+ * DUST_NOMEM, DUST_FULL, DUST_MISUSE (number out of range or out of order). After a failure, abort. */
 int seal_page(
     struct seal *s, uint32_t pgno, const uint8_t *page, const uint8_t *old, bool *kept, struct err *e);
 
@@ -85,6 +92,10 @@ int seal_finish(struct seal *s, struct sealed **out, struct err *e);
 
 /* Give it up. Harmless after a failed seal_begin, after seal_finish, and when called again. */
 void seal_abort(struct seal *s);
+
+/* Add a copy of a part that was made elsewhere; s->parts has room for it. `dir` is for scratch files. DUST_OK,
+ * DUST_NOMEM, DUST_FULL. */
+int sealed_add_copy(struct sealed *s, const char *dir, const void *data, size_t len, struct err *e);
 
 /* NULL is fine. */
 void sealed_free(struct sealed *s);

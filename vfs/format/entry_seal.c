@@ -61,6 +61,8 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
     s->buf = NULL;
     s->parts = NULL;
     s->n_parts = s->parts_room = 0;
+    s->bytes = 0;
+    s->scratch = (struct scratch){0};
     if (!page_size_valid(meta->page_size)) {
         return err_set(
             e, DUST_MISUSE, "cannot encode the transaction: %u is not a valid page size", meta->page_size);
@@ -126,6 +128,27 @@ static int next_part(struct seal *s, const uint8_t *head, size_t head_len, const
     return DUST_OK;
 }
 
+/* Move the part that was just closed off the heap, if the transaction is a large one. */
+static int spill_last_part(struct seal *s, struct err *e)
+{
+    struct entry_part *part = &s->parts[s->n_parts - 1];
+    void *room;
+    int rv;
+
+    s->bytes += part->len;
+    if (s->bytes <= SCRATCH_AFTER_BYTES || s->meta.dir == NULL) {
+        return DUST_OK;
+    }
+    rv = scratch_take(&s->scratch, s->meta.dir, part->len, &room, e);
+    if (rv == DUST_OK) {
+        memcpy(room, part->data, part->len);
+        free(part->data);
+        part->data = room;
+        part->in_scratch = true;
+    }
+    return rv;
+}
+
 static int make_room(struct seal *s)
 {
     size_t room = room_for(s, s->used);
@@ -154,6 +177,7 @@ int seal_page(
     uint32_t size = s->meta.page_size, tag;
     const uint8_t *data;
     size_t len;
+    int rv = DUST_OK;
 
     if (s->buf == NULL || pgno <= s->last_pgno || pgno > s->meta.n_pages_after) {
         return err_set(e, DUST_MISUSE,
@@ -192,6 +216,7 @@ int seal_page(
         if (next_part(s, head, (size_t)(p - head), data, len) != DUST_OK) {
             return err_set(e, DUST_NOMEM, "out of memory");
         }
+        rv = spill_last_part(s, e);
     } else {
         memcpy(s->buf + s->used, head, (size_t)(p - head));
         s->used += (size_t)(p - head);
@@ -200,7 +225,7 @@ int seal_page(
     }
     s->n_records++;
     s->n_pages++;
-    return DUST_OK;
+    return rv;
 }
 
 int seal_finish(struct seal *s, struct sealed **out, struct err *e)
@@ -221,6 +246,7 @@ int seal_finish(struct seal *s, struct sealed **out, struct err *e)
         .n_pages = s->n_pages,
         .n_parts = s->n_parts + 1,
         .parts = (struct entry_part *)(d + 1),
+        .scratch = s->scratch,
     };
     if (s->n_parts != 0) {
         memcpy(d->parts, s->parts, s->n_parts * sizeof *d->parts);
@@ -238,6 +264,7 @@ int seal_finish(struct seal *s, struct sealed **out, struct err *e)
         d->bytes += part->len;
     }
     s->n_parts = 0; /* their memory is d's now */
+    s->scratch = (struct scratch){0};
     seal_abort(s);
     *out = d;
     return DUST_OK;
@@ -266,11 +293,38 @@ void sealed_renumber(struct sealed *s, uint64_t origin_seq)
 }
 #endif
 
+int sealed_add_copy(struct sealed *s, const char *dir, const void *data, size_t len, struct err *e)
+{
+    bool in_scratch = s->bytes + len > SCRATCH_AFTER_BYTES;
+    void *room = NULL;
+
+    if (in_scratch) {
+        int rv = scratch_take(&s->scratch, dir, len + 1, &room, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    } else if ((room = malloc(len + 1)) == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    s->parts[s->n_parts++] = (struct entry_part){.data = memcpy(room, data, len), .len = len, .in_scratch = in_scratch};
+    s->bytes += len;
+    return DUST_OK;
+}
+
+static void free_parts(const struct entry_part *parts, uint32_t n)
+{
+    for (uint32_t i = 0; i < n; i++) {
+        if (!parts[i].in_scratch) {
+            free(parts[i].data);
+        }
+    }
+}
+
 void seal_abort(struct seal *s)
 {
-    for (uint32_t i = 0; i < s->n_parts; i++) {
-        free(s->parts[i].data);
-    }
+    free_parts(s->parts, s->n_parts);
+    scratch_free(&s->scratch);
     free(s->parts);
     free(s->buf);
     s->parts = NULL;
@@ -283,8 +337,7 @@ void sealed_free(struct sealed *s)
     if (s == NULL) {
         return;
     }
-    for (uint32_t i = 0; i < s->n_parts; i++) {
-        free(s->parts[i].data);
-    }
+    free_parts(s->parts, s->n_parts);
+    scratch_free_in_background(&s->scratch); /* this may be the event loop */
     free(s);
 }

@@ -127,25 +127,24 @@ static int stage(
 
 /* ---- in this process ---- */
 
-static struct sealed *copy_of(const struct sealed *from)
+static struct sealed *copy_of(const struct sealed *from, const char *dir, struct err *e)
 {
     struct sealed *s = malloc(sizeof *s + from->n_parts * sizeof *s->parts);
 
     if (s == NULL) {
+        err_set(e, DUST_NOMEM, "out of memory");
         return NULL;
     }
     *s = *from;
     s->parts = (struct entry_part *)(s + 1);
-    for (s->n_parts = 0; s->n_parts < from->n_parts; s->n_parts++) {
-        struct entry_part *part = &s->parts[s->n_parts];
-
-        *part = from->parts[s->n_parts];
-        part->data = malloc(part->len);
-        if (part->data == NULL) {
+    s->n_parts = 0;
+    s->bytes = 0;
+    s->scratch = (struct scratch){0};
+    for (uint32_t i = 0; i < from->n_parts; i++) {
+        if (sealed_add_copy(s, dir, from->parts[i].data, from->parts[i].len, e) != DUST_OK) {
             sealed_free(s);
             return NULL;
         }
-        memcpy(part->data, from->parts[s->n_parts].data, part->len);
     }
     return s;
 }
@@ -208,9 +207,8 @@ static int stage_here(struct database *db, const struct sealed *sealed, uint32_t
     if (rv != DUST_OK) {
         return rv;
     }
-    copy = copy_of(sealed);
-    rv = copy != NULL ? commit_here(db, copy, reader, slot, snap, after, until_ms, staged, e)
-                      : err_set(e, DUST_NOMEM, "out of memory");
+    copy = copy_of(sealed, db->dir, e);
+    rv = copy != NULL ? commit_here(db, copy, reader, slot, snap, after, until_ms, staged, e) : e->code;
     store_slot_give(db->store, reader);
     return rv;
 }
@@ -503,6 +501,7 @@ bool intake_begin(struct guest *g, const struct link_msg *m)
         return false;
     }
     in->under_way = true;
+    in->n_received = 0;
     in->sealed = calloc(1, sizeof *in->sealed + in->c.n_parts * sizeof *in->sealed->parts);
     if (in->sealed == NULL) {
         return false;
@@ -513,25 +512,40 @@ bool intake_begin(struct guest *g, const struct link_msg *m)
     return true;
 }
 
+/* The client is still sending, and hears of a failure only after its last part. */
+static void keep_part(struct guest *g, const struct link_msg *m)
+{
+    struct intake *in = &g->intake;
+
+    in->n_received++;
+    if (in->sealed != NULL && sealed_add_copy(in->sealed, g->s->db->dir, m->body, m->len, &in->failure) != DUST_OK) {
+        sealed_free(in->sealed);
+        in->sealed = NULL;
+    }
+}
+
+static void refuse_incomplete(struct guest *g)
+{
+    struct err e = g->intake.failure;
+
+    if (g->intake.c.again) {
+        err_set(&e, DUST_UNKNOWN, LOST_TEXT, g->intake.failure.text);
+    }
+    refuse(g, &e);
+}
+
 bool intake_part(struct guest *g, const struct link_msg *m)
 {
     struct intake *in = &g->intake;
-    struct entry_part *part;
 
-    if (!in->under_way || in->parked || in->sealed->n_parts == in->c.n_parts || m->number != g->commit_number) {
+    if (!in->under_way || in->parked || in->n_received == in->c.n_parts || m->number != g->commit_number) {
         return false;
     }
-    part = &in->sealed->parts[in->sealed->n_parts];
-    part->data = malloc(m->len + 1);
-    if (part->data == NULL) {
-        return false;
-    }
-    memcpy(part->data, m->body, m->len);
-    part->len = m->len;
-    in->sealed->bytes += m->len;
-    in->sealed->n_parts++;
-    if (in->sealed->n_parts == in->c.n_parts) {
-        if (in->c.again) {
+    keep_part(g, m);
+    if (in->n_received == in->c.n_parts) {
+        if (in->sealed == NULL) {
+            refuse_incomplete(g);
+        } else if (in->c.again) {
             search(g);
         } else if (in->c.turn) {
             wait_parked(g);

@@ -13,7 +13,9 @@
 /* A transaction while its parts come, and until it is staged. */
 struct intake {
     struct link_commit c;
-    struct sealed *sealed; /* n_parts: as many as have come */
+    struct sealed *sealed; /* n_parts: as many as have come; NULL: a part could not be kept, and `failure` says why */
+    uint32_t n_received;   /* parts */
+    struct err failure;
     uint64_t park_until_ms;
     uint64_t ask_ms; /* the crew had nobody free to look: when it is asked again; 0: it looks, or has looked */
     bool under_way; /* begun, and not yet staged or answered */

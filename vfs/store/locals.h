@@ -10,11 +10,11 @@
 
 struct locals;
 
-/* NULL without memory. */
-struct locals *locals_new(uint32_t page_size);
+/* The pages of large transactions go to scratch files next to the file at `path`. NULL without memory. */
+struct locals *locals_new(uint32_t page_size, const char *path);
 void locals_delete(struct locals *l); /* NULL is fine */
 
-/* A page, of undefined content; numbers begin at 1. DUST_NOMEM; DUST_FULL: there are too many. */
+/* A page, of undefined content; numbers begin at 1. DUST_NOMEM; DUST_FULL: there are too many, or the disk is full. */
 int locals_take(struct locals *l, uint32_t *number, struct err *e);
 void locals_give(struct locals *l, uint32_t number);
 

@@ -136,7 +136,7 @@ int store_attach(struct store **out, const char *path, uint32_t owner, struct er
         return rv;
     }
     store_place(s, s->head->page_size);
-    s->locals = locals_new(s->page_size);
+    s->locals = locals_new(s->page_size, path);
     if (s->locals == NULL) {
         store_close(s);
         return err_set(e, DUST_NOMEM, "out of memory");

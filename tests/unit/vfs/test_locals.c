@@ -14,7 +14,7 @@
 /* SQLite undoes the transaction, or the statement, only after an error of the disk, or of memory. */
 static void full_at_the_limit(void **state)
 {
-    struct locals *l = locals_new(PAGE);
+    struct locals *l = locals_new(PAGE, "/tmp/pages");
     uint32_t last = 0, number;
     struct err e;
     int rv;

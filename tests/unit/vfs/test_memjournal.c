@@ -61,7 +61,7 @@ static sqlite3_file *open_journal(void)
     sqlite3_file *f = malloc((size_t)memjournal_size());
 
     memset(f, 0xee, (size_t)memjournal_size());
-    assert_int_equal(memjournal_open(f), SQLITE_OK);
+    assert_int_equal(memjournal_open(f, "/nowhere/a.db-journal", NULL), SQLITE_OK);
     return f;
 }
 
@@ -219,7 +219,7 @@ static int shim_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *f, int fl
     (void)vfs;
     if ((flags & SQLITE_OPEN_MAIN_JOURNAL) != 0) {
         n_opened++;
-        return memjournal_open(f);
+        return memjournal_open(f, name, NULL);
     }
     return base->xOpen(base, name, f, flags, out_flags);
 }
