@@ -26,6 +26,7 @@ dustraft_sources = files(
   'storage/promise.c',
   'storage/servers.c',
   'storage/snapshot.c',
+  'storage/spill.c',
   'storage/storage.c',
   'storage/termfile.c',
 

@@ -8,11 +8,11 @@ python = find_program('/usr/bin/python3')
 unit = {
   'vfs': [
     'checkpoint', 'commit', 'database', 'delta', 'entry', 'file', 'hostlock', 'intake', 'lobby', 'locals', 'mark',
-    'memjournal', 'metrics', 'pace', 'pagecache', 'report', 'sqltext', 'store', 'sums', 'turn', 'txn', 'wakeup',
+    'memjournal', 'metrics', 'pace', 'pagecache', 'report', 'scratch', 'sqltext', 'store', 'sums', 'turn', 'txn', 'wakeup',
   ],
   'raft': [
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
-    'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'starts',
+    'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'spill', 'starts',
     'submit', 'termfile', 'watch', 'wire', 'work',
     'early_commit', 'holder',
   ],
@@ -24,6 +24,7 @@ allocations = '-Wl,--wrap=malloc,--wrap=realloc'
 unit_wrapped = {
   'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=jobs_await_writer',
   'early_commit': '-Wl,--wrap=rpc_send,--wrap=io_deliver', 'holder': '-Wl,--wrap=rpc_send,--wrap=jobs_look_again',
+  'scratch': '-Wl,--wrap=open64,--wrap=posix_fallocate64,--wrap=madvise', 'spill': '-Wl,--wrap=statvfs64',
   'work': '-Wl,--wrap=pthread_create,--wrap=uv_loop_size',
   'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
 }
@@ -121,7 +122,9 @@ if get_option('b_sanitize') == 'none'
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
     # commits are a row.
     c_args: ['-DLOG_FILE_BYTES=((size_t)256<<10)', '-DLOG_FREE_MAX=2u', '-DLOG_FILES_MIN=2u', '-DPACE_EAGER=INT32_MIN+1',
-      '-DROW_LONG=2u', '-DDISTANT_MS=0u', '-DPOINTER_LISTS=1u'],
+      '-DROW_LONG=2u', '-DDISTANT_MS=0u', '-DPOINTER_LISTS=1u',
+      # Small transactions count as large, and are moved off the heap.
+      '-DSCRATCH_AFTER_BYTES=((size_t)8<<10)', '-DSCRATCH_EXTENT_BYTES=((size_t)64<<10)', '-DSPILL_ENTRY_BYTES=((size_t)2<<10)'],
     link_args: wraps,
     dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, threads],
     override_options: ['b_ndebug=false'],

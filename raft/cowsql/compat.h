@@ -109,6 +109,22 @@ static inline void libraft_unbatch(struct raft *r)
     (void)r;
 }
 
+/* A request keeps the original data alive by itself (entries.h). */
+static inline bool libraft_may_move(const struct raft *r, raft_index index)
+{
+    (void)r;
+    (void)index;
+    return true;
+}
+
+static inline void libraft_before_compaction(struct raft *r)
+{
+    (void)r;
+}
+
+bool libraft_is_moved(const struct raft_entry *entry);
+bool libraft_move(struct raft_entry *entry, void *copy);
+
 int cowsql_init(struct raft *r, struct raft_io *io, struct raft_fsm *fsm, raft_id id, const char *address);
 int cowsql_start(struct raft *r);
 void cowsql_close(struct raft *r, raft_close_cb cb);

@@ -113,6 +113,27 @@ void entries_return(const struct raft_entry *loan, size_t n)
     }
 }
 
+/* A moved entry has a share of its own, which owns no data. */
+bool libraft_is_moved(const struct raft_entry *entry)
+{
+    return ((const struct share *)entry->batch)->n_batches == 0;
+}
+
+bool libraft_move(struct raft_entry *entry, void *copy)
+{
+    struct share *share = malloc(sizeof *share);
+
+    if (share == NULL) {
+        return false;
+    }
+    share->references = 1;
+    share->n_batches = 0;
+    release(entry->batch);
+    entry->batch = share;
+    entry->buf.base = copy;
+    return true;
+}
+
 void entries_free_batches(const struct raft_entry *entries, size_t n)
 {
     for (size_t i = 0; i < n; i++) {

@@ -7,6 +7,10 @@
  *   libraft_taking_snapshot  whether a snapshot is being taken or installed
  *   libraft_heard_recently   as leader: whether the i-th server has answered since the last check of the quorum
  *   libraft_unbatch          see inside_unbatch
+ *   libraft_move             point an entry of the log at a copy of its data, which the caller keeps alive, and free
+ *                            the original; false: out of memory
+ *   libraft_is_moved, libraft_may_move   whether that was done; whether no request stands in the way of it
+ *   libraft_before_compaction   call it right before the callback that reports a snapshot of one's own as stored
  *   libraft_pre_vote, libraft_set_pre_vote   whether a RequestVote result answers a pre-vote
  *   libraft_set_async_work   the function of a raft_io that runs work on another thread */
 #ifndef DUST_RAFT_LIBRAFT_API_H

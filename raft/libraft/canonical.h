@@ -47,7 +47,51 @@ static inline void libraft_unbatch(struct raft *r)
     struct raft_log *l = &r->log;
 
     for (size_t i = l->front; i != l->back; i = (i + 1) % l->size) {
-        l->entries[i].batch = NULL;
+        if (l->entries[i].batch == l->entries[i].buf.base) {
+            l->entries[i].batch = NULL;
+        }
+    }
+}
+
+/* libraft frees an entry's batch, if it has one, instead of its data. It gives none to the entries that it adds. */
+static inline bool libraft_is_moved(const struct raft_entry *entry)
+{
+    return entry->batch != NULL;
+}
+
+/* A request has its own copy of the entry, and frees the data through that if it is the last to let go. */
+static inline bool libraft_may_move(const struct raft *r, raft_index index)
+{
+    const struct raft_entry_ref *ref = &r->log.refs[(index - 1) % r->log.refs_size];
+
+    return ref->index == index && ref->count == 1 && ref->next == NULL;
+}
+
+static inline bool libraft_move(struct raft_entry *entry, void *copy)
+{
+    void *token = raft_malloc(1);
+
+    if (token == NULL) {
+        return false;
+    }
+    raft_free(entry->buf.base);
+    entry->buf.base = copy;
+    entry->batch = token;
+    return true;
+}
+
+/* libraft would search the whole log for each token that it frees. An entry without data costs it nothing. */
+static inline void libraft_before_compaction(struct raft *r)
+{
+    struct raft_log *l = &r->log;
+    raft_index index = l->offset + 1;
+
+    for (size_t i = l->front; i != l->back && index + r->snapshot.trailing <= r->snapshot.pending.index;
+         i = (i + 1) % l->size, index++) {
+        if (libraft_is_moved(&l->entries[i]) && libraft_may_move(r, index)) {
+            raft_free(l->entries[i].batch);
+            l->entries[i].batch = l->entries[i].buf.base = NULL;
+        }
     }
 }
 

@@ -151,6 +151,7 @@ static void tick_instance(struct node *n)
     lease_leader_tick(n);
     throttle_tick(n);
     retention_adapt(n);
+    retention_reclaim(n);
     if (!n->stopping) {
         repair_tick(n);
     }

@@ -21,6 +21,28 @@ bool feed_is_on(struct feed *f, const struct raft *r, raft_id id)
     return f->term != 0;
 }
 
+static void start_if_window_is_full(
+    struct feed *f, const struct raft *r, raft_id id, const struct raft_append_entries *a)
+{
+    const struct raft_server *server = inside_server(r, id);
+    raft_index match;
+    size_t bytes = 0;
+
+    if (server == NULL || r->state != RAFT_LEADER) {
+        return;
+    }
+    match = inside_match(r, (unsigned)(server - r->configuration.servers));
+    if (match < inside_offset(r) || match + FEED_WINDOW_ENTRIES < a->prev_log_index) {
+        return;
+    }
+    for (raft_index i = match + 1; i <= a->prev_log_index; i++) {
+        bytes += inside_entry(r, i)->buf.len;
+    }
+    if (bytes >= FEED_WINDOW_BYTES) {
+        *f = (struct feed){.term = a->term, .sent = a->prev_log_index, .match = match, .bytes = bytes};
+    }
+}
+
 bool feed_takes(struct feed *f, const struct raft *r, raft_id id, const struct raft_append_entries *a)
 {
     if (feed_is_on(f, r, id) && a->prev_log_index > f->sent) {
@@ -29,6 +51,8 @@ bool feed_takes(struct feed *f, const struct raft *r, raft_id id, const struct r
     f->term = 0;
     if (a->n_entries > FEED_WINDOW_ENTRIES || bytes_of(a) > FEED_WINDOW_BYTES) {
         *f = (struct feed){.term = a->term, .sent = a->prev_log_index, .match = a->prev_log_index};
+    } else if (a->n_entries != 0 && a->entries[0].buf.len >= FEED_LARGE_BYTES) {
+        start_if_window_is_full(f, r, id, a);
     }
     return feed_is_on(f, r, id);
 }

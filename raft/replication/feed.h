@@ -2,9 +2,11 @@
  *
  * libraft sends such a follower everything at once. The network queue would drop most of it, and libraft would then
  * send all of it again. So replicate.c sends the entries from the log itself, a window at a time, while libraft
- * considers them sent.
+ * considers them sent. The same is done for a follower that falls behind during a large transaction, whose chunks
+ * would otherwise pile up in the network queue and in that follower's memory.
  *
  *   off ──libraft sends more than a window──▶ on ──all that libraft considers sent has been sent──▶ off
+ *   off ──libraft sends a large entry, and a window is unacknowledged──▶ on
  *
  * Invariant: each message is one that libraft could have sent in this term, so Raft's safety is not affected.
  *
@@ -21,6 +23,7 @@
 
 #define FEED_WINDOW_BYTES ((size_t)8 << 20)
 #define FEED_WINDOW_ENTRIES 16384u
+#define FEED_LARGE_BYTES ((size_t)256 << 10)
 
 struct feed {
     raft_term term;   /* 0: off */

@@ -242,7 +242,7 @@ static void cut_entries(struct node *n, raft_index start, struct raft_entry *ent
         return;
     }
     for (size_t i = keep; i < *n_entries; i++) {
-        raft_free((*entries)[i].buf.base);
+        raft_free((*entries)[i].batch);
     }
     *n_entries = keep;
     if (keep == 0) {
@@ -336,6 +336,7 @@ static int io_append(struct raft_io *raft_io, struct raft_io_append *req, const 
         a->bytes += entries[i].buf.len;
     }
     a->last_index = inside_last_index(&n->raft); /* libraft has put them into its log in memory just now */
+    spill_appended(storage_spill(n->storage), a->last_index + 1 - n_entries, entries, n_entries);
     *n->io->delayed_tail = a;
     n->io->delayed_tail = &a->delayed;
     return 0;
@@ -375,8 +376,12 @@ bool io_write(struct node *n)
     struct append_req *a = n->io->delayed, *next;
     size_t bytes = 0;
 
-    if (a == NULL || !n->running || n->stopping) {
+    if (!n->running || n->stopping) {
         return false; /* they are given back as cancelled */
+    }
+    if (a == NULL) {
+        spill_poll(storage_spill(n->storage), &n->raft);
+        return false;
     }
     n->io->delayed = NULL;
     n->io->delayed_tail = &n->io->delayed;
@@ -390,7 +395,11 @@ bool io_write(struct node *n)
         bytes += a->bytes;
         storage_append(n->storage, &a->storage, a->entries, a->n_entries);
     }
-    return storage_write(n->storage, bytes <= HERE_BYTES);
+    if (storage_write(n->storage, bytes <= HERE_BYTES)) {
+        return true;
+    }
+    spill_poll(storage_spill(n->storage), &n->raft); /* while the log's thread writes */
+    return false;
 }
 
 static void on_put(struct raft_io_snapshot_put *req, int status)
@@ -404,6 +413,8 @@ static void on_put(struct raft_io_snapshot_put *req, int status)
     }
     if (status == 0 && p->installs != 0) {
         promise_stored(&n->promise, p->installs, p->installs);
+    } else if (status == 0 && storage_spill(n->storage)->n_files != 0) {
+        libraft_before_compaction(&n->raft);
     }
     p->cb(p->theirs, status);
     guard_release(&n->guard, deliver, n);

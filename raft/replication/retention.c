@@ -3,15 +3,21 @@
  * libraft has all of its log in memory, so it is to be short. But a member whose entries were cut off has to compare all pages with
  * the leader's, so a leader keeps more for one that is behind: for as long as that is heard from, and within bounds.
  *
+ * libraft takes a snapshot only when it applies an entry. If a large transaction was the last one, its log and its spill
+ * files could stay for ever. So the leader adds a barrier once the cluster is quiet, and every member gets another chance.
+ *
  * Loop thread. */
 #include "raft/replication/retention.h"
 
 #include <limits.h>
+#include <malloc.h>
 #include <stdlib.h>
 
 #include "raft/core/state.h"
+#include "raft/replication/submit.h"
 #include "raft/replication/throttle.h"
 #include "raft/storage/storage.h"
+#include "raft/util/work.h"
 
 #define LOG_BYTES_MAX ((uint64_t)8 << 20)  /* of entries, which libraft keeps in memory */
 #define DISK_BYTES_MAX ((uint64_t)24 << 20) /* of the blocks that they are in on disk */
@@ -22,10 +28,18 @@
 #define TRAILING_MAX ((unsigned)(TRAILING_BYTES / BATCH_BLOCK))
 #define SILENT_TIMEOUTS 10 /* election timeouts, until nothing is kept for a member */
 #define THRESHOLD_ENTRIES (1u << 16)
+#define QUIET_MS 3000u
 
 struct retention {
     uint64_t log_bytes;      /* of the entries applied since the last snapshot */
     uint64_t snapshot_bytes; /* the part of that which the snapshot being taken covers */
+    raft_index spilled_at;   /* the last entry when the leader last had spill files */
+    raft_index barrier_at;   /* the last barrier that was added because of them */
+    uint64_t busy_ms;        /* when, since then, the cluster was last not quiet */
+    bool has_spill_files;
+    bool trimming;
+    uint64_t trim_ms; /* when to trim the heap; 0: there is no need */
+    struct work trim;
 };
 
 struct retention *retention_new(void)
@@ -101,6 +115,20 @@ static bool log_is_long(const struct node *n, unsigned factor)
     return n->retention->log_bytes >= factor * LOG_BYTES_MAX || storage_disk_bytes(n->storage) >= factor * DISK_BYTES_MAX;
 }
 
+/* The average is of the entries since the last snapshot, and says nothing about a large transaction before that. */
+static raft_index entries_in_trailing_bytes(const struct node *n)
+{
+    const struct raft_entry *entry;
+    raft_index count = 0;
+    uint64_t bytes = 0;
+
+    while (bytes < TRAILING_BYTES && (entry = inside_entry(&n->raft, n->raft.last_applied - count)) != NULL) {
+        bytes += entry->buf.len + BATCH_BLOCK;
+        count++;
+    }
+    return count != 0 ? count : 1;
+}
+
 /* Entries are counted by libraft, but what matters is their bytes: set its thresholds accordingly. A lone entry takes whole
  * blocks, up to one more than its own bytes: what is kept must be well below what makes the log long, or it is long again at
  * once, and every entry calls for a snapshot. */
@@ -122,7 +150,7 @@ void retention_adapt(struct node *n)
     if (throttle_keeps_snapshot(n)) {
         raft_set_snapshot_threshold(&n->raft, UINT_MAX);
     }
-    least = TRAILING_BYTES / (average + BATCH_BLOCK) + 1;
+    least = n->retention->has_spill_files ? entries_in_trailing_bytes(n) : TRAILING_BYTES / (average + BATCH_BLOCK) + 1;
     most = KEPT_BYTES / (average + BATCH_BLOCK) + 1;
     read = still_read(n, true) + 1; /* throttle.c bounds these by their exact size */
     most = read > most ? read : most;
@@ -145,5 +173,87 @@ void retention_snapshot_taken(struct node *n)
     raft_set_snapshot_threshold(&n->raft, THRESHOLD_ENTRIES); /* or the next entry, too, would call for one until the next tick */
     if (n->opt.mode == NODE_BOOTSTRAP) {
         raft_set_snapshot_trailing(&n->raft, TRAILING_MAX);
+    }
+}
+
+/* ---- after a large transaction ---- */
+
+static void on_barrier(struct raft_barrier *req, int status)
+{
+    (void)status;
+    free(req);
+}
+
+/* Would a snapshot compact the log now, at little cost? */
+static bool is_quiet(const struct node *n)
+{
+    struct head_info head, base;
+
+    store_agreed(n->db->store, &head);
+    store_base(n->db->store, &base);
+    return head.seq == base.seq && n->raft.last_applied == inside_last_index(&n->raft) &&
+           !inside_taking_snapshot(&n->raft) && still_read(n, false) == 0 && !is_awaited(n, is_up);
+}
+
+static void add_barrier_after_spill(struct node *n)
+{
+    struct retention *r = n->retention;
+    struct raft_barrier *req;
+
+    if (!node_is_leader(n) || !submit_ready(n) || n->disputed) {
+        return;
+    }
+    if (r->has_spill_files) {
+        r->spilled_at = inside_last_index(&n->raft);
+    }
+    if (r->spilled_at <= r->barrier_at || !is_quiet(n)) {
+        r->busy_ms = node_now(n);
+        return;
+    }
+    req = node_now(n) - r->busy_ms >= QUIET_MS ? calloc(1, sizeof *req) : NULL;
+    if (req != NULL && raft_barrier(&n->raft, req, on_barrier) != 0) {
+        free(req);
+    } else if (req != NULL) {
+        r->barrier_at = inside_last_index(&n->raft);
+    }
+}
+
+static void trim_run(struct work *work)
+{
+    (void)work;
+#ifdef __GLIBC__
+    malloc_trim(0);
+#endif
+}
+
+static void trim_done(struct work *work)
+{
+    ((struct retention *)work->data)->trimming = false;
+}
+
+/* glibc keeps freed memory that lies below a block in use. It is asked once to return that, when the large
+ * transactions have stopped. No setting of the allocator changes. */
+static void trim_heap_after_spill(struct node *n)
+{
+    struct spill *spill = storage_spill(n->storage);
+    struct retention *r = n->retention;
+
+    if (spill->has_freed) {
+        spill->has_freed = false;
+        r->trim_ms = node_now(n) + QUIET_MS;
+    } else if (r->trim_ms != 0 && node_now(n) >= r->trim_ms && !r->trimming) {
+        r->trim_ms = 0;
+        r->trimming = true;
+        r->trim.data = r;
+        work_queue(&n->loop, &r->trim, trim_run, trim_done);
+    }
+}
+
+void retention_reclaim(struct node *n)
+{
+    if (!n->stopping) {
+        n->retention->has_spill_files = storage_spill(n->storage)->n_files != 0;
+        add_barrier_after_spill(n);
+        trim_heap_after_spill(n);
     }
 }

@@ -17,6 +17,9 @@ void retention_reset(struct node *n);
 /* Set libraft's snapshot threshold and trailing count for the present log and followers. Call at each tick. */
 void retention_adapt(struct node *n);
 
+/* After a large transaction, have the log compacted and give memory back. Call at each tick. */
+void retention_reclaim(struct node *n);
+
 /* libraft has started to take a snapshot of what is applied now, and has finished it. */
 void retention_snapshot_started(struct node *n);
 void retention_snapshot_taken(struct node *n);

@@ -43,6 +43,7 @@
 #define RESEND_MS 300u
 #define RESEND_MAX_MS 5000u
 #define PARTS_AHEAD 8 /* chunks of a large transaction in flight at a time */
+#define UNSTORED_MAX 32u /* entries that the leader's own disk may be behind when it proposes more chunks */
 
 struct submit *submit_new(void)
 {
@@ -145,6 +146,12 @@ static void propose(struct node *n, unsigned count, size_t bytes)
     submit_leader_changed(n);
 }
 
+/* The followers can commit a large transaction without the leader's disk. Its chunks would pile up in memory here. */
+static bool waits_for_own_disk(const struct node *n)
+{
+    return n->submit->stream_next > PARTS_AHEAD && inside_last_index(&n->raft) > n->raft.last_stored + UNSTORED_MAX;
+}
+
 /* Propose what was collected, as far as the throttle allows, in pieces of at most BATCH_BYTES. */
 static void flush(struct node *n)
 {
@@ -167,7 +174,8 @@ void submit_look(struct node *n)
 {
     struct submit *s = n->submit;
 
-    if (s->n_batch != 0 && !n->disputed && n->ticks - s->proposed_tick >= checkpointer_pause_ticks(n)) {
+    if (s->n_batch != 0 && !n->disputed && n->ticks - s->proposed_tick >= checkpointer_pause_ticks(n) &&
+        !waits_for_own_disk(n)) {
         s->proposed_tick = n->ticks;
         flush(n);
     }

@@ -19,6 +19,7 @@
 #define LOG_ENTRY_MAX ((size_t)1 << 20) /* bytes; one fits into a batch */
 
 struct log;
+struct spill;
 
 /* Entries to be put on disk: they are at index and following, and nothing behind them. The caller's, and so are the
  * entries, until log_done gives it back. */
@@ -31,8 +32,8 @@ struct log_op {
     struct log_op *next;
 };
 
-/* What was read: entries start .. start + n - 1, as libraft takes them over (raft_malloc). Each has memory of its
- * own, which is its `batch` too: by that a raft_start that fails frees it. See inside_unbatch. */
+/* What was read: entries start .. start + n - 1, as libraft takes them over (raft_malloc). Each has a `batch` of its
+ * own, by which it is freed: its data, or a token if that is in a spill file. See inside_unbatch. */
 struct log_content {
     struct raft_entry *entries;
     size_t n;
@@ -41,6 +42,9 @@ struct log_content {
 
 /* For the files in this folder, which exists. DUST_OK, DUST_NOMEM. */
 int log_open(struct log **out, const char *dir, struct err *e);
+
+/* Before log_load: where the bulk of its large entries goes, instead of the heap. */
+void log_spill_to(struct log *l, struct spill *spill);
 
 /* Read what follows on a snapshot of that index and term (0, 0: there is none). key: of the batches. forgiving: what is
  * missing in the middle is no failure, but the end of what is given, to save what can be saved; such a log is not started.

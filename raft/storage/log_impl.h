@@ -46,6 +46,7 @@ struct log {
     size_t last_at; /* where that lies in the current file, after log_load */
     bool anew;      /* what is on disk does not lead to the snapshot: the next batch has to say so */
     uint8_t *buf;   /* of a batch; aligned */
+    struct spill *spill; /* for log_load; or NULL */
 
     uint64_t flush_us;     /* how long one has taken lately, on average */
     struct times *flushes; /* or NULL */

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "raft/storage/log_impl.h"
+#include "raft/storage/spill.h"
 
 struct found {
     struct batch batch;
@@ -30,6 +31,7 @@ struct search {
     struct log_file *files; /* all of them, in any order */
     struct found *found;
     size_t n, room;
+    uint64_t bytes_left; /* of the batches whose entries are still to be taken */
 };
 
 /* ---- which batches there are ---- */
@@ -208,16 +210,14 @@ static int refs_add(struct refs *r, struct found *f)
     return 0;
 }
 
-static int take_entry(const struct batch_entry *entry, struct log_content *out, struct err *e)
+static int take_entry(struct search *s, const struct batch_entry *entry, struct log_content *out, struct err *e)
 {
-    void *p = raft_malloc(entry->size != 0 ? entry->size : 1);
+    struct raft_entry taken = {.term = entry->term, .type = entry->type, .buf.len = entry->size};
 
-    if (p == NULL) {
+    if (!spill_load(s->log->spill, out->start + out->n, s->bytes_left, entry->data, &taken)) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    memcpy(p, entry->data, entry->size);
-    out->entries[out->n++] =
-        (struct raft_entry){.term = entry->term, .type = entry->type, .batch = p, .buf = {.base = p, .len = entry->size}};
+    out->entries[out->n++] = taken;
     return DUST_OK;
 }
 
@@ -239,7 +239,7 @@ static int take_entries(struct search *s, const struct found *f, size_t n, struc
             "two reads of %s/log-%u returned different data: check the disk", s->log->dir, f->file->number);
     }
     while (rv == DUST_OK && n-- > 0 && batch_next(p, &b, &at, &entry)) {
-        rv = take_entry(&entry, out, e);
+        rv = take_entry(s, &entry, out, e);
     }
     free(p);
     return rv;
@@ -253,6 +253,9 @@ static int take_all(struct search *s, const struct refs *r, struct log_content *
     if (out->entries == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
+    for (size_t i = 0; i < r->n; i++) {
+        s->bytes_left += i == 0 || r->of[i] != r->of[i - 1] ? r->of[i]->batch.size : 0;
+    }
     while (rv == DUST_OK && out->n < r->n) {
         const struct found *f = r->of[out->n];
         size_t n = 1;
@@ -260,6 +263,7 @@ static int take_all(struct search *s, const struct refs *r, struct log_content *
         while (out->n + n < r->n && r->of[out->n + n] == f) {
             n++;
         }
+        s->bytes_left -= f->batch.size;
         rv = take_entries(s, f, n, out, e);
     }
     return rv;
@@ -268,7 +272,7 @@ static int take_all(struct search *s, const struct refs *r, struct log_content *
 void log_content_free(struct log_content *c)
 {
     for (size_t i = 0; i < c->n; i++) {
-        raft_free(c->entries[i].buf.base);
+        raft_free(c->entries[i].batch);
     }
     raft_free(c->entries);
     *c = (struct log_content){0};
@@ -399,6 +403,11 @@ static int load(struct search *s, uint64_t index, uint64_t term, struct log_cont
     log_content_free(out); /* the snapshot was installed, and the log not begun anew yet */
     out->start = index + 1;
     return DUST_OK;
+}
+
+void log_spill_to(struct log *l, struct spill *spill)
+{
+    l->spill = spill;
 }
 
 int log_load(struct log *l, const uint8_t key[BATCH_KEY_SIZE], uint64_t index, uint64_t term, bool forgiving,

@@ -55,6 +55,7 @@ struct storage {
     char *dir;
     struct termfile term;
     struct log *log;
+    struct spill spill;
     struct times *flushes; /* of the log; or NULL */
     raft_index next; /* of the next entries to be appended */
     bool anew;       /* … and they have nothing before them */
@@ -317,6 +318,11 @@ uint64_t storage_next(const struct storage *s)
     return s->next;
 }
 
+struct spill *storage_spill(struct storage *s)
+{
+    return &s->spill;
+}
+
 uint64_t storage_disk_bytes(struct storage *s)
 {
     return log_disk_bytes(s->log);
@@ -353,6 +359,7 @@ int storage_load(struct storage *s, raft_term *term, raft_id *vote, struct raft_
         raft_index index = *snapshot != NULL ? (*snapshot)->index : 0;
         raft_term of = *snapshot != NULL ? (*snapshot)->term : 0;
 
+        log_spill_to(s->log, &s->spill);
         rv = log_load(s->log, s->term.key, index, of, s->forgiving, &content, e);
     }
     if (rv != DUST_OK) {
@@ -499,6 +506,7 @@ int storage_init(struct storage **out, struct raft_io *io, uv_loop_t *loop, cons
     }
     s->io = io;
     s->loop = loop;
+    s->spill.dir = s->dir;
     s->held_tail = &s->held;
     rv = storage_begun(dir, &begun, e);
     if (rv == DUST_OK) {
@@ -532,6 +540,7 @@ void storage_deinit(struct storage *s)
         return;
     }
     storage_join(s);
+    spill_deinit(&s->spill);
     bell_close(&s->bell);
     termfile_close(&s->term);
     free(s->dir);

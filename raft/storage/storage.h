@@ -11,6 +11,7 @@
 
 #include "raft/libraft/api.h"
 #include "raft/storage/log.h"
+#include "raft/storage/spill.h"
 #include "vfs/util/err.h"
 
 struct storage;
@@ -62,6 +63,9 @@ void storage_put(struct storage *s, unsigned trailing, struct raft_io_snapshot_p
 
 /* The index that the next entry to be put there will have. */
 uint64_t storage_next(const struct storage *s);
+
+/* The files that hold large entries of the in-memory log. They are removed by storage_deinit. */
+struct spill *storage_spill(struct storage *s);
 
 /* How much of the log is on disk (log_disk_bytes). */
 uint64_t storage_disk_bytes(struct storage *s);

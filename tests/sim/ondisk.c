@@ -8,6 +8,7 @@
 #include "raft/core/state.h"
 #include "raft/storage/log_impl.h"
 #include "raft/storage/snapshot.h"
+#include "raft/storage/spill.h"
 #include "raft/storage/termfile.h"
 #include "tests/sim/files_impl.h"
 #include "tests/sim/churn.h"
@@ -154,7 +155,7 @@ void ondisk_check(struct machine *m)
             violation("m%u: entry %llu of term %llu counts as stored, as all up to %llu do, and is not on its disk",
                 m->number, i, e->term, n->raft.last_stored);
         }
-        if (e->batch != NULL && !LIBRAFT_COWSQL) {
+        if (e->batch != NULL && !LIBRAFT_COWSQL && (e->batch == e->buf.base || e->buf.len < SPILL_ENTRY_BYTES)) {
             violation("m%u: entry %llu is part of a batch, for which libraft will search the whole log", m->number, i);
         }
     }

@@ -211,6 +211,28 @@ static void less_log_is_kept_for_one_that_is_away_than_for_one_that_is_silent(vo
     assert_in_range(entries_kept(false, 5 * ELECTION_MS), usual + 1, awaited / 4);
 }
 
+/* libraft sends each new entry by itself, however far behind the follower is. */
+static void large_entries_wait_when_a_window_is_unacknowledged(void **state)
+{
+    const raft_index window = FEED_WINDOW_BYTES / FEED_LARGE_BYTES;
+    struct raft_append_entries a = {.term = TERM, .n_entries = 1};
+    struct raft_entry room[1];
+    struct feed feed = {0};
+
+    (void)state;
+    for (unsigned i = 0; i < LAST; i++) {
+        entries[i].buf.len = FEED_LARGE_BYTES;
+    }
+    for (a.prev_log_index = 10; a.prev_log_index <= 10 + window; a.prev_log_index++) {
+        a.entries = &entries[a.prev_log_index];
+        assert_int_equal(feed_takes(&feed, &n->raft, 2, &a), a.prev_log_index == 10 + window);
+    }
+    assert_int_equal(feed_next(&feed, &n->raft, 10, room, 1).n_entries, 0);
+    a = feed_next(&feed, &n->raft, 11, room, 1);
+    assert_int_equal(a.n_entries, 1);
+    assert_int_equal(a.prev_log_index, 10 + window);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -219,6 +241,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_probe_leaves_at_once_and_holds_nothing_while_it_waits, set_up, tear_down),
         cmocka_unit_test_setup_teardown(only_a_costly_probe_that_cannot_arrive_is_put_off, set_up, tear_down),
         cmocka_unit_test_setup_teardown(less_log_is_kept_for_one_that_is_away_than_for_one_that_is_silent, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(large_entries_wait_when_a_window_is_unacknowledged, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,197 @@
+"""Large transactions take little memory in every process, and give back memory and scratch files afterwards."""
+import os
+import sqlite3
+import threading
+
+import pytest
+
+from cluster import SLOW, hold_up_checkpoint, wait_until
+
+SIZE_MB = int(os.environ.get("DUST_TEST_LARGE_MB", 160))
+PEAK_MB = 110  # above idle; less than one copy of the transaction
+AFTER_MB = 40
+LONG = SIZE_MB * SLOW
+SANITIZED = "asan" in os.environ.get("LD_PRELOAD", "") or "tsan" in os.environ.get("LD_PRELOAD", "")
+FILL = ("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) "
+        "INSERT INTO t(x) SELECT randomblob(950) FROM n")
+
+
+def make(path, mb):
+    c = sqlite3.connect(path)
+    c.executescript("PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF; CREATE TABLE t(id INTEGER PRIMARY KEY, x);"
+                    + FILL % (mb * 1024))
+    c.close()
+
+
+def memory_mb(process):
+    with open("/proc/%d/status" % process.pid) as f:
+        return sum(int(line.split()[1]) for line in f if line.startswith(("RssAnon", "RssShmem"))) >> 10
+
+
+def scratch_files(pid):
+    with open("/proc/%d/maps" % pid) as f:
+        return [line for line in f if "-dust/" in line and line.endswith("(deleted)\n") and "/pages" not in line]
+
+
+class Bounded:
+    """Checks the memory of these processes during the block and after it."""
+
+    def __init__(self, *processes):
+        self.idle = {p: memory_mb(p) for p in processes}
+        self.peak = dict(self.idle)
+        self.done = threading.Event()
+        self.thread = threading.Thread(target=self.watch)
+
+    def watch(self):
+        while not self.done.wait(0.02):
+            for p in self.peak:
+                self.peak[p] = max(self.peak[p], memory_mb(p))
+
+    def __enter__(self):
+        self.thread.start()
+
+    def __exit__(self, kind, value, tb):
+        self.done.set()
+        self.thread.join()
+        if kind is not None or SANITIZED:
+            return
+        for p, idle in self.idle.items():
+            assert self.peak[p] - idle <= PEAK_MB, p.name
+            wait_until("%s gives memory back" % p.name, lambda: memory_mb(p) - idle <= AFTER_MB, 30 * SLOW)
+            print("%s: idle %d MB, peak %d MB, afterwards %d MB" % (p.name, idle, self.peak[p], memory_mb(p)))
+
+
+def no_scratch_files(*processes):
+    wait_until("the scratch files are gone", lambda: not any(scratch_files(p.pid) for p in processes), 40 * SLOW)
+
+
+def three(box, mb=SIZE_MB):
+    make(box.path("a.db"), mb)
+    members = box.cluster(3)
+    box.same_files(*members, timeout=LONG)
+    box.led_by(*members)
+    return members
+
+
+def client_of(box, member):
+    return box.member(member.name + "-client", path=member.path).again()
+
+
+@pytest.mark.parametrize("where", ["leader", "leader's client", "follower", "follower's client"])
+def test_vacuum(box, where):
+    members = three(box)
+    writer = members[0 if "leader" in where else 1]
+    clients = [client_of(box, writer)] if "client" in where else []
+    writer = clients[0] if clients else writer
+    writer.sql("DELETE FROM t WHERE id < 100")
+    with Bounded(*members, *clients):
+        writer.sql("VACUUM", timeout=LONG)
+        box.same_files(*members, timeout=LONG)
+    assert members[2].one("PRAGMA quick_check", timeout=LONG) == "ok"
+    no_scratch_files(*members, *clients)
+    for m in members:
+        assert not [name for _, _, names in os.walk(m.path + "-dust") for name in names if "scratch" in name]
+
+
+def test_insert_update_index_and_backup(box):
+    members = a, b, c = three(box, 1)
+    make(box.path("source.db"), SIZE_MB)
+    with Bounded(*members):
+        b.py("import sqlite3; s = sqlite3.connect(arg); s.backup(conn); s.close()", box.path("source.db"), timeout=LONG)
+        for sql in ("UPDATE t SET x = randomblob(950)", "CREATE TABLE u AS SELECT * FROM t", "CREATE INDEX i ON t(x)"):
+            b.sql(sql, timeout=LONG)
+        box.same_files(*members, timeout=LONG)
+    assert c.one("SELECT count(*) FROM u JOIN t USING (x)", timeout=LONG) == SIZE_MB * 1024
+
+
+def test_restart_and_catch_up(box):
+    """Readers keep the log from being compacted. So b loads the transaction from its log, and c gets it from b."""
+    members = a, b, c = three(box, 1)
+    readers = [hold_up_checkpoint(m) for m in (a, b)]
+    c.kill9()
+    with Bounded(a, b):
+        a.sql(FILL % (SIZE_MB * 1024), timeout=LONG)
+        box.settle(a, b, timeout=LONG)
+    b.kill9()
+    readers.pop().close()
+    for m in (b, c):
+        m.restart(open_=False)
+    with Bounded(*members):
+        b.again()
+        readers.append(hold_up_checkpoint(b))
+        assert scratch_files(b.pid)
+        box.led_by(b, a)
+        c.again()
+        box.settle(*members, timeout=LONG)
+    for reader in readers:
+        reader.close()
+    box.same_files(*members, timeout=LONG)
+    assert c.one("SELECT count(*) FROM t") == (SIZE_MB + 1) * 1024
+    no_scratch_files(*members)
+
+
+def test_a_frozen_follower_does_not_fill_the_leader(box):
+    members = a, b, c = three(box, 1)
+    with Bounded(*members):
+        c.freeze()
+        a.sql(FILL % (SIZE_MB * 1024), timeout=LONG)
+        c.thaw()
+        box.same_files(*members, timeout=LONG)
+
+
+@pytest.mark.sanitize
+@pytest.mark.parametrize("who", ["host", "client"])
+def test_rollback_savepoint_and_fork(box, who):
+    """The journal is read back from its scratch files. A forked child has none of them, and rolls back all the same."""
+    make(box.path("a.db"), 40)
+    a = box.member("a").create()
+    w = a if who == "host" else client_of(box, a)
+    digest = "SELECT sum(unicode(hex(x))), sum(length(x)) FROM t"
+    before = w.sql(digest)
+    w.sql("BEGIN")
+    w.sql("SAVEPOINT s")
+    w.sql("UPDATE t SET x = zeroblob(951)")
+    assert scratch_files(w.pid)
+    assert w.py("""
+        import os
+        pid = os.fork()
+        if pid == 0:
+            status = 1
+            try:
+                inherited = [x for x in open("/proc/self/maps") if "-dust/#" in x]
+                conn.execute("ROLLBACK")
+                status = int(inherited != [] or list(conn.execute(arg[0]).fetchone()) != list(arg[1]))
+            finally:
+                os._exit(status)
+        result = os.waitpid(pid, 0)[1]
+        """, [digest, list(before[0])]) == 0
+    w.sql("ROLLBACK TO s")
+    assert w.sql(digest) == before
+    w.sql("UPDATE t SET x = zeroblob(951)")
+    w.sql("ROLLBACK")
+    assert w.sql(digest) == before
+    no_scratch_files(w)
+
+
+# The update changes 40 MB, and each copy of it takes 32 to 48 MB of the disk.
+@pytest.mark.parametrize("who, free_mb",
+                         [("host", 15), ("host", 105), ("client", 10), ("client", 110), ("client", 150)],
+                         ids=["journal", "chunks", "client's pages", "client's chunks", "host's copy"])
+def test_full_disk(box, small_disk, who, free_mb):
+    disk = small_disk("disk", 600, 1)
+    make(os.path.join(disk, "a.db"), 40)
+    a = box.member("a", path=os.path.join(disk, "a.db")).create()
+    w = a if who == "host" else client_of(box, a)
+    head = a.checkpoint()
+    space = os.statvfs(disk)
+    with open(os.path.join(disk, "filler"), "wb") as f:
+        os.posix_fallocate(f.fileno(), 0, space.f_bavail * space.f_frsize - (free_mb << 20))
+    update = "UPDATE t SET x = randomblob(950)"
+    assert w.error(update).name == "SQLITE_FULL"
+    assert "temporary files of a large transaction" in w.one("SELECT dust_status('connection_error')")
+    assert w.head() == head
+    no_scratch_files(a, w)
+    os.unlink(os.path.join(disk, "filler"))
+    w.sql(update)
+    assert w.head() != head
+    assert a.one("PRAGMA integrity_check") == "ok"
