@@ -107,14 +107,18 @@ void cells_record(struct script *script, struct step step)
     trace('c', (uint64_t)step.slot, (uint64_t)step.value);
 }
 
-int cells_changed(const struct script *script)
+int cells_changed(const struct script *script, uint32_t n_pages)
 {
-    for (unsigned i = 0; i < script->n; i++) {
-        if (script->steps[i].action == ACTION_ADD) {
-            return script->steps[i].slot;
+    int slot = model.states[model.n - 1].slot[SLOT_PAGE_COUNT] != n_pages ? SLOT_PAGE_COUNT : -1;
+
+    for (unsigned i = 0; script != NULL && i < script->n; i++) {
+        const struct step *s = &script->steps[i];
+
+        if ((s->action == ACTION_ADD || s->action == ACTION_SET) && s->slot > slot) {
+            slot = s->slot;
         }
     }
-    return -1;
+    return slot;
 }
 
 bool cells_committed(const struct script *script, bool all)

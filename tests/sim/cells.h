@@ -50,8 +50,8 @@ void cells_commit(const struct script *script, uint64_t tx, uint32_t n_pages);
 
 void cells_record(struct script *script, struct step step);
 
-/* A cell that the script changes, or -1. */
-int cells_changed(const struct script *script);
+/* A slot that a new version changes, or -1. It prefers the slots that seldom change. `script` may be NULL. */
+int cells_changed(const struct script *script, uint32_t n_pages);
 
 /* Does a committed state explain the reads? `all` includes the provisional ones. */
 bool cells_committed(const struct script *script, bool all);

@@ -640,14 +640,14 @@ void client_spawn(struct machine *m, unsigned number)
     task_spawn(m, "client", client_run, c);
 }
 
-void client_hurry(const struct machine *m, int cell)
+void client_hurry(const struct machine *m, int slot)
 {
     for (unsigned i = 0; i < clients.n; i++) {
         struct client *c = clients.at[i];
 
         if (c->machine == m && c->pausing) {
             c->at_once = true;
-            c->session.cell = cell;
+            statements_aim(&c->session, slot);
             task_wake(c);
         }
     }

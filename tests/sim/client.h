@@ -16,8 +16,8 @@ void client_make_tables(sqlite3 *db, struct state *state);
 /* Begin one on this machine, whose member is up. */
 void client_spawn(struct machine *m, unsigned number);
 
-/* The machine's other clients end their pauses, and are likely to use that cell next. */
-void client_hurry(const struct machine *m, int cell);
+/* The machine's other clients end their pauses, and are likely to read that slot (cells.h) next. */
+void client_hurry(const struct machine *m, int slot);
 
 /* From now on each client has to bring one transaction through, and then ends. */
 void client_finish(void);

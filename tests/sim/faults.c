@@ -440,18 +440,18 @@ void faults_write(struct machine *m, bool first)
 }
 
 /* Few other faults abort a version while the member's clients read on top of it. */
-void faults_staged(struct machine *m, int cell)
+void faults_staged(struct machine *m, int slot)
 {
-    if (cell < 0) {
+    if (slot < 0) {
         return;
     }
     if (faults.abort_ns != 0 && world.now_ns >= faults.abort_ns && !world.healing) {
         faults.abort_ns = world.now_ns + chance_between(S_NS, 4 * S_NS);
         faults.begun = true;
         cut_links(FAULT_CUT, m);
-        client_hurry(m, cell);
-    } else if (chance(6000)) {
-        client_hurry(m, cell);
+        client_hurry(m, slot);
+    } else if (slot >= CELLS || chance(6000)) {
+        client_hurry(m, slot);
     }
 }
 

@@ -53,8 +53,8 @@ void faults_fold(struct machine *m);
 /* A synchronous write begins on it; the first one to a file of the log, maybe one that is used again. */
 void faults_write(struct machine *m, bool first);
 
-/* A client has staged a version on it, which has not been sent yet. It changes that cell, or none if -1. */
-void faults_staged(struct machine *m, int cell);
+/* A client has staged a version on it, which has not been sent yet. It changes that slot (cells.h), or none if -1. */
+void faults_staged(struct machine *m, int slot);
 
 /* True until the first fault of the run. */
 bool faults_none_yet(void);

@@ -526,7 +526,7 @@ int __wrap_store_stage(struct store *s, const struct vid *id, const struct vid *
         op->id = *id;
         op->after = copy->after;
         op->n_pages = n_pages;
-        faults_staged(task_machine(), op->script != NULL ? cells_changed(op->script) : -1);
+        faults_staged(task_machine(), cells_changed(op->script, n_pages));
     }
     return rv;
 }

@@ -56,6 +56,14 @@ int statements_make_temp(struct session *s)
     return run(s->db, "PRAGMA temp_store=MEMORY; CREATE TEMP TABLE scratch(k INTEGER PRIMARY KEY, v INTEGER)");
 }
 
+void statements_aim(struct session *s, int slot)
+{
+    s->next_slot = slot;
+    if (slot < CELLS) {
+        s->cell = slot;
+    }
+}
+
 void statements_begin(struct session *s, struct script *script, bool writing)
 {
     s->script = script;
@@ -166,7 +174,12 @@ static int read_through_temp(struct session *s, int cell)
 int statements_read(struct session *s)
 {
     uint64_t dice = chance_below(100);
+    int aimed = s->next_slot;
 
+    s->next_slot = 0;
+    if (aimed >= CELLS && !(aimed == SLOT_PAGE_COUNT && s->changed)) {
+        return read_slot(s, aimed);
+    }
     if (chance(4000)) {
         s->cell = (int)chance_below(CELLS);
     }
@@ -243,7 +256,7 @@ int statements_write(struct session *s)
         will_write(s, ACTION_SET, SLOT_USER_VERSION, value);
         return run(s->db, "PRAGMA user_version = %lld", value);
     }
-    if (dice < 36 && s->changes_schema) {
+    if (dice < 42 && s->changes_schema) {
         will_write(s, ACTION_SET, SLOT_VIEW, value);
         return run(s->db, "DROP VIEW label; " VIEW_SQL, value, CELLS - 1);
     }

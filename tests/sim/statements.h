@@ -15,6 +15,7 @@ struct session {
     bool has_temp;       /* it has the temporary table */
     bool changes_schema; /* it replaces the view now and then */
     int cell;            /* the cell that it used last, which is likely to be in SQLite's cache */
+    int next_slot;       /* if it is not a cell, the next read is of this slot */
     bool rolled_back;    /* its last transaction rolled back on an uncommitted version */
 
     /* Of the current transaction. */
@@ -25,7 +26,10 @@ struct session {
     bool uncommitted; /* a provisional read has shown uncommitted data */
 };
 
-/* All functions return SQLite's code. */
+/* Makes the next statements likely to use that slot. */
+void statements_aim(struct session *s, int slot);
+
+/* The functions that return an int return SQLite's code. */
 int statements_make_tables(sqlite3 *db);
 int statements_make_temp(struct session *s);
 
