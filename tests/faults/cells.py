@@ -36,7 +36,7 @@ QUERIES = [("SELECT v FROM cell WHERE k = %d" % k, "by key") for k in range(CELL
 # What a long run must have met.
 KINDS = ["by key", "scan", "copy", "page 1", "schema", "returning", "own write", "speculative", "in a client process",
          "only read, committed", "deferred", "deferred with transactions=immediate",
-         "provisional, of an aborted version", "default, on top of an aborted version"]
+         "provisional, of an aborted version", "default, before a version aborted"]
 
 
 class Statements:
@@ -114,15 +114,20 @@ class Statements:
             else:
                 self.read()
 
+    def read_own_write(self, k):
+        self.add(k)
+        self.read_slot(k)
+
     def to_be_aborted(self):
-        """Writes that leave most pages as they were."""
-        dice = self.random.random()
-        for k in self.random.sample(range(CELLS), 2):
+        """Writes that leave most pages as they were. Returns the cells that they change."""
+        dice, changed = self.random.random(), self.random.sample(range(CELLS), 2)
+        for k in changed:
             self.add(k)
-        if dice < 0.2:
+        if dice < 0.08:  # the next writer waits for these two at once, so they are rare
             self.set_user_version()
-        elif dice < 0.35:
+        elif dice < 0.16:
             self.set_view()
+        return changed
 
 
 def read_slots(sql):
@@ -199,7 +204,7 @@ def count(counts, op, facts, timeline, places):
         counts["in a client process"] += op.who.endswith("c")
         counts["provisional, of an aborted version"] += (fact.slot, fact.value) not in timeline.spans
         if not fact.provisional and op.what.get("after") is not None and op.what["after"] not in places:
-            counts["default, on top of an aborted version"] += 1
+            counts["default, before a version aborted"] += 1
     if op.outcome == "ok" and op.what["op"] == "cells_read":
         counts["only read, committed"] += op.what["begin"] is not None
     elif op.outcome == "ok" and op.what["begin"] != "BEGIN IMMEDIATE" and op.steps[0][0] == "read":

@@ -395,11 +395,11 @@ class Doomed(Client):
         super().__init__(like.path, like.history, like.history.who + "/doomed", like.random.random(), {"doomed": 1}, 2.0)
         self.hookless, self.running = 0, ALWAYS
         self.written, self.cut_off = threading.Event(), threading.Event()
-        self.op = None
+        self.op, self.changed = None, []
 
     def op_doomed(self):
         def fill(s):
-            s.to_be_aborted()
+            self.changed = s.to_be_aborted()
             self.op = s.op
             self.written.set()
             self.cut_off.wait(30)
@@ -416,17 +416,22 @@ class Witness(Client):
     def __init__(self, doomed):
         super().__init__(doomed.path, doomed.history, doomed.history.who + "/witness", doomed.random.random(),
                          {"witness": 8, "cell": 1}, 2.0)
-        self.hookless, self.running, self.pause = 0.05, ALWAYS, 0.004
+        self.hookless, self.running, self.pause = 0.02, ALWAYS, 0
         self.doomed = doomed
-        self.speculative_ops = self.random.randrange(12)
+        self.speculative_ops = self.random.randrange(8)
 
     def settings(self, level="local"):
         return self.ops < self.speculative_ops, self.random.random() < 0.7
 
     def op_witness(self):
+        def fill(s):
+            if writes and self.random.random() < 0.5:
+                s.read_own_write(self.random.choice(self.doomed.changed))
+            s.mixed(writes)
+
         writes = self.random.random() < 0.65
         self.op_settings()
-        self.on_cells(self.random.choice(BEGINS), lambda s: s.mixed(writes), writes, self.random.random() < 0.03,
+        self.on_cells(self.random.choice(BEGINS), fill, writes, self.random.random() < 0.02,
                       after=self.doomed.op if self.doomed.is_alive() else None)
 
 
@@ -475,14 +480,17 @@ def begin_doomed():
 
 
 def commit_doomed():
+    """A member gives up the write lease when nobody waits for the write lock, so several witnesses queue for it first."""
     doomed = clients[-1]
+    for _ in range(3):
+        clients.append(Witness(doomed))
+        clients[-1].start()
+    time.sleep(0.05)
     doomed.cut_off.set()
-    clients.append(Witness(doomed))
-    clients[-1].start()
 
 
 def resume():
-    """Ends the doomed transaction and its witness, and lets the ordinary clients go on."""
+    """Ends the doomed transaction and its witnesses, and lets the ordinary clients go on."""
     for c in clients:
         if isinstance(c, Doomed):
             c.cut_off.set()

@@ -342,7 +342,8 @@ class Run:
         while time.monotonic() < self.until:
             self.wait(0.3, 2.5)
             # Few other faults abort a version that somebody has read, so this one comes first, and often.
-            if abort_version in self.faults and ("abort_version" not in self.counts or self.random.random() < 0.25):
+            if abort_version in self.faults and (self.counts.get("abort_version", 0) < min(3, self.seconds / 14) or
+                                                 self.random.random() < 0.1):
                 self.inflict([abort_version])
                 self.wait(0.3)
             n = self.random.choice([1, 1, 1, 2, 2, 3])
@@ -830,8 +831,9 @@ def takeover(run):
 
 def abort_version(run):
     """A member is cut off just before a commit, and runs more transactions on top of that version (client.Witness). The other
-    members go on writing, so the version aborts. The member's ordinary clients rest, or they would hold the write lock."""
-    m = run.pick()
+    members go on writing, so the version aborts. The member's ordinary clients rest, or they would hold the write lock;
+    those of the others rest until the cut, or they would take the write lease away."""
+    m = run.pick(0.5)
     if len(run.up()) < len(run.members):
         return
     writer = run.random.choice(m.processes())
@@ -841,20 +843,24 @@ def abort_version(run):
     def writes_elsewhere():
         return others[0].ask("SELECT max(n) FROM hist", 3) or 0
 
+    def tell(members, code):
+        for p in [p for x in members for p in x.processes()]:
+            p.py("import client; client." + code)
+
     try:
-        for p in m.processes():
-            p.py("import client; client.running.clear()")
+        tell(run.members, "running.clear()")
+        time.sleep(0.15)  # for the operations under way
         if not writer.py("import client; result = client.begin_doomed()"):
             return
         links(run, pairs, state="cut")
         writer.py("import client; client.commit_doomed()")
+        tell(others, "resume()")
         before, end = writes_elsewhere(), time.monotonic() + 5 * SLOW
         while writes_elsewhere() < before + 3 and time.monotonic() < end:  # a few may have been on their way
             time.sleep(0.05)
     finally:
         links(run, pairs)
-        for p in m.processes():
-            p.py("import client; client.resume()")
+        tell(run.members, "resume()")
     yield "in " + writer.name
 
 
