@@ -676,8 +676,11 @@ void faults_run(void *arg)
         wait_for_repair(&machines[faults.decaying]);
     }
     until = world.now_ns + AGREE_NS;
-    while (behind() != NULL) {
+    while (behind() != NULL || client_left() != 0) { /* a machine that is replaced only now has new clients */
         replace_removed();
+        if (world.now_ns > until && behind() == NULL) {
+            stuck("a client cannot write after the end of all faults: %s", client_complaint());
+        }
         if (world.now_ns > until) {
             stuck("m%u does not come to the end of the history: it is at version %llu of %llu", behind()->number,
                 (unsigned long long)machine_position(behind()), (unsigned long long)history_position());
