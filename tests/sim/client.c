@@ -466,6 +466,10 @@ static int transaction(struct client *c, struct op *op)
     if (rc == SQLITE_OK) {
         rc = op->script != NULL ? cells_body(c, op, reads_first) : body(c, op);
     }
+    if (rc == SQLITE_OK && sqlite3_get_autocommit(c->db) != 0) {
+        violation("m%u: tx %llu has ended, although none of its statements failed", c->machine->number,
+            (unsigned long long)op->tx);
+    }
     if (rc == SQLITE_OK && chance(op->script != NULL ? 2500 : 200)) {
         /* The next operation finds this transaction's pages in SQLite's cache. */
         c->session.rolled_back = c->session.writing && machine_is_ahead(c->machine);
