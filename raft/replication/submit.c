@@ -22,7 +22,8 @@
  *
  * Large ones: at most PARTS_AHEAD parts beyond those applied are on their way, so that heartbeats and other
  * messages find room. Parts that are applied are not sent again in the same term, and the longer nothing is applied,
- * the less often the others are: a leader or a disk that is slow is not made slower. */
+ * the less often the others are: a leader or a disk that is slow is not made slower. A new leader needs
+ * them all again: those that were applied before go PARTS_AHEAD a tick, until part 0 is applied and the window holds. */
 #include "raft/replication/submit.h"
 
 #include <stdlib.h>
@@ -335,6 +336,9 @@ void submit_pump(struct node *n)
     }
     for (struct inflight *f = s->first; f != NULL; f = f->next) {
         while (f->sent < f->sealed->n_parts && f->sent < f->applied + PARTS_AHEAD) {
+            if (f->sent < f->applied && s->repeated++ >= PARTS_AHEAD) {
+                return; /* the next tick goes on */
+            }
             if (own) {
                 if (!offer_part(n, f)) {
                     f->sent = vid_equal(&s->stream, &f->id) ? f->sent : 0; /* what came between has thrown it out */
@@ -487,7 +491,7 @@ void submit_applied(struct node *n, const struct vid *id, uint32_t part, bool la
     s->sent_at_ms = node_now(n);
     s->resend_ms = RESEND_MS;
     if (!last) {
-        if (f->applied <= part) {
+        if (f->applied <= part || part == 0) { /* part 0 starts the assembly again */
             f->applied = part + 1;
         }
         submit_pump(n);
@@ -546,6 +550,10 @@ void submit_tick(struct node *n)
 
     if (node_is_leader(n) && s->barrier_term != n->raft.current_term) {
         submit_leader_changed(n);
+    }
+    if (s->repeated != 0) {
+        s->repeated = 0;
+        submit_pump(n);
     }
     if (s->first != NULL && node_now(n) - s->sent_at_ms >= s->resend_ms) {
         s->sent_at_ms = node_now(n);

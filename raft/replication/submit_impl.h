@@ -29,6 +29,7 @@ struct submit {
     uint32_t resend_ms;                    /* resend this long after that; doubles until something is applied */
     uint64_t lost_seq, lost_ms;            /* the last transaction that was resent because it was lost, and when */
     uint64_t again_ms;                     /* when a large transaction was last resent because a chunk was refused */
+    unsigned repeated;                     /* chunks sent in this tick that had been applied before */
 
     /* On the leader. */
     bool ready;                        /* every entry of earlier terms is applied */

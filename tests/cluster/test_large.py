@@ -11,7 +11,7 @@ SIZE_MB = int(os.environ.get("DUST_TEST_LARGE_MB", 160))
 PEAK_MB = 110  # above idle; less than one copy of the transaction
 AFTER_MB = 40
 LONG = SIZE_MB * SLOW
-SANITIZED = "asan" in os.environ.get("LD_PRELOAD", "") or "tsan" in os.environ.get("LD_PRELOAD", "")
+SANITIZED = bool(os.environ.get("DUST_PRELOAD"))
 FILL = ("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) "
         "INSERT INTO t(x) SELECT randomblob(950) FROM n")
 
@@ -137,6 +137,20 @@ def test_a_frozen_follower_does_not_fill_the_leader(box):
         a.sql(FILL % (SIZE_MB * 1024), timeout=LONG)
         c.thaw()
         box.same_files(*members, timeout=LONG)
+
+
+def test_the_host_process_dies_during_the_commit(box):
+    """The client process takes over: it loads half of the transaction from the log, and resends it to a new leader."""
+    a, b, c = three(box, 1)
+    w = client_of(box, a)
+    start = b.index()
+    with Bounded(w, b, c):
+        commit = w.start("sql", conn="main", sql=FILL % (SIZE_MB * 1024), params=[])
+        wait_until("half of the chunks are applied", lambda: b.index() > start + SIZE_MB, LONG)
+        a.kill9()
+        w.get(commit, LONG)
+        box.same_files(w, b, c, timeout=LONG)
+    assert c.one("SELECT count(*) FROM t") == (SIZE_MB + 1) * 1024
 
 
 @pytest.mark.sanitize

@@ -167,6 +167,7 @@ static int commit_here(struct database *db, struct sealed *sealed, uint32_t read
     uint64_t *after, uint64_t until_ms, bool *staged, struct err *e)
 {
     struct commit *commit = commit_new(db->rep.room);
+    bool is_large = sealed->n_parts > 1;
     struct version v;
     uint64_t now;
     int rv;
@@ -188,6 +189,9 @@ static int commit_here(struct database *db, struct sealed *sealed, uint32_t read
     *staged = true;
     db->rep.submit(db->rep.ctx, sealed, &v, commit);
     now = clock_ms();
+    if (is_large) { /* taking over and staging it may have used up the time, and that was progress */
+        until_ms = now + db->options.timeout_ms;
+    }
     rv = commit_wait_agreed(commit, db->store, now < until_ms ? (uint32_t)(until_ms - now) : 0, e);
     commit_unref(commit);
     if (rv != DUST_OK) {

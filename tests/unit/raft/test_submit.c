@@ -460,6 +460,28 @@ static void test_memory_ends_within_a_proposal(void **state)
 }
 #endif
 
+/* Its followers may commit without it, and it would keep all the chunks in memory until its own disk has them. */
+static void test_a_leader_waits_for_its_disk_in_a_large_transaction(void **state)
+{
+    static struct raft_entry unstored[101];
+    struct sealed *s = transaction(3, 16, 8192);
+    struct wire_head from = {.from = 4};
+
+    (void)state;
+    set_log(&n->raft, (struct raft_log){.entries = unstored, .size = 101, .back = 100});
+    n->raft.state = RAFT_LEADER;
+    n->submit->ready = true;
+    n->submit->tail = first_id;
+    for (unsigned i = 0; i < 10; i++) {
+        submit_received(n, &from, &(struct note){.data = s->parts[i].data, .data_len = (uint32_t)s->parts[i].len});
+    }
+    submit_look(n);
+    assert_int_equal(n->submit->n_batch, 10);
+    assert_int_equal(inside_last_index(&n->raft), 100);
+    set_log(&n->raft, (struct raft_log){0});
+    sealed_free(s);
+}
+
 static void on_append(struct raft_io_append *req, int status)
 {
     *(int *)req->data = status;
@@ -508,6 +530,7 @@ int main(void)
 #ifndef RAFT_VERSION_NUMBER
         cmocka_unit_test_setup_teardown(test_memory_ends_within_a_proposal, set_up, tear_down),
 #endif
+        cmocka_unit_test_setup_teardown(test_a_leader_waits_for_its_disk_in_a_large_transaction, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_gap_is_not_closed, set_up, tear_down),
     };
 
