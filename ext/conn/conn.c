@@ -258,17 +258,31 @@ static void end_modes(struct conn *c, const char *sql)
     }
 }
 
-/* Only a write transaction can fail at its COMMIT, and so only such a one may read speculatively. The PRAGMA begins one,
- * and changes nothing unless auto_vacuum is incremental. */
+/* Only a write transaction can fail at its COMMIT, and so only such a one may read speculatively. The last PRAGMA begins
+ * one, and changes nothing unless auto_vacuum is incremental. The first takes the snapshot, because an error in a statement
+ * that only reads leaves the program's transaction open. */
 static void begin_writing(struct conn *c, const struct dfile *f)
 {
+    const sqlite3_api_routines *api = c->lib->api;
     sqlite3_file *file;
+    int rc;
 
+    if (!has_file(c, NULL, &file) || file_of(file) != f) {
+        return;
+    }
     c->inside = true;
-    if (has_file(c, NULL, &file) && file_of(file) == f && pragma_int(c->lib, c->db, "PRAGMA main.auto_vacuum") != 2) {
-        c->lib->api->exec(c->db, "PRAGMA main.incremental_vacuum", NULL, NULL, NULL);
+    rc = api->exec(c->db, "PRAGMA main.schema_version", NULL, NULL, NULL);
+    if (rc == SQLITE_OK && pragma_int(c->lib, c->db, "PRAGMA main.auto_vacuum") != 2) {
+        api->exec(c->db, "PRAGMA main.incremental_vacuum", NULL, NULL, NULL);
+    }
+    if (api->get_autocommit(c->db) != 0) { /* SQLite has rolled back: the next statements must not commit one by one */
+        api->exec(c->db, "BEGIN", NULL, NULL, NULL);
+        rc = SQLITE_INTERRUPT;
     }
     c->inside = false;
+    if (rc == SQLITE_INTERRUPT) {
+        api->interruptx(c->db);
+    }
 }
 
 /* transactions=immediate. Most PRAGMAs and dust's functions read no table, and some of the latter need the turn themselves;

@@ -177,6 +177,17 @@ def test_speculative_reads(scene, begin):
     assert scene.leader.one("SELECT n FROM hot") == 2
 
 
+def test_a_first_read_that_fails_leaves_the_transaction_open(impatient):
+    """Both options make dust begin a write transaction for the first read. The next statements must not autocommit."""
+    impatient.sql("PRAGMA dust_speculative_reads = 1")
+    impatient.sql("PRAGMA dust_transactions = immediate")
+    impatient.sql("SELECT n FROM cold")
+    with impatient.uncommitted("PRAGMA user_version = 5"):
+        impatient.sql("SAVEPOINT s")
+        assert impatient.error("SELECT n FROM cold") == "SQLITE_INTERRUPT"
+        impatient.sql("ROLLBACK TO s")
+
+
 @pytest.mark.sanitize
 @pytest.mark.parametrize("speculative, statement", [
     (0, "UPDATE hot SET n = n + 1 RETURNING n - 1"), (1, "SELECT n FROM hot")])
