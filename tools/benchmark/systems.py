@@ -205,7 +205,9 @@ class Dust(System):
         return worker.one("SELECT dust_role()") == "leader"
 
     def settle(self):
-        index = self.order()[0].one("SELECT dust_index()")
+        index = max(int(w.one("SELECT dust_index()")) for w in self.workers)  # a follower can be ahead of the leader
+        if self.relays and any(w.one("SELECT dust_status('address')") not in self.addresses for w in self.workers):
+            raise Failed("%s: this build ignores DUST_ADVERTISE, so it bypasses the delay. Omit --rtt-ms" % self.name)
         for w in self.workers:
             w.sql("SELECT dust_wait(%s, 60000)" % index)
         if len({w.one("SELECT dust_head()") for w in self.workers}) != 1:
