@@ -1,0 +1,50 @@
+/* module - what `dust serve` and the HTTP server know of each other.
+ *
+ * The server is a library of its own, libdust-http.so, which the command loads only for --http. The rest of the command
+ * therefore runs without libmicrohttpd and json-c. The library uses the command's copy of SQLite.
+ *
+ *   start ──▶ listening, and answering 503 ──attach──▶ serving ──stop──▶ gone
+ *
+ * All four functions are called by the command's main thread. */
+#ifndef DUST_TOOLS_HTTP_MODULE_H
+#define DUST_TOOLS_HTTP_MODULE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#define HTTP_MODULE_FILE "libdust-http.so"
+#define HTTP_MODULE_SYMBOL "dust_http_module"
+#define HTTP_ERROR_MAX 1024
+
+/* The strings are borrowed, and NULL if not given. */
+struct http_options {
+    const char *listen, *advertise;
+    const char *auth, *cert, *key;
+    const char *allow_origin;                /* separated by commas, or "*" */
+    uint64_t max_body, max_load, max_header; /* bytes */
+    uint64_t max_depth, max_connections;
+    uint64_t statement_ms, idle_ms;
+    bool foreign_keys;
+    void (*log)(const char *line); /* any thread */
+};
+
+struct server;
+
+struct http_module {
+    const char *version; /* of dust; it has to be the command's */
+
+    /* Checks the options and listens. Returns NULL, with the cause and the remedy in `error`, if it cannot. */
+    struct server *(*start)(const struct http_options *options, char error[HTTP_ERROR_MAX]);
+
+    /* The member at this absolute path is open. Returns false, as above, if it cannot be served. */
+    bool (*attach)(struct server *s, const char *path, char error[HTTP_ERROR_MAX]);
+
+    /* Called about once a second while serving. */
+    void (*tick)(struct server *s);
+
+    /* Finishes or interrupts the requests under way, and frees the server. */
+    void (*stop)(struct server *s);
+};
+
+#endif
