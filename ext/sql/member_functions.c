@@ -146,6 +146,17 @@ static int fn_outcome_after(struct hosted *h, const struct cell *args, struct ro
     return outcome(h, &args[0], cell_get_int(&args[1]), out, e);
 }
 
+static int fn_advertise_http(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    const char *url = args[0].type == CELL_TEXT ? args[0].text : "";
+
+    if (args[0].type == CELL_INT) {
+        return err_set(e, DUST_MISUSE, "dust_advertise_http(url): expected a URL as text, or NULL to withdraw it");
+    }
+    row_new(out);
+    return node_advertise_http(h->node, url, e);
+}
+
 static int fn_leave(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     int rv = registry_leave(h, e);
@@ -172,6 +183,7 @@ const struct callable member_functions[] = {
     {"dust_checkpoint", 0, 1, fn_checkpoint, false},
     {"dust_outcome", 1, 1, fn_outcome, false},
     {"dust_outcome", 2, 1, fn_outcome_after, false},
+    {"dust_advertise_http", 1, 1, fn_advertise_http, false},
 };
 const size_t n_member_functions = sizeof member_functions / sizeof member_functions[0];
 

@@ -1,5 +1,5 @@
-/* The tables dust_members, dust_status, dust_metrics, dust_log: eponymous, read-only. Each scan takes a copy of the
- * state when it begins (xFilter) and hands out its rows.
+/* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log: eponymous, read-only. Each scan takes
+ * a copy of the state when it begins (xFilter) and hands out its rows.
  *
  * For SQLite they are in the main database, so that a read transaction of it is begun for them, which may be refused
  * (vfs/file/lock.c). What dust_status says can be had all the same, by a function of that name. */
@@ -19,6 +19,8 @@
 #include "ext/util/version.h"
 
 #define LOG_SLICE 512u /* entries at a time: the member has other things to do */
+#define HISTOGRAM_FIRST_POWER 6u /* 64 us */
+#define HISTOGRAM_LAST_POWER 24u /* 17 s */
 
 /* ---- what the tables show ---- */
 
@@ -51,6 +53,9 @@ static int fill_members(struct hosted *h, const struct cell *args, struct rows *
         }
         if (r->columns > 9 && list[i].version[0] != '\0') {
             cell_text(r, &c[9], list[i].version);
+        }
+        if (r->columns > 10 && list[i].http[0] != '\0') {
+            cell_text(r, &c[10], list[i].http);
         }
     }
     free(list);
@@ -227,6 +232,27 @@ static int fill_metrics(struct hosted *h, const struct cell *args, struct rows *
     return DUST_OK;
 }
 
+static int fill_histograms(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
+{
+    (void)args;
+    (void)e;
+    for (enum timing i = 0; i < TIMING_COUNT; i++) {
+        uint64_t below[TIMING_POWERS], all = times_below_powers(&h->db->metrics.times[i], below);
+        struct cell *c;
+
+        for (unsigned power = HISTOGRAM_FIRST_POWER; power <= HISTOGRAM_LAST_POWER; power++) {
+            c = row_new(r);
+            cell_text(r, &c[0], timing_name(i));
+            cell_int(&c[1], (uint64_t)1 << power);
+            cell_int(&c[2], below[power]);
+        }
+        c = row_new(r);
+        cell_text(r, &c[0], timing_name(i));
+        cell_int(&c[2], all);
+    }
+    return DUST_OK;
+}
+
 /* What only the connection itself knows. */
 static void add_connection(struct conn *conn, struct rows *r)
 {
@@ -293,11 +319,12 @@ static const struct table {
     struct callable fill; /* answered by the process that hosts the member */
     const char *schema;
 } tables[] = {
-    {{"dust_members", 0, 10, fill_members, false},
+    {{"dust_members", 0, 11, fill_members, false},
         "CREATE TABLE x(id INTEGER, address TEXT, role TEXT, state TEXT, is_self INTEGER, is_leader INTEGER, "
-        "match_index INTEGER, lag INTEGER, last_contact_ms INTEGER, version TEXT)"},
+        "match_index INTEGER, lag INTEGER, last_contact_ms INTEGER, version TEXT, http TEXT)"},
     {{"dust_status", 0, 2, fill_status, false}, "CREATE TABLE x(name TEXT, value)"},
     {{"dust_metrics", 0, 2, fill_metrics, false}, "CREATE TABLE x(name TEXT, value INTEGER)"},
+    {{"dust_histograms", 0, 3, fill_histograms, false}, "CREATE TABLE x(name TEXT, below_us INTEGER, count INTEGER)"},
     {{"dust_log", 0, 9, fill_log, false},
         "CREATE TABLE x(idx INTEGER, term INTEGER, kind TEXT, id TEXT, parent TEXT, origin INTEGER, n_pages INTEGER, "
         "bytes INTEGER, statements TEXT)"},
@@ -313,10 +340,10 @@ static const struct table *table_named(const char *name)
     return NULL;
 }
 
-/* Rows travel between processes without a column count, and version 0.1.0 has no `version` column. So each shape of
- * dust_members has its own name there. */
+/* Rows travel between processes without a column count, and version 0.1.0 has no `version` or `http` column. So each
+ * shape of dust_members has its own name there. */
 static const struct callable members_9 = {"dust_members", 0, 9, fill_members, false};
-static const struct callable members_10 = {"dust_members with versions", 0, 10, fill_members, false};
+static const struct callable members_11 = {"dust_members with 11 columns", 0, 11, fill_members, false};
 
 const struct callable *table_find(const char *name)
 {
@@ -325,8 +352,8 @@ const struct callable *table_find(const char *name)
     if (strcmp(name, members_9.name) == 0) {
         return &members_9;
     }
-    if (strcmp(name, members_10.name) == 0) {
-        return &members_10;
+    if (strcmp(name, members_11.name) == 0) {
+        return &members_11;
     }
     return t != NULL ? &t->fill : NULL;
 }
@@ -334,7 +361,7 @@ const struct callable *table_find(const char *name)
 static int fetch_members(struct conn *c, struct hosted *h, struct rows *out, struct err *e)
 {
     struct rows no_args = {.n = 0}, old = {.n = 0};
-    int rv = call_member(h, lookup_file(c), CALL_TABLE, &members_10, &no_args, out, e);
+    int rv = call_member(h, lookup_file(c), CALL_TABLE, &members_11, &no_args, out, e);
 
     if (rv != DUST_VERSION) {
         return rv;

@@ -1,4 +1,4 @@
-/* tables - the virtual tables dust_members, dust_status, dust_metrics and dust_log. */
+/* tables - the virtual tables dust_members, dust_status, dust_metrics, dust_histograms and dust_log. */
 #ifndef DUST_EXT_TABLES_H
 #define DUST_EXT_TABLES_H
 

@@ -150,6 +150,7 @@ struct node {
     struct change *change;
     struct divergence *divergence;
     struct features *features;
+    struct http_urls *http_urls;
     struct join *join;
     struct move *move;
     struct lease_leader *lease_leader;

@@ -82,6 +82,14 @@ bool features_all(const struct node *n, enum feature feature)
     return true;
 }
 
+bool features_member_has(const struct node *n, raft_id id, enum feature feature)
+{
+    const struct release_line *line = find(n, id);
+
+    return line != NULL && (line->release.features & feature) != 0 &&
+           STARTS_OF(line->incarnation) >= STARTS_OF(starts_known(&n->starts, id));
+}
+
 void features_version(const struct node *n, raft_id id, char out[RELEASE_TEXT_MAX])
 {
     const struct release_line *line = find(n, id);

@@ -18,6 +18,9 @@ struct features *features_new(void);
 /* Do all members of the configuration support this feature? Meant for the leader, which hears from everybody. */
 bool features_all(const struct node *n, enum feature feature);
 
+/* Does the newest incarnation of another member that is known here support this feature? */
+bool features_member_has(const struct node *n, raft_id id, enum feature feature);
+
 /* Write why `what` ("a host name as a member's address") is refused while features_all is false: which members lack
  * the feature, and what to do. */
 void features_explain(const struct node *n, enum feature feature, const char *what, char *text, size_t size);

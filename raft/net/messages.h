@@ -40,6 +40,7 @@ enum rpc_kind {
     RPC_LOCATE,           /* struct locate */
     RPC_PROBE_REPLY = 20, /* probe.h */
     RPC_LEADER_STORED,    /* struct leader_stored */
+    RPC_HTTP_URL,         /* http_url.h */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,

@@ -13,6 +13,7 @@
 #include "raft/membership/change.h"
 #include "raft/membership/committed.h"
 #include "raft/membership/features.h"
+#include "raft/membership/http_urls.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
@@ -188,6 +189,7 @@ static void answer_members(struct node *n, struct call *call, const struct raft_
         m->is_leader = m->id == leader;
         m->superseded = conf != &n->raft.configuration;
         features_version(n, m->id, m->version);
+        http_urls_get(n, m->id, m->http);
         if (m->is_self) {
             m->has_match = true;
             m->match_index = n->raft.last_stored;
@@ -253,6 +255,18 @@ int node_committed_members(struct node *n, struct node_member **list, unsigned *
         free(*list);
         nanosleep(&pause, NULL);
     }
+}
+
+int node_advertise_http(struct node *n, const char *url, struct err *e)
+{
+    if (url[0] != '\0' && !http_url_is_valid(url, strlen(url))) {
+        return err_set(e, DUST_MISUSE,
+            "dust_advertise_http(url): expected http://HOST:PORT or https://HOST:PORT, of at most %d characters and "
+            "without a user or a query, or NULL to withdraw the URL",
+            HTTP_URL_MAX - 1);
+    }
+    http_urls_set_own(n, url);
+    return DUST_OK;
 }
 
 /* ---- the log ---- */

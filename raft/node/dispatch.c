@@ -20,6 +20,7 @@
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
 #include "raft/membership/features.h"
+#include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/membership/superseded.h"
@@ -91,6 +92,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     case RPC_CLONE_DETECTED:
         clone_check_received(n, h, note);
+        break;
+    case RPC_HTTP_URL:
+        http_urls_received(n, h, note);
         break;
     case RPC_LOCATE:
         break; /* admit() has passed it on */

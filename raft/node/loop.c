@@ -20,6 +20,7 @@
 #include "raft/lease/lease_member.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
+#include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/node/restart.h"
@@ -150,6 +151,7 @@ static void tick_instance(struct node *n)
     lease_member_tick(n);
     lease_leader_tick(n);
     throttle_tick(n);
+    http_urls_tick(n);
     retention_adapt(n);
     retention_reclaim(n);
     if (!n->stopping) {

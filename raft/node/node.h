@@ -11,6 +11,7 @@
 #define DUST_RAFT_NODE_H
 
 #include "raft/core/options.h"
+#include "raft/net/http_url.h"
 #include "raft/replication/outcome.h"
 #include "vfs/db/database.h"
 
@@ -53,12 +54,15 @@ struct node_member {
     uint64_t match_index, lag;
     int64_t last_contact_ms; /* -1: unknown */
     char state[16];
-    char version[16]; /* empty: unknown */
+    char version[16];        /* empty: unknown */
+    char http[HTTP_URL_MAX]; /* empty: none */
 };
 /* The members as this one knows them; *list is to be freed by the caller. */
 int node_members(struct node *n, struct node_member **list, unsigned *count, struct err *e);
 /* The same according to the last committed configuration. If a change is under way, it waits a moment for that. */
 int node_committed_members(struct node *n, struct node_member **list, unsigned *count, struct err *e);
+/* Tell the other members, for the next few seconds, where this one's HTTP server is. An empty URL withdraws it. */
+int node_advertise_http(struct node *n, const char *url, struct err *e);
 
 struct node_entry {
     uint64_t index, term, origin;

@@ -17,6 +17,7 @@
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
 #include "raft/membership/features.h"
+#include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/node/loop.h"
@@ -74,6 +75,7 @@ static const struct node_events events = {
     X(change, change_new)                                                                                              \
     X(divergence, divergence_new)                                                                                      \
     X(features, features_new)                                                                                          \
+    X(http_urls, http_urls_new)                                                                                        \
     X(join, join_new)                                                                                                  \
     X(move, move_new)                                                                                                  \
     X(lease_leader, lease_leader_new)                                                                                  \

@@ -100,7 +100,7 @@ def test_life_of_a_cluster(box, served):
     members = as_json("members", a)
     assert [m["address"] for m in members] == served.addresses
     assert list(members[0]) == ["id", "address", "role", "state", "is_self", "is_leader", "match_index", "lag",
-                                "last_contact_ms", "version"]
+                                "last_contact_ms", "version", "http"]
     text = run("members", b).splitlines()
     assert text[0].split() == list(members[0]) and len(text) == 4 and len({x.index(":") for x in text[1:]}) == 1
     assert status(c)["host_pid"] == served.serves[2].p.pid

@@ -139,3 +139,23 @@ def test_an_unknown_version_is_null(box):
     a.get(opening)
     box.leader(a, b)
     wait_until("a shows the versions", lambda: versions(a) == {a.address: NEW, b.address: NEW, c.address: None})
+
+
+@pytest.mark.parametrize("old", ["leader", "follower"])
+def test_http_addresses_beside_an_old_member(box, old_library, old):
+    """The new members learn each other's, and the old one is sent nothing that it would complain about."""
+    a = (old_member(box, "a", old_library) if old == "leader" else box.member("a")).create()
+    b = box.member("b").join(a)
+    c = (box.member("c") if old == "leader" else old_member(box, "c", old_library)).join(a)
+    new = [b, c] if old == "leader" else [a, b]
+    expected = {m.address: "http://%s:80" % m.name if m in new else None for m in (a, b, c)}
+
+    def known():
+        for m in new:
+            m.one("SELECT dust_advertise_http(?)", expected[m.address])
+        return all(dict(m.sql("SELECT address, http FROM dust_members")) == expected for m in new)
+
+    wait_until("the new members know the addresses", known)
+    b.sql("CREATE TABLE t(x)")
+    box.settle(a, b, c)
+    assert logged(a) == logged(b) == logged(c) == []

@@ -92,7 +92,7 @@ def test_tables_and_columns(member):
         if columns == ["name", "value"]:
             assert "`name` and `value`" in section(REFERENCE, table)
         else:
-            assert_explained(columns, table, 9)
+            assert_explained(columns, table, 3)
 
 
 def test_status_names(member):

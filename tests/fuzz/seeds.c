@@ -346,6 +346,17 @@ static void bundle_seeds(void)
     }
 }
 
+static void http_url_seeds(void)
+{
+    static const char *const urls[] = {"http://127.0.0.1:4001", "https://[::1]:443/dust", "http://a\r\nb", "http://"};
+
+    for (size_t i = 0; i < sizeof urls / sizeof urls[0]; i++) {
+        len = strlen(urls[i]);
+        memcpy(buf, urls[i], len);
+        save("http_url");
+    }
+}
+
 static void roster_seeds(void)
 {
     struct roster_line lines[ROSTER_MAX];
@@ -806,6 +817,7 @@ int main(int argc, char **argv)
     member_seeds();
     address_seeds();
     roster_seeds();
+    http_url_seeds();
     bundle_seeds();
     mark_seeds();
     descriptor_seeds();

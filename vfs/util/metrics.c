@@ -89,3 +89,17 @@ uint64_t times_quantile(struct times *t, unsigned part, unsigned of)
     }
     return max;
 }
+
+uint64_t times_below_powers(struct times *t, uint64_t below[TIMING_POWERS])
+{
+    uint64_t seen = 0;
+    unsigned power = 0;
+
+    for (unsigned i = 0; i < TIMING_BUCKETS; i++) {
+        if (power < TIMING_POWERS && i == bucket_of((uint64_t)1 << power)) {
+            below[power++] = seen;
+        }
+        seen += atomic_load_explicit(&t->buckets[i], memory_order_relaxed);
+    }
+    return seen;
+}

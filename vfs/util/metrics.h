@@ -69,4 +69,8 @@ void times_add(struct times *t, uint64_t us);
  * tell: never less than it was, an eighth more at most, and never more than the longest. 0 if there were none. */
 uint64_t times_quantile(struct times *t, unsigned part, unsigned of);
 
+/* Sets below[p] to how many took less than 2^p microseconds, and returns how many there were in all. */
+#define TIMING_POWERS 36u
+uint64_t times_below_powers(struct times *t, uint64_t below[TIMING_POWERS]);
+
 #endif
