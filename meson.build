@@ -99,7 +99,7 @@ dust_command_sources = files('tools/dust/bench.c', 'tools/dust/change.c', 'tools
   'tools/dust/serve.c', 'tools/dust/checkpoint_status.c', 'tools/dust/refetch.c', 'tools/dust/text.c',
   'ext/member/misspelled.c', 'ext/member/option_table.c', 'tools/dust/flags.c',
   'tools/dust/databases.c', 'tools/dust/deadline.c', 'tools/dust/holder.c', 'tools/dust/keeper.c', 'tools/dust/ready.c',
-  'tools/dust/stop.c', 'ext/util/rows.c', 'tools/dust/preload_path.c')
+  'tools/dust/stop.c', 'ext/util/rows.c', 'tools/dust/preload_path.c', 'tools/dust/http.c', 'tools/dust/http_flags.c')
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,
   link_with: [dustraft, dustvfs], # what keys and marks look like
@@ -127,6 +127,16 @@ dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c', 'tools/d
   override_options: ['b_sanitize=none'],
   install: true,
 )
+subdir('tools/http')
+if http_found
+  # Declared here, so that it is built beside the command, which also gives it SQLite's functions.
+  dust_http_lib = shared_module('dust-http', http_sources,
+    include_directories: root,
+    dependencies: [http_dependencies, sqlite3_headers, threads, cc.find_library('m')],
+    gnu_symbol_visibility: 'hidden',
+    install: true,
+  )
+endif
 install_man(configure_file(
   input: 'tools/dust/dust.1',
   output: 'dust.1',
@@ -154,6 +164,7 @@ summary({
 summary({
   'build type': get_option('buildtype'),
   'sanitizers': get_option('b_sanitize'),
+  'http': http_found,
   'tests': get_option('tests'),
   'bench': get_option('bench'),
 }, section: 'Build')

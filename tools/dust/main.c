@@ -11,6 +11,7 @@
 #include "dust.h"
 #include "ext/util/version.h"
 #include "tools/dust/flags.h"
+#include "tools/dust/http_flags.h"
 #include "tools/dust/stop.h"
 
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
@@ -143,6 +144,9 @@ static void help_one(const struct command *c, FILE *out)
             fprintf(out, "  %-22s %s\n", name, options[i].text);
         }
     }
+    if (c->run == run_serve) {
+        http_flags_help(out);
+    }
 }
 
 static const struct command *command_of(const char *name)
@@ -212,7 +216,15 @@ static int take_option(struct request *r, int argc, char **argv, int *i)
     const char *name = argv[*i], *value = strchr(name, '=');
     const struct option *o = option_of(r->command, name, strcspn(name, "="));
     const struct member_option *m = flags_find(r->command, name, strcspn(name, "="));
+    const struct http_flag *h = r->command->run == run_serve ? http_flags_find(name, strcspn(name, "=")) : NULL;
 
+    if (h != NULL && value == NULL && http_flags_argument(h) != NULL && *i + 1 >= argc) {
+        return complain(EXIT_USAGE, "the value of %s is missing: use %s %s", name, name, http_flags_argument(h));
+    }
+    if (h != NULL) {
+        http_flags_set(h, value != NULL ? value + 1 : http_flags_argument(h) == NULL ? "1" : argv[++*i]);
+        return EXIT_OK;
+    }
     if (m != NULL && value == NULL && m->type != OPTION_SWITCH && *i + 1 >= argc) {
         return complain(EXIT_USAGE, "the value of %s is missing: use %s %s", name, name, m->argument);
     }

@@ -14,13 +14,13 @@
 #define LIBRARY "libdust-run.so"
 
 /* Whether the library is in the same folder as `file`. If so, `folder` and `library` hold their paths. */
-static bool is_beside(const char *file, char folder[PATH_MAX], char library[PATH_MAX])
+static bool is_beside(const char *file, const char *name, char folder[PATH_MAX], char library[PATH_MAX])
 {
     if (realpath(file, folder) == NULL) {
         return false;
     }
     *strrchr(folder, '/') = '\0';
-    return snprintf(library, PATH_MAX, "%s/" LIBRARY, folder) < PATH_MAX && access(library, R_OK) == 0;
+    return snprintf(library, PATH_MAX, "%s/%s", folder, name) < PATH_MAX && access(library, R_OK) == 0;
 }
 
 static const char *path_of_libdust(void)
@@ -29,6 +29,11 @@ static const char *path_of_libdust(void)
     struct link_map *map = NULL;
 
     return dust != NULL && dlinfo(dust, RTLD_DI_LINKMAP, (void *)&map) == 0 ? map->l_name : "libdust.so";
+}
+
+bool library_find(const char *name, char folder[PATH_MAX], char path[PATH_MAX])
+{
+    return is_beside("/proc/self/exe", name, folder, path) || is_beside(path_of_libdust(), name, folder, path);
 }
 
 static bool prepend_to_library_path(const char *folder)
@@ -50,7 +55,7 @@ int preload_path_prepare(char out[PATH_MAX])
 {
     char folder[PATH_MAX];
 
-    if (!is_beside("/proc/self/exe", folder, out) && !is_beside(path_of_libdust(), folder, out)) {
+    if (!library_find(LIBRARY, folder, out)) {
         return complain(EXIT_FAILED,
             "cannot find " LIBRARY " next to this program or next to %s. Build or install dust again",
             path_of_libdust());

@@ -1,8 +1,12 @@
-/* preload_path - find libdust-run.so for `dust run`. */
+/* preload_path - find libdust-run.so for `dust run`, and dust's other libraries. */
 #ifndef DUST_TOOLS_PRELOAD_PATH_H
 #define DUST_TOOLS_PRELOAD_PATH_H
 
 #include <limits.h>
+#include <stdbool.h>
+
+/* Looks for the library `name` beside the command and beside libdust.so. */
+bool library_find(const char *name, char folder[PATH_MAX], char path[PATH_MAX]);
 
 /* Writes the name to put into LD_PRELOAD to `out`, and extends LD_LIBRARY_PATH if that name needs it. Returns EXIT_OK,
  * or prints an error and returns its exit code. */

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "http.h"
 #include "ready.h"
 #include "stop.h"
 
@@ -54,11 +55,25 @@ static void say(const char *fmt, ...)
     free(printable);
 }
 
+static void say_line(const char *line)
+{
+    say("%s", line);
+}
+
+/* An HTTP client is told of the errors in its SQL. They are no events of the member, and may quote its data. */
+static bool is_about_a_request(int code, const char *text)
+{
+    int kind = code & 0xff;
+
+    return http_is_on() && strncmp(text, "dust", 4) != 0 && kind != SQLITE_IOERR && kind != SQLITE_CORRUPT &&
+           kind != SQLITE_FULL && kind != SQLITE_CANTOPEN && kind != SQLITE_NOMEM;
+}
+
 /* What dust, and SQLite, report. Any thread. */
 static void on_log(void *ctx, int code, const char *text)
 {
     (void)ctx;
-    if ((code & 0xff) != SQLITE_SCHEMA) { /* a statement prepared anew is no news */
+    if ((code & 0xff) != SQLITE_SCHEMA && !is_about_a_request(code, text)) { /* a statement prepared anew is no news */
         say("%s%s", (code & 0xff) == SQLITE_NOTICE ? "" : (code & 0xff) == SQLITE_WARNING ? "warning: " : "error: ", text);
     }
 }
@@ -211,6 +226,7 @@ static int give_up(sqlite3 *db)
     char why[1024];
 
     copy_text(why, sizeof why, db, "SELECT value FROM dust_status WHERE name = 'failure'");
+    http_stop();
     sqlite3_close(db);
     notify("STOPPING=1\n");
     say("error: stopping, because the member has failed: %s", why);
@@ -239,23 +255,36 @@ int run_serve(struct request *r)
             "--join HOST:PORT to join an existing one",
             r->args[0]);
     }
+    rv = http_start(say_line);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
     if (!is_member(r->args[0]) && pthread_create(&thread, NULL, report_long_wait, NULL) == 0) {
         pthread_detach(thread);
     }
     rv = open_to_serve(r, r->args[0], &db);
     atomic_store(&is_open, true);
     if (rv != EXIT_OK) {
+        http_stop();
         return rv;
     }
     if (sqlite3_db_readonly(db, "main") == 1) { /* attached, it could never take over */
+        http_stop();
         sqlite3_close(db);
         return complain(EXIT_FAILED, "cannot serve %s: this user may not write to it or to its directory", r->args[0]);
     }
     stop_orderly(r->args[0]);
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM dust_members WHERE is_self");
     say("%s: %s", r->args[0], self);
+    rv = http_attach(sqlite3_db_filename(db, "main"));
+    if (rv != EXIT_OK) {
+        http_stop();
+        sqlite3_close(db);
+        return rv;
+    }
     sqlite3_busy_timeout(db, 0);
     do {
+        http_tick();
         look(db, &now);
         if (!ready && is_ready(db, &now, ++looks)) {
             ready = true;
@@ -270,6 +299,7 @@ int run_serve(struct request *r)
     } while (number == 0);
     say("received %s, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
     notify("STOPPING=1\n");
+    http_stop();
     look(db, &now);
     if (now.host_pid == getpid()) {
         stop_finishing();

@@ -19,6 +19,7 @@
 #include <sqlite3.h>
 
 #include "tools/http/request.h"
+#include "tools/http/watchdog.h"
 
 #define SESSIONS_MAX 256u
 
@@ -31,8 +32,6 @@ enum session_kind {
 
 /* dust's read consistency. Writes need only LEVEL_LOCAL, because a writer always sees the newest version. */
 enum level { LEVEL_STALE, LEVEL_LOCAL, LEVEL_FRESH, LEVEL_LINEARIZABLE };
-
-enum interruption { INTERRUPTION_NONE, INTERRUPTION_TIMEOUT, INTERRUPTION_CLIENT_GONE, INTERRUPTION_STOPPING };
 
 struct session;
 

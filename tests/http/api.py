@@ -1,0 +1,118 @@
+"""`dust serve --http` as a child process, and requests to it."""
+import base64
+import http.client
+import json
+import os
+import signal
+import socket
+import urllib.parse
+from dataclasses import dataclass
+
+from cluster import LIB, SLOW, Process, address, wait_until
+
+DUST = os.path.join(os.path.dirname(LIB), "dust")
+
+
+@dataclass
+class Response:
+    status: int
+    headers: http.client.HTTPMessage
+    body: bytes
+
+    @property
+    def text(self):
+        return self.body.decode()
+
+    @property
+    def json(self):
+        return json.loads(self.body)
+
+    @property
+    def results(self):
+        assert self.status == 200 and "error" not in self.json, (self.status, self.body)
+        return self.json["results"]
+
+
+class Server(Process):
+    """One member. `flags` are added to its command line. `login` and `tls` apply to every request to it."""
+
+    def __init__(self, box, name="a", flags=(), join=None, env=None, login=None, tls=None):
+        self.path = box.path(name + ".db")
+        self.address, self.http = address(), address()
+        self.port = int(self.http.rpartition(":")[2])
+        self.url = ("https://" if tls else "http://") + self.http
+        self.env, self.login, self.tls = env, login, tls
+        argv = [DUST, "serve", self.path, "--bind", self.address, "--http", self.http, *map(str, flags)]
+        super().__init__(box, argv + (["--join", join.address] if join else []), env, name)
+
+    def log(self):
+        return "".join(self.stderr)
+
+    def up(self):
+        """Waits until it serves, and knows a leader."""
+        def serves():
+            assert self.alive(), self.log()
+            return "leader: member" in self.log()
+        wait_until("%s serves" % self.name, serves, 60)
+        return self
+
+    def restart(self):
+        assert not self.alive()
+        Process.__init__(self, self.box, self.argv, self.env, self.name)
+        return self
+
+    def stop(self):
+        """Its exit status after SIGTERM."""
+        self.p.send_signal(signal.SIGTERM)
+        return self.p.wait(30 * SLOW)
+
+    def connect(self, timeout=60):
+        if self.tls:
+            return http.client.HTTPSConnection(self.http, timeout=timeout * SLOW, context=self.tls)
+        return http.client.HTTPConnection(self.http, timeout=timeout * SLOW)
+
+    def socket(self, timeout=60):
+        return socket.create_connection(("127.0.0.1", self.port), timeout * SLOW)
+
+    def request(self, method, path, body=None, headers=None, login=None, connection=None):
+        """A list or a dict is sent as JSON. `login` is "name:password"."""
+        headers, login = dict(headers or {}), self.login if login is None else login
+        if isinstance(body, (list, dict)):
+            body = json.dumps(body)
+            headers.setdefault("Content-Type", "application/json")
+        if login:
+            headers["Authorization"] = "Basic " + base64.b64encode(login.encode()).decode()
+        c = connection or self.connect()
+        try:
+            c.request(method, path, body.encode() if isinstance(body, str) else body, headers)
+            r = c.getresponse()
+            return Response(r.status, r.headers, r.read())
+        finally:
+            if connection is None:
+                c.close()
+
+    def get(self, path, **how):
+        return self.request("GET", path, **how)
+
+    def post(self, path, body=None, **how):
+        return self.request("POST", path, body, **how)
+
+    def execute(self, *statements, params="", **how):
+        """The results of writes that must succeed."""
+        results = self.post("/db/execute?" + params, list(statements), **how).results
+        assert not any("error" in result for result in results), results
+        return results
+
+    def rows(self, sql, params="", **how):
+        """The rows of a query that must succeed."""
+        result, = self.get("/db/query?q=%s&%s" % (urllib.parse.quote(sql), params), **how).results
+        assert "error" not in result, result
+        return result.get("values", [])
+
+
+def start_cluster(box, n=3, **how):
+    """n voters. The first one leads, as yet."""
+    servers = [Server(box, "a", **how).up()]
+    for name in "bcdefg"[:n - 1]:
+        servers.append(Server(box, name, join=servers[0], **how).up())
+    return servers

@@ -1,0 +1,25 @@
+/* endpoint - an HTTP address as people and clients write it: [SCHEME://]HOST[:PORT], with an IPv6 host in brackets. */
+#ifndef DUST_TOOLS_HTTP_ENDPOINT_H
+#define DUST_TOOLS_HTTP_ENDPOINT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+struct endpoint {
+    const char *scheme; /* "http", "https" or NULL */
+    char host[254];     /* without brackets; may be empty */
+    int port;           /* -1 if there is none */
+};
+
+bool endpoint_parse(const char *text, struct endpoint *out);
+
+/* Writes it in the same form. */
+void endpoint_format(const struct endpoint *e, char *out, size_t size);
+
+/* Is the host "localhost" or a loopback address? No name is resolved. */
+bool endpoint_is_loopback(const struct endpoint *e);
+
+/* Does it stand for all addresses of the machine? */
+bool endpoint_is_wildcard(const struct endpoint *e);
+
+#endif

@@ -1,0 +1,201 @@
+#include "tools/http/listener.h"
+
+#include <errno.h>
+#include <gnutls/gnutls.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "tools/http/endpoint.h"
+#include "tools/http/exchange.h"
+#include "tools/http/textfile.h"
+
+#define EXCESS_CONNECTIONS 256u /* are accepted beyond the limit, to be told of it; any more are closed at once */
+#define STACK_BYTES ((size_t)4 << 20)
+#define FILES_PER_CONNECTION 4u /* its socket, a spool, and the files of a session */
+
+struct listener {
+    struct MHD_Daemon *daemon;
+    char *cert, *key;
+};
+
+static bool describe(const struct sockaddr *address, socklen_t size, struct endpoint *out)
+{
+    char port[8];
+
+    *out = (struct endpoint){.port = -1};
+    if (getnameinfo(address, size, out->host, sizeof out->host, port, sizeof port, NI_NUMERICHOST | NI_NUMERICSERV)) {
+        return false;
+    }
+    out->port = (int)strtol(port, NULL, 10);
+    return true;
+}
+
+static int listen_at(struct server *s, const struct addrinfo *at, char error[HTTP_ERROR_MAX])
+{
+    struct sockaddr_storage bound;
+    socklen_t size = sizeof bound;
+    struct endpoint e;
+    int fd, on = 1;
+
+    if (s->users == NULL && !(describe(at->ai_addr, at->ai_addrlen, &e) && endpoint_is_loopback(&e))) {
+        snprintf(error, HTTP_ERROR_MAX,
+            "--http %s is not a loopback address, so anybody who can reach it could read and change the database. "
+            "Add --auth FILE, or listen on 127.0.0.1",
+            s->options.listen);
+        return -1;
+    }
+    fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
+        bind(fd, at->ai_addr, at->ai_addrlen) != 0 || listen(fd, SOMAXCONN) != 0 ||
+        getsockname(fd, (struct sockaddr *)&bound, &size) != 0 || !describe((struct sockaddr *)&bound, size, &e)) {
+        snprintf(error, HTTP_ERROR_MAX, "--http: cannot listen on %s: %s. Choose another address or port",
+            s->options.listen, strerror(errno));
+        if (fd >= 0) {
+            close(fd);
+        }
+        return -1;
+    }
+    endpoint_format(&e, s->bound, sizeof s->bound);
+    if (s->options.cert == NULL && !endpoint_is_loopback(&e)) {
+        server_log(s, "warning: HTTP passwords and data cross the network unencrypted. Add --http-cert and --http-key");
+    }
+    return fd;
+}
+
+/* A name with several addresses gets its first IPv4 address, as the members' own addresses do. */
+static int open_socket(struct server *s, char error[HTTP_ERROR_MAX])
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, *found, *chosen;
+    struct endpoint e;
+    char port[16];
+    int rv;
+
+    if (!endpoint_parse(s->options.listen, &e) || e.scheme != NULL || e.port < 0) {
+        snprintf(error, HTTP_ERROR_MAX, "--http: \"%.300s\" is not HOST:PORT, such as 127.0.0.1:4001 or [::1]:4001",
+            s->options.listen);
+        return -1;
+    }
+    snprintf(port, sizeof port, "%d", e.port);
+    rv = getaddrinfo(e.host[0] != '\0' ? e.host : "0.0.0.0", port, &hints, &found);
+    if (rv != 0) {
+        snprintf(error, HTTP_ERROR_MAX, "--http: cannot resolve %s: %s. Check the name", e.host, gai_strerror(rv));
+        return -1;
+    }
+    for (chosen = found; chosen != NULL && chosen->ai_family != AF_INET; chosen = chosen->ai_next) {
+    }
+    rv = listen_at(s, chosen != NULL ? chosen : found, error);
+    freeaddrinfo(found);
+    return rv;
+}
+
+/* libmicrohttpd would only say that it failed. */
+static bool load_certificate(struct listener *l, const struct http_options *o, char error[HTTP_ERROR_MAX])
+{
+    gnutls_certificate_credentials_t credentials;
+    int rv;
+
+    l->cert = textfile_read("--http-cert", o->cert, error);
+    l->key = l->cert != NULL ? textfile_read("--http-key", o->key, error) : NULL;
+    if (l->key == NULL) {
+        return false;
+    }
+    rv = gnutls_certificate_allocate_credentials(&credentials);
+    if (rv == 0) {
+        gnutls_datum_t cert = {(unsigned char *)l->cert, (unsigned)strlen(l->cert)};
+        gnutls_datum_t key = {(unsigned char *)l->key, (unsigned)strlen(l->key)};
+
+        rv = gnutls_certificate_set_x509_key_mem(credentials, &cert, &key, GNUTLS_X509_FMT_PEM);
+        gnutls_certificate_free_credentials(credentials);
+    }
+    if (rv < 0) {
+        snprintf(error, HTTP_ERROR_MAX,
+            "cannot use --http-cert and --http-key: %s Give a certificate and its unencrypted private key, both in PEM "
+            "format",
+            gnutls_strerror(rv));
+    }
+    return rv >= 0;
+}
+
+/* Clients must not be able to use up the descriptors that the member needs for its log. */
+static void fit_to_file_limit(struct server *s)
+{
+    struct rlimit files;
+    uint64_t most;
+
+    if (getrlimit(RLIMIT_NOFILE, &files) != 0) {
+        return;
+    }
+    files.rlim_cur = files.rlim_max;
+    if (setrlimit(RLIMIT_NOFILE, &files) != 0) {
+        getrlimit(RLIMIT_NOFILE, &files);
+    }
+    most = files.rlim_cur / FILES_PER_CONNECTION;
+    most = most > 2 * EXCESS_CONNECTIONS ? most - EXCESS_CONNECTIONS : most / 2 + 1;
+    if (most < s->options.max_connections) {
+        s->options.max_connections = most;
+        server_log(s,
+            "warning: HTTP is limited to %llu connections. For more, raise the limit on open files (ulimit -n)",
+            (unsigned long long)most);
+    }
+}
+
+static struct MHD_Daemon *start_daemon(struct server *s, const struct listener *l, int fd)
+{
+    const struct http_options *o = &s->options;
+    unsigned flags = MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC;
+    struct MHD_OptionItem tls[] = {{MHD_OPTION_HTTPS_MEM_CERT, 0, l->cert}, {MHD_OPTION_HTTPS_MEM_KEY, 0, l->key},
+        {MHD_OPTION_HTTPS_PRIORITIES, 0, (void *)"NORMAL:-VERS-TLS1.0:-VERS-TLS1.1"}, {MHD_OPTION_END, 0, NULL}};
+    struct MHD_OptionItem limits[] = {{MHD_OPTION_LISTEN_SOCKET, fd, NULL},
+        {MHD_OPTION_CONNECTION_LIMIT, (intptr_t)(o->max_connections + EXCESS_CONNECTIONS), NULL},
+        {MHD_OPTION_CONNECTION_TIMEOUT, (intptr_t)((o->idle_ms + 999) / 1000), NULL},
+        {MHD_OPTION_CONNECTION_MEMORY_LIMIT, (intptr_t)o->max_header, NULL},
+        {MHD_OPTION_THREAD_STACK_SIZE, (intptr_t)STACK_BYTES, NULL}, {MHD_OPTION_END, 0, NULL}};
+
+    if (l->cert == NULL) {
+        tls[0].option = MHD_OPTION_END;
+    }
+    return MHD_start_daemon(flags | (l->cert != NULL ? MHD_USE_TLS : 0), 0, NULL, NULL, exchange_step, s,
+        MHD_OPTION_ARRAY, limits, MHD_OPTION_ARRAY, tls, MHD_OPTION_NOTIFY_CONNECTION, exchange_connection, s,
+        MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, s, MHD_OPTION_NOTIFY_COMPLETED, exchange_end, s, MHD_OPTION_END);
+}
+
+struct listener *listener_start(struct server *s, char error[HTTP_ERROR_MAX])
+{
+    struct listener *l = calloc(1, sizeof *l);
+    int fd = -1;
+
+    if (l == NULL) {
+        snprintf(error, HTTP_ERROR_MAX, "out of memory");
+        return NULL;
+    }
+    if (s->options.cert == NULL || load_certificate(l, &s->options, error)) {
+        fd = open_socket(s, error);
+    }
+    if (fd >= 0) {
+        fit_to_file_limit(s);
+        l->daemon = start_daemon(s, l, fd);
+        snprintf(error, HTTP_ERROR_MAX, "cannot start the HTTP server: memory, threads or open files have run out");
+    }
+    if (l->daemon == NULL) {
+        listener_stop(l);
+        return NULL;
+    }
+    return l;
+}
+
+void listener_stop(struct listener *l)
+{
+    if (l == NULL) {
+        return;
+    }
+    if (l->daemon != NULL) {
+        MHD_stop_daemon(l->daemon);
+    }
+    free(l->cert);
+    free(l->key);
+    free(l);
+}

@@ -1,0 +1,32 @@
+# The HTTP server of `dust serve --http`. Without its libraries, the rest of dust is built all the same.
+http_dependencies = [
+  dependency('libmicrohttpd', version: '>=0.9.75', required: get_option('http')),
+  dependency('gnutls', required: get_option('http')),
+  dependency('json-c', version: '>=0.15', required: get_option('http')),
+  dependency('zlib', required: get_option('http')),
+]
+http_found = true
+foreach library : http_dependencies
+  http_found = http_found and library.found()
+endforeach
+
+http_sources = files(
+  'access.c',
+  'duration.c',
+  'endpoint.c',
+  'exchange.c',
+  'listener.c',
+  'module.c',
+  'params.c',
+  'reply.c',
+  'request.c',
+  'routes.c',
+  'sandbox.c',
+  'server.c',
+  'session.c',
+  'spool.c',
+  'stats.c',
+  'textfile.c',
+  'users.c',
+  'watchdog.c',
+)

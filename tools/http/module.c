@@ -1,0 +1,132 @@
+/* Puts the server together, and takes it down. See module.h. */
+#include "tools/http/module.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tools/http/endpoint.h"
+#include "tools/http/listener.h"
+#include "tools/http/session.h"
+#include "tools/http/users.h"
+#include "vfs/util/clock.h"
+
+#ifndef DUST_VERSION_TEXT /* for tools that compile single files without meson */
+#define DUST_VERSION_TEXT "0.0.1"
+#endif
+
+#define FINISH_MS 500u /* for the requests under way at a stop */
+#define FINISH_POLL_MS 2
+
+static void stop(struct server *s)
+{
+    uint64_t until = clock_ms() + FINISH_MS;
+
+    atomic_store(&s->stopping, true);
+    /* DATA: queue_stop */
+    while (atomic_load(&s->stats.in_flight) != 0 && clock_ms() < until) {
+        poll(NULL, 0, FINISH_POLL_MS);
+    }
+    listener_stop(s->listener);
+    /* DATA: queue_free */
+    sessions_free(s->sessions);
+    users_free(s->users);
+    free(s);
+}
+
+static bool check_options(const struct http_options *o, char error[HTTP_ERROR_MAX])
+{
+    struct endpoint e;
+
+    if ((o->cert == NULL) != (o->key == NULL)) {
+        snprintf(error, HTTP_ERROR_MAX, "TLS needs both --http-cert and --http-key. Add the missing one");
+        return false;
+    }
+    if (o->advertise != NULL && (!endpoint_parse(o->advertise, &e) || endpoint_is_wildcard(&e) || e.port == 0)) {
+        snprintf(error, HTTP_ERROR_MAX,
+            "--http-advertise: clients cannot connect to \"%.300s\". Give HOST:PORT, or a URL such as "
+            "https://db1.example.com",
+            o->advertise);
+        return false;
+    }
+    return true;
+}
+
+static struct server *start(const struct http_options *options, char error[HTTP_ERROR_MAX])
+{
+    struct server *s = calloc(1, sizeof *s);
+
+    snprintf(error, HTTP_ERROR_MAX, "cannot start the HTTP server: memory or threads have run out");
+    if (s == NULL) {
+        return NULL;
+    }
+    s->options = *options;
+    clock_gettime(CLOCK_REALTIME, &s->started);
+    s->sessions = sessions_new(s);
+    if (s->sessions != NULL && check_options(options, error)) {
+        s->users = options->auth != NULL ? users_load(options->auth, error) : NULL;
+        s->listener = options->auth == NULL || s->users != NULL ? listener_start(s, error) : NULL;
+    }
+    if (s->listener == NULL) {
+        stop(s);
+        return NULL;
+    }
+    return s;
+}
+
+/* A server that listens on all addresses is reached at the same host as its member. */
+static void take_host_of_member(struct session *session, struct endpoint *e)
+{
+    sqlite3_stmt *stmt = NULL;
+    struct endpoint member;
+
+    if (sqlite3_prepare_v2(session_db(session), "SELECT dust_status('address')", -1, &stmt, NULL) == SQLITE_OK &&
+        sqlite3_step(stmt) == SQLITE_ROW && sqlite3_column_text(stmt, 0) != NULL &&
+        endpoint_parse((const char *)sqlite3_column_text(stmt, 0), &member)) {
+        snprintf(e->host, sizeof e->host, "%s", member.host);
+    }
+    sqlite3_finalize(stmt);
+}
+
+static void choose_url(struct server *s, struct session *session)
+{
+    struct endpoint url, bound;
+
+    endpoint_parse(s->options.advertise != NULL ? s->options.advertise : s->options.listen, &url);
+    endpoint_parse(s->bound, &bound);
+    if (endpoint_is_wildcard(&url)) {
+        take_host_of_member(session, &url);
+    }
+    if (url.scheme == NULL) {
+        url.scheme = s->options.cert != NULL ? "https" : "http";
+        url.port = url.port > 0 ? url.port : bound.port;
+    }
+    endpoint_format(&url, s->url, sizeof s->url);
+}
+
+static void tick(struct server *s)
+{
+    (void)s; /* CLUSTER: cluster_announce */
+}
+
+static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX])
+{
+    struct session *session;
+
+    snprintf(s->path, sizeof s->path, "%s", path);
+    snprintf(s->dir, sizeof s->dir, "%s-dust", s->path);
+    session = session_take_for_server(s, SESSION_OWN, LEVEL_STALE, error);
+    if (session == NULL) {
+        return false;
+    }
+    choose_url(s, session);
+    session_give(session);
+    /* DATA: queue_new */
+    tick(s);
+    atomic_store(&s->attached, true);
+    server_log(s, "HTTP API at %s, console at %s/console/", s->url, s->url);
+    return true;
+}
+
+__attribute__((visibility("default")))
+const struct http_module dust_http_module = {DUST_VERSION_TEXT, start, attach, tick, stop};

@@ -1,0 +1,167 @@
+#include "tools/http/routes.h"
+
+#include <microhttpd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "tools/http/access.h"
+#include "tools/http/params.h"
+#include "tools/http/reply.h"
+#include "tools/http/users.h"
+
+enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8 };
+
+enum {
+    PREFIX = 1,    /* anything may follow the path */
+    REDIRECTS = 2, /* with the parameter `redirect`, a follower sends the client to the leader */
+    LOADS = 4      /* the body may be a whole database */
+};
+
+struct route {
+    const char *path;
+    unsigned methods, permissions, flags;
+    handler_fn *handler;
+};
+
+static void ping(struct http_request *r)
+{
+    reply_bytes(r, MHD_HTTP_OK, TYPE_TEXT, "pong", 4);
+}
+
+static void to_console(struct http_request *r)
+{
+    reply_empty(r, strcmp(r->path, "/") == 0 ? MHD_HTTP_FOUND : MHD_HTTP_MOVED_PERMANENTLY);
+    reply_header(r, MHD_HTTP_HEADER_LOCATION, "/console/");
+}
+
+static const struct route routes[] = {
+    {"/db/execute", POST, MAY_EXECUTE, PREFIX | REDIRECTS, NULL},
+    {"/db/query", GET | POST, MAY_QUERY, PREFIX | REDIRECTS, NULL},
+    {"/db/request", POST, MAY_QUERY | MAY_EXECUTE, PREFIX | REDIRECTS, NULL},
+    {"/db/sql", GET | POST, MAY_QUERY, PREFIX, NULL},
+
+    {"/db/backup", GET, MAY_BACKUP, PREFIX | REDIRECTS, NULL},
+    {"/db/load", POST, MAY_LOAD, PREFIX | REDIRECTS | LOADS, NULL},
+    {"/boot", POST, MAY_LOAD, LOADS, NULL},
+
+    {"/status", GET, MAY_STATUS, PREFIX, NULL},
+    {"/nodes", GET, MAY_STATUS, PREFIX, NULL},
+    {"/metrics", GET, MAY_STATUS, 0, NULL},
+    {"/readyz", GET, MAY_READY, PREFIX, NULL},
+    {"/leader", GET | POST, MAY_LEADER_OPS, REDIRECTS, NULL},
+    {"/remove", DELETE, MAY_REMOVE, PREFIX | REDIRECTS, NULL},
+    {"/snapshot", POST, MAY_SNAPSHOT, 0, NULL},
+    {"/reap", POST, MAY_SNAPSHOT, 0, NULL},
+
+    {"/console/", GET | HEAD, MAY_UI, PREFIX, NULL},
+    {"/console", GET | HEAD, 0, 0, to_console},
+    {"/", GET | HEAD, 0, 0, to_console},
+    {"/ping", GET, 0, 0, ping},
+};
+#define N_ROUTES (sizeof routes / sizeof routes[0])
+
+_Static_assert(N_ROUTES < STATS_ROUTES, "raise STATS_ROUTES");
+
+static const struct route *find(const char *path)
+{
+    for (const struct route *route = routes; route < routes + N_ROUTES; route++) {
+        size_t n = strlen(route->path);
+
+        if (strncmp(path, route->path, n) == 0 && (path[n] == '\0' || (route->flags & PREFIX) != 0)) {
+            return route->handler != NULL ? route : NULL;
+        }
+    }
+    return NULL;
+}
+
+static unsigned method_of(const struct http_request *r)
+{
+    static const char *const names[] = {"GET", "POST", "DELETE", "HEAD"};
+
+    for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (strcmp(r->method, names[i]) == 0) {
+            return 1u << i;
+        }
+    }
+    return 0;
+}
+
+const struct route *routes_admit(struct http_request *r)
+{
+    const struct route *route = find(r->path);
+
+    if (route != NULL && route->handler == ping && !atomic_load(&r->server->attached)) {
+        return route;
+    }
+    if (!atomic_load(&r->server->attached) || atomic_load(&r->server->stopping)) {
+        reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE, "store not ready: the member is %s",
+            atomic_load(&r->server->stopping) ? "stopping" : "starting, or waiting to join its cluster");
+        return route;
+    }
+    if (!access_check_site(r)) {
+        return route;
+    }
+    if (strcmp(r->method, "OPTIONS") == 0) {
+        reply_empty(r, MHD_HTTP_OK);
+    } else if (!params_check(r)) {
+        return route;
+    } else if (route == NULL) {
+        reply_empty(r, MHD_HTTP_NOT_FOUND);
+    } else if (access_check_permissions(r, route->permissions) && (method_of(r) & route->methods) == 0) {
+        reply_empty(r, MHD_HTTP_METHOD_NOT_ALLOWED);
+    }
+    return route;
+}
+
+uint64_t route_body_limit(const struct route *route, const struct http_options *options, const char **flag)
+{
+    bool loads = (route->flags & LOADS) != 0;
+
+    *flag = loads ? "--http-max-load" : "--http-max-body";
+    return loads ? options->max_load : options->max_body;
+}
+
+/* Any member could answer. But a client that asks for redirects may be looking for the leader, as rqlite would show it.
+ */
+static bool wants_leader(const struct route *route, const struct http_request *r)
+{
+    const char *level;
+
+    if ((route->flags & REDIRECTS) == 0 || !param_flag(r, "redirect") || param_flag(r, "queue") ||
+        param_flag(r, "noleader") || (strcmp(route->path, "/leader") == 0 && method_of(r) == GET)) {
+        return false;
+    }
+    level = param_text(r, "level");
+    return level == NULL || strcasecmp(level, "none") != 0 || strcmp(route->path, "/db/query") != 0;
+}
+
+static bool redirect_to_leader(struct http_request *r)
+{
+    char leader[SERVER_URL_MAX] = "", *location;
+
+    if (leader[0] == '\0' /* CLUSTER: !cluster_leader_url(r->server, leader) */ ||
+        asprintf(&location, "%s%s", leader, r->target) < 0) {
+        return false;
+    }
+    reply_empty(r, MHD_HTTP_MOVED_PERMANENTLY);
+    reply_header(r, MHD_HTTP_HEADER_LOCATION, location);
+    reply_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    free(location);
+    return true;
+}
+
+void route_run(const struct route *route, struct http_request *r)
+{
+    if (!wants_leader(route, r) || !redirect_to_leader(r)) {
+        route->handler(r);
+    }
+}
+
+void route_count(const struct route *route, struct stats *stats, unsigned status, uint64_t took_us)
+{
+    size_t i = route != NULL ? (size_t)(route - routes) : N_ROUTES;
+
+    stats_count(&stats->routes[i], route != NULL ? route->path : "other", status, took_us);
+}
