@@ -5,10 +5,11 @@ import json
 import os
 import signal
 import socket
+import subprocess
 import urllib.parse
 from dataclasses import dataclass
 
-from cluster import LIB, SLOW, Process, address, wait_until
+from cluster import LIB, SLOW, Process, address, child_env, wait_until
 
 DUST = os.path.join(os.path.dirname(LIB), "dust")
 
@@ -116,3 +117,11 @@ def start_cluster(box, n=3, **how):
     for name in "bcdefg"[:n - 1]:
         servers.append(Server(box, name, join=servers[0], **how).up())
     return servers
+
+
+def refusal(box, *flags, env=None):
+    """What `dust serve` says when it does not start. It must not have made a member."""
+    p = subprocess.run([DUST, "serve", box.path("new.db"), "--bind", address(), *flags], env=child_env(env),
+                       capture_output=True, text=True, timeout=60)
+    assert p.returncode in (1, 2) and not os.path.exists(box.path("new.db")), p.stderr
+    return p.stderr

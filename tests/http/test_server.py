@@ -1,19 +1,8 @@
 """Starting and stopping the HTTP server, and the rules that hold on every route."""
-import os
-import subprocess
-
 import pytest
 
-from api import DUST, Server
-from cluster import address, child_env, wait_until
-
-
-def refusal(box, *flags, env=None):
-    """What `dust serve` says when it does not start. It must not have made a member."""
-    p = subprocess.run([DUST, "serve", box.path("new.db"), "--bind", address(), *flags], env=child_env(env),
-                       capture_output=True, text=True, timeout=60)
-    assert p.returncode in (1, 2) and not os.path.exists(box.path("new.db")), p.stderr
-    return p.stderr
+from api import Server, refusal
+from cluster import address, wait_until
 
 
 def test_rules_for_all_routes(server):

@@ -5,6 +5,7 @@ from check_plan import Plan
 
 # For any test of the suite.
 BY_SUITE = {
+    "http": ["openssl"],
     "guest": ["libsqlite3-mod-spatialite"],
     "packages": ["debootstrap", "lintian", "man-db"],
     "clients": ["libdbd-sqlite3-perl"],

@@ -67,15 +67,25 @@ bool access_check_site(struct http_request *r)
     return r->status == 0;
 }
 
+/* A browser forgets its login at a 401, and asks for it again. So the console is told 403 if the login is good. */
 bool access_check_permissions(struct http_request *r, unsigned needed)
 {
-    const struct users *users = r->server->users;
+    const char *sender = request_header(r, "X-Requested-With");
+    unsigned granted;
 
-    if (users != NULL && (needed & ~users_permissions(users, request_header(r, MHD_HTTP_HEADER_AUTHORIZATION))) != 0) {
-        reply_empty(r, MHD_HTTP_UNAUTHORIZED);
-        return false;
+    if (r->server->users == NULL) {
+        return true;
     }
-    return true;
+    granted = users_permissions(r->server->users, request_header(r, MHD_HTTP_HEADER_AUTHORIZATION));
+    if ((needed & ~granted) == 0) {
+        return true;
+    }
+    if ((granted & LOGGED_IN) != 0 && sender != NULL && strcmp(sender, "dust-console") == 0) {
+        reply_error(r, MHD_HTTP_FORBIDDEN, "this user lacks a permission. Add it in the users file");
+    } else {
+        reply_empty(r, MHD_HTTP_UNAUTHORIZED);
+    }
+    return false;
 }
 
 /* Browsers take only one origin, so of a list it is the request's. */

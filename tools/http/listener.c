@@ -85,9 +85,10 @@ static int open_socket(struct server *s, char error[HTTP_ERROR_MAX])
         snprintf(error, HTTP_ERROR_MAX, "--http: cannot resolve %s: %s. Check the name", e.host, gai_strerror(rv));
         return -1;
     }
-    for (chosen = found; chosen != NULL && chosen->ai_family != AF_INET; chosen = chosen->ai_next) {
+    for (chosen = found; chosen->ai_family != AF_INET && chosen->ai_next != NULL;) {
+        chosen = chosen->ai_next;
     }
-    rv = listen_at(s, chosen != NULL ? chosen : found, error);
+    rv = listen_at(s, chosen->ai_family == AF_INET ? chosen : found, error);
     freeaddrinfo(found);
     return rv;
 }

@@ -97,6 +97,7 @@ static bool add_user(struct users *users, struct json_object *entry, char proble
     rv = gnutls_hash_fast(GNUTLS_DIG_SHA256, login, strlen(login), user->digest);
     free(login);
     users->n++;
+    user->permissions = LOGGED_IN;
     return rv == 0 && read_permissions(json_object_object_get(entry, "perms"), &user->permissions, problem);
 }
 

@@ -15,7 +15,8 @@ enum permission {
     MAY_REMOVE = 1 << 7,
     MAY_LEADER_OPS = 1 << 8,
     MAY_UI = 1 << 9,
-    MAY_ALL = (1 << 10) - 1
+    MAY_ALL = (1 << 10) - 1,
+    LOGGED_IN = 1 << 10 /* the name and the password are right */
 };
 
 /* Returns NULL, with the cause and the remedy in `error`, if the file is not a valid users file. */
