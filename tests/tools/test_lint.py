@@ -9,7 +9,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 SETTINGS = [".clang-format", ".clang-tidy", ".flake8", ".gitignore", ".shellcheckrc", "compile_flags.txt", "mypy.ini",
-            "tools/lint/folders.txt"]
+            "tools/lint/folders.txt", "tools/http/console/.eslintrc.json"]
 EXEMPT = "tools/lint/exempt.txt"
 
 MISFORMATTED_C = "int   answer(void) { return 42; }\n"
@@ -103,8 +103,9 @@ def test_the_same_files_fail_once_they_are_not_exempt(tree):
     ("tools/new", "#!/usr/bin/env python3\n" + MISTYPED_PYTHON, "mypy", "[return-value]"),
     ("tools/new", UNQUOTED_SHELL, "shellcheck", "SC2086"),
     ("tools/new.sh", "# shellcheck shell=sh\nls $1\n", "shellcheck", "SC2086"),
+    ("tools/http/console/new.js", "document.body.innerHTML = location.hash;\n", "eslint", "no-restricted-properties"),
 ], ids=["format", "tidy-header", "tidy-analyzer", "header-alone", "flake8", "columns", "type-error", "untyped",
-        "python-shebang", "shell-shebang", "shell-suffix"])
+        "python-shebang", "shell-shebang", "shell-suffix", "javascript"])
 def test_a_finding_in_a_new_untracked_file_fails(tree, name, text, step, finding):
     tree.write(name, text)
     output = tree.lint(failed=[step])

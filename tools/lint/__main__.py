@@ -41,6 +41,7 @@ def steps(tree: Tree, named: list[str]) -> Iterator[Outcome]:
         yield calls.check(tree, folders, tree.root / "build")
     yield linters.clang_format(tree, to_lint("c"))
     yield linters.shellcheck(tree, to_lint("shell"))
+    yield linters.eslint(tree, to_lint("javascript"))
     yield linters.flake8(tree, to_lint("python"))
     yield linters.mypy(tree, to_lint("python"))
     yield linters.clang_tidy(tree, to_lint("c"))

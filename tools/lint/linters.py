@@ -82,6 +82,12 @@ def flake8(tree: Tree, paths: list[str]) -> Outcome:
     return Outcome("flake8", _findings_of(tree, ["/usr/bin/python3", "-m", "flake8"], paths))
 
 
+def eslint(tree: Tree, paths: list[str]) -> Outcome:
+    # Only Debian's own build of Node.js looks for Debian's modules by itself.
+    command = ["env", "NODE_PATH=/usr/share/nodejs", "eslint", "--format=unix", "--max-warnings=0"]
+    return Outcome("eslint", [text.replace(f"{tree.root}/", "") for text in _findings_of(tree, command, paths)])
+
+
 def is_test(path: str) -> bool:
     """Tests need no type annotations. The modules in tests/lib/ are not tests: they run or support them."""
     return path.startswith("tests/") and not path.startswith("tests/lib/")

@@ -63,8 +63,10 @@ class Tree:
         return os.path.relpath(self.root / path, self.root)
 
     def language(self, path: str) -> str | None:
-        """"c", "python" or "shell", by suffix or else by the first line. None for a file that no linter reads."""
+        """The language, by suffix or else by the first line. None for a file that no linter reads."""
         suffix = os.path.splitext(path)[1]
+        if suffix == ".js":  # Debian's ESLint parses nothing newer than ES2019, so a folder has to opt in
+            return "javascript" if (self.root / path).with_name(".eslintrc.json").is_file() else None
         if suffix in SUFFIXES:
             return SUFFIXES[suffix]
         with open(self.root / path, "rb") as file:
