@@ -12,6 +12,7 @@ endforeach
 
 http_sources = files(
   'access.c',
+  'console.c',
   'duration.c',
   'endpoint.c',
   'exchange.c',
@@ -30,3 +31,6 @@ http_sources = files(
   'users.c',
   'watchdog.c',
 )
+
+subdir('console')
+http_sources += console_files

@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "tools/http/access.h"
+#include "tools/http/console.h"
 #include "tools/http/params.h"
 #include "tools/http/reply.h"
 #include "tools/http/users.h"
@@ -55,7 +56,7 @@ static const struct route routes[] = {
     {"/snapshot", POST, MAY_SNAPSHOT, 0, NULL},
     {"/reap", POST, MAY_SNAPSHOT, 0, NULL},
 
-    {"/console/", GET | HEAD, MAY_UI, PREFIX, NULL},
+    {"/console/", GET | HEAD, MAY_UI, PREFIX, console_get},
     {"/console", GET | HEAD, 0, 0, to_console},
     {"/", GET | HEAD, 0, 0, to_console},
     {"/ping", GET, 0, 0, ping},

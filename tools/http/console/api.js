@@ -1,0 +1,147 @@
+// Requests to the server's ordinary HTTP API.
+import {button, notice} from './dom.js';
+import {size} from './format.js';
+
+/** @typedef {null|number|bigint|string|number[]} Value A SQL value. An array is a blob. */
+/**
+ * @typedef {Object} Result The outcome of one statement.
+ * @property {string} [error] Why it failed.
+ * @property {string[]} [columns] The column names, if it returns rows.
+ * @property {string[]} [types] The column types.
+ * @property {Array<Value[]>} [values] The rows, if there are any.
+ * @property {number} [rows_affected] The number of changed rows.
+ * @property {number} [time] How long it took, in seconds.
+ */
+
+// Parsing more than this at once would freeze the page.
+const MAX_RESPONSE_BYTES = 32 * 1024 * 1024;
+const READ_TIMEOUT_MS = 15000;
+
+// Not location.href: fetch refuses a URL with a user name, which the page's own URL may have.
+const ROOT = new URL('..', location.origin + location.pathname);
+
+// Matches whole strings too, so that digits inside them are skipped.
+const JSON_STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+export class ApiError extends Error {
+    /**
+     * @param {string} kind denied, unreachable (no complete answer came) or failed.
+     * @param {string} message The cause, for the user.
+     */
+    constructor(kind, message) {
+        super(message);
+        this.kind = kind;
+    }
+}
+
+/**
+ * @param {string} text JSON.
+ * @returns {*} Its value. Integers that a double cannot hold become bigints.
+ */
+function parseExactly(text) {
+    if (!/[[,:]-?\d{16}/.test(text)) {
+        return JSON.parse(text);
+    }
+    const marked = text.replace(JSON_STRING_OR_NUMBER, (token) =>
+        (/^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `{"$integer":"${token}"}` : token));
+    return restoreIntegers(JSON.parse(marked));
+}
+
+/**
+ * Several times faster than a reviver for JSON.parse.
+ * @param {*} value Parsed JSON, with the marks of parseExactly.
+ * @returns {*} The same value, with bigints for the marks.
+ */
+function restoreIntegers(value) {
+    if (value === null || typeof value !== 'object') {
+        return value;
+    }
+    if (value.$integer) {
+        return BigInt(value.$integer);
+    }
+    for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
+        value[key] = restoreIntegers(value[key]);
+    }
+    return value;
+}
+
+/**
+ * @param {Response} response A response whose headers have arrived.
+ * @returns {Promise<string>} Its body.
+ */
+async function readBody(response) {
+    const reader = response.body.getReader();
+    const decoder = new TextDecoder();
+    let text = '';
+    let bytes = 0;
+    for (let part = await reader.read(); !part.done; part = await reader.read()) {
+        bytes += part.value.length;
+        if (bytes > MAX_RESPONSE_BYTES) {
+            await reader.cancel();
+            throw new ApiError('failed', `The result is larger than ${size(MAX_RESPONSE_BYTES)}, which is the most ` +
+                'that the console shows. Add a LIMIT, or select fewer columns.');
+        }
+        text += decoder.decode(part.value, {stream: true});
+    }
+    return text + decoder.decode();
+}
+
+/**
+ * @param {string} path The route and its parameters.
+ * @param {string} permission The permission that it needs, for the error message.
+ * @param {AbortSignal} signal Ends the wait.
+ * @param {Array} [statements] The body of a POST.
+ * @returns {Promise<Object>} The parsed response. Rejects with an ApiError.
+ */
+export async function call(path, permission, signal, statements) {
+    // With this header a missing permission is 403. After a 401 the browser would forget the login and ask again.
+    const headers = {'X-Requested-With': 'dust-console', 'Content-Type': 'application/json'};
+    const post = statements ? {method: 'POST', body: JSON.stringify(statements)} : {};
+    let response;
+    let text;
+    try {
+        response = await fetch(new URL(path, ROOT), {headers, signal, cache: 'no-store', ...post});
+        text = await readBody(response);
+    } catch (error) {
+        throw error instanceof ApiError ? error : new ApiError('unreachable', 'The server did not answer.');
+    }
+    if (response.status === 401) {
+        throw new ApiError('denied', `Log in as a user who has the “${permission}” permission.`);
+    }
+    if (response.status === 403 && text.includes('lacks a permission')) {
+        throw new ApiError('denied', `Your user does not have the “${permission}” permission.`);
+    }
+    if (!response.ok) {
+        throw new ApiError('failed', text.trim().slice(0, 1000) || `The HTTP status is ${response.status}.`);
+    }
+    try {
+        return parseExactly(text);
+    } catch {
+        throw new ApiError('failed', 'The server’s answer is not valid JSON.');
+    }
+}
+
+/**
+ * Reads this member's own copy, which needs no leader.
+ * @param {...(string|Array)} statements Queries, each as text or as text and parameters.
+ * @returns {Promise<Array<Object[]>>} The rows of each query, keyed by column name. Rejects with an ApiError.
+ */
+export async function readLocally(...statements) {
+    const signal = AbortSignal.timeout(READ_TIMEOUT_MS);
+    const body = await call('db/query?level=none&associative', 'query', signal, statements);
+    const failed = [body, ...body.results].find((part) => part.error);
+    if (failed) {
+        throw new ApiError('failed', failed.error);
+    }
+    return body.results.map((result) => result.rows);
+}
+
+/**
+ * @param {string} title What could not be done.
+ * @param {ApiError} error Why.
+ * @param {function(): void} retry Tries it again.
+ * @returns {HTMLElement} A message with a button.
+ */
+export function failureNotice(title, error, retry) {
+    return notice(error.kind === 'denied' ? 'warn' : 'bad', title, error.message, button('Try again', retry));
+}

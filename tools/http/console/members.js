@@ -1,0 +1,52 @@
+// The table of members.
+import {byId, element, tag, updateRows} from './dom.js';
+import {count, duration} from './format.js';
+
+const STATES = {up: ['Up', 'good'], down: ['Down', 'bad']};
+
+/**
+ * @param {Object[]} members The rows of dust_members.
+ * @returns {{all: number, up: number, majority: number}} How many voters there are, are up, and are needed.
+ */
+export function countVoters(members) {
+    const voters = members.filter((member) => member.role === 'voter');
+    const up = voters.filter((member) => member.state === 'up').length;
+    return {all: voters.length, up, majority: Math.floor(voters.length / 2) + 1};
+}
+
+/**
+ * @param {Object} member A row of dust_members.
+ * @param {string} [prefix] Text before the address.
+ * @returns {?HTMLElement} A link to its console, if it has announced an HTTP address.
+ */
+export function consoleLink(member, prefix = '') {
+    const match = /^https?:\/\/([^/?#@\\\s]+)\/?$/.exec(member.http || '');
+    return match && element('a', {href: `${match[0].replace(/\/$/, '')}/console/`}, prefix + match[1]);
+}
+
+/**
+ * @param {Object} member A row of dust_members.
+ * @returns {HTMLElement} Its row in the table.
+ */
+function memberRow(member) {
+    const [state, tone] = STATES[member.state] || ['Unknown', ''];
+    const role = member.role.charAt(0).toUpperCase() + member.role.slice(1);
+    const heard = !member.is_self && typeof member.last_contact_ms === 'number';
+    return element('tr', {'data-key': member.id, 'class': member.state === 'down' ? 'down' : ''},
+        element('td', {}, element('span', {class: 'mono'}, member.address), member.is_self && tag('this member')),
+        element('td', {}, element('span', {class: `state ${tone}`}, state)),
+        element('td', {}, member.is_leader ? tag('Leader', 'accent') : role),
+        element('td', {'class': 'number', 'data-label': 'Lag'}, member.lag === null ? '–' : count(member.lag)),
+        element('td', {'class': 'number', 'data-label': 'Contact'}, heard ? duration(member.last_contact_ms) : '–'),
+        element('td', {'class': 'number', 'data-label': 'ID'}, String(member.id)),
+        element('td', {'data-label': 'Version'}, member.version || '–'),
+        element('td', {'data-label': 'Console'}, consoleLink(member) || '–'));
+}
+
+/**
+ * @param {Object[]} members The rows of dust_members.
+ * @returns {void}
+ */
+export function showMembers(members) {
+    updateRows(byId('members'), members.map(memberRow));
+}

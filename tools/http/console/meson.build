@@ -1,0 +1,12 @@
+# The web console's files, as a generated C source.
+console_files = custom_target('console_files',
+  input: files(
+    'index.html', 'icon.svg',
+    'base.css', 'controls.css', 'views.css',
+    'api.js', 'chart.js', 'csv.js', 'dom.js', 'editor.js', 'format.js', 'grid.js', 'health.js', 'history.js', 'log.js',
+    'main.js', 'members.js', 'overview.js', 'results.js', 'schema.js', 'sql.js', 'status.js', 'text.js', 'theme.js',
+  ),
+  output: 'console_files.c',
+  command: [find_program('embed.sh'), '@INPUT@'],
+  capture: true,
+)

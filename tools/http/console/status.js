@@ -1,0 +1,60 @@
+// Polls /status once a second. A refusal ends the polling until the user asks again, so that the browser does not
+// keep prompting for a login.
+import {call} from './api.js';
+
+const INTERVAL_MS = 1000;
+const TIMEOUT_MS = 3000;
+
+/**
+ * @typedef {Object} Report The object "dust" of /status.
+ * @property {string} version The version of dust.
+ * @property {Object<string, string|number>} status dust_status.
+ * @property {Object<string, number>} metrics dust_metrics.
+ * @property {Object[]} members The rows of dust_members.
+ */
+/**
+ * @typedef {Object} Poll What is known of the cluster.
+ * @property {?Report} report The last report that arrived.
+ * @property {?Date} received When it arrived.
+ * @property {?Error} error The ApiError of the last request, if that failed.
+ */
+
+/** @type {Poll} */
+export const latest = {report: null, received: null, error: null};
+
+const listeners = [];
+let timer = 0;
+let waiting = false;
+
+/**
+ * @param {function(Poll): void} listener Called after every request.
+ * @returns {void}
+ */
+export function onStatus(listener) {
+    listeners.push(listener);
+}
+
+/**
+ * Asks now, and then keeps asking.
+ * @returns {Promise<void>} Settles after the first request.
+ */
+export async function pollStatus() {
+    if (waiting) {
+        return;
+    }
+    clearTimeout(timer);
+    waiting = true;
+    try {
+        const report = await call('status?key=dust', 'status', AbortSignal.timeout(TIMEOUT_MS));
+        latest.report = {status: {}, metrics: {}, members: [], ...report};
+        latest.received = new Date();
+        latest.error = null;
+    } catch (error) {
+        latest.error = error;
+    }
+    waiting = false;
+    if (!latest.error || latest.error.kind !== 'denied') {
+        timer = setTimeout(pollStatus, INTERVAL_MS);
+    }
+    listeners.forEach((listener) => listener(latest));
+}
