@@ -7,10 +7,13 @@
 #include "tools/dust/command.h"
 #include "tools/dust/http_flags.h"
 #include "tools/dust/preload_path.h"
+#include "tools/dust/ready.h"
 
 #ifndef DUST_VERSION_TEXT /* for tools that compile single files without meson */
 #define DUST_VERSION_TEXT "0.0.1"
 #endif
+
+_Static_assert(READY_TEXT_MAX == HTTP_ERROR_MAX, "the server calls ready_probe");
 
 static const struct http_module *module;
 static struct server *server;
@@ -56,6 +59,7 @@ int http_start(void (*log)(const char *line))
         return rv;
     }
     options.log = log;
+    options.ready = ready_probe;
     server = module->start(&options, error);
     atomic_store(&is_on, server != NULL);
     return server != NULL ? EXIT_OK : complain(EXIT_FAILED, "%s", error);

@@ -12,11 +12,15 @@ endforeach
 
 http_sources = files(
   'access.c',
+  'cluster.c',
+  'cluster_change.c',
+  'cluster_view.c',
   'console.c',
   'duration.c',
   'endpoint.c',
   'exchange.c',
   'listener.c',
+  'metrics.c',
   'module.c',
   'params.c',
   'reply.c',
@@ -27,6 +31,7 @@ http_sources = files(
   'session.c',
   'spool.c',
   'stats.c',
+  'status.c',
   'textfile.c',
   'users.c',
   'watchdog.c',

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "tools/http/cluster.h"
 #include "tools/http/endpoint.h"
 #include "tools/http/listener.h"
 #include "tools/http/session.h"
@@ -23,6 +24,9 @@ static void stop(struct server *s)
     uint64_t until = clock_ms() + FINISH_MS;
 
     atomic_store(&s->stopping, true);
+    if (atomic_load(&s->attached)) {
+        cluster_announce(s);
+    }
     /* DATA: queue_stop */
     while (atomic_load(&s->stats.in_flight) != 0 && clock_ms() < until) {
         poll(NULL, 0, FINISH_POLL_MS);
@@ -104,11 +108,6 @@ static void choose_url(struct server *s, struct session *session)
     endpoint_format(&url, s->url, sizeof s->url);
 }
 
-static void tick(struct server *s)
-{
-    (void)s; /* CLUSTER: cluster_announce */
-}
-
 static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX])
 {
     struct session *session;
@@ -122,11 +121,11 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
     choose_url(s, session);
     session_give(session);
     /* DATA: queue_new */
-    tick(s);
+    cluster_announce(s);
     atomic_store(&s->attached, true);
     server_log(s, "HTTP API at %s, console at %s/console/", s->url, s->url);
     return true;
 }
 
 __attribute__((visibility("default")))
-const struct http_module dust_http_module = {DUST_VERSION_TEXT, start, attach, tick, stop};
+const struct http_module dust_http_module = {DUST_VERSION_TEXT, start, attach, cluster_announce, stop};

@@ -27,6 +27,9 @@ struct http_options {
     uint64_t statement_ms, idle_ms;
     bool foreign_keys;
     void (*log)(const char *line); /* any thread */
+
+    /* The check of `dust ready` (tools/dust/ready.h). Any thread. */
+    bool (*ready)(const char *path, int timeout_ms, char why[HTTP_ERROR_MAX]);
 };
 
 struct server;

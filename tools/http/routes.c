@@ -7,9 +7,12 @@
 #include <strings.h>
 
 #include "tools/http/access.h"
+#include "tools/http/cluster.h"
 #include "tools/http/console.h"
+#include "tools/http/metrics.h"
 #include "tools/http/params.h"
 #include "tools/http/reply.h"
+#include "tools/http/status.h"
 #include "tools/http/users.h"
 
 enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8 };
@@ -47,14 +50,14 @@ static const struct route routes[] = {
     {"/db/load", POST, MAY_LOAD, PREFIX | REDIRECTS | LOADS, NULL},
     {"/boot", POST, MAY_LOAD, LOADS, NULL},
 
-    {"/status", GET, MAY_STATUS, PREFIX, NULL},
-    {"/nodes", GET, MAY_STATUS, PREFIX, NULL},
-    {"/metrics", GET, MAY_STATUS, 0, NULL},
-    {"/readyz", GET, MAY_READY, PREFIX, NULL},
-    {"/leader", GET | POST, MAY_LEADER_OPS, REDIRECTS, NULL},
-    {"/remove", DELETE, MAY_REMOVE, PREFIX | REDIRECTS, NULL},
-    {"/snapshot", POST, MAY_SNAPSHOT, 0, NULL},
-    {"/reap", POST, MAY_SNAPSHOT, 0, NULL},
+    {"/status", GET, MAY_STATUS, PREFIX, status_get},
+    {"/nodes", GET, MAY_STATUS, PREFIX, cluster_nodes},
+    {"/metrics", GET, MAY_STATUS, 0, metrics_get_page},
+    {"/readyz", GET, MAY_READY, PREFIX, cluster_readyz},
+    {"/leader", GET | POST, MAY_LEADER_OPS, REDIRECTS, cluster_leader},
+    {"/remove", DELETE, MAY_REMOVE, PREFIX | REDIRECTS, cluster_remove},
+    {"/snapshot", POST, MAY_SNAPSHOT, 0, cluster_snapshot},
+    {"/reap", POST, MAY_SNAPSHOT, 0, cluster_reap},
 
     {"/console/", GET | HEAD, MAY_UI, PREFIX, console_get},
     {"/console", GET | HEAD, 0, 0, to_console},
@@ -140,10 +143,9 @@ static bool wants_leader(const struct route *route, const struct http_request *r
 
 static bool redirect_to_leader(struct http_request *r)
 {
-    char leader[SERVER_URL_MAX] = "", *location;
+    char leader[SERVER_URL_MAX], *location;
 
-    if (leader[0] == '\0' /* CLUSTER: !cluster_leader_url(r->server, leader) */ ||
-        asprintf(&location, "%s%s", leader, r->target) < 0) {
+    if (!cluster_leader_url(r->server, leader) || asprintf(&location, "%s%s", leader, r->target) < 0) {
         return false;
     }
     reply_empty(r, MHD_HTTP_MOVED_PERMANENTLY);
