@@ -107,3 +107,22 @@ def test_histograms_agree_with_the_metrics(box):
     for bound, count in zip(bounds[:-1], counts):
         assert (count == counts[-1]) == (metrics["commit_us_max"] < bound)
         assert (2 * count >= counts[-1]) == (metrics["commit_us_p50"] < bound)
+
+
+def test_a_url_is_no_sign_of_leadership(box):
+    """A leader that has stepped down still sends its URL to a standby, which hears nothing else."""
+    a, b = box.cluster(2)
+    c = box.member("c").join(a)
+    a.one("SELECT dust_demote(?)", c.id())
+    box.led_by(a, b, c)
+    wait_for_urls([a], [c])
+    b.kill9()
+
+    def leaderless():
+        a.one("SELECT dust_advertise_http(?)", url_of(a))
+        return c.one("SELECT dust_leader()") is None
+
+    wait_until("the standby knows no leader", leaderless)
+    a.name = "moved"
+    wait_for_urls([a], [c])
+    assert leaderless()

@@ -338,6 +338,8 @@ def main(args):
     packages = check_packages.needed(plan)
     if packages and not shell("dust_install", *packages):
         fail("cannot install the packages that the tests need: " + " ".join(packages))
+    if check_packages.needs_promtool(plan):
+        subprocess.run([os.path.join(ROOT, "tools", "fetch-promtool")], stdin=subprocess.DEVNULL)
     # The tests of the short tier mostly wait, and none of them keeps several cores busy.
     jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES + 1 if plan.short else max(1, CORES)))
     if plan.lint and "normal" not in plan.builds:

@@ -35,3 +35,8 @@ def needed(plan: Plan) -> list[str]:
         if not (shutil.which("node") and shutil.which("npm")):
             packages += NODE
     return packages
+
+
+def needs_promtool(plan: Plan) -> bool:
+    """It is unpacked by tools/fetch-promtool rather than installed."""
+    return "http" in plan.builds.get("normal", []) and plan.runs_whole("normal", "http")
