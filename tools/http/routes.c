@@ -7,8 +7,10 @@
 #include <strings.h>
 
 #include "tools/http/access.h"
+#include "tools/http/backup.h"
 #include "tools/http/cluster.h"
 #include "tools/http/console.h"
+#include "tools/http/load.h"
 #include "tools/http/metrics.h"
 #include "tools/http/params.h"
 #include "tools/http/reply.h"
@@ -46,9 +48,9 @@ static const struct route routes[] = {
     {"/db/request", POST, MAY_QUERY | MAY_EXECUTE, PREFIX | REDIRECTS, NULL},
     {"/db/sql", GET | POST, MAY_QUERY, PREFIX, NULL},
 
-    {"/db/backup", GET, MAY_BACKUP, PREFIX | REDIRECTS, NULL},
-    {"/db/load", POST, MAY_LOAD, PREFIX | REDIRECTS | LOADS, NULL},
-    {"/boot", POST, MAY_LOAD, LOADS, NULL},
+    {"/db/backup", GET, MAY_BACKUP, PREFIX | REDIRECTS, backup_get},
+    {"/db/load", POST, MAY_LOAD, PREFIX | REDIRECTS | LOADS, load_post},
+    {"/boot", POST, MAY_LOAD, LOADS, load_boot},
 
     {"/status", GET, MAY_STATUS, PREFIX, status_get},
     {"/nodes", GET, MAY_STATUS, PREFIX, cluster_nodes},

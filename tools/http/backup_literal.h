@@ -1,0 +1,13 @@
+/* backup_literal - writes a stored value as SQL text that SQLite reads back to the same value, bit for bit. */
+#ifndef DUST_TOOLS_HTTP_BACKUP_LITERAL_H
+#define DUST_TOOLS_HTTP_BACKUP_LITERAL_H
+
+#include <sqlite3.h>
+
+/* SQLite does not always round a decimal number correctly, so each one is tried with this statement. */
+#define LITERAL_PARSER_SQL "SELECT CAST(?1 AS REAL)"
+
+/* Appends a column of the current row. The text is valid UTF-8 and has no NUL. Returns a SQLite result code. */
+int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt *parser);
+
+#endif
