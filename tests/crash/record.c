@@ -222,7 +222,7 @@ static void opened(int fd, int at, const char *path, int flags)
 
     if (fd >= 0 && fd < FDS_MAX) {
         fds[fd] = 0;
-        if (rel != NULL) {
+        if (rel != NULL && (flags & O_TMPFILE) != O_TMPFILE) { /* a file without a name survives no power loss */
             fds[fd] = (uint8_t)(FOLLOWED | (flags & O_DSYNC ? DSYNC : 0) | (flags & O_APPEND ? APPEND : 0));
             note(OPEN, fd, flags, rel, NULL, 0, 0);
         }
