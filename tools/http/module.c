@@ -8,6 +8,7 @@
 #include "tools/http/cluster.h"
 #include "tools/http/endpoint.h"
 #include "tools/http/listener.h"
+#include "tools/http/queue.h"
 #include "tools/http/session.h"
 #include "tools/http/users.h"
 #include "vfs/util/clock.h"
@@ -27,12 +28,12 @@ static void stop(struct server *s)
     if (atomic_load(&s->attached)) {
         cluster_announce(s);
     }
-    /* DATA: queue_stop */
+    queue_stop(s->queue);
     while (atomic_load(&s->stats.in_flight) != 0 && clock_ms() < until) {
         poll(NULL, 0, FINISH_POLL_MS);
     }
     listener_stop(s->listener);
-    /* DATA: queue_free */
+    queue_free(s->queue);
     sessions_free(s->sessions);
     users_free(s->users);
     free(s);
@@ -120,7 +121,11 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
     }
     choose_url(s, session);
     session_give(session);
-    /* DATA: queue_new */
+    s->queue = queue_new(s);
+    if (s->queue == NULL) {
+        snprintf(error, HTTP_ERROR_MAX, "cannot start the HTTP server: memory or threads have run out");
+        return false;
+    }
     cluster_announce(s);
     atomic_store(&s->attached, true);
     server_log(s, "HTTP API at %s, console at %s/console/", s->url, s->url);

@@ -10,6 +10,7 @@
 #include "tools/http/backup.h"
 #include "tools/http/cluster.h"
 #include "tools/http/console.h"
+#include "tools/http/data.h"
 #include "tools/http/load.h"
 #include "tools/http/metrics.h"
 #include "tools/http/params.h"
@@ -43,10 +44,10 @@ static void to_console(struct http_request *r)
 }
 
 static const struct route routes[] = {
-    {"/db/execute", POST, MAY_EXECUTE, PREFIX | REDIRECTS, NULL},
-    {"/db/query", GET | POST, MAY_QUERY, PREFIX | REDIRECTS, NULL},
-    {"/db/request", POST, MAY_QUERY | MAY_EXECUTE, PREFIX | REDIRECTS, NULL},
-    {"/db/sql", GET | POST, MAY_QUERY, PREFIX, NULL},
+    {"/db/execute", POST, MAY_EXECUTE, PREFIX | REDIRECTS, data_execute},
+    {"/db/query", GET | POST, MAY_QUERY, PREFIX | REDIRECTS, data_query},
+    {"/db/request", POST, MAY_QUERY | MAY_EXECUTE, PREFIX | REDIRECTS, data_request},
+    {"/db/sql", GET | POST, MAY_QUERY, PREFIX, data_sql},
 
     {"/db/backup", GET, MAY_BACKUP, PREFIX | REDIRECTS, backup_get},
     {"/db/load", POST, MAY_LOAD, PREFIX | REDIRECTS | LOADS, load_post},

@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 #include <time.h>
 
+#include "tools/http/data_state.h"
 #include "tools/http/module.h"
 #include "tools/http/stats.h"
 
@@ -26,6 +27,7 @@ struct server {
     atomic_bool attached;       /* handlers run only once this is set */
     atomic_bool stopping;       /* whoever waits should give up */
     struct stats stats;
+    struct data_state data;
     struct users *users; /* NULL without --auth */
     struct sessions *sessions;
     struct queue *queue;

@@ -116,6 +116,21 @@ bool spool_add(struct spool *s, const void *data, size_t n)
     return true;
 }
 
+void spool_cut(struct spool *s, uint64_t size)
+{
+    if (s->error != 0 || size >= s->size) {
+        return;
+    }
+    if (s->size - size <= s->buffered) {
+        s->buffered -= (size_t)(s->size - size);
+    } else if (ftruncate(s->fd, (off_t)size) == 0 && lseek(s->fd, (off_t)size, SEEK_SET) >= 0) {
+        s->buffered = 0;
+    } else {
+        fail(s, errno);
+    }
+    s->size = size;
+}
+
 int spool_file(struct spool *s)
 {
     return flush(s) ? s->fd : -1;

@@ -29,6 +29,9 @@ void spool_free(struct spool *s);
 /* Returns false if this or an earlier call has failed. */
 bool spool_add(struct spool *s, const void *data, size_t n);
 
+/* Drops the bytes beyond the first `size`. */
+void spool_cut(struct spool *s, uint64_t size);
+
 /* Moves everything to the file, and returns its descriptor, which the spool still owns. Returns -1 on failure. */
 int spool_file(struct spool *s);
 

@@ -1,0 +1,17 @@
+/* data_state - what the data routes remember from one request to the next. Any thread. */
+#ifndef DUST_TOOLS_HTTP_DATA_STATE_H
+#define DUST_TOOLS_HTTP_DATA_STATE_H
+
+#include <stdatomic.h>
+#include <stdint.h>
+
+/* All zeros to begin with. */
+struct data_state {
+    /* rqlite has one write connection, so a statement that sets neither value reports those of an earlier request. */
+    _Atomic int64_t last_insert_id, rows_affected;
+
+    /* By clock_ms(): when a request last found a leader, and when one last gave up for lack of one. */
+    _Atomic uint64_t leader_seen_ms, leader_missed_ms;
+};
+
+#endif

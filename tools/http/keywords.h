@@ -1,0 +1,34 @@
+/* keywords - what a statement's keywords tell about it before it is prepared.
+ *
+ * This only chooses how a request is run. What a client may do is enforced by its session. All texts end with a NUL. */
+#ifndef DUST_TOOLS_HTTP_KEYWORDS_H
+#define DUST_TOOLS_HTTP_KEYWORDS_H
+
+#include <stdbool.h>
+
+enum sql_kind {
+    SQL_READ,      /* and whatever is not recognized */
+    SQL_ROWS,      /* INSERT, UPDATE or DELETE */
+    SQL_SCHEMA,    /* any other write that can be part of a transaction */
+    SQL_ALONE,     /* it fails or does nothing in a transaction: VACUUM, or a PRAGMA that changes a setting */
+    SQL_BEGIN,     /* BEGIN */
+    SQL_SAVEPOINT, /* SAVEPOINT, RELEASE or ROLLBACK TO */
+    SQL_END,       /* COMMIT or ROLLBACK */
+};
+
+/* Skips white space, comments and empty statements. */
+const char *sql_skip_blanks(const char *sql);
+
+/* The kind of the first statement. */
+enum sql_kind sql_kind(const char *sql);
+
+/* Are all its statements of this kind, which is SQL_READ or SQL_ROWS? */
+bool sql_is_all(const char *sql, enum sql_kind kind);
+
+/* Is it a single INSERT with one row of VALUES? */
+bool sql_inserts_one_row(const char *sql);
+
+/* Does it begin with a PRAGMA that rqlite refuses? */
+bool sql_is_disallowed_pragma(const char *sql);
+
+#endif

@@ -1,0 +1,31 @@
+/* results - the frame of a data route's response: {"results":[...],"error":"...","time":0.01, ...}. */
+#ifndef DUST_TOOLS_HTTP_RESULTS_H
+#define DUST_TOOLS_HTTP_RESULTS_H
+
+#include "tools/http/output.h"
+#include "tools/http/request.h"
+
+/* What follows the results. Whatever is zero or empty is left out. */
+struct summary {
+    const char *error;
+    uint64_t timed_since_us; /* by clock_us() */
+    uint64_t sequence_number, raft_index;
+};
+
+void results_begin(struct output *o);
+void results_end(struct output *o, struct summary summary);
+
+/* One whole result. */
+void results_add_error(struct output *o, const char *error);
+
+/* Members of a result. The first is left out if it is 0. */
+void results_put_integer(struct output *o, const char *key, int64_t value);
+void results_put_time(struct output *o, uint64_t since_us);
+
+/* Answers with 200 and what is in the output, and frees that. */
+void results_reply(struct http_request *r, struct output *o);
+
+/* Answers with 200, no results and this summary. */
+void results_reply_none(struct http_request *r, struct summary summary);
+
+#endif
