@@ -112,6 +112,7 @@ if standalone
   executable('dust-with-sqlite',
     objects: dust_command.extract_all_objects(recursive: false),
     link_with: [dustraft, dustvfs],
+    link_args: '-Wl,--export-dynamic-symbol=sqlite3_*', # for libdust-http.so
     dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, threads],
     install_rpath: '$ORIGIN:$ORIGIN/../lib',
     install: true,
@@ -132,6 +133,7 @@ if http_found
   # Declared here, so that it is built beside the command, which also gives it SQLite's functions.
   dust_http_lib = shared_module('dust-http', http_sources,
     include_directories: root,
+    link_args: '-Wl,-soname,libdust-http.so', # Debian requires one in its library folder
     dependencies: [http_dependencies, sqlite3_headers, threads, cc.find_library('m')],
     gnu_symbol_visibility: 'hidden',
     install: true,

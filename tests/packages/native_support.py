@@ -9,6 +9,11 @@ ROOT = HERE.parents[1]
 VERSION = (ROOT / "VERSION").read_text().strip()
 
 THREE_MEMBERS_OUTPUT = "before the kill\nafter the kill\n" * 3
+HTTP_MEMBER_OUTPUT = """\
+{"results":[{"last_insert_id":1,"rows_affected":1}]}
+INSERT INTO "notes" VALUES('over HTTP');
+SQLite format 3
+"""
 
 PROGRAM = r"""
 #include <dust.h>
@@ -50,6 +55,22 @@ def assert_command_works(dust):
     """The command finds libdust.so for itself, and libdust-run.so for another program."""
     assert run(dust, "--version", cwd="/") == f"dust {VERSION}\n"
     assert run(dust, "run", "--", "sqlite3", ":memory:", "SELECT dust_version()", cwd="/") == f"{VERSION}\n"
+
+
+def assert_serves_http(dust):
+    assert run(HERE / "http_member.sh", dust) == HTTP_MEMBER_OUTPUT
+
+
+def assert_http_names_its_libraries(dust, folder):
+    """Where a library of the HTTP server cannot be loaded, only --http fails."""
+    for library in ("libmicrohttpd.so.12", "libjson-c.so.5"):
+        hiding = folder / f"without-{library}"
+        hiding.mkdir()
+        (hiding / library).touch()  # the dynamic linker finds this one first
+        run(dust, "start", hiding / "a.db", "--bind", "127.0.0.1:0", LD_LIBRARY_PATH=hiding)
+        result = attempt(dust, "serve", hiding / "a.db", "--http", "127.0.0.1:0", LD_LIBRARY_PATH=hiding, timeout=60)
+        assert result.returncode == 1
+        assert library in result.stderr and "apt-get install libmicrohttpd12 libjson-c5" in result.stderr
 
 
 def assert_program_builds(libdir, folder, **variables):

@@ -1,11 +1,12 @@
 """The deb and the tarball in a minimal Debian, made by debootstrap, that has nothing else of dust or its libraries."""
 import os
+import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from native_support import HERE, THREE_MEMBERS_OUTPUT, VERSION, attempt, run
+from native_support import HERE, HTTP_MEMBER_OUTPUT, THREE_MEMBERS_OUTPUT, VERSION, attempt, run
 
 RELEASES = ["bookworm", "trixie"]
 
@@ -51,7 +52,8 @@ def roots(dist, tmp_path_factory):
         run(*ISOLATED, "--mount-proc", "debootstrap", "--variant=minbase", release, root, *debian_mirror(),
             timeout=900, **proxy())
         shutil.copytree(dist, root / "packages")
-        shutil.copy(HERE / "three_members.sh", root / "packages")
+        for script in ("three_members.sh", "http_member.sh"):
+            shutil.copy(HERE / script, root / "packages")
         return root
 
     try:
@@ -73,12 +75,25 @@ def test_tarball_survives_the_kill_of_the_leader(roots, release):
 
 
 @pytest.mark.parametrize("release", RELEASES)
+def test_tarball_serves_http_after_the_command_that_it_advises(roots, release):
+    root = roots[release]
+    inside(root, "mkdir /opt/http && tar -xf /packages/dust-*.tar.gz -C /opt/http --strip-components=1")
+    said = inside(root, "! timeout 60 /opt/http/bin/dust serve /tmp/a.db --bind 127.0.0.1:0 --http 127.0.0.1:0 2>&1")
+    packages = re.search(r"sudo apt-get install ([\w -]+)", said)[1]
+
+    inside(root, f"apt-get update && apt-get install -y {packages}", online=True)
+    assert inside(root, "/packages/http_member.sh /opt/http/bin/dust") == HTTP_MEMBER_OUTPUT
+    inside(root, "rm -r /opt/http && apt-get purge -y 'libmicrohttpd12*' libjson-c5")  # the deb must bring them itself
+
+
+@pytest.mark.parametrize("release", RELEASES)
 def test_deb_survives_the_kill_of_the_leader_and_can_be_removed(roots, release):
     root = roots[release]
     inside(root, "apt-get update && apt-get install -y /packages/dust_*.deb", online=True)
 
     assert inside(root, "/packages/three_members.sh sqlite3") == THREE_MEMBERS_OUTPUT
     assert inside(root, "dust run -- sqlite3 :memory: 'SELECT dust_version()'") == f"{VERSION}\n"
+    assert inside(root, "/packages/http_member.sh dust") == HTTP_MEMBER_OUTPUT
     assert inside(root, "dpkg --verify dust") == ""
 
     inside(root, "dpkg --purge dust")

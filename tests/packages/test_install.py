@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from native_support import ROOT, VERSION, assert_command_works, assert_program_builds, run
+from native_support import ROOT, VERSION, assert_command_works, assert_program_builds, assert_serves_http, run
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +21,7 @@ def install(build, prefix, bindir, libdir, *options):
 
 def assert_installed(bindir, libdir):
     assert_command_works(bindir / "dust")
+    assert_serves_http(bindir / "dust")
     found, = re.findall(r"libdust\.so => (.*) \(", run("ldd", bindir / "dust"))
     assert Path(found).samefile(libdir / "libdust.so")
     assert run("sqlite3", "-cmd", ".load libdust", ":memory:", "SELECT dust_version()", cwd="/",

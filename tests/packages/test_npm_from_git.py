@@ -4,6 +4,7 @@ import shutil
 import pytest
 
 from language_support import check_command, check_failover, failure, git_repository, without_libraries
+from native_support import assert_serves_http
 from npm_support import add_better_sqlite3, each_driver, needs_npm, node_for, npm_install
 
 pytestmark = needs_npm
@@ -26,6 +27,7 @@ def test_three_members_survive_the_kill_of_the_leader(project, box, driver):
 
 def test_command(project, box):
     check_command(box, project / "node_modules" / ".bin" / "dust")
+    assert_serves_http(project / "node_modules" / ".bin" / "dust")
 
 
 def test_missing_libraries_are_named(tmp_path):

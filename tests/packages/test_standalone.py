@@ -42,6 +42,13 @@ def test_exports_only_the_entry_points(unpacked):
     assert sorted(name for _, name in exported) == ["dust_register", "sqlite3_dust_init"]
 
 
+def test_command_exports_sqlite_and_none_of_its_other_libraries(unpacked):
+    exported = {name for _, name in symbols(unpacked / "bin" / "dust", "--defined-only") if "@GLIBC_" not in name}
+    assert {"sqlite3_backup_init", "sqlite3_vfs_register"} <= exported
+    assert [name for name in exported if not name.startswith("sqlite3_")] == []
+    assert [name for _, name in symbols(unpacked / "lib" / "libdust-http.so", "--defined-only")] == ["dust_http_module"]
+
+
 def test_cannot_bind_to_the_libraries_of_a_host_program(unpacked):
     imported = [name for _, name in symbols(unpacked / "lib" / "libdust.so", "--undefined-only")]
     assert len(imported) > 100

@@ -7,6 +7,7 @@ from cluster import PYTHON
 from language_support import (VERSION, check_command, check_failover, failure, git_repository, pip_install, run,
                               without_libraries)
 from manual import ROOT
+from native_support import assert_serves_http
 
 
 def test_three_members_survive_the_kill_of_the_leader(box, tmp_path):
@@ -15,6 +16,21 @@ def test_three_members_survive_the_kill_of_the_leader(box, tmp_path):
     shutil.rmtree(repository)
     check_failover(box, [bin / "python", Path(__file__).with_name("member.py")])
     check_command(box, bin / "dust")
+    assert_serves_http(bin / "dust")
+
+
+def test_builds_without_the_libraries_of_the_http_server(box, tmp_path, monkeypatch):
+    visible = tmp_path / "pkgconfig"
+    visible.mkdir()
+    for folder in run("pkg-config", "--variable=pc_path", "pkg-config").strip().split(":"):
+        for file in Path(folder).glob("*.pc"):
+            if file.stem != "libmicrohttpd":
+                shutil.copy(file, visible)
+    monkeypatch.setenv("PKG_CONFIG_LIBDIR", str(visible))
+    bin = pip_install(PYTHON, tmp_path / "env", f"git+file://{git_repository(tmp_path / 'dust')}")
+    check_command(box, bin / "dust")
+    said = failure(bin / "dust", "serve", "command.db", "--http", "127.0.0.1:0", cwd=box.dir)
+    assert "built without its HTTP server" in said and "libmicrohttpd-dev" in said
 
 
 def test_missing_libraries_are_named(tmp_path):

@@ -15,6 +15,7 @@ VERSION = (ROOT / "VERSION").read_text().strip()
 NAME = f"sqlite_dust-{VERSION}"
 DIST_INFO = f"{NAME}.dist-info"
 BINARIES = ["bin/dust", "lib/libdust.so", "lib/libdust-run.so"]
+HTTP_SERVER = "lib/libdust-http.so"  # a build from source may lack it
 
 METADATA = f"""\
 Metadata-Version: 2.1
@@ -37,6 +38,10 @@ ENTRY_POINTS = "[console_scripts]\ndust = sqlite_dust.__main__:main\n"
 WHEEL = "Wheel-Version: 1.0\nGenerator: dust\nRoot-Is-Purelib: false\nTag: {tag}\n"
 
 
+def _binaries(stage: Path) -> list[str]:
+    return [*BINARIES, HTTP_SERVER] if (stage / HTTP_SERVER).exists() else BINARIES
+
+
 def local_tag() -> str:
     """For binaries that need the libraries of the machine that built them."""
     return f"py3-none-linux_{platform.machine()}"
@@ -44,13 +49,13 @@ def local_tag() -> str:
 
 def portable_tag(stage: Path) -> str:
     """For the self-contained binaries. It names the newest version of glibc whose symbols they use."""
-    binaries = b"".join((stage / name).read_bytes() for name in BINARIES)
+    binaries = b"".join((stage / name).read_bytes() for name in _binaries(stage))
     minors = map(int, re.findall(rb"\0GLIBC_2\.(\d+)", binaries))
     return f"py3-none-manylinux_2_{max(minors)}_{platform.machine()}"
 
 
 def _contents(stage: Path, tag: str) -> dict[str, bytes]:
-    files = {f"sqlite_dust/{name}": stage / name for name in BINARIES}
+    files = {f"sqlite_dust/{name}": stage / name for name in _binaries(stage)}
     for path in [*sorted((HERE / "sqlite_dust").rglob("*.py")), HERE / "sqlite_dust" / "py.typed"]:
         files[str(path.relative_to(HERE))] = path
     files["sqlite_dust/VERSION"] = ROOT / "VERSION"
@@ -77,7 +82,7 @@ def _record(contents: dict[str, bytes]) -> bytes:
 def write(stage: Path, dist: Path, tag: str) -> Path:
     contents = _contents(stage, tag)
     contents[f"{DIST_INFO}/RECORD"] = _record(contents)
-    executables = {f"sqlite_dust/{name}" for name in BINARIES}
+    executables = {f"sqlite_dust/{name}" for name in _binaries(stage)}
     dist.mkdir(parents=True, exist_ok=True)
     wheel = dist / f"{NAME}-{tag}.whl"
     with zipfile.ZipFile(wheel, "w") as archive:
