@@ -2,16 +2,11 @@
 import datetime
 import os
 import re
-import subprocess
 
 from api import DUST, Server
-from cluster import Process, address, child_env, plain, wait_until
+from cluster import Process, address, plain, wait_until
 
 READY = "[+]node ok\n[+]leader ok\n[+]store ok\n[+]db ok"
-
-
-def sql(server, text):
-    subprocess.run([DUST, "sql", text, server.path], env=child_env(), check=True, capture_output=True, timeout=60)
 
 
 def id_of(server):
@@ -37,7 +32,7 @@ def leader_of(servers):
 
 
 def test_status(server):
-    sql(server, "CREATE TABLE t(x)")
+    server.execute("CREATE TABLE t(x)")
     reply = server.get("/status")
     assert reply.headers["Content-Type"] == "application/json; charset=utf-8"
     status = reply.json
@@ -72,6 +67,13 @@ def test_parts_of_status(server):
         assert server.get("/status?key=" + key).text == "{}"
     assert "store" in server.get("/status/?key=").json
     assert server.get("/status?pretty&key=store.leader").text.startswith('{\n    "addr": "')
+
+
+def test_status_has_the_last_queued_write(server):
+    key = "/status?key=http.queue._default.sequence_number"
+    assert server.get(key).json == 0
+    reply = server.post("/db/execute?queue&wait", ["CREATE TABLE t(x)"]).json
+    assert server.get(key).json == reply["sequence_number"] > 0
 
 
 def test_nodes(box, servers):
@@ -173,7 +175,7 @@ def test_readyz(servers):
     for s in servers:
         reply = s.get("/readyz")
         assert (reply.status, reply.text) == (200, READY) and reply.headers["Content-Type"].startswith("text/plain")
-    sql(a, "CREATE TABLE t(x)")
+    a.execute("CREATE TABLE t(x)")
     committed = a.get("/status?key=store.raft.commit_index").json
     assert b.get("/readyz?sync&timeout=20s").text == READY.replace("[+]db", "[+]sync ok\n[+]db")
     assert b.get("/status?key=store.raft.applied_index").json >= committed
@@ -214,10 +216,10 @@ def test_a_member_is_removed(servers):
 
 
 def test_snapshot_and_reap(server):
-    sql(server, "CREATE TABLE t AS SELECT 7 AS x")
+    server.execute("CREATE TABLE t AS SELECT 7 AS x")
     assert server.post("/snapshot?trailing_logs=1").status == 200
     assert plain(server.path, "SELECT x FROM t") == [(7,)]
     assert server.post("/snapshot").status == 204
-    sql(server, "INSERT INTO t VALUES(8)")
+    server.execute("INSERT INTO t VALUES(8)")
     assert server.post("/snapshot").status == 200
     assert server.post("/reap").json == {"snapshots_reaped": 0, "wals_checkpointed": 0}

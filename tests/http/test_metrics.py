@@ -95,6 +95,10 @@ def test_members_die(servers):
     assert 1 < found[of_member("dust_member_last_contact_seconds", dead)] < 600
     c.kill9()
     wait_until("there is no leader", lambda: samples(b)["dust_has_leader"] == 0)
+    assert samples(b)["dust_http_queued_writes"] == 0
+    for _ in range(5):
+        assert b.post("/db/execute?queue&noleader", ["CREATE TABLE IF NOT EXISTS t(x)"]).status == 200
+    assert 1 <= samples(b)["dust_http_queued_writes"] <= 5
 
 
 def test_a_member_whose_files_were_moved_still_reports(server):

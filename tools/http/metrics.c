@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "tools/http/cluster_view.h"
+#include "tools/http/queue.h"
 #include "tools/http/reply.h"
 
 #define TYPE_METRICS "text/plain; version=0.0.4; charset=utf-8"
@@ -296,6 +297,8 @@ static void write_server(FILE *f, const struct server *server)
     single(f, "dust_http_connections", "gauge", "Open HTTP connections.", (int64_t)stats->connections, UNIT_BASE);
     single(f, "dust_http_connections_refused_total", "counter", "HTTP connections refused for being over the limit.",
         (int64_t)stats->connections_refused, UNIT_BASE);
+    single(f, "dust_http_queued_writes", "gauge", "Write requests that are waiting in the queue.",
+        queue_length(server->queue), UNIT_BASE);
     single(f, "dust_http_start_time_seconds", "gauge", "When the HTTP server started, since the Unix epoch.",
         server->started.tv_sec, UNIT_BASE);
 }

@@ -11,6 +11,7 @@
 
 #include "tools/http/cluster_view.h"
 #include "tools/http/params.h"
+#include "tools/http/queue.h"
 #include "tools/http/reply.h"
 
 static json_object *section(json_object *parent, const char *key)
@@ -190,6 +191,9 @@ static void add_rqlite(json_object *root, struct server *server, const struct vi
     part = section(root, "http");
     put_text(part, "auth", server->users != NULL ? "enabled" : "disabled");
     put_text(part, "bind_addr", server->bound);
+    part = section(section(part, "queue"), "_default");
+    put_int(part, "max_size", QUEUE_REQUESTS_MAX);
+    put_int(part, "sequence_number", (int64_t)queue_last_written(server->queue));
     add_node(section(root, "node"), &server->started);
     add_process(root);
     add_store(section(root, "store"), server, v);
