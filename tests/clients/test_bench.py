@@ -21,11 +21,16 @@ BENCHMARK = Path(ROOT) / "tools" / "benchmark"
 BUILD = os.path.dirname(LIB)
 sys.path.append(str(BENCHMARK))
 
+import over_http  # noqa: E402
 import relay  # noqa: E402
+import served  # noqa: E402
 import systems  # noqa: E402
 import workloads  # noqa: E402
 
 pytestmark = pytest.mark.skipif(not os.path.exists(f"{BUILD}/tools/bench-script"), reason="built with -Dbench=false")
+needs_http = pytest.mark.skipif(not os.path.exists(f"{BUILD}/tools/bench-http"), reason="built without http-parser")
+needs_etcd = pytest.mark.skipif(not os.path.exists(f"{BUILD}/tools/bench-etcd") or not shutil.which("etcd"),
+                                reason="tools/bench has not installed etcd and its client")
 
 
 def bench(*arguments, status=0):
@@ -72,6 +77,40 @@ def test_django_sees_no_locked_database_with_immediate_transactions(tmp_path):
     immediate = measure(tmp_path, "django")["measurements"]["dust, `transactions=immediate`"]
     assert immediate["requests"] > 0
     assert immediate["failures"] == 0
+
+
+@needs_http
+@needs_etcd
+def test_http_is_compared_with_etcd_and_fills_the_page(tmp_path):
+    result = measure(tmp_path, "http")
+    assert len(result["measurements"]) == 5 * 2 + 2
+    assert all(runs[0]["count"] > 0 for runs in result["measurements"].values())
+    assert len(result["targets"]) == 3
+
+    page = Path(shutil.copy(Path(ROOT) / "docs" / "performance.md", tmp_path))
+    bench("--show", tmp_path / "run.json", "--page", page)
+    assert result["tables"][0][2][1] in page.read_text()
+
+
+@needs_http
+def test_http_notices_a_lost_row_and_a_failed_request(tmp_path):
+    with contextlib.ExitStack() as stack:
+        cluster = served.Served(tmp_path)
+        stack.callback(cluster.end)
+        cluster.start()
+        connection = stack.enter_context(served.connect(cluster.workers[0].target))
+        inserts = over_http.Load("insert", 4, "count=10", idle=20)
+        assert over_http.run(cluster, inserts, 1)["rows"] == 40
+        over_http.check_rows(cluster)
+
+        served.request(connection, "/db/execute", "UPDATE foo SET name = 'twice' WHERE id <= 2")
+        with pytest.raises(systems.Failed, match=r"40 rows were acknowledged, but the members have \[39, 39, 39\]"):
+            over_http.check_rows(cluster)
+
+        served.request(connection, "/db/execute", "DROP TABLE foo")
+        figures = over_http.run(cluster, inserts, 1)
+        assert (figures["rows"], figures["errors"]) == (0, 40)
+        assert "no such table: foo" in figures["why"]
 
 
 def test_older_groups_take_a_round_trip(tmp_path):

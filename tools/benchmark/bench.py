@@ -12,6 +12,7 @@ transactions as applications send them:
   spread        64 writers on the leader, on a follower and on all members, with a 5 ms round trip
   light         three writers that pause between transactions, with round trips of 2 and 20 ms
   django        a Django application under gunicorn on three members, with a 2 ms round trip
+  http          inserts and point reads through `dust serve --http`, compared with etcd; and idle connections
   vacuum        each member's memory during and after VACUUM of 1 GiB
   against       blind inserts and point reads, compared with the build that --against names
 
@@ -139,7 +140,7 @@ SINGLE = dict(load=single.load, join=loaded_join.measure,
               restart=single.restart, death=single.death, absent=single.absent, long=single.long,
               memory=single.memory_under_load, path=path.path, requests=per_request.measure)
 USUAL = ("transactions", "light", "django", "vacuum", "writers", "placed", "reads")
-UNDELAYED = ("load", "join", "restart", "path", "requests")  # --rtt-ms does not apply
+UNDELAYED = ("load", "join", "restart", "path", "requests", "http")  # --rtt-ms does not apply
 ROWS_MAX = 1000  # of a transaction
 MEASUREMENTS = itertools.count(1)  # what they insert is different by their numbers
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import bars
+import over_http
 import transactions
 import vacuum
 import web
@@ -21,6 +22,7 @@ GROUPS: dict[str, tuple[Callable[[argparse.Namespace, float, str], Report], floa
     "spread": (transactions.spread, 1),
     "light": (transactions.light, 3),
     "django": (web.measure, 2),
+    "http": (over_http.measure, 1),
     "vacuum": (vacuum.measure, 30),
     "against": (transactions.against, 1),
 }

@@ -8,6 +8,8 @@ import subprocess
 import tempfile
 import threading
 import time
+from collections.abc import Callable
+from typing import Any
 
 from relay import Relay
 
@@ -29,7 +31,7 @@ class Failed(Exception):
     """A system does not do what it is told."""
 
 
-def address():
+def address() -> str:
     """A loopback address that nobody has; its port is held until release()."""
     s = socket.socket()
     s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -38,12 +40,12 @@ def address():
     return "127.0.0.1:%d" % s.getsockname()[1]
 
 
-def release():
+def release() -> None:
     while _ports:
         _ports.pop().close()
 
 
-def until(what, test):
+def until(what: str, test: Callable[[], object]) -> Any:
     end = time.monotonic() + PATIENCE_S
     while time.monotonic() < end:
         v = test()
@@ -105,9 +107,10 @@ class Worker:
 class System:
     """Workers, of which the first is the one to write to (the leader's)."""
 
-    def __init__(self, name, folder):
+    def __init__(self, name: str, folder: str):
         self.name, self.dir = name, tempfile.mkdtemp(prefix=name.replace(" ", "-") + "-", dir=folder)
-        self.workers, self.servers = [], []
+        self.workers: list[Worker] = []
+        self.servers: list[subprocess.Popen[Any]] = []
         self.rows = self.errors = 0  # acknowledged, and of transactions that may have taken effect or not
 
     def pids(self):
@@ -125,7 +128,7 @@ class System:
     def settle(self) -> None:
         """Waits until all members have everything."""
 
-    def count(self):
+    def count(self) -> list[int]:
         """Rows in foo, on each member, when all have everything."""
         return [int(w.one("SELECT count(*) FROM foo")) for w in self.workers]
 
@@ -240,7 +243,7 @@ class Floor(System):
 class Etcd(System):
     """Three servers; the clients of each in a worker."""
 
-    def __init__(self, folder):
+    def __init__(self, folder: str):
         super().__init__("etcd 3", folder)
         peers, clients = [address() for _ in range(3)], [address() for _ in range(3)]
         release()

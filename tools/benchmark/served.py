@@ -1,0 +1,98 @@
+"""Three `dust serve --http` processes, as a system to measure. Its workers are HTTP clients (http.c)."""
+import contextlib
+import http.client
+import json
+import os
+import resource
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from systems import BUILD, PATIENCE_S, TABLES, Failed, System, Worker, address, release, until
+
+MEMBERS = 3
+SPARE_FILES = 256  # that this process may need beside its idle connections
+
+
+def connect(target: str) -> contextlib.closing[http.client.HTTPConnection]:
+    return contextlib.closing(http.client.HTTPConnection(target, timeout=PATIENCE_S))
+
+
+def request(connection: http.client.HTTPConnection, path: str, sql: str) -> dict[str, Any]:
+    """The result of one statement."""
+    where = f"dust serve at {connection.host}:{connection.port}"
+    try:
+        connection.request("POST", path, json.dumps([sql]).encode(), {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        body = response.read().decode()
+    except (OSError, http.client.HTTPException) as error:
+        raise Failed(f"{where} does not answer: {error}") from None
+    if response.status != 200 or '"error"' in body:
+        raise Failed(f"{where}: {sql[:60]}: status {response.status}: {body.strip()}")
+    result: dict[str, Any] = json.loads(body)["results"][0]
+    return result
+
+
+def value(worker: Worker, sql: str, level: str) -> Any:
+    """The first value that a query gives on the worker's member."""
+    with connect(worker.target) as connection:
+        return request(connection, f"/db/query?level={level}", sql)["values"][0][0]
+
+
+@contextlib.contextmanager
+def idle_connections(target: str, count: int) -> Iterator[None]:
+    """Each connection makes one request before the block, and one after it, which shows that it stayed open."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard < count + SPARE_FILES:
+        raise Failed(f"{count} idle connections need a limit of {count + SPARE_FILES} open files; raise `ulimit -Hn`")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, count + SPARE_FILES), hard))
+    with contextlib.ExitStack() as stack:
+        connections = [stack.enter_context(connect(target)) for _ in range(count)]
+        for connection in connections:
+            request(connection, "/db/query?level=none", "SELECT 1")
+            connection.auto_open = False
+        yield
+        for connection in connections:
+            request(connection, "/db/query?level=none", "SELECT 1")
+
+
+class Served(System):
+    def __init__(self, folder: str):
+        super().__init__("dust over HTTP", folder)
+
+    def start(self) -> None:
+        """The caller calls end() afterwards, also if this fails."""
+        binds, targets = [address() for _ in range(MEMBERS)], [address() for _ in range(MEMBERS)]
+        release()
+        for i, (bind, target) in enumerate(zip(binds, targets)):
+            with open(self._log(i), "w") as log:
+                self.servers.append(subprocess.Popen(
+                    [os.path.join(BUILD, "dust"), "serve", os.path.join(self.dir, f"{i}.db"), "--bind", bind,
+                     "--join", ",".join(binds), "--bootstrap-expect", str(MEMBERS), "--http", target],
+                    stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+            self.workers.append(Worker("bench-http", target))
+        until("all members to vote", self._all_vote)
+        with connect(self.order()[0].target) as connection:
+            for sql in TABLES:
+                request(connection, "/db/execute", sql)
+
+    def _log(self, member: int) -> Path:
+        return Path(self.dir, f"log{member}")
+
+    def _all_vote(self) -> bool:
+        for i, server in enumerate(self.servers):
+            if server.poll() is not None:
+                raise Failed(f"dust serve exited with status {server.returncode}: {self._log(i).read_text().strip()}")
+        try:
+            return all(value(worker, "SELECT count(*) FROM dust_members WHERE role = 'voter'", "none") == MEMBERS
+                       for worker in self.workers)
+        except Failed:
+            return False  # a server is still starting
+
+    def leads(self, worker: Worker) -> bool:
+        return bool(value(worker, "SELECT dust_role() = 'leader'", "none"))
+
+    def count(self) -> list[int]:
+        """A linearizable read waits until the member has everything, and then reads the member's own copy."""
+        return [value(worker, "SELECT count(DISTINCT name) FROM foo", "linearizable") for worker in self.workers]
