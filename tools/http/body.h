@@ -40,7 +40,7 @@ struct item {
 struct body {
     struct item *items;
     size_t n_items;
-    bool is_hqt, transaction; /* the second comes only with the first */
+    bool is_hqt, transaction; /* only hqt/dust's form can ask for a transaction */
     size_t memory;            /* bytes allocated */
     struct value *values;
     char *bytes;

@@ -200,14 +200,17 @@ static void answer_writes(struct http_request *r, const struct body *body, bool 
 static void answer_queued(struct http_request *r, struct body *body)
 {
     uint64_t timeout_ms = param_ms(r, "timeout", TIMEOUT_MS);
-    uint64_t wait_ms = !param_flag(r, "wait") ? 0 : timeout_ms > 0 ? timeout_ms : 1;
+    struct queue_options options = {.transaction = param_flag(r, "transaction"), .statement_ms = statement_ms(r)};
     struct queue_receipt receipt;
 
+    if (param_flag(r, "wait")) {
+        options.wait_ms = timeout_ms > 0 ? timeout_ms : 1;
+    }
     if (!param_flag(r, "noleader") && !member_await_leader(r->server)) {
         reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE, NO_LEADER);
         return;
     }
-    switch (queue_add(r->server->queue, body, statement_ms(r), wait_ms, &receipt)) {
+    switch (queue_add(r->server->queue, body, options, &receipt)) {
     case QUEUE_ACCEPTED:
     case QUEUE_FAILED:
         results_reply_none(r, (struct summary){.error = receipt.error, .sequence_number = receipt.sequence_number});

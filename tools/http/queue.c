@@ -27,7 +27,7 @@ struct entry {
     struct entry *next;
     struct body body;
     uint64_t sequence_number, statement_ms, added_ms;
-    bool may_share;
+    bool transaction, may_share;
     struct waiter *waiter; /* NULL if nobody waits, or no longer */
 };
 
@@ -145,7 +145,8 @@ static void *run(void *arg)
         struct batch b = take_batch(q);
         struct write_job job = {.items = b.items != NULL ? b.items : q->first->body.items,
             .n_items = b.n_items,
-            .statement_ms = q->first->statement_ms};
+            .statement_ms = q->first->statement_ms,
+            .transaction = q->first->transaction};
 
         pthread_mutex_unlock(&q->mutex);
         write_batch(q, &job);
@@ -239,6 +240,14 @@ static bool only_changes_rows(const struct body *body)
     return true;
 }
 
+/* Some clients ask for a transaction with every request, and single statements should still be batched. */
+static bool has_several_statements(const struct body *body)
+{
+    const char *semicolon = body->n_items == 1 ? strchr(body->items[0].sql, ';') : NULL;
+
+    return body->n_items > 1 || (semicolon != NULL && *sql_skip_blanks(semicolon) != '\0');
+}
+
 static void append(struct queue *q, struct entry *e)
 {
     e->sequence_number = ++q->last_added;
@@ -272,7 +281,7 @@ static enum queue_answer await_written(struct queue *q, struct entry *e, uint64_
 }
 
 enum queue_answer queue_add(
-    struct queue *q, struct body *body, uint64_t statement_ms, uint64_t wait_ms, struct queue_receipt *receipt)
+    struct queue *q, struct body *body, struct queue_options options, struct queue_receipt *receipt)
 {
     struct timespec until = deadline_in_ms(ROOM_WAIT_MS);
     struct entry *e = malloc(sizeof *e);
@@ -281,7 +290,9 @@ enum queue_answer queue_add(
     if (e == NULL) {
         return QUEUE_FULL;
     }
-    *e = (struct entry){.body = *body, .statement_ms = statement_ms, .may_share = only_changes_rows(body)};
+    *e = (struct entry){.body = *body, .statement_ms = options.statement_ms};
+    e->transaction = options.transaction && has_several_statements(body);
+    e->may_share = !e->transaction && only_changes_rows(body);
     receipt->error[0] = '\0';
     pthread_mutex_lock(&q->mutex);
     while (!q->stopped && !has_room(q, body) && pthread_cond_timedwait(&q->written, &q->mutex, &until) == 0) {
@@ -293,7 +304,7 @@ enum queue_answer queue_add(
         *body = (struct body){0};
         append(q, e);
         receipt->sequence_number = e->sequence_number;
-        answer = wait_ms != 0 ? await_written(q, e, wait_ms, receipt) : QUEUE_ACCEPTED;
+        answer = options.wait_ms != 0 ? await_written(q, e, options.wait_ms, receipt) : QUEUE_ACCEPTED;
     }
     pthread_mutex_unlock(&q->mutex);
     return answer;

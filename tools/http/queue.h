@@ -4,8 +4,8 @@
  *
  * Invariants:
  * - Requests are written in the order of their sequence numbers, and each at most once.
- * - Requests share a session and a transaction only if they do nothing but change rows. So none can leave a setting or
- *   an open transaction to the next.
+ * - Requests share a session and a transaction only if they do nothing but change rows, and need no transaction of
+ *   their own. So none can leave a setting or an open transaction to the next.
  * - It holds at most QUEUE_REQUESTS_MAX requests, and at most QUEUE_BYTES_MAX unless it holds only one.
  *
  * Failure cases:
@@ -31,6 +31,12 @@ enum queue_answer {
     QUEUE_STOPPED,
 };
 
+struct queue_options {
+    bool transaction;
+    uint64_t statement_ms;
+    uint64_t wait_ms; /* for the commit; 0 if the caller does not wait */
+};
+
 struct queue_receipt {
     uint64_t sequence_number;
     char error[HTTP_ERROR_MAX];
@@ -45,10 +51,9 @@ void queue_stop(struct queue *q);
 /* It must have been stopped, and no request may be using it. */
 void queue_free(struct queue *q);
 
-/* Takes over the body, unless the answer is QUEUE_FULL or QUEUE_STOPPED. With `wait_ms` other than 0, it waits that
- * long for the commit. */
+/* Takes over the body, unless the answer is QUEUE_FULL or QUEUE_STOPPED. */
 enum queue_answer queue_add(
-    struct queue *q, struct body *body, uint64_t statement_ms, uint64_t wait_ms, struct queue_receipt *receipt);
+    struct queue *q, struct body *body, struct queue_options options, struct queue_receipt *receipt);
 
 /* The sequence number of the last request that was written, or 0. */
 uint64_t queue_last_written(struct queue *q);

@@ -417,10 +417,15 @@ static bool prepare(struct writer *w, enum sql_kind kind, bool needs_ours, sqlit
     bool begins = w->owner == NONE && needs_ours;
     int rc = SQLITE_ERROR;
 
-    /* Where it can, it prepares before it takes the write lock, which other writers are waiting for. */
+    /* Where it can, it prepares before it takes the write lock, which other writers are waiting for. An error counts
+     * only with the lock, because this member may not have the newest schema until then. */
     if (begins && kind == SQL_ROWS) {
         rc = script_next(&w->at.script, w->session, stmt, w->error);
         w->at.script = rc == SQLITE_OK ? w->at.script : w->settled.script;
+    }
+    if ((rc & 0xff) == SQLITE_BUSY) {
+        retry_or_give_up(w, rc);
+        return false;
     }
     w->bare = w->bare && rc == SQLITE_OK;
     if (begins && !w->bare && !begin(w)) {
