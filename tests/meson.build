@@ -66,6 +66,22 @@ foreach name : fuzz
   )
 endforeach
 
+# The HTTP server's decoders, with the sources that each needs.
+fuzz_http = {'body': ['body', 'dates', 'json_input', 'keywords', 'output'], 'duration': ['duration']}
+foreach name, parts : http_found ? fuzz_http : {}
+  fuzz_sources = ['fuzz/fuzz_' + name + '.c', 'fuzz/replay.c']
+  foreach part : parts
+    fuzz_sources += '../tools/http/' + part + '.c'
+  endforeach
+  test(name,
+    executable('fuzz_' + name, fuzz_sources, include_directories: root, dependencies: [http_dependencies, libsodium]),
+    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000'],
+    protocol: 'tap',
+    suite: 'fuzz',
+    timeout: 300,
+  )
+endforeach
+
 # The guard itself, with its assertions.
 guard_sim = executable('guard_sim',
   'sim/guard/copies.c', 'sim/guard/disk.c', 'sim/guard/facts.c', 'sim/guard/guard_sim.c', 'sim/guard/io.c', 'sim/guard/links.c',

@@ -328,6 +328,33 @@ static void address_seeds(void)
     }
 }
 
+static void text_seeds(const char *target, const char *const *texts)
+{
+    for (; *texts != NULL; texts++) {
+        len = 0;
+        add(*texts, strlen(*texts));
+        save(target);
+    }
+}
+
+static void http_request_seeds(void)
+{
+    static const char *const durations[] = {"0", "1.5s", "-1m30s", "+.5h", "2562047h47m16.854775807s", "3\xc2\xb5s2ns", NULL};
+    static const char *const bodies[] = {
+        "[\"CREATE TABLE t(a, b)\", [\"INSERT INTO t VALUES(?, ?)\", 7, null], \"\"]",
+        "[[\"SELECT :x, @y\", {\"x\": true, \"y\": [0, 255]}, \" x'00fF' \", \"\\u0000\\ud83d\\ude00\xc3\xa9\"]]",
+        "[[\"?\", 9223372036854775807, -9223372036854775809, 18446744073709551616, 1.5e-7, -0.0, 1e21]]",
+        "[[\"?\", \"2024-02-29 03:04:05.120+05:30\", \"2024-01-02T03:04Z\", -1700000000250]]",
+        "[\"/* a */ WITH x(a) AS (SELECT ';') DELETE FROM [t]; -- b\", \"PRAGMA main.\\\"synchronous\\\"=0\"]",
+        "[\"BEGIN\", \"ROLLBACK TO s\", \"PRAGMA user_version(1)\", \"VACUUM\", \"END\"]",
+        ("{\"request\": {\"transaction\": true, \"statements\": [{\"sql\": \"?\", \"parameters\": [{\"Integer\": 1}, "
+         "{\"Real\": 1.5}, {\"Text\": \"a\"}]}]}}"),
+        "[[\"?\", [[[[[1]]]]], 1e999, {\"a\": {}}]]", NULL};
+
+    text_seeds("duration", durations);
+    text_seeds("body", bodies);
+}
+
 static void bundle_seeds(void)
 {
     static const char text[] = "one that is no message, but as long as one is";
@@ -818,6 +845,7 @@ int main(int argc, char **argv)
     address_seeds();
     roster_seeds();
     http_url_seeds();
+    http_request_seeds();
     bundle_seeds();
     mark_seeds();
     descriptor_seeds();
