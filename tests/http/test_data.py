@@ -28,8 +28,9 @@ def test_writes_and_reads(server):
         {"columns": ["id", "n"], "types": ["integer", ""]}, {"error": "no such table: missing"}, {}]
     assert server.post("/db/execute", "INSERT INTO t(name) VALUES('a'), ('b')", headers=TEXT).results == [
         {"last_insert_id": 3, "rows_affected": 2}]
-    assert server.post("/db/query", "SELECT 1; SELECT count(*) FROM t; -- end", headers=TEXT).results[0]["values"] == [[3]]
-    assert server.post("/db/request", ["SELECT count(*) AS n FROM t", "DELETE FROM t", "SELECT count(*) AS n FROM t"]).results == [
+    count = "SELECT count(*) AS n FROM t"
+    assert server.post("/db/query", "SELECT 1; %s; -- end" % count, headers=TEXT).results[0]["values"] == [[3]]
+    assert server.post("/db/request", [count, "DELETE FROM t", count]).results == [
         {"columns": ["n"], "types": ["integer"], "values": [[3]]}, {"last_insert_id": 3, "rows_affected": 3},
         {"columns": ["n"], "types": ["integer"], "values": [[0]]}]
 
@@ -38,10 +39,11 @@ def test_counts_carry_over_between_requests(server):
     server.execute(TABLE)
     server.execute("INSERT INTO t VALUES(7, 'a')")
     server.execute("PRAGMA cache_size = 100")  # the next request gets another connection
-    same = [{"last_insert_id": 7, "rows_affected": 1}]
-    assert server.execute("CREATE TABLE u(a)") == server.execute("SELECT * FROM t") == server.execute("DROP TABLE u") == same
+    for sql in "CREATE TABLE u(a)", "SELECT * FROM t", "DROP TABLE u":
+        assert server.execute(sql) == [{"last_insert_id": 7, "rows_affected": 1}]
     assert server.execute("UPDATE t SET name = 'b' WHERE 0") == [{"last_insert_id": 7}]
-    assert server.execute("INSERT INTO t VALUES(last_insert_rowid() + 1, 'c')") == [{"last_insert_id": 8, "rows_affected": 1}]
+    assert server.execute("INSERT INTO t VALUES(last_insert_rowid() + 1, 'c')") == [
+        {"last_insert_id": 8, "rows_affected": 1}]
 
 
 def test_shapes(server):
@@ -61,7 +63,8 @@ def test_shapes(server):
     assert 0 < r["results"][0]["time"] <= r["time"] and r["raft_index"] == server.rows("SELECT dust_index()")[0][0]
     assert list(server.get("/db/query?q=SELECT+1&raft_index&timings").json) == ["results", "time"]
     assert server.get("/db/query?q=SELECT+1&raft_index&level=STRONG").json["raft_index"] == r["raft_index"]
-    assert server.get("/db/sql?q=SELECT+random()").results == [{"original": "SELECT random()", "rewritten": "SELECT random()"}]
+    assert server.get("/db/sql?q=SELECT+random()").results == [
+        {"original": "SELECT random()", "rewritten": "SELECT random()"}]
 
 
 def test_returning(server):
@@ -86,7 +89,8 @@ def test_parameters(server):
     for text in "", "a\0b", "x'f'", "x'41' y", "x'41'\0", "QUJD", "é😀", "99999999999999999999 \" NaN":
         assert bound(json.dumps(text)) == ("text", text)
     assert [bound(x) for x in ["\" X'00fF' \"", "\"x''\"", "[0, 255]", "[]"]] == [("blob", [0, 255]), ("blob", [])] * 2
-    assert query(server, ["SELECT :a, @a, $b, ?", {"a": 1, "b": [65], "spare": 0}, 2, 3])[0]["values"] == [[1, 1, "A", 2]]
+    assert query(
+        server, ["SELECT :a, @a, $b, ?", {"a": 1, "b": [65], "spare": 0}, 2, 3])[0]["values"] == [[1, 1, "A", 2]]
     for statement in ["SELECT ?, ?", 1], ["SELECT :a, :b", {"a": 1, "misspelled": 2}]:
         assert query(server, statement) == [{"error": "not enough args to execute query: want 2 got 1"}]
     server.execute(TABLE, ["INSERT INTO t VALUES(?, :n); INSERT INTO t VALUES(?, :n || ?)", 1, 2, "b", {"n": "a"}])
@@ -98,12 +102,13 @@ def test_parameters(server):
 def test_bad_bodies(box):
     server = Server(box, flags=["--http-max-depth", 4, "--http-max-body", 3200]).up()
     cases = {
-        "invalid JSON body\n": ["", "[", '["SELECT 1"] x', '["SELECT 1"][]', '["SELECT 1"]\0', '["SELECT 1",]', b'["\xff"]',
+        "invalid JSON body\n": ["", "[", '["SELECT 1"] x', '["SELECT 1"][]', '["SELECT 1"]\0', '["SELECT 1",]',
                                 '["a\nb"]', "['a']", '[["?", NaN]]', '[["?", -Infinity]]', '[["?", 01]]', '[["?", 1.]]',
-                                '[["?", {\'a\': 1}]]', '[["?", TRUE]]'],
+                                '[["?", {\'a\': 1}]]', '[["?", TRUE]]', b'["\xff"]'],
         "invalid request\n": ["{}", "null", "1", '"SELECT 1"', "[[]]", "[1]", "[[1]]", "[null]"],
         "no statements\n": ["[]"],
-        "unsupported type": ['[["?", {"a": {}}]]', '[["?", [256]]]', '[["?", [-1]]]', '[["?", [1.5]]]', '[["?", [[]]]]'],
+        "unsupported type": ['[["?", {"a": {}}]]', '[["?", [256]]]', '[["?", [-1]]]', '[["?", [1.5]]]',
+                             '[["?", [[]]]]'],
         "invalid number": ['[["?", 1e999]]', '[["?", %s]]' % ("9" * 400)],
         "invalid JSON body: it is nested more than 4 levels deep (see --http-max-depth)": ["[[[[[]]]]]", "[" * 3000],
     }
@@ -122,7 +127,8 @@ def test_values(server):
     assert server.post("/db/query", ["SELECT 3.0, 0.1, -1e21, 1e20, 1e-6, 1.5e-7, 9e999, -9e999, 0.0"]).text.endswith(
         "[[3,0.1,-1e+21,100000000000000000000,0.000001,1.5e-7,9e999,-9e999,0]]}]}")
     rng = random.Random(1)
-    reals = [struct.unpack("d", struct.pack("Q", rng.getrandbits(62) | rng.getrandbits(1) << 63))[0] for _ in range(300)]
+    reals = [
+        struct.unpack("d", struct.pack("Q", rng.getrandbits(62) | rng.getrandbits(1) << 63))[0] for _ in range(300)]
     reals += [rng.uniform(-1, 1) * 10 ** rng.randrange(-8, 23) for _ in range(300)] + [5e-324]
     assert [float(x["values"][0][0]) for x in query(server, *[["SELECT ?", x] for x in reals])] == reals
     assert server.rows("SELECT CAST(x'61ff62eda080' AS TEXT), char(0, 1, 10, 34, 92, 127)") == [
@@ -130,12 +136,14 @@ def test_values(server):
 
     server.execute("CREATE TABLE b(a BLOB, b VARCHAR(20), c)",
                    "INSERT INTO b VALUES(x'41', x'41', x'41'), (x'', x'ff', x'fffe'), (x'414243', NULL, 1)")
-    assert query(server, "SELECT * FROM b") == [{"columns": ["a", "b", "c"], "types": ["blob", "varchar(20)", "text"],
-                                                 "values": [["QQ==", "A", "A"], ["", "/w==", "//4="], ["QUJD", None, 1]]}]
+    assert query(server, "SELECT * FROM b") == [{
+        "columns": ["a", "b", "c"], "types": ["blob", "varchar(20)", "text"],
+        "values": [["QQ==", "A", "A"], ["", "/w==", "//4="], ["QUJD", None, 1]]}]
     assert server.rows("SELECT * FROM b LIMIT 2", "blob_array") == [[[65], "A", "A"], [[], [255], [255, 254]]]
     assert query(server, "SELECT x'ff'")[0]["types"] == ["blob"]
     blob, text = rng.randbytes(200001), "é😀\"a" * 50000
-    assert query(server, ["SELECT ?, ?", "x'%s'" % blob.hex(), text])[0]["values"] == [[base64.b64encode(blob).decode(), text]]
+    assert query(server, ["SELECT ?, ?", "x'%s'" % blob.hex(), text])[0]["values"] == [
+        [base64.b64encode(blob).decode(), text]]
     assert query(server, ["SELECT ?", list(blob)], params="blob_array")[0]["values"] == [[list(blob)]]
 
 
@@ -143,10 +151,12 @@ def test_booleans_and_dates(server):
     dates = {
         "2024-01-02 03:04:05": "2024-01-02T03:04:05Z", "2024-02-29": "2024-02-29T00:00:00Z",
         "2024-01-02T03:04": "2024-01-02T03:04:00Z", "2024-01-02T03:04:05.120Z": "2024-01-02T03:04:05.12Z",
-        "2024-01-02 03:04:05.000-05:30": "2024-01-02T03:04:05-05:30", "2024-01-02 03:04:05+00:00": "2024-01-02T03:04:05Z",
+        "2024-01-02 03:04:05.000-05:30": "2024-01-02T03:04:05-05:30",
+        "2024-01-02 03:04:05+00:00": "2024-01-02T03:04:05Z",
         0: "1970-01-01T00:00:00Z", 1700000000: "2023-11-14T22:13:20Z", 1700000000250: "2023-11-14T22:13:20.25Z",
         -1700000000250: "1916-02-18T01:46:39.75Z"}
-    dates.update({x: x for x in ["soon", "2023-02-29", "2024-00-01", "2024-01-02 24:00", "2024-01-02 03", 2**62, 1.5, None]})
+    dates.update(
+        {x: x for x in ["soon", "2023-02-29", "2024-00-01", "2024-01-02 24:00", "2024-01-02 03", 2**62, 1.5, None]})
     server.execute("CREATE TABLE d(a DATE, b DateTime, c timestamp, d TEXT)", "CREATE TABLE f(a BOOLEAN, b BOOL)",
                    "INSERT INTO f VALUES(2, 1), (0, 0), (-1, 1), ('a', NULL)",
                    *[["INSERT INTO d VALUES(?1, ?1, ?1, '2024-01-02')", x] for x in dates])
@@ -162,15 +172,17 @@ def test_a_query_cannot_write(server, params):
     writes = ["DELETE FROM t", "DELETE FROM t RETURNING id", "SELECT 1; DELETE FROM t", "DELETE FROM t; SELECT 1",
               "WITH x AS (SELECT 1) DELETE FROM t", "DROP TABLE t", "CREATE TEMP TABLE u(a)", "PRAGMA user_version = 3",
               "BEGIN IMMEDIATE", "VACUUM", "COMMIT; DELETE FROM t"]
-    assert query(server, *writes, params=params) == [{"error": "attempt to change database via query operation"}] * len(writes)
+    assert query(server, *writes, params=params) == [
+        {"error": "attempt to change database via query operation"}] * len(writes)
     assert server.rows("SELECT count(*), user_version FROM t, pragma_user_version") == [[1, 0]]
-    assert server.rows("EXPLAIN QUERY PLAN DELETE FROM t WHERE id = 1", params) and server.rows("PRAGMA journal_mode", params)
+    assert server.rows("EXPLAIN QUERY PLAN DELETE FROM t WHERE id = 1", params)
+    assert server.rows("PRAGMA journal_mode", params)
 
 
 def test_disallowed_pragmas(server):
     for route in "/db/execute", "/db/query", "/db/request", "/db/execute?queue":
-        for sql in "PRAGMA journal_mode=DELETE", " pragma main.synchronous = 0", "PRAGMA wal_checkpoint", "PRAGMA query_only(0)":
-            assert server.post(route, [TABLE, sql]).text == '{"results":[],"error":"disallowed pragma"}'
+        for sql in "journal_mode=DELETE", "main.Synchronous = 0", "wal_checkpoint", "query_only(0)":
+            assert server.post(route, [TABLE, " pragma " + sql]).text == '{"results":[],"error":"disallowed pragma"}'
     assert server.rows("SELECT * FROM sqlite_schema") == []
 
 
@@ -192,9 +204,10 @@ def test_the_form_of_hqt_dust(server):
             "transaction": transaction, "statements": [{"sql": sql, "parameters": list(p)} for sql, *p in statements]}})
 
     insert = "INSERT INTO h VALUES(?, ?, ?)"
-    assert send(False, ["CREATE TABLE h(a UNIQUE, b, c)"], [insert, {"Integer": 1}, {"Real": 2}, {"Text": "x'41'"}]).text == (
-        '[{},{"last_insert_id":1,"rows_affected":1}]')
-    assert send(True, ["DELETE FROM h"], ["nonsense"], ["DROP TABLE h"]).json[1:] == [{"error": 'near "nonsense": syntax error'}]
+    r = send(False, ["CREATE TABLE h(a UNIQUE, b, c)"], [insert, {"Integer": 1}, {"Real": 2}, {"Text": "x'41'"}])
+    assert r.text == '[{},{"last_insert_id":1,"rows_affected":1}]'
+    assert send(True, ["DELETE FROM h"], ["nonsense"], ["DROP TABLE h"]).json[1:] == [
+        {"error": 'near "nonsense": syntax error'}]
     assert server.rows("SELECT a, typeof(b), c FROM h") == [[1, "real", "x'41'"]]
     assert send(False).text == "[]"
     for r in (send(False, [insert, 1]), send(False, [insert, {"Integer": 1.5}]), send(None), send(False, [None]),
