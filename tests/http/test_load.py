@@ -46,7 +46,8 @@ def test_files_of_every_kind(server, tmp_path):
     for i, setting in enumerate(settings):
         replace(server, make(tmp_path / f"{i}.db", f"PRAGMA {setting}; {SMALL} INSERT INTO t VALUES({i})"))
         assert content_of(server, tmp_path) == content(tmp_path / f"{i}.db"), setting
-        assert "error" not in load_sql(server, "INSERT INTO t VALUES(zeroblob(100000))")
+        assert server.rows("SELECT x FROM t ORDER BY x") == [[i], ["marker"]]  # on a connection from before the load
+        server.execute("INSERT INTO t VALUES(zeroblob(100000))")
 
 
 def test_a_copy_of_a_members_file_and_its_own_backups(box, server, tmp_path):
@@ -77,8 +78,9 @@ def test_a_file_with_a_collation_and_a_function_of_its_own(server, tmp_path):
 
 
 def test_another_encoding_is_taken_only_by_a_new_database(server, tmp_path):
-    assert b"CREATE" not in backup(server, "fmt=sql")
+    assert server.rows("SELECT * FROM sqlite_master") == []
     replace(server, make(tmp_path / "wide.db", "PRAGMA encoding = 'UTF-16le';" + SMALL))
+    assert server.rows("SELECT x FROM t") == [["marker"]]
     assert b"VALUES('marker')" in backup(server, "fmt=sql")
     response = server.post("/db/load", make(tmp_path / "narrow.db", OLD))
     assert response.status == 400 and "SQL dump" in response.text
@@ -190,13 +192,15 @@ def test_sql_stays_in_the_sandbox(box):
     assert not os.path.exists(other)
 
 
-def test_sql_is_rolled_back_when_its_client_goes_away(server):
+def test_sql_holds_the_write_lock_until_its_client_goes_away(server, tmp_path):
     load_sql(server, OLD)
     slow = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i FROM n LIMIT 100000) SELECT count(*) FROM n;"
     connection = server.connect()
     connection.request("POST", "/db/load", "BEGIN; DELETE FROM old;" + slow * 50000 + "COMMIT")
     probe = [DUST, "sql", "UPDATE old SET x = x", server.path, "--timeout", "100"]
     wait_until("the load has the write lock", lambda: subprocess.run(probe, capture_output=True).returncode != 0, 60)
+    refusal = server.post("/db/load?timeout=100ms", make(tmp_path / "new.db", SMALL))
+    assert refusal.status == 503 and "database is locked" in refusal.text
     connection.close()
     assert load_sql(server, "UPDATE old SET x = 2")["rows_affected"] == 1
 
