@@ -28,10 +28,19 @@ static bool is_url_of(const char *origin, const char *scheme, const char *host)
     return strncasecmp(origin, scheme, strlen(scheme)) == 0 && strcasecmp(origin + strlen(scheme), host) == 0;
 }
 
+/* Until the member is open, the server has not chosen its URL. */
+static const char *own_url(const struct server *s)
+{
+    if (atomic_load(&s->attached)) {
+        return s->url;
+    }
+    return s->options.advertise != NULL ? s->options.advertise : s->options.listen;
+}
+
 /* Behind a proxy that adds TLS, a page of this server has the scheme of the advertised URL. */
 static bool is_own_origin(const struct http_request *r, const char *origin, const char *host)
 {
-    return strcasecmp(origin, r->server->url) == 0 ||
+    return strcasecmp(origin, own_url(r->server)) == 0 ||
            (host != NULL && is_url_of(origin, r->server->options.cert != NULL ? "https://" : "http://", host));
 }
 
@@ -48,7 +57,7 @@ static bool is_own_host(const struct server *s, const char *host)
     struct endpoint asked;
 
     return strchr(host, '/') == NULL && endpoint_parse(host, &asked) &&
-           (endpoint_is_loopback(&asked) || has_host(s->url, &asked) || has_host(s->options.listen, &asked));
+           (endpoint_is_loopback(&asked) || has_host(own_url(s), &asked) || has_host(s->options.listen, &asked));
 }
 
 bool access_check_site(struct http_request *r)

@@ -226,6 +226,10 @@ void cluster_readyz(struct http_request *r)
         reply_lines(r, 200, "", "");
         return;
     }
+    if (!atomic_load(&r->server->attached)) {
+        reply_lines(r, 503, "\n[+]store not ready: ", "the member is " MEMBER_STARTING);
+        return;
+    }
     while (check_status(r)) {
         uint64_t slice_ms = wait_ms < READY_SLICE_MS ? wait_ms : READY_SLICE_MS, now;
 

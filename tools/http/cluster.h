@@ -4,6 +4,8 @@
 
 #include "tools/http/request.h"
 
+#define MEMBER_STARTING "starting, or waiting to join its cluster"
+
 /* ---- cluster.c ---- */
 
 handler_fn cluster_nodes, cluster_readyz, cluster_leader;

@@ -23,7 +23,8 @@ enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8 };
 enum {
     PREFIX = 1,    /* anything may follow the path */
     REDIRECTS = 2, /* with the parameter `redirect`, a follower sends the client to the leader */
-    LOADS = 4      /* the body may be a whole database */
+    LOADS = 4,     /* the body may be a whole database */
+    EARLY = 8      /* the handler also answers before the member is open */
 };
 
 struct route {
@@ -53,10 +54,10 @@ static const struct route routes[] = {
     {"/db/load", POST, MAY_LOAD, PREFIX | REDIRECTS | LOADS, load_post},
     {"/boot", POST, MAY_LOAD, LOADS, load_boot},
 
-    {"/status", GET, MAY_STATUS, PREFIX, status_get},
+    {"/status", GET, MAY_STATUS, PREFIX | EARLY, status_get},
     {"/nodes", GET, MAY_STATUS, PREFIX, cluster_nodes},
     {"/metrics", GET, MAY_STATUS, 0, metrics_get_page},
-    {"/readyz", GET, MAY_READY, PREFIX, cluster_readyz},
+    {"/readyz", GET, MAY_READY, PREFIX | EARLY, cluster_readyz},
     {"/leader", GET | POST, MAY_LEADER_OPS, REDIRECTS, cluster_leader},
     {"/remove", DELETE, MAY_REMOVE, PREFIX | REDIRECTS, cluster_remove},
     {"/snapshot", POST, MAY_SNAPSHOT, 0, cluster_snapshot},
@@ -98,13 +99,14 @@ static unsigned method_of(const struct http_request *r)
 const struct route *routes_admit(struct http_request *r)
 {
     const struct route *route = find(r->path);
+    bool early = route != NULL && (route->flags & EARLY) != 0;
 
     if (route != NULL && route->handler == ping && !atomic_load(&r->server->attached)) {
         return route;
     }
-    if (!atomic_load(&r->server->attached) || atomic_load(&r->server->stopping)) {
+    if ((!early && !atomic_load(&r->server->attached)) || atomic_load(&r->server->stopping)) {
         reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE, "store not ready: the member is %s",
-            atomic_load(&r->server->stopping) ? "stopping" : "starting, or waiting to join its cluster");
+            atomic_load(&r->server->stopping) ? "stopping" : MEMBER_STARTING);
         return route;
     }
     if (!access_check_site(r)) {

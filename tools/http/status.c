@@ -9,6 +9,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "tools/http/cluster.h"
 #include "tools/http/cluster_view.h"
 #include "tools/http/params.h"
 #include "tools/http/queue.h"
@@ -199,6 +200,23 @@ static void add_rqlite(json_object *root, struct server *server, const struct vi
     add_store(section(root, "store"), server, v);
 }
 
+/* What can be said before the member is open. */
+static void add_starting(json_object *root, struct server *server)
+{
+    json_object *store, *leader;
+
+    put_text(section(root, "build"), "version", RQLITE_VERSION);
+    put_text(section(root, "http"), "bind_addr", server->bound);
+    add_node(section(root, "node"), &server->started);
+    add_process(root);
+    store = section(root, "store");
+    leader = section(store, "leader");
+    put_text(leader, "addr", "");
+    put_text(leader, "node_id", "");
+    put_bool(store, "open", false);
+    put_bool(store, "ready", false);
+}
+
 static void add_dust(json_object *dust, const struct view *v)
 {
     put_text(dust, "version", field_text(v->status, "version"));
@@ -225,18 +243,25 @@ static json_object *select_part(json_object *root, const char *key)
 void status_get(struct http_request *r)
 {
     const char *key = param_text(r, "key");
-    json_object *root;
+    bool only_dust = key != NULL && strncmp(key, "dust", strlen("dust")) == 0; /* as the console asks all the time */
+    json_object *root = json_object_new_object();
     struct view v;
 
-    if (!view_read(r, VIEW_MEMBERS | VIEW_METRICS, &v)) {
-        return;
+    if (atomic_load(&r->server->attached)) {
+        if (view_read(r, VIEW_MEMBERS | VIEW_METRICS, &v)) {
+            if (!only_dust) {
+                add_rqlite(root, r->server, &v);
+            }
+            add_dust(section(root, "dust"), &v);
+            view_free(&v);
+        }
+    } else if (only_dust) {
+        reply_error(r, 503, "store not ready: the member is " MEMBER_STARTING);
+    } else {
+        add_starting(root, r->server);
     }
-    root = json_object_new_object();
-    if (key == NULL || strncmp(key, "dust", strlen("dust")) != 0) { /* the console asks for that part all the time */
-        add_rqlite(root, r->server, &v);
+    if (r->status == 0) {
+        reply_json(r, 200, key != NULL && key[0] != '\0' ? select_part(root, key) : json_object_get(root));
     }
-    add_dust(section(root, "dust"), &v);
-    reply_json(r, 200, key != NULL && key[0] != '\0' ? select_part(root, key) : json_object_get(root));
     json_object_put(root);
-    view_free(&v);
 }
