@@ -25,7 +25,7 @@ const JSON_STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 export class ApiError extends Error {
     /**
-     * @param {string} kind denied, unreachable (no complete answer came) or failed.
+     * @param {string} kind denied, unreachable (no complete answer came), large or failed.
      * @param {string} message The cause, for the user.
      */
     constructor(kind, message) {
@@ -78,8 +78,8 @@ async function readBody(response) {
         bytes += part.value.length;
         if (bytes > MAX_RESPONSE_BYTES) {
             await reader.cancel();
-            throw new ApiError('failed', `The result is larger than ${size(MAX_RESPONSE_BYTES)}, which is the most ` +
-                'that the console shows. Add a LIMIT, or select fewer columns.');
+            throw new ApiError('large',
+                `The console shows at most ${size(MAX_RESPONSE_BYTES)}. Add a LIMIT, or select fewer columns.`);
         }
         text += decoder.decode(part.value, {stream: true});
     }

@@ -14,7 +14,7 @@ const MARGIN = {top: 10, right: 12, bottom: 24, left: 48};
  */
 function roundUp(max) {
     const unit = 10 ** Math.floor(Math.log10(max || 1));
-    return unit * [1, 2, 3, 4, 6, 8, 10].find((factor) => factor * unit >= max);
+    return unit * [1, 1.2, 1.6, 2, 3, 4, 6, 8, 10].find((factor) => factor * unit >= max);
 }
 
 /**

@@ -85,6 +85,8 @@ function showFailure(error) {
         showProblem('warn', 'Canceled', doubt);
     } else if (error.kind === 'unreachable') {
         showProblem('bad', 'The server did not answer', doubt);
+    } else if (error.kind === 'large') {
+        showProblem('warn', 'The result is too large', `${error.message} ${doubt}`);
     } else if (error.kind === 'denied') {
         showProblem('warn', 'SQL cannot be run', error.message);
     } else {

@@ -6,7 +6,7 @@ import {expandable, shorten} from './text.js';
 
 const ROWS_PER_PAGE = 100;
 const CELLS_PER_PAGE = 4000;
-const TEXT_SHOWN = 160;
+const TEXT_SHOWN = 120;
 const BYTES_SHOWN = 16;
 
 /**

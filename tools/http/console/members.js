@@ -32,11 +32,13 @@ function memberRow(member) {
     const [state, tone] = STATES[member.state] || ['Unknown', ''];
     const role = member.role.charAt(0).toUpperCase() + member.role.slice(1);
     const heard = !member.is_self && typeof member.last_contact_ms === 'number';
+    // A new leader reports a match index of 0 for a member that has not answered it yet.
+    const lag = member.match_index ? count(member.lag) : '–';
     return element('tr', {'data-key': member.id, 'class': member.state === 'down' ? 'down' : ''},
         element('td', {}, element('span', {class: 'mono'}, member.address), member.is_self && tag('this member')),
         element('td', {}, element('span', {class: `state ${tone}`}, state)),
         element('td', {}, member.is_leader ? tag('Leader', 'accent') : role),
-        element('td', {'class': 'number', 'data-label': 'Lag'}, member.lag === null ? '–' : count(member.lag)),
+        element('td', {'class': 'number', 'data-label': 'Lag'}, lag),
         element('td', {'class': 'number', 'data-label': 'Contact'}, heard ? duration(member.last_contact_ms) : '–'),
         element('td', {'class': 'number', 'data-label': 'ID'}, String(member.id)),
         element('td', {'data-label': 'Version'}, member.version || '–'),
