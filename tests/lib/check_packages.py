@@ -20,6 +20,9 @@ HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "golang-go", "golang-github-mattn-go-sq
 LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "python3-gunicorn", "python3-mypy", "git",
                      "g++", "make"]
 
+# For the tests of the console in the suite "http", which are not in the smoke list.
+BROWSER = ["chromium", "chromium-driver", "python3-selenium"]
+
 # Only on a machine without Node.js, because these packages conflict with other builds of it.
 NODE = ["nodejs", "npm", "libnode-dev"]
 
@@ -29,6 +32,8 @@ def needed(plan: Plan) -> list[str]:
     packages = [package for suite in suites for package in BY_SUITE.get(suite, [])]
     if "clients" in suites and plan.runs_whole("normal", "clients"):
         packages += HEAVY_CLIENTS
+    if not plan.short and "http" in suites:
+        packages += BROWSER
     if "packages" in suites:
         packages += LANGUAGE_PACKAGES
     if "packages" in suites or ("clients" in suites and plan.runs_whole("normal", "clients")):

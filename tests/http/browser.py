@@ -1,0 +1,130 @@
+"""The console in headless Chromium."""
+import json
+import os
+import shutil
+
+import pytest
+
+from cluster import SLOW, wait_until
+
+FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+         "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server"]
+
+# Selenium's names for the keys.
+TAB, ENTER, CONTROL, LEFT = "\ue004", "\ue007", "\ue009", "\ue012"
+
+
+def start_chromium():
+    """Skips the test if Chromium, its driver or Selenium is missing."""
+    webdriver = pytest.importorskip("selenium.webdriver")
+    program = shutil.which("chromium") or shutil.which("chromium-browser")
+    driver = shutil.which("chromedriver")
+    if not program or not driver:
+        pytest.skip("chromium and chromedriver are not on PATH")
+    options = webdriver.ChromeOptions()
+    options.binary_location = program
+    for flag in FLAGS + (["--no-sandbox"] if os.geteuid() == 0 else []):
+        options.add_argument(flag)
+    options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
+    chromium = webdriver.Chrome(service=webdriver.chrome.service.Service(driver), options=options)
+    chromium.set_script_timeout(60 * SLOW)
+    return chromium
+
+
+class Page:
+    """The browser's tab. Elements are named by CSS selectors."""
+
+    def __init__(self, chromium):
+        self.chromium = chromium
+        self.resize(1200, 800)
+        self.prefer("light")
+
+    def open(self, server, view="overview", login=None):
+        self.chromium.get("about:blank")
+        self.errors()
+        self.requests()
+        self.chromium.get("http://%s%s/console/#/%s" % (login + "@" if login else "", server.http, view))
+
+    def resize(self, width, height, scale=1):
+        self.chromium.execute_cdp_cmd("Emulation.setDeviceMetricsOverride",
+                                      {"width": width, "height": height, "deviceScaleFactor": scale, "mobile": False})
+
+    def prefer(self, scheme):
+        self.chromium.execute_cdp_cmd("Emulation.setEmulatedMedia",
+                                      {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
+
+    def script(self, code, *args):
+        return self.chromium.execute_script(code, *args)
+
+    def find(self, selector):
+        return self.chromium.find_element("css selector", selector)
+
+    def texts(self, selector):
+        """The text of each visible element."""
+        return self.script("return [...document.querySelectorAll(arguments[0])]"
+                           ".filter(e => e.checkVisibility()).map(e => e.textContent)", selector)
+
+    def cells(self, selector):
+        """The text of each cell in these rows."""
+        return self.script("return [...document.querySelectorAll(arguments[0])]"
+                           ".map(row => [...row.cells].map(cell => cell.textContent))", selector)
+
+    def wait_for(self, selector, text=""):
+        wait_until("%s shows %r" % (selector, text), lambda: any(text in t for t in self.texts(selector)), every=0.1)
+
+    def press(self, label):
+        """Clicks the visible button or link with this text."""
+        self.wait_for("a, button", label)
+        self.script("return [...document.querySelectorAll('a, button')]"
+                    ".find(e => e.checkVisibility() && e.textContent === arguments[0])", label).click()
+
+    def go(self, label):
+        self.press(label)
+        self.wait_for("nav [aria-current]", label)
+
+    def type(self, *keys):
+        """Types into whatever has the focus."""
+        self.chromium.switch_to.active_element.send_keys(*keys)
+
+    def focused(self):
+        return self.script("return document.activeElement.id || document.activeElement.textContent")
+
+    def start(self, sql):
+        """Pastes into the editor, and presses Ctrl+Enter."""
+        self.script("const editor = document.getElementById('sql'); editor.focus(); editor.select()")
+        self.chromium.execute_cdp_cmd("Input.insertText", {"text": sql})
+        self.type(CONTROL, ENTER)
+
+    def run(self, sql):
+        """The rows that the grids show afterwards, without their numbers."""
+        self.start(sql)
+        self.wait_for("#run[aria-disabled=false]")
+        return [row[1:] for row in self.cells(".grid tbody tr")]
+
+    def download(self, folder):
+        """The bytes of the first result's CSV file."""
+        self.chromium.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(folder)})
+        self.press("Download CSV")
+        path = folder / "result.csv"
+        wait_until("the download ends", lambda: list(folder.iterdir()) == [path] and path.stat().st_size > 0)
+        return path.read_bytes()
+
+    def errors(self):
+        """What the browser has complained of since the last call."""
+        return [entry["message"] for entry in self.chromium.get_log("browser") if entry["level"] == "SEVERE"]
+
+    def requests(self):
+        """The URLs that the page has asked for since the last call."""
+        events = [json.loads(entry["message"])["message"] for entry in self.chromium.get_log("performance")]
+        return [event["params"]["request"]["url"] for event in events if event["method"] == "Network.requestWillBeSent"]
+
+    def wait_for_polls(self, n):
+        """Waits for n more requests for the status. Returns the URLs since the last call of requests()."""
+        urls = self.requests()
+        start = len(urls)
+
+        def polled():
+            urls.extend(self.requests())
+            return sum("/status?" in url for url in urls[start:]) >= n
+        wait_until("the console polls", polled, every=0.2)
+        return urls

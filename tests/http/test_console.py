@@ -1,0 +1,285 @@
+"""The console, driven in headless Chromium against real members."""
+import json
+from pathlib import Path
+
+import pytest
+
+from api import Server
+from browser import CONTROL, ENTER, LEFT, TAB, Page, start_chromium
+from cluster import wait_until
+
+MARKUP = "<script>window.ran=1</script><img src=x onerror=window.ran=1>"
+COUNT_TO = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT %d) "
+
+
+@pytest.fixture(scope="module")
+def chromium():
+    browser = start_chromium()
+    yield browser
+    browser.quit()
+
+
+@pytest.fixture
+def page(chromium):
+    """Afterwards, no script may have failed or been blocked. A test can cause failed requests on purpose."""
+    tab = Page(chromium)
+    yield tab
+    errors = [error for error in tab.errors() if "Failed to load resource" not in error]
+    chromium.get("about:blank")
+    assert errors == []
+
+
+def members(page):
+    """The state and the role of each address."""
+    return {row[0].replace("this member", ""): row[1:3] for row in page.cells("#members tr")}
+
+
+def test_a_write_and_a_query_through_a_follower(page, servers):
+    page.open(servers[1], "sql")
+    assert page.run("""
+        CREATE TABLE t(a, b); -- a comment; with a semicolon
+        CREATE TRIGGER copy AFTER INSERT ON t BEGIN
+            UPDATE t SET b = CASE WHEN 1 THEN 'x;' || a END WHERE rowid = new.rowid; SELECT 1;
+        END;
+        INSERT INTO t(a) VALUES ('it''s;'), (2) /* ; */;;
+        SELECT a, b AS "b;" FROM t""") == [["it's;", "x;it's;"], ["2", "x;2"]]
+    outcomes = [text.split(" · ")[0] for text in page.texts(".result header .muted")]
+    assert outcomes == ["Done", "Done", "2 rows changed", "2 rows"]
+    assert servers[2].rows("SELECT count(*) FROM t") == [[2]]
+
+    page.go("Log")
+    page.press("More")
+    page.wait_for("#log tr:first-child", "INSERT INTO t(a)")
+    assert page.cells("#log tr")[0][3] == servers[1].address
+    page.go("Schema")
+    page.wait_for("#object", "CREATE TRIGGER copy")
+    page.go("Overview")
+    page.wait_for("#health", "Healthy")
+    assert page.errors() == []
+    assert {url.split("/")[2] for url in page.requests()} == {servers[1].http}
+
+
+def test_failures_of_members_appear(page, servers):
+    a, b, c = servers
+    page.open(c)
+    healthy = {a.address: ["Up", "Leader"], b.address: ["Up", "Voter"], c.address: ["Up", "Voter"]}
+    wait_until("three members are up", lambda: members(page) == healthy)
+    assert page.texts("#banner") == []
+
+    a.kill9()
+    page.wait_for("#banner", a.address + " is down")
+    wait_until("another member leads", lambda: sorted(members(page).values()) ==
+               [["Down", "Voter"], ["Up", "Leader"], ["Up", "Voter"]])
+    assert members(page)[a.address] == ["Down", "Voter"]
+    assert page.texts("#tile-voters") == ["2 of 3"]
+
+    b.kill9()
+    page.wait_for("#banner", "The cluster has no leader")
+    assert page.chromium.title.startswith("No leader")
+    page.go("Log")
+    page.wait_for("#log", "configuration")
+    page.go("SQL")
+    page.find("#level").send_keys("Stale")
+    assert page.run("SELECT count(*) FROM sqlite_schema") == [["0"]]
+
+    c.freeze()
+    page.wait_for("#banner", "No connection to " + c.http)
+    c.kill9()
+    for server in servers:
+        server.restart()
+    page.wait_for("#health", "Healthy")
+
+
+def test_the_charts_follow_the_commits(page, server):
+    server.execute("CREATE TABLE t(a)")
+    page.open(server)
+    page.wait_for("#chart-rate .reading", "0/s")
+    assert page.texts("#chart-latency .line") == []
+
+    def shown():
+        server.execute("INSERT INTO t VALUES (1)")
+        rate, latency = page.texts(".reading")
+        return rate != "0/s" and latency.endswith("s")
+    wait_until("a rate and a latency appear", shown)
+    assert page.texts("#chart-latency .line") != []
+
+
+def test_markup_in_data_stays_text(page, server):
+    server.execute(f'CREATE TABLE "{MARKUP}"("{MARKUP}")', f"""INSERT INTO "{MARKUP}" VALUES ('{MARKUP}')""")
+
+    def shows_as_text(selector):
+        page.wait_for(selector, MARKUP)
+        assert page.script("return [window.ran, document.querySelector('main script, main img')]") == [None, None]
+
+    page.open(server, "log")
+    shows_as_text("#log")
+    page.go("Schema")
+    shows_as_text("#objects")
+    shows_as_text("#object td")
+    page.press("Query table")
+    for selector in [".grid th", ".grid td", "#sql-colors", "#history"]:
+        shows_as_text(selector)
+    page.run(f'SELECT * FROM "missing {MARKUP}"')
+    shows_as_text("#results .notice")
+    assert page.errors() == []
+
+
+def test_values_are_shown_as_they_are_stored(page, server):
+    server.execute("CREATE TABLE t(flag boolean, day date, note text)", "INSERT INTO t VALUES (7, 'soon', x'41')")
+    page.open(server, "sql")
+    assert page.run("SELECT * FROM t") == [["7", "soon", "blob, 1 B x'41'"]]
+    assert page.run("SELECT NULL, 'NULL', '', x'', 9007199254740993, -9223372036854775808, 0.1234567890123456, "
+                    """'",9007199254740993'""") == [
+        ["NULL", "NULL", "empty text", "blob, 0 B x''", "9007199254740993", "-9223372036854775808",
+         "0.1234567890123456", '",9007199254740993']]
+    assert page.texts(".grid .tag") == ["NULL", "empty text", "blob, 0 B"]
+
+
+def test_csv_has_no_formulas(page, server, tmp_path):
+    page.open(server, "sql")
+    page.run("""SELECT column1 AS "=name", column2 AS 'a,"b' FROM (VALUES ('=1+1', -5), ('+1', -1.5), ('-1', NULL),
+        ('@x', ''), (char(9) || 'x', x'00ff'), (char(13) || 'x', 9007199254740993),
+        (' =1', 'é😀' || char(10) || '"'))""")
+    assert page.download(tmp_path).decode().split("\r\n") == [
+        '\ufeff"\'=name","a,""b"', '"\'=1+1",-5', '"\'+1",-1.5', '"\'-1",', '"\'@x",""', '"\'\tx",x\'00ff\'',
+        '"\'\rx",9007199254740993', '"\' =1","é😀\n"""', ""]
+
+
+def test_a_large_result_is_paged_and_a_huge_one_refused(page, server, tmp_path):
+    page.open(server, "sql")
+    assert len(page.run(COUNT_TO % 100000 + "SELECT i FROM n")) == 100
+    page.press("Next")
+    assert page.cells(".grid tbody tr")[0] == ["101", "101"]
+    assert page.download(tmp_path).split()[1:] == [b"%d" % i for i in range(1, 100001)]
+    assert page.run(COUNT_TO % 40 + "SELECT printf('%.*c', 1000000, 'x') FROM n") == []
+    page.wait_for("#results", "Add a LIMIT")
+
+
+def test_errors_transactions_and_canceling(page, server):
+    server.execute("CREATE TABLE t(a UNIQUE)")
+    page.open(server, "sql")
+    assert page.run("INSERT INTO t VALUES (1); SELEKT; SELECT a FROM t") == [["1"]]
+    page.wait_for("#results", "1 of 3 statements failed")
+    page.wait_for(".result .notice", 'near "SELEKT": syntax error')
+    page.find("#transaction").click()
+    page.run("INSERT INTO t VALUES (2); INSERT INTO t VALUES (1)")
+    page.wait_for("#results", "Nothing was committed")
+    assert server.rows("SELECT a FROM t") == [[1]]
+
+    page.start("SELECT dust_wait(1000000, 20000)")
+    page.press("Cancel")
+    page.wait_for("#results", "Canceled")
+    page.chromium.refresh()
+    page.press("INSERT INTO t VALUES (1); SELEKT; SELECT a FROM t")
+    assert page.find("#sql").get_property("value").startswith("INSERT INTO t VALUES (1);")
+
+
+def test_the_log_filters_pages_and_keeps_a_selection(page, server):
+    server.execute("CREATE TABLE t(a)")
+    for i in range(60):
+        server.execute(f"INSERT INTO t VALUES ('{i}%')")
+    page.open(server)
+    page.wait_for("#tile-index", str(server.rows("SELECT dust_index()")[0][0]))
+    page.go("Log")
+    page.wait_for("#log tr:first-child", "'59%'")
+    assert sum("/db/" in url for url in page.wait_for_polls(5)) == 1, "an unchanged log is not read again"
+
+    page.script("getSelection().selectAllChildren(document.querySelector('#log tr:last-child .text'))")
+    server.execute("INSERT INTO t VALUES ('new')")
+    page.wait_for("#log-note", "Paused while you read")
+    assert "'10%'" in page.script("return String(getSelection())")
+    page.script("getSelection().removeAllRanges()")
+    page.wait_for("#log tr:first-child", "'new'")
+
+    page.press("Older")
+    page.wait_for("#log tr:first-child", "'10%'")
+    page.find("#log-filter").send_keys("'5%")
+    wait_until("one entry matches", lambda: len(page.cells("#log tr")) == 1)
+    page.wait_for("#log", "'5%'")
+
+
+def test_by_keyboard_alone(page, server):
+    def tab_to(name):
+        for _ in range(30):
+            page.type(TAB)
+            if page.focused() == name:
+                return
+        pytest.fail("Tab does not reach " + name)
+
+    server.execute("CREATE TABLE t(a)", "INSERT INTO t VALUES (42)")
+    page.open(server)
+    page.wait_for_polls(3)
+    tab_to("theme")
+    assert page.script("return getComputedStyle(document.activeElement).outlineStyle") == "solid"
+    page.find("#chart-rate .chart").send_keys(LEFT)
+    assert int(page.find("#chart-rate .chart").get_attribute("aria-valuenow")) < 0
+
+    tab_to(server.http)
+    page.wait_for_polls(2)
+    assert page.focused() == server.http
+    tab_to("Schema")
+    page.type(ENTER)
+    page.wait_for("#object", "Query table")
+    tab_to("Query table")
+    page.type(ENTER)
+    page.wait_for(".grid td", "42")
+    assert page.focused() == "sql"
+    page.type(CONTROL, "a")
+    page.type("SELECT 6 * 9")
+    page.type(CONTROL, ENTER)
+    page.wait_for(".grid td", "54")
+    tab_to("Download CSV")
+
+
+def test_the_theme_follows_the_system_until_it_is_switched(page, server):
+    page.open(server)
+    page.wait_for("[data-theme=light]")
+    page.prefer("dark")
+    page.wait_for("[data-theme=dark]")
+    page.find("#theme").click()
+    page.chromium.refresh()
+    page.wait_for("[data-theme=light]")
+
+
+def test_a_narrow_screen_does_not_overflow(page, server):
+    long = "a_long_name_" * 12
+    server.execute(f"CREATE TABLE {long}({long}, b, c, d)", f"INSERT INTO {long} VALUES ('{long}', 1, 2, 3)")
+    page.resize(375, 700)
+    page.open(server)
+    for label, selector in [("Overview", "#members tr"), ("Log", "#log tr"), ("Schema", "#object td"),
+                            ("Query table", ".grid td")]:
+        page.press(label)
+        page.wait_for(selector)
+        assert page.script("return [document.documentElement, ...document.querySelectorAll('.card')]"
+                           ".filter(e => e.scrollWidth > e.clientWidth).map(e => e.outerHTML.slice(0, 80))") == []
+
+
+def server_for(box, *permissions):
+    users = Path(box.path("users.json"))
+    users.write_text(json.dumps([{"username": "ann", "password": "secret", "perms": ["ui", *permissions]}]))
+    return Server(box, flags=["--auth", users]).up()
+
+
+def test_a_user_who_may_only_query(page, box):
+    page.open(server_for(box, "query"), login="ann:secret")
+    page.wait_for("#overview-error", "“status” permission")
+    page.go("SQL")
+    assert page.run("SELECT 1") == [["1"]]
+    page.run("CREATE TABLE t(a)")
+    page.wait_for("#results", "“execute” permission")
+    page.go("Schema")
+    page.wait_for("#schema-message", "No tables yet")
+    assert sum("/status?" in url for url in page.requests()) == 1
+
+
+def test_a_user_who_may_only_see_the_status(page, box):
+    page.open(server_for(box, "status"), "sql", login="ann:secret")
+    page.run("SELECT 1")
+    page.wait_for("#results", "“query” permission")
+    page.go("Schema")
+    page.wait_for("#schema-message", "“query” permission")
+    page.go("Log")
+    page.wait_for("#log-error", "“query” permission")
+    page.requests()
+    assert not any("/db/" in url for url in page.wait_for_polls(4))
+    assert page.texts("#health") == ["Healthy"]
