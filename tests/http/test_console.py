@@ -133,16 +133,17 @@ def test_values_are_shown_as_they_are_stored(page, server):
         ["NULL", "NULL", "empty text", "blob, 0 B x''", "9007199254740993", "-9223372036854775808",
          "0.1234567890123456", '",9007199254740993']]
     assert page.texts(".grid .tag") == ["NULL", "empty text", "blob, 0 B"]
+    assert page.run("SELECT 9007199254740993, printf('%.*c', 4000000, char(10))")[0][0] == "9007199254740993"
 
 
 def test_csv_has_no_formulas(page, server, tmp_path):
     page.open(server, "sql")
     page.run("""SELECT column1 AS "=name", column2 AS 'a,"b' FROM (VALUES ('=1+1', -5), ('+1', -1.5), ('-1', NULL),
-        ('@x', ''), (char(9) || 'x', x'00ff'), (char(13) || 'x', 9007199254740993),
-        (' =1', 'é😀' || char(10) || '"'))""")
+        ('@x', ''), ('', -1e999), (char(9) || 'x', x'00ff'),
+        (char(13) || 'x', 9007199254740993), (' =1', 'é😀' || char(10) || '"'))""")
     assert page.download(tmp_path).decode().split("\r\n") == [
-        '\ufeff"\'=name","a,""b"', '"\'=1+1",-5', '"\'+1",-1.5', '"\'-1",', '"\'@x",""', '"\'\tx",x\'00ff\'',
-        '"\'\rx",9007199254740993', '"\' =1","é😀\n"""', ""]
+        '\ufeff"\'=name","a,""b"', '"\'=1+1",-5', '"\'+1",-1.5', '"\'-1",', '"\'@x",""', '"",-1e999',
+        '"\'\tx",x\'00ff\'', '"\'\rx",9007199254740993', '"\' =1","é😀\n"""', ""]
 
 
 def test_a_large_result_is_paged_and_a_huge_one_refused(page, server, tmp_path):
@@ -254,9 +255,9 @@ def test_a_narrow_screen_does_not_overflow(page, server):
                            ".filter(e => e.scrollWidth > e.clientWidth).map(e => e.outerHTML.slice(0, 80))") == []
 
 
-def server_for(box, *permissions):
+def server_for(box, *permissions, name="ann"):
     users = Path(box.path("users.json"))
-    users.write_text(json.dumps([{"username": "ann", "password": "secret", "perms": ["ui", *permissions]}]))
+    users.write_text(json.dumps([{"username": name, "password": "secret", "perms": ["ui", *permissions]}]))
     return Server(box, flags=["--auth", users]).up()
 
 
@@ -283,3 +284,19 @@ def test_a_user_who_may_only_see_the_status(page, box):
     page.requests()
     assert not any("/db/" in url for url in page.wait_for_polls(4))
     assert page.texts("#health") == ["Healthy"]
+
+
+def test_a_login_prompt_is_not_repeated(page, box):
+    """Anybody may load the page, so the first prompt comes with the status. Nobody answers it."""
+    page.open(server_for(box, name="*"))
+    page.chromium.execute_async_script("setTimeout(arguments[0], 6000)")  # longer than an overdue poll and a pause
+    assert sum("/status?" in url for url in page.requests()) == 1
+    assert page.texts("#banner") == []
+
+
+def test_an_offline_member_says_why(page, server):
+    page.open(server)
+    page.wait_for("#health", "Healthy")
+    Path(server.path).rename(server.path + ".moved")
+    page.wait_for("#banner", "This member is offline")
+    page.wait_for("#events", "is no longer the file that this member opened")

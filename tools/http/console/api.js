@@ -15,13 +15,15 @@ import {size} from './format.js';
 
 // Parsing more than this at once would freeze the page.
 const MAX_RESPONSE_BYTES = 32 * 1024 * 1024;
-const READ_TIMEOUT_MS = 15000;
+
+// Long, because a request also waits while the browser prompts for a login, and ending it closes the prompt.
+export const GIVE_UP_MS = 60000;
 
 // Not location.href: fetch refuses a URL with a user name, which the page's own URL may have.
 const ROOT = new URL('..', location.origin + location.pathname);
 
-// Matches whole strings too, so that digits inside them are skipped.
-const JSON_STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+// An escape, a quote, or a long integer. A pattern for a whole string would overflow the stack on a long one.
+const JSON_LANDMARK = /\\.|"|([[,:])(-?\d{16,})(?=[,\]}])/g;
 
 export class ApiError extends Error {
     /**
@@ -42,8 +44,12 @@ function parseExactly(text) {
     if (!/[[,:]-?\d{16}/.test(text)) {
         return JSON.parse(text);
     }
-    const marked = text.replace(JSON_STRING_OR_NUMBER, (token) =>
-        (/^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `{"$integer":"${token}"}` : token));
+    let inString = false;
+    const marked = text.replace(JSON_LANDMARK, (match, before, digits) => {
+        inString = match === '"' ? !inString : inString;
+        const inexact = digits && !inString && !Number.isSafeInteger(Number(digits));
+        return inexact ? `${before}{"$integer":"${digits}"}` : match;
+    });
     return restoreIntegers(JSON.parse(marked));
 }
 
@@ -89,7 +95,7 @@ async function readBody(response) {
 /**
  * @param {string} path The route and its parameters.
  * @param {string} permission The permission that it needs, for the error message.
- * @param {AbortSignal} signal Ends the wait.
+ * @param {?AbortSignal} signal Ends the wait.
  * @param {Array} [statements] The body of a POST.
  * @returns {Promise<Object>} The parsed response. Rejects with an ApiError.
  */
@@ -127,7 +133,7 @@ export async function call(path, permission, signal, statements) {
  * @returns {Promise<Array<Object[]>>} The rows of each query, keyed by column name. Rejects with an ApiError.
  */
 export async function readLocally(...statements) {
-    const signal = AbortSignal.timeout(READ_TIMEOUT_MS);
+    const signal = AbortSignal.timeout(GIVE_UP_MS);
     const body = await call('db/query?level=none&associative', 'query', signal, statements);
     const failed = [body, ...body.results].find((part) => part.error);
     if (failed) {

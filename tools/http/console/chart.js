@@ -132,7 +132,7 @@ export class Chart {
         for (const line of lines) {
             const path = `M${line.map((sample) => `${x(sample.time)},${y(sample.value)}`).join('L')}`;
             svg.append(shape('path', {class: 'area', d: `${path}V${y(0)}H${x(line[0].time)}Z`}),
-                shape('path', {class: 'line', d: `${path}h0.01`}));
+                shape('path', {class: line.length > 1 ? 'line' : 'line point', d: `${path}h0.01`}));
         }
         const middle = {'x': x(now - span / 2), 'text-anchor': 'middle'};
         if (lines.length === 0) {

@@ -18,7 +18,7 @@ function field(value) {
     if (Array.isArray(value)) {
         return quoteBlob(value);
     }
-    return value === null ? '' : String(value);
+    return value === null ? '' : String(value).replace('Infinity', '1e999');
 }
 
 /**

@@ -51,4 +51,5 @@ function memberRow(member) {
  */
 export function showMembers(members) {
     updateRows(byId('members'), members.map(memberRow));
+    byId('members-empty').hidden = members.length > 0;
 }

@@ -39,8 +39,8 @@ function showFigures({status, members}) {
     const figures = {
         leader: status.leader || 'None',
         term: `Term ${status.term}`,
-        voters: `${voters.up} of ${voters.all}`,
-        majority: `Writes need ${voters.majority}`,
+        voters: voters.all > 0 ? `${voters.up} of ${voters.all}` : 'Unknown',
+        majority: voters.all > 0 && `Writes need ${voters.majority}`,
         index: count(status.index),
         checkpoint: `Checkpoint at ${count(status.checkpointed_index)}`,
         size: size(status.pages * status.page_size),

@@ -1,9 +1,9 @@
 // Polls /status once a second. A refusal ends the polling until the user asks again, so that the browser does not
 // keep prompting for a login.
-import {call} from './api.js';
+import {ApiError, GIVE_UP_MS, call} from './api.js';
 
 const INTERVAL_MS = 1000;
-const TIMEOUT_MS = 3000;
+const OVERDUE_MS = 3000;
 
 /**
  * @typedef {Object} Report The object "dust" of /status.
@@ -27,11 +27,17 @@ let timer = 0;
 let waiting = false;
 
 /**
- * @param {function(Poll): void} listener Called after every request.
+ * @param {function(Poll): void} listener Called after every request, and when one is overdue.
  * @returns {void}
  */
 export function onStatus(listener) {
     listeners.push(listener);
+}
+
+/** @returns {void} */
+function reportOverdue() {
+    latest.error = new ApiError('unreachable', 'The server did not answer.');
+    listeners.forEach((listener) => listener(latest));
 }
 
 /**
@@ -44,14 +50,17 @@ export async function pollStatus() {
     }
     clearTimeout(timer);
     waiting = true;
+    // The first request has no time limit, because the browser may be prompting for a login.
+    const overdue = latest.report && setTimeout(reportOverdue, OVERDUE_MS);
     try {
-        const report = await call('status?key=dust', 'status', AbortSignal.timeout(TIMEOUT_MS));
+        const report = await call('status?key=dust', 'status', latest.report && AbortSignal.timeout(GIVE_UP_MS));
         latest.report = {status: {}, metrics: {}, members: [], ...report};
         latest.received = new Date();
         latest.error = null;
     } catch (error) {
         latest.error = error;
     }
+    clearTimeout(overdue);
     waiting = false;
     if (!latest.error || latest.error.kind !== 'denied') {
         timer = setTimeout(pollStatus, INTERVAL_MS);
