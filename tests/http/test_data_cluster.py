@@ -17,12 +17,15 @@ def status(server, name):
     return server.rows("SELECT dust_status('%s')" % name, "level=none")[0][0]
 
 
+def voters(server):
+    return server.rows("SELECT count(*) FROM dust_members WHERE role = 'voter'", "level=none")[0][0]
+
+
 def leader_without_majority(box):
     """A leader whose commits time out soon, and its one follower, which is frozen."""
     a = Server(box, "a", flags=["--timeout", 300]).up()
     b = Server(box, "b", join=a).up()
-    wait_until(
-        "both vote", lambda: a.rows("SELECT count(*) FROM dust_members WHERE role = 'voter'", "level=none") == [[2]])
+    wait_until("both vote", lambda: voters(a) == 2)
     a.execute(TABLE)
     b.freeze()
     return a, b
@@ -92,10 +95,43 @@ def test_an_outcome_that_stays_unknown_is_reported(box):
     assert (r.status, r.text) == (200, '{"results":[],"error":"leadership lost while committing log"}')
 
 
+def test_a_commit_that_has_aborted_is_run_again(box):
+    a, b, c = start_cluster(box, flags=["--timeout", 1000])
+    wait_until("all vote", lambda: voters(a) == 3)
+    a.execute(TABLE)
+    assert b.rows(COUNT) == c.rows(COUNT) == [[0]]
+    b.freeze()
+    c.freeze()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        write = pool.submit(a.execute, [INSERT, 1], "INSERT INTO t SELECT count(*) FROM t RETURNING a",
+                            params="timeout=10m")
+        wait_until("the commit has timed out", lambda: "may still commit" in a.log())
+        a.freeze()
+        for server in b, c:
+            server.kill9()  # with the entry still in its socket
+            server.restart()
+        wait_until("they serve", lambda: b.up().post("/db/query", [COUNT]).status == 200)
+        b.execute([INSERT, 0], params="timeout=1m")
+        a.thaw()
+        first, second = write.result()
+    assert first == {"last_insert_id": 2, "rows_affected": 1} and second["values"] == [[2]]
+    assert c.rows("SELECT a FROM t") == [[0], [1], [2]]
+
+
+def test_a_server_without_a_leader_stops_and_reports_its_queue(box):
+    a, b = leader_without_majority(box)
+    wait_until("there is no leader", lambda: not status(a, "leader"))
+    for i in range(3):
+        assert a.post("/db/execute?queue&noleader", ["CREATE TABLE u%d(a)" % i]).status == 200
+    a.stop()
+    b.thaw()
+    wait_until("it is logged", lambda: "writing 3 queued requests" in a.log())
+
+
 @pytest.mark.parametrize("how", ["kill9", "freeze"])
 def test_a_lost_leader_loses_and_doubles_no_row(box, how):
     leader, *followers = start_cluster(box)
-    wait_until("all vote", lambda: leader.rows("SELECT count(*) FROM dust_members WHERE role = 'voter'") == [[3]])
+    wait_until("all vote", lambda: voters(leader) == 3)
     leader.execute(TABLE)
     acknowledged, done = [], threading.Event()
 

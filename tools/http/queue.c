@@ -190,6 +190,9 @@ void queue_stop(struct queue *q)
         atomic_store(&q->deadline_ms, clock_ms() + STOP_MS);
         pthread_mutex_lock(&q->mutex);
         q->stopped = true;
+        if (q->length > 0) {
+            server_log(q->server, "writing %u queued requests; they are lost if there is no leader", q->length);
+        }
         pthread_cond_signal(&q->added);
         pthread_mutex_unlock(&q->mutex);
         pthread_join(q->thread, NULL);

@@ -11,9 +11,10 @@
  * Failure cases:
  * - There is no leader, or the member cannot write: the thread keeps trying (patience.h).
  * - A statement fails: as in rqlite, nobody is told.
- * - A commit's outcome cannot be told, or the server stops and there is no leader in time: the log says how many
+ * - A commit's outcome cannot be told, or the server stops and the write lock stays taken: the log says how many
  *   requests may be lost, and clients that wait get the error.
- * - The process is killed: the queue is lost. */
+ * - The process is killed, or is stopped while there is no leader, which the command does not wait for: the queue is
+ *   lost. */
 #ifndef DUST_TOOLS_HTTP_QUEUE_H
 #define DUST_TOOLS_HTTP_QUEUE_H
 
