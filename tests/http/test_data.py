@@ -198,6 +198,17 @@ def test_a_session_notices_schema_changes_of_another(server, box):
     assert server.rows("SELECT * FROM t", "level=none") == [[1, "2", 3, 4]]
 
 
+def test_the_same_sql_again(server):
+    insert = "INSERT INTO r(a) VALUES(?) RETURNING *"
+    server.execute("CREATE TABLE r(a)")
+    results = server.execute([insert, 1], [insert, None], [insert, "b"])
+    assert [x["values"] for x in results] == [[[1]], [[None]], [["b"]]]
+    assert server.post("/db/execute", [insert]).results == [{"error": "not enough args to execute query: want 1 got 0"}]
+    server.execute([insert, 2], "ALTER TABLE r ADD COLUMN b DEFAULT 5")
+    assert server.execute([insert, 3], "DROP TABLE r")[0]["values"] == [[3, 5]]
+    assert server.post("/db/execute", [[insert, 4]]).results == [{"error": "no such table: r"}]
+
+
 def test_the_form_of_hqt_dust(server):
     def send(transaction, *statements, route="/db/execute"):
         return server.post(route, {"request": {

@@ -99,7 +99,7 @@ static int prepare(sqlite3 *db, const char *sql, int n, sqlite3_stmt **stmt, con
 int script_next(struct script *s, struct session *session, sqlite3_stmt **stmt, char error[HTTP_ERROR_MAX])
 {
     size_t left = s->item->size - (size_t)(s->sql - s->item->sql);
-    const char *tail = NULL;
+    const char *tail = s->sql + left;
     int rc;
 
     *stmt = NULL;
@@ -108,8 +108,10 @@ int script_next(struct script *s, struct session *session, sqlite3_stmt **stmt, 
         snprintf(error, HTTP_ERROR_MAX, "the SQL contains a NUL character: send such text as a parameter");
         return SQLITE_ERROR;
     }
+    *stmt = session_reuse(session, s->sql);
     /* With the NUL in the length, SQLite makes no copy of the text. */
-    rc = prepare(session_db(session), s->sql, left < INT_MAX ? (int)left + 1 : -1, stmt, &tail);
+    rc = *stmt != NULL ? SQLITE_OK
+                       : prepare(session_db(session), s->sql, left < INT_MAX ? (int)left + 1 : -1, stmt, &tail);
     if (rc != SQLITE_OK) {
         rc = sqlite3_extended_errcode(session_db(session));
         snprintf(error, HTTP_ERROR_MAX, "%s", session_error(session));

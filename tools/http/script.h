@@ -23,7 +23,7 @@ struct script script_start(const struct item *item);
 bool script_done(const struct script *s);
 
 /* Prepares and binds the next statement, and moves past it. On failure it returns SQLite's extended code, with the text
- * in `error`. The statement must be finalized before the item is freed. */
+ * in `error`. The statement must be finalized, or given to session_keep, before the item is freed. */
 int script_next(struct script *s, struct session *session, sqlite3_stmt **stmt, char error[HTTP_ERROR_MAX]);
 
 #endif

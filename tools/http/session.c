@@ -11,6 +11,7 @@
 
 #define WAIT_MS 2000u /* for a session, when all are in use */
 #define FRESHNESS_MAX_MS 86400000u
+#define KEPT_SQL_MAX 2048u
 #define SERVICE_UNAVAILABLE 503
 
 struct session {
@@ -18,6 +19,7 @@ struct session {
     struct session *next; /* among the idle ones */
     enum session_kind kind;
     sqlite3 *db;
+    sqlite3_stmt *kept;
     enum level level;
     uint64_t freshness_ms;
     struct sandbox sandbox;
@@ -69,6 +71,7 @@ static int configure(struct session *s)
 
 static void close_session(struct session *s)
 {
+    sqlite3_finalize(s->kept);
     sqlite3_close_v2(s->db);
     free(s);
 }
@@ -247,6 +250,29 @@ int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **st
         rc = sqlite3_prepare_v2(s->db, sql, n, stmt, tail);
     }
     return rc;
+}
+
+void session_keep(struct session *s, sqlite3_stmt *stmt)
+{
+    if (stmt == NULL || strnlen(sqlite3_sql(stmt), KEPT_SQL_MAX) == KEPT_SQL_MAX) {
+        sqlite3_finalize(stmt);
+        return;
+    }
+    sqlite3_reset(stmt);
+    sqlite3_clear_bindings(stmt);
+    sqlite3_finalize(s->kept);
+    s->kept = stmt;
+}
+
+sqlite3_stmt *session_reuse(struct session *s, const char *sql)
+{
+    sqlite3_stmt *stmt = s->kept;
+
+    if (stmt == NULL || strcmp(sqlite3_sql(stmt), sql) != 0) {
+        return NULL;
+    }
+    s->kept = NULL;
+    return stmt;
 }
 
 static void add_cause(struct session *s, const char *cause)

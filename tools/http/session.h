@@ -64,6 +64,12 @@ enum interruption session_interruption(struct session *s);
  * have created the table on another member. */
 int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail);
 
+/* Like sqlite3_finalize, but a short statement is kept, in place of the one kept before. */
+void session_keep(struct session *s, sqlite3_stmt *stmt);
+
+/* Hands over the kept statement, without bindings, if `sql` is exactly its text. Otherwise it returns NULL. */
+sqlite3_stmt *session_reuse(struct session *s, const char *sql);
+
 /* The text for the connection's last error. It names the cause where SQLite would only say "not authorized" or
  * "database is locked". Valid until the session is used again. */
 const char *session_error(struct session *s);

@@ -373,7 +373,7 @@ static void succeed(struct writer *w, bool shown)
     }
 }
 
-/* Finalizes the statement. */
+/* Takes over the statement. */
 static void execute(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum sql_kind kind)
 {
     bool shown = is_shown(w, stmt, kind), writes = kind != SQL_READ && !sqlite3_stmt_readonly(stmt), undo;
@@ -391,7 +391,11 @@ static void execute(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum 
         give_up(w);
         return;
     }
-    sqlite3_finalize(stmt);
+    if (rc == SQLITE_OK && kind == SQL_ROWS) {
+        session_keep(w->session, stmt); /* clients tend to send the same SQL with other parameters */
+    } else {
+        sqlite3_finalize(stmt);
+    }
     rc = resolve(w, rc);
     undo = writes && rc != SQLITE_OK && !is_conflict(rc);
     if (writes && (rc == SQLITE_OK || is_conflict(rc)) && breaks_deferred_key(w)) {
