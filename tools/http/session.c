@@ -87,7 +87,8 @@ static struct session *open_session(struct sessions *all, enum session_kind kind
     }
     s->all = all;
     s->kind = kind;
-    if (sqlite3_open_v2(all->server->path, &s->db, flags | SQLITE_OPEN_URI, "dust") != SQLITE_OK || configure(s) != SQLITE_OK) {
+    if (sqlite3_open_v2(all->server->path, &s->db, flags | SQLITE_OPEN_URI, "dust") != SQLITE_OK ||
+        configure(s) != SQLITE_OK) {
         snprintf(error, HTTP_ERROR_MAX, "cannot open the database: %s", sqlite3_errmsg(s->db));
         close_session(s);
         return NULL;
