@@ -86,8 +86,10 @@ static inline void libraft_before_compaction(struct raft *r)
     struct raft_log *l = &r->log;
     raft_index index = l->offset + 1;
 
-    for (size_t i = l->front; i != l->back && index + r->snapshot.trailing <= r->snapshot.pending.index;
-         i = (i + 1) % l->size, index++) {
+    for (size_t i = l->front; i != l->back; i = (i + 1) % l->size, index++) {
+        if (index + r->snapshot.trailing > r->snapshot.pending.index) {
+            break;
+        }
         if (libraft_is_moved(&l->entries[i]) && libraft_may_move(r, index)) {
             raft_free(l->entries[i].batch);
             l->entries[i].batch = l->entries[i].buf.base = NULL;

@@ -32,8 +32,8 @@ void reply_spool(struct http_request *r, unsigned status, const char *type, stru
  * `read` runs on the connection's thread. It returns the number of bytes, from 1 to `max`, or one of the two values
  * below. `done` is called exactly once, also if the client goes away or the reply cannot be made. Neither may use the
  * request, which can be gone by then. */
-#define STREAM_END ((ssize_t)-1)
-#define STREAM_FAILED ((ssize_t)-2) /* the connection is closed, so that the client sees an incomplete body */
+#define STREAM_END (-1)
+#define STREAM_FAILED (-2) /* the connection is closed, so that the client sees an incomplete body */
 struct stream {
     ssize_t (*read)(void *ctx, char *out, size_t max);
     void (*done)(void *ctx);
