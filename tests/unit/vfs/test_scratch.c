@@ -51,6 +51,9 @@ static int mapped_files(void)
     char line[512];
     int n = 0;
 
+    if (maps == NULL) {
+        return -1;
+    }
     while (fgets(line, sizeof line, maps) != NULL) {
         n += strstr(line, dir) != NULL;
     }
