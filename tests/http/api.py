@@ -57,6 +57,9 @@ class Server(Process):
         wait_until("%s serves" % self.name, serves, 60)
         return self
 
+    def members(self):
+        return subprocess.run([DUST, "members", self.path], env=child_env(), capture_output=True, text=True).stdout
+
     def restart(self):
         assert not self.alive()
         Process.__init__(self, self.box, self.argv, self.env, self.name)
@@ -116,6 +119,8 @@ def start_cluster(box, n=3, **how):
     servers = [Server(box, "a", **how).up()]
     for name in "bcdefg"[:n - 1]:
         servers.append(Server(box, name, join=servers[0], **how).up())
+    for server in servers:
+        wait_until("%s knows all voters" % server.name, lambda: server.members().count("voter") == n)
     return servers
 
 
