@@ -154,6 +154,8 @@ def test_the_host_process_dies_during_the_commit(box):
 
 
 @pytest.mark.sanitize
+@pytest.mark.skipif("libtsan" in os.environ.get("DUST_PRELOAD", ""),
+                    reason="ThreadSanitizer allows no new thread in a forked child")
 @pytest.mark.parametrize("who", ["host", "client"])
 def test_rollback_savepoint_and_fork(box, who):
     """The journal is read back from its scratch files. A forked child has none of them, and rolls back all the same."""
