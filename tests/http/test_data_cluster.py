@@ -96,7 +96,7 @@ def test_an_outcome_that_stays_unknown_is_reported(box):
 
 
 def test_a_commit_that_has_aborted_is_run_again(box):
-    a, b, c = start_cluster(box, flags=["--timeout", 1000])
+    a, b, c = start_cluster(box, flags=["--timeout", 1000, "--join-timeout", 30000])
     wait_until("all vote", lambda: voters(a) == 3)
     a.execute(TABLE)
     assert b.rows(COUNT) == c.rows(COUNT) == [[0]]

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "tools/http/combine.h"
 #include "tools/http/keywords.h"
 #include "tools/http/params.h"
 #include "tools/http/queue.h"
@@ -159,7 +160,7 @@ static void reply_writes(struct http_request *r, struct write_job *job, bool is_
     }
 }
 
-static void answer_writes(struct http_request *r, const struct body *body, bool shows_reads)
+static void write_alone(struct http_request *r, const struct body *body, bool shows_reads)
 {
     _Atomic uint64_t deadline_ms = clock_ms() + param_ms(r, "timeout", TIMEOUT_MS);
     struct session *session = session_take(r, SESSION_WRITE, LEVEL_LOCAL);
@@ -195,6 +196,35 @@ static void answer_writes(struct http_request *r, const struct body *body, bool 
     reply_writes(r, &job, body->is_hqt, raft_index);
     output_free(&out);
     spool_free(&spool);
+}
+
+/* A deferred foreign key would be checked for all requests together, and a time limit is one request's own. */
+static bool may_combine(const struct http_request *r, const struct body *body)
+{
+    return body->n_items == 1 && !body->is_hqt && !r->server->options.foreign_keys && !param_flag(r, "timeout") &&
+           !param_flag(r, "db_timeout") && !param_flag(r, "raft_index") && sql_inserts_one_row(body->items[0].sql);
+}
+
+static void answer_writes(struct http_request *r, const struct body *body, bool shows_reads)
+{
+    struct insert insert = {.item = body->items};
+    enum combined result = may_combine(r, body) ? combine_begin(r->server, &insert) : COMBINED_ALONE;
+
+    if (result == COMBINED_ALONE) {
+        write_alone(r, body, shows_reads);
+    } else if (result == COMBINED_LOST) {
+        results_reply_none(r, (struct summary){.error = OUTCOME_LOST});
+    } else {
+        struct shape shape = shape_of(r);
+        struct output out = {.pretty = shape.pretty};
+
+        results_begin(&out);
+        results_add_write(&out, shape, insert.rowid, 1, r->started_us);
+        results_end(&out, (struct summary){.timed_since_us = shape.timings ? r->started_us : 0});
+        results_reply(r, &out);
+        output_free(&out);
+    }
+    combine_end(&insert);
 }
 
 static void answer_queued(struct http_request *r, struct body *body)

@@ -22,6 +22,7 @@ http_sources = files(
   'cluster_change.c',
   'cluster_view.c',
   'console.c',
+  'combine.c',
   'data.c',
   'dates.c',
   'duration.c',

@@ -73,3 +73,19 @@ void results_reply_none(struct http_request *r, struct summary summary)
     results_end(&o, summary);
     results_reply(r, &o);
 }
+
+void results_add_write(
+    struct output *o, struct shape shape, int64_t last_insert_id, int64_t rows_affected, uint64_t since_us)
+{
+    output_open(o, '{');
+    results_put_integer(o, "last_insert_id", last_insert_id);
+    results_put_integer(o, "rows_affected", rows_affected);
+    if (shape.timings) {
+        results_put_time(o, since_us);
+    }
+    if (shape.associative) {
+        output_key(o, "rows");
+        output_literal(o, "null");
+    }
+    output_close(o, '}');
+}

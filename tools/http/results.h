@@ -4,6 +4,7 @@
 
 #include "tools/http/output.h"
 #include "tools/http/request.h"
+#include "tools/http/rows.h"
 
 /* What follows the results. Whatever is zero or empty is left out. */
 struct summary {
@@ -21,6 +22,10 @@ void results_add_error(struct output *o, const char *error);
 /* Members of a result. The first is left out if it is 0. */
 void results_put_integer(struct output *o, const char *key, int64_t value);
 void results_put_time(struct output *o, uint64_t since_us);
+
+/* Adds the result of a write that began at `since_us`. */
+void results_add_write(
+    struct output *o, struct shape shape, int64_t last_insert_id, int64_t rows_affected, uint64_t since_us);
 
 /* Answers with 200 and what is in the output, and frees that. */
 void results_reply(struct http_request *r, struct output *o);

@@ -87,19 +87,7 @@ static void next_item(struct writer *w)
 
 static void add_write_result(struct writer *w, int64_t last_insert_id, int64_t rows_affected)
 {
-    struct output *out = w->job->out;
-
-    output_open(out, '{');
-    results_put_integer(out, "last_insert_id", last_insert_id);
-    results_put_integer(out, "rows_affected", rows_affected);
-    if (w->job->shape.timings) {
-        results_put_time(out, w->at.item_started_us);
-    }
-    if (w->job->shape.associative) {
-        output_key(out, "rows");
-        output_literal(out, "null");
-    }
-    output_close(out, '}');
+    results_add_write(w->job->out, w->job->shape, last_insert_id, rows_affected, w->at.item_started_us);
 }
 
 /* Runs the statement, and adds its rows as a result. Returns SQLITE_ROW if they cannot be stored. */
