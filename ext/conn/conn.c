@@ -5,8 +5,8 @@
  * queue instead of colliding. When the statement ends and has written nothing, the turn goes back. Between, the
  * statement's text is kept for the log.
  *
- * With transactions=immediate, the first query of a transaction takes the turn in the same way. A query may also have to
- * wait for an earlier transaction to commit (queries.h).
+ * With transactions=immediate, the first query of a transaction takes the write lock in the same way. A query may also
+ * have to wait for an earlier transaction to commit (queries.h).
  *
  * All of this only makes things better: a host program may take the trace hook for itself, and then the file methods
  * do without (vfs/file/file.c). */
@@ -258,9 +258,9 @@ static void end_modes(struct conn *c, const char *sql)
     }
 }
 
-/* Only a write transaction can fail at its COMMIT, and so only such a one may read speculatively. The last PRAGMA begins
- * one, and changes nothing unless auto_vacuum is incremental. The first takes the snapshot, because an error in a statement
- * that only reads leaves the program's transaction open. */
+/* Speculative reads need a write transaction, because only its COMMIT can fail. PRAGMA incremental_vacuum begins one, and
+ * changes nothing unless auto_vacuum is incremental. PRAGMA schema_version takes the snapshot first: if that read fails, the
+ * program's transaction stays open, whereas a failed write would roll it back. */
 static void begin_writing(struct conn *c, const struct dfile *f)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -285,8 +285,8 @@ static void begin_writing(struct conn *c, const struct dfile *f)
     }
 }
 
-/* transactions=immediate. Most PRAGMAs and dust's functions read no table, and some of the latter need the turn themselves;
- * if they do read one, xLock takes it. */
+/* transactions=immediate. PRAGMAs and calls of dust's functions are skipped: most read no table, and some of those
+ * functions need the write lock themselves. If such a statement does read a table, xLock takes the lock. */
 static void lock_before_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
     struct dfile *f = c->files;
@@ -367,7 +367,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
     rows = api->column_count(stmt) > 0;
     reads_only = api->stmt_readonly(stmt);
-    /* with several members, which of them it will write is not known here */
+    /* If the connection has several members attached, the hook cannot tell which one a statement writes to. */
     writes_here = !reads_only && f->next == NULL && !writes_elsewhere(c, f, sql);
     if (rows && reads_only) {
         lock_before_query(c, stmt, sql);
@@ -395,7 +395,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         api->free(expanded);
     }
     if (rows && may_be_pragma(sql, "pragma")) {
-        queries_begin(c, sql); /* again, now that it has the turn */
+        queries_begin(c, sql); /* again, now that it holds the write lock */
     }
 }
 

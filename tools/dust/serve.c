@@ -60,7 +60,7 @@ static void say_line(const char *line)
     say("%s", line);
 }
 
-/* An HTTP client is told of the errors in its SQL. They are no events of the member, and may quote its data. */
+/* Errors in an HTTP client's SQL go to that client. They are not logged, because they may quote its data. */
 static bool is_about_a_request(int code, const char *text)
 {
     int kind = code & 0xff;
@@ -73,7 +73,7 @@ static bool is_about_a_request(int code, const char *text)
 static void on_log(void *ctx, int code, const char *text)
 {
     (void)ctx;
-    if ((code & 0xff) != SQLITE_SCHEMA && !is_about_a_request(code, text)) { /* a statement prepared anew is no news */
+    if ((code & 0xff) != SQLITE_SCHEMA && !is_about_a_request(code, text)) { /* SQLite retries after SQLITE_SCHEMA */
         say("%s%s", (code & 0xff) == SQLITE_NOTICE ? "" : (code & 0xff) == SQLITE_WARNING ? "warning: " : "error: ", text);
     }
 }

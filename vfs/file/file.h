@@ -35,8 +35,8 @@ struct dfile_methods {
 struct file_options {
     bool speculative_reads;
     bool immediate;  /* transactions=immediate */
-    bool read_only;  /* opened so */
-    bool query_only; /* the PRAGMA */
+    bool read_only;  /* the file was opened read-only */
+    bool query_only; /* PRAGMA query_only is on */
 };
 
 struct dfile {
@@ -161,7 +161,7 @@ bool file_locks_before_read(const struct dfile *f);
  * changes, which would look like a malformed database. This empties the cache, so that the error is repeated instead. */
 void file_drop_torn_pages(struct dfile *f);
 
-/* A statement ended: give back the turn, or the place in the queue, unless the transaction goes on with it. */
+/* A statement ended: release the write lock, or the place in its queue, unless the transaction still needs it. */
 void file_return_turn(struct dfile *f);
 
 /* Wait until the version that the next row would come from is agreed: the snapshot held or, before one is taken, the

@@ -11,8 +11,8 @@
  * A writer without the hook that starts on a version not yet agreed waits here until it is; one with the hook is held
  * back only as speculation.h says, and at its commit.
  *
- * With transactions=immediate, SHARED inside a transaction needs the turn too, and keeps it (`before_read`) until the
- * transaction ends. If the turn is not to be had, the read fails with SQLITE_BUSY, as BEGIN IMMEDIATE would. */
+ * With transactions=immediate, SHARED inside a transaction needs the write lock too, and keeps it (`before_read`) until
+ * the transaction ends. If it cannot get the lock, the read fails with SQLITE_BUSY, as BEGIN IMMEDIATE would. */
 #include "vfs/file/file.h"
 
 #include <sqlite3ext.h>
@@ -77,7 +77,7 @@ static bool is_time_to_keep(const struct dfile *f)
     return clock_coarse_ms() - f->kept_ms >= f->db->options.turn_timeout_ms / 8;
 }
 
-/* The host has given the hook's turn its full time. To say so again would wake both processes while all writers wait. */
+/* A write lock that the hook has just got from the host process needs no renewal. That saves a message while writers wait. */
 static bool keep_turn_to_write(struct dfile *f)
 {
     return (f->by_hook && f->remote.turn && !is_time_to_keep(f)) || keep_turn(f, !f->by_hook);
@@ -234,7 +234,7 @@ static int lock_shared(struct dfile *f)
     }
     f->before_read = before_read && f->has_turn;
     if (f->before_read && !f->by_hook) {
-        (void)keep_turn(f, false); /* it was only granted for the time of a retry */
+        (void)keep_turn(f, false); /* renew it: it was granted only for the length of a retry */
     }
     f->lock = SQLITE_LOCK_SHARED;
     return SQLITE_OK;

@@ -1,8 +1,8 @@
 // The Raft log, newest first.
 //
 // Every query of dust_log makes the member copy its log. So the view asks only while it is visible and the applied
-// index has moved, and it rests at least ten times as long as the last query took. It stands still while the user has
-// text selected in the table or the focus is there.
+// index has moved, and it waits at least ten times as long as the last query took. It pauses while the table has the
+// focus or selected text.
 import {failureNotice, readLocally} from './api.js';
 import {byId, element, onPress, setEnabled, tag, update} from './dom.js';
 import {size} from './format.js';
@@ -114,7 +114,7 @@ async function poll() {
 }
 
 /**
- * Reads the page anew.
+ * Reloads the current page of the log.
  * @param {number} delayMs How long to wait first.
  * @returns {void}
  */
