@@ -20,6 +20,7 @@ dustvfs_sources = files(
   'format/new_header.c',
   'format/page_sum.c',
 
+  'store/commit_time.c',
   'store/fold.c',
   'store/frame.c',
   'store/locals.c',

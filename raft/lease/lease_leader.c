@@ -40,6 +40,7 @@
 #include "raft/membership/features.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/submit.h"
+#include "vfs/store/commit_time.h"
 #include "vfs/util/clock.h"
 
 #define HEARTBEAT_MS 100u
@@ -116,6 +117,8 @@ static void send_state(struct node *n, raft_id id, const char *address, const ui
     state.applied_index = confirmed.index;
     state.applied_version = confirmed.version;
     state.disputed = n->disputed;
+    state.commit_times = commit_time_enabled(n->db->store);
+    state.newest_time_us = commit_time_newest(n->db->store);
     state.leader_clock_ms = clock_boot_ms();
     state.majority_age_ms = lease_leader_majority_age_ms(n);
     if (id == n->self.id) {
@@ -432,6 +435,7 @@ void lease_leader_received(struct node *n, const struct wire_head *from, const s
         features_merge(n, request.releases, request.releases_len);
         features_reported(n, from->from, from->boot, request.release);
         features_update(n);
+        commit_time_note(n->db->store, request.newest_time_us);
         lease_leader_update(n, from->from, &request);
         lease_leader_poll(n);
     }

@@ -49,6 +49,7 @@
 #include "raft/membership/features.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
+#include "vfs/store/commit_time.h"
 #include "vfs/util/clock.h"
 
 #define BUSY_LINGER_US 2000u
@@ -126,6 +127,7 @@ static void send_request(struct node *n, uint64_t released)
         .applied_version = own.version,
         .member_clock_ms = clock_boot_ms(),
         .leader_clock_ms = m->leader_clock_ms,
+        .newest_time_us = commit_time_newest(n->db->store),
         .release = release_own(),
     };
     if (leader != n->self.id && features_leader_knows_less(n)) {
@@ -330,6 +332,8 @@ void lease_member_received(struct node *n, const struct wire_head *from, const s
         return;
     }
     store_set_any_page_size(n->db->store, state.any_page_size);
+    commit_time_note(n->db->store, state.newest_time_us);
+    commit_time_enable(n->db->store, state.commit_times);
     lease_member_update(n, &state);
     if (state.roster_len != 0) {
         features_heartbeat(n, from, &state);

@@ -24,6 +24,7 @@
 
 #include "raft/core/rpc.h"
 #include "vfs/format/mark.h"
+#include "vfs/store/commit_time.h"
 
 #define PROBE_MS 500u
 #define LISTED_MAX 3u /* members that a message names */
@@ -159,10 +160,24 @@ bool features_allow_joiner(struct node *n, struct release joiner, const char **w
     return true;
 }
 
+/* Older releases can read a log with commit times, so they may join at any time, and the times then stop. While a
+ * member's release is not known, nothing changes. */
+static void update_commit_times(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    bool on = features_all(n, FEATURE_COMMIT_TIMES) || commit_time_enabled(n->db->store);
+
+    for (unsigned i = 0; on && i < conf->n; i++) {
+        on = supports(n, conf->servers[i].id, FEATURE_COMMIT_TIMES) || find(n, conf->servers[i].id) == NULL;
+    }
+    commit_time_enable(n->db->store, on);
+}
+
 bool features_update(struct node *n)
 {
     bool all = features_all(n, FEATURE_ANY_PAGE_SIZE);
 
+    update_commit_times(n);
     if (all != store_any_page_size(n->db->store)) {
         store_set_any_page_size(n->db->store, all);
     }

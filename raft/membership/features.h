@@ -31,7 +31,8 @@ bool features_allow_joiner(struct node *n, struct release joiner, const char **w
 /* The member's version as text; an empty string if it is not known. */
 void features_version(const struct node *n, raft_id id, char out[RELEASE_TEXT_MAX]);
 
-/* On the leader: tells this member's connections whether all members support any page size, and returns that. */
+/* On the leader: tells this member's connections which features all members support. Returns whether any page size is
+ * among them. */
 bool features_update(struct node *n);
 
 /* ---- how it becomes known ---- */

@@ -3,12 +3,15 @@
 
 #include <string.h>
 
+#include "vfs/util/bytes.h"
+
 /* The flags of a lease state. */
 #define LEASE_LEADER_READY 1u
 #define LEASE_REVOKED 2u
 #define LEASE_DISPUTED 4u
 #define LEASE_ANY_PAGE_SIZE 8u
 #define LEASE_SHARED 16u
+#define LEASE_COMMIT_TIMES 32u
 
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text)
 {
@@ -59,6 +62,15 @@ struct leader_stored leader_stored_decode(const struct note *note)
     return (struct leader_stored){.term = note->term, .index = note->num[0]};
 }
 
+/* The lease messages have no slot left for a number, but one for an id. */
+static struct vid number_as_id(uint64_t number)
+{
+    struct vid id = {{0}};
+
+    put64(id.b, number);
+    return id;
+}
+
 struct note lease_state_encode(const struct lease_state *m)
 {
     return (struct note){
@@ -68,7 +80,7 @@ struct note lease_state_encode(const struct lease_state *m)
         .num[1] = m->grant,
         .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0) |
                   (m->disputed ? LEASE_DISPUTED : 0) | (m->any_page_size ? LEASE_ANY_PAGE_SIZE : 0) |
-                  (m->shared ? LEASE_SHARED : 0),
+                  (m->shared ? LEASE_SHARED : 0) | (m->commit_times ? LEASE_COMMIT_TIMES : 0),
         .req = m->early_index,
         .num[3] = m->commit_index,
         .num[4] = m->member_clock_ms,
@@ -77,6 +89,7 @@ struct note lease_state_encode(const struct lease_state *m)
         .num[7] = m->majority_age_ms,
         .id[0] = m->last_proposed,
         .id[1] = m->applied_version,
+        .id[2] = number_as_id(m->newest_time_us),
         .data = m->roster,
         .data_len = m->roster_len,
         .text = (const char *)m->releases,
@@ -95,6 +108,8 @@ struct lease_state lease_state_decode(const struct note *note)
         .disputed = (note->num[2] & LEASE_DISPUTED) != 0,
         .any_page_size = (note->num[2] & LEASE_ANY_PAGE_SIZE) != 0,
         .shared = (note->num[2] & LEASE_SHARED) != 0,
+        .commit_times = (note->num[2] & LEASE_COMMIT_TIMES) != 0,
+        .newest_time_us = get64(note->id[2].b),
         .commit_index = note->num[3],
         .early_index = note->req,
         .member_clock_ms = note->num[4],
@@ -128,6 +143,7 @@ struct note lease_request_encode(const struct lease_request *m)
         .data_len = m->releases_len,
         .id[0] = m->head,
         .id[1] = m->applied_version,
+        .id[2] = number_as_id(m->newest_time_us),
     };
 }
 
@@ -146,6 +162,7 @@ struct lease_request lease_request_decode(const struct note *note)
         .release = release_unpack(note->req),
         .releases = note->data,
         .releases_len = note->data_len,
+        .newest_time_us = get64(note->id[2].b),
         .head = note->id[0],
         .applied_version = note->id[1],
     };

@@ -83,6 +83,8 @@ struct lease_state {
     bool revoked;               /* the leader wants the lease back */
     bool shared;                /* other members write too: the holder is to release the lease whenever it is idle */
     bool any_page_size;         /* all members support it (membership/features.c) */
+    bool commit_times;          /* likewise */
+    uint64_t newest_time_us;    /* the newest commit time that the leader knows (vfs/store/commit_time.h) */
     struct vid last_proposed;   /* the version that a new holder has to start from */
     uint64_t commit_index;      /* the leader's */
     uint64_t early_index;       /* a follower may have committed up to here; 0: no further than commit_index */
@@ -113,6 +115,7 @@ struct lease_request {
     struct vid applied_version; /* the version at that index, for the divergence check */
     uint64_t member_clock_ms;
     uint64_t leader_clock_ms; /* echoed from the last lease state of this term; 0: none has arrived */
+    uint64_t newest_time_us;  /* the newest commit time that the member knows */
     struct release release;   /* the member's own (membership/features.c) */
     const uint8_t *releases;  /* optional: those of the other members (release.h) */
     uint32_t releases_len;

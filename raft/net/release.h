@@ -11,6 +11,7 @@ enum feature {
     FEATURE_HOST_NAMES = 1 << 1,    /* a member's address may be a host name */
     FEATURE_EARLY_COMMIT = 1 << 2,  /* RPC_LEADER_STORED (replication/early_commit.c) */
     FEATURE_HTTP_URL = 1 << 3,      /* RPC_HTTP_URL (membership/http_urls.c) */
+    FEATURE_COMMIT_TIMES = 1 << 4,  /* transactions record their time (vfs/store/commit_time.h) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

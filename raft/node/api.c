@@ -296,6 +296,7 @@ static void describe_entry(struct node_entry *out, raft_index index, const struc
     out->parent = entry.parent;
     out->origin = entry.origin;
     out->n_pages = entry.n_records;
+    out->time_us = entry.time_us;
     if (entry.sql_len != 0) {
         out->sql = strndup(entry.sql, entry.sql_len);
     }

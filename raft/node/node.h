@@ -70,6 +70,7 @@ struct node_entry {
     struct vid id, parent;
     uint32_t n_pages;
     uint64_t bytes;
+    uint64_t time_us; /* 0: not recorded */
     char *sql; /* may be NULL */
 };
 /* Entries that this member's log holds, from `from` on, at most `max`. To be freed with node_log_free. */

@@ -25,6 +25,7 @@
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
 #include "raft/storage/descriptor.h"
+#include "vfs/store/commit_time.h"
 #include "vfs/util/bug.h"
 
 static struct node *node_of(struct raft_fsm *fsm)
@@ -416,6 +417,27 @@ static bool is_rolled_back(struct node *n, const struct vid *file, raft_index af
     return found != 0;
 }
 
+/* Commit times go on from the newest one in the log, and are recorded if the last transaction has one. */
+static void find_newest_time(struct node *n, const struct raft_entry *entries, size_t n_entries)
+{
+    bool is_last = true;
+    struct entry entry;
+
+    for (const struct raft_entry *e = entries + n_entries; e != entries;) {
+        e--;
+        if (e->type != RAFT_COMMAND || !entry_peek(e->buf.base, e->buf.len, &entry) || entry.part != 0 ||
+            entry_decode(e->buf.base, e->buf.len, &entry, NULL) != DUST_OK) {
+            continue;
+        }
+        if (entry.time_us != 0) {
+            commit_time_note(n->db->store, entry.time_us);
+            commit_time_enable(n->db->store, is_last);
+            return;
+        }
+        is_last = false;
+    }
+}
+
 int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_index start,
     const struct raft_entry *entries, size_t n_entries, struct err *e)
 {
@@ -431,6 +453,9 @@ int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_in
     f->skip_until = 0;
     retention_reset(n);
     f->heads.n = 0;
+    if (n_entries != 0) {
+        find_newest_time(n, entries, n_entries);
+    }
     if (n->opt.mode == NODE_JOIN) {
         return DUST_OK; /* nothing yet: a snapshot will be installed first */
     }

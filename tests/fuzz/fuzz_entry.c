@@ -102,7 +102,7 @@ static void check_entry(const struct entry *x, const struct part *p)
     check((x->page_size & (x->page_size - 1)) == 0);
     check(x->n_pages_after >= 1 && !vid_none(&x->id) && p->len % 8 == 0);
     check(x->sql != NULL && (x->part == 0 || x->sql_len == 0));
-    check((const uint8_t *)x->sql + x->sql_len == x->records && x->records >= p->data + HEAD);
+    check((const uint8_t *)x->sql + x->text_len == x->records && x->records >= p->data + HEAD);
     check(x->records_len <= (size_t)(end - x->records));
     check_records(x);
 }
@@ -140,10 +140,10 @@ static struct vid id_of(const struct entry *x, unsigned n)
     le_put(head + 36, x->origin_seq, 8);
     le_put(head + 44, x->page_size, 4);
     le_put(head + 48, x->n_pages_after, 4);
-    le_put(head + 52, x->sql_len, 4);
+    le_put(head + 52, x->text_len, 4);
     crypto_generichash_init(&state, NULL, 0, 16);
     crypto_generichash_update(&state, head, sizeof head);
-    crypto_generichash_update(&state, (const uint8_t *)x->sql, x->sql_len);
+    crypto_generichash_update(&state, (const uint8_t *)x->sql, x->text_len);
     for (unsigned i = 0; i < n; i++) {
         crypto_generichash_update(&state, x[i].records, x[i].records_len);
     }
@@ -289,6 +289,7 @@ static struct sealed *seal(const struct pages *p, struct input *in)
     meta.origin_seq = input_number(in, 8);
     meta.sql_len = input_number(in, 1) % sizeof sql;
     input_bytes(in, sql, meta.sql_len);
+    meta.time_us = meta.origin_seq % 2 * meta.origin;
     part_max = ENTRY_OVERHEAD + ENTRY_RECORD_OVERHEAD + p->size + sizeof sql + input_number(in, 2) % 4096;
     check(seal_begin(&s, &meta, part_max, NULL) == DUST_OK);
     for (uint32_t i = 0; i < p->n_new; i++) {

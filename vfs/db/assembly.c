@@ -3,12 +3,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/store/commit_time.h"
+
 int assembly_begin(struct assembly *a, struct database *db, const struct snap *snap, const struct entry *part0,
     struct err *e)
 {
     int rv = entry_check_begin(&a->check, part0, e);
 
     if (rv == DUST_OK) {
+        commit_time_note(db->store, part0->time_us);
         a->db = db;
         a->snap = *snap;
         a->n_pages = part0->n_pages_after;

@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "vfs/store/commit_time.h"
+
 static int seal_nothing(struct database *db, const struct head_info *head, const char *why, struct sealed **out,
     struct err *e)
 {
@@ -13,6 +15,7 @@ static int seal_nothing(struct database *db, const struct head_info *head, const
         .n_pages_after = head->n_pages,
         .sql = why,
         .sql_len = strlen(why),
+        .time_us = commit_time_next(db->store),
     };
     struct seal seal;
     int rv = seal_begin(&seal, &meta, ENTRY_PART_MAX, e);

@@ -18,6 +18,7 @@
 #include "vfs/file/layout.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
+#include "vfs/store/commit_time.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -86,6 +87,7 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
         .n_pages_after = n_pages,
         .sql = f->sql.text,
         .sql_len = f->sql.len,
+        .time_us = commit_time_next(f->store),
         .dir = f->db->dir,
     };
     struct seal seal;

@@ -21,6 +21,9 @@
  *     then 8  checksum: page_sum (XXH3) over everything before it; in format 1, the first 8 bytes of BLAKE2b-128
  * The length of the part is exactly that, and so a multiple of 8, as libraft wants it.
  *
+ * The SQL text may end with the commit time: a NUL, the letter T, and 8 bytes of microseconds since 1970. It counts as part
+ * of the text, so the id covers it. Version 0.1.0 shows the text only up to the NUL, and so can still read such a log.
+ *
  * A record:
  *     varint  page number
  *     varint  0: a page follows
@@ -57,7 +60,7 @@
 #include "vfs/format/entry_impl.h"
 #include "vfs/format/page_sum.h"
 
-_Static_assert(HEAD_SIZE + 7 + CHECKSUM_SIZE <= ENTRY_OVERHEAD, "ENTRY_OVERHEAD is too small");
+_Static_assert(HEAD_SIZE + TIME_SIZE + 7 + CHECKSUM_SIZE <= ENTRY_OVERHEAD, "ENTRY_OVERHEAD is too small");
 _Static_assert(ENTRY_HASH_SIZE >= sizeof(crypto_generichash_state) + 63, "ENTRY_HASH_SIZE is too small");
 
 void entry_checksum(const uint8_t *part, size_t len, uint8_t out[CHECKSUM_SIZE])
@@ -181,6 +184,31 @@ static int damaged(struct err *e, const char *how)
     return err_set(e, DUST_CORRUPT, "the log entry is corrupt: %s", how);
 }
 
+static void split_off_time(struct entry *x)
+{
+    const uint8_t *end = (const uint8_t *)x->sql + x->sql_len;
+
+    x->text_len = x->sql_len;
+    if (x->sql_len >= TIME_SIZE && end[-TIME_SIZE] == '\0' && end[1 - TIME_SIZE] == TIME_TAG) {
+        x->sql_len -= TIME_SIZE;
+        x->time_us = get64(end - 8);
+    }
+}
+
+bool entry_peek(const void *buf, size_t len, struct entry *out)
+{
+    const uint8_t *p = buf;
+
+    if (len < HEAD_SIZE) {
+        return false;
+    }
+    memcpy(out->id.b, p + OFF_ID, 16);
+    memcpy(out->parent.b, p + OFF_PARENT, 16);
+    out->part = get32(p + OFF_PART);
+    out->last = p[OFF_FLAGS] == FLAG_LAST;
+    return true;
+}
+
 int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
 {
     const uint8_t *p = buf;
@@ -241,6 +269,7 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
     if (!records_valid(&x)) {
         return damaged(e, "a page in it is malformed");
     }
+    split_off_time(&x);
     *out = x;
     return DUST_OK;
 }
@@ -283,8 +312,8 @@ int entry_check_begin(struct entry_check *c, const struct entry *part0, struct e
     c->next_part = c->last_pgno = 0;
     c->last = false;
     c->begun = true;
-    entry_id_begin(c->hash, &c->parent, c->origin, c->origin_seq, c->page_size, c->n_pages_after, part0->sql_len);
-    entry_id_add(c->hash, part0->sql, part0->sql_len);
+    entry_id_begin(c->hash, &c->parent, c->origin, c->origin_seq, c->page_size, c->n_pages_after, part0->text_len);
+    entry_id_add(c->hash, part0->sql, part0->text_len);
     return DUST_OK;
 }
 

@@ -36,6 +36,7 @@ struct entry_meta {
     uint32_t n_pages_after; /* size of the database after it, in pages; at least 1 */
     const char *sql;        /* its text, not NUL-terminated, or NULL: for the record only */
     size_t sql_len;         /* bytes; ENTRY_OVERHEAD + sql_len must fit into a part */
+    uint64_t time_us;       /* when it commits, since 1970; 0: not recorded */
     const char *dir;        /* for the scratch files of a large one, or NULL; has to live until the seal ends */
 };
 
@@ -115,6 +116,8 @@ struct entry {
     bool last;       /* no part follows this one */
     const char *sql; /* not NUL-terminated; only in part 0; never NULL */
     uint32_t sql_len;
+    uint32_t text_len; /* of the SQL and the time that follows it */
+    uint64_t time_us;  /* only in part 0; 0: not recorded */
     uint32_t n_records;             /* in this part */
     uint32_t first_pgno, last_pgno; /* of this part; 0 if it has no records */
     const uint8_t *records;
@@ -141,6 +144,10 @@ struct entry_record {
  * rely on them. DUST_OK; DUST_VERSION: made by a newer dust; DUST_CORRUPT: anything else that is wrong. On
  * failure *out is untouched. */
 int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e);
+
+/* Read only id, parent, part and last, without any check of the rest. For an entry that was checked before. False: it
+ * is too short to be an entry. */
+bool entry_peek(const void *buf, size_t len, struct entry *out);
 
 /* The records of a decoded part, in ascending order of page numbers:
  *     for (bool more = entry_first(entry, &r); more; more = entry_next(entry, &r))

@@ -12,6 +12,8 @@
 #define FLAG_LAST 1
 #define CHECKSUM_SIZE 8
 #define ID_HEAD_SIZE 56
+#define TIME_TAG 'T'
+#define TIME_SIZE 10 /* a NUL, the tag and the time */
 
 enum offset {
     OFF_FORMAT = 3,

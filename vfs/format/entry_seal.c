@@ -85,14 +85,20 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     part_begin(s, 0);
-    put32(s->buf + OFF_SQL_LEN, (uint32_t)meta->sql_len);
     if (meta->sql_len != 0) {
         memcpy(s->buf + s->used, meta->sql, meta->sql_len);
         s->used += meta->sql_len;
     }
+    if (meta->time_us != 0) {
+        s->buf[s->used] = '\0';
+        s->buf[s->used + 1] = TIME_TAG;
+        put64(s->buf + s->used + 2, meta->time_us);
+        s->used += TIME_SIZE;
+    }
+    put32(s->buf + OFF_SQL_LEN, (uint32_t)(s->used - HEAD_SIZE));
     s->meta.sql = NULL; /* the caller's, and maybe gone by now */
     entry_id_begin(s->hash, &meta->parent, meta->origin, meta->origin_seq, meta->page_size, meta->n_pages_after,
-        (uint32_t)meta->sql_len);
+        (uint32_t)(s->used - HEAD_SIZE));
     return DUST_OK;
 }
 

@@ -57,6 +57,8 @@ struct store_head {
     _Atomic uint32_t caught_up; /* see database.caught_up */
     _Atomic uint64_t turn_of; /* the attached process that has the write turn, and its slot, from 1; 0: none */
     _Atomic uint32_t any_page_size; /* see store_any_page_size; a host of an older release leaves it 0 */
+    _Atomic uint32_t records_times;  /* see commit_time.h; likewise */
+    _Atomic uint64_t newest_time_us;
 };
 
 struct store_readers {

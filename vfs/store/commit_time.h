@@ -1,0 +1,34 @@
+/* commit_time - the time that a transaction records when it commits.
+ *
+ * The writer reads its own clock while it holds the write lock, and takes a later time if the clock is not past the
+ * newest one that its member knows. That newest time is in the page store, where client processes can read it.
+ *
+ * Invariant: a version's time is noted before a writer can start on that version. So times grow strictly along the log.
+ *
+ * Failure cases
+ *   - A clock is behind: that member's times advance by one microsecond each, until the clock has caught up.
+ *   - The member restarts: it finds the newest time in its log (raft/replication/fsm.c).
+ *   - The member got its pages by a snapshot transfer: the lease messages bring the newest time (raft/lease/).
+ *   - A member or the host process is of a release without commit times: none are recorded (membership/features.c).
+ *
+ * Any thread. The functions that change something are for the host process only. */
+#ifndef DUST_VFS_STORE_COMMIT_TIME_H
+#define DUST_VFS_STORE_COMMIT_TIME_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct store;
+
+/* Are times recorded? */
+void commit_time_enable(struct store *s, bool on);
+bool commit_time_enabled(const struct store *s);
+
+/* Later transactions must have a later time than this one. */
+void commit_time_note(struct store *s, uint64_t time_us);
+uint64_t commit_time_newest(const struct store *s);
+
+/* The time for the transaction that is being committed, or 0 if none is recorded. Also for client processes. */
+uint64_t commit_time_next(struct store *s);
+
+#endif

@@ -1,0 +1,33 @@
+/* wall_clock - the time of day, as microseconds since 1970 in UTC, and as text. */
+#ifndef DUST_VFS_WALL_CLOCK_H
+#define DUST_VFS_WALL_CLOCK_H
+
+#include <stdint.h>
+#include <stdio.h>
+#include <time.h>
+
+#define TIME_TEXT_SIZE 40
+
+static inline uint64_t wall_clock_us(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_REALTIME, &t);
+    return t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+}
+
+/* In RFC 3339 with every digit, so that the text names exactly this time: 2026-01-31T12:00:00.000000Z. Returns `out`.
+ */
+static inline char *time_text(uint64_t us, char out[TIME_TEXT_SIZE])
+{
+    time_t seconds = (time_t)(us / 1000000);
+    struct tm tm = {0};
+    size_t n;
+
+    gmtime_r(&seconds, &tm);
+    n = strftime(out, TIME_TEXT_SIZE, "%Y-%m-%dT%H:%M:%S", &tm);
+    snprintf(out + n, TIME_TEXT_SIZE - n, ".%06uZ", (unsigned)(us % 1000000));
+    return out;
+}
+
+#endif
