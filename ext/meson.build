@@ -8,6 +8,7 @@ dustext_sources = files(
 
   'member/begin.c',
   'member/environment.c',
+  'member/founding.c',
   'member/in_effect.c',
   'member/kept.c',
   'member/leave.c',
@@ -31,6 +32,8 @@ dustext_sources = files(
   'conn/start_over.c',
   'conn/vfs_hooks.c',
 
+  'sql/archive_api.c',
+  'sql/archive_host.c',
   'sql/backup.c',
   'sql/call.c',
   'sql/functions.c',

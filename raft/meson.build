@@ -57,12 +57,14 @@ dustraft_sources = files(
   'core/rpc.c',
   'core/state.c',
 
+  'replication/archivers.c',
   'replication/checkpointer.c',
   'replication/early_commit.c',
   'replication/feed.c',
   'replication/fsm.c',
   'replication/heads.c',
   'replication/io.c',
+  'replication/log_reader.c',
   'replication/outcome.c',
   'replication/outcome_ring.c',
   'replication/read_index.c',
@@ -101,6 +103,7 @@ dustraft_sources = files(
   'health/scrub.c',
 
   'node/api.c',
+  'node/archive_calls.c',
   'node/dispatch.c',
   'node/forked.c',
   'node/loop.c',

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "ext/member/environment.h"
+#include "ext/member/founding.h"
 #include "ext/member/kept.h"
 #include "ext/member/leftover.h"
 #include "ext/member/resume.h"
@@ -127,10 +128,13 @@ static int prepare_once(struct sqlite_lib *lib, const char *path, bool *locked, 
  * each other's way, so each closes its connection and tries again after a pause of its own. */
 int begin_prepare(struct sqlite_lib *lib, const char *path, struct err *e)
 {
+    int rv = founding_fill(path, e);
     uint64_t until = clock_ms() + PREPARE_RETRY_MS;
     bool locked;
-    int rv;
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
     while ((rv = prepare_once(lib, path, &locked, e)) != DUST_OK && locked && clock_ms() < until) {
         poll(NULL, 0, 5 + (int)(clock_us() % 30));
     }
@@ -306,7 +310,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
         rv = err_set(e, DUST_IO, "cannot initialize the random number generator");
         goto fail;
     }
-    randombytes_buf(opt.self.cluster.b, sizeof opt.self.cluster.b);
+    founding_choose_id(path, &opt.self.cluster);
     opt.n_pages = content.n_pages;
     if (o->bootstrap_expect == 0) {
         superseded_watch(&opt.self, content.n_pages > 1);

@@ -21,13 +21,16 @@ static bool describes_a_service(const char *name, const char *value)
            (strstr(name, "_PORT") != NULL && strstr(value, "://") != NULL) || strstr(name, "_ENV_") != NULL;
 }
 
-/* The variables that are no options: DUST_DB, those of the HTTP server, and those of the build and the tests. */
+/* The variables that are no options: DUST_DB, those of the archiver and the HTTP server, and those of the build and the
+ * tests. */
 static bool has_another_use(const char *name)
 {
-    static const char *const others[] = {"DB", "AUTH", "HTTP", "HTTP_ADVERTISE", "HTTP_ALLOW_ORIGIN", "HTTP_CERT",
-        "HTTP_FOREIGN_KEYS", "HTTP_IDLE_TIMEOUT", "HTTP_KEY", "HTTP_MAX_BODY", "HTTP_MAX_CONNECTIONS", "HTTP_MAX_DEPTH",
-        "HTTP_MAX_HEADER", "HTTP_MAX_LOAD", "HTTP_STATEMENT_TIMEOUT", "AUTOEXT", "BUILD", "CHECK_JOBS", "DIST",
-        "FAULTS", "KEEP", "LIB", "OTHER_LIB", "PRELOAD", "SCALE", "SEED", "SLOW", "TESTING", "TMP", "VERSION"};
+    static const char *const others[] = {"DB", "ARCHIVE", "ARCHIVE_INTERVAL", "ARCHIVE_KEEP", "ARCHIVE_KEY",
+        "ARCHIVE_SNAPSHOT_EVERY", "RESTORE_IF_EMPTY", "AUTH", "HTTP", "HTTP_ADVERTISE", "HTTP_ALLOW_ORIGIN",
+        "HTTP_CERT", "HTTP_FOREIGN_KEYS", "HTTP_IDLE_TIMEOUT", "HTTP_KEY", "HTTP_MAX_BODY", "HTTP_MAX_CONNECTIONS",
+        "HTTP_MAX_DEPTH", "HTTP_MAX_HEADER", "HTTP_MAX_LOAD", "HTTP_STATEMENT_TIMEOUT", "AUTOEXT", "BUILD",
+        "CHECK_JOBS", "DIST", "FAULTS", "KEEP", "LIB", "OTHER_LIB", "PRELOAD", "SCALE", "SEED", "SLOW", "TESTING",
+        "TMP", "VERSION"};
 
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {
         if (strncmp(name, PREFIX, strlen(PREFIX)) == 0 && strcmp(name + strlen(PREFIX), others[i]) == 0) {

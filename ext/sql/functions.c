@@ -16,6 +16,7 @@
 #include "ext/member/begin.h"
 #include "ext/member/permission.h"
 #include "ext/member/recover.h"
+#include "ext/sql/archive_api.h"
 #include "ext/sql/backup.h"
 #include "ext/sql/call.h"
 #include "ext/sql/functions.h"
@@ -305,6 +306,17 @@ static void fn_status(struct args *a, struct hosted *h)
     rows_free(&out);
 }
 
+/* SQL cannot make such a pointer, so for SQL the function does nothing. */
+static void fn_archive_api(struct args *a, struct hosted *h)
+{
+    const struct archive_api **out = a->api->value_pointer(a->v[0], ARCHIVE_API_TYPE);
+
+    (void)h;
+    if (out != NULL) {
+        *out = &archive_api;
+    }
+}
+
 static const struct function functions[] = {
     {"dust connection", 0, fn_version}, /* for its destructor; no program has one of this name, which would replace it */
     {"dust_version", 0, fn_version},
@@ -317,6 +329,7 @@ static const struct function functions[] = {
     {"dust_recover", 3, fn_recover},
     {"dust_status", 0, fn_status},
     {"dust_status", 1, fn_status},
+    {ARCHIVE_API_FUNCTION, 1, fn_archive_api},
 };
 #define N_FUNCTIONS (sizeof functions / sizeof functions[0])
 

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
 
 #define CHANGE_TIMEOUT_MS 30000u
@@ -192,6 +193,11 @@ const struct callable *function_find(const char *name, unsigned n_args)
     for (size_t i = 0; i < n_member_functions; i++) {
         if (strcmp(member_functions[i].name, name) == 0 && member_functions[i].n_args == n_args) {
             return &member_functions[i];
+        }
+    }
+    for (size_t i = 0; i < ARCHIVE_CALLS; i++) {
+        if (strcmp(archive_calls[i].name, name) == 0 && archive_calls[i].n_args == n_args) {
+            return &archive_calls[i];
         }
     }
     return NULL;

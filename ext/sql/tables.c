@@ -1,5 +1,5 @@
-/* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log: eponymous, read-only. Each scan takes
- * a copy of the state when it begins (xFilter) and hands out its rows.
+/* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log, dust_archives: eponymous, read-only.
+ * Each scan takes a copy of the state when it begins (xFilter) and hands out its rows.
  *
  * For SQLite they are in the main database, so that a read transaction of it is begun for them, which may be refused
  * (vfs/file/lock.c). What dust_status says can be had all the same, by a function of that name. */
@@ -14,9 +14,11 @@
 #include "ext/conn/lookup.h"
 #include "ext/member/kept.h"
 #include "ext/member/option_table.h"
+#include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
+#include "vfs/util/wall_clock.h"
 
 #define LOG_SLICE 512u /* entries at a time: the member has other things to do */
 #define HISTOGRAM_FIRST_POWER 6u /* 64 us */
@@ -178,6 +180,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     status_int(r, "bytes_out", v.bytes_out);
     status_int(r, "messages_dropped", v.dropped);
     add_kept_options(h, r);
+    archive_add_status(h, r);
     if (v.failure.code != DUST_OK) {
         status_text(r, "failure", v.failure.text);
     }
@@ -276,7 +279,7 @@ static void add_connection(struct conn *conn, struct rows *r)
 static void log_row(struct rows *r, const struct node_entry *entry)
 {
     struct cell *c = row_new(r);
-    char hex[VID_HEX_SIZE];
+    char hex[VID_HEX_SIZE], time[TIME_TEXT_SIZE];
 
     cell_int(&c[0], entry->index);
     cell_int(&c[1], entry->term);
@@ -290,6 +293,9 @@ static void log_row(struct rows *r, const struct node_entry *entry)
     cell_int(&c[7], entry->bytes);
     if (entry->sql != NULL) {
         cell_text(r, &c[8], entry->sql);
+    }
+    if (r->columns > 9 && entry->time_us != 0) {
+        cell_text(r, &c[9], time_text(entry->time_us, time));
     }
 }
 
@@ -325,9 +331,10 @@ static const struct table {
     {{"dust_status", 0, 2, fill_status, false}, "CREATE TABLE x(name TEXT, value)"},
     {{"dust_metrics", 0, 2, fill_metrics, false}, "CREATE TABLE x(name TEXT, value INTEGER)"},
     {{"dust_histograms", 0, 3, fill_histograms, false}, "CREATE TABLE x(name TEXT, below_us INTEGER, count INTEGER)"},
-    {{"dust_log", 0, 9, fill_log, false},
+    {{"dust_log", 0, 10, fill_log, false},
         "CREATE TABLE x(idx INTEGER, term INTEGER, kind TEXT, id TEXT, parent TEXT, origin INTEGER, n_pages INTEGER, "
-        "bytes INTEGER, statements TEXT)"},
+        "bytes INTEGER, statements TEXT, time TEXT)"},
+    {{"dust_archives", 0, ARCHIVES_COLUMNS, archive_fill_table, false}, ARCHIVES_SCHEMA},
 };
 
 static const struct table *table_named(const char *name)
@@ -340,40 +347,44 @@ static const struct table *table_named(const char *name)
     return NULL;
 }
 
-/* Rows travel between processes without a column count, and version 0.1.0 has no `version` or `http` column. So each
- * shape of dust_members has its own name there. */
-static const struct callable members_9 = {"dust_members", 0, 9, fill_members, false};
-static const struct callable members_11 = {"dust_members with 11 columns", 0, 11, fill_members, false};
+/* Rows travel between processes without a column count, and version 0.1.0 has fewer columns in two tables. So each shape
+ * of those has its own name there. */
+static const struct shapes {
+    struct callable first, now;
+} shapes[] = {
+    {{"dust_members", 0, 9, fill_members, false}, {"dust_members with 11 columns", 0, 11, fill_members, false}},
+    {{"dust_log", 0, 9, fill_log, false}, {"dust_log with 10 columns", 0, 10, fill_log, false}},
+};
+#define N_SHAPES (sizeof shapes / sizeof shapes[0])
 
 const struct callable *table_find(const char *name)
 {
     const struct table *t = table_named(name);
 
-    if (strcmp(name, members_9.name) == 0) {
-        return &members_9;
-    }
-    if (strcmp(name, members_11.name) == 0) {
-        return &members_11;
+    for (const struct shapes *s = shapes; s < shapes + N_SHAPES; s++) {
+        if (strcmp(name, s->first.name) == 0 || strcmp(name, s->now.name) == 0) {
+            return strcmp(name, s->first.name) == 0 ? &s->first : &s->now;
+        }
     }
     return t != NULL ? &t->fill : NULL;
 }
 
-static int fetch_members(struct conn *c, struct hosted *h, struct rows *out, struct err *e)
+static int fetch_in_any_shape(struct conn *c, struct hosted *h, const struct shapes *s, struct rows *out, struct err *e)
 {
     struct rows no_args = {.n = 0}, old = {.n = 0};
-    int rv = call_member(h, lookup_file(c), CALL_TABLE, &members_11, &no_args, out, e);
+    int rv = call_member(h, lookup_file(c), CALL_TABLE, &s->now, &no_args, out, e);
 
     if (rv != DUST_VERSION) {
         return rv;
     }
-    rv = call_member(h, lookup_file(c), CALL_TABLE, &members_9, &no_args, &old, e);
+    rv = call_member(h, lookup_file(c), CALL_TABLE, &s->first, &no_args, &old, e);
     for (unsigned i = 0; rv == DUST_OK && i < old.n; i++) {
         struct cell *from = &old.cells[(size_t)i * old.columns], *to = row_new(out);
 
         if (!out->nomem) {
             memcpy(to, from, old.columns * sizeof *to);
             memset(from, 0, old.columns * sizeof *from); /* its texts belong to `out` now */
-            if (to[4].i != 0) {
+            if (s->now.run == fill_members && to[4].i != 0) {
                 cell_text(out, &to[9], "0.1.0"); /* the host process itself */
             }
         }
@@ -386,11 +397,15 @@ static int fetch_members(struct conn *c, struct hosted *h, struct rows *out, str
 static int fetch(struct conn *c, struct hosted *h, const struct table *t, struct rows *out, struct err *e)
 {
     const struct rows no_args = {.n = 0};
+    const struct shapes *s = shapes;
     int rv;
 
     out->columns = t->fill.columns;
-    if (h != NULL && t->fill.run == fill_members) {
-        rv = fetch_members(c, h, out, e);
+    while (s < shapes + N_SHAPES && s->now.run != t->fill.run) {
+        s++;
+    }
+    if (h != NULL && s < shapes + N_SHAPES) {
+        rv = fetch_in_any_shape(c, h, s, out, e);
     } else {
         rv = h != NULL ? call_member(h, lookup_file(c), CALL_TABLE, &t->fill, &no_args, out, e) : DUST_OK;
     }

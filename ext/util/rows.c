@@ -1,10 +1,8 @@
-/* A cell is a byte for its type, then: nothing; 8 bytes; or 4 bytes of length and the text. A row is its cells. */
+/* A cell is a byte for its type, then: nothing; 8 bytes; or 4 bytes of length and the text or blob. A row is its cells. */
 #include "ext/util/rows.h"
 
 #include <stdlib.h>
 #include <string.h>
-
-#include "vfs/ipc/link.h"
 
 struct cell *row_new(struct rows *r)
 {
@@ -48,6 +46,26 @@ void cell_text(struct rows *r, struct cell *c, const char *s)
     r->nomem = r->nomem || c->text == NULL;
 }
 
+void cell_blob(struct rows *r, struct cell *c, const void *bytes, size_t n)
+{
+    c->text = malloc(n + 1);
+    if (c->text == NULL) {
+        r->nomem = true;
+        return;
+    }
+    if (n != 0) {
+        memcpy(c->text, bytes, n);
+    }
+    c->type = CELL_BLOB;
+    c->i = (int64_t)n;
+}
+
+struct unpack cell_get_blob(const struct cell *c)
+{
+    return c->type == CELL_BLOB ? (struct unpack){.p = (const uint8_t *)c->text, .left = (size_t)c->i}
+                                : (struct unpack){.bad = true};
+}
+
 void rows_free(struct rows *r)
 {
     for (size_t i = 0; i < (size_t)r->n * r->columns; i++) {
@@ -71,6 +89,9 @@ size_t row_pack(const struct rows *r, unsigned row, uint8_t *buf, size_t n, size
         } else if (c->type == CELL_TEXT) {
             pack_uint(&k, strlen(c->text), 4);
             pack_bytes(&k, c->text, strlen(c->text));
+        } else if (c->type == CELL_BLOB) {
+            pack_uint(&k, (uint64_t)c->i, 4);
+            pack_bytes(&k, c->text, (size_t)c->i);
         }
     }
     return k.bad ? 0 : k.n;
@@ -100,6 +121,13 @@ bool rows_unpack(struct rows *r, const uint8_t *buf, size_t n)
                 row[i].text = text != NULL ? strndup(text, len) : NULL;
                 row[i].type = row[i].text != NULL ? CELL_TEXT : CELL_NULL;
                 r->nomem = r->nomem || (text != NULL && row[i].text == NULL);
+                break;
+            case CELL_BLOB:
+                len = (uint32_t)unpack_uint(&k, 4);
+                text = unpack_bytes(&k, len);
+                if (text != NULL) {
+                    cell_blob(r, &row[i], text, len);
+                }
                 break;
             default:
                 k.bad = true;

@@ -6,9 +6,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "vfs/ipc/link.h"
+
 struct cell {
-    enum { CELL_NULL, CELL_INT, CELL_TEXT } type;
-    int64_t i;
+    enum { CELL_NULL, CELL_INT, CELL_TEXT, CELL_BLOB } type;
+    int64_t i;  /* for a blob, its size */
     char *text; /* malloc */
 };
 
@@ -27,6 +29,11 @@ void cell_int(struct cell *c, uint64_t v);
  * (10.0.0.3:4001) is not the member 10. */
 int64_t cell_get_int(const struct cell *c);
 void cell_text(struct rows *r, struct cell *c, const char *s);
+
+/* Blobs are only for calls that SQL cannot make. Reading a cell of another type gives bytes that are `bad`. */
+void cell_blob(struct rows *r, struct cell *c, const void *bytes, size_t n);
+struct unpack cell_get_blob(const struct cell *c);
+
 void rows_free(struct rows *r);
 
 /* Put one row behind n bytes of a buffer of `room`: the bytes then, or 0: it does not fit. */

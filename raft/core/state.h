@@ -133,6 +133,7 @@ struct node {
     struct addresses *addresses;
     struct job_queue *jobs;
     struct forward *forward;
+    struct archivers *archivers;
     struct checkpointer *checkpointer;
     struct early_commit *early_commit;
     struct fsm *fsm;

@@ -23,6 +23,7 @@
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
 #include "raft/node/restart.h"
+#include "raft/replication/archivers.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
@@ -58,6 +59,7 @@ static const struct node_events events = {
     X(addresses, addresses_new)                                                                                        \
     X(jobs, jobs_new)                                                                                                  \
     X(forward, forward_new)                                                                                            \
+    X(archivers, archivers_new)                                                                                        \
     X(checkpointer, checkpointer_new)                                                                                  \
     X(early_commit, early_commit_new)                                                                                  \
     X(fsm, fsm_new)                                                                                                    \

@@ -18,8 +18,16 @@ void heads_note(struct heads *h, uint64_t index, const struct vid *id)
 
 bool heads_has(const struct heads *h, const struct vid *id)
 {
+    uint64_t index;
+
+    return heads_index_of(h, id, &index);
+}
+
+bool heads_index_of(const struct heads *h, const struct vid *id, uint64_t *index)
+{
     for (unsigned i = h->n, left = HEADS_MAX; i > 0 && left > 0; left--) {
         if (vid_equal(&h->line[--i % HEADS_MAX].id, id)) {
+            *index = h->line[i % HEADS_MAX].index;
             return true;
         }
     }

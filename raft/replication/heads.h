@@ -31,6 +31,9 @@ void heads_note(struct heads *h, uint64_t index, const struct vid *id);
 /* Was this version noted, as far as is remembered? */
 bool heads_has(const struct heads *h, const struct vid *id);
 
+/* The same, and *index gets the index at which it was noted. */
+bool heads_index_of(const struct heads *h, const struct vid *id, uint64_t *index);
+
 /* The version as of the entry at `index`, which has been applied: the newest noted at or before it. NULL: not
  * remembered. */
 const struct vid *heads_at(const struct heads *h, uint64_t index);

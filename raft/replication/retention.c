@@ -2,6 +2,7 @@
  *
  * libraft has all of its log in memory, so it is to be short. But a member whose entries were cut off has to compare all pages with
  * the leader's, so a leader keeps more for one that is behind: for as long as that is heard from, and within bounds.
+ * Any member also keeps what its archivers still need (archivers.c).
  *
  * libraft takes a snapshot only when it applies an entry. If a large transaction was the last one, its log and its spill
  * files could stay for ever. So the leader adds a barrier once the cluster is quiet, and every member gets another chance.
@@ -14,6 +15,7 @@
 #include <stdlib.h>
 
 #include "raft/core/state.h"
+#include "raft/replication/archivers.h"
 #include "raft/replication/submit.h"
 #include "raft/replication/throttle.h"
 #include "raft/storage/storage.h"
@@ -36,6 +38,9 @@ struct retention {
     raft_index spilled_at;   /* the last entry when the leader last had spill files */
     raft_index barrier_at;   /* the last barrier that was added because of them */
     uint64_t busy_ms;        /* when, since then, the cluster was last not quiet */
+    raft_index kept_first, kept_last; /* the entries that the last snapshot keeps for archivers; 0: none */
+    uint64_t kept_disk_bytes;         /* the size of the log on disk when that was decided */
+    bool is_archiving;                /* they still need some of those entries */
     bool has_spill_files;
     bool trimming;
     uint64_t trim_ms; /* when to trim the heap; 0: there is no need */
@@ -112,7 +117,10 @@ static raft_index still_read(const struct node *n, bool catching_up_only)
 
 static bool log_is_long(const struct node *n, unsigned factor)
 {
-    return n->retention->log_bytes >= factor * LOG_BYTES_MAX || storage_disk_bytes(n->storage) >= factor * DISK_BYTES_MAX;
+    const struct retention *r = n->retention;
+    uint64_t kept = r->is_archiving ? r->kept_disk_bytes : 0; /* another snapshot would not free it */
+
+    return r->log_bytes >= factor * LOG_BYTES_MAX || storage_disk_bytes(n->storage) >= kept + factor * DISK_BYTES_MAX;
 }
 
 /* The average is of the entries since the last snapshot, and says nothing about a large transaction before that. */
@@ -129,6 +137,13 @@ static raft_index entries_in_trailing_bytes(const struct node *n)
     return count != 0 ? count : 1;
 }
 
+static raft_index kept_for_archivers(const struct node *n)
+{
+    const struct retention *r = n->retention;
+
+    return r->is_archiving && n->raft.last_applied >= r->kept_first ? n->raft.last_applied - r->kept_first + 1 : 0;
+}
+
 /* Entries are counted by libraft, but what matters is their bytes: set its thresholds accordingly. A lone entry takes whole
  * blocks, up to one more than its own bytes: what is kept must be well below what makes the log long, or it is long again at
  * once, and every entry calls for a snapshot. */
@@ -138,8 +153,10 @@ void retention_adapt(struct node *n)
     uint64_t average = entries != 0 ? n->retention->log_bytes / entries : 0;
     unsigned factor = is_awaited(n, is_up) ? AWAITED_FACTOR : 1;
     unsigned count_factor = factor == 1 || is_awaited(n, is_reachable) ? factor : ABSENT_FACTOR;
+    struct retention *r = n->retention;
     raft_index least, most, read;
 
+    r->is_archiving = r->kept_first != 0 && archivers_need(n, r->kept_first, r->kept_last);
     if (n->opt.mode != NODE_JOIN && inside_snapshot_index(&n->raft) == 0) {
         /* The first snapshot is taken at once (node.c); also by a member that was killed before it had one. */
         raft_set_snapshot_threshold(&n->raft, 2);
@@ -155,12 +172,16 @@ void retention_adapt(struct node *n)
     read = still_read(n, true) + 1; /* throttle.c bounds these by their exact size */
     most = read > most ? read : most;
     read = still_read(n, false) + 1;
-    raft_set_snapshot_trailing(&n->raft, (unsigned)(read < least ? least : read < most ? read : most));
+    read = read < least ? least : read < most ? read : most;
+    raft_set_snapshot_trailing(&n->raft, (unsigned)(read > kept_for_archivers(n) ? read : kept_for_archivers(n)));
 }
 
 void retention_snapshot_started(struct node *n)
 {
     n->retention->snapshot_bytes = n->retention->log_bytes;
+    n->retention->kept_first = archivers_first_kept(n);
+    n->retention->kept_last = n->raft.last_applied;
+    n->retention->kept_disk_bytes = storage_disk_bytes(n->storage);
     retention_adapt(n); /* the entries to keep are counted back from here */
 }
 
@@ -191,7 +212,7 @@ static bool is_quiet(const struct node *n)
 
     store_agreed(n->db->store, &head);
     store_base(n->db->store, &base);
-    return head.seq == base.seq && n->raft.last_applied == inside_last_index(&n->raft) &&
+    return !n->retention->is_archiving && head.seq == base.seq && n->raft.last_applied == inside_last_index(&n->raft) &&
            !inside_taking_snapshot(&n->raft) && still_read(n, false) == 0 && !is_awaited(n, is_up);
 }
 

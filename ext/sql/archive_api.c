@@ -1,0 +1,144 @@
+#include "ext/sql/archive_api.h"
+
+#include "ext/conn/conn.h"
+#include "ext/conn/lookup.h"
+#include "ext/sql/archive_host.h"
+#include "ext/util/version.h"
+#include "vfs/store/commit_time.h"
+#include "vfs/util/wall_clock.h"
+
+static int no_member(struct err *e)
+{
+    return err_set(e, DUST_CLOSED, "the database is not a member of a cluster any more");
+}
+
+static struct dfile *file_for(sqlite3 *db)
+{
+    struct conn *c = conn_find(db);
+
+    return c != NULL ? lookup_file(c) : NULL;
+}
+
+/* Sends the request, and gives the answer. *rows is to be freed in any case. */
+static int ask(sqlite3 *db, enum archive_call which, const struct pack *request, struct rows *rows,
+    struct unpack *answer, struct err *e)
+{
+    struct conn *c = conn_find(db);
+    struct hosted *h = c != NULL ? lookup_member(c) : NULL;
+    struct cell argument = {.type = CELL_BLOB, .i = (int64_t)request->n, .text = (char *)request->p};
+    const struct rows args = {.cells = &argument, .n = 1, .columns = 1};
+    int rv =
+        h != NULL ? call_member(h, lookup_file(c), CALL_FUNCTION, &archive_calls[which], &args, rows, e) : no_member(e);
+
+    if (rv == DUST_VERSION || rv == DUST_MISUSE) { /* version 0.1.0 takes the argument for a malformed one */
+        return err_set(e, DUST_VERSION,
+            "the process that hosts the member runs a version of dust that cannot archive. Upgrade and restart it");
+    }
+    *answer = rv == DUST_OK && rows->n == 1 ? cell_get_blob(&rows->cells[0]) : (struct unpack){.bad = true};
+    return rv;
+}
+
+static int ask_version(sqlite3 *db, uint64_t seq, struct node_version *out, struct err *e)
+{
+    uint8_t bytes[8];
+    struct pack request = {.p = bytes, .room = sizeof bytes};
+    struct rows rows = {.n = 0};
+    struct unpack answer;
+    int rv;
+
+    pack_uint(&request, seq, 8);
+    rv = ask(db, ARCHIVE_CALL_VERSION, &request, &rows, &answer, e);
+    if (rv == DUST_OK && !archive_unpack_version(&answer, out)) {
+        rv = err_set(e, DUST_CORRUPT, "the member's host process sent a malformed answer");
+    }
+    rows_free(&rows);
+    return rv;
+}
+
+static int head(sqlite3 *db, struct node_version *out, struct err *e)
+{
+    return ask_version(db, 0, out, e);
+}
+
+static int read_log(sqlite3 *db, const struct log_cursor *from, uint8_t *out, size_t *len, struct err *e)
+{
+    uint8_t bytes[64];
+    struct pack request = {.p = bytes, .room = sizeof bytes};
+    struct rows rows = {.n = 0};
+    struct unpack answer;
+    int rv;
+
+    archive_pack_cursor(&request, from);
+    rv = ask(db, ARCHIVE_CALL_READ_LOG, &request, &rows, &answer, e);
+    if (rv == DUST_OK && (answer.bad || answer.left > LOG_RECORDS_MAX)) {
+        rv = err_set(e, DUST_CORRUPT, "the member's host process sent a malformed answer");
+    } else if (rv == DUST_OK) {
+        memcpy(out, answer.p, answer.left);
+        *len = answer.left;
+    }
+    rows_free(&rows);
+    return rv;
+}
+
+static int describe_snapshot(sqlite3 *db, struct pinned *out, struct err *e)
+{
+    struct dfile *f = file_for(db);
+    uint64_t now = wall_clock_us();
+    int rv;
+
+    if (f == NULL || f->snap.seq == 0) {
+        return no_member(e);
+    }
+    rv = ask_version(db, f->snap.seq, &out->version, e);
+    if (rv == DUST_OK && store_state(f->store) != STORE_LIVE) { /* the number means another version to a new host */
+        rv = err_set(e, DUST_AGAIN, "another process has become the member's host");
+    }
+    out->page_size = f->db->page_size;
+    out->n_pages = f->snap.n_pages;
+    if (rv == DUST_OK && out->version.time_us == 0) {
+        out->version.time_us = now > commit_time_newest(f->store) ? now : commit_time_newest(f->store);
+    }
+    return rv;
+}
+
+static int read_pages(sqlite3 *db, uint32_t first, uint32_t count, uint8_t *out, struct err *e)
+{
+    struct dfile *f = file_for(db);
+
+    if (f == NULL || f->snap.seq == 0) {
+        return no_member(e);
+    }
+    for (uint32_t pgno = first; pgno - first < count; pgno++, out += f->db->page_size) {
+        int rc = file_read_page(f, pgno, 0, f->db->page_size, out);
+
+        if (rc != SQLITE_OK) {
+            return err_set(e, DUST_IO, "cannot read page %u of the database: %s", pgno,
+                rc == SQLITE_BUSY_SNAPSHOT ? "the member's host process has exited" : "it is corrupt or unreadable");
+        }
+    }
+    return DUST_OK;
+}
+
+static int send_report(sqlite3 *db, const struct archiver_report *report, struct err *e)
+{
+    uint8_t bytes[sizeof *report + 64];
+    struct pack request = {.p = bytes, .room = sizeof bytes};
+    struct rows rows = {.n = 0};
+    struct unpack answer;
+    int rv;
+
+    archive_pack_report(&request, report);
+    rv = ask(db, ARCHIVE_CALL_REPORT, &request, &rows, &answer, e);
+    rows_free(&rows);
+    return rv;
+}
+
+const struct archive_api archive_api = {
+    .version = DUST_VERSION_TEXT,
+    .head = head,
+    .read_log = read_log,
+    .describe_snapshot = describe_snapshot,
+    .read_pages = read_pages,
+    .report = send_report,
+    .set_founding_hooks = founding_set_hooks,
+};

@@ -1,0 +1,201 @@
+/* An archiver is a client of its member, in the host process or in another one (tools/archive/). It has no buffer of
+ * its own: it reports how far the archive has come, and the member keeps the log from there on.
+ *
+ *   unknown ──a report──▶ listed ──silent for SILENT_MS──▶ listed as stopped; no log is kept for it
+ *                            └──it reports that it closes──▶ not listed; its log is kept for SILENT_MS
+ *
+ * Invariant: an archiver never delays a commit or a compaction, and the log kept for it is within the limits below.
+ *
+ * Failure cases
+ *   - The target is down or hangs: the smaller limits apply. Past them the log is compacted as if there were no
+ * archiver, which then starts again from a snapshot.
+ *   - The archiver dies: its lag goes on growing in the list, so that monitoring notices.
+ *   - Another process becomes the host: the list is empty until the next reports. */
+#include "raft/replication/archivers.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/state.h"
+#include "raft/storage/spill.h"
+#include "vfs/format/entry.h"
+#include "vfs/util/clock.h"
+
+#define SILENT_MS 5000u
+#define ENTRY_HEAP_BYTES 256u /* what an entry takes on the heap, beyond its data */
+
+/* For an archiver that is moving, the largest transaction does not count: its chunks wait in scratch files. */
+#define MOVING_HEAP_BYTES ((uint64_t)96 << 20)
+#define MOVING_BYTES ((uint64_t)256 << 20)
+#define STALLED_BYTES ((uint64_t)32 << 20)
+
+struct archivers {
+    pthread_mutex_t mutex;
+    unsigned n;
+    struct {
+        struct archiver_report report;
+        uint64_t at_ms;
+    } list[ARCHIVERS_MAX];
+};
+
+/* What the active archivers ask for. */
+struct needs {
+    unsigned n;
+    struct {
+        uint64_t after;
+        bool is_moving;
+    } list[ARCHIVERS_MAX];
+};
+
+/* The size of the log from some entry to its end. */
+struct size {
+    uint64_t bytes, heap;
+    uint64_t transaction, largest; /* bytes of large chunks: in the oldest transaction so far, and in any one */
+};
+
+struct archivers *archivers_new(void)
+{
+    struct archivers *a = calloc(1, sizeof *a);
+
+    if (a != NULL) {
+        pthread_mutex_init(&a->mutex, NULL);
+    }
+    return a;
+}
+
+static bool is_silent(const struct archivers *a, unsigned i)
+{
+    return clock_ms() - a->list[i].at_ms > SILENT_MS;
+}
+
+/* The target's own place, or a free one, or that of an archiver that is gone. ARCHIVERS_MAX: there is none. */
+static unsigned place_for(struct archivers *a, const char *url)
+{
+    unsigned i;
+
+    for (i = 0; i < a->n; i++) {
+        if (strcmp(a->list[i].report.url, url) == 0) {
+            return i;
+        }
+    }
+    if (a->n < ARCHIVERS_MAX) {
+        return a->n++;
+    }
+    for (i = 0; i < a->n && !is_silent(a, i) && a->list[i].report.state != ARCHIVER_CLOSED; i++) {
+    }
+    return i;
+}
+
+bool archivers_note(struct node *n, const struct archiver_report *report)
+{
+    struct archivers *a = n->archivers;
+    unsigned i;
+
+    pthread_mutex_lock(&a->mutex);
+    i = place_for(a, report->url);
+    if (i < ARCHIVERS_MAX) {
+        a->list[i].report = *report;
+        a->list[i].at_ms = clock_ms();
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return i < ARCHIVERS_MAX;
+}
+
+unsigned archivers_list(struct node *n, struct archiver_report out[ARCHIVERS_MAX])
+{
+    struct archivers *a = n->archivers;
+    unsigned count = 0;
+
+    pthread_mutex_lock(&a->mutex);
+    for (unsigned i = 0; i < a->n; i++) {
+        if (a->list[i].report.state == ARCHIVER_CLOSED) {
+            continue;
+        }
+        out[count] = a->list[i].report;
+        if (is_silent(a, i)) {
+            out[count].state = ARCHIVER_STOPPED;
+            out[count].lag_ms += clock_ms() - a->list[i].at_ms;
+        }
+        count++;
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return count;
+}
+
+/* Those whose entries are gone already are left out. */
+static struct needs needs_of(struct node *n)
+{
+    struct archivers *a = n->archivers;
+    raft_index offset = inside_offset(&n->raft);
+    struct needs needs = {.n = 0};
+
+    pthread_mutex_lock(&a->mutex);
+    for (unsigned i = 0; i < a->n; i++) {
+        const struct archiver_report *r = &a->list[i].report;
+
+        if (!is_silent(a, i) && r->state != ARCHIVER_REFUSED && (r->needs_after == 0 || r->needs_after >= offset)) {
+            needs.list[needs.n].after = r->needs_after != 0 ? r->needs_after : offset;
+            needs.list[needs.n++].is_moving = r->is_moving;
+        }
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return needs;
+}
+
+static void add_older_entry(struct size *size, const struct raft_entry *entry)
+{
+    struct entry chunk;
+
+    size->bytes += entry->buf.len + ENTRY_HEAP_BYTES;
+    size->heap += ENTRY_HEAP_BYTES;
+    if (entry->buf.len < SPILL_ENTRY_BYTES) {
+        size->heap += entry->buf.len;
+        return;
+    }
+    size->transaction += entry->buf.len;
+    size->largest = size->transaction > size->largest ? size->transaction : size->largest;
+    if (entry_peek(entry->buf.base, entry->buf.len, &chunk) && chunk.part == 0) {
+        size->transaction = 0;
+    }
+}
+
+static bool fits(const struct size *size, bool is_moving)
+{
+    return is_moving ? size->heap <= MOVING_HEAP_BYTES && size->bytes - size->largest <= MOVING_BYTES
+                     : size->bytes <= STALLED_BYTES;
+}
+
+uint64_t archivers_first_kept(struct node *n)
+{
+    struct needs needs = needs_of(n);
+    raft_index first = 0;
+
+    for (unsigned i = 0; i < needs.n; i++) {
+        raft_index index = n->raft.last_applied;
+        const struct raft_entry *entry;
+        struct size size = {0};
+
+        while (index > needs.list[i].after && fits(&size, needs.list[i].is_moving) &&
+               (entry = inside_entry(&n->raft, index)) != NULL) {
+            add_older_entry(&size, entry);
+            index--;
+        }
+        if (index == needs.list[i].after && (first == 0 || index < first)) {
+            first = index + 1;
+        }
+    }
+    return first;
+}
+
+bool archivers_need(struct node *n, uint64_t first, uint64_t last)
+{
+    struct needs needs = needs_of(n);
+
+    for (unsigned i = 0; i < needs.n; i++) {
+        if (needs.list[i].after + 1 >= first && needs.list[i].after < last) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,107 @@
+/* The log does not say which entries took effect. So this file repeats the parent check of fsm.c, starting from the
+ * version that the caller names. */
+#include "raft/replication/log_reader.h"
+
+#include "raft/core/state.h"
+#include "raft/replication/fsm.h"
+#include "vfs/format/entry.h"
+
+/* NULL: the entry is not part of a transaction. */
+static const struct raft_buffer *chunk_at(const struct node *n, raft_index index, struct entry *chunk)
+{
+    const struct raft_entry *entry = inside_entry(&n->raft, index);
+
+    return entry != NULL && entry->type == RAFT_COMMAND && entry_peek(entry->buf.base, entry->buf.len, chunk)
+               ? &entry->buf
+               : NULL;
+}
+
+/* The index at which the transaction that begins at `index` commits; 0 if it is given up, or is not complete yet. */
+static raft_index find_last_chunk(const struct node *n, raft_index index, const struct entry *first)
+{
+    struct entry chunk = *first;
+    uint32_t next = 1;
+
+    for (bool complete = first->last; !complete;) {
+        if (++index > n->raft.last_applied) {
+            return 0;
+        }
+        if (chunk_at(n, index, &chunk) == NULL) {
+            continue;
+        }
+        if (chunk.part == 0 || chunk.part > next || !vid_equal(&chunk.id, &first->id)) {
+            return 0;
+        }
+        if (chunk.part == next) { /* an earlier one was sent twice */
+            next++;
+            complete = chunk.last;
+        }
+    }
+    return index;
+}
+
+/* Finds the record after *at, and moves *at past it. */
+static bool next_record(const struct node *n, struct log_cursor *at, struct log_record *record)
+{
+    for (raft_index index = at->index + 1; index <= n->raft.last_applied; index++) {
+        struct entry chunk;
+        const struct raft_buffer *buf = chunk_at(n, index, &chunk);
+        raft_index last;
+
+        if (buf == NULL || chunk.part != at->chunk || !vid_equal(&chunk.parent, &at->head)) {
+            continue;
+        }
+        last = chunk.part == 0 ? find_last_chunk(n, index, &chunk) : at->pending;
+        if (last != 0) {
+            *record = (struct log_record){index, last, buf->base, (uint32_t)buf->len};
+            *at = chunk.last ? (struct log_cursor){index, chunk.id, 0, 0}
+                             : (struct log_cursor){index, at->head, chunk.part + 1, last};
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool leads_to(const struct node *n, struct log_cursor at, const struct vid *head)
+{
+    struct log_record record;
+
+    while (next_record(n, &at, &record)) {
+    }
+    return vid_equal(&at.head, head);
+}
+
+/* Is the head the result of exactly the entries up to last_applied? */
+static bool head_matches_log(const struct node *n)
+{
+    return n->raft.last_applied >= fsm_skip_until(n) && !fsm_paused(n) && fsm_stuck(n) == NULL && !fsm_missed_entry(n);
+}
+
+int log_reader_read(struct node *n, struct log_cursor from, uint8_t *out, size_t *len)
+{
+    struct log_record record;
+    struct head_info head;
+
+    *len = 0;
+    store_agreed(n->db->store, &head);
+    if (from.chunk == 0 && vid_equal(&from.head, &head.id)) {
+        return DUST_OK;
+    }
+    if (n->raft.last_applied < (from.chunk != 0 ? from.pending : from.index)) {
+        return head_matches_log(n) ? DUST_VOID : DUST_OK;
+    }
+    if (from.index < inside_offset(&n->raft)) { /* perhaps no transaction was among the compacted entries */
+        from.index = inside_offset(&n->raft);
+        if (!head_matches_log(n)) {
+            return DUST_OK;
+        }
+        if (from.chunk != 0 || !leads_to(n, from, &head.id)) {
+            return DUST_NOTFOUND;
+        }
+    }
+    while (next_record(n, &from, &record) && *len + LOG_RECORD_HEADER + record.len <= LOG_RECORDS_MAX) {
+        log_record_put(&record, out + *len);
+        *len += LOG_RECORD_HEADER + record.len;
+    }
+    return *len == 0 && head_matches_log(n) ? DUST_STALE : DUST_OK;
+}
