@@ -99,7 +99,9 @@ dust_command_sources = files('tools/dust/bench.c', 'tools/dust/change.c', 'tools
   'tools/dust/serve.c', 'tools/dust/checkpoint_status.c', 'tools/dust/refetch.c', 'tools/dust/text.c',
   'ext/member/misspelled.c', 'ext/member/option_table.c', 'tools/dust/flags.c',
   'tools/dust/databases.c', 'tools/dust/deadline.c', 'tools/dust/holder.c', 'tools/dust/keeper.c', 'tools/dust/ready.c',
-  'tools/dust/stop.c', 'ext/util/rows.c', 'tools/dust/preload_path.c', 'tools/dust/http.c', 'tools/dust/http_flags.c')
+  'tools/dust/stop.c', 'ext/util/rows.c', 'tools/dust/preload_path.c', 'tools/dust/http.c', 'tools/dust/http_flags.c',
+  'tools/dust/archive_flags.c', 'tools/dust/archive_library.c', 'tools/dust/archive_readers.c', 'tools/dust/archiving.c',
+  'tools/dust/restore_if_empty.c', 'tools/dust/times.c', 'ext/util/folder.c')
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,
   link_with: [dustraft, dustvfs], # what keys and marks look like
@@ -112,7 +114,7 @@ if standalone
   executable('dust-with-sqlite',
     objects: dust_command.extract_all_objects(recursive: false),
     link_with: [dustraft, dustvfs],
-    link_args: '-Wl,--export-dynamic-symbol=sqlite3_*', # for libdust-http.so
+    link_args: '-Wl,--export-dynamic-symbol=sqlite3_*', # for libdust-http.so and libdust-archive.so
     dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, threads],
     install_rpath: '$ORIGIN:$ORIGIN/../lib',
     install: true,
@@ -135,6 +137,17 @@ if http_found
     include_directories: root,
     link_args: '-Wl,-soname,libdust-http.so', # Debian requires one in its library folder
     dependencies: [http_dependencies, sqlite3_headers, threads, cc.find_library('m')],
+    gnu_symbol_visibility: 'hidden',
+    install: true,
+  )
+endif
+subdir('tools/archive')
+if archive_found
+  dust_archive_lib = shared_module('dust-archive', 'tools/archive/module.c', 'tools/dust/text.c',
+    include_directories: root,
+    link_args: ['-Wl,-soname,libdust-archive.so', '-Wl,--exclude-libs,ALL'],
+    link_with: [dustarchive, dustvfs], # the second for the format of a log entry
+    dependencies: [archive_dependencies, libsodium, xxhash, sqlite3_headers, threads],
     gnu_symbol_visibility: 'hidden',
     install: true,
   )
@@ -167,6 +180,7 @@ summary({
   'build type': get_option('buildtype'),
   'sanitizers': get_option('b_sanitize'),
   'http': http_found,
+  'archive': archive_found,
   'tests': get_option('tests'),
   'bench': get_option('bench'),
 }, section: 'Build')

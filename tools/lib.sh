@@ -3,7 +3,7 @@
 dust_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 dust_packages="gcc libc6-dev pkg-config meson ninja-build libsqlite3-dev sqlite3 libraft-dev libuv1-dev
     libnanomsg-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
-    python3 python3-pytest"
+    libcurl4-openssl-dev libzstd-dev python3 python3-pytest"
 
 dust_say() {
     printf '%s\n' "$*"
@@ -32,7 +32,7 @@ dust_require() {
 A .pc file comes with the development package of its library. On Fedora, run:
     sudo dnf install gcc pkgconf-pkg-config meson ninja-build sqlite sqlite-devel 'pkgconfig(raft)' libuv-devel \\
         nanomsg-devel libsodium-devel xxhash-devel libmicrohttpd-devel json-c-devel zlib-devel libcmocka-devel \\
-        python3 python3-pytest
+        libcurl-devel libzstd-devel python3 python3-pytest
 On other systems, install the equivalents of these Debian packages:
     $dust_packages${*:+ $*}"
     fi

@@ -23,7 +23,7 @@ enum exit_code {
 enum {
     OPT_JSON = 32, OPT_TIMEOUT = 64,
     OPT_FOLLOW = 128, OPT_FORCE = 256, OPT_DB = 512, OPT_CLIENTS = 1024, OPT_SECONDS = 2048,
-    OPT_STALE = 1 << 20
+    OPT_STALE = 1 << 20, OPT_SKIP_DAMAGE = 1 << 21
 };
 
 #define FLAGS_MAX 32
@@ -33,6 +33,7 @@ struct request {
     const char *values[FLAGS_MAX]; /* the URI parameters, by row of the option table (flags.h) */
     const char *bind, *join, *role, *keyfile; /* from a flag or a variable */
     bool join_is_flag;
+    bool may_bootstrap; /* it has bootstrap_expect */
     bool join_is_empty; /* DUST_JOIN is set, but empty */
     const char *db, *clients;
     bool json, follow, force, stale, refetch;
@@ -144,6 +145,19 @@ void progress_end(struct progress *p);
 /* The size of the file and of those that have to do with it. Any thread. */
 int64_t progress_bytes(const char *file);
 
+/* ---- serve.c ---- */
+
+/* Log an event to stderr, with the time unless a service manager's journal adds that. Any thread. */
+void log_line(const char *line);
+
+/* ---- archive_readers.c ---- */
+
+/* Is this argument a URL, and not the name of a file? */
+bool is_archive_url(const char *text);
+
+/* Make the plain database `path` from the archive that is the first argument. An exit code. */
+int restore_from_archive(const struct request *r, const char *path);
+
 /* ---- the subcommands ---- */
 
 int run_serve(struct request *r);
@@ -159,6 +173,9 @@ int run_transfer(struct request *r);
 int run_leave(struct request *r);
 int run_backup(struct request *r);
 int run_restore(struct request *r);
+int run_archive(struct request *r);
+int run_history(struct request *r);
+int run_verify(struct request *r);
 int run_recover(struct request *r);
 int run_refetch(struct request *r);
 int run_log(struct request *r);

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "archive_flags.h"
 #include "command.h"
 #include "deadline.h"
 #include "dust.h"
@@ -104,19 +105,39 @@ static int recovered(const char *from, const char *to, bool force)
     return rv;
 }
 
-int run_restore(struct request *r)
+static int check_file_to_restore(const struct request *r, const char *from)
 {
-    const char *from = r->args[0], *path = r->args[1];
+    const char *flag = r->force ? "--force" : archive_flags_any_given();
+    char real[REAL_PATH_SIZE];
     struct stat st;
-    sqlite3 *db;
-    int rv;
 
+    if (stat(from, &st) == 0 && S_ISDIR(st.st_mode)) {
+        return complain(EXIT_FAILED, "%s is a directory, not a database. If it is an archive, write file://%s", from,
+            real_path(from, real));
+    }
+    if (flag != NULL) {
+        return complain(EXIT_USAGE, "%s is for restoring from an archive, whose URL is file:///PATH or s3://BUCKET/PREFIX",
+            flag);
+    }
     if (r->bind == NULL) {
         return complain(EXIT_USAGE, "`dust restore` needs the address for the new member to listen on, for example "
                                     "--bind 127.0.0.1:4001");
     }
     if (stat(from, &st) != 0) {
         return complain(EXIT_NO_MEMBER, "cannot restore from %s: %s", from, strerror(errno));
+    }
+    return EXIT_OK;
+}
+
+int run_restore(struct request *r)
+{
+    const char *from = r->args[0], *path = r->args[1];
+    char real[REAL_PATH_SIZE];
+    sqlite3 *db;
+    int rv = is_archive_url(from) ? EXIT_OK : check_file_to_restore(r, from);
+
+    if (rv != EXIT_OK) {
+        return rv;
     }
     if (access(path, F_OK) == 0 || is_member(path)) {
         return complain(EXIT_FAILED, "%s%s already exists and will not be overwritten. Restore to another name", path,
@@ -125,15 +146,19 @@ int run_restore(struct request *r)
     if (dust_register() != SQLITE_OK) {
         return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
-    rv = has_marks(from, false) && !is_member(from) ? recovered(from, path, false) : copied(r, from, path);
+    rv = is_archive_url(from)                           ? restore_from_archive(r, real_path(path, real))
+         : has_marks(from, false) && !is_member(from) ? recovered(from, path, false)
+                                                        : copied(r, from, path);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
+    }
+    if (r->bind == NULL) {
+        print_line("%s is a plain SQLite database with the contents at that point.", path);
+        return EXIT_OK;
     }
     rv = open_new(r, path, &db);
     if (rv != EXIT_OK) {
         if (!is_member(path)) {
-            char real[REAL_PATH_SIZE];
-
             unlink(real_path(path, real));
         }
         return rv;

@@ -192,6 +192,7 @@ static void copy_fields(struct request *r)
     r->bind = value_of(r, "bind");
     r->join = value_of(r, "join");
     r->keyfile = value_of(r, "keyfile");
+    r->may_bootstrap = value_of(r, "bootstrap_expect") != NULL;
     r->role = role == NULL ? NULL : typed_is(role, "voter") ? "voter" : typed_is(role, "later") ? "later" : "standby";
 }
 

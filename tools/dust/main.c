@@ -10,6 +10,7 @@
 #include "command.h"
 #include "dust.h"
 #include "ext/util/version.h"
+#include "tools/dust/archive_flags.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/http_flags.h"
 #include "tools/dust/stop.h"
@@ -60,9 +61,22 @@ static const struct command commands[] = {
     {"backup", "DEST app.db", "copy a consistent snapshot to a plain SQLite file",
         "DEST must not exist. Reads and writes continue during the backup.",
         OPT_STALE | OPT_TIMEOUT, 2, 2, run_backup},
-    {"restore", "SRC app.db --bind HOST:PORT", "start a new cluster from a backup or any SQLite database",
-        "Copies SRC to app.db, which must not exist, and makes app.db the first member.",
-        OPT_TIMEOUT, 2, 2, run_restore},
+    {"archive", "app.db --to URL", "back up continuously to a directory or to S3",
+        "Uploads a snapshot, and then each second's transactions, until it is stopped. It\n"
+        "may run on every member. For s3://, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,\n"
+        "and AWS_REGION or AWS_ENDPOINT_URL.",
+        OPT_TIMEOUT, 1, 1, run_archive},
+    {"history", "URL", "list the transactions in an archive",
+        "Prints the index, time, member and SQL of each, oldest first, and any gaps.",
+        OPT_JSON, 1, 1, run_history},
+    {"verify", "URL", "check every object of an archive, and its hash chain",
+        "Names each object that is damaged or missing, and exits with 1 if there is one.",
+        0, 1, 1, run_verify},
+    {"restore", "SRC app.db [--bind HOST:PORT]", "restore from an archive, a backup or any SQLite database",
+        "SRC is an archive's URL or a file. app.db must not exist. With --bind it becomes\n"
+        "the first member of a new cluster; a file needs that. Without --bind it is a\n"
+        "plain database. An archive is restored to its end, unless you choose a point.",
+        OPT_SKIP_DAMAGE | OPT_TIMEOUT, 2, 2, run_restore},
     {"recover", "SRC DEST", "salvage a member's data after the majority is lost for good",
         "Writes the data of the stopped member SRC, including its log, to the new plain\n"
         "database DEST. SRC is not changed. Then run `dust start` on DEST.",
@@ -102,6 +116,7 @@ static const struct option {
     {OPT_JSON, "--json", NULL, "print JSON"},
     {OPT_FOLLOW, "--follow", NULL, "keep printing new entries until interrupted"},
     {OPT_FORCE, "--force", NULL, "recover even if the cluster may be running or data is corrupt"},
+    {OPT_SKIP_DAMAGE, "--force", NULL, "restore without damaged objects that hold no data"},
     {OPT_STALE, "--stale", NULL, "read what this member has, even without a leader"},
     {OPT_TIMEOUT, "--timeout", "MS", "how long to wait for a lock or a leader, in ms (default 30000)"},
 };
@@ -144,6 +159,7 @@ static void help_one(const struct command *c, FILE *out)
             fprintf(out, "  %-22s %s\n", name, options[i].text);
         }
     }
+    archive_flags_help(c, out);
     if (c->run == run_serve) {
         http_flags_help(out);
     }
@@ -187,6 +203,7 @@ static int set_option(struct request *r, const struct option *o, const char *val
         r->follow = true;
         break;
     case OPT_FORCE:
+    case OPT_SKIP_DAMAGE:
         r->force = true;
         break;
     case OPT_STALE:
@@ -217,7 +234,14 @@ static int take_option(struct request *r, int argc, char **argv, int *i)
     const struct option *o = option_of(r->command, name, strcspn(name, "="));
     const struct member_option *m = flags_find(r->command, name, strcspn(name, "="));
     const struct http_flag *h = r->command->run == run_serve ? http_flags_find(name, strcspn(name, "=")) : NULL;
+    const struct archive_flag *a = archive_flags_find(r->command, name, strcspn(name, "="));
 
+    if (a != NULL && value == NULL && archive_flags_argument(a) != NULL && *i + 1 >= argc) {
+        return complain(EXIT_USAGE, "the value of %s is missing: use %s %s", name, name, archive_flags_argument(a));
+    }
+    if (a != NULL) {
+        return archive_flags_set(a, value != NULL ? value + 1 : archive_flags_argument(a) == NULL ? "1" : argv[++*i]);
+    }
     if (h != NULL && value == NULL && http_flags_argument(h) != NULL && *i + 1 >= argc) {
         return complain(EXIT_USAGE, "the value of %s is missing: use %s %s", name, name, http_flags_argument(h));
     }
@@ -324,7 +348,8 @@ int main(int argc, char **argv)
         return rv;
     }
     if (r.command->run != run_run &&
-        !stop_init(r.command->run == run_serve, r.command->run == run_log || r.command->run == run_bench)) {
+        !stop_init(r.command->run == run_serve || (r.command->run == run_archive && !archive_flags_has_once()),
+            r.command->run == run_log || r.command->run == run_bench)) {
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
     rv = r.command->run(&r);

@@ -16,6 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "archiving.h"
 #include "command.h"
 #include "http.h"
 #include "ready.h"
@@ -55,7 +56,7 @@ static void say(const char *fmt, ...)
     free(printable);
 }
 
-static void say_line(const char *line)
+void log_line(const char *line)
 {
     say("%s", line);
 }
@@ -227,6 +228,7 @@ static int give_up(sqlite3 *db)
 
     copy_text(why, sizeof why, db, "SELECT value FROM dust_status WHERE name = 'failure'");
     http_stop();
+    archiving_stop();
     sqlite3_close(db);
     notify("STOPPING=1\n");
     say("error: stopping, because the member has failed: %s", why);
@@ -255,7 +257,8 @@ int run_serve(struct request *r)
             "--join HOST:PORT to join an existing one",
             r->args[0]);
     }
-    rv = http_start(say_line);
+    rv = archiving_prepare(r, log_line);
+    rv = rv == EXIT_OK ? http_start(log_line) : rv;
     if (rv != EXIT_OK) {
         return rv;
     }
@@ -276,9 +279,11 @@ int run_serve(struct request *r)
     stop_orderly(r->args[0]);
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM dust_members WHERE is_self");
     say("%s: %s", r->args[0], self);
-    rv = http_attach(sqlite3_db_filename(db, "main"));
+    rv = archiving_start(sqlite3_db_filename(db, "main"));
+    rv = rv == EXIT_OK ? http_attach(sqlite3_db_filename(db, "main")) : rv;
     if (rv != EXIT_OK) {
         http_stop();
+        archiving_stop();
         sqlite3_close(db);
         return rv;
     }
@@ -300,6 +305,7 @@ int run_serve(struct request *r)
     say("received %s, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
     notify("STOPPING=1\n");
     http_stop();
+    archiving_stop();
     look(db, &now);
     if (now.host_pid == getpid()) {
         stop_finishing();

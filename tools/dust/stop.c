@@ -20,12 +20,18 @@ static struct {
     bool is_service;
     int wakeup;
     const char *_Atomic path; /* NULL: the state is "at once" */
+    void (*_Atomic clean_up)(void);
     atomic_bool finishing;
     atomic_int requested;
 } stop;
 
 static void end_process(int number)
 {
+    void (*clean_up)(void) = atomic_load(&stop.clean_up);
+
+    if (clean_up != NULL) {
+        clean_up();
+    }
     if (stop.is_service) {
         dprintf(STDERR_FILENO, "received %s while waiting, stopping\n", number == SIGINT ? "SIGINT" : "SIGTERM");
         _exit(0);
@@ -77,6 +83,11 @@ bool stop_init(bool is_service, bool always_sigint)
 void stop_orderly(const char *path)
 {
     atomic_store(&stop.path, path);
+}
+
+void stop_before_ending(void (*clean_up)(void))
+{
+    atomic_store(&stop.clean_up, clean_up);
 }
 
 void stop_finishing(void)

@@ -20,6 +20,9 @@ bool stop_init(bool is_service, bool always_sigint);
 /* Enter the state "orderly". `path` is the member's database, and must stay valid. */
 void stop_orderly(const char *path);
 
+/* Have `clean_up` called, on another thread, if a signal ends the process at once. */
+void stop_before_ending(void (*clean_up)(void));
+
 /* Enter the state "finishing". */
 void stop_finishing(void);
 

@@ -151,6 +151,13 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
         read_table(s, "SELECT * FROM dust_histograms", SHAPE_ROWS, &v->histograms, error);
         ok = v->histograms != NULL;
     }
+    if (ok && (parts & VIEW_ARCHIVES) != 0) { /* nor this one */
+        read_table(s,
+            "SELECT *, strftime('%s', snapshot_time) + 0 AS snapshot_s, strftime('%s', last_error_time) + 0 AS "
+            "last_error_s, state IN ('starting', 'uploading', 'standby') AS up FROM dust_archives",
+            SHAPE_ROWS, &v->archives, error);
+        ok = v->archives != NULL;
+    }
     session_give(s);
     if (!ok) {
         view_free(v);
@@ -165,6 +172,7 @@ void view_free(struct view *v)
     json_object_put(v->metrics);
     json_object_put(v->members);
     json_object_put(v->histograms);
+    json_object_put(v->archives);
     *v = (struct view){0};
 }
 

@@ -84,6 +84,15 @@ static const struct metric member_gauges[] = {
         "The time since this member or the leader last heard from a member."},
 };
 
+static const struct metric archive_metrics[] = {
+    {"up", UNIT_BASE, "dust_archive_up", "0 if the archiver is failing, refused or stopped."},
+    {"lag_ms", UNIT_MS, "dust_archive_lag_seconds", "How far the newest restorable point is behind this member."},
+    {"archived_index", UNIT_BASE, "dust_archive_index", "The log index of the newest transaction in the archive."},
+    {"snapshot_s", UNIT_BASE, "dust_archive_snapshot_time_seconds", "When the archive's newest snapshot was taken."},
+    {"errors", UNIT_BASE, "dust_archive_errors_total", "Attempts of the archiver that failed."},
+    {"last_error_s", UNIT_BASE, "dust_archive_last_error_time_seconds", "When the archiver last failed."},
+};
+
 /* ---- the format ---- */
 
 static void family(FILE *f, const char *name, const char *type, const char *help)
@@ -233,6 +242,38 @@ static void write_members(FILE *f, const json_object *members)
     }
 }
 
+/* ---- the archives ---- */
+
+static void write_archives(FILE *f, const json_object *archives)
+{
+    size_t n = json_object_array_length(archives);
+
+    if (n == 0) {
+        return;
+    }
+    for (const struct metric *m = archive_metrics; m < archive_metrics + COUNT(archive_metrics); m++) {
+        family(f, m->name, strstr(m->name, "_total") != NULL ? "counter" : "gauge", m->help);
+        for (size_t i = 0; i < n; i++) {
+            const json_object *archive = json_object_array_get_idx(archives, i);
+
+            fputs(m->name, f);
+            label(f, '{', "target", field_text(archive, "target"));
+            fputc('}', f);
+            value(f, field_int(archive, m->source), m->unit);
+        }
+    }
+    family(f, "dust_archive_info", "gauge", "The archiver's state and its last error.");
+    for (size_t i = 0; i < n; i++) {
+        const json_object *archive = json_object_array_get_idx(archives, i);
+
+        fputs("dust_archive_info", f);
+        label(f, '{', "target", field_text(archive, "target"));
+        label(f, ',', "state", field_text(archive, "state"));
+        label(f, ',', "last_error", field_text(archive, "last_error"));
+        fputs("} 1\n", f);
+    }
+}
+
 /* ---- the HTTP server ---- */
 
 static void write_route_requests(FILE *f, const struct route_stats *route, const char *name)
@@ -314,6 +355,7 @@ static void write_page(FILE *f, const struct server *server, const struct view *
     for (size_t i = 0; i < COUNT(timings) && json_object_array_length(v->histograms) != 0; i++) {
         write_timing(f, v, &timings[i]);
     }
+    write_archives(f, v->archives);
     write_server(f, server);
 }
 
@@ -325,7 +367,7 @@ void metrics_get_page(struct http_request *r)
     bool ok = false;
     FILE *f;
 
-    if (!view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS, &v)) {
+    if (!view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES, &v)) {
         return;
     }
     f = open_memstream(&text, &size);

@@ -1,0 +1,31 @@
+#include "tools/archive/module.h"
+
+#include "ext/util/version.h"
+#include "tools/archive/archiver.h"
+#include "tools/archive/readers.h"
+#include "tools/archive/target.h"
+
+static int check_url(const char *url, struct err *e)
+{
+    struct target *t;
+    int rv = target_open(url, NULL, 1, &t, e);
+
+    if (rv == DUST_OK) {
+        target_close(t);
+    }
+    return rv;
+}
+
+__attribute__((visibility("default"))) const struct archive_module dust_archive_module = {
+    .version = DUST_VERSION_TEXT,
+    .check_url = check_url,
+    .start = archiver_start,
+    .is_refused = archiver_is_refused,
+    .finish = archiver_finish,
+    .stop = archiver_stop,
+    .last_commit = restore_last_commit,
+    .restore = restore_run,
+    .abandon_restore = restore_abandon,
+    .history = history_run,
+    .verify = verify_run,
+};

@@ -1,0 +1,15 @@
+/* readers - the functions of module.h that read an archive. */
+#ifndef DUST_TOOLS_ARCHIVE_READERS_H
+#define DUST_TOOLS_ARCHIVE_READERS_H
+
+#include "tools/archive/module.h"
+
+int restore_last_commit(const char *url, const struct keys *keys, uint64_t *time_us, struct err *e);
+int restore_run(const struct restore_request *r, struct err *e);
+void restore_abandon(void);
+
+int history_run(const struct history_request *r, struct err *e);
+
+int verify_run(const char *url, const struct keys *keys, progress_fn progress, struct err *e);
+
+#endif

@@ -1,0 +1,239 @@
+/* A directory as a target. Only target_create makes the directory itself, so that nothing is written to the local disk
+ * in place of a file system that has been unmounted. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/archive/new_file.h"
+#include "tools/archive/target.h"
+
+#define ROOT_MAX 1024
+
+struct directory {
+    struct target target;
+    char root[ROOT_MAX];
+};
+
+static const char *root_of(const struct target *t)
+{
+    return ((const struct directory *)t)->root;
+}
+
+static char *path_of(const struct target *t, const char *name, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%s/%s", root_of(t), name);
+    return out;
+}
+
+static int check_root(const struct target *t, struct err *e)
+{
+    struct stat st;
+
+    if (stat(root_of(t), &st) == 0) {
+        return DUST_OK;
+    }
+    return errno == ENOENT
+               ? err_set(e, DUST_MOVED,
+                     "the directory %s does not exist. Check the path, and that its file system is mounted", root_of(t))
+               : err_sys(e, errno, "cannot use the directory %s", root_of(t));
+}
+
+/* Creates the directories that lead to `path`, except those within its first `known` bytes. */
+static int make_parents(char *path, size_t known, struct err *e)
+{
+    int rv = DUST_OK;
+
+    for (char *slash = strchr(path + known + 1, '/'); rv == DUST_OK && slash != NULL; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        if (mkdir(path, 0700) == 0) {
+            rv = flush_directory_of(path, e);
+        } else if (errno != EEXIST) {
+            rv = err_sys(e, errno, "cannot create the directory %s", path);
+        }
+        *slash = '/';
+    }
+    return rv;
+}
+
+static int create(struct target *t, struct err *e)
+{
+    char path[PATH_MAX];
+
+    return make_parents(path_of(t, "", path), 0, e);
+}
+
+static int read_file(int fd, const char *path, size_t limit, struct buffer *out, struct err *e)
+{
+    struct stat st;
+    size_t size;
+
+    if (fstat(fd, &st) != 0) {
+        return err_sys(e, errno, "cannot read %s", path);
+    }
+    size = (uint64_t)st.st_size < limit ? (size_t)st.st_size : limit;
+    if (!buffer_reserve(out, size)) {
+        return out_of_memory(e);
+    }
+    while (out->len < size) {
+        ssize_t n = read(fd, out->data + out->len, size - out->len);
+
+        if (n == 0) {
+            break;
+        }
+        if (n < 0 && errno != EINTR) {
+            return err_sys(e, errno, "cannot read %s", path);
+        }
+        out->len += n > 0 ? (size_t)n : 0;
+    }
+    return DUST_OK;
+}
+
+static int get(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e)
+{
+    char path[PATH_MAX];
+    int fd = open(path_of(t, name, path), O_RDONLY | O_CLOEXEC | O_NONBLOCK), rv;
+
+    if (fd < 0 && errno != ENOENT) {
+        return err_sys(e, errno, "cannot read %s", path);
+    }
+    if (fd < 0) {
+        rv = check_root(t, e);
+        return rv == DUST_OK ? DUST_NOTFOUND : rv;
+    }
+    rv = read_file(fd, path, limit, out, e);
+    close(fd);
+    return rv;
+}
+
+static int put(struct target *t, const char *name, const struct buffer *data, enum put_mode mode, struct err *e)
+{
+    char path[PATH_MAX];
+    struct new_file file;
+    int rv = new_file_open(&file, path_of(t, name, path), 0600, e);
+
+    if (rv == DUST_NOTFOUND) {
+        rv = check_root(t, e);
+        rv = rv == DUST_OK ? make_parents(path, strlen(root_of(t)), e) : rv;
+        rv = rv == DUST_OK ? new_file_open(&file, path, 0600, e) : rv;
+    }
+    if (rv != DUST_OK) {
+        return rv == DUST_NOTFOUND ? DUST_MOVED : rv;
+    }
+    rv = new_file_write(&file, data->data, data->len, 0, e);
+    rv = rv == DUST_OK ? new_file_publish(&file, mode == PUT_REPLACE, e) : rv;
+    new_file_close(&file);
+    return rv;
+}
+
+static int remove_object(struct target *t, const char *name, struct err *e)
+{
+    char path[PATH_MAX];
+
+    return unlink(path_of(t, name, path)) == 0 || errno == ENOENT ? DUST_OK
+                                                                  : err_sys(e, errno, "cannot delete %s", path);
+}
+
+/* ---- listing ---- */
+
+static int compare_names(const void *a, const void *b, void *names)
+{
+    return strcmp((const char *)names + *(const uint64_t *)a, (const char *)names + *(const uint64_t *)b);
+}
+
+/* NULL at the end, and with errno set after a failure. */
+static const char *next_name(DIR *dir)
+{
+    const struct dirent *entry;
+
+    do {
+        errno = 0;
+        entry = readdir(dir);
+    } while (entry != NULL && entry->d_name[0] == '.');
+    return entry != NULL ? entry->d_name : NULL;
+}
+
+/* readdir may miss a file that is added meanwhile, and yet return a later one. So a first pass finds the last name, and
+ * the second takes only the names up to that. */
+static int read_names(
+    DIR *dir, const char *path, const char *after, struct buffer *names, struct numbers *offsets, struct err *e)
+{
+    char last[NAME_MAX + 1] = "";
+    const char *name;
+
+    while ((name = next_name(dir)) != NULL) {
+        if (strcmp(name, last) > 0) {
+            snprintf(last, sizeof last, "%s", name);
+        }
+    }
+    if (errno != 0) {
+        return err_sys(e, errno, "cannot list %s", path);
+    }
+    rewinddir(dir);
+    while ((name = next_name(dir)) != NULL) {
+        if (strcmp(name, after) > 0 && strcmp(name, last) <= 0 &&
+            (!numbers_add(offsets, names->len) || !buffer_append(names, name, strlen(name) + 1))) {
+            return out_of_memory(e);
+        }
+    }
+    return errno != 0 ? err_sys(e, errno, "cannot list %s", path) : DUST_OK;
+}
+
+static int list(struct target *t, const char *folder, const char *after, listed_fn listed, void *ctx, struct err *e)
+{
+    char path[PATH_MAX];
+    struct buffer names = {.data = NULL};
+    struct numbers offsets = {.at = NULL};
+    DIR *dir = opendir(path_of(t, folder, path));
+    int rv;
+
+    if (dir == NULL) {
+        return errno == ENOENT ? check_root(t, e) : err_sys(e, errno, "cannot list %s", path);
+    }
+    rv = read_names(dir, path, after, &names, &offsets, e);
+    closedir(dir);
+    if (rv == DUST_OK && offsets.n != 0) {
+        qsort_r(offsets.at, offsets.n, sizeof *offsets.at, compare_names, names.data);
+        for (size_t i = 0; i < offsets.n && listed(ctx, (const char *)names.data + offsets.at[i]); i++) {
+        }
+    }
+    numbers_free(&offsets);
+    buffer_free(&names);
+    return rv;
+}
+
+/* ---- opening ---- */
+
+static void close_directory(struct target *t)
+{
+    free(t);
+}
+
+int target_open_directory(const char *url, struct target **out, struct err *e)
+{
+    static const struct target_methods methods = {create, get, put, remove_object, list, close_directory};
+    const char *path = url + strlen("file://");
+    struct directory *d;
+
+    path += strncasecmp(path, "localhost/", strlen("localhost/")) == 0 ? strlen("localhost") : 0;
+    d = calloc(1, sizeof *d);
+    if (d == NULL) {
+        return out_of_memory(e);
+    }
+    if (path[0] != '/' || !url_decode(path, strlen(path), d->root, sizeof d->root)) {
+        free(d);
+        return err_set(e, DUST_MISUSE,
+            "%s does not name a directory by its full path. Write three slashes, as in file:///var/backups/app", url);
+    }
+    for (size_t n = strlen(d->root); n > 1 && d->root[n - 1] == '/'; n--) {
+        d->root[n - 1] = '\0';
+    }
+    d->target.methods = &methods;
+    *out = &d->target;
+    return DUST_OK;
+}

@@ -1,0 +1,113 @@
+#include "tools/dust/archive_library.h"
+
+#include <dlfcn.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "ext/dust.h"
+#include "ext/util/version.h"
+#include "tools/dust/command.h"
+#include "tools/dust/preload_path.h"
+#include "vfs/util/clock.h"
+
+#define TERMINAL_EVERY_MS 100u
+#define FIRST_LINE_MS 1000u
+#define LINE_EVERY_MS 5000u
+
+static int load(const struct archive_module **out)
+{
+    char folder[PATH_MAX], path[PATH_MAX];
+    void *library;
+
+    if (!library_find(ARCHIVE_MODULE_FILE, folder, path)) {
+        return complain(EXIT_FAILED,
+            "this dust was built without support for archives, " ARCHIVE_MODULE_FILE
+            ". Install the development files of libcurl and zstd, and build it again. On Debian or Ubuntu: sudo "
+            "apt-get install libcurl4-openssl-dev libzstd-dev");
+    }
+    library = dlopen(path, RTLD_NOW);
+    if (library == NULL) {
+        return complain(EXIT_FAILED,
+            "archives need libcurl and zstd (%s). On Debian or Ubuntu, run: sudo apt-get install libcurl4 libzstd1 "
+            "ca-certificates. On Fedora: sudo dnf install libcurl libzstd",
+            dlerror());
+    }
+    *out = dlsym(library, ARCHIVE_MODULE_SYMBOL);
+    if (*out == NULL || strcmp((*out)->version, DUST_VERSION_TEXT) != 0) {
+        return complain(EXIT_FAILED, "%s belongs to another version of dust. Build or install dust again", path);
+    }
+    return EXIT_OK;
+}
+
+int archive_library_load(const char *const *urls, unsigned n_urls, const struct archive_module **out)
+{
+    const struct archive_module *module = NULL;
+    int rv = load(&module);
+    struct err e;
+
+    for (unsigned i = 0; rv == EXIT_OK && module != NULL && i < n_urls; i++) {
+        rv = module->check_url(urls[i], &e) == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "%s", e.text);
+    }
+    *out = module;
+    return rv;
+}
+
+int archive_library_api(const struct archive_api **out)
+{
+    sqlite3_stmt *stmt = NULL;
+    sqlite3 *db = NULL;
+
+    *out = NULL;
+    if (dust_register() == SQLITE_OK && sqlite3_open(":memory:", &db) == SQLITE_OK &&
+        sqlite3_prepare_v2(db, ARCHIVE_API_SQL, -1, &stmt, NULL) == SQLITE_OK &&
+        sqlite3_bind_pointer(stmt, 1, (void *)out, ARCHIVE_API_TYPE, NULL) == SQLITE_OK) {
+        sqlite3_step(stmt);
+    }
+    sqlite3_finalize(stmt);
+    sqlite3_close(db);
+    if (*out == NULL || strcmp((*out)->version, DUST_VERSION_TEXT) != 0) {
+        return complain(EXIT_FAILED, "libdust.so belongs to another version of dust. Build or install dust again");
+    }
+    return EXIT_OK;
+}
+
+int archive_complain(const char *url, const struct err *e)
+{
+    archive_clear_progress();
+    return complain(EXIT_FAILED, "%s: %s", url, e->text);
+}
+
+static struct {
+    uint64_t next_ms;
+    bool is_shown;
+} progress;
+
+void archive_show_progress(const char *what, uint64_t done, uint64_t total)
+{
+    uint64_t now = clock_ms();
+    unsigned percent = done < total ? (unsigned)(100.0 * (double)done / (double)total) : 100;
+
+    if (now < progress.next_ms) {
+        return;
+    }
+    if (isatty(STDERR_FILENO)) {
+        fprintf(stderr, "%s: %u%%\033[K\r", what, percent); /* the cursor waits where the next output belongs */
+        progress.is_shown = true;
+        progress.next_ms = now + TERMINAL_EVERY_MS;
+    } else if (progress.next_ms == 0) {
+        progress.next_ms = now + FIRST_LINE_MS;
+    } else {
+        fprintf(stderr, "%s: %u%%\n", what, percent);
+        progress.next_ms = now + LINE_EVERY_MS;
+    }
+}
+
+void archive_clear_progress(void)
+{
+    if (progress.is_shown) {
+        fputs("\033[K", stderr);
+        progress.is_shown = false;
+        progress.next_ms = 0;
+    }
+}

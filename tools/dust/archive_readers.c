@@ -1,0 +1,99 @@
+/* `dust restore` from an archive, `dust history` and `dust verify`. */
+#include <signal.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "ext/util/folder.h"
+#include "tools/dust/archive_flags.h"
+#include "tools/dust/archive_library.h"
+#include "tools/dust/stop.h"
+
+static void say(const char *line)
+{
+    archive_clear_progress();
+    print_line("%s", line);
+    fflush(stdout);
+}
+
+static void warn(const char *line)
+{
+    archive_clear_progress();
+    complain(EXIT_OK, "warning: %s", line);
+}
+
+static int prepare(const struct request *r, const struct archive_module **module, struct archive_settings **settings)
+{
+    const char *url = r->args[0];
+    int rv = archive_flags_finish(r->command, settings);
+
+    return rv == EXIT_OK ? archive_library_load(&url, 1, module) : rv;
+}
+
+bool is_archive_url(const char *text)
+{
+    size_t n = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+.-");
+    struct stat st;
+
+    return n != 0 && strncmp(text + n, "://", 3) == 0 && stat(text, &st) != 0;
+}
+
+int restore_from_archive(const struct request *r, const char *path)
+{
+    struct restore_request request = {
+        .url = r->args[0], .force = r->force, .path = path, .mode = 0600, .say = say, .warn = warn};
+    const struct archive_module *module;
+    struct archive_settings *settings;
+    struct err e;
+    int rv = prepare(r, &module, &settings);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (folder_check_new(path, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    request.keys = &settings->archiver.keys;
+    request.wanted = settings->wanted;
+    request.value = settings->value;
+    request.text = settings->before;
+    request.generation = settings->generation;
+    request.progress = archive_show_progress;
+    signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
+    stop_before_ending(module->abandon_restore);
+    rv = module->restore(&request, &e);
+    archive_clear_progress();
+    return rv == DUST_OK ? EXIT_OK : archive_complain(request.url, &e);
+}
+
+int run_history(struct request *r)
+{
+    struct history_request request = {.url = r->args[0], .json = r->json, .warn = warn};
+    const struct archive_module *module;
+    struct archive_settings *settings;
+    struct err e;
+    int rv = prepare(r, &module, &settings);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    r->json = false; /* the library prints the whole array */
+    request.keys = &settings->archiver.keys;
+    request.grep = settings->grep;
+    request.since_us = settings->since_us;
+    return module->history(&request, &e) == DUST_OK ? EXIT_OK : archive_complain(request.url, &e);
+}
+
+int run_verify(struct request *r)
+{
+    const struct archive_module *module;
+    struct archive_settings *settings;
+    struct err e;
+    int rv = prepare(r, &module, &settings);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    rv = module->verify(r->args[0], &settings->archiver.keys, archive_show_progress, &e);
+    archive_clear_progress();
+    return rv == DUST_OK ? EXIT_OK : archive_complain(r->args[0], &e);
+}

@@ -1,0 +1,141 @@
+#include "tools/dust/archiving.h"
+
+#include <signal.h>
+#include <string.h>
+
+#include "tools/dust/archive_flags.h"
+#include "tools/dust/archive_library.h"
+#include "tools/dust/restore_if_empty.h"
+#include "tools/dust/stop.h"
+#include "vfs/util/clock.h"
+
+#define LAST_UPLOAD_MS 5000u
+#define LOOK_MS 200
+
+static const struct archive_module *module;
+static struct archive_settings *settings;
+static struct archiver *archiver;
+
+int archiving_prepare(const struct request *r, void (*log)(const char *line))
+{
+    int rv = archive_flags_finish(r->command, &settings);
+    struct archiver_options *o = &settings->archiver;
+
+    if (rv != EXIT_OK || o->n_urls == 0) {
+        return rv;
+    }
+    o->log = log;
+    rv = archive_library_load(o->urls, o->n_urls, &module);
+    rv = rv == EXIT_OK ? archive_library_api(&o->api) : rv;
+    if (rv == EXIT_OK && settings->restore_if_empty) {
+        restore_if_empty_arrange(r, module, o);
+    }
+    return rv;
+}
+
+int archiving_start(const char *path)
+{
+    struct err e;
+
+    if (module == NULL) {
+        return EXIT_OK;
+    }
+    restore_if_empty_done(path);
+    settings->archiver.path = path;
+    return module->start(&settings->archiver, &archiver, &e) == DUST_OK
+               ? EXIT_OK
+               : complain(EXIT_FAILED, "cannot archive %s: %s", path, e.text);
+}
+
+static void stop_archiver(void)
+{
+    module->stop(archiver);
+    archiver = NULL;
+}
+
+void archiving_stop(void)
+{
+    uint64_t until = clock_ms() + LAST_UPLOAD_MS;
+    int rv;
+
+    if (archiver == NULL) {
+        return;
+    }
+    while ((rv = module->finish(archiver, false)) == DUST_AGAIN && clock_ms() < until) {
+    }
+    if (rv != DUST_OK) {
+        settings->archiver.log("warning: stopping before the last transactions are in every archive");
+    }
+    stop_archiver();
+}
+
+/* ---- dust archive ---- */
+
+static int archive_once(void)
+{
+    int rv;
+
+    while ((rv = module->finish(archiver, true)) == DUST_AGAIN && stop_requested() == 0) {
+    }
+    stop_archiver();
+    return rv == DUST_OK ? EXIT_OK
+                         : complain(EXIT_FAILED, "not every archive is up to date%s",
+                               rv == DUST_AGAIN ? ", because the command was stopped" : ": see the errors above");
+}
+
+static bool has_failed(sqlite3 *db)
+{
+    char *role = one_text(db, "SELECT dust_role()", NULL);
+    bool failed = role == NULL ? sqlite3_errcode(db) == SQLITE_MISUSE : strcmp(role, "failed") == 0;
+
+    sqlite3_free(role);
+    return failed;
+}
+
+static int archive_until_stopped(sqlite3 *db, const char *path)
+{
+    unsigned failed_looks = 0;
+
+    while (stop_wait(LOOK_MS) == 0) {
+        if (module->is_refused(archiver)) {
+            stop_archiver();
+            return complain(EXIT_FAILED, "stopping, because no target accepts this member: see the errors above");
+        }
+        failed_looks = has_failed(db) || !is_member(path) ? failed_looks + 1 : 0;
+        if (failed_looks > 1000 / LOOK_MS) {
+            stop_archiver();
+            return complain(EXIT_MEMBER_FAILED, "stopping, because the member has failed or has left its cluster");
+        }
+    }
+    archiving_stop();
+    return EXIT_OK;
+}
+
+int run_archive(struct request *r)
+{
+    sqlite3 *db;
+    int rv;
+
+    signal(SIGPIPE, SIG_IGN);
+    rv = archiving_prepare(r, log_line);
+    if (rv == EXIT_OK && module == NULL) {
+        rv = complain(EXIT_USAGE, "`dust archive` needs a target: add --to file:///PATH or --to s3://BUCKET/PREFIX");
+    }
+    rv = rv == EXIT_OK ? open_to_read(r, r->args[0], true, &db) : rv;
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (is_checkpoint_only(db)) {
+        sqlite3_close(db);
+        return complain(EXIT_FAILED, "cannot archive %s: run this as a user who may write to it", r->args[0]);
+    }
+    sqlite3_exec(db, "PRAGMA dust_consistency = stale", NULL, NULL, NULL);
+    stop_orderly(r->args[0]);
+    rv = archiving_start(sqlite3_db_filename(db, "main"));
+    if (rv == EXIT_OK) {
+        rv = settings->once ? archive_once() : archive_until_stopped(db, r->args[0]);
+    }
+    stop_finishing();
+    sqlite3_close(db);
+    return rv;
+}
