@@ -14,7 +14,7 @@ unit = {
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
     'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'spill', 'starts',
     'submit', 'termfile', 'watch', 'wire', 'work',
-    'early_commit', 'holder',
+    'archivers', 'early_commit', 'holder', 'log_reader',
   ],
   'ext': [
     'adopt', 'call', 'target',
@@ -25,6 +25,8 @@ unit_wrapped = {
   'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=jobs_await_writer',
   'early_commit': '-Wl,--wrap=rpc_send,--wrap=io_deliver', 'holder': '-Wl,--wrap=rpc_send,--wrap=jobs_look_again',
   'scratch': '-Wl,--wrap=open64,--wrap=posix_fallocate64,--wrap=madvise', 'spill': '-Wl,--wrap=statvfs64',
+  'archivers': '-Wl,--wrap=inside_entry,--wrap=inside_offset,--wrap=clock_gettime',
+  'log_reader': '-Wl,--wrap=inside_entry,--wrap=inside_offset,--wrap=store_agreed',
   'work': '-Wl,--wrap=pthread_create,--wrap=uv_loop_size',
   'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
 }
@@ -75,6 +77,21 @@ foreach name, parts : http_found ? fuzz_http : {}
   endforeach
   test(name,
     executable('fuzz_' + name, fuzz_sources, include_directories: root, dependencies: [http_dependencies, libsodium]),
+    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000'],
+    protocol: 'tap',
+    suite: 'fuzz',
+    timeout: 300,
+  )
+endforeach
+
+# The archive's decoders, and the command's reader of times.
+foreach name : archive_found ? ['archive_log', 'archive_object', 'archive_text'] : []
+  test(name,
+    executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c', '../tools/dust/times.c',
+      include_directories: root,
+      link_with: [dustarchive, dustvfs],
+      dependencies: [archive_dependencies, sqlite3, libsodium, xxhash, threads],
+    ),
     args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000'],
     protocol: 'tap',
     suite: 'fuzz',
@@ -179,7 +196,7 @@ if get_option('b_sanitize') == 'none'
   programs += record
   # Puts itself between libdust, and what it uses, and what they call.
   nth = shared_library('nth', 'nth/nth.c', dependencies: [threads, cc.find_library('dl', required: false)])
-  suites += ['nth', 'command', 'http', 'guest', 'deploy', 'clients', 'docs', 'tools']
+  suites += ['nth', 'command', 'http', 'archive', 'guest', 'deploy', 'clients', 'docs', 'tools']
   env += {'NTH_LIBRARY': nth.full_path()}
   programs += nth
 endif

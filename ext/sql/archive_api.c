@@ -27,9 +27,12 @@ static int ask(sqlite3 *db, enum archive_call which, const struct pack *request,
     struct hosted *h = c != NULL ? lookup_member(c) : NULL;
     struct cell argument = {.type = CELL_BLOB, .i = (int64_t)request->n, .text = (char *)request->p};
     const struct rows args = {.cells = &argument, .n = 1, .columns = 1};
-    int rv =
-        h != NULL ? call_member(h, lookup_file(c), CALL_FUNCTION, &archive_calls[which], &args, rows, e) : no_member(e);
+    struct err unused;
+    int rv;
 
+    e = e != NULL ? e : &unused; /* a call to another process needs one */
+    rv =
+        h != NULL ? call_member(h, lookup_file(c), CALL_FUNCTION, &archive_calls[which], &args, rows, e) : no_member(e);
     if (rv == DUST_VERSION || rv == DUST_MISUSE) { /* version 0.1.0 takes the argument for a malformed one */
         return err_set(e, DUST_VERSION,
             "the process that hosts the member runs a version of dust that cannot archive. Upgrade and restart it");

@@ -13,8 +13,8 @@ import pytest
 from cluster import ROOT, SLOW, address, child_env, plain, wait_until
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
-NAMES = ["serve", "start", "join", "status", "ready", "members", "remove", "promote", "demote", "transfer", "leave", "backup", "restore",
-         "recover", "refetch", "log", "key", "sql", "run", "bench"]
+NAMES = ["serve", "start", "join", "status", "ready", "members", "remove", "promote", "demote", "transfer", "leave", "backup",
+         "archive", "history", "verify", "restore", "recover", "refetch", "log", "key", "sql", "run", "bench"]
 
 
 @pytest.fixture

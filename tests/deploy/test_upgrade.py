@@ -97,6 +97,41 @@ def test_an_old_member_joins_a_new_one(box, old_library):
     assert logged(a) == logged(b) == []
 
 
+def last_time(m):
+    m.sql("INSERT INTO t VALUES(1)")
+    return m.one("SELECT time FROM dust_log WHERE kind = 'transaction' ORDER BY idx DESC LIMIT 1")
+
+
+def test_commit_times_are_recorded_only_while_all_members_support_them(box, old_library):
+    a = box.member("a").create()
+    a.sql("CREATE TABLE t(x)")
+    assert last_time(a) is not None
+    b = old_member(box, "b", old_library).join(a)
+    wait_until("the times stop", lambda: last_time(a) is None)
+    b.sql("INSERT INTO t VALUES(2)")
+    box.same_files(a, b)
+    assert {"INSERT INTO t VALUES(1)", "INSERT INTO t VALUES(2)"} <= {
+        sql for sql, in b.sql("SELECT statements FROM dust_log")}
+    assert logged(a) == logged(b) == []
+    assert b.end() == 0
+    b.restart()
+    wait_until("the times begin", lambda: last_time(a) is not None and last_time(b) is not None)
+
+
+def test_client_processes_of_either_version_read_the_log(box, old_library):
+    old_host = old_member(box, "a", old_library).create()
+    new_client = box.member("client", path=old_host.path).again()
+    new_client.sql("CREATE TABLE t(x)")
+    assert last_time(new_client) is None
+    new_host = box.member("b").create()
+    old_client = old_member(box, "old client", old_library, path=new_host.path).again()
+    new_host.sql("CREATE TABLE t(x)")
+    old_client.sql("INSERT INTO t VALUES(2)")
+    assert last_time(new_host) is not None
+    assert [row[8:] for row in old_client.sql("SELECT * FROM dust_log")][-2:] == [
+        ("INSERT INTO t VALUES(2)",), ("INSERT INTO t VALUES(1)",)]
+
+
 def test_an_old_client_process_reads_the_members(box, old_library):
     host = old_member(box, "a", old_library).create()
     host.end()

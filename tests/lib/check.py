@@ -24,8 +24,8 @@ import check_programs
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 PYTHON = "/usr/bin/python3"
 CORES = os.cpu_count() or 1
-SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "http", "guest", "deploy", "clients", "docs", "crash", "nth",
-          "faults", "tools", "packages"]
+SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "http", "archive", "guest", "deploy", "clients", "docs",
+          "crash", "nth", "faults", "tools", "packages"]
 
 SANITIZED = {"cluster": "sanitize", "attach": "sanitize", "faults": "sanitize"}
 
@@ -36,7 +36,7 @@ BUILDS = {
     "asan": {
         "dir": "build-asan",
         "options": ["-Db_sanitize=address,undefined", "-Db_lundef=false", "-Db_ndebug=false", "-Dbench=false"],
-        "suites": ["unit", "fuzz", "sql", "cluster", "attach", "http", "faults"], "select": SANITIZED, "slow": 4, "scale": 0.25,
+        "suites": ["unit", "fuzz", "sql", "cluster", "attach", "http", "archive", "faults"], "select": SANITIZED, "slow": 4, "scale": 0.25,
         "preload": "libasan.so",
     },
     "tsan": {
@@ -48,7 +48,7 @@ BUILDS = {
 }
 LIMIT = {  # seconds, one run
     "unit": 600, "fuzz": 300, "sim": 1800, "sql": 300, "cluster": 600, "attach": 400, "command": 300, "crash": 400, "nth": 600, "faults": 600,
-    "http": 600, "guest": 400, "deploy": 600, "clients": 600, "docs": 300, "tools": 300, "packages": 3600,
+    "http": 600, "archive": 900, "guest": 400, "deploy": 600, "clients": 600, "docs": 300, "tools": 300, "packages": 3600,
 }
 ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
 LONG = {("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits"), ("clients", "node")}  # begun first, so that all cores have work to the end
@@ -340,6 +340,8 @@ def main(args):
         fail("cannot install the packages that the tests need: " + " ".join(packages))
     if check_packages.needs_promtool(plan):
         subprocess.run([os.path.join(ROOT, "tools", "fetch-promtool")], stdin=subprocess.DEVNULL)
+    if check_packages.needs_minio(plan):
+        subprocess.run([os.path.join(ROOT, "tools", "fetch-minio")], stdin=subprocess.DEVNULL)
     # The tests of the short tier mostly wait, and none of them keeps several cores busy.
     jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES + 1 if plan.short else max(1, CORES)))
     if plan.lint and "normal" not in plan.builds:

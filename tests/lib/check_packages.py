@@ -6,6 +6,7 @@ from check_plan import Plan
 # For any test of the suite.
 BY_SUITE = {
     "http": ["openssl"],
+    "archive": ["libfaketime"],
     "guest": ["libsqlite3-mod-spatialite"],
     "packages": ["debootstrap", "lintian", "man-db"],
     "clients": ["libdbd-sqlite3-perl"],
@@ -45,3 +46,8 @@ def needed(plan: Plan) -> list[str]:
 def needs_promtool(plan: Plan) -> bool:
     """It is unpacked by tools/fetch-promtool rather than installed."""
     return "http" in plan.builds.get("normal", []) and plan.runs_whole("normal", "http")
+
+
+def needs_minio(plan: Plan) -> bool:
+    """tools/fetch-minio installs it into the build folder."""
+    return any("archive" in suites for suites in plan.builds.values())

@@ -73,6 +73,23 @@ def assert_http_names_its_libraries(dust, folder):
         assert library in result.stderr and "apt-get install libmicrohttpd12 libjson-c5" in result.stderr
 
 
+def assert_archives(dust, folder):
+    """Where libcurl cannot be loaded, only the archive commands fail."""
+    db, url = folder / "archived.db", f"file://{folder}/archive"
+    run(dust, "start", db, "--bind", "127.0.0.1:0")
+    run(dust, "sql", "CREATE TABLE t(x); INSERT INTO t VALUES (42)", db)
+    run(dust, "archive", db, "--to", url, "--once")
+    run(dust, "restore", url, folder / "restored.db")
+    assert run("sqlite3", folder / "restored.db", "SELECT x FROM t") == "42\n"
+
+    hiding = folder / "without-libcurl"
+    hiding.mkdir()
+    (hiding / "libcurl.so.4").touch()
+    run(dust, "status", db, LD_LIBRARY_PATH=hiding)
+    result = attempt(dust, "verify", url, LD_LIBRARY_PATH=hiding, timeout=60)
+    assert result.returncode == 1 and "apt-get install libcurl4 libzstd1" in result.stderr
+
+
 def assert_program_builds(libdir, folder, **variables):
     """Compiles a C program in `folder` with the flags that pkg-config gives for the dust in `libdir`, and runs it."""
     # With only this folder to search, pkg-config fails if dust.pc requires the development files of other libraries.

@@ -5,7 +5,7 @@ import pytest
 
 from language_support import VERSION, attempt, check_command, check_failover, failure, only, run
 from manual import ROOT
-from native_support import assert_http_names_its_libraries, assert_serves_http
+from native_support import assert_archives, assert_http_names_its_libraries, assert_serves_http
 from npm_support import add_better_sqlite3, each_driver, needs_npm, node_for, npm_install
 
 pytestmark = needs_npm
@@ -25,6 +25,10 @@ def test_three_members_survive_the_kill_of_the_leader(project, box, driver):
 
 def test_command(project, box):
     check_command(box, project / "node_modules" / ".bin" / "dust")
+
+
+def test_archives(project, tmp_path):
+    assert_archives(project / "node_modules" / ".bin" / "dust", tmp_path)
 
 
 def test_http(project, tmp_path):

@@ -47,6 +47,8 @@ def test_command_exports_sqlite_and_none_of_its_other_libraries(unpacked):
     assert {"sqlite3_backup_init", "sqlite3_vfs_register"} <= exported
     assert [name for name in exported if not name.startswith("sqlite3_")] == []
     assert [name for _, name in symbols(unpacked / "lib" / "libdust-http.so", "--defined-only")] == ["dust_http_module"]
+    exported = symbols(unpacked / "lib" / "libdust-archive.so", "--defined-only")
+    assert [name for _, name in exported] == ["dust_archive_module"]
 
 
 def test_cannot_bind_to_the_libraries_of_a_host_program(unpacked):

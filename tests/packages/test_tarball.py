@@ -3,8 +3,8 @@ import re
 
 import pytest
 
-from native_support import (VERSION, assert_command_works, assert_http_names_its_libraries, assert_program_builds,
-                            assert_serves_http, attempt, run)
+from native_support import (VERSION, assert_archives, assert_command_works, assert_http_names_its_libraries,
+                            assert_program_builds, assert_serves_http, attempt, run)
 
 
 def test_checksums_cover_every_package(dist):
@@ -19,6 +19,10 @@ def test_runs_after_a_move(unpacked, tmp_path, name):
     assert_command_works(moved / "bin" / "dust")
     version = run("sqlite3", "-cmd", ".load ./lib/libdust", ":memory:", "SELECT dust_version()", cwd=moved)
     assert version == f"{VERSION}\n"
+
+
+def test_archives(unpacked, tmp_path):
+    assert_archives(unpacked / "bin" / "dust", tmp_path)
 
 
 def test_http(unpacked, tmp_path):

@@ -11,7 +11,7 @@ from cluster import PYTHON, address
 from language_support import (VERSION, attempt, check_command, check_failover, failure, only, pip_install,
                               python_with_frameworks, python_without_extensions, run)
 from manual import ROOT, blocks
-from native_support import assert_http_names_its_libraries, assert_serves_http
+from native_support import assert_archives, assert_http_names_its_libraries, assert_serves_http
 
 MEMBER = Path(__file__).with_name("member.py")
 
@@ -49,6 +49,10 @@ def test_three_members_survive_the_kill_of_the_leader(bin, box):
 def test_command(bin, box):
     check_command(box, bin / "dust")
     assert VERSION in run(bin / "python", "-m", "sqlite_dust", "--version")
+
+
+def test_archives(bin, tmp_path):
+    assert_archives(bin / "dust", tmp_path)
 
 
 def test_http(bin, tmp_path):

@@ -19,18 +19,20 @@ def test_three_members_survive_the_kill_of_the_leader(box, tmp_path):
     assert_serves_http(bin / "dust")
 
 
-def test_builds_without_the_libraries_of_the_http_server(box, tmp_path, monkeypatch):
+def test_builds_without_the_libraries_for_http_and_archives(box, tmp_path, monkeypatch):
     visible = tmp_path / "pkgconfig"
     visible.mkdir()
     for folder in run("pkg-config", "--variable=pc_path", "pkg-config").strip().split(":"):
         for file in Path(folder).glob("*.pc"):
-            if file.stem != "libmicrohttpd":
+            if file.stem not in ("libmicrohttpd", "libcurl"):
                 shutil.copy(file, visible)
     monkeypatch.setenv("PKG_CONFIG_LIBDIR", str(visible))
     bin = pip_install(PYTHON, tmp_path / "env", f"git+file://{git_repository(tmp_path / 'dust')}")
     check_command(box, bin / "dust")
     said = failure(bin / "dust", "serve", "command.db", "--http", "127.0.0.1:0", cwd=box.dir)
     assert "built without its HTTP server" in said and "libmicrohttpd-dev" in said
+    said = failure(bin / "dust", "verify", "file:///nowhere", cwd=box.dir)
+    assert "built without support for archives" in said and "libcurl4-openssl-dev" in said
 
 
 def test_missing_libraries_are_named(tmp_path):

@@ -14,6 +14,7 @@ transactions as applications send them:
   django        a Django application under gunicorn on three members, with a 2 ms round trip
   http          inserts and point reads through `dust serve --http`, compared with etcd; and idle connections
   vacuum        each member's memory during and after VACUUM of 1 GiB
+  archive       64 writers with and without an archive on MinIO; the time and memory to archive and restore 1 and 10 GiB
   against       blind inserts and point reads, compared with the build that --against names
 
 other groups:

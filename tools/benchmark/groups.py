@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import archiving
 import bars
 import over_http
 import transactions
@@ -24,6 +25,7 @@ GROUPS: dict[str, tuple[Callable[[argparse.Namespace, float, str], Report], floa
     "django": (web.measure, 2),
     "http": (over_http.measure, 1),
     "vacuum": (vacuum.measure, 30),
+    "archive": (archiving.measure, 5),
     "against": (transactions.against, 1),
 }
 
@@ -72,7 +74,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     add("--think-ms", type=between(float, 0, 10000), metavar="N",
         help="for light: a writer's mean pause (default: ten round trips, and at least 20)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=vacuum.TARGET_MIB, metavar="N",
-        help="for vacuum: the size of the database in MiB (default %(default)s); --seconds sets the wait afterwards")
+        help="for vacuum: the size of the database in MiB (default %(default)s); --seconds sets the wait afterwards. "
+             "For archive: the smaller of two sizes; the other is ten times as large")
 
 
 def update_page(path: str, results: list[dict[str, Any]]) -> None:

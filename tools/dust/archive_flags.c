@@ -168,7 +168,7 @@ int archive_flags_set(const struct archive_flag *flag, const char *value)
 
 static int read_duration(const char *name, const char *text, uint64_t shortest_ms, uint64_t *ms)
 {
-    if (!duration_parse(text, ms) || *ms < shortest_ms) {
+    if (!parse_duration(text, ms) || *ms < shortest_ms) {
         return complain(EXIT_USAGE, "%s: \"%s\" is not a duration from %s to 100 years, such as 30s, 10m, 12h or 7d",
             name, text, shortest_ms == 1 ? "1ms" : "1s");
     }
@@ -177,7 +177,7 @@ static int read_duration(const char *name, const char *text, uint64_t shortest_m
 
 static int read_time(const char *name, const char *text, uint64_t *time_us)
 {
-    if (!time_parse(text, wall_clock_us(), time_us)) {
+    if (!parse_time(text, wall_clock_us(), time_us)) {
         return complain(EXIT_USAGE,
             "%s: \"%s\" is not a time. Write it with its zone, as in 2026-01-31T14:05:00Z or "
             "2026-01-31T15:05:00+01:00, "

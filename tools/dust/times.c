@@ -93,7 +93,7 @@ static bool read_duration(const char **text, uint64_t *ms)
     return true;
 }
 
-bool duration_parse(const char *text, uint64_t *ms)
+bool parse_duration(const char *text, uint64_t *ms)
 {
     return read_duration(&text, ms) && *text == '\0';
 }
@@ -156,7 +156,7 @@ static bool parse_rfc3339(const char *text, uint64_t *time_us)
            tm.tm_min == given.tm_min;
 }
 
-bool time_parse(const char *text, uint64_t now_us, uint64_t *time_us)
+bool parse_time(const char *text, uint64_t now_us, uint64_t *time_us)
 {
     const char *rest = text;
     uint64_t ms = 0;

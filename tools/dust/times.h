@@ -8,9 +8,9 @@
 #define DURATION_MAX_MS ((uint64_t)100 * 365 * 86400 * 1000)
 
 /* "90s", "1h30m", "1.5h", "7 days". The units are ms, s, m, h, d and w. At most DURATION_MAX_MS. */
-bool duration_parse(const char *text, uint64_t *ms);
+bool parse_duration(const char *text, uint64_t *ms);
 
 /* RFC 3339, with a zone; a duration followed by "ago"; or "now". Times are microseconds since 1970, and at least 0. */
-bool time_parse(const char *text, uint64_t now_us, uint64_t *time_us);
+bool parse_time(const char *text, uint64_t now_us, uint64_t *time_us);
 
 #endif

@@ -15,7 +15,7 @@ VERSION = (ROOT / "VERSION").read_text().strip()
 NAME = f"sqlite_dust-{VERSION}"
 DIST_INFO = f"{NAME}.dist-info"
 BINARIES = ["bin/dust", "lib/libdust.so", "lib/libdust-run.so"]
-HTTP_SERVER = "lib/libdust-http.so"  # a build from source may lack it
+OPTIONAL = ["lib/libdust-http.so", "lib/libdust-archive.so"]  # a build from source may lack them
 
 METADATA = f"""\
 Metadata-Version: 2.1
@@ -39,7 +39,7 @@ WHEEL = "Wheel-Version: 1.0\nGenerator: dust\nRoot-Is-Purelib: false\nTag: {tag}
 
 
 def _binaries(stage: Path) -> list[str]:
-    return [*BINARIES, HTTP_SERVER] if (stage / HTTP_SERVER).exists() else BINARIES
+    return BINARIES + [name for name in OPTIONAL if (stage / name).exists()]
 
 
 def local_tag() -> str:

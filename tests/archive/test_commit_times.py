@@ -1,0 +1,82 @@
+"""Commit times, and archives of clusters that have none."""
+import datetime
+import glob
+import os
+
+import pytest
+
+import old_release
+from backups import archive_once, dust, history, insert, now, outgrow_log, refused, table_member, values
+
+
+def times(member):
+    return [time for time, in member.sql("SELECT time FROM dust_log WHERE kind = 'transaction' ORDER BY idx")]
+
+
+def is_increasing(texts):
+    return None not in texts and texts == sorted(set(texts))
+
+
+@pytest.fixture
+def clock_ahead():
+    """The environment of a process whose clock is an hour fast."""
+    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+    if not libraries or os.environ.get("DUST_PRELOAD"):
+        pytest.skip("libfaketime is not installed, or cannot be loaded beside a sanitizer")
+    return {"LD_PRELOAD": libraries[0], "FAKETIME": "+1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+
+
+def test_every_writer_records_the_time(box):
+    a, b, c = members = box.cluster(3)
+    client = box.member("client", path=b.path).again()
+    a.sql("CREATE TABLE t(x)")
+    for writer in (a, b, c, client) * 3:
+        before = datetime.datetime.fromisoformat(now())
+        insert(writer, 1)
+        assert before <= datetime.datetime.fromisoformat(times(writer)[-1]) <= datetime.datetime.fromisoformat(now())
+    box.settle(*members)
+    assert is_increasing(times(a)) and times(a)[-12:] == times(c)[-12:]
+    assert times(a)[-1] in dust("log", a.path) and a.one("SELECT datetime(?)", times(a)[-1]) is not None
+    assert a.sql("SELECT DISTINCT statements FROM dust_log WHERE time > ?", times(a)[-12]) == [("INSERT INTO t VALUES(1)",)]
+
+
+def test_times_do_not_go_back_with_the_clock(box, clock_ahead):
+    a = table_member(box, env=clock_ahead)
+    insert(a, 1)
+    ahead = times(a)[-1]
+    assert ahead > now()
+    a.kill9()
+    a.env = None
+    insert(a.restart(), 2)
+    client = box.member("client", path=a.path).again()
+    insert(client, 3)
+    assert is_increasing(times(a)) and times(a)[-3] == ahead
+
+
+def test_nor_on_a_member_whose_log_has_no_transaction(box, clock_ahead):
+    a = table_member(box, env=clock_ahead)
+    outgrow_log(a, 10)
+    b = box.member("b").join(a)
+    box.led_by(b, a)
+    insert(b, 1)
+    box.settle(a, b)
+    assert is_increasing(times(a))
+
+
+def test_an_archive_beside_an_old_member_has_approximate_times(box, url):
+    old = box.member("old", load=False, env={"LD_PRELOAD": ""})
+    old.call("load", lib=old_release.library(), conn="loader")
+    old.create().sql("CREATE TABLE t(x)")
+    assert "Upgrade and restart it" in refused("archive", old.path, "--to", url)
+    new = box.member("new").join(old)
+    archive_once(new, url)
+    insert(old, 1)
+    box.settle(old, new)
+    archive_once(new, url)
+    between = now()
+    insert(new, 2)
+    archive_once(new, url)
+    assert times(new)[-2:] == [None, None] and [row["time_is_exact"] for row in history(url)] == [False, False]
+    assert "Z~" in dust("history", url)
+    assert values(box, url) == [1, 2] and values(box, url, "--at", between) == [1]

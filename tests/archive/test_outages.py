@@ -1,0 +1,128 @@
+"""A target that is down, slow or full stops neither the writers nor the other targets."""
+import os
+import re
+import threading
+import time
+import urllib.request
+
+import pytest
+
+from backups import (Daemon, archive_once, archiver, dust, folder_of, history, insert, not_restored, now, outgrow_log,
+                     refused, report, table_member, values, wait_archived, wait_for_state)
+from cluster import address, wait_until
+
+URL = "s3://b/p"
+
+
+def test_a_short_outage_loses_nothing_and_is_reported(box, fake_s3, url):
+    a, http = table_member(box), address()
+    serving = Daemon(box, "serve", a.path, "--http", http, env={"DUST_ARCHIVE": f"{URL} {url}"})
+    wait_archived(a, URL)
+    fake_s3.fault = lambda method, key: (503, "SlowDown")
+    began, requests = time.monotonic(), len(fake_s3.requests)
+    a.many("INSERT INTO t VALUES(?)", [(i,) for i in range(3000)])
+    a.many("INSERT INTO t VALUES(randomblob(100000))", [()] * 120)  # the member takes a snapshot of its own
+    wait_archived(a, url)
+    wait_until("the lag shows", lambda: a.status()["archive_lag_ms"] > 2000)
+    assert len(fake_s3.requests) - requests < 10 + 3 * (time.monotonic() - began)  # it backs off
+
+    status = a.status()
+    assert status["archive_1"] == URL + ": failing" and status["archive_2"] == url + ": uploading"
+    assert "503, SlowDown" in status["archive_last_error"] and "SlowDown" in dust("status", a.path)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{http}/metrics") as reply:
+        metrics = reply.read().decode()
+    assert float(re.search(f'dust_archive_lag_seconds{{target="{URL}"}} (.*)', metrics)[1]) > 2
+    assert f'dust_archive_up{{target="{URL}"}} 0' in metrics and f'dust_archive_up{{target="{url}"}} 1' in metrics
+    assert re.search('dust_archive_info{.*state="failing",last_error=".*SlowDown', metrics)
+
+    fake_s3.heal()
+    wait_archived(a, URL)
+    wait_until("no lag", lambda: report(a, URL)["lag_ms"] == 0)
+    serving.says("working again").stop()
+    assert serving.log().count("error:") == 1 and a.sql("SELECT * FROM dust_archives") == []
+    assert values(box, URL) == list(range(3000)) and "gap" not in dust("verify", URL)
+
+
+@pytest.mark.parametrize("how", ["down", "hanging"])
+def test_a_long_outage_leaves_a_gap_and_a_short_log(box, fake_s3, how):
+    a, go_on = table_member(box), threading.Event()
+    running = archiver(box, a, URL)
+    wait_archived(a, URL)
+    insert(a, 1)
+    wait_archived(a, URL)
+    fake_s3.fault = lambda method, key: (how == "down" or go_on.wait(300)) and (500, "InternalError")
+    insert(a, 2)
+    lost_index, lost_time = a.index(), now()
+    outgrow_log(a)
+    outgrow_log(a)
+    assert a.one("SELECT sum(bytes) FROM dust_log") < 120e6
+    assert running.rss_kb() < 100000 or os.environ.get("DUST_PRELOAD")
+    fake_s3.heal()
+    go_on.set()
+    wait_archived(a, URL)
+    insert(a, 3)
+    running.stop()
+
+    assert "the archive has a gap" in running.log()
+    assert [row["kind"] for row in history(URL)] == ["transaction", "gap", "transaction"]
+    assert "\ngap: " in dust("history", URL) and "\ngap: " in dust("verify", URL)
+    assert values(box, URL) == [1, 2, 3]
+    for flags in (["--index", lost_index], ["--at", lost_time]):
+        before, after = re.findall(r"--index (\d+)", not_restored(box, URL, *flags))
+        assert values(box, URL, "--index", before) == [1] and values(box, URL, "--index", after) == [1, 2]
+    assert values(box, URL, "--at", history(URL)[0]["time"]) == [1]
+    assert values(box, URL, "--before", "VALUES(3)") == [1, 2]
+
+
+def test_after_a_gap_the_end_is_not_restored_without_its_snapshot(box, fake_s3):
+    a = table_member(box)
+    archive_once(a, URL)
+    insert(a, 1)
+    archive_once(a, URL)
+    outgrow_log(a, 20)
+    fake_s3.fault = lambda method, key: method == "PUT" and "/pages/" in key and (403, "AccessDenied")
+    assert "AccessDenied" in refused("archive", a.path, "--to", URL, "--once")
+    advice = re.search(r"use (--index \d+)", not_restored(box, URL))[1]
+    assert values(box, URL, *advice.split()) == [1]
+    fake_s3.heal()
+    archive_once(a, URL)
+    assert values(box, URL) == [1] and "ok: " in dust("verify", URL)
+
+
+def test_a_hanging_target_does_not_hold_up_the_stop(box, fake_s3):
+    a, go_on = table_member(box), threading.Event()
+    running = archiver(box, a, URL)
+    wait_archived(a, URL)
+    fake_s3.fault = lambda method, key: go_on.wait(300)
+    insert(a, 1)
+    running.stop()
+    go_on.set()
+    assert "stopping before the last transactions" in running.log()
+
+
+def test_a_full_directory(box, small_disk):
+    disk = small_disk("small", 8, 7)
+    url = f"file://{disk}/archive"
+    a = table_member(box)
+    archiver(box, a, url)
+    wait_archived(a, url)
+    a.sql("INSERT INTO t VALUES(randomblob(3000000))")
+    assert "No space left" in wait_for_state(a, url, "failing")["last_error"]
+    insert(a, 1)
+    assert "ok: " in dust("verify", url)
+    os.remove(disk + "/filler")
+    wait_archived(a, url)
+    assert values(box, url) == [1]
+
+
+def test_a_directory_that_is_gone_is_not_made_again(box, url):
+    a = table_member(box)
+    archiver(box, a, url)
+    wait_archived(a, url)
+    os.rename(folder_of(url), box.path("unmounted"))
+    insert(a, 1)
+    wait_until("it has tried again", lambda: report(a, url)["errors"] > 2)
+    assert "is mounted" in report(a, url)["last_error"] and not folder_of(url).exists()
+    os.rename(box.path("unmounted"), folder_of(url))
+    wait_archived(a, url)
+    assert values(box, url) == [1]
