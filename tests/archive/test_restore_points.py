@@ -76,6 +76,14 @@ def test_before_names_the_transaction_that_it_undoes(box, url, small):
     assert "no transaction in the archive contains" in not_restored(box, url, "--before", "DROP")
 
 
+def test_before_finds_a_statement_that_sqlite_had_to_prepare_again(box, url, small):
+    small.open(small.path, conn="other")
+    small.sql("CREATE TABLE migration(x)", conn="other")
+    small.sql("UPDATE t SET x = 0")
+    archive_once(small, url)
+    assert values(box, url, "--before", "UPDATE t") == [4]
+
+
 def test_before_warns_of_sql_that_was_cut(box, url, small):
     small.sql(f"INSERT INTO t VALUES('{'x' * 9000}') -- DELETE")
     archive_once(small, url)

@@ -11,11 +11,13 @@
  *
  * An error from here makes SQLite roll back. That is safe at any step: before 3 nobody has seen anything; after 3 the
  * version is void (and gone), or its outcome is unknown and the error says so. */
+#include <sqlite3ext.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "vfs/file/file.h"
 #include "vfs/file/layout.h"
+#include "vfs/file/statements.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/store/commit_time.h"
@@ -72,6 +74,22 @@ static void replaced(uint8_t *old, const uint8_t *page, uint32_t size)
 {
     for (uint32_t i = 0; i < size; i++) {
         old[i] = (uint8_t)~page[i];
+    }
+}
+
+/* After another connection has changed the schema, SQLite prepares a statement again and reruns it without telling the
+ * statement hook. If that statement is what commits, its text can still be had. */
+static void record_unseen_statement(struct dfile *f)
+{
+    const sqlite3_api_routines *api = f->lib->api;
+    bool is_wanted = f->sql.len == 0 && f->statements != STATEMENTS_OFF && f->conn != NULL;
+    sqlite3_stmt *stmt = is_wanted ? statements_running_write(f->lib, f->conn) : NULL;
+
+    if (stmt != NULL) {
+        char *expanded = f->statements == STATEMENTS_EXPANDED ? api->expanded_sql(stmt) : NULL;
+
+        sqltext_add(&f->sql, expanded != NULL ? expanded : api->sql(stmt));
+        api->free(expanded);
     }
 }
 
@@ -300,6 +318,7 @@ int file_commit(struct dfile *f)
     rv = layout_finish(f, before, &n_pages, &e);
     if (rv == DUST_OK) {
         txn_truncate(&f->txn, n_pages);
+        record_unseen_statement(f);
         rv = store_attached(f->store) ? commit_there(f, &id, &after, &e) : commit_here(f, &id, &after, &e);
     }
     if (rv != DUST_OK) {

@@ -22,3 +22,15 @@ bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
 {
     return is_running(lib->api, conn, true);
 }
+
+sqlite3_stmt *statements_running_write(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    const sqlite3_api_routines *api = lib->api;
+
+    for (sqlite3_stmt *s = api->next_stmt(conn, NULL); s != NULL; s = api->next_stmt(conn, s)) {
+        if (api->stmt_busy(s) && !api->stmt_readonly(s) && api->sql(s) != NULL) {
+            return s;
+        }
+    }
+    return NULL;
+}
