@@ -29,6 +29,7 @@
 #define MOVING_HEAP_BYTES ((uint64_t)96 << 20)
 #define MOVING_BYTES ((uint64_t)256 << 20)
 #define STALLED_BYTES ((uint64_t)32 << 20)
+#define STALLED_DISK_BYTES ((uint64_t)128 << 20) /* of the whole log, in which a lone entry takes a block */
 
 struct archivers {
     pthread_mutex_t mutex;
@@ -166,7 +167,7 @@ static bool fits(const struct size *size, bool is_moving)
                      : size->bytes <= STALLED_BYTES;
 }
 
-uint64_t archivers_first_kept(struct node *n)
+uint64_t archivers_first_kept(struct node *n, uint64_t disk_bytes)
 {
     struct needs needs = needs_of(n);
     raft_index first = 0;
@@ -176,6 +177,9 @@ uint64_t archivers_first_kept(struct node *n)
         const struct raft_entry *entry;
         struct size size = {0};
 
+        if (!needs.list[i].is_moving && disk_bytes > STALLED_DISK_BYTES) {
+            continue;
+        }
         while (index > needs.list[i].after && fits(&size, needs.list[i].is_moving) &&
                (entry = inside_entry(&n->raft, index)) != NULL) {
             add_older_entry(&size, entry);

@@ -46,8 +46,9 @@ bool archivers_note(struct node *n, const struct archiver_report *report);
 /* Fills `out` and returns the number of reports. Any thread. */
 unsigned archivers_list(struct node *n, struct archiver_report out[ARCHIVERS_MAX]);
 
-/* The log is about to be compacted: the first entry to keep for archivers, or 0 for none. Event loop thread only. */
-uint64_t archivers_first_kept(struct node *n);
+/* The log has this size on disk, and is about to be compacted: the first entry to keep for archivers, or 0 for none.
+ * Event loop thread only. */
+uint64_t archivers_first_kept(struct node *n, uint64_t disk_bytes);
 
 /* Does an archiver still need an entry from `first` to `last`? Event loop thread only. */
 bool archivers_need(struct node *n, uint64_t first, uint64_t last);

@@ -179,9 +179,9 @@ void retention_adapt(struct node *n)
 void retention_snapshot_started(struct node *n)
 {
     n->retention->snapshot_bytes = n->retention->log_bytes;
-    n->retention->kept_first = archivers_first_kept(n);
     n->retention->kept_last = n->raft.last_applied;
     n->retention->kept_disk_bytes = storage_disk_bytes(n->storage);
+    n->retention->kept_first = archivers_first_kept(n, n->retention->kept_disk_bytes);
     retention_adapt(n); /* the entries to keep are counted back from here */
 }
 

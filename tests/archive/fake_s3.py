@@ -69,11 +69,15 @@ class FakeS3(http.server.ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects, self.requests, self.lock = {}, [], threading.Lock()
-        self.conditions = "honoured"
+        self.conditions, self.tls = "honoured", None
         self.heal()
         self.env = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.server_port}", "AWS_ACCESS_KEY_ID": "id",
                     "AWS_SECRET_ACCESS_KEY": "secret"}
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+
+    def get_request(self):
+        connection, peer = super().get_request()
+        return self.tls.wrap_socket(connection, server_side=True) if self.tls else connection, peer
 
     def heal(self):
         self.fault = lambda method, key: None

@@ -1,10 +1,12 @@
 """URLs, flags and credentials."""
 import os
+import ssl
+import subprocess
 from pathlib import Path
 
 import pytest
 
-from backups import archive_once, dust, insert, refused, table_member, values
+from backups import archive_once, attempt, dust, insert, refused, table_member, values
 from cluster import address
 
 
@@ -36,6 +38,10 @@ def test_archive_needs_a_target_and_a_member(box, url):
     assert os.listdir(box.dir) == []
 
 
+def test_dust_run_says_that_it_does_not_archive(url):
+    assert "Run `dust archive` beside" in attempt("run", "--", "true", env={"DUST_ARCHIVE": url}).stderr
+
+
 def test_a_directory_with_an_encoded_name(box):
     archive_once(table_member(box), Path(box.path("my archives/ü")).as_uri() + "/")
     assert "ok: " in dust("verify", "file://localhost" + box.path("my archives/ü"))
@@ -51,6 +57,20 @@ def test_what_a_real_server_refuses_is_explained(box, minio):
     assert "must be http://" in refused("verify", "s3://backups", status=2, env={"AWS_ENDPOINT_URL": minio.address})
     minio.kill()
     assert "Check that the server is up" in refused("verify", "s3://backups")
+
+
+def test_a_certificate_must_be_trusted(box, fake_s3, monkeypatch):
+    certificate, key = box.path("certificate.pem"), box.path("key.pem")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-out", certificate, "-keyout", key],
+                   check=True, capture_output=True)
+    fake_s3.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    fake_s3.tls.load_cert_chain(certificate, key)
+    monkeypatch.setenv("AWS_ENDPOINT_URL", fake_s3.env["AWS_ENDPOINT_URL"].replace("http", "https"))
+    assert "AWS_CA_BUNDLE" in refused("verify", "s3://b/p") and fake_s3.requests == []
+    monkeypatch.setenv("AWS_CA_BUNDLE", certificate)
+    archive_once(table_member(box), "s3://b/p")
+    assert values(box, "s3://b/p") == []
 
 
 def test_a_url_can_name_its_own_server_and_profile(box, fake_s3, monkeypatch):

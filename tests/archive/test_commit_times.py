@@ -6,7 +6,7 @@ import os
 import pytest
 
 import old_release
-from backups import archive_once, dust, history, insert, now, outgrow_log, refused, table_member, values
+from backups import Daemon, archive_once, dust, history, insert, now, outgrow_log, refused, table_member, values
 
 
 def times(member):
@@ -69,6 +69,7 @@ def test_an_archive_beside_an_old_member_has_approximate_times(box, url):
     old.call("load", lib=old_release.library(), conn="loader")
     old.create().sql("CREATE TABLE t(x)")
     assert "Upgrade and restart it" in refused("archive", old.path, "--to", url)
+    Daemon(box, "serve", old.path, "--archive", url).says("cannot archive yet").says("leader: member").stop()
     new = box.member("new").join(old)
     archive_once(new, url)
     insert(old, 1)

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from backups import Daemon, attempt, dust, folder_of, history, now, objects, refused, values
+from backups import Daemon, attempt, dust, folder_of, history, not_restored, now, objects, refused, values
 from cluster import address, plain, wait_until
 
 
@@ -130,15 +130,19 @@ def test_the_newest_of_several_archives_is_used(box, url):
     assert values(box, url) == values(box, url + "-2") == [1, 2]
 
 
-def test_a_cluster_that_still_runs_is_told_of_its_successor(box, url):
+def test_a_cluster_that_was_not_lost_after_all(box, url):
     first = site_with_data(box, url, flags=["--snapshot-every", "1s"])
     second = Site(box, url, name="second").start().archived()
-    first.servers[0].says("another cluster was restored from this archive")
     first.sql("INSERT INTO t VALUES('first')")
+    first.archived()
+    assert values(box, url) == [1, "first"]
+
     second.sql("INSERT INTO t VALUES('second')")
+    first.servers[0].says("another cluster was restored from this archive")
     for site in (first, second):
         site.servers[0].stop()
-    assert values(box, url) == [1, "second"] and values(box, url, "--generation", 1) == [1, "first"]
+    assert "--generation 1 or --generation 2" in not_restored(box, url)
+    assert values(box, url, "--generation", 1) == [1, "first"] and values(box, url, "--generation", 2) == [1, "second"]
 
 
 def test_an_earlier_generation_expires(box, url):

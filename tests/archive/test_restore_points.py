@@ -131,6 +131,8 @@ def test_history_filters(box, url, small):
 
 
 def test_bind_makes_a_new_cluster_that_cannot_write_to_the_archive(box, url, small):
+    said = not_restored(box, url, "--bind", "0.0.0.0:4001")
+    assert "--keyfile" in said and "Restoring" not in said
     b = box.member("b")
     assert "first member of a new cluster" in dust("restore", url, b.path, "--before", "DELETE", "--bind", b.address)
     c = box.member("c").join(b.again())

@@ -89,6 +89,12 @@ def matches(expected, output):
     return re.fullmatch(pattern, output) is not None
 
 
+def test_the_backup_example_undoes_a_mistake(box):
+    commands, shown = [block.text for block in blocks((ROOT / "docs" / "backup.md").read_text())[:2]]
+    output = paste(f'export PATH="$PWD/build:$PATH"\n{commands}', Path(box.dir))
+    assert re.sub(r"\d", "0", output) == re.sub(r"\d", "0", shown)
+
+
 @pytest.mark.parametrize("page, least_outputs", [(README, 1), (GETTING_STARTED, 8)], ids=["README", "getting-started"])
 def test_commands_print_what_the_page_shows(box, page, least_outputs):
     steps = steps_of(page)

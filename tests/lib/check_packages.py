@@ -6,7 +6,6 @@ from check_plan import Plan
 # For any test of the suite.
 BY_SUITE = {
     "http": ["openssl"],
-    "archive": ["libfaketime"],
     "guest": ["libsqlite3-mod-spatialite"],
     "packages": ["debootstrap", "lintian", "man-db"],
     "clients": ["libdbd-sqlite3-perl"],
@@ -33,6 +32,8 @@ def needed(plan: Plan) -> list[str]:
     packages = [package for suite in suites for package in BY_SUITE.get(suite, [])]
     if "clients" in suites and plan.runs_whole("normal", "clients"):
         packages += HEAVY_CLIENTS
+    if not plan.short and "archive" in suites:
+        packages += ["libfaketime", "openssl"]
     if not plan.short and "http" in suites:
         packages += BROWSER
     if "packages" in suites:

@@ -13,6 +13,10 @@ struct generation {
     unsigned number;
     struct vid cluster; /* none: objects of any cluster are accepted */
     unsigned key;
+
+    /* When it was created: the last generation that had transactions, or the first one, and where that one ended. */
+    unsigned earlier;
+    uint64_t earlier_end;
 };
 
 struct archive {

@@ -119,18 +119,6 @@ static int start_threads(struct archiver *a, struct err *e)
     return DUST_OK;
 }
 
-/* A member that has just been opened may be restarting its Raft instance, or changing its host. */
-static int take_first_sample(struct archiver *a, struct err *e)
-{
-    uint64_t until = clock_ms() + SILENT_MS;
-    int rv;
-
-    while ((rv = take_sample(a, e)) == DUST_AGAIN && clock_ms() < until) {
-        await_next_tick(a);
-    }
-    return rv;
-}
-
 int archiver_start(const struct archiver_options *options, struct archiver **out, struct err *e)
 {
     struct archiver *a = calloc(1, sizeof *a);
@@ -149,7 +137,7 @@ int archiver_start(const struct archiver_options *options, struct archiver **out
             (struct destination){.archiver = a, .url = options->urls[i], .shipped_ms = now, .restorable_ms = now};
     }
     rv = source_open(options, &a->db, e);
-    rv = rv == DUST_OK ? take_first_sample(a, e) : rv;
+    rv = rv == DUST_OK ? take_sample(a, e) : rv;
     rv = rv == DUST_OK ? report_all(a, false, e) : rv; /* from here on the member keeps its log */
     rv = rv == DUST_OK ? start_threads(a, e) : rv;
     if (rv != DUST_OK) {

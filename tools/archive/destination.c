@@ -99,8 +99,7 @@ int destination_report(struct destination *d, sqlite3 *db, bool is_closing, stru
     sampled_ms = a->samples[(a->n_samples - 1) % SAMPLES_MAX].at_ms;
     r = (struct archiver_report){.state = is_closing ? ARCHIVER_CLOSED : state_of(d),
         .needs_after = d->progress.has_tip && !d->is_looking ? d->progress.tip.to.at.index : 0,
-        .is_moving =
-            d->failures[JOB_LOG] == 0 && (d->shipped_ms + MOVING_MS > now || d->log_moved_ms + MOVING_MS > now),
+        .is_moving = d->shipped_ms + MOVING_MS > now || d->log_moved_ms + MOVING_MS > now,
         .archived_index = d->progress.has_tip ? d->progress.tip.to.head_index : 0,
         .lag_ms = sampled_ms - d->restorable_ms,
         .snapshot_us = d->has_snapshot ? d->snapshot.time_us : 0,

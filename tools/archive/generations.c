@@ -32,7 +32,7 @@ int generations_require(struct archive *a, struct numbers *out, struct err *e)
     return rv == DUST_MOVED ? DUST_NOTFOUND : rv;
 }
 
-int generation_enter(struct archive *a, unsigned number, uint64_t *created_us, struct err *e)
+int generation_enter(struct archive *a, unsigned number, struct err *e)
 {
     struct header h;
     int rv;
@@ -44,31 +44,36 @@ int generation_enter(struct archive *a, unsigned number, uint64_t *created_us, s
     }
     a->generation.cluster = h.cluster;
     a->generation.key = h.key;
-    if (created_us != NULL) {
-        *created_us = h.written_us;
-    }
+    a->generation.earlier = h.chain_start < number ? (unsigned)h.chain_start : 0;
+    a->generation.earlier_end = h.from.at.index;
     return DUST_OK;
+}
+
+int generation_tip(struct archive *a, unsigned number, struct tip *tip, struct err *e)
+{
+    struct generation current = a->generation;
+    int rv;
+
+    *tip = (struct tip){.exists = false};
+    a->generation = (struct generation){.number = number};
+    rv = tip_refresh(a, tip, e);
+    a->generation = current;
+    tip->exists = tip->exists && rv == DUST_OK;
+    return is_damage(rv) ? DUST_OK : rv;
 }
 
 /* Ends in the cluster's own generation, or with DUST_VOID if it has none and may create the next. */
 static int find_own(struct archive *a, const struct numbers *all, const struct vid *cluster, struct err *e)
 {
-    bool may_create = all->n == 0, later_has_snapshot = false;
+    bool may_create = all->n == 0;
 
     for (size_t i = all->n; i-- > 0;) {
-        struct snapshot_list snapshots = {.at = NULL};
-        int rv = generation_enter(a, (unsigned)all->at[i], NULL, e);
+        int rv = generation_enter(a, (unsigned)all->at[i], e);
 
         if (rv != DUST_OK || vid_equal(&a->generation.cluster, cluster)) {
             return rv;
         }
-        may_create = may_create || (!later_has_snapshot && lineage_continues(cluster, &a->generation.cluster));
-        rv = archive_list_snapshots(a, &snapshots, e);
-        later_has_snapshot = later_has_snapshot || snapshots.n != 0;
-        snapshot_list_free(&snapshots);
-        if (rv != DUST_OK) {
-            return rv;
-        }
+        may_create = may_create || lineage_continues(cluster, &a->generation.cluster);
     }
     if (!may_create || (all->n != 0 && all->at[all->n - 1] >= GENERATION_MAX)) {
         return err_set(e, DUST_REFUSED,
@@ -77,19 +82,33 @@ static int find_own(struct archive *a, const struct numbers *all, const struct v
     return DUST_VOID;
 }
 
+static int create_next(
+    struct archive *a, const struct numbers *all, const struct vid *cluster, uint64_t member, struct err *e)
+{
+    struct header h = {.kind = OBJECT_CLUSTER, .member = member, .written_us = wall_clock_us()};
+    struct tip tip = {.exists = false};
+
+    for (size_t i = all->n; i-- > 0 && !tip_has_transactions(&tip);) {
+        int rv = generation_tip(a, (unsigned)all->at[i], &tip, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        h.chain_start = tip.exists ? all->at[i] : 0;
+        h.from = tip.header.to;
+    }
+    a->generation.number = all->n != 0 ? (unsigned)all->at[all->n - 1] + 1 : 1;
+    a->generation.cluster = *cluster;
+    return archive_put(a, name_of_cluster(a->generation.number), &h, NULL, PUT_NEW, e);
+}
+
 static int try_to_attach(struct archive *a, const struct vid *cluster, uint64_t member, struct err *e)
 {
     struct numbers all = {.at = NULL};
     int rv = generations_list(a, &all, e);
 
     rv = rv == DUST_OK ? find_own(a, &all, cluster, e) : rv;
-    if (rv == DUST_VOID) {
-        struct header h = {.kind = OBJECT_CLUSTER, .member = member, .written_us = wall_clock_us()};
-
-        a->generation.number = all.n != 0 ? (unsigned)all.at[all.n - 1] + 1 : 1;
-        a->generation.cluster = *cluster;
-        rv = archive_put(a, name_of_cluster(a->generation.number), &h, NULL, PUT_NEW, e);
-    }
+    rv = rv == DUST_VOID ? create_next(a, &all, cluster, member, e) : rv;
     numbers_free(&all);
     return rv;
 }

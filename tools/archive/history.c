@@ -99,7 +99,7 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
 {
     struct walk w = {
         .archive = &h->archive, .ctx = h, .on_object = on_object, .on_step = on_step, .on_damage = on_damage};
-    int rv = generation_enter(&h->archive, number, NULL, e);
+    int rv = generation_enter(&h->archive, number, e);
     struct catalog c;
     size_t first = 0;
 

@@ -67,10 +67,26 @@ static void tell(say_fn say, const char *fmt, ...)
 
 /* ---- choosing the point ---- */
 
+/* If the cluster before this one has gone on writing, it was not lost. DUST_VOID: only that one has written. */
+static int check_for_rival(struct restore *s, struct err *e)
+{
+    const struct generation *own = &s->archive.generation;
+    struct tip rival = {.exists = false};
+    int rv = own->earlier != 0 ? generation_tip(&s->archive, own->earlier, &rival, e) : DUST_OK;
+
+    if (rv != DUST_OK || !rival.exists || rival.header.to.at.index <= own->earlier_end) {
+        return rv;
+    }
+    return err_set(e, s->catalog.log.n == 1 && s->catalog.log.at[0] == 0 ? DUST_VOID : DUST_REFUSED,
+        "two clusters have written to this archive at the same time. Look at `dust history`, and choose one with "
+        "--generation %u or --generation %u",
+        own->earlier, own->number);
+}
+
 static int locate_in(struct restore *s, unsigned generation, bool has_earlier, struct err *e)
 {
     const struct restore_request *r = s->request;
-    int rv = generation_enter(&s->archive, generation, NULL, e);
+    int rv = generation_enter(&s->archive, generation, e);
 
     if ((rv == DUST_CORRUPT || rv == DUST_NOTFOUND) && !r->force) {
         err_add(e, ". It holds no data: to restore without it, add --force");
@@ -90,6 +106,7 @@ static int locate_in(struct restore *s, unsigned generation, bool has_earlier, s
         return err_set(e, DUST_CORRUPT,
             "the archive has no log: %s is missing. If the archiver has just started, try again", start.text);
     }
+    rv = rv == DUST_OK && has_earlier ? check_for_rival(s, e) : rv;
     return rv == DUST_OK ? locate(&s->archive, &s->catalog, r, &s->located, e) : rv;
 }
 
@@ -334,7 +351,6 @@ int restore_last_commit(const char *url, const struct keys *keys, uint64_t *time
 {
     struct numbers all = {.at = NULL};
     struct archive a;
-    struct header h;
     int rv = archive_open(&a, url, keys, NULL, READER_ATTEMPTS, e);
 
     if (rv != DUST_OK) {
@@ -342,12 +358,12 @@ int restore_last_commit(const char *url, const struct keys *keys, uint64_t *time
     }
     *time_us = 0;
     rv = generations_require(&a, &all, e);
-    if (rv == DUST_OK && generation_enter(&a, (unsigned)all.at[all.n - 1], time_us, NULL) == DUST_OK) {
-        struct name name = name_in_generation(a.generation.number, "latest");
+    for (size_t i = 0; rv == DUST_OK && i < all.n; i++) {
+        struct tip tip;
 
-        while (archive_get_header(&a, name, &h, NULL) == DUST_OK) { /* the restore will report any damage */
-            *time_us = h.to.head_time_us;
-            name = name_of_log(a.generation.number, h.to.at.index + 1);
+        rv = generation_tip(&a, (unsigned)all.at[i], &tip, e); /* the restore will report any damage */
+        if (rv == DUST_OK && tip.exists && tip.header.to.head_time_us > *time_us) {
+            *time_us = tip.header.to.head_time_us;
         }
     }
     numbers_free(&all);

@@ -34,7 +34,6 @@
 #define PATIENCE_MS 300u /* how long after the interval a standby takes over, at first */
 #define PATIENCE_MAX_MS 10000u
 #define PATIENCE_LASTS_MS 600000u
-#define QUIET_MS 150u     /* a standby must see the same tip for this long */
 #define GAP_WAIT_MS 2000u /* for a member that still has the entries */
 
 _Static_assert(LOG_OBJECT_BYTES + LOG_RECORDS_MAX <= OBJECT_BODY_MAX, "a log object has to fit");
@@ -292,6 +291,9 @@ static int record_new_beginning(struct shipper *s, const struct node_version *at
     uint64_t time_us = at->time_us > h.from.newest_time_us ? at->time_us : h.from.newest_time_us;
     int rv;
 
+    if (!vid_equal(&at->cluster, &s->archive.generation.cluster)) {
+        return err_set(e, DUST_AGAIN, "the member belongs to another cluster now");
+    }
     if (s->tip.exists && at->index <= h.from.at.index) {
         return refuse_history(s, e);
     }
@@ -407,7 +409,9 @@ static int stand_by(struct shipper *s, bool *takes_over, struct err *e)
     if (clock_ms() - s->race_lost_ms > PATIENCE_LASTS_MS || s->race_lost_ms == 0) {
         s->patience_ms = PATIENCE_MS + s->now.head.member % 4 * 50; /* so that the standbys do not all race */
     }
-    *takes_over = rv == DUST_OK && is_overdue(s) && (s->now.is_finishing || clock_ms() - s->tip_seen_ms >= QUIET_MS);
+    /* An uploader that works off a backlog is late too, but its tip moves. */
+    *takes_over =
+        rv == DUST_OK && is_overdue(s) && (s->now.is_finishing || clock_ms() - s->tip_seen_ms >= s->patience_ms / 2);
     return rv;
 }
 

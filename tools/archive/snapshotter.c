@@ -22,6 +22,7 @@
 
 #include "tools/archive/destination.h"
 #include "tools/archive/expiry.h"
+#include "tools/archive/generations.h"
 #include "tools/archive/source.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
@@ -249,13 +250,36 @@ static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_com
     return rv;
 }
 
+/* Reports a later generation that has transactions. */
+static int check_for_successor(struct snapshotter *s, struct err *e)
+{
+    unsigned own = s->archive.generation.number, successor = 0;
+    struct numbers all = {.at = NULL};
+    int rv = archive_list_generations(&s->archive, &all, e);
+    struct err why;
+
+    for (size_t i = numbers_up_to(&all, own); rv == DUST_OK && i < all.n; i++) {
+        struct tip tip;
+
+        rv = generation_tip(&s->archive, (unsigned)all.at[i], &tip, e);
+        successor = tip_has_transactions(&tip) ? (unsigned)all.at[i] : successor;
+    }
+    numbers_free(&all);
+    if (rv == DUST_OK) {
+        err_set(&why, DUST_EXISTS,
+            "another cluster was restored from this archive, and has written to it as generation %u. This one is still "
+            "archived, as generation %u, but a restore has to choose. Give each cluster a new URL",
+            successor, own);
+        destination_note_result(s->d, JOB_GENERATION, successor != 0 ? DUST_EXISTS : DUST_OK, &why);
+    }
+    return rv;
+}
+
 /* DUST_NOTFOUND: the generation is gone. */
 static int check_generation(struct snapshotter *s, struct err *e)
 {
-    unsigned number = s->archive.generation.number;
     struct header h;
-    struct err why;
-    int rv = archive_get(&s->archive, name_of_cluster(number), &h, NULL, e);
+    int rv = archive_get(&s->archive, name_of_cluster(s->archive.generation.number), &h, NULL, e);
 
     if (is_damage(rv)) {
         destination_lock(s->d);
@@ -264,16 +288,7 @@ static int check_generation(struct snapshotter *s, struct err *e)
         destination_unlock(s->d);
         return DUST_NOTFOUND;
     }
-    rv = rv == DUST_OK ? target_get(s->archive.target, name_of_cluster(number + 1).text, 1, &s->archive.stored, e) : rv;
-    if (rv != DUST_OK && rv != DUST_NOTFOUND) {
-        return rv;
-    }
-    err_set(&why, DUST_EXISTS,
-        "another cluster was restored from this archive and continues it, so a restore now gives that cluster's data. "
-        "This one is still archived, as generation %u. Stop one of the clusters, or give it another URL",
-        number);
-    destination_note_result(s->d, JOB_GENERATION, rv == DUST_OK ? DUST_EXISTS : DUST_OK, &why);
-    return DUST_OK;
+    return rv == DUST_OK ? check_for_successor(s, e) : rv;
 }
 
 static uint64_t survey_pause_ms(const struct archiver_options *o)

@@ -246,7 +246,7 @@ static int check_objects(struct verification *v, struct err *e)
 
 static int check_generation(struct verification *v, unsigned number, bool is_last, struct err *e)
 {
-    int rv = generation_enter(&v->archive, number, NULL, e);
+    int rv = generation_enter(&v->archive, number, e);
 
     if (rv == DUST_CORRUPT || rv == DUST_NOTFOUND) {
         problem(v, "%s", e->text);

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "ext/util/folder.h"
+#include "raft/util/address_input.h"
 #include "tools/dust/archive_flags.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/stop.h"
@@ -37,6 +38,28 @@ bool is_archive_url(const char *text)
     return n != 0 && strncmp(text + n, "://", 3) == 0 && stat(text, &st) != 0;
 }
 
+/* A restore can take long, so the usual reasons for which the cluster would then not start are found first. */
+static int check_new_cluster(const struct request *r)
+{
+    struct address address;
+    struct keys keys;
+    struct err e;
+
+    if (r->bind == NULL) {
+        return EXIT_OK;
+    }
+    if (r->keyfile != NULL) {
+        return keys_read(r->keyfile, &keys, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+    }
+    if (address_read(r->bind, &address, &e) == DUST_OK && !address.is_name && !address_is_loopback(&address)) {
+        return complain(EXIT_FAILED,
+            "%s is not a loopback address, so the cluster needs a key. Create one with `dust key FILE`, and add "
+            "--keyfile FILE",
+            r->bind);
+    }
+    return EXIT_OK;
+}
+
 int restore_from_archive(const struct request *r, const char *path)
 {
     struct restore_request request = {
@@ -46,6 +69,7 @@ int restore_from_archive(const struct request *r, const char *path)
     struct err e;
     int rv = prepare(r, &module, &settings);
 
+    rv = rv == EXIT_OK ? check_new_cluster(r) : rv;
     if (rv != EXIT_OK) {
         return rv;
     }

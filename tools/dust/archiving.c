@@ -33,18 +33,27 @@ int archiving_prepare(const struct request *r, void (*log)(const char *line))
     return rv;
 }
 
-int archiving_start(const char *path)
+static int start_archiver(const char *path, struct err *e)
 {
+    settings->archiver.path = path;
+    return module->start(&settings->archiver, &archiver, e);
+}
+
+void archiving_tick(const char *path)
+{
+    static struct err logged;
+    char line[ERR_TEXT_MAX + 64];
     struct err e;
 
-    if (module == NULL) {
-        return EXIT_OK;
+    if (module == NULL || archiver != NULL) {
+        return;
     }
     restore_if_empty_done(path);
-    settings->archiver.path = path;
-    return module->start(&settings->archiver, &archiver, &e) == DUST_OK
-               ? EXIT_OK
-               : complain(EXIT_FAILED, "cannot archive %s: %s", path, e.text);
+    if (start_archiver(path, &e) != DUST_OK && strcmp(e.text, logged.text) != 0) {
+        logged = e;
+        snprintf(line, sizeof line, "error: cannot archive yet: %s", e.text);
+        settings->archiver.log(line);
+    }
 }
 
 static void stop_archiver(void)
@@ -70,6 +79,18 @@ void archiving_stop(void)
 }
 
 /* ---- dust archive ---- */
+
+/* The member may be restarting its Raft instance, or changing its host process. */
+static int start_when_possible(const struct request *r, const char *path)
+{
+    uint64_t until = clock_ms() + (uint64_t)r->timeout_ms;
+    struct err e;
+    int rv;
+
+    while ((rv = start_archiver(path, &e)) == DUST_AGAIN && clock_ms() < until && stop_wait(LOOK_MS) == 0) {
+    }
+    return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "cannot archive %s: %s", r->args[0], e.text);
+}
 
 static int archive_once(void)
 {
@@ -131,7 +152,7 @@ int run_archive(struct request *r)
     }
     sqlite3_exec(db, "PRAGMA dust_consistency = stale", NULL, NULL, NULL);
     stop_orderly(r->args[0]);
-    rv = archiving_start(sqlite3_db_filename(db, "main"));
+    rv = start_when_possible(r, sqlite3_db_filename(db, "main"));
     if (rv == EXIT_OK) {
         rv = settings->once ? archive_once() : archive_until_stopped(db, r->args[0]);
     }

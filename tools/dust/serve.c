@@ -279,8 +279,8 @@ int run_serve(struct request *r)
     stop_orderly(r->args[0]);
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM dust_members WHERE is_self");
     say("%s: %s", r->args[0], self);
-    rv = archiving_start(sqlite3_db_filename(db, "main"));
-    rv = rv == EXIT_OK ? http_attach(sqlite3_db_filename(db, "main")) : rv;
+    archiving_tick(sqlite3_db_filename(db, "main"));
+    rv = http_attach(sqlite3_db_filename(db, "main"));
     if (rv != EXIT_OK) {
         http_stop();
         archiving_stop();
@@ -290,6 +290,7 @@ int run_serve(struct request *r)
     sqlite3_busy_timeout(db, 0);
     do {
         http_tick();
+        archiving_tick(sqlite3_db_filename(db, "main"));
         look(db, &now);
         if (!ready && is_ready(db, &now, ++looks)) {
             ready = true;

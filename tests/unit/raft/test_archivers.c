@@ -75,7 +75,7 @@ static bool note(const char *url, enum archiver_state state, uint64_t behind, bo
 
 static uint64_t kept(void)
 {
-    uint64_t first = archivers_first_kept(&node);
+    uint64_t first = archivers_first_kept(&node, 0);
 
     return first != 0 ? LAST + 1 - first : 0;
 }
@@ -85,6 +85,7 @@ static void test_a_failing_target_gets_less_and_costs_no_other(void **state)
     (void)state;
     note("a", ARCHIVER_FAILING, 60000, false);
     assert_int_equal(kept(), 60000);
+    assert_int_equal(archivers_first_kept(&node, (uint64_t)200 << 20), 0);
     assert_true(archivers_need(&node, LAST - 59999, LAST));
     note("a", ARCHIVER_FAILING, 70000, false);
     assert_int_equal(kept(), 0);
