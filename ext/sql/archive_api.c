@@ -30,6 +30,7 @@ static int ask(sqlite3 *db, enum archive_call which, const struct pack *request,
     struct err unused;
     int rv;
 
+    *answer = (struct unpack){.bad = true};
     e = e != NULL ? e : &unused; /* a call to another process needs one */
     rv =
         h != NULL ? call_member(h, lookup_file(c), CALL_FUNCTION, &archive_calls[which], &args, rows, e) : no_member(e);
@@ -37,7 +38,9 @@ static int ask(sqlite3 *db, enum archive_call which, const struct pack *request,
         return err_set(e, DUST_VERSION,
             "the process that hosts the member runs a version of dust that cannot archive. Upgrade and restart it");
     }
-    *answer = rv == DUST_OK && rows->n == 1 ? cell_get_blob(&rows->cells[0]) : (struct unpack){.bad = true};
+    if (rv == DUST_OK && rows->n == 1) {
+        *answer = cell_get_blob(&rows->cells[0]);
+    }
     return rv;
 }
 

@@ -72,7 +72,8 @@ def report(member, url):
 
 
 def wait_for_state(member, url, *states):
-    return wait_until(f"{member.name} is {states}", lambda: (found := report(member, url))["state"] in states and found, 60)
+    return wait_until(f"{member.name} is {states}",
+                      lambda: (found := report(member, url))["state"] in states and found, 60)
 
 
 def wait_archived(member, url):

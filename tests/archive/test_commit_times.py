@@ -38,7 +38,8 @@ def test_every_writer_records_the_time(box):
     box.settle(*members)
     assert is_increasing(times(a)) and times(a)[-12:] == times(c)[-12:]
     assert times(a)[-1] in dust("log", a.path) and a.one("SELECT datetime(?)", times(a)[-1]) is not None
-    assert a.sql("SELECT DISTINCT statements FROM dust_log WHERE time > ?", times(a)[-12]) == [("INSERT INTO t VALUES(1)",)]
+    texts = a.sql("SELECT DISTINCT statements FROM dust_log WHERE time > ?", times(a)[-12])
+    assert texts == [("INSERT INTO t VALUES(1)",)]
 
 
 def test_times_do_not_go_back_with_the_clock(box, clock_ahead):

@@ -117,7 +117,8 @@ def test_a_fork_and_another_clusters_object(box, url):
 def test_an_older_snapshot_stands_in_for_a_damaged_one(box, url):
     a = table_member(box)
     fill(a, url)
-    wait_until("a second snapshot", lambda: archive_once(a, url, "--snapshot-every", "1s") or len(objects(url, "/snap")) > 1)
+    wait_until("a second snapshot",
+               lambda: archive_once(a, url, "--snapshot-every", "1s") or len(objects(url, "/snap")) > 1)
     for name in (objects(url, "/pages/")[1], objects(url, "/snapshots/")[1]):
         os.rename(folder_of(url) / name, box.path("away"))
         assert name in refused("verify", url)
@@ -148,7 +149,8 @@ def test_keys(box, url):
     assert secret in dust("history", url, env={"DUST_ARCHIVE_KEY": key})
 
     names = objects(url)
-    for command in (["verify", url], ["history", url], ["restore", url, box.path("new.db")], ["archive", a.path, "--to", url]):
+    for command in (["verify", url], ["history", url], ["restore", url, box.path("new.db")],
+                    ["archive", a.path, "--to", url]):
         assert "wrong key" in refused(*command, "--archive-key", other)
         assert "is encrypted. Give its key" in refused(*command)
     assert objects(url) == names and not os.path.exists(box.path("new.db"))

@@ -22,7 +22,7 @@ def random_transaction(rng, n):
         f"BEGIN; INSERT INTO t VALUES({n}, 1); UPDATE t {mark} SET y = {n} WHERE x % 7 = {n % 7}; COMMIT",
         f"BEGIN; INSERT INTO t VALUES({n}, 2); DELETE FROM t {mark} WHERE x % 5 = {n % 5} AND x < {n}; COMMIT",
         f"CREATE TABLE {mark} u{n} AS SELECT x FROM t",
-        f"INSERT INTO t {mark} VALUES({n}, randomblob(1200000))" if n % 10 == 0 else f"INSERT INTO t {mark} VALUES({n}, 3)",
+        f"INSERT INTO t {mark} VALUES({n}, randomblob({1200000 if n % 10 == 0 else 3}))",
         f"VACUUM {mark} main",
     ])
 

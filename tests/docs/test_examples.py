@@ -90,7 +90,7 @@ def matches(expected, output):
 
 
 def test_the_backup_example_undoes_a_mistake(box):
-    commands, shown = [block.text for block in blocks((ROOT / "docs" / "backup.md").read_text())[:2]]
+    commands, shown = [block.text for block in blocks((ROOT / "docs" / "backup.md").read_text())][:2]
     output = paste(f'export PATH="$PWD/build:$PATH"\n{commands}', Path(box.dir))
     assert re.sub(r"\d", "0", output) == re.sub(r"\d", "0", shown)
 

@@ -39,7 +39,7 @@ def archivers(cluster: Dust, url: str, env: dict[str, str]) -> Iterator[None]:
                                   stderr=subprocess.DEVNULL) for worker in cluster.workers]
     try:
         for worker in cluster.workers:
-            until("the first snapshot", lambda: worker.one("SELECT state FROM dust_archives") in ("uploading", "standby"))
+            until("the first snapshot", lambda: worker.sql("SELECT 1 FROM dust_archives WHERE state != 'starting'"))
         yield
     finally:
         for process in processes:
@@ -58,7 +58,7 @@ def insert_rate(cluster: Dust, seconds: float, first: int) -> float:
 def check_archive(cluster: Dust, url: str, env: dict[str, str]) -> None:
     """A rate counts only if the archive has kept up with it."""
     said = subprocess.run([DUST, "verify", url], env=dict(os.environ, **env), capture_output=True, text=True)
-    index = cluster.order()[0].one("SELECT max(idx) FROM dust_log WHERE kind = 'transaction'")
+    index, = cluster.order()[0].sql("SELECT max(idx) FROM dust_log WHERE kind = 'transaction'")
     if said.returncode != 0 or "gap" in said.stdout or f"to index {index} " not in said.stdout:
         raise Failed(f"the archive is not complete up to index {index}: {said.stdout}{said.stderr}")
 
@@ -84,7 +84,8 @@ def measure_writers(report: Report, server: S3Server, seconds: float, folder: st
 
 
 def measure_size(server: S3Server, mebibytes: int, folder: str) -> dict[str, float]:
-    path, restored, url = os.path.join(folder, "large.db"), os.path.join(folder, "restored.db"), f"s3://{BUCKET}/{mebibytes}"
+    path, restored = os.path.join(folder, "large.db"), os.path.join(folder, "restored.db")
+    url = f"s3://{BUCKET}/{mebibytes}"
     create_database(path, mebibytes)
     bind = address()
     release()
@@ -109,12 +110,13 @@ def measure_sizes(report: Report, server: S3Server, mebibytes: int, folder: str)
                          + [[f"{size:,} MiB", *map(number, found.values())] for size, found in sizes.items()])
     report.at_most("Most resident memory, MB", max(large["archive_mb"], large["restore_mb"]), 200)
     for what in ("archive", "restore"):
-        report.at_most(f"Time to {what} {LARGER} times as much", ratio(large[what + "_s"], small[what + "_s"]), 1.3 * LARGER)
+        growth = ratio(large[what + "_s"], small[what + "_s"])
+        report.at_most(f"Time to {what} {LARGER} times as much", growth, 1.3 * LARGER)
 
 
 def measure(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
-    report = Report(f"Each rate is the median of {REPETITIONS} runs of {seconds:g} s. The three members, their archivers "
-                    f"and MinIO share {machine(folder)}.")
+    report = Report(f"Each rate is the median of {REPETITIONS} runs of {seconds:g} s. The three members, their "
+                    f"archivers and MinIO share {machine(folder)}.")
     if s3_server.program() is None:
         report.errors.append("MinIO is not installed; run tools/fetch-minio")
         return report

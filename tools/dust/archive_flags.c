@@ -277,14 +277,14 @@ int archive_flags_finish(const struct command *c, struct archive_settings **out)
     o->keep_ms = KEEP_MS;
     o->interval_ms = INTERVAL_MS;
     for (enum flag i = 0; rv == EXIT_OK && i < FLAGS; i++) {
-        const char *variable = flags[i].variable != NULL ? getenv(flags[i].variable) : NULL;
+        const char *variable = flags[i].variable != NULL && belongs_to(&flags[i], c) ? getenv(flags[i].variable) : NULL;
         bool is_idle = c->run == run_serve && i > ARCHIVE && o->n_urls == 0;
 
         if (given[i] != NULL && is_idle) {
             rv = complain(EXIT_USAGE, "%s has no effect without --archive. Add --archive URL", flags[i].name);
         } else if (given[i] != NULL) {
             rv = read_value(i, flags[i].name, given[i]);
-        } else if (belongs_to(&flags[i], c) && !typed_is_blank(variable) && (!is_idle || i == IF_EMPTY)) {
+        } else if (variable != NULL && !typed_is_blank(variable) && (!is_idle || i == IF_EMPTY)) {
             rv = read_value(i, flags[i].variable, variable);
         }
     }
