@@ -99,6 +99,7 @@ def test_times_in_every_notation(box, url, small):
     assert values(box, url, "--at", (third - datetime.timedelta(microseconds=1)).isoformat()) == [1, 2]
     for text in ("now", "0s ago", "2999-01-01T00:00:00Z"):
         assert values(box, url, "--at", text) == [4]
+    assert "the end of the archive" in dust("restore", url, box.path("new.db"), "--at", "now")
     for text in ("10m ago", "1h 30 minutes ago", "1999-01-01T00:00:00Z"):
         assert "before the oldest one that the archive keeps" in not_restored(box, url, "--at", text)
     for text in ("2026-01-01 10:00:00", "2026-02-30T10:00:00Z", "10m", "1M ago", "yesterday"):

@@ -208,12 +208,15 @@ def test_a_snapshot_that_was_interrupted_is_replaced(box, fake_s3):
     assert values(box, url) == [1] and len(fake_s3.keys("/pages/")) == 3
 
 
-def test_an_archive_that_is_deleted_is_begun_again(box, url):
-    a = table_member(box)
-    running = archiver(box, a, url, "--snapshot-every", "1s")
+@pytest.mark.parametrize("under_writes", [False, True])
+def test_an_archive_that_is_deleted_is_begun_again(box, fake_s3, under_writes):
+    url, a = "s3://b/p", table_member(box)
+    running = archiver(box, a, url, "--snapshot-every", "8s", "--archive-interval", "10ms")
     wait_archived(a, url)
-    for name in ("clusters", "0001"):
-        shutil.rmtree(folder_of(url) / name)
+    with fake_s3.lock:
+        fake_s3.objects.clear()
+    if under_writes:
+        a.sql("CREATE TABLE u(x)")
     running.says("is complete", 2)
     insert(a, 1)
     running.stop()

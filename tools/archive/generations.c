@@ -62,14 +62,35 @@ int generation_tip(struct archive *a, unsigned number, struct tip *tip, struct e
     return is_damage(rv) ? DUST_OK : rv;
 }
 
+/* If an archive is emptied under a running archiver, the log goes on without its object in clusters/. */
+static int reclaim(struct archive *a, const struct vid *cluster, uint64_t member, struct err *e)
+{
+    struct header h = {.kind = OBJECT_CLUSTER, .member = member, .written_us = wall_clock_us()};
+    struct name name = name_of_cluster(a->generation.number);
+    struct tip tip;
+    int rv = generation_tip(a, a->generation.number, &tip, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (!tip.exists || !vid_equal(&tip.header.cluster, cluster)) {
+        return err_set(e, DUST_NOTFOUND, "%s is missing", name.text);
+    }
+    a->generation.cluster = *cluster;
+    a->generation.key = tip.header.key;
+    return archive_put(a, name, &h, NULL, PUT_NEW, e);
+}
+
 /* Ends in the cluster's own generation, or with DUST_VOID if it has none and may create the next. */
-static int find_own(struct archive *a, const struct numbers *all, const struct vid *cluster, struct err *e)
+static int find_own(
+    struct archive *a, const struct numbers *all, const struct vid *cluster, uint64_t member, struct err *e)
 {
     bool may_create = all->n == 0;
 
     for (size_t i = all->n; i-- > 0;) {
         int rv = generation_enter(a, (unsigned)all->at[i], e);
 
+        rv = rv == DUST_NOTFOUND ? reclaim(a, cluster, member, e) : rv;
         if (rv != DUST_OK || vid_equal(&a->generation.cluster, cluster)) {
             return rv;
         }
@@ -107,7 +128,7 @@ static int try_to_attach(struct archive *a, const struct vid *cluster, uint64_t 
     struct numbers all = {.at = NULL};
     int rv = generations_list(a, &all, e);
 
-    rv = rv == DUST_OK ? find_own(a, &all, cluster, e) : rv;
+    rv = rv == DUST_OK ? find_own(a, &all, cluster, member, e) : rv;
     rv = rv == DUST_VOID ? create_next(a, &all, cluster, member, e) : rv;
     numbers_free(&all);
     return rv;

@@ -94,6 +94,7 @@ static int find_end(const struct search *s, struct fetched *object, struct err *
         return rv;
     }
     s->out->point = object->header.to;
+    s->out->is_end = true;
     s->out->chain_start = object->header.chain_start;
     return check_end(s, &object->header, e);
 }

@@ -10,6 +10,7 @@
 struct located {
     struct point point;   /* the restore ends with its head */
     uint64_t chain_start; /* an older snapshot does not lead there */
+    bool is_end;          /* the end of the archive was asked for, or a time after it */
 
     /* For WANTED_BEFORE: the transaction that matches. */
     uint64_t index, time_us, member;

@@ -145,7 +145,7 @@ static void tell_point(const struct restore *s)
     }
     tell(r->say, "Restoring to index %" PRIu64 "%s, at %s%s", l->point.head_index, generation,
         time_text(l->point.head_time_us, time),
-        r->wanted == WANTED_END      ? ", the end of the archive."
+        l->is_end                    ? ", the end of the archive."
         : r->wanted == WANTED_BEFORE ? ", just before this transaction:"
                                      : ".");
     if (r->wanted == WANTED_BEFORE) {
