@@ -2,10 +2,13 @@
 import datetime
 import itertools
 import os
+import threading
 import time
 
-from backups import (archive_once, archiver, dust, folder_of, history, insert, not_restored, now, objects, refused,
-                     table_member, values, wait_archived)
+import pytest
+
+from backups import (Daemon, archive_once, archiver, dust, folder_of, history, insert, not_restored, now, objects,
+                     refused, table_member, values, wait_archived)
 from cluster import wait_until
 
 KEEP = ["--keep", "3s", "--snapshot-every", "1s", "--archive-interval", "100ms"]
@@ -85,6 +88,22 @@ def test_deleting_that_was_interrupted_is_finished_later(box, fake_s3):
     fake_s3.heal()
     archive_once(a, url, "--keep", "1s")
     assert len(fake_s3.keys("/snapshots/")) == len(fake_s3.keys("/pages/")) == len(fake_s3.keys("/log/")) == 1
+
+
+@pytest.mark.parametrize("command", ["verify", "history"])
+def test_what_expires_while_it_is_read_is_not_reported_as_missing(box, fake_s3, command):
+    url, asked, go_on = "s3://b/p", threading.Event(), threading.Event()
+    a = table_member(box)
+    running = archiver(box, a, url, "--snapshot-every", "1s").says("is complete")
+    insert(a, 1)
+    running.says("is complete", 2).stop()
+    first = fake_s3.keys("/pages/" if command == "verify" else "/log/")[0]
+    fake_s3.fault = lambda method, key: key == first and not asked.is_set() and (asked.set() or go_on.wait(60))
+    reader = Daemon(box, command, url)
+    wait_until("it has listed the objects", asked.is_set)
+    wait_until("they expire", lambda: archive_once(a, url, "--keep", "1s") or not fake_s3.keys(first))
+    go_on.set()
+    assert reader.p.wait(60) == 0, reader.p.stdout.read() + reader.log()
 
 
 def test_an_archiver_that_was_suspended_finds_the_end_again(box, url):

@@ -62,6 +62,15 @@ void catalog_free(struct catalog *c)
     snapshot_list_free(&c->snapshots);
 }
 
+uint64_t catalog_oldest_now(struct archive *a)
+{
+    struct header oldest;
+
+    return archive_get(a, name_in_generation(a->generation.number, "oldest"), &oldest, NULL, NULL) == DUST_OK
+               ? oldest.to.at.index
+               : 0;
+}
+
 bool catalog_is_unused(const struct catalog *c)
 {
     return c->snapshots.n == 0 && (c->log.n == 0 || (c->log.n == 1 && c->log.at[0] == 0));

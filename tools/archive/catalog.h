@@ -17,6 +17,10 @@ struct catalog {
 int catalog_load(struct archive *a, struct catalog *c, struct err *e);
 void catalog_free(struct catalog *c);
 
+/* The index of the oldest snapshot that is kept now, or 0. Objects before it may have expired since they were listed.
+ */
+uint64_t catalog_oldest_now(struct archive *a);
+
 /* Did its cluster end before it had archived a snapshot or a transaction? */
 bool catalog_is_unused(const struct catalog *c);
 

@@ -43,8 +43,17 @@ static void problem(struct verification *v, const char *fmt, ...)
 struct checked_snapshot {
     struct verification *v;
     struct header *head;
+    uint64_t index;
     bool is_sound;
 };
+
+static void note_damage(struct checked_snapshot *s, const struct err *damage)
+{
+    s->is_sound = false;
+    if (damage->code != DUST_NOTFOUND || s->index >= catalog_oldest_now(&s->v->archive)) {
+        problem(s->v, "%s", damage->text);
+    }
+}
 
 static int on_piece(void *ctx, uint64_t offset, const struct buffer *pages, struct err *e)
 {
@@ -53,8 +62,7 @@ static int on_piece(void *ctx, uint64_t offset, const struct buffer *pages, stru
     s->v->objects++;
     s->v->progress("checking a snapshot", offset, (uint64_t)s->head->n_pages * s->head->page_size);
     if (pages == NULL) {
-        s->is_sound = false;
-        problem(s->v, "%s", e->text);
+        note_damage(s, e);
     }
     return DUST_OK;
 }
@@ -62,14 +70,13 @@ static int on_piece(void *ctx, uint64_t offset, const struct buffer *pages, stru
 static int check_snapshot(struct verification *v, size_t i, struct err *e)
 {
     const struct snapshot_id *id = &v->catalog.snapshots.at[i].id;
-    struct checked_snapshot s = {v, &v->heads[i], true};
+    struct checked_snapshot s = {v, &v->heads[i], id->index, true};
     int rv = snapshot_get(&v->archive, id, s.head, e);
 
     v->objects++;
     v->snapshots++;
     if (is_damage(rv)) {
-        s.is_sound = false;
-        problem(v, "%s", e->text);
+        note_damage(&s, e);
         rv = DUST_OK;
     } else if (rv == DUST_OK) {
         rv = pieces_read(&v->archive, id, s.head, on_piece, &s, e);

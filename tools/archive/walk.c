@@ -121,8 +121,19 @@ static struct name name_in_range(const void *ctx, uint64_t i)
     return name_of_log(range->generation, range->names[i]);
 }
 
+/* `is_missing`: this object is, or the one before it. */
+static void report(struct walk *w, uint64_t name, bool is_missing, const struct err *damage)
+{
+    uint64_t oldest = is_missing ? catalog_oldest_now(w->archive) : 0;
+
+    if (oldest == 0 || name > oldest) {
+        w->on_damage(w, damage);
+    }
+    w->has_point = false;
+}
+
 /* An object that does not fit the one before it is still checked by itself. */
-static int walk_or_report(struct walk *w, const struct fetched *object, struct err *e)
+static int walk_or_report(struct walk *w, const struct fetched *object, uint64_t name, struct err *e)
 {
     const struct header *h = &object->header;
     int rv = object->error.code;
@@ -134,14 +145,12 @@ static int walk_or_report(struct walk *w, const struct fetched *object, struct e
 
         rv = walk_object(w, object, e);
         if (!fits && is_damage(rv) && w->on_damage != NULL) {
-            w->on_damage(w, e);
-            w->has_point = false;
+            report(w, name, h->from.at.index > w->point.at.index, e);
             rv = walk_object(w, object, e);
         }
     }
     if (is_damage(rv) && w->on_damage != NULL) {
-        w->on_damage(w, e);
-        w->has_point = false;
+        report(w, name, rv == DUST_NOTFOUND, e);
         return DUST_OK;
     }
     return rv == DUST_NOTFOUND ? DUST_CORRUPT : rv;
@@ -162,8 +171,8 @@ int walk_log(struct walk *w, const struct numbers *log, size_t first, size_t end
     if (rv != DUST_OK) {
         return rv;
     }
-    while (rv == DUST_OK && !w->is_done && (object = fetcher_next(fetcher)) != NULL) {
-        rv = walk_or_report(w, object, e);
+    for (size_t i = first; rv == DUST_OK && !w->is_done && (object = fetcher_next(fetcher)) != NULL; i++) {
+        rv = walk_or_report(w, object, log->at[i], e);
     }
     fetcher_stop(fetcher);
     return rv;

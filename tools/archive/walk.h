@@ -19,7 +19,8 @@ struct walk {
     /* For each record after `point`, which is still the point before it. */
     int (*on_step)(struct walk *w, const struct step *step, struct err *e);
 
-    /* An object is damaged or missing. The walk goes on with the next one; without this callback it ends. */
+    /* An object is damaged or missing. The walk goes on with the next one; without this callback it ends. It is not
+     * called for what has expired since the listing. */
     void (*on_damage)(struct walk *w, const struct err *damage);
 
     bool has_point; /* false: the walk begins where its first object does */
