@@ -90,6 +90,19 @@ def test_deleting_that_was_interrupted_is_finished_later(box, fake_s3):
     assert len(fake_s3.keys("/snapshots/")) == len(fake_s3.keys("/pages/")) == len(fake_s3.keys("/log/")) == 1
 
 
+def test_a_full_target_gets_room_from_what_has_expired(box, fake_s3):
+    url, a = "s3://b/p", table_member(box)
+    running = archiver(box, a, url, "--snapshot-every", "1s").says("is complete")
+    insert(a, 1)
+    running.says("is complete", 2).stop()
+    capacity = len(fake_s3.objects)
+    fake_s3.fault = lambda method, key: method == "PUT" and len(fake_s3.objects) >= capacity and (507, "StorageFull")
+    insert(a, 2)
+    archiver(box, a, url, "--keep", "1s").says("Make room there")
+    wait_archived(a, url)
+    assert values(box, url) == [1, 2]
+
+
 @pytest.mark.parametrize("command", ["verify", "history"])
 def test_what_expires_while_it_is_read_is_not_reported_as_missing(box, fake_s3, command):
     url, asked, go_on = "s3://b/p", threading.Event(), threading.Event()

@@ -208,6 +208,21 @@ def test_a_snapshot_that_was_interrupted_is_replaced(box, fake_s3):
     assert values(box, url) == [1] and len(fake_s3.keys("/pages/")) == 3
 
 
+def test_a_standby_takes_the_snapshot_that_the_uploader_did_not_finish(box, fake_s3):
+    url, go_on = "s3://b/p", threading.Event()
+    a, b = members = box.cluster(2)
+    a.sql("CREATE TABLE t AS SELECT zeroblob(9000000) AS x")
+    box.settle(*members)
+    fake_s3.fault = lambda method, key: key.endswith("-1-00000001") and go_on.wait(120) and (500, "Late")
+    first = archiver(box, a, url)
+    wait_until("one piece", lambda: fake_s3.keys("/pages/"))
+    archiver(box, b, url).says("stands by")
+    first.kill9()
+    wait_archived(b, url)
+    go_on.set()
+    assert restored(box, url, query="SELECT length(x) FROM t") == [(9000000,)]
+
+
 @pytest.mark.parametrize("under_writes", [False, True])
 def test_an_archive_that_is_deleted_is_begun_again(box, fake_s3, under_writes):
     url, a = "s3://b/p", table_member(box)

@@ -58,6 +58,17 @@ static bool is_thorough(struct snapshotter *s)
     return yes;
 }
 
+/* A full target takes no log, so nobody may be its uploader. */
+static bool log_is_failing(struct snapshotter *s)
+{
+    bool yes;
+
+    destination_lock(s->d);
+    yes = s->d->failures[JOB_LOG] != 0;
+    destination_unlock(s->d);
+    return yes;
+}
+
 static void note_snapshot(struct snapshotter *s, const struct snapshot_id *id)
 {
     destination_lock(s->d);
@@ -313,7 +324,7 @@ static int survey(struct snapshotter *s, struct err *e)
     }
     newest = complete.n != 0 ? &complete.at[complete.n - 1].id : NULL;
     note_snapshot(s, newest);
-    if (s->progress.is_uploader || is_last_round) {
+    if (s->progress.is_uploader || is_last_round || log_is_failing(s)) {
         rv = expiry_run(&s->expiry, &s->archive, &complete, now_us > keep_us ? now_us - keep_us : 0, e);
     }
     if (is_due(s, newest) && (rv == DUST_OK || rv == DUST_CORRUPT)) { /* a new snapshot will replace a damaged base */
