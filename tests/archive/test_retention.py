@@ -98,7 +98,8 @@ def test_a_full_target_gets_room_from_what_has_expired(box, fake_s3):
     capacity = len(fake_s3.objects)
     fake_s3.fault = lambda method, key: method == "PUT" and len(fake_s3.objects) >= capacity and (507, "StorageFull")
     insert(a, 2)
-    archiver(box, a, url, "--keep", "1s").says("Make room there")
+    assert "Make room there" in refused("archive", a.path, "--to", url, "--once")
+    archiver(box, a, url, "--keep", "1s", "--snapshot-every", "1h")
     wait_archived(a, url)
     assert values(box, url) == [1, 2]
 

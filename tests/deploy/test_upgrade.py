@@ -123,7 +123,9 @@ def test_client_processes_of_either_version_read_the_log(box, old_library):
     new_client = box.member("client", path=old_host.path).again()
     new_client.sql("CREATE TABLE t(x)")
     assert last_time(new_client) is None
-    new_host = box.member("b").create()
+    new_host = old_member(box, "b", old_library).create()
+    new_host.end()
+    new_host.restart()
     old_client = old_member(box, "old client", old_library, path=new_host.path).again()
     new_host.sql("CREATE TABLE t(x)")
     old_client.sql("INSERT INTO t VALUES(2)")
