@@ -53,12 +53,14 @@ static inline bool is_damage(int rv)
 
 /* ---- listings, in ascending order; each appends to a list that the caller frees ---- */
 
+struct listed_snapshot {
+    struct snapshot_id id;
+    uint64_t pieces; /* only from archive_list_pieces: how many there are, */
+    uint64_t end;    /* and the number after the last one */
+};
+
 struct snapshot_list {
-    struct listed_snapshot {
-        struct snapshot_id id;
-        uint64_t pieces; /* only from archive_list_pieces: how many there are, */
-        uint64_t end;    /* and the number after the last one */
-    } * at;
+    struct listed_snapshot *at;
     size_t n;
 };
 

@@ -16,14 +16,15 @@
 #define OBJECT_SIZE_MAX (OBJECT_BODY_MAX + ((size_t)128 << 10)) /* as it is stored */
 
 enum object_kind {
-    OBJECT_CLUSTER = 1, /* says whose generation this is */
-    OBJECT_START,       /* the log begins at `to` */
-    OBJECT_GAP,         /* the transactions between `from` and `to` were not archived */
-    OBJECT_LOG,         /* the body has the records between `from` and `to` */
-    OBJECT_PAGES,       /* the body is a piece of a snapshot */
-    OBJECT_SNAPSHOT,    /* all pieces of the snapshot at `to` are there */
-    OBJECT_LATEST,      /* a copy of the header of a recent object of the log */
-    OBJECT_OLDEST,      /* what comes before the snapshot at `to` has expired */
+    OBJECT_NONE,     /* never stored */
+    OBJECT_CLUSTER,  /* says whose generation this is */
+    OBJECT_START,    /* the log begins at `to` */
+    OBJECT_GAP,      /* the transactions between `from` and `to` were not archived */
+    OBJECT_LOG,      /* the body has the records between `from` and `to` */
+    OBJECT_PAGES,    /* the body is a piece of a snapshot */
+    OBJECT_SNAPSHOT, /* all pieces of the snapshot at `to` are there */
+    OBJECT_LATEST,   /* a copy of the header of a recent object of the log */
+    OBJECT_OLDEST,   /* what comes before the snapshot at `to` has expired */
 };
 
 struct header {

@@ -81,7 +81,7 @@ static int check_snapshot(struct verification *v, size_t i, struct err *e)
     } else if (rv == DUST_OK) {
         rv = pieces_read(&v->archive, id, s.head, on_piece, &s, e);
     }
-    s.head->kind = s.is_sound ? OBJECT_SNAPSHOT : 0;
+    s.head->kind = s.is_sound ? OBJECT_SNAPSHOT : OBJECT_NONE;
     return rv;
 }
 
@@ -124,7 +124,8 @@ static void pass_snapshots(struct verification *v, const struct point *point, ui
         const struct header *h = &v->heads[v->next_snapshot];
         struct name name = name_of_snapshot(v->archive.generation.number, &all->at[v->next_snapshot].id);
 
-        if (h->kind == 0 || h->to.at.index < point->head_index) { /* damaged, or within a damaged part of the log */
+        /* damaged, or within a damaged part of the log */
+        if (h->kind == OBJECT_NONE || h->to.at.index < point->head_index) {
             continue;
         }
         if (!vid_equal(&h->to.at.head, &point->at.head)) {

@@ -24,9 +24,10 @@ class S3Server:
     def start(self) -> None:
         env = {"PATH": os.defpath, "HOME": self.folder, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off",
                "MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": SECRET}
+        data = os.path.join(self.folder, "data")
         with open(os.path.join(self.folder, "log"), "a") as log:
             self.process = subprocess.Popen(
-                [program() or "minio", "server", "--quiet", "--address", self.address, os.path.join(self.folder, "data")],
+                [program() or "minio", "server", "--quiet", "--address", self.address, data],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=env)
         end = time.monotonic() + START_S
         while not self.is_ready():

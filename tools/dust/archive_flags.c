@@ -143,15 +143,17 @@ static int add_urls(const char *list)
 {
     static char *copy; /* lives as long as the process */
     char *rest = NULL;
+    char *url;
     int rv = EXIT_OK;
 
     copy = strdup(list);
     if (copy == NULL) {
         return complain(EXIT_FAILED, "out of memory");
     }
-    for (char *url = strtok_r(copy, " \t\r\n", &rest); rv == EXIT_OK && url != NULL;
-         url = strtok_r(NULL, " \t\r\n", &rest)) {
+    url = strtok_r(copy, " \t\r\n", &rest);
+    while (rv == EXIT_OK && url != NULL) {
         rv = add_url(url);
+        url = strtok_r(NULL, " \t\r\n", &rest);
     }
     return rv;
 }
