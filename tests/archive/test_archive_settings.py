@@ -18,6 +18,7 @@ from cluster import address
     (["--archive", "s3://id:hunter2@bucket/p"], "AWS_SECRET_ACCESS_KEY"),
     (["--archive", "s3://bucket/p?secret=hunter2"], "endpoint=URL"),
     (["--archive", "s3://bucket/../p"], "cannot contain"),
+    (["--archive", "s3://bucket/a+b"], "Choose a prefix without"),
     (["--archive", "s3://bucket/p"], "no credentials"),
     (["--archive", "file:///" + "x" * 600], "at most 511 bytes"),
     (["--archive", ""], "is empty"),

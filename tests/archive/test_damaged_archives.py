@@ -187,11 +187,11 @@ def test_archives_of_format_1_stay_readable(box):
 
 
 def test_more_than_a_thousand_objects(box, minio):
-    url, count = "s3://backups/a b/ü&<+:=?region=us-east-1", 1010
+    url, count = "s3://backups/a b/ü&<:=?region=us-east-1", 1010
     a = table_member(box)
     running = archiver(box, a, url, "--archive-interval", "1ms")
     wait_archived(a, url)
-    folder = Path(minio.folder, "data", "backups", "a b", "ü&<+:=", "0001", "log")
+    folder = Path(minio.folder, "data", "backups", "a b", "ü&<:=", "0001", "log")
     written = itertools.count()
     wait_until("enough objects", lambda: insert(a, next(written)) or len(os.listdir(folder)) > count, 600, 0)
     running.stop()

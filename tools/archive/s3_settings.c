@@ -164,6 +164,12 @@ static int read_url(const char *url, struct s3_settings *s, char endpoint[S3_TEX
     if (!read_prefix(bucket + bucket_len, path_len - bucket_len, s->prefix)) {
         return err_set(e, DUST_MISUSE, "the prefix in an s3:// URL cannot contain \".\", \"..\" or %%00");
     }
+    /* Refused with every libcurl, so that what one machine has written can be restored on another. */
+    if (strchr(s->prefix, '+') != NULL) {
+        return err_set(e, DUST_MISUSE,
+            "the prefix in an s3:// URL cannot contain \"+\", which libcurl 8.14 signs wrongly. "
+            "Choose a prefix without it");
+    }
     return read_query(bucket + path_len, s, endpoint, e);
 }
 
