@@ -58,6 +58,7 @@ def test_other_addresses(box, net):
     said = net.run("key", key)
     assert os.stat(key).st_mode & 0o777 == 0o600
     assert "exists" in net.run("key", key, code=1).lower()  # is not overwritten
+    assert f"--keyfile {key}" in said and f"--archive-key {key}" in said
     hint = said.split("(fingerprint ")[1].split(")")[0]
     paths = [box.path(x + ".db") for x in "abc"]
     assert "dust key" in net.run("start", paths[0], "--bind", "10.77.0.1:4001", code=1)

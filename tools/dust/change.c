@@ -163,9 +163,10 @@ int run_key(struct request *r)
         fputs(line, stdout);
     } else {
         print_line("Wrote a new key to %s (fingerprint %s).", file, key_hint(&keys, 0, hint));
-        print_line("Copy the file to the other machines over a secure channel. Give it to each member with --keyfile %s, "
-                   "or with keyfile=%s in its URI.",
+        print_line("Copy the file to the other machines over a secure channel.");
+        print_line("To use it as the cluster key, give it to each member with --keyfile %s, or with keyfile=%s in its URI.",
             file, file);
+        print_line("To encrypt an archive with it, pass --archive-key %s, and keep a copy away from the cluster.", file);
     }
     return EXIT_OK;
 }

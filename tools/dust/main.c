@@ -88,9 +88,10 @@ static const struct command commands[] = {
     {"log", "app.db", "list the entries of the Raft log",
         "Prints the table dust_log. It works even when the cluster has no leader.",
         OPT_FOLLOW | OPT_JSON | OPT_TIMEOUT, 1, 1, run_log},
-    {"key", "[FILE]", "generate a cluster key",
+    {"key", "[FILE]", "generate a key for a cluster or an archive",
         "Writes the key to FILE, which must not exist, or prints it. Members need a key\n"
-        "to use addresses other than loopback. Give each the same key with --keyfile.",
+        "to use addresses other than loopback. Give each the same key with --keyfile.\n"
+        "To encrypt an archive, pass a key with --archive-key.",
         0, 0, 1, run_key},
     {"sql", "\"SQL\" app.db", "run SQL statements and print their rows",
         "Separate statements with semicolons. The command stops at the first error.",
