@@ -58,7 +58,8 @@ static bool is_thorough(struct snapshotter *s)
     return yes;
 }
 
-/* A full target takes no log, so nobody may be its uploader. */
+/* While a target is full, no member can upload, so there might be no uploader. Any member whose uploads fail
+ * therefore deletes what has expired, to make room. */
 static bool log_is_failing(struct snapshotter *s)
 {
     bool yes;

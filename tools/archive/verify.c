@@ -124,7 +124,7 @@ static void pass_snapshots(struct verification *v, const struct point *point, ui
         const struct header *h = &v->heads[v->next_snapshot];
         struct name name = name_of_snapshot(v->archive.generation.number, &all->at[v->next_snapshot].id);
 
-        /* damaged, or within a damaged part of the log */
+        /* Skip a snapshot that is damaged, or that lies in a damaged part of the log. */
         if (h->kind == OBJECT_NONE || h->to.at.index < point->head_index) {
             continue;
         }
