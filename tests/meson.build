@@ -69,7 +69,7 @@ foreach name : fuzz
 endforeach
 
 # The HTTP server's decoders, with the sources that each needs.
-fuzz_http = {'body': ['body', 'dates', 'json_input', 'keywords', 'output'], 'duration': ['duration']}
+fuzz_http = {'body': ['body', 'dates', 'json_input', 'keywords', 'output', 'utf8'], 'duration': ['duration']}
 foreach name, parts : http_found ? fuzz_http : {}
   fuzz_sources = ['fuzz/fuzz_' + name + '.c', 'fuzz/replay.c']
   foreach part : parts

@@ -9,6 +9,7 @@
 #include "tools/http/dates.h"
 #include "tools/http/keywords.h"
 #include "tools/http/output.h"
+#include "tools/http/utf8.h"
 
 static const struct json_limits limits = {.depth = 6, .objects = 50};
 
@@ -155,9 +156,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     } else {
         check((status == 400 || status == 413) && error[0] != '\0' && all_are(&b, 0x5a, sizeof b));
     }
-    check(body_from_sql(&b, text, size, error) == 0 && b.n_items == 1);
-    check_round_trip(&b, false);
-    body_free(&b);
+    status = body_from_sql(&b, text, size, error);
+    check(status == (is_utf8(text, size) ? 0 : 400));
+    if (status == 0) {
+        check(b.n_items == 1);
+        check_round_trip(&b, false);
+        body_free(&b);
+    }
     free(text);
     return 0;
 }

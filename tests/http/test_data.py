@@ -102,10 +102,10 @@ def test_parameters(server):
 def test_bad_bodies(box):
     server = Server(box, flags=["--http-max-depth", 4, "--http-max-body", 3200]).up()
     cases = {
-        "invalid JSON body\n": ["", "[", '["SELECT 1"] x', '["SELECT 1"][]', '["SELECT 1"]\0', '["SELECT 1",]',
+        "invalid JSON body: ": ["", "[", '["SELECT 1"] x', '["SELECT 1"][]', '["SELECT 1"]\0', '["SELECT 1",]',
                                 '["a\nb"]', "['a']", '[["?", NaN]]', '[["?", -Infinity]]', '[["?", 01]]', '[["?", 1.]]',
                                 '[["?", {\'a\': 1}]]', '[["?", TRUE]]', b'["\xff"]'],
-        "invalid request\n": ["{}", "null", "1", '"SELECT 1"', "[[]]", "[1]", "[[1]]", "[null]"],
+        "invalid request: ": ["{}", "null", "1", '"SELECT 1"', "[[]]", "[1]", "[[1]]", "[null]"],
         "no statements\n": ["[]"],
         "unsupported type": ['[["?", {"a": {}}]]', '[["?", [256]]]', '[["?", [-1]]]', '[["?", [1.5]]]',
                              '[["?", [[]]]]'],
@@ -118,7 +118,7 @@ def test_bad_bodies(box):
                 r = server.post(route, body)
                 assert r.status == 400 and r.text.startswith(message), (route, body, r.text)
     for route in "/db/execute?queue", "/db/request":
-        assert server.post(route, "SELECT 1", headers=TEXT).text == "invalid JSON body\n"
+        assert server.post(route, "SELECT 1", headers=TEXT).text.startswith("invalid JSON body: ")
     r = server.post("/db/query", [["SELECT 1"] + [{}] * 101])
     assert r.status == 413 and "more than 100 JSON objects" in r.text
 

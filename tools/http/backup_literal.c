@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/http/utf8.h"
+
 #define SHIFT_MAX 62 /* the largest power of two that is an integer in SQL */
 
 static bool reads_back(sqlite3_stmt *parser, const char *text, double value)
@@ -67,32 +69,6 @@ static void append_blob(sqlite3_str *out, const unsigned char *bytes, int n)
     sqlite3_str_appendall(out, "'");
 }
 
-/* The length of the UTF-8 sequence at the start of a NUL-terminated text, or 0 if it is not valid. */
-static int sequence_length(const unsigned char *p)
-{
-    static const unsigned smallest[] = {0, 0, 0x80, 0x800, 0x10000};
-    int n = *p >= 0xf8 ? 0 : *p >= 0xf0 ? 4 : *p >= 0xe0 ? 3 : *p >= 0xc0 ? 2 : 0;
-    unsigned code = *p & (0x7fU >> n);
-
-    for (int i = 1; i < n; i++) {
-        if ((p[i] & 0xc0) != 0x80) {
-            return 0;
-        }
-        code = code << 6 | (p[i] & 0x3fU);
-    }
-    return code >= smallest[n] && code <= 0x10ffff && (code < 0xd800 || code > 0xdfff) ? n : 0;
-}
-
-static bool is_utf8(const unsigned char *text, int n)
-{
-    int length = 1;
-
-    for (int i = 0; i < n && length > 0; i += length) {
-        length = text[i] < 0x80 ? 1 : sequence_length(text + i);
-    }
-    return length > 0;
-}
-
 /* A NUL would end the SQL text, and the sqlite3 shell drops a carriage return at the end of a line. Text that has
  * either is written with escapes, which replace() undoes. */
 static void append_text(sqlite3_str *out, const char *text, int n)
@@ -130,7 +106,7 @@ int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt
         if (bytes == NULL) {
             return SQLITE_NOMEM;
         }
-        if (is_utf8(bytes, n)) {
+        if (is_utf8(bytes, (size_t)n)) {
             append_text(out, (const char *)bytes, n);
         } else {
             sqlite3_str_appendall(out, "CAST(");

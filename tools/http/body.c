@@ -1,5 +1,6 @@
 #include "tools/http/body.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <json-c/json.h>
 #include <math.h>
@@ -7,7 +8,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/http/utf8.h"
+
 #define SPACES " \t\r\n\f\v"
+#define EXAMPLE "[\"SELECT 1\"]"
 #define BAD_REQUEST 400u
 #define TOO_LARGE 413u
 #define UNAVAILABLE 503u
@@ -17,12 +21,17 @@ struct decoder {
     struct body *body;
     bool copying;
     size_t n_items, n_values, n_bytes;
+    size_t statement; /* the one being decoded, counted from 1; 0 before the first */
     char *error;
 };
 
 static bool refuse(struct decoder *d, const char *text)
 {
-    snprintf(d->error, BODY_ERROR_MAX, "%s", text);
+    if (d->statement == 0) {
+        snprintf(d->error, BODY_ERROR_MAX, "%s", text);
+    } else {
+        snprintf(d->error, BODY_ERROR_MAX, "%s (statement %zu)", text, d->statement);
+    }
     return false;
 }
 
@@ -72,9 +81,11 @@ static bool decode_real(struct decoder *d, struct json_object *json, struct valu
     v->type = VALUE_REAL;
     v->real = json_object_get_double(json);
     if (!isfinite(v->real)) {
-        snprintf(d->error, BODY_ERROR_MAX, "invalid number %.40s: it is too large for a 64-bit real",
-            json_object_get_string(json));
-        return false;
+        char text[100];
+
+        snprintf(
+            text, sizeof text, "invalid number %.40s: it is too large for a 64-bit real", json_object_get_string(json));
+        return refuse(d, text);
     }
     return true;
 }
@@ -197,8 +208,9 @@ static bool decode_rqlite(struct decoder *d, struct json_object *root)
         size_t n = json_object_is_type(json, json_type_array) ? json_object_array_length(json) : 0;
         struct json_object *sql = n > 0 ? json_object_array_get_idx(json, 0) : json;
 
+        d->statement++;
         if (!json_object_is_type(sql, json_type_string)) {
-            return refuse(d, "invalid request");
+            return refuse(d, "invalid request: expected a SQL string, or an array that begins with one");
         }
         add_item(d, sql);
         for (size_t k = 1; k < n; k++) {
@@ -260,6 +272,7 @@ static bool decode_hqt(struct decoder *d, struct json_object *request)
         struct json_object *sql = member(statement, "sql", json_type_string);
         struct json_object *parameters = member(statement, "parameters", json_type_array);
 
+        d->statement++;
         if (sql == NULL || parameters == NULL) {
             return refuse(d, "invalid request: a statement needs the string \"sql\" and the array \"parameters\"");
         }
@@ -282,7 +295,10 @@ static bool decode(struct decoder *d, struct json_object *root)
     if (request != NULL) {
         return decode_hqt(d, request);
     }
-    return json_object_is_type(root, json_type_array) ? decode_rqlite(d, root) : refuse(d, "invalid request");
+    if (!json_object_is_type(root, json_type_array)) {
+        return refuse(d, "invalid request: expected an array of statements, such as " EXAMPLE);
+    }
+    return decode_rqlite(d, root);
 }
 
 static unsigned no_memory(char error[BODY_ERROR_MAX])
@@ -316,13 +332,15 @@ unsigned body_from_json(
     struct body decoded = {0};
     struct decoder d = {.body = &decoded, .error = error};
     struct json_object *root = NULL;
+    char problem[JSON_PROBLEM_MAX];
     unsigned status = 0;
 
-    switch (json_input_parse(text, n, limits, &root)) {
+    switch (json_input_parse(text, n, limits, &root, problem)) {
     case JSON_GOOD:
         break;
     case JSON_INVALID:
-        refuse(&d, "invalid JSON body");
+        snprintf(error, BODY_ERROR_MAX, "invalid JSON body: %s%s", problem,
+            isalpha((unsigned char)text[strspn(text, SPACES)]) ? ". Put SQL in an array, such as " EXAMPLE : "");
         return BAD_REQUEST;
     case JSON_TOO_DEEP:
         snprintf(error, BODY_ERROR_MAX,
@@ -351,8 +369,17 @@ unsigned body_from_json(
 
 unsigned body_from_sql(struct body *b, const char *sql, size_t n, char error[BODY_ERROR_MAX])
 {
+    size_t valid = utf8_valid_size(sql, n);
     struct body decoded = {0};
 
+    if (valid != n) {
+        struct text_place place = utf8_place(sql, valid);
+
+        snprintf(error, BODY_ERROR_MAX,
+            "invalid request: line %zu, column %zu: the SQL is not UTF-8; convert it, or write the bytes as x'00ff'",
+            place.line, place.column);
+        return BAD_REQUEST;
+    }
     if (!allocate(&decoded, 1, 0, n)) {
         return no_memory(error);
     }

@@ -13,7 +13,7 @@
 
 #include "tools/http/json_input.h"
 
-#define BODY_ERROR_MAX 200
+#define BODY_ERROR_MAX 400
 
 enum value_type { VALUE_NULL, VALUE_INTEGER, VALUE_REAL, VALUE_TEXT, VALUE_BLOB };
 
@@ -54,7 +54,7 @@ bool body_is_object(const char *text);
 unsigned body_from_json(
     struct body *b, const char *text, size_t n, struct json_limits limits, char error[BODY_ERROR_MAX]);
 
-/* The same for plain text. */
+/* The same for plain text, which must be UTF-8. */
 unsigned body_from_sql(struct body *b, const char *sql, size_t n, char error[BODY_ERROR_MAX]);
 
 void body_free(struct body *b);

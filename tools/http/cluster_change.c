@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "tools/http/cluster_view.h"
+#include "tools/http/json_input.h"
 #include "tools/http/params.h"
 #include "tools/http/reply.h"
 #include "tools/http/session.h"
@@ -16,28 +17,25 @@
 #define LEADER_WAIT_MS 30000
 #define POLL_US 10000
 
-/* The body as a JSON object, or NULL if it is anything else. */
-static json_object *parse_body(struct http_request *r)
+/* The body as a JSON object, or NULL if it is anything else. `problem` is empty unless it is not JSON. */
+static json_object *parse_body(struct http_request *r, char problem[JSON_PROBLEM_MAX])
 {
-    uint64_t size = r->body.size;
-    const char *text = size <= BODY_MAX ? spool_bytes(&r->body) : NULL;
-    json_tokener *tokener;
+    struct json_limits limits = {.depth = BODY_DEPTH, .objects = BODY_MAX};
+    const char *text = r->body.size <= BODY_MAX ? spool_bytes(&r->body) : NULL;
     json_object *body = NULL;
 
-    if (text == NULL) {
-        return NULL;
-    }
-    tokener = json_tokener_new_ex(BODY_DEPTH);
-    if (tokener != NULL) {
-        json_tokener_set_flags(tokener, JSON_TOKENER_STRICT);
-        body = json_tokener_parse_ex(tokener, text, (int)size);
-        if (!json_object_is_type(body, json_type_object) || json_tokener_get_parse_end(tokener) != size) {
-            json_object_put(body);
-            body = NULL;
-        }
-        json_tokener_free(tokener);
+    problem[0] = '\0';
+    if (text != NULL && json_input_parse(text, r->body.size, limits, &body, problem) == JSON_GOOD &&
+        !json_object_is_type(body, json_type_object)) {
+        json_object_put(body);
+        body = NULL;
     }
     return body;
+}
+
+static void refuse_body(struct http_request *r, const char *expected, const char *problem)
+{
+    reply_error(r, 400, "expected %s%s%s", expected, problem[0] != '\0' ? ": " : "", problem);
 }
 
 static bool has_id(const json_object *body)
@@ -163,11 +161,12 @@ void cluster_transfer(struct http_request *r)
 {
     const char *type = request_header(r, "Content-Type");
     bool must_be_json = type != NULL && strcmp(type, "application/json") == 0 && r->body.size != 0;
-    json_object *body = parse_body(r);
+    char problem[JSON_PROBLEM_MAX];
+    json_object *body = parse_body(r, problem);
     struct view v;
 
     if ((body == NULL && must_be_json) || (json_object_object_get(body, "id") != NULL && !has_id(body))) {
-        reply_error(r, 400, "expected no body, or one such as {\"id\":\"2\"}");
+        refuse_body(r, "no body, or one such as {\"id\":\"2\"}", problem);
     } else if (read_with_leader(r, &v)) {
         const json_object *member = field_is(body, "id", "") ? best_successor(r, &v) : named_member(r, &v, body);
 
@@ -183,11 +182,12 @@ void cluster_transfer(struct http_request *r)
 
 void cluster_remove(struct http_request *r)
 {
-    json_object *body = parse_body(r);
+    char problem[JSON_PROBLEM_MAX];
+    json_object *body = parse_body(r, problem);
     struct view v;
 
     if (!has_id(body) || json_object_object_length(body) != 1) {
-        reply_error(r, 400, "expected a body such as {\"id\":\"2\"}, with no other key");
+        refuse_body(r, "a body such as {\"id\":\"2\"}, with no other key", problem);
     } else if (read_with_leader(r, &v)) {
         const json_object *member = named_member(r, &v, body);
 

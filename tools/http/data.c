@@ -70,7 +70,8 @@ static bool decode(struct http_request *r, unsigned takes, struct body *body)
     if (status != 0) {
         reply_error(r, status, "%s", error);
     } else if (body->is_hqt && (takes & TAKES_HQT) == 0) {
-        reply_error(r, MHD_HTTP_BAD_REQUEST, "invalid request");
+        reply_error(r, MHD_HTTP_BAD_REQUEST,
+            "invalid request: expected an array of statements; only /db/execute without `queue` takes an object");
     } else if (body->n_items == 0 && !body->is_hqt && (takes & TAKES_NOTHING) == 0) {
         reply_error(r, MHD_HTTP_BAD_REQUEST, "no statements");
     }

@@ -12,8 +12,9 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "tools/http/utf8.h"
+
 #define FIRST_ROOM ((size_t)256 << 10)
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 /* The end of the comment at p, or p if there is none. An open one ends with the text. */
 static char *skip_comment(char *p)
@@ -116,7 +117,7 @@ static int refill(struct reader *in, bool *at_end)
     }
     in->end = waiting + (size_t)n;
     in->buffer[in->end] = '\0';
-    in->start = in->offset == 0 && strncmp(in->buffer, BYTE_ORDER_MARK, 3) == 0 ? 3 : 0;
+    in->start = in->offset == 0 && strncmp(in->buffer, UTF8_BYTE_ORDER_MARK, 3) == 0 ? 3 : 0;
     in->offset += (uint64_t)n;
     *at_end = n == 0;
     return 0;

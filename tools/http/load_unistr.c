@@ -4,25 +4,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/http/utf8.h"
+
 #define BUILT_IN_SINCE 3050000
 #define CODE_POINT_MAX 0x10ffffUL
-
-static void append_utf8(sqlite3_str *out, unsigned long code)
-{
-    static const unsigned first_byte[] = {0, 0xc0, 0xe0, 0xf0};
-    int following = code < 0x80 ? 0 : code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
-
-    sqlite3_str_appendchar(out, 1, (char)(first_byte[following] | code >> 6 * following));
-    while (following-- > 0) {
-        sqlite3_str_appendchar(out, 1, (char)(0x80 | (code >> 6 * following & 0x3f)));
-    }
-}
 
 /* After a backslash comes another one, or XXXX, uXXXX, +XXXXXX or UXXXXXXXX. Returns what follows, or NULL. */
 static const char *append_escape(sqlite3_str *out, const char *p)
 {
     size_t n = *p == 'U' ? 8 : *p == '+' ? 6 : 4;
-    char digits[9] = "";
+    char digits[9] = "", character[UTF8_CHARACTER_MAX];
     unsigned long code;
 
     if (*p == '\\') {
@@ -40,7 +31,7 @@ static const char *append_escape(sqlite3_str *out, const char *p)
     if (code > CODE_POINT_MAX) {
         return NULL;
     }
-    append_utf8(out, code);
+    sqlite3_str_append(out, character, (int)utf8_encode((uint32_t)code, character));
     return p + n;
 }
 

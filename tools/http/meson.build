@@ -60,6 +60,7 @@ http_sources = files(
   'status.c',
   'textfile.c',
   'users.c',
+  'utf8.c',
   'watchdog.c',
   'writer.c',
 )

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/http/utf8.h"
+
 #define FIRST_ROOM 1024u
 #define INDENT 4u
 #define PART 6144u /* bytes of a value; a multiple of 3 for base64 */
@@ -190,32 +192,6 @@ void output_real(struct output *o, double value)
 
 /* ---- strings and blobs ---- */
 
-/* The length of the character at p, or 0 if it is not UTF-8. */
-static size_t character_size(const unsigned char *p, size_t left)
-{
-    size_t n = *p < 0x80 ? 1 : *p < 0xc2 ? 0 : *p < 0xe0 ? 2 : *p < 0xf0 ? 3 : *p < 0xf5 ? 4 : 0;
-    /* The second byte's range excludes overlong forms, surrogates and everything beyond U+10FFFF. */
-    unsigned low = *p == 0xe0 ? 0xa0 : *p == 0xf0 ? 0x90 : 0x80;
-    unsigned high = *p == 0xed ? 0x9f : *p == 0xf4 ? 0x8f : 0xbf;
-
-    for (size_t i = 1; i < n; i++, low = 0x80, high = 0xbf) {
-        if (i >= left || p[i] < low || p[i] > high) {
-            return 0;
-        }
-    }
-    return n;
-}
-
-bool is_utf8(const unsigned char *bytes, size_t size)
-{
-    size_t n = 1;
-
-    for (size_t i = 0; i < size && n != 0; i += n) {
-        n = bytes[i] < 0x80 ? 1 : character_size(bytes + i, size - i);
-    }
-    return n != 0;
-}
-
 static char *escape(char *p, unsigned char c)
 {
     static const char plain[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt", hex[] = "0123456789abcdef";
@@ -258,7 +234,7 @@ size_t output_string_part(struct output *o, const unsigned char *bytes, size_t s
         if (c >= ' ' && c < 0x80 && c != '"' && c != '\\') {
             *p++ = (char)c;
             done++;
-        } else if (c >= 0x80 && (n = character_size(bytes + done, size - done)) != 0) {
+        } else if (c >= 0x80 && (n = utf8_character_size(bytes + done, size - done)) != 0) {
             p = mempcpy(p, bytes + done, n);
             done += n;
         } else {

@@ -65,6 +65,4 @@ size_t output_string_part(struct output *o, const unsigned char *bytes, size_t s
 size_t output_base64_part(struct output *o, const unsigned char *bytes, size_t size, size_t done);
 size_t output_numbers_part(struct output *o, const unsigned char *bytes, size_t size, size_t done);
 
-bool is_utf8(const unsigned char *bytes, size_t size);
-
 #endif

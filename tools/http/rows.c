@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "tools/http/dates.h"
+#include "tools/http/utf8.h"
 
 /* SQLite has this function only if it was built with SQLITE_ENABLE_COLUMN_METADATA. */
 #pragma weak sqlite3_column_table_name

@@ -5,8 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/http/utf8.h"
+
 #define TEXT_MAX ((size_t)4 << 20)
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MAX])
 {
@@ -31,7 +32,7 @@ char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MA
         return NULL;
     }
     text[n] = '\0';
-    if (strncmp(text, BYTE_ORDER_MARK, 3) == 0) {
+    if (strncmp(text, UTF8_BYTE_ORDER_MARK, 3) == 0) {
         memmove(text, text + 3, n - 2);
     }
     return text;

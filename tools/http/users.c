@@ -9,10 +9,12 @@
 #include <string.h>
 #include <strings.h>
 
+#include "tools/http/json_input.h"
 #include "tools/http/textfile.h"
 
 #define DIGEST_SIZE 32
 #define PROBLEM_MAX 400
+#define DEPTH_MAX 32
 
 /* Digests have one length, so they can be compared in constant time. */
 struct user {
@@ -26,9 +28,12 @@ struct users {
     struct user list[];
 };
 
+/* NULL unless it is a string without a NUL, which would cut it short. */
 static const char *text_of(struct json_object *value)
 {
-    return json_object_is_type(value, json_type_string) ? json_object_get_string(value) : NULL;
+    const char *text = json_object_is_type(value, json_type_string) ? json_object_get_string(value) : NULL;
+
+    return text != NULL && strlen(text) == (size_t)json_object_get_string_len(value) ? text : NULL;
 }
 
 /* rqlite's permissions for joining are accepted and grant nothing, because members use the cluster key. */
@@ -80,14 +85,14 @@ static bool add_user(struct users *users, struct json_object *entry, char proble
     int rv;
 
     if (name == NULL || *name == '\0' || strchr(name, ':') != NULL) {
-        snprintf(problem, PROBLEM_MAX, "an entry needs a \"username\", without a colon");
+        snprintf(problem, PROBLEM_MAX, "an entry needs a \"username\", without a colon or a NUL");
         return false;
     }
     if (strcmp(name, "*") == 0) {
         return read_permissions(json_object_object_get(entry, "perms"), &users->everyone, problem);
     }
     if (password == NULL) {
-        snprintf(problem, PROBLEM_MAX, "the user \"%.100s\" needs a \"password\", as a string", name);
+        snprintf(problem, PROBLEM_MAX, "the user \"%.100s\" needs a \"password\", as a string without a NUL", name);
         return false;
     }
     snprintf(problem, PROBLEM_MAX, "out of memory");
@@ -119,19 +124,20 @@ static struct users *users_from(struct json_object *list, char problem[PROBLEM_M
 struct users *users_load(const char *path, char error[HTTP_ERROR_MAX])
 {
     char *text = textfile_read("--auth", path, error), problem[PROBLEM_MAX];
-    enum json_tokener_error syntax;
-    struct json_object *list;
+    struct json_limits limits = {.depth = DEPTH_MAX, .objects = UINT64_MAX, .lenient = true};
+    char syntax[JSON_PROBLEM_MAX] = "but another value";
+    struct json_object *list = NULL;
     struct users *users = NULL;
 
     if (text == NULL) {
         return NULL;
     }
-    list = json_tokener_parse_verbose(text, &syntax);
-    if (json_object_is_type(list, json_type_array)) {
+    if (json_input_parse(text, strlen(text), limits, &list, syntax) == JSON_NO_MEMORY) {
+        snprintf(problem, sizeof problem, "out of memory");
+    } else if (json_object_is_type(list, json_type_array)) {
         users = users_from(list, problem);
     } else {
-        snprintf(problem, sizeof problem, "it is not a JSON array (%s)",
-            syntax != json_tokener_success ? json_tokener_error_desc(syntax) : "but another value");
+        snprintf(problem, sizeof problem, "it is not a JSON array (%s)", syntax);
     }
     if (users == NULL) {
         snprintf(error, HTTP_ERROR_MAX,
