@@ -1,56 +1,30 @@
 """The deb and the tarball in a minimal Debian, made by debootstrap, that has nothing else of dust or its libraries."""
-import os
 import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from native_support import HERE, HTTP_MEMBER_OUTPUT, THREE_MEMBERS_OUTPUT, VERSION, attempt, run
+import fresh_root
+from native_support import HERE, HTTP_MEMBER_OUTPUT, THREE_MEMBERS_OUTPUT, VERSION, run
 
 RELEASES = ["bookworm", "trixie"]
-
-# The mounts and the processes end with their namespaces, so deleting a root cannot reach this machine's files.
-ISOLATED = ["unshare", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child"]
-ENTER = """
-    root=$1; shift
-    mount -t proc proc "$root/proc"
-    mount --rbind /dev "$root/dev"
-    mount -t tmpfs tmpfs "$root/dev/shm"
-    exec chroot "$root" env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive "$@"
-"""
-
-
-def debian_mirror():
-    """The address from this machine's apt configuration, as a list that is empty if debootstrap should choose."""
-    return run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian", "Label: Debian").split()[:1]
-
-
-def proxy():
-    """apt's proxy, as the variable that debootstrap and the apt in a root read."""
-    address = run("apt-config", "dump", "--format", "%v", "Acquire::http::Proxy").strip()
-    address = address or os.environ.get("http_proxy")
-    return {"http_proxy": address} if address else {}
 
 
 def inside(root, script, online=False):
     """The output of a shell script in the root. Unless it is online, it has only a loopback interface of its own."""
-    network, setup = ([], "") if online else (["--net"], "ip link set lo up")
-    variables = [f"{name}={value}" for name, value in proxy().items()]
-    return run(*ISOLATED, *network, "sh", "-ec", setup + ENTER, "sh", root, *variables, "bash", "-ec", script,
-               timeout=600)
+    return run(*fresh_root.command(root, ["bash", "-ec", script], online), timeout=600)
 
 
 @pytest.fixture(scope="module")
 def roots(dist, tmp_path_factory):
-    if os.geteuid() != 0 or attempt(*ISOLATED, "--net", "true").returncode != 0:
-        pytest.skip("needs root, and the privilege to create namespaces")
+    if reason := fresh_root.obstacle():
+        pytest.skip(reason)
     folder = tmp_path_factory.mktemp("roots")
 
     def bootstrap(release):
         root = folder / release
-        run(*ISOLATED, "--mount-proc", "debootstrap", "--variant=minbase", release, root, *debian_mirror(),
-            timeout=900, **proxy())
+        fresh_root.bootstrap(release, root)
         shutil.copytree(dist, root / "packages")
         for script in ("three_members.sh", "http_member.sh"):
             shutil.copy(HERE / script, root / "packages")
@@ -60,7 +34,7 @@ def roots(dist, tmp_path_factory):
         with ThreadPoolExecutor() as pool:
             yield dict(zip(RELEASES, pool.map(bootstrap, RELEASES)))
     finally:
-        run("rm", "-rf", "--one-file-system", folder)
+        fresh_root.remove(folder)
 
 
 @pytest.mark.parametrize("release", RELEASES)
