@@ -16,6 +16,7 @@ import threading
 import time
 import xml.etree.ElementTree
 
+import check_debian13
 import check_lint
 import check_packages
 import check_plan
@@ -288,6 +289,13 @@ def lint(plan):
     failures.extend("lint " + step for step in failed)
 
 
+def debian13():
+    result = check_debian13.run(ROOT, say)
+    for k, n in result.counts.items():
+        total[k] += n
+    failures.extend("debian13 " + line for line in result.failures)
+
+
 def make(build, suites):
     path = build["path"]
     say("%s: building in %s/" % (build["name"], build["dir"]))
@@ -372,6 +380,8 @@ def main(args):
         run_all([r for r in others if (r.suite, r.name) not in ALONE], jobs)
         run_all([r for r in others if (r.suite, r.name) in ALONE], 1)
         shutil.rmtree(os.path.join(build["path"], "check", "tmp"), ignore_errors=True)
+    if plan.debian13:  # last, because the normal build empties the folder of its logs
+        debian13()
     say("done")
     for line in failures:
         print("FAILED: " + line)

@@ -8,8 +8,10 @@ SMOKE_LIST = Path(__file__).resolve().parents[1] / "smoke.txt"
 
 USAGE = """\
 usage: tools/check                        the short tier, for every commit
-       tools/check full                   lint, and every test on all three builds (over an hour)
+       tools/check except SUITE ...       the short tier without the named suites
+       tools/check full                   lint, every test on all three builds, and debian13 (over an hour)
        tools/check quick                  every test of the normal build
+       tools/check debian13               the short tier, and http and archive whole, in a fresh Debian 13 (needs root)
        tools/check lint [FILE ...]        lint the whole tree or the named files; runs no test
        tools/check [BUILD ...] [SUITE ...]
                                           the named suites, whole, on the named builds (default: all of either)
@@ -43,6 +45,7 @@ class Plan:
     builds: dict[str, list[str]]  # the suites to run on each build, in the order of the builds
     short: bool = False
     lint: bool = False
+    debian13: bool = False  # see check_debian13.py
     lint_files: list[str] = field(default_factory=list)  # absolute paths; empty for the whole tree
     smoke: dict[str, list[str]] = field(default_factory=dict)  # see read_smoke_list; empty unless short
 
@@ -72,21 +75,27 @@ def read_smoke_list(path: Path, suites: Sequence[str]) -> dict[str, list[str]]:
     return by_file
 
 
-def _short_tier(available: Mapping[str, Sequence[str]]) -> Plan:
+def _short_tier(available: Mapping[str, Sequence[str]], without: Sequence[str] = ()) -> Plan:
     whole = SHORT_WHOLE_SUITES["normal"] + ["sim"]
     smoke = read_smoke_list(SMOKE_LIST, [suite for suite in available["normal"] if suite not in whole])
     normal = [suite for suite in available["normal"]
               if suite in whole or any(file.startswith(f"tests/{suite}/") for file in smoke)]
-    return Plan({"normal": normal, "asan": SHORT_WHOLE_SUITES["asan"]}, short=True, lint=True, smoke=smoke)
+    builds = {build: [suite for suite in suites if suite not in without]
+              for build, suites in (("normal", normal), ("asan", SHORT_WHOLE_SUITES["asan"]))}
+    return Plan({build: suites for build, suites in builds.items() if suites}, short=True, lint=True, smoke=smoke)
 
 
 def parse(args: Sequence[str], available: Mapping[str, Sequence[str]]) -> Plan:
     """`available` gives the suites of each build; the build "normal" has them all."""
     if not args:
         return _short_tier(available)
+    if args[0] == "except":
+        if len(args) == 1 or not set(args[1:]) <= set(available["normal"]):
+            raise UsageError('"except" must be followed by suites')
+        return _short_tier(available, without=args[1:])
     builds = [arg for arg in args if arg in available]
     suites = [arg for arg in args if arg in available["normal"]]
-    files = [arg for arg in args if arg not in [*builds, *suites, "full", "quick", "lint"]]
+    files = [arg for arg in args if arg not in [*builds, *suites, "full", "quick", "lint", "debian13"]]
     for name in files:
         if "lint" not in args:
             raise UsageError(f"unknown argument: {name}")
@@ -94,6 +103,7 @@ def parse(args: Sequence[str], available: Mapping[str, Sequence[str]]) -> Plan:
             raise UsageError(f"no such file: {name}")
 
     plan = Plan({}, lint="lint" in args or "full" in args, lint_files=[os.path.abspath(name) for name in files])
+    plan.debian13 = "debian13" in args or ("full" in args and not (builds or suites or "quick" in args))
     if builds or suites or "full" in args or "quick" in args:
         for build in builds or (["normal"] if "quick" in args else available):
             chosen = [suite for suite in available[build] if not suites or suite in suites]

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+import check_debian13
 import check_lint
 import check_packages
 import check_plan
@@ -46,6 +47,27 @@ def test_no_argument_selects_the_short_tier():
     assert plan.leaves_out("asan", "unit", "checkpoint") and not plan.leaves_out("normal", "unit", "checkpoint")
 
 
+@pytest.mark.parametrize("args, chosen", [
+    ("full", True), ("debian13", True), ("debian13 docs", True),
+    ("", False), ("quick", False), ("full asan", False), ("full http", False), ("http archive", False),
+])
+def test_debian_13_is_part_of_the_full_tier(args, chosen):
+    assert check_plan.parse(args.split(), AVAILABLE).debian13 == chosen
+
+
+def test_debian_13_alone_runs_nothing_on_the_host():
+    assert check_plan.parse(["debian13"], AVAILABLE) == check_plan.Plan({}, debian13=True)
+
+
+def test_debian_13_runs_the_short_tier_and_two_whole_suites_and_nothing_twice():
+    tier = check_plan.parse([], AVAILABLE)
+    short, suites = (check_plan.parse(args, AVAILABLE) for args in check_debian13.RUNS.values())
+    assert short.short and short.lint and short.builds["asan"] == tier.builds["asan"]
+    assert sorted(short.builds["normal"] + suites.builds["normal"]) == sorted(tier.builds["normal"])
+    assert suites == check_plan.Plan({"normal": ["http", "archive"]})
+    assert "chromium" in check_packages.needed(suites)
+
+
 def packages_for(args):
     return set(check_packages.needed(check_plan.parse(args.split(), AVAILABLE)))
 
@@ -65,7 +87,8 @@ def test_node_is_installed_only_where_there_is_none(tmp_path, monkeypatch):
     assert "nodejs" not in packages_for("full")
 
 
-@pytest.mark.parametrize("args, message", [("clutser", "unknown argument"), ("lint missing.c", "no such file")])
+@pytest.mark.parametrize("args, message", [("clutser", "unknown argument"), ("lint missing.c", "no such file"),
+                                           ("except", "followed by suites"), ("except asan", "followed by suites")])
 def test_bad_arguments_are_rejected(args, message):
     done = run(sys.executable, "-B", "tests/lib/check.py", *args.split())
     assert done.returncode == 2 and message in done.stdout and "usage:" in done.stdout
