@@ -36,6 +36,7 @@ dustext_sources = files(
   'sql/archive_host.c',
   'sql/backup.c',
   'sql/call.c',
+  'sql/caller.c',
   'sql/functions.c',
   'sql/member_functions.c',
   'sql/tables.c',

@@ -19,6 +19,7 @@
 #include "ext/sql/archive_api.h"
 #include "ext/sql/backup.h"
 #include "ext/sql/call.h"
+#include "ext/sql/caller.h"
 #include "ext/sql/functions.h"
 #include "ext/sql/tables.h"
 #include "ext/util/pragma.h"
@@ -431,13 +432,15 @@ static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v
     struct args a = {.api = lib->api, .c = r->c, .ctx = ctx, .n = n, .v = v};
     struct hosted *h = lookup_member(r->c);
     bool within = registry_in_function; /* the SQL that one of them runs may call another */
+    struct err e;
 
     registry_in_function = true;
-    if (r->f != NULL) {
+    if (caller_check(r->c, r->f != NULL ? r->f->name : r->callable->name, &e) != DUST_OK) {
+        fail(&a, &e);
+    } else if (r->f != NULL) {
         r->f->run(&a, h);
     } else if (h == NULL) {
         const char *path = lib->api->db_filename(r->c->db, "main");
-        struct err e;
 
         if (r->c->files != NULL || path == NULL || !registry_is_member_path(path) || unmarked(&a, path, &e) == DUST_OK) {
             err_set(&e, DUST_MISUSE,

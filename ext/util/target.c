@@ -5,11 +5,6 @@
 #include <string.h>
 #include <strings.h>
 
-struct token {
-    const char *at;
-    size_t n; /* 0: the end of the text */
-};
-
 static const char *skip_blanks(const char *s)
 {
     for (;;) {
@@ -39,7 +34,7 @@ static size_t length_of_quoted(const char *s)
     return n + (s[n] != '\0');
 }
 
-static struct token next_token(const char **sql)
+struct token next_token(const char **sql)
 {
     const char *s = skip_blanks(*sql);
     size_t n = 0;
@@ -74,7 +69,7 @@ static void copy_name(struct token t, char *name)
     name[n] = '\0';
 }
 
-static struct token first_token(const char **sql)
+struct token first_token(const char **sql)
 {
     struct token token;
 

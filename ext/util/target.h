@@ -3,6 +3,7 @@
 #define DUST_EXT_TARGET_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 #define TARGET_NAME_MAX 256 /* bytes, with the end */
 
@@ -10,6 +11,15 @@ struct target {
     char schema[TARGET_NAME_MAX]; /* "" if none is named */
     char table[TARGET_NAME_MAX]; /* or index */
 };
+
+struct token {
+    const char *at;
+    size_t n; /* 0: the end of the text */
+};
+
+/* A word, a quoted string or name, or one other byte. *sql moves past it. first_token skips empty statements. */
+struct token next_token(const char **sql);
+struct token first_token(const char **sql);
 
 /* False if its first byte is another letter than this one, in either case. What is asked of every statement asks this first. */
 static inline bool may_begin_with(const char *sql, char letter)
