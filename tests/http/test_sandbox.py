@@ -1,6 +1,8 @@
 """SQL from HTTP reaches no file and no administration, and leaves nothing behind for the next request."""
 import json
 import os
+import sqlite3
+from pathlib import Path
 
 import pytest
 
@@ -52,9 +54,55 @@ def test_the_schema_cannot_hide_a_refused_call(box, server):
     assert not os.path.exists(made)
 
 
+@pytest.mark.parametrize("route", ["/db/query", "/db/request"])
+def test_the_connections_do_not_have_the_functions(server, route):
+    sql = "SELECT DISTINCT name FROM pragma_function_list WHERE name GLOB 'dust_*' OR name = 'fts3_tokenizer'"
+    writes = route == "/db/request"
+    names = {name for name, in server.post(route, ["DELETE FROM t"] * writes + [sql]).results[-1]["values"]}
+    assert names == {"dust_version", "dust_id", "dust_role", "dust_leader", "dust_head",
+                     "dust_index", "dust_status", "dust_wait", *["dust_outcome"] * writes}
+
+
+@pytest.mark.parametrize("route", ["/db/execute", "/db/load"])
+@pytest.mark.parametrize("call", ["dust_backup('%s')", "fts3_tokenizer('simple') || '%s'", "load_extension('%s')"])
+def test_a_column_cannot_hide_a_refused_call(box, server, route, call):
+    made = box.path("made.db")
+    for sql in ["CREATE TEMP TABLE u(x, y DEFAULT (%s)); INSERT INTO u(x) VALUES(1)",
+                "CREATE TABLE v(x, y DEFAULT (%s)); INSERT INTO v(x) VALUES(1)",
+                "CREATE TABLE w(x CHECK(%s))", "CREATE INDEX i ON t(x || %s)",
+                "ALTER TABLE t ADD y CHECK(%s)", "ALTER TABLE t ADD y AS (%s)"]:
+        error = error_of(server, route, sql % (call % made))
+        assert "over HTTP" in error or error in ("not authorized", "unsafe use of load_extension()"), sql
+    assert not os.path.exists(made)
+    assert server.rows("SELECT * FROM t") == [[1]]
+    assert server.address in server.members(), "a connection that has the functions can still read the schema"
+
+
+def test_a_virtual_table_cannot_hide_a_refused_call(box, server):
+    made = box.path("made.db")
+    server.execute("CREATE VIRTUAL TABLE f USING fts4(x, compress=dust_backup, uncompress=trim)")
+    assert error_of(server, "/db/execute", "INSERT INTO f VALUES('%s')" % made)
+    assert not os.path.exists(made)
+
+
+@pytest.mark.parametrize("column", ["CHECK(%s)", "AS (%s)", "AS (%s) STORED"])
+def test_a_loaded_file_cannot_hide_a_refused_call(box, server, column):
+    made, upload = box.path("made.db"), box.path("upload.db")
+    db = sqlite3.connect(upload)
+    db.create_function("dust_backup", 1, lambda _: 1, deterministic=True)
+    db.executescript("CREATE TABLE u(x, y %s); INSERT INTO u(x) VALUES(1)" % (column % "dust_backup('%s')" % made))
+    db.close()
+    server.post("/db/load", Path(upload).read_bytes())
+    server.post("/db/execute", ["INSERT INTO u(x) VALUES(2)"])
+    server.get("/db/backup?vacuum")
+    assert not os.path.exists(made)
+    assert server.address in server.members(), "a connection that has the functions can still read the schema"
+
+
 def test_what_is_allowed(server):
     server.execute("VACUUM", "ANALYZE", "PRAGMA user_version = 3", "CREATE VIRTUAL TABLE f USING fts5(a)",
-                   "INSERT INTO f VALUES('word')")
+                   "INSERT INTO f VALUES('word')", "CREATE TABLE dust_bins(id PRIMARY KEY)",
+                   "ALTER TABLE dust_bins ADD next REFERENCES dust_bins(id) CHECK(next != 'dust_backup(1)')")
     assert server.rows("SELECT a FROM f('word')") == [["word"]]
     assert server.rows("SELECT name FROM pragma_table_info('t')") == [["x"]]
     assert server.rows("PRAGMA user_version") == [[3]]

@@ -25,7 +25,7 @@ void cluster_announce(struct server *server)
 {
     static bool complained;
     char error[HTTP_ERROR_MAX];
-    struct session *s = session_take_for_server(server, SESSION_OWN, LEVEL_STALE, error);
+    struct session *s = session_take_for_server(server, SESSION_ADMIN, LEVEL_STALE, error);
     sqlite3_stmt *stmt = NULL;
     bool done;
 

@@ -75,7 +75,7 @@ static bool read_with_leader(struct http_request *r, struct view *v)
 /* Runs a query of one row, whose parameter, if it has one, is `id`. Replies if it returns false. */
 static bool call(struct http_request *r, const char *sql, int64_t id)
 {
-    struct session *s = session_take(r, SESSION_OWN, LEVEL_STALE);
+    struct session *s = session_take(r, SESSION_ADMIN, LEVEL_STALE);
     sqlite3_stmt *stmt = NULL;
     int rc;
 

@@ -80,18 +80,27 @@ static struct token next_outside(struct token t)
     return t;
 }
 
-/* Is it one of the words, which are separated by spaces? */
-static bool is(struct token t, const char *words)
+bool sql_word_is(const char *word, size_t size, const char *words)
 {
     while (*words != '\0') {
         size_t n = (size_t)(strchrnul(words, ' ') - words);
 
-        if (n == t.size && strncasecmp(t.text, words, n) == 0) {
+        if (n == size && strncasecmp(word, words, n) == 0) {
             return true;
         }
         words += n + (words[n] == ' ');
     }
     return false;
+}
+
+static bool is(struct token t, const char *words)
+{
+    return sql_word_is(t.text, t.size, words);
+}
+
+static struct token unquoted(struct token t)
+{
+    return t.size >= 2 && !is_word_byte(*t.text) ? (struct token){t.text + 1, t.size - 2} : t;
 }
 
 static bool is_followed_by(struct token t, const char *words)
@@ -111,7 +120,7 @@ static struct token pragma_name(struct token pragma, char *after)
         name = next(next(name));
     }
     *after = *next(name).text;
-    return name.size >= 2 && !is_word_byte(*name.text) ? (struct token){name.text + 1, name.size - 2} : name;
+    return unquoted(name);
 }
 
 static enum sql_kind pragma_kind(struct token pragma)
@@ -181,6 +190,20 @@ bool sql_inserts_one_row(const char *sql)
         t = next_outside(t);
     }
     return is(t, "VALUES") && *sql_skip_blanks(next_outside(next(t)).text) == '\0';
+}
+
+const char *sql_next_call(const char **sql, size_t *size)
+{
+    for (struct token t = token_at(*sql); t.size > 0; t = next(t)) {
+        if (is(t, "REFERENCES")) {
+            t = next(t); /* a table, which its columns may follow */
+        } else if (*next(t).text == '(') {
+            *sql = t.text + t.size;
+            *size = unquoted(t).size;
+            return unquoted(t).text;
+        }
+    }
+    return NULL;
 }
 
 bool sql_is_disallowed_pragma(const char *sql)

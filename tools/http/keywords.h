@@ -1,10 +1,11 @@
 /* keywords - what a statement's keywords tell about it before it is prepared.
  *
- * This only chooses how a request is run. What a client may do is enforced by its session. All texts end with a NUL. */
+ * What a client may do is enforced by its session, not here. All SQL texts end with a NUL. */
 #ifndef DUST_TOOLS_HTTP_KEYWORDS_H
 #define DUST_TOOLS_HTTP_KEYWORDS_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 enum sql_kind {
     SQL_READ,      /* and whatever is not recognized */
@@ -15,6 +16,9 @@ enum sql_kind {
     SQL_SAVEPOINT, /* SAVEPOINT, RELEASE or ROLLBACK TO */
     SQL_END,       /* COMMIT or ROLLBACK */
 };
+
+/* Are these `size` bytes one of the words, which are separated by spaces? Case does not matter. */
+bool sql_word_is(const char *word, size_t size, const char *words);
 
 /* Skips white space, comments and empty statements. */
 const char *sql_skip_blanks(const char *sql);
@@ -27,6 +31,10 @@ bool sql_is_all(const char *sql, enum sql_kind kind);
 
 /* Is it a single INSERT with one row of VALUES? */
 bool sql_inserts_one_row(const char *sql);
+
+/* The next word before a parenthesis in this statement, without its quotes, or NULL. Every call of a function is among
+ * them. *sql moves past it. */
+const char *sql_next_call(const char **sql, size_t *size);
 
 /* Does it begin with a PRAGMA that rqlite refuses? */
 bool sql_is_disallowed_pragma(const char *sql);

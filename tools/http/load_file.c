@@ -7,6 +7,7 @@
 
 #include "tools/http/db_header.h"
 #include "tools/http/fdvfs.h"
+#include "tools/http/functions.h"
 #include "tools/http/params.h"
 #include "tools/http/reply.h"
 #include "tools/http/session.h"
@@ -85,6 +86,9 @@ static bool check_source(struct http_request *r, struct session *s, sqlite3 *sou
 
     sqlite3_progress_handler(source, PROGRESS_OPS, is_interrupted, s);
     rc = sqlite3_exec(source, "PRAGMA cell_size_check = ON; PRAGMA ignore_check_constraints = ON", NULL, NULL, NULL);
+    /* The schema is read first, as strictly as the programs that have all of dust's functions will read it. */
+    rc = rc == SQLITE_OK ? sqlite3_exec(source, "SELECT 1 FROM sqlite_master LIMIT 0", NULL, NULL, NULL) : rc;
+    rc = rc == SQLITE_OK ? functions_remove_refused(source, false) : rc;
     rc = rc == SQLITE_OK ? begin_check(source, &check) : rc;
     finding = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(check, 0) : sqlite3_errmsg(source);
     sound = rc == SQLITE_ROW && finding != NULL && strcmp(finding, "ok") == 0;

@@ -29,6 +29,7 @@ http_sources = files(
   'endpoint.c',
   'exchange.c',
   'fdvfs.c',
+  'functions.c',
   'gzip.c',
   'json_input.c',
   'keywords.c',

@@ -1,7 +1,11 @@
 #include "tools/http/sandbox.h"
 
 #include <stddef.h>
+#include <string.h>
 #include <strings.h>
+
+#include "tools/http/functions.h"
+#include "tools/http/keywords.h"
 
 static bool is_one_of(const char *name, const char *const *list)
 {
@@ -16,21 +20,17 @@ static bool is_dusts(const char *name)
     return strncasecmp(name, "dust_", 5) == 0;
 }
 
-/* dust's functions are refused unless they are listed, so a new one is safe from the start. */
-static const char *check_function(const struct sandbox *box, const char *name)
+/* ADD COLUMN accepts a function that the connection does not have. But a connection that has it would then find a call
+ * that is not allowed there, and take the whole schema for malformed. */
+static const char *check_alter(const struct sandbox *box)
 {
-    static const char *const native_code[] = {"load_extension", "fts3_tokenizer", NULL};
-    static const char *const harmless[] = {"dust_version", "dust_id", "dust_role", "dust_leader", "dust_head",
-        "dust_index", "dust_status", "dust_wait", NULL};
+    const char *sql = sql_skip_blanks(box->compiling != NULL ? box->compiling : ""), *name, *refusal = NULL;
+    size_t size;
 
-    if (is_one_of(name, native_code)) {
-        return "SQL over HTTP cannot load code";
+    while (refusal == NULL && (name = sql_next_call(&sql, &size)) != NULL) {
+        refusal = function_refusal(name, size, false);
     }
-    if (!is_dusts(name) || is_one_of(name, harmless) || (box->may_write && strcasecmp(name, "dust_outcome") == 0)) {
-        return NULL;
-    }
-    return "SQL over HTTP cannot administer the cluster or name files. Use the `dust` command, or a route such as "
-           "/remove or /db/backup";
+    return refusal;
 }
 
 static const char *check_pragma(struct sandbox *box, const char *name, const char *argument)
@@ -81,7 +81,9 @@ static int authorize(
         return SQLITE_OK;
     }
     if (action == SQLITE_FUNCTION) {
-        refusal = check_function(box, second);
+        refusal = function_refusal(second, strlen(second), box->may_write);
+    } else if (action == SQLITE_ALTER_TABLE) {
+        refusal = check_alter(box);
     } else if (action == SQLITE_PRAGMA) {
         refusal = check_pragma(box, first, second);
     } else if (action == SQLITE_ATTACH) {
@@ -98,9 +100,6 @@ int sandbox_enter(struct sandbox *box, sqlite3 *db, bool may_write)
     int rc = sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
 
     *box = (struct sandbox){.db = db, .may_write = may_write};
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_LOAD_EXTENSION, 0, NULL);
-    }
     if (rc == SQLITE_OK && !may_write) {
         rc = sqlite3_exec(db, "PRAGMA query_only = 1", NULL, NULL, NULL);
     }

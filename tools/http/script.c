@@ -85,13 +85,13 @@ static int bind_all(struct script *s, sqlite3_stmt *stmt, char error[HTTP_ERROR_
 
 /* SQLite reports some errors, such as "index i already exists", without checking that its copy of the schema is
  * current. Another session may have changed the schema since this one was last used. */
-static int prepare(sqlite3 *db, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
+static int prepare(struct session *session, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
 {
-    int rc = sqlite3_prepare_v2(db, sql, n, stmt, tail);
+    int rc = session_prepare_once(session, sql, n, stmt, tail);
 
     if (rc == SQLITE_ERROR) {
-        sqlite3_exec(db, SQL_LOAD_SCHEMA, NULL, NULL, NULL);
-        rc = sqlite3_prepare_v2(db, sql, n, stmt, tail);
+        sqlite3_exec(session_db(session), SQL_LOAD_SCHEMA, NULL, NULL, NULL);
+        rc = session_prepare_once(session, sql, n, stmt, tail);
     }
     return rc;
 }
@@ -110,8 +110,7 @@ int script_next(struct script *s, struct session *session, sqlite3_stmt **stmt, 
     }
     *stmt = session_reuse(session, s->sql);
     /* With the NUL in the length, SQLite makes no copy of the text. */
-    rc = *stmt != NULL ? SQLITE_OK
-                       : prepare(session_db(session), s->sql, left < INT_MAX ? (int)left + 1 : -1, stmt, &tail);
+    rc = *stmt != NULL ? SQLITE_OK : prepare(session, s->sql, left < INT_MAX ? (int)left + 1 : -1, stmt, &tail);
     if (rc != SQLITE_OK) {
         rc = sqlite3_extended_errcode(session_db(session));
         snprintf(error, HTTP_ERROR_MAX, "%s", session_error(session));

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/http/functions.h"
 #include "tools/http/reply.h"
 #include "tools/http/sandbox.h"
 #include "vfs/util/clock.h"
@@ -66,6 +67,10 @@ static int configure(struct session *s)
         s->kind == SESSION_WRITE ? "immediate" : "deferred", o->foreign_keys);
     s->level = LEVEL_STALE;
     rc = run_own(s, sql);
+    if (rc != SQLITE_OK || s->kind == SESSION_ADMIN) {
+        return rc;
+    }
+    rc = functions_remove_refused(s->db, s->kind == SESSION_WRITE);
     return rc == SQLITE_OK && s->kind != SESSION_OWN ? sandbox_enter(&s->sandbox, s->db, s->kind == SESSION_WRITE) : rc;
 }
 
@@ -237,18 +242,27 @@ enum interruption session_interruption(struct session *s)
     return atomic_load(&s->watch.reason);
 }
 
-int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
+int session_prepare_once(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
 {
     int rc;
 
     s->sandbox.refusal = NULL;
+    s->sandbox.compiling = sql;
     rc = sqlite3_prepare_v2(s->db, sql, n, stmt, tail);
+    s->sandbox.compiling = NULL;
+    return rc;
+}
+
+int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
+{
+    int rc = session_prepare_once(s, sql, n, stmt, tail);
+
     if (rc == SQLITE_ERROR && s->level == LEVEL_LOCAL && s->sandbox.refusal == NULL &&
         sqlite3_txn_state(s->db, NULL) == SQLITE_TXN_NONE && sqlite3_get_autocommit(s->db)) {
         session_set_level(s, LEVEL_LINEARIZABLE, 0);
         (void)run_own(s, "PRAGMA schema_version"); /* afterwards this member has every earlier commit */
         session_set_level(s, LEVEL_LOCAL, 0);
-        rc = sqlite3_prepare_v2(s->db, sql, n, stmt, tail);
+        rc = session_prepare_once(s, sql, n, stmt, tail);
     }
     return rc;
 }
@@ -294,6 +308,8 @@ const char *session_error(struct session *s)
     if (s->sandbox.refusal != NULL) {
         add_cause(s, s->sandbox.refusal);
         s->sandbox.refusal = NULL;
+    } else if (code == SQLITE_ERROR) {
+        add_cause(s, function_refusal_behind(s->error, s->kind == SESSION_WRITE));
     } else if (code == SQLITE_BUSY || code == SQLITE_IOERR || code == SQLITE_FULL || code == SQLITE_CANTOPEN) {
         if (sqlite3_prepare_v2(s->db, "SELECT dust_status('connection_error')", -1, &stmt, NULL) == SQLITE_OK &&
             sqlite3_step(stmt) == SQLITE_ROW) {

@@ -27,6 +27,7 @@ enum session_kind {
     SESSION_READ,  /* for a client's SQL; it cannot write, not even to a temporary table */
     SESSION_WRITE, /* for a client's SQL; a plain BEGIN takes the write lock before it reads */
     SESSION_OWN,   /* for the server's own SQL only: it has no sandbox, and must be given back as it was taken */
+    SESSION_ADMIN, /* likewise, but it alone can administer the cluster, so it must not be used on any table */
     SESSION_KINDS
 };
 
@@ -60,7 +61,10 @@ void session_limit(struct session *s, uint64_t ms);
 /* Why the watchdog has interrupted since the last session_limit. */
 enum interruption session_interruption(struct session *s);
 
-/* sqlite3_prepare_v2. At LEVEL_LOCAL it tries again on the newest schema if that fails, because the client may just
+/* sqlite3_prepare_v2 for a client's SQL. */
+int session_prepare_once(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail);
+
+/* The same, but at LEVEL_LOCAL it tries again on the newest schema if that fails, because the client may just
  * have created the table on another member. */
 int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail);
 
