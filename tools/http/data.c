@@ -8,6 +8,7 @@
 #include "tools/http/combine.h"
 #include "tools/http/keywords.h"
 #include "tools/http/params.h"
+#include "tools/http/pragmas.h"
 #include "tools/http/queue.h"
 #include "tools/http/reader.h"
 #include "tools/http/reply.h"
@@ -76,18 +77,6 @@ static bool decode(struct http_request *r, unsigned takes, struct body *body)
         reply_error(r, MHD_HTTP_BAD_REQUEST, "no statements");
     }
     return r->status == 0;
-}
-
-/* If they are not allowed, it replies and returns false. */
-static bool check_pragmas(struct http_request *r, const struct body *body)
-{
-    for (size_t i = 0; i < body->n_items && !body->is_hqt; i++) {
-        if (sql_is_disallowed_pragma(body->items[i].sql)) {
-            results_reply_none(r, (struct summary){.error = "disallowed pragma"});
-            return false;
-        }
-    }
-    return true;
 }
 
 static struct shape shape_of(const struct http_request *r)
@@ -269,7 +258,7 @@ void data_execute(struct http_request *r)
     unsigned takes = !queued ? TAKES_TEXT | TAKES_HQT : param_flag(r, "wait") ? TAKES_NOTHING : 0;
     struct body body = {0};
 
-    if (decode(r, takes, &body) && check_pragmas(r, &body)) {
+    if (decode(r, takes, &body) && pragmas_check(r, &body)) {
         if (queued) {
             answer_queued(r, &body);
         } else {
@@ -283,7 +272,7 @@ void data_query(struct http_request *r)
 {
     struct body body = {0};
 
-    if (decode(r, TAKES_TEXT, &body) && check_pragmas(r, &body)) {
+    if (decode(r, TAKES_TEXT, &body) && pragmas_check(r, &body)) {
         answer_reads(r, &body, true);
     }
     body_free(&body);
@@ -303,7 +292,7 @@ void data_request(struct http_request *r)
 {
     struct body body = {0};
 
-    if (decode(r, 0, &body) && check_pragmas(r, &body)) {
+    if (decode(r, 0, &body) && pragmas_check(r, &body)) {
         if (only_reads(&body)) {
             answer_reads(r, &body, false);
         } else {

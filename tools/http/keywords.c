@@ -1,6 +1,7 @@
 #include "tools/http/keywords.h"
 
-#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -111,28 +112,27 @@ static bool is_followed_by(struct token t, const char *words)
     return t.size > 0;
 }
 
-/* The PRAGMA's name, without a schema or quotes. *after is the first byte of the token after it. */
-static struct token pragma_name(struct token pragma, char *after)
+/* The PRAGMA's name, without a schema or quotes. *after is the token after it. */
+static struct token pragma_name(struct token pragma, struct token *after)
 {
     struct token name = next(pragma);
 
     if (*next(name).text == '.') {
         name = next(next(name));
     }
-    *after = *next(name).text;
+    *after = next(name);
     return unquoted(name);
 }
 
 static enum sql_kind pragma_kind(struct token pragma)
 {
-    char after;
-    struct token name = pragma_name(pragma, &after);
+    struct token after, name = pragma_name(pragma, &after);
 
     if (is(name, "optimize incremental_vacuum") ||
-        ((after == '=' || after == '(') && is(name, "user_version application_id defer_foreign_keys"))) {
+        (is(after, "= (") && is(name, "user_version application_id defer_foreign_keys"))) {
         return SQL_SCHEMA;
     }
-    return after == '=' || (after == '(' && is(name, "foreign_keys")) ? SQL_ALONE : SQL_READ;
+    return is(after, "=") || (is(after, "(") && is(name, "foreign_keys")) ? SQL_ALONE : SQL_READ;
 }
 
 enum sql_kind sql_kind(const char *sql)
@@ -163,18 +163,22 @@ enum sql_kind sql_kind(const char *sql)
     return is(t, "VACUUM") ? SQL_ALONE : SQL_READ;
 }
 
+const char *sql_next_statement(const char *sql)
+{
+    struct token t = token_at(sql);
+
+    while (t.size > 0) {
+        t = next(t);
+    }
+    return sql_skip_blanks(t.text);
+}
+
 bool sql_is_all(const char *sql, enum sql_kind kind)
 {
-    for (sql = sql_skip_blanks(sql); *sql != '\0';) {
-        struct token t = token_at(sql);
-
+    for (sql = sql_skip_blanks(sql); *sql != '\0'; sql = sql_next_statement(sql)) {
         if (sql_kind(sql) != kind) {
             return false;
         }
-        while (t.size > 0) {
-            t = next(t);
-        }
-        sql = sql_skip_blanks(t.text);
     }
     return true;
 }
@@ -206,15 +210,44 @@ const char *sql_next_call(const char **sql, size_t *size)
     return NULL;
 }
 
+/* SQLite reads a number that fits into 32 bits, and keeps its lowest byte. A negative one is false. */
+static bool is_true(struct token value)
+{
+    unsigned long long number;
+
+    if (value.size == 0 || *value.text < '0' || *value.text > '9') {
+        return is(value, "on yes true");
+    }
+    number = strtoull(value.text, NULL, strncasecmp(value.text, "0x", 2) == 0 ? 16 : 10);
+    return number <= INT32_MAX && (uint8_t)number != 0;
+}
+
+bool sql_pragma_with_argument(const char *sql, struct sql_pragma *out)
+{
+    struct token t = token_at(sql_skip_blanks(sql)), name;
+
+    if (!is(t, "PRAGMA")) {
+        return false;
+    }
+    name = pragma_name(t, &t);
+    if (!is(t, "= (")) {
+        return false;
+    }
+    do {
+        t = next(t);
+    } while (is(t, "= +"));
+    *out = (struct sql_pragma){.name = name.text, .name_size = name.size, .is_true = is_true(unquoted(t))};
+    return true;
+}
+
 bool sql_is_disallowed_pragma(const char *sql)
 {
-    struct token t = token_at(sql_skip_blanks(sql));
-    char after;
+    struct token t = token_at(sql_skip_blanks(sql)), after;
 
     if (!is(t, "PRAGMA")) {
         return false;
     }
     t = pragma_name(t, &after);
     return is(t, "wal_checkpoint") ||
-           ((after == '=' || after == '(') && is(t, "journal_mode synchronous wal_autocheckpoint query_only"));
+           (is(after, "= (") && is(t, "journal_mode synchronous wal_autocheckpoint query_only"));
 }

@@ -23,6 +23,9 @@ bool sql_word_is(const char *word, size_t size, const char *words);
 /* Skips white space, comments and empty statements. */
 const char *sql_skip_blanks(const char *sql);
 
+/* What follows the next semicolon and the blanks after it. It takes the body of a trigger for several statements. */
+const char *sql_next_statement(const char *sql);
+
 /* The kind of the first statement. */
 enum sql_kind sql_kind(const char *sql);
 
@@ -35,6 +38,15 @@ bool sql_inserts_one_row(const char *sql);
 /* The next word before a parenthesis in this statement, without its quotes, or NULL. Every call of a function is among
  * them. *sql moves past it. */
 const char *sql_next_call(const char **sql, size_t *size);
+
+struct sql_pragma {
+    const char *name; /* without a schema or quotes */
+    size_t name_size;
+    bool is_true; /* the argument, if it is read as a boolean */
+};
+
+/* Does it begin with a PRAGMA that has an argument? Then *out describes it. */
+bool sql_pragma_with_argument(const char *sql, struct sql_pragma *out);
 
 /* Does it begin with a PRAGMA that rqlite refuses? */
 bool sql_is_disallowed_pragma(const char *sql);

@@ -45,6 +45,7 @@ http_sources = files(
   'output.c',
   'params.c',
   'patience.c',
+  'pragmas.c',
   'queue.c',
   'reader.c',
   'reply.c',
