@@ -319,6 +319,7 @@ int file_commit(struct dfile *f)
     if (rv == DUST_OK) {
         txn_truncate(&f->txn, n_pages);
         record_unseen_statement(f);
+        statements_note_restore(f->lib, f->conn, &f->sql);
         rv = store_attached(f->store) ? commit_there(f, &id, &after, &e) : commit_here(f, &id, &after, &e);
     }
     if (rv != DUST_OK) {

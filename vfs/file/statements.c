@@ -34,3 +34,10 @@ sqlite3_stmt *statements_running_write(const struct sqlite_lib *lib, sqlite3 *co
     }
     return NULL;
 }
+
+void statements_note_restore(const struct sqlite_lib *lib, sqlite3 *conn, struct sqltext *text)
+{
+    if (text->len == 0 && conn != NULL && !statements_any_is_running(lib, conn)) {
+        sqltext_add(text, "/* load or restore: the database was replaced by /db/load, /boot or the backup API */");
+    }
+}

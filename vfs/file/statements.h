@@ -7,6 +7,7 @@
 #include <stdbool.h>
 
 #include "vfs/file/lib.h"
+#include "vfs/file/sqltext.h"
 
 bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
@@ -15,5 +16,9 @@ bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
 /* One that may write, and has SQL text; NULL if there is none. */
 sqlite3_stmt *statements_running_write(const struct sqlite_lib *lib, sqlite3 *conn);
+
+/* Call it at a commit. Only SQLite's backup API commits while no statement is running, and it replaces the whole
+ * database. Such a transaction has no SQL, so it gets a comment that says what it was. `conn` can be NULL. */
+void statements_note_restore(const struct sqlite_lib *lib, sqlite3 *conn, struct sqltext *text);
 
 #endif
