@@ -23,7 +23,7 @@ static int refuse_member(const char *path)
 static int made(sqlite3 *db, const char *path)
 {
     int rv = print_answer(
-        db, "SELECT printf('%s is member %d, at %s, %s.', ?, id, address, role) FROM dust_members WHERE is_self", path);
+        db, "SELECT printf('%s is member %d, at %s, %s.', ?, id, address, role) FROM temp.dust_members WHERE is_self", path);
 
     if (rv == EXIT_OK) {
         print_stays(path);
@@ -130,7 +130,7 @@ int run_leave(struct request *r)
 
     if (rv == EXIT_OK) {
         /* A host process limits its own wait, and must not be interrupted while it converts the file. */
-        if (r->timeout_given && one_int(db, "SELECT value FROM dust_status WHERE name = 'host_pid'", 0) != getpid()) {
+        if (r->timeout_given && one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'host_pid'", 0) != getpid()) {
             deadline_begin(r, r->args[0], NOT_CONFIRMED);
         }
         rv = print_answer(db, "SELECT dust_leave()", NULL);

@@ -9,7 +9,7 @@
 /* A row whose value is not known is left out. */
 #define STATUS_SQL                                                                                                     \
     "SELECT column1 AS name, column2 AS value FROM (VALUES ('version', dust_version()), ('id', ?1), ('address', ?2), " \
-    "('checkpointed', ?3), ('page_size', (SELECT page_size FROM pragma_page_size))) WHERE column2 IS NOT NULL"
+    "('checkpointed', ?3), ('page_size', (SELECT page_size FROM temp.pragma_page_size))) WHERE column2 IS NOT NULL"
 
 bool is_checkpoint_only(sqlite3 *db)
 {

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "command.h"
+#include "schema.h"
 #include "deadline.h"
 #include "dust.h"
 #include "ext/member/option_table.h"
@@ -63,7 +64,7 @@ static char *reason(sqlite3 *db)
     char *level = one_text(db, "PRAGMA dust_consistency", NULL), *why, *back;
 
     sqlite3_exec(db, STALE, NULL, NULL, NULL);
-    why = one_text(db, "SELECT value FROM dust_status WHERE name = 'connection_error'", NULL);
+    why = one_text(db, "SELECT value FROM temp.dust_status WHERE name = 'connection_error'", NULL);
     back = level != NULL ? sqlite3_mprintf("PRAGMA dust_consistency = %s", level) : NULL;
     if (back != NULL) {
         sqlite3_exec(db, back, NULL, NULL, NULL);
@@ -167,9 +168,12 @@ static int opened(const struct request *r, const char *path, const char *level, 
         if (level != NULL) {
             sqlite3_exec(*db, level, NULL, NULL, NULL);
         }
+        if (r->own_level == NULL) { /* not for a user's SQL */
+            schema_ignore_errors(*db);
+        }
         /* Each reads, so that what is wrong is known. The first does not load the schema, which may be out of date. */
         id = one_text(*db,
-            r->only_reads ? "PRAGMA user_version" : "SELECT dust_id() FROM pragma_user_version", NULL);
+            r->only_reads ? "PRAGMA user_version" : "SELECT dust_id() FROM temp.pragma_user_version", NULL);
         rc = id != NULL ? SQLITE_OK : sqlite3_errcode(*db);
     }
     if (id == NULL) {
@@ -179,6 +183,9 @@ static int opened(const struct request *r, const char *path, const char *level, 
         return rc != EXIT_OK ? rc : EXIT_FAILED;
     }
     sqlite3_free(id);
+    if (r->own_level == NULL) {
+        schema_warn_of_errors(*db, path);
+    }
     return EXIT_OK;
 }
 
@@ -345,7 +352,7 @@ int open_to_look(const struct request *r, const char *path, sqlite3 **db)
     if (rv == EXIT_OK && is_checkpoint_only(*db)) {
         complain(EXIT_OK, "%s: this user may not write to the member, and sees only what its files say", path);
     } else if (rv == EXIT_OK && !leader_known(r, *db)) {
-        char *why = one_text(*db, "SELECT value FROM dust_status WHERE name = 'failure'", NULL);
+        char *why = one_text(*db, "SELECT value FROM temp.dust_status WHERE name = 'failure'", NULL);
 
         complain(EXIT_OK, "%s: %s", path,
             why != NULL ? why

@@ -16,7 +16,7 @@
 static int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
 {
     struct progress *p = progress_begin(
-        what, dest, one_int(db, "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size", 0));
+        what, dest, one_int(db, "SELECT page_count * page_size FROM temp.pragma_page_count, temp.pragma_page_size", 0));
     char *text = one_text(db, "SELECT dust_backup(?)", dest);
     int rv = EXIT_OK;
 

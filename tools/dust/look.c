@@ -40,12 +40,12 @@ static int print_table(const struct request *r, const char *sql)
 int run_status(struct request *r)
 {
     r->only_reads = true;
-    return print_table(r, "SELECT * FROM dust_status");
+    return print_table(r, "SELECT * FROM temp.dust_status");
 }
 
 int run_members(struct request *r)
 {
-    return print_table(r, "SELECT * FROM dust_members");
+    return print_table(r, "SELECT * FROM temp.dust_members");
 }
 
 /* ---- log ---- */
@@ -53,7 +53,7 @@ int run_members(struct request *r)
 static int print_new(sqlite3 *db, bool json, int64_t *last)
 {
     sqlite3_stmt *stmt = NULL;
-    int rc = sqlite3_prepare_v2(db, "SELECT * FROM dust_log WHERE idx > ? ORDER BY idx", -1, &stmt, NULL);
+    int rc = sqlite3_prepare_v2(db, "SELECT * FROM temp.dust_log WHERE idx > ? ORDER BY idx", -1, &stmt, NULL);
 
     if (rc == SQLITE_OK) {
         sqlite3_bind_int64(stmt, 1, *last);
@@ -101,7 +101,7 @@ int run_log(struct request *r)
     if (r->follow) {
         stop_orderly(r->args[0]);
     }
-    rv = r->follow ? follow(db, r->json) : print_sql(db, "SELECT * FROM dust_log", r->json);
+    rv = r->follow ? follow(db, r->json) : print_sql(db, "SELECT * FROM temp.dust_log", r->json);
     sqlite3_close(db);
     stop_finishing();
     return rv;

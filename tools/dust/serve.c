@@ -119,11 +119,11 @@ static void copy_text(char *out, size_t size, sqlite3 *db, const char *sql)
 
 static void look(sqlite3 *db, struct seen *s)
 {
-    s->host_pid = one_int(db, "SELECT value FROM dust_status WHERE name = 'host_pid'", 0);
+    s->host_pid = one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'host_pid'", 0);
     copy_text(s->role, sizeof s->role, db, "SELECT dust_role()");
-    copy_text(s->leader, sizeof s->leader, db, "SELECT printf('member %d (%s)', id, address) FROM dust_members WHERE is_leader");
+    copy_text(s->leader, sizeof s->leader, db, "SELECT printf('member %d (%s)', id, address) FROM temp.dust_members WHERE is_leader");
     copy_text(s->members, sizeof s->members, db,
-        "SELECT group_concat(printf('%d (%s) %s %s', id, address, role, state), ', ') FROM dust_members");
+        "SELECT group_concat(printf('%d (%s) %s %s', id, address, role, state), ', ') FROM temp.dust_members");
 }
 
 static void tell(const struct seen *was, const struct seen *now)
@@ -154,7 +154,7 @@ static void *transfer(void *db)
     sqlite3_busy_timeout(db, HAND_OVER_MS);
     /* (In one statement it would be given to each on the way to the last.) */
     to = one_text(db,
-        "SELECT id FROM dust_members WHERE NOT is_self AND role = 'voter' AND state = 'up' ORDER BY match_index DESC LIMIT 1",
+        "SELECT id FROM temp.dust_members WHERE NOT is_self AND role = 'voter' AND state = 'up' ORDER BY match_index DESC LIMIT 1",
         NULL);
     if (to != NULL) {
         said = one_text(db, "SELECT dust_transfer(?)", to);
@@ -199,7 +199,7 @@ static bool hand_over(sqlite3 *db, const char *path, const struct seen *now)
  * may only come with others that wait for this one. */
 static bool is_ready(sqlite3 *db, const struct seen *now, int looks)
 {
-    return one_int(db, "SELECT value FROM dust_status WHERE name = 'caught_up'", 0) != 0 ||
+    return one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'caught_up'", 0) != 0 ||
            (now->leader[0] == '\0' && looks > LEADERLESS_LOOKS);
 }
 
@@ -226,7 +226,7 @@ static int give_up(sqlite3 *db)
 {
     char why[1024];
 
-    copy_text(why, sizeof why, db, "SELECT value FROM dust_status WHERE name = 'failure'");
+    copy_text(why, sizeof why, db, "SELECT value FROM temp.dust_status WHERE name = 'failure'");
     http_stop();
     archiving_stop();
     sqlite3_close(db);
@@ -277,7 +277,7 @@ int run_serve(struct request *r)
         return complain(EXIT_FAILED, "cannot serve %s: this user may not write to it or to its directory", r->args[0]);
     }
     stop_orderly(r->args[0]);
-    copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM dust_members WHERE is_self");
+    copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM temp.dust_members WHERE is_self");
     say("%s: %s", r->args[0], self);
     archiving_tick(sqlite3_db_filename(db, "main"));
     rv = http_attach(sqlite3_db_filename(db, "main"));

@@ -19,11 +19,13 @@ static void reply_failure(struct http_request *r, struct session *s, int rc)
     reply_error(r, (rc & 0xff) == SQLITE_BUSY ? 503 : 500, "cannot make the backup: %s", cause);
 }
 
+/* The session is made to see errors in the schema again, because the copy would lack those objects. */
 static int vacuum_into(struct session *s, int fd)
 {
-    char uri[FDVFS_URI_MAX], sql[FDVFS_URI_MAX + 16];
+    char uri[FDVFS_URI_MAX], sql[FDVFS_URI_MAX + 128];
 
-    sqlite3_snprintf(sizeof sql, sql, "VACUUM INTO %Q", fdvfs_uri(fd, uri));
+    sqlite3_snprintf(sizeof sql, sql, SESSION_PARSE_SCHEMA "; VACUUM INTO %Q", fdvfs_uri(fd, uri));
+    session_discard(s);
     session_limit(s, COPY_LIMIT_MS);
     return sqlite3_exec(session_db(s), sql, NULL, NULL, NULL);
 }

@@ -99,8 +99,11 @@ int backup_file_of_member(struct server *server, struct session *s, bool wal, st
     sqlite3_file *file = NULL;
     uint64_t n_pages = 0, page_size = 0;
     struct pages *p;
-    int rc = sqlite3_exec(db, "PRAGMA page_count", take_number, &n_pages, NULL);
+    int rc;
 
+    sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL); /* pages can be copied whatever the schema is */
+    session_discard(s);
+    rc = sqlite3_exec(db, "PRAGMA page_count", take_number, &n_pages, NULL);
     rc = rc == SQLITE_OK ? sqlite3_exec(db, "PRAGMA page_size", take_number, &page_size, NULL) : rc;
     rc = rc == SQLITE_OK ? sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file) : rc;
     if (rc != SQLITE_OK || n_pages == 0) {

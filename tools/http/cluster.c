@@ -45,7 +45,7 @@ void cluster_announce(struct server *server)
 
 bool cluster_leader_url(struct server *server, char out[SERVER_URL_MAX])
 {
-    static const char sql[] = "SELECT http FROM dust_members WHERE is_leader AND NOT is_self";
+    static const char sql[] = "SELECT http FROM temp.dust_members WHERE is_leader AND NOT is_self";
     char error[HTTP_ERROR_MAX];
     struct session *s = session_take_for_server(server, SESSION_OWN, LEVEL_STALE, error);
     sqlite3_stmt *stmt = NULL;

@@ -139,22 +139,22 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
     if (s == NULL) {
         return false;
     }
-    ok = read_table(s, "SELECT name, value FROM dust_status", SHAPE_PAIRS, &v->status, error);
+    ok = read_table(s, "SELECT name, value FROM temp.dust_status", SHAPE_PAIRS, &v->status, error);
     if (ok && (parts & VIEW_MEMBERS) != 0) {
-        read_table(s, "SELECT * FROM dust_members ORDER BY id", SHAPE_ROWS, &v->members, error);
+        read_table(s, "SELECT * FROM temp.dust_members ORDER BY id", SHAPE_ROWS, &v->members, error);
         ok = v->members != NULL;
     }
     if (ok && (parts & VIEW_METRICS) != 0) {
-        ok = read_table(s, "SELECT name, value FROM dust_metrics", SHAPE_PAIRS, &v->metrics, error);
+        ok = read_table(s, "SELECT name, value FROM temp.dust_metrics", SHAPE_PAIRS, &v->metrics, error);
     }
     if (ok && (parts & VIEW_HISTOGRAMS) != 0) { /* an older host process does not have this table */
-        read_table(s, "SELECT * FROM dust_histograms", SHAPE_ROWS, &v->histograms, error);
+        read_table(s, "SELECT * FROM temp.dust_histograms", SHAPE_ROWS, &v->histograms, error);
         ok = v->histograms != NULL;
     }
     if (ok && (parts & VIEW_ARCHIVES) != 0) { /* nor this one */
         read_table(s,
             "SELECT *, strftime('%s', snapshot_time) + 0 AS snapshot_s, strftime('%s', last_error_time) + 0 AS "
-            "last_error_s, state IN ('starting', 'uploading', 'standby') AS up FROM dust_archives",
+            "last_error_s, state IN ('starting', 'uploading', 'standby') AS up FROM temp.dust_archives",
             SHAPE_ROWS, &v->archives, error);
         ok = v->archives != NULL;
     }

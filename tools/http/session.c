@@ -61,6 +61,8 @@ static int configure(struct session *s)
     sqlite3_busy_timeout(s->db, (int)o->statement_ms);
     sqlite3_db_config(s->db, SQLITE_DBCONFIG_DQS_DML, 1, NULL);
     sqlite3_db_config(s->db, SQLITE_DBCONFIG_DQS_DDL, 1, NULL);
+    /* This has SQLite leave out definitions that it cannot parse, so the member's state can be read with any schema. */
+    sqlite3_db_config(s->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, s->kind == SESSION_OWN, NULL);
     snprintf(sql, sizeof sql,
         "PRAGMA dust_consistency = stale; PRAGMA dust_speculative_reads = 0; PRAGMA dust_transactions = %s;"
         "PRAGMA foreign_keys = %d; SELECT dust_id()",

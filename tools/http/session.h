@@ -23,6 +23,9 @@
 
 #define SESSIONS_MAX 256u
 
+/* Reads the schema again, and fails if SQLite cannot parse a definition in it. */
+#define SESSION_PARSE_SCHEMA "PRAGMA writable_schema = RESET; SELECT 1 FROM sqlite_master LIMIT 0"
+
 enum session_kind {
     SESSION_READ,  /* for a client's SQL; it cannot write, not even to a temporary table */
     SESSION_WRITE, /* for a client's SQL; a plain BEGIN takes the write lock before it reads */
