@@ -109,7 +109,9 @@ def replace(server, data):
 
 def load_sql(server, text):
     """The one result of a load."""
-    result, = server.post("/db/load", text).results
+    response = server.post("/db/load", text)
+    result, = response.json["results"]
+    assert response.status == 200 or (response.status in (400, 413) and "error" in result), response
     return result
 
 

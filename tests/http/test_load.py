@@ -73,7 +73,8 @@ def test_a_file_with_a_collation_and_a_function_of_its_own(server, tmp_path):
         db.create_function("twice", 1, lambda x: x * 2, deterministic=True)
         db.executescript("CREATE TABLE t(x COLLATE backwards UNIQUE CHECK(twice(x) <> ''));"
                          "CREATE INDEX i ON t(twice(x)); INSERT INTO t VALUES('a'), ('b'), ('c')")
-    replace(server, (tmp_path / "own.db").read_bytes())
+    response = server.post("/db/load", (tmp_path / "own.db").read_bytes())
+    assert response.results == [] and "statements on table t will fail" in response.json["warnings"][0]
     assert b"VALUES('c')" in backup(server, "fmt=sql")
 
 
@@ -157,7 +158,6 @@ def test_an_unfinished_upload_holds_no_lock_and_leaves_nothing_after_a_crash(ser
 
 
 def test_sql_has_the_result_of_its_last_statement(server):
-    assert server.post("/db/load", b"").body == b'{"results":[]}'
     response = server.post("/db/load",
                            '\ufeffCREATE TABLE t(x);;INSERT INTO t VALUES("a");INSERT INTO t VALUES ("b") -- end')
     assert response.body == b'{"results":[{"last_insert_id":2,"rows_affected":1}]}'

@@ -72,7 +72,7 @@ def test_a_column_cannot_hide_a_refused_call(box, server, route, call):
                 "CREATE TABLE w(x CHECK(%s))", "CREATE INDEX i ON t(x || %s)",
                 "ALTER TABLE t ADD y CHECK(%s)", "ALTER TABLE t ADD y AS (%s)"]:
         error = error_of(server, route, sql % (call % made))
-        assert "over HTTP" in error or error in ("not authorized", "unsafe use of load_extension()"), sql
+        assert "over HTTP" in error or error.startswith(("not authorized", "unsafe use of load_extension()")), sql
     assert not os.path.exists(made)
     assert server.rows("SELECT * FROM t") == [[1]]
     assert server.address in server.members(), "a connection that has the functions can still read the schema"

@@ -1,7 +1,5 @@
 #include "tools/http/load.h"
 
-#include <json-c/json.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -9,8 +7,9 @@
 #include "tools/http/gzip.h"
 #include "tools/http/load_file.h"
 #include "tools/http/load_sql.h"
+#include "tools/http/load_warnings.h"
 #include "tools/http/params.h"
-#include "vfs/util/clock.h"
+#include "tools/http/results.h"
 
 #define SQLITE_MAGIC "SQLite format"
 
@@ -41,50 +40,32 @@ static bool prepare(struct http_request *r)
     return true;
 }
 
-static void add_time(struct http_request *r, struct json_object *object)
-{
-    double seconds = (double)(clock_us() + 1 - r->started_us) / 1e6;
-    char text[32];
-
-    if (param_flag(r, "timings")) {
-        snprintf(text, sizeof text, "%.6f", seconds);
-        json_object_object_add(object, "time", json_object_new_double_s(seconds, text));
-    }
-}
-
-static void add_count(struct json_object *object, const char *key, int64_t n)
-{
-    if (n != 0) {
-        json_object_object_add(object, key, json_object_new_int64(n));
-    }
-}
-
-/* `outcome` is NULL if the load has no result. */
+/* `outcome` is NULL after the load of a file, which has no result. */
 static void reply_results(struct http_request *r, const struct load_outcome *outcome)
 {
-    struct json_object *reply = json_object_new_object(), *results = json_object_new_array();
-    struct json_object *result = outcome != NULL ? json_object_new_object() : NULL;
+    struct shape shape = {.timings = param_flag(r, "timings")};
+    struct output out = {.pretty = param_flag(r, "pretty")};
+    struct load_warnings warnings = {0};
 
-    if (reply == NULL || results == NULL || (outcome != NULL && result == NULL)) {
-        json_object_put(reply);
-        json_object_put(results);
-        json_object_put(result);
-        reply_error(r, 500, "out of memory after the load; check the database for its outcome");
-        return;
+    if (outcome == NULL || outcome->changed_schema) {
+        load_warnings_init(&warnings, r->server);
     }
+    results_begin(&out);
     if (outcome != NULL && outcome->error[0] != '\0') {
-        json_object_object_add(result, "error", json_object_new_string(outcome->error));
+        results_add_error(&out, outcome->error);
     } else if (outcome != NULL) {
-        add_count(result, "last_insert_id", outcome->last_insert_id);
-        add_count(result, "rows_affected", outcome->rows_affected);
-        add_time(r, result);
+        results_add_write(&out, shape, outcome->last_insert_id, outcome->rows_affected, r->started_us);
     }
-    if (outcome != NULL) {
-        json_object_array_add(results, result);
+    results_end(&out,
+        (struct summary){
+            .timed_since_us = shape.timings ? r->started_us : 0, .warnings = warnings.texts, .n_warnings = warnings.n});
+    if (out.failed) {
+        reply_error(r, 500, "out of memory after the load; check the database for its outcome");
+    } else {
+        reply_bytes(r, outcome != NULL ? outcome->status : 200, TYPE_JSON, out.buffer, out.size);
     }
-    json_object_object_add(reply, "results", results);
-    add_time(r, reply);
-    reply_json(r, 200, reply);
+    output_free(&out);
+    load_warnings_deinit(&warnings);
 }
 
 void load_post(struct http_request *r)
@@ -98,8 +79,6 @@ void load_post(struct http_request *r)
         if (load_file(r, 500)) {
             reply_results(r, NULL);
         }
-    } else if (r->body.size == 0) {
-        reply_results(r, NULL);
     } else if (load_sql(r, &outcome)) {
         reply_results(r, &outcome);
     }
@@ -107,12 +86,16 @@ void load_post(struct http_request *r)
 
 void load_boot(struct http_request *r)
 {
+    struct load_warnings warnings;
+
     if (!prepare(r)) {
         return;
     }
     if (!body_begins_with(r, SQLITE_MAGIC)) {
         reply_error(r, 400, "invalid SQLite data");
     } else if (load_file(r, 503)) {
+        load_warnings_init(&warnings, r->server); /* for the log, since the answer has no body */
+        load_warnings_deinit(&warnings);
         reply_empty(r, 200);
     }
 }

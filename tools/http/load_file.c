@@ -13,6 +13,7 @@
 #include "tools/http/session.h"
 
 #define INVALID "invalid SQLite data: "
+#define MALFORMED_SCHEMA "malformed database schema"
 #define STEP_PAGES 256
 #define PROGRESS_OPS 10000
 #define LOCK_WAIT_MS 30000u
@@ -94,6 +95,11 @@ static bool check_source(struct http_request *r, struct session *s, sqlite3 *sou
     sound = rc == SQLITE_ROW && finding != NULL && strcmp(finding, "ok") == 0;
     if (rc == SQLITE_INTERRUPT || rc == SQLITE_NOMEM || rc == SQLITE_IOERR || finding == NULL) {
         reply_error(r, 503, "cannot check the file: %s", sqlite3_errmsg(source));
+    } else if (strncmp(finding, MALFORMED_SCHEMA, strlen(MALFORMED_SCHEMA)) == 0) {
+        reply_error(r, 400,
+            INVALID "%s. This server has SQLite %s. If the file is from a newer one, change that definition there, or "
+                    "in a SQL dump of the file",
+            finding, sqlite3_libversion());
     } else if (!sound) {
         reply_error(r, 400, INVALID "%s", finding);
     }
@@ -118,8 +124,9 @@ static bool check_encoding(struct http_request *r, struct session *s, const uint
     const char *wanted = names[header_number(header, HEADER_ENCODING) & 3];
     sqlite3_stmt *differs = NULL;
     int rc = sqlite3_prepare_v2(session_db(s),
-        "SELECT encoding FROM pragma_encoding, pragma_schema_version WHERE schema_version <> 0 AND encoding <> ?", -1,
-        &differs, NULL);
+        "SELECT encoding FROM temp.pragma_encoding, temp.pragma_schema_version "
+        "WHERE schema_version <> 0 AND encoding <> ?",
+        -1, &differs, NULL);
 
     rc = rc == SQLITE_OK ? sqlite3_bind_text(differs, 1, wanted, -1, SQLITE_STATIC) : rc;
     rc = rc == SQLITE_OK ? sqlite3_step(differs) : rc;
@@ -174,8 +181,11 @@ bool load_file(struct http_request *r, unsigned otherwise)
         return false;
     }
     session_discard(s);
+    /* This has SQLite ignore errors in the schema that is being replaced. */
+    sqlite3_db_config(session_db(s), SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
     session_limit(s, LOAD_LIMIT_MS);
-    if (sqlite3_open_v2(fdvfs_uri(r->body.fd, uri), &source, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, NULL) !=
+    /* Nothing writes to the source, but SQLite skips the CHECK constraints of a file that is opened read-only. */
+    if (sqlite3_open_v2(fdvfs_uri(r->body.fd, uri), &source, SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI, NULL) !=
         SQLITE_OK) {
         reply_error(r, otherwise, "cannot open the upload: %s", sqlite3_errmsg(source));
     } else if (check_encoding(r, s, header, otherwise)) {

@@ -3,7 +3,8 @@
  *   uploaded ──check, without a lock──▶ sound ──copy, under the write lock──▶ committed
  *
  * Failure cases. The database stays as it was in all but the last:
- * - The file is truncated or corrupt, or has another text encoding than the database: 400.
+ * - The file is truncated or corrupt, has a schema that this SQLite cannot parse, or has another text encoding than the
+ *   database: 400.
  * - The write lock cannot be had within `timeout`, or the leader is lost during the copy: 503.
  * - The client goes away, or the server stops, before the commit begins.
  * - The commit times out: the reply says that it may still be applied. */

@@ -123,6 +123,17 @@ static int refill(struct reader *in, bool *at_end)
     return 0;
 }
 
+static uint64_t count_lines(const char *from, const char *to)
+{
+    uint64_t n = 0;
+
+    while ((from = memchr(from, '\n', (size_t)(to - from))) != NULL) {
+        from++;
+        n++;
+    }
+    return n;
+}
+
 int reader_next(struct reader *in, const char **sql)
 {
     bool at_end = false;
@@ -137,12 +148,15 @@ int reader_next(struct reader *in, const char **sql)
         char *first = skip_blank(in->buffer + in->start);
         char *end = find_end(first);
 
+        in->line = 1 + in->lines_passed + count_lines(in->buffer + in->start, first);
         if (end == NULL && first + strlen(first) != in->buffer + in->end) {
+            in->line += count_lines(first, first + strlen(first));
             return EILSEQ;
         }
         if (end != NULL || at_end) {
             *sql = *first != '\0' ? first : NULL;
             in->start = end != NULL ? (size_t)(end - in->buffer) : in->end;
+            in->lines_passed = in->line - 1 + count_lines(first, in->buffer + in->start);
             in->covered = in->buffer[in->start];
             in->buffer[in->start] = '\0';
             return 0;

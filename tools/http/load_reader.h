@@ -8,8 +8,9 @@
 /* Set `fd` and `limit`, and the rest to zero. */
 struct reader {
     int fd;
-    size_t limit; /* of one statement, in bytes */
-    uint64_t offset;
+    size_t limit;  /* of one statement, in bytes */
+    uint64_t line; /* where the last statement began, or the NUL is; counted from 1 */
+    uint64_t offset, lines_passed;
     char *buffer; /* what was read and not yet returned is from `start` to `end` */
     size_t start, end, room;
     char covered; /* the byte at `start`, where the last statement's NUL is */

@@ -38,6 +38,14 @@ void results_end(struct output *o, struct summary summary)
         output_key(o, "error");
         output_string(o, summary.error);
     }
+    if (summary.n_warnings != 0) {
+        output_key(o, "warnings");
+        output_open(o, '[');
+        for (size_t i = 0; i < summary.n_warnings; i++) {
+            output_string(o, summary.warnings[i]);
+        }
+        output_close(o, ']');
+    }
     if (summary.timed_since_us != 0) {
         results_put_time(o, summary.timed_since_us);
     }

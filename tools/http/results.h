@@ -11,6 +11,8 @@ struct summary {
     const char *error;
     uint64_t timed_since_us; /* by clock_us() */
     uint64_t sequence_number, raft_index;
+    char *const *warnings;
+    size_t n_warnings;
 };
 
 void results_begin(struct output *o);
