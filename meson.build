@@ -143,7 +143,7 @@ if http_found
 endif
 subdir('tools/archive')
 if archive_found
-  dust_archive_lib = shared_module('dust-archive', 'tools/archive/module.c', 'tools/dust/text.c',
+  dust_archive_lib = shared_module('dust-archive', 'tools/archive/module.c', 'tools/dust/text.c', 'tools/dust/times.c',
     include_directories: root,
     link_args: ['-Wl,-soname,libdust-archive.so', '-Wl,--exclude-libs,ALL'],
     link_with: [dustarchive, dustvfs], # the second for the format of a log entry

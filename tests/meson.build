@@ -84,6 +84,17 @@ foreach name, parts : http_found ? fuzz_http : {}
   )
 endforeach
 
+if archive_found
+  test('s3_settings',
+    executable('test_s3_settings', 'unit/archive/test_s3_settings.c', '../tools/dust/times.c',
+      include_directories: root,
+      link_with: [dustarchive, dustvfs],
+      dependencies: [cmocka, archive_dependencies, sqlite3, libsodium, threads],
+    ),
+    suite: 'unit',
+  )
+endif
+
 # The archive's decoders, and the command's reader of times.
 foreach name : archive_found ? ['archive_log', 'archive_object', 'archive_text'] : []
   test(name,

@@ -1,13 +1,38 @@
-"""Just enough of S3, in memory and without signatures, for the failures that a real server cannot be asked for."""
+"""Just enough of S3, in memory, for the failures that a real server cannot be asked for."""
+import base64
+import hashlib
+import hmac
 import http.server
 import threading
 import urllib.parse
 from xml.sax.saxutils import escape
 
 PAGE = 7  # keys in a listing
+TOKEN = "1/+&= "  # begins a continuation token, which therefore has to be encoded
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+def signer_of(request, body, secret_of):
+    """The access key id of a request, and whether its signature is right. secret_of(id) may return None."""
+    fields = dict(part.strip().split("=", 1) for part in request.headers["Authorization"].split(" ", 1)[1].split(","))
+    access_key, scope = fields["Credential"].split("/", 1)
+    names = fields["SignedHeaders"].split(";")
+    url = urllib.parse.urlsplit(request.path)
+    pairs = urllib.parse.parse_qsl(url.query, keep_blank_values=True)
+    canonical = [request.command, urllib.parse.quote(urllib.parse.unquote(url.path)),
+                 urllib.parse.urlencode(sorted(pairs), quote_via=urllib.parse.quote),
+                 *(f"{name}:{request.headers[name]}" for name in sorted(names)), "", ";".join(sorted(names)),
+                 hashlib.sha256(body).hexdigest()]
+    key = f"AWS4{secret_of(access_key)}".encode()
+    for part in scope.split("/"):
+        key = hmac.digest(key, part.encode(), "sha256")
+    text = ["AWS4-HMAC-SHA256", request.headers["x-amz-date"], scope,
+            hashlib.sha256("\n".join(canonical).encode()).hexdigest()]
+    needed = {name.lower() for name in request.headers if name.lower().startswith("x-amz-")} | {"host"}
+    is_right = hmac.digest(key, "\n".join(text).encode(), "sha256").hex() == fields["Signature"]
+    return access_key, is_right and needed <= set(names)
+
+
+class QuietHandler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
@@ -21,14 +46,47 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def error(self, status, code):
-        self.reply(status, f"<Error><Code>{code}</Code><Message>As the test asks.</Message></Error>".encode())
+        """A code in bytes is the whole body."""
+        self.reply(status, code if isinstance(code, bytes) else
+                   f"<Error><Code>{code}</Code><Message>As the test asks.</Message></Error>".encode())
+
+
+class LoopbackServer(http.server.ThreadingHTTPServer):
+    def __init__(self, handler):
+        super().__init__(("127.0.0.1", 0), handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+
+    def handle_error(self, request, client_address):
+        pass  # clients are killed in mid-request
+
+    def __exit__(self, *args):
+        self.shutdown()
+        self.server_close()
+
+
+class Handler(QuietHandler):
+    def refusal(self, body):
+        accounts, checksum = self.server.accounts, self.headers["Content-MD5"]
+        if checksum is not None and base64.b64decode(checksum) != hashlib.md5(body).digest():
+            return 400, "BadDigest"
+        if accounts is None:
+            return None
+        access_key, is_right = signer_of(self, body, lambda name: accounts.get(name, [None])[0])
+        self.server.signers.append(access_key)
+        if access_key not in accounts:
+            return self.server.unknown_key
+        if not is_right:
+            return 403, "SignatureDoesNotMatch"
+        return (400, "InvalidToken") if self.headers["x-amz-security-token"] != accounts[access_key][1] else None
 
     def serve(self):
         s3, url = self.server, urllib.parse.urlsplit(self.path)
-        key = urllib.parse.unquote(url.path).split("/", 2)[2]
+        bucket_is_in_host = ".localhost" in self.headers["Host"]
+        key = urllib.parse.unquote(url.path).split("/", 1 if bucket_is_in_host else 2)[-1]
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         s3.requests.append((self.command, key, self.headers))
-        fault = s3.fault(self.command, key)
+        fault = self.refusal(body) or s3.fault(self.command, key)
         if isinstance(fault, tuple):
             return self.error(*fault)
         with s3.lock:
@@ -54,26 +112,37 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return 204, b""
         if key:
             return (200, objects[key]) if key in objects else (404, "NoSuchKey")
-        keys = sorted(k for k in objects if k.startswith(query["prefix"]) and k > query.get("start-after", ""))
-        contents = "".join(f"<Contents><Key>{escape(k)}</Key></Contents>" for k in keys[:PAGE])
-        truncated = "true" if len(keys) > PAGE else "false"
-        return 200, f"<ListBucketResult><IsTruncated>{truncated}</IsTruncated>{contents}</ListBucketResult>".encode()
+        return 200, listing(*self.server.page(query))
 
     do_GET = do_PUT = do_DELETE = serve
 
 
-class FakeS3(http.server.ThreadingHTTPServer):
+def listing(keys, is_truncated, token):
+    contents = "".join(f"<Contents><Key>{escape(key)}</Key></Contents>" for key in keys)
+    more = f"<NextContinuationToken>{escape(token)}</NextContinuationToken>" if token else ""
+    return (f"<ListBucketResult><IsTruncated>{str(is_truncated).lower()}</IsTruncated>{more}{contents}"
+            "</ListBucketResult>").encode()
+
+
+class FakeS3(LoopbackServer):
     """`fault(method, key)` may block, or return (status, code) or "lose the reply". `conditions` says what becomes of
-    If-None-Match: "honoured", "ignored" or "refused"."""
+    If-None-Match: "honoured", "ignored" or "refused". `markers` are the keys of deleted objects that take up room in
+    a listing, as in a bucket with versions. If `accounts` is set, to {id: (secret, token)}, signatures are checked."""
 
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), Handler)
         self.objects, self.requests, self.lock = {}, [], threading.Lock()
-        self.conditions, self.tls = "honoured", None
+        self.conditions, self.tls, self.markers = "honoured", None, set()
+        self.accounts, self.signers, self.unknown_key = None, [], (403, "InvalidAccessKeyId")
         self.heal()
-        self.env = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self.server_port}", "AWS_ACCESS_KEY_ID": "id",
-                    "AWS_SECRET_ACCESS_KEY": "secret"}
-        threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+        super().__init__(Handler)
+        self.env = {"AWS_ENDPOINT_URL": self.url, "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+
+    def page(self, query):
+        """The keys, whether more follow, and the token for those."""
+        after = query.get("continuation-token", "").removeprefix(TOKEN) or query.get("start-after", "")
+        keys = sorted(k for k in self.markers.union(self.objects) if k.startswith(query["prefix"]) and k > after)
+        is_truncated = len(keys) > PAGE
+        return [k for k in keys[:PAGE] if k in self.objects], is_truncated, is_truncated and TOKEN + keys[PAGE - 1]
 
     def get_request(self):
         connection, peer = super().get_request()
@@ -85,10 +154,3 @@ class FakeS3(http.server.ThreadingHTTPServer):
     def keys(self, part):
         with self.lock:
             return sorted(key for key in self.objects if part in key)
-
-    def handle_error(self, request, client_address):
-        pass  # clients are killed in mid-request
-
-    def __exit__(self, *args):
-        self.shutdown()
-        self.server_close()

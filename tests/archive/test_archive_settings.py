@@ -18,8 +18,10 @@ from cluster import address
     (["--archive", "s3://id:hunter2@bucket/p"], "AWS_SECRET_ACCESS_KEY"),
     (["--archive", "s3://bucket/p?secret=hunter2"], "endpoint=URL"),
     (["--archive", "s3://bucket/../p"], "cannot contain"),
-    (["--archive", "s3://bucket/a+b"], "Choose a prefix without"),
-    (["--archive", "s3://bucket/p"], "no credentials"),
+    (["--archive", "s3://bucket/p?addressing_style=host"], "auto, path or virtual"),
+    (["--archive", "s3://bucket/p?addressing_style=virtual"], "cannot be part of a host name at http://127.0.0.1"),
+    (["--archive", "s3://bucket/p?credential_source=instance"], "can only be Ec2InstanceMetadata"),
+    (["--archive", "s3://bucket/p?endpoint=http://id:hunter2@127.0.0.1"], "must be http://HOST"),
     (["--archive", "file:///" + "x" * 600], "at most 511 bytes"),
     (["--archive", ""], "is empty"),
     ([f"--archive=file:///{i}" for i in range(9)], "at most 8"),
@@ -48,15 +50,15 @@ def test_a_directory_with_an_encoded_name(box):
     assert "ok: " in dust("verify", "file://localhost" + box.path("my archives/ü"))
 
 
-def test_what_a_real_server_refuses_is_explained(box, minio):
+def test_what_a_real_server_refuses_is_explained(box, real_s3):
     archive_once(table_member(box), "s3://backups")
     assert "ok: " in dust("verify", "s3://backups/")
     assert "there is no archive" in refused("verify", "s3://backups/other")
     assert "Create the bucket" in refused("verify", "s3://nowhere")
-    assert "Check AWS_SECRET_ACCESS_KEY" in refused("verify", "s3://backups", env={"AWS_SECRET_ACCESS_KEY": "wrong"})
-    assert "Check AWS_ACCESS_KEY_ID" in refused("verify", "s3://backups", env={"AWS_ACCESS_KEY_ID": "wrong"})
-    assert "must be http://" in refused("verify", "s3://backups", status=2, env={"AWS_ENDPOINT_URL": minio.address})
-    minio.kill()
+    for name in ("AWS_SECRET_ACCESS_KEY", "AWS_ACCESS_KEY_ID"):
+        assert name in refused("verify", "s3://backups", env={name: "wrong"})
+    assert "must be http://" in refused("verify", "s3://backups", status=2, env={"AWS_ENDPOINT_URL": real_s3.address})
+    real_s3.kill()
     assert "Check that the server is up" in refused("verify", "s3://backups")
 
 
@@ -72,6 +74,9 @@ def test_a_certificate_must_be_trusted(box, fake_s3, monkeypatch):
     monkeypatch.setenv("AWS_CA_BUNDLE", certificate)
     archive_once(table_member(box), "s3://b/p")
     assert values(box, "s3://b/p") == []
+    monkeypatch.delenv("AWS_CA_BUNDLE")
+    Path(os.environ["AWS_CONFIG_FILE"]).write_text("[default]\nca_bundle = ~/certificate.pem\n")
+    assert "ok: " in dust("verify", "s3://b/p", env={"HOME": box.dir})
 
 
 def test_a_url_can_name_its_own_server_and_profile(box, fake_s3, monkeypatch):

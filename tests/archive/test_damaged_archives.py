@@ -186,14 +186,14 @@ def test_archives_of_format_1_stay_readable(box):
         assert values(box, url, *flags) == [3] and values(box, url, "--before", "delete", *flags) == [1, 2]
 
 
-def test_more_than_a_thousand_objects(box, minio):
-    url, count = "s3://backups/a b/ü&<:=?region=us-east-1", 1010
+def test_more_than_a_thousand_objects(box, real_s3):
+    url, count = "s3://backups/a b/ü&<:=+?region=us-east-1", 1010
     a = table_member(box)
     running = archiver(box, a, url, "--archive-interval", "1ms")
     wait_archived(a, url)
-    folder = Path(minio.folder, "data", "backups", "a b", "ü&<:=", "0001", "log")
     written = itertools.count()
-    wait_until("enough objects", lambda: insert(a, next(written)) or len(os.listdir(folder)) > count, 600, 0)
+    wait_until("enough objects", lambda: insert(a, *itertools.islice(written, 100)) or real_s3.count() > count,
+               600, 0)
     running.stop()
     expected = list(range(next(written)))
     assert values(box, url) == expected

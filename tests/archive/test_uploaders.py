@@ -19,7 +19,7 @@ def uploader_of(members, url):
     return wait_until("one member uploads", only_one, 60)
 
 
-def test_the_uploader_the_leader_and_the_server_die_and_then_all_disks(box, minio):
+def test_the_uploader_the_leader_and_the_server_die_and_then_all_disks(box, real_s3):
     url = "s3://backups/app"
     members = box.cluster(3)
     members[0].sql("CREATE TABLE acked(id INTEGER PRIMARY KEY, who, seq)")
@@ -47,10 +47,10 @@ def test_the_uploader_the_leader_and_the_server_die_and_then_all_disks(box, mini
     keeps_up()
     kill_and_bring_back(uploader_of(members, url))
     kill_and_bring_back(box.leader(*members))
-    minio.kill()
+    real_s3.kill()
     for m in members:
         wait_for_state(m, url, "failing")
-    minio.start()
+    real_s3.start()
     keeps_up()
 
     old_enough, until = box.acked(*every_writer), time.monotonic() + 2 * SLOW

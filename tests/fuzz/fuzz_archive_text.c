@@ -1,8 +1,9 @@
-/* The text that the archive code reads: object names, S3's XML, URLs, SQL to search, and times. Each reader gets the
- * whole input. */
+/* The text that the archive code reads: object names, S3's XML, credentials, URLs, SQL to search, and times. Each
+ * reader gets the whole input. */
 #include <ctype.h>
 
 #include "tests/fuzz/fuzz.h"
+#include "tools/archive/credential_reply.h"
 #include "tools/archive/match.h"
 #include "tools/archive/names.h"
 #include "tools/archive/s3_reply.h"
@@ -25,15 +26,30 @@ static void read_names(const char *text)
 
 static void read_xml(const uint8_t *data, size_t size)
 {
-    char *copy = (char *)exact_copy(data, size), key[24];
+    char *copy = (char *)exact_copy(data, size), key[24], code[S3_CODE_MAX], problem[S3_PROBLEM_MAX];
     struct s3_reply reply = {copy, copy + size};
 
     s3_reply_is_listing(reply);
-    s3_reply_find(reply, "Code", key, sizeof key);
+    s3_reply_problem(reply, "secret", code, problem);
+    check(strchr(problem, '\n') == NULL);
     for (const char *before = reply.at; s3_reply_next(&reply, "Key", key, sizeof key); before = reply.at) {
         check(reply.at > before && reply.at < reply.end && strlen(key) < sizeof key);
     }
     free(copy);
+}
+
+static void read_credentials(const uint8_t *data, size_t size)
+{
+    static struct credentials keys;
+    struct buffer reply = {.data = exact_copy(data, size), .len = size};
+
+    for (int is_xml = 0; is_xml < 2; is_xml++) {
+        if ((is_xml ? credentials_from_xml : credentials_from_json)(&keys, &reply, NULL) == DUST_OK) {
+            check(keys.access_key[0] != '\0' && keys.secret_key[0] != '\0');
+            check(strpbrk(keys.access_key, "\r\n") == NULL && strpbrk(keys.token, "\r\n") == NULL);
+        }
+    }
+    buffer_free(&reply);
 }
 
 static void read_url(const char *text)
@@ -45,7 +61,7 @@ static void read_url(const char *text)
     if (s3_settings_read(url, &settings, NULL) == DUST_OK) {
         size_t n = strlen(settings.prefix);
 
-        check(strncasecmp(settings.base, "http", 4) == 0 && strchr(settings.base, '@') == NULL);
+        check(strncmp(settings.endpoint.origin, "http", 4) == 0 && strchr(settings.endpoint.origin, '@') == NULL);
         check(n == 0 || (settings.prefix[0] != '/' && settings.prefix[n - 1] == '/'));
     }
 }
@@ -87,8 +103,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     char *text = must_alloc(size + 1);
 
     if (!is_ready) { /* so that no real settings are read */
-        setenv("AWS_ACCESS_KEY_ID", "id", 1);
-        setenv("AWS_SECRET_ACCESS_KEY", "secret", 1);
         setenv("AWS_SHARED_CREDENTIALS_FILE", "/dev/null", 1);
         setenv("AWS_CONFIG_FILE", "/dev/null", 1);
         is_ready = true;
@@ -96,6 +110,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     input_bytes(&(struct input){data, size}, text, size + 1);
     read_names(text);
     read_xml(data, size);
+    read_credentials(data, size);
     read_url(text);
     read_times(text);
     search(text);

@@ -348,8 +348,8 @@ def main(args):
         fail("cannot install the packages that the tests need: " + " ".join(packages))
     if check_packages.needs_promtool(plan):
         subprocess.run([os.path.join(ROOT, "tools", "fetch-promtool")], stdin=subprocess.DEVNULL)
-    if check_packages.needs_minio(plan):
-        subprocess.run([os.path.join(ROOT, "tools", "fetch-minio")], stdin=subprocess.DEVNULL)
+    if check_packages.needs_s3_tools(plan):
+        subprocess.run([os.path.join(ROOT, "tools", "fetch-s3-tools")], stdin=subprocess.DEVNULL)
     # The tests of the short tier mostly wait, and none of them keeps several cores busy.
     jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES + 1 if plan.short else max(1, CORES)))
     if plan.lint and "normal" not in plan.builds:

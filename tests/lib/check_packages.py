@@ -49,6 +49,6 @@ def needs_promtool(plan: Plan) -> bool:
     return "http" in plan.builds.get("normal", []) and plan.runs_whole("normal", "http")
 
 
-def needs_minio(plan: Plan) -> bool:
-    """tools/fetch-minio installs it into the build folder."""
+def needs_s3_tools(plan: Plan) -> bool:
+    """tools/fetch-s3-tools installs them into the build folder."""
     return any("archive" in suites for suites in plan.builds.values())

@@ -1,7 +1,7 @@
 # Continuous backup: `dust archive`, `history`, `verify`, and `restore` from a URL. Without libcurl and zstd, the rest of
 # dust is built all the same.
 archive_dependencies = [
-  dependency('libcurl', version: '>=7.86', required: get_option('archive')),
+  dependency('libcurl', version: '>=7.76', required: get_option('archive')),
   dependency('libzstd', required: get_option('archive')),
 ]
 archive_found = archive_dependencies[0].found() and archive_dependencies[1].found()
@@ -9,9 +9,18 @@ archive_found = archive_dependencies[0].found() and archive_dependencies[1].foun
 archive_sources = files(
   'archive.c',
   'archiver.c',
+  'aws_config.c',
+  'aws_endpoint.c',
+  'aws_signature.c',
   'buffer.c',
   'catalog.c',
+  'credential_cache.c',
+  'credential_chain.c',
+  'credential_process.c',
+  'credential_reply.c',
+  'credential_services.c',
   'destination.c',
+  'exchange.c',
   'expiry.c',
   'fetcher.c',
   'generations.c',
@@ -19,6 +28,7 @@ archive_sources = files(
   'image.c',
   'locate.c',
   'match.c',
+  'md5.c',
   'names.c',
   'new_file.c',
   'object.c',

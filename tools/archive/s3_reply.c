@@ -5,6 +5,8 @@
 #include <string.h>
 
 #define ENTITY_MAX 10
+#define MESSAGE_MAX 200
+#define QUOTE_LEN 16
 
 static const char *find(struct s3_reply r, const char *text)
 {
@@ -64,6 +66,25 @@ bool s3_reply_next(struct s3_reply *r, const char *element, char *out, size_t si
 bool s3_reply_find(struct s3_reply r, const char *element, char *out, size_t size)
 {
     return s3_reply_next(&r, element, out, size);
+}
+
+void s3_reply_problem(struct s3_reply r, const char *secret, char code[S3_CODE_MAX], char problem[S3_PROBLEM_MAX])
+{
+    char message[MESSAGE_MAX + QUOTE_LEN];
+    size_t n;
+
+    s3_reply_find(r, "Code", code, S3_CODE_MAX);
+    s3_reply_find(r, "Message", message, sizeof message);
+    n = strnlen(message, MESSAGE_MAX);
+    if (secret[0] != '\0' && memmem(message, strlen(message), secret, strnlen(secret, QUOTE_LEN)) != NULL) {
+        n = 0;
+    }
+    n -= n != 0 && message[n - 1] == '.';
+    snprintf(
+        problem, S3_PROBLEM_MAX, "%s%s%s%.*s", code[0] != '\0' ? ", " : "", code, n != 0 ? ": " : "", (int)n, message);
+    for (char *c = problem; *c != '\0'; c++) {
+        *c = (char)((unsigned char)*c < ' ' ? ' ' : *c);
+    }
 }
 
 bool s3_reply_is_listing(struct s3_reply r)

@@ -1,18 +1,18 @@
-/* s3_request - one signed request to an S3 server, through libcurl. A client keeps its connection open. */
+/* s3_request - one signed request to an S3 server. */
 #ifndef DUST_TOOLS_ARCHIVE_S3_REQUEST_H
 #define DUST_TOOLS_ARCHIVE_S3_REQUEST_H
 
-#include <curl/curl.h>
-
+#include "tools/archive/credential_cache.h"
 #include "tools/archive/s3_settings.h"
 #include "tools/archive/target.h"
 
 struct s3_client {
     struct target target;
     struct s3_settings settings;
-    CURLM *multi; /* NULL until the first request */
-    CURL *curl;
-    struct buffer reply;   /* the body of the last reply that was not an object */
+    struct credential_cache *cache;
+    struct credentials keys; /* of the last request */
+    struct web_client web;
+    bool is_located;       /* the endpoint is final */
     bool lacks_conditions; /* the server does not implement If-None-Match */
 };
 
@@ -27,15 +27,14 @@ struct s3_request {
     long status; /* the result */
 };
 
-/* DUST_OK if the server has answered, whatever the status is. */
+/* DUST_OK if the server has answered, whatever the status is. A refused request is repeated if there are new
+ * credentials. DUST_MISUSE if there are none. */
 int s3_send(struct s3_client *c, struct s3_request *r, struct err *e);
 
-/* Describes a status that the caller did not expect. Returns the code. */
-int s3_failure(struct s3_client *c, const struct s3_request *r, struct err *e);
+/* Is this the code of the error in the last reply? */
+bool s3_error_is(const struct s3_client *c, const char *code);
 
-/* Appends text to a URL, encoded as a signature needs it. Returns false if memory runs out. */
-bool s3_encode(struct buffer *url, const char *text, bool keep_slashes);
-
-void s3_disconnect(struct s3_client *c);
+/* Describes a reply that the caller did not expect. Returns the code. */
+int s3_failure(const struct s3_client *c, const struct s3_request *r, struct err *e);
 
 #endif

@@ -9,9 +9,8 @@ import subprocess
 import time
 from collections.abc import Iterator
 
-import s3_server
 from report import Report, number, ratio
-from s3_server import BUCKET, S3Server
+from s3_server import BUCKET, MinIO, S3Server
 from systems import BUILD, Dust, Failed, address, release, until
 from transactions import machine
 from vacuum import create_database
@@ -117,12 +116,12 @@ def measure_sizes(report: Report, server: S3Server, mebibytes: int, folder: str)
 def measure(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
     report = Report(f"Each rate is the median of {REPETITIONS} runs of {seconds:g} s. The three members, their "
                     f"archivers and MinIO share {machine(folder)}.")
-    if s3_server.program() is None:
-        report.errors.append("MinIO is not installed; run tools/fetch-minio")
+    if MinIO.program() is None:
+        report.errors.append("MinIO is not installed; run tools/fetch-s3-tools")
         return report
     listen = address()
     release()
-    server = S3Server(os.path.join(folder, "minio"), listen)
+    server = MinIO(os.path.join(folder, "minio"), lambda: listen)
     try:
         measure_writers(report, server, seconds, folder)
         measure_sizes(report, server, opt.megabytes, folder)
