@@ -61,8 +61,9 @@ static int configure(struct session *s)
     sqlite3_busy_timeout(s->db, (int)o->statement_ms);
     sqlite3_db_config(s->db, SQLITE_DBCONFIG_DQS_DML, 1, NULL);
     sqlite3_db_config(s->db, SQLITE_DBCONFIG_DQS_DDL, 1, NULL);
-    /* This has SQLite leave out definitions that it cannot parse, so the member's state can be read with any schema. */
-    sqlite3_db_config(s->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, s->kind == SESSION_OWN, NULL);
+    /* This has SQLite leave out definitions that it cannot parse, so a session opens, and the member's state can be
+     * read, with any schema. It is undone before a client's SQL runs. */
+    sqlite3_db_config(s->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
     snprintf(sql, sizeof sql,
         "PRAGMA dust_consistency = stale; PRAGMA dust_speculative_reads = 0; PRAGMA dust_transactions = %s;"
         "PRAGMA foreign_keys = %d; SELECT dust_id()",
@@ -73,7 +74,11 @@ static int configure(struct session *s)
         return rc;
     }
     rc = functions_remove_refused(s->db, s->kind == SESSION_WRITE);
-    return rc == SQLITE_OK && s->kind != SESSION_OWN ? sandbox_enter(&s->sandbox, s->db, s->kind == SESSION_WRITE) : rc;
+    if (rc != SQLITE_OK || s->kind == SESSION_OWN) {
+        return rc;
+    }
+    rc = run_own(s, "PRAGMA writable_schema = RESET");
+    return rc == SQLITE_OK ? sandbox_enter(&s->sandbox, s->db, s->kind == SESSION_WRITE) : rc;
 }
 
 static void close_session(struct session *s)
