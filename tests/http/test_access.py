@@ -2,11 +2,12 @@
 import json
 import socket
 import ssl
-import subprocess
+from urllib.parse import urljoin
 
 import pytest
 
 from api import Server, refusal
+from proxy import certificate
 
 ROUTES = [
     ("POST", "/db/execute", "execute"), ("GET", "/db/query", "query"), ("POST", "/db/request", "query execute"),
@@ -97,12 +98,33 @@ def test_a_web_page_cannot_post_sql(box):
     assert server.rows("SELECT count(*) FROM t") == [[5]]
 
 
-def certificate(box, name):
-    cert, key = box.path(name + ".crt"), box.path(name + ".key")
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                    "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-days", "1", "-out", cert,
-                    "-keyout", key], check=True, capture_output=True)
-    return cert, key
+def test_pages_behind_a_proxy_that_ends_tls(box):
+    server = Server(box, flags=users_file(box, [{"username": "*", "perms": ["all"]}])).up()
+
+    def status(origin, headers, path="/db/query?q=SELECT+1"):
+        return server.get(path, headers={"Host": "db.example", "Origin": origin, **headers}).status
+
+    tls, own = {"X-Forwarded-Proto": "https"}, {"Sec-Fetch-Site": "same-origin"}
+    rewritten = {"Host": server.http, "X-Forwarded-Host": "db.example"}
+    for headers in (tls, own, {**tls, "Host": "db.example:443"}, {**tls, **rewritten}):
+        assert status("https://db.example", headers) == 200, headers
+        for origin in ("https://page.example", "https://db.example.page.example", "null"):
+            assert status(origin, headers) == 403, (origin, headers)
+    assert status("https://db.example:8443", own) == 200
+    assert status("https://db.example:8443", {**tls, "Sec-Fetch-Site": "same-site"}) == 403
+    assert status("https://db.example", {}) == status("http://db.example", {**own, **rewritten}) == 403
+    assert status("https://db.example", {}, "/console/main.js") == 200
+    for path in ("/", "/console"):
+        location = server.get(path).headers["Location"]
+        assert urljoin("https://db.example/dust" + path, location) == "https://db.example/dust/console/"
+
+
+def test_the_advertised_url_may_have_a_path(box):
+    server = Server(box, flags=["--http-advertise", "https://db.example/tools/dust/"]).up()
+    assert server.get("/leader").json["api_addr"] == "https://db.example/tools/dust"
+    assert server.rows("SELECT 1", headers={"Host": "db.example", "Origin": "https://db.example"}) == [[1]]
+    for url in ("db.example:80/dust", "https://db.example/dust?x", "https://db.example/" + "x" * 200):
+        assert "clients cannot connect" in refusal(box, "--http", "127.0.0.1:0", "--http-advertise", url)
 
 
 def test_tls(box):

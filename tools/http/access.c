@@ -8,6 +8,9 @@
 #include "tools/http/reply.h"
 #include "tools/http/users.h"
 
+#define HTTP_PORT 80
+#define HTTPS_PORT 443
+
 static bool is_listed(const char *list, const char *origin)
 {
     while (list != NULL && *list != '\0') {
@@ -23,11 +26,6 @@ static bool is_listed(const char *list, const char *origin)
     return false;
 }
 
-static bool is_url_of(const char *origin, const char *scheme, const char *host)
-{
-    return strncasecmp(origin, scheme, strlen(scheme)) == 0 && strcasecmp(origin + strlen(scheme), host) == 0;
-}
-
 /* Until the member is open, the server has not chosen its URL. */
 static const char *own_url(const struct server *s)
 {
@@ -37,11 +35,52 @@ static const char *own_url(const struct server *s)
     return s->options.advertise != NULL ? s->options.advertise : s->options.listen;
 }
 
-/* Behind a proxy that adds TLS, a page of this server has the scheme of the advertised URL. */
-static bool is_own_origin(const struct http_request *r, const char *origin, const char *host)
+static bool header_is(const struct http_request *r, const char *name, const char *value)
 {
-    return strcasecmp(origin, own_url(r->server)) == 0 ||
-           (host != NULL && is_url_of(origin, r->server->options.cert != NULL ? "https://" : "http://", host));
+    const char *actual = request_header(r, name);
+
+    return actual != NULL && strcasecmp(actual, value) == 0;
+}
+
+static int port_of(const struct endpoint *e, const char *scheme)
+{
+    return e->port >= 0 ? e->port : strcmp(scheme, "https") == 0 ? HTTPS_PORT : HTTP_PORT;
+}
+
+/* Is `address`, which may be NULL, the page's? `scheme` counts if the address has none. */
+static bool is_address_of(const struct endpoint *page, const char *address, const char *scheme, bool any_port)
+{
+    struct endpoint e;
+
+    if (address == NULL || !endpoint_parse(address, &e)) {
+        return false;
+    }
+    scheme = e.scheme != NULL ? e.scheme : scheme;
+    return strcmp(page->scheme, scheme) == 0 && strcasecmp(page->host, e.host) == 0 &&
+           (any_port || port_of(page, scheme) == port_of(&e, scheme));
+}
+
+/* A proxy that ends TLS passes on the host that the browser asked for, often without the port. Either the proxy says
+ * that it was HTTPS, or the browser says that the page is from the origin that it asks. A page of another origin can
+ * set none of these headers, because its preflight request is refused. */
+static bool is_proxys_origin(const struct http_request *r, const struct endpoint *page)
+{
+    bool same_origin = header_is(r, "Sec-Fetch-Site", "same-origin");
+
+    return (same_origin || header_is(r, "X-Forwarded-Proto", "https")) &&
+           (is_address_of(page, request_header(r, MHD_HTTP_HEADER_HOST), "https", same_origin) ||
+               is_address_of(page, request_header(r, "X-Forwarded-Host"), "https", same_origin));
+}
+
+static bool is_own_origin(const struct http_request *r, const char *origin)
+{
+    const char *scheme = r->server->options.cert != NULL ? "https" : "http";
+    struct endpoint page;
+
+    return endpoint_parse(origin, &page) && page.scheme != NULL &&
+           (is_address_of(&page, own_url(r->server), scheme, false) ||
+               is_address_of(&page, request_header(r, MHD_HTTP_HEADER_HOST), scheme, false) ||
+               is_proxys_origin(r, &page));
 }
 
 static bool has_host(const char *address, const struct endpoint *asked)
@@ -60,18 +99,27 @@ static bool is_own_host(const struct server *s, const char *host)
            (endpoint_is_loopback(&asked) || has_host(own_url(s), &asked) || has_host(s->options.listen, &asked));
 }
 
-bool access_check_site(struct http_request *r)
+bool access_check_host(struct http_request *r)
 {
-    const char *origin = request_header(r, MHD_HTTP_HEADER_ORIGIN), *host = request_header(r, MHD_HTTP_HEADER_HOST);
+    const char *host = request_header(r, MHD_HTTP_HEADER_HOST);
 
     if (r->server->users == NULL && host != NULL && !is_own_host(r->server, host)) {
         reply_error(r, MHD_HTTP_FORBIDDEN,
             "the Host header does not name this server. Connect to localhost, or start the server with --auth, or "
             "with this name in --http-advertise");
-    } else if (origin != NULL && !is_own_origin(r, origin, host) &&
-               !is_listed(r->server->options.allow_origin, origin)) {
+    }
+    return r->status == 0;
+}
+
+bool access_check_origin(struct http_request *r)
+{
+    const char *origin = request_header(r, MHD_HTTP_HEADER_ORIGIN);
+
+    if (origin != NULL && !is_own_origin(r, origin) && !is_listed(r->server->options.allow_origin, origin)) {
         reply_error(r, MHD_HTTP_FORBIDDEN,
-            "web pages from this Origin may not use the server. To allow them, start it with --http-allow-origin");
+            "web pages from this Origin may not use the server. If this is its console behind a proxy, have the proxy "
+            "pass on Host and X-Forwarded-Proto, or give the public URL to --http-advertise. To allow other pages, "
+            "start the server with --http-allow-origin");
     }
     return r->status == 0;
 }

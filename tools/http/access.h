@@ -8,8 +8,11 @@
 
 #include "tools/http/request.h"
 
-/* Replies with 403 and returns false if the Origin is foreign, or the Host while there is no users file. */
-bool access_check_site(struct http_request *r);
+/* Replies with 403 and returns false if the Host is foreign while there is no users file. */
+bool access_check_host(struct http_request *r);
+
+/* Replies with 403 and returns false if the Origin is foreign. */
+bool access_check_origin(struct http_request *r);
 
 /* Replies with 401 and returns false if the request lacks one of these permissions (users.h). */
 bool access_check_permissions(struct http_request *r, unsigned needed);

@@ -9,6 +9,17 @@
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._"
 #define PORT_MAX 65535
 
+static bool take_path(const char *text, struct endpoint *out)
+{
+    size_t n = strspn(text, NAME_CHARACTERS "~%/");
+
+    if (*text != '/' || text[n] != '\0' || n >= sizeof out->path) {
+        return false;
+    }
+    memcpy(out->path, text, n - (text[n - 1] == '/'));
+    return true;
+}
+
 bool endpoint_parse(const char *text, struct endpoint *out)
 {
     bool bracketed;
@@ -34,7 +45,7 @@ bool endpoint_parse(const char *text, struct endpoint *out)
         out->port = (int)strtol(text, NULL, 10);
         text += n;
     }
-    return out->port <= PORT_MAX && (*text == '\0' || (out->scheme != NULL && strcmp(text, "/") == 0));
+    return out->port <= PORT_MAX && (*text == '\0' || (out->scheme != NULL && take_path(text, out)));
 }
 
 void endpoint_format(const struct endpoint *e, char *out, size_t size)
@@ -45,8 +56,8 @@ void endpoint_format(const struct endpoint *e, char *out, size_t size)
     if (e->port >= 0) {
         snprintf(port, sizeof port, ":%d", e->port);
     }
-    snprintf(out, size, "%.5s%s%s%s%s%s", e->scheme != NULL ? e->scheme : "", e->scheme != NULL ? "://" : "",
-        bracketed ? "[" : "", e->host, bracketed ? "]" : "", port);
+    snprintf(out, size, "%.5s%s%s%s%s%s%s", e->scheme != NULL ? e->scheme : "", e->scheme != NULL ? "://" : "",
+        bracketed ? "[" : "", e->host, bracketed ? "]" : "", port, e->path);
 }
 
 bool endpoint_is_loopback(const struct endpoint *e)

@@ -1,4 +1,5 @@
-/* endpoint - an HTTP address as people and clients write it: [SCHEME://]HOST[:PORT], with an IPv6 host in brackets. */
+/* endpoint - an HTTP address as people and clients write it: [SCHEME://]HOST[:PORT], with an IPv6 host in brackets.
+ * With a scheme, it may end in the path at which a proxy offers the server. */
 #ifndef DUST_TOOLS_HTTP_ENDPOINT_H
 #define DUST_TOOLS_HTTP_ENDPOINT_H
 
@@ -9,6 +10,7 @@ struct endpoint {
     const char *scheme; /* "http", "https" or NULL */
     char host[254];     /* without brackets; may be empty */
     int port;           /* -1 if there is none */
+    char path[128];     /* without a slash at the end; may be empty */
 };
 
 bool endpoint_parse(const char *text, struct endpoint *out);

@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "tools/http/cluster.h"
 #include "tools/http/endpoint.h"
@@ -47,7 +48,8 @@ static bool check_options(const struct http_options *o, char error[HTTP_ERROR_MA
         snprintf(error, HTTP_ERROR_MAX, "TLS needs both --http-cert and --http-key. Add the missing one");
         return false;
     }
-    if (o->advertise != NULL && (!endpoint_parse(o->advertise, &e) || endpoint_is_wildcard(&e) || e.port == 0)) {
+    if (o->advertise != NULL && (!endpoint_parse(o->advertise, &e) || endpoint_is_wildcard(&e) || e.port == 0 ||
+                                    strlen(o->advertise) >= SERVER_URL_MAX)) {
         snprintf(error, HTTP_ERROR_MAX,
             "--http-advertise: clients cannot connect to \"%.300s\". Give HOST:PORT, or a URL such as "
             "https://db1.example.com",

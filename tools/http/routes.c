@@ -38,10 +38,11 @@ static void ping(struct http_request *r)
     reply_bytes(r, MHD_HTTP_OK, TYPE_TEXT, "pong", 4);
 }
 
+/* The location is relative, so it stays under a proxy's prefix. */
 static void to_console(struct http_request *r)
 {
     reply_empty(r, strcmp(r->path, "/") == 0 ? MHD_HTTP_FOUND : MHD_HTTP_MOVED_PERMANENTLY);
-    reply_header(r, MHD_HTTP_HEADER_LOCATION, "/console/");
+    reply_header(r, MHD_HTTP_HEADER_LOCATION, "console/");
 }
 
 static const struct route routes[] = {
@@ -109,7 +110,8 @@ const struct route *routes_admit(struct http_request *r)
             atomic_load(&r->server->stopping) ? "stopping" : MEMBER_STARTING);
         return route;
     }
-    if (!access_check_site(r)) {
+    /* The console's files hold no data, and without them its page cannot say why it is refused. */
+    if (!access_check_host(r) || ((route == NULL || route->handler != console_get) && !access_check_origin(r))) {
         return route;
     }
     if (strcmp(r->method, "OPTIONS") == 0) {
