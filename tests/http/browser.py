@@ -26,6 +26,7 @@ def start_chromium():
     for flag in FLAGS + (["--no-sandbox"] if os.geteuid() == 0 else []):
         options.add_argument(flag)
     options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
+    options.accept_insecure_certs = True  # the tests make their own
     chromium = webdriver.Chrome(service=webdriver.chrome.service.Service(driver), options=options)
     chromium.set_script_timeout(60 * SLOW)
     return chromium
@@ -40,10 +41,13 @@ class Page:
         self.prefer("light")
 
     def open(self, server, view="overview", login=None):
+        self.visit("http://%s%s/console/#/%s" % (login + "@" if login else "", server.http, view))
+
+    def visit(self, url):
         self.chromium.get("about:blank")
         self.errors()
         self.requests()
-        self.chromium.get("http://%s%s/console/#/%s" % (login + "@" if login else "", server.http, view))
+        self.chromium.get(url)
 
     def resize(self, width, height, scale=1):
         self.chromium.execute_cdp_cmd("Emulation.setDeviceMetricsOverride",
@@ -101,13 +105,13 @@ class Page:
         self.wait_for("#run[aria-disabled=false]")
         return [row[1:] for row in self.cells(".grid tbody tr")]
 
-    def download(self, folder):
-        """The bytes of the first result's CSV file."""
+    def download(self, folder, label="Download CSV", name="result.csv"):
+        """Presses a button, and returns the file that arrives in the empty folder. `name` is a glob pattern."""
         self.chromium.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(folder)})
-        self.press("Download CSV")
-        path = folder / "result.csv"
-        wait_until("the download ends", lambda: list(folder.iterdir()) == [path] and path.stat().st_size > 0)
-        return path.read_bytes()
+        self.press(label)
+        wait_until("the download ends",
+                   lambda: [path.match(name) and path.stat().st_size > 0 for path in folder.iterdir()] == [True])
+        return next(folder.iterdir())
 
     def errors(self):
         """What the browser has complained of since the last call."""

@@ -1,12 +1,15 @@
 """The console, driven in headless Chromium against real members."""
 import json
+import os
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
 
-from api import Server
+from api import DUST, Server
 from browser import CONTROL, ENTER, LEFT, TAB, Page, start_chromium
-from cluster import wait_until
+from cluster import Process, plain, wait_until
+from proxy import Proxy
 
 MARKUP = "<script>window.ran=1</script><img src=x onerror=window.ran=1>"
 COUNT_TO = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT %d) "
@@ -50,7 +53,7 @@ def test_a_write_and_a_query_through_a_follower(page, servers):
     page.go("Log")
     page.press("More")
     page.wait_for("#log tr:first-child", "INSERT INTO t(a)")
-    assert page.cells("#log tr")[0][3] == servers[1].address
+    assert page.cells("#log tr")[0][4] == servers[1].address
     page.go("Schema")
     page.wait_for("#object", "CREATE TRIGGER copy")
     page.go("Overview")
@@ -59,7 +62,7 @@ def test_a_write_and_a_query_through_a_follower(page, servers):
     assert {url.split("/")[2] for url in page.requests()} == {servers[1].http}
 
 
-def test_failures_of_members_appear(page, servers):
+def test_failures_of_members_appear(page, servers, tmp_path):
     a, b, c = servers
     page.open(c)
     healthy = {a.address: ["Up", "Leader"], b.address: ["Up", "Voter"], c.address: ["Up", "Voter"]}
@@ -76,6 +79,9 @@ def test_failures_of_members_appear(page, servers):
     b.kill9()
     page.wait_for("#banner", "The cluster has no leader")
     assert page.chromium.title.startswith("No leader")
+    page.press("Download backup")
+    page.wait_for("#backup-error", "There is no leader")
+    assert plain(page.download(tmp_path, "Download this member’s copy", "*.db"), "PRAGMA integrity_check") == [("ok",)]
     page.go("Log")
     page.wait_for("#log", "configuration")
     page.go("SQL")
@@ -141,7 +147,7 @@ def test_csv_has_no_formulas(page, server, tmp_path):
     page.run("""SELECT column1 AS "=name", column2 AS 'a,"b' FROM (VALUES ('=1+1', -5), ('+1', -1.5), ('-1', NULL),
         ('@x', ''), ('', -1e999), (char(9) || 'x', x'00ff'),
         (char(13) || 'x', 9007199254740993), (' =1', 'é😀' || char(10) || '"'))""")
-    assert page.download(tmp_path).decode().split("\r\n") == [
+    assert page.download(tmp_path).read_bytes().decode().split("\r\n") == [
         '\ufeff"\'=name","a,""b"', '"\'=1+1",-5', '"\'+1",-1.5', '"\'-1",', '"\'@x",""', '"",-1e999',
         '"\'\tx",x\'00ff\'', '"\'\rx",9007199254740993', '"\' =1","é😀\n"""', ""]
 
@@ -151,7 +157,7 @@ def test_a_large_result_is_paged_and_a_huge_one_refused(page, server, tmp_path):
     assert len(page.run(COUNT_TO % 100000 + "SELECT i FROM n")) == 100
     page.press("Next")
     assert page.cells(".grid tbody tr")[0] == ["101", "101"]
-    assert page.download(tmp_path).split()[1:] == [b"%d" % i for i in range(1, 100001)]
+    assert page.download(tmp_path).read_bytes().split()[1:] == [b"%d" % i for i in range(1, 100001)]
     assert page.run(COUNT_TO % 40 + "SELECT printf('%.*c', 1000000, 'x') FROM n") == []
     page.wait_for("#results", "Add a LIMIT")
 
@@ -264,6 +270,8 @@ def server_for(box, *permissions, name="ann"):
 def test_a_user_who_may_only_query(page, box):
     page.open(server_for(box, "query"), login="ann:secret")
     page.wait_for("#overview-error", "“status” permission")
+    page.press("Download backup")
+    page.wait_for("#backup-error", "“backup” permission")
     page.go("SQL")
     assert page.run("SELECT 1") == [["1"]]
     page.run("CREATE TABLE t(a)")
@@ -300,3 +308,92 @@ def test_an_offline_member_says_why(page, server):
     Path(server.path).rename(server.path + ".moved")
     page.wait_for("#banner", "This member is offline")
     page.wait_for("#events", "is no longer the file that this member opened")
+
+
+@pytest.fixture
+def proxy(box):
+    with Proxy(box) as running:
+        yield running
+
+
+@pytest.mark.parametrize("advertised", [False, True], ids=["host passed on", "url advertised"])
+def test_behind_a_proxy_with_tls_and_a_prefix(page, box, proxy, tmp_path, advertised):
+    proxy.passes_host = not advertised
+    proxy.target = Server(box, flags=["--http-advertise", proxy.url] if advertised else []).up()
+    page.visit(proxy.url + "/")
+    page.wait_for("#health", "Healthy")
+    page.wait_for("#members a")
+    assert page.find("#members a").get_attribute("href") == (proxy if advertised else proxy.target).url + "/console/"
+    page.go("SQL")
+    assert page.run("CREATE TABLE t(a); INSERT INTO t VALUES (7); SELECT a FROM t") == [["7"]]
+    page.go("Overview")
+    assert plain(page.download(tmp_path, "Download backup", "dust-*Z.db"), "SELECT a FROM t") == [(7,)]
+    assert [url for url in page.requests() if not url.startswith(proxy.url + "/")] == []
+    assert page.texts("#not-loaded") == []
+
+
+def test_the_page_says_what_a_proxy_lacks(page, server, proxy):
+    proxy.target, proxy.passes_host = server, False
+    page.visit(proxy.url + "/console/#/schema")
+    page.wait_for("#schema-message", "pass on Host and X-Forwarded-Proto, or give the public URL to --http-advertise")
+    proxy.blocked = ("/status?key=dust",)
+    page.wait_for("#banner", proxy.url + "/status?key=dust is 404")
+    proxy.blocked = ("/grid.js",)
+    page.visit(proxy.url + "/console/")
+    wait_until("the notice appears", page.find("#not-loaded").is_displayed)
+
+
+def test_an_archive_that_fails_is_not_healthy(page, box, server):
+    if not os.path.exists(os.path.join(os.path.dirname(DUST), "libdust-archive.so")):
+        pytest.skip("this build cannot archive")
+    server.execute("CREATE TABLE t(a)")
+    page.open(server)
+    page.wait_for("#archives-empty", "--archive")
+    good, bad = "file://" + box.path("good"), "file://" + box.path("later/archive")
+    Path(box.path("later")).write_text("a file where the folder should be")
+    archiver = Process(box, [DUST, "archive", server.path, "--to", good, "--to", bad], name="archiver")
+
+    def archives():
+        return {row[0]: row[1:3] for row in page.cells("#archives tr")}
+
+    page.wait_for("#banner", "The archive %s is failing" % bad)
+    wait_until("the other one works", lambda: archives()[good] == ["Uploading", "0 ms"])
+    assert archives()[bad][0] == "Failing" and page.texts("#health") == ["Archive failing"]
+    assert "Not a directory" in page.texts("#banner")[0]
+    page.resize(375, 700)
+    assert page.script("return document.documentElement.scrollWidth") <= 375
+    os.remove(box.path("later"))
+    os.mkdir(box.path("later"))
+    page.wait_for("#health", "Healthy")
+    archiver.kill9()
+    page.wait_for("#banner", "The archive %s has stopped" % good)
+    assert page.texts("#health") == ["Archive failing"]
+
+
+def test_the_log_has_times_in_the_browsers_zone(page, server):
+    server.execute("CREATE TABLE t(a)")
+    (time,), = server.rows("SELECT time FROM dust_log WHERE statements LIKE 'CREATE%'", "raw")
+    page.chromium.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": "Asia/Kolkata"})
+    page.open(server, "log")
+    page.wait_for("#log tr:first-child", "CREATE TABLE")
+    shown = page.cells("#log tr")[0][2]
+    page.chromium.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": ""})
+    assert shown == str(datetime.fromisoformat(time[:19]) + timedelta(hours=5, minutes=30))
+
+
+def test_the_schema_counts_rows_and_folds_shadow_tables(page, server):
+    server.execute("CREATE TABLE big(a)", COUNT_TO % 100500 + "INSERT INTO big SELECT i FROM n",
+                   "CREATE VIRTUAL TABLE f USING fts5(a)", "INSERT INTO f VALUES ('one'), ('two')",
+                   "CREATE TABLE f_mine(a)", "CREATE VIRTUAL TABLE broken USING fts5(a, content=missing)",
+                   "CREATE VIEW v AS SELECT * FROM gone")
+    page.open(server, "schema")
+    page.wait_for(".object-name", "100,500 rows")
+    page.wait_for("#objects", "100,000+")
+    assert page.texts(".objects .clip") == ["big", "broken", "f", "f_mine", "v"]
+    assert page.texts("#objects .rows") == ["100,000+", "", "2", "0"]
+    assert page.texts("#shadows-title") == ["9 shadow tables"]
+    page.find("#schema-filter").send_keys("f_con")
+    page.find("#shadows-title").click()
+    assert page.texts(".objects .clip") == ["f_config", "f_content"]
+    page.find("[data-name=f_content] button").click()
+    page.wait_for(".object-name", "f_contenttable2 rows")

@@ -223,6 +223,7 @@ static void add_dust(json_object *dust, const struct view *v)
     put(dust, "status", json_object_get(v->status));
     put(dust, "metrics", json_object_get(v->metrics));
     put(dust, "members", json_object_get(v->members));
+    put(dust, "archives", json_object_get(v->archives));
 }
 
 /* ---- the route ---- */
@@ -248,7 +249,7 @@ void status_get(struct http_request *r)
     struct view v;
 
     if (atomic_load(&r->server->attached)) {
-        if (view_read(r, VIEW_MEMBERS | VIEW_METRICS, &v)) {
+        if (view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES, &v)) {
             if (!only_dust) {
                 add_rqlite(root, r->server, &v);
             }

@@ -93,6 +93,47 @@ async function readBody(response) {
 }
 
 /**
+ * @param {string} path A route and its parameters.
+ * @returns {string} Its URL, under the same prefix as the console.
+ */
+export function routeUrl(path) {
+    return new URL(path, ROOT).href;
+}
+
+/**
+ * @param {*} error Why a request has failed.
+ * @returns {never} It throws an ApiError.
+ */
+function throwAsApiError(error) {
+    throw error instanceof ApiError ? error : new ApiError('unreachable', 'The server did not answer.');
+}
+
+/**
+ * @param {string} path The route and its parameters.
+ * @param {string} permission The permission that it needs, for the error message.
+ * @param {Object} options For fetch.
+ * @returns {Promise<Response>} A successful response whose headers have arrived. Rejects with an ApiError.
+ */
+async function send(path, permission, options) {
+    // With this header a missing permission is 403. After a 401 the browser would forget the login and ask again.
+    const headers = {'X-Requested-With': 'dust-console', 'Content-Type': 'application/json'};
+    const response = await fetch(routeUrl(path), {headers, cache: 'no-store', ...options}).catch(throwAsApiError);
+    if (response.ok) {
+        return response;
+    }
+    const text = await readBody(response).catch(throwAsApiError);
+    if (response.status === 401) {
+        throw new ApiError('denied', `Log in as a user who has the “${permission}” permission.`);
+    }
+    if (response.status === 403 && text.includes('lacks a permission')) {
+        throw new ApiError('denied', `Your user does not have the “${permission}” permission.`);
+    }
+    const isPage = (response.headers.get('Content-Type') || '').startsWith('text/html'); // from a proxy
+    throw new ApiError('failed', (!isPage && text.trim().slice(0, 1000)) ||
+        `The HTTP status of ${routeUrl(path)} is ${response.status}. If there is a proxy, check that it passes it on.`);
+}
+
+/**
  * @param {string} path The route and its parameters.
  * @param {string} permission The permission that it needs, for the error message.
  * @param {?AbortSignal} signal Ends the wait.
@@ -100,26 +141,8 @@ async function readBody(response) {
  * @returns {Promise<Object>} The parsed response. Rejects with an ApiError.
  */
 export async function call(path, permission, signal, statements) {
-    // With this header a missing permission is 403. After a 401 the browser would forget the login and ask again.
-    const headers = {'X-Requested-With': 'dust-console', 'Content-Type': 'application/json'};
     const post = statements ? {method: 'POST', body: JSON.stringify(statements)} : {};
-    let response;
-    let text;
-    try {
-        response = await fetch(new URL(path, ROOT), {headers, signal, cache: 'no-store', ...post});
-        text = await readBody(response);
-    } catch (error) {
-        throw error instanceof ApiError ? error : new ApiError('unreachable', 'The server did not answer.');
-    }
-    if (response.status === 401) {
-        throw new ApiError('denied', `Log in as a user who has the “${permission}” permission.`);
-    }
-    if (response.status === 403 && text.includes('lacks a permission')) {
-        throw new ApiError('denied', `Your user does not have the “${permission}” permission.`);
-    }
-    if (!response.ok) {
-        throw new ApiError('failed', text.trim().slice(0, 1000) || `The HTTP status is ${response.status}.`);
-    }
+    const text = await readBody(await send(path, permission, {signal, ...post})).catch(throwAsApiError);
     try {
         return parseExactly(text);
     } catch {
@@ -128,18 +151,41 @@ export async function call(path, permission, signal, statements) {
 }
 
 /**
+ * Begins a GET, and drops its body.
+ * @param {string} path The route and its parameters.
+ * @param {string} permission The permission that it needs, for the error message.
+ * @param {AbortSignal} signal Ends the wait.
+ * @returns {Promise<void>} Rejects with an ApiError if the request is refused.
+ */
+export async function checkRoute(path, permission, signal) {
+    const response = await send(path, permission, {signal});
+    await response.body.cancel().catch(throwAsApiError);
+}
+
+/**
  * Reads this member's own copy, which needs no leader.
  * @param {...(string|Array)} statements Queries, each as text or as text and parameters.
- * @returns {Promise<Array<Object[]>>} The rows of each query, keyed by column name. Rejects with an ApiError.
+ * @returns {Promise<Object[]>} For each query its error, or its rows keyed by column name. Rejects with an ApiError.
+ */
+export async function readEachLocally(...statements) {
+    const body = await call('db/query?level=none&associative', 'query', AbortSignal.timeout(GIVE_UP_MS), statements);
+    if (body.error) {
+        throw new ApiError('failed', body.error);
+    }
+    return body.results;
+}
+
+/**
+ * @param {...(string|Array)} statements As for readEachLocally.
+ * @returns {Promise<Array<Object[]>>} The rows of each query. Rejects with an ApiError if any of them fails.
  */
 export async function readLocally(...statements) {
-    const signal = AbortSignal.timeout(GIVE_UP_MS);
-    const body = await call('db/query?level=none&associative', 'query', signal, statements);
-    const failed = [body, ...body.results].find((part) => part.error);
+    const results = await readEachLocally(...statements);
+    const failed = results.find((result) => result.error);
     if (failed) {
         throw new ApiError('failed', failed.error);
     }
-    return body.results.map((result) => result.rows);
+    return results.map((result) => result.rows);
 }
 
 /**

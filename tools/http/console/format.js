@@ -1,4 +1,4 @@
-// Numbers, as people read them.
+// Numbers and times, as people read them.
 
 const WHOLE = new Intl.NumberFormat('en-US', {maximumFractionDigits: 0});
 const SHORT = new Intl.NumberFormat('en-US', {maximumSignificantDigits: 3});
@@ -45,4 +45,14 @@ export function size(bytes) {
 export function duration(ms) {
     const [unit, length] = [['h', 3600000], ['min', 60000], ['s', 1000]].find((pair) => ms >= pair[1]) || ['ms', 1];
     return `${measure(ms / length)} ${unit}`;
+}
+
+/**
+ * @param {string} text A time in ISO 8601, with its zone.
+ * @returns {string} The time in the browser's zone, for example "2026-03-01 14:05:09".
+ */
+export function moment(text) {
+    const time = new Date(text);
+    const local = new Date(time - time.getTimezoneOffset() * 60000).toJSON(); // null if a clock was far off
+    return local ? local.slice(0, 19).replace('T', ' ') : text;
 }

@@ -1,4 +1,5 @@
 // The state of the cluster in a word and a sentence, shown above every view and in the page's title.
+import {judgeArchive} from './archives.js';
 import {byId, notice, update} from './dom.js';
 import {consoleLink, countVoters} from './members.js';
 
@@ -12,7 +13,7 @@ import {consoleLink, countVoters} from './members.js';
 
 /**
  * @param {Report} report What the member reports.
- * @returns {Health} The worst of its problems.
+ * @returns {?Health} The worst of its problems, apart from the archives.
  */
 function judgeCluster({status, members}) {
     const voters = countVoters(members);
@@ -32,17 +33,24 @@ function judgeCluster({status, members}) {
         const detail = `${tally}, and writes need ${voters.majority}. The leader is ${status.leader}.`;
         return {tone: voters.up < voters.majority ? 'bad' : 'warn', label: 'Degraded', title, detail};
     }
-    return status.caught_up ? {tone: 'good', label: 'Healthy'} : {tone: 'warn', label: 'Catching up'};
+    return status.caught_up ? null : {tone: 'warn', label: 'Catching up'};
 }
 
 /**
- * @param {Poll} poll The outcome of the last request.
+ * @param {Report} report What the member reports.
+ * @returns {Health[]} Its problems with the worst first, or else that it is healthy.
+ */
+function judgeReport(report) {
+    const problems = [judgeCluster(report), ...report.archives.map(judgeArchive)].filter(Boolean);
+    problems.sort((a, b) => Number(b.tone === 'bad') - Number(a.tone === 'bad'));
+    return problems.length > 0 ? problems : [{tone: 'good', label: 'Healthy'}];
+}
+
+/**
+ * @param {Poll} poll The outcome of a request that has failed.
  * @returns {Health} What to show.
  */
-function judge({report, received, error}) {
-    if (!error) {
-        return judgeCluster(report);
-    }
+function judgeFailure({received, error}) {
     if (error.kind === 'denied') {
         return {tone: '', label: 'Status unknown'};
     }
@@ -59,12 +67,13 @@ function judge({report, received, error}) {
  * @returns {void}
  */
 export function showHealth(poll) {
-    const health = judge(poll);
+    const all = poll.error ? [judgeFailure(poll)] : judgeReport(poll.report);
+    const [health] = all;
     const others = poll.error && poll.report ? poll.report.members.filter((member) => !member.is_self) : [];
     const links = others.map((member) => consoleLink(member, 'Open '));
     byId('health').className = `state ${health.tone}`;
     update(byId('health'), health.label);
-    update(byId('banner'), health.title && notice(health.tone, health.title, health.detail, ...links));
+    update(byId('banner'), ...all.map(({tone, title, detail}) => title && notice(tone, title, detail, ...links)));
     update(byId('self'), poll.report && poll.report.status.address);
     document.title = `${health.title ? `${health.label} · ` : ''}dust · ${location.host}`;
 }

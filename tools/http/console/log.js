@@ -5,7 +5,7 @@
 // focus or selected text.
 import {failureNotice, readLocally} from './api.js';
 import {byId, element, onPress, setEnabled, tag, update} from './dom.js';
-import {size} from './format.js';
+import {moment, size} from './format.js';
 import {latest} from './status.js';
 import {colored, expandable} from './text.js';
 
@@ -14,7 +14,7 @@ const INTERVAL_MS = 2000;
 const TYPING_PAUSE_MS = 250;
 const SQL_SHOWN = 240;
 
-const QUERY = `SELECT idx, term, kind, origin, n_pages, bytes, statements FROM dust_log
+const QUERY = `SELECT idx, term, time, kind, origin, n_pages, bytes, statements FROM dust_log
     WHERE idx > :after AND idx < :before AND (kind LIKE :pattern ESCAPE '\\' OR statements LIKE :pattern ESCAPE '\\')
     ORDER BY idx DESC LIMIT ${PAGE_SIZE}`;
 
@@ -36,6 +36,7 @@ function entryRow(entry) {
     return element('tr', {'data-index': entry.idx},
         element('td', {'class': 'number', 'data-label': 'Index'}, String(entry.idx)),
         element('td', {'class': 'number', 'data-label': 'Term'}, String(entry.term)),
+        element('td', {}, entry.time && element('time', {datetime: entry.time, title: entry.time}, moment(entry.time))),
         element('td', {}, tag(entry.kind, entry.kind === 'transaction' ? '' : 'accent')),
         element('td', {}, origin ? origin.address : entry.origin !== null && `Member ${entry.origin}`),
         element('td', {'class': 'number', 'data-label': 'Pages'}, entry.n_pages !== null && String(entry.n_pages)),

@@ -1,5 +1,6 @@
 // Starts the console, and shows the view that the URL's fragment names.
-import {byId} from './dom.js';
+import {downloadBackup} from './backup.js';
+import {byId, onPress} from './dom.js';
 import {runInEditor} from './editor.js';
 import {showHealth} from './health.js';
 import {showLog} from './log.js';
@@ -23,6 +24,8 @@ function showView() {
     }
 }
 
+byId('not-loaded').remove();
+onPress(byId('backup'), downloadBackup);
 byId('schema').addEventListener('query', (event) => {
     location.hash = '#/sql';
     showView();

@@ -20,7 +20,7 @@ export function countVoters(members) {
  * @returns {?HTMLElement} A link to its console, if it has announced an HTTP address.
  */
 export function consoleLink(member, prefix = '') {
-    const match = /^https?:\/\/([^/?#@\\\s]+)\/?$/.exec(member.http || '');
+    const match = /^https?:\/\/([^/?#@\\\s][^?#@\\\s]*?)\/?$/.exec(member.http || '');
     return match && element('a', {href: `${match[0].replace(/\/$/, '')}/console/`}, prefix + match[1]);
 }
 

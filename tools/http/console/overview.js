@@ -1,8 +1,9 @@
 // The overview: key figures, the members, the charts and recent events.
 import {failureNotice} from './api.js';
+import {showArchives} from './archives.js';
 import {Chart} from './chart.js';
 import {byId, element, update, updateRows} from './dom.js';
-import {count, duration, measure, plural, size} from './format.js';
+import {count, duration, measure, moment, plural, size} from './format.js';
 import {countVoters, showMembers} from './members.js';
 import {pollStatus} from './status.js';
 
@@ -62,7 +63,7 @@ function showEvents(status) {
     updateRows(byId('events'), events.map((event) => {
         const time = event.split(' ', 1)[0];
         return element('li', {'data-key': event},
-            element('time', {datetime: time}, new Date(time).toLocaleString()),
+            element('time', {datetime: time}, moment(time)),
             element('span', {class: 'text'}, event.slice(time.length + 1)));
     }));
 }
@@ -74,13 +75,14 @@ function showEvents(status) {
 export function showOverview({report, error}) {
     const denied = Boolean(error) && error.kind === 'denied';
     update(byId('overview-error'), denied && failureNotice('The status cannot be shown', error, pollStatus));
-    byId('overview').hidden = denied;
+    document.querySelectorAll('.needs-status').forEach((part) => part.toggleAttribute('hidden', denied));
     byId('overview').classList.toggle('outdated', Boolean(error));
     update(byId('members-note'), error ? 'Out of date' : 'As this member sees them');
     extendCharts(error ? null : report);
     if (!error && 'index' in report.status) {
         showFigures(report);
         showMembers(report.members);
+        showArchives(report.archives);
         showEvents(report.status);
     }
 }

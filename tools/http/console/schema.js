@@ -1,6 +1,8 @@
 // The schema: a list of tables and views, and the columns, indexes and triggers of the chosen one.
 import {failureNotice, readLocally} from './api.js';
-import {button, byId, element, notice, tag} from './dom.js';
+import {COUNT_BOUND, countBounded, countRows} from './counts.js';
+import {button, byId, element, notice, tag, update} from './dom.js';
+import {count, plural} from './format.js';
 import {quoteName, quoteText} from './sql.js';
 import {colored} from './text.js';
 
@@ -10,6 +12,11 @@ import {colored} from './text.js';
 let entries = [];
 /** @type {?Entry} */
 let chosen = null;
+
+/** @returns {HTMLElement[]} The items of the list, and those of the folded one. */
+function listItems() {
+    return [...document.querySelectorAll('.objects li')];
+}
 
 /**
  * @param {string} title The card's heading.
@@ -101,7 +108,7 @@ async function readDetails(entry) {
  */
 async function choose(entry) {
     chosen = entry;
-    for (const item of byId('objects').children) {
+    for (const item of listItems()) {
         item.firstChild.setAttribute('aria-current', String(item.dataset.name === entry.name));
     }
     const [columns, indexes] = await readDetails(entry);
@@ -111,8 +118,9 @@ async function choose(entry) {
     const own = entries.filter((other) => other.sql && other.tbl_name.toLowerCase() === entry.name.toLowerCase());
     const triggers = own.filter((other) => other.type === 'trigger');
     const query = new CustomEvent('query', {detail: `SELECT * FROM ${quoteName(entry.name)} LIMIT 100;`});
+    const rows = element('span', {class: 'muted'});
     const header = element('header', {},
-        element('div', {class: 'object-name'}, element('h2', {class: 'text'}, entry.name), tag(entry.type)),
+        element('div', {class: 'object-name'}, element('h2', {class: 'text'}, entry.name), tag(entry.type), rows),
         button(`Query ${entry.type}`, () => byId('schema').dispatchEvent(query), {class: 'primary'}));
     byId('object').replaceChildren(...[
         element('section', {class: 'card'}, header, columns),
@@ -120,24 +128,53 @@ async function choose(entry) {
         triggers.length > 0 && card('Triggers', ...triggers.map(definition)),
         card('Definition', definition(entry), ...own.filter((other) => other.type === 'index').map(definition)),
     ].filter(Boolean));
+    const n = entry.type === 'table' ? await countRows(entry.name) : null;
+    update(rows, n !== null && plural(n, 'row'));
 }
 
 /** @returns {void} */
 function filterList() {
     const wanted = byId('schema-filter').value.trim().toLowerCase();
-    const items = [...byId('objects').children];
-    for (const item of items) {
+    for (const item of listItems()) {
         item.hidden = !item.dataset.name.toLowerCase().includes(wanted);
     }
-    byId('objects').hidden = items.every((item) => item.hidden);
-    byId('objects-empty').hidden = !byId('objects').hidden;
+    const [own, shadows] = ['objects', 'shadow-objects']
+        .map((id) => byId(id).querySelectorAll('li:not([hidden])').length);
+    byId('objects').hidden = own === 0;
+    byId('shadows').hidden = shadows === 0;
+    byId('objects-empty').hidden = own + shadows > 0;
+    update(byId('shadows-title'), plural(shadows, 'shadow table'));
+}
+
+/**
+ * @param {Entry} entry A table or a view.
+ * @returns {HTMLElement} Its item in the list.
+ */
+function listItem(entry) {
+    const item = button(element('span', {class: 'clip'}, entry.name), () => choose(entry));
+    item.append(entry.type === 'view' ? tag('view') : element('span', {class: 'rows', title: 'Rows'}));
+    return element('li', {'data-name': entry.name}, item);
+}
+
+/** @returns {Promise<void>} Settles when the tables in the list have their counts, or the list has been replaced. */
+async function showCounts() {
+    const places = new Map([...document.querySelectorAll('.objects .rows')]
+        .map((place) => [place.closest('li').dataset.name, place]));
+    for await (const [name, n] of countBounded([...places.keys()])) {
+        if (!places.get(name).isConnected || byId('view-schema').hidden) {
+            return;
+        }
+        update(places.get(name), n > COUNT_BOUND ? `${count(COUNT_BOUND)}+` : count(n));
+    }
 }
 
 /** @returns {Promise<void>} Settles when the present schema is shown. */
 export async function showSchema() {
+    let shadows; // in which virtual tables keep their data
     try {
-        [entries] = await readLocally(`SELECT type, name, tbl_name, sql FROM sqlite_schema
-            WHERE name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY type, name COLLATE NOCASE`);
+        [entries, shadows] = await readLocally(`SELECT type, name, tbl_name, sql FROM sqlite_schema
+            WHERE name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY type, name COLLATE NOCASE`, 'PRAGMA main.table_list');
+        shadows = new Set(shadows.filter((row) => row.type === 'shadow').map((row) => row.name));
     } catch (error) {
         byId('schema').hidden = true;
         byId('schema-message').replaceChildren(failureNotice('The schema cannot be shown', error, showSchema));
@@ -152,14 +189,12 @@ export async function showSchema() {
         return;
     }
     byId('schema-message').replaceChildren();
-    byId('objects').replaceChildren();
-    for (const entry of objects) {
-        const item = button(element('span', {class: 'clip'}, entry.name), () => choose(entry));
-        item.append(entry.type === 'view' ? tag('view') : '');
-        byId('objects').append(element('li', {'data-name': entry.name}, item));
-    }
+    byId('objects').replaceChildren(...objects.filter((entry) => !shadows.has(entry.name)).map(listItem));
+    byId('shadow-objects').replaceChildren(...objects.filter((entry) => shadows.has(entry.name)).map(listItem));
     filterList();
-    await choose(objects.find((entry) => chosen && entry.name === chosen.name) || objects[0]);
+    const first = objects.find((entry) => chosen && entry.name === chosen.name) ||
+        objects.find((entry) => !shadows.has(entry.name));
+    await Promise.all([choose(first), showCounts()]);
 }
 
 byId('schema-filter').addEventListener('input', filterList);

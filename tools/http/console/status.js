@@ -11,6 +11,7 @@ const OVERDUE_MS = 3000;
  * @property {Object<string, string|number>} status dust_status.
  * @property {Object<string, number>} metrics dust_metrics.
  * @property {Object[]} members The rows of dust_members.
+ * @property {Object[]} archives The rows of dust_archives.
  */
 /**
  * @typedef {Object} Poll What is known of the cluster.
@@ -54,7 +55,7 @@ export async function pollStatus() {
     const overdue = latest.report && setTimeout(reportOverdue, OVERDUE_MS);
     try {
         const report = await call('status?key=dust', 'status', latest.report && AbortSignal.timeout(GIVE_UP_MS));
-        latest.report = {status: {}, metrics: {}, members: [], ...report};
+        latest.report = {status: {}, metrics: {}, members: [], archives: [], ...report};
         latest.received = new Date();
         latest.error = null;
     } catch (error) {
