@@ -371,8 +371,8 @@ def test_an_archive_that_fails_is_not_healthy(page, box, server):
 
 
 def test_the_log_has_times_in_the_browsers_zone(page, server):
-    server.execute("CREATE TABLE t(a)")
-    (time,), = server.rows("SELECT time FROM dust_log WHERE statements LIKE 'CREATE%'", "raw")
+    server.execute("CREATE TABLE dust_log(a)")  # a table of that name does not hide the log
+    (time,), = server.rows("SELECT time FROM temp.dust_log WHERE statements LIKE 'CREATE%'", "raw")
     page.chromium.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": "Asia/Kolkata"})
     page.open(server, "log")
     page.wait_for("#log tr:first-child", "CREATE TABLE")

@@ -14,7 +14,8 @@ const INTERVAL_MS = 2000;
 const TYPING_PAUSE_MS = 250;
 const SQL_SHOWN = 240;
 
-const QUERY = `SELECT idx, term, time, kind, origin, n_pages, bytes, statements FROM dust_log
+// With "temp.", a table of the same name in the database does not hide it.
+const QUERY = `SELECT idx, term, time, kind, origin, n_pages, bytes, statements FROM temp.dust_log
     WHERE idx > :after AND idx < :before AND (kind LIKE :pattern ESCAPE '\\' OR statements LIKE :pattern ESCAPE '\\')
     ORDER BY idx DESC LIMIT ${PAGE_SIZE}`;
 
