@@ -102,7 +102,7 @@ class Handler(QuietHandler):
         objects = self.server.objects
         if self.command == "PUT":
             if "If-None-Match" in self.headers and self.server.conditions == "refused":
-                return 501, "NotImplemented"
+                return self.server.refusal_of_conditions
             if "If-None-Match" in self.headers and self.server.conditions == "honoured" and key in objects:
                 return 412, "PreconditionFailed"
             objects[key] = body
@@ -133,6 +133,7 @@ class FakeS3(LoopbackServer):
         self.objects, self.requests, self.lock = {}, [], threading.Lock()
         self.conditions, self.tls, self.markers = "honoured", None, set()
         self.accounts, self.signers, self.unknown_key = None, [], (403, "InvalidAccessKeyId")
+        self.refusal_of_conditions = 501, "NotImplemented"
         self.heal()
         super().__init__(Handler)
         self.env = {"AWS_ENDPOINT_URL": self.url, "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}

@@ -228,13 +228,13 @@ def test_credentials_that_come_late_are_used_with_the_server_of_their_profile(bo
 
 def test_credentials_are_renewed_before_they_expire(box, issuer, use):
     use("web identity")
-    issuer.life = 4 * SLOW
+    issuer.life, asked = 6 * SLOW, []
     a, running = running_archiver(box)
-    first_seen = time.monotonic()
-    count = len(issuer.issued)
-    Path(os.environ["AWS_WEB_IDENTITY_TOKEN_FILE"]).write_text("rotated")
-    wait_until("a renewal", lambda: write(a) or len(issuer.issued) > count + 1)
-    assert issuer.life / 2 - 0.1 < time.monotonic() - first_seen < 1.5 * issuer.life
+    Path(os.environ["AWS_WEB_IDENTITY_TOKEN_FILE"] + ".new").write_text("rotated")
+    os.replace(os.environ["AWS_WEB_IDENTITY_TOKEN_FILE"] + ".new", os.environ["AWS_WEB_IDENTITY_TOKEN_FILE"])
+    issuer.fault = lambda: asked.append(time.monotonic())
+    wait_until("two renewals", lambda: write(a) or len(asked) >= 2)
+    assert issuer.life / 4 < asked[1] - asked[0] < issuer.life * 0.9
     assert issuer.requests[-1]["WebIdentityToken"] == "rotated" and report(a, URL)["errors"] == 0
     running.stop()
 

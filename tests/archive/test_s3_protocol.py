@@ -81,6 +81,16 @@ def test_an_upload_that_was_damaged_on_the_way_is_repeated(box, fake_s3):
     assert not faults and values(box, URL) == [0]
 
 
+@pytest.mark.parametrize("refusal", [
+    (501, b""), (400, "NotImplemented"),
+    (400, b"<Error><Code>InvalidArgument</Code><Message>Unsupported header if-none-match</Message></Error>"),
+])
+def test_a_server_may_refuse_conditional_writes_in_several_ways(box, fake_s3, refusal):
+    fake_s3.conditions, fake_s3.refusal_of_conditions = "refused", refusal
+    archive_of(box, 1)
+    assert values(box, URL) == [0]
+
+
 def test_any_prefix_is_signed_correctly(box, fake_s3):
     fake_s3.accounts, url = {"id": ("secret", None)}, "s3://b/a+b c/ü%25&=~*'%3F"
     archive_of(box, PAGE + 1, url)

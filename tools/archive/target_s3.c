@@ -40,7 +40,11 @@ static int check_is_new(struct target *t, const char *name, struct err *e)
 
 static bool refuses_condition(const struct s3_client *c, const struct s3_request *r)
 {
-    return r->status == 501 || (r->status == 400 && s3_error_is(c, "NotImplemented"));
+    char code[S3_CODE_MAX], problem[S3_PROBLEM_MAX];
+
+    s3_reply_problem(s3_reply_of(&c->web.reply), "", code, problem);
+    return r->status == 501 ||
+           (r->status == 400 && (strcmp(code, "NotImplemented") == 0 || strcasestr(problem, "If-None-Match") != NULL));
 }
 
 static int put(struct target *t, const char *name, const struct buffer *data, enum put_mode mode, struct err *e)
