@@ -29,7 +29,7 @@ static bool begins_with(const char *text, const char *start)
 
 /* ---- URLs ---- */
 
-static bool classify_host(struct endpoint *p, bool has_brackets)
+static bool classify_host(struct aws_endpoint *p, bool has_brackets)
 {
     const char *last_label = strrchr(p->host, '.');
     struct in6_addr v6;
@@ -46,7 +46,7 @@ static bool classify_host(struct endpoint *p, bool has_brackets)
     return consists_of(p->host, NAME_CHARACTERS);
 }
 
-bool endpoint_parse(struct endpoint *p, const char *url)
+bool aws_endpoint_parse(struct aws_endpoint *p, const char *url)
 {
     const char *host, *rest;
     long usual_port, port;
@@ -85,16 +85,17 @@ bool endpoint_parse(struct endpoint *p, const char *url)
     return true;
 }
 
-const char *endpoint_authority(const struct endpoint *p)
+const char *aws_endpoint_authority(const struct aws_endpoint *p)
 {
     return p->origin + strlen(p->is_https ? "https://" : "http://");
 }
 
-int endpoint_of_url(const struct aws_config *c, const char *url, const char *setting, struct endpoint *p, struct err *e)
+int aws_endpoint_of_url(
+    const struct aws_config *c, const char *url, const char *setting, struct aws_endpoint *p, struct err *e)
 {
     const char *certificates = aws_setting(c, "AWS_CA_BUNDLE", "ca_bundle");
 
-    if (strpbrk(url, "@?") != NULL || !endpoint_parse(p, url)) { /* not repeated, because it may hold a secret */
+    if (strpbrk(url, "@?") != NULL || !aws_endpoint_parse(p, url)) { /* not repeated, because it may hold a secret */
         return err_set(e, DUST_MISUSE, "%s must be http://HOST[:PORT] or https://HOST[:PORT]", setting);
     }
     for (size_t n = strlen(p->path); n > 0 && p->path[n - 1] == '/'; n--) {
@@ -186,21 +187,22 @@ static int amazon_s3(
     return rv;
 }
 
-static int add_bucket(struct endpoint *p, const char *bucket, bool in_host, struct err *e)
+static int add_bucket(struct aws_endpoint *p, const char *bucket, bool in_host, struct err *e)
 {
     char url[3 * ENDPOINT_URL_MAX];
 
     if (in_host) {
-        snprintf(
-            url, sizeof url, "%s://%s.%s%s", p->is_https ? "https" : "http", bucket, endpoint_authority(p), p->path);
+        snprintf(url, sizeof url, "%s://%s.%s%s", p->is_https ? "https" : "http", bucket, aws_endpoint_authority(p),
+            p->path);
     } else {
         snprintf(url, sizeof url, "%s%s/%s", p->origin, p->path, bucket);
     }
-    return endpoint_parse(p, url) ? DUST_OK : err_set(e, DUST_MISUSE, "the S3 endpoint is too long. Use a shorter one");
+    return aws_endpoint_parse(p, url) ? DUST_OK
+                                      : err_set(e, DUST_MISUSE, "the S3 endpoint is too long. Use a shorter one");
 }
 
-int endpoint_of_bucket(const struct aws_config *c, const char *bucket, const char *url, const char *style,
-    struct endpoint *p, struct err *e)
+int aws_endpoint_of_bucket(const struct aws_config *c, const char *bucket, const char *url, const char *style,
+    struct aws_endpoint *p, struct err *e)
 {
     struct service s = {.url = url[0] != '\0' ? url : NULL, .url_setting = "the endpoint in an s3:// URL"};
     bool url_wants_host = strcmp(style, "virtual") == 0, is_accelerated = false, can_be_in_host, in_host;
@@ -208,7 +210,7 @@ int endpoint_of_bucket(const struct aws_config *c, const char *bucket, const cha
     int rv = read_service(c, "AWS_ENDPOINT_URL_S3", "s3.endpoint_url", &s, e);
 
     rv = rv == DUST_OK && s.url == NULL ? amazon_s3(c, &s, amazon, &is_accelerated, e) : rv;
-    rv = rv == DUST_OK ? endpoint_of_url(c, s.url != NULL ? s.url : amazon, s.url_setting, p, e) : rv;
+    rv = rv == DUST_OK ? aws_endpoint_of_url(c, s.url != NULL ? s.url : amazon, s.url_setting, p, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
@@ -239,7 +241,7 @@ int endpoint_of_bucket(const struct aws_config *c, const char *bucket, const cha
 
 /* ---- STS ---- */
 
-int endpoint_of_sts(const struct aws_config *c, struct endpoint *p, struct err *e)
+int aws_endpoint_of_sts(const struct aws_config *c, struct aws_endpoint *p, struct err *e)
 {
     const char *kind = aws_setting(c, "AWS_STS_REGIONAL_ENDPOINTS", "sts_regional_endpoints");
     struct service s = {.url = NULL};
@@ -264,5 +266,5 @@ int endpoint_of_sts(const struct aws_config *c, struct endpoint *p, struct err *
             domain_of(s.region));
     }
     snprintf(p->region, sizeof p->region, "%s", s.region);
-    return endpoint_of_url(c, s.url != NULL ? s.url : amazon, s.url_setting, p, e);
+    return aws_endpoint_of_url(c, s.url != NULL ? s.url : amazon, s.url_setting, p, e);
 }

@@ -6,7 +6,7 @@
 
 #define ENDPOINT_URL_MAX 1024
 
-struct endpoint {
+struct aws_endpoint {
     char origin[400];            /* the scheme, the host, and the port unless it is the scheme's own */
     char host[256];              /* without the brackets of an IPv6 address */
     char path[ENDPOINT_URL_MAX]; /* the rest of the URL; S3's has no slash at its end */
@@ -17,20 +17,20 @@ struct endpoint {
 };
 
 /* Sets all but the region and the certificates. Returns false unless the URL is http[s]://HOST[:PORT][/...]. */
-bool endpoint_parse(struct endpoint *p, const char *url);
+bool aws_endpoint_parse(struct aws_endpoint *p, const char *url);
 
 /* The value of the Host header. */
-const char *endpoint_authority(const struct endpoint *p);
+const char *aws_endpoint_authority(const struct aws_endpoint *p);
 
-/* The same as endpoint_parse for a service, with its certificates and without a slash at the end. `setting` is the name
- * for the error. These three return DUST_MISUSE. */
-int endpoint_of_url(
-    const struct aws_config *c, const char *url, const char *setting, struct endpoint *p, struct err *e);
+/* The same as aws_endpoint_parse for a service, with its certificates and without a slash at the end. `setting` is the
+ * name for the error. These three return DUST_MISUSE. */
+int aws_endpoint_of_url(
+    const struct aws_config *c, const char *url, const char *setting, struct aws_endpoint *p, struct err *e);
 
 /* `url` and `style` are the parameters endpoint and addressing_style of an s3:// URL, or empty. */
-int endpoint_of_bucket(const struct aws_config *c, const char *bucket, const char *url, const char *style,
-    struct endpoint *p, struct err *e);
+int aws_endpoint_of_bucket(const struct aws_config *c, const char *bucket, const char *url, const char *style,
+    struct aws_endpoint *p, struct err *e);
 
-int endpoint_of_sts(const struct aws_config *c, struct endpoint *p, struct err *e);
+int aws_endpoint_of_sts(const struct aws_config *c, struct aws_endpoint *p, struct err *e);
 
 #endif

@@ -88,7 +88,7 @@ int exchange_run_signed(
     gmtime_r(&now, &tm);
     strftime(time, sizeof time, "%Y%m%dT%H%M%SZ", &tm);
     hash_in_hex(x->body, body_hash);
-    exchange_add_header(&copy, "host", endpoint_authority(x->endpoint));
+    exchange_add_header(&copy, "host", aws_endpoint_authority(x->endpoint));
     exchange_add_header(&copy, "x-amz-content-sha256", body_hash);
     exchange_add_header(&copy, "x-amz-date", time);
     if (keys->token[0] != '\0') {

@@ -97,14 +97,14 @@ int credentials_of_role(const struct aws_config *c, const struct aws_role *role,
     struct buffer token = {.data = NULL}, form = {.data = NULL};
     bool has_token = role->token_file != NULL;
     struct web_client w = {.curl = NULL};
-    struct endpoint sts;
+    struct aws_endpoint sts;
     struct exchange x = {.method = "POST",
         .endpoint = &sts,
         .path = "/",
         .body = &form,
         .cancelled = cancelled,
         .remedy = "Check that STS can be reached there, or name it in AWS_ENDPOINT_URL_STS"};
-    int rv = endpoint_of_sts(c, &sts, e);
+    int rv = aws_endpoint_of_sts(c, &sts, e);
 
     rv = rv == DUST_OK && has_token ? read_token(c, role->token_file, &token, e) : rv;
     if (rv == DUST_OK && !make_form(role, has_token ? text_of(&token) : NULL, &form)) {
@@ -145,7 +145,7 @@ bool has_container_endpoint(const struct aws_config *c)
     return aws_variable(c, CONTAINER_RELATIVE) != NULL || aws_variable(c, CONTAINER_FULL) != NULL;
 }
 
-static int find_container(const struct aws_config *c, struct endpoint *p, struct err *e)
+static int find_container(const struct aws_config *c, struct aws_endpoint *p, struct err *e)
 {
     static const char *const agents[] = {"169.254.170.2", "169.254.170.23", "fd00:ec2::23"}; /* of ECS and EKS */
     const char *relative = aws_variable(c, CONTAINER_RELATIVE), *full = aws_variable(c, CONTAINER_FULL);
@@ -154,10 +154,10 @@ static int find_container(const struct aws_config *c, struct endpoint *p, struct
 
     if (relative != NULL) {
         snprintf(url, sizeof url, "http://%s%s", agents[0], relative);
-        if (relative[0] != '/' || !endpoint_parse(p, url)) {
+        if (relative[0] != '/' || !aws_endpoint_parse(p, url)) {
             return err_set(e, DUST_MISUSE, CONTAINER_RELATIVE " must be a path that begins with a slash");
         }
-    } else if (full == NULL || !endpoint_parse(p, full)) {
+    } else if (full == NULL || !aws_endpoint_parse(p, full)) {
         return err_set(e, DUST_MISUSE, CONTAINER_FULL " must be set to the URL of the container's credentials");
     }
     for (size_t i = 0; i < sizeof agents / sizeof agents[0]; i++) {
@@ -180,7 +180,7 @@ int credentials_of_container(
     const char *authorization = aws_variable(c, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
     struct buffer token = {.data = NULL};
     struct web_client w = {.curl = NULL};
-    struct endpoint container;
+    struct aws_endpoint container;
     struct exchange x = {.method = "GET",
         .endpoint = &container,
         .path = "",
@@ -206,7 +206,7 @@ int credentials_of_container(
     return rv;
 }
 
-static int find_instance(const struct aws_config *c, struct endpoint *p, struct err *e)
+static int find_instance(const struct aws_config *c, struct aws_endpoint *p, struct err *e)
 {
     const char *url = aws_setting(c, INSTANCE_ENDPOINT, "ec2_metadata_service_endpoint");
     const char *mode = aws_setting(c, INSTANCE_ENDPOINT "_MODE", "ec2_metadata_service_endpoint_mode");
@@ -221,7 +221,7 @@ static int find_instance(const struct aws_config *c, struct endpoint *p, struct 
     if (url == NULL) {
         url = mode != NULL && strcasecmp(mode, "IPv6") == 0 ? "http://[fd00:ec2::254]" : "http://169.254.169.254";
     }
-    rv = endpoint_of_url(c, url, INSTANCE_ENDPOINT, p, e);
+    rv = aws_endpoint_of_url(c, url, INSTANCE_ENDPOINT, p, e);
     p->avoids_proxy = true;
     return rv;
 }
@@ -247,7 +247,7 @@ int credentials_of_instance(
 {
     struct buffer nothing = {.data = (uint8_t *)""}, token = {.data = NULL}, path = {.data = NULL};
     struct web_client w = {.curl = NULL};
-    struct endpoint service;
+    struct aws_endpoint service;
     struct exchange session = {.method = "PUT",
         .endpoint = &service,
         .path = "/latest/api/token",

@@ -126,7 +126,7 @@ static int on_rewind(void *ctx, curl_off_t offset, int origin)
 
 /* ---- the request ---- */
 
-static void set_connection_options(CURL *curl, const struct endpoint *p)
+static void set_connection_options(CURL *curl, const struct aws_endpoint *p)
 {
     curl_easy_setopt(curl, CURLOPT_USERAGENT, "dust");
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);

@@ -22,7 +22,7 @@ struct exchange_header {
 
 struct exchange {
     const char *method;
-    const struct endpoint *endpoint;
+    const struct aws_endpoint *endpoint;
     const char *path;  /* encoded; it follows the endpoint's */
     const char *query; /* sorted and encoded, or NULL */
     struct exchange_header headers[EXCHANGE_HEADERS_MAX];

@@ -91,7 +91,7 @@ int s3_settings_locate(struct s3_settings *s, struct err *e)
     int rv = aws_config_read(&config, &s->choice, e);
 
     if (rv == DUST_OK) {
-        rv = endpoint_of_bucket(&config, s->bucket, s->endpoint_url, s->addressing_style, &s->endpoint, e);
+        rv = aws_endpoint_of_bucket(&config, s->bucket, s->endpoint_url, s->addressing_style, &s->endpoint, e);
         aws_config_free(&config);
     }
     return rv;

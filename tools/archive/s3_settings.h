@@ -13,7 +13,7 @@ struct s3_settings {
     char endpoint_url[S3_TEXT_MAX], addressing_style[16];
     struct aws_choice choice;
 
-    struct endpoint endpoint; /* of the bucket */
+    struct aws_endpoint endpoint; /* of the bucket */
 };
 
 /* DUST_MISUSE. */

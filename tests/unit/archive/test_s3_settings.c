@@ -82,7 +82,7 @@ static int locate(const char *url, struct s3_settings *s, struct err *e)
         return s3_settings_read(url, s, e);
     }
     assert_int_equal(aws_config_read(&config, &(struct aws_choice){.profile = ""}, e), DUST_OK);
-    rv = endpoint_of_sts(&config, &s->endpoint, e);
+    rv = aws_endpoint_of_sts(&config, &s->endpoint, e);
     aws_config_free(&config);
     return rv;
 }
@@ -118,16 +118,16 @@ static void only_loopback_is_taken_for_it(void **state)
 {
     static const char *const yes[] = {"http://127.1.2.3/", "HTTP://[::1]:1", "http://LocalHost", "http://b.localhost"};
     static const char *const no[] = {"http://127.example", "http://127.0.0.1.example", "http://localhost.example"};
-    struct endpoint p;
+    struct aws_endpoint p;
 
     (void)state;
     for (size_t i = 0; i < sizeof yes / sizeof yes[0]; i++) {
-        assert_true(endpoint_parse(&p, yes[i]) && p.is_loopback);
+        assert_true(aws_endpoint_parse(&p, yes[i]) && p.is_loopback);
     }
     for (size_t i = 0; i < sizeof no / sizeof no[0]; i++) {
-        assert_true(endpoint_parse(&p, no[i]) && !p.is_loopback);
+        assert_true(aws_endpoint_parse(&p, no[i]) && !p.is_loopback);
     }
-    assert_false(endpoint_parse(&p, "http://127.0.0.1:80@example/"));
+    assert_false(aws_endpoint_parse(&p, "http://127.0.0.1:80@example/"));
 }
 
 /* The expected value is from Python's hashlib. */
