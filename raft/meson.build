@@ -96,6 +96,7 @@ dustraft_sources = files(
   'lease/lease_member.c',
 
   'health/alone.c',
+  'health/clocks.c',
   'health/fast_election.c',
   'health/moved_files.c',
   'health/refetch.c',

@@ -12,6 +12,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/health/alone.h"
+#include "raft/health/clocks.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/moved_files.h"
 #include "raft/health/refetch.h"
@@ -42,6 +43,7 @@
 struct event_loop {
     uv_timer_t tick;
     uv_prepare_t before_sleep;
+    struct clock_watch clocks;
 
     /* libraft's state at the last loop_check_raft. */
     raft_term seen_term;
@@ -152,6 +154,7 @@ static void tick_instance(struct node *n)
     lease_leader_tick(n);
     throttle_tick(n);
     http_urls_tick(n);
+    clocks_tick(&n->event_loop->clocks, n->db);
     retention_adapt(n);
     retention_reclaim(n);
     if (!n->stopping) {

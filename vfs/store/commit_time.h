@@ -3,10 +3,13 @@
  * The writer reads its own clock while it holds the write lock, and takes a later time if the clock is not past the
  * newest one that its member knows. That newest time is in the page store, where client processes can read it.
  *
- * Invariant: a version's time is noted before a writer can start on that version. So times grow strictly along the log.
+ * Invariant: a version's time is noted before a writer can start on that version. So times grow strictly along the log,
+ * as long as the members' clocks are within CLOCK_TOLERANCE_US of each other.
  *
  * Failure cases
- *   - A clock is behind: that member's times advance by one microsecond each, until the clock has caught up.
+ *   - A clock is a little behind: that member's times advance by one microsecond each, until the clock has caught up.
+ *   - A time is further ahead of a member's clock than the tolerance: the member does not follow it, and warns. So a
+ *     wrong clock dates only the transactions that are written with it, and the times go back before or after them.
  *   - The member restarts: it finds the newest time in its log (raft/replication/fsm.c).
  *   - The member got its pages by a snapshot transfer: the lease messages bring the newest time (raft/lease/).
  *   - A member or the host process is of a release without commit times: none are recorded (membership/features.c).
@@ -24,11 +27,14 @@ struct store;
 void commit_time_enable(struct store *s, bool on);
 bool commit_time_enabled(const struct store *s);
 
-/* Later transactions must have a later time than this one. */
+/* Later transactions must have a later time than this one, unless it is too far ahead of the clock. */
 void commit_time_note(struct store *s, uint64_t time_us);
 uint64_t commit_time_newest(const struct store *s);
 
 /* The time for the transaction that is being committed, or 0 if none is recorded. Also for client processes. */
 uint64_t commit_time_next(struct store *s);
+
+/* By how much a time was too far ahead of the clock since the last call, or 0. */
+uint64_t commit_time_take_conflict(struct store *s);
 
 #endif

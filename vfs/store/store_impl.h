@@ -1,5 +1,5 @@
-/* store_impl - what store.c (readers), frame.c, version.c (stage, publish, void), trim.c, fold.c and store_attach.c (the
- * store of another process) share. Not for others. */
+/* store_impl - what store.c (readers), frame.c, version.c (stage, publish, void), trim.c, fold.c and store_attach.c
+ * (the store of another process) share. Not for others. */
 #ifndef DUST_VFS_STORE_IMPL_H
 #define DUST_VFS_STORE_IMPL_H
 
@@ -26,7 +26,8 @@
 /* Where things stand, each as store_agreed, store_head and store_base tell it. */
 struct store_told {
     struct head_info agreed, head, base;
-    struct vid next; /* what app.db is being brought to, and all that was in it is kept for who needs it; none: nothing */
+    struct vid
+        next; /* what app.db is being brought to, and all that was in it is kept for who needs it; none: nothing */
 };
 
 /* Layout of the file, all offsets fixed by the page size:
@@ -40,24 +41,25 @@ struct store_told {
 struct store_head {
     uint32_t magic, format;
     uint32_t page_size;
-    uint32_t pid; /* of the host */
+    uint32_t pid;            /* of the host */
     _Atomic uint64_t agreed; /* seq of the newest agreed version */
     _Atomic uint64_t head;   /* seq of the newest version */
     _Atomic uint64_t gen;    /* seqlock over chains, frames and app.db: odd while they change */
     _Atomic uint64_t base;   /* seq of the version app.db is at */
     _Atomic uint32_t base_n_pages;
-    _Atomic uint32_t epoch;   /* number of store_void calls */
+    _Atomic uint32_t epoch; /* number of store_void calls */
     _Atomic uint32_t n_chunks;
-    _Atomic uint32_t state;   /* enum store_state */
-    _Atomic uint32_t told_gen; /* how often that was told; the last is told[told_gen % 2], and the other is written next: */
+    _Atomic uint32_t state; /* enum store_state */
+    _Atomic uint32_t
+        told_gen; /* how often that was told; the last is told[told_gen % 2], and the other is written next: */
     struct store_told told[2]; /* those attached read on while the host stands still in the middle of it */
     _Atomic uint64_t applied;
-    _Atomic uint64_t applied_ms; /* when it last changed, as clock_ms() has it */
-    _Atomic uint64_t hosts_own; /* seq of the newest version that was written in the host process */
-    _Atomic uint32_t caught_up; /* see database.caught_up */
-    _Atomic uint64_t turn_of; /* the attached process that has the write turn, and its slot, from 1; 0: none */
+    _Atomic uint64_t applied_ms;    /* when it last changed, as clock_ms() has it */
+    _Atomic uint64_t hosts_own;     /* seq of the newest version that was written in the host process */
+    _Atomic uint32_t caught_up;     /* see database.caught_up */
+    _Atomic uint64_t turn_of;       /* the attached process that has the write turn, and its slot, from 1; 0: none */
     _Atomic uint32_t any_page_size; /* see store_any_page_size; a host of an older release leaves it 0 */
-    _Atomic uint32_t records_times;  /* see commit_time.h; likewise */
+    _Atomic uint32_t records_times; /* see commit_time.h; likewise */
     _Atomic uint64_t newest_time_us;
 };
 
@@ -68,7 +70,7 @@ struct store_readers {
 /* In a slot's seq: nothing is held, but the host may put a snapshot there, in the place of just this number. */
 #define SLOT_OFFERED ((uint64_t)1 << 63)
 
-struct store_slot { /* a cache line of its own: each reader writes its slot at every transaction */
+struct store_slot {         /* a cache line of its own: each reader writes its slot at every transaction */
     _Atomic uint64_t seq;   /* snapshot held, 0 for none; or what it is offered by (SLOT_OFFERED) */
     _Atomic uint32_t owner; /* STORE_HOST, or the number of an attached process; 0 for free */
     _Atomic uint32_t dead; /* the version with this seq (its low half), which was held here, has become void; 0: none */
@@ -89,12 +91,13 @@ struct store {
     struct region region;
     int fd;
     char *path;
-    bool attached;   /* it is another process's: see store_attach.c */
-    uint32_t owner;  /* of the slots taken here */
+    bool attached;  /* it is another process's: see store_attach.c */
+    uint32_t owner; /* of the slots taken here */
     _Atomic int refs;
-    struct locals *locals; /* attached: the frames of this process's own transactions */
-    void *slots_map;       /* attached: the part that can be written */
-    _Atomic uint64_t stopped_at; /* attached: a generation, odd, in which the host was found to have been stopped */
+    struct locals *locals;          /* attached: the frames of this process's own transactions */
+    void *slots_map;                /* attached: the part that can be written */
+    _Atomic uint64_t stopped_at;    /* attached: a generation, odd, in which the host was found to have been stopped */
+    _Atomic uint64_t time_ahead_us; /* see commit_time_take_conflict */
     struct store_head *head;
     struct store_readers *readers;
     struct store_slot *slots;
@@ -120,13 +123,13 @@ struct store {
     uint64_t n_versions;             /* of these */
     struct version *agreed;          /* NULL: the base */
     struct head_info base;
-    struct vid next; /* see store_told */
-    uint64_t backlog_from; /* seq of the last fold's target */
+    struct vid next;                /* see store_told */
+    uint64_t backlog_from;          /* seq of the last fold's target */
     _Atomic uint64_t backlog_bytes; /* of the pages that have an agreed node above that */
     _Atomic bool folding; /* app.db is being brought from `base` to something newer: what it holds now is nobody's */
-    uint64_t applied; /* index of the last entry looked at, void ones included */
-    _Atomic uint64_t durable;      /* see store_set_durable */
-    struct vid noted;              /* under mutex */
+    uint64_t applied;     /* index of the last entry looked at, void ones included */
+    _Atomic uint64_t durable; /* see store_set_durable */
+    struct vid noted;         /* under mutex */
     _Atomic bool durable_awaited;
 };
 
@@ -229,9 +232,9 @@ struct patience {
 };
 bool attach_stands_still(struct store *s, uint64_t gen, struct patience *p);
 
-/* store_attach.c: a node, and the first bytes of its frame, beyond what is known to be mapped: the host may have made more;
- * and this process may have less room for addresses than the store is long. `room`: for what is read from the file. NULL,
- * false: there is none. */
+/* store_attach.c: a node, and the first bytes of its frame, beyond what is known to be mapped: the host may have made
+ * more; and this process may have less room for addresses than the store is long. `room`: for what is read from the
+ * file. NULL, false: there is none. */
 const struct store_node *store_node_beyond(struct store *s, uint32_t node, struct store_node *room);
 bool store_frame_beyond(const struct store *s, uint32_t node, void *buf, size_t n);
 
@@ -250,7 +253,8 @@ void held_scan(struct store *s, struct held *h);
 /* Is a snapshot in [from, to) held? */
 bool held_between(const struct held *h, uint64_t from, uint64_t to);
 
-/* Under the mutex: this version has been agreed on. Free the nodes that it replaces and nobody needs, now or with a later one. */
+/* Under the mutex: this version has been agreed on. Free the nodes that it replaces and nobody needs, now or with a
+ * later one. */
 void store_trim_replaced(struct store *s, struct version *v);
 
 /* Under the mutex, generation open: free the nodes of all pages that nobody needs. */

@@ -8,6 +8,9 @@
 
 #define TIME_TEXT_SIZE 40
 
+/* Two clocks that differ by more than this cannot both be right. */
+#define CLOCK_TOLERANCE_US ((uint64_t)60 * 1000000)
+
 static inline uint64_t wall_clock_us(void)
 {
     struct timespec t;
