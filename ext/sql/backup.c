@@ -1,5 +1,6 @@
 /* The pages are those that SQLite's backup reads in one transaction (https://www.sqlite.org/c3ref/backup_finish.html):
- * a snapshot, which stays what it is however long it takes. The copy needs no journal: until it is whole it is nobody's. */
+ * a snapshot, which stays what it is however long it takes. The copy needs no journal: until it is whole it is
+ * nobody's. */
 #include "ext/sql/backup.h"
 
 #include <errno.h>
@@ -57,7 +58,7 @@ static int copy(struct sqlite_lib *lib, const char *path, const struct dfile *as
     if (rc == SQLITE_OK) {
         api->busy_timeout(from, BUSY_MS);
         same_level(api, from, as);
-        rc = api->exec(from, "BEGIN; SELECT 1 FROM sqlite_master LIMIT 1", NULL, NULL, NULL);
+        rc = api->exec(from, "BEGIN; PRAGMA schema_version", NULL, NULL, NULL);
     }
     if (rc != SQLITE_OK) {
         rv = failed(api, from, rc, path, e);
@@ -127,10 +128,10 @@ static int finish(const char *partial, const char *dest, struct err *e)
         return rv;
     }
     rv = give_name(partial, dest);
-    return rv == 0        ? DUST_OK
-           : rv == EEXIST ? err_set(e, DUST_EXISTS,
-                                "%s already exists and will not be overwritten: choose another name", dest)
-                          : err_sys(e, rv, "cannot create %s", dest);
+    return rv == 0 ? DUST_OK
+           : rv == EEXIST
+               ? err_set(e, DUST_EXISTS, "%s already exists and will not be overwritten: choose another name", dest)
+               : err_sys(e, rv, "cannot create %s", dest);
 }
 
 int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as, const char *dest, int *n_pages,
@@ -152,7 +153,8 @@ int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as,
     if (fd < 0) {
         return errno == EEXIST ? err_set(e, DUST_EXISTS,
                                      "%s already exists: another backup is running or was interrupted. If none is "
-                                     "running, delete the file", partial)
+                                     "running, delete the file",
+                                     partial)
                                : err_sys(e, errno, "cannot create %s", partial);
     }
     close(fd);

@@ -83,6 +83,8 @@ def test_a_schema_that_cannot_be_parsed_stops_no_member(servers, tmp_path, rest)
     assert "malformed database schema" in b.post("/db/execute", ["INSERT INTO users VALUES('Bob')"]).text
     assert "malformed database schema" in dust("sql", "INSERT INTO users VALUES('Bob')", b.path).stderr
     assert b"Ann" in backup(b)
+    assert dust("backup", str(tmp_path / "copy.db"), b.path).returncode == 0
+    assert b"Ann" in (tmp_path / "copy.db").read_bytes()
     assert "malformed database schema" in b.get("/db/backup?vacuum").text
     assert b.post("/leader?wait").status == 200
     check_state_can_be_read(b)
