@@ -27,7 +27,7 @@ add_project_arguments(
 )
 
 if get_option('bug') != 'none'
-  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row'] # as numbered in vfs/util/bug.h
+  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row', 'guard'] # as numbered in vfs/util/bug.h
   foreach number : range(bugs.length())
     if bugs[number] == get_option('bug')
       add_project_arguments('-DDUST_BUG=@0@'.format(number), language: 'c')
@@ -101,6 +101,7 @@ dust_command_sources = files('tools/dust/bench.c', 'tools/dust/change.c', 'tools
   'tools/dust/databases.c', 'tools/dust/deadline.c', 'tools/dust/holder.c', 'tools/dust/keeper.c', 'tools/dust/ready.c',
   'tools/dust/stop.c', 'ext/util/rows.c', 'tools/dust/preload_path.c', 'tools/dust/http.c', 'tools/dust/http_flags.c',
   'tools/dust/archive_flags.c', 'tools/dust/archive_library.c', 'tools/dust/archive_readers.c', 'tools/dust/archiving.c',
+  'tools/dust/placeholder.c', 'tools/dust/run_archive.c',
   'tools/dust/restore_if_empty.c', 'tools/dust/times.c', 'ext/util/folder.c')
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,

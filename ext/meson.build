@@ -22,6 +22,7 @@ dustext_sources = files(
   'member/registry.c',
   'member/relocate.c',
   'member/replaced.c',
+  'member/restoring.c',
   'member/resume.c',
 
   'conn/adopt.c',

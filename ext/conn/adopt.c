@@ -9,6 +9,7 @@
 #include "ext/member/open.h"
 #include "ext/member/options.h"
 #include "ext/member/permission.h"
+#include "ext/member/restoring.h"
 #include "ext/util/pragma.h"
 
 /* SQLite's own in-memory journal grows with the transaction. A connection whose VFS is dust's now can use dust's
@@ -91,6 +92,10 @@ int adopt_if_member(struct conn *c, struct err *e)
 
     if (path == NULL || *path == '\0' || c->files != NULL || begin_is_preparing()) {
         return DUST_OK;
+    }
+    rv = registry_is_member_path(path) ? DUST_OK : restoring_await(path, e); /* open_member waits too */
+    if (rv != DUST_OK) {
+        return rv;
     }
     if (!registry_is_member_path(path)) {
         rv = enroll_if_asked(c, path, &h, e);

@@ -20,6 +20,7 @@
 #include "ext/member/founding.h"
 #include "ext/member/kept.h"
 #include "ext/member/leftover.h"
+#include "ext/member/restoring.h"
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
 #include "ext/util/pragma.h"
@@ -43,8 +44,8 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
     int rv;
 
     if (text == NULL || *text == '\0') {
-        return err_set(e, DUST_MISUSE,
-            "this member needs an address to listen on, as host:port (for example 127.0.0.1:4001)");
+        return err_set(
+            e, DUST_MISUSE, "this member needs an address to listen on, as host:port (for example 127.0.0.1:4001)");
     }
     rv = address_read(text, a, e);
     if (rv == DUST_OK && !keyed && !a->is_name && !address_is_loopback(a)) { /* a name is judged when it resolves */
@@ -57,8 +58,8 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
 }
 
 /* How others reach it, and whether they may. */
-static int own_addresses(const struct start_options *o, struct keys *keys, struct address *bind, struct address *advertise,
-    struct err *e)
+static int own_addresses(
+    const struct start_options *o, struct keys *keys, struct address *bind, struct address *advertise, struct err *e)
 {
     int rv = o->keyfile != NULL ? keys_read(o->keyfile, keys, e) : DUST_OK;
 
@@ -126,12 +127,16 @@ static int prepare_once(struct sqlite_lib *lib, const char *path, bool *locked, 
 
 /* SQLite does not wait for other connections when it leaves WAL mode. Two processes that try at the same time are in
  * each other's way, so each closes its connection and tries again after a pause of its own. */
-int begin_prepare(struct sqlite_lib *lib, const char *path, struct err *e)
+int begin_prepare(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e)
 {
-    int rv = founding_fill(path, e);
-    uint64_t until = clock_ms() + PREPARE_RETRY_MS;
+    uint64_t until;
     bool locked;
+    int rv;
 
+    preparing++;
+    rv = founding_fill(lib, path, has_directory, e);
+    preparing--;
+    until = clock_ms() + PREPARE_RETRY_MS;
     if (rv != DUST_OK) {
         return rv;
     }
@@ -153,13 +158,13 @@ void begin_set_limits(const struct start_options *o, struct node_options *opt)
     }
 }
 
-static int whom_to_join(const char *text, const char *own, const char *advertised, struct node_options *opt,
-    struct err *e)
+static int whom_to_join(
+    const char *text, const char *own, const char *advertised, struct node_options *opt, struct err *e)
 {
     unsigned others = 0;
     struct err why;
-    int rv = address_read_list(text != NULL ? text : "", opt->join, sizeof opt->join / sizeof opt->join[0], &opt->n_join,
-        &why);
+    int rv = address_read_list(
+        text != NULL ? text : "", opt->join, sizeof opt->join / sizeof opt->join[0], &opt->n_join, &why);
 
     if (rv != DUST_OK) {
         return err_set(e, rv, "join: %s", why.text);
@@ -195,8 +200,8 @@ static bool has_member_file(const struct database *db)
 
 /* Create the data directory, or reuse one from an interrupted start, and take its host lock. Returns DUST_BUSY if
  * another process holds the lock, and DUST_AGAIN if another process has just removed the directory. */
-static int claim(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct database **out,
-    struct err *e)
+static int claim(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct database **out, struct err *e)
 {
     char host[4096 + 16];
     struct database *db = NULL;
@@ -282,8 +287,13 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
     struct database_content content;
     struct hosted *h = NULL;
     struct node *node;
-    int rv = bootstrapping ? begin_prepare(lib, path, e) : DUST_OK;
+    struct vid origin = {{0}};
+    int rv = restoring_check(path, e);
 
+    rv = rv == DUST_OK && bootstrapping ? begin_prepare(lib, path, true, e) : rv;
+    if (bootstrapping) {
+        db->page_size = 0; /* a restore may have changed it */
+    }
     rv = rv == DUST_OK ? open_database(db, o, bootstrapping, &content, e) : rv;
     rv = rv == DUST_OK ? database_reserve(db, &content, e) : rv;
     rv = rv == DUST_OK ? cksumvfs_check_file(db->file, path, e) : rv;
@@ -310,7 +320,8 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
         rv = err_set(e, DUST_IO, "cannot initialize the random number generator");
         goto fail;
     }
-    founding_choose_id(path, &opt.self.cluster);
+    origin = founding_origin(db->file);
+    opt.self.cluster = founding_choose_id(&origin);
     opt.n_pages = content.n_pages;
     if (o->bootstrap_expect == 0) {
         superseded_watch(&opt.self, content.n_pages > 1);
@@ -338,6 +349,9 @@ fail:
         return rv;
     }
     if (opt.n_pages == 0 || unmark(db)) {
+        if (!vid_none(&origin)) {
+            founding_record_origin(db->base, path, &origin, NULL); /* the header marker has overwritten it */
+        }
         folder_undo(path, e); /* with the lock: whoever gets it would finish the start */
     } else {
         err_add(e,
@@ -348,8 +362,8 @@ fail:
     return rv;
 }
 
-int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e)
+int begin_cluster(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
     struct node_options opt = {.mode = NODE_BOOTSTRAP, .election_ms = o->election_ms};
     struct address bind, advertise;
@@ -394,7 +408,8 @@ static int check_content(struct database *db, struct database_content *content, 
             content->marked && opt->bootstrap_expect != 0
                 ? "%s is a copy of a member's database, without its data directory. To join the cluster, move the file "
                   "away. To begin a new cluster with it, first make a plain database from it with `dust restore`"
-                : "%s is not empty, and joining would replace its contents: join with a new, empty database, or start a "
+                : "%s is not empty, and joining would replace its contents: join with a new, empty database, or start "
+                  "a "
                   "cluster on this one",
             db->path);
     }
@@ -422,14 +437,19 @@ static void undo_join(struct database *db, bool was_empty, struct err *e)
     }
 }
 
-int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e)
+int begin_joined(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
     bool counted_on = false, was_empty = false;
     struct member founder = {.id = 0};
-    struct node_options opt = {.mode = NODE_JOIN, .election_ms = o->election_ms, .standby = o->standby,
-        .vote_later = o->vote_later, .join_patterns = o->patterns,
-        .counted_on = &counted_on, .bootstrap_expect = o->standby ? 0 : o->bootstrap_expect, .founder = &founder};
+    struct node_options opt = {.mode = NODE_JOIN,
+        .election_ms = o->election_ms,
+        .standby = o->standby,
+        .vote_later = o->vote_later,
+        .join_patterns = o->patterns,
+        .counted_on = &counted_on,
+        .bootstrap_expect = o->standby ? 0 : o->bootstrap_expect,
+        .founder = &founder};
     struct database_content content = {.n_pages = 0};
     struct hosted *h = NULL;
     struct database *db = NULL;

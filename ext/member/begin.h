@@ -5,10 +5,10 @@
 #include "ext/member/registry.h"
 
 /* See registry_start and registry_join. The entry is listed. Under the registry's lock: one at a time. */
-int begin_cluster(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e);
-int begin_joined(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e);
+int begin_cluster(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e);
+int begin_joined(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e);
 
 /* An address of ours, in a cluster with a key or without. */
 int begin_own_address(const char *text, bool keyed, struct address *a, struct err *e);
@@ -16,8 +16,9 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
 /* Are `bind` and `advertise` addresses that a member may have? */
 int begin_check_own(const struct start_options *o, struct err *e);
 
-/* Takes the database of a new cluster out of WAL mode and gives it a first page, using the underlying VFS. */
-int begin_prepare(struct sqlite_lib *lib, const char *path, struct err *e);
+/* Takes the database of a new cluster out of WAL mode and gives it a first page, using the underlying VFS. It calls
+ * founding_fill first. */
+int begin_prepare(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e);
 
 /* Is this thread inside begin_prepare? The connection that it opens has to stay a plain one. */
 bool begin_is_preparing(void);

@@ -1,11 +1,34 @@
+/* The archive is restored to PATH-restoring.partial, and only then put in place. Meanwhile restoring.h keeps programs
+ * away.
+ *
+ * Invariants
+ *   - A database that has a table is never changed.
+ *   - An existing file is filled in one transaction and not replaced, because a program may have it open.
+ *
+ * Failure cases
+ *   - The process ends at any point: the database is as before or complete, and the next start goes on from there.
+ *   - A program without dust creates a table during the restore: the start fails, and the program's file stays.
+ *   - A program that had passed restoring.h begins a cluster during the restore: the same. */
 #include "ext/member/founding.h"
 
 #include <errno.h>
-#include <sodium.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <sqlite3ext.h>
 #include <stdatomic.h>
-#include <sys/stat.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
 
+#include "ext/member/registry.h"
+#include "ext/member/restoring.h"
+#include "ext/util/folder.h"
+#include "vfs/file/lib.h"
 #include "vfs/format/lineage.h"
+
+#define BUSY_MS 5000
+#define NAME_SIZE (PATH_MAX + 32)
+#define COUNT_TABLES "SELECT count(*) FROM sqlite_master WHERE type = 'table' AND substr(name, 1, 7) != 'sqlite_'"
 
 static const struct founding_hooks *_Atomic current;
 
@@ -14,24 +37,207 @@ void founding_set_hooks(const struct founding_hooks *hooks)
     atomic_store(&current, hooks);
 }
 
-int founding_fill(const char *path, struct err *e)
-{
-    const struct founding_hooks *hooks = atomic_load(&current);
-    struct stat st;
+/* ---- the origin ---- */
 
-    if (hooks == NULL || (stat(path, &st) == 0 ? st.st_size != 0 : errno != ENOENT)) {
-        return DUST_OK;
+struct vid founding_origin(sqlite3_file *file)
+{
+    uint8_t bytes[ORIGIN_SIZE] = {0};
+
+    if (file != NULL && file->pMethods != NULL) {
+        file->pMethods->xRead(file, bytes, sizeof bytes, ORIGIN_OFFSET);
     }
-    return hooks->fill(path, e);
+    return origin_decode(bytes);
 }
 
-void founding_choose_id(const char *path, struct vid *cluster)
+int founding_record_origin(sqlite3_vfs *base, const char *path, const struct vid *origin, struct err *e)
+{
+    sqlite3_file *file = calloc(1, (size_t)base->szOsFile);
+    int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_MAIN_DB;
+    uint8_t bytes[ORIGIN_SIZE];
+    bool done;
+
+    origin_encode(bytes, origin);
+    done = file != NULL && base->xOpen(base, path, file, flags, &flags) == SQLITE_OK &&
+           file->pMethods->xWrite(file, bytes, sizeof bytes, ORIGIN_OFFSET) == SQLITE_OK &&
+           file->pMethods->xSync(file, SQLITE_SYNC_NORMAL) == SQLITE_OK;
+    if (file != NULL && file->pMethods != NULL) {
+        file->pMethods->xClose(file);
+    }
+    free(file);
+    return done ? DUST_OK : err_set(e, DUST_IO, "cannot write the header of %s: check the disk", path);
+}
+
+struct vid founding_choose_id(const struct vid *origin)
+{
+    struct vid cluster;
+
+    randombytes_buf(cluster.b, sizeof cluster.b);
+    if (!vid_none(origin)) {
+        lineage_derive(&cluster, origin);
+    }
+    return cluster;
+}
+
+/* ---- the contents ---- */
+
+static int open_plain(struct sqlite_lib *lib, const char *path, sqlite3 **db)
+{
+    int rc = lib->api->open_v2(path, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE, lib->base->zName);
+
+    return rc == SQLITE_OK ? lib->api->busy_timeout(*db, BUSY_MS) : rc;
+}
+
+static int count_tables(struct sqlite_lib *lib, sqlite3 *db, int *tables)
+{
+    sqlite3_stmt *stmt = NULL;
+    int rc = lib->api->prepare_v2(db, COUNT_TABLES, -1, &stmt, NULL);
+
+    if (rc == SQLITE_OK) {
+        *tables = lib->api->step(stmt) == SQLITE_ROW ? lib->api->column_int(stmt, 0) : 0;
+        rc = lib->api->finalize(stmt);
+    }
+    return rc;
+}
+
+static int cannot_restore(struct sqlite_lib *lib, sqlite3 *db, const char *path, struct err *e)
+{
+    return err_set(e, DUST_REFUSED,
+        "cannot restore into %s: %s. Stop the programs that use it, or move the file away, and start again", path,
+        lib->api->errmsg(db));
+}
+
+/* A database without tables also leaves WAL mode, so that a program in the way is noticed before the download. */
+static int inspect(struct sqlite_lib *lib, const char *path, int *tables, struct vid *origin, struct err *e)
+{
+    sqlite3_file *file = NULL;
+    sqlite3 *db = NULL;
+    int rv = DUST_OK;
+
+    if (access(path, F_OK) != 0) {
+        return DUST_OK;
+    }
+    if (open_plain(lib, path, &db) != SQLITE_OK || count_tables(lib, db, tables) != SQLITE_OK ||
+        (*tables == 0 && lib->api->exec(db, "PRAGMA journal_mode=DELETE", NULL, NULL, NULL) != SQLITE_OK)) {
+        rv = cannot_restore(lib, db, path, e);
+    } else {
+        lib->api->file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+        *origin = founding_origin(file);
+    }
+    lib->api->close(db);
+    return rv;
+}
+
+/* SQLite would put the contents of these into the restored file. */
+static int check_no_journal(const char *path, struct err *e)
+{
+    static const char *const suffixes[] = {"-journal", "-wal"};
+    char name[NAME_SIZE];
+
+    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0] && access(path, F_OK) != 0; i++) {
+        snprintf(name, sizeof name, "%s%s", path, suffixes[i]);
+        if (access(name, F_OK) == 0) {
+            return err_set(e, DUST_REFUSED, "--restore-if-empty: %s is left from an earlier database. Delete it", name);
+        }
+    }
+    return DUST_OK;
+}
+
+static int used_meanwhile(const char *path, struct err *e)
+{
+    return err_set(e, DUST_REFUSED,
+        "a program began to use %s during the restore. Stop it, move the file and any %s-dust away, and start again",
+        path, path);
+}
+
+static int copy_into(struct sqlite_lib *lib, const char *from, const char *path, struct err *e)
+{
+    static const char keep_lock[] =
+        "PRAGMA journal_mode=DELETE; PRAGMA locking_mode=EXCLUSIVE; BEGIN EXCLUSIVE; ROLLBACK";
+    const sqlite3_api_routines *api = lib->api;
+    sqlite3 *source = NULL, *db = NULL;
+    sqlite3_backup *backup;
+    int rv = DUST_OK, tables = 0;
+
+    if (open_plain(lib, from, &source) != SQLITE_OK) {
+        rv = cannot_restore(lib, source, path, e);
+    } else if (open_plain(lib, path, &db) != SQLITE_OK || api->exec(db, keep_lock, NULL, NULL, NULL) != SQLITE_OK ||
+               count_tables(lib, db, &tables) != SQLITE_OK) {
+        rv = cannot_restore(lib, db, path, e);
+    } else if (tables != 0) {
+        rv = used_meanwhile(path, e);
+    } else {
+        int rc;
+
+        backup = api->backup_init(db, "main", source, "main");
+        rc = backup != NULL ? api->backup_step(backup, -1) : SQLITE_ERROR;
+        rv = api->backup_finish(backup) == SQLITE_OK && rc == SQLITE_DONE ? DUST_OK : cannot_restore(lib, db, path, e);
+    }
+    api->close(db);
+    api->close(source);
+    return rv;
+}
+
+static int put_in_place(struct sqlite_lib *lib, const char *from, const char *path, struct err *e)
+{
+    int rv = check_no_journal(path, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (renameat2(AT_FDCWD, from, AT_FDCWD, path, RENAME_NOREPLACE) == 0 || link(from, path) == 0) {
+        return folder_flush_parent(path, e);
+    }
+    return errno == EEXIST ? copy_into(lib, from, path, e) : err_sys(e, errno, "cannot create %s", path);
+}
+
+static int restore(struct sqlite_lib *lib, const struct founding_hooks *hooks, const char *path, const char *restored,
+    bool has_directory, struct err *e)
+{
+    int rv = check_no_journal(path, e);
+
+    rv = rv == DUST_OK ? hooks->restore(restored, e) : rv;
+    if (rv != DUST_OK) {
+        return rv == DUST_NOTFOUND ? DUST_OK : rv;
+    }
+    rv = !has_directory && registry_is_member_path(path) ? used_meanwhile(path, e)
+                                                         : put_in_place(lib, restored, path, e);
+    unlink(restored);
+    return rv;
+}
+
+static int check_or_restore(
+    struct sqlite_lib *lib, const struct founding_hooks *hooks, const char *path, bool has_directory, struct err *e)
+{
+    struct vid origin = {{0}}, cluster = {{0}};
+    char restored[NAME_SIZE];
+    int tables = 0, rv;
+
+    snprintf(restored, sizeof restored, "%s-restoring.partial", path);
+    unlink(restored);
+    rv = inspect(lib, path, &tables, &origin, e);
+    if (rv == DUST_OK && (tables != 0 || !vid_none(&origin))) {
+        cluster = vid_none(&origin) ? cluster : founding_choose_id(&origin);
+        rv = hooks->check(&cluster, e);
+        if (rv == DUST_EXISTS && tables != 0) {
+            restoring_end(path); /* nothing is going to be restored */
+        }
+        if (rv != DUST_EXISTS || tables != 0) {
+            return rv == DUST_EXISTS ? DUST_REFUSED : rv;
+        }
+        rv = DUST_OK;
+    }
+    return rv == DUST_OK ? restore(lib, hooks, path, restored, has_directory, e) : rv;
+}
+
+int founding_fill(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e)
 {
     const struct founding_hooks *hooks = atomic_load(&current);
-    struct vid predecessor;
+    int rv = hooks != NULL ? restoring_begin(path, true, e) : DUST_OK;
 
-    randombytes_buf(cluster->b, sizeof cluster->b);
-    if (hooks != NULL && hooks->predecessor(path, &predecessor)) {
-        lineage_derive(cluster, &predecessor);
+    if (rv == DUST_OK && hooks != NULL) {
+        hooks->hold_address(true);
+        rv = check_or_restore(lib, hooks, path, has_directory, e);
+        hooks->hold_address(false);
     }
+    return rv;
 }

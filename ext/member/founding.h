@@ -1,28 +1,45 @@
-/* founding - lets the program supply the first contents of a new cluster. `dust serve --restore-if-empty` uses it. */
+/* founding - the first contents and the id of a new cluster. With `--restore-if-empty` the command supplies the
+ * contents from an archive. All paths are full ones, and end with two NULs, as SQLite's file names do. */
 #ifndef DUST_EXT_MEMBER_FOUNDING_H
 #define DUST_EXT_MEMBER_FOUNDING_H
 
+#include <sqlite3.h>
 #include <stdbool.h>
 
 #include "vfs/format/vid.h"
 #include "vfs/util/err.h"
 
-/* Both are called by the thread that opens the database, once it is certain that this member begins a new cluster. */
-struct founding_hooks {
-    /* The database is missing or empty. The hook may put one in its place. An error makes the open fail. */
-    int (*fill)(const char *path, struct err *e);
+struct sqlite_lib;
 
-    /* Does the database continue another cluster's? Then *cluster gets that cluster's id. */
-    bool (*predecessor)(const char *path, struct vid *cluster);
+/* They are called by the thread that opens the database, once it is certain that this member begins a new cluster. An
+ * error makes the open fail. */
+struct founding_hooks {
+    /* May a cluster with this id use the archive? It is zeros if the database has no origin. DUST_EXISTS: no, the
+     * archive holds another cluster's data. */
+    int (*check)(const struct vid *cluster, struct err *e);
+
+    /* Restores the archive to the new file `to`. DUST_NOTFOUND: there is no archive yet. */
+    int (*restore)(const char *to, struct err *e);
+
+    /* Called before and after these. The member does not listen at its address meanwhile. */
+    void (*hold_address)(bool is_held);
 };
 
 /* *hooks must stay valid until the process ends. */
 void founding_set_hooks(const struct founding_hooks *hooks);
 
-/* Calls the hook `fill` if the database is missing or empty. */
-int founding_fill(const char *path, struct err *e);
+/* If there are hooks: restores a database that is missing or has no tables, and refuses one whose tables are not the
+ * archive's. The connections that it opens have to stay plain ones. `has_directory`: this process has claimed the data
+ * directory. */
+int founding_fill(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e);
 
-/* Chooses the new cluster's id. */
-void founding_choose_id(const char *path, struct vid *cluster);
+/* The cluster that the plain database comes from (vfs/format/lineage.h), or zeros. */
+struct vid founding_origin(sqlite3_file *file);
+
+/* Records it in a plain database, durably. */
+int founding_record_origin(sqlite3_vfs *base, const char *path, const struct vid *origin, struct err *e);
+
+/* An id for a new cluster on a database with this origin. */
+struct vid founding_choose_id(const struct vid *origin);
 
 #endif

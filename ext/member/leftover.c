@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/member/founding.h"
 #include "ext/util/folder.h"
 #include "raft/identity/bootstrap_file.h"
 #include "raft/identity/member.h"
@@ -43,8 +44,9 @@ static int restore_database(struct database *db, const struct member *self, stru
     if (rv != DUST_OK || file.kind == FILE_MISSING || file.kind == FILE_EMPTY || file.kind == FILE_PLAIN) {
         return rv;
     }
-    if (self->id == 1) {
-        return unmark_copy(db->base, db->path, e);
+    if (self->id == 1) { /* the next cluster continues whatever this one would have continued */
+        rv = unmark_copy(db->base, db->path, e);
+        return rv == DUST_OK ? founding_record_origin(db->base, db->path, &self->cluster, e) : rv;
     }
     rv = database_open_file(db, &content, e);
     if (rv == DUST_OK && content.marked) {

@@ -11,6 +11,7 @@
 #include "ext/member/kept.h"
 #include "ext/member/leftover.h"
 #include "ext/member/replaced.h"
+#include "ext/member/restoring.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
 
@@ -47,7 +48,7 @@ static int create(struct opening *op, struct err *e)
     } else {
         rv = begin_check_own(&op->o, e);
         if (rv == DUST_OK) {
-            rv = begin_prepare(op->lib, op->name, e);
+            rv = begin_prepare(op->lib, op->name, false, e);
         }
         if (rv == DUST_OK) {
             rv = registry_start(op->lib, op->name, &op->o, &op->h, e);
@@ -185,6 +186,7 @@ static int attempt(struct opening *op, struct err *e)
     start_options_init(&op->o);
     op->h = NULL;
     rv = options_read_uri(op->lib, op->name, &op->o, e);
+    rv = rv == DUST_OK && !known ? restoring_await(op->name, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }

@@ -21,6 +21,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/member/founding.h"
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
 #include "raft/net/lookup.h"
@@ -189,7 +190,8 @@ static int copy_database(struct recovery *r, struct err *e)
 
 static int copy_folder(struct recovery *r, struct err *e)
 {
-    /* Without the checksums all pages are taken as they are, and without the promise whatever of the log can be read. */
+    /* Without the checksums all pages are taken as they are, and without the promise whatever of the log can be read.
+     */
     static const char *const files[] = {"member", "sums", "sums-next", "promise"};
     char from[PATH_SIZE + 300], to[PATH_SIZE + 300];
     struct dirent *d;
@@ -449,8 +451,8 @@ static int check_names(struct recovery *r, struct err *e)
     return folder_check_new(r->dest, e);
 }
 
-int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, bool force, char said[ERR_TEXT_MAX],
-    struct err *e)
+int recover_run(
+    struct sqlite_lib *lib, const char *src, const char *dest, bool force, char said[ERR_TEXT_MAX], struct err *e)
 {
     struct recovery *r = calloc(1, sizeof *r);
     char hex[VID_HEX_SIZE], unread[80] = "";
@@ -486,6 +488,9 @@ int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, bool 
     if (rv == DUST_OK) {
         store_agreed(r->db->store, &r->found.head);
         rv = database_end(r->db, e);
+    }
+    if (rv == DUST_OK && r->has_folder) {
+        rv = founding_record_origin(r->lib->base, r->dest, &r->self.cluster, e);
     }
     if (rv == DUST_OK) {
         r->made_file = false;

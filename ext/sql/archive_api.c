@@ -2,6 +2,7 @@
 
 #include "ext/conn/conn.h"
 #include "ext/conn/lookup.h"
+#include "ext/member/restoring.h"
 #include "ext/sql/archive_host.h"
 #include "ext/util/version.h"
 #include "vfs/store/commit_time.h"
@@ -147,4 +148,6 @@ const struct archive_api archive_api = {
     .read_pages = read_pages,
     .report = send_report,
     .set_founding_hooks = founding_set_hooks,
+    .restoring_begin = restoring_begin,
+    .restoring_end = restoring_end,
 };

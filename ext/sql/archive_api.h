@@ -39,6 +39,10 @@ struct archive_api {
     int (*report)(sqlite3 *db, const struct archiver_report *report, struct err *e);
 
     void (*set_founding_hooks)(const struct founding_hooks *hooks);
+
+    /* As in ext/member/restoring.h. */
+    int (*restoring_begin)(const char *path, bool must_complete, struct err *e);
+    void (*restoring_end)(const char *path);
 };
 
 extern const struct archive_api archive_api;

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 int archive_open(struct archive *a, const char *url, const struct keys *keys, const atomic_bool *cancelled,
-    unsigned attempts, struct err *e)
+    struct retries retries, struct err *e)
 {
     int rv;
 
@@ -14,7 +14,7 @@ int archive_open(struct archive *a, const char *url, const struct keys *keys, co
     if (sodium_init() < 0) {
         return err_set(e, DUST_IO, "cannot initialize the random number generator");
     }
-    rv = target_open(url, cancelled, attempts, &a->target, e);
+    rv = target_open(url, cancelled, retries, &a->target, e);
     if (rv == DUST_OK) {
         codec_init(&a->codec, keys);
     }
@@ -55,14 +55,19 @@ int archive_get_header(struct archive *a, struct name name, struct header *h, st
     return rv == DUST_OK ? check_cluster(a, &name, h, e) : rv;
 }
 
+int archive_encode(
+    struct archive *a, struct name name, struct header *h, const struct buffer *body, struct buffer *out, struct err *e)
+{
+    h->cluster = a->generation.cluster;
+    a->codec.key = a->generation.key;
+    return object_encode(&a->codec, name.text, h, body, out, e);
+}
+
 int archive_put(
     struct archive *a, struct name name, struct header *h, const struct buffer *body, enum put_mode mode, struct err *e)
 {
-    int rv;
+    int rv = archive_encode(a, name, h, body, &a->stored, e);
 
-    h->cluster = a->generation.cluster;
-    a->codec.key = a->generation.key;
-    rv = object_encode(&a->codec, name.text, h, body, &a->stored, e);
     return rv == DUST_OK ? target_put(a->target, name.text, &a->stored, mode, e) : rv;
 }
 

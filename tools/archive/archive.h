@@ -6,17 +6,18 @@
 #include "tools/archive/names.h"
 #include "tools/archive/target.h"
 
-#define READER_ATTEMPTS 6 /* for each request, which takes about three seconds if the server is down */
-
 /* One cluster's part of an archive. */
 struct generation {
     unsigned number;
     struct vid cluster; /* none: objects of any cluster are accepted */
     unsigned key;
 
-    /* When it was created: the last generation that had transactions, or the first one, and where that one ended. */
+    uint64_t created_us;
+
+    /* The generation that was the current one then, or 0; where its log ended; and one more than the time at
+     * which its retention was written. Version 0.2.0 named the last one with transactions, and left 0 in the last. */
     unsigned earlier;
-    uint64_t earlier_end;
+    uint64_t earlier_end, earlier_recorded;
 };
 
 struct archive {
@@ -30,7 +31,7 @@ struct archive {
 
 /* It does not contact the target. After a failure there is nothing to close. */
 int archive_open(struct archive *a, const char *url, const struct keys *keys, const atomic_bool *cancelled,
-    unsigned attempts, struct err *e);
+    struct retries retries, struct err *e);
 void archive_close(struct archive *a);
 
 /* `body` may be NULL. */
@@ -39,7 +40,9 @@ int archive_get(struct archive *a, struct name name, struct header *h, struct bu
 /* Fetches and checks only the header. */
 int archive_get_header(struct archive *a, struct name name, struct header *h, struct err *e);
 
-/* Fills in h->cluster. `body` may be NULL. */
+/* These fill in h->cluster. `body` may be NULL. */
+int archive_encode(struct archive *a, struct name name, struct header *h, const struct buffer *body, struct buffer *out,
+    struct err *e);
 int archive_put(struct archive *a, struct name name, struct header *h, const struct buffer *body, enum put_mode mode,
     struct err *e);
 

@@ -19,7 +19,6 @@
 #include "tools/archive/snapshotter.h"
 #include "tools/archive/source.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/wall_clock.h"
 
 #define TICK_MS 50u
 #define REPORT_MS 100u
@@ -133,8 +132,11 @@ int archiver_start(const struct archiver_options *options, struct archiver **out
     cond_init_monotonic(&a->ticked);
     cond_init_monotonic(&a->changed);
     for (unsigned i = 0; i < options->n_urls; i++) {
-        a->destinations[i] =
-            (struct destination){.archiver = a, .url = options->urls[i], .shipped_ms = now, .restorable_ms = now};
+        a->destinations[i] = (struct destination){.archiver = a,
+            .url = options->urls[i],
+            .keep_ms = options->keep_ms,
+            .shipped_ms = now,
+            .restorable_ms = now};
     }
     rv = source_open(options, &a->db, e);
     rv = rv == DUST_OK ? take_sample(a, e) : rv;
@@ -160,6 +162,18 @@ bool archiver_is_refused(struct archiver *a)
     return all;
 }
 
+bool archiver_is_foreign(struct archiver *a)
+{
+    bool all = true;
+
+    pthread_mutex_lock(&a->mutex);
+    for (unsigned i = 0; i < a->options->n_urls; i++) {
+        all = all && a->destinations[i].is_foreign && a->destinations[i].progress.attachments == 0;
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return all;
+}
+
 static int finishing_result(const struct destination *d)
 {
     const struct archiver *a = d->archiver;
@@ -167,7 +181,7 @@ static int finishing_result(const struct destination *d)
 
     if (destination_has_reached_goal(d) && destination_is_restorable(d) && d->is_settled &&
         (!a->is_thorough || d->thorough_rounds != 0)) {
-        return DUST_OK;
+        return a->is_thorough && d->failures[JOB_EXPIRY] + d->failures[JOB_RETENTION] != 0 ? DUST_IO : DUST_OK;
     }
     if (d->is_refused || d->failures[JOB_MEMBER] != 0) {
         return DUST_IO;
@@ -175,7 +189,7 @@ static int finishing_result(const struct destination *d)
     if (a->is_thorough) {
         return d->failures[JOB_LOG] + d->failures[JOB_SNAPSHOTS] >= THOROUGH_FAILURES ? DUST_IO : DUST_AGAIN;
     }
-    return a->has_goal && (clock_ms() - since_ms >= FINISH_STALLED_MS || d->error_us > a->goal_us) ? DUST_IO
+    return a->has_goal && (clock_ms() - since_ms >= FINISH_STALLED_MS || d->error_ms > a->goal_ms) ? DUST_IO
                                                                                                    : DUST_AGAIN;
 }
 
@@ -187,7 +201,7 @@ int archiver_finish(struct archiver *a, bool is_thorough)
     pthread_mutex_lock(&a->mutex);
     if (!a->wants_goal) {
         a->wants_goal = true;
-        a->goal_us = wall_clock_us();
+        a->goal_ms = clock_ms();
         pthread_cond_broadcast(&a->ticked);
     }
     a->is_thorough = is_thorough;

@@ -29,6 +29,13 @@ void numbers_free(struct numbers *list);
 /* How many numbers of an ascending list are at most `limit`. */
 size_t numbers_up_to(const struct numbers *list, uint64_t limit);
 
+static inline bool numbers_contain(const struct numbers *list, uint64_t number)
+{
+    size_t n = numbers_up_to(list, number);
+
+    return n != 0 && list->at[n - 1] == number;
+}
+
 static inline int out_of_memory(struct err *e)
 {
     err_set(e, DUST_NOMEM, "out of memory");

@@ -49,6 +49,9 @@ int catalog_load(struct archive *a, struct catalog *c, struct err *e)
     if (c->oldest_error.code == DUST_OK) {
         c->has_expired = true;
         c->oldest = oldest.to.at.index;
+        if (c->snapshots.n != 0 && c->snapshots.at[0].id.index < c->oldest) { /* it has not been deleted (expiry.c) */
+            c->oldest = c->snapshots.at[0].id.index;
+        }
         drop_expired(c);
     } else if (c->oldest_error.code == DUST_NOTFOUND) {
         c->oldest_error.code = DUST_OK;

@@ -1,4 +1,4 @@
-/* catalog - what a reader finds in one generation, without what has expired. */
+/* catalog - what a reader finds in one generation, without what is being deleted. */
 #ifndef DUST_TOOLS_ARCHIVE_CATALOG_H
 #define DUST_TOOLS_ARCHIVE_CATALOG_H
 

@@ -9,7 +9,7 @@
 
 #define MOVING_MS 5000u
 #define FIRST_RETRY_MS 100u
-#define RETRY_SOON_MS 1000u /* the longest pause early in an outage; later it is a tenth of the outage so far */
+#define RETRY_SOON_MS 1000u /* the longest pause early in an outage; later it is a part of the outage so far */
 #define RETRY_MAX_MS 30000u
 #define LOG_AGAIN_MS 60000u
 
@@ -77,7 +77,7 @@ static enum archiver_state state_of(const struct destination *d)
     if (d->is_refused) {
         return ARCHIVER_REFUSED;
     }
-    for (enum job job = 0; job < JOBS; job++) {
+    for (enum job job = 0; job < JOB_RETENTION; job++) {
         if (d->failures[job] != 0) {
             return ARCHIVER_FAILING;
         }
@@ -123,13 +123,15 @@ void destination_log(struct destination *d, const char *fmt, ...)
     d->archiver->options->log(line);
 }
 
-static uint64_t pause_ms(unsigned failures, uint64_t outage_ms, bool is_refused)
+/* A failure that will not pass by itself, such as a full target, is tried again more slowly. */
+static uint64_t pause_ms(unsigned failures, uint64_t outage_ms, int rv)
 {
+    uint64_t part_ms = outage_ms / (rv == DUST_AGAIN ? 10 : 2);
     uint64_t doubled = (uint64_t)FIRST_RETRY_MS << (failures < 16 ? failures - 1 : 15);
-    uint64_t longest = outage_ms / 10 > RETRY_SOON_MS ? outage_ms / 10 : RETRY_SOON_MS;
+    uint64_t longest = part_ms > RETRY_SOON_MS ? part_ms : RETRY_SOON_MS;
     uint64_t ms = doubled < longest ? doubled : longest;
 
-    ms = is_refused || ms > RETRY_MAX_MS ? RETRY_MAX_MS : ms;
+    ms = rv == DUST_REFUSED || ms > RETRY_MAX_MS ? RETRY_MAX_MS : ms;
     return ms - randombytes_uniform((uint32_t)(ms / 4 + 1)); /* so that the members do not all come back at once */
 }
 
@@ -138,7 +140,7 @@ static void note_success(struct destination *d, enum job job)
     bool has_recovered;
 
     destination_lock(d);
-    has_recovered = d->failures[job] != 0;
+    has_recovered = d->failures[job] != 0 && job < JOB_RETENTION;
     d->failures[job] = 0;
     d->is_refused = d->is_refused && job != JOB_LOG;
     has_recovered = has_recovered && state_of(d) != ARCHIVER_FAILING;
@@ -146,6 +148,18 @@ static void note_success(struct destination *d, enum job job)
     if (has_recovered) {
         destination_log(d, "working again");
     }
+}
+
+/* An outage of the target is logged once, whichever jobs it fails, and again only if its cause changes. */
+static bool is_new_failure(const struct destination *d, enum job job, int rv, uint64_t now)
+{
+    bool is_target_failing = d->failures[JOB_LOG] + d->failures[JOB_SNAPSHOTS] != 0;
+
+    if (job != JOB_LOG && job != JOB_SNAPSHOTS) {
+        return d->failures[job] == 0 && (job < JOB_RETENTION || !is_target_failing);
+    }
+    return !is_target_failing || (rv == DUST_REFUSED && !d->is_refused) ||
+           (job == JOB_LOG && rv != d->logged_code && now - d->logged_ms >= LOG_AGAIN_MS);
 }
 
 uint64_t destination_note_result(struct destination *d, enum job job, int rv, const struct err *e)
@@ -160,17 +174,19 @@ uint64_t destination_note_result(struct destination *d, enum job job, int rv, co
         return 0;
     }
     destination_lock(d);
-    is_news = d->failures[job] == 0 || now - d->logged_ms >= LOG_AGAIN_MS || (rv == DUST_REFUSED && !d->is_refused);
+    is_news = is_new_failure(d, job, rv, now);
     d->failing_ms[job] = d->failures[job]++ == 0 ? now : d->failing_ms[job];
     d->logged_ms = is_news ? now : d->logged_ms;
+    d->logged_code = is_news ? rv : d->logged_code;
+    d->error_ms = job < JOB_GENERATION ? now : d->error_ms;
     d->is_refused = job == JOB_LOG ? rv == DUST_REFUSED : d->is_refused;
     d->errors++;
     d->error_us = wall_clock_us();
     memcpy(d->error, e->text, sizeof d->error);
-    next = now + pause_ms(d->failures[job], now - d->failing_ms[job], rv == DUST_REFUSED);
+    next = now + pause_ms(d->failures[job], now - d->failing_ms[job], rv);
     destination_unlock(d);
     if (is_news) {
-        destination_log(d, "error: %s", e->text);
+        destination_log(d, "%s: %s", job < JOB_RETENTION ? "error" : "warning", e->text);
     }
     return next;
 }

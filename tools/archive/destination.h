@@ -20,7 +20,8 @@ struct progress {
     uint64_t attachments; /* counts up when the shipper has looked at the whole archive again */
 };
 
-enum job { JOB_LOG, JOB_SNAPSHOTS, JOB_GENERATION, JOB_MEMBER, JOBS };
+/* A failure of the last two puts no data at risk. It is a warning, and does not make the archive "failing". */
+enum job { JOB_LOG, JOB_SNAPSHOTS, JOB_MEMBER, JOB_GENERATION, JOB_RETENTION, JOB_EXPIRY, JOBS };
 
 /* One target. */
 struct destination {
@@ -36,6 +37,7 @@ struct destination {
     sqlite3 *handed;  /* a read snapshot from the shipper, which the snapshotter is to upload; or NULL */
     struct pinned handed_snapshot;
 
+    uint64_t keep_ms; /* the retention; 0: not known yet */
     bool has_snapshot;
     struct snapshot_id snapshot; /* the newest complete one */
     uint64_t thorough_rounds;    /* how often the snapshotter has found nothing to do since the goal was reached */
@@ -46,8 +48,9 @@ struct destination {
 
     unsigned failures[JOBS]; /* in a row */
     uint64_t failing_ms[JOBS];
-    bool is_refused;
-    uint64_t errors, error_us, logged_ms;
+    bool is_refused, is_foreign; /* the second: because the archive is another cluster's */
+    uint64_t errors, error_us, error_ms, logged_ms;
+    int logged_code;
     char error[ERR_TEXT_MAX];
 };
 
@@ -73,7 +76,7 @@ struct archiver {
 
     bool wants_goal, has_goal, is_thorough; /* see archive_module.finish */
     struct sample goal;
-    uint64_t goal_us; /* when it was asked for */
+    uint64_t goal_ms; /* when it was asked for */
 
     struct destination destinations[ARCHIVE_TARGETS_MAX];
 };

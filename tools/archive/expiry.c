@@ -1,87 +1,112 @@
-/* The base is the newest snapshot that was taken before the cutoff. Every kept point can be reached from it or from a
- * later snapshot, so only what comes before the base is deleted. An earlier generation goes as a whole, once it ended
- * before the cutoff.
+/* The base is the newest snapshot that is older than the retention. Every kept point can be reached from it or from a
+ * later snapshot, so only what comes before the base is deleted. An earlier generation goes as a whole, once its
+ * cluster has been silent for its own retention and for this one's.
  *
  * Invariants
  *   - Nothing is deleted unless the base has all of its pieces.
  *   - `oldest` names the base before the first deletion, so readers can tell what has expired from what is missing.
+ *   - The objects in snapshots/ go first. So whatever follows one that is still there can be restored.
+ *   - The log says what is deleted before anything is.
  *
  * Failure cases
- *   - The process ends halfway: readers ignore what is left, and the next run deletes it.
+ *   - The process ends halfway, or the target refuses to delete: the next run goes on.
  *   - The target is too full for `oldest`: it is written after the deletions.
  *   - Two members expire at once: both delete the same objects. */
 #include "tools/archive/expiry.h"
 
-#include "tools/archive/generations.h"
-#include "tools/archive/pieces.h"
+#include <inttypes.h>
+#include <stdio.h>
 
-static int remove_unless_paused(struct expiry *x, struct archive *a, struct name name, struct err *e)
+#include "tools/archive/pieces.h"
+#include "tools/archive/retention.h"
+#include "vfs/util/wall_clock.h"
+
+/* One series of deletions. */
+struct removal {
+    struct expiry *expiry;
+    struct archive *archive;
+    char what[256];
+    bool is_logged;
+    struct snapshot_list snapshots, pieces;
+};
+
+static void log_once(struct removal *r)
 {
-    return x != NULL && x->must_pause(x->ctx) ? err_set(e, DUST_INTERRUPTED, "interrupted")
-                                              : archive_remove(a, name, e);
+    if (!r->is_logged) {
+        r->expiry->log(r->expiry->ctx, r->what);
+    }
+    r->is_logged = true;
 }
 
-static int remove_some_pieces(
-    struct expiry *x, struct archive *a, const struct snapshot_id *id, uint64_t end, struct err *e)
+static int remove_one(struct removal *r, struct name name, struct err *e)
 {
-    int rv = DUST_OK;
+    int rv;
 
-    while (rv == DUST_OK && end-- > 0) {
-        rv = remove_unless_paused(x, a, name_of_piece(a->generation.number, id, end), e);
+    if (r->expiry->must_pause(r->expiry->ctx)) {
+        return err_set(e, DUST_INTERRUPTED, "interrupted");
+    }
+    if (!r->expiry->is_stuck) {
+        log_once(r);
+    }
+    rv = archive_remove(r->archive, name, e);
+    if (rv == DUST_OK) {
+        log_once(r);
     }
     return rv;
 }
 
 int remove_pieces(struct archive *a, const struct snapshot_id *id, uint64_t end, struct err *e)
 {
-    return remove_some_pieces(NULL, a, id, end, e);
-}
-
-/* The objects of a generation, up to some index. */
-struct contents {
-    struct snapshot_list snapshots, pieces;
-    struct numbers log;
-};
-
-static int list_contents(struct archive *a, uint64_t last_log, struct contents *c, struct err *e)
-{
-    int rv = archive_list_snapshots(a, &c->snapshots, e);
-
-    rv = rv == DUST_OK ? archive_list_pieces(a, 0, &c->pieces, e) : rv;
-    return rv == DUST_OK ? archive_list_log(a, 0, last_log, SIZE_MAX, &c->log, e) : rv;
-}
-
-static void free_contents(struct contents *c)
-{
-    snapshot_list_free(&c->snapshots);
-    snapshot_list_free(&c->pieces);
-    numbers_free(&c->log);
-}
-
-/* Deletes the snapshots before `index`, and the first `n_log` log objects. */
-static int remove_contents(
-    struct expiry *x, struct archive *a, const struct contents *c, uint64_t index, size_t n_log, struct err *e)
-{
     int rv = DUST_OK;
 
-    for (size_t i = 0; rv == DUST_OK && i < c->snapshots.n && c->snapshots.at[i].id.index < index; i++) {
-        rv = remove_unless_paused(x, a, name_of_snapshot(a->generation.number, &c->snapshots.at[i].id), e);
+    while (rv == DUST_OK && end-- > 0) {
+        rv = archive_remove(a, name_of_piece(a->generation.number, id, end), e);
     }
-    for (size_t i = 0; rv == DUST_OK && i < c->pieces.n && c->pieces.at[i].id.index < index; i++) {
-        rv = remove_some_pieces(x, a, &c->pieces.at[i].id, c->pieces.at[i].end, e);
+    return rv;
+}
+
+static int list_snapshots(struct removal *r, struct err *e)
+{
+    int rv = archive_list_snapshots(r->archive, &r->snapshots, e);
+
+    return rv == DUST_OK ? archive_list_pieces(r->archive, 0, &r->pieces, e) : rv;
+}
+
+static void removal_free(struct removal *r)
+{
+    snapshot_list_free(&r->snapshots);
+    snapshot_list_free(&r->pieces);
+}
+
+/* Deletes the snapshots before `index`, and the log objects up to it, except the last `spared` of those. */
+static int remove_before(struct removal *r, uint64_t index, size_t spared, struct err *e)
+{
+    unsigned number = r->archive->generation.number;
+    struct numbers log = {.at = NULL};
+    int rv = DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < r->snapshots.n && r->snapshots.at[i].id.index < index; i++) {
+        rv = remove_one(r, name_of_snapshot(number, &r->snapshots.at[i].id), e);
     }
-    for (size_t i = 0; rv == DUST_OK && i < n_log; i++) {
-        rv = remove_unless_paused(x, a, name_of_log(a->generation.number, c->log.at[i]), e);
+    for (size_t i = 0; rv == DUST_OK && i < r->pieces.n && r->pieces.at[i].id.index < index; i++) {
+        for (uint64_t piece = r->pieces.at[i].end; rv == DUST_OK && piece-- > 0;) {
+            rv = remove_one(r, name_of_piece(number, &r->pieces.at[i].id, piece), e);
+        }
     }
+    rv = rv == DUST_OK ? archive_list_log(r->archive, 0, index, SIZE_MAX, &log, e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i + spared < log.n; i++) {
+        rv = remove_one(r, name_of_log(number, log.at[i]), e);
+    }
+    numbers_free(&log);
     return rv;
 }
 
 /* ---- within a generation ---- */
 
-static int get_whole_snapshot(
-    struct archive *a, const struct snapshot_id *id, const struct contents *c, struct header *h, struct err *e)
+static int get_whole_snapshot(struct archive *a, const struct snapshot_id *id, const struct snapshot_list *all_pieces,
+    struct header *h, struct err *e)
 {
-    const struct listed_snapshot *pieces = snapshot_list_find(&c->pieces, id);
+    const struct listed_snapshot *pieces = snapshot_list_find(all_pieces, id);
     struct name name = name_of_snapshot(a->generation.number, id);
     int rv = snapshot_get(a, id, h, e);
 
@@ -109,73 +134,109 @@ static int mark_oldest(struct archive *a, const struct header *base, struct err 
     return archive_put(a, name, &h, NULL, PUT_REPLACE, e);
 }
 
-static int expire_before(struct expiry *x, struct archive *a, const struct snapshot_id *base, struct err *e)
+static int expire_before(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
 {
-    struct contents c = {.log = {.at = NULL}};
+    const struct snapshot_id *base = limits->base.id;
+    struct removal r = {.expiry = x, .archive = a};
+    struct numbers log = {.at = NULL};
+    char time[TIME_TEXT_SIZE], keep[RETENTION_TEXT_SIZE];
     struct header h;
-    int rv = list_contents(a, base->index, &c, e);
-    bool has_older = c.log.n > 1 || (c.pieces.n != 0 && c.pieces.at[0].id.index < base->index);
+    int rv = list_snapshots(&r, e);
 
-    if (rv == DUST_OK && has_older && (rv = get_whole_snapshot(a, base, &c, &h, e)) == DUST_OK) {
+    rv = rv == DUST_OK ? archive_list_log(a, 0, base->index, 2, &log, e) : rv;
+    snprintf(r.what, sizeof r.what,
+        "deleting the snapshots and transactions before index %" PRIu64 " (%s), because the retention is %s",
+        base->index, time_text(base->time_us, time), retention_text(limits->keep_ms, keep));
+    if (rv == DUST_OK && (log.n > 1 || (r.pieces.n != 0 && r.pieces.at[0].id.index < base->index)) &&
+        (rv = get_whole_snapshot(a, base, &r.pieces, &h, e)) == DUST_OK) {
         int marked = mark_oldest(a, &h, e);
 
         rv = marked == DUST_FULL ? DUST_OK : marked;
-        rv = rv == DUST_OK ? remove_contents(x, a, &c, base->index, c.log.n - (c.log.n != 0), e) : rv;
+        rv = rv == DUST_OK ? remove_before(&r, base->index, 1, e) : rv;
         rv = rv == DUST_OK && marked == DUST_FULL ? mark_oldest(a, &h, e) : rv;
     }
-    free_contents(&c);
+    numbers_free(&log);
+    removal_free(&r);
     return rv;
-}
-
-static const struct snapshot_id *base_of(const struct snapshot_list *snapshots, uint64_t cutoff_us)
-{
-    const struct snapshot_id *base = NULL;
-
-    for (size_t i = 0; i < snapshots->n && snapshots->at[i].id.time_us <= cutoff_us; i++) {
-        base = &snapshots->at[i].id;
-    }
-    return base;
 }
 
 /* ---- earlier generations ---- */
 
-static int remove_generation(struct expiry *x, struct archive *a, struct err *e)
+static int remove_generation(struct removal *r, struct err *e)
 {
-    struct contents c = {.log = {.at = NULL}};
-    int rv = archive_remove(a, name_of_cluster(a->generation.number), e); /* first, so that readers do not see it */
+    static const char *const markers[] = {"oldest", "retention", "latest"};
+    unsigned number = r->archive->generation.number;
+    int rv = remove_one(r, name_of_cluster(number), e); /* first, so that readers do not see it */
 
-    rv = rv == DUST_OK ? list_contents(a, UINT64_MAX, &c, e) : rv;
-    rv = rv == DUST_OK ? remove_contents(x, a, &c, UINT64_MAX, c.log.n, e) : rv;
-    rv = rv == DUST_OK ? archive_remove(a, name_in_generation(a->generation.number, "oldest"), e) : rv;
-    rv = rv == DUST_OK ? archive_remove(a, name_in_generation(a->generation.number, "latest"), e) : rv;
-    free_contents(&c);
+    rv = rv == DUST_OK ? remove_before(r, UINT64_MAX, 0, e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i < sizeof markers / sizeof markers[0]; i++) {
+        rv = remove_one(r, name_in_generation(number, markers[i]), e);
+    }
     return rv;
 }
 
-/* *is_gone stays false if the generation's own cluster has written to it since the cutoff. */
-static int expire_generation(
-    struct expiry *x, struct archive *a, unsigned number, uint64_t cutoff_us, bool *is_gone, struct err *e)
+/* When its cluster last wrote to it. Leaves *time_us alone if it has no `latest`. */
+static int find_last_write(struct archive *a, const struct retention *retention, uint64_t *time_us, struct err *e)
 {
     struct header latest;
-    int rv;
+    int rv = archive_get(a, name_in_generation(a->generation.number, "latest"), &latest, NULL, e);
 
-    a->generation = (struct generation){.number = number};
-    rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
-    *is_gone = rv == DUST_NOTFOUND || (rv == DUST_OK && latest.written_us <= cutoff_us);
-    return *is_gone ? remove_generation(x, a, e) : is_damage(rv) ? DUST_OK : rv;
+    if (rv == DUST_OK) {
+        *time_us = latest.written_us > retention->written_us ? latest.written_us : retention->written_us;
+    }
+    return rv == DUST_NOTFOUND ? DUST_OK : rv;
 }
 
-/* The present generation has a sound base, so it began before the cutoff. */
-static int expire_predecessors(struct expiry *x, struct archive *a, uint64_t cutoff_us, struct err *e)
+/* `a` is in that generation, and `own` is the archiver's. */
+static int expire_generation(struct expiry *x, struct archive *a, const struct generation *own,
+    const struct expiry_limits *limits, bool *is_gone, struct err *e)
+{
+    unsigned number = a->generation.number;
+    struct removal r = {.expiry = x, .archive = a};
+    struct retention retention;
+    struct header cluster;
+    uint64_t last_us = 0, keep_ms;
+    char time[TIME_TEXT_SIZE];
+    int rv = retention_get(a, number, &retention, e);
+
+    rv = rv == DUST_OK ? find_last_write(a, &retention, &last_us, e) : rv;
+    if (rv == DUST_OK && last_us == 0) {
+        rv = archive_get(a, name_of_cluster(number), &cluster, NULL, e);
+        last_us = rv == DUST_OK ? cluster.written_us : 0;
+    }
+    if (rv != DUST_OK) {
+        *is_gone = rv == DUST_NOTFOUND;
+        return is_damage(rv) ? DUST_OK : rv;
+    }
+    rv = list_snapshots(&r, e);
+    keep_ms = retention.keep_ms != 0 || limits->is_keep_given ? retention.keep_ms : retention_infer(&r.snapshots);
+    keep_ms = keep_ms > limits->keep_ms ? keep_ms : limits->keep_ms;
+    if (number != limits->rival && last_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
+        last_us = own->created_us; /* its clock was wrong */
+    }
+    *is_gone = rv == DUST_OK && last_us + keep_ms * 1000 <= limits->base.now_us;
+    snprintf(r.what, sizeof r.what, "deleting generation %u, which has not been written to since %s", number,
+        time_text(last_us, time));
+    rv = *is_gone ? remove_generation(&r, e) : rv;
+    removal_free(&r);
+    return rv;
+}
+
+static int expire_predecessors(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
 {
     struct generation own = a->generation;
-    bool are_gone = true;
-    int rv = DUST_OK;
+    struct snapshot_list pieces = {.at = NULL};
+    struct header h;
+    bool are_gone = limits->last_generation + 1 == own.number;
+    int rv = archive_list_pieces(a, limits->base.id->index, &pieces, e);
 
-    for (unsigned number = 1; rv == DUST_OK && number < own.number; number++) {
+    rv = rv == DUST_OK ? get_whole_snapshot(a, limits->base.id, &pieces, &h, e) : rv;
+    snapshot_list_free(&pieces);
+    for (unsigned number = 1; rv == DUST_OK && number <= limits->last_generation; number++) {
         bool is_gone = false;
 
-        rv = expire_generation(x, a, number, cutoff_us, &is_gone, e);
+        a->generation = (struct generation){.number = number};
+        rv = expire_generation(x, a, &own, limits, &is_gone, e);
         are_gone = are_gone && is_gone;
     }
     a->generation = own;
@@ -183,34 +244,22 @@ static int expire_predecessors(struct expiry *x, struct archive *a, uint64_t cut
     return rv;
 }
 
-static int check_base(struct archive *a, const struct snapshot_id *base, struct err *e)
+int expiry_run(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
 {
-    struct contents c = {.log = {.at = NULL}};
-    struct header h;
-    int rv = archive_list_pieces(a, base->index, &c.pieces, e);
-
-    rv = rv == DUST_OK ? get_whole_snapshot(a, base, &c, &h, e) : rv;
-    free_contents(&c);
-    return rv;
-}
-
-int expiry_run(
-    struct expiry *x, struct archive *a, const struct snapshot_list *snapshots, uint64_t cutoff_us, struct err *e)
-{
-    const struct snapshot_id *base = base_of(snapshots, cutoff_us);
+    const struct snapshot_id *base = limits->base.id;
     int rv = DUST_OK;
 
     if (base == NULL) {
         return DUST_OK;
     }
     if (!x->has_base || !snapshot_id_equal(base, &x->base)) {
-        rv = expire_before(x, a, base, e);
+        rv = expire_before(x, a, limits, e);
         x->has_base = rv == DUST_OK;
         x->base = *base;
     }
-    if (rv == DUST_OK && a->generation.number > 1 && !x->has_no_predecessors) {
-        rv = check_base(a, base, e);
-        rv = rv == DUST_OK ? expire_predecessors(x, a, cutoff_us, e) : rv;
+    if (rv == DUST_OK && limits->last_generation != 0 && !x->has_no_predecessors) {
+        rv = expire_predecessors(x, a, limits, e);
     }
+    x->is_stuck = rv != DUST_OK && rv != DUST_INTERRUPTED;
     return rv == DUST_INTERRUPTED ? DUST_OK : rv;
 }

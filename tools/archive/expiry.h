@@ -2,22 +2,30 @@
 #ifndef DUST_TOOLS_ARCHIVE_EXPIRY_H
 #define DUST_TOOLS_ARCHIVE_EXPIRY_H
 
-#include "tools/archive/archive.h"
+#include "tools/archive/ages.h"
 
-/* Begins as zeros. It saves listings when nothing has changed. */
+/* Begins as zeros, but for the callbacks. It saves listings when nothing has changed. */
 struct expiry {
     bool has_base;
     struct snapshot_id base; /* everything before it has been deleted */
     bool has_no_predecessors;
+    bool is_stuck; /* the last run failed, so the next one is logged only if it deletes something */
 
     /* Asked between deletions. If it returns true, the rest is left for the next time. */
     bool (*must_pause)(void *ctx);
+    void (*log)(void *ctx, const char *text);
     void *ctx;
 };
 
-/* Keeps every point from `cutoff_us` on. `snapshots` are the complete ones of the archive's generation. */
-int expiry_run(
-    struct expiry *x, struct archive *a, const struct snapshot_list *snapshots, uint64_t cutoff_us, struct err *e);
+struct expiry_limits {
+    struct base base;
+    uint64_t keep_ms;
+    bool is_keep_given;       /* by --keep */
+    unsigned last_generation; /* no later one is deleted */
+    unsigned rival;           /* as in struct succession */
+};
+
+int expiry_run(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e);
 
 /* Deletes a snapshot's pieces before the number `end`. */
 int remove_pieces(struct archive *a, const struct snapshot_id *id, uint64_t end, struct err *e);

@@ -61,7 +61,7 @@ static void *work(void *arg)
 
 static int start_worker(struct fetcher *f, struct worker *w, const struct archive *a, struct err *e)
 {
-    int rv = archive_open(&w->archive, a->url, a->keys, &f->stopping, READER_ATTEMPTS, e);
+    int rv = archive_open(&w->archive, a->url, a->keys, &f->stopping, a->target->retries, e);
 
     if (rv != DUST_OK) {
         return rv;

@@ -1,10 +1,4 @@
-/* generations - which cluster an archive belongs to.
- *
- * The first cluster to create clusters/0001 owns the archive. Another cluster gets the next generation only if its id
- * shows that `dust serve --restore-if-empty` made it from this archive (vfs/format/lineage.h). Generations share no
- * objects.
- *
- * The old cluster may not be dead after all. It then goes on in its own generation, and a restore notices that. */
+/* generations - the parts of an archive, one for each cluster that has written to it. They share no objects. */
 #ifndef DUST_TOOLS_ARCHIVE_GENERATIONS_H
 #define DUST_TOOLS_ARCHIVE_GENERATIONS_H
 
@@ -15,6 +9,9 @@ int generations_list(struct archive *a, struct numbers *out, struct err *e);
 
 /* The same for a reader. DUST_NOTFOUND: there is no archive. */
 int generations_require(struct archive *a, struct numbers *out, struct err *e);
+
+/* What its object in clusters/ says. */
+struct generation generation_described_by(unsigned number, const struct header *h);
 
 /* Makes it the archive's generation, and checks the key. After a failure it is still chosen, but for any cluster. */
 int generation_enter(struct archive *a, unsigned number, struct err *e);
@@ -27,8 +24,5 @@ static inline bool tip_has_transactions(const struct tip *tip)
 {
     return tip->exists && !vid_none(&tip->header.from.at.head);
 }
-
-/* Enters the cluster's own generation, and creates that if it may. DUST_REFUSED: it may not. */
-int generation_attach(struct archive *a, const struct vid *cluster, uint64_t member, struct err *e);
 
 #endif

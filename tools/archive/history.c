@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "tools/archive/generations.h"
-#include "tools/archive/locate.h"
 #include "tools/archive/match.h"
 #include "tools/archive/readers.h"
+#include "tools/archive/timeline.h"
 #include "tools/archive/walk.h"
 #include "tools/dust/text.h"
 #include "vfs/util/wall_clock.h"
@@ -110,7 +110,11 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     }
     rv = catalog_load(&h->archive, &c, e);
     if (rv == DUST_OK && h->request->since_us != 0) {
-        rv = locate_time(&h->archive, &c, h->request->since_us - 1, &first, e);
+        struct timeline t;
+
+        rv = timeline_load(&h->archive, &c, &t, e);
+        rv = rv == DUST_OK ? timeline_first_after(&h->archive, &c, &t, h->request->since_us - 1, &first, e) : rv;
+        timeline_free(&t);
     }
     rv = rv == DUST_OK ? walk_log(&w, &c.log, first, c.log.n, e) : rv;
     if (rv == DUST_OK && w.has_point && !w.is_done && c.latest_error.code == DUST_OK &&
@@ -125,7 +129,7 @@ int history_run(const struct history_request *r, struct err *e)
 {
     struct history h = {.request = r};
     struct numbers all = {.at = NULL};
-    int rv = archive_open(&h.archive, r->url, r->keys, NULL, READER_ATTEMPTS, e);
+    int rv = archive_open(&h.archive, r->from.url, r->from.keys, NULL, r->from.retries, e);
 
     if (rv != DUST_OK) {
         return rv;

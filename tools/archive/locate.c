@@ -3,7 +3,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "tools/archive/generations.h"
 #include "tools/archive/match.h"
+#include "tools/archive/timeline.h"
 #include "tools/archive/walk.h"
 #include "vfs/util/wall_clock.h"
 
@@ -160,31 +162,6 @@ static int find_index(struct search *s, struct fetched *object, struct err *e)
     return find_within(s, n - 1, object, e);
 }
 
-int locate_time(struct archive *a, const struct catalog *c, uint64_t time_us, size_t *first, struct err *e)
-{
-    size_t low = 0, high = c->log.n;
-
-    while (low < high) {
-        size_t middle = low + (high - low) / 2, probe = middle;
-        struct header h;
-        int rv;
-
-        do { /* the next sound object stands in for a damaged one */
-            rv = archive_get_header(a, name_of_log(a->generation.number, c->log.at[probe]), &h, e);
-        } while (is_damage(rv) && ++probe < high);
-        if (rv != DUST_OK && !is_damage(rv)) {
-            return rv;
-        }
-        if (rv == DUST_OK && h.to.newest_time_us <= time_us) {
-            low = probe + 1;
-        } else {
-            high = middle;
-        }
-    }
-    *first = low;
-    return DUST_OK;
-}
-
 /* The time is in an object that should come before the one at `place`. */
 static int before_object(const struct search *s, size_t place, struct fetched *object, struct err *e)
 {
@@ -202,12 +179,12 @@ static int before_object(const struct search *s, size_t place, struct fetched *o
         object->header.to.at.index + 1, missing_log_after(s->archive, object->header.to.at.index, until, e), e);
 }
 
-static int find_time(struct search *s, struct fetched *object, struct err *e)
+static int find_in_order(struct search *s, const struct timeline *t, struct fetched *object, struct err *e)
 {
     const struct header *h = &object->header;
     uint64_t time_us = s->request->value;
     size_t place;
-    int rv = locate_time(s->archive, s->catalog, time_us, &place, e);
+    int rv = timeline_first_after(s->archive, s->catalog, t, time_us, &place, e);
 
     if (rv != DUST_OK || place == s->catalog->log.n) {
         return rv == DUST_OK ? find_end(s, object, e) : rv;
@@ -227,6 +204,80 @@ static int find_time(struct search *s, struct fetched *object, struct err *e)
         rv = get_object(s, place, object, e);
     }
     return rv == DUST_OK ? find_within(s, place, object, e) : rv;
+}
+
+static int find_across_jumps(struct search *s, const struct timeline *t, struct fetched *object, struct err *e)
+{
+    struct restore_request by_index = {.wanted = WANTED_INDEX};
+    struct search again = {.archive = s->archive, .catalog = s->catalog, .request = &by_index, .out = s->out};
+    struct crossing crossing;
+    int rv = timeline_cross(s->archive, s->catalog, t, s->request->value, &crossing, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    by_index.value = crossing.index;
+    switch (crossing.kind) {
+    case CROSSING_NONE:
+        return too_early(s, e);
+    case CROSSING_END:
+        return find_end(s, object, e);
+    case CROSSING_GAP:
+        rv = get_object(s, numbers_up_to(&s->catalog->log, crossing.index) - 1, object, e);
+        return rv == DUST_OK ? in_gap(&object->header, e) : rv;
+    default:
+        return find_index(&again, object, e);
+    }
+}
+
+/* If a generation was begun with a slow clock, the times of the ones before it seem to lie within it. */
+static int doubt_earlier_generations(struct search *s, struct err *e)
+{
+    struct archive *a = s->archive;
+    struct generation own = a->generation;
+    int rv = DUST_OK;
+
+    while (rv == DUST_OK && a->generation.earlier != 0 && s->out->doubt[0] == '\0') {
+        struct generation next = a->generation;
+        struct tip tip;
+
+        rv = generation_enter(a, next.earlier, e);
+        rv = rv == DUST_OK ? generation_tip(a, next.earlier, &tip, e) : rv;
+        if (rv == DUST_OK && tip.exists &&
+            (tip.header.last_jump != 0 || tip.header.to.newest_time_us > next.created_us + CLOCK_TOLERANCE_US)) {
+            snprintf(s->out->doubt, sizeof s->out->doubt, "they go back in or after generation %u", next.earlier);
+        }
+    }
+    a->generation = own;
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+static int note_doubt(struct search *s, const struct timeline *t, struct err *e)
+{
+    unsigned number = s->archive->generation.number;
+    char time[TIME_TEXT_SIZE];
+
+    if (t->jumps.n != 0) {
+        snprintf(s->out->doubt, sizeof s->out->doubt, "they go back at or after index %" PRIu64 " of generation %u",
+            s->catalog->log.at[t->jumps.at[t->jumps.n - 1]], number);
+    } else if (t->end_time_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
+        snprintf(s->out->doubt, sizeof s->out->doubt, "generation %u ends in the future, at %s", number,
+            time_text(t->end_time_us, time));
+    }
+    return doubt_earlier_generations(s, e);
+}
+
+static int find_time(struct search *s, struct fetched *object, struct err *e)
+{
+    struct timeline t;
+    int rv = timeline_load(s->archive, s->catalog, &t, e);
+
+    rv = rv == DUST_OK ? note_doubt(s, &t, e) : rv;
+    if (rv == DUST_OK) {
+        rv = t.jumps.n != 0 ? find_across_jumps(s, &t, object, e) : find_in_order(s, &t, object, e);
+    }
+    timeline_free(&t);
+    return rv;
 }
 
 /* ---- by statement ---- */

@@ -18,6 +18,9 @@ struct located {
 
     /* … and what the search could not see, after it. */
     uint64_t gaps, incomplete_texts;
+
+    /* For WANTED_TIME: why the times cannot be trusted, or "". */
+    char doubt[160];
 };
 
 /* The catalog's log is not empty. The counts of what could not be seen are added to.
@@ -27,9 +30,5 @@ struct located {
  * DUST_CORRUPT   an object that is needed to find it is damaged or missing */
 int locate(
     struct archive *a, const struct catalog *c, const struct restore_request *r, struct located *out, struct err *e);
-
-/* Sets *first to the place in the catalog of the first object with a transaction after `time_us`, or to the number of
- * objects. If damaged objects may be that one, it is the first of them. */
-int locate_time(struct archive *a, const struct catalog *c, uint64_t time_us, size_t *first, struct err *e);
 
 #endif

@@ -7,6 +7,8 @@ archive_dependencies = [
 archive_found = archive_dependencies[0].found() and archive_dependencies[1].found()
 
 archive_sources = files(
+  'ages.c',
+  'appender.c',
   'archive.c',
   'archiver.c',
   'aws_config.c',
@@ -35,16 +37,21 @@ archive_sources = files(
   'pieces.c',
   'point.c',
   'restore.c',
+  'retention.c',
   's3_reply.c',
   's3_request.c',
   's3_settings.c',
   'shipper.c',
   'snapshotter.c',
   'source.c',
+  'succession.c',
+  'summary.c',
   'target.c',
   'target_directory.c',
   'target_s3.c',
+  'timeline.c',
   'tip.c',
+  'upkeep.c',
   'verify.c',
   'walk.c',
 )

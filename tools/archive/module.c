@@ -8,7 +8,7 @@
 static int check_url(const char *url, struct err *e)
 {
     struct target *t;
-    int rv = target_open(url, NULL, 1, &t, e);
+    int rv = target_open(url, NULL, (struct retries){.for_ms = 0}, &t, e);
 
     if (rv == DUST_OK) {
         target_close(t);
@@ -21,9 +21,10 @@ __attribute__((visibility("default"))) const struct archive_module dust_archive_
     .check_url = check_url,
     .start = archiver_start,
     .is_refused = archiver_is_refused,
+    .is_foreign = archiver_is_foreign,
     .finish = archiver_finish,
     .stop = archiver_stop,
-    .last_commit = restore_last_commit,
+    .summarize = summary_read,
     .restore = restore_run,
     .abandon_restore = restore_abandon,
     .history = history_run,

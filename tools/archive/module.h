@@ -11,6 +11,7 @@
 
 #include "ext/sql/archive_api.h"
 #include "raft/identity/key.h"
+#include "tools/archive/target.h"
 
 #define ARCHIVE_MODULE_FILE "libdust-archive.so"
 #define ARCHIVE_MODULE_SYMBOL "dust_archive_module"
@@ -26,17 +27,33 @@ struct archiver_options {
     const char *urls[ARCHIVE_TARGETS_MAX];
     unsigned n_urls;
     struct keys keys;
-    uint64_t interval_ms, keep_ms, snapshot_every_ms;
+    uint64_t interval_ms;
+    uint64_t keep_ms, snapshot_every_ms; /* 0: not given */
     const struct archive_api *api;
     const char *path; /* of the member, absolute */
     say_fn log;       /* any thread */
 };
 
+/* How an archive is read. */
+struct reader {
+    const char *url;
+    const struct keys *keys;
+    struct retries retries;
+};
+
+/* Of an archive's current generation. */
+struct summary {
+    bool admits; /* the cluster that was asked about has a generation, or may begin one */
+
+    /* Only if no cluster was asked about: whose it is, and its last transaction. Zeros if its log is damaged. */
+    struct vid cluster;
+    uint64_t index, time_us;
+};
+
 enum wanted { WANTED_END, WANTED_INDEX, WANTED_TIME, WANTED_BEFORE };
 
 struct restore_request {
-    const char *url;
-    const struct keys *keys;
+    struct reader from;
     enum wanted wanted;
     uint64_t value;      /* the index, or the time in microseconds */
     const char *text;    /* for WANTED_BEFORE */
@@ -44,17 +61,12 @@ struct restore_request {
     bool force;          /* do without damaged objects that hold no data */
     const char *path;
     mode_t mode;
-    bool replaces_empty; /* an empty file at `path` is replaced */
     say_fn say, warn;
     progress_fn progress;
-
-    /* May be NULL. Called when the file is complete, before it gets its name. */
-    int (*before_publish)(const char *path, const struct vid *cluster, struct err *e);
 };
 
 struct history_request {
-    const char *url;
-    const struct keys *keys;
+    struct reader from;
     const char *grep;  /* NULL: all transactions */
     uint64_t since_us; /* 0: from the beginning */
     bool json;
@@ -74,6 +86,9 @@ struct archive_module {
     /* Does every target belong to another cluster or history, or need another key? */
     bool (*is_refused)(struct archiver *a);
 
+    /* Has every target belonged to another cluster since the archiver started? */
+    bool (*is_foreign)(struct archiver *a);
+
     /* Has the archiver upload, without delay, all that is committed now. With `is_thorough` it also takes a snapshot
      * that is due, and applies the retention. Call it repeatedly: it waits briefly, and returns DUST_AGAIN until every
      * target is done (DUST_OK) or has failed (DUST_IO). */
@@ -81,8 +96,8 @@ struct archive_module {
 
     void (*stop)(struct archiver *a);
 
-    /* The time of the newest transaction in the archive. DUST_NOTFOUND: there is no archive. */
-    int (*last_commit)(const char *url, const struct keys *keys, uint64_t *time_us, struct err *e);
+    /* `cluster` may be zeros. DUST_NOTFOUND: there is certainly no archive. */
+    int (*summarize)(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e);
 
     int (*restore)(const struct restore_request *r, struct err *e);
 
@@ -91,7 +106,7 @@ struct archive_module {
 
     /* These two print to stdout. DUST_CORRUPT: they have reported damage. */
     int (*history)(const struct history_request *r, struct err *e);
-    int (*verify)(const char *url, const struct keys *keys, progress_fn progress, struct err *e);
+    int (*verify)(const struct reader *r, progress_fn progress, struct err *e);
 };
 
 #endif

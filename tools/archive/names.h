@@ -3,6 +3,7 @@
  *     clusters/GENERATION
  *     GENERATION/latest
  *     GENERATION/oldest
+ *     GENERATION/retention
  *     GENERATION/log/INDEX                     the index after `from`; 0 for the start
  *     GENERATION/snapshots/INDEX-TIME-MEMBER
  *     GENERATION/pages/INDEX-TIME-MEMBER-PIECE */

@@ -87,8 +87,12 @@ static void put_fields(uint8_t *p, const char *name, const struct header *h)
     memcpy(p, MAGIC, AT_FORMAT); /* NOLINT(bugprone-not-null-terminated-result): the format has no NUL here */
     p[AT_FORMAT] = OBJECT_FORMAT;
     p[AT_KIND] = (uint8_t)h->kind;
-    put32(p + AT_PAGE_SIZE, h->page_size);
-    put32(p + AT_N_PAGES, h->n_pages);
+    if (h->page_size != 0) {
+        put32(p + AT_PAGE_SIZE, h->page_size);
+        put32(p + AT_N_PAGES, h->n_pages);
+    } else {
+        put64(p + AT_PAGE_SIZE, h->last_jump);
+    }
     memcpy(p + AT_CLUSTER, h->cluster.b, 16);
     put64(p + AT_MEMBER, h->member);
     put64(p + AT_WRITTEN, h->written_us);
@@ -210,7 +214,7 @@ static bool is_plausible(const struct header *h, const uint8_t *p)
 {
     bool has_pages = h->kind == OBJECT_PAGES || h->kind == OBJECT_SNAPSHOT;
 
-    return h->kind >= OBJECT_CLUSTER && h->kind <= OBJECT_OLDEST && get32(p + AT_BODY_LEN) <= OBJECT_BODY_MAX &&
+    return h->kind >= OBJECT_CLUSTER && h->kind <= OBJECT_RETENTION && get32(p + AT_BODY_LEN) <= OBJECT_BODY_MAX &&
            get32(p + AT_STORED_LEN) <= OBJECT_SIZE_MAX - OBJECT_HEADER_SIZE &&
            (get32(p + AT_BODY_LEN) == 0) == (get32(p + AT_STORED_LEN) == 0) && h->to.at.index < UINT64_MAX &&
            ((h->kind != OBJECT_LOG && h->kind != OBJECT_GAP) || h->from.at.index < h->to.at.index) &&
@@ -255,9 +259,13 @@ int object_decode_header(
         .to = get_point(p + AT_TO),
         .chain_start = get64(p + AT_CHAIN_START),
         .snapshot = get64(p + AT_SNAPSHOT),
-        .page_size = get32(p + AT_PAGE_SIZE),
-        .n_pages = get32(p + AT_N_PAGES),
         .key = key};
+    if (h->kind == OBJECT_PAGES || h->kind == OBJECT_SNAPSHOT || h->kind == OBJECT_OLDEST) {
+        h->page_size = get32(p + AT_PAGE_SIZE);
+        h->n_pages = get32(p + AT_N_PAGES);
+    } else {
+        h->last_jump = get64(p + AT_PAGE_SIZE);
+    }
     memcpy(h->cluster.b, p + AT_CLUSTER, 16);
     return is_plausible(h, p) ? DUST_OK : corrupt(name, "a field of its header is out of range", e);
 }

@@ -16,15 +16,16 @@
 #define OBJECT_SIZE_MAX (OBJECT_BODY_MAX + ((size_t)128 << 10)) /* as it is stored */
 
 enum object_kind {
-    OBJECT_NONE,     /* never stored */
-    OBJECT_CLUSTER,  /* says whose generation this is */
-    OBJECT_START,    /* the log begins at `to` */
-    OBJECT_GAP,      /* the transactions between `from` and `to` were not archived */
-    OBJECT_LOG,      /* the body has the records between `from` and `to` */
-    OBJECT_PAGES,    /* the body is a piece of a snapshot */
-    OBJECT_SNAPSHOT, /* all pieces of the snapshot at `to` are there */
-    OBJECT_LATEST,   /* a copy of the header of a recent object of the log */
-    OBJECT_OLDEST,   /* what comes before the snapshot at `to` has expired */
+    OBJECT_NONE,      /* never stored */
+    OBJECT_CLUSTER,   /* says whose generation this is */
+    OBJECT_START,     /* the log begins at `to` */
+    OBJECT_GAP,       /* the transactions between `from` and `to` were not archived */
+    OBJECT_LOG,       /* the body has the records between `from` and `to` */
+    OBJECT_PAGES,     /* the body is a piece of a snapshot */
+    OBJECT_SNAPSHOT,  /* all pieces of the snapshot at `to` are there */
+    OBJECT_LATEST,    /* a copy of the header of a recent object of the log */
+    OBJECT_OLDEST,    /* what comes before the snapshot at `to` has expired */
+    OBJECT_RETENTION, /* how far back the generation can be restored */
 };
 
 struct header {
@@ -32,9 +33,14 @@ struct header {
     struct vid cluster;
     uint64_t member, written_us;
     struct point from, to;
-    uint64_t chain_start; /* the index at which the log last began, or went on after a gap */
-    uint64_t snapshot;    /* 1 + the index of the newest snapshot that the writer knew; 0: none */
-    uint32_t page_size, n_pages;
+    uint64_t chain_start;        /* the index at which the log last began, or went on after a gap */
+    uint64_t snapshot;           /* 1 + the index of the newest snapshot that the writer knew; 0: none */
+    uint32_t page_size, n_pages; /* of a snapshot, its pieces and `oldest`; the other kinds store this instead: */
+    union {
+        uint64_t last_jump;        /* the log: the name of the last object in which the times go back, or 0 */
+        uint64_t keep_ms;          /* the retention */
+        uint64_t earlier_recorded; /* a cluster: as in struct generation */
+    };
     unsigned key; /* set by decoding: which of the codec's keys it has */
 };
 

@@ -4,12 +4,13 @@
 
 #include "tools/archive/module.h"
 
-int restore_last_commit(const char *url, const struct keys *keys, uint64_t *time_us, struct err *e);
+int summary_read(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e);
+
 int restore_run(const struct restore_request *r, struct err *e);
 void restore_abandon(void);
 
 int history_run(const struct history_request *r, struct err *e);
 
-int verify_run(const char *url, const struct keys *keys, progress_fn progress, struct err *e);
+int verify_run(const struct reader *r, progress_fn progress, struct err *e);
 
 #endif

@@ -11,15 +11,15 @@
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdarg.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-#include "tools/archive/generations.h"
 #include "tools/archive/image.h"
 #include "tools/archive/locate.h"
 #include "tools/archive/pieces.h"
 #include "tools/archive/readers.h"
+#include "tools/archive/succession.h"
 #include "tools/archive/walk.h"
+#include "vfs/format/lineage.h"
 #include "vfs/util/wall_clock.h"
 
 struct restore {
@@ -67,22 +67,6 @@ static void tell(say_fn say, const char *fmt, ...)
 
 /* ---- choosing the point ---- */
 
-/* If the cluster before this one has gone on writing, it was not lost. DUST_VOID: only that one has written. */
-static int check_for_rival(struct restore *s, struct err *e)
-{
-    const struct generation *own = &s->archive.generation;
-    struct tip rival = {.exists = false};
-    int rv = own->earlier != 0 ? generation_tip(&s->archive, own->earlier, &rival, e) : DUST_OK;
-
-    if (rv != DUST_OK || !rival.exists || rival.header.to.at.index <= own->earlier_end) {
-        return rv;
-    }
-    return err_set(e, s->catalog.log.n == 1 && s->catalog.log.at[0] == 0 ? DUST_VOID : DUST_REFUSED,
-        "two clusters have written to this archive at the same time. Look at `dust history`, and choose one with "
-        "--generation %u or --generation %u",
-        own->earlier, own->number);
-}
-
 static int locate_in(struct restore *s, unsigned generation, bool has_earlier, struct err *e)
 {
     const struct restore_request *r = s->request;
@@ -106,29 +90,73 @@ static int locate_in(struct restore *s, unsigned generation, bool has_earlier, s
         return err_set(e, DUST_CORRUPT,
             "the archive has no log: %s is missing. If the archiver has just started, try again", start.text);
     }
-    rv = rv == DUST_OK && has_earlier ? check_for_rival(s, e) : rv;
     return rv == DUST_OK ? locate(&s->archive, &s->catalog, r, &s->located, e) : rv;
+}
+
+static int find_current(struct restore *s, const struct numbers *all, unsigned *number, struct err *e)
+{
+    struct succession found;
+    int rv = succession_resolve(&s->archive, all, &found, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (found.is_disputed) {
+        return err_set(e, DUST_REFUSED,
+            "two clusters have used this archive at the same time. Look at `dust history`, and choose one with "
+            "`dust restore` and --generation %u or --generation %u",
+            found.rival, found.current);
+    }
+    if (found.rival != 0) {
+        tell(s->request->warn,
+            "generation %u was begun while the cluster of generation %u was still running, so it is taken for a copy. "
+            "To restore it, use --generation %u",
+            found.rival, found.current, found.rival);
+    }
+    if (found.overrun != 0) {
+        tell(s->request->warn,
+            "the last transactions of generation %u were uploaded after generation %u had begun, which lacks them. "
+            "`dust history` lists them",
+            found.overrun, found.current);
+    }
+    *number = found.current;
+    return DUST_OK;
+}
+
+/* The generation that was the current one before the archive's, or 0. */
+static unsigned predecessor(const struct restore *s, const struct numbers *all)
+{
+    const struct generation *g = &s->archive.generation;
+    size_t place = numbers_up_to(all, g->number - 1);
+
+    if (g->earlier_recorded != 0 && g->earlier != 0) {
+        return numbers_contain(all, g->earlier) ? g->earlier : 0;
+    }
+    return place != 0 ? (unsigned)all->at[place - 1] : 0;
 }
 
 static int choose_point(struct restore *s, struct err *e)
 {
     const struct restore_request *r = s->request;
-    bool may_go_back = r->wanted == WANTED_TIME || r->wanted == WANTED_BEFORE;
+    bool may_go_back = r->generation == 0 && (r->wanted == WANTED_TIME || r->wanted == WANTED_BEFORE);
     struct numbers all = {.at = NULL};
+    unsigned number = r->generation;
     int rv = generations_require(&s->archive, &all, e);
-    size_t i = r->generation != 0 ? numbers_up_to(&all, r->generation) : all.n;
 
-    if (rv == DUST_OK && r->generation != 0 && (i == 0 || all.at[i - 1] != r->generation)) {
-        rv = err_set(
-            e, DUST_REFUSED, "the archive has no generation %u. `dust verify` lists its generations", r->generation);
-    } else if (rv == DUST_OK) {
-        bool has_earlier;
-
+    if (rv == DUST_OK && number != 0 && !numbers_contain(&all, number)) {
+        rv = err_set(e, DUST_REFUSED, "the archive has no generation %u. `dust verify` lists its generations", number);
+    }
+    rv = rv == DUST_OK && number == 0 ? find_current(s, &all, &number, e) : rv;
+    if (rv == DUST_OK) {
         do {
-            i--;
-            has_earlier = i != 0 && r->generation == 0;
-            rv = locate_in(s, (unsigned)all.at[i], has_earlier, e);
-        } while (has_earlier && (rv == DUST_VOID || (rv == DUST_NOTFOUND && may_go_back)));
+            rv = locate_in(s, number, may_go_back && number != all.at[0], e);
+        } while (may_go_back && (rv == DUST_VOID || rv == DUST_NOTFOUND) && (number = predecessor(s, &all)) != 0);
+    }
+    if (s->located.doubt[0] != '\0') {
+        tell(r->warn,
+            "the times in the archive cannot be trusted, because a clock was wrong: %s. Check the point with `dust "
+            "history`, or choose it with --index or --before",
+            s->located.doubt);
     }
     numbers_free(&all);
     return rv;
@@ -181,8 +209,8 @@ static int no_snapshot(struct restore *s, struct err *e)
         s->located.point.head_index, folder.text);
     if (n > 1) {
         err_add(e, ". To restore the last point before the gap, use --index %" PRIu64, s->catalog.log.at[n - 1] - 1);
-    } else if (s->archive.generation.number != 1) {
-        err_add(e, ". To restore the cluster before this one, use --generation %u", s->archive.generation.number - 1);
+    } else if (s->archive.generation.earlier != 0) {
+        err_add(e, ". To restore the cluster before this one, use --generation %u", s->archive.generation.earlier);
     }
     return DUST_CORRUPT;
 }
@@ -301,13 +329,11 @@ static int apply_log(struct restore *s, struct err *e)
 
 static int publish(struct restore *s, struct err *e)
 {
-    const struct restore_request *r = s->request;
-    int rv = r->before_publish != NULL ? r->before_publish(r->path, &s->snapshot.cluster, e) : DUST_OK;
-    struct stat st;
+    uint8_t origin[ORIGIN_SIZE];
+    int rv;
 
-    if (rv == DUST_OK && r->replaces_empty && stat(r->path, &st) == 0 && st.st_size == 0) {
-        unlink(r->path);
-    }
+    origin_encode(origin, &s->snapshot.cluster);
+    rv = new_file_write(&s->file, origin, sizeof origin, ORIGIN_OFFSET, e);
     return rv == DUST_OK ? new_file_publish(&s->file, false, e) : rv;
 }
 
@@ -329,7 +355,7 @@ static int build_file(struct restore *s, struct err *e)
 int restore_run(const struct restore_request *r, struct err *e)
 {
     struct restore s = {.request = r};
-    int rv = archive_open(&s.archive, r->url, r->keys, NULL, READER_ATTEMPTS, e);
+    int rv = archive_open(&s.archive, r->from.url, r->from.keys, NULL, r->from.retries, e);
 
     if (rv != DUST_OK) {
         return rv;
@@ -344,29 +370,5 @@ int restore_run(const struct restore_request *r, struct err *e)
     image_free(&s.image);
     catalog_free(&s.catalog);
     archive_close(&s.archive);
-    return rv;
-}
-
-int restore_last_commit(const char *url, const struct keys *keys, uint64_t *time_us, struct err *e)
-{
-    struct numbers all = {.at = NULL};
-    struct archive a;
-    int rv = archive_open(&a, url, keys, NULL, READER_ATTEMPTS, e);
-
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    *time_us = 0;
-    rv = generations_require(&a, &all, e);
-    for (size_t i = 0; rv == DUST_OK && i < all.n; i++) {
-        struct tip tip;
-
-        rv = generation_tip(&a, (unsigned)all.at[i], &tip, e); /* the restore will report any damage */
-        if (rv == DUST_OK && tip.exists && tip.header.to.head_time_us > *time_us) {
-            *time_us = tip.header.to.head_time_us;
-        }
-    }
-    numbers_free(&all);
-    archive_close(&a);
     return rv;
 }

@@ -13,18 +13,19 @@
  *
  * Failure cases
  *   - The uploader or its member dies, or is cut off: a standby takes over within two intervals.
- *   - Two upload at once: one finds its name taken, becomes a standby, and waits longer the next time.
- *   - A request fails, perhaps after the target has stored the object: the tip is looked up again.
+ *   - Two upload at once: one notices the other (appender.c), becomes a standby, and waits longer the next time.
+ *   - A request fails, perhaps after the target has stored the object: the tip is looked up again, and the appender
+ *     settles that request.
  *   - The member has compacted the entries after the tip: a gap is recorded, and the log goes on from a new snapshot.
  *   - The process was suspended, and what followed its tip has expired meanwhile: it looks at `latest` first. */
 #include "tools/archive/shipper.h"
 
 #include <inttypes.h>
 
+#include "tools/archive/appender.h"
 #include "tools/archive/destination.h"
-#include "tools/archive/generations.h"
 #include "tools/archive/source.h"
-#include "tools/archive/tip.h"
+#include "tools/archive/succession.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
@@ -41,7 +42,7 @@ _Static_assert(LOG_OBJECT_BYTES + LOG_RECORDS_MAX <= OBJECT_BODY_MAX, "a log obj
 /* A copy of what is shared, for one step. */
 struct situation {
     struct node_version head;
-    uint64_t shipped_ms;
+    uint64_t shipped_ms, keep_ms;
     uint64_t snapshot; /* as in struct header */
     bool is_finishing; /* it is to upload without delay */
     bool has_finished;
@@ -59,6 +60,7 @@ struct shipper {
     bool has_diverged; /* that has failed, for this tip: */
     struct point diverged;
     struct tip tip;
+    struct appender appender;
     uint64_t confirmed_ms; /* when the tip was last known to be the last object */
 
     struct buffer records; /* read from the member, and not uploaded yet */
@@ -66,6 +68,10 @@ struct shipper {
 
     uint64_t uploaded_ms, marked_ms, tip_seen_ms, entries_lost_ms;
     uint64_t patience_ms, race_lost_ms;
+    uint64_t yields_until_ms; /* the other uploader needs two objects to get past this one's last */
+
+    bool is_failing;
+    uint64_t failed_at; /* where the log ended then; UINT64_MAX: not known yet */
 };
 
 /* ---- the shared state ---- */
@@ -78,6 +84,7 @@ static void look_around(struct shipper *s)
     destination_measure(d);
     s->now = (struct situation){.head = d->archiver->head,
         .shipped_ms = d->shipped_ms,
+        .keep_ms = d->keep_ms,
         .snapshot = d->has_snapshot ? d->snapshot.index + 1 : 0,
         .is_finishing = d->archiver->has_goal,
         .has_finished = destination_has_reached_goal(d)};
@@ -119,6 +126,9 @@ static void set_role(struct shipper *s, bool is_uploader)
     if (is_uploader != s->is_uploader) {
         destination_log(s->d, is_uploader ? "this member uploads" : "another member uploads; this one stands by");
     }
+    if (!is_uploader) {
+        appender_step_back(&s->appender);
+    }
     s->is_uploader = is_uploader;
 }
 
@@ -138,8 +148,12 @@ static int attach(struct shipper *s, struct err *e)
 {
     struct generation before = s->archive.generation;
     int rv = vid_none(&before.cluster) ? target_create(s->archive.target, e) : DUST_OK;
+    bool is_foreign = false;
 
-    rv = rv == DUST_OK ? generation_attach(&s->archive, &s->now.head.cluster, s->now.head.member, e) : rv;
+    rv = rv == DUST_OK ? succession_attach(&s->archive, &s->now.head.cluster, s->now.head.member, &is_foreign, e) : rv;
+    destination_lock(s->d);
+    s->d->is_foreign = is_foreign;
+    destination_unlock(s->d);
     if (rv != DUST_OK) {
         s->archive.generation = before;
         return rv;
@@ -153,13 +167,19 @@ static int attach(struct shipper *s, struct err *e)
     if (s->has_diverged && s->tip.exists && s->tip.header.to.at.index >= s->diverged.at.index) {
         return refuse_history(s, e); /* the proof may have been compacted since */
     }
+    s->failed_at = s->failed_at == UINT64_MAX && s->tip.exists ? s->tip.header.to.at.index : s->failed_at;
+    appender_step_back(&s->appender);
+    rv = appender_settle(&s->appender, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
     s->is_attached = true;
     s->has_diverged = s->is_checked = false;
     drop_records(s);
     if (s->tip.exists && s->tip.header.member != s->now.head.member && vid_none(&before.cluster)) {
         s->is_uploader = true; /* so that the role is logged */
     }
-    set_role(s, s->tip.exists && s->tip.header.member == s->now.head.member);
+    set_role(s, s->tip.exists && s->tip.header.member == s->now.head.member && !appender_must_bridge(&s->appender));
     destination_lock(s->d);
     s->d->progress.attachments++;
     s->d->progress.has_tip = s->tip.exists;
@@ -169,11 +189,15 @@ static int attach(struct shipper *s, struct err *e)
     return DUST_OK;
 }
 
+/* A place in the log is of no use once the objects after it have expired, which matters with a very short retention. */
+static uint64_t within_retention(const struct shipper *s, uint64_t ms)
+{
+    return s->now.keep_ms != 0 && s->now.keep_ms / 2 < ms ? s->now.keep_ms / 2 : ms;
+}
+
 static bool tip_is_stale(const struct shipper *s)
 {
-    uint64_t lasts_ms = s->options->keep_ms / 2 < TIP_LASTS_MS ? s->options->keep_ms / 2 : TIP_LASTS_MS;
-
-    return clock_ms() - s->confirmed_ms > lasts_ms;
+    return clock_ms() - s->confirmed_ms > within_retention(s, TIP_LASTS_MS);
 }
 
 /* If others have added to the log, this member stands by. */
@@ -200,6 +224,8 @@ static int lose_race(struct shipper *s, struct err *e)
 {
     s->patience_ms = 2 * s->patience_ms < PATIENCE_MAX_MS ? 2 * s->patience_ms : PATIENCE_MAX_MS;
     s->race_lost_ms = clock_ms();
+    drop_records(s);
+    set_role(s, false);
     return update_tip(s, e);
 }
 
@@ -207,55 +233,48 @@ static int lose_race(struct shipper *s, struct err *e)
 
 static int mark_tip(struct shipper *s, struct err *e)
 {
+    int rv = appender_mark(&s->appender, s->now.snapshot, e);
+
     s->marked_ms = clock_ms();
-    return tip_mark(&s->archive, &s->tip, s->now.snapshot, e);
+    if (rv == DUST_EXISTS) {
+        s->yields_until_ms = clock_ms() + 2 * (s->options->interval_ms + s->patience_ms);
+        return lose_race(s, e);
+    }
+    return rv;
 }
 
-/* Writes the object after the tip. */
-static int extend_log(struct shipper *s, struct header *h, const struct buffer *body, struct err *e)
+static void note_upload(struct shipper *s, uint64_t begun_ms, bool is_uploader)
 {
-    uint64_t begun_ms = clock_ms(), name = s->tip.exists ? h->from.at.index + 1 : 0;
-    int rv;
-
-    h->member = s->now.head.member;
-    h->snapshot = s->tip.exists ? s->now.snapshot : 0;
-    rv = archive_put(&s->archive, name_of_log(s->archive.generation.number, name), h, body, PUT_NEW, e);
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    s->tip = (struct tip){.exists = true, .header = *h};
     s->confirmed_ms = s->uploaded_ms = begun_ms;
     s->entries_lost_ms = 0;
     s->is_checked = true;
     drop_records(s);
-    set_role(s, true);
-    return DUST_OK;
+    set_role(s, is_uploader);
 }
 
-static int upload_records(struct shipper *s, struct err *e)
+static int upload_records(struct shipper *s, bool *has_more, struct err *e)
 {
-    const struct header *last = &s->tip.header;
-    struct header h = {.kind = OBJECT_LOG,
-        .written_us = wall_clock_us(),
-        .from = last->to,
-        .to = last->to,
-        .chain_start = last->chain_start};
-    int rv = DUST_OK;
+    struct header h = {.member = s->now.head.member, .snapshot = s->now.snapshot};
+    uint64_t begun_ms = clock_ms();
+    bool is_whole;
+    int rv = appender_put_records(&s->appender, h, &s->records, &is_whole, e);
 
-    for (size_t offset = 0; rv == DUST_OK && offset < s->records.len;) {
-        struct step step;
-
-        rv = step_read(s->records.data, s->records.len, &offset, h.written_us, &step, e);
-        if (rv == DUST_OK && !point_advance(&h.to, &step)) {
-            rv = err_set(e, DUST_CORRUPT, "entry %" PRIu64 " of the member's log does not follow", step.record.index);
-        }
-    }
-    rv = rv == DUST_OK ? extend_log(s, &h, &s->records, e) : rv;
     if (rv != DUST_OK) {
         return rv == DUST_EXISTS ? lose_race(s, e) : rv;
     }
+    note_upload(s, begun_ms, s->appender.leads);
+    if (!s->is_uploader) { /* it was a bridge */
+        return update_tip(s, e);
+    }
+    if (!is_whole) {
+        s->uploaded_ms = 0;
+        *has_more = true;
+    }
     publish(s);
-    return clock_ms() - s->marked_ms >= MARK_EVERY_MS ? mark_tip(s, e) : DUST_OK;
+    if (s->appender.has_marked && clock_ms() - s->marked_ms < within_retention(s, MARK_EVERY_MS)) {
+        return DUST_OK;
+    }
+    return mark_tip(s, e);
 }
 
 static void set_looking(struct shipper *s, bool is_looking)
@@ -289,6 +308,7 @@ static int record_new_beginning(struct shipper *s, const struct node_version *at
         .from = s->tip.header.to,
         .chain_start = at->index};
     uint64_t time_us = at->time_us > h.from.newest_time_us ? at->time_us : h.from.newest_time_us;
+    uint64_t begun_ms = clock_ms();
     int rv;
 
     if (!vid_equal(&at->cluster, &s->archive.generation.cluster)) {
@@ -298,7 +318,12 @@ static int record_new_beginning(struct shipper *s, const struct node_version *at
         return refuse_history(s, e);
     }
     h.to = (struct point){{.index = at->index, .head = at->id}, at->index, time_us, time_us};
-    rv = extend_log(s, &h, NULL, e);
+    h.member = s->now.head.member;
+    h.snapshot = s->tip.exists ? s->now.snapshot : 0;
+    rv = appender_put(&s->appender, &h, e);
+    if (rv == DUST_OK) {
+        note_upload(s, begun_ms, true);
+    }
     if (rv == DUST_OK && h.kind == OBJECT_GAP) {
         destination_log(s->d,
             "warning: the member's log no longer has the transactions after index %" PRIu64
@@ -410,8 +435,9 @@ static int stand_by(struct shipper *s, bool *takes_over, struct err *e)
         s->patience_ms = PATIENCE_MS + s->now.head.member % 4 * 50; /* so that the standbys do not all race */
     }
     /* An uploader that works off a backlog is late too, but its tip moves. */
-    *takes_over =
-        rv == DUST_OK && is_overdue(s) && (s->now.is_finishing || clock_ms() - s->tip_seen_ms >= s->patience_ms / 2);
+    *takes_over = rv == DUST_OK && is_overdue(s) &&
+                  (s->now.is_finishing ||
+                      (clock_ms() - s->tip_seen_ms >= s->patience_ms / 2 && clock_ms() >= s->yields_until_ms));
     return rv;
 }
 
@@ -431,7 +457,7 @@ static int ship(struct shipper *s, bool *has_more, struct err *e)
         return DUST_OK;
     }
     *has_more = is_full || s->now.is_finishing;
-    return upload_records(s, e);
+    return upload_records(s, has_more, e);
 }
 
 /* `latest` is brought up to date once the writes pause. */
@@ -448,17 +474,23 @@ static int tidy_up(struct shipper *s, struct err *e)
     return rv == DUST_OK && s->is_uploader ? mark_tip(s, e) : rv;
 }
 
-static int step(struct shipper *s, bool *has_more, struct err *e)
+static bool is_at_head(const struct shipper *s)
 {
     const struct log_cursor *end = &s->tip.header.to.at;
-    bool takes_over = false;
+
+    return end->chunk == 0 && vid_equal(&end->head, &s->now.head.id);
+}
+
+static int step(struct shipper *s, bool *has_more, struct err *e)
+{
+    bool takes_over;
     int rv = s->db == NULL ? source_open(s->options, &s->db, e) : DUST_OK;
 
     rv = rv == DUST_OK && !s->is_attached ? attach(s, e) : rv;
     if (rv != DUST_OK || !s->tip.exists) {
         return rv == DUST_OK ? begin_from_snapshot(s, e) : rv;
     }
-    if (end->chunk == 0 && vid_equal(&end->head, &s->now.head.id)) {
+    if (is_at_head(s)) {
         s->is_checked = true;
         return tidy_up(s, e);
     }
@@ -469,7 +501,8 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
     if (rv == DUST_OK && s->is_uploader && tip_is_stale(s)) {
         rv = update_tip(s, e);
     }
-    if (rv == DUST_OK && !s->is_uploader) {
+    takes_over = appender_must_bridge(&s->appender);
+    if (rv == DUST_OK && !s->is_uploader && !takes_over) {
         rv = stand_by(s, &takes_over, e);
     }
     return rv == DUST_OK && (s->is_uploader || takes_over) ? ship(s, has_more, e) : rv;
@@ -478,7 +511,22 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
 /* A step that has only attached, or only read, does not show that the target accepts objects again. */
 static bool has_worked(const struct shipper *s)
 {
-    return s->is_attached && s->tip.exists && s->records.len == 0;
+    return s->is_attached && s->tip.exists &&
+           (!s->is_failing || s->tip.header.to.at.index > s->failed_at ||
+               ((is_at_head(s) || s->now.has_finished) && (!s->is_uploader || s->tip.is_marked)));
+}
+
+/* Returns the time of the next attempt. */
+static uint64_t note_step(struct shipper *s, int rv, const struct err *e)
+{
+    if (rv == DUST_OK && !has_worked(s)) {
+        return 0;
+    }
+    if (rv != DUST_OK && (!s->is_failing || s->tip.exists)) {
+        s->failed_at = s->tip.exists ? s->tip.header.to.at.index : UINT64_MAX;
+    }
+    s->is_failing = rv != DUST_OK;
+    return destination_note_result(s->d, JOB_LOG, rv, e);
 }
 
 void *shipper_run(void *destination)
@@ -488,8 +536,10 @@ void *shipper_run(void *destination)
     uint64_t tick = 0, retry_ms = 0;
     bool has_more = false;
     struct err e;
-    int rv = archive_open(&s.archive, d->url, &s.options->keys, &d->archiver->stopping, 1, &e);
+    int rv =
+        archive_open(&s.archive, d->url, &s.options->keys, &d->archiver->stopping, (struct retries){.for_ms = 0}, &e);
 
+    s.appender = (struct appender){.archive = &s.archive, .tip = &s.tip};
     if (rv != DUST_OK) {
         destination_note_result(d, JOB_LOG, DUST_REFUSED, &e);
         return NULL;
@@ -505,14 +555,13 @@ void *shipper_run(void *destination)
             s.is_attached = has_more = false;
             s.uploaded_ms = 0;
         }
-        if (rv != DUST_OK || has_worked(&s)) {
-            retry_ms = destination_note_result(d, JOB_LOG, rv, &e);
-        }
+        retry_ms = note_step(&s, rv, &e);
         if (rv == DUST_OK || s.has_diverged) {
             publish(&s);
         }
     }
     buffer_free(&s.records);
+    appender_free(&s.appender);
     sqlite3_close(s.db);
     archive_close(&s.archive);
     return NULL;

@@ -11,7 +11,8 @@
  *
  * Failure cases
  *   - The process dies: readers ignore the pieces. The same member deletes them before its next snapshot, and any
- * member does after a day.
+ *     member does after a day.
+ *   - The target refuses to delete: snapshots go on.
  *   - The target fails: each request is repeated a few times. Then the read snapshot is released, so that the member
  *     does not keep old pages during an outage.
  *   - Two members upload one at once: both snapshots are valid.
@@ -20,15 +21,12 @@
 
 #include <inttypes.h>
 
-#include "tools/archive/destination.h"
-#include "tools/archive/expiry.h"
-#include "tools/archive/generations.h"
 #include "tools/archive/source.h"
+#include "tools/archive/upkeep.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
-#define PIECE_ATTEMPTS 5
-#define SURVEY_MS 60000u
+#define REPEAT_MS 1500u      /* a request that fails */
 #define SURVEY_SOON_MS 500u  /* while a snapshot is due */
 #define STALLED_MS 15000u    /* without a new piece from another member */
 #define OWN_STALLED_MS 1000u /* … from an earlier archiver of this one */
@@ -41,9 +39,11 @@ struct snapshotter {
     struct archive archive;
     uint64_t member, tick;
     struct progress progress; /* a copy */
-    struct expiry expiry;
+    struct upkeep upkeep;
 
     uint64_t next_survey_ms, due_since_ms;
+    uint64_t idle_until_ms, surveyed_index; /* until then there is no survey, if the log still ends there */
+    bool is_upload_failing;
     uint64_t pieces_seen, pieces_seen_ms; /* of unfinished snapshots, and since when there are that many */
     struct snapshot_id failed;            /* its own last snapshot, if that was not finished */
 };
@@ -126,6 +126,14 @@ static int count_pieces(
     return rv;
 }
 
+/* A failure is not reported here. The pieces expire with the snapshots around them. */
+static void remove_unfinished(struct snapshotter *s, const struct snapshot_id *id, uint64_t end)
+{
+    if (remove_pieces(&s->archive, id, end, NULL) == DUST_OK) {
+        destination_log(s->d, "deleted the pieces of the unfinished snapshot at index %" PRIu64, id->index);
+    }
+}
+
 /* Closes `db`. */
 static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, struct err *e)
 {
@@ -140,10 +148,13 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
     uint64_t pieces, end;
     int rv;
 
-    destination_log(s->d, "uploading a snapshot at index %" PRIu64 ", of %" PRIu64 " bytes", id.index,
-        (uint64_t)h.n_pages * h.page_size);
+    if (!s->is_upload_failing) {
+        destination_log(s->d, "uploading a snapshot at index %" PRIu64 ", of %" PRIu64 " bytes", id.index,
+            (uint64_t)h.n_pages * h.page_size);
+    }
     s->failed = id;
-    s->next_survey_ms = s->due_since_ms = 0;
+    s->is_upload_failing = true;
+    s->next_survey_ms = s->idle_until_ms = s->due_since_ms = 0;
     rv = upload_pieces(s, db, &id, h, e);
     sqlite3_close(db);
     rv = rv == DUST_OK ? count_pieces(s, &id, &pieces, &end, e) : rv;
@@ -151,13 +162,15 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
         rv = err_set(e, DUST_IO, "pieces of the snapshot were deleted while it was being uploaded");
     }
     if (rv != DUST_OK) {
-        if (rv == DUST_FULL && count_pieces(s, &id, &pieces, &end, NULL) == DUST_OK) {
-            remove_pieces(&s->archive, &id, end, NULL); /* the log needs the room */
+        if (rv == DUST_FULL && count_pieces(s, &id, &pieces, &end, NULL) == DUST_OK && end != 0) {
+            remove_unfinished(s, &id, end); /* the log needs the room */
         }
         return rv;
     }
     rv = archive_put(&s->archive, name_of_snapshot(s->archive.generation.number, &id), &h, NULL, PUT_REPLACE, e);
     if (rv == DUST_OK) {
+        s->is_upload_failing = false;
+        ages_note_newest(&s->upkeep.ages, &id, true);
         note_snapshot(s, &id);
         destination_log(s->d, "the snapshot at index %" PRIu64 " is complete", id.index);
     }
@@ -201,8 +214,7 @@ static bool is_due(const struct snapshotter *s, const struct snapshot_id *newest
     const struct header *tip = &s->progress.tip;
 
     return newest == NULL || newest->index < tip->chain_start ||
-           (tip->to.head_index > newest->index &&
-               wall_clock_us() >= newest->time_us + s->options->snapshot_every_ms * 1000);
+           (tip->to.head_index > newest->index && ages_is_due(&s->upkeep.ages, upkeep_snapshot_every_ms(&s->upkeep)));
 }
 
 static bool is_unfinished(
@@ -216,10 +228,10 @@ static bool another_is_uploading(
     struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
     uint64_t count = 0, patience_ms = OWN_STALLED_MS;
-    uint64_t newest_us = complete->n != 0 ? complete->at[complete->n - 1].id.time_us : 0;
+    uint64_t least_index = complete->n != 0 ? complete->at[complete->n - 1].id.index + 1 : 0;
 
     for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
-        if (is_unfinished(s, complete, &p->id) && p->id.time_us > newest_us) {
+        if (is_unfinished(s, complete, &p->id) && p->id.index >= least_index) {
             count += p->pieces;
             patience_ms = p->id.member != s->member ? STALLED_MS : patience_ms;
         }
@@ -231,18 +243,15 @@ static bool another_is_uploading(
     return count != 0 && clock_ms() - s->pieces_seen_ms < patience_ms;
 }
 
-static int remove_abandoned(
-    struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces, struct err *e)
+static void remove_abandoned(
+    struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
-    int rv = DUST_OK;
-
-    for (const struct listed_snapshot *p = pieces->at; rv == DUST_OK && p < pieces->at + pieces->n; p++) {
+    for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
         if (snapshot_list_find(complete, &p->id) == NULL &&
             (p->id.member == s->member || p->id.time_us + ABANDONED_US < wall_clock_us())) {
-            rv = remove_pieces(&s->archive, &p->id, p->end, e);
+            remove_unfinished(s, &p->id, p->end);
         }
     }
-    return rv;
 }
 
 /* The complete snapshots are listed again after the pieces, so that none is taken for an unfinished one. */
@@ -254,36 +263,11 @@ static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_com
 
     rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
     if (rv == DUST_OK && !another_is_uploading(s, &complete, &pieces) && is_ours && complete.n <= n_complete) {
-        rv = remove_abandoned(s, &complete, &pieces, e);
-        rv = rv == DUST_OK ? take_snapshot(s, e) : rv;
+        remove_abandoned(s, &complete, &pieces);
+        rv = take_snapshot(s, e);
     }
     snapshot_list_free(&pieces);
     snapshot_list_free(&complete);
-    return rv;
-}
-
-/* Reports a later generation that has transactions. */
-static int check_for_successor(struct snapshotter *s, struct err *e)
-{
-    unsigned own = s->archive.generation.number, successor = 0;
-    struct numbers all = {.at = NULL};
-    int rv = archive_list_generations(&s->archive, &all, e);
-    struct err why;
-
-    for (size_t i = numbers_up_to(&all, own); rv == DUST_OK && i < all.n; i++) {
-        struct tip tip;
-
-        rv = generation_tip(&s->archive, (unsigned)all.at[i], &tip, e);
-        successor = tip_has_transactions(&tip) ? (unsigned)all.at[i] : successor;
-    }
-    numbers_free(&all);
-    if (rv == DUST_OK) {
-        err_set(&why, DUST_EXISTS,
-            "another cluster was restored from this archive, and has written to it as generation %u. This one is still "
-            "archived, as generation %u, but a restore has to choose. Give each cluster a new URL",
-            successor, own);
-        destination_note_result(s->d, JOB_GENERATION, successor != 0 ? DUST_EXISTS : DUST_OK, &why);
-    }
     return rv;
 }
 
@@ -300,47 +284,52 @@ static int check_generation(struct snapshotter *s, struct err *e)
         destination_unlock(s->d);
         return DUST_NOTFOUND;
     }
-    return rv == DUST_OK ? check_for_successor(s, e) : rv;
+    return rv;
 }
 
-static uint64_t survey_pause_ms(const struct archiver_options *o)
+static void rest(struct snapshotter *s, bool is_last_round)
 {
-    uint64_t ms = (o->snapshot_every_ms < o->keep_ms ? o->snapshot_every_ms : o->keep_ms) / 4;
-
-    return ms < SURVEY_MS ? ms : SURVEY_MS;
+    s->due_since_ms = 0;
+    s->is_upload_failing = false;
+    s->next_survey_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, true);
+    s->idle_until_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, false);
+    s->surveyed_index = s->progress.tip.to.at.index;
+    destination_lock(s->d);
+    s->d->thorough_rounds += is_last_round;
+    destination_unlock(s->d);
 }
 
 static int survey(struct snapshotter *s, struct err *e)
 {
-    uint64_t now_us = wall_clock_us(), keep_us = s->options->keep_ms * 1000;
     struct snapshot_list complete = {.at = NULL};
     const struct snapshot_id *newest;
     bool is_last_round = is_thorough(s);
     int rv = check_generation(s, e);
 
     rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
+    rv = rv == DUST_OK ? upkeep_review(&s->upkeep, &complete, e) : rv;
     if (rv != DUST_OK) {
         snapshot_list_free(&complete);
         return rv;
     }
     newest = complete.n != 0 ? &complete.at[complete.n - 1].id : NULL;
     note_snapshot(s, newest);
+    if (newest != NULL) {
+        ages_note_newest(&s->upkeep.ages, newest, false);
+    }
     if (s->progress.is_uploader || is_last_round || log_is_failing(s)) {
-        rv = expiry_run(&s->expiry, &s->archive, &complete, now_us > keep_us ? now_us - keep_us : 0, e);
+        rv = upkeep_expire(&s->upkeep, &complete, is_last_round, e);
     }
     if (is_due(s, newest) && (rv == DUST_OK || rv == DUST_CORRUPT)) { /* a new snapshot will replace a damaged base */
         int taken;
 
         s->due_since_ms = s->due_since_ms != 0 ? s->due_since_ms : clock_ms();
         s->next_survey_ms = clock_ms() + SURVEY_SOON_MS + (clock_ms() - s->due_since_ms) / 20;
+        s->idle_until_ms = 0;
         taken = take_snapshot_unless_another_does(s, complete.n, rv == DUST_OK ? e : NULL);
         rv = rv == DUST_OK ? taken : rv;
     } else if (rv == DUST_OK) {
-        s->due_since_ms = 0;
-        s->next_survey_ms = clock_ms() + survey_pause_ms(s->options);
-        destination_lock(s->d);
-        s->d->thorough_rounds += is_last_round;
-        destination_unlock(s->d);
+        rest(s, is_last_round);
     }
     snapshot_list_free(&complete);
     return rv;
@@ -348,27 +337,17 @@ static int survey(struct snapshotter *s, struct err *e)
 
 /* ---- the thread ---- */
 
-static bool must_pause(void *ctx)
-{
-    struct snapshotter *s = ctx;
-    bool yes;
-
-    destination_lock(s->d);
-    yes = s->d->handed != NULL || atomic_load(&s->d->archiver->stopping);
-    destination_unlock(s->d);
-    return yes;
-}
-
 /* Copies the shared state, and takes a snapshot that was handed over. Returns whether there is anything to do. */
 static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *pinned)
 {
     struct destination *d = s->d;
     const struct progress *now = &d->progress;
-    bool has_changed, is_wanted, is_possible;
+    bool has_changed, is_wanted, is_possible, is_failing;
 
     destination_lock(d);
-    has_changed = now->attachments != s->progress.attachments || now->tip.chain_start != s->progress.tip.chain_start ||
-                  now->is_uploader != s->progress.is_uploader;
+    is_failing = d->failures[JOB_LOG] != 0; /* then the shipper attaches again for each attempt */
+    has_changed = (now->attachments != s->progress.attachments && !is_failing) ||
+                  now->tip.chain_start != s->progress.tip.chain_start || now->is_uploader != s->progress.is_uploader;
     is_wanted = d->archiver->is_thorough && destination_has_reached_goal(d) && d->thorough_rounds == 0;
     is_possible = now->has_tip && !d->is_refused && !d->is_looking;
     s->progress = *now;
@@ -377,13 +356,16 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
     d->handed = NULL;
     destination_unlock(d);
     if (s->archive.generation.number != s->progress.generation.number) {
-        s->expiry = (struct expiry){.must_pause = must_pause, .ctx = s};
+        s->upkeep = (struct upkeep){.d = d, .archive = &s->archive, .member = s->member};
+        has_changed = true;
     }
     s->archive.generation = s->progress.generation;
     if (has_changed || (is_wanted && s->due_since_ms == 0)) {
-        s->next_survey_ms = 0;
+        s->next_survey_ms = s->idle_until_ms = 0;
     }
-    return *handed != NULL || (is_possible && clock_ms() >= s->next_survey_ms);
+    return *handed != NULL ||
+           (is_possible && clock_ms() >= s->next_survey_ms &&
+               (clock_ms() >= s->idle_until_ms || is_failing || s->progress.tip.to.at.index != s->surveyed_index));
 }
 
 void *snapshotter_run(void *destination)
@@ -392,7 +374,8 @@ void *snapshotter_run(void *destination)
     struct snapshotter s = {.d = d, .options = d->archiver->options};
     uint64_t retry_ms = 0;
     struct err e;
-    int rv = archive_open(&s.archive, d->url, &s.options->keys, &d->archiver->stopping, PIECE_ATTEMPTS, &e);
+    int rv = archive_open(
+        &s.archive, d->url, &s.options->keys, &d->archiver->stopping, (struct retries){.for_ms = REPEAT_MS}, &e);
 
     if (rv != DUST_OK) {
         destination_note_result(d, JOB_SNAPSHOTS, rv, &e);
@@ -407,7 +390,8 @@ void *snapshotter_run(void *destination)
 
         if (look_around(&s, &handed, &pinned) && (handed != NULL || clock_ms() >= retry_ms)) {
             rv = handed != NULL ? upload(&s, handed, &pinned, &e) : survey(&s, &e);
-            retry_ms = destination_note_result(d, JOB_SNAPSHOTS, rv, &e);
+            /* A survey that only waits does not show that snapshots work again. */
+            retry_ms = rv != DUST_OK || !s.is_upload_failing ? destination_note_result(d, JOB_SNAPSHOTS, rv, &e) : 0;
         }
     }
     archive_close(&s.archive);

@@ -42,3 +42,16 @@ int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pi
     }
     return rv;
 }
+
+bool source_has_leader(const struct archiver_options *o)
+{
+    sqlite3_stmt *stmt = NULL;
+    sqlite3 *db;
+    bool yes = source_open(o, &db, NULL) == DUST_OK &&
+               sqlite3_prepare_v2(db, "SELECT dust_leader()", -1, &stmt, NULL) == SQLITE_OK &&
+               sqlite3_step(stmt) == SQLITE_ROW && sqlite3_column_type(stmt, 0) != SQLITE_NULL;
+
+    sqlite3_finalize(stmt);
+    sqlite3_close(db);
+    return yes;
+}

@@ -15,6 +15,12 @@ enum put_mode { PUT_NEW, PUT_REPLACE };
 /* Gets a name without its folder. Returns false to end the listing. */
 typedef bool (*listed_fn)(void *ctx, const char *name);
 
+/* What becomes of a request that ends with DUST_AGAIN. Zeros: it is not repeated. */
+struct retries {
+    uint32_t for_ms;                /* it is repeated for this long */
+    void (*warn)(const char *line); /* unless NULL: is told when the wait is longer than a moment. Any thread */
+};
+
 struct target;
 
 struct target_methods {
@@ -30,15 +36,20 @@ struct target_methods {
 struct target {
     const struct target_methods *methods;
     const atomic_bool *cancelled; /* may be NULL */
-    unsigned attempts;            /* for each request that ends with DUST_AGAIN */
+    struct retries retries;
+    bool may_replace; /* PUT_NEW may replace an object all the same, even after the request has failed */
 };
 
 /* Checks the URL and the settings that go with it, without contacting the target. DUST_MISUSE. */
-int target_open(const char *url, const atomic_bool *cancelled, unsigned attempts, struct target **out, struct err *e);
+int target_open(
+    const char *url, const atomic_bool *cancelled, struct retries retries, struct target **out, struct err *e);
 void target_close(struct target *t);
 
 /* Creates the directory if it is missing. */
 int target_create(struct target *t, struct err *e);
+
+/* The target has no objects, or no directory. Fails if that may be because its file system is not mounted. */
+int target_check_absence(struct target *t, struct err *e);
 
 /* Replaces the contents of *out with the object's first `limit` bytes. DUST_NOTFOUND. */
 int target_get(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e);
@@ -55,6 +66,7 @@ int target_list(struct target *t, const char *folder, const char *after, listed_
 /* ---- for the kinds of target ---- */
 
 int target_open_directory(const char *url, struct target **out, struct err *e);
+int directory_check_absence(struct target *t, struct err *e);
 int target_open_s3(const char *url, struct target **out, struct err *e);
 
 static inline bool target_is_cancelled(const struct target *t)

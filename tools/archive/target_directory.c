@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -61,11 +62,108 @@ static int make_parents(char *path, size_t known, struct err *e)
     return rv;
 }
 
+/* ---- file systems that are not mounted ---- */
+
+static bool is_within(const char *path, const char *directory)
+{
+    size_t n = strlen(directory);
+
+    return strncmp(path, directory, n) == 0 && (path[n] == '/' || path[n] == '\0');
+}
+
+/* Gives the deepest mount point of the table that holds the path, or "". */
+static void find_mount_point(const char *table, const char *path, char out[PATH_MAX])
+{
+    FILE *file = setmntent(table, "re");
+    char line[2 * PATH_MAX];
+    struct mntent entry;
+
+    out[0] = '\0';
+    while (file != NULL && getmntent_r(file, &entry, line, sizeof line) != NULL) {
+        for (size_t n = strlen(entry.mnt_dir); n > 0 && entry.mnt_dir[n - 1] == '/'; n--) {
+            entry.mnt_dir[n - 1] = '\0';
+        }
+        if (is_within(path, entry.mnt_dir) && strlen(entry.mnt_dir) > strlen(out)) {
+            snprintf(out, PATH_MAX, "%s", entry.mnt_dir);
+        }
+    }
+    if (file != NULL) {
+        endmntent(file);
+    }
+}
+
+static bool is_mount_point(const char *directory)
+{
+    char real[PATH_MAX], found[PATH_MAX];
+
+    if (realpath(directory, real) == NULL) {
+        return false;
+    }
+    find_mount_point("/proc/self/mounts", real, found);
+    return strcmp(found, real) == 0;
+}
+
+static int check_fstab(const struct target *t, struct err *e)
+{
+    char listed[PATH_MAX];
+
+    find_mount_point("/etc/fstab", root_of(t), listed);
+    return listed[0] == '\0' || is_mount_point(listed) || access("/proc/self/mounts", R_OK) != 0
+               ? DUST_OK
+               : err_set(e, DUST_MOVED, "%s is in /etc/fstab, but is not mounted. Mount it", listed);
+}
+
+/* NULL at the end, and with errno set after a failure. */
+static const char *next_name(DIR *dir)
+{
+    const struct dirent *entry;
+
+    do {
+        errno = 0;
+        entry = readdir(dir);
+    } while (entry != NULL && entry->d_name[0] == '.');
+    return entry != NULL ? entry->d_name : NULL;
+}
+
+static bool is_missing_or_empty(const char *directory)
+{
+    DIR *dir = opendir(directory);
+    bool yes = dir != NULL ? next_name(dir) == NULL : errno == ENOENT;
+
+    if (dir != NULL) {
+        closedir(dir);
+    }
+    return yes;
+}
+
+/* A mount point without its file system is an empty directory. A link that leads nowhere is much the same. */
+int directory_check_absence(struct target *t, struct err *e)
+{
+    const char *root = root_of(t);
+    char parent[ROOT_MAX];
+    struct stat st;
+    int rv = check_fstab(t, e);
+
+    if (rv != DUST_OK || stat(root, &st) == 0) {
+        return rv;
+    }
+    snprintf(parent, sizeof parent, "%.*s/", (int)(strrchr(root, '/') - root), root);
+    return lstat(root, &st) == 0 || (is_missing_or_empty(parent) && !is_mount_point(parent))
+               ? err_set(e, DUST_MOVED,
+                     "the directory %s does not exist, and its file system may not be mounted. Mount it. Or, if this "
+                     "is the first start, create the directory",
+                     root)
+               : DUST_OK;
+}
+
+/* ---- objects ---- */
+
 static int create(struct target *t, struct err *e)
 {
     char path[PATH_MAX];
+    int rv = check_root(t, NULL) == DUST_OK ? DUST_OK : check_fstab(t, e);
 
-    return make_parents(path_of(t, "", path), 0, e);
+    return rv == DUST_OK ? make_parents(path_of(t, "", path), 0, e) : rv;
 }
 
 static int read_file(int fd, const char *path, size_t limit, struct buffer *out, struct err *e)
@@ -144,18 +242,6 @@ static int remove_object(struct target *t, const char *name, struct err *e)
 static int compare_names(const void *a, const void *b, void *names)
 {
     return strcmp((const char *)names + *(const uint64_t *)a, (const char *)names + *(const uint64_t *)b);
-}
-
-/* NULL at the end, and with errno set after a failure. */
-static const char *next_name(DIR *dir)
-{
-    const struct dirent *entry;
-
-    do {
-        errno = 0;
-        entry = readdir(dir);
-    } while (entry != NULL && entry->d_name[0] == '.');
-    return entry != NULL ? entry->d_name : NULL;
 }
 
 /* readdir may miss a file that is added meanwhile, and yet return a later one. So a first pass finds the last name, and

@@ -7,6 +7,7 @@
 #include "tools/archive/generations.h"
 #include "tools/archive/pieces.h"
 #include "tools/archive/readers.h"
+#include "tools/archive/retention.h"
 #include "tools/archive/walk.h"
 #include "tools/dust/text.h"
 #include "vfs/util/wall_clock.h"
@@ -252,6 +253,23 @@ static int check_objects(struct verification *v, struct err *e)
     return rv;
 }
 
+/* Version 0.2.0 did not write it, so it may be missing. */
+static int check_retention(struct verification *v, struct err *e)
+{
+    unsigned number = v->archive.generation.number;
+    char keep[RETENTION_TEXT_SIZE];
+    struct header h;
+    int rv = archive_get(&v->archive, name_in_generation(number, "retention"), &h, NULL, e);
+
+    v->objects += rv != DUST_NOTFOUND;
+    if (rv == DUST_OK) {
+        print_line("generation %u has a retention of %s", number, retention_text(h.keep_ms, keep));
+    } else if (is_damage(rv) && rv != DUST_NOTFOUND) {
+        problem(v, "%s", e->text);
+    }
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
 static int check_generation(struct verification *v, unsigned number, bool is_last, struct err *e)
 {
     int rv = generation_enter(&v->archive, number, e);
@@ -266,6 +284,7 @@ static int check_generation(struct verification *v, unsigned number, bool is_las
         print_line("generation %u is empty", number);
     } else if (rv == DUST_OK) {
         rv = check_objects(v, e);
+        rv = rv == DUST_OK ? check_retention(v, e) : rv;
     }
     catalog_free(&v->catalog);
     return rv;
@@ -276,11 +295,11 @@ static const char *plural(uint64_t n)
     return n == 1 ? "" : "s";
 }
 
-int verify_run(const char *url, const struct keys *keys, progress_fn progress, struct err *e)
+int verify_run(const struct reader *r, progress_fn progress, struct err *e)
 {
     struct verification v = {.progress = progress};
     struct numbers all = {.at = NULL};
-    int rv = archive_open(&v.archive, url, keys, NULL, READER_ATTEMPTS, e);
+    int rv = archive_open(&v.archive, r->url, r->keys, NULL, r->retries, e);
 
     if (rv != DUST_OK) {
         return rv;

@@ -99,6 +99,10 @@ int walk_object(struct walk *w, const struct fetched *object, struct err *e)
     if (h->kind != OBJECT_START && contradicts(&h->from, &w->point)) {
         return fork_at(object, w->point.at.index, e);
     }
+    if (h->kind != OBJECT_START && h->from.at.index == w->point.at.index) { /* the times may go back here */
+        w->point.head_time_us = h->from.head_time_us;
+        w->point.newest_time_us = h->from.newest_time_us;
+    }
     rv = w->on_object != NULL ? w->on_object(w, object, e) : DUST_OK;
     if (rv == DUST_OK && h->kind == OBJECT_LOG) {
         rv = walk_records(w, object, e);

@@ -9,9 +9,6 @@
 #include "vfs/util/wall_clock.h"
 
 #define NAME_COLUMNS 22
-#define HOUR_MS ((uint64_t)3600 * 1000)
-#define KEEP_MS (7 * 24 * HOUR_MS)
-#define SNAPSHOT_EVERY_MS (24 * HOUR_MS)
 #define INTERVAL_MS 1000u
 #define SHORTEST_MS 1000u /* of --keep and --snapshot-every */
 #define GENERATION_MAX 9999u
@@ -42,19 +39,20 @@ struct archive_flag {
 
 static const struct archive_flag flags[FLAGS] = {
     [TO] = {"--to", "URL", "DUST_ARCHIVE", " archive ", "file:///PATH or s3://BUCKET/PREFIX; may be repeated"},
-    [ARCHIVE] = {"--archive", "URL", "DUST_ARCHIVE", " serve ", "back up continuously to this URL; may be repeated"},
-    [KEY] = {"--archive-key", "FILE", "DUST_ARCHIVE_KEY", " serve archive restore history verify ",
+    [ARCHIVE] = {"--archive", "URL", "DUST_ARCHIVE", " serve run ",
+        "back up continuously to this URL; may be repeated"},
+    [KEY] = {"--archive-key", "FILE", "DUST_ARCHIVE_KEY", " serve run archive restore history verify ",
         "key from `dust key` that the archive is encrypted with"},
-    [KEEP] = {"--keep", "DURATION", "DUST_ARCHIVE_KEEP", " serve archive ",
-        "how far back a restore can go (default 7d)"},
-    [SNAPSHOT_EVERY] = {"--snapshot-every", "DURATION", "DUST_ARCHIVE_SNAPSHOT_EVERY", " serve archive ",
+    [KEEP] = {"--keep", "DURATION", "DUST_ARCHIVE_KEEP", " serve run archive ",
+        "how far back a restore can go (default: as before, or 7d)"},
+    [SNAPSHOT_EVERY] = {"--snapshot-every", "DURATION", "DUST_ARCHIVE_SNAPSHOT_EVERY", " serve run archive ",
         "time between snapshots (default 24h, or half of --keep)"},
-    [INTERVAL] = {"--archive-interval", "DURATION", "DUST_ARCHIVE_INTERVAL", " serve archive ",
+    [INTERVAL] = {"--archive-interval", "DURATION", "DUST_ARCHIVE_INTERVAL", " serve run archive ",
         "time between uploads of the log (default 1s)"},
     [ONCE] = {"--once", NULL, NULL, " archive ", "upload what is committed now, and exit"},
-    [IF_EMPTY] = {"--restore-if-empty", NULL, "DUST_RESTORE_IF_EMPTY", " serve ",
+    [IF_EMPTY] = {"--restore-if-empty", NULL, "DUST_RESTORE_IF_EMPTY", " serve run ",
         "begin a new cluster with the data in the archive"},
-    [AT] = {"--at", "TIME", NULL, " restore ", "restore to this time: RFC 3339, or like '10m ago'"},
+    [AT] = {"--at", "TIME", NULL, " restore ", "restore to this time, with its zone, or like '10m ago'"},
     [INDEX] = {"--index", "N", NULL, " restore ", "restore to this log index"},
     [BEFORE] = {"--before", "TEXT", NULL, " restore ", "stop before the newest transaction with this SQL"},
     [GENERATION] = {"--generation", "N", NULL, " restore ", "use this generation of the archive only"},
@@ -182,9 +180,14 @@ static int read_time(const char *name, const char *text, uint64_t *time_us)
     if (!parse_time(text, wall_clock_us(), time_us)) {
         return complain(EXIT_USAGE,
             "%s: \"%s\" is not a time. Write it with its zone, as in 2026-01-31T14:05:00Z or "
-            "2026-01-31T15:05:00+01:00, "
-            "or like '10m ago'",
+            "'2026-01-31 15:05 +01:00', or like '10m ago'",
             name, text);
+    }
+    if (*time_us > wall_clock_us() + 1000000) {
+        char given_time[TIME_TEXT_SIZE], now[TIME_TEXT_SIZE];
+
+        complain(EXIT_OK, "warning: %s: %s is in the future, as it is now %s. Check the time zone", name,
+            time_text(*time_us, given_time), time_text(wall_clock_us(), now));
     }
     return EXIT_OK;
 }
@@ -276,11 +279,10 @@ int archive_flags_finish(const struct command *c, struct archive_settings **out)
     int rv = EXIT_OK;
 
     *out = &settings;
-    o->keep_ms = KEEP_MS;
     o->interval_ms = INTERVAL_MS;
     for (enum flag i = 0; rv == EXIT_OK && i < FLAGS; i++) {
         const char *variable = flags[i].variable != NULL && belongs_to(&flags[i], c) ? getenv(flags[i].variable) : NULL;
-        bool is_idle = c->run == run_serve && i > ARCHIVE && o->n_urls == 0;
+        bool is_idle = (c->run == run_serve || c->run == run_run) && i > ARCHIVE && o->n_urls == 0;
 
         if (given[i] != NULL && is_idle) {
             rv = complain(EXIT_USAGE, "%s has no effect without --archive. Add --archive URL", flags[i].name);
@@ -292,9 +294,6 @@ int archive_flags_finish(const struct command *c, struct archive_settings **out)
     }
     if (rv == EXIT_OK && settings.restore_if_empty && o->n_urls == 0) {
         rv = complain(EXIT_USAGE, "DUST_RESTORE_IF_EMPTY needs an archive. Set DUST_ARCHIVE, or add --archive URL");
-    }
-    if (o->snapshot_every_ms == 0) {
-        o->snapshot_every_ms = o->keep_ms / 2 < SNAPSHOT_EVERY_MS ? o->keep_ms / 2 : SNAPSHOT_EVERY_MS;
     }
     return rv;
 }

@@ -7,6 +7,7 @@
 #include "raft/util/address_input.h"
 #include "tools/dust/archive_flags.h"
 #include "tools/dust/archive_library.h"
+#include "tools/dust/placeholder.h"
 #include "tools/dust/stop.h"
 
 static void say(const char *line)
@@ -28,6 +29,32 @@ static int prepare(const struct request *r, const struct archive_module **module
     int rv = archive_flags_finish(r->command, settings);
 
     return rv == EXIT_OK ? archive_library_load(&url, 1, module) : rv;
+}
+
+/* The threads that download call it, and so it leaves the progress line alone. */
+static void warn_of_wait(const char *line)
+{
+    complain(EXIT_OK, "warning: %s", line);
+}
+
+static struct reader reader_for(const struct request *r, const struct archive_settings *settings)
+{
+    return (struct reader){r->args[0], &settings->archiver.keys, {(uint32_t)r->timeout_ms, warn_of_wait}};
+}
+
+int restore_keep_programs_away(const char *path, bool is_restoring)
+{
+    const struct archive_api *api;
+    char real[REAL_PATH_SIZE];
+    struct err e;
+    int rv = archive_library_api(&api);
+
+    if (rv == EXIT_OK && !is_restoring) {
+        api->restoring_end(real_path(path, real));
+    } else if (rv == EXIT_OK && api->restoring_begin(real_path(path, real), false, &e) != DUST_OK) {
+        rv = complain(EXIT_FAILED, "%s", e.text);
+    }
+    return rv;
 }
 
 bool is_archive_url(const char *text)
@@ -62,8 +89,7 @@ static int check_new_cluster(const struct request *r)
 
 int restore_from_archive(const struct request *r, const char *path)
 {
-    struct restore_request request = {
-        .url = r->args[0], .force = r->force, .path = path, .mode = 0600, .say = say, .warn = warn};
+    struct restore_request request = {.force = r->force, .path = path, .mode = 0600, .say = say, .warn = warn};
     const struct archive_module *module;
     struct archive_settings *settings;
     struct err e;
@@ -76,7 +102,7 @@ int restore_from_archive(const struct request *r, const char *path)
     if (folder_check_new(path, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
-    request.keys = &settings->archiver.keys;
+    request.from = reader_for(r, settings);
     request.wanted = settings->wanted;
     request.value = settings->value;
     request.text = settings->before;
@@ -84,14 +110,16 @@ int restore_from_archive(const struct request *r, const char *path)
     request.progress = archive_show_progress;
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
     stop_before_ending(module->abandon_restore);
+    placeholder_start(r->bind);
     rv = module->restore(&request, &e);
+    placeholder_stop();
     archive_clear_progress();
-    return rv == DUST_OK ? EXIT_OK : archive_complain(request.url, &e);
+    return rv == DUST_OK ? EXIT_OK : archive_complain(r->args[0], &e);
 }
 
 int run_history(struct request *r)
 {
-    struct history_request request = {.url = r->args[0], .json = r->json, .warn = warn};
+    struct history_request request = {.json = r->json, .warn = warn};
     const struct archive_module *module;
     struct archive_settings *settings;
     struct err e;
@@ -101,23 +129,25 @@ int run_history(struct request *r)
         return rv;
     }
     r->json = false; /* the library prints the whole array */
-    request.keys = &settings->archiver.keys;
+    request.from = reader_for(r, settings);
     request.grep = settings->grep;
     request.since_us = settings->since_us;
-    return module->history(&request, &e) == DUST_OK ? EXIT_OK : archive_complain(request.url, &e);
+    return module->history(&request, &e) == DUST_OK ? EXIT_OK : archive_complain(r->args[0], &e);
 }
 
 int run_verify(struct request *r)
 {
     const struct archive_module *module;
     struct archive_settings *settings;
+    struct reader reader;
     struct err e;
     int rv = prepare(r, &module, &settings);
 
     if (rv != EXIT_OK) {
         return rv;
     }
-    rv = module->verify(r->args[0], &settings->archiver.keys, archive_show_progress, &e);
+    reader = reader_for(r, settings);
+    rv = module->verify(&reader, archive_show_progress, &e);
     archive_clear_progress();
     return rv == DUST_OK ? EXIT_OK : archive_complain(r->args[0], &e);
 }

@@ -12,25 +12,41 @@
 #define LAST_UPLOAD_MS 5000u
 #define LOOK_MS 200
 
+static const struct request *request;
 static const struct archive_module *module;
 static struct archive_settings *settings;
 static struct archiver *archiver;
 
-int archiving_prepare(const struct request *r, void (*log)(const char *line))
+int archiving_configure(const struct request *r)
 {
     int rv = archive_flags_finish(r->command, &settings);
-    struct archiver_options *o = &settings->archiver;
+    const struct archiver_options *o = &settings->archiver;
 
-    if (rv != EXIT_OK || o->n_urls == 0) {
-        return rv;
+    request = r;
+    return rv == EXIT_OK && o->n_urls != 0 ? archive_library_load(o->urls, o->n_urls, &module) : rv;
+}
+
+bool archiving_is_on(void)
+{
+    return module != NULL;
+}
+
+bool archiving_restores(void)
+{
+    return module != NULL && settings->restore_if_empty;
+}
+
+int archiving_prepare(const char *path, void (*log)(const char *line))
+{
+    int rv;
+
+    if (module == NULL) {
+        return EXIT_OK;
     }
-    o->log = log;
-    rv = archive_library_load(o->urls, o->n_urls, &module);
-    rv = rv == EXIT_OK ? archive_library_api(&o->api) : rv;
-    if (rv == EXIT_OK && settings->restore_if_empty) {
-        restore_if_empty_arrange(r, module, o);
-    }
-    return rv;
+    settings->archiver.log = log;
+    rv = archive_library_api(&settings->archiver.api);
+    return rv == EXIT_OK && archiving_restores() ? restore_if_empty_arrange(request, path, module, &settings->archiver)
+                                                 : rv;
 }
 
 static int start_archiver(const char *path, struct err *e)
@@ -39,21 +55,33 @@ static int start_archiver(const char *path, struct err *e)
     return module->start(&settings->archiver, &archiver, e);
 }
 
-void archiving_tick(const char *path)
+static void log_error(const char *what, const struct err *e)
+{
+    char line[ERR_TEXT_MAX + 64];
+
+    snprintf(line, sizeof line, "error: %s: %s", what, e->text);
+    settings->archiver.log(line);
+}
+
+int archiving_tick(const char *path)
 {
     static struct err logged;
-    char line[ERR_TEXT_MAX + 64];
     struct err e;
 
-    if (module == NULL || archiver != NULL) {
-        return;
+    if (archiver != NULL && archiving_restores() && module->is_foreign(archiver)) {
+        restore_if_empty_refusal(settings->archiver.urls[0], &e);
+        log_error("stopping", &e);
+        return EXIT_FAILED;
     }
-    restore_if_empty_done(path);
+    if (module == NULL || archiver != NULL) {
+        return EXIT_OK;
+    }
+    restore_if_empty_done();
     if (start_archiver(path, &e) != DUST_OK && strcmp(e.text, logged.text) != 0) {
         logged = e;
-        snprintf(line, sizeof line, "error: cannot archive yet: %s", e.text);
-        settings->archiver.log(line);
+        log_error("cannot archive yet", &e);
     }
+    return EXIT_OK;
 }
 
 static void stop_archiver(void)
@@ -138,7 +166,8 @@ int run_archive(struct request *r)
     int rv;
 
     signal(SIGPIPE, SIG_IGN);
-    rv = archiving_prepare(r, log_line);
+    rv = archiving_configure(r);
+    rv = rv == EXIT_OK ? archiving_prepare(r->args[0], log_line) : rv;
     if (rv == EXIT_OK && module == NULL) {
         rv = complain(EXIT_USAGE, "`dust archive` needs a target: add --to file:///PATH or --to s3://BUCKET/PREFIX");
     }

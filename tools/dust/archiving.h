@@ -1,17 +1,24 @@
-/* archiving - the archiver of `dust serve --archive` and `dust archive`. Main thread only.
+/* archiving - the archiver of `dust serve`, `dust run` and `dust archive`. Main thread only.
  *
- * Each function does nothing if no archive was given. */
+ * Each function does nothing if no archive was given. Those with a result return an exit code. */
 #ifndef DUST_TOOLS_ARCHIVING_H
 #define DUST_TOOLS_ARCHIVING_H
 
 #include "tools/dust/command.h"
 
-/* Before the member is opened: checks the flags, and arranges for --restore-if-empty. Returns an exit code. */
-int archiving_prepare(const struct request *r, void (*log)(const char *line));
+/* Checks the flags. It starts no thread and does not load the library, so the process may still fork. `r` must stay
+ * valid. */
+int archiving_configure(const struct request *r);
+
+bool archiving_is_on(void);
+bool archiving_restores(void); /* with --restore-if-empty */
+
+/* Before the member is opened: arranges for --restore-if-empty. */
+int archiving_prepare(const char *path, void (*log)(const char *line));
 
 /* Call it about once a second while the member is open. It starts the archiver if that is not running yet, and logs why
- * it cannot. The member's absolute path must stay valid. */
-void archiving_tick(const char *path);
+ * it cannot. The member's absolute path must stay valid. It fails if --restore-if-empty forbids the member to go on. */
+int archiving_tick(const char *path);
 
 /* Uploads the last transactions, if the targets take them within a few seconds, and stops. */
 void archiving_stop(void);

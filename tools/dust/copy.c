@@ -146,12 +146,16 @@ int run_restore(struct request *r)
     if (dust_register() != SQLITE_OK) {
         return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
+    if ((rv = restore_keep_programs_away(path, true)) != EXIT_OK) {
+        return rv;
+    }
     rv = is_archive_url(from)                           ? restore_from_archive(r, real_path(path, real))
          : has_marks(from, false) && !is_member(from) ? recovered(from, path, false)
                                                         : copied(r, from, path);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
     }
+    restore_keep_programs_away(path, false);
     if (r->bind == NULL) {
         print_line("%s is a plain SQLite database with the contents at that point.", path);
         return EXIT_OK;

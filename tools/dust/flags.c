@@ -229,13 +229,6 @@ static void warn_without_patterns(const struct request *r)
     }
 }
 
-static void warn_of_archive_under_run(const struct request *r)
-{
-    if (r->command->run == run_run && !typed_is_blank(getenv("DUST_ARCHIVE"))) {
-        complain(EXIT_OK, "warning: DUST_ARCHIVE has no effect on `dust run`. Run `dust archive` beside the program");
-    }
-}
-
 int flags_finish(struct request *r)
 {
     const struct command *c = r->command;
@@ -250,7 +243,6 @@ int flags_finish(struct request *r)
     }
     copy_fields(r);
     warn_without_patterns(r);
-    warn_of_archive_under_run(r);
     default_join_timeout(r);
     r->join_is_empty = r->join == NULL && getenv("DUST_JOIN") != NULL;
     for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "archiving.h"
 #include "command.h"
 #include "dust.h"
 #include "stop.h"
@@ -58,8 +59,13 @@ static void create_for_owner(const char *path, const struct stat *parent)
     }
 }
 
+static void log_archive(const char *line)
+{
+    complain(EXIT_OK, "%s", line);
+}
+
 /* Returns whether the member is running now. */
-static bool open_database(const char *path, bool may_create)
+static bool open_database(const char *path, bool may_create, bool tries_again)
 {
     static char reported[1024];
     char why[sizeof reported];
@@ -78,7 +84,7 @@ static bool open_database(const char *path, bool may_create)
     sqlite3_close(db);
     strip_extension_prefix(why);
     if (rc != SQLITE_OK && strcmp(why, reported) != 0) {
-        complain(EXIT_OK, "%s is not running yet, and will be tried again: %s", path, why);
+        complain(EXIT_OK, tries_again ? "%s is not running yet, and will be tried again: %s" : "%s: %s", path, why);
         memcpy(reported, why, sizeof reported);
     }
     return rc == SQLITE_OK;
@@ -93,10 +99,8 @@ static ino_t data_directory(const char *path)
     return stat(dir, &st) == 0 ? st.st_ino : 0;
 }
 
-void holder_run(const char *path, bool may_create, pid_t keeper)
+static void set_up(pid_t keeper)
 {
-    ino_t directory;
-
     prctl(PR_SET_NAME, "dust-member");
     signal(HOLDER_SILENCE, on_silence);
     signal(SIGTERM, SIG_DFL);
@@ -107,16 +111,58 @@ void holder_run(const char *path, bool may_create, pid_t keeper)
     if (getppid() != keeper || !stop_init(false, false) || dust_register() != SQLITE_OK) {
         _exit(EXIT_FAILED);
     }
-    while (!open_database(path, may_create)) {
+}
+
+/* Only the first report is sent. A failure ends this process. */
+static void report(int *fd, int code)
+{
+    if (*fd >= 0) {
+        (void)!write(*fd, &(unsigned char){(unsigned char)code}, 1);
+        close(*fd);
+        *fd = -1;
+    }
+    if (code != EXIT_OK) {
+        exit(code);
+    }
+}
+
+static void open_until_done(const char *path, bool may_create, int *report_fd)
+{
+    bool tries_again = *report_fd < 0 || !archiving_restores();
+
+    while (!open_database(path, may_create, tries_again)) {
+        report(report_fd, tries_again ? EXIT_OK : EXIT_FAILED);
         poll(NULL, 0, RETRY_MS);
         if (!may_create && (!is_member(path) || access(path, F_OK) != 0)) {
             exit(EXIT_OK);
         }
     }
+}
+
+void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, int report_fd)
+{
+    bool is_archiving = true;
+    ino_t directory;
+    int rv;
+
+    set_up(keeper);
+    rv = archiving_prepare(path, log_archive);
+    if (rv != EXIT_OK) {
+        report(&report_fd, rv);
+    }
+    open_until_done(path, may_create, &report_fd);
     directory = data_directory(path);
     stop_orderly(path);
+    report(&report_fd, archiving_tick(path));
     while (stop_wait(LOOK_MS) == 0 && directory != 0 && data_directory(path) == directory) {
+        if (is_archiving && archiving_tick(path) != EXIT_OK) { /* the program would serve the wrong data */
+            is_archiving = false;
+            if (program != 0) {
+                kill(program, SIGTERM);
+            }
+        }
     }
+    archiving_stop();
     stop_finishing();
     exit(EXIT_OK); /* libdust hands over the leadership and makes a checkpoint */
 }

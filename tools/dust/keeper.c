@@ -17,6 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "archiving.h"
 #include "command.h"
 #include "databases.h"
 #include "holder.h"
@@ -40,6 +41,7 @@ struct keeper {
     struct keeper_shared *shared;
     int segment;
     int program_fd; /* a pidfd of the first process; -1 if the kernel has none */
+    int report_fd;  /* for the first holder; -1 if the program does not wait for it */
     bool first_has_exited;
     uint64_t last_seen_ms;
     struct holder holders[HOLDERS_MAX];
@@ -65,7 +67,7 @@ static void point_at_null(int fd)
 }
 
 /* Whoever reads the program's output, or passed it a socket, must not have to wait for the keeper. */
-static void close_inherited_files(int except)
+static void close_inherited_files(const struct keeper *k)
 {
     DIR *dir = opendir("/proc/self/fd");
     const struct dirent *entry;
@@ -73,7 +75,7 @@ static void close_inherited_files(int except)
     while (dir != NULL && (entry = readdir(dir)) != NULL) {
         int fd = (int)strtol(entry->d_name, NULL, 10);
 
-        if (fd > STDERR_FILENO && fd != except && fd != dirfd(dir)) {
+        if (fd > STDERR_FILENO && fd != k->program_fd && fd != k->report_fd && fd != dirfd(dir)) {
             close(fd);
         }
     }
@@ -117,8 +119,10 @@ static void hold(void *ctx, const char *path, bool may_create)
     may_create = may_create && !h->was_member;
     h->pid = may_create || (is_member(path) && access(path, F_OK) == 0) ? fork() : -1;
     if (h->pid == 0) {
+        pid_t program = k->first_has_exited ? 0 : k->shared->program;
+
         shmdt(k->shared);
-        holder_run(path, may_create, keeper);
+        holder_run(path, may_create, keeper, program, k->report_fd);
     }
     h->pid = h->pid > 0 ? h->pid : 0;
 }
@@ -150,7 +154,7 @@ static bool program_runs(struct keeper *k)
 static void keep(struct keeper *k, const char *list)
 {
     const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
-    uint64_t search_ms = clock_ms() + START_DELAY_MS;
+    uint64_t search_ms = clock_ms() + (k->report_fd >= 0 ? 0 : START_DELAY_MS);
     bool first_search = true;
 
     k->last_seen_ms = clock_ms();
@@ -162,6 +166,10 @@ static void keep(struct keeper *k, const char *list)
         } else if (clock_ms() >= search_ms) {
             databases_find(list, first_search, hold, k);
             first_search = false;
+            if (k->report_fd >= 0) {
+                close(k->report_fd);
+                k->report_fd = -1;
+            }
             search_ms = clock_ms() + SEARCH_MS;
         }
         syscall(SYS_futex, &k->shared->state, FUTEX_WAIT, KEEPER_RUNNING, &look, NULL, 0);
@@ -184,7 +192,7 @@ static void run_keeper(struct keeper *k, const char *list)
     signal(SIGUSR1, SIG_IGN);
     signal(SIGUSR2, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
-    close_inherited_files(k->program_fd);
+    close_inherited_files(k);
     keep(k, list);
     atomic_store(&k->shared->state, KEEPER_STOPPED);
     _exit(EXIT_OK);
@@ -209,16 +217,47 @@ static bool fork_keeper(struct keeper *k, const char *list)
     return atomic_load(&k->shared->keeper) > 0;
 }
 
-void keeper_start(void)
+static void on_stop_while_waiting(int number)
+{
+    _exit(128 + number);
+}
+
+/* Process 1 of a container needs a handler to be stopped. The keeper then sees that the program has gone. */
+static int await_report(int fd)
+{
+    const struct sigaction stop = {.sa_handler = on_stop_while_waiting};
+    struct sigaction terminate, interrupt;
+    unsigned char code;
+    ssize_t n;
+
+    sigaction(SIGTERM, &stop, &terminate);
+    sigaction(SIGINT, &stop, &interrupt);
+    while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
+    }
+    sigaction(SIGTERM, &terminate, NULL);
+    sigaction(SIGINT, &interrupt, NULL);
+    close(fd);
+    if (n != 1 && archiving_restores()) {
+        return complain(EXIT_FAILED, "the process that was to restore the database has ended. Try again");
+    }
+    return n == 1 ? code : EXIT_OK;
+}
+
+int keeper_start(void)
 {
     static struct keeper k;
     const char *list = getenv("DUST_DB");
     bool started = false;
+    int report[2] = {-1, -1};
     char id[16];
 
     if (typed_is_blank(list)) {
-        return;
+        return EXIT_OK;
     }
+    if (archiving_is_on() && pipe2(report, O_CLOEXEC) != 0) {
+        return complain(EXIT_FAILED, "cannot create a pipe: %s", strerror(errno));
+    }
+    k.report_fd = fd_high(report[1]);
     k.segment = shmget(IPC_PRIVATE, sizeof *k.shared, 0600);
     k.shared = k.segment >= 0 ? shmat(k.segment, NULL, 0) : NULL;
     if (k.segment >= 0) {
@@ -231,10 +270,20 @@ void keeper_start(void)
         snprintf(id, sizeof id, "%d", k.segment);
         started = fork_keeper(&k, list) && setenv(KEEPER_VARIABLE, id, 1) == 0;
     }
+    if (!started && archiving_is_on()) {
+        return complain(EXIT_FAILED,
+            "cannot start the process that archives the database (%s). Run `dust serve --archive` beside the program",
+            strerror(errno));
+    }
     if (!started) {
         complain(EXIT_OK,
             "warning: cannot start a process to keep the member running (%s), so it runs only once the program has "
             "opened the database",
             strerror(errno));
     }
+    if (k.report_fd < 0) {
+        return EXIT_OK;
+    }
+    close(k.report_fd);
+    return await_report(report[0]);
 }

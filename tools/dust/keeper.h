@@ -6,7 +6,9 @@
  * attaches it in each process of the program (keeper_client.c); fork() inherits it, and closing descriptors does not
  * lose it. The number of attachments thus tells the keeper whether a daemon has outlived the first process.
  *
- *   RUNNING    Holders are started after a short delay, so that a short command runs without any.
+ *   RUNNING    Holders are started after a short delay, so that a short command runs without any. With an
+ *              archive, the program starts only when the holder has reported through a pipe. So the holder hosts the
+ *              member, and can upload the last transactions while the program exits.
  *   STOPPING   Set by the first process when it exits and leaves no other behind. It then waits for STOPPED, so that
  *              the database is complete and no member runs when its parent sees it exit.
  *   STOPPED    Set by the keeper when its holders have exited.
@@ -15,7 +17,8 @@
  *   The program is killed        The keeper sees that no process is left, and stops the holders a moment later.
  *   A holder dies                The keeper starts another. Meanwhile a process of the program may take over.
  *   The keeper is killed         Its holders stop. Members then run from the program's first use, as without a keeper.
- *   The keeper cannot start      The same, with a warning.
+ *   The keeper cannot start      The same, with a warning. With an archive, the program is not started.
+ *   The restore fails or dies    The program is not started.
  *   A holder does not stop       The program waits for KEEPER_STOP_MS at most. */
 #ifndef DUST_TOOLS_KEEPER_H
 #define DUST_TOOLS_KEEPER_H
@@ -37,7 +40,8 @@ struct keeper_shared {
     _Atomic uint32_t state; /* enum keeper_state; the keeper waits on it as a futex */
 };
 
-/* Start the keeper for the databases in DUST_DB, if that is set. The calling process must have one thread. */
-void keeper_start(void);
+/* Start the keeper for the databases in DUST_DB, if that is set. The calling process must have one thread. Returns an
+ * exit code. */
+int keeper_start(void);
 
 #endif

@@ -63,15 +63,15 @@ static const struct command commands[] = {
         OPT_STALE | OPT_TIMEOUT, 2, 2, run_backup},
     {"archive", "app.db --to URL", "back up continuously to a directory or to S3",
         "Uploads a snapshot, and then each second's transactions, until it is stopped. It\n"
-        "may run on every member. For s3://, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,\n"
-        "and AWS_REGION or AWS_ENDPOINT_URL.",
+        "may run on every member. For s3://, dust reads the AWS_ variables and ~/.aws, as\n"
+        "the AWS tools do.",
         OPT_TIMEOUT, 1, 1, run_archive},
     {"history", "URL", "list the transactions in an archive",
         "Prints the index, time, member and SQL of each, oldest first, and any gaps.",
-        OPT_JSON, 1, 1, run_history},
+        OPT_JSON | OPT_TIMEOUT, 1, 1, run_history},
     {"verify", "URL", "check every object of an archive, and its hash chain",
         "Names each object that is damaged or missing, and exits with 1 if there is one.",
-        0, 1, 1, run_verify},
+        OPT_TIMEOUT, 1, 1, run_verify},
     {"restore", "SRC app.db [--bind HOST:PORT]", "restore from an archive, a backup or any SQLite database",
         "SRC is an archive's URL or a file. app.db must not exist. With --bind it becomes\n"
         "the first member of a new cluster; a file needs that. Without --bind it is a\n"
@@ -98,7 +98,8 @@ static const struct command commands[] = {
         OPT_JSON | OPT_STALE | OPT_TIMEOUT, 2, 2, run_sql},
     {"run", "-- PROGRAM [ARGUMENT ...]", "run an unmodified program with dust loaded",
         "The program must use the system's shared SQLite library. Databases that are\n"
-        "already members need no options. Options go before the program's name.",
+        "already members need no options. Options go before the program's name. With\n"
+        "--archive, the program starts when the member is running.",
         OPT_DB, 1, -1, run_run},
     {"bench", "app.db", "measure this cluster against plain SQLite on the same disk",
         "Inserts and reads rows in a table dust_bench, which it creates and then drops.\n"
@@ -119,7 +120,7 @@ static const struct option {
     {OPT_FORCE, "--force", NULL, "recover even if the cluster may be running or data is corrupt"},
     {OPT_SKIP_DAMAGE, "--force", NULL, "restore without damaged objects that hold no data"},
     {OPT_STALE, "--stale", NULL, "read what this member has, even without a leader"},
-    {OPT_TIMEOUT, "--timeout", "MS", "how long to wait for a lock or a leader, in ms (default 30000)"},
+    {OPT_TIMEOUT, "--timeout", "MS", "ms to wait for a lock, a leader or an archive (default 30000)"},
 };
 #define N_OPTIONS (sizeof options / sizeof options[0])
 

@@ -1,62 +1,51 @@
-/* The library calls this file only when the member is about to begin a new cluster on a missing or empty database. With
- * --join that is only after the new members have chosen this one (raft/membership/bootstrap.c). So a member that has
- * data, or that can join a cluster, never restores, and of several new members exactly one does.
+/* The flag says that the database is the archive's. So the member never runs with other data while the archive has
+ * some.
  *
- *   empty ──restored, and PATH-restored names the old cluster──▶ plain ──the cluster begins──▶ member, without that
- * file
+ *   the database                         there is no archive yet    the archive has data
+ *   missing, or without tables           begins empty               is restored
+ *   restored or recovered from it        -                          goes on as the next generation
+ *   a member that has a generation       goes on                    goes on
+ *   anything else                        goes on                    is refused
  *
- * The new cluster's id is derived from the old one's, which lets it continue the same archive (vfs/format/lineage.h).
+ * The library asks for the restore only when the member is about to begin a new cluster (ext/member/founding.h). With
+ * --join that is after the new members have chosen this one (raft/membership/bootstrap.c). So a member that can join a
+ * cluster never restores, and of several new members exactly one does. From the start of the command until the member
+ * is open, other programs are kept away (ext/member/restoring.h).
  *
  * Failure cases
- *   - No target has an archive: the cluster begins empty. This is the first deployment.
- *   - No target that answers has one, or the newest one cannot be restored: the start fails, and creates nothing.
- *   - The process ends during the restore: nothing is left, and the next start restores again.
- *   - It ends after the restore: the next start finds the database and PATH-restored, and goes on from there. */
+ *   - No target that answers has an archive: a new cluster fails to start. An existing member starts, and is stopped
+ *     if its archiver then finds that every archive is another cluster's.
+ *   - The newest archive is damaged: the next one is restored.
+ *   - The newest archive stops answering: the next one is restored only if it is about as new.
+ *   - The process ends during the restore: programs are refused until the next start has restored again. */
 #include "tools/dust/restore_if_empty.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <limits.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/util/folder.h"
+#include "raft/identity/bootstrap_file.h"
+#include "raft/identity/member.h"
 #include "tools/dust/archive_library.h"
+#include "tools/dust/placeholder.h"
 #include "tools/dust/stop.h"
+#include "vfs/format/lineage.h"
+#include "vfs/format/mark.h"
 
+#define BRIEF_CHECK_S 3
+#define ABOUT_AS_NEW_US ((uint64_t)10 * 1000000)
+#define WAIT_MS 100
+#define NAME_SIZE (REAL_PATH_SIZE + 16)
+
+static const struct request *request;
 static const struct archive_module *module;
 static const struct archiver_options *options;
-
-static char *marker_of(const char *path, char out[PATH_MAX])
-{
-    snprintf(out, PATH_MAX, "%s-restored", path);
-    return out;
-}
-
-static int write_marker(const char *path, const struct vid *cluster, struct err *e)
-{
-    char name[PATH_MAX], hex[VID_HEX_SIZE];
-    int fd = open(marker_of(path, name), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600), rv = DUST_OK;
-
-    if (fd < 0 || dprintf(fd, "%s\n", vid_hex(cluster, hex)) < 0 || fsync(fd) != 0) {
-        rv = err_sys(e, errno, "cannot write %s", name);
-    }
-    if (fd >= 0) {
-        close(fd);
-    }
-    return rv;
-}
-
-static bool read_marker(const char *path, struct vid *cluster)
-{
-    char name[PATH_MAX], hex[VID_HEX_SIZE] = "";
-    int fd = open(marker_of(path, name), O_RDONLY | O_CLOEXEC);
-    bool found = fd >= 0 && read(fd, hex, sizeof hex - 1) == sizeof hex - 1 && vid_parse(cluster, hex);
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    return found;
-}
+static char database[REAL_PATH_SIZE];
 
 static void say(const char *line)
 {
@@ -64,102 +53,261 @@ static void say(const char *line)
     options->log(line);
 }
 
-static void say_about(const char *url, const char *text)
+static void say_about(const char *url, const char *kind, const char *text)
 {
-    char line[ARCHIVER_URL_MAX + ERR_TEXT_MAX + 32];
+    char line[ARCHIVER_URL_MAX + ERR_TEXT_MAX + 64];
 
-    snprintf(line, sizeof line, "archive %s: %s", url, text);
+    snprintf(line, sizeof line, "archive %s: %s%s", url, kind, text);
     say(line);
 }
 
-/* Sets *url to the archive with the newest transaction, or to NULL if there is certainly none. */
-static int choose_archive(const char **url, struct err *e)
+static void warn(const char *text)
 {
-    uint64_t newest_us = 0;
+    char line[2 * ERR_TEXT_MAX];
+
+    snprintf(line, sizeof line, "warning: %s", text);
+    options->log(line);
+}
+
+static struct reader patient_reader(const char *url)
+{
+    return (struct reader){url, &options->keys, {.for_ms = (uint32_t)request->timeout_ms, .warn = warn}};
+}
+
+/* ---- what the targets hold ---- */
+
+struct candidate {
+    const char *url;
+    struct summary summary;
+};
+
+static bool is_newer(const struct summary *a, const struct summary *b)
+{
+    if (vid_equal(&a->cluster, &b->cluster)) {
+        return a->index > b->index;
+    }
+    return lineage_continues(&a->cluster, &b->cluster) ||
+           (!lineage_continues(&b->cluster, &a->cluster) && a->time_us > b->time_us);
+}
+
+/* Finds the archives, newest first. It fails if there is none, unless that is certain. */
+static int find_archives(struct candidate found[ARCHIVE_TARGETS_MAX], unsigned *n, struct err *e)
+{
+    static const struct vid none;
     int failure = DUST_OK;
 
-    *url = NULL;
+    *n = 0;
     for (unsigned i = 0; i < options->n_urls; i++) {
-        uint64_t time_us;
+        struct candidate c = {.url = options->urls[i]};
+        struct reader reader = patient_reader(c.url);
         struct err why;
-        int rv = module->last_commit(options->urls[i], &options->keys, &time_us, &why);
+        int rv = module->summarize(&reader, &none, &c.summary, &why);
 
-        if (rv == DUST_OK && (*url == NULL || time_us > newest_us)) {
-            *url = options->urls[i];
-            newest_us = time_us;
-        } else if (rv != DUST_OK && rv != DUST_NOTFOUND) {
-            failure = err_set(e, DUST_IO, "--restore-if-empty cannot read %s: %s", options->urls[i], why.text);
+        if (rv == DUST_OK) {
+            unsigned place = (*n)++;
+
+            for (; place > 0 && is_newer(&c.summary, &found[place - 1].summary); place--) {
+                found[place] = found[place - 1];
+            }
+            found[place] = c;
+        } else if (rv != DUST_NOTFOUND) {
+            failure = err_set(e, DUST_IO, "--restore-if-empty cannot read %s: %s", c.url, why.text);
             if (options->n_urls > 1) {
-                say_about(options->urls[i], why.text);
+                say_about(c.url, "warning: ", why.text);
             }
         }
     }
-    return *url != NULL ? DUST_OK : failure;
+    return *n != 0 ? DUST_OK : failure;
 }
 
-/* SQLite would put the contents of these into the restored file. */
-static int check_no_journal(const char *path, struct err *e)
-{
-    static const char *const suffixes[] = {"-journal", "-wal"};
-    char name[PATH_MAX];
+/* ---- a database that has data ---- */
 
-    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
-        snprintf(name, sizeof name, "%s%s", path, suffixes[i]);
-        if (access(name, F_OK) == 0) {
-            return err_set(e, DUST_REFUSED, "--restore-if-empty: %s is left from an earlier database. Delete it", name);
+int restore_if_empty_refusal(const char *url, struct err *e)
+{
+    return err_set(e, DUST_EXISTS,
+        "%.150s holds the data of another cluster, from which %.150s was not restored. Did a program create the file "
+        "before the restore? To use the archive's data, stop the programs, move the file and its data directory away, "
+        "and start again. To keep the file's data, give --archive a new URL",
+        url, database);
+}
+
+/* Returns the URL of an archive if it is certain that none admits the cluster. */
+static void *find_foreign(void *cluster)
+{
+    const char *foreign = NULL;
+
+    for (unsigned i = 0; i < options->n_urls; i++) {
+        struct reader reader = {.url = options->urls[i], .keys = &options->keys};
+        struct summary summary;
+        struct err why;
+        int rv = module->summarize(&reader, cluster, &summary, &why);
+
+        if (rv == DUST_OK ? summary.admits : rv != DUST_NOTFOUND) {
+            return NULL;
         }
+        foreign = rv == DUST_OK ? reader.url : foreign;
     }
-    return DUST_OK;
+    return (void *)foreign;
 }
 
-static int fill(const char *path, struct err *e)
+/* A target that hangs must not keep a member from starting, so the thread may be left behind with its argument. */
+static int check_briefly(const struct vid *cluster, struct err *e)
 {
-    struct restore_request request = {.keys = &options->keys,
-        .path = path,
-        .mode = 0644, /* as SQLite creates a database */
-        .replaces_empty = true,
-        .say = say,
-        .warn = say,
-        .progress = archive_show_progress,
-        .before_publish = write_marker};
-    char marker[PATH_MAX];
-    struct err why;
-    int rv = choose_archive(&request.url, e);
+    struct vid *copy = malloc(sizeof *copy);
+    void *foreign = NULL;
+    struct timespec until;
+    pthread_t thread;
 
-    unlink(marker_of(path, marker));
-    if (rv == DUST_OK && request.url == NULL) {
-        say("there is no archive to restore yet, so the cluster begins with an empty database");
+    if (copy == NULL) {
+        return out_of_memory(e);
+    }
+    *copy = *cluster;
+    clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec += BRIEF_CHECK_S;
+    if (pthread_create(&thread, NULL, find_foreign, copy) == 0 && pthread_timedjoin_np(thread, &foreign, &until) != 0) {
+        pthread_detach(thread);
         return DUST_OK;
     }
-    rv = rv == DUST_OK ? check_no_journal(path, e) : rv;
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    say_about(request.url, "there is no local data and no cluster to join, so the cluster begins from this archive");
-    rv = module->restore(&request, &why);
-    archive_clear_progress();
-    return rv == DUST_OK ? DUST_OK : err_set(e, DUST_IO, "`dust restore %s` fails: %s", request.url, why.text);
+    free(copy);
+    return foreign != NULL ? restore_if_empty_refusal(foreign, e) : DUST_OK;
 }
 
-void restore_if_empty_arrange(const struct request *r, const struct archive_module *m, const struct archiver_options *o)
+static int check(const struct vid *cluster, struct err *e)
 {
-    static const struct founding_hooks hooks = {.fill = fill, .predecessor = read_marker};
+    struct candidate found[ARCHIVE_TARGETS_MAX];
+    unsigned n;
+    int rv;
 
+    if (!vid_none(cluster)) {
+        return check_briefly(cluster, e);
+    }
+    rv = find_archives(found, &n, e);
+    return rv == DUST_OK && n != 0 ? restore_if_empty_refusal(found[0].url, e) : rv;
+}
+
+static bool has_empty_schema(void)
+{
+    uint8_t page[HEADER_SIZE + 5];
+    FILE *file = fopen(database, "re");
+    bool is_read = file != NULL && fread(page, sizeof page, 1, file) == 1;
+
+    if (file != NULL) {
+        fclose(file);
+    }
+    return is_read && page[HEADER_SIZE] == 13 && page[HEADER_SIZE + 3] == 0 && page[HEADER_SIZE + 4] == 0; /* a leaf */
+}
+
+/* A program may have begun a cluster just by opening the missing file. Without that file, the library sets the data
+ * directory aside and begins again (ext/member/replaced.c). */
+static int check_member(const struct member *self, const char *directory, struct err *e)
+{
+    char aside[NAME_SIZE];
+    int rv = check_briefly(&self->cluster, e);
+
+    if (rv != DUST_EXISTS || !member_is_alone(self) || folder_in_use(directory) || !has_empty_schema()) {
+        return rv;
+    }
+    snprintf(aside, sizeof aside, "%s-replaced", database);
+    return options->api->restoring_begin(database, true, NULL) == DUST_OK && rename(database, aside) == 0 ? DUST_OK
+                                                                                                          : rv;
+}
+
+/* ---- a database without data ---- */
+
+static int restore(const char *to, struct err *e)
+{
+    struct restore_request r = {.path = to,
+        .mode = 0644, /* as SQLite creates a database */
+        .say = say,
+        .warn = warn,
+        .progress = archive_show_progress};
+    struct candidate found[ARCHIVE_TARGETS_MAX];
+    uint64_t least_us = 0;
+    unsigned n;
+    int rv = find_archives(found, &n, e);
+
+    if (rv == DUST_OK && n == 0) {
+        say("there is no archive to restore yet, so the cluster begins with an empty database");
+        return DUST_NOTFOUND;
+    }
+    for (const struct candidate *c = found; c < found + n && c->summary.time_us >= least_us; c++) {
+        struct err why;
+
+        if (c != found) {
+            say_about(c[-1].url, "warning: ", e->text);
+        }
+        say_about(c->url, "",
+            is_newer(&found[0].summary, &c->summary)
+                ? "warning: the cluster begins from this archive, which lacks the other one's last transactions"
+                : "there is no local data and no cluster to join, so the cluster begins from this archive");
+        r.from = patient_reader(c->url);
+        rv = module->restore(&r, &why);
+        archive_clear_progress();
+        if (rv == DUST_OK) {
+            return DUST_OK;
+        }
+        if (rv != DUST_CORRUPT && c->summary.time_us > least_us + ABOUT_AS_NEW_US) {
+            least_us = c->summary.time_us - ABOUT_AS_NEW_US;
+        }
+        rv = err_set(e, DUST_IO, "`dust restore %s` fails: %s", c->url, why.text);
+    }
+    return rv;
+}
+
+static void hold_address(bool is_held)
+{
+    if (is_held) {
+        placeholder_start(request->bind);
+    } else {
+        placeholder_stop();
+    }
+}
+
+static int keep_programs_away(struct err *e)
+{
+    int rv = options->api->restoring_begin(database, true, e);
+
+    if (rv == DUST_BUSY) {
+        say("another process is restoring the database; this one waits for it");
+    }
+    while (rv == DUST_BUSY) {
+        poll(NULL, 0, WAIT_MS + getpid() % WAIT_MS); /* two that start together both step back */
+        rv = options->api->restoring_begin(database, true, e);
+    }
+    return rv;
+}
+
+int restore_if_empty_arrange(
+    const struct request *r, const char *path, const struct archive_module *m, const struct archiver_options *o)
+{
+    static const struct founding_hooks hooks = {.check = check, .restore = restore, .hold_address = hold_address};
+    char real[REAL_PATH_SIZE], directory[NAME_SIZE];
+    struct member self;
+    struct err e;
+    int rv = DUST_OK;
+
+    request = r;
     module = m;
     options = o;
+    snprintf(database, sizeof database, "%s", real_path(path, real));
+    snprintf(directory, sizeof directory, "%s-dust", database);
     o->api->set_founding_hooks(&hooks);
     stop_before_ending(m->abandon_restore);
-    if (r->join != NULL && !r->may_bootstrap && !is_member(r->args[0])) {
+    if (member_load(directory, &self, NULL) == DUST_OK && !abandoned_is_marked(directory) &&
+        (has_marks(database, false) || !member_is_alone(&self))) {
+        rv = vid_none(&self.cluster) ? DUST_OK : check_member(&self, directory, &e);
+    } else if (r->join == NULL || r->may_bootstrap) {
+        rv = keep_programs_away(&e);
+    } else {
         o->log("--restore-if-empty: with --join, a member restores only if it also has --bootstrap-expect. This one "
                "joins");
     }
+    return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
 }
 
-void restore_if_empty_done(const char *path)
+void restore_if_empty_done(void)
 {
-    char marker[PATH_MAX];
-
     if (module != NULL) {
-        unlink(marker_of(path, marker));
+        options->api->restoring_end(database);
     }
 }

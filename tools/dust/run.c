@@ -17,6 +17,7 @@
 #include "command.h"
 #include "keeper.h"
 #include "preload_path.h"
+#include "run_archive.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
 
@@ -138,9 +139,14 @@ int run_run(struct request *r)
     if (setenv("LD_PRELOAD", preload, 1) != 0 || (r->db != NULL && setenv("DUST_DB", r->db, 1) != 0)) {
         return complain(EXIT_FAILED, "out of memory");
     }
+    if ((rv = run_archive_configure(r)) != EXIT_OK) {
+        return rv;
+    }
     warn_of_mistakes();
     anchor_patterns();
-    keeper_start();
+    if ((rv = keeper_start()) != EXIT_OK) {
+        return rv;
+    }
     execv(program, r->args);
     return complain(errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", program, strerror(errno));
 }

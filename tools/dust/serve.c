@@ -257,7 +257,8 @@ int run_serve(struct request *r)
             "--join HOST:PORT to join an existing one",
             r->args[0]);
     }
-    rv = archiving_prepare(r, log_line);
+    rv = archiving_configure(r);
+    rv = rv == EXIT_OK ? archiving_prepare(r->args[0], log_line) : rv;
     rv = rv == EXIT_OK ? http_start(log_line) : rv;
     if (rv != EXIT_OK) {
         return rv;
@@ -290,7 +291,13 @@ int run_serve(struct request *r)
     sqlite3_busy_timeout(db, 0);
     do {
         http_tick();
-        archiving_tick(sqlite3_db_filename(db, "main"));
+        rv = archiving_tick(sqlite3_db_filename(db, "main"));
+        if (rv != EXIT_OK) {
+            http_stop();
+            archiving_stop();
+            sqlite3_close(db);
+            return rv;
+        }
         look(db, &now);
         if (!ready && is_ready(db, &now, ++looks)) {
             ready = true;

@@ -10,7 +10,8 @@
 /* "90s", "1h30m", "1.5h", "7 days". The units are ms, s, m, h, d and w. At most DURATION_MAX_MS. */
 bool parse_duration(const char *text, uint64_t *ms);
 
-/* RFC 3339, with a zone; a duration followed by "ago"; or "now". Times are microseconds since 1970, and at least 0. */
+/* A date and time with a zone, in RFC 3339 or as common programs print them; @SECONDS; a duration followed by "ago"; or
+ * "now". Times are microseconds since 1970, and at least 0. */
 bool parse_time(const char *text, uint64_t now_us, uint64_t *time_us);
 
 #endif

@@ -1,5 +1,5 @@
-/* bug - faults put in on purpose, one in a build, by the build option `bug`: tests/faults and tests/sim have to find each.
- * Without the option every BUG() is 0 and nothing is left of it. */
+/* bug - faults put in on purpose, one in a build, by the build option `bug`: tests/faults and tests/sim have to find
+ * each. Without the option every BUG() is 0 and nothing is left of it. */
 #ifndef DUST_VFS_BUG_H
 #define DUST_VFS_BUG_H
 
@@ -9,6 +9,7 @@
 #define BUG_SYNC 4   /* a checkpoint does not flush its journal */
 #define BUG_RESEND 5 /* what is sent again gets a new id */
 #define BUG_ROW 6    /* a query does not wait for the uncommitted pages that its transaction has read */
+#define BUG_GUARD 7  /* programs are not kept away from a database that is being restored */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0

@@ -1,0 +1,176 @@
+#include "ext/member/restoring.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <xxhash.h>
+
+#include "ext/member/leftover.h"
+#include "ext/util/folder.h"
+#include "vfs/util/bug.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/patterns.h"
+
+#define NAME_SIZE (PATH_MAX + 32)
+#define WAIT_MS 15000u
+#define POLL_MS 20
+
+/* Only the thread that restores changes it. `path` is complete before `is_active` is set. */
+static struct {
+    char path[PATH_MAX];
+    int directory;
+    atomic_bool is_active;
+} own;
+
+static bool is_own(const char *path)
+{
+    return atomic_load(&own.is_active) && strcmp(own.path, path) == 0;
+}
+
+static char *with_suffix(const char *path, const char *suffix, char out[NAME_SIZE])
+{
+    snprintf(out, NAME_SIZE, "%s%s", path, suffix);
+    return out;
+}
+
+static bool exists(const char *path, const char *suffix)
+{
+    char name[NAME_SIZE];
+
+    return access(with_suffix(path, suffix, name), F_OK) == 0;
+}
+
+/* ---- the lock ---- */
+
+static int open_directory(const char *path)
+{
+    char directory[NAME_SIZE];
+
+    snprintf(directory, sizeof directory, "%.*s.", (int)(patterns_file_name(path) - path), path);
+    return fd_high(open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+}
+
+static struct flock lock_for(const char *path, short type)
+{
+    const char *name = patterns_file_name(path);
+
+    return (struct flock){
+        .l_type = type, .l_whence = SEEK_SET, .l_start = (off_t)(XXH3_64bits(name, strlen(name)) >> 33), .l_len = 1};
+}
+
+/* A lock through the same descriptor does not count. */
+static bool is_locked_at(int directory, const char *path)
+{
+    struct flock lock = lock_for(path, F_WRLCK);
+
+    return directory >= 0 && fcntl(directory, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+}
+
+static bool is_locked(const char *path)
+{
+    int directory = open_directory(path);
+    bool yes = is_locked_at(directory, path);
+
+    if (directory >= 0) {
+        close(directory);
+    }
+    return yes;
+}
+
+static int under_way(const char *path, struct err *e)
+{
+    return err_set(e, DUST_BUSY, "another process is restoring %s. Try again when it has finished", path);
+}
+
+/* A directory takes only shared locks, so each process locks first and then looks for another's lock. */
+static int take_lock(const char *path, struct err *e)
+{
+    struct flock lock = lock_for(path, F_RDLCK);
+    int directory = open_directory(path);
+
+    if (directory >= 0 && fcntl(directory, F_OFD_SETLK, &lock) == 0 && is_locked_at(directory, path)) {
+        close(directory);
+        return under_way(path, e);
+    }
+    snprintf(own.path, sizeof own.path, "%s", path);
+    own.directory = directory;
+    atomic_store(&own.is_active, true);
+    return DUST_OK;
+}
+
+/* ---- the process that restores ---- */
+
+int restoring_begin(const char *path, bool must_complete, struct err *e)
+{
+    char name[NAME_SIZE];
+    int rv = is_own(path) ? DUST_OK : take_lock(path, e), fd;
+
+    if (rv != DUST_OK || !must_complete || exists(path, "-restoring")) {
+        return rv;
+    }
+    fd = open(with_suffix(path, "-restoring", name), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+    if (fd < 0) {
+        return err_sys(e, errno, "cannot create %s", name);
+    }
+    close(fd);
+    return folder_flush_parent(path, e);
+}
+
+void restoring_end(const char *path)
+{
+    char name[NAME_SIZE];
+
+    if ((is_own(path) || !is_locked(path)) && unlink(with_suffix(path, "-restoring", name)) == 0) {
+        folder_flush_parent(path, NULL);
+    }
+    if (is_own(path)) {
+        atomic_store(&own.is_active, false);
+        if (own.directory >= 0) {
+            close(own.directory);
+        }
+    }
+}
+
+/* ---- the others ---- */
+
+int restoring_check(const char *path, struct err *e)
+{
+    bool has_file = exists(path, "-restoring");
+    struct stat st;
+
+    /* A restore without the file begins only where there is no database. A driver may have created an empty one. */
+    if (BUG(GUARD) || is_own(path) || (!has_file && stat(path, &st) == 0 && st.st_size != 0)) {
+        return DUST_OK;
+    }
+    if (is_locked(path)) {
+        return under_way(path, e);
+    }
+    return !has_file || !exists(path, "-restoring")
+               ? DUST_OK
+               : err_set(e, DUST_REFUSED,
+                     "the restore of %s has not finished. Run the command with --restore-if-empty again. Or, to begin "
+                     "without the archive's data, delete %s-restoring",
+                     path, path);
+}
+
+int restoring_await(const char *path, struct err *e)
+{
+    uint64_t begun_ms = clock_ms();
+    struct err why;
+    int rv;
+
+    while ((rv = restoring_check(path, &why)) == DUST_BUSY && clock_ms() - begun_ms < WAIT_MS) {
+        poll(NULL, 0, POLL_MS);
+    }
+    if (rv == DUST_OK || (rv == DUST_REFUSED && exists(path, "-dust/member") && !leftover_is(path))) {
+        return DUST_OK;
+    }
+    return err_set(e, rv, "%s", why.text);
+}
