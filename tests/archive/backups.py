@@ -1,5 +1,6 @@
 """The command's archive functions as child processes, and what tests ask of them."""
 import datetime
+import glob
 import itertools
 import json
 import os
@@ -7,6 +8,8 @@ import signal
 import sqlite3
 import subprocess
 from pathlib import Path
+
+import pytest
 
 from cluster import LIB, SLOW, Process, child_env, wait_until
 
@@ -36,8 +39,8 @@ def refused(*args, status=1, env=None):
 class Daemon(Process):
     """`dust archive` or `dust serve`."""
 
-    def __init__(self, box, *args, env=None, name="archiver"):
-        super().__init__(box, [DUST, *map(str, args)], env, name)
+    def __init__(self, box, *args, env=None, name="archiver", program=None):
+        super().__init__(box, [program or DUST, *map(str, args)], env, name)
 
     def log(self):
         return "".join(self.stderr)
@@ -135,6 +138,29 @@ def snapshot_of(url):
 
 def now():
     return datetime.datetime.now(datetime.timezone.utc).isoformat()
+
+
+def clock(offset):
+    """The environment of a process whose wall clock is wrong by that much, such as "+1h"."""
+    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+    if not libraries or os.environ.get("DUST_PRELOAD"):
+        pytest.skip("libfaketime is not installed, or cannot be loaded beside a sanitizer")
+    return {"LD_PRELOAD": libraries[0], "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0", "NO_FAKE_STAT": "1"}
+
+
+class MovableClock:
+    """A wall clock that can be set while the processes with its `env` run."""
+
+    def __init__(self, box):
+        self.file = Path(box.path("clock"))
+        self.env = clock("") | {"FAKETIME_TIMESTAMP_FILE": str(self.file), "FAKETIME_NO_CACHE": "1"}
+        del self.env["FAKETIME"]
+        self.set(0)
+
+    def set(self, days):
+        self.file.with_suffix(".new").write_text(f"{round(days * 86400):+}\n")
+        self.file.with_suffix(".new").replace(self.file)
 
 
 def table_member(box, name="a", **how):

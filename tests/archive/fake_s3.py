@@ -91,6 +91,8 @@ class Handler(QuietHandler):
             return self.error(*fault)
         with s3.lock:
             status, answer = self.carry_out(key, body, dict(urllib.parse.parse_qsl(url.query)))
+        if callable(fault):
+            fault()
         if fault == "lose the reply":
             self.close_connection = True
         elif status >= 400:
@@ -124,10 +126,34 @@ def listing(keys, is_truncated, token):
             "</ListBucketResult>").encode()
 
 
+class HeldRequest:
+    def __init__(self, s3, part, method):
+        self.s3, self.part, self.method, self.key = s3, part, method, None
+        self.first, self.arrived = threading.Lock(), threading.Event()
+        self.may_go_on, self.goes_on = threading.Event(), threading.Event()
+
+    def fault(self, method, key):
+        if method == self.method and self.part in key and self.first.acquire(blocking=False):
+            self.key = key
+            self.arrived.set()
+            self.may_go_on.wait(600)
+            return self.goes_on.set
+
+    def wait(self):
+        assert self.arrived.wait(120), f"no {self.method} of {self.part}"
+
+    def release(self):
+        """Returns when the server has carried it out."""
+        self.first.acquire(blocking=False)
+        self.may_go_on.set()
+        assert not self.arrived.is_set() or self.goes_on.wait(60)
+
+
 class FakeS3(LoopbackServer):
-    """`fault(method, key)` may block, or return (status, code) or "lose the reply". `conditions` says what becomes of
-    If-None-Match: "honoured", "ignored" or "refused". `markers` are the keys of deleted objects that take up room in
-    a listing, as in a bucket with versions. If `accounts` is set, to {id: (secret, token)}, signatures are checked."""
+    """`fault(method, key)` may block, or return (status, code) or "lose the reply" or a function to call
+    afterwards. `conditions` says what becomes of If-None-Match: "honoured", "ignored" or "refused". `markers` are the
+    keys of deleted objects that take up room in a listing, as in a bucket with versions. If `accounts` is set, to
+    {id: (secret, token)}, signatures are checked."""
 
     def __init__(self):
         self.objects, self.requests, self.lock = {}, [], threading.Lock()
@@ -151,6 +177,12 @@ class FakeS3(LoopbackServer):
 
     def heal(self):
         self.fault = lambda method, key: None
+
+    def hold(self, part, method="PUT"):
+        """Holds up the next such request."""
+        held = HeldRequest(self, part, method)
+        self.fault = held.fault
+        return held
 
     def keys(self, part):
         with self.lock:

@@ -49,7 +49,7 @@ BUILDS = {
 }
 LIMIT = {  # seconds, one run
     "unit": 600, "fuzz": 300, "sim": 1800, "sql": 300, "cluster": 600, "attach": 400, "command": 300, "crash": 400, "nth": 600, "faults": 600,
-    "http": 600, "archive": 900, "guest": 400, "deploy": 600, "clients": 600, "docs": 300, "tools": 300, "packages": 3600,
+    "http": 600, "archive": 1200, "guest": 400, "deploy": 600, "clients": 600, "docs": 300, "tools": 300, "packages": 3600,
 }
 ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
 LONG = {("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits"), ("clients", "node")}  # begun first, so that all cores have work to the end
