@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from backups import archive_once, attempt, dust, insert, refused, table_member, values
+from backups import archive_once, dust, insert, refused, table_member, values
 from cluster import address
 
 
@@ -39,10 +39,6 @@ def test_archive_needs_a_target_and_a_member(box, url):
     assert "--to" in refused("archive", box.path("a.db"), status=2)
     assert "not a member" in refused("archive", box.path("a.db"), "--to", url, status=5)
     assert os.listdir(box.dir) == []
-
-
-def test_dust_run_says_that_it_does_not_archive(url):
-    assert "Run `dust archive` beside" in attempt("run", "--", "true", env={"DUST_ARCHIVE": url}).stderr
 
 
 def test_a_directory_with_an_encoded_name(box):

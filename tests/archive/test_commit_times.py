@@ -1,12 +1,11 @@
 """Commit times, and archives of clusters that have none."""
 import datetime
-import glob
-import os
 
 import pytest
 
 import old_release
-from backups import Daemon, archive_once, dust, history, insert, now, outgrow_log, refused, table_member, values
+from backups import Daemon, archive_once, clock, dust, history, insert, now, outgrow_log, refused, table_member, values
+from cluster import wait_until
 
 
 def times(member):
@@ -19,12 +18,8 @@ def is_increasing(texts):
 
 @pytest.fixture
 def clock_ahead():
-    """The environment of a process whose clock is an hour fast."""
-    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
-    if not libraries or os.environ.get("DUST_PRELOAD"):
-        pytest.skip("libfaketime is not installed, or cannot be loaded beside a sanitizer")
-    return {"LD_PRELOAD": libraries[0], "FAKETIME": "+1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-            "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+    """The environment of a process whose clock is fast, but within the tolerance."""
+    return clock("+50s")
 
 
 def test_every_writer_records_the_time(box):
@@ -63,6 +58,19 @@ def test_nor_on_a_member_whose_log_has_no_transaction(box, clock_ahead):
     insert(b, 1)
     box.settle(a, b)
     assert is_increasing(times(a))
+
+
+@pytest.mark.parametrize("offset", ["+365d", "-365d", "+2h"])
+def test_a_wrong_clock_dates_only_its_own_transactions(box, offset):
+    a = table_member(box)
+    wrong = box.member("wrong", env=clock(offset)).join(a)
+    client = box.member("client", path=a.path, env=clock(offset)).again()
+    for writer in (wrong, client):
+        insert(writer, 1)
+        before = now()
+        insert(a, 2)
+        assert before[:19] <= times(a)[-1][:19] <= now()[:19]
+    wait_until("a warning", lambda: "one clock is or was wrong" in str(a.status()) + str(wrong.status()))
 
 
 def test_an_archive_beside_an_old_member_has_approximate_times(box, url):

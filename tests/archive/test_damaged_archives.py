@@ -15,6 +15,8 @@ from backups import (archive_once, archiver, attempt, dust, folder_of, history, 
                      table_member, values, wait_archived)
 from cluster import copy_folder, scaled, wait_until
 
+RETENTION = "0001/retention"
+
 
 @pytest.fixture(params=["plain", "encrypted"])
 def flags(request, box):
@@ -32,7 +34,8 @@ def fill(member, url, flags=(), n=4):
 def check_named_and_refused(box, url, flags, *names):
     said = refused("verify", url, *flags)
     assert all(re.search(f"^problem: .*{name}", said, re.M) for name in names), said
-    not_restored(box, url, *flags)
+    if names != (RETENTION,):  # a restore does not read it
+        not_restored(box, url, *flags)
 
 
 def test_any_damage_to_any_object(box, url, flags):
@@ -48,7 +51,8 @@ def test_any_damage_to_any_object(box, url, flags):
             path.write_bytes(damaged)
             check_named_and_refused(box, url, flags, name)
         path.unlink()
-        check_named_and_refused(box, url, flags, name)
+        if name != RETENTION:  # an archive of version 0.2.0 has none
+            check_named_and_refused(box, url, flags, name)
         path.write_bytes(sound)
     assert values(box, url, *flags) == [0, 1, 2]
 

@@ -9,7 +9,7 @@ import pytest
 
 from backups import (Daemon, archive_once, archiver, dust, folder_of, history, insert, not_restored, now, outgrow_log,
                      refused, report, table_member, values, wait_archived, wait_for_state)
-from cluster import address, wait_until
+from cluster import address, plain, wait_until
 
 URL = "s3://b/p"
 
@@ -45,12 +45,15 @@ def test_a_short_outage_loses_nothing_and_is_reported(box, fake_s3, url):
 
 @pytest.mark.parametrize("how", ["down", "hanging"])
 def test_a_long_outage_leaves_a_gap_and_a_short_log(box, fake_s3, how):
-    a, go_on = table_member(box), threading.Event()
+    a, failing, go_on = table_member(box), threading.Event(), threading.Event()
     running = archiver(box, a, URL)
     wait_archived(a, URL)
     insert(a, 1)
     wait_archived(a, URL)
-    fake_s3.fault = lambda method, key: (how == "down" or go_on.wait(300)) and (500, "InternalError")
+    fake_s3.fault = lambda method, key: method == "PUT" and "/log/" in key and (
+        failing.set() or how == "down" or go_on.wait(300)) and (500, "InternalError")
+    a.sql("CREATE TABLE sent_again(x)")
+    wait_until("an upload fails", failing.is_set)
     insert(a, 2)
     lost_index, lost_time = a.index(), now()
     outgrow_log(a)
@@ -64,7 +67,7 @@ def test_a_long_outage_leaves_a_gap_and_a_short_log(box, fake_s3, how):
     running.stop()
 
     assert "the archive has a gap" in running.log()
-    assert [row["kind"] for row in history(URL)] == ["transaction", "gap", "transaction"]
+    assert [row["kind"] for row in history(URL)] == ["transaction", "transaction", "gap", "transaction"]
     assert "\ngap: " in dust("history", URL) and "\ngap: " in dust("verify", URL)
     assert values(box, URL) == [1, 2, 3]
     for flags in (["--index", lost_index], ["--at", lost_time]):
@@ -126,3 +129,52 @@ def test_a_directory_that_is_gone_is_not_made_again(box, url):
     os.rename(box.path("unmounted"), folder_of(url))
     wait_archived(a, url)
     assert values(box, url) == [1]
+
+
+def test_a_full_target_is_logged_once_by_each_member(box, fake_s3):
+    members = box.cluster(3)
+    members[0].sql("CREATE TABLE t(x)")
+    running = [archiver(box, m, URL, "--snapshot-every", "1s") for m in members]
+    for m in members:
+        wait_archived(m, URL)
+    fake_s3.fault = lambda method, key: method == "PUT" and (507, "InsufficientStorage")
+    wait_until("each has failed often", lambda: insert(members[0], 1) or all(
+        report(m, URL)["errors"] > 7 for m in members), 120, 0.2)
+    for process in running:
+        assert process.log().count("507") == 1 and "working again" not in process.log()
+    fake_s3.heal()
+    for m, process in zip(members, running):
+        wait_archived(m, URL)
+        assert process.says("working again").log().count("working again") == 1
+
+
+def test_an_idle_archive_makes_no_requests_within_a_minute(box, fake_s3):
+    a, busy = table_member(box), table_member(box, "busy")
+    for member, url in ((a, URL), (busy, "s3://b/busy")):
+        archiver(box, member, url).says("the retention is")
+        insert(member, 1)
+        wait_archived(member, url)
+
+    def count(name):
+        return sum(key == name for _, key, _ in fake_s3.requests)
+    # The first survey after a write may still come. The busy archive shows when another would be due.
+    wait_until("a minute has passed", lambda: count("busy/0001/retention") > 2, 120, 0.5)
+    before = [key for _, key, _ in fake_s3.requests if key.startswith("p/")]
+    insert(busy, 2)
+    wait_until("another minute has passed", lambda: count("busy/0001/retention") > 3, 120, 0.5)
+    assert [key for _, key, _ in fake_s3.requests if key.startswith("p/")] == before
+
+
+@pytest.mark.parametrize("part", ["/pages/", "/log/", "clusters/"])
+def test_a_restore_waits_for_its_timeout(box, fake_s3, part):
+    a = table_member(box)
+    archive_once(a, URL)
+    insert(a, 1)
+    archive_once(a, URL)
+    fake_s3.fault = lambda method, key: part in key and (503, "SlowDown")
+    assert "SlowDown" in not_restored(box, URL, "--timeout", "300")
+    restoring = Daemon(box, "restore", URL, box.path("new.db"), "--timeout", "600000").says("Trying again")
+    failed = len(fake_s3.requests)
+    wait_until("it goes on trying", lambda: len(fake_s3.requests) > failed + 2)
+    fake_s3.heal()
+    assert restoring.p.wait(60) == 0 and plain(box.path("new.db"), "SELECT x FROM t") == [(1,)]

@@ -1,57 +1,18 @@
 """One command line starts a cluster, restarts it, and brings it back from its archive."""
-import json
 import os
-import shutil
+import signal
 import socket
+import sqlite3
+from pathlib import Path
 
 import pytest
 
-from backups import Daemon, attempt, dust, folder_of, history, not_restored, now, objects, refused, values
-from cluster import address, plain, wait_until
+from backups import Daemon, attempt, dust, folder_of, history, now, objects, refused, snapshot_of, values
+from cluster import SHELL, address, plain, wait_until
+from sites import Application, Site, remove_member, site_with_data
 
-
-class Site:
-    """Members that all have the same command line."""
-
-    def __init__(self, box, url, n=1, name="m", flags=()):
-        self.box, self.paths = box, [box.path(f"{name}{i}.db") for i in range(n)]
-        binds = [address() for _ in range(n)]
-        together = ["--join", ",".join(binds), "--bootstrap-expect", n] if n > 1 else []
-        self.lines = [["serve", path, "--bind", bind, "--archive", url, "--restore-if-empty", *together, *flags]
-                      for path, bind in zip(self.paths, binds)]
-
-    def start(self):
-        self.servers = [Daemon(self.box, *line, name=line[1]) for line in self.lines]
-        for server in self.servers:
-            server.says("leader: member")
-        return self
-
-    def sql(self, sql, i=0):
-        return [row["x"] for row in json.loads(dust("sql", sql, self.paths[i], "--json"))]
-
-    def archived(self):
-        for i in range(len(self.paths)):
-            wait_until("all is archived", lambda: self.sql(
-                "SELECT state IN ('uploading', 'standby') AND archived_index >= "
-                "(SELECT coalesce(max(idx), 0) FROM dust_log WHERE id IS NOT NULL) AS x FROM dust_archives", i)[0], 60)
-        return self
-
-    def lose(self, *which):
-        for i in which or range(len(self.paths)):
-            self.servers[i].kill9()
-        for i in which or range(len(self.paths)):
-            os.remove(self.paths[i])
-            shutil.rmtree(self.paths[i] + "-dust")
-
-    def restores(self):
-        return sum(server.log().count("Restoring to") for server in self.servers)
-
-
-def site_with_data(box, url, n=1, **how):
-    site = Site(box, url, n, **how).start().archived()
-    site.sql("CREATE TABLE t(x); INSERT INTO t VALUES(1)")
-    assert site.restores() == 0
-    return site.archived()
+S3 = "s3://b/p"
+START_UP = "CREATE TABLE IF NOT EXISTS t(x); SELECT count(*) FROM t"
 
 
 @pytest.mark.parametrize("n", [1, 3])
@@ -65,7 +26,7 @@ def test_a_lost_cluster_comes_back_and_goes_on_archiving(box, url, n):
         site.sql(f"INSERT INTO t VALUES({value})", n - 1)
         wait_until("all have it", lambda: site.sql("SELECT x FROM t") == list(range(1, value + 1)))
         site.archived()
-    assert not [name for name in os.listdir(box.dir) if name.endswith("-restored")]
+    assert not [name for name in os.listdir(box.dir) if "-restor" in name]
     assert values(box, url) == [1, 2, 3] and "generation 3" in dust("verify", url)
     assert [row["generation"] for row in history(url)] == [1, 1, 2, 3]
     assert values(box, url, "--at", times[0]) == values(box, url, "--generation", 1) == [1]
@@ -78,10 +39,9 @@ def test_a_member_that_can_join_or_has_data_does_not_restore(box, url):
     site.servers[0] = Daemon(box, *site.lines[0]).says("leader: member")
     assert site.sql("SELECT x FROM t") == [1] and site.restores() == 0 and objects(url, "clusters") == ["clusters/0001"]
 
-    alone = Site(box, url, name="alone")
+    alone = Site(box, url + "-own", name="alone")
     plain(alone.paths[0], "CREATE TABLE t AS SELECT 'mine' AS x")
-    alone.start().servers[0].says("belongs to another cluster")
-    assert alone.sql("SELECT x FROM t") == ["mine"]
+    assert alone.start().sql("SELECT x FROM t") == ["mine"]
 
     waiting = Daemon(box, "serve", box.path("w.db"), "--bind", address(), "--join", address(), "--archive", url,
                      "--restore-if-empty", "--join-timeout", "1000")
@@ -105,7 +65,11 @@ def test_an_archive_that_cannot_be_read_never_gives_an_empty_cluster(box, url, f
     assert "is not encrypted" in refused(*site.lines[0], "--archive-key", box.make_key())
     fake_s3.fault = lambda method, key: (403, "AccessDenied")
     assert "AccessDenied" in refused(*Site(box, "s3://b/p").lines[0])
-    assert not [name for name in os.listdir(box.dir) if name.startswith("m0")]
+    fake_s3.fault = lambda method, key: (503, "SlowDown")
+    assert "SlowDown" in refused(*Site(box, "s3://b/p").lines[0], "--timeout", "300")
+    application = Application(box, site.paths[0], START_UP, {"DUST_BIND": site.binds[0]})
+    assert application.result() is None and "has not finished" in "".join(application.stderr)
+    assert [name for name in os.listdir(box.dir) if name.startswith("m0")] == ["m0.db-restoring"]
     assert site.start().sql("SELECT x FROM t") == [1]
 
 
@@ -130,24 +94,182 @@ def test_the_newest_of_several_archives_is_used(box, url):
     assert values(box, url) == values(box, url + "-2") == [1, 2]
 
 
-def test_a_cluster_that_was_not_lost_after_all(box, url):
-    first = site_with_data(box, url, flags=["--snapshot-every", "1s"])
-    second = Site(box, url, name="second").start().archived()
-    first.sql("INSERT INTO t VALUES('first')")
-    first.archived()
-    assert values(box, url) == [1, "first"]
-
-    second.sql("INSERT INTO t VALUES('second')")
-    first.servers[0].says("another cluster was restored from this archive")
-    for site in (first, second):
-        site.servers[0].stop()
-    assert "--generation 1 or --generation 2" in not_restored(box, url)
-    assert values(box, url, "--generation", 1) == [1, "first"] and values(box, url, "--generation", 2) == [1, "second"]
-
-
-def test_an_earlier_generation_expires(box, url):
-    site = site_with_data(box, url, flags=["--keep", "1s"])
+@pytest.mark.parametrize("fault", ["damaged", "down"])
+def test_a_sound_second_archive_is_used(box, url, fake_s3, fault):
+    site = site_with_data(box, S3, flags=["--archive", url, "--timeout", "1000"])
+    site.stop()
     site.lose()
+    if fault == "damaged":
+        fake_s3.objects[fake_s3.keys("/pages/")[0]] += b"x"
+    else:
+        fake_s3.fault = lambda method, key: "/pages/" in key and (503, "SlowDown")
+    assert site.start().sql("SELECT x FROM t") == [1] and "/pages/" in site.servers[0].log()
+
+
+@pytest.mark.parametrize("how", ["empty mount point", "no parent", "dead link"])
+def test_a_directory_that_may_not_be_mounted_is_not_taken_for_a_first_start(box, how):
+    folder = Path(box.path("mnt/app"))
+    if how != "no parent":
+        folder.parent.mkdir()
+    if how == "dead link":
+        folder.symlink_to(box.path("nowhere"))
+    site = Site(box, folder.as_uri())
+    assert "may not be mounted" in refused(*site.lines[0]) and not os.path.exists(site.paths[0])
+    Path(os.path.realpath(folder)).mkdir(parents=True)
     site.start().archived()
-    wait_until("it is gone", lambda: not objects(url, "0001"))
-    assert values(box, url) == [1] and attempt("verify", url).returncode == 0
+
+
+def lost_site(box, url, n=1):
+    site = site_with_data(box, url, n)
+    site.lose()
+    return site
+
+
+@pytest.mark.parametrize("n", [1, 3])
+@pytest.mark.parametrize("loads_first", [True, False])
+@pytest.mark.parametrize("is_member", [True, False])
+def test_an_application_waits_for_the_restore(box, fake_s3, n, loads_first, is_member):
+    site = lost_site(box, S3, n)
+    download = fake_s3.hold("/pages/", "GET")
+    site.servers = [Daemon(box, *line) for line in site.lines]
+    download.wait()
+    applications = []
+    for path, bind in zip(site.paths, site.binds):
+        socket.create_connection(("127.0.0.1", int(bind.split(":")[1]))).close()  # as a liveness probe does
+        env = {"DUST_BIND": bind} | ({"DUST_JOIN": ",".join(site.binds), "DUST_BOOTSTRAP_EXPECT": "3"} if n > 1 else {})
+        applications.append(Application(box, path, START_UP, env if is_member else None, loads_first).has_tried())
+    download.release()
+    assert [a.result() for a in applications] == ["1"] * n, [a.stderr for a in applications]
+    assert values(box, S3) == [1] and site.archived().sql("SELECT x FROM t") == [1]
+
+
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
+@pytest.mark.parametrize("n", [1, 3])
+def test_an_application_is_refused_after_a_restore_was_interrupted(box, fake_s3, how, n):
+    site = lost_site(box, S3, n)
+    download = fake_s3.hold("/pages/", "GET")
+    site.servers = [Daemon(box, *line) for line in site.lines]
+    download.wait()
+    for server in site.servers:
+        server.p.send_signal(how)
+        server.p.wait(60)
+    download.release()
+    for path, bind in zip(site.paths, site.binds):
+        assert Application(box, path, START_UP, {"DUST_BIND": bind}).result() is None
+        assert "has not finished" in refused("start", path, "--bind", bind)
+    assert site.start().sql("SELECT x FROM t") == [1]
+
+
+def test_an_application_waits_for_dust_restore(box, fake_s3):
+    site = lost_site(box, S3)
+    download = fake_s3.hold("/pages/", "GET")
+    restoring = Daemon(box, "restore", S3, site.paths[0])
+    download.wait()
+    application = Application(box, site.paths[0], START_UP).has_tried()
+    assert "another process is restoring" in refused("restore", S3, site.paths[0])
+    download.release()
+    assert restoring.p.wait(60) == 0 and application.result() == "1"
+
+
+def test_a_program_without_dust_that_writes_during_the_restore_keeps_its_file(box, fake_s3):
+    site = lost_site(box, S3)
+    download = fake_s3.hold("/pages/", "GET")
+    serving = Daemon(box, *site.lines[0])
+    download.wait()
+    plain(site.paths[0], "CREATE TABLE t AS SELECT 'mine' AS x")
+    download.release()
+    assert serving.says("began to use").p.wait(60) == 1 and plain(site.paths[0], "SELECT x FROM t") == [("mine",)]
+    assert "was not restored" in refused(*site.lines[0]) and values(box, S3) == [1]
+
+
+@pytest.mark.parametrize("n", [1, 3])
+@pytest.mark.parametrize("sql", ["SELECT 1", "PRAGMA journal_mode=WAL", "PRAGMA page_size=512; PRAGMA user_version=7",
+                                 "CREATE TABLE u(x INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE u"])
+def test_a_database_without_tables_is_empty(box, url, sql, n):
+    site = lost_site(box, url, n)
+    connection = sqlite3.connect(site.paths[0])
+    connection.executescript(sql)
+    if "WAL" in sql:
+        connection.close()
+    assert site.start().archived().sql("SELECT x FROM t") == [1] and values(box, url) == [1]
+    if "WAL" not in sql:  # it has the file open all the time
+        site.stop()
+        assert connection.execute("SELECT x FROM t").fetchall() == [(1,)]
+
+
+def test_a_member_without_tables_is_empty_too(box, url):
+    site = lost_site(box, url)
+    dust("start", site.paths[0], "--bind", site.binds[0])
+    assert site.start().archived().sql("SELECT x FROM t") == [1]
+
+
+@pytest.mark.parametrize("is_member", [True, False])
+def test_what_an_application_created_before_the_start_is_refused(box, url, is_member):
+    site = lost_site(box, url)
+    env = {"DUST_BIND": site.binds[0]} if is_member else None
+    assert Application(box, site.paths[0], START_UP, env).result() == "0"
+    before = snapshot_of(url)
+    assert "was not restored" in refused(*site.lines[0]) and snapshot_of(url) == before
+    remove_member(site.paths[0])
+    assert site.start().sql("SELECT x FROM t") == [1]
+
+
+def test_a_member_starts_while_its_archive_hangs_and_stops_if_that_is_not_its_own(box, fake_s3):
+    site = lost_site(box, S3)
+    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.binds[0]}).result()
+    fake_s3.fault = lambda method, key: (503, "SlowDown")
+    site.start()
+    fake_s3.heal()
+    assert site.servers[0].says("was not restored").p.wait(60) == 1
+
+    remove_member(site.paths[0])
+    site.start().archived().stop()
+    hanging = fake_s3.hold("", "GET")
+    assert site.start().sql("SELECT x FROM t") == [1]
+    hanging.release()
+
+
+def run(site, url, sql, *flags):
+    return attempt("run", "--db", site.paths[0], "--bind", site.binds[0], "--archive", url, *flags, "--", SHELL,
+                   site.paths[0], sql)
+
+
+def test_dust_run_restores_and_archives(box, url):
+    site = Site(box, url)
+    for value in (1, 2, 3):
+        done = run(site, url, f"{START_UP}; INSERT INTO t VALUES({value})", "--restore-if-empty")
+        assert (done.returncode, done.stdout) == (0, f"{value - 1}\n"), done.stderr
+        remove_member(site.paths[0])
+    assert values(box, url) == [1, 2, 3]
+
+    os.remove(folder_of(url) / objects(url, "/pages/")[-1])
+    done = run(site, url, START_UP, "--restore-if-empty")
+    assert (done.returncode, done.stdout) == (1, "") and "/pages/" in done.stderr
+
+
+def test_dust_run_archives_what_a_short_program_wrote(box, url):
+    site = Site(box, url)
+    for value in (1, 2):
+        assert run(site, url, f"{START_UP}; INSERT INTO t VALUES({value})").returncode == 0
+        assert values(box, url)[-1] == value
+
+
+def test_dust_run_is_stopped_during_a_restore(box, fake_s3):
+    site = lost_site(box, S3)
+    download = fake_s3.hold("/pages/", "GET")
+    running = Daemon(box, "run", "--db", site.paths[0], *site.lines[0][2:], "--", "touch", box.path("started"))
+    download.wait()
+    running.p.terminate()
+    assert running.p.wait(60) == 128 + signal.SIGTERM
+    running._err.join()  # no process is left
+    download.release()
+    assert not os.path.exists(box.path("started")) and run(site, S3, START_UP, "--restore-if-empty").stdout == "1\n"
+
+
+def test_dust_run_needs_one_database_for_an_archive(box, url):
+    for flags in ([], ["--db", "*.db"], ["--db", "a.db:b.db"]):
+        assert "exactly one file" in refused("run", *flags, "--archive", url, "--", "true", status=2)
+        done = attempt("run", *flags, "--", "true", env={"DUST_ARCHIVE": url})
+        assert done.returncode == 0 and "DUST_ARCHIVE has no effect" in done.stderr
+    assert "needs --bind" in refused("run", "--db", box.path("a.db"), "--archive", url, "--restore-if-empty", "true",
+                                     status=2)

@@ -2,6 +2,7 @@
 import datetime
 import os
 import random
+import re
 import resource
 import signal
 import sqlite3
@@ -131,14 +132,36 @@ def test_history_filters(box, url, small):
     assert len(lines) == 7 and lines[4].endswith("DELETE FROM t /* Ärger */") and "\\x1b[2J" in lines[6]
 
 
-def test_bind_makes_a_new_cluster_that_cannot_write_to_the_archive(box, url, small):
+def test_bind_makes_a_new_cluster_that_goes_on_in_the_archive(box, url, small):
     said = not_restored(box, url, "--bind", "0.0.0.0:4001")
     assert "--keyfile" in said and "Restoring" not in said
     b = box.member("b")
     assert "first member of a new cluster" in dust("restore", url, b.path, "--before", "DELETE", "--bind", b.address)
     c = box.member("c").join(b.again())
     assert c.sql("SELECT x FROM t") == [(1,), (2,), (3,)]
-    assert "belongs to another cluster" in refused("archive", b.path, "--to", url)
+    archive_once(c, url)
+    insert(c, 9)
+    archive_once(c, url)
+    assert values(box, url) == [1, 2, 3, 9] and history(url)[-1]["generation"] == 2
+
+
+@pytest.mark.parametrize("form, hours", [
+    ("%Y-%m-%dT%H:%MZ", 0), ("%Y-%m-%d %H:%M:%S.25+02", 2), ("%Y-%m-%dT%H:%M:%S,000000000-0530", -5.5),
+    ("%Y-%m-%d %H:%M +01:00", 1), ("%Y%m%dT%H%M%SZ", 0), ("%Y-%m-%d %H:%M:%S.5 +0100 CET", 1),
+    ("%a %b %e %H:%M:%S UTC %Y", 0), ("%a %b %e %H:%M:%S %Y -0800", -8), ("%a, %d %b %Y %H:%M:%S GMT", 0),
+    ("%a %Y-%m-%d %H:%M:%S UTC", 0), ("%d/%b/%Y:%H:%M:%S +0900", 9), ("@%s", None)])
+def test_spellings_of_a_time(box, url, small, form, hours):
+    """The warning about the future shows how the time was read."""
+    moment = datetime.datetime(2099, 3, 4, 5, 6, tzinfo=datetime.timezone.utc)
+    local = moment.astimezone(None if hours is None else datetime.timezone(datetime.timedelta(hours=hours)))
+    done = attempt("restore", url, box.path("new.db"), "--at", local.strftime(form))
+    assert done.returncode == 0 and re.search(r"warning: --at: 2099-03-04T05:06:00\.\d+Z is in the future", done.stderr)
+
+
+@pytest.mark.parametrize("text", ["2026-01-31 14:05", "2026-01-31", "2026-01-31 14:05 CST", "2026-02-30T14:05Z",
+                                  "Sat Jan 31 14:05:00 IST 2026", "26-01-31 14:05Z", "2026-01-31 24:05Z", "1769868300"])
+def test_a_time_that_could_mean_two_things_is_refused(box, url, text):
+    assert "with its zone" in not_restored(box, url, "--at", text, status=2)
 
 
 @pytest.mark.parametrize("name", ["new.db", "new.db-journal", "new.db-wal"])

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from backups import (Daemon, archive_once, archiver, dust, folder_of, history, insert, not_restored, now, objects,
-                     refused, table_member, values, wait_archived)
+                     refused, report, table_member, values, wait_archived)
 from cluster import wait_until
 
 KEEP = ["--keep", "3s", "--snapshot-every", "1s", "--archive-interval", "100ms"]
@@ -28,6 +28,7 @@ def test_every_kept_point_restores(box, url):
     running.stop()
     cutoff = (datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=3)).isoformat()
 
+    assert "deleting the snapshots and transactions before index" in running.log()
     assert not first_objects & set(objects(url)) and len(objects(url, "/snapshots/")) <= 6
     assert "ok: " in dust("verify", url)
     assert len(values(box, url, "--at", cutoff)) >= sum(at <= cutoff for _, at in points)
@@ -137,3 +138,18 @@ def test_an_archiver_that_was_suspended_finds_the_end_again(box, url):
     wait_archived(a, url)
     suspended.stop()
     assert values(box, url) == list(range(next(written))) and "gap" not in dust("verify", url)
+
+
+def test_snapshots_go_on_and_everything_restores_when_deleting_is_refused(box, fake_s3):
+    url, a, written = "s3://b/p", table_member(box), itertools.count()
+    fake_s3.fault = lambda method, key: method == "DELETE" and (403, "AccessDenied")
+    running = archiver(box, a, url, "--keep", "1s", "--archive-interval", "100ms").says("is complete")
+    insert(a, next(written))
+    first = a.index()
+    wait_until("it is refused", lambda: insert(a, next(written)) or "AccessDenied" in running.log(), 60, 0.1)
+    goal = len(fake_s3.keys("/snapshots/")) + 3
+    wait_until("more snapshots", lambda: insert(a, next(written)) or len(fake_s3.keys("/snapshots/")) > goal, 60, 0.1)
+    assert report(a, url)["state"] == "uploading" and "AccessDenied" in report(a, url)["last_error"]
+    running.stop()
+    assert running.log().count("AccessDenied") == running.log().count("deleting") == 1
+    assert values(box, url, "--index", first) == [0] and "ok: " in dust("verify", url)

@@ -116,6 +116,79 @@ def test_a_race_does_no_harm(box, fake_s3, conditions):
     assert values(box, url) == [1, 2, 3, 4, 5] and len(history(url)) == 5 and "ok: " in dust("verify", url)
 
 
+@pytest.mark.parametrize("conditions", ["ignored", "refused"])
+@pytest.mark.parametrize("writer", ["goes on", "is killed"])
+def test_a_late_upload_leaves_no_hole(box, fake_s3, conditions, writer):
+    """The server carries out a request after the archive has gone on from a later one of the same name."""
+    url, fake_s3.conditions, a = "s3://b/p", conditions, table_member(box)
+    running = archiver(box, a, url, "--archive-interval", "100ms")
+    wait_archived(a, url)
+    insert(a, 0)
+    wait_archived(a, url)
+    late = fake_s3.hold("/log/")
+    insert(a, 1)
+    late.wait()
+    insert(a, 2, 3)
+    if writer == "is killed":
+        running.kill9()
+        running = archiver(box, a, url, "--archive-interval", "100ms")
+    wait_archived(a, url)
+    insert(a, 4)
+    running.stop()
+    late.release()
+    assert values(box, url) == [0, 1, 2, 3, 4] and "ok: " in dust("verify", url)
+
+
+def test_a_late_upload_of_a_member_that_took_over_leaves_no_hole(box, fake_s3):
+    """Both members' requests hang, and the shorter object arrives last."""
+    url, fake_s3.conditions = "s3://b/p", "ignored"
+    a, b = members = box.cluster(2)
+    a.sql("CREATE TABLE t(x)")
+    first = archiver(box, a, url, "--archive-interval", "100ms")
+    wait_archived(a, url)
+    insert(a, 0)
+    wait_archived(a, url)
+    first.freeze()
+    insert(a, 1, 2, 3)
+    box.settle(*members)
+    late = fake_s3.hold("/log/")
+    second = archiver(box, b, url, "--archive-interval", "100ms")
+    late.wait()
+    first.thaw()
+    wait_archived(a, url)
+    insert(a, 4)
+    second.says("working again")
+    for process in (first, second):
+        process.stop()
+    late.release()
+    assert values(box, url) == [0, 1, 2, 3, 4] and "ok: " in dust("verify", url)
+
+
+@pytest.mark.parametrize("pause", [0.01, 1.2], ids=["many writes", "few writes"])
+def test_one_member_uploads_where_conditions_are_ignored(box, fake_s3, pause):
+    url, fake_s3.conditions = "s3://b/p", "ignored"
+    members, written = box.cluster(3), itertools.count()
+    members[0].sql("CREATE TABLE t(x)")
+    running = [archiver(box, m, url) for m in members]
+
+    def write_until(what, test):
+        wait_until(what, lambda: insert(members[0], next(written)) or test(), 120, pause)
+
+    def writers(n):
+        return {fake_s3.objects[key][48] for key in fake_s3.keys("/log/")[-n:]}  # the member's id
+    write_until("one uploads", lambda: len(fake_s3.keys("/log/")) > 5 and len(writers(3)) == 1)
+    slow = fake_s3.hold("/log/")
+    write_until("another takes over", lambda: slow.key in fake_s3.objects)
+    slow.release()
+    goal = len(fake_s3.keys("/log/")) + 12
+    write_until("one uploads again", lambda: len(fake_s3.keys("/log/")) > goal and len(writers(8)) == 1 and
+                [report(m, url)["state"] for m in members].count("uploading") == 1)
+    box.settle(*members)
+    for process in running:
+        process.stop()
+    assert values(box, url) == list(range(next(written))) and "ok: " in dust("verify", url)
+
+
 def test_a_reply_that_is_lost_adds_nothing_twice(box, fake_s3):
     url, count = "s3://b/p", itertools.count()
     fake_s3.fault = lambda method, key: "lose the reply" if method == "PUT" and next(count) % 3 != 2 else None

@@ -1,6 +1,6 @@
-"""The build of version 0.1.0, made from this repository's history, for tests of upgrades.
+"""The builds of earlier releases, made from this repository's history, for tests of upgrades.
 
-DUST_OLD_BUILD names an existing build directory of that version. Otherwise it is built once, in build/old-release/.
+Each is built once, in build/old-release/VERSION/. DUST_OLD_BUILD names an existing build directory of version 0.1.0.
 """
 import fcntl
 import os
@@ -11,39 +11,46 @@ import pytest
 
 from cluster import ROOT, SLOW
 
-COMMIT = "e7ab658"
 VERSION = "0.1.0"
+
+# The commit of each release, and what the tests need of it.
+RELEASES = {"0.1.0": ("e7ab658", ["libdust.so"]), "0.2.0": ("ad6900b", ["libdust.so", "libdust-archive.so", "dust"])}
 
 
 def _run(*argv: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     return subprocess.run(argv, input=stdin, capture_output=True, timeout=1200 * SLOW)
 
 
-def _build(folder: str) -> None:
-    if shutil.which("git") is None or _run("git", "-C", ROOT, "cat-file", "-e", COMMIT + "^{commit}").returncode != 0:
-        pytest.skip(f"the repository's history does not reach back to version {VERSION} ({COMMIT})")
-    if not _run("pkg-config", "--modversion", "raft").stdout.startswith(b"0.15."):
-        pytest.skip(f"version {VERSION} needs libraft 0.15")
+def _build(version: str, folder: str) -> None:
+    commit, targets = RELEASES[version]
+    if shutil.which("git") is None or _run("git", "-C", ROOT, "cat-file", "-e", commit + "^{commit}").returncode != 0:
+        pytest.skip(f"the repository's history does not reach back to version {version} ({commit})")
+    if version == "0.1.0" and not _run("pkg-config", "--modversion", "raft").stdout.startswith(b"0.15."):
+        pytest.skip(f"version {version} needs libraft 0.15")
     shutil.rmtree(folder, ignore_errors=True)
     os.makedirs(folder)
     build = os.path.join(folder, "build")
-    source = _run("git", "-C", ROOT, "archive", COMMIT).stdout
+    source = _run("git", "-C", ROOT, "archive", commit).stdout
     for argv in (("tar", "-x", "-C", folder),
                  ("meson", "setup", build, folder, "-Doptimization=1", "-Db_lto=false", "-Dwerror=false"),
-                 ("ninja", "-C", build, "libdust.so")):
+                 ("ninja", "-C", build, *targets)):
         done = _run(*argv, stdin=source if argv[0] == "tar" else b"")
         assert done.returncode == 0, (argv, done.stdout[-2000:], done.stderr[-2000:])
 
 
-def library() -> str:
-    """The path of that version's libdust.so. Skips the test if it cannot be built here."""
-    if os.environ.get("DUST_OLD_BUILD"):
-        return os.path.join(os.path.abspath(os.environ["DUST_OLD_BUILD"]), "libdust.so")
-    folder = os.path.join(ROOT, "build", "old-release")
-    path = os.path.join(folder, "build", "libdust.so")
+def built(version: str, name: str) -> str:
+    """The path of a file in that version's build. Skips the test if it cannot be built here."""
+    folder = os.path.join(ROOT, "build", "old-release", version)
     os.makedirs(os.path.dirname(folder), exist_ok=True)
     with open(folder + ".lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not os.path.exists(path):
-            _build(folder)
-    return path
+        if not all(os.path.exists(os.path.join(folder, "build", target)) for target in RELEASES[version][1]):
+            _build(version, folder)
+    return os.path.join(folder, "build", name)
+
+
+def library() -> str:
+    """The path of version 0.1.0's libdust.so."""
+    if os.environ.get("DUST_OLD_BUILD"):
+        return os.path.join(os.path.abspath(os.environ["DUST_OLD_BUILD"]), "libdust.so")
+    return built(VERSION, "libdust.so")

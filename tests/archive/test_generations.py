@@ -1,0 +1,156 @@
+"""Only what comes from an archive continues it, and a copy does not displace a cluster that is alive."""
+import os
+
+import pytest
+
+from backups import (archive_once, attempt, dust, history, insert, not_restored, now, objects, refused, table_member,
+                     values)
+from cluster import address, plain, wait_until
+from sites import Site, remove_member, site_with_data
+
+
+def go_on(box, url, path, value):
+    """Writes a value in a cluster on that file, and archives it."""
+    if not os.path.exists(path + "-dust"):
+        dust("start", path, "--bind", address())
+    dust("sql", f"INSERT INTO t VALUES({value!r})", path)
+    return attempt("archive", path, "--to", url, "--once")
+
+
+@pytest.fixture
+def lost(box, url):
+    """The path of a member that has archived the value 1, and has stopped."""
+    a = table_member(box)
+    archive_once(a, url)
+    insert(a, 1)
+    archive_once(a, url)
+    a.end()
+    return a.path
+
+
+@pytest.mark.parametrize("way", ["restore --bind", "restore and rename", "restore twice", "recover", "recover twice",
+                                 "failed start"])
+def test_what_comes_from_the_archive_or_its_cluster_continues_it(box, url, lost, way):
+    path, between = box.path("new.db"), box.path("between.db")
+    if way == "restore --bind":
+        dust("restore", url, path, "--bind", address())
+    elif way == "restore and rename":
+        dust("restore", url, between)
+        os.rename(between, path)
+    elif way == "restore twice":
+        dust("restore", url, between)
+        dust("restore", between, path, "--bind", address())
+    elif way == "recover":
+        dust("recover", lost, path)
+    elif way == "recover twice":  # the cluster in between never reaches the archive
+        dust("recover", lost, between)
+        dust("start", between, "--bind", address())
+        dust("recover", between, path)
+    else:
+        dust("restore", url, path)
+        assert "in use" in refused("start", path, "--bind", box.member("other").create().address)
+    assert go_on(box, url, path, 2).returncode == 0
+    assert values(box, url) == [1, 2] and objects(url, "clusters") == ["clusters/0001", "clusters/0002"]
+
+
+@pytest.mark.parametrize("way", ["created in its place", "an old backup", "restored from another archive"])
+def test_nothing_else_does(box, url, lost, way):
+    path = box.path("new.db")
+    if way == "created in its place":
+        dust("restore", url, path)
+        os.remove(path)
+        plain(path, "CREATE TABLE t(x)")
+    elif way == "an old backup":
+        dust("backup", path, lost)
+    else:
+        archive_once(table_member(box, "other"), url + "-other")
+        dust("restore", url + "-other", path)
+    assert "belongs to another cluster" in go_on(box, url, path, 2).stderr and values(box, url) == [1]
+
+
+def test_an_ancestor_does_not_continue_the_archive_of_its_successor(box, url, lost):
+    dust("restore", url, box.path("new.db"))
+    go_on(box, url + "-new", box.path("new.db"), 2)
+    assert "belongs to another cluster" in go_on(box, url + "-new", lost, 3).stderr
+
+
+def test_a_test_copy_neither_displaces_nor_expires_a_cluster_that_writes(box, url):
+    production = site_with_data(box, url, flags=["--snapshot-every", "4s"])
+    copy = Site(box, url, name="copy", flags=["--keep", "1s"]).start()
+    wait_until("the copy is archived", lambda: objects(url, "0002/snapshots"))
+    for site, value in ((production, "production"), (copy, "copy")):
+        site.sql(f"INSERT INTO t VALUES('{value}')")
+    moment = now()
+    production.archived().servers[0].says("another cluster was restored from this archive")
+    copy.servers[0].says("Give it a URL of its own")
+    wait_until("the copy expires its own", lambda: copy.sql("UPDATE t SET x = 'copy' || random() WHERE rowid = 2")
+               or copy.servers[0].log().count("deleting") > 1, 60, 0.2)
+    assert values(box, url) == [1, "production"] and "--generation 2" in attempt("restore", url, box.path("x")).stderr
+    assert values(box, url, "--generation", 2)[1].startswith("copy")
+
+    production.lose()
+    assert production.start().archived().sql("SELECT x FROM t") == [1, "production"]
+    production.sql("INSERT INTO t VALUES('later')")
+    production.archived()
+    copy.sql("INSERT INTO t VALUES('copy')")
+    copy.stop()
+    assert values(box, url) == [1, "production", "later"] and values(box, url, "--at", moment) == [1, "production"]
+
+
+def test_beside_an_idle_cluster_a_restore_has_to_choose(box, url):
+    flags = ["--keep", "2s"]
+    production = site_with_data(box, url, flags=flags)
+    copy = Site(box, url, name="copy", flags=flags).start()
+    production.servers[0].says("another cluster was restored from this archive")
+    wait_until("the copy knows", lambda: "another cluster" in copy.servers[0].log())
+    assert values(box, url) == [1]
+
+    wait_until("the copy expires its own", lambda: copy.sql("INSERT INTO t VALUES('copy')")
+               or copy.servers[0].log().count("deleting") > 2, 60, 0.2)
+    assert "--generation 1 or --generation 2" in not_restored(box, url) and values(box, url, "--generation", 1) == [1]
+    production.sql("INSERT INTO t VALUES(2)")
+    production.servers[0].says("working again")
+    assert values(box, url) == [1, 2]
+
+
+def test_a_survivor_without_a_majority_is_no_rival(box, url):
+    site = site_with_data(box, url, 3, flags=["--snapshot-every", "1s"])
+    site.servers[1].kill9()
+    site.lose(2)
+    site.servers[0].says("leader: none")
+    path = box.path("new.db")
+    dust("recover", site.paths[1], path, "--force")
+    go_on(box, url, path, 2)
+    site.servers[0].says("a restore uses its generation 2")
+    assert values(box, url) == [1, 2]
+
+
+def test_transactions_that_arrive_after_the_restore_do_not_take_the_archive_back(box, fake_s3):
+    url = "s3://b/p"
+    site = site_with_data(box, url)
+    late = fake_s3.hold("/log/")
+    site.sql("INSERT INTO t VALUES('late')")
+    late.wait()
+    site.lose()
+    site.start().sql("INSERT INTO t VALUES(2)")
+    site.archived()
+    late.release()
+    assert values(box, url) == [1, 2] and "which lacks them" in attempt("restore", url, box.path("x")).stderr
+    assert "late" in str(history(url))
+
+
+def test_an_earlier_generation_expires(box, url):
+    site = site_with_data(box, url, flags=["--keep", "1s"])
+    site.servers[0].says("the retention is")
+    site.lose()
+    site.start().archived()
+    wait_until("it is gone", lambda: not objects(url, "0001"))
+    assert values(box, url) == [1] and attempt("verify", url).returncode == 0
+    assert "deleting generation 1" in site.servers[0].log()
+
+
+def test_the_next_generation_inherits_the_retention(box, url, lost):
+    dust("archive", lost, "--to", url, "--once", "--keep", "30d")
+    remove_member(lost)
+    dust("restore", url, lost)
+    assert "the retention is 30d" in go_on(box, url, lost, 2).stderr
