@@ -3,9 +3,9 @@ import os
 
 import pytest
 
-from backups import (archive_once, attempt, dust, history, insert, not_restored, now, objects, refused, table_member,
-                     values)
-from cluster import address, plain, wait_until
+from backups import (DUST, archive_once, attempt, clock, dust, history, insert, not_restored, now, objects, refused,
+                     table_member, values)
+from cluster import SHELL, address, plain, wait_until
 from sites import Site, remove_member, site_with_data
 
 
@@ -125,17 +125,20 @@ def test_a_survivor_without_a_majority_is_no_rival(box, url):
     assert values(box, url) == [1, 2]
 
 
-def test_transactions_that_arrive_after_the_restore_do_not_take_the_archive_back(box, fake_s3):
+@pytest.mark.parametrize("later", [[], [2]], ids=["idle", "written to"])
+def test_transactions_that_arrive_after_the_restore_do_not_take_the_archive_back(box, fake_s3, later):
     url = "s3://b/p"
     site = site_with_data(box, url)
     late = fake_s3.hold("/log/")
     site.sql("INSERT INTO t VALUES('late')")
     late.wait()
     site.lose()
-    site.start().sql("INSERT INTO t VALUES(2)")
+    site.start()
+    for value in later:
+        site.sql(f"INSERT INTO t VALUES({value})")
     site.archived()
     late.release()
-    assert values(box, url) == [1, 2] and "which lacks them" in attempt("restore", url, box.path("x")).stderr
+    assert values(box, url) == [1, *later] and "which lacks them" in attempt("restore", url, box.path("x")).stderr
     assert "late" in str(history(url))
 
 
@@ -147,6 +150,22 @@ def test_an_earlier_generation_expires(box, url):
     wait_until("it is gone", lambda: not objects(url, "0001"))
     assert values(box, url) == [1] and attempt("verify", url).returncode == 0
     assert "deleting generation 1" in site.servers[0].log()
+
+
+def start_without_a_disk(box, url, day):
+    path = box.path(f"day{day}.db")
+    return attempt("run", "--db", path, "--bind", address(), "--archive", url, "--restore-if-empty", "--keep", "3d",
+                   "--", "sh", "-c", f"{SHELL} {path} 'CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES({day})' && "
+                   f"{DUST} archive {path} --to {url} --once", env=clock(f"{day:+}d"))
+
+
+def test_generations_expire_although_none_of_them_gets_old(box, url):
+    days = [*range(-9, 1), 365]
+    for day in days:
+        done = start_without_a_disk(box, url, day)
+        assert done.returncode == 0, done.stderr
+    assert objects(url, "clusters")[0] == "clusters/0007" and not objects(url, "0006/")
+    assert values(box, url) == days and values(box, url, "--at", "60h ago") == days[:7]
 
 
 def test_the_next_generation_inherits_the_retention(box, url, lost):

@@ -75,13 +75,13 @@ static bool find_plausible(
     return true;
 }
 
-/* The median, but no longer than the third longest: a clock that is slow once and fast once makes two long steps. */
+/* The third longest, because a clock that is slow once and fast once makes two long steps. */
 static uint64_t usual_step(const struct numbers *sorted, uint64_t keep_ms)
 {
-    uint64_t median = sorted->n != 0 ? sorted->at[(sorted->n - 1) / 2] : 0;
-    uint64_t most = sorted->n >= 3 ? sorted->at[sorted->n - 3] : keep_ms * 1000;
-
-    return median < most ? median : most;
+    if (sorted->n >= 3) {
+        return sorted->at[sorted->n - 3];
+    }
+    return sorted->n != 0 && sorted->at[0] < keep_ms * 1000 ? sorted->at[0] : keep_ms * 1000;
 }
 
 int ages_find_base(

@@ -14,10 +14,10 @@ struct generation {
 
     uint64_t created_us;
 
-    /* The generation that was the current one then, or 0; where its log ended; and one more than the time at
+    /* The generation that was the current one then, or 0; where and when its log ended; and one more than the time at
      * which its retention was written. Version 0.2.0 named the last one with transactions, and left 0 in the last. */
     unsigned earlier;
-    uint64_t earlier_end, earlier_recorded;
+    uint64_t earlier_end, earlier_end_us, earlier_recorded;
 };
 
 struct archive {

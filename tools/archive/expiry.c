@@ -16,9 +16,12 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "tools/archive/generations.h"
 #include "tools/archive/pieces.h"
 #include "tools/archive/retention.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
 /* One series of deletions. */
@@ -175,72 +178,134 @@ static int remove_generation(struct removal *r, struct err *e)
     return rv;
 }
 
-/* When its cluster last wrote to it. Leaves *time_us alone if it has no `latest`. */
-static int find_last_write(struct archive *a, const struct retention *retention, uint64_t *time_us, struct err *e)
-{
-    struct header latest;
-    int rv = archive_get(a, name_in_generation(a->generation.number, "latest"), &latest, NULL, e);
+/* The generations up to the archiver's own. */
+struct ancestry {
+    const struct expiry_limits *limits;
+    struct generation own;
+    struct snapshot_list times; /* when each earlier one began, with its number as the index; then the own snapshots */
+    size_t n_earlier;
+};
 
-    if (rv == DUST_OK) {
-        *time_us = latest.written_us > retention->written_us ? latest.written_us : retention->written_us;
+static int read_ancestry(struct archive *a, struct ancestry *out, struct err *e)
+{
+    const struct snapshot_list *snapshots = out->limits->snapshots;
+    struct numbers all = {.at = NULL};
+    int rv = archive_list_generations(a, &all, e);
+    size_t n = numbers_up_to(&all, out->own.number - 1);
+
+    out->times.at = calloc(n + snapshots->n, sizeof *out->times.at);
+    rv = rv == DUST_OK && out->times.at == NULL ? out_of_memory(e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i < n; i++) {
+        rv = generation_enter(a, (unsigned)all.at[i], e);
+        if (rv == DUST_OK) {
+            out->times.at[out->times.n++].id = (struct snapshot_id){all.at[i], a->generation.created_us, 0};
+        }
+        rv = is_damage(rv) ? DUST_OK : rv;
     }
-    return rv == DUST_NOTFOUND ? DUST_OK : rv;
+    out->n_earlier = out->times.n;
+    for (size_t i = 0; rv == DUST_OK && i < snapshots->n; i++) {
+        out->times.at[out->times.n++] = snapshots->at[i];
+    }
+    numbers_free(&all);
+    return rv;
 }
 
-/* `a` is in that generation, and `own` is the archiver's. */
-static int expire_generation(struct expiry *x, struct archive *a, const struct generation *own,
-    const struct expiry_limits *limits, bool *is_gone, struct err *e)
+/* Has it been followed by another, and silent since `last_us`, for this long? The generations' beginnings confirm the
+ * time like snapshots do, so that those of a cluster which is restored at every start expire too. */
+static int check_is_old(
+    const struct ancestry *y, size_t place, uint64_t last_us, uint64_t keep_ms, bool *is_old, struct err *e)
 {
+    const struct base *own = &y->limits->base;
+    struct base base;
+    int rv = ages_find_base(y->limits->ages, &y->times, keep_ms, &base, e);
+
+    *is_old = (base.id != NULL && base.id > &y->times.at[place].id && last_us + keep_ms * 1000 <= base.now_us) ||
+              (own->id != NULL &&
+                  (last_us > y->own.created_us ? last_us : y->own.created_us) + keep_ms * 1000 <= own->now_us);
+    return rv;
+}
+
+/* `a` is in the generation at this place. */
+static int expire_generation(struct expiry *x, struct archive *a, const struct ancestry *y, size_t place, struct err *e)
+{
+    const struct expiry_limits *limits = y->limits;
     unsigned number = a->generation.number;
     struct removal r = {.expiry = x, .archive = a};
+    struct header latest = {.written_us = 0};
     struct retention retention;
-    struct header cluster;
-    uint64_t last_us = 0, keep_ms;
-    char time[TIME_TEXT_SIZE];
-    int rv = retention_get(a, number, &retention, e);
+    uint64_t last_us, keep_ms;
+    bool is_old = false;
+    int rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
 
-    rv = rv == DUST_OK ? find_last_write(a, &retention, &last_us, e) : rv;
-    if (rv == DUST_OK && last_us == 0) {
-        rv = archive_get(a, name_of_cluster(number), &cluster, NULL, e);
-        last_us = rv == DUST_OK ? cluster.written_us : 0;
+    rv = rv == DUST_OK || rv == DUST_NOTFOUND ? retention_get(a, number, &retention, e) : rv;
+    rv = rv == DUST_OK ? list_snapshots(&r, e) : rv;
+    if (rv == DUST_OK) {
+        last_us = latest.written_us > retention.written_us ? latest.written_us : retention.written_us;
+        if (number != limits->rival && last_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
+            last_us = 0; /* its clock was wrong */
+        }
+        keep_ms = retention.keep_ms != 0 || limits->is_keep_given ? retention.keep_ms : retention_infer(&r.snapshots);
+        rv = check_is_old(y, place, last_us, keep_ms > limits->keep_ms ? keep_ms : limits->keep_ms, &is_old, e);
     }
-    if (rv != DUST_OK) {
-        *is_gone = rv == DUST_NOTFOUND;
-        return is_damage(rv) ? DUST_OK : rv;
-    }
-    rv = list_snapshots(&r, e);
-    keep_ms = retention.keep_ms != 0 || limits->is_keep_given ? retention.keep_ms : retention_infer(&r.snapshots);
-    keep_ms = keep_ms > limits->keep_ms ? keep_ms : limits->keep_ms;
-    if (number != limits->rival && last_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
-        last_us = own->created_us; /* its clock was wrong */
-    }
-    *is_gone = rv == DUST_OK && last_us + keep_ms * 1000 <= limits->base.now_us;
-    snprintf(r.what, sizeof r.what, "deleting generation %u, which has not been written to since %s", number,
-        time_text(last_us, time));
-    rv = *is_gone ? remove_generation(&r, e) : rv;
+    snprintf(r.what, sizeof r.what, "deleting generation %u, which ended longer ago than the retention", number);
+    rv = rv == DUST_OK && is_old ? remove_generation(&r, e) : rv;
     removal_free(&r);
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+/* `latest` is the last object to go. */
+static int finish_generation(struct expiry *x, struct archive *a, struct err *e)
+{
+    struct removal r = {.expiry = x, .archive = a};
+    struct header h;
+    int rv = archive_get(a, name_in_generation(a->generation.number, "latest"), &h, NULL, e);
+
+    if (rv == DUST_OK && (rv = archive_get(a, name_of_cluster(a->generation.number), &h, NULL, e)) == DUST_NOTFOUND) {
+        snprintf(r.what, sizeof r.what, "deleting the rest of generation %u", a->generation.number);
+        rv = list_snapshots(&r, e);
+        rv = rv == DUST_OK ? remove_generation(&r, e) : rv;
+    }
+    removal_free(&r);
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+static int expire_ancestors(struct expiry *x, struct archive *a, const struct ancestry *y, struct err *e)
+{
+    unsigned first = y->n_earlier != 0 ? (unsigned)y->times.at[0].id.index : y->own.number;
+    struct base base;
+    int rv = ages_find_base(y->limits->ages, &y->times, y->limits->keep_ms, &base, e);
+
+    for (size_t i = 0; rv == DUST_OK && i < y->n_earlier && y->times.at[i].id.index <= y->limits->last_generation &&
+                       (y->limits->base.id != NULL || (base.id != NULL && base.id > &y->times.at[i].id));
+         i++) {
+        a->generation = (struct generation){.number = (unsigned)y->times.at[i].id.index};
+        rv = expire_generation(x, a, y, i, e);
+    }
+    if (rv == DUST_OK && first > 1 && base.id != NULL) {
+        a->generation = (struct generation){.number = first - 1};
+        rv = finish_generation(x, a, e);
+    }
     return rv;
 }
 
 static int expire_predecessors(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
 {
-    struct generation own = a->generation;
+    const struct snapshot_id *newest = &limits->snapshots->at[limits->snapshots->n - 1].id;
+    struct ancestry y = {.limits = limits, .own = a->generation};
     struct snapshot_list pieces = {.at = NULL};
     struct header h;
-    bool are_gone = limits->last_generation + 1 == own.number;
-    int rv = archive_list_pieces(a, limits->base.id->index, &pieces, e);
+    int rv = archive_list_pieces(a, newest->index, &pieces, e);
 
-    rv = rv == DUST_OK ? get_whole_snapshot(a, limits->base.id, &pieces, &h, e) : rv;
-    snapshot_list_free(&pieces);
-    for (unsigned number = 1; rv == DUST_OK && number <= limits->last_generation; number++) {
-        bool is_gone = false;
-
-        a->generation = (struct generation){.number = number};
-        rv = expire_generation(x, a, &own, limits, &is_gone, e);
-        are_gone = are_gone && is_gone;
+    rv = rv == DUST_OK ? get_whole_snapshot(a, newest, &pieces, &h, e) : rv;
+    rv = rv == DUST_OK ? read_ancestry(a, &y, e) : rv;
+    rv = rv == DUST_OK ? expire_ancestors(x, a, &y, e) : rv;
+    a->generation = y.own;
+    if (rv == DUST_OK) {
+        x->generations_after_ms =
+            y.n_earlier != 0 || limits->base.id == NULL ? clock_ms() + limits->pause_ms : UINT64_MAX;
     }
-    a->generation = own;
-    x->has_no_predecessors = rv == DUST_OK && are_gone;
+    snapshot_list_free(&pieces);
+    snapshot_list_free(&y.times);
     return rv;
 }
 
@@ -249,15 +314,13 @@ int expiry_run(struct expiry *x, struct archive *a, const struct expiry_limits *
     const struct snapshot_id *base = limits->base.id;
     int rv = DUST_OK;
 
-    if (base == NULL) {
-        return DUST_OK;
-    }
-    if (!x->has_base || !snapshot_id_equal(base, &x->base)) {
+    if (base != NULL && (!x->has_base || !snapshot_id_equal(base, &x->base))) {
         rv = expire_before(x, a, limits, e);
         x->has_base = rv == DUST_OK;
         x->base = *base;
     }
-    if (rv == DUST_OK && limits->last_generation != 0 && !x->has_no_predecessors) {
+    if (rv == DUST_OK && limits->last_generation != 0 && limits->snapshots->n != 0 &&
+        clock_ms() >= x->generations_after_ms) {
         rv = expire_predecessors(x, a, limits, e);
     }
     x->is_stuck = rv != DUST_OK && rv != DUST_INTERRUPTED;

@@ -7,9 +7,9 @@
 /* Begins as zeros, but for the callbacks. It saves listings when nothing has changed. */
 struct expiry {
     bool has_base;
-    struct snapshot_id base; /* everything before it has been deleted */
-    bool has_no_predecessors;
-    bool is_stuck; /* the last run failed, so the next one is logged only if it deletes something */
+    struct snapshot_id base;       /* everything before it has been deleted */
+    uint64_t generations_after_ms; /* the earlier generations are not looked at again before this time */
+    bool is_stuck;                 /* the last run failed, so the next one is logged only if it deletes something */
 
     /* Asked between deletions. If it returns true, the rest is left for the next time. */
     bool (*must_pause)(void *ctx);
@@ -18,7 +18,10 @@ struct expiry {
 };
 
 struct expiry_limits {
+    const struct ages *ages;
+    const struct snapshot_list *snapshots; /* the complete ones */
     struct base base;
+    uint64_t pause_ms; /* between two looks at the earlier generations */
     uint64_t keep_ms;
     bool is_keep_given;       /* by --keep */
     unsigned last_generation; /* no later one is deleted */

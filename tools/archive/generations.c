@@ -35,6 +35,7 @@ struct generation generation_described_by(unsigned number, const struct header *
         .created_us = h->written_us,
         .earlier = h->chain_start < number ? (unsigned)h->chain_start : 0,
         .earlier_end = h->from.at.index,
+        .earlier_end_us = h->from.head_time_us,
         .earlier_recorded = h->earlier_recorded};
 }
 

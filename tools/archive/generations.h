@@ -19,10 +19,10 @@ int generation_enter(struct archive *a, unsigned number, struct err *e);
 /* Finds the end of another generation's log. If that is damaged, the tip does not exist. */
 int generation_tip(struct archive *a, unsigned number, struct tip *tip, struct err *e);
 
-/* Has the log that ends here more than its start? */
+/* Has the cluster committed a transaction by this point? Its first version has the cluster's own id. */
 static inline bool tip_has_transactions(const struct tip *tip)
 {
-    return tip->exists && !vid_none(&tip->header.from.at.head);
+    return tip->exists && !vid_equal(&tip->header.to.at.head, &tip->header.cluster);
 }
 
 #endif

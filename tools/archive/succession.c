@@ -6,13 +6,13 @@
  * where the current one stood. That one's cluster is alive if it then commits a transaction, or writes its retention
  * again, which it does when it sees a later generation.
  *
- *   the earlier cluster has since              the later cluster has              the current generation is
- *   done nothing                               -                                  the later one
- *   shown life, or uploaded old transactions   no transactions                    the earlier one
- *   only uploaded old transactions             transactions                       the later one, with a warning
- *   committed transactions                     none that are much newer           the earlier one
- *   committed transactions                     much newer ones                    disputed
- *   shown life without a transaction           transactions                       disputed
+ *   the earlier cluster has since      the later cluster has          the current generation is
+ *   done nothing                       -                              the later one
+ *   only uploaded old transactions     -                              the later one, with a warning
+ *   shown life in either way           no transactions                the earlier one
+ *   committed transactions             none that are much newer       the earlier one
+ *   committed transactions             much newer ones                disputed
+ *   shown life without a transaction   transactions                   disputed
  *
  * Invariant: no generation becomes the current one, undisputed, while the cluster of an earlier current one is known to
  * be alive.
@@ -28,6 +28,7 @@
 #include "vfs/util/wall_clock.h"
 
 #define ATTACH_ATTEMPTS 3
+#define ANCESTORS_MAX 4 /* that are looked at: a machine without a lasting disk begins a generation at each start */
 #define MUCH_NEWER_US ((uint64_t)180 * 1000000)
 
 /* What a generation shows of its cluster. */
@@ -76,6 +77,19 @@ static uint64_t last_commit_us(const struct life *l)
     return l->tip.exists ? l->tip.header.to.head_time_us : 0;
 }
 
+/* Did `old` commit its last transaction after `next` was begun? If a clock was plainly wrong, more than one object has
+ * to show that, because a dead cluster's last request can arrive late. */
+static bool has_committed_since(const struct life *old, const struct generation *next)
+{
+    uint64_t time_us = last_commit_us(old);
+
+    if (next->earlier_end_us > next->created_us + CLOCK_TOLERANCE_US ||
+        time_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
+        return old->tip.header.from.at.index > next->earlier_end;
+    }
+    return time_us > next->created_us;
+}
+
 /* Applies the table. `next` was begun when `old` was the current generation. Returns whether `old` still is. */
 static bool prevails(
     const struct life *old, const struct generation *next, const struct life *current, struct succession *out)
@@ -85,13 +99,14 @@ static bool prevails(
     bool has_grown = old->tip.exists && old->tip.header.to.at.index > next->earlier_end;
     bool has_recorded = next->earlier_recorded != 0 && old->recorded_us != 0 &&
                         old->recorded_us + 1 != next->earlier_recorded && (is_direct || old->recorded_us > begun_us);
-    bool has_committed = has_grown && (last_commit_us(old) > begun_us || (is_direct && has_recorded));
+    bool has_committed =
+        has_grown && (has_recorded || has_committed_since(old, next)) && (is_direct || last_commit_us(old) > begun_us);
     bool is_alive = has_committed || has_recorded;
 
     if (tip_has_transactions(&current->tip)
             ? has_committed && last_commit_us(old) + MUCH_NEWER_US >= last_commit_us(current)
-            : is_alive || (is_direct && has_grown)) {
-        *out = (struct succession){old->generation.number, is_alive ? current->generation.number : 0, false, 0};
+            : is_alive) {
+        *out = (struct succession){.current = old->generation.number, .rival = current->generation.number};
         return true;
     }
     if (is_alive) {
@@ -119,11 +134,13 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
         return rv;
     }
     rv = read_life(a, out->current, &current, e);
-    for (next = current.generation; rv == DUST_OK && numbers_contain(all, next.earlier); next = old.generation) {
+    next = current.generation;
+    for (unsigned i = 0; rv == DUST_OK && i < ANCESTORS_MAX && numbers_contain(all, next.earlier); i++) {
         rv = read_life(a, next.earlier, &old, e);
         if (rv == DUST_OK && prevails(&old, &next, &current, out)) {
             current = old;
         }
+        next = old.generation;
     }
     return rv;
 }

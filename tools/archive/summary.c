@@ -3,24 +3,25 @@
 #include "tools/archive/succession.h"
 #include "vfs/format/lineage.h"
 
-static int read_summary(
-    struct archive *a, const struct numbers *all, const struct vid *cluster, struct summary *out, struct err *e)
+static int check_admits(
+    struct archive *a, const struct numbers *all, const struct vid *cluster, bool *admits, struct err *e)
+{
+    const struct vid *owner = &a->generation.cluster;
+    int rv = DUST_OK;
+
+    for (size_t i = all->n; rv == DUST_OK && !*admits && i-- > 0;) {
+        rv = generation_enter(a, (unsigned)all->at[i], e);
+        *admits = rv == DUST_OK && (vid_equal(cluster, owner) || lineage_continues(cluster, owner));
+    }
+    return rv;
+}
+
+static int find_end(struct archive *a, const struct numbers *all, struct summary *out, struct err *e)
 {
     struct succession s;
     struct tip tip;
-    int rv = DUST_OK;
+    int rv = succession_resolve(a, all, &s, e);
 
-    for (size_t i = all->n; rv == DUST_OK && !out->admits && i-- > 0;) {
-        rv = generation_enter(a, (unsigned)all->at[i], e);
-        out->admits =
-            rv == DUST_OK && !vid_none(cluster) &&
-            (vid_equal(cluster, &a->generation.cluster) || lineage_continues(cluster, &a->generation.cluster));
-        rv = is_damage(rv) && i + 1 != all->n && vid_none(cluster) ? DUST_OK : rv; /* a restore may not need it */
-    }
-    if (rv != DUST_OK || !vid_none(cluster)) {
-        return rv == DUST_NOTFOUND ? DUST_CORRUPT : rv;
-    }
-    rv = succession_resolve(a, all, &s, e);
     rv = rv == DUST_OK ? generation_tip(a, s.current, &tip, e) : rv; /* the restore will report any damage */
     if (rv == DUST_OK && tip.exists) {
         out->cluster = tip.header.cluster;
@@ -45,7 +46,8 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
         rv = target_check_absence(a.target, e);
         rv = rv == DUST_OK ? err_set(e, DUST_NOTFOUND, "there is no archive") : rv;
     } else if (rv == DUST_OK) {
-        rv = read_summary(&a, &all, cluster, out, e);
+        rv = vid_none(cluster) ? find_end(&a, &all, out, e) : check_admits(&a, &all, cluster, &out->admits, e);
+        rv = rv == DUST_NOTFOUND ? DUST_CORRUPT : rv;
     }
     numbers_free(&all);
     archive_close(&a);

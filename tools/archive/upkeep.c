@@ -181,7 +181,10 @@ int upkeep_expire(struct upkeep *u, const struct snapshot_list *snapshots, bool 
 {
     const struct succession *s = &u->succession;
     unsigned own = u->archive->generation.number;
-    struct expiry_limits limits = {.keep_ms = u->keep_ms,
+    struct expiry_limits limits = {.ages = &u->ages,
+        .snapshots = snapshots,
+        .pause_ms = is_urgent ? 0 : upkeep_pause_ms(u, false),
+        .keep_ms = u->keep_ms,
         .is_keep_given = u->d->archiver->options->keep_ms != 0,
         .rival = s->rival,
         .last_generation = own != s->current ? 0
