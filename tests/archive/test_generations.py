@@ -113,6 +113,31 @@ def test_beside_an_idle_cluster_a_restore_has_to_choose(box, url):
     assert values(box, url) == [1, 2]
 
 
+@pytest.mark.parametrize("old_writes", [False, True])
+def test_a_deployment_with_an_overlap(box, url, old_writes):
+    old = site_with_data(box, url, flags=["--snapshot-every", "1s"])
+    new = Site(box, url, name="new").start()
+    old.servers[0].says("another cluster was restored from this archive")
+    if old_writes:
+        old.sql("INSERT INTO t VALUES('old')")
+    old.stop()
+    new.sql("INSERT INTO t VALUES('new')")
+    new.stop()
+    if old_writes:
+        assert "--generation 1 or --generation 2" in not_restored(box, url)
+    else:
+        assert values(box, url) == [1, "new"]
+
+
+def test_a_lost_member_that_comes_back_does_not_take_the_archive_back(box, url, lost):
+    dust("restore", url, box.path("new.db"))
+    for value in (2, 3):
+        go_on(box, url, box.path("new.db"), value)
+    dust("sql", "INSERT INTO t VALUES('stale')", lost, env=clock("+1h"))
+    dust("archive", lost, "--to", url, "--once", env=clock("+1h"))
+    assert "--generation 1 or --generation 2" in not_restored(box, url)
+
+
 def test_a_survivor_without_a_majority_is_no_rival(box, url):
     site = site_with_data(box, url, 3, flags=["--snapshot-every", "1s"])
     site.servers[1].kill9()

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from backups import Daemon, attempt, dust, folder_of, history, now, objects, refused, snapshot_of, values
-from cluster import SHELL, address, plain, wait_until
+from cluster import PYTHON, SHELL, address, plain, wait_until
 from sites import Application, Site, remove_member, site_with_data
 
 S3 = "s3://b/p"
@@ -252,6 +252,67 @@ def test_dust_run_archives_what_a_short_program_wrote(box, url):
     for value in (1, 2):
         assert run(site, url, f"{START_UP}; INSERT INTO t VALUES({value})").returncode == 0
         assert values(box, url)[-1] == value
+
+
+WRITER = """import signal, sqlite3, sys
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+db = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=60)
+db.execute("CREATE TABLE IF NOT EXISTS t(x)")
+print("running", file=sys.stderr, flush=True)
+signal.sigwait([signal.SIGTERM])
+sys.stdin.readline()
+db.execute("INSERT INTO t VALUES(?)", sys.argv[2:])
+"""
+
+
+def run_writer(box, site, value):
+    """A program that writes while it shuts down: after SIGTERM and the end of its input."""
+    return Daemon(box, "run", "--db", site.paths[0], *site.lines[0][2:], "--", PYTHON, "-c", WRITER, site.paths[0],
+                  value).says("running")
+
+
+def test_dust_run_archives_the_last_writes_when_all_its_processes_get_sigterm(box, url):
+    site = Site(box, url)
+    program = run_writer(box, site, "last")
+    holder = site.sql("SELECT value AS x FROM dust_status WHERE name = 'host_pid'")[0]
+    keeper = int(Path(f"/proc/{holder}/stat").read_text().rpartition(")")[2].split()[1])
+    for pid in (program.pid, keeper, holder):
+        os.kill(pid, signal.SIGTERM)
+    site.sql("INSERT INTO t VALUES('meanwhile')")
+    site.archived()
+    assert program.end() == 0 and values(box, url) == ["meanwhile", "last"]
+
+
+@pytest.mark.parametrize("repeat", range(3))
+def test_dust_run_archives_the_last_writes_after_another_instance_has_exited(box, url, repeat):
+    site = Site(box, url)
+    for program in [run_writer(box, site, value) for value in ("old", "new")]:
+        program.p.terminate()
+        assert program.end() == 0
+    assert values(box, url) == ["old", "new"]
+
+
+@pytest.mark.parametrize("restores", [True, False])
+def test_a_member_that_starts_before_its_archive_is_mounted(box, restores):
+    mount_point, disk = Path(box.path("mnt")), Path(box.path("disk"))
+    (mount_point / "app").mkdir(parents=True)
+    url = (mount_point / "app").as_uri()
+    site = site_with_data(box, url)
+    site.stop()
+    mount_point.rename(disk)
+    mount_point.mkdir()
+    if not restores:
+        site.lines[0].remove("--restore-if-empty")
+    site.start().servers[0].says("may not be mounted" if restores else "is complete")
+    assert "mounted" in site.servers[0].log() and (mount_point / "app").exists() != restores
+    site.sql("INSERT INTO t VALUES(2)")
+    if not restores:
+        site.archived()
+    mount_point.rename(box.path("hidden"))
+    disk.rename(mount_point)
+    site.sql("INSERT INTO t VALUES(3)")
+    site.archived()
+    assert values(box, url) == [1, 2, 3] and "ok: " in dust("verify", url)
 
 
 def test_dust_run_is_stopped_during_a_restore(box, fake_s3):

@@ -48,7 +48,7 @@ static int take_sample(struct archiver *a, struct err *e)
         a->head = head;
         a->samples[a->n_samples++ % SAMPLES_MAX] = sample;
     }
-    if (wants_goal) {
+    if (wants_goal && rv == DUST_OK) {
         a->goal = a->samples[(a->n_samples - 1) % SAMPLES_MAX];
         a->has_goal = true;
     }
@@ -68,13 +68,13 @@ static int report_all(struct archiver *a, bool is_closing, struct err *e)
     return rv;
 }
 
-static void await_next_tick(struct archiver *a)
+static void await_next_tick(struct archiver *a, bool is_silent)
 {
     struct timespec until =
         deadline_in_ms(a->options->interval_ms < TICK_MS ? (uint32_t)a->options->interval_ms : TICK_MS);
 
     pthread_mutex_lock(&a->mutex);
-    while (!atomic_load(&a->stopping) && a->wants_goal == a->has_goal &&
+    while (!atomic_load(&a->stopping) && (a->wants_goal == a->has_goal || is_silent) &&
            pthread_cond_timedwait(&a->ticked, &a->mutex, &until) == 0) {
     }
     pthread_mutex_unlock(&a->mutex);
@@ -85,10 +85,10 @@ static void *supervise(void *arg)
     struct archiver *a = arg;
     uint64_t reported_ms = 0, answered_ms = clock_ms();
     struct err e;
+    int rv;
 
-    for (await_next_tick(a); !atomic_load(&a->stopping); await_next_tick(a)) {
-        int rv = take_sample(a, &e);
-
+    for (await_next_tick(a, false); !atomic_load(&a->stopping); await_next_tick(a, rv != DUST_OK)) {
+        rv = take_sample(a, &e);
         answered_ms = rv == DUST_OK ? clock_ms() : answered_ms;
         for (unsigned i = 0; (rv == DUST_OK || clock_ms() - answered_ms >= SILENT_MS) && i < a->options->n_urls; i++) {
             destination_note_result(&a->destinations[i], JOB_MEMBER, rv, &e);
@@ -177,10 +177,11 @@ bool archiver_is_foreign(struct archiver *a)
 static int finishing_result(const struct destination *d)
 {
     const struct archiver *a = d->archiver;
-    uint64_t since_ms = d->moved_ms > a->goal.at_ms ? d->moved_ms : a->goal.at_ms;
+    uint64_t begun_ms = a->has_goal ? a->goal.at_ms : a->goal_ms;
+    bool has_stalled = clock_ms() - (d->moved_ms > begun_ms ? d->moved_ms : begun_ms) >= FINISH_STALLED_MS;
 
     if (destination_has_reached_goal(d) && destination_is_restorable(d) && d->is_settled &&
-        (!a->is_thorough || d->thorough_rounds != 0)) {
+        (a->is_thorough ? d->thorough_rounds != 0 : d->has_signed_off || has_stalled)) {
         return a->is_thorough && d->failures[JOB_EXPIRY] + d->failures[JOB_RETENTION] != 0 ? DUST_IO : DUST_OK;
     }
     if (d->is_refused || d->failures[JOB_MEMBER] != 0) {
@@ -189,8 +190,7 @@ static int finishing_result(const struct destination *d)
     if (a->is_thorough) {
         return d->failures[JOB_LOG] + d->failures[JOB_SNAPSHOTS] >= THOROUGH_FAILURES ? DUST_IO : DUST_AGAIN;
     }
-    return a->has_goal && (clock_ms() - since_ms >= FINISH_STALLED_MS || d->error_ms > a->goal_ms) ? DUST_IO
-                                                                                                   : DUST_AGAIN;
+    return has_stalled ? DUST_IO : DUST_AGAIN;
 }
 
 int archiver_finish(struct archiver *a, bool is_thorough)

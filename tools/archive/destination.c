@@ -178,7 +178,6 @@ uint64_t destination_note_result(struct destination *d, enum job job, int rv, co
     d->failing_ms[job] = d->failures[job]++ == 0 ? now : d->failing_ms[job];
     d->logged_ms = is_news ? now : d->logged_ms;
     d->logged_code = is_news ? rv : d->logged_code;
-    d->error_ms = job < JOB_GENERATION ? now : d->error_ms;
     d->is_refused = job == JOB_LOG ? rv == DUST_REFUSED : d->is_refused;
     d->errors++;
     d->error_us = wall_clock_us();

@@ -31,10 +31,11 @@ struct destination {
     unsigned n_threads;
 
     struct progress progress;
-    bool is_settled;  /* the shipper has nothing left to write */
-    bool is_looking;  /* it is about to choose a new place in the log, so the member has to keep all of it */
-    bool must_attach; /* the generation has vanished from the target */
-    sqlite3 *handed;  /* a read snapshot from the shipper, which the snapshotter is to upload; or NULL */
+    bool is_settled;     /* the shipper has nothing left to write */
+    bool is_looking;     /* it is about to choose a new place in the log, so the member has to keep all of it */
+    bool has_signed_off; /* it has recorded the stop, if that was needed */
+    bool must_attach;    /* the generation has vanished from the target */
+    sqlite3 *handed;     /* a read snapshot from the shipper, which the snapshotter is to upload; or NULL */
     struct pinned handed_snapshot;
 
     uint64_t keep_ms; /* the retention; 0: not known yet */
@@ -49,7 +50,7 @@ struct destination {
     unsigned failures[JOBS]; /* in a row */
     uint64_t failing_ms[JOBS];
     bool is_refused, is_foreign; /* the second: because the archive is another cluster's */
-    uint64_t errors, error_us, error_ms, logged_ms;
+    uint64_t errors, error_us, logged_ms;
     int logged_code;
     char error[ERR_TEXT_MAX];
 };

@@ -29,6 +29,7 @@ struct archiver_options {
     struct keys keys;
     uint64_t interval_ms;
     uint64_t keep_ms, snapshot_every_ms; /* 0: not given */
+    bool restores; /* with --restore-if-empty, which relies on an archive that is where it should be */
     const struct archive_api *api;
     const char *path; /* of the member, absolute */
     say_fn log;       /* any thread */

@@ -109,9 +109,9 @@ static int find_current(struct restore *s, const struct numbers *all, unsigned *
     }
     if (found.rival != 0) {
         tell(s->request->warn,
-            "generation %u was begun while the cluster of generation %u was still running, so it is taken for a copy. "
-            "To restore it, use --generation %u",
-            found.rival, found.current, found.rival);
+            "the cluster of generation %u has run since generation %u was begun, which is therefore taken for a copy. "
+            "To restore that one, use --generation %u",
+            found.current, found.rival, found.rival);
     }
     if (found.overrun != 0) {
         tell(s->request->warn,

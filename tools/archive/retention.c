@@ -17,13 +17,18 @@ int retention_get(struct archive *a, unsigned generation, struct retention *out,
     a->generation = (struct generation){.number = generation};
     rv = archive_get(a, name_in_generation(generation, "retention"), &h, NULL, e);
     a->generation = current;
-    *out = rv == DUST_OK ? (struct retention){h.keep_ms, h.written_us} : (struct retention){.keep_ms = 0};
+    *out = rv == DUST_OK ? (struct retention){h.keep_ms, h.written_us, h.chain_start != 0}
+                         : (struct retention){.keep_ms = 0};
     return rv == DUST_NOTFOUND || rv == DUST_CORRUPT ? DUST_OK : rv;
 }
 
-int retention_put(struct archive *a, uint64_t member, uint64_t keep_ms, struct err *e)
+int retention_put(struct archive *a, uint64_t member, uint64_t keep_ms, bool is_stopping, struct err *e)
 {
-    struct header h = {.kind = OBJECT_RETENTION, .member = member, .written_us = wall_clock_us(), .keep_ms = keep_ms};
+    struct header h = {.kind = OBJECT_RETENTION,
+        .chain_start = is_stopping,
+        .member = member,
+        .written_us = wall_clock_us(),
+        .keep_ms = keep_ms};
 
     return archive_put(a, name_in_generation(a->generation.number, "retention"), &h, NULL, PUT_REPLACE, e);
 }

@@ -5,13 +5,14 @@
 
 #include "tools/archive/archive.h"
 
-/* Both are 0 if the object is missing, as after version 0.2.0, or damaged. */
+/* Zeros if the object is missing, as after version 0.2.0, or damaged. */
 struct retention {
     uint64_t keep_ms, written_us;
+    bool is_stopping; /* it was written by an archiver that was being stopped */
 };
 
 int retention_get(struct archive *a, unsigned generation, struct retention *out, struct err *e);
-int retention_put(struct archive *a, uint64_t member, uint64_t keep_ms, struct err *e);
+int retention_put(struct archive *a, uint64_t member, uint64_t keep_ms, bool is_stopping, struct err *e);
 
 /* For a generation without the object: the default, unless its snapshots show that it was kept for longer. */
 uint64_t retention_infer(const struct snapshot_list *snapshots);

@@ -46,6 +46,7 @@ struct situation {
     uint64_t snapshot; /* as in struct header */
     bool is_finishing; /* it is to upload without delay */
     bool has_finished;
+    bool must_sign_off;
 };
 
 struct shipper {
@@ -87,7 +88,8 @@ static void look_around(struct shipper *s)
         .keep_ms = d->keep_ms,
         .snapshot = d->has_snapshot ? d->snapshot.index + 1 : 0,
         .is_finishing = d->archiver->has_goal,
-        .has_finished = destination_has_reached_goal(d)};
+        .has_finished = destination_has_reached_goal(d),
+        .must_sign_off = destination_has_reached_goal(d) && !d->archiver->is_thorough && !d->has_signed_off};
     s->is_attached = s->is_attached && !d->must_attach;
     d->must_attach = false;
     destination_unlock(d);
@@ -144,10 +146,22 @@ static int refuse_history(struct shipper *s, struct err *e)
         s->tip.header.to.head_index);
 }
 
+static int create_target(struct shipper *s, struct err *e)
+{
+    int doubt = target_check_absence(s->archive.target, e);
+    int rv = doubt != DUST_OK && s->options->restores ? doubt : target_create(s->archive.target, e);
+
+    if (rv == DUST_OK && doubt != DUST_OK) {
+        destination_log(s->d, "warning: created the directory where there was nothing. If a file system should be "
+                              "mounted there, mount it");
+    }
+    return rv;
+}
+
 static int attach(struct shipper *s, struct err *e)
 {
     struct generation before = s->archive.generation;
-    int rv = vid_none(&before.cluster) ? target_create(s->archive.target, e) : DUST_OK;
+    int rv = vid_none(&before.cluster) ? create_target(s, e) : DUST_OK;
     bool is_foreign = false;
 
     rv = rv == DUST_OK ? succession_attach(&s->archive, &s->now.head.cluster, s->now.head.member, &is_foreign, e) : rv;
@@ -525,8 +539,24 @@ static uint64_t note_step(struct shipper *s, int rv, const struct err *e)
     if (rv != DUST_OK && (!s->is_failing || s->tip.exists)) {
         s->failed_at = s->tip.exists ? s->tip.header.to.at.index : UINT64_MAX;
     }
+    if (rv == DUST_MOVED) { /* another directory may be in its place, with other snapshots */
+        destination_lock(s->d);
+        s->d->has_snapshot = false;
+        destination_unlock(s->d);
+    }
     s->is_failing = rv != DUST_OK;
     return destination_note_result(s->d, JOB_LOG, rv, e);
+}
+
+/* The archive is complete without it, so a failure is not reported. */
+static void sign_off(struct shipper *s)
+{
+    struct err ignored;
+
+    succession_sign_off(&s->archive, s->now.head.member, &ignored);
+    destination_lock(s->d);
+    s->d->has_signed_off = true;
+    destination_unlock(s->d);
 }
 
 void *shipper_run(void *destination)
@@ -558,6 +588,9 @@ void *shipper_run(void *destination)
         retry_ms = note_step(&s, rv, &e);
         if (rv == DUST_OK || s.has_diverged) {
             publish(&s);
+        }
+        if (rv == DUST_OK && s.now.must_sign_off) {
+            sign_off(&s);
         }
     }
     buffer_free(&s.records);

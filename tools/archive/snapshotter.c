@@ -39,6 +39,7 @@ struct snapshotter {
     struct archive archive;
     uint64_t member, tick;
     struct progress progress; /* a copy */
+    uint64_t attachments;     /* the last count that it has reacted to */
     struct upkeep upkeep;
 
     uint64_t next_survey_ms, due_since_ms;
@@ -346,11 +347,12 @@ static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *
 
     destination_lock(d);
     is_failing = d->failures[JOB_LOG] != 0; /* then the shipper attaches again for each attempt */
-    has_changed = (now->attachments != s->progress.attachments && !is_failing) ||
+    has_changed = (now->attachments != s->attachments && !is_failing) ||
                   now->tip.chain_start != s->progress.tip.chain_start || now->is_uploader != s->progress.is_uploader;
     is_wanted = d->archiver->is_thorough && destination_has_reached_goal(d) && d->thorough_rounds == 0;
     is_possible = now->has_tip && !d->is_refused && !d->is_looking;
     s->progress = *now;
+    s->attachments = is_failing ? s->attachments : now->attachments;
     *handed = d->handed;
     *pinned = d->handed_snapshot;
     d->handed = NULL;

@@ -7,12 +7,14 @@
  * again, which it does when it sees a later generation.
  *
  *   the earlier cluster has since      the later cluster has          the current generation is
- *   done nothing                       -                              the later one
+ *   done nothing, or only stopped      -                              the later one
  *   only uploaded old transactions     -                              the later one, with a warning
  *   shown life in either way           no transactions                the earlier one
- *   committed transactions             none that are much newer       the earlier one
- *   committed transactions             much newer ones                disputed
+ *   committed transactions             transactions                   the earlier one if it outlasts; or disputed
  *   shown life without a transaction   transactions                   disputed
+ *
+ * The earlier cluster does not outlast the later one if that has committed much later, or after the earlier one was
+ * stopped, as in a deployment with an overlap. Nor does it if it came back long after the later one had begun.
  *
  * Invariant: no generation becomes the current one, undisputed, while the cluster of an earlier current one is known to
  * be alive.
@@ -29,13 +31,18 @@
 
 #define ATTACH_ATTEMPTS 3
 #define ANCESTORS_MAX 4 /* that are looked at: a machine without a lasting disk begins a generation at each start */
-#define MUCH_NEWER_US ((uint64_t)180 * 1000000)
+#define MINUTE_US ((uint64_t)60 * 1000000)
+#define MUCH_LATER_US (3 * MINUTE_US)
+#define LONG_AFTER_US (15 * MINUTE_US)
+#define ABANDONED_US (1440 * MINUTE_US) /* without a transaction, while the other cluster has some */
 
 /* What a generation shows of its cluster. */
 struct life {
     struct generation generation;
     struct tip tip;
     uint64_t recorded_us; /* when its retention was last written */
+    bool has_stopped;     /* … by an archiver that was being stopped, after the last transaction */
+    uint64_t resumed_us;  /* when it wrote its first object after its successor had begun, or 0 */
 };
 
 static int read_life(struct archive *a, unsigned number, struct life *out, struct err *e)
@@ -49,6 +56,7 @@ static int read_life(struct archive *a, unsigned number, struct life *out, struc
     rv = rv == DUST_OK || is_damage(rv) ? generation_tip(a, number, &out->tip, e) : rv;
     rv = rv == DUST_OK ? retention_get(a, number, &retention, e) : rv;
     out->recorded_us = retention.written_us;
+    out->has_stopped = retention.is_stopping && retention.written_us >= out->tip.header.to.head_time_us;
     return is_damage(rv) ? DUST_OK : rv;
 }
 
@@ -90,6 +98,30 @@ static bool has_committed_since(const struct life *old, const struct generation 
     return time_us > next->created_us;
 }
 
+static int find_resumption(struct archive *a, const struct generation *next, struct life *old, struct err *e)
+{
+    struct generation current = a->generation;
+    struct header h;
+    int rv;
+
+    if (!old->tip.exists || old->tip.header.to.at.index <= next->earlier_end) {
+        return DUST_OK;
+    }
+    a->generation = old->generation;
+    rv = archive_get_header(a, name_of_log(next->earlier, next->earlier_end + 1), &h, e);
+    a->generation = current;
+    old->resumed_us = rv == DUST_OK ? h.written_us : 0;
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+static bool outlasts(const struct life *old, const struct generation *next, const struct life *current)
+{
+    uint64_t old_us = last_commit_us(old), current_us = last_commit_us(current);
+
+    return old_us + MUCH_LATER_US >= current_us && !(old->has_stopped && old->recorded_us < current_us) &&
+           (old->resumed_us <= next->created_us + LONG_AFTER_US || old_us >= current_us + ABANDONED_US);
+}
+
 /* Applies the table. `next` was begun when `old` was the current generation. Returns whether `old` still is. */
 static bool prevails(
     const struct life *old, const struct generation *next, const struct life *current, struct succession *out)
@@ -101,11 +133,9 @@ static bool prevails(
                         old->recorded_us + 1 != next->earlier_recorded && (is_direct || old->recorded_us > begun_us);
     bool has_committed =
         has_grown && (has_recorded || has_committed_since(old, next)) && (is_direct || last_commit_us(old) > begun_us);
-    bool is_alive = has_committed || has_recorded;
+    bool is_alive = has_committed || (has_recorded && !old->has_stopped);
 
-    if (tip_has_transactions(&current->tip)
-            ? has_committed && last_commit_us(old) + MUCH_NEWER_US >= last_commit_us(current)
-            : is_alive) {
+    if (tip_has_transactions(&current->tip) ? has_committed && outlasts(old, next, current) : is_alive) {
         *out = (struct succession){.current = old->generation.number, .rival = current->generation.number};
         return true;
     }
@@ -137,6 +167,7 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
     next = current.generation;
     for (unsigned i = 0; rv == DUST_OK && i < ANCESTORS_MAX && numbers_contain(all, next.earlier); i++) {
         rv = read_life(a, next.earlier, &old, e);
+        rv = rv == DUST_OK ? find_resumption(a, &next, &old, e) : rv;
         if (rv == DUST_OK && prevails(&old, &next, &current, out)) {
             current = old;
         }
@@ -247,4 +278,17 @@ int succession_attach(struct archive *a, const struct vid *cluster, uint64_t mem
         err_add(e, ", so it is not known whose archive this is. Put that object back, or archive to another URL");
     }
     return is_damage(rv) ? DUST_REFUSED : rv;
+}
+
+int succession_sign_off(struct archive *a, uint64_t member, struct err *e)
+{
+    struct retention retention = {.keep_ms = 0};
+    struct numbers all = {.at = NULL};
+    int rv = archive_list_generations(a, &all, e);
+
+    if (rv == DUST_OK && all.n != 0 && all.at[all.n - 1] > a->generation.number) {
+        rv = retention_get(a, a->generation.number, &retention, e);
+    }
+    numbers_free(&all);
+    return rv == DUST_OK && retention.keep_ms != 0 ? retention_put(a, member, retention.keep_ms, true, e) : rv;
 }

@@ -19,4 +19,7 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
  * is because the archive is another cluster's. */
 int succession_attach(struct archive *a, const struct vid *cluster, uint64_t member, bool *is_foreign, struct err *e);
 
+/* If a later generation exists, records that this one's archiver is being stopped. */
+int succession_sign_off(struct archive *a, uint64_t member, struct err *e);
+
 #endif

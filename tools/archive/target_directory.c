@@ -19,6 +19,9 @@
 struct directory {
     struct target target;
     char root[ROOT_MAX];
+    bool is_known; /* at the last upload, the root was this directory: */
+    dev_t device;
+    ino_t inode;
 };
 
 static const char *root_of(const struct target *t)
@@ -209,12 +212,30 @@ static int get(struct target *t, const char *name, size_t limit, struct buffer *
     return rv;
 }
 
+/* If a file system is mounted over the directory, the writer has to look at what is there now. */
+static int check_is_same(struct directory *d, struct err *e)
+{
+    struct stat st;
+    bool has_changed;
+
+    if (stat(d->root, &st) != 0) {
+        return check_root(&d->target, e);
+    }
+    has_changed = d->is_known && (st.st_dev != d->device || st.st_ino != d->inode);
+    d->is_known = true;
+    d->device = st.st_dev;
+    d->inode = st.st_ino;
+    return has_changed ? err_set(e, DUST_MOVED, "%s is another directory than before. Archiving goes on there", d->root)
+                       : DUST_OK;
+}
+
 static int put(struct target *t, const char *name, const struct buffer *data, enum put_mode mode, struct err *e)
 {
     char path[PATH_MAX];
     struct new_file file;
-    int rv = new_file_open(&file, path_of(t, name, path), 0600, e);
+    int rv = check_is_same((struct directory *)t, e);
 
+    rv = rv == DUST_OK ? new_file_open(&file, path_of(t, name, path), 0600, e) : rv;
     if (rv == DUST_NOTFOUND) {
         rv = check_root(t, e);
         rv = rv == DUST_OK ? make_parents(path, strlen(root_of(t)), e) : rv;

@@ -55,6 +55,16 @@ static int choose_keep(
     return rv;
 }
 
+static bool is_stopping(struct destination *d)
+{
+    bool yes;
+
+    destination_lock(d);
+    yes = d->archiver->wants_goal && !d->archiver->is_thorough;
+    destination_unlock(d);
+    return yes;
+}
+
 /* A survivor of a cluster that has lost its majority is no sign of life. */
 static int record_keep(struct upkeep *u, uint64_t recorded_ms, bool has_successor, struct err *e)
 {
@@ -62,11 +72,11 @@ static int record_keep(struct upkeep *u, uint64_t recorded_ms, bool has_successo
     int rv;
 
     u->owes_sign_of_life = has_successor;
-    if (has_successor ? !source_has_leader(u->d->archiver->options) : u->keep_ms == recorded_ms) {
+    if (has_successor ? is_stopping(u->d) || !source_has_leader(u->d->archiver->options) : u->keep_ms == recorded_ms) {
         u->has_applied_flag = u->has_applied_flag || u->keep_ms == recorded_ms;
         return DUST_OK;
     }
-    rv = retention_put(u->archive, u->member, u->keep_ms, e);
+    rv = retention_put(u->archive, u->member, u->keep_ms, false, e);
     if (rv != DUST_OK) {
         return rv;
     }

@@ -44,6 +44,7 @@ int archiving_prepare(const char *path, void (*log)(const char *line))
         return EXIT_OK;
     }
     settings->archiver.log = log;
+    settings->archiver.restores = archiving_restores();
     rv = archive_library_api(&settings->archiver.api);
     return rv == EXIT_OK && archiving_restores() ? restore_if_empty_arrange(request, path, module, &settings->archiver)
                                                  : rv;

@@ -108,6 +108,7 @@ static void set_up(pid_t keeper)
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     sqlite3_shutdown(); /* the keeper has used SQLite to resolve paths, and the log can only be set before that */
     sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
+    stop_only_from(archiving_is_on() ? keeper : 0);
     if (getppid() != keeper || !stop_init(false, false) || dust_register() != SQLITE_OK) {
         _exit(EXIT_FAILED);
     }

@@ -21,6 +21,7 @@
 #include "command.h"
 #include "databases.h"
 #include "holder.h"
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/typed.h"
@@ -29,6 +30,7 @@
 #define LOOK_MS 50
 #define SEARCH_MS 1000
 #define EXEC_MS 250 /* a process that calls exec() has no attachment for a moment */
+#define RESEND_MS 10
 #define HOLDERS_MAX 64
 
 struct holder {
@@ -158,7 +160,7 @@ static void keep(struct keeper *k, const char *list)
     bool first_search = true;
 
     k->last_seen_ms = clock_ms();
-    while (!terminated && atomic_load(&k->shared->state) == KEEPER_RUNNING) {
+    while ((!terminated || archiving_is_on()) && atomic_load(&k->shared->state) == KEEPER_RUNNING) {
         if (!program_runs(k)) {
             if (clock_ms() - k->last_seen_ms > EXEC_MS) {
                 break;
@@ -175,6 +177,11 @@ static void keep(struct keeper *k, const char *list)
         syscall(SYS_futex, &k->shared->state, FUTEX_WAIT, KEEPER_RUNNING, &look, NULL, 0);
     }
     signal_holders(k, SIGTERM);
+    /* Two signals that arrive together count as one, and a holder that archives drops any but the keeper's. */
+    while (archiving_is_on() && k->holders[0].pid != 0 && waitpid(k->holders[0].pid, NULL, WNOHANG) == 0) {
+        poll(NULL, 0, RESEND_MS);
+        signal_holders(k, SIGTERM);
+    }
     while (wait(NULL) > 0 || errno == EINTR) {
     }
 }
@@ -268,7 +275,8 @@ int keeper_start(void)
         k.shared->program = getpid();
         k.program_fd = fd_high((int)syscall(SYS_pidfd_open, getpid(), 0));
         snprintf(id, sizeof id, "%d", k.segment);
-        started = fork_keeper(&k, list) && setenv(KEEPER_VARIABLE, id, 1) == 0;
+        started = fork_keeper(&k, list) && setenv(KEEPER_VARIABLE, id, 1) == 0 &&
+                  (!archiving_is_on() || setenv(DEFERS_VARIABLE, "1", 1) == 0);
     }
     if (!started && archiving_is_on()) {
         return complain(EXIT_FAILED,

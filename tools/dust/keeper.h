@@ -15,11 +15,12 @@
  *
  * Failures:
  *   The program is killed        The keeper sees that no process is left, and stops the holders a moment later.
- *   A holder dies                The keeper starts another. Meanwhile a process of the program may take over.
- *   The keeper is killed         Its holders stop. Members then run from the program's first use, as without a keeper.
- *   The keeper cannot start      The same, with a warning. With an archive, the program is not started.
- *   The restore fails or dies    The program is not started.
- *   A holder does not stop       The program waits for KEEPER_STOP_MS at most. */
+ *   Every process gets SIGTERM   The holders stop. With an archive, keeper and holder first wait for the program to
+ * end. Another host process exits   With an archive, the program lets the holder take over. A holder dies The keeper
+ * starts another. Meanwhile a process of the program may take over. The keeper is killed         Its holders stop.
+ * Members then run from the program's first use, as without a keeper. The keeper cannot start      The same, with a
+ * warning. With an archive, the program is not started. The restore fails or dies    The program is not started. A
+ * holder does not stop       The program waits for KEEPER_STOP_MS at most. */
 #ifndef DUST_TOOLS_KEEPER_H
 #define DUST_TOOLS_KEEPER_H
 

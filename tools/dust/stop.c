@@ -23,6 +23,7 @@ static struct {
     void (*_Atomic clean_up)(void);
     atomic_bool finishing;
     atomic_int requested;
+    _Atomic pid_t sender; /* 0: any */
 } stop;
 
 static void end_process(int number)
@@ -45,10 +46,13 @@ static void *take_signal(void *unused)
 {
     char why[READY_TEXT_MAX];
     const char *path;
-    int number = SIGTERM;
+    siginfo_t info;
+    int number;
 
     (void)unused;
-    sigwait(&stop.signals, &number);
+    do {
+        number = sigwaitinfo(&stop.signals, &info);
+    } while (number < 0 || (atomic_load(&stop.sender) != 0 && info.si_pid != atomic_load(&stop.sender)));
     path = atomic_load(&stop.path);
     if (path != NULL) {
         atomic_store(&stop.requested, number);
@@ -78,6 +82,11 @@ bool stop_init(bool is_service, bool always_sigint)
     stop.wakeup = fd_high(eventfd(0, EFD_CLOEXEC));
     pthread_sigmask(SIG_BLOCK, &stop.signals, NULL);
     return stop.wakeup >= 0 && pthread_create(&thread, NULL, take_signal, NULL) == 0 && pthread_detach(thread) == 0;
+}
+
+void stop_only_from(pid_t sender)
+{
+    atomic_store(&stop.sender, sender);
 }
 
 void stop_orderly(const char *path)

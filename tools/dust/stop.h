@@ -11,11 +11,15 @@
 #define DUST_TOOLS_STOP_H
 
 #include <stdbool.h>
+#include <sys/types.h>
 
 /* Call this before any other thread exists. A service exits with status 0 when it is stopped; any other command dies of
  * the signal. If SIGINT is ignored, as in a script's background job, it stays so, except for a service and with
  * `always_sigint`. Returns false if the thread cannot be created. */
 bool stop_init(bool is_service, bool always_sigint);
+
+/* From now on, drop the signal unless this process has sent it. */
+void stop_only_from(pid_t sender);
 
 /* Enter the state "orderly". `path` is the member's database, and must stay valid. */
 void stop_orderly(const char *path);

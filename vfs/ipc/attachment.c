@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/thread.h"
 
@@ -267,6 +268,7 @@ static void *watch(void *arg)
     while (wait_for_end(a)) {
         unsigned failures = 0;
         bool attached = false;
+        uint64_t take_after_ms = getenv(DEFERS_VARIABLE) != NULL ? clock_ms() + DEFERS_MS : 0;
 
         link_close(&a->primary);
         if (!set_state(a, LOST)) {
@@ -289,7 +291,8 @@ static void *watch(void *arg)
                 become_attached(db, a, &l, store, &w);
                 attached = true;
                 wait = 0;
-            } else if (rv == DUST_NOTFOUND && hostlock_take(&db->lock, db->dir, NULL) == DUST_OK) {
+            } else if (rv == DUST_NOTFOUND && clock_ms() >= take_after_ms &&
+                       hostlock_take(&db->lock, db->dir, NULL) == DUST_OK) {
                 /* (The lock alone does not tell: a host that lives may have lost it for a moment, see hostlock.h.) */
                 if (take_over(db, a)) {
                     return NULL;

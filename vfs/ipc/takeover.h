@@ -19,6 +19,11 @@
 /* The value of `db->reserved_for` in step 2. In step 1 it is the client's number with the previous host process. */
 #define RESERVED_FOR_SENT UINT32_MAX
 
+/* If this variable is set, the process gives others this long to take over first. `dust run --archive` sets it for its
+ * program, because the last transactions can be uploaded only from a member that outlives the program. */
+#define DEFERS_VARIABLE "LIBDUST_RUN_DEFERS"
+#define DEFERS_MS 500u
+
 /* Makes this process the host of `db`: creates an empty page store and reserves the write lock as described above. The
  * caller must hold the host lock. Nothing is replicated until the caller fills in `db->rep`. database_unhost undoes
  * this. Fails with the errors of store_open. */
