@@ -180,8 +180,8 @@ def test_an_earlier_generation_expires(box, url):
 def start_without_a_disk(box, url, day):
     path = box.path(f"day{day}.db")
     return attempt("run", "--db", path, "--bind", address(), "--archive", url, "--restore-if-empty", "--keep", "3d",
-                   "--", "sh", "-c", f"{SHELL} {path} 'CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES({day})' && "
-                   f"{DUST} archive {path} --to {url} --once", env=clock(f"{day:+}d"))
+                   "--", "sh", "-c", f"{SHELL} {path} 'CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES({day})' "
+                   f"&& {DUST} archive {path} --to {url} --once", env=clock(f"{day:+}d"))
 
 
 def test_generations_expire_although_none_of_them_gets_old(box, url):
