@@ -39,10 +39,16 @@ static int renew(struct database *db, bool all, const struct vid *id, uint32_t n
     int rv = page != NULL ? DUST_OK : err_set(e, DUST_NOMEM, "out of memory");
 
     for (uint32_t pgno = 1; rv == DUST_OK && pgno <= n_pages; pgno++) {
+        int rc;
+
         if (!all && sums_known(db->sums, pgno)) {
             continue;
         }
-        if (database_read_raw(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size) != SQLITE_OK) {
+        rc = database_read_raw(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size);
+        if (rc == SQLITE_IOERR_CORRUPTFS && !all) {
+            continue; /* a bad sector: the comparison with another member, which follows, fetches the page */
+        }
+        if (rc != SQLITE_OK) {
             rv = err_set(e, DUST_IO, "cannot read page %u of %s", pgno, db->path);
         } else {
             sums_set(db->sums, pgno, page_sum(page, db->page_size));

@@ -513,6 +513,29 @@ static void test_a_page_that_cannot_be_read_is_not_called_malformed(void **state
     sqlite3_close(a);
 }
 
+static ssize_t read_error_in_page_2(int fd, void *buf, size_t n, off_t offset)
+{
+    return offset == db->page_size ? read_error(fd, buf, n, offset) : pread(fd, buf, n, offset);
+}
+
+static void test_checksums_are_rebuilt_without_a_page_that_cannot_be_read(void **state)
+{
+    const struct vid id = {{7}};
+    struct err e;
+    int rv;
+
+    (void)state;
+    replace_call("pread", (void (*)(void))read_error_in_page_2);
+    replace_call("pread64", (void (*)(void))read_error_in_page_2);
+    rv = database_sums_open(db, &id, 2, &e);
+    database_look_for_damage(db, 2);
+    replace_call("pread", NULL);
+    replace_call("pread64", NULL);
+    assert_int_equal(rv, DUST_OK);
+    assert_true(sums_known(db->sums, 1) && !sums_known(db->sums, 2) && database_unverified(db));
+    assert_int_equal(db->damaged, 2);
+}
+
 static void test_too_many_connections_are_told_that_it_is_busy(void **state)
 {
     sqlite3 *a = connection(), *b;
@@ -778,6 +801,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_too_many_open_files_make_nothing_read_only, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_folder_that_cannot_be_written_is_named, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_page_that_cannot_be_read_is_not_called_malformed, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_checksums_are_rebuilt_without_a_page_that_cannot_be_read, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_too_many_connections_are_told_that_it_is_busy, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_what_it_was_built_on_becomes_void_while_it_is_sealed, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_the_schema_of_a_void_version_is_not_kept, set_up, tear_down),
