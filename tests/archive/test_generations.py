@@ -177,6 +177,18 @@ def test_an_earlier_generation_expires(box, url):
     assert "deleting generation 1" in site.servers[0].log()
 
 
+def test_a_copy_does_not_expire_a_generation_that_had_no_time_to_record_its_retention(box, url):
+    for day in (-2, -1, 0):
+        assert start_without_a_disk(box, url, day).returncode == 0
+    os.unlink(url.removeprefix("file://") + "/0002/retention")
+    path = box.path("copy.db")
+    dust("restore", url, path, "--bind", address())
+    for day in (0.01, 0.02, 0.03):
+        dust("sql", "INSERT INTO t VALUES('copy')", path, env=clock(f"{day:+}d"))
+        dust("archive", path, "--to", url, "--once", "--keep", "1s", env=clock(f"{day:+}d"))
+    assert values(box, url, "--generation", "2") == [-2, -1]
+
+
 def start_without_a_disk(box, url, day):
     path = box.path(f"day{day}.db")
     return attempt("run", "--db", path, "--bind", address(), "--archive", url, "--restore-if-empty", "--keep", "3d",

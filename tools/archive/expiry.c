@@ -225,6 +225,20 @@ static int check_is_old(
     return rv;
 }
 
+/* A generation that was lost before it had recorded its retention gets the longest one of those around it. */
+static int borrow_retention(struct archive *a, const struct ancestry *y, uint64_t *keep_ms, struct err *e)
+{
+    int rv = DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < y->n_earlier; i++) {
+        struct retention other;
+
+        rv = retention_get(a, (unsigned)y->times.at[i].id.index, &other, e);
+        *keep_ms = rv == DUST_OK && other.keep_ms > *keep_ms ? other.keep_ms : *keep_ms;
+    }
+    return rv;
+}
+
 /* `a` is in the generation at this place. */
 static int expire_generation(struct expiry *x, struct archive *a, const struct ancestry *y, size_t place, struct err *e)
 {
@@ -238,6 +252,7 @@ static int expire_generation(struct expiry *x, struct archive *a, const struct a
     int rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
 
     rv = rv == DUST_OK || rv == DUST_NOTFOUND ? retention_get(a, number, &retention, e) : rv;
+    rv = rv == DUST_OK && retention.keep_ms == 0 ? borrow_retention(a, y, &retention.keep_ms, e) : rv;
     rv = rv == DUST_OK ? list_snapshots(&r, e) : rv;
     if (rv == DUST_OK) {
         last_us = latest.written_us > retention.written_us ? latest.written_us : retention.written_us;
