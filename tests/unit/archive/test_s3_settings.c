@@ -89,6 +89,8 @@ static int locate(const char *url, struct s3_settings *s, struct err *e)
 
 static void the_settings_choose_the_server(void **state)
 {
+    const char *format = getenv("CMOCKA_MESSAGE_OUTPUT"); /* cmocka reads it again for each message */
+
     (void)state;
     for (const struct example *x = examples; x < examples + sizeof examples / sizeof examples[0]; x++) {
         int fd = memfd_create("config", 0);
@@ -99,6 +101,9 @@ static void the_settings_choose_the_server(void **state)
         assert_int_equal(write(fd, x->config, strlen(x->config)), strlen(x->config));
         snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
         clearenv();
+        if (format != NULL) {
+            setenv("CMOCKA_MESSAGE_OUTPUT", format, 1);
+        }
         setenv("AWS_CONFIG_FILE", path, 1);
         setenv("AWS_SHARED_CREDENTIALS_FILE", "/dev/null", 1);
         if (x->variable != NULL) {
