@@ -189,9 +189,16 @@ def test_a_copy_does_not_expire_a_generation_that_had_no_time_to_record_its_rete
     assert values(box, url, "--generation", "2") == [-2, -1]
 
 
-def start_without_a_disk(box, url, day):
+def test_a_generation_stays_as_long_as_one_before_it(box, url):
+    """A restore by time goes back through all of them."""
+    for day in range(-9, 1):
+        assert start_without_a_disk(box, url, day, "30d" if day == -9 else "3d").returncode == 0
+    assert values(box, url, "--at", "204h ago") == [-9]
+
+
+def start_without_a_disk(box, url, day, keep="3d"):
     path = box.path(f"day{day}.db")
-    return attempt("run", "--db", path, "--bind", address(), "--archive", url, "--restore-if-empty", "--keep", "3d",
+    return attempt("run", "--db", path, "--bind", address(), "--archive", url, "--restore-if-empty", "--keep", keep,
                    "--", "sh", "-c", f"{SHELL} {path} 'CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES({day})' "
                    f"&& {DUST} archive {path} --to {url} --once", env=clock(f"{day:+}d"))
 

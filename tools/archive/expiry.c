@@ -6,6 +6,7 @@
  *   - Nothing is deleted unless the base has all of its pieces.
  *   - `oldest` names the base before the first deletion, so readers can tell what has expired from what is missing.
  *   - The objects in snapshots/ go first. So whatever follows one that is still there can be restored.
+ *   - Generations go oldest first, because a restore by time finds each through the one after it.
  *   - The log says what is deleted before anything is.
  *
  * Failure cases
@@ -239,8 +240,9 @@ static int borrow_retention(struct archive *a, const struct ancestry *y, uint64_
     return rv;
 }
 
-/* `a` is in the generation at this place. */
-static int expire_generation(struct expiry *x, struct archive *a, const struct ancestry *y, size_t place, struct err *e)
+/* `a` is in the generation at this place. One that is damaged stays too, but does not count as kept. */
+static int expire_generation(
+    struct expiry *x, struct archive *a, const struct ancestry *y, size_t place, bool *is_kept, struct err *e)
 {
     const struct expiry_limits *limits = y->limits;
     unsigned number = a->generation.number;
@@ -262,6 +264,7 @@ static int expire_generation(struct expiry *x, struct archive *a, const struct a
         keep_ms = retention.keep_ms != 0 || limits->is_keep_given ? retention.keep_ms : retention_infer(&r.snapshots);
         rv = check_is_old(y, place, last_us, keep_ms > limits->keep_ms ? keep_ms : limits->keep_ms, &is_old, e);
     }
+    *is_kept = rv == DUST_OK && !is_old;
     snprintf(r.what, sizeof r.what, "deleting generation %u, which ended longer ago than the retention", number);
     rv = rv == DUST_OK && is_old ? remove_generation(&r, e) : rv;
     removal_free(&r);
@@ -287,14 +290,16 @@ static int finish_generation(struct expiry *x, struct archive *a, struct err *e)
 static int expire_ancestors(struct expiry *x, struct archive *a, const struct ancestry *y, struct err *e)
 {
     unsigned first = y->n_earlier != 0 ? (unsigned)y->times.at[0].id.index : y->own.number;
+    bool is_kept = false;
     struct base base;
     int rv = ages_find_base(y->limits->ages, &y->times, y->limits->keep_ms, &base, e);
 
-    for (size_t i = 0; rv == DUST_OK && i < y->n_earlier && y->times.at[i].id.index <= y->limits->last_generation &&
-                       (y->limits->base.id != NULL || (base.id != NULL && base.id > &y->times.at[i].id));
+    for (size_t i = 0;
+         rv == DUST_OK && !is_kept && i < y->n_earlier && y->times.at[i].id.index <= y->limits->last_generation &&
+         (y->limits->base.id != NULL || (base.id != NULL && base.id > &y->times.at[i].id));
          i++) {
         a->generation = (struct generation){.number = (unsigned)y->times.at[i].id.index};
-        rv = expire_generation(x, a, y, i, e);
+        rv = expire_generation(x, a, y, i, &is_kept, e);
     }
     if (rv == DUST_OK && first > 1 && base.id != NULL) {
         a->generation = (struct generation){.number = first - 1};
