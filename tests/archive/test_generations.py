@@ -1,5 +1,6 @@
 """Only what comes from an archive continues it, and a copy does not displace a cluster that is alive."""
 import os
+import shutil
 
 import pytest
 
@@ -210,6 +211,18 @@ def test_generations_expire_although_none_of_them_gets_old(box, url):
         assert done.returncode == 0, done.stderr
     assert objects(url, "clusters")[0] == "clusters/0007" and not objects(url, "0006/")
     assert values(box, url) == days and values(box, url, "--at", "60h ago") == days[:7]
+
+
+def test_a_generation_whose_log_begins_under_a_slow_clock_is_not_trusted(box, url, lost):
+    """The clock goes back just after the generation was made, and is never corrected within it."""
+    wanted, path = now(), box.path("new.db")
+    dust("sql", "INSERT INTO t VALUES(2)", lost, env=clock("+30s"))
+    dust("archive", lost, "--to", url, "--once", env=clock("+30s"))
+    dust("restore", url, path, "--bind", address(), env=clock("+40s"))
+    dust("archive", path, "--to", url, "--once", env=clock("+40s"))
+    shutil.rmtree(url.removeprefix("file://") + "/0002")
+    dust("archive", path, "--to", url, "--once", env=clock("-365d"))
+    assert "cannot be trusted" in attempt("restore", url, box.path("at.db"), "--at", wanted, env=clock("+50s")).stderr
 
 
 def test_the_next_generation_inherits_the_retention(box, url, lost):

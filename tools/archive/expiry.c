@@ -294,10 +294,12 @@ static int expire_ancestors(struct expiry *x, struct archive *a, const struct an
     struct base base;
     int rv = ages_find_base(y->limits->ages, &y->times, y->limits->keep_ms, &base, e);
 
-    for (size_t i = 0;
-         rv == DUST_OK && !is_kept && i < y->n_earlier && y->times.at[i].id.index <= y->limits->last_generation &&
-         (y->limits->base.id != NULL || (base.id != NULL && base.id > &y->times.at[i].id));
-         i++) {
+    for (size_t i = 0; rv == DUST_OK && !is_kept && i < y->n_earlier; i++) {
+        bool may_be_old = y->limits->base.id != NULL || (base.id != NULL && base.id > &y->times.at[i].id);
+
+        if (!may_be_old || y->times.at[i].id.index > y->limits->last_generation) {
+            break;
+        }
         a->generation = (struct generation){.number = (unsigned)y->times.at[i].id.index};
         rv = expire_generation(x, a, y, i, &is_kept, e);
     }

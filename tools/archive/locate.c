@@ -252,10 +252,30 @@ static int doubt_earlier_generations(struct search *s, struct err *e)
     return is_damage(rv) ? DUST_OK : rv;
 }
 
+/* The same if the clock went back between the making of this generation and its first log object. */
+static int doubt_beginning(struct search *s, struct err *e)
+{
+    const struct generation *g = &s->archive->generation;
+    struct header first;
+    int rv;
+
+    if (s->request->value >= g->earlier_end_us) {
+        return DUST_OK;
+    }
+    rv = archive_get_header(s->archive, name_of_log(g->number, s->catalog->log.at[0]), &first, e);
+    if (rv == DUST_OK && first.to.head_time_us + CLOCK_TOLERANCE_US < g->earlier_end_us &&
+        first.to.head_time_us <= s->request->value) {
+        snprintf(s->out->doubt, sizeof s->out->doubt, "generation %u begins before generation %u has ended", g->number,
+            g->earlier);
+    }
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
 static int note_doubt(struct search *s, const struct timeline *t, struct err *e)
 {
     unsigned number = s->archive->generation.number;
     char time[TIME_TEXT_SIZE];
+    int rv = doubt_beginning(s, e);
 
     if (t->jumps.n != 0) {
         snprintf(s->out->doubt, sizeof s->out->doubt, "they go back at or after index %" PRIu64 " of generation %u",
@@ -264,7 +284,7 @@ static int note_doubt(struct search *s, const struct timeline *t, struct err *e)
         snprintf(s->out->doubt, sizeof s->out->doubt, "generation %u ends in the future, at %s", number,
             time_text(t->end_time_us, time));
     }
-    return doubt_earlier_generations(s, e);
+    return rv == DUST_OK ? doubt_earlier_generations(s, e) : rv;
 }
 
 static int find_time(struct search *s, struct fetched *object, struct err *e)
