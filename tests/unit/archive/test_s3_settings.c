@@ -89,9 +89,11 @@ static int locate(const char *url, struct s3_settings *s, struct err *e)
 
 static void the_settings_choose_the_server(void **state)
 {
-    const char *format = getenv("CMOCKA_MESSAGE_OUTPUT"); /* cmocka reads it again for each message */
+    const char *given = getenv("CMOCKA_MESSAGE_OUTPUT"); /* cmocka reads it again for each message */
+    char format[16];
 
     (void)state;
+    snprintf(format, sizeof format, "%s", given != NULL ? given : "STDOUT");
     for (const struct example *x = examples; x < examples + sizeof examples / sizeof examples[0]; x++) {
         int fd = memfd_create("config", 0);
         char path[64], found[2 * ENDPOINT_URL_MAX];
@@ -101,9 +103,7 @@ static void the_settings_choose_the_server(void **state)
         assert_int_equal(write(fd, x->config, strlen(x->config)), strlen(x->config));
         snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
         clearenv();
-        if (format != NULL) {
-            setenv("CMOCKA_MESSAGE_OUTPUT", format, 1);
-        }
+        setenv("CMOCKA_MESSAGE_OUTPUT", format, 1);
         setenv("AWS_CONFIG_FILE", path, 1);
         setenv("AWS_SHARED_CREDENTIALS_FILE", "/dev/null", 1);
         if (x->variable != NULL) {
