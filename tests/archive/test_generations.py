@@ -213,16 +213,18 @@ def test_generations_expire_although_none_of_them_gets_old(box, url):
     assert values(box, url) == days and values(box, url, "--at", "60h ago") == days[:7]
 
 
-def test_a_generation_whose_log_begins_under_a_slow_clock_is_not_trusted(box, url, lost):
-    """The clock goes back just after the generation was made, and is never corrected within it."""
-    wanted, path = now(), box.path("new.db")
-    dust("sql", "INSERT INTO t VALUES(2)", lost, env=clock("+30s"))
-    dust("archive", lost, "--to", url, "--once", env=clock("+30s"))
-    dust("restore", url, path, "--bind", address(), env=clock("+40s"))
-    dust("archive", path, "--to", url, "--once", env=clock("+40s"))
+@pytest.mark.parametrize("slow, wanted", [("-365d", "2d ago"), ("-365d", "12h ago"), ("-18h", "12h ago")])
+def test_a_generation_whose_log_begins_under_a_slow_clock_is_not_trusted(box, url, slow, wanted):
+    """The clock goes back just after the generation was made."""
+    path = box.path("new.db")
+    assert start_without_a_disk(box, url, -3).returncode == 0
+    dust("sql", "INSERT INTO t VALUES(-1)", box.path("day-3.db"), env=clock("-1d"))
+    dust("archive", box.path("day-3.db"), "--to", url, "--once", env=clock("-1d"))
+    dust("restore", url, path, "--bind", address())
+    dust("archive", path, "--to", url, "--once")
     shutil.rmtree(url.removeprefix("file://") + "/0002")
-    dust("archive", path, "--to", url, "--once", env=clock("-365d"))
-    assert "cannot be trusted" in attempt("restore", url, box.path("at.db"), "--at", wanted, env=clock("+50s")).stderr
+    dust("archive", path, "--to", url, "--once", env=clock(slow))
+    assert "cannot be trusted" in attempt("restore", url, box.path("at.db"), "--at", wanted).stderr
 
 
 def test_the_next_generation_inherits_the_retention(box, url, lost):

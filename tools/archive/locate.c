@@ -259,14 +259,14 @@ static int doubt_beginning(struct search *s, struct err *e)
     struct header first;
     int rv;
 
-    if (s->request->value >= g->earlier_end_us) {
+    if (g->earlier == 0 || (s->request->value >= g->earlier_end_us && s->request->value >= g->created_us)) {
         return DUST_OK;
     }
     rv = archive_get_header(s->archive, name_of_log(g->number, s->catalog->log.at[0]), &first, e);
-    if (rv == DUST_OK && first.to.head_time_us + CLOCK_TOLERANCE_US < g->earlier_end_us &&
-        first.to.head_time_us <= s->request->value) {
-        snprintf(s->out->doubt, sizeof s->out->doubt, "generation %u begins before generation %u has ended", g->number,
-            g->earlier);
+    if (rv == DUST_OK && first.to.head_time_us <= s->request->value &&
+        (first.to.head_time_us + CLOCK_TOLERANCE_US < g->earlier_end_us ||
+            first.written_us + CLOCK_TOLERANCE_US < g->created_us)) {
+        snprintf(s->out->doubt, sizeof s->out->doubt, "they go back at the beginning of generation %u", g->number);
     }
     return is_damage(rv) ? DUST_OK : rv;
 }
