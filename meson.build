@@ -89,23 +89,17 @@ import('pkgconfig').generate(
   libraries: ['-L${libdir}', '-ldust'],
 )
 
-# The command. Once installed, it looks for the library relative to itself, so that the tree can be staged or moved,
-# and then in the configured folder.
 bindir = get_option('prefix') / get_option('bindir')
 libdir = get_option('prefix') / get_option('libdir')
 bindir_to_libdir = run_command('realpath', '-m', '-s', '--relative-to', bindir, libdir, check: true).stdout().strip()
-dust_command_sources = files('tools/dust/bench.c', 'tools/dust/change.c', 'tools/dust/connect.c', 'tools/dust/copy.c',
-  'tools/dust/look.c', 'tools/dust/main.c', 'tools/dust/output.c', 'tools/dust/progress.c', 'tools/dust/run.c',
-  'tools/dust/serve.c', 'tools/dust/checkpoint_status.c', 'tools/dust/refetch.c', 'tools/dust/text.c',
-  'ext/member/misspelled.c', 'ext/member/option_table.c', 'tools/dust/flags.c', 'tools/dust/schema.c',
-  'tools/dust/databases.c', 'tools/dust/deadline.c', 'tools/dust/holder.c', 'tools/dust/keeper.c', 'tools/dust/ready.c',
-  'tools/dust/stop.c', 'ext/util/rows.c', 'tools/dust/preload_path.c', 'tools/dust/http.c', 'tools/dust/http_flags.c',
-  'tools/dust/archive_flags.c', 'tools/dust/archive_library.c', 'tools/dust/archive_readers.c', 'tools/dust/archiving.c',
-  'tools/dust/placeholder.c', 'tools/dust/run_archive.c',
-  'tools/dust/restore_if_empty.c', 'tools/dust/times.c', 'ext/util/folder.c')
+subdir('tools')
+
+# The command and its libraries are linked here, because they have to be in one folder of the build with libdust.so.
+# Once installed, the command looks for that relative to itself, so that the tree can be staged or moved, and then in
+# the configured folder.
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,
-  link_with: [dustraft, dustvfs], # what keys and marks look like
+  link_with: [dustcommon, dustraft, dustvfs], # the last two for what keys and marks look like
   dependencies: [dust, sqlite3, libsodium, threads],
   install_rpath: standalone ? '' : ':'.join('$ORIGIN', '$ORIGIN' / bindir_to_libdir, libdir),
   install: true,
@@ -114,15 +108,14 @@ if standalone
   # For the packages that cannot depend on the system's SQLite: all but the deb.
   executable('dust-with-sqlite',
     objects: dust_command.extract_all_objects(recursive: false),
-    link_with: [dustraft, dustvfs],
+    link_with: [dustcommon, dustraft, dustvfs],
     link_args: '-Wl,--export-dynamic-symbol=sqlite3_*', # for libdust-http.so and libdust-archive.so
     dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, threads],
     install_rpath: '$ORIGIN:$ORIGIN/../lib',
     install: true,
   )
 endif
-dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c', 'tools/dust/watch.c', 'tools/dust/keeper_client.c',
-  'vfs/util/patterns.c', 'vfs/util/typed.c'),
+dust_run_lib = shared_library('dust-run', preload_sources,
   include_directories: root,
   # Loaded with it and for all to see, so that a program whose own SQLite is loaded by a module uses this very copy.
   link_args: ['-Wl,--no-as-needed', '-lsqlite3', '-Wl,--as-needed'],
@@ -131,45 +124,30 @@ dust_run_lib = shared_library('dust-run', files('tools/dust/preload.c', 'tools/d
   override_options: ['b_sanitize=none'],
   install: true,
 )
-subdir('tools/http')
 if http_found
-  # Declared here, so that it is built beside the command, which also gives it SQLite's functions.
+  # The command gives it SQLite's functions.
   dust_http_lib = shared_module('dust-http', http_sources,
     include_directories: root,
+    link_with: dustcommon,
     link_args: '-Wl,-soname,libdust-http.so', # Debian requires one in its library folder
     dependencies: [http_dependencies, sqlite3_headers, threads, cc.find_library('m')],
     gnu_symbol_visibility: 'hidden',
     install: true,
   )
 endif
-subdir('tools/archive')
 if archive_found
-  dust_archive_lib = shared_module('dust-archive', 'tools/archive/module.c', 'tools/dust/text.c', 'tools/dust/times.c',
+  dust_archive_lib = shared_module('dust-archive', 'tools/archive/module.c',
     include_directories: root,
     link_args: ['-Wl,-soname,libdust-archive.so', '-Wl,--exclude-libs,ALL'],
-    link_with: [dustarchive, dustvfs], # the second for the format of a log entry
+    link_with: [dustarchive, dustcommon, dustvfs], # the last for the format of a log entry
     dependencies: [archive_dependencies, libsodium, xxhash, sqlite3_headers, threads],
     gnu_symbol_visibility: 'hidden',
     install: true,
   )
 endif
-install_man(configure_file(
-  input: 'tools/dust/dust.1',
-  output: 'dust.1',
-  configuration: {'version': meson.project_version()},
-))
-configure_file(
-  input: 'tools/systemd/dust@.service.in',
-  output: 'dust@.service',
-  configuration: {'bindir': bindir},
-  install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system',
-)
 
 if get_option('tests')
   subdir('tests')
-endif
-if get_option('bench')
-  subdir('tools')
 endif
 
 summary({

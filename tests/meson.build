@@ -69,14 +69,16 @@ foreach name : fuzz
 endforeach
 
 # The HTTP server's decoders, with the sources that each needs.
-fuzz_http = {'body': ['body', 'dates', 'json_input', 'keywords', 'output', 'utf8'], 'duration': ['duration']}
+fuzz_http = {'body': ['sql/body', 'util/dates', 'util/json_input', 'util/keywords', 'util/output'],
+  'duration': ['util/duration']}
 foreach name, parts : http_found ? fuzz_http : {}
   fuzz_sources = ['fuzz/fuzz_' + name + '.c', 'fuzz/replay.c']
   foreach part : parts
     fuzz_sources += '../tools/http/' + part + '.c'
   endforeach
   test(name,
-    executable('fuzz_' + name, fuzz_sources, include_directories: root, dependencies: [http_dependencies, libsodium]),
+    executable('fuzz_' + name, fuzz_sources, include_directories: root, link_with: dustcommon,
+      dependencies: [http_dependencies, libsodium]),
     args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000'],
     protocol: 'tap',
     suite: 'fuzz',
@@ -86,9 +88,9 @@ endforeach
 
 if archive_found
   test('s3_settings',
-    executable('test_s3_settings', 'unit/archive/test_s3_settings.c', '../tools/dust/times.c',
+    executable('test_s3_settings', 'unit/archive/test_s3_settings.c',
       include_directories: root,
-      link_with: [dustarchive, dustvfs],
+      link_with: [dustarchive, dustcommon, dustvfs],
       dependencies: [cmocka, archive_dependencies, sqlite3, libsodium, threads],
     ),
     suite: 'unit',
@@ -98,9 +100,9 @@ endif
 # The archive's decoders, and the command's reader of times.
 foreach name : archive_found ? ['archive_log', 'archive_object', 'archive_text'] : []
   test(name,
-    executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c', '../tools/dust/times.c',
+    executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c',
       include_directories: root,
-      link_with: [dustarchive, dustvfs],
+      link_with: [dustarchive, dustcommon, dustvfs],
       dependencies: [archive_dependencies, sqlite3, libsodium, xxhash, threads],
     ),
     args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', '20000'],

@@ -7,7 +7,7 @@ import pytest
 from cluster import ROOT, address
 from fake_s3 import FakeS3
 
-sys.path.append(os.path.join(ROOT, "tools", "benchmark"))
+sys.path.append(os.path.join(ROOT, "tools", "dev", "benchmark"))
 import s3_server  # noqa: E402
 
 
@@ -27,7 +27,7 @@ def real_s3(request, box, monkeypatch):
     """Each real server, with the bucket `backups`. The AWS_ variables lead to it."""
     kind = s3_server.SERVERS[request.param]
     if kind.program() is None:
-        pytest.skip(f"{request.param} is not installed (tools/fetch-s3-tools)")
+        pytest.skip(f"{request.param} is not installed (tools/dev/fetch-s3-tools)")
     server = kind(box.path(request.param), address)
     for name, value in server.env.items():
         monkeypatch.setenv(name, value)

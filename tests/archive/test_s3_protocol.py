@@ -100,7 +100,7 @@ def test_any_prefix_is_signed_correctly(box, fake_s3):
 def test_the_oldest_libcurl_works(box, real_s3):
     folder, url = os.path.join(ROOT, "build", "old-libcurl", "lib"), "s3://backups/a+b"
     if not os.path.exists(folder):
-        pytest.skip("libcurl 7.76 is not installed (tools/fetch-s3-tools)")
+        pytest.skip("libcurl 7.76 is not installed (tools/dev/fetch-s3-tools)")
     a, env = table_member(box), {"LD_LIBRARY_PATH": folder}
     insert(a, 1)
     dust("archive", a.path, "--to", url, "--once", env=env)

@@ -17,7 +17,7 @@ import pytest
 
 from cluster import LIB, PYTHON, ROOT
 
-BENCHMARK = Path(ROOT) / "tools" / "benchmark"
+BENCHMARK = Path(ROOT) / "tools/dev/benchmark"
 BUILD = os.path.dirname(LIB)
 sys.path.append(str(BENCHMARK))
 
@@ -27,9 +27,10 @@ import served  # noqa: E402
 import systems  # noqa: E402
 import workloads  # noqa: E402
 
-pytestmark = pytest.mark.skipif(not os.path.exists(f"{BUILD}/tools/bench-script"), reason="built with -Dbench=false")
-needs_http = pytest.mark.skipif(not os.path.exists(f"{BUILD}/tools/bench-http"), reason="built without http-parser")
-needs_etcd = pytest.mark.skipif(not os.path.exists(f"{BUILD}/tools/bench-etcd") or not shutil.which("etcd"),
+PROGRAMS = f"{BUILD}/tools/dev/benchmark"
+pytestmark = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-script"), reason="built with -Dbench=false")
+needs_http = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-http"), reason="built without http-parser")
+needs_etcd = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-etcd") or not shutil.which("etcd"),
                                 reason="tools/bench has not installed etcd and its client")
 
 

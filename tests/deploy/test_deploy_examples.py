@@ -1,4 +1,4 @@
-"""The examples in tools/deploy, run with the command lines, environment and mounts that their files give."""
+"""The examples in tools/packaging/deploy, run with the command lines, environment and mounts that their files give."""
 import json
 import os
 import re
@@ -15,7 +15,7 @@ from cluster import LIB, PYTHON, wait_until
 from containers import Mount, Network, Spec
 from tool import run
 
-EXAMPLES = Path(__file__).resolve().parents[2] / "tools" / "deploy"
+EXAMPLES = Path(__file__).resolve().parents[2] / "tools/packaging/deploy"
 DOCKERFILE = (EXAMPLES / "Dockerfile").read_text()
 ENTRYPOINT = json.loads(re.search(r"^ENTRYPOINT (.*)", DOCKERFILE, re.M)[1])
 HEALTHCHECK = json.loads(re.search(r"^HEALTHCHECK .* CMD (.*)", DOCKERFILE, re.M)[1])

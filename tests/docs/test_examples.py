@@ -129,7 +129,7 @@ def test_commands_print_what_the_page_shows(box, page, least_outputs):
 def test_build_instructions_name_real_packages_and_options():
     build, = [block.text for block in blocks(GETTING_STARTED.read_text()) if block.heading == BUILD_HEADING]
     packages = re.search(r"apt-get install (.*)", build.replace("\\\n", ""))[1].split()
-    installed_by_tools = re.findall(r"[\w.+-]+", (ROOT / "tools" / "lib.sh").read_text())
+    installed_by_tools = re.findall(r"[\w.+-]+", (ROOT / "tools/dev/lib.sh").read_text())
     assert len(packages) >= 10
     assert set(packages) <= set(installed_by_tools)
     for option in re.findall(r"-D(\w+)=", build):

@@ -16,6 +16,7 @@ from cluster import LIB, PYTHON, SLOW, Box, child_env
 from manual import ROOT, section, table_rows
 
 REFERENCE = (ROOT / "docs" / "reference.md").read_text()
+COMMAND = ["tools/common", "tools/run", "tools/dust"]
 
 # Runs in a child process, because a member stays up until its process exits.
 ASK_MEMBER = """
@@ -150,7 +151,7 @@ def test_which_subcommands_take_an_option():
 
 
 def test_environment_variables():
-    names = re.findall(r'\b(?:[gs]etenv|variable)\("(\w+)"', source("vfs", "raft", "ext", "tools/dust"))
+    names = re.findall(r'\b(?:[gs]etenv|variable)\("(\w+)"', source("vfs", "raft", "ext", *COMMAND))
     assert_explained(set(names) - {"DUST_" + row[0].upper() for row in option_table()}, "Environment variables", 6)
 
 
@@ -167,7 +168,7 @@ def test_flags():
 
 
 def test_exit_codes():
-    assert_explained(re.findall(r"\bEXIT_\w+ (?:= )?(\d+)", source("tools/dust")), "Exit codes", 8)
+    assert_explained(re.findall(r"\bEXIT_\w+ (?:= )?(\d+)", source(*COMMAND)), "Exit codes", 8)
 
 
 def test_c_functions():

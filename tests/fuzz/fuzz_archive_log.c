@@ -1,5 +1,5 @@
-/* tools/archive/walk, point and image: the body of a log object is checked and applied. The input is a byte of flags
- * and the records.
+/* tools/archive/core/walk, point and image: the body of a log object is checked and applied. The input is a byte of
+ * flags and the records.
  *
  *     1  each entry's checksum is put right first
  *     2  and so is the id of each transaction of one chunk, and the parent of the next
@@ -8,8 +8,8 @@
 #include <unistd.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/archive/image.h"
-#include "tools/archive/walk.h"
+#include "tools/archive/core/walk.h"
+#include "tools/archive/restore/image.h"
 #include "vfs/format/entry_impl.h"
 
 #define PAGE_SIZE 512u

@@ -3,12 +3,12 @@
 #include <ctype.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/archive/credential_reply.h"
-#include "tools/archive/match.h"
-#include "tools/archive/names.h"
-#include "tools/archive/s3_reply.h"
-#include "tools/archive/s3_settings.h"
-#include "tools/dust/times.h"
+#include "tools/archive/aws/credential_reply.h"
+#include "tools/archive/aws/s3_reply.h"
+#include "tools/archive/format/names.h"
+#include "tools/archive/target/s3_settings.h"
+#include "tools/archive/util/match.h"
+#include "tools/common/times.h"
 #include "vfs/util/wall_clock.h"
 
 #define NOW_US ((uint64_t)1800000000 * 1000000)

@@ -15,7 +15,7 @@ def promtool():
     """Runs it, and returns what it has printed."""
     path = shutil.which("promtool") or shutil.which(os.path.join(ROOT, "build", "promtool"))
     if path is None:
-        pytest.skip("promtool is missing: run tools/fetch-promtool")
+        pytest.skip("promtool is missing: run tools/dev/fetch-promtool")
 
     def run(*args, stdin=""):
         done = subprocess.run([path, *args], input=stdin, capture_output=True, text=True, timeout=120)

@@ -276,8 +276,8 @@ def fail(text):
 
 
 def shell(function, *args):
-    """Call a function of tools/lib.sh; whether it succeeded."""
-    argv = ["bash", "-c", '. tools/lib.sh; "$@"', "bash", function, *args]
+    """Call a function of tools/dev/lib.sh; whether it succeeded."""
+    argv = ["bash", "-c", '. tools/dev/lib.sh; "$@"', "bash", function, *args]
     return subprocess.run(argv, cwd=ROOT, stdin=subprocess.DEVNULL).returncode == 0
 
 
@@ -347,9 +347,9 @@ def main(args):
     if packages and not shell("dust_install", *packages):
         fail("cannot install the packages that the tests need: " + " ".join(packages))
     if check_packages.needs_promtool(plan):
-        subprocess.run([os.path.join(ROOT, "tools", "fetch-promtool")], stdin=subprocess.DEVNULL)
+        subprocess.run([os.path.join(ROOT, "tools", "dev", "fetch-promtool")], stdin=subprocess.DEVNULL)
     if check_packages.needs_s3_tools(plan):
-        subprocess.run([os.path.join(ROOT, "tools", "fetch-s3-tools")], stdin=subprocess.DEVNULL)
+        subprocess.run([os.path.join(ROOT, "tools", "dev", "fetch-s3-tools")], stdin=subprocess.DEVNULL)
     # The tests of the short tier mostly wait, and none of them keeps several cores busy.
     jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES + 1 if plan.short else max(1, CORES)))
     if plan.lint and "normal" not in plan.builds:

@@ -108,7 +108,7 @@ def move_logs(copy: Path, folder: Path) -> None:
 def _check_in(root: Path, tree: Path, logs: Path, result: Result, say: Callable[[str], None]) -> None:
     say(f"debian13: making a root in {root.relative_to(tree)}/")
     copy_tree(tree, root.parent / TREE)  # first, so that later edits of the tree are not tested
-    fresh_root.run("bash", "-c", '. "$0"; dust_install debootstrap', tree / "tools/lib.sh")
+    fresh_root.run("bash", "-c", '. "$0"; dust_install debootstrap', tree / "tools/dev/lib.sh")
     (logs / "root.log").write_text(fresh_root.bootstrap("trixie", root) + add_micromamba(root), errors="replace")
     (root.parent / TREE).rename(root / TREE)
     for name, args in RUNS.items():

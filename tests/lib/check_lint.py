@@ -1,4 +1,4 @@
-"""Runs tools/lint for tools/check, and reads its result."""
+"""Runs tools/dev/lint for tools/check, and reads its result."""
 import os
 import re
 import subprocess
@@ -9,7 +9,7 @@ def run(root: str, files: list[str]) -> tuple[dict[str, int], list[str]]:
     """Prints the findings as they come. Returns the counts of steps by status, and the names of the failed steps."""
     counts = {"passed": 0, "failed": 0, "skipped": 0}
     failed = []
-    command = [sys.executable, "-B", os.path.join(root, "tools", "lint"), *files]
+    command = [sys.executable, "-B", os.path.join(root, "tools", "dev", "lint"), *files]
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                           text=True, errors="replace") as lint:
         assert lint.stdout is not None
@@ -22,5 +22,5 @@ def run(root: str, files: list[str]) -> tuple[dict[str, int], list[str]]:
                 print("    " + line, end="", flush=True)
     if lint.returncode != 0 and not failed:
         counts["failed"] += 1
-        failed.append(f"tools/lint exited with status {lint.returncode}")
+        failed.append(f"tools/dev/lint exited with status {lint.returncode}")
     return counts, failed

@@ -45,10 +45,10 @@ def needed(plan: Plan) -> list[str]:
 
 
 def needs_promtool(plan: Plan) -> bool:
-    """It is unpacked by tools/fetch-promtool rather than installed."""
+    """It is unpacked by tools/dev/fetch-promtool rather than installed."""
     return "http" in plan.builds.get("normal", []) and plan.runs_whole("normal", "http")
 
 
 def needs_s3_tools(plan: Plan) -> bool:
-    """tools/fetch-s3-tools installs them into the build folder."""
+    """tools/dev/fetch-s3-tools installs them into the build folder."""
     return any("archive" in suites for suites in plan.builds.values())

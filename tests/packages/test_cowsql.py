@@ -19,7 +19,7 @@ def run(*argv, **env):
 def build(tmp_path_factory):
     if run("pkg-config", "--modversion", "raft").startswith("0.22."):
         pytest.skip("every other test uses cowsql's raft on this system")
-    fetched = subprocess.run([ROOT / "tools/fetch-cowsql"], capture_output=True, text=True)
+    fetched = subprocess.run([ROOT / "tools/dev/fetch-cowsql"], capture_output=True, text=True)
     if fetched.returncode != 0:
         pytest.skip(fetched.stderr.strip())
     folder = tmp_path_factory.mktemp("cowsql")

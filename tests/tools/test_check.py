@@ -116,20 +116,20 @@ def test_a_smoke_entry_outside_the_suites_is_rejected(tmp_path):
 
 
 def test_a_lint_that_crashes_counts_as_a_failure(tmp_path):
-    (tmp_path / "tools/lint").mkdir(parents=True)
-    (tmp_path / "tools/lint/__main__.py").write_text("print('PASSED includes')\nraise OSError\n")
+    (tmp_path / "tools/dev/lint").mkdir(parents=True)
+    (tmp_path / "tools/dev/lint/__main__.py").write_text("print('PASSED includes')\nraise OSError\n")
     counts, _ = check_lint.run(str(tmp_path), [])
     assert counts == {"passed": 1, "failed": 1, "skipped": 0}
 
 
 def scratch_project(root, tests):
-    """A meson project with a copy of tools/lib.sh, whose unit tests compile with a warning."""
-    (root / "tools").mkdir(exist_ok=True)
-    (root / "tools/lib.sh").write_text((ROOT / "tools/lib.sh").read_text())
+    """A meson project with a copy of tools/dev/lib.sh, whose unit tests compile with a warning."""
+    (root / "tools/dev").mkdir(parents=True, exist_ok=True)
+    (root / "tools/dev/lib.sh").write_text((ROOT / "tools/dev/lib.sh").read_text())
     (root / "main.c").write_text("int main(void) { int unused; return 0; }\n")
     (root / "meson.build").write_text("project('dust', 'c')\n" + "".join(
         f"test('{name}', executable('test_{name}', 'main.c'), suite: 'unit')\n" for name in tests))
-    return lambda *args: run("bash", "-c", '. tools/lib.sh; "$@"', "bash", *args, cwd=root)
+    return lambda *args: run("bash", "-c", '. tools/dev/lib.sh; "$@"', "bash", *args, cwd=root)
 
 
 def test_werror_applies_to_a_folder_that_was_built_without_it(tmp_path):

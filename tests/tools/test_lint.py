@@ -1,4 +1,4 @@
-"""tools/lint on a scratch tree that has the project's lint settings: each kind of mistake fails its step."""
+"""tools/dev/lint on a scratch tree that has the project's lint settings: each kind of mistake fails its step."""
 import re
 import shutil
 import subprocess
@@ -9,8 +9,8 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 SETTINGS = [".clang-format", ".clang-tidy", ".flake8", ".gitignore", ".shellcheckrc", "compile_flags.txt", "mypy.ini",
-            "tools/lint/folders.txt", "tools/http/console/.eslintrc.json"]
-EXEMPT = "tools/lint/exempt.txt"
+            "tools/dev/lint/folders.txt", "tools/http/console/.eslintrc.json"]
+EXEMPT = "tools/dev/lint/exempt.txt"
 
 MISFORMATTED_C = "int   answer(void) { return 42; }\n"
 REDUNDANT_C = "static inline int same(int a)\n{\n    return a == a;\n}\n"
@@ -63,8 +63,8 @@ class Scratch:
 
     def lint(self, *files, failed=()):
         """Runs the lint, asserts that exactly the steps `failed` fail, and returns the output."""
-        done = subprocess.run([sys.executable, "-B", ROOT / "tools/lint", "--root", self.root, *files], cwd=self.root,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=200)
+        done = subprocess.run([sys.executable, "-B", ROOT / "tools/dev/lint", "--root", self.root, *files],
+                              cwd=self.root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=200)
         assert sorted(re.findall(r"^FAILED (\S+)", done.stdout, re.M)) == sorted(failed), done.stdout
         assert re.search(rf"^\d+ passed, {len(failed)} failed, \d+ skipped\n\Z", done.stdout, re.M), done.stdout
         assert done.returncode == (1 if failed else 0)
@@ -145,7 +145,7 @@ def test_permitted_includes_pass(tree):
 
 
 def test_a_tool_cannot_include_a_private_header(tree):
-    tree.write("tools/new.h", '#include "vfs/store/store_impl.h"\n')
+    tree.write("tools/dust/new.h", '#include "vfs/store/store_impl.h"\n')
     assert "private to vfs/store/" in tree.lint(failed=["includes"])
 
 
@@ -162,6 +162,28 @@ def test_an_upward_call_fails_without_any_include(tree):
     assert "PASSED calls" in tree.lint()
     tree.write("vfs/util/old.c", "\nint high(void);\nint answer(void) { return high(); }\n")
     assert "vfs/util/old.c:2: uses high of vfs/db/high.c" in tree.lint(failed=["calls"])
+
+
+def test_the_tools_have_an_order_too(tree):
+    tree.write("tools/dust/high.h", "int command(void);\n")
+    tree.write("tools/archive/core/low.h", '#include "tools/dust/high.h"\n')
+    assert "tools/dust/ is above tools/archive/core/" in tree.lint(failed=["includes"])
+
+
+def test_a_large_cycle_of_calls_in_the_tools_fails(tree):
+    def write_cycle(length):
+        for i in range(9):
+            callee = f"f{(i + 1) % length}"
+            tree.write(f"tools/dust/f{i}.c", f"int {callee}(int n);\n\nint f{i}(int n)\n{{\n"
+                                             f"    return n > 0 ? {callee}(n - 1) : 0;\n}}\n")
+
+    sources = ", ".join(f"'tools/dust/f{i}.c'" for i in range(9))
+    tree.write("meson.build", f"project('scratch', 'c')\nshared_library('command', {sources})\n")
+    write_cycle(8)
+    subprocess.run(["meson", "setup", "build"], cwd=tree.root, check=True, capture_output=True)
+    assert "PASSED calls" in tree.lint()
+    write_cycle(9)
+    assert "9 files call each other in a cycle" in tree.lint(failed=["calls"])
 
 
 @pytest.mark.parametrize("committed", [False, True])

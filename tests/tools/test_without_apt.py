@@ -38,7 +38,7 @@ def test_missing_libraries_are_named(path):
 
 
 def test_a_system_that_can_build_goes_on(path):
-    done = run(path, "-c", ". tools/lib.sh; dust_install && dust_install wrk && echo went on")
+    done = run(path, "-c", ". tools/dev/lib.sh; dust_install && dust_install wrk && echo went on")
     assert (done.returncode, done.stderr) == (0, "")
     note, last = done.stdout.splitlines()
     assert note.endswith(": wrk") and last == "went on"

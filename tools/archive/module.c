@@ -1,9 +1,9 @@
-#include "tools/archive/module.h"
+#include "tools/archive/core/module.h"
 
 #include "ext/util/version.h"
-#include "tools/archive/archiver.h"
-#include "tools/archive/readers.h"
-#include "tools/archive/target.h"
+#include "tools/archive/restore/readers.h"
+#include "tools/archive/target/target.h"
+#include "tools/archive/upload/archiver.h"
 
 static int check_url(const char *url, struct err *e)
 {

@@ -4,7 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/dust/times.h"
+#include "tools/common/complain.h"
+#include "tools/common/times.h"
 #include "vfs/util/typed.h"
 #include "vfs/util/wall_clock.h"
 
@@ -282,7 +283,7 @@ int archive_flags_finish(const struct command *c, struct archive_settings **out)
     o->interval_ms = INTERVAL_MS;
     for (enum flag i = 0; rv == EXIT_OK && i < FLAGS; i++) {
         const char *variable = flags[i].variable != NULL && belongs_to(&flags[i], c) ? getenv(flags[i].variable) : NULL;
-        bool is_idle = (c->run == run_serve || c->run == run_run) && i > ARCHIVE && o->n_urls == 0;
+        bool is_idle = (c->id == COMMAND_SERVE || c->id == COMMAND_RUN) && i > ARCHIVE && o->n_urls == 0;
 
         if (given[i] != NULL && is_idle) {
             rv = complain(EXIT_USAGE, "%s has no effect without --archive. Add --archive URL", flags[i].name);

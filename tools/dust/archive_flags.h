@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "tools/archive/module.h"
+#include "tools/archive/core/module.h"
 #include "tools/dust/command.h"
 
 struct archive_flag;

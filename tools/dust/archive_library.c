@@ -1,52 +1,40 @@
 #include "tools/dust/archive_library.h"
 
-#include <dlfcn.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "ext/dust.h"
 #include "ext/util/version.h"
-#include "tools/dust/command.h"
-#include "tools/dust/preload_path.h"
+#include "tools/common/complain.h"
+#include "tools/common/libraries.h"
 #include "vfs/util/clock.h"
 
 #define TERMINAL_EVERY_MS 100u
 #define FIRST_LINE_MS 1000u
 #define LINE_EVERY_MS 5000u
 
-static int load(const struct archive_module **out)
-{
-    char folder[PATH_MAX], path[PATH_MAX];
-    void *library;
+_Static_assert(offsetof(struct archive_module, version) == 0, "module_load reads it");
 
-    if (!library_find(ARCHIVE_MODULE_FILE, folder, path)) {
-        return complain(EXIT_FAILED,
-            "this dust was built without support for archives, " ARCHIVE_MODULE_FILE
-            ". Install the development files of libcurl and zstd, and build it again. On Debian or Ubuntu: sudo "
-            "apt-get install libcurl4-openssl-dev libzstd-dev");
-    }
-    library = dlopen(path, RTLD_NOW);
-    if (library == NULL) {
-        return complain(EXIT_FAILED,
-            "archives need libcurl and zstd (%s). On Debian or Ubuntu, run: sudo apt-get install libcurl4 libzstd1 "
-            "ca-certificates. On Fedora: sudo dnf install libcurl libzstd",
-            dlerror());
-    }
-    *out = dlsym(library, ARCHIVE_MODULE_SYMBOL);
-    if (*out == NULL || strcmp((*out)->version, DUST_VERSION_TEXT) != 0) {
-        return complain(EXIT_FAILED, "%s belongs to another version of dust. Build or install dust again", path);
-    }
-    return EXIT_OK;
-}
+static const struct module_file library = {
+    .name = ARCHIVE_MODULE_FILE,
+    .symbol = ARCHIVE_MODULE_SYMBOL,
+    .not_built = "this dust was built without support for archives, " ARCHIVE_MODULE_FILE
+                 ". Install the development files of libcurl and zstd, and build it again. On Debian or Ubuntu: sudo "
+                 "apt-get install libcurl4-openssl-dev libzstd-dev",
+    .needs = "archives need libcurl and zstd",
+    .remedy = "On Debian or Ubuntu, run: sudo apt-get install libcurl4 libzstd1 ca-certificates. On Fedora: sudo dnf "
+              "install libcurl libzstd",
+};
 
 int archive_library_load(const char *const *urls, unsigned n_urls, const struct archive_module **out)
 {
-    const struct archive_module *module = NULL;
-    int rv = load(&module);
+    const struct archive_module *module = module_load(&library);
+    int rv = module != NULL ? EXIT_OK : EXIT_FAILED;
     struct err e;
 
-    for (unsigned i = 0; rv == EXIT_OK && module != NULL && i < n_urls; i++) {
+    for (unsigned i = 0; rv == EXIT_OK && i < n_urls; i++) {
         rv = module->check_url(urls[i], &e) == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "%s", e.text);
     }
     *out = module;

@@ -2,7 +2,7 @@
 #ifndef DUST_TOOLS_ARCHIVE_LIBRARY_H
 #define DUST_TOOLS_ARCHIVE_LIBRARY_H
 
-#include "tools/archive/module.h"
+#include "tools/archive/core/module.h"
 
 /* Loads it, and checks the URLs. Returns an exit code. */
 int archive_library_load(const char *const *urls, unsigned n_urls, const struct archive_module **out);

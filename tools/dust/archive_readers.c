@@ -5,10 +5,15 @@
 
 #include "ext/util/folder.h"
 #include "raft/util/address_input.h"
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/common/text.h"
 #include "tools/dust/archive_flags.h"
 #include "tools/dust/archive_library.h"
+#include "tools/dust/archive_readers.h"
 #include "tools/dust/placeholder.h"
 #include "tools/dust/stop.h"
+#include "tools/dust/subcommands.h"
 
 static void say(const char *line)
 {

@@ -3,10 +3,16 @@
 #include <signal.h>
 #include <string.h>
 
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
 #include "tools/dust/archive_flags.h"
 #include "tools/dust/archive_library.h"
+#include "tools/dust/checkpoint_status.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/query.h"
 #include "tools/dust/restore_if_empty.h"
 #include "tools/dust/stop.h"
+#include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
 
 #define LAST_UPLOAD_MS 5000u

@@ -10,8 +10,12 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "command.h"
-#include "stop.h"
+#include "tools/common/complain.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/output.h"
+#include "tools/dust/query.h"
+#include "tools/dust/stop.h"
+#include "tools/dust/subcommands.h"
 
 #define CLIENTS_MAX 512
 #define STAGES_MAX 16

@@ -4,10 +4,16 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "command.h"
-#include "deadline.h"
 #include "raft/identity/key.h"
 #include "raft/util/smallfile.h"
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/common/text.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/deadline.h"
+#include "tools/dust/progress.h"
+#include "tools/dust/query.h"
+#include "tools/dust/subcommands.h"
 
 #define NOT_CONFIRMED "the cluster has not confirmed the change, which may still take effect"
 

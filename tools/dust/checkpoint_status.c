@@ -2,8 +2,11 @@
 #include <limits.h>
 #include <stdio.h>
 
-#include "command.h"
 #include "raft/identity/member.h"
+#include "tools/common/complain.h"
+#include "tools/dust/checkpoint_status.h"
+#include "tools/dust/output.h"
+#include "tools/dust/query.h"
 #include "vfs/format/mark.h"
 
 /* A row whose value is not known is left out. */

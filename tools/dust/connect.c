@@ -1,158 +1,36 @@
-/* Connections, and what their errors mean to whoever called the program. */
+/* See connect.h. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-#include "command.h"
-#include "schema.h"
-#include "deadline.h"
-#include "dust.h"
+#include "ext/dust.h"
 #include "ext/member/option_table.h"
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/common/text.h"
+#include "tools/dust/checkpoint_status.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/deadline.h"
+#include "tools/dust/query.h"
+#include "tools/dust/schema.h"
 
 #define LEADER_WAIT_MS 1500
-#define STALE "PRAGMA dust_consistency = stale"
 #define LOCAL "PRAGMA dust_consistency = local" /* whatever level the member keeps */
 #define OWN_LEVEL_SIZE 64
 #define LEADER_LOOK_MS 20
 #define COMMIT_WAIT_MIN_MS 1000 /* --timeout 0 means not to wait for a lock, but every commit takes some time */
 #define NO_ANSWER "no leader is known, or the leader or the member's host process does not answer"
 
-const char *real_path(const char *path, char out[REAL_PATH_SIZE])
-{
-    sqlite3_vfs *vfs = sqlite3_vfs_find(NULL);
-
-    /* Through a link, the result is SQLITE_OK_SYMLINK. */
-    return vfs != NULL && (vfs->xFullPathname(vfs, path, REAL_PATH_SIZE, out) & 0xff) == SQLITE_OK ? out : path;
-}
-
-bool is_member(const char *path)
-{
-    char dir[4096], real[REAL_PATH_SIZE];
-    struct stat st;
-
-    path = real_path(path, real);
-    return snprintf(dir, sizeof dir, "%s-dust", path) < (int)sizeof dir && stat(dir, &st) == 0 && S_ISDIR(st.st_mode);
-}
-
 int database_argument(const struct request *r)
 {
     return r->n == 2 && is_member(r->args[0]) && !is_member(r->args[1]) ? 0 : r->n - 1;
 }
 
-int exit_code(int rc)
-{
-    switch (rc & 0xff) {
-    case SQLITE_OK:
-    case SQLITE_ROW:
-    case SQLITE_DONE:
-        return EXIT_OK;
-    case SQLITE_BUSY:
-    case SQLITE_LOCKED:
-        return EXIT_BUSY;
-    default:
-        return rc == SQLITE_IOERR_COMMIT_ATOMIC ? EXIT_UNKNOWN : EXIT_FAILED;
-    }
-}
-
-/* What dust has to say about a connection's last failure; SQLite's own words say little. It is asked at a level at which
- * nothing has to be confirmed: the failure may be that nothing can be. */
-static char *reason(sqlite3 *db)
-{
-    char *level = one_text(db, "PRAGMA dust_consistency", NULL), *why, *back;
-
-    sqlite3_exec(db, STALE, NULL, NULL, NULL);
-    why = one_text(db, "SELECT value FROM temp.dust_status WHERE name = 'connection_error'", NULL);
-    back = level != NULL ? sqlite3_mprintf("PRAGMA dust_consistency = %s", level) : NULL;
-    if (back != NULL) {
-        sqlite3_exec(db, back, NULL, NULL, NULL);
-    }
-    sqlite3_free(back);
-    sqlite3_free(level);
-    return why;
-}
-
-void strip_extension_prefix(char *text)
-{
-    static const char prefix[] = "automatic extension loading failed: ";
-
-    while (text != NULL && (text = strstr(text, prefix)) != NULL) {
-        const char *rest = text + strlen(prefix);
-
-        memmove(text, rest, strlen(rest) + 1);
-    }
-}
-
-int complain_sql(sqlite3 *db, const char *what)
-{
-    int rc = sqlite3_extended_errcode(db);
-    char *said = sqlite3_mprintf("%s", sqlite3_errmsg(db)), *why = NULL;
-
-    if ((rc & 0xff) == SQLITE_BUSY || (rc & 0xff) == SQLITE_READONLY || rc == SQLITE_IOERR_COMMIT_ATOMIC) {
-        why = reason(db);
-    }
-    strip_extension_prefix(said);
-    strip_extension_prefix(why);
-    complain(EXIT_OK, "%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "", said != NULL ? said : "out of memory",
-        why != NULL ? ": " : "", why != NULL ? why : "");
-    if (rc == SQLITE_IOERR_COMMIT_ATOMIC) {
-        complain(EXIT_OK, "the transaction may or may not have committed. Before you retry it, run "
-                          "`SELECT dust_outcome('ID')` with the id shown above");
-    }
-    sqlite3_free(said);
-    sqlite3_free(why);
-    return exit_code(rc);
-}
-
-static sqlite3_stmt *statement(sqlite3 *db, const char *sql, const char *arg)
-{
-    sqlite3_stmt *stmt = NULL;
-
-    if (sqlite3_prepare_v2(db, sql, -1, &stmt, NULL) != SQLITE_OK ||
-        (arg != NULL && sqlite3_bind_text(stmt, 1, arg, -1, SQLITE_TRANSIENT) != SQLITE_OK) ||
-        sqlite3_step(stmt) != SQLITE_ROW) {
-        sqlite3_finalize(stmt);
-        return NULL;
-    }
-    return stmt;
-}
-
-char *one_text(sqlite3 *db, const char *sql, const char *arg)
-{
-    sqlite3_stmt *stmt = statement(db, sql, arg);
-    const unsigned char *v = stmt != NULL ? sqlite3_column_text(stmt, 0) : NULL;
-    char *text = v != NULL ? sqlite3_mprintf("%s", v) : NULL;
-
-    sqlite3_finalize(stmt);
-    return text;
-}
-
-int print_answer(sqlite3 *db, const char *sql, const char *arg)
-{
-    char *text = one_text(db, sql, arg);
-
-    if (text == NULL) {
-        return complain_sql(db, NULL);
-    }
-    print_line("%s", text);
-    sqlite3_free(text);
-    return EXIT_OK;
-}
-
 void print_stays(const char *path)
 {
     print_line("It is up as long as a program has it open: open %s in yours, or run `dust serve %s`.", path, path);
-}
-
-int64_t one_int(sqlite3 *db, const char *sql, int64_t or_else)
-{
-    sqlite3_stmt *stmt = statement(db, sql, NULL);
-    int64_t v = stmt != NULL ? sqlite3_column_int64(stmt, 0) : or_else;
-
-    sqlite3_finalize(stmt);
-    return v;
 }
 
 static int opened(const struct request *r, const char *path, const char *level, int rc, sqlite3 **db)

@@ -1,15 +1,21 @@
 /* backup, restore, recover. */
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "archive_flags.h"
-#include "command.h"
-#include "deadline.h"
-#include "dust.h"
+#include "ext/dust.h"
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/common/text.h"
+#include "tools/dust/archive_flags.h"
+#include "tools/dust/archive_readers.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/deadline.h"
+#include "tools/dust/progress.h"
+#include "tools/dust/query.h"
+#include "tools/dust/subcommands.h"
 #include "vfs/format/mark.h"
 
 /* The database of this connection to a new file. */
@@ -51,19 +57,6 @@ int run_backup(struct request *r)
 }
 
 /* ---- restore ---- */
-
-/* A copy of a member's file, without its folder, has the marks of its cluster on it. */
-bool has_marks(const char *path, bool alone)
-{
-    unsigned char header[HEADER_SIZE] = {0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    bool marks = fd >= 0 && pread(fd, header, sizeof header, 0) == sizeof header && mark_read(header, NULL) == MARK_DUST;
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    return marks && (!alone || mark_is_alone(header));
-}
 
 /* Whatever SQLite can read. */
 static int copied(const struct request *r, const char *from, const char *to)

@@ -1,11 +1,17 @@
 /* See deadline.h. */
-#include "deadline.h"
+#include "tools/dust/deadline.h"
 
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/dust/command.h"
+#include "tools/dust/output.h"
+#include "tools/dust/progress.h"
+#include "tools/dust/query.h"
 
 #define GRACE_MS 500     /* lets the library report its own, more exact reason first */
 #define SHORTEST_MS 1500 /* starting a member takes time too, even if nothing has to be waited for */

@@ -8,7 +8,9 @@
 #ifndef DUST_TOOLS_DEADLINE_H
 #define DUST_TOOLS_DEADLINE_H
 
-#include "command.h"
+#include <sqlite3.h>
+
+#include "tools/dust/command.h"
 
 /* Start the timer. It starts over if the files of the database `path` have grown, as they do while data is fetched.
  * `why` becomes part of the error message. Both must stay valid. */

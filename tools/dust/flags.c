@@ -6,6 +6,8 @@
 #include <unistd.h>
 
 #include "ext/member/misspelled.h"
+#include "tools/common/complain.h"
+#include "tools/dust/command.h"
 #include "vfs/util/typed.h"
 
 #define NAME_COLUMNS 22
@@ -128,7 +130,7 @@ static void warn_of_misspelled_variables(const struct request *r)
         if (misspelled_variable(entry, &e)) {
             complain(EXIT_OK, "warning: %s", e.text);
             snprintf(name, sizeof name, "%.*s", (int)strcspn(entry, "="), entry);
-            if (r->command->run != run_run) {
+            if (r->command->id != COMMAND_RUN) {
                 unsetenv(name);
             }
         }
@@ -160,7 +162,7 @@ static int read_variable(struct request *r, const struct member_option *opt)
 
 static bool goes_into_uri(const struct command *c, const struct member_option *opt)
 {
-    return c->run != run_run && opt->scope == (makes_members(c) ? SCOPE_MEMBER : SCOPE_KEPT);
+    return c->id != COMMAND_RUN && opt->scope == (makes_members(c) ? SCOPE_MEMBER : SCOPE_KEPT);
 }
 
 /* Afterwards r->values has the option only if it goes into the URI. */
@@ -200,14 +202,14 @@ static void copy_fields(struct request *r)
 static void default_join_timeout(struct request *r)
 {
     const struct member_option *opt = option_named("join_timeout");
-    bool is_service = r->command->run == run_serve || r->command->run == run_run;
+    bool is_service = r->command->id == COMMAND_SERVE || r->command->id == COMMAND_RUN;
     const char *db = getenv("DUST_DB");
 
     if (is_service && r->join != NULL && value_of(r, "join_timeout") == NULL && value_of(r, "timeout") == NULL &&
-        (r->command->run == run_serve || r->db != NULL || !typed_is_blank(db))) {
+        (r->command->id == COMMAND_SERVE || r->db != NULL || !typed_is_blank(db))) {
         r->values[opt - option_table] = "0";
     }
-    if (r->join != NULL && value_of(r, "join_timeout") == NULL && r->command->run != run_run) {
+    if (r->join != NULL && value_of(r, "join_timeout") == NULL && r->command->id != COMMAND_RUN) {
         r->values[opt - option_table] = value_of(r, "timeout");
     }
 }
@@ -217,7 +219,7 @@ static void warn_without_patterns(const struct request *r)
 {
     char flag[OPTION_NAME_MAX], variable[OPTION_NAME_MAX];
 
-    if (r->command->run != run_run || r->db != NULL || !typed_is_blank(getenv("DUST_DB")) || r->bind != NULL ||
+    if (r->command->id != COMMAND_RUN || r->db != NULL || !typed_is_blank(getenv("DUST_DB")) || r->bind != NULL ||
         r->join != NULL) {
         return;
     }
@@ -248,7 +250,7 @@ int flags_finish(struct request *r)
     for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {
         rv = pass_on(r, opt);
     }
-    if (makes_members(c) && c->run != run_run) {
+    if (makes_members(c) && c->id != COMMAND_RUN) {
         unsetenv("DUST_DB");
     }
     return rv;

@@ -1,5 +1,5 @@
 /* See holder.h. */
-#include "holder.h"
+#include "tools/dust/holder.h"
 
 #include <fcntl.h>
 #include <poll.h>
@@ -10,10 +10,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "archiving.h"
-#include "command.h"
-#include "dust.h"
-#include "stop.h"
+#include "ext/dust.h"
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/archiving.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/stop.h"
+#include "tools/run/keeper.h"
 #include "vfs/util/patterns.h"
 
 #define RETRY_MS 1000

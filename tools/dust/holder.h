@@ -1,4 +1,4 @@
-/* holder - a process that keeps one member running for `dust run` (keeper.h).
+/* holder - a process that keeps one member running for `dust run` (tools/run/keeper.h).
  *
  * It opens the database as the program would, and closes the connection again. The member then runs on in this process,
  * or this process stands by to take it over. Unless it archives, it holds no connection, so the program's last
@@ -7,19 +7,14 @@
  *   opening   Tries until it succeeds, and logs each new reason for waiting. SIGTERM ends it at once. With
  *             --restore-if-empty, the first holder tries only once.
  *   holding   Ends on SIGTERM, with a last upload, a hand-over and a checkpoint, or when the data directory is gone or
- * replaced. */
+ *             replaced. */
 #ifndef DUST_TOOLS_HOLDER_H
 #define DUST_TOOLS_HOLDER_H
 
-#include <signal.h>
 #include <stdbool.h>
 #include <sys/types.h>
 
-#define HOLDER_SILENCE SIGURG /* makes a holder close its stderr; ignored until the holder is ready for it */
-
-/* Call this in a new child of the keeper. Unless `report_fd` is -1, it gets one byte: the exit code for `dust run`, or
- * 0 if the program may start. `program`, unless 0, gets SIGTERM if --restore-if-empty then forbids the member to run.
- */
+/* A holder_fn. */
 _Noreturn void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, int report_fd);
 
 #endif

@@ -1,5 +1,5 @@
-/* http - loads and runs the HTTP server for `dust serve` (tools/http/module.h). Without --http, all of it does nothing.
- * Main thread only. */
+/* http - loads and runs the HTTP server for `dust serve` (tools/http/core/module.h). Without --http, all of it
+ * does nothing. Main thread only. */
 #ifndef DUST_TOOLS_HTTP_H
 #define DUST_TOOLS_HTTP_H
 

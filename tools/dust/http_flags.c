@@ -5,7 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "tools/dust/command.h"
+#include "tools/common/complain.h"
 
 #define AT(field) offsetof(struct http_options, field)
 #define NAME_MAX_BYTES 40

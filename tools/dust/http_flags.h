@@ -4,7 +4,7 @@
 
 #include <stdio.h>
 
-#include "tools/http/module.h"
+#include "tools/http/core/module.h"
 
 struct http_flag;
 

@@ -3,9 +3,14 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "command.h"
-#include "deadline.h"
-#include "stop.h"
+#include "tools/common/complain.h"
+#include "tools/dust/checkpoint_status.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/deadline.h"
+#include "tools/dust/output.h"
+#include "tools/dust/query.h"
+#include "tools/dust/stop.h"
+#include "tools/dust/subcommands.h"
 
 #define FOLLOW_WAIT_MS 200
 #define FOLLOW_EACH_MS 100 /* each look reads all of the log */

@@ -2,106 +2,107 @@
  * hosts the member it is attached to that, else it is the host for as long as it runs. See dust(1). */
 #include <ctype.h>
 #include <limits.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "command.h"
-#include "dust.h"
+#include "ext/dust.h"
 #include "ext/util/version.h"
+#include "tools/common/complain.h"
 #include "tools/dust/archive_flags.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/http_flags.h"
+#include "tools/dust/output.h"
 #include "tools/dust/stop.h"
+#include "tools/dust/subcommands.h"
 
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
 
 static const struct command commands[] = {
-    {"serve", "app.db [--bind HOST:PORT [--join HOST:PORT,...]]", "run a member in the foreground until it is stopped",
+    {COMMAND_SERVE, "serve", "app.db [--bind HOST:PORT [--join HOST:PORT,...]]", "run a member in the foreground until it is stopped",
         "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"
         "--join joins an existing one. After that the path is enough. Events are logged\n"
         "to stderr. Stop it with Ctrl-C or SIGTERM.",
         OPT_TIMEOUT, 1, 1, run_serve},
-    {"start", "app.db --bind HOST:PORT", "start a new cluster with this database as its first member",
+    {COMMAND_START, "start", "app.db --bind HOST:PORT", "start a new cluster with this database as its first member",
         "The database keeps its contents, and is created if it does not exist. The\n"
         "command then exits: use `dust serve` or your program to keep the member running.",
         OPT_TIMEOUT, 1, 1, run_start},
-    {"join", "app.db --bind HOST:PORT --join HOST:PORT,...", "join an existing cluster with a new, empty database",
+    {COMMAND_JOIN, "join", "app.db --bind HOST:PORT --join HOST:PORT,...", "join an existing cluster with a new, empty database",
         "The command exits when the new member has received the data. Use `dust serve` or\n"
         "your program to keep it running; it becomes a voter only then.",
         OPT_TIMEOUT, 1, 1, run_join},
-    {"status", "app.db", "show the state of this member",
+    {COMMAND_STATUS, "status", "app.db", "show the state of this member",
         "Prints the table dust_status. It works even when the cluster has no leader.",
         OPT_JSON | OPT_TIMEOUT, 1, 1, run_status},
-    {"ready", "app.db", "exit with 0 if the member is running, caught up and has a leader",
+    {COMMAND_READY, "ready", "app.db", "exit with 0 if the member is running, caught up and has a leader",
         "Otherwise it prints the reason and exits with 1, within a second unless --timeout\n"
         "says otherwise. It never starts the member. Use it for health checks.",
         OPT_TIMEOUT, 1, 1, run_ready},
-    {"members", "app.db", "list the members of the cluster",
+    {COMMAND_MEMBERS, "members", "app.db", "list the members of the cluster",
         "Prints the table dust_members. It works even when the cluster has no leader.",
         OPT_JSON | OPT_TIMEOUT, 1, 1, run_members},
-    {"remove", "ID app.db", "remove a member from the cluster",
+    {COMMAND_REMOVE, "remove", "ID app.db", "remove a member from the cluster",
         "ID is the member to remove, as `dust members` lists it. app.db is the database\n"
         "of a member on this machine.",
         OPT_TIMEOUT, 2, 2, run_remove},
-    {"promote", "ID app.db", "make a standby a voter",
+    {COMMAND_PROMOTE, "promote", "ID app.db", "make a standby a voter",
         "ID is the standby, as `dust members` lists it. Voters count towards a majority.",
         OPT_TIMEOUT, 2, 2, run_promote},
-    {"demote", "ID app.db", "make a voter a standby",
+    {COMMAND_DEMOTE, "demote", "ID app.db", "make a voter a standby",
         "ID is the voter, as `dust members` lists it. A standby receives all data but\n"
         "does not count towards a majority.",
         OPT_TIMEOUT, 2, 2, run_demote},
-    {"transfer", "ID app.db", "transfer leadership to another voter",
+    {COMMAND_TRANSFER, "transfer", "ID app.db", "transfer leadership to another voter",
         "ID is the voter that should become the leader, as `dust members` lists it.",
         OPT_TIMEOUT, 2, 2, run_transfer},
-    {"leave", "app.db", "leave the cluster and make the database a plain one again",
+    {COMMAND_LEAVE, "leave", "app.db", "leave the cluster and make the database a plain one again",
         "app.db keeps its data. The data directory app.db-dust is deleted.",
         OPT_TIMEOUT, 1, 1, run_leave},
-    {"backup", "DEST app.db", "copy a consistent snapshot to a plain SQLite file",
+    {COMMAND_BACKUP, "backup", "DEST app.db", "copy a consistent snapshot to a plain SQLite file",
         "DEST must not exist. Reads and writes continue during the backup.",
         OPT_STALE | OPT_TIMEOUT, 2, 2, run_backup},
-    {"archive", "app.db --to URL", "back up continuously to a directory or to S3",
+    {COMMAND_ARCHIVE, "archive", "app.db --to URL", "back up continuously to a directory or to S3",
         "Uploads a snapshot, and then each second's transactions, until it is stopped. It\n"
         "may run on every member. For s3://, dust reads the AWS_ variables and ~/.aws, as\n"
         "the AWS tools do.",
         OPT_TIMEOUT, 1, 1, run_archive},
-    {"history", "URL", "list the transactions in an archive",
+    {COMMAND_HISTORY, "history", "URL", "list the transactions in an archive",
         "Prints the index, time, member and SQL of each, oldest first, and any gaps.",
         OPT_JSON | OPT_TIMEOUT, 1, 1, run_history},
-    {"verify", "URL", "check every object of an archive, and its hash chain",
+    {COMMAND_VERIFY, "verify", "URL", "check every object of an archive, and its hash chain",
         "Names each object that is damaged or missing, and exits with 1 if there is one.",
         OPT_TIMEOUT, 1, 1, run_verify},
-    {"restore", "SRC app.db [--bind HOST:PORT]", "restore from an archive, a backup or any SQLite database",
+    {COMMAND_RESTORE, "restore", "SRC app.db [--bind HOST:PORT]", "restore from an archive, a backup or any SQLite database",
         "SRC is an archive's URL or a file. app.db must not exist. With --bind it becomes\n"
         "the first member of a new cluster; a file needs that. Without --bind it is a\n"
         "plain database. An archive is restored to its end, unless you choose a point.",
         OPT_SKIP_DAMAGE | OPT_TIMEOUT, 2, 2, run_restore},
-    {"recover", "SRC DEST", "salvage a member's data after the majority is lost for good",
+    {COMMAND_RECOVER, "recover", "SRC DEST", "salvage a member's data after the majority is lost for good",
         "Writes the data of the stopped member SRC, including its log, to the new plain\n"
         "database DEST. SRC is not changed. Then run `dust start` on DEST.",
         OPT_FORCE, 2, 2, run_recover},
-    {"refetch", "app.db", "fetch a deleted or replaced database from the other members",
+    {COMMAND_REFETCH, "refetch", "app.db", "fetch a deleted or replaced database from the other members",
         "Stop the programs that use app.db first. The member keeps its id and its log. A\n"
         "file that is in the way is renamed to app.db-replaced.",
         OPT_TIMEOUT, 1, 1, run_refetch},
-    {"log", "app.db", "list the entries of the Raft log",
+    {COMMAND_LOG, "log", "app.db", "list the entries of the Raft log",
         "Prints the table dust_log. It works even when the cluster has no leader.",
         OPT_FOLLOW | OPT_JSON | OPT_TIMEOUT, 1, 1, run_log},
-    {"key", "[FILE]", "generate a key for a cluster or an archive",
+    {COMMAND_KEY, "key", "[FILE]", "generate a key for a cluster or an archive",
         "Writes the key to FILE, which must not exist, or prints it. Members need a key\n"
         "to use addresses other than loopback. Give each the same key with --keyfile.\n"
         "To encrypt an archive, pass a key with --archive-key.",
         0, 0, 1, run_key},
-    {"sql", "\"SQL\" app.db", "run SQL statements and print their rows",
+    {COMMAND_SQL, "sql", "\"SQL\" app.db", "run SQL statements and print their rows",
         "Separate statements with semicolons. The command stops at the first error.",
         OPT_JSON | OPT_STALE | OPT_TIMEOUT, 2, 2, run_sql},
-    {"run", "-- PROGRAM [ARGUMENT ...]", "run an unmodified program with dust loaded",
+    {COMMAND_RUN, "run", "-- PROGRAM [ARGUMENT ...]", "run an unmodified program with dust loaded",
         "The program must use the system's shared SQLite library. Databases that are\n"
         "already members need no options. Options go before the program's name. With\n"
         "--archive, the program starts when the member is running.",
         OPT_DB, 1, -1, run_run},
-    {"bench", "app.db", "measure this cluster against plain SQLite on the same disk",
+    {COMMAND_BENCH, "bench", "app.db", "measure this cluster against plain SQLite on the same disk",
         "Inserts and reads rows in a table dust_bench, which it creates and then drops.\n"
         "This puts the cluster under full load.",
         OPT_CLIENTS | OPT_SECONDS | OPT_JSON | OPT_TIMEOUT, 1, 1, run_bench},
@@ -123,17 +124,6 @@ static const struct option {
     {OPT_TIMEOUT, "--timeout", "MS", "ms to wait for a lock, a leader or an archive (default 30000)"},
 };
 #define N_OPTIONS (sizeof options / sizeof options[0])
-
-int complain(int code, const char *fmt, ...)
-{
-    va_list ap;
-
-    va_start(ap, fmt);
-    fflush(stdout);
-    text_print_line(stderr, "dust: ", fmt, ap);
-    va_end(ap);
-    return code;
-}
 
 /* ---- help ---- */
 
@@ -162,7 +152,7 @@ static void help_one(const struct command *c, FILE *out)
         }
     }
     archive_flags_help(c, out);
-    if (c->run == run_serve) {
+    if (c->id == COMMAND_SERVE) {
         http_flags_help(out);
     }
 }
@@ -235,7 +225,7 @@ static int take_option(struct request *r, int argc, char **argv, int *i)
     const char *name = argv[*i], *value = strchr(name, '=');
     const struct option *o = option_of(r->command, name, strcspn(name, "="));
     const struct member_option *m = flags_find(r->command, name, strcspn(name, "="));
-    const struct http_flag *h = r->command->run == run_serve ? http_flags_find(name, strcspn(name, "=")) : NULL;
+    const struct http_flag *h = r->command->id == COMMAND_SERVE ? http_flags_find(name, strcspn(name, "=")) : NULL;
     const struct archive_flag *a = archive_flags_find(r->command, name, strcspn(name, "="));
 
     if (a != NULL && value == NULL && archive_flags_argument(a) != NULL && *i + 1 >= argc) {
@@ -274,7 +264,7 @@ static int take_option(struct request *r, int argc, char **argv, int *i)
 static bool is_option(const struct command *c, const char *arg)
 {
     return arg[0] == '-' && arg[1] == '-' &&
-           !(c->run == run_sql && (strchr(arg, '\n') != NULL || isspace((unsigned char)arg[2])));
+           !(c->id == COMMAND_SQL && (strchr(arg, '\n') != NULL || isspace((unsigned char)arg[2])));
 }
 
 static int read_line(struct request *r, int argc, char **argv)
@@ -349,9 +339,9 @@ int main(int argc, char **argv)
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (r.command->run != run_run &&
-        !stop_init(r.command->run == run_serve || (r.command->run == run_archive && !archive_flags_has_once()),
-            r.command->run == run_log || r.command->run == run_bench)) {
+    if (r.command->id != COMMAND_RUN &&
+        !stop_init(r.command->id == COMMAND_SERVE || (r.command->id == COMMAND_ARCHIVE && !archive_flags_has_once()),
+            r.command->id == COMMAND_LOG || r.command->id == COMMAND_BENCH)) {
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
     rv = r.command->run(&r);

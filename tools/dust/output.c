@@ -3,7 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "command.h"
+#include "tools/common/text.h"
+#include "tools/dust/output.h"
 
 #define KEPT_ROWS 1000 /* by which the widths are found; what comes behind them is printed as wide */
 

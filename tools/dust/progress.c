@@ -7,7 +7,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "command.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/progress.h"
 
 #define EVERY_MS 200
 

@@ -3,13 +3,15 @@
  * dust_status tells why a member is not ready, but it cannot show that one is: a member believes in its leader for an
  * election timeout after it has lost it, and `caught_up` stays 1 when the member falls behind again. So the member also
  * has to confirm a linearizable read, which takes one round of messages and writes nothing. */
-#include "ready.h"
+#include "tools/dust/ready.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#include "command.h"
 #include "ext/sql/call.h"
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/subcommands.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 

@@ -2,7 +2,11 @@
  * database is opened with refetch=1. */
 #include <stdio.h>
 
-#include "command.h"
+#include "tools/common/complain.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/progress.h"
+#include "tools/dust/query.h"
+#include "tools/dust/subcommands.h"
 
 int run_refetch(struct request *r)
 {

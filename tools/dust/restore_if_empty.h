@@ -2,7 +2,7 @@
 #ifndef DUST_TOOLS_RESTORE_IF_EMPTY_H
 #define DUST_TOOLS_RESTORE_IF_EMPTY_H
 
-#include "tools/archive/module.h"
+#include "tools/archive/core/module.h"
 #include "tools/dust/command.h"
 
 /* Call it before the database is opened. The arguments must stay valid. Returns an exit code. */

@@ -14,10 +14,13 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "command.h"
-#include "keeper.h"
-#include "preload_path.h"
-#include "run_archive.h"
+#include "tools/common/complain.h"
+#include "tools/dust/archiving.h"
+#include "tools/dust/holder.h"
+#include "tools/dust/run_archive.h"
+#include "tools/dust/subcommands.h"
+#include "tools/run/keeper.h"
+#include "tools/run/preload_path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
 
@@ -144,7 +147,7 @@ int run_run(struct request *r)
     }
     warn_of_mistakes();
     anchor_patterns();
-    if ((rv = keeper_start()) != EXIT_OK) {
+    if ((rv = keeper_start((struct keeper_options){holder_run, archiving_is_on(), archiving_restores()})) != EXIT_OK) {
         return rv;
     }
     execv(program, r->args);

@@ -4,9 +4,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
 #include "tools/dust/archive_flags.h"
 #include "tools/dust/archiving.h"
-#include "tools/dust/databases.h"
+#include "tools/dust/command.h"
+#include "tools/run/databases.h"
 #include "vfs/util/typed.h"
 
 #define NEEDS_ONE "an archive holds one database, so --db (DUST_DB) has to name exactly one file, without wildcards"

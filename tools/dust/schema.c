@@ -1,8 +1,8 @@
-#include "schema.h"
+#include "tools/dust/schema.h"
 
 #include <string.h>
 
-#include "command.h"
+#include "tools/common/complain.h"
 
 #define MALFORMED "malformed database schema"
 

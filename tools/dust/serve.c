@@ -5,7 +5,6 @@
  * takes over when that one ends. At the end the member hands over what it leads, its file is completed, and it goes. */
 #include <pthread.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -13,14 +12,17 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "archiving.h"
-#include "command.h"
-#include "http.h"
-#include "ready.h"
-#include "stop.h"
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/archiving.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/http.h"
+#include "tools/dust/query.h"
+#include "tools/dust/ready.h"
+#include "tools/dust/stop.h"
+#include "tools/dust/subcommands.h"
 
 #define LOOK_S 1
 #define HAND_OVER_MS 1000
@@ -30,36 +32,6 @@
 #define LEADERLESS_LOOKS 10 /* without a leader, until nobody is to wait for this member */
 
 /* ---- saying ---- */
-
-/* One line an event; a service manager's journal knows the time itself. Any thread. */
-static void say(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
-static void say(const char *fmt, ...)
-{
-    char line[10000], when[32] = "", *printable;
-    va_list ap;
-    size_t n;
-
-    if (getenv("JOURNAL_STREAM") == NULL) {
-        time_t now = time(NULL);
-        struct tm tm;
-
-        gmtime_r(&now, &tm);
-        strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%SZ ", &tm);
-    }
-    n = (size_t)snprintf(line, sizeof line - 1, "%s", when);
-    va_start(ap, fmt);
-    vsnprintf(line + n, sizeof line - 1 - n, fmt, ap);
-    va_end(ap);
-    strip_extension_prefix(line);
-    printable = text_printable(line, strlen(line), stderr);
-    fprintf(stderr, "%s\n", printable != NULL ? printable : "out of memory");
-    free(printable);
-}
-
-void log_line(const char *line)
-{
-    say("%s", line);
-}
 
 /* Errors in an HTTP client's SQL go to that client. They are not logged, because they may quote its data. */
 static bool is_about_a_request(int code, const char *text)
@@ -75,7 +47,7 @@ static void on_log(void *ctx, int code, const char *text)
 {
     (void)ctx;
     if ((code & 0xff) != SQLITE_SCHEMA && !is_about_a_request(code, text)) { /* SQLite retries after SQLITE_SCHEMA */
-        say("%s%s", (code & 0xff) == SQLITE_NOTICE ? "" : (code & 0xff) == SQLITE_WARNING ? "warning: " : "error: ", text);
+        log_event("%s%s", (code & 0xff) == SQLITE_NOTICE ? "" : (code & 0xff) == SQLITE_WARNING ? "warning: " : "error: ", text);
     }
 }
 
@@ -130,19 +102,19 @@ static void tell(const struct seen *was, const struct seen *now)
 {
     if (now->host_pid != was->host_pid && now->host_pid != 0) {
         if (now->host_pid == getpid()) {
-            say("this process hosts the member");
+            log_event("this process hosts the member");
         } else {
-            say("process %lld hosts the member; this process takes over if that one exits", (long long)now->host_pid);
+            log_event("process %lld hosts the member; this process takes over if that one exits", (long long)now->host_pid);
         }
     }
     if (strcmp(now->role, was->role) != 0) {
-        say("role: %s", now->role);
+        log_event("role: %s", now->role);
     }
     if (strcmp(now->leader, was->leader) != 0) {
-        say("leader: %s", now->leader[0] != '\0' ? now->leader : "none");
+        log_event("leader: %s", now->leader[0] != '\0' ? now->leader : "none");
     }
     if (strcmp(now->members, was->members) != 0) {
-        say("members: %s", now->members);
+        log_event("members: %s", now->members);
     }
 }
 
@@ -160,9 +132,9 @@ static void *transfer(void *db)
         said = one_text(db, "SELECT dust_transfer(?)", to);
     }
     if (said != NULL) {
-        say("transferred leadership to member %s", to);
+        log_event("transferred leadership to member %s", to);
     } else if (sqlite3_errcode(db) != SQLITE_OK && sqlite3_errcode(db) != SQLITE_DONE && sqlite3_errcode(db) != SQLITE_ROW) {
-        say("could not transfer leadership before stopping: %s", sqlite3_errmsg(db));
+        log_event("could not transfer leadership before stopping: %s", sqlite3_errmsg(db));
     }
     sqlite3_free(said);
     sqlite3_free(to);
@@ -191,7 +163,7 @@ static bool hand_over(sqlite3 *db, const char *path, const struct seen *now)
     if (pthread_tryjoin_np(thread, NULL) == 0) {
         return true;
     }
-    say("no other member has taken over the leadership");
+    log_event("no other member has taken over the leadership");
     return false;
 }
 
@@ -231,7 +203,7 @@ static int give_up(sqlite3 *db)
     archiving_stop();
     sqlite3_close(db);
     notify("STOPPING=1\n");
-    say("error: stopping, because the member has failed: %s", why);
+    log_event("error: stopping, because the member has failed: %s", why);
     return EXIT_MEMBER_FAILED;
 }
 
@@ -249,7 +221,7 @@ int run_serve(struct request *r)
     setvbuf(stderr, NULL, _IOLBF, 1 << 12);
     sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
     if (r->bind != NULL && r->join_is_empty && !is_member(r->args[0])) {
-        say("DUST_JOIN is empty, so a new cluster is started for %s", r->args[0]);
+        log_event("DUST_JOIN is empty, so a new cluster is started for %s", r->args[0]);
     }
     if (!is_member(r->args[0]) && r->bind == NULL) {
         return complain(EXIT_USAGE,
@@ -279,7 +251,7 @@ int run_serve(struct request *r)
     }
     stop_orderly(r->args[0]);
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM temp.dust_members WHERE is_self");
-    say("%s: %s", r->args[0], self);
+    log_event("%s: %s", r->args[0], self);
     archiving_tick(sqlite3_db_filename(db, "main"));
     rv = http_attach(sqlite3_db_filename(db, "main"));
     if (rv != EXIT_OK) {
@@ -310,7 +282,7 @@ int run_serve(struct request *r)
         was = now;
         number = stop_wait(LOOK_S * 1000);
     } while (number == 0);
-    say("received %s, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
+    log_event("received %s, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
     notify("STOPPING=1\n");
     http_stop();
     archiving_stop();

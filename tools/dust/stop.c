@@ -1,5 +1,5 @@
 /* See stop.h. */
-#include "stop.h"
+#include "tools/dust/stop.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -9,7 +9,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-#include "ready.h"
+#include "tools/dust/ready.h"
 #include "vfs/util/fd.h"
 
 #define STOP_PATIENCE_MS 500

@@ -8,8 +8,8 @@
 #include <string.h>
 #include <strings.h>
 
-#include "tools/http/access.h"
-#include "tools/http/reply.h"
+#include "tools/http/core/access.h"
+#include "tools/http/core/reply.h"
 #include "tools/http/routes.h"
 #include "vfs/util/clock.h"
 

@@ -9,9 +9,9 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "tools/http/endpoint.h"
+#include "tools/http/core/textfile.h"
 #include "tools/http/exchange.h"
-#include "tools/http/textfile.h"
+#include "tools/http/util/endpoint.h"
 
 #define EXCESS_CONNECTIONS 256u /* are accepted beyond the limit, to be told of it; any more are closed at once */
 #define STACK_BYTES ((size_t)4 << 20)

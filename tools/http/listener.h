@@ -2,7 +2,7 @@
 #ifndef DUST_TOOLS_HTTP_LISTENER_H
 #define DUST_TOOLS_HTTP_LISTENER_H
 
-#include "tools/http/server.h"
+#include "tools/http/core/server.h"
 
 /* Listens as s->options say, and sets s->bound. It lowers max_connections to what the process's limit on open files
  * allows. Returns NULL, with the cause and the remedy in `error`, if it cannot listen. */

@@ -1,17 +1,17 @@
 /* Puts the server together, and takes it down. See module.h. */
-#include "tools/http/module.h"
+#include "tools/http/core/module.h"
 
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/http/cluster.h"
-#include "tools/http/endpoint.h"
+#include "tools/http/cluster/cluster.h"
+#include "tools/http/core/users.h"
+#include "tools/http/data/queue.h"
 #include "tools/http/listener.h"
-#include "tools/http/queue.h"
-#include "tools/http/session.h"
-#include "tools/http/users.h"
+#include "tools/http/sql/session.h"
+#include "tools/http/util/endpoint.h"
 #include "vfs/util/clock.h"
 
 #ifndef DUST_VERSION_TEXT /* for tools that compile single files without meson */

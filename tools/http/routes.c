@@ -6,17 +6,17 @@
 #include <string.h>
 #include <strings.h>
 
-#include "tools/http/access.h"
-#include "tools/http/backup.h"
-#include "tools/http/cluster.h"
-#include "tools/http/console.h"
-#include "tools/http/data.h"
-#include "tools/http/load.h"
-#include "tools/http/metrics.h"
-#include "tools/http/params.h"
-#include "tools/http/reply.h"
-#include "tools/http/status.h"
-#include "tools/http/users.h"
+#include "tools/http/backup/backup.h"
+#include "tools/http/backup/load.h"
+#include "tools/http/cluster/cluster.h"
+#include "tools/http/cluster/metrics.h"
+#include "tools/http/cluster/status.h"
+#include "tools/http/console/console.h"
+#include "tools/http/core/access.h"
+#include "tools/http/core/params.h"
+#include "tools/http/core/reply.h"
+#include "tools/http/core/users.h"
+#include "tools/http/data/data.h"
 
 enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8 };
 

@@ -2,7 +2,7 @@
 #ifndef DUST_TOOLS_HTTP_ROUTES_H
 #define DUST_TOOLS_HTTP_ROUTES_H
 
-#include "tools/http/request.h"
+#include "tools/http/core/request.h"
 
 struct route;
 

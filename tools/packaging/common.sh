@@ -2,8 +2,8 @@
 # What the scripts for the deb and the tarball share. Both take the arguments STAGE and DIST, where STAGE is a folder
 # made by build-standalone, and print the path of their package.
 
-# shellcheck source=../lib.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
+# shellcheck source=../dev/lib.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../dev/lib.sh"
 
 if [ $# != 2 ] || [ ! -f "$1/lib/libdust.so" ]; then
     dust_die "usage: $0 STAGE DIST    (tools/packaging/build-standalone makes STAGE)"

@@ -1,9 +1,9 @@
 #!/bin/sh
 # usage: embed.sh FILE...
-# Prints the C source of the table in tools/http/console_files.h.
+# Prints the C source of the table in tools/http/console/console_files.h.
 set -eu
 
-echo '#include "tools/http/console_files.h"'
+echo '#include "tools/http/console/console_files.h"'
 rows=
 n=0
 for path in "$@"; do

@@ -1,0 +1,28 @@
+/* generations - the parts of an archive, one for each cluster that has written to it. They share no objects. */
+#ifndef DUST_TOOLS_ARCHIVE_GENERATIONS_H
+#define DUST_TOOLS_ARCHIVE_GENERATIONS_H
+
+#include "tools/archive/core/tip.h"
+
+/* Lists them, including a last one that has lost its object in clusters/. */
+int generations_list(struct archive *a, struct numbers *out, struct err *e);
+
+/* The same for a reader. DUST_NOTFOUND: there is no archive. */
+int generations_require(struct archive *a, struct numbers *out, struct err *e);
+
+/* What its object in clusters/ says. */
+struct generation generation_described_by(unsigned number, const struct header *h);
+
+/* Makes it the archive's generation, and checks the key. After a failure it is still chosen, but for any cluster. */
+int generation_enter(struct archive *a, unsigned number, struct err *e);
+
+/* Finds the end of another generation's log. If that is damaged, the tip does not exist. */
+int generation_tip(struct archive *a, unsigned number, struct tip *tip, struct err *e);
+
+/* Has the cluster committed a transaction by this point? Its first version has the cluster's own id. */
+static inline bool tip_has_transactions(const struct tip *tip)
+{
+    return tip->exists && !vid_equal(&tip->header.to.at.head, &tip->header.cluster);
+}
+
+#endif

@@ -1,0 +1,113 @@
+/* module - what the command and the archive code know of each other.
+ *
+ * The archive code is a library of its own, libdust-archive.so, which the command loads only when it is needed. The
+ * rest of the command therefore runs without libcurl and zstd. The library uses the command's copy of SQLite.
+ *
+ * The functions return dust's result codes, with DUST_MISUSE for a bad URL. Their errors do not repeat the URL. */
+#ifndef DUST_TOOLS_ARCHIVE_MODULE_H
+#define DUST_TOOLS_ARCHIVE_MODULE_H
+
+#include <sys/types.h>
+
+#include "ext/sql/archive_api.h"
+#include "raft/identity/key.h"
+#include "tools/archive/target/target.h"
+
+#define ARCHIVE_MODULE_FILE "libdust-archive.so"
+#define ARCHIVE_MODULE_SYMBOL "dust_archive_module"
+#define ARCHIVE_TARGETS_MAX 8
+
+typedef void (*say_fn)(const char *line);
+
+/* `what` is under way, and `done` of `total` are done. */
+typedef void (*progress_fn)(const char *what, uint64_t done, uint64_t total);
+
+/* Everything that it points to must stay valid until the archiver has stopped. */
+struct archiver_options {
+    const char *urls[ARCHIVE_TARGETS_MAX];
+    unsigned n_urls;
+    struct keys keys;
+    uint64_t interval_ms;
+    uint64_t keep_ms, snapshot_every_ms; /* 0: not given */
+    bool restores; /* with --restore-if-empty, which relies on an archive that is where it should be */
+    const struct archive_api *api;
+    const char *path; /* of the member, absolute */
+    say_fn log;       /* any thread */
+};
+
+/* How an archive is read. */
+struct reader {
+    const char *url;
+    const struct keys *keys;
+    struct retries retries;
+};
+
+/* Of an archive's current generation. */
+struct summary {
+    bool admits; /* the cluster that was asked about has a generation, or may begin one */
+
+    /* Only if no cluster was asked about: whose it is, and its last transaction. Zeros if its log is damaged. */
+    struct vid cluster;
+    uint64_t index, time_us;
+};
+
+enum wanted { WANTED_END, WANTED_INDEX, WANTED_TIME, WANTED_BEFORE };
+
+struct restore_request {
+    struct reader from;
+    enum wanted wanted;
+    uint64_t value;      /* the index, or the time in microseconds */
+    const char *text;    /* for WANTED_BEFORE */
+    unsigned generation; /* 0: choose it */
+    bool force;          /* do without damaged objects that hold no data */
+    const char *path;
+    mode_t mode;
+    say_fn say, warn;
+    progress_fn progress;
+};
+
+struct history_request {
+    struct reader from;
+    const char *grep;  /* NULL: all transactions */
+    uint64_t since_us; /* 0: from the beginning */
+    bool json;
+    say_fn warn;
+};
+
+struct archiver;
+
+struct archive_module {
+    const char *version; /* of dust; it has to be the command's */
+
+    int (*check_url)(const char *url, struct err *e);
+
+    /* Starts the threads that archive an open member. */
+    int (*start)(const struct archiver_options *options, struct archiver **out, struct err *e);
+
+    /* Does every target belong to another cluster or history, or need another key? */
+    bool (*is_refused)(struct archiver *a);
+
+    /* Has every target belonged to another cluster since the archiver started? */
+    bool (*is_foreign)(struct archiver *a);
+
+    /* Has the archiver upload, without delay, all that is committed now. With `is_thorough` it also takes a snapshot
+     * that is due, and applies the retention. Call it repeatedly: it waits briefly, and returns DUST_AGAIN until every
+     * target is done (DUST_OK) or has failed (DUST_IO). */
+    int (*finish)(struct archiver *a, bool is_thorough);
+
+    void (*stop)(struct archiver *a);
+
+    /* `cluster` may be zeros. DUST_NOTFOUND: there is certainly no archive. */
+    int (*summarize)(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e);
+
+    int (*restore)(const struct restore_request *r, struct err *e);
+
+    /* The process is about to end: removes the file that a restore is writing, if that has a name. Any thread. */
+    void (*abandon_restore)(void);
+
+    /* These two print to stdout. DUST_CORRUPT: they have reported damage. */
+    int (*history)(const struct history_request *r, struct err *e);
+    int (*verify)(const struct reader *r, progress_fn progress, struct err *e);
+};
+
+#endif

@@ -1,0 +1,25 @@
+/* retention - the object in which a generation records how far back it can be restored. Writing it again also shows
+ * that the generation's cluster is alive (succession.c). */
+#ifndef DUST_TOOLS_ARCHIVE_RETENTION_H
+#define DUST_TOOLS_ARCHIVE_RETENTION_H
+
+#include "tools/archive/core/archive.h"
+
+/* Zeros if the object is missing, as after version 0.2.0, or damaged. */
+struct retention {
+    uint64_t keep_ms, written_us;
+    bool is_stopping; /* it was written by an archiver that was being stopped */
+};
+
+int retention_get(struct archive *a, unsigned generation, struct retention *out, struct err *e);
+int retention_put(struct archive *a, uint64_t member, uint64_t keep_ms, bool is_stopping, struct err *e);
+
+/* For a generation without the object: the default, unless its snapshots show that it was kept for longer. */
+uint64_t retention_infer(const struct snapshot_list *snapshots);
+
+#define RETENTION_TEXT_SIZE 32
+
+/* As --keep takes it, such as "7d". Returns `out`. */
+char *retention_text(uint64_t keep_ms, char out[RETENTION_TEXT_SIZE]);
+
+#endif

@@ -1,0 +1,294 @@
+/* The first cluster to create clusters/0001 owns the archive. Another cluster gets the next generation only if its id
+ * shows that its data comes from one of the generations (vfs/format/lineage.h).
+ *
+ * A cluster that was restored after a loss needs its generation at once, and it cannot be told from a test copy of a
+ * cluster that is alive. So both get one, and it is decided later which is the current one. A new generation records
+ * where the current one stood. That one's cluster is alive if it then commits a transaction, or writes its retention
+ * again, which it does when it sees a later generation.
+ *
+ *   the earlier cluster has since      the later cluster has          the current generation is
+ *   done nothing, or only stopped      -                              the later one
+ *   only uploaded old transactions     -                              the later one, with a warning
+ *   shown life in either way           no transactions                the earlier one
+ *   committed transactions             transactions                   the earlier one if it outlasts; or disputed
+ *   shown life without a transaction   transactions                   disputed
+ *
+ * The earlier cluster does not outlast the later one if that has committed much later, or after the earlier one was
+ * stopped, as in a deployment with an overlap. Nor does it if it came back long after the later one had begun.
+ *
+ * Invariant: no generation becomes the current one, undisputed, while the cluster of an earlier current one is known to
+ * be alive.
+ *
+ * Failure cases
+ *   - The clusters' clocks differ: the result may be a dispute.
+ *   - Two members create the next generation at once: one finds the name taken, and looks again.
+ *   - An object is damaged: its generation counts as it stands, and a restore reports the damage. */
+#include "tools/archive/core/succession.h"
+
+#include "tools/archive/core/retention.h"
+#include "vfs/format/lineage.h"
+#include "vfs/util/wall_clock.h"
+
+#define ATTACH_ATTEMPTS 3
+#define ANCESTORS_MAX 4 /* that are looked at: a machine without a lasting disk begins a generation at each start */
+#define MINUTE_US ((uint64_t)60 * 1000000)
+#define MUCH_LATER_US (3 * MINUTE_US)
+#define LONG_AFTER_US (15 * MINUTE_US)
+#define ABANDONED_US (1440 * MINUTE_US) /* without a transaction, while the other cluster has some */
+
+/* What a generation shows of its cluster. */
+struct life {
+    struct generation generation;
+    struct tip tip;
+    uint64_t recorded_us; /* when its retention was last written */
+    bool has_stopped;     /* … by an archiver that was being stopped, after the last transaction */
+    uint64_t resumed_us;  /* when it wrote its first object after its successor had begun, or 0 */
+};
+
+static int read_life(struct archive *a, unsigned number, struct life *out, struct err *e)
+{
+    struct generation current = a->generation;
+    struct retention retention = {.written_us = 0};
+    int rv = generation_enter(a, number, e);
+
+    *out = (struct life){.generation = a->generation};
+    a->generation = current;
+    rv = rv == DUST_OK || is_damage(rv) ? generation_tip(a, number, &out->tip, e) : rv;
+    rv = rv == DUST_OK ? retention_get(a, number, &retention, e) : rv;
+    out->recorded_us = retention.written_us;
+    out->has_stopped = retention.is_stopping && retention.written_us >= out->tip.header.to.head_time_us;
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+/* ---- the current generation ---- */
+
+/* Did its cluster archive a snapshot or a transaction? */
+static int check_is_used(struct archive *a, unsigned number, bool *is_used, struct err *e)
+{
+    struct generation current = a->generation;
+    struct snapshot_list snapshots = {.at = NULL};
+    struct numbers log = {.at = NULL};
+    int rv;
+
+    a->generation = (struct generation){.number = number};
+    rv = archive_list_log(a, 1, UINT64_MAX, 1, &log, e);
+    rv = rv == DUST_OK && log.n == 0 ? archive_list_snapshots(a, &snapshots, e) : rv;
+    a->generation = current;
+    *is_used = log.n != 0 || snapshots.n != 0;
+    numbers_free(&log);
+    snapshot_list_free(&snapshots);
+    return rv;
+}
+
+static uint64_t last_commit_us(const struct life *l)
+{
+    return l->tip.exists ? l->tip.header.to.head_time_us : 0;
+}
+
+/* Did `old` commit its last transaction after `next` was begun? If a clock was plainly wrong, more than one object has
+ * to show that, because a dead cluster's last request can arrive late. */
+static bool has_committed_since(const struct life *old, const struct generation *next)
+{
+    uint64_t time_us = last_commit_us(old);
+
+    if (next->earlier_end_us > next->created_us + CLOCK_TOLERANCE_US ||
+        time_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
+        return old->tip.header.from.at.index > next->earlier_end;
+    }
+    return time_us > next->created_us;
+}
+
+static int find_resumption(struct archive *a, const struct generation *next, struct life *old, struct err *e)
+{
+    struct generation current = a->generation;
+    struct header h;
+    int rv;
+
+    if (!old->tip.exists || old->tip.header.to.at.index <= next->earlier_end) {
+        return DUST_OK;
+    }
+    a->generation = old->generation;
+    rv = archive_get_header(a, name_of_log(next->earlier, next->earlier_end + 1), &h, e);
+    a->generation = current;
+    old->resumed_us = rv == DUST_OK ? h.written_us : 0;
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+static bool outlasts(const struct life *old, const struct generation *next, const struct life *current)
+{
+    uint64_t old_us = last_commit_us(old), current_us = last_commit_us(current);
+
+    return old_us + MUCH_LATER_US >= current_us && !(old->has_stopped && old->recorded_us < current_us) &&
+           (old->resumed_us <= next->created_us + LONG_AFTER_US || old_us >= current_us + ABANDONED_US);
+}
+
+/* Applies the table. `next` was begun when `old` was the current generation. Returns whether `old` still is. */
+static bool prevails(
+    const struct life *old, const struct generation *next, const struct life *current, struct succession *out)
+{
+    uint64_t begun_us = current->generation.created_us;
+    bool is_direct = next->number == current->generation.number;
+    bool has_grown = old->tip.exists && old->tip.header.to.at.index > next->earlier_end;
+    bool has_recorded = next->earlier_recorded != 0 && old->recorded_us != 0 &&
+                        old->recorded_us + 1 != next->earlier_recorded && (is_direct || old->recorded_us > begun_us);
+    bool has_committed =
+        has_grown && (has_recorded || has_committed_since(old, next)) && (is_direct || last_commit_us(old) > begun_us);
+    bool is_alive = has_committed || (has_recorded && !old->has_stopped);
+
+    if (tip_has_transactions(&current->tip) ? has_committed && outlasts(old, next, current) : is_alive) {
+        *out = (struct succession){.current = old->generation.number, .rival = current->generation.number};
+        return true;
+    }
+    if (is_alive) {
+        out->rival = old->generation.number;
+        out->is_disputed = true;
+    } else if (is_direct && has_grown) {
+        out->overrun = old->generation.number;
+    }
+    return false;
+}
+
+int succession_resolve(struct archive *a, const struct numbers *all, struct succession *out, struct err *e)
+{
+    struct life current, old;
+    struct generation next;
+    size_t place = all->n - 1;
+    bool is_used = false;
+    int rv = DUST_OK;
+
+    while (place != 0 && (rv = check_is_used(a, (unsigned)all->at[place], &is_used, e)) == DUST_OK && !is_used) {
+        place--;
+    }
+    *out = (struct succession){.current = (unsigned)all->at[place]};
+    if (rv != DUST_OK || place == 0) {
+        return rv;
+    }
+    rv = read_life(a, out->current, &current, e);
+    next = current.generation;
+    for (unsigned i = 0; rv == DUST_OK && i < ANCESTORS_MAX && numbers_contain(all, next.earlier); i++) {
+        rv = read_life(a, next.earlier, &old, e);
+        rv = rv == DUST_OK ? find_resumption(a, &next, &old, e) : rv;
+        if (rv == DUST_OK && prevails(&old, &next, &current, out)) {
+            current = old;
+        }
+        next = old.generation;
+    }
+    return rv;
+}
+
+/* ---- a cluster's own generation ---- */
+
+/* If an archive is emptied under a running archiver, the log goes on without its object in clusters/. */
+static int reclaim(struct archive *a, const struct vid *cluster, uint64_t member, struct err *e)
+{
+    struct header h = {.kind = OBJECT_CLUSTER, .member = member, .written_us = wall_clock_us()};
+    struct name name = name_of_cluster(a->generation.number);
+    struct tip tip;
+    int rv = generation_tip(a, a->generation.number, &tip, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (!tip.exists || !vid_equal(&tip.header.cluster, cluster)) {
+        return err_set(e, DUST_NOTFOUND, "%s is missing", name.text);
+    }
+    a->generation.cluster = *cluster;
+    a->generation.key = tip.header.key;
+    return archive_put(a, name, &h, NULL, PUT_NEW, e);
+}
+
+/* Ends in the cluster's own generation, or with DUST_VOID if it has none and may create the next. */
+static int find_own(struct archive *a, const struct numbers *all, const struct vid *cluster, uint64_t member,
+    bool *is_foreign, struct err *e)
+{
+    bool may_create = all->n == 0;
+
+    for (size_t i = all->n; i-- > 0;) {
+        int rv = generation_enter(a, (unsigned)all->at[i], e);
+
+        rv = rv == DUST_NOTFOUND ? reclaim(a, cluster, member, e) : rv;
+        if (rv != DUST_OK || vid_equal(&a->generation.cluster, cluster)) {
+            return rv;
+        }
+        may_create = may_create || lineage_continues(cluster, &a->generation.cluster);
+    }
+    *is_foreign = !may_create;
+    if (!may_create || (all->n != 0 && all->at[all->n - 1] >= GENERATION_MAX)) {
+        return err_set(e, DUST_REFUSED,
+            "the archive belongs to another cluster, and nothing is written to it. Give this cluster a URL of its own");
+    }
+    return DUST_VOID;
+}
+
+/* A cluster that was restored from one side of a dispute follows that side. */
+static int find_predecessor(
+    struct archive *a, const struct numbers *all, const struct vid *cluster, struct life *out, struct err *e)
+{
+    struct succession s;
+    int rv = succession_resolve(a, all, &s, e);
+
+    rv = rv == DUST_OK ? read_life(a, s.current, out, e) : rv;
+    return rv == DUST_OK && s.is_disputed && !lineage_continues(cluster, &out->generation.cluster)
+               ? read_life(a, s.rival, out, e)
+               : rv;
+}
+
+static int create_next(
+    struct archive *a, const struct numbers *all, const struct vid *cluster, uint64_t member, struct err *e)
+{
+    struct header h = {.kind = OBJECT_CLUSTER, .member = member};
+    struct life old = {.recorded_us = 0};
+    int rv = all->n != 0 ? find_predecessor(a, all, cluster, &old, e) : DUST_OK;
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    h.written_us = wall_clock_us();
+    h.chain_start = old.tip.exists ? old.generation.number : 0;
+    h.from = old.tip.header.to;
+    h.earlier_recorded = old.recorded_us + 1;
+    a->generation.number = all->n != 0 ? (unsigned)all->at[all->n - 1] + 1 : 1;
+    a->generation.cluster = *cluster;
+    rv = archive_put(a, name_of_cluster(a->generation.number), &h, NULL, PUT_NEW, e);
+    h.key = a->generation.key;
+    a->generation = generation_described_by(a->generation.number, &h);
+    return rv;
+}
+
+static int try_to_attach(struct archive *a, const struct vid *cluster, uint64_t member, bool *is_foreign, struct err *e)
+{
+    struct numbers all = {.at = NULL};
+    int rv = generations_list(a, &all, e);
+
+    rv = rv == DUST_OK ? find_own(a, &all, cluster, member, is_foreign, e) : rv;
+    rv = rv == DUST_VOID ? create_next(a, &all, cluster, member, e) : rv;
+    numbers_free(&all);
+    return rv;
+}
+
+int succession_attach(struct archive *a, const struct vid *cluster, uint64_t member, bool *is_foreign, struct err *e)
+{
+    int rv = DUST_EXISTS;
+
+    *is_foreign = false;
+    for (unsigned i = 0; i < ATTACH_ATTEMPTS && rv == DUST_EXISTS; i++) {
+        rv = try_to_attach(a, cluster, member, is_foreign, e);
+    }
+    if (rv == DUST_CORRUPT || rv == DUST_NOTFOUND) {
+        err_add(e, ", so it is not known whose archive this is. Put that object back, or archive to another URL");
+    }
+    return is_damage(rv) ? DUST_REFUSED : rv;
+}
+
+int succession_sign_off(struct archive *a, uint64_t member, struct err *e)
+{
+    struct retention retention = {.keep_ms = 0};
+    struct numbers all = {.at = NULL};
+    int rv = archive_list_generations(a, &all, e);
+
+    if (rv == DUST_OK && all.n != 0 && all.at[all.n - 1] > a->generation.number) {
+        rv = retention_get(a, a->generation.number, &retention, e);
+    }
+    numbers_free(&all);
+    return rv == DUST_OK && retention.keep_ms != 0 ? retention_put(a, member, retention.keep_ms, true, e) : rv;
+}

@@ -1,0 +1,34 @@
+/* locate - finds the point that a restore asks for, within one generation. */
+#ifndef DUST_TOOLS_ARCHIVE_LOCATE_H
+#define DUST_TOOLS_ARCHIVE_LOCATE_H
+
+#include "tools/archive/core/catalog.h"
+#include "tools/archive/core/module.h"
+
+#define SQL_SHOWN_MAX 400
+
+struct located {
+    struct point point;   /* the restore ends with its head */
+    uint64_t chain_start; /* an older snapshot does not lead there */
+    bool is_end;          /* the end of the archive was asked for, or a time after it */
+
+    /* For WANTED_BEFORE: the transaction that matches. */
+    uint64_t index, time_us, member;
+    char sql[SQL_SHOWN_MAX];
+
+    /* … and what the search could not see, after it. */
+    uint64_t gaps, incomplete_texts;
+
+    /* For WANTED_TIME: why the times cannot be trusted, or "". */
+    char doubt[160];
+};
+
+/* The catalog's log is not empty. The counts of what could not be seen are added to.
+ *
+ * DUST_NOTFOUND  the point is not in this generation, but may be in an earlier one
+ * DUST_REFUSED   the point is in a gap, or after the end
+ * DUST_CORRUPT   an object that is needed to find it is damaged or missing */
+int locate(
+    struct archive *a, const struct catalog *c, const struct restore_request *r, struct located *out, struct err *e);
+
+#endif

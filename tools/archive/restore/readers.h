@@ -1,0 +1,16 @@
+/* readers - the functions of module.h that read an archive. */
+#ifndef DUST_TOOLS_ARCHIVE_READERS_H
+#define DUST_TOOLS_ARCHIVE_READERS_H
+
+#include "tools/archive/core/module.h"
+
+int summary_read(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e);
+
+int restore_run(const struct restore_request *r, struct err *e);
+void restore_abandon(void);
+
+int history_run(const struct history_request *r, struct err *e);
+
+int verify_run(const struct reader *r, progress_fn progress, struct err *e);
+
+#endif

@@ -1,0 +1,374 @@
+/* A restore finds its point, writes the newest snapshot before it to a new file, and applies the log up to the point.
+ *
+ * Invariants
+ *   - The file gets its name only when its version id equals the point's, and it never replaces a database.
+ *   - The point is never an earlier one than was asked for. If that one cannot be reached, the error names another.
+ *
+ * Failure cases
+ *   - A snapshot is damaged: an older one is used, with more of the log. The result is the same.
+ *   - The log is damaged, the target fails, or the disk is full: nothing is left behind. */
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdarg.h>
+#include <unistd.h>
+
+#include "tools/archive/core/pieces.h"
+#include "tools/archive/core/succession.h"
+#include "tools/archive/core/walk.h"
+#include "tools/archive/restore/image.h"
+#include "tools/archive/restore/locate.h"
+#include "tools/archive/restore/readers.h"
+#include "vfs/format/lineage.h"
+#include "vfs/util/wall_clock.h"
+
+struct restore {
+    const struct restore_request *request;
+    struct archive archive;
+    struct catalog catalog;
+    struct located located;
+    struct new_file file;
+    struct header snapshot;
+    struct image image;
+};
+
+static struct {
+    pthread_mutex_t mutex;
+    const char *name; /* of the unfinished file; NULL: there is none, or it has no name */
+} unfinished = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+
+static void set_unfinished(const char *name)
+{
+    pthread_mutex_lock(&unfinished.mutex);
+    unfinished.name = name != NULL && name[0] != '\0' ? name : NULL;
+    pthread_mutex_unlock(&unfinished.mutex);
+}
+
+void restore_abandon(void)
+{
+    pthread_mutex_lock(&unfinished.mutex);
+    if (unfinished.name != NULL) {
+        unlink(unfinished.name);
+    }
+    pthread_mutex_unlock(&unfinished.mutex);
+}
+
+static void tell(say_fn say, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+static void tell(say_fn say, const char *fmt, ...)
+{
+    char line[ERR_TEXT_MAX + SQL_SHOWN_MAX];
+    va_list ap;
+
+    va_start(ap, fmt);
+    vsnprintf(line, sizeof line, fmt, ap);
+    va_end(ap);
+    say(line);
+}
+
+/* ---- choosing the point ---- */
+
+static int locate_in(struct restore *s, unsigned generation, bool has_earlier, struct err *e)
+{
+    const struct restore_request *r = s->request;
+    int rv = generation_enter(&s->archive, generation, e);
+
+    if ((rv == DUST_CORRUPT || rv == DUST_NOTFOUND) && !r->force) {
+        err_add(e, ". It holds no data: to restore without it, add --force");
+        return DUST_CORRUPT;
+    }
+    if (rv != DUST_OK && rv != DUST_CORRUPT && rv != DUST_NOTFOUND) {
+        return rv;
+    }
+    catalog_free(&s->catalog);
+    rv = catalog_load(&s->archive, &s->catalog, e);
+    if (rv == DUST_OK && has_earlier && catalog_is_unused(&s->catalog)) {
+        return err_set(e, DUST_VOID, "generation %u is empty", generation);
+    }
+    if (rv == DUST_OK && s->catalog.log.n == 0) {
+        struct name start = name_of_log(generation, 0);
+
+        return err_set(e, DUST_CORRUPT,
+            "the archive has no log: %s is missing. If the archiver has just started, try again", start.text);
+    }
+    return rv == DUST_OK ? locate(&s->archive, &s->catalog, r, &s->located, e) : rv;
+}
+
+static int find_current(struct restore *s, const struct numbers *all, unsigned *number, struct err *e)
+{
+    struct succession found;
+    int rv = succession_resolve(&s->archive, all, &found, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (found.is_disputed) {
+        return err_set(e, DUST_REFUSED,
+            "two clusters have used this archive at the same time. Look at `dust history`, and choose one with "
+            "`dust restore` and --generation %u or --generation %u",
+            found.rival, found.current);
+    }
+    if (found.rival != 0) {
+        tell(s->request->warn,
+            "the cluster of generation %u has run since generation %u was begun, which is therefore taken for a copy. "
+            "To restore that one, use --generation %u",
+            found.current, found.rival, found.rival);
+    }
+    if (found.overrun != 0) {
+        tell(s->request->warn,
+            "the last transactions of generation %u were uploaded after generation %u had begun, which lacks them. "
+            "`dust history` lists them",
+            found.overrun, found.current);
+    }
+    *number = found.current;
+    return DUST_OK;
+}
+
+/* The generation that was the current one before the archive's, or 0. */
+static unsigned predecessor(const struct restore *s, const struct numbers *all)
+{
+    const struct generation *g = &s->archive.generation;
+    size_t place = numbers_up_to(all, g->number - 1);
+
+    if (g->earlier_recorded != 0 && g->earlier != 0) {
+        return numbers_contain(all, g->earlier) ? g->earlier : 0;
+    }
+    return place != 0 ? (unsigned)all->at[place - 1] : 0;
+}
+
+static int choose_point(struct restore *s, struct err *e)
+{
+    const struct restore_request *r = s->request;
+    bool may_go_back = r->generation == 0 && (r->wanted == WANTED_TIME || r->wanted == WANTED_BEFORE);
+    struct numbers all = {.at = NULL};
+    unsigned number = r->generation;
+    int rv = generations_require(&s->archive, &all, e);
+
+    if (rv == DUST_OK && number != 0 && !numbers_contain(&all, number)) {
+        rv = err_set(e, DUST_REFUSED, "the archive has no generation %u. `dust verify` lists its generations", number);
+    }
+    rv = rv == DUST_OK && number == 0 ? find_current(s, &all, &number, e) : rv;
+    if (rv == DUST_OK) {
+        do {
+            rv = locate_in(s, number, may_go_back && number != all.at[0], e);
+        } while (may_go_back && (rv == DUST_VOID || rv == DUST_NOTFOUND) && (number = predecessor(s, &all)) != 0);
+    }
+    if (s->located.doubt[0] != '\0') {
+        tell(r->warn,
+            "the times in the archive cannot be trusted, because a clock was wrong: %s. Check the point with `dust "
+            "history`, or choose it with --index or --before",
+            s->located.doubt);
+    }
+    numbers_free(&all);
+    return rv;
+}
+
+static void tell_point(const struct restore *s)
+{
+    const struct restore_request *r = s->request;
+    const struct located *l = &s->located;
+    char time[TIME_TEXT_SIZE], generation[32] = "";
+
+    if (s->archive.generation.number != 1) {
+        snprintf(generation, sizeof generation, " of generation %u", s->archive.generation.number);
+    }
+    tell(r->say, "Restoring to index %" PRIu64 "%s, at %s%s", l->point.head_index, generation,
+        time_text(l->point.head_time_us, time),
+        l->is_end                    ? ", the end of the archive."
+        : r->wanted == WANTED_BEFORE ? ", just before this transaction:"
+                                     : ".");
+    if (r->wanted == WANTED_BEFORE) {
+        tell(r->say, "  %" PRIu64 "  %s  member %" PRIu64 "  %s", l->index, time_text(l->time_us, time), l->member,
+            l->sql);
+    }
+    if (l->gaps != 0) {
+        tell(r->warn, "the archive has a gap after that transaction, which could hide a newer match");
+    }
+    if (l->incomplete_texts != 0) {
+        tell(r->warn,
+            "the SQL of %" PRIu64 " later transaction%s was not recorded in full, which could hide a newer match",
+            l->incomplete_texts, l->incomplete_texts == 1 ? "" : "s");
+    }
+}
+
+/* ---- the snapshot ---- */
+
+static bool leads_to_point(const struct restore *s, const struct snapshot_id *id)
+{
+    return id->index >= s->located.chain_start && id->index <= s->located.point.head_index;
+}
+
+static int no_snapshot(struct restore *s, struct err *e)
+{
+    uint64_t start = s->located.chain_start;
+    size_t n = numbers_up_to(&s->catalog.log, start);
+    struct name folder = name_in_generation(s->archive.generation.number, "snapshots");
+
+    err_set(e, DUST_CORRUPT,
+        "the snapshot that leads to index %" PRIu64
+        " is missing from %s. If an archiver is still uploading it, try again later",
+        s->located.point.head_index, folder.text);
+    if (n > 1) {
+        err_add(e, ". To restore the last point before the gap, use --index %" PRIu64, s->catalog.log.at[n - 1] - 1);
+    } else if (s->archive.generation.earlier != 0) {
+        err_add(e, ". To restore the cluster before this one, use --generation %u", s->archive.generation.earlier);
+    }
+    return DUST_CORRUPT;
+}
+
+static int write_piece(void *ctx, uint64_t offset, const struct buffer *pages, struct err *e)
+{
+    struct restore *s = ctx;
+
+    if (pages == NULL) {
+        return e->code;
+    }
+    s->request->progress("restoring the snapshot", offset, (uint64_t)s->snapshot.n_pages * s->snapshot.page_size);
+    return new_file_write(&s->file, pages->data, pages->len, offset, e);
+}
+
+static int write_snapshot(struct restore *s, const struct snapshot_id *id, struct err *e)
+{
+    int rv = snapshot_get(&s->archive, id, &s->snapshot, e);
+
+    if (rv == DUST_OK && ftruncate(s->file.fd, 0) != 0) {
+        rv = err_sys(e, errno, "cannot write %s", s->file.path);
+    }
+    return rv == DUST_OK ? pieces_read(&s->archive, id, &s->snapshot, write_piece, s, e) : rv;
+}
+
+static int write_newest_sound_snapshot(struct restore *s, struct err *e)
+{
+    const struct snapshot_list *all = &s->catalog.snapshots;
+    bool has_tried = false;
+
+    for (size_t i = all->n; i-- > 0;) {
+        int rv;
+
+        if (!leads_to_point(s, &all->at[i].id)) {
+            continue;
+        }
+        if (has_tried) {
+            tell(s->request->warn, "%s. Using an older snapshot, which gives the same result", e->text);
+        }
+        has_tried = true;
+        rv = write_snapshot(s, &all->at[i].id, e);
+        if (!is_damage(rv)) {
+            return rv;
+        }
+    }
+    if (!has_tried) {
+        return no_snapshot(s, e);
+    }
+    err_add(e, ", and no other snapshot leads to this point. Put the object back from a copy, or use another archive");
+    return DUST_CORRUPT;
+}
+
+/* ---- the log ---- */
+
+static int apply_step(struct walk *w, const struct step *step, struct err *e)
+{
+    struct restore *s = w->ctx;
+
+    w->is_done = step->record.transaction_index > s->located.point.head_index;
+    return w->is_done ? DUST_OK : image_apply(&s->image, &step->entry, e);
+}
+
+static int on_object(struct walk *w, const struct fetched *object, struct err *e)
+{
+    const struct restore *s = w->ctx;
+    uint64_t first = s->snapshot.to.at.index;
+
+    s->request->progress("applying the log", w->point.at.index - first, s->located.point.head_index - first);
+    return object->header.kind == OBJECT_LOG || object->header.to.at.index <= w->point.at.index
+               ? DUST_OK
+               : err_set(e, DUST_CORRUPT, "%s records a gap between the snapshot and the point", object->name.text);
+}
+
+/* The object in which the snapshot's point lies shows that the snapshot is part of this history. If that object ends
+ * there, it has no data that is needed. */
+static int check_snapshot_is_in_log(struct restore *s, struct walk *w, size_t place, struct err *e)
+{
+    uint64_t index = s->snapshot.to.at.index;
+    struct name name = name_of_log(s->archive.generation.number, 0);
+    int rv = place != 0 ? walk_log(w, &s->catalog.log, place - 1, place, e)
+                        : err_set(e, DUST_CORRUPT, "the log's first object, such as %s, is missing", name.text);
+
+    if (rv == DUST_CORRUPT && place < s->catalog.log.n && s->catalog.log.at[place] == index + 1) {
+        err_add(e, ". It holds no data that is needed: to restore without it, add --force");
+        return s->request->force ? DUST_OK : DUST_REFUSED;
+    }
+    return rv;
+}
+
+static int apply_log(struct restore *s, struct err *e)
+{
+    const struct numbers *log = &s->catalog.log;
+    const struct point *goal = &s->located.point;
+    struct walk w = {.archive = &s->archive,
+        .ctx = s,
+        .on_object = on_object,
+        .on_step = apply_step,
+        .has_point = true,
+        .point = s->snapshot.to};
+    size_t first = numbers_up_to(log, w.point.at.index), end = numbers_up_to(log, goal->head_index);
+    int rv = check_snapshot_is_in_log(s, &w, first, e);
+
+    rv = rv == DUST_OK && !w.is_done ? walk_log(&w, log, first, end, e) : rv;
+    if (rv == DUST_OK && w.point.at.index < goal->head_index) {
+        rv = missing_log_after(&s->archive, w.point.at.index, goal->head_index, e);
+    } else if (rv == DUST_OK && (w.point.at.chunk != 0 || !vid_equal(&w.point.at.head, &goal->at.head))) {
+        rv = err_set(e, DUST_CORRUPT, "the log forks before index %" PRIu64, goal->head_index);
+    }
+    if (rv == DUST_CORRUPT && w.point.head_index < goal->head_index) {
+        err_add(e, ". To restore what comes before it, use --index %" PRIu64, w.point.head_index);
+    }
+    return rv;
+}
+
+/* ---- the file ---- */
+
+static int publish(struct restore *s, struct err *e)
+{
+    uint8_t origin[ORIGIN_SIZE];
+    int rv;
+
+    origin_encode(origin, &s->snapshot.cluster);
+    rv = new_file_write(&s->file, origin, sizeof origin, ORIGIN_OFFSET, e);
+    return rv == DUST_OK ? new_file_publish(&s->file, false, e) : rv;
+}
+
+static int build_file(struct restore *s, struct err *e)
+{
+    int rv = choose_point(s, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    tell_point(s);
+    rv = write_newest_sound_snapshot(s, e);
+    rv = rv == DUST_OK ? image_init(&s->image, &s->file, s->snapshot.page_size, s->snapshot.n_pages, e) : rv;
+    rv = rv == DUST_OK ? apply_log(s, e) : rv;
+    rv = rv == DUST_OK ? image_finish(&s->image, e) : rv;
+    return rv == DUST_OK ? publish(s, e) : rv;
+}
+
+int restore_run(const struct restore_request *r, struct err *e)
+{
+    struct restore s = {.request = r};
+    int rv = archive_open(&s.archive, r->from.url, r->from.keys, NULL, r->from.retries, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = new_file_open(&s.file, r->path, r->mode, e);
+    if (rv == DUST_OK) {
+        set_unfinished(s.file.temporary);
+        rv = build_file(&s, e);
+        set_unfinished(NULL);
+        new_file_close(&s.file);
+    }
+    image_free(&s.image);
+    catalog_free(&s.catalog);
+    archive_close(&s.archive);
+    return rv;
+}

@@ -1,0 +1,55 @@
+/* What `--restore-if-empty` has to know of an archive before it restores anything. */
+#include "tools/archive/core/succession.h"
+#include "tools/archive/restore/readers.h"
+#include "vfs/format/lineage.h"
+
+static int check_admits(
+    struct archive *a, const struct numbers *all, const struct vid *cluster, bool *admits, struct err *e)
+{
+    const struct vid *owner = &a->generation.cluster;
+    int rv = DUST_OK;
+
+    for (size_t i = all->n; rv == DUST_OK && !*admits && i-- > 0;) {
+        rv = generation_enter(a, (unsigned)all->at[i], e);
+        *admits = rv == DUST_OK && (vid_equal(cluster, owner) || lineage_continues(cluster, owner));
+    }
+    return rv;
+}
+
+static int find_end(struct archive *a, const struct numbers *all, struct summary *out, struct err *e)
+{
+    struct succession s;
+    struct tip tip;
+    int rv = succession_resolve(a, all, &s, e);
+
+    rv = rv == DUST_OK ? generation_tip(a, s.current, &tip, e) : rv; /* the restore will report any damage */
+    if (rv == DUST_OK && tip.exists) {
+        out->cluster = tip.header.cluster;
+        out->index = tip.header.to.head_index;
+        out->time_us = tip.header.to.head_time_us;
+    }
+    return rv;
+}
+
+int summary_read(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e)
+{
+    struct numbers all = {.at = NULL};
+    struct archive a;
+    int rv = archive_open(&a, r->url, r->keys, NULL, r->retries, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    *out = (struct summary){.admits = false};
+    rv = generations_list(&a, &all, e);
+    if (rv == DUST_MOVED || (rv == DUST_OK && all.n == 0)) {
+        rv = target_check_absence(a.target, e);
+        rv = rv == DUST_OK ? err_set(e, DUST_NOTFOUND, "there is no archive") : rv;
+    } else if (rv == DUST_OK) {
+        rv = vid_none(cluster) ? find_end(&a, &all, out, e) : check_admits(&a, &all, cluster, &out->admits, e);
+        rv = rv == DUST_NOTFOUND ? DUST_CORRUPT : rv;
+    }
+    numbers_free(&all);
+    archive_close(&a);
+    return rv;
+}

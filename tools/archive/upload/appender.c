@@ -1,0 +1,185 @@
+/* A log object is written only if its name is free. But some S3 servers ignore or refuse that condition, and any server
+ * may carry out a request long after dust has given up on it. So an object can be replaced by another one of the same
+ * name, which begins at the same point and ends at another. Readers skip the records that they have seen, so a longer
+ * object does no harm. A shorter one must have a successor.
+ *
+ *   following ──it writes an object of one record──▶ leading ──a failure, or another writer is seen──▶ following
+ *      └──objects lie further on, and none follows its tip: it writes a bridge to them, and goes on following
+ *
+ * Invariants
+ *   - The first object after a takeover or a restart is as short as possible. So a late request of the writer before
+ *     can only make it longer, even if that writer is dead.
+ *   - A request with an unknown outcome is repeated with the same bytes. If a longer object has taken its name, a
+ *     bridge leads from the end of the shorter one to the end of the longer one.
+ *   - A writer that finds its own objects in another's way goes on to where one of the other's begins.
+ *
+ * Failure cases
+ *   - Two writers are both told that their objects were new: each reads `latest` before it writes it, and so one of
+ * them sees the other within ten seconds.
+ *   - A directory has none of these faults, and gets none of the extra requests.
+ *
+ * It also records where the commit times go back, as timeline.c describes. */
+#include "tools/archive/upload/appender.h"
+
+#include <inttypes.h>
+
+#include "tools/archive/core/timeline.h"
+#include "vfs/util/wall_clock.h"
+
+void appender_free(struct appender *p)
+{
+    buffer_free(&p->stored);
+}
+
+void appender_step_back(struct appender *p)
+{
+    p->leads = p->has_marked = false;
+}
+
+static uint64_t end_of(const struct appender *p)
+{
+    return p->tip->header.to.at.index;
+}
+
+/* ---- one object ---- */
+
+static int send_object(struct appender *p, struct err *e)
+{
+    int rv = target_put(p->archive->target, p->name.text, &p->stored, PUT_NEW, e);
+
+    p->is_unsettled = rv == DUST_AGAIN || (p->is_unsettled && rv != DUST_OK && rv != DUST_EXISTS);
+    if (rv == DUST_OK) {
+        *p->tip = (struct tip){.exists = true, .header = p->header};
+    }
+    return rv;
+}
+
+static int put_object(struct appender *p, struct header *h, const struct buffer *body, struct err *e)
+{
+    int rv;
+
+    p->name = name_of_log(p->archive->generation.number, p->tip->exists ? end_of(p) + 1 : 0);
+    rv = archive_encode(p->archive, p->name, h, body, &p->stored, e);
+    p->header = *h;
+    return rv == DUST_OK ? send_object(p, e) : rv;
+}
+
+int appender_put(struct appender *p, struct header *h, struct err *e)
+{
+    h->last_jump = p->tip->exists ? p->tip->header.last_jump : 0;
+    return put_object(p, h, NULL, e);
+}
+
+static bool follows_tip(const struct appender *p)
+{
+    return p->tip->exists ? p->header.kind != OBJECT_START && p->header.from.at.index == end_of(p) &&
+                                vid_equal(&p->header.from.at.head, &p->tip->header.to.at.head)
+                          : p->header.kind == OBJECT_START;
+}
+
+int appender_settle(struct appender *p, struct err *e)
+{
+    struct header found;
+    int rv;
+
+    p->bridge_to = 0;
+    p->is_unsettled = p->is_unsettled && vid_equal(&p->header.cluster, &p->archive->generation.cluster);
+    if (!p->is_unsettled) {
+        return DUST_OK;
+    }
+    rv = follows_tip(p) ? send_object(p, e) : DUST_EXISTS;
+    if (rv != DUST_EXISTS) {
+        return rv;
+    }
+    rv = archive_get_header(p->archive, p->name, &found, e);
+    p->is_unsettled = rv != DUST_OK && !is_damage(rv);
+    if (rv == DUST_OK && found.kind == OBJECT_LOG && found.to.at.index > p->header.to.at.index) {
+        *p->tip = (struct tip){.exists = true, .header = p->header};
+        p->bridge_to = found.to.at.index;
+        return DUST_OK;
+    }
+    return p->is_unsettled ? rv : tip_follow(p->archive, p->tip, NULL, e);
+}
+
+/* ---- records ---- */
+
+static int look_ahead(struct appender *p, struct err *e)
+{
+    struct numbers later = {.at = NULL};
+    int rv = archive_list_log(p->archive, end_of(p) + 1, UINT64_MAX, 1, &later, e);
+
+    if (rv == DUST_OK && later.n != 0) {
+        p->bridge_to = later.at[0] - 1;
+        rv = appender_must_bridge(p) ? DUST_OK : err_set(e, DUST_EXISTS, "the log has gone on");
+    }
+    numbers_free(&later);
+    return rv;
+}
+
+/* Moves h->to over the records up to the index `last`, or over the first one, and sets *len to their size. */
+static int take_records(
+    struct header *h, const struct buffer *records, uint64_t last, bool only_first, size_t *len, struct err *e)
+{
+    for (size_t offset = 0; offset < records->len && !(only_first && offset != 0); *len = offset) {
+        struct step step;
+        int rv = step_read(records->data, records->len, &offset, h->written_us, &step, e);
+
+        if (rv != DUST_OK || step.record.index > last) {
+            return rv;
+        }
+        timeline_note_step(h, &step);
+        if (!point_advance(&h->to, &step)) {
+            return err_set(e, DUST_CORRUPT, "entry %" PRIu64 " of the member's log does not follow", step.record.index);
+        }
+    }
+    return DUST_OK;
+}
+
+int appender_put_records(
+    struct appender *p, struct header h, const struct buffer *records, bool *is_whole, struct err *e)
+{
+    bool is_careful = !p->leads && p->archive->target->may_replace, is_bridge;
+    struct buffer body = {.data = records->data};
+    int rv = is_careful && !appender_must_bridge(p) ? look_ahead(p, e) : DUST_OK;
+
+    is_bridge = appender_must_bridge(p);
+    h.kind = OBJECT_LOG;
+    h.written_us = wall_clock_us();
+    h.from = h.to = p->tip->header.to;
+    h.chain_start = p->tip->header.chain_start;
+    h.last_jump = p->tip->header.last_jump;
+    if (rv == DUST_OK) {
+        rv = take_records(&h, records, is_bridge ? p->bridge_to : UINT64_MAX, is_careful && !is_bridge, &body.len, e);
+    }
+    if (rv == DUST_OK && body.len == 0) { /* no record lies before the other writer's object */
+        p->bridge_to = 0;
+        rv = tip_search(p->archive, p->tip, NULL, e);
+        return rv == DUST_OK ? err_set(e, DUST_EXISTS, "the log has gone on") : rv;
+    }
+    rv = rv == DUST_OK ? put_object(p, &h, &body, e) : rv;
+    p->leads = rv == DUST_OK && !is_bridge;
+    *is_whole = body.len == records->len;
+    return rv;
+}
+
+/* ---- latest ---- */
+
+int appender_mark(struct appender *p, uint64_t snapshot, struct err *e)
+{
+    struct header found;
+    int rv;
+
+    if (p->has_marked && p->archive->target->may_replace) {
+        rv = archive_get(p->archive, name_in_generation(p->archive->generation.number, "latest"), &found, NULL, e);
+        if (rv != DUST_OK && !is_damage(rv)) {
+            return rv;
+        }
+        if (rv == DUST_OK && (found.member != p->marked.member || found.written_us != p->marked.written_us)) {
+            return err_set(e, DUST_EXISTS, "another archiver is uploading too");
+        }
+    }
+    rv = tip_mark(p->archive, p->tip, snapshot, e);
+    p->has_marked = rv == DUST_OK;
+    p->marked = p->tip->header;
+    return rv;
+}

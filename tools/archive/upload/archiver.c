@@ -1,0 +1,256 @@
+/* An archiver has a supervisor thread, and for each target a shipper (shipper.c) and a snapshotter (snapshotter.c). At
+ * each tick the supervisor asks the member for its head, wakes the others, and reports their state to the member.
+ *
+ *   running ──finish: the head becomes the goal──▶ finishing ──▶ stopping: requests are cancelled ──▶ gone
+ *
+ * Invariants
+ *   - The supervisor never touches a target, so the lag is reported even while a request hangs.
+ *   - No thread holds the mutex during a request to a target or to the member, so one target cannot delay another.
+ *
+ * Failure cases
+ *   - The member does not answer, as during a takeover: the last head stays, and the next tick asks again.
+ *   - A thread is stuck in a file system at the stop: it is left behind, with the memory that it uses. */
+#include "tools/archive/upload/archiver.h"
+
+#include <stdlib.h>
+
+#include "tools/archive/upload/destination.h"
+#include "tools/archive/upload/shipper.h"
+#include "tools/archive/upload/snapshotter.h"
+#include "tools/archive/upload/source.h"
+#include "vfs/util/clock.h"
+
+#define TICK_MS 50u
+#define REPORT_MS 100u
+#define SILENT_MS 5000u /* until a member that does not answer is reported */
+#define FINISH_WAIT_MS 50u
+#define FINISH_STALLED_MS 1500u
+#define THOROUGH_FAILURES 5u
+#define JOIN_SECONDS 2
+
+/* ---- the supervisor ---- */
+
+static int take_sample(struct archiver *a, struct err *e)
+{
+    struct sample sample = {.at_ms = clock_ms()};
+    struct node_version head;
+    bool wants_goal;
+    int rv;
+
+    pthread_mutex_lock(&a->mutex);
+    wants_goal = a->wants_goal && !a->has_goal;
+    pthread_mutex_unlock(&a->mutex);
+    rv = a->options->api->head(a->db, &head, e);
+    pthread_mutex_lock(&a->mutex);
+    if (rv == DUST_OK) {
+        sample.index = head.index;
+        sample.id = head.id;
+        a->head = head;
+        a->samples[a->n_samples++ % SAMPLES_MAX] = sample;
+    }
+    if (wants_goal && rv == DUST_OK) {
+        a->goal = a->samples[(a->n_samples - 1) % SAMPLES_MAX];
+        a->has_goal = true;
+    }
+    a->ticks++;
+    pthread_cond_broadcast(&a->ticked);
+    pthread_mutex_unlock(&a->mutex);
+    return rv;
+}
+
+static int report_all(struct archiver *a, bool is_closing, struct err *e)
+{
+    int rv = DUST_OK;
+
+    for (unsigned i = 0; rv == DUST_OK && i < a->options->n_urls; i++) {
+        rv = destination_report(&a->destinations[i], a->db, is_closing, e);
+    }
+    return rv;
+}
+
+static void await_next_tick(struct archiver *a, bool is_silent)
+{
+    struct timespec until =
+        deadline_in_ms(a->options->interval_ms < TICK_MS ? (uint32_t)a->options->interval_ms : TICK_MS);
+
+    pthread_mutex_lock(&a->mutex);
+    while (!atomic_load(&a->stopping) && (a->wants_goal == a->has_goal || is_silent) &&
+           pthread_cond_timedwait(&a->ticked, &a->mutex, &until) == 0) {
+    }
+    pthread_mutex_unlock(&a->mutex);
+}
+
+static void *supervise(void *arg)
+{
+    struct archiver *a = arg;
+    uint64_t reported_ms = 0, answered_ms = clock_ms();
+    struct err e;
+    int rv;
+
+    for (await_next_tick(a, false); !atomic_load(&a->stopping); await_next_tick(a, rv != DUST_OK)) {
+        rv = take_sample(a, &e);
+        answered_ms = rv == DUST_OK ? clock_ms() : answered_ms;
+        for (unsigned i = 0; (rv == DUST_OK || clock_ms() - answered_ms >= SILENT_MS) && i < a->options->n_urls; i++) {
+            destination_note_result(&a->destinations[i], JOB_MEMBER, rv, &e);
+        }
+        if (clock_ms() - reported_ms >= REPORT_MS) {
+            reported_ms = clock_ms();
+            report_all(a, false, NULL);
+        }
+    }
+    return NULL;
+}
+
+/* ---- starting and stopping ---- */
+
+static int start_threads(struct archiver *a, struct err *e)
+{
+    static void *(*const jobs[])(void *) = {shipper_run, snapshotter_run};
+
+    a->has_supervisor = pthread_create(&a->supervisor, NULL, supervise, a) == 0;
+    for (struct destination *d = a->destinations; d < a->destinations + a->options->n_urls; d++) {
+        for (; d->n_threads < 2; d->n_threads++) {
+            if (!a->has_supervisor || pthread_create(&d->threads[d->n_threads], NULL, jobs[d->n_threads], d) != 0) {
+                return err_set(e, DUST_NOMEM, "cannot start a thread: out of memory or processes");
+            }
+        }
+    }
+    return DUST_OK;
+}
+
+int archiver_start(const struct archiver_options *options, struct archiver **out, struct err *e)
+{
+    struct archiver *a = calloc(1, sizeof *a);
+    uint64_t now = clock_ms();
+    int rv;
+
+    if (a == NULL) {
+        return out_of_memory(e);
+    }
+    a->options = options;
+    pthread_mutex_init(&a->mutex, NULL);
+    cond_init_monotonic(&a->ticked);
+    cond_init_monotonic(&a->changed);
+    for (unsigned i = 0; i < options->n_urls; i++) {
+        a->destinations[i] = (struct destination){.archiver = a,
+            .url = options->urls[i],
+            .keep_ms = options->keep_ms,
+            .shipped_ms = now,
+            .restorable_ms = now};
+    }
+    rv = source_open(options, &a->db, e);
+    rv = rv == DUST_OK ? take_sample(a, e) : rv;
+    rv = rv == DUST_OK ? report_all(a, false, e) : rv; /* from here on the member keeps its log */
+    rv = rv == DUST_OK ? start_threads(a, e) : rv;
+    if (rv != DUST_OK) {
+        archiver_stop(a);
+        return rv;
+    }
+    *out = a;
+    return DUST_OK;
+}
+
+bool archiver_is_refused(struct archiver *a)
+{
+    bool all = true;
+
+    pthread_mutex_lock(&a->mutex);
+    for (unsigned i = 0; i < a->options->n_urls; i++) {
+        all = all && a->destinations[i].is_refused;
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return all;
+}
+
+bool archiver_is_foreign(struct archiver *a)
+{
+    bool all = true;
+
+    pthread_mutex_lock(&a->mutex);
+    for (unsigned i = 0; i < a->options->n_urls; i++) {
+        all = all && a->destinations[i].is_foreign && a->destinations[i].progress.attachments == 0;
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return all;
+}
+
+static int finishing_result(const struct destination *d)
+{
+    const struct archiver *a = d->archiver;
+    uint64_t begun_ms = a->has_goal ? a->goal.at_ms : a->goal_ms;
+    bool has_stalled = clock_ms() - (d->moved_ms > begun_ms ? d->moved_ms : begun_ms) >= FINISH_STALLED_MS;
+
+    if (destination_has_reached_goal(d) && destination_is_restorable(d) && d->is_settled &&
+        (a->is_thorough ? d->thorough_rounds != 0 : d->has_signed_off || has_stalled)) {
+        return a->is_thorough && d->failures[JOB_EXPIRY] + d->failures[JOB_RETENTION] != 0 ? DUST_IO : DUST_OK;
+    }
+    if (d->is_refused || d->failures[JOB_MEMBER] != 0) {
+        return DUST_IO;
+    }
+    if (a->is_thorough) {
+        return d->failures[JOB_LOG] + d->failures[JOB_SNAPSHOTS] >= THOROUGH_FAILURES ? DUST_IO : DUST_AGAIN;
+    }
+    return has_stalled ? DUST_IO : DUST_AGAIN;
+}
+
+int archiver_finish(struct archiver *a, bool is_thorough)
+{
+    struct timespec until = deadline_in_ms(FINISH_WAIT_MS);
+    int rv;
+
+    pthread_mutex_lock(&a->mutex);
+    if (!a->wants_goal) {
+        a->wants_goal = true;
+        a->goal_ms = clock_ms();
+        pthread_cond_broadcast(&a->ticked);
+    }
+    a->is_thorough = is_thorough;
+    do {
+        rv = DUST_OK;
+        for (unsigned i = 0; i < a->options->n_urls && rv != DUST_AGAIN; i++) {
+            int one = finishing_result(&a->destinations[i]);
+
+            rv = one != DUST_OK ? one : rv;
+        }
+    } while (rv == DUST_AGAIN && pthread_cond_timedwait(&a->changed, &a->mutex, &until) == 0);
+    pthread_mutex_unlock(&a->mutex);
+    return rv;
+}
+
+/* Returns false if a thread is still running. */
+static bool join_threads(struct archiver *a)
+{
+    struct timespec until;
+    bool all = true;
+
+    clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec += JOIN_SECONDS;
+    for (struct destination *d = a->destinations; d < a->destinations + a->options->n_urls; d++) {
+        for (unsigned i = 0; i < d->n_threads; i++) {
+            all = pthread_timedjoin_np(d->threads[i], NULL, &until) == 0 && all;
+        }
+    }
+    return (!a->has_supervisor || pthread_timedjoin_np(a->supervisor, NULL, &until) == 0) && all;
+}
+
+void archiver_stop(struct archiver *a)
+{
+    pthread_mutex_lock(&a->mutex);
+    atomic_store(&a->stopping, true);
+    pthread_cond_broadcast(&a->ticked);
+    pthread_mutex_unlock(&a->mutex);
+    if (!join_threads(a)) {
+        return;
+    }
+    if (a->n_samples != 0) {
+        report_all(a, true, NULL);
+    }
+    for (unsigned i = 0; i < a->options->n_urls; i++) {
+        sqlite3_close(a->destinations[i].handed);
+    }
+    sqlite3_close(a->db);
+    pthread_cond_destroy(&a->ticked);
+    pthread_cond_destroy(&a->changed);
+    pthread_mutex_destroy(&a->mutex);
+    free(a);
+}

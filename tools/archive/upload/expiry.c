@@ -1,0 +1,350 @@
+/* The base is the newest snapshot that is older than the retention. Every kept point can be reached from it or from a
+ * later snapshot, so only what comes before the base is deleted. An earlier generation goes as a whole, once its
+ * cluster has been silent for its own retention and for this one's.
+ *
+ * Invariants
+ *   - Nothing is deleted unless the base has all of its pieces.
+ *   - `oldest` names the base before the first deletion, so readers can tell what has expired from what is missing.
+ *   - The objects in snapshots/ go first. So whatever follows one that is still there can be restored.
+ *   - Generations go oldest first, because a restore by time finds each through the one after it.
+ *   - The log says what is deleted before anything is.
+ *
+ * Failure cases
+ *   - The process ends halfway, or the target refuses to delete: the next run goes on.
+ *   - The target is too full for `oldest`: it is written after the deletions.
+ *   - Two members expire at once: both delete the same objects. */
+#include "tools/archive/upload/expiry.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tools/archive/core/generations.h"
+#include "tools/archive/core/pieces.h"
+#include "tools/archive/core/retention.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
+
+/* One series of deletions. */
+struct removal {
+    struct expiry *expiry;
+    struct archive *archive;
+    char what[256];
+    bool is_logged;
+    struct snapshot_list snapshots, pieces;
+};
+
+static void log_once(struct removal *r)
+{
+    if (!r->is_logged) {
+        r->expiry->log(r->expiry->ctx, r->what);
+    }
+    r->is_logged = true;
+}
+
+static int remove_one(struct removal *r, struct name name, struct err *e)
+{
+    int rv;
+
+    if (r->expiry->must_pause(r->expiry->ctx)) {
+        return err_set(e, DUST_INTERRUPTED, "interrupted");
+    }
+    if (!r->expiry->is_stuck) {
+        log_once(r);
+    }
+    rv = archive_remove(r->archive, name, e);
+    if (rv == DUST_OK) {
+        log_once(r);
+    }
+    return rv;
+}
+
+int remove_pieces(struct archive *a, const struct snapshot_id *id, uint64_t end, struct err *e)
+{
+    int rv = DUST_OK;
+
+    while (rv == DUST_OK && end-- > 0) {
+        rv = archive_remove(a, name_of_piece(a->generation.number, id, end), e);
+    }
+    return rv;
+}
+
+static int list_snapshots(struct removal *r, struct err *e)
+{
+    int rv = archive_list_snapshots(r->archive, &r->snapshots, e);
+
+    return rv == DUST_OK ? archive_list_pieces(r->archive, 0, &r->pieces, e) : rv;
+}
+
+static void removal_free(struct removal *r)
+{
+    snapshot_list_free(&r->snapshots);
+    snapshot_list_free(&r->pieces);
+}
+
+/* Deletes the snapshots before `index`, and the log objects up to it, except the last `spared` of those. */
+static int remove_before(struct removal *r, uint64_t index, size_t spared, struct err *e)
+{
+    unsigned number = r->archive->generation.number;
+    struct numbers log = {.at = NULL};
+    int rv = DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < r->snapshots.n && r->snapshots.at[i].id.index < index; i++) {
+        rv = remove_one(r, name_of_snapshot(number, &r->snapshots.at[i].id), e);
+    }
+    for (size_t i = 0; rv == DUST_OK && i < r->pieces.n && r->pieces.at[i].id.index < index; i++) {
+        for (uint64_t piece = r->pieces.at[i].end; rv == DUST_OK && piece-- > 0;) {
+            rv = remove_one(r, name_of_piece(number, &r->pieces.at[i].id, piece), e);
+        }
+    }
+    rv = rv == DUST_OK ? archive_list_log(r->archive, 0, index, SIZE_MAX, &log, e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i + spared < log.n; i++) {
+        rv = remove_one(r, name_of_log(number, log.at[i]), e);
+    }
+    numbers_free(&log);
+    return rv;
+}
+
+/* ---- within a generation ---- */
+
+static int get_whole_snapshot(struct archive *a, const struct snapshot_id *id, const struct snapshot_list *all_pieces,
+    struct header *h, struct err *e)
+{
+    const struct listed_snapshot *pieces = snapshot_list_find(all_pieces, id);
+    struct name name = name_of_snapshot(a->generation.number, id);
+    int rv = snapshot_get(a, id, h, e);
+
+    if (rv == DUST_OK && (pieces == NULL || pieces->pieces != snapshot_pieces(h))) {
+        rv = err_set(e, DUST_CORRUPT, "pieces of %s are missing", name.text);
+    }
+    if (is_damage(rv)) {
+        err_add(e, ", so nothing older is deleted for now. Run `dust verify`");
+        return DUST_CORRUPT;
+    }
+    return rv;
+}
+
+static int mark_oldest(struct archive *a, const struct header *base, struct err *e)
+{
+    struct name name = name_in_generation(a->generation.number, "oldest");
+    struct header h;
+    int rv = archive_get(a, name, &h, NULL, e);
+
+    if (!is_damage(rv) && (rv != DUST_OK || h.to.at.index >= base->to.at.index)) {
+        return rv;
+    }
+    h = *base;
+    h.kind = OBJECT_OLDEST;
+    return archive_put(a, name, &h, NULL, PUT_REPLACE, e);
+}
+
+static int expire_before(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
+{
+    const struct snapshot_id *base = limits->base.id;
+    struct removal r = {.expiry = x, .archive = a};
+    struct numbers log = {.at = NULL};
+    char time[TIME_TEXT_SIZE], keep[RETENTION_TEXT_SIZE];
+    struct header h;
+    int rv = list_snapshots(&r, e);
+
+    rv = rv == DUST_OK ? archive_list_log(a, 0, base->index, 2, &log, e) : rv;
+    snprintf(r.what, sizeof r.what,
+        "deleting the snapshots and transactions before index %" PRIu64 " (%s), because the retention is %s",
+        base->index, time_text(base->time_us, time), retention_text(limits->keep_ms, keep));
+    if (rv == DUST_OK && (log.n > 1 || (r.pieces.n != 0 && r.pieces.at[0].id.index < base->index)) &&
+        (rv = get_whole_snapshot(a, base, &r.pieces, &h, e)) == DUST_OK) {
+        int marked = mark_oldest(a, &h, e);
+
+        rv = marked == DUST_FULL ? DUST_OK : marked;
+        rv = rv == DUST_OK ? remove_before(&r, base->index, 1, e) : rv;
+        rv = rv == DUST_OK && marked == DUST_FULL ? mark_oldest(a, &h, e) : rv;
+    }
+    numbers_free(&log);
+    removal_free(&r);
+    return rv;
+}
+
+/* ---- earlier generations ---- */
+
+static int remove_generation(struct removal *r, struct err *e)
+{
+    static const char *const markers[] = {"oldest", "retention", "latest"};
+    unsigned number = r->archive->generation.number;
+    int rv = remove_one(r, name_of_cluster(number), e); /* first, so that readers do not see it */
+
+    rv = rv == DUST_OK ? remove_before(r, UINT64_MAX, 0, e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i < sizeof markers / sizeof markers[0]; i++) {
+        rv = remove_one(r, name_in_generation(number, markers[i]), e);
+    }
+    return rv;
+}
+
+/* The generations up to the archiver's own. */
+struct ancestry {
+    const struct expiry_limits *limits;
+    struct generation own;
+    struct snapshot_list times; /* when each earlier one began, with its number as the index; then the own snapshots */
+    size_t n_earlier;
+};
+
+static int read_ancestry(struct archive *a, struct ancestry *out, struct err *e)
+{
+    const struct snapshot_list *snapshots = out->limits->snapshots;
+    struct numbers all = {.at = NULL};
+    int rv = archive_list_generations(a, &all, e);
+    size_t n = numbers_up_to(&all, out->own.number - 1);
+
+    out->times.at = calloc(n + snapshots->n, sizeof *out->times.at);
+    rv = rv == DUST_OK && out->times.at == NULL ? out_of_memory(e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i < n; i++) {
+        rv = generation_enter(a, (unsigned)all.at[i], e);
+        if (rv == DUST_OK) {
+            out->times.at[out->times.n++].id = (struct snapshot_id){all.at[i], a->generation.created_us, 0};
+        }
+        rv = is_damage(rv) ? DUST_OK : rv;
+    }
+    out->n_earlier = out->times.n;
+    for (size_t i = 0; rv == DUST_OK && i < snapshots->n; i++) {
+        out->times.at[out->times.n++] = snapshots->at[i];
+    }
+    numbers_free(&all);
+    return rv;
+}
+
+/* Has it been followed by another, and silent since `last_us`, for this long? The generations' beginnings confirm the
+ * time like snapshots do, so that those of a cluster which is restored at every start expire too. */
+static int check_is_old(
+    const struct ancestry *y, size_t place, uint64_t last_us, uint64_t keep_ms, bool *is_old, struct err *e)
+{
+    const struct base *own = &y->limits->base;
+    struct base base;
+    int rv = ages_find_base(y->limits->ages, &y->times, keep_ms, &base, e);
+
+    *is_old = (base.id != NULL && base.id > &y->times.at[place].id && last_us + keep_ms * 1000 <= base.now_us) ||
+              (own->id != NULL &&
+                  (last_us > y->own.created_us ? last_us : y->own.created_us) + keep_ms * 1000 <= own->now_us);
+    return rv;
+}
+
+/* A generation that was lost before it had recorded its retention gets the longest one of those around it. */
+static int borrow_retention(struct archive *a, const struct ancestry *y, uint64_t *keep_ms, struct err *e)
+{
+    int rv = DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < y->n_earlier; i++) {
+        struct retention other;
+
+        rv = retention_get(a, (unsigned)y->times.at[i].id.index, &other, e);
+        *keep_ms = rv == DUST_OK && other.keep_ms > *keep_ms ? other.keep_ms : *keep_ms;
+    }
+    return rv;
+}
+
+/* `a` is in the generation at this place. One that is damaged stays too, but does not count as kept. */
+static int expire_generation(
+    struct expiry *x, struct archive *a, const struct ancestry *y, size_t place, bool *is_kept, struct err *e)
+{
+    const struct expiry_limits *limits = y->limits;
+    unsigned number = a->generation.number;
+    struct removal r = {.expiry = x, .archive = a};
+    struct header latest = {.written_us = 0};
+    struct retention retention;
+    uint64_t last_us, keep_ms;
+    bool is_old = false;
+    int rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
+
+    rv = rv == DUST_OK || rv == DUST_NOTFOUND ? retention_get(a, number, &retention, e) : rv;
+    rv = rv == DUST_OK && retention.keep_ms == 0 ? borrow_retention(a, y, &retention.keep_ms, e) : rv;
+    rv = rv == DUST_OK ? list_snapshots(&r, e) : rv;
+    if (rv == DUST_OK) {
+        last_us = latest.written_us > retention.written_us ? latest.written_us : retention.written_us;
+        if (number != limits->rival && last_us > wall_clock_us() + CLOCK_TOLERANCE_US) {
+            last_us = 0; /* its clock was wrong */
+        }
+        keep_ms = retention.keep_ms != 0 || limits->is_keep_given ? retention.keep_ms : retention_infer(&r.snapshots);
+        rv = check_is_old(y, place, last_us, keep_ms > limits->keep_ms ? keep_ms : limits->keep_ms, &is_old, e);
+    }
+    *is_kept = rv == DUST_OK && !is_old;
+    snprintf(r.what, sizeof r.what, "deleting generation %u, which ended longer ago than the retention", number);
+    rv = rv == DUST_OK && is_old ? remove_generation(&r, e) : rv;
+    removal_free(&r);
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+/* `latest` is the last object to go. */
+static int finish_generation(struct expiry *x, struct archive *a, struct err *e)
+{
+    struct removal r = {.expiry = x, .archive = a};
+    struct header h;
+    int rv = archive_get(a, name_in_generation(a->generation.number, "latest"), &h, NULL, e);
+
+    if (rv == DUST_OK && (rv = archive_get(a, name_of_cluster(a->generation.number), &h, NULL, e)) == DUST_NOTFOUND) {
+        snprintf(r.what, sizeof r.what, "deleting the rest of generation %u", a->generation.number);
+        rv = list_snapshots(&r, e);
+        rv = rv == DUST_OK ? remove_generation(&r, e) : rv;
+    }
+    removal_free(&r);
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+static int expire_ancestors(struct expiry *x, struct archive *a, const struct ancestry *y, struct err *e)
+{
+    unsigned first = y->n_earlier != 0 ? (unsigned)y->times.at[0].id.index : y->own.number;
+    bool is_kept = false;
+    struct base base;
+    int rv = ages_find_base(y->limits->ages, &y->times, y->limits->keep_ms, &base, e);
+
+    for (size_t i = 0; rv == DUST_OK && !is_kept && i < y->n_earlier; i++) {
+        bool may_be_old = y->limits->base.id != NULL || (base.id != NULL && base.id > &y->times.at[i].id);
+
+        if (!may_be_old || y->times.at[i].id.index > y->limits->last_generation) {
+            break;
+        }
+        a->generation = (struct generation){.number = (unsigned)y->times.at[i].id.index};
+        rv = expire_generation(x, a, y, i, &is_kept, e);
+    }
+    if (rv == DUST_OK && first > 1 && base.id != NULL) {
+        a->generation = (struct generation){.number = first - 1};
+        rv = finish_generation(x, a, e);
+    }
+    return rv;
+}
+
+static int expire_predecessors(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
+{
+    const struct snapshot_id *newest = &limits->snapshots->at[limits->snapshots->n - 1].id;
+    struct ancestry y = {.limits = limits, .own = a->generation};
+    struct snapshot_list pieces = {.at = NULL};
+    struct header h;
+    int rv = archive_list_pieces(a, newest->index, &pieces, e);
+
+    rv = rv == DUST_OK ? get_whole_snapshot(a, newest, &pieces, &h, e) : rv;
+    rv = rv == DUST_OK ? read_ancestry(a, &y, e) : rv;
+    rv = rv == DUST_OK ? expire_ancestors(x, a, &y, e) : rv;
+    a->generation = y.own;
+    if (rv == DUST_OK) {
+        x->generations_after_ms =
+            y.n_earlier != 0 || limits->base.id == NULL ? clock_ms() + limits->pause_ms : UINT64_MAX;
+    }
+    snapshot_list_free(&pieces);
+    snapshot_list_free(&y.times);
+    return rv;
+}
+
+int expiry_run(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
+{
+    const struct snapshot_id *base = limits->base.id;
+    int rv = DUST_OK;
+
+    if (base != NULL && (!x->has_base || !snapshot_id_equal(base, &x->base))) {
+        rv = expire_before(x, a, limits, e);
+        x->has_base = rv == DUST_OK;
+        x->base = *base;
+    }
+    if (rv == DUST_OK && limits->last_generation != 0 && limits->snapshots->n != 0 &&
+        clock_ms() >= x->generations_after_ms) {
+        rv = expire_predecessors(x, a, limits, e);
+    }
+    x->is_stuck = rv != DUST_OK && rv != DUST_INTERRUPTED;
+    return rv == DUST_INTERRUPTED ? DUST_OK : rv;
+}

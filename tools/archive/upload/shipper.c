@@ -1,0 +1,601 @@
+/* The archivers of a cluster agree through the target alone. A log object's name follows from the object before it, and
+ * it is written only if that name is free. Whoever wrote the last object uploads; the others watch.
+ *
+ *   detached ──the tip is this member's, or it writes the start──▶ uploader ◀──the archive falls behind──┐
+ *      ▲  └──the tip is another member's──▶ standby ◀──the name is taken──┘                              │
+ *      │                                       └─────────────────────────────────────────────────────────┘
+ *      └──any failure, after a pause
+ *
+ * Invariants
+ *   - Only committed transactions are uploaded, and each only after its parent. So it does not matter who uploads.
+ *   - Nothing is written to another cluster's generation, or after a tip that the member's log contradicts.
+ *   - At most one object's worth of the log is in memory. The rest waits in the member's own log.
+ *
+ * Failure cases
+ *   - The uploader or its member dies, or is cut off: a standby takes over within two intervals.
+ *   - Two upload at once: one notices the other (appender.c), becomes a standby, and waits longer the next time.
+ *   - A request fails, perhaps after the target has stored the object: the tip is looked up again, and the appender
+ *     settles that request.
+ *   - The member has compacted the entries after the tip: a gap is recorded, and the log goes on from a new snapshot.
+ *   - The process was suspended, and what followed its tip has expired meanwhile: it looks at `latest` first. */
+#include "tools/archive/upload/shipper.h"
+
+#include <inttypes.h>
+
+#include "tools/archive/core/succession.h"
+#include "tools/archive/upload/appender.h"
+#include "tools/archive/upload/destination.h"
+#include "tools/archive/upload/source.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
+
+#define LOG_OBJECT_BYTES ((size_t)4 << 20) /* an object is uploaded at once when it has this much */
+#define MARK_EVERY_MS 10000u
+#define TIP_LASTS_MS 10000u
+#define PATIENCE_MS 300u /* how long after the interval a standby takes over, at first */
+#define PATIENCE_MAX_MS 10000u
+#define PATIENCE_LASTS_MS 600000u
+#define GAP_WAIT_MS 2000u /* for a member that still has the entries */
+
+_Static_assert(LOG_OBJECT_BYTES + LOG_RECORDS_MAX <= OBJECT_BODY_MAX, "a log object has to fit");
+
+/* A copy of what is shared, for one step. */
+struct situation {
+    struct node_version head;
+    uint64_t shipped_ms, keep_ms;
+    uint64_t snapshot; /* as in struct header */
+    bool is_finishing; /* it is to upload without delay */
+    bool has_finished;
+    bool must_sign_off;
+};
+
+struct shipper {
+    struct destination *d;
+    const struct archiver_options *options;
+    struct archive archive;
+    sqlite3 *db;
+    struct situation now;
+
+    bool is_attached, is_uploader;
+    bool is_checked;   /* the tip has been compared with the member's log */
+    bool has_diverged; /* that has failed, for this tip: */
+    struct point diverged;
+    struct tip tip;
+    struct appender appender;
+    uint64_t confirmed_ms; /* when the tip was last known to be the last object */
+
+    struct buffer records; /* read from the member, and not uploaded yet */
+    struct log_cursor read;
+
+    uint64_t uploaded_ms, marked_ms, tip_seen_ms, entries_lost_ms;
+    uint64_t patience_ms, race_lost_ms;
+    uint64_t yields_until_ms; /* the other uploader needs two objects to get past this one's last */
+
+    bool is_failing;
+    uint64_t failed_at; /* where the log ended then; UINT64_MAX: not known yet */
+};
+
+/* ---- the shared state ---- */
+
+static void look_around(struct shipper *s)
+{
+    struct destination *d = s->d;
+
+    destination_lock(d);
+    destination_measure(d);
+    s->now = (struct situation){.head = d->archiver->head,
+        .shipped_ms = d->shipped_ms,
+        .keep_ms = d->keep_ms,
+        .snapshot = d->has_snapshot ? d->snapshot.index + 1 : 0,
+        .is_finishing = d->archiver->has_goal,
+        .has_finished = destination_has_reached_goal(d),
+        .must_sign_off = destination_has_reached_goal(d) && !d->archiver->is_thorough && !d->has_signed_off};
+    s->is_attached = s->is_attached && !d->must_attach;
+    d->must_attach = false;
+    destination_unlock(d);
+}
+
+static void publish(struct shipper *s)
+{
+    struct destination *d = s->d;
+    struct progress *p = &d->progress;
+
+    destination_lock(d);
+    if (s->tip.exists && (!p->has_tip || p->tip.to.at.index != s->tip.header.to.at.index)) {
+        d->log_moved_ms = d->moved_ms = clock_ms();
+    }
+    p->has_tip = s->tip.exists && !s->has_diverged;
+    p->tip = s->tip.header;
+    p->generation = s->archive.generation;
+    p->is_uploader = s->is_uploader;
+    d->is_settled =
+        s->is_checked &&
+        (!s->is_uploader || (s->tip.is_marked && (!d->has_snapshot || s->tip.header.snapshot > d->snapshot.index)));
+    destination_measure(d);
+    s->now.shipped_ms = d->shipped_ms;
+    s->now.has_finished = destination_has_reached_goal(d);
+    destination_unlock(d);
+}
+
+static void drop_records(struct shipper *s)
+{
+    s->records.len = 0;
+    s->read = s->tip.header.to.at;
+}
+
+static void set_role(struct shipper *s, bool is_uploader)
+{
+    if (is_uploader != s->is_uploader) {
+        destination_log(s->d, is_uploader ? "this member uploads" : "another member uploads; this one stands by");
+    }
+    if (!is_uploader) {
+        appender_step_back(&s->appender);
+    }
+    s->is_uploader = is_uploader;
+}
+
+/* ---- finding the tip ---- */
+
+static int refuse_history(struct shipper *s, struct err *e)
+{
+    s->has_diverged = true;
+    s->diverged = s->tip.header.to;
+    return err_set(e, DUST_REFUSED,
+        "the archive has another history: this member's log does not lead to its index %" PRIu64
+        ". Were the members' files restored from a copy? Nothing is written to it. Archive to a new URL",
+        s->tip.header.to.head_index);
+}
+
+static int create_target(struct shipper *s, struct err *e)
+{
+    int doubt = target_check_absence(s->archive.target, e);
+    int rv = doubt != DUST_OK && s->options->restores ? doubt : target_create(s->archive.target, e);
+
+    if (rv == DUST_OK && doubt != DUST_OK) {
+        destination_log(s->d, "warning: created the directory where there was nothing. If a file system should be "
+                              "mounted there, mount it");
+    }
+    return rv;
+}
+
+static int attach(struct shipper *s, struct err *e)
+{
+    struct generation before = s->archive.generation;
+    int rv = vid_none(&before.cluster) ? create_target(s, e) : DUST_OK;
+    bool is_foreign = false;
+
+    rv = rv == DUST_OK ? succession_attach(&s->archive, &s->now.head.cluster, s->now.head.member, &is_foreign, e) : rv;
+    destination_lock(s->d);
+    s->d->is_foreign = is_foreign;
+    destination_unlock(s->d);
+    if (rv != DUST_OK) {
+        s->archive.generation = before;
+        return rv;
+    }
+    s->tip = (struct tip){.exists = false};
+    s->confirmed_ms = s->tip_seen_ms = clock_ms();
+    rv = tip_refresh(&s->archive, &s->tip, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (s->has_diverged && s->tip.exists && s->tip.header.to.at.index >= s->diverged.at.index) {
+        return refuse_history(s, e); /* the proof may have been compacted since */
+    }
+    s->failed_at = s->failed_at == UINT64_MAX && s->tip.exists ? s->tip.header.to.at.index : s->failed_at;
+    appender_step_back(&s->appender);
+    rv = appender_settle(&s->appender, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    s->is_attached = true;
+    s->has_diverged = s->is_checked = false;
+    drop_records(s);
+    if (s->tip.exists && s->tip.header.member != s->now.head.member && vid_none(&before.cluster)) {
+        s->is_uploader = true; /* so that the role is logged */
+    }
+    set_role(s, s->tip.exists && s->tip.header.member == s->now.head.member && !appender_must_bridge(&s->appender));
+    destination_lock(s->d);
+    s->d->progress.attachments++;
+    s->d->progress.has_tip = s->tip.exists;
+    s->d->progress.tip = s->tip.header;
+    s->d->progress.generation = s->archive.generation;
+    destination_unlock(s->d);
+    return DUST_OK;
+}
+
+/* A place in the log is of no use once the objects after it have expired, which matters with a very short retention. */
+static uint64_t within_retention(const struct shipper *s, uint64_t ms)
+{
+    return s->now.keep_ms != 0 && s->now.keep_ms / 2 < ms ? s->now.keep_ms / 2 : ms;
+}
+
+static bool tip_is_stale(const struct shipper *s)
+{
+    return clock_ms() - s->confirmed_ms > within_retention(s, TIP_LASTS_MS);
+}
+
+/* If others have added to the log, this member stands by. */
+static int update_tip(struct shipper *s, struct err *e)
+{
+    uint64_t begun_ms = clock_ms(), index = s->tip.header.to.at.index;
+    int rv = tip_is_stale(s) ? tip_refresh(&s->archive, &s->tip, e) : tip_follow(&s->archive, &s->tip, NULL, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    s->confirmed_ms = begun_ms;
+    if (s->tip.header.to.at.index != index) {
+        s->tip_seen_ms = clock_ms();
+        s->entries_lost_ms = 0;
+        drop_records(s);
+        set_role(s, false);
+        publish(s);
+    }
+    return DUST_OK;
+}
+
+static int lose_race(struct shipper *s, struct err *e)
+{
+    s->patience_ms = 2 * s->patience_ms < PATIENCE_MAX_MS ? 2 * s->patience_ms : PATIENCE_MAX_MS;
+    s->race_lost_ms = clock_ms();
+    drop_records(s);
+    set_role(s, false);
+    return update_tip(s, e);
+}
+
+/* ---- writing ---- */
+
+static int mark_tip(struct shipper *s, struct err *e)
+{
+    int rv = appender_mark(&s->appender, s->now.snapshot, e);
+
+    s->marked_ms = clock_ms();
+    if (rv == DUST_EXISTS) {
+        s->yields_until_ms = clock_ms() + 2 * (s->options->interval_ms + s->patience_ms);
+        return lose_race(s, e);
+    }
+    return rv;
+}
+
+static void note_upload(struct shipper *s, uint64_t begun_ms, bool is_uploader)
+{
+    s->confirmed_ms = s->uploaded_ms = begun_ms;
+    s->entries_lost_ms = 0;
+    s->is_checked = true;
+    drop_records(s);
+    set_role(s, is_uploader);
+}
+
+static int upload_records(struct shipper *s, bool *has_more, struct err *e)
+{
+    struct header h = {.member = s->now.head.member, .snapshot = s->now.snapshot};
+    uint64_t begun_ms = clock_ms();
+    bool is_whole;
+    int rv = appender_put_records(&s->appender, h, &s->records, &is_whole, e);
+
+    if (rv != DUST_OK) {
+        return rv == DUST_EXISTS ? lose_race(s, e) : rv;
+    }
+    note_upload(s, begun_ms, s->appender.leads);
+    if (!s->is_uploader) { /* it was a bridge */
+        return update_tip(s, e);
+    }
+    if (!is_whole) {
+        s->uploaded_ms = 0;
+        *has_more = true;
+    }
+    publish(s);
+    if (s->appender.has_marked && clock_ms() - s->marked_ms < within_retention(s, MARK_EVERY_MS)) {
+        return DUST_OK;
+    }
+    return mark_tip(s, e);
+}
+
+static void set_looking(struct shipper *s, bool is_looking)
+{
+    destination_lock(s->d);
+    s->d->is_looking = is_looking;
+    destination_unlock(s->d);
+    destination_report(s->d, s->db, false, NULL);
+}
+
+static void hand_over_snapshot(struct shipper *s, sqlite3 *db, const struct pinned *pinned)
+{
+    struct destination *d = s->d;
+    sqlite3 *unused;
+
+    destination_lock(d);
+    unused = d->handed;
+    d->handed = db;
+    d->handed_snapshot = *pinned;
+    d->progress.has_tip = true; /* together, so that the snapshotter does not take a snapshot of its own */
+    d->progress.tip = s->tip.header;
+    d->has_snapshot = d->has_snapshot && s->tip.header.kind == OBJECT_GAP;
+    destination_unlock(d);
+    sqlite3_close(unused);
+}
+
+static int record_new_beginning(struct shipper *s, const struct node_version *at, struct err *e)
+{
+    struct header h = {.kind = s->tip.exists ? OBJECT_GAP : OBJECT_START,
+        .written_us = wall_clock_us(),
+        .from = s->tip.header.to,
+        .chain_start = at->index};
+    uint64_t time_us = at->time_us > h.from.newest_time_us ? at->time_us : h.from.newest_time_us;
+    uint64_t begun_ms = clock_ms();
+    int rv;
+
+    if (!vid_equal(&at->cluster, &s->archive.generation.cluster)) {
+        return err_set(e, DUST_AGAIN, "the member belongs to another cluster now");
+    }
+    if (s->tip.exists && at->index <= h.from.at.index) {
+        return refuse_history(s, e);
+    }
+    h.to = (struct point){{.index = at->index, .head = at->id}, at->index, time_us, time_us};
+    h.member = s->now.head.member;
+    h.snapshot = s->tip.exists ? s->now.snapshot : 0;
+    rv = appender_put(&s->appender, &h, e);
+    if (rv == DUST_OK) {
+        note_upload(s, begun_ms, true);
+    }
+    if (rv == DUST_OK && h.kind == OBJECT_GAP) {
+        destination_log(s->d,
+            "warning: the member's log no longer has the transactions after index %" PRIu64
+            ", so the archive has a gap up to index %" PRIu64 ". It goes on from a new snapshot",
+            h.from.head_index, at->index);
+    }
+    s->now.snapshot = h.snapshot;
+    return rv == DUST_OK ? mark_tip(s, e) : rv;
+}
+
+/* Begins the log, or goes on after a gap, at the member's present version. */
+static int begin_from_snapshot(struct shipper *s, struct err *e)
+{
+    struct pinned pinned;
+    sqlite3 *db;
+    int rv;
+
+    set_looking(s, true);
+    rv = source_open_pinned(s->options, &db, &pinned, e);
+    rv = rv == DUST_OK ? record_new_beginning(s, &pinned.version, e) : rv;
+    if (rv == DUST_OK) {
+        hand_over_snapshot(s, db, &pinned);
+    } else {
+        sqlite3_close(db);
+    }
+    set_looking(s, false);
+    if (rv == DUST_EXISTS) {
+        s->is_attached = false;
+        return DUST_OK;
+    }
+    return rv;
+}
+
+static int go_on_after_gap(struct shipper *s, struct err *e)
+{
+    bool has_moved;
+    int rv;
+
+    s->entries_lost_ms = s->entries_lost_ms != 0 ? s->entries_lost_ms : clock_ms();
+    if (s->tip.header.member != s->now.head.member && clock_ms() - s->entries_lost_ms < GAP_WAIT_MS) {
+        return DUST_OK;
+    }
+    rv = tip_search(&s->archive, &s->tip, &has_moved, e);
+    if (rv == DUST_OK && has_moved) {
+        s->entries_lost_ms = 0;
+        drop_records(s);
+        return DUST_OK;
+    }
+    return rv == DUST_OK ? begin_from_snapshot(s, e) : rv;
+}
+
+/* ---- reading the member's log ---- */
+
+static void advance_cursor(struct log_cursor *cursor, const uint8_t *records, size_t len)
+{
+    struct log_record r;
+    struct entry chunk;
+
+    for (size_t offset = 0; log_record_get(records, len, &offset, &r) && entry_peek(r.entry, r.len, &chunk);) {
+        *cursor = chunk.last ? (struct log_cursor){.index = r.index, .head = chunk.id}
+                             : (struct log_cursor){r.index, chunk.parent, chunk.part + 1, r.transaction_index};
+    }
+}
+
+/* DUST_NOTFOUND: the entries are gone. */
+static int read_records(struct shipper *s, struct err *e)
+{
+    size_t len = LOG_RECORDS_MAX;
+
+    /* A shorter answer had room for any further entry, so there was none. */
+    while (s->records.len < LOG_OBJECT_BYTES && len + ENTRY_PART_MAX + LOG_RECORD_HEADER > LOG_RECORDS_MAX) {
+        int rv = buffer_reserve(&s->records, LOG_RECORDS_MAX)
+                     ? s->options->api->read_log(s->db, &s->read, s->records.data + s->records.len, &len, e)
+                     : out_of_memory(e);
+
+        if (rv != DUST_OK) {
+            return rv == DUST_STALE ? refuse_history(s, e) : rv;
+        }
+        advance_cursor(&s->read, s->records.data + s->records.len, len);
+        s->records.len += len;
+    }
+    return DUST_OK;
+}
+
+/* A standby notices another history at once, and not only when it takes over. */
+static int check_history(struct shipper *s, struct err *e)
+{
+    int rv = read_records(s, e);
+
+    s->is_checked = rv == DUST_NOTFOUND || s->records.len != 0;
+    drop_records(s);
+    return rv == DUST_NOTFOUND ? DUST_OK : rv;
+}
+
+/* ---- one step ---- */
+
+static bool is_overdue(const struct shipper *s)
+{
+    return s->now.is_finishing ? !s->now.has_finished
+                               : clock_ms() - s->now.shipped_ms >= s->options->interval_ms + s->patience_ms;
+}
+
+/* Sets *takes_over if the archive is behind, and nobody else adds to it. */
+static int stand_by(struct shipper *s, bool *takes_over, struct err *e)
+{
+    int rv = is_overdue(s) ? update_tip(s, e) : DUST_OK;
+
+    if (clock_ms() - s->race_lost_ms > PATIENCE_LASTS_MS || s->race_lost_ms == 0) {
+        s->patience_ms = PATIENCE_MS + s->now.head.member % 4 * 50; /* so that the standbys do not all race */
+    }
+    /* An uploader that works off a backlog is late too, but its tip moves. */
+    *takes_over = rv == DUST_OK && is_overdue(s) &&
+                  (s->now.is_finishing ||
+                      (clock_ms() - s->tip_seen_ms >= s->patience_ms / 2 && clock_ms() >= s->yields_until_ms));
+    return rv;
+}
+
+static int ship(struct shipper *s, bool *has_more, struct err *e)
+{
+    int rv = read_records(s, e);
+    bool is_full = s->records.len >= LOG_OBJECT_BYTES;
+    bool is_due = s->now.is_finishing ? !s->now.has_finished : clock_ms() - s->uploaded_ms >= s->options->interval_ms;
+
+    if (rv == DUST_NOTFOUND && s->records.len == 0) {
+        return go_on_after_gap(s, e);
+    }
+    if (rv != DUST_OK && rv != DUST_NOTFOUND) {
+        return rv;
+    }
+    if (s->records.len == 0 || !(is_full || is_due || rv == DUST_NOTFOUND || !s->is_uploader)) {
+        return DUST_OK;
+    }
+    *has_more = is_full || s->now.is_finishing;
+    return upload_records(s, has_more, e);
+}
+
+/* `latest` is brought up to date once the writes pause. */
+static int tidy_up(struct shipper *s, struct err *e)
+{
+    bool is_current = s->tip.is_marked && s->tip.header.snapshot >= s->now.snapshot;
+    bool has_paused = s->now.is_finishing || clock_ms() - s->uploaded_ms >= s->options->interval_ms;
+    int rv;
+
+    if (!s->is_uploader || is_current || !has_paused) {
+        return DUST_OK;
+    }
+    rv = tip_is_stale(s) ? update_tip(s, e) : DUST_OK;
+    return rv == DUST_OK && s->is_uploader ? mark_tip(s, e) : rv;
+}
+
+static bool is_at_head(const struct shipper *s)
+{
+    const struct log_cursor *end = &s->tip.header.to.at;
+
+    return end->chunk == 0 && vid_equal(&end->head, &s->now.head.id);
+}
+
+static int step(struct shipper *s, bool *has_more, struct err *e)
+{
+    bool takes_over;
+    int rv = s->db == NULL ? source_open(s->options, &s->db, e) : DUST_OK;
+
+    rv = rv == DUST_OK && !s->is_attached ? attach(s, e) : rv;
+    if (rv != DUST_OK || !s->tip.exists) {
+        return rv == DUST_OK ? begin_from_snapshot(s, e) : rv;
+    }
+    if (is_at_head(s)) {
+        s->is_checked = true;
+        return tidy_up(s, e);
+    }
+    rv = s->is_checked ? DUST_OK : check_history(s, e);
+    if (rv == DUST_OK && s->is_checked && s->now.has_finished) {
+        return tidy_up(s, e);
+    }
+    if (rv == DUST_OK && s->is_uploader && tip_is_stale(s)) {
+        rv = update_tip(s, e);
+    }
+    takes_over = appender_must_bridge(&s->appender);
+    if (rv == DUST_OK && !s->is_uploader && !takes_over) {
+        rv = stand_by(s, &takes_over, e);
+    }
+    return rv == DUST_OK && (s->is_uploader || takes_over) ? ship(s, has_more, e) : rv;
+}
+
+/* A step that has only attached, or only read, does not show that the target accepts objects again. */
+static bool has_worked(const struct shipper *s)
+{
+    return s->is_attached && s->tip.exists &&
+           (!s->is_failing || s->tip.header.to.at.index > s->failed_at ||
+               ((is_at_head(s) || s->now.has_finished) && (!s->is_uploader || s->tip.is_marked)));
+}
+
+/* Returns the time of the next attempt. */
+static uint64_t note_step(struct shipper *s, int rv, const struct err *e)
+{
+    if (rv == DUST_OK && !has_worked(s)) {
+        return 0;
+    }
+    if (rv != DUST_OK && (!s->is_failing || s->tip.exists)) {
+        s->failed_at = s->tip.exists ? s->tip.header.to.at.index : UINT64_MAX;
+    }
+    if (rv == DUST_MOVED) { /* another directory may be in its place, with other snapshots */
+        destination_lock(s->d);
+        s->d->has_snapshot = false;
+        destination_unlock(s->d);
+    }
+    s->is_failing = rv != DUST_OK;
+    return destination_note_result(s->d, JOB_LOG, rv, e);
+}
+
+/* The archive is complete without it, so a failure is not reported. */
+static void sign_off(struct shipper *s)
+{
+    struct err ignored;
+
+    succession_sign_off(&s->archive, s->now.head.member, &ignored);
+    destination_lock(s->d);
+    s->d->has_signed_off = true;
+    destination_unlock(s->d);
+}
+
+void *shipper_run(void *destination)
+{
+    struct destination *d = destination;
+    struct shipper s = {.d = d, .options = d->archiver->options, .patience_ms = PATIENCE_MS};
+    uint64_t tick = 0, retry_ms = 0;
+    bool has_more = false;
+    struct err e;
+    int rv =
+        archive_open(&s.archive, d->url, &s.options->keys, &d->archiver->stopping, (struct retries){.for_ms = 0}, &e);
+
+    s.appender = (struct appender){.archive = &s.archive, .tip = &s.tip};
+    if (rv != DUST_OK) {
+        destination_note_result(d, JOB_LOG, DUST_REFUSED, &e);
+        return NULL;
+    }
+    while (has_more ? !atomic_load(&d->archiver->stopping) : destination_await_tick(d, &tick)) {
+        has_more = false;
+        if (clock_ms() < retry_ms) {
+            continue;
+        }
+        look_around(&s);
+        rv = step(&s, &has_more, &e);
+        if (rv != DUST_OK) {
+            s.is_attached = has_more = false;
+            s.uploaded_ms = 0;
+        }
+        retry_ms = note_step(&s, rv, &e);
+        if (rv == DUST_OK || s.has_diverged) {
+            publish(&s);
+        }
+        if (rv == DUST_OK && s.now.must_sign_off) {
+            sign_off(&s);
+        }
+    }
+    buffer_free(&s.records);
+    appender_free(&s.appender);
+    sqlite3_close(s.db);
+    archive_close(&s.archive);
+    return NULL;
+}

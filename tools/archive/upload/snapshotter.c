@@ -1,0 +1,401 @@
+/* A snapshot is uploaded in pieces, straight from a read snapshot of the member, while the shipper goes on with the
+ * log.
+ *
+ *   waiting ──the shipper hands one over──────────────────────────────▶ uploading ──▶ complete ──▶ waiting
+ *      └──one is due, nobody else is uploading one, and this member ───────┘  └──a failure: its pieces are deleted
+ *         is the uploader or has waited long enough
+ *
+ * Invariants
+ *   - A snapshot's point is in the archived log before its first piece is written.
+ *   - Its object in snapshots/ is written last, after a listing has shown all of its pieces.
+ *
+ * Failure cases
+ *   - The process dies: readers ignore the pieces. The same member deletes them before its next snapshot, and any
+ *     member does after a day.
+ *   - The target refuses to delete: snapshots go on.
+ *   - The target fails: each request is repeated a few times. Then the read snapshot is released, so that the member
+ *     does not keep old pages during an outage.
+ *   - Two members upload one at once: both snapshots are valid.
+ *   - The archive is deleted: the shipper is told to begin again. */
+#include "tools/archive/upload/snapshotter.h"
+
+#include <inttypes.h>
+
+#include "tools/archive/upload/source.h"
+#include "tools/archive/upload/upkeep.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
+
+#define REPEAT_MS 1500u      /* a request that fails */
+#define SURVEY_SOON_MS 500u  /* while a snapshot is due */
+#define STALLED_MS 15000u    /* without a new piece from another member */
+#define OWN_STALLED_MS 1000u /* … from an earlier archiver of this one */
+#define LOG_WAIT_MS 30000u   /* for the log to reach a snapshot's point */
+#define ABANDONED_US ((uint64_t)24 * 3600 * 1000000)
+
+struct snapshotter {
+    struct destination *d;
+    const struct archiver_options *options;
+    struct archive archive;
+    uint64_t member, tick;
+    struct progress progress; /* a copy */
+    uint64_t attachments;     /* the last count that it has reacted to */
+    struct upkeep upkeep;
+
+    uint64_t next_survey_ms, due_since_ms;
+    uint64_t idle_until_ms, surveyed_index; /* until then there is no survey, if the log still ends there */
+    bool is_upload_failing;
+    uint64_t pieces_seen, pieces_seen_ms; /* of unfinished snapshots, and since when there are that many */
+    struct snapshot_id failed;            /* its own last snapshot, if that was not finished */
+};
+
+static bool is_thorough(struct snapshotter *s)
+{
+    bool yes;
+
+    destination_lock(s->d);
+    yes = s->d->archiver->is_thorough && destination_has_reached_goal(s->d);
+    destination_unlock(s->d);
+    return yes;
+}
+
+/* While a target is full, no member can upload, so there might be no uploader. Any member whose uploads fail
+ * therefore deletes what has expired, to make room. */
+static bool log_is_failing(struct snapshotter *s)
+{
+    bool yes;
+
+    destination_lock(s->d);
+    yes = s->d->failures[JOB_LOG] != 0;
+    destination_unlock(s->d);
+    return yes;
+}
+
+static void note_snapshot(struct snapshotter *s, const struct snapshot_id *id)
+{
+    destination_lock(s->d);
+    s->d->has_snapshot = id != NULL;
+    s->d->snapshot = id != NULL ? *id : s->d->snapshot;
+    s->d->is_settled =
+        s->d->is_settled && (id == NULL || !s->progress.is_uploader || s->progress.tip.snapshot > id->index);
+    destination_unlock(s->d);
+}
+
+/* ---- uploading ---- */
+
+static int upload_pieces(
+    struct snapshotter *s, sqlite3 *db, const struct snapshot_id *id, struct header h, struct err *e)
+{
+    uint32_t per_piece = (uint32_t)(OBJECT_BODY_MAX / h.page_size);
+    struct buffer pages = {.data = NULL};
+    int rv = buffer_reserve(&pages, OBJECT_BODY_MAX) ? DUST_OK : out_of_memory(e);
+
+    h.kind = OBJECT_PAGES;
+    for (uint64_t piece = 0; rv == DUST_OK && piece < snapshot_pieces(&h); piece++) {
+        uint32_t done = (uint32_t)piece * per_piece,
+                 count = h.n_pages - done < per_piece ? h.n_pages - done : per_piece;
+
+        pages.len = (size_t)count * h.page_size;
+        rv = atomic_load(&s->d->archiver->stopping) ? err_set(e, DUST_INTERRUPTED, "interrupted")
+                                                    : s->options->api->read_pages(db, done + 1, count, pages.data, e);
+        if (rv == DUST_OK) {
+            rv = archive_put(
+                &s->archive, name_of_piece(s->archive.generation.number, id, piece), &h, &pages, PUT_REPLACE, e);
+        }
+        if (rv == DUST_OK) {
+            destination_lock(s->d);
+            s->d->moved_ms = clock_ms();
+            destination_unlock(s->d);
+        }
+    }
+    buffer_free(&pages);
+    buffer_free(&s->archive.stored);
+    return rv;
+}
+
+/* Sets *end to the number after the last piece that is there. */
+static int count_pieces(
+    struct snapshotter *s, const struct snapshot_id *id, uint64_t *pieces, uint64_t *end, struct err *e)
+{
+    struct snapshot_list all = {.at = NULL};
+    int rv = archive_list_pieces(&s->archive, id->index, &all, e);
+    const struct listed_snapshot *found = snapshot_list_find(&all, id);
+
+    *pieces = found != NULL ? found->pieces : 0;
+    *end = found != NULL ? found->end : 0;
+    snapshot_list_free(&all);
+    return rv;
+}
+
+/* A failure is not reported here. The pieces expire with the snapshots around them. */
+static void remove_unfinished(struct snapshotter *s, const struct snapshot_id *id, uint64_t end)
+{
+    if (remove_pieces(&s->archive, id, end, NULL) == DUST_OK) {
+        destination_log(s->d, "deleted the pieces of the unfinished snapshot at index %" PRIu64, id->index);
+    }
+}
+
+/* Closes `db`. */
+static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, struct err *e)
+{
+    const struct node_version *v = &pinned->version;
+    struct snapshot_id id = {v->index, wall_clock_us(), s->member};
+    struct header h = {.kind = OBJECT_SNAPSHOT,
+        .member = s->member,
+        .written_us = id.time_us,
+        .to = {{.index = v->index, .head = v->id}, v->index, v->time_us, v->time_us},
+        .page_size = pinned->page_size,
+        .n_pages = pinned->n_pages};
+    uint64_t pieces, end;
+    int rv;
+
+    if (!s->is_upload_failing) {
+        destination_log(s->d, "uploading a snapshot at index %" PRIu64 ", of %" PRIu64 " bytes", id.index,
+            (uint64_t)h.n_pages * h.page_size);
+    }
+    s->failed = id;
+    s->is_upload_failing = true;
+    s->next_survey_ms = s->idle_until_ms = s->due_since_ms = 0;
+    rv = upload_pieces(s, db, &id, h, e);
+    sqlite3_close(db);
+    rv = rv == DUST_OK ? count_pieces(s, &id, &pieces, &end, e) : rv;
+    if (rv == DUST_OK && pieces != snapshot_pieces(&h)) {
+        rv = err_set(e, DUST_IO, "pieces of the snapshot were deleted while it was being uploaded");
+    }
+    if (rv != DUST_OK) {
+        if (rv == DUST_FULL && count_pieces(s, &id, &pieces, &end, NULL) == DUST_OK && end != 0) {
+            remove_unfinished(s, &id, end); /* the log needs the room */
+        }
+        return rv;
+    }
+    rv = archive_put(&s->archive, name_of_snapshot(s->archive.generation.number, &id), &h, NULL, PUT_REPLACE, e);
+    if (rv == DUST_OK) {
+        s->is_upload_failing = false;
+        ages_note_newest(&s->upkeep.ages, &id, true);
+        note_snapshot(s, &id);
+        destination_log(s->d, "the snapshot at index %" PRIu64 " is complete", id.index);
+    }
+    return rv;
+}
+
+/* Returns false if the log does not get there, or has a gap there. */
+static bool await_log(struct snapshotter *s, struct node_version *v)
+{
+    uint64_t until = clock_ms() + LOG_WAIT_MS;
+    struct header tip;
+
+    do {
+        destination_lock(s->d);
+        tip = s->d->progress.tip;
+        destination_unlock(s->d);
+        if (vid_equal(&tip.to.at.head, &v->id)) {
+            v->index = tip.to.head_index; /* members can give different indexes for one version */
+        }
+    } while (tip.to.head_index < v->index && clock_ms() < until && destination_await_tick(s->d, &s->tick));
+    return tip.to.head_index >= v->index && tip.chain_start <= v->index;
+}
+
+static int take_snapshot(struct snapshotter *s, struct err *e)
+{
+    struct pinned pinned;
+    sqlite3 *db;
+    int rv = source_open_pinned(s->options, &db, &pinned, e);
+
+    if (rv == DUST_OK && await_log(s, &pinned.version)) {
+        return upload(s, db, &pinned, e);
+    }
+    sqlite3_close(db);
+    return rv;
+}
+
+/* ---- deciding ---- */
+
+static bool is_due(const struct snapshotter *s, const struct snapshot_id *newest)
+{
+    const struct header *tip = &s->progress.tip;
+
+    return newest == NULL || newest->index < tip->chain_start ||
+           (tip->to.head_index > newest->index && ages_is_due(&s->upkeep.ages, upkeep_snapshot_every_ms(&s->upkeep)));
+}
+
+static bool is_unfinished(
+    const struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_id *id)
+{
+    return snapshot_list_find(complete, id) == NULL && !snapshot_id_equal(id, &s->failed);
+}
+
+/* Has an unfinished snapshot grown lately? */
+static bool another_is_uploading(
+    struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
+{
+    uint64_t count = 0, patience_ms = OWN_STALLED_MS;
+    uint64_t least_index = complete->n != 0 ? complete->at[complete->n - 1].id.index + 1 : 0;
+
+    for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
+        if (is_unfinished(s, complete, &p->id) && p->id.index >= least_index) {
+            count += p->pieces;
+            patience_ms = p->id.member != s->member ? STALLED_MS : patience_ms;
+        }
+    }
+    if (count != s->pieces_seen) {
+        s->pieces_seen = count;
+        s->pieces_seen_ms = clock_ms();
+    }
+    return count != 0 && clock_ms() - s->pieces_seen_ms < patience_ms;
+}
+
+static void remove_abandoned(
+    struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
+{
+    for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
+        if (snapshot_list_find(complete, &p->id) == NULL &&
+            (p->id.member == s->member || p->id.time_us + ABANDONED_US < wall_clock_us())) {
+            remove_unfinished(s, &p->id, p->end);
+        }
+    }
+}
+
+/* The complete snapshots are listed again after the pieces, so that none is taken for an unfinished one. */
+static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_complete, struct err *e)
+{
+    struct snapshot_list pieces = {.at = NULL}, complete = {.at = NULL};
+    bool is_ours = s->progress.is_uploader || is_thorough(s) || clock_ms() - s->due_since_ms >= STALLED_MS;
+    int rv = archive_list_pieces(&s->archive, 0, &pieces, e);
+
+    rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
+    if (rv == DUST_OK && !another_is_uploading(s, &complete, &pieces) && is_ours && complete.n <= n_complete) {
+        remove_abandoned(s, &complete, &pieces);
+        rv = take_snapshot(s, e);
+    }
+    snapshot_list_free(&pieces);
+    snapshot_list_free(&complete);
+    return rv;
+}
+
+/* DUST_NOTFOUND: the generation is gone. */
+static int check_generation(struct snapshotter *s, struct err *e)
+{
+    struct header h;
+    int rv = archive_get(&s->archive, name_of_cluster(s->archive.generation.number), &h, NULL, e);
+
+    if (is_damage(rv)) {
+        destination_lock(s->d);
+        s->d->must_attach = true;
+        s->d->has_snapshot = false;
+        destination_unlock(s->d);
+        return DUST_NOTFOUND;
+    }
+    return rv;
+}
+
+static void rest(struct snapshotter *s, bool is_last_round)
+{
+    s->due_since_ms = 0;
+    s->is_upload_failing = false;
+    s->next_survey_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, true);
+    s->idle_until_ms = clock_ms() + upkeep_pause_ms(&s->upkeep, false);
+    s->surveyed_index = s->progress.tip.to.at.index;
+    destination_lock(s->d);
+    s->d->thorough_rounds += is_last_round;
+    destination_unlock(s->d);
+}
+
+static int survey(struct snapshotter *s, struct err *e)
+{
+    struct snapshot_list complete = {.at = NULL};
+    const struct snapshot_id *newest;
+    bool is_last_round = is_thorough(s);
+    int rv = check_generation(s, e);
+
+    rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
+    rv = rv == DUST_OK ? upkeep_review(&s->upkeep, &complete, e) : rv;
+    if (rv != DUST_OK) {
+        snapshot_list_free(&complete);
+        return rv;
+    }
+    newest = complete.n != 0 ? &complete.at[complete.n - 1].id : NULL;
+    note_snapshot(s, newest);
+    if (newest != NULL) {
+        ages_note_newest(&s->upkeep.ages, newest, false);
+    }
+    if (s->progress.is_uploader || is_last_round || log_is_failing(s)) {
+        rv = upkeep_expire(&s->upkeep, &complete, is_last_round, e);
+    }
+    if (is_due(s, newest) && (rv == DUST_OK || rv == DUST_CORRUPT)) { /* a new snapshot will replace a damaged base */
+        int taken;
+
+        s->due_since_ms = s->due_since_ms != 0 ? s->due_since_ms : clock_ms();
+        s->next_survey_ms = clock_ms() + SURVEY_SOON_MS + (clock_ms() - s->due_since_ms) / 20;
+        s->idle_until_ms = 0;
+        taken = take_snapshot_unless_another_does(s, complete.n, rv == DUST_OK ? e : NULL);
+        rv = rv == DUST_OK ? taken : rv;
+    } else if (rv == DUST_OK) {
+        rest(s, is_last_round);
+    }
+    snapshot_list_free(&complete);
+    return rv;
+}
+
+/* ---- the thread ---- */
+
+/* Copies the shared state, and takes a snapshot that was handed over. Returns whether there is anything to do. */
+static bool look_around(struct snapshotter *s, sqlite3 **handed, struct pinned *pinned)
+{
+    struct destination *d = s->d;
+    const struct progress *now = &d->progress;
+    bool has_changed, is_wanted, is_possible, is_failing;
+
+    destination_lock(d);
+    is_failing = d->failures[JOB_LOG] != 0; /* then the shipper attaches again for each attempt */
+    has_changed = (now->attachments != s->attachments && !is_failing) ||
+                  now->tip.chain_start != s->progress.tip.chain_start || now->is_uploader != s->progress.is_uploader;
+    is_wanted = d->archiver->is_thorough && destination_has_reached_goal(d) && d->thorough_rounds == 0;
+    is_possible = now->has_tip && !d->is_refused && !d->is_looking;
+    s->progress = *now;
+    s->attachments = is_failing ? s->attachments : now->attachments;
+    *handed = d->handed;
+    *pinned = d->handed_snapshot;
+    d->handed = NULL;
+    destination_unlock(d);
+    if (s->archive.generation.number != s->progress.generation.number) {
+        s->upkeep = (struct upkeep){.d = d, .archive = &s->archive, .member = s->member};
+        has_changed = true;
+    }
+    s->archive.generation = s->progress.generation;
+    if (has_changed || (is_wanted && s->due_since_ms == 0)) {
+        s->next_survey_ms = s->idle_until_ms = 0;
+    }
+    return *handed != NULL ||
+           (is_possible && clock_ms() >= s->next_survey_ms &&
+               (clock_ms() >= s->idle_until_ms || is_failing || s->progress.tip.to.at.index != s->surveyed_index));
+}
+
+void *snapshotter_run(void *destination)
+{
+    struct destination *d = destination;
+    struct snapshotter s = {.d = d, .options = d->archiver->options};
+    uint64_t retry_ms = 0;
+    struct err e;
+    int rv = archive_open(
+        &s.archive, d->url, &s.options->keys, &d->archiver->stopping, (struct retries){.for_ms = REPEAT_MS}, &e);
+
+    if (rv != DUST_OK) {
+        destination_note_result(d, JOB_SNAPSHOTS, rv, &e);
+        return NULL;
+    }
+    destination_lock(d);
+    s.member = d->archiver->head.member;
+    destination_unlock(d);
+    while (destination_await_tick(d, &s.tick)) {
+        struct pinned pinned;
+        sqlite3 *handed;
+
+        if (look_around(&s, &handed, &pinned) && (handed != NULL || clock_ms() >= retry_ms)) {
+            rv = handed != NULL ? upload(&s, handed, &pinned, &e) : survey(&s, &e);
+            /* A survey that only waits does not show that snapshots work again. */
+            retry_ms = rv != DUST_OK || !s.is_upload_failing ? destination_note_result(d, JOB_SNAPSHOTS, rv, &e) : 0;
+        }
+    }
+    archive_close(&s.archive);
+    return NULL;
+}

@@ -1,0 +1,76 @@
+#include "tools/archive/util/buffer.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+bool buffer_reserve(struct buffer *b, size_t more)
+{
+    size_t room = b->room + b->room / 2 + 64;
+    uint8_t *data;
+
+    if (b->data != NULL && more <= b->room - b->len) {
+        return true;
+    }
+    room = b->len + more > room ? b->len + more : room;
+    data = realloc(b->data, room);
+    if (data == NULL) {
+        return false;
+    }
+    b->data = data;
+    b->room = room;
+    return true;
+}
+
+bool buffer_append(struct buffer *b, const void *data, size_t len)
+{
+    if (!buffer_reserve(b, len)) {
+        return false;
+    }
+    memcpy(b->data + b->len, data, len);
+    b->len += len;
+    return true;
+}
+
+void buffer_free(struct buffer *b)
+{
+    free(b->data);
+    *b = (struct buffer){.data = NULL};
+}
+
+bool numbers_add(struct numbers *list, uint64_t number)
+{
+    if (list->n == list->room) {
+        size_t room = 2 * list->room + 64;
+        uint64_t *at = realloc(list->at, room * sizeof *at);
+
+        if (at == NULL) {
+            return false;
+        }
+        list->at = at;
+        list->room = room;
+    }
+    list->at[list->n++] = number;
+    return true;
+}
+
+void numbers_free(struct numbers *list)
+{
+    free(list->at);
+    *list = (struct numbers){.at = NULL};
+}
+
+size_t numbers_up_to(const struct numbers *list, uint64_t limit)
+{
+    size_t low = 0, high = list->n;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (list->at[middle] <= limit) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}

@@ -1,0 +1,27 @@
+/* complain - how the command reports an error or an event, and its exit codes. Any thread. */
+#ifndef DUST_TOOLS_COMMON_COMPLAIN_H
+#define DUST_TOOLS_COMMON_COMPLAIN_H
+
+/* Exit codes; dust(1) lists them. */
+enum exit_code {
+    EXIT_OK = 0,
+    EXIT_FAILED = 1,       /* it was refused, or something is wrong */
+    EXIT_USAGE = 2,        /* the command line makes no sense */
+    EXIT_BUSY = 3,         /* no leader, no majority, or a lock held by somebody else, within the time */
+    EXIT_UNKNOWN = 4,      /* a transaction's outcome is not known */
+    EXIT_NO_MEMBER = 5,    /* the database is no member of a cluster, or does not exist */
+    EXIT_MEMBER_FAILED = 6 /* of `serve`: the member has failed for good */
+};
+
+/* Print "dust: …" to stderr. Returns `code`. */
+int complain(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* Log an event to stderr, with the time unless a service manager's journal adds that. */
+void log_event(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+void log_line(const char *line);
+
+/* Removes SQLite's "automatic extension loading failed: " from a message, wherever it occurs. SQLite puts it before the
+ * reason why dust could not open a database, and it misleads: the extension did load. `text` may be NULL. */
+void strip_extension_prefix(char *text);
+
+#endif

@@ -1,0 +1,39 @@
+#include "tools/common/member_path.h"
+
+#include <fcntl.h>
+#include <sqlite3.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "vfs/format/mark.h"
+
+const char *real_path(const char *path, char out[REAL_PATH_SIZE])
+{
+    sqlite3_vfs *vfs = sqlite3_vfs_find(NULL);
+
+    /* Through a link, the result is SQLITE_OK_SYMLINK. */
+    return vfs != NULL && (vfs->xFullPathname(vfs, path, REAL_PATH_SIZE, out) & 0xff) == SQLITE_OK ? out : path;
+}
+
+bool is_member(const char *path)
+{
+    char dir[4096], real[REAL_PATH_SIZE];
+    struct stat st;
+
+    path = real_path(path, real);
+    return snprintf(dir, sizeof dir, "%s-dust", path) < (int)sizeof dir && stat(dir, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
+bool has_marks(const char *path, bool alone)
+{
+    unsigned char header[HEADER_SIZE] = {0};
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    bool marks =
+        fd >= 0 && pread(fd, header, sizeof header, 0) == sizeof header && mark_read(header, NULL) == MARK_DUST;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return marks && (!alone || mark_is_alone(header));
+}

@@ -1,0 +1,30 @@
+/* utf8 - checks and encodes UTF-8. Overlong forms, surrogates and everything beyond U+10FFFF are not valid. */
+#ifndef DUST_TOOLS_COMMON_UTF8_H
+#define DUST_TOOLS_COMMON_UTF8_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#define UTF8_CHARACTER_MAX 4
+#define UTF8_BYTE_ORDER_MARK "\xef\xbb\xbf"
+
+/* The size of the character at p, or 0 if it is not valid. `left` is at least 1. */
+size_t utf8_character_size(const unsigned char *p, size_t left);
+
+/* The offset of the first byte that is not valid, or `size` if there is none. */
+size_t utf8_valid_size(const void *text, size_t size);
+
+bool is_utf8(const void *text, size_t size);
+
+/* Writes a code point of up to U+10FFFF, and returns its size. */
+size_t utf8_encode(uint32_t code, char out[UTF8_CHARACTER_MAX]);
+
+/* Both count from 1, and the column counts characters. */
+struct text_place {
+    size_t line, column;
+};
+
+struct text_place utf8_place(const char *text, size_t offset);
+
+#endif

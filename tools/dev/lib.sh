@@ -1,0 +1,116 @@
+# What the tools share: where the project is, what it needs, how it is built. Sourced by bash scripts.
+
+dust_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+dust_packages="gcc libc6-dev pkg-config meson ninja-build libsqlite3-dev sqlite3 libraft-dev libuv1-dev
+    libnanomsg-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
+    libcurl4-openssl-dev libzstd-dev python3 python3-pytest"
+
+dust_say() {
+    printf '%s\n' "$*"
+}
+
+dust_die() {
+    printf '%s\n' "$*" >&2
+    exit 1
+}
+
+# dust_require [PACKAGE ...]: for systems without apt. Exits with advice if the build lacks a program or a library. The
+# named Debian packages cannot be looked for, so they are only listed.
+dust_require() {
+    local missing=() name
+
+    for name in cc pkg-config meson ninja sqlite3 /usr/bin/python3; do
+        command -v "$name" >/dev/null || missing+=("$name")
+    done
+    if command -v pkg-config >/dev/null; then
+        for name in sqlite3 raft libuv nanomsg libsodium libxxhash cmocka; do
+            pkg-config --exists "$name" || missing+=("$name.pc")
+        done
+    fi
+    if [ ${#missing[@]} -gt 0 ]; then
+        dust_die "This system has no apt, so dust cannot install what the build needs. Missing: ${missing[*]}
+A .pc file comes with the development package of its library. On Fedora, run:
+    sudo dnf install gcc pkgconf-pkg-config meson ninja-build sqlite sqlite-devel 'pkgconfig(raft)' libuv-devel \\
+        nanomsg-devel libsodium-devel xxhash-devel libmicrohttpd-devel json-c-devel zlib-devel libcmocka-devel \\
+        libcurl-devel libzstd-devel python3 python3-pytest
+On other systems, install the equivalents of these Debian packages:
+    $dust_packages${*:+ $*}"
+    fi
+    if [ $# -gt 0 ]; then
+        dust_say "This system has no apt. If a step below fails, install the equivalents of these Debian packages: $*"
+    fi
+}
+
+# Install what is missing of dust_packages, and of what is named, with apt. Does nothing, and needs neither root nor
+# network, when nothing is.
+dust_install() {
+    local missing=() p sudo=()
+
+    if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
+        dust_require "$@"
+        return 0
+    fi
+    for p in $dust_packages "$@"; do
+        if [ "$(dpkg-query -W -f '${db:Status-Status}' "$p" 2>/dev/null)" != installed ]; then
+            missing+=("$p")
+        fi
+    done
+    if [ ${#missing[@]} -eq 0 ]; then
+        return 0
+    fi
+    dust_say "installing: ${missing[*]}"
+    if [ "$(id -u)" != 0 ]; then
+        command -v sudo >/dev/null || dust_die "run this as root, or install sudo: packages are missing: ${missing[*]}"
+        sudo=(sudo)
+    fi
+    mkdir -p "$dust_root/build"
+    {
+        "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 update &&
+        "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y \
+            --no-install-recommends "${missing[@]}"
+    } </dev/null >"$dust_root/build/apt.log" 2>&1 || {
+        tail -30 "$dust_root/build/apt.log" >&2
+        dust_die "apt-get failed (build/apt.log)"
+    }
+}
+
+# dust_configure DIR [meson options]: set the folder up, or apply the options to a folder that is set up already. Starts
+# DIR/build.log.
+dust_configure() {
+    local dir=$1 log
+    shift
+    log=$dir/build.log
+    mkdir -p "$dir"
+    {
+        if [ ! -f "$dir/build.ninja" ]; then
+            # meson refuses a folder that has a broken build in it, not one with a log.
+            rm -rf "$dir/meson-private" "$dir/meson-info"
+            meson setup "$@" "$dir" "$dust_root"
+        elif [ $# -gt 0 ]; then
+            # The second command brings meson's list of tests up to date.
+            meson configure "$@" "$dir" && ninja -C "$dir" build.ninja
+        fi
+    } </dev/null >"$log" 2>&1 || {
+        tail -40 "$log" >&2
+        return 1
+    }
+}
+
+# dust_compile DIR [targets]: build what has changed; everything, if no target is named. Appends to DIR/build.log.
+dust_compile() {
+    local dir=$1 log
+    shift
+    log=$dir/build.log
+    ninja -C "$dir" "$@" </dev/null >>"$log" 2>&1 || {
+        grep -E -A 12 'error|FAILED|undefined reference' "$log" | head -80 >&2
+        if grep -q 'warnings being treated as errors' "$log"; then
+            dust_say "tools/check makes warnings errors in $dir. To build despite them: meson configure -Dwerror=false $dir" >&2
+        fi
+        return 1
+    }
+}
+
+# dust_build DIR [meson options]: configure, then build everything that has changed. Output goes to DIR/build.log.
+dust_build() {
+    dust_configure "$@" && dust_compile "$1"
+}

@@ -1,0 +1,38 @@
+/* connect - opens the database that a subcommand names. */
+#ifndef DUST_TOOLS_DUST_CONNECT_H
+#define DUST_TOOLS_DUST_CONNECT_H
+
+#include <sqlite3.h>
+#include <stdbool.h>
+
+#include "tools/dust/command.h"
+
+#define CANNOT_REGISTER "cannot load dust into SQLite. Check that libdust.so and libsqlite3 are installed correctly"
+
+/* Which argument is the database: that beside which a member's folder is; if none is, or both are, the last one. */
+int database_argument(const struct request *r);
+
+/* Open a database that is a member's, or complain: EXIT_NO_MEMBER, EXIT_BUSY, EXIT_FAILED. */
+int open_member(const struct request *r, const char *path, sqlite3 **db);
+
+/* As open_member, to read from it or run SQL: it does not fail for want of a leader, because the statements may need
+ * none. With `may_be_stale` it does not fail if a leader is known but does not answer, either. */
+int open_to_read(const struct request *r, const char *path, bool may_be_stale, sqlite3 **db);
+
+/* Open one to look at the member itself: that it has no leader, so that nothing it has can be confirmed, is a thing to
+ * see, and is told on stderr. Otherwise as open_member. */
+int open_to_look(const struct request *r, const char *path, sqlite3 **db);
+
+/* Open it so that it becomes one: with the request's bind, join and so on as parameters. */
+int open_new(const struct request *r, const char *path, sqlite3 **db);
+
+/* Either, to keep it up whatever its state: it may have much to fetch, or know no leader yet. */
+int open_to_serve(const struct request *r, const char *path, sqlite3 **db);
+
+/* Open it as a program under `dust run` would, with the options in the environment. Returns SQLite's code. */
+int open_to_hold(const char *path, bool may_create, sqlite3 **db);
+
+/* Say that a member which has just been made goes down with this program. */
+void print_stays(const char *path);
+
+#endif

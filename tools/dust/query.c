@@ -1,0 +1,103 @@
+#include "tools/dust/query.h"
+
+#include <stddef.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/text.h"
+
+int exit_code(int rc)
+{
+    switch (rc & 0xff) {
+    case SQLITE_OK:
+    case SQLITE_ROW:
+    case SQLITE_DONE:
+        return EXIT_OK;
+    case SQLITE_BUSY:
+    case SQLITE_LOCKED:
+        return EXIT_BUSY;
+    default:
+        return rc == SQLITE_IOERR_COMMIT_ATOMIC ? EXIT_UNKNOWN : EXIT_FAILED;
+    }
+}
+
+/* What dust has to say about a connection's last failure; SQLite's own words say little. It is asked at a level at
+ * which nothing has to be confirmed: the failure may be that nothing can be. */
+static char *reason(sqlite3 *db)
+{
+    char *level = one_text(db, "PRAGMA dust_consistency", NULL), *why, *back;
+
+    sqlite3_exec(db, STALE, NULL, NULL, NULL);
+    why = one_text(db, "SELECT value FROM temp.dust_status WHERE name = 'connection_error'", NULL);
+    back = level != NULL ? sqlite3_mprintf("PRAGMA dust_consistency = %s", level) : NULL;
+    if (back != NULL) {
+        sqlite3_exec(db, back, NULL, NULL, NULL);
+    }
+    sqlite3_free(back);
+    sqlite3_free(level);
+    return why;
+}
+
+int complain_sql(sqlite3 *db, const char *what)
+{
+    int rc = sqlite3_extended_errcode(db);
+    char *said = sqlite3_mprintf("%s", sqlite3_errmsg(db)), *why = NULL;
+
+    if ((rc & 0xff) == SQLITE_BUSY || (rc & 0xff) == SQLITE_READONLY || rc == SQLITE_IOERR_COMMIT_ATOMIC) {
+        why = reason(db);
+    }
+    strip_extension_prefix(said);
+    strip_extension_prefix(why);
+    complain(EXIT_OK, "%s%s%s%s%s", what != NULL ? what : "", what != NULL ? ": " : "",
+        said != NULL ? said : "out of memory", why != NULL ? ": " : "", why != NULL ? why : "");
+    if (rc == SQLITE_IOERR_COMMIT_ATOMIC) {
+        complain(EXIT_OK, "the transaction may or may not have committed. Before you retry it, run "
+                          "`SELECT dust_outcome('ID')` with the id shown above");
+    }
+    sqlite3_free(said);
+    sqlite3_free(why);
+    return exit_code(rc);
+}
+
+static sqlite3_stmt *statement(sqlite3 *db, const char *sql, const char *arg)
+{
+    sqlite3_stmt *stmt = NULL;
+
+    if (sqlite3_prepare_v2(db, sql, -1, &stmt, NULL) != SQLITE_OK ||
+        (arg != NULL && sqlite3_bind_text(stmt, 1, arg, -1, SQLITE_TRANSIENT) != SQLITE_OK) ||
+        sqlite3_step(stmt) != SQLITE_ROW) {
+        sqlite3_finalize(stmt);
+        return NULL;
+    }
+    return stmt;
+}
+
+char *one_text(sqlite3 *db, const char *sql, const char *arg)
+{
+    sqlite3_stmt *stmt = statement(db, sql, arg);
+    const unsigned char *v = stmt != NULL ? sqlite3_column_text(stmt, 0) : NULL;
+    char *text = v != NULL ? sqlite3_mprintf("%s", v) : NULL;
+
+    sqlite3_finalize(stmt);
+    return text;
+}
+
+int print_answer(sqlite3 *db, const char *sql, const char *arg)
+{
+    char *text = one_text(db, sql, arg);
+
+    if (text == NULL) {
+        return complain_sql(db, NULL);
+    }
+    print_line("%s", text);
+    sqlite3_free(text);
+    return EXIT_OK;
+}
+
+int64_t one_int(sqlite3 *db, const char *sql, int64_t or_else)
+{
+    sqlite3_stmt *stmt = statement(db, sql, NULL);
+    int64_t v = stmt != NULL ? sqlite3_column_int64(stmt, 0) : or_else;
+
+    sqlite3_finalize(stmt);
+    return v;
+}

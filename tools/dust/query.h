@@ -1,0 +1,23 @@
+/* query - single values from a connection, and what its errors mean to whoever called the command. */
+#ifndef DUST_TOOLS_DUST_QUERY_H
+#define DUST_TOOLS_DUST_QUERY_H
+
+#include <sqlite3.h>
+#include <stdint.h>
+
+#define STALE "PRAGMA dust_consistency = stale"
+
+/* Complain about what this connection was last told. */
+int complain_sql(sqlite3 *db, const char *what);
+
+/* The exit code for an error of SQLite's. */
+int exit_code(int rc);
+
+/* One value, as text, by sqlite3_malloc; NULL on failure (the connection knows why) and for NULL. arg may be NULL. */
+char *one_text(sqlite3 *db, const char *sql, const char *arg);
+int64_t one_int(sqlite3 *db, const char *sql, int64_t or_else);
+
+/* Print the text that this gives, or complain. An exit code. */
+int print_answer(sqlite3 *db, const char *sql, const char *arg);
+
+#endif

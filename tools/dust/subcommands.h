@@ -1,0 +1,31 @@
+/* subcommands - the function that main() calls for each subcommand. Each returns an exit code. */
+#ifndef DUST_TOOLS_DUST_SUBCOMMANDS_H
+#define DUST_TOOLS_DUST_SUBCOMMANDS_H
+
+#include "tools/dust/command.h"
+
+int run_serve(struct request *r);
+int run_start(struct request *r);
+int run_join(struct request *r);
+int run_status(struct request *r);
+int run_ready(struct request *r);
+int run_members(struct request *r);
+int run_remove(struct request *r);
+int run_promote(struct request *r);
+int run_demote(struct request *r);
+int run_transfer(struct request *r);
+int run_leave(struct request *r);
+int run_backup(struct request *r);
+int run_restore(struct request *r);
+int run_archive(struct request *r);
+int run_history(struct request *r);
+int run_verify(struct request *r);
+int run_recover(struct request *r);
+int run_refetch(struct request *r);
+int run_log(struct request *r);
+int run_key(struct request *r);
+int run_sql(struct request *r);
+int run_run(struct request *r);
+int run_bench(struct request *r);
+
+#endif

@@ -1,0 +1,101 @@
+#include "tools/http/backup/backup.h"
+
+#include <string.h>
+
+#include "tools/http/backup/backup_file.h"
+#include "tools/http/backup/backup_read.h"
+#include "tools/http/backup/backup_sql.h"
+#include "tools/http/core/gzip.h"
+#include "tools/http/core/params.h"
+#include "tools/http/util/fdvfs.h"
+
+/* A copy takes as long as the database is large, so only a vanished client or a shutdown interrupts it. */
+#define COPY_LIMIT_MS (24u * 3600u * 1000u)
+
+static void reply_failure(struct http_request *r, struct session *s, int rc)
+{
+    const char *cause = (rc & 0xff) == (sqlite3_errcode(session_db(s)) & 0xff) ? session_error(s) : sqlite3_errstr(rc);
+
+    reply_error(r, (rc & 0xff) == SQLITE_BUSY ? 503 : 500, "cannot make the backup: %s", cause);
+}
+
+/* The session is made to see errors in the schema again, because the copy would lack those objects. */
+static int vacuum_into(struct session *s, int fd)
+{
+    char uri[FDVFS_URI_MAX], sql[FDVFS_URI_MAX + 128];
+
+    sqlite3_snprintf(sizeof sql, sql, SESSION_PARSE_SCHEMA "; VACUUM INTO %Q", fdvfs_uri(fd, uri));
+    session_discard(s);
+    session_limit(s, COPY_LIMIT_MS);
+    return sqlite3_exec(session_db(s), sql, NULL, NULL, NULL);
+}
+
+static bool open_vacuumed(struct http_request *r, enum level level, bool wal, struct stream *out)
+{
+    struct session *s = NULL;
+    struct spool copy;
+    int rc = SQLITE_IOERR;
+
+    spool_init(&copy, r->server->dir);
+    if (spool_file(&copy) < 0) {
+        reply_error(r, 500, "cannot create a temporary file for the backup: %s", strerror(copy.error));
+    } else if ((s = session_take(r, SESSION_OWN, level)) != NULL) {
+        rc = vacuum_into(s, copy.fd);
+        rc = rc == SQLITE_OK ? backup_file_of_copy(r->server, &copy, wal, out) : rc;
+        if (rc != SQLITE_OK) {
+            reply_failure(r, s, rc);
+        }
+    }
+    session_give(s);
+    if (rc != SQLITE_OK) {
+        spool_free(&copy);
+    }
+    return rc == SQLITE_OK;
+}
+
+/* Returns false after a reply. */
+static bool open_backup(struct http_request *r, bool sql, bool wal, struct stream *out)
+{
+    enum level level = param_flag(r, "noleader") ? LEVEL_STALE : LEVEL_LINEARIZABLE;
+    struct session *s = backup_read_begin(r, level);
+    int rc;
+
+    if (s == NULL) {
+        return false;
+    }
+    if (param_flag(r, "vacuum")) {
+        session_give(s);
+        return open_vacuumed(r, level, false, out);
+    }
+    rc = sql ? backup_sql(r->server, s, param_text(r, "tables"), out) : backup_file_of_member(r->server, s, wal, out);
+    if (rc == SQLITE_OK) {
+        return true;
+    }
+    if (rc != SQLITE_EMPTY) {
+        reply_failure(r, s, rc);
+    }
+    session_give(s);
+    return rc == SQLITE_EMPTY && open_vacuumed(r, level, wal, out); /* that gives it a first page */
+}
+
+void backup_get(struct http_request *r)
+{
+    const char *format = param_text(r, "fmt");
+    bool sql = format != NULL && strcmp(format, "sql") == 0;
+    bool rollback_mode = format != NULL && strcmp(format, "delete") == 0;
+    struct stream stream;
+
+    if (param_flag(r, "vacuum") && (sql || rollback_mode)) {
+        reply_error(r, 500, "invalid backup format");
+        return;
+    }
+    if (!open_backup(r, sql, !rollback_mode, &stream)) {
+        return;
+    }
+    if (param_flag(r, "compress") && !gzip_stream(&stream)) {
+        stream.done(stream.ctx);
+        reply_error(r, 500, "cannot make the backup: out of memory");
+        return;
+    }
+    reply_stream(r, 200, sql ? "application/sql" : "application/octet-stream", stream);
+}

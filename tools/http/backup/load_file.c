@@ -1,0 +1,197 @@
+#include "tools/http/backup/load_file.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/http/core/params.h"
+#include "tools/http/core/reply.h"
+#include "tools/http/sql/functions.h"
+#include "tools/http/sql/session.h"
+#include "tools/http/util/db_header.h"
+#include "tools/http/util/fdvfs.h"
+
+#define INVALID "invalid SQLite data: "
+#define MALFORMED_SCHEMA "malformed database schema"
+#define STEP_PAGES 256
+#define PROGRESS_OPS 10000
+#define LOCK_WAIT_MS 30000u
+/* A load takes as long as the file is large, so only a vanished client or a shutdown interrupts it. */
+#define LOAD_LIMIT_MS (24u * 3600u * 1000u)
+
+/* Refuses a truncated file, and turns a WAL database or a member's file into a plain one. */
+static bool prepare_header(struct http_request *r, uint8_t header[HEADER_BYTES])
+{
+    uint64_t page_size, expected;
+
+    if (pread(r->body.fd, header, HEADER_BYTES, 0) != HEADER_BYTES || header_page_bytes(header) == 0 ||
+        header[HEADER_READ_VERSION] > 2) {
+        reply_error(r, 400, INVALID "the header is incomplete or damaged");
+        return false;
+    }
+    page_size = header_page_bytes(header);
+    expected = header_page_count(header) * page_size;
+    if (expected == 0) {
+        expected = (r->body.size + page_size - 1) / page_size * page_size;
+    }
+    if (r->body.size < expected) {
+        reply_error(
+            r, 400, INVALID "the file is truncated: it has %" PRIu64 " of %" PRIu64 " bytes", r->body.size, expected);
+        return false;
+    }
+    header_set_journal_mode(header, false);
+    if (pwrite(r->body.fd, header, HEADER_BYTES, 0) != HEADER_BYTES) {
+        reply_error(r, 500, "cannot store the upload: %s", strerror(errno));
+        return false;
+    }
+    return true;
+}
+
+static int is_interrupted(void *session)
+{
+    return session_interruption(session) != INTERRUPTION_NONE;
+}
+
+static int compare_nothing(void *ctx, int n_a, const void *a, int n_b, const void *b)
+{
+    (void)ctx, (void)n_a, (void)a, (void)n_b, (void)b;
+    return 0;
+}
+
+static void invent_collation(void *ctx, sqlite3 *db, int encoding, const char *name)
+{
+    (void)ctx;
+    sqlite3_create_collation(db, name, encoding, NULL, compare_nothing);
+}
+
+/* An index can use a collation or a function of the program that made the file. Its entries cannot be compared with the
+ * table then, but the quick check still reads every page. */
+static int begin_check(sqlite3 *source, sqlite3_stmt **check)
+{
+    int rc = sqlite3_prepare_v2(source, "PRAGMA integrity_check(1)", -1, check, NULL);
+
+    if ((rc & 0xff) == SQLITE_ERROR) {
+        sqlite3_collation_needed(source, NULL, invent_collation);
+        rc = sqlite3_prepare_v2(source, "PRAGMA quick_check(1)", -1, check, NULL);
+    }
+    return rc == SQLITE_OK ? sqlite3_step(*check) : rc;
+}
+
+static bool check_source(struct http_request *r, struct session *s, sqlite3 *source)
+{
+    sqlite3_stmt *check = NULL;
+    const char *finding;
+    bool sound;
+    int rc;
+
+    sqlite3_progress_handler(source, PROGRESS_OPS, is_interrupted, s);
+    rc = sqlite3_exec(source, "PRAGMA cell_size_check = ON; PRAGMA ignore_check_constraints = ON", NULL, NULL, NULL);
+    /* The schema is read first, as strictly as the programs that have all of dust's functions will read it. */
+    rc = rc == SQLITE_OK ? sqlite3_exec(source, "SELECT 1 FROM sqlite_master LIMIT 0", NULL, NULL, NULL) : rc;
+    rc = rc == SQLITE_OK ? functions_remove_refused(source, false) : rc;
+    rc = rc == SQLITE_OK ? begin_check(source, &check) : rc;
+    finding = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(check, 0) : sqlite3_errmsg(source);
+    sound = rc == SQLITE_ROW && finding != NULL && strcmp(finding, "ok") == 0;
+    if (rc == SQLITE_INTERRUPT || rc == SQLITE_NOMEM || rc == SQLITE_IOERR || finding == NULL) {
+        reply_error(r, 503, "cannot check the file: %s", sqlite3_errmsg(source));
+    } else if (strncmp(finding, MALFORMED_SCHEMA, strlen(MALFORMED_SCHEMA)) == 0) {
+        reply_error(r, 400,
+            INVALID "%s. This server has SQLite %s. If the file is from a newer one, change that definition there, or "
+                    "in a SQL dump of the file",
+            finding, sqlite3_libversion());
+    } else if (!sound) {
+        reply_error(r, 400, INVALID "%s", finding);
+    }
+    sqlite3_finalize(check);
+    return sound;
+}
+
+static void reply_failure(struct http_request *r, struct session *s, int rc, unsigned otherwise)
+{
+    if (rc == SQLITE_INTERRUPT) {
+        reply_error(r, 503, "the load was interrupted, and nothing was changed");
+    } else {
+        reply_error(r, (rc & 0xff) == SQLITE_BUSY ? 503 : otherwise, "cannot load the file: %s", session_error(s));
+    }
+}
+
+/* SQLite fixes a connection's encoding when it first reads a table's definition. Every connection that is open, on any
+ * member, would fail from now on if the encoding changed. */
+static bool check_encoding(struct http_request *r, struct session *s, const uint8_t *header, unsigned otherwise)
+{
+    static const char *const names[] = {"UTF-8", "UTF-8", "UTF-16le", "UTF-16be"};
+    const char *wanted = names[header_number(header, HEADER_ENCODING) & 3];
+    sqlite3_stmt *differs = NULL;
+    int rc = sqlite3_prepare_v2(session_db(s),
+        "SELECT encoding FROM temp.pragma_encoding, temp.pragma_schema_version "
+        "WHERE schema_version <> 0 AND encoding <> ?",
+        -1, &differs, NULL);
+
+    rc = rc == SQLITE_OK ? sqlite3_bind_text(differs, 1, wanted, -1, SQLITE_STATIC) : rc;
+    rc = rc == SQLITE_OK ? sqlite3_step(differs) : rc;
+    if (rc == SQLITE_ROW) {
+        reply_error(r, 400, "the file's text is in %s and the database's in %s; load a SQL dump of the file instead",
+            wanted, sqlite3_column_text(differs, 0));
+    } else if (rc != SQLITE_DONE) {
+        reply_failure(r, s, rc, otherwise);
+    }
+    sqlite3_finalize(differs);
+    return rc == SQLITE_DONE;
+}
+
+/* The last step commits. Finishing before that rolls back. */
+static int copy(struct session *s, sqlite3 *source)
+{
+    sqlite3_backup *backup = sqlite3_backup_init(session_db(s), "main", source, "main");
+    int rc = SQLITE_OK;
+
+    if (backup == NULL) {
+        return sqlite3_errcode(session_db(s));
+    }
+    while (rc == SQLITE_OK) {
+        rc = is_interrupted(s) ? SQLITE_INTERRUPT : sqlite3_backup_step(backup, STEP_PAGES);
+    }
+    sqlite3_backup_finish(backup);
+    return rc == SQLITE_DONE ? SQLITE_OK : rc;
+}
+
+static bool replace(struct http_request *r, struct session *s, sqlite3 *source, unsigned otherwise)
+{
+    uint64_t wait_ms = param_ms(r, "timeout", LOCK_WAIT_MS);
+    int rc;
+
+    sqlite3_busy_timeout(session_db(s), wait_ms < INT_MAX ? (int)wait_ms : INT_MAX);
+    rc = copy(s, source);
+    if (rc != SQLITE_OK) {
+        reply_failure(r, s, rc, otherwise);
+    }
+    return rc == SQLITE_OK;
+}
+
+bool load_file(struct http_request *r, unsigned otherwise)
+{
+    uint8_t header[HEADER_BYTES];
+    char uri[FDVFS_URI_MAX];
+    struct session *s;
+    sqlite3 *source = NULL;
+    bool loaded = false;
+
+    if (!prepare_header(r, header) || (s = session_take(r, SESSION_WRITE, LEVEL_LOCAL)) == NULL) {
+        return false;
+    }
+    session_discard(s);
+    /* This has SQLite ignore errors in the schema that is being replaced. */
+    sqlite3_db_config(session_db(s), SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
+    session_limit(s, LOAD_LIMIT_MS);
+    /* Nothing writes to the source, but SQLite skips the CHECK constraints of a file that is opened read-only. */
+    if (sqlite3_open_v2(fdvfs_uri(r->body.fd, uri), &source, SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI, NULL) !=
+        SQLITE_OK) {
+        reply_error(r, otherwise, "cannot open the upload: %s", sqlite3_errmsg(source));
+    } else if (check_encoding(r, s, header, otherwise)) {
+        loaded = check_source(r, s, source) && replace(r, s, source, otherwise);
+    }
+    sqlite3_close(source);
+    session_give(s);
+    return loaded;
+}

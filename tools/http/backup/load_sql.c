@@ -1,0 +1,281 @@
+#include "tools/http/backup/load_sql.h"
+
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "tools/http/backup/load_text.h"
+#include "tools/http/backup/load_unistr.h"
+#include "tools/http/sql/session.h"
+#include "tools/http/util/keywords.h"
+#include "vfs/util/clock.h"
+
+/* A dump has a statement for each row, so this is more than a request's body may have by default. */
+#define STATEMENT_BYTES ((size_t)128 << 20)
+#define STATEMENT_BYTES_MAX ((size_t)1000000000) /* SQLite's own limit */
+
+#define LOOK_EVERY_MS 250u
+
+/* It goes before the first write, so that the log and an archive's history show where a load began. */
+#define LOAD_MARK "/* /db/load */ "
+
+#define VIRTUAL_TABLE_ROW "(type,name,tbl_name,rootpage,sql)VALUES('table',"
+
+static const char create_sequence[] =
+    "CREATE TABLE \"dust load\"(id INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE \"dust load\"";
+
+/* Makes every connection read the schema again. */
+static const char touch_schema[] = "CREATE VIEW \"dust load\" AS SELECT 1; DROP VIEW \"dust load\"";
+
+struct load {
+    struct session *session;
+    sqlite3 *db;
+    struct load_outcome *outcome;
+    uint64_t looked_ms; /* when is_abandoned last did */
+    bool has_run;       /* some statement has compiled */
+    bool is_marked;     /* the open transaction has LOAD_MARK, or one that committed a change had it */
+};
+
+static bool fail(struct load *l, const char *why)
+{
+    snprintf(l->outcome->error, sizeof l->outcome->error, "%s", why);
+    return false;
+}
+
+static bool fail_as_sqlite_says(struct load *l)
+{
+    return fail(
+        l, session_interruption(l->session) == INTERRUPTION_TIMEOUT ? "execute timeout" : session_error(l->session));
+}
+
+static bool run_as_it_is(struct load *l, const char *sql)
+{
+    while (*sql != '\0') {
+        sqlite3_stmt *stmt = NULL;
+        int rc = session_prepare(l->session, sql, -1, &stmt, &sql);
+
+        if (!l->has_run && ((rc & 0xff) == SQLITE_ERROR || rc == SQLITE_AUTH)) {
+            l->outcome->status = 400;
+        }
+        if (rc == SQLITE_OK && stmt != NULL) {
+            l->has_run = true;
+            do {
+                rc = sqlite3_step(stmt);
+            } while (rc == SQLITE_ROW);
+        }
+        if (rc != SQLITE_OK && rc != SQLITE_DONE) {
+            fail_as_sqlite_says(l);
+            sqlite3_finalize(stmt);
+            return false;
+        }
+        sqlite3_finalize(stmt);
+    }
+    return true;
+}
+
+/* The count of pages that the connection has written since the last reset. */
+static int pages_written(struct load *l, bool reset)
+{
+    int count = 0, unused;
+
+    sqlite3_db_status(l->db, SQLITE_DBSTATUS_CACHE_WRITE, &count, &unused, reset);
+    return count;
+}
+
+static bool run(struct load *l, const char *sql)
+{
+    enum sql_kind kind = sql_kind(sql);
+    char *marked = NULL;
+    bool ok;
+
+    if (!l->is_marked && (kind == SQL_ROWS || kind == SQL_SCHEMA)) {
+        marked = sqlite3_mprintf(LOAD_MARK "%s", sql);
+        l->is_marked = marked != NULL;
+    }
+    ok = run_as_it_is(l, marked != NULL ? marked : sql);
+    sqlite3_free(marked);
+    if (sqlite3_get_autocommit(l->db) && pages_written(l, false) == 0) {
+        l->is_marked = false;
+    }
+    l->outcome->changed_schema |= ok && kind == SQL_SCHEMA;
+    return ok;
+}
+
+static bool begins_with(const char *sql, const char *start)
+{
+    return strncasecmp(sql, start, strlen(start)) == 0;
+}
+
+/* SQLite does not check a row that is written into sqlite_master, and a bad one would make the whole database
+ * unreadable. */
+static bool new_row_is_sound(struct load *l)
+{
+    sqlite3_stmt *fault = NULL;
+    int rc = sqlite3_prepare_v2(l->db,
+        "SELECT printf('table %s already exists', old.name) FROM sqlite_master old, sqlite_master new"
+        "    WHERE new.rowid = last_insert_rowid()"
+        "    AND old.rowid <> new.rowid AND old.type <> 'trigger' AND old.name = new.name COLLATE NOCASE "
+        "UNION ALL SELECT 'only a virtual table can be written into sqlite_master, and one at a time; use CREATE'"
+        "    FROM sqlite_master WHERE rowid = last_insert_rowid()"
+        "    AND (changes() <> 1 OR rootpage IS NOT 0 OR (sql LIKE 'CREATE VIRTUAL TABLE %') IS NOT 1)",
+        -1, &fault, NULL);
+
+    rc = rc == SQLITE_OK ? sqlite3_step(fault) : rc;
+    if (rc == SQLITE_ROW) {
+        fail(l, (const char *)sqlite3_column_text(fault, 0));
+    } else if (rc != SQLITE_DONE) {
+        fail_as_sqlite_says(l);
+    }
+    sqlite3_finalize(fault);
+    return rc == SQLITE_DONE && run(l, SESSION_PARSE_SCHEMA);
+}
+
+/* A dump declares a virtual table by a row in sqlite_master, and creates and fills its shadow tables itself, which a
+ * defensive connection does not allow. Without that defence, sqlite_dbpage could write any page. */
+static bool declare_virtual_table(struct load *l, const char *sql)
+{
+    bool ok;
+
+    session_discard(l->session);
+    sqlite3_create_module(l->db, "sqlite_dbpage", NULL, NULL);
+    sqlite3_db_config(l->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+    if (!run(l, "SAVEPOINT dust_load") || !run(l, touch_schema)) {
+        return false;
+    }
+    sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
+    ok = run(l, sql);
+    sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 0, NULL);
+    return ok && new_row_is_sound(l) && run(l, "RELEASE dust_load");
+}
+
+static bool has_table(struct load *l, const char *name)
+{
+    return sqlite3_table_column_metadata(l->db, "main", name, NULL, NULL, NULL, NULL, NULL, NULL) == SQLITE_OK;
+}
+
+/* Does the statement begin with these words and then this table's name, perhaps in quotes? */
+static bool acts_on(const char *sql, const char *words, const char *table)
+{
+    if (!begins_with(sql, words)) {
+        return false;
+    }
+    sql += strlen(words);
+    sql += *sql == '"' || *sql == '\'';
+    return begins_with(sql, table) && strchr("\"'(; \r\n", sql[strlen(table)]) != NULL;
+}
+
+/* A dump can use sqlite_sequence before any table has caused it to exist. SQL cannot create it by name. */
+static bool need_sequence(struct load *l)
+{
+    return has_table(l, "sqlite_sequence") || run(l, create_sequence);
+}
+
+/* Only some builds of SQLite keep and use these statistics. */
+static bool is_unused_statistic(struct load *l, const char *sql)
+{
+    static const char *const tables[] = {"sqlite_stat2", "sqlite_stat3", "sqlite_stat4"};
+
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) {
+        if (acts_on(sql, "INSERT INTO ", tables[i])) {
+            return !has_table(l, tables[i]);
+        }
+    }
+    return false;
+}
+
+static bool run_from_dump(struct load *l, const char *sql)
+{
+    sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 0, NULL); /* undoes the PRAGMA in any other spelling */
+    if (begins_with(sql, "PRAGMA writable_schema=") || is_unused_statistic(l, sql)) {
+        return true;
+    }
+    if (begins_with(sql, "INSERT INTO sqlite_master" VIRTUAL_TABLE_ROW) ||
+        begins_with(sql, "INSERT INTO sqlite_schema" VIRTUAL_TABLE_ROW)) {
+        return declare_virtual_table(l, sql);
+    }
+    if (acts_on(sql, "CREATE TABLE IF NOT EXISTS ", "sqlite_sequence") ||
+        acts_on(sql, "CREATE TABLE ", "sqlite_sequence")) {
+        return need_sequence(l);
+    }
+    if (acts_on(sql, "DELETE FROM ", "sqlite_sequence") || acts_on(sql, "INSERT INTO ", "sqlite_sequence")) {
+        return need_sequence(l) && run(l, sql);
+    }
+    return run(l, sql);
+}
+
+/* The watchdog looks only at statements that take long, and a dump has millions that do not. */
+static bool is_abandoned(struct load *l, const struct http_request *r)
+{
+    struct pollfd client = {.fd = r->socket, .events = POLLRDHUP};
+
+    if (clock_ms() - l->looked_ms < LOOK_EVERY_MS) {
+        return false;
+    }
+    l->looked_ms = clock_ms();
+    return atomic_load(&r->server->stopping) || poll(&client, 1, 0) > 0;
+}
+
+static void add_line(struct load_outcome *out, uint64_t line)
+{
+    char place[40];
+    size_t size = (size_t)snprintf(place, sizeof place, " (line %" PRIu64 ")", line) + 1;
+
+    memcpy(out->error + strnlen(out->error, sizeof out->error - size), place, size);
+}
+
+static void run_all(struct load *l, struct reader *in, const struct http_request *r)
+{
+    const char *sql = NULL;
+    uint64_t line = 1;
+    int error;
+
+    while ((error = reader_next(in, &sql)) == 0 && sql != NULL) {
+        line = in->line;
+        session_limit(l->session, r->server->options.statement_ms);
+        if (!(is_abandoned(l, r) ? fail(l, "interrupted") : run_from_dump(l, sql))) {
+            add_line(l->outcome, line);
+            return;
+        }
+    }
+    if (error != 0) {
+        snprintf(l->outcome->error, sizeof l->outcome->error, "cannot read the upload: %s", strerror(error));
+        add_line(l->outcome, in->line);
+    } else if (sqlite3_get_autocommit(l->db) == 0) {
+        fail(l, "the SQL ends without COMMIT, so its transaction was rolled back; is the file complete?");
+        add_line(l->outcome, line);
+    }
+}
+
+bool load_sql(struct http_request *r, struct load_outcome *out)
+{
+    const struct http_options *options = &r->server->options;
+    struct reader in = {.fd = r->body.fd, .limit = STATEMENT_BYTES};
+    struct load l = {.outcome = out};
+
+    if (options->max_body > in.limit) {
+        in.limit = options->max_body < STATEMENT_BYTES_MAX ? (size_t)options->max_body : STATEMENT_BYTES_MAX;
+    }
+    *out = (struct load_outcome){0};
+    out->status = load_text_check(in.fd, in.limit, out->error);
+    if (out->status != 0) {
+        return true;
+    }
+    l.session = session_take(r, SESSION_WRITE, LEVEL_LOCAL);
+    if (l.session == NULL) {
+        return false;
+    }
+    out->status = 200;
+    l.db = session_db(l.session);
+    l.looked_ms = clock_ms();
+    pages_written(&l, true);
+    unistr_provide(l.db, true);
+    run_all(&l, &in, r);
+    unistr_provide(l.db, false);
+    out->last_insert_id = sqlite3_last_insert_rowid(l.db);
+    out->rows_affected = sqlite3_changes64(l.db);
+    reader_deinit(&in);
+    session_give(l.session);
+    return true;
+}

@@ -1,0 +1,249 @@
+/* /nodes, GET /leader and /readyz, and the members' URLs. */
+#include "tools/http/cluster/cluster.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/http/cluster/cluster_view.h"
+#include "tools/http/core/params.h"
+#include "tools/http/core/reply.h"
+#include "tools/http/sql/session.h"
+#include "vfs/util/clock.h"
+
+#define STARTUP_S 5     /* for so long after the server's start, URLs may still be on their way */
+#define URL_WAIT_MS 500 /* for those */
+#define POLL_US 20000
+#define READY_MS 2000
+#define READY_SYNC_MS 30000
+#define READY_SLICE_MS 1000 /* of a long wait, so that the server can stop */
+#define READY_LEAST_MS 200
+
+/* ---- the members' URLs ---- */
+
+void cluster_announce(struct server *server)
+{
+    static bool complained;
+    char error[HTTP_ERROR_MAX];
+    struct session *s = session_take_for_server(server, SESSION_ADMIN, LEVEL_STALE, error);
+    sqlite3_stmt *stmt = NULL;
+    bool done;
+
+    if (s == NULL) {
+        return;
+    }
+    done = sqlite3_prepare_v2(session_db(s), "SELECT dust_advertise_http(?)", -1, &stmt, NULL) == SQLITE_OK &&
+           sqlite3_bind_text(stmt, 1, server->stopping ? "" : server->url, -1, SQLITE_STATIC) == SQLITE_OK &&
+           sqlite3_step(stmt) == SQLITE_ROW;
+    if (!done && !complained && !server->stopping) {
+        server_log(server, "cannot tell the other members the address %s: %s", server->url, session_error(s));
+    }
+    complained = !done;
+    sqlite3_finalize(stmt);
+    session_give(s);
+}
+
+bool cluster_leader_url(struct server *server, char out[SERVER_URL_MAX])
+{
+    static const char sql[] = "SELECT http FROM temp.dust_members WHERE is_leader AND NOT is_self";
+    char error[HTTP_ERROR_MAX];
+    struct session *s = session_take_for_server(server, SESSION_OWN, LEVEL_STALE, error);
+    sqlite3_stmt *stmt = NULL;
+    const unsigned char *url = NULL;
+
+    if (s != NULL && sqlite3_prepare_v2(session_db(s), sql, -1, &stmt, NULL) == SQLITE_OK &&
+        sqlite3_step(stmt) == SQLITE_ROW) {
+        url = sqlite3_column_text(stmt, 0);
+    }
+    snprintf(out, SERVER_URL_MAX, "%s", url != NULL ? (const char *)url : "");
+    sqlite3_finalize(stmt);
+    session_give(s);
+    return out[0] != '\0';
+}
+
+/* ---- /nodes and /leader ---- */
+
+static bool awaits_url(const struct view *v)
+{
+    for (size_t i = 0; i < json_object_array_length(v->members); i++) {
+        const json_object *member = json_object_array_get_idx(v->members, i);
+
+        if (field_is(member, "http", "") && !field_is(member, "state", "down")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Clients keep the list that they get when they connect, so a server that has just started waits for a full one. */
+static bool read_members(struct http_request *r, struct view *v)
+{
+    bool is_new = time(NULL) - r->server->started.tv_sec < STARTUP_S;
+    uint64_t until = clock_ms() + URL_WAIT_MS;
+
+    while (view_read(r, VIEW_MEMBERS, v)) {
+        if (!is_new || !awaits_url(v) || clock_ms() >= until) {
+            return true;
+        }
+        view_free(v);
+        usleep(POLL_US);
+    }
+    return false;
+}
+
+static void put_seconds(json_object *object, const char *key, int64_t ms)
+{
+    char text[32];
+
+    snprintf(text, sizeof text, "%g", (double)ms / 1000);
+    put(object, key, json_object_new_double_s((double)ms / 1000, text));
+}
+
+/* Clients send requests to every node that is `reachable`, so a member without a URL is not. */
+static json_object *node_of(const struct server *server, const json_object *member)
+{
+    const char *url = field_int(member, "is_self") != 0 ? server->url : field_text(member, "http");
+    bool up = field_is(member, "state", "up"), reachable = up && url[0] != '\0';
+    json_object *node = json_object_new_object();
+
+    put_text(node, "id", field_text(member, "id"));
+    if (reachable) {
+        put_text(node, "api_addr", url);
+    }
+    put_text(node, "addr", field_text(member, "address"));
+    if (reachable) {
+        put_text(node, "version", RQLITE_VERSION);
+    }
+    put_bool(node, "voter", field_is(member, "role", "voter"));
+    put_bool(node, "reachable", reachable);
+    put_bool(node, "leader", up && field_int(member, "is_leader") != 0);
+    if (reachable) {
+        put_seconds(node, "time", field_int(member, "last_contact_ms"));
+        put_duration(node, "time_s", field_int(member, "last_contact_ms"));
+    } else {
+        put_text(node, "error",
+            up ? "the member is up, but has announced no HTTP address: start it with `dust serve --http`"
+               : "the member has not been heard from lately");
+    }
+    return node;
+}
+
+static int compare_ids(const void *a, const void *b)
+{
+    return strcmp(field_text(*(json_object *const *)a, "id"), field_text(*(json_object *const *)b, "id"));
+}
+
+void cluster_nodes(struct http_request *r)
+{
+    const char *version = param_text(r, "ver");
+    bool as_list = version != NULL && strcmp(version, "2") == 0, all = param_flag(r, "nonvoters");
+    json_object *result, *list;
+    struct view v;
+
+    if (!read_members(r, &v)) {
+        return;
+    }
+    result = json_object_new_object();
+    list = as_list ? put(result, "nodes", json_object_new_array()) : NULL;
+    json_object_array_sort(v.members, compare_ids);
+    for (size_t i = 0; i < json_object_array_length(v.members); i++) {
+        const json_object *member = json_object_array_get_idx(v.members, i);
+
+        if (!all && !field_is(member, "role", "voter")) {
+            continue;
+        }
+        if (as_list) {
+            append(list, node_of(r->server, member));
+        } else {
+            put(result, field_text(member, "id"), node_of(r->server, member));
+        }
+    }
+    view_free(&v);
+    reply_json(r, 200, result);
+}
+
+void cluster_leader(struct http_request *r)
+{
+    const json_object *leader;
+    struct view v;
+
+    if (strcmp(r->method, "POST") == 0) {
+        cluster_transfer(r);
+        return;
+    }
+    if (!read_members(r, &v)) {
+        return;
+    }
+    leader = view_leader(&v);
+    if (leader != NULL) {
+        reply_json(r, 200, node_of(r->server, leader));
+    } else {
+        reply_error(r, 503, "leader not found");
+    }
+    view_free(&v);
+}
+
+/* ---- /readyz ---- */
+
+static void reply_lines(struct http_request *r, unsigned status, const char *lines, const char *reason)
+{
+    char text[HTTP_ERROR_MAX + 128];
+
+    snprintf(text, sizeof text, "[+]node ok%s%s", lines, reason);
+    reply_bytes(r, status, TYPE_TEXT, text, strlen(text));
+}
+
+/* Replies and returns false if the member's own status shows that it is not ready. */
+static bool check_status(struct http_request *r)
+{
+    struct view v;
+    bool ok = false;
+
+    if (!view_read(r, VIEW_STATUS, &v)) {
+        return false;
+    }
+    if (!field_is(v.status, "failure", "")) {
+        reply_lines(r, 503, "\n[+]store not ready: ", field_text(v.status, "failure"));
+    } else if (field_int(v.status, "leader_id") == 0) {
+        reply_lines(r, 503, "\n[+]leader does not exist", "");
+    } else {
+        ok = true;
+    }
+    view_free(&v);
+    return ok;
+}
+
+/* The probe is that of `dust ready`. It confirms a linearizable read, which is also what `sync` asks for. So `sync`
+ * only waits longer. */
+void cluster_readyz(struct http_request *r)
+{
+    bool sync = param_flag(r, "sync");
+    uint64_t wait_ms = param_ms(r, "timeout", sync ? READY_SYNC_MS : READY_MS);
+    uint64_t until = clock_ms() + wait_ms;
+    char why[HTTP_ERROR_MAX];
+
+    if (param_flag(r, "noleader")) {
+        reply_lines(r, 200, "", "");
+        return;
+    }
+    if (!atomic_load(&r->server->attached)) {
+        reply_lines(r, 503, "\n[+]store not ready: ", "the member is " MEMBER_STARTING);
+        return;
+    }
+    while (check_status(r)) {
+        uint64_t slice_ms = wait_ms < READY_SLICE_MS ? wait_ms : READY_SLICE_MS, now;
+
+        if (r->server->options.ready(
+                r->server->path, slice_ms > READY_LEAST_MS ? (int)slice_ms : READY_LEAST_MS, why)) {
+            reply_lines(r, 200, "\n[+]leader ok\n[+]store ok", sync ? "\n[+]sync ok\n[+]db ok" : "\n[+]db ok");
+            return;
+        }
+        now = clock_ms();
+        if (now + READY_LEAST_MS > until || r->server->stopping) {
+            reply_lines(r, 503, "\n[+]store not ready: ", why);
+            return;
+        }
+        wait_ms = until - now;
+        usleep(POLL_US);
+    }
+}

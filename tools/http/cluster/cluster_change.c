@@ -1,0 +1,228 @@
+/* POST /leader, /remove, /snapshot and /reap. Any member serves them, because dust passes a change on to the leader. */
+#include "tools/http/cluster/cluster.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/http/cluster/cluster_view.h"
+#include "tools/http/core/params.h"
+#include "tools/http/core/reply.h"
+#include "tools/http/sql/session.h"
+#include "tools/http/util/json_input.h"
+#include "vfs/util/clock.h"
+
+#define BODY_MAX 1024
+#define BODY_DEPTH 4
+#define CONFIRM_MS 2000
+#define LEADER_WAIT_MS 30000
+#define POLL_US 10000
+
+/* The body as a JSON object, or NULL if it is anything else. `problem` is empty unless it is not JSON. */
+static json_object *parse_body(struct http_request *r, char problem[JSON_PROBLEM_MAX])
+{
+    struct json_limits limits = {.depth = BODY_DEPTH, .objects = BODY_MAX};
+    const char *text = r->body.size <= BODY_MAX ? spool_bytes(&r->body) : NULL;
+    json_object *body = NULL;
+
+    problem[0] = '\0';
+    if (text != NULL && json_input_parse(text, r->body.size, limits, &body, problem) == JSON_GOOD &&
+        !json_object_is_type(body, json_type_object)) {
+        json_object_put(body);
+        body = NULL;
+    }
+    return body;
+}
+
+static void refuse_body(struct http_request *r, const char *expected, const char *problem)
+{
+    reply_error(r, 400, "expected %s%s%s", expected, problem[0] != '\0' ? ": " : "", problem);
+}
+
+static bool has_id(const json_object *body)
+{
+    return json_object_is_type(json_object_object_get(body, "id"), json_type_string);
+}
+
+/* The member with the body's id. If there is none, it replies with 404 and returns NULL. */
+static const json_object *named_member(struct http_request *r, const struct view *v, const json_object *body)
+{
+    const char *id = field_text(body, "id");
+    size_t length = (size_t)json_object_get_string_len(json_object_object_get(body, "id"));
+
+    for (size_t i = 0; i < json_object_array_length(v->members); i++) {
+        const json_object *member = json_object_array_get_idx(v->members, i);
+
+        if (field_is(member, "id", id) && strlen(id) == length) {
+            return member;
+        }
+    }
+    reply_error(r, 404, "no member has this id: /nodes?nonvoters lists the ids");
+    return NULL;
+}
+
+/* A change waits a long time for a leader, so make sure that there is one first. Replies if it returns false. */
+static bool read_with_leader(struct http_request *r, struct view *v)
+{
+    char why[HTTP_ERROR_MAX];
+
+    if (!r->server->options.ready(r->server->path, CONFIRM_MS, why)) {
+        reply_error(r, 503, "leader not found: this member is not ready: %s", why);
+        return false;
+    }
+    return view_read(r, VIEW_MEMBERS, v);
+}
+
+/* Runs a query of one row, whose parameter, if it has one, is `id`. Replies if it returns false. */
+static bool call(struct http_request *r, const char *sql, int64_t id)
+{
+    struct session *s = session_take(r, SESSION_ADMIN, LEVEL_STALE);
+    sqlite3_stmt *stmt = NULL;
+    int rc;
+
+    if (s == NULL) {
+        return false;
+    }
+    rc = sqlite3_prepare_v2(session_db(s), sql, -1, &stmt, NULL);
+    if (rc == SQLITE_OK && sqlite3_bind_parameter_count(stmt) != 0) {
+        rc = sqlite3_bind_int64(stmt, 1, id);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(stmt);
+    }
+    if (rc != SQLITE_ROW) {
+        reply_error(r, (rc & 0xff) == SQLITE_BUSY ? 503 : 500, "%s", sqlite3_errmsg(session_db(s)));
+    }
+    sqlite3_finalize(stmt);
+    session_give(s);
+    return rc == SQLITE_ROW;
+}
+
+/* ---- POST /leader ---- */
+
+/* The voter that is up and least behind, other than the leader. Replies if it returns NULL. */
+static const json_object *best_successor(struct http_request *r, const struct view *v)
+{
+    const json_object *best = NULL;
+
+    for (size_t i = 0; i < json_object_array_length(v->members); i++) {
+        const json_object *m = json_object_array_get_idx(v->members, i);
+
+        if (field_is(m, "role", "voter") && field_is(m, "state", "up") && field_int(m, "is_leader") == 0 &&
+            (best == NULL || field_int(m, "match_index") > field_int(best, "match_index") ||
+                (field_int(m, "match_index") == field_int(best, "match_index") &&
+                    field_int(m, "last_contact_ms") < field_int(best, "last_contact_ms")))) {
+            best = m;
+        }
+    }
+    if (best == NULL) {
+        reply_error(r, 500, "no other voter is up to take over as leader");
+    }
+    return best;
+}
+
+/* The transfer is done. With `wait`, the reply also waits until this member has heard from the new leader. */
+static void reply_transferred(struct http_request *r, int64_t id)
+{
+    uint64_t until = clock_ms() + param_ms(r, "timeout", LEADER_WAIT_MS);
+    struct view v;
+
+    while (param_flag(r, "wait")) {
+        int64_t leader;
+
+        if (!view_read(r, VIEW_STATUS, &v)) {
+            return;
+        }
+        leader = field_int(v.status, "leader_id");
+        view_free(&v);
+        if (leader == id) {
+            break;
+        }
+        if (clock_ms() >= until || r->server->stopping) {
+            reply_error(r, 503, "member %lld is not known as the leader yet: check GET /leader", (long long)id);
+            return;
+        }
+        usleep(POLL_US);
+    }
+    reply_empty(r, 200);
+}
+
+static void transfer_to(struct http_request *r, const json_object *member)
+{
+    int64_t id = field_int(member, "id");
+
+    if (field_is(member, "state", "down")) {
+        reply_error(r, 503, "member %lld is down: start it, or choose another voter", (long long)id);
+    } else if (call(r, "SELECT dust_transfer(?)", id)) {
+        reply_transferred(r, id);
+    }
+}
+
+void cluster_transfer(struct http_request *r)
+{
+    const char *type = request_header(r, "Content-Type");
+    bool must_be_json = type != NULL && strcmp(type, "application/json") == 0 && r->body.size != 0;
+    char problem[JSON_PROBLEM_MAX];
+    json_object *body = parse_body(r, problem);
+    struct view v;
+
+    if ((body == NULL && must_be_json) || (json_object_object_get(body, "id") != NULL && !has_id(body))) {
+        refuse_body(r, "no body, or one such as {\"id\":\"2\"}", problem);
+    } else if (read_with_leader(r, &v)) {
+        const json_object *member = field_is(body, "id", "") ? best_successor(r, &v) : named_member(r, &v, body);
+
+        if (member != NULL) {
+            transfer_to(r, member);
+        }
+        view_free(&v);
+    }
+    json_object_put(body);
+}
+
+/* ---- the others ---- */
+
+void cluster_remove(struct http_request *r)
+{
+    char problem[JSON_PROBLEM_MAX];
+    json_object *body = parse_body(r, problem);
+    struct view v;
+
+    if (!has_id(body) || json_object_object_length(body) != 1) {
+        refuse_body(r, "a body such as {\"id\":\"2\"}, with no other key", problem);
+    } else if (read_with_leader(r, &v)) {
+        const json_object *member = named_member(r, &v, body);
+
+        if (member != NULL && call(r, "SELECT dust_remove(?)", field_int(member, "id"))) {
+            reply_empty(r, 200);
+        }
+        view_free(&v);
+    }
+    json_object_put(body);
+}
+
+/* The database file is dust's snapshot, so this is a checkpoint. Those also run by themselves, a second after a write.
+ * "Nothing is new" therefore means since the last request, or the reply would depend on that timer. */
+void cluster_snapshot(struct http_request *r)
+{
+    static _Atomic int64_t last_index;
+    struct view v;
+    int64_t index;
+
+    if (!view_read(r, VIEW_STATUS, &v)) {
+        return;
+    }
+    index = field_int(v.status, "index");
+    view_free(&v);
+    if (call(r, "SELECT dust_checkpoint()", 0)) {
+        reply_empty(r, atomic_exchange(&last_index, index) != index ? 200 : 204);
+    }
+}
+
+/* dust keeps no old snapshots and no WAL files, so there is never anything to reap. */
+void cluster_reap(struct http_request *r)
+{
+    json_object *result = json_object_new_object();
+
+    put_int(result, "snapshots_reaped", 0);
+    put_int(result, "wals_checkpointed", 0);
+    reply_json(r, 200, result);
+}

@@ -1,0 +1,189 @@
+#include "tools/http/cluster/cluster_view.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/http/core/reply.h"
+#include "tools/http/sql/session.h"
+
+/* ---- JSON objects ---- */
+
+int64_t field_int(const json_object *object, const char *key)
+{
+    return json_object_get_int64(json_object_object_get(object, key));
+}
+
+const char *field_text(const json_object *object, const char *key)
+{
+    const char *text = json_object_get_string(json_object_object_get(object, key));
+
+    return text != NULL ? text : "";
+}
+
+bool field_is(const json_object *object, const char *key, const char *text)
+{
+    return strcmp(field_text(object, key), text) == 0;
+}
+
+json_object *put(json_object *object, const char *key, json_object *value)
+{
+    if (object == NULL || json_object_object_add(object, key, value) != 0) {
+        json_object_put(value);
+        return NULL;
+    }
+    return value;
+}
+
+json_object *append(json_object *array, json_object *value)
+{
+    if (array == NULL || json_object_array_add(array, value) != 0) {
+        json_object_put(value);
+        return NULL;
+    }
+    return value;
+}
+
+void put_int(json_object *object, const char *key, int64_t value)
+{
+    put(object, key, json_object_new_int64(value));
+}
+
+void put_bool(json_object *object, const char *key, bool value)
+{
+    put(object, key, json_object_new_boolean(value));
+}
+
+void put_text(json_object *object, const char *key, const char *value)
+{
+    put(object, key, json_object_new_string(value));
+}
+
+void put_duration(json_object *object, const char *key, int64_t ms)
+{
+    long long minutes = ms / 60000;
+    double seconds = (double)(ms % 60000) / 1000;
+    char text[64];
+
+    if (ms > 0 && ms < 1000) {
+        snprintf(text, sizeof text, "%dms", (int)ms);
+    } else if (minutes == 0) {
+        snprintf(text, sizeof text, "%gs", seconds);
+    } else if (minutes < 60) {
+        snprintf(text, sizeof text, "%lldm%gs", minutes, seconds);
+    } else {
+        snprintf(text, sizeof text, "%lldh%lldm%gs", minutes / 60, minutes % 60, seconds);
+    }
+    put_text(object, key, text);
+}
+
+/* ---- the tables ---- */
+
+enum shape { SHAPE_PAIRS, SHAPE_ROWS };
+
+static json_object *column_value(sqlite3_stmt *stmt, int column)
+{
+    const char *text;
+
+    if (sqlite3_column_type(stmt, column) == SQLITE_INTEGER) {
+        return json_object_new_int64(sqlite3_column_int64(stmt, column));
+    }
+    text = (const char *)sqlite3_column_text(stmt, column);
+    return text != NULL ? json_object_new_string(text) : NULL;
+}
+
+static void add_row(json_object *table, enum shape shape, sqlite3_stmt *stmt)
+{
+    json_object *row;
+
+    if (shape == SHAPE_PAIRS) {
+        const char *name = (const char *)sqlite3_column_text(stmt, 0);
+
+        put(table, name != NULL ? name : "", column_value(stmt, 1));
+        return;
+    }
+    row = append(table, json_object_new_object());
+    for (int i = 0; i < sqlite3_column_count(stmt); i++) {
+        const char *name = sqlite3_column_name(stmt, i);
+
+        put(row, name != NULL ? name : "", column_value(stmt, i));
+    }
+}
+
+/* On an error, *table has the rows so far, and `error` says why. */
+static bool read_table(
+    struct session *s, const char *sql, enum shape shape, json_object **table, char error[HTTP_ERROR_MAX])
+{
+    sqlite3_stmt *stmt = NULL;
+    int rc = sqlite3_prepare_v2(session_db(s), sql, -1, &stmt, NULL);
+
+    *table = shape == SHAPE_PAIRS ? json_object_new_object() : json_object_new_array();
+    if (rc == SQLITE_OK) {
+        while ((rc = sqlite3_step(stmt)) == SQLITE_ROW) {
+            add_row(*table, shape, stmt);
+        }
+    }
+    if (rc != SQLITE_DONE || *table == NULL) {
+        snprintf(error, HTTP_ERROR_MAX, "%s", *table != NULL ? session_error(s) : "out of memory");
+    }
+    sqlite3_finalize(stmt);
+    return rc == SQLITE_DONE && *table != NULL;
+}
+
+bool view_read(struct http_request *r, unsigned parts, struct view *v)
+{
+    struct session *s = session_take(r, SESSION_OWN, LEVEL_STALE);
+    char error[HTTP_ERROR_MAX];
+    bool ok;
+
+    *v = (struct view){0};
+    if (s == NULL) {
+        return false;
+    }
+    ok = read_table(s, "SELECT name, value FROM temp.dust_status", SHAPE_PAIRS, &v->status, error);
+    if (ok && (parts & VIEW_MEMBERS) != 0) {
+        read_table(s, "SELECT * FROM temp.dust_members ORDER BY id", SHAPE_ROWS, &v->members, error);
+        ok = v->members != NULL;
+    }
+    if (ok && (parts & VIEW_METRICS) != 0) {
+        ok = read_table(s, "SELECT name, value FROM temp.dust_metrics", SHAPE_PAIRS, &v->metrics, error);
+    }
+    if (ok && (parts & VIEW_HISTOGRAMS) != 0) { /* an older host process does not have this table */
+        read_table(s, "SELECT * FROM temp.dust_histograms", SHAPE_ROWS, &v->histograms, error);
+        ok = v->histograms != NULL;
+    }
+    if (ok && (parts & VIEW_ARCHIVES) != 0) { /* nor this one */
+        read_table(s,
+            "SELECT *, strftime('%s', snapshot_time) + 0 AS snapshot_s, strftime('%s', last_error_time) + 0 AS "
+            "last_error_s, state IN ('starting', 'uploading', 'standby') AS up FROM temp.dust_archives",
+            SHAPE_ROWS, &v->archives, error);
+        ok = v->archives != NULL;
+    }
+    session_give(s);
+    if (!ok) {
+        view_free(v);
+        reply_error(r, 503, "cannot read the member's state: %s", error);
+    }
+    return ok;
+}
+
+void view_free(struct view *v)
+{
+    json_object_put(v->status);
+    json_object_put(v->metrics);
+    json_object_put(v->members);
+    json_object_put(v->histograms);
+    json_object_put(v->archives);
+    *v = (struct view){0};
+}
+
+json_object *view_leader(const struct view *v)
+{
+    for (size_t i = 0; i < json_object_array_length(v->members); i++) {
+        json_object *member = json_object_array_get_idx(v->members, i);
+
+        if (field_int(member, "is_leader") != 0) {
+            return member;
+        }
+    }
+    return NULL;
+}

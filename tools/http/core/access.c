@@ -1,0 +1,177 @@
+#include "tools/http/core/access.h"
+
+#include <microhttpd.h>
+#include <string.h>
+#include <strings.h>
+
+#include "tools/http/core/reply.h"
+#include "tools/http/core/users.h"
+#include "tools/http/util/endpoint.h"
+
+#define HTTP_PORT 80
+#define HTTPS_PORT 443
+
+static bool is_listed(const char *list, const char *origin)
+{
+    while (list != NULL && *list != '\0') {
+        size_t n = strcspn(list, ", ");
+        size_t significant = n > 0 && list[n - 1] == '/' ? n - 1 : n;
+
+        if ((n == 1 && *list == '*') ||
+            (n != 0 && significant == strlen(origin) && strncasecmp(list, origin, significant) == 0)) {
+            return true;
+        }
+        list += n + (list[n] != '\0');
+    }
+    return false;
+}
+
+/* Until the member is open, the server has not chosen its URL. */
+static const char *own_url(const struct server *s)
+{
+    if (atomic_load(&s->attached)) {
+        return s->url;
+    }
+    return s->options.advertise != NULL ? s->options.advertise : s->options.listen;
+}
+
+static bool header_is(const struct http_request *r, const char *name, const char *value)
+{
+    const char *actual = request_header(r, name);
+
+    return actual != NULL && strcasecmp(actual, value) == 0;
+}
+
+static int port_of(const struct endpoint *e, const char *scheme)
+{
+    return e->port >= 0 ? e->port : strcmp(scheme, "https") == 0 ? HTTPS_PORT : HTTP_PORT;
+}
+
+/* Is `address`, which may be NULL, the page's? `scheme` counts if the address has none. */
+static bool is_address_of(const struct endpoint *page, const char *address, const char *scheme, bool any_port)
+{
+    struct endpoint e;
+
+    if (address == NULL || !endpoint_parse(address, &e)) {
+        return false;
+    }
+    scheme = e.scheme != NULL ? e.scheme : scheme;
+    return strcmp(page->scheme, scheme) == 0 && strcasecmp(page->host, e.host) == 0 &&
+           (any_port || port_of(page, scheme) == port_of(&e, scheme));
+}
+
+/* A proxy that ends TLS passes on the host that the browser asked for, often without the port. Either the proxy says
+ * that it was HTTPS, or the browser says that the page is from the origin that it asks. A page of another origin can
+ * set none of these headers, because its preflight request is refused. */
+static bool is_proxys_origin(const struct http_request *r, const struct endpoint *page)
+{
+    bool same_origin = header_is(r, "Sec-Fetch-Site", "same-origin");
+
+    return (same_origin || header_is(r, "X-Forwarded-Proto", "https")) &&
+           (is_address_of(page, request_header(r, MHD_HTTP_HEADER_HOST), "https", same_origin) ||
+               is_address_of(page, request_header(r, "X-Forwarded-Host"), "https", same_origin));
+}
+
+static bool is_own_origin(const struct http_request *r, const char *origin)
+{
+    const char *scheme = r->server->options.cert != NULL ? "https" : "http";
+    struct endpoint page;
+
+    return endpoint_parse(origin, &page) && page.scheme != NULL &&
+           (is_address_of(&page, own_url(r->server), scheme, false) ||
+               is_address_of(&page, request_header(r, MHD_HTTP_HEADER_HOST), scheme, false) ||
+               is_proxys_origin(r, &page));
+}
+
+static bool has_host(const char *address, const struct endpoint *asked)
+{
+    struct endpoint own;
+
+    return endpoint_parse(address, &own) && strcasecmp(own.host, asked->host) == 0;
+}
+
+/* The port does not matter: a tunnel changes it. */
+static bool is_own_host(const struct server *s, const char *host)
+{
+    struct endpoint asked;
+
+    return strchr(host, '/') == NULL && endpoint_parse(host, &asked) &&
+           (endpoint_is_loopback(&asked) || has_host(own_url(s), &asked) || has_host(s->options.listen, &asked));
+}
+
+bool access_check_host(struct http_request *r)
+{
+    const char *host = request_header(r, MHD_HTTP_HEADER_HOST);
+
+    if (r->server->users == NULL && host != NULL && !is_own_host(r->server, host)) {
+        reply_error(r, MHD_HTTP_FORBIDDEN,
+            "the Host header does not name this server. Connect to localhost, or start the server with --auth, or "
+            "with this name in --http-advertise");
+    }
+    return r->status == 0;
+}
+
+bool access_check_origin(struct http_request *r)
+{
+    const char *origin = request_header(r, MHD_HTTP_HEADER_ORIGIN);
+
+    if (origin != NULL && !is_own_origin(r, origin) && !is_listed(r->server->options.allow_origin, origin)) {
+        reply_error(r, MHD_HTTP_FORBIDDEN,
+            "web pages from this Origin may not use the server. If this is its console behind a proxy, have the proxy "
+            "pass on Host and X-Forwarded-Proto, or give the public URL to --http-advertise. To allow other pages, "
+            "start the server with --http-allow-origin");
+    }
+    return r->status == 0;
+}
+
+/* A browser forgets its login at a 401, and asks for it again. So the console is told 403 if the login is good. */
+bool access_check_permissions(struct http_request *r, unsigned needed)
+{
+    const char *sender = request_header(r, "X-Requested-With");
+    unsigned granted;
+
+    if (r->server->users == NULL) {
+        return true;
+    }
+    granted = users_permissions(r->server->users, request_header(r, MHD_HTTP_HEADER_AUTHORIZATION));
+    if ((needed & ~granted) == 0) {
+        return true;
+    }
+    if ((granted & LOGGED_IN) != 0 && sender != NULL && strcmp(sender, "dust-console") == 0) {
+        reply_error(r, MHD_HTTP_FORBIDDEN, "this user lacks a permission. Add it in the users file");
+    } else {
+        reply_empty(r, MHD_HTTP_UNAUTHORIZED);
+    }
+    return false;
+}
+
+/* Browsers take only one origin, so of a list it is the request's. */
+static const char *allowed_origin(const struct http_request *r)
+{
+    const char *list = r->server->options.allow_origin, *origin = request_header(r, MHD_HTTP_HEADER_ORIGIN);
+
+    if (list == NULL || strcmp(list, "*") == 0) {
+        return list;
+    }
+    if (origin == NULL) {
+        return strchr(list, ',') == NULL ? list : NULL;
+    }
+    return is_listed(list, origin) ? origin : NULL;
+}
+
+void access_add_headers(struct http_request *r)
+{
+    const char *origin = allowed_origin(r);
+    bool has_users = r->server->users != NULL;
+
+    reply_header(r, "Access-Control-Allow-Methods", "OPTIONS, GET, POST");
+    reply_header(r, "Access-Control-Allow-Headers", has_users ? "Content-Type, Authorization" : "Content-Type");
+    if (origin != NULL) {
+        reply_header(r, MHD_HTTP_HEADER_ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        reply_header(r, MHD_HTTP_HEADER_VARY, MHD_HTTP_HEADER_ORIGIN);
+    }
+    if (has_users) {
+        reply_header(r, "Access-Control-Allow-Credentials", "true");
+        reply_header(r, MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Basic realm=\"rqlite\"");
+    }
+}

@@ -1,0 +1,134 @@
+#include "tools/http/core/reply.h"
+
+#include <errno.h>
+#include <json-c/json.h>
+#include <microhttpd.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/http/core/params.h"
+
+#define STREAM_BLOCK ((size_t)64 << 10)
+
+static void set(struct http_request *r, unsigned status, const char *type, struct MHD_Response *response)
+{
+    if (r->response != NULL) {
+        MHD_destroy_response(r->response);
+    }
+    r->status = status;
+    r->response = response;
+    if (type != NULL) {
+        reply_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, type);
+    }
+}
+
+void reply_header(struct http_request *r, const char *name, const char *value)
+{
+    if (r->response != NULL) {
+        MHD_add_response_header(r->response, name, value);
+    }
+}
+
+void reply_bytes(struct http_request *r, unsigned status, const char *type, const void *data, size_t n)
+{
+    set(r, status, type, MHD_create_response_from_buffer(n, (void *)data, MHD_RESPMEM_MUST_COPY));
+}
+
+void reply_empty(struct http_request *r, unsigned status)
+{
+    reply_bytes(r, status, NULL, "", 0);
+}
+
+void reply_error(struct http_request *r, unsigned status, const char *format, ...)
+{
+    char text[2 * HTTP_ERROR_MAX];
+    va_list ap;
+    size_t n;
+
+    va_start(ap, format);
+    vsnprintf(text, sizeof text, format, ap);
+    va_end(ap);
+    n = strlen(text);
+    text[n] = '\n';
+    reply_bytes(r, status, TYPE_TEXT, text, n + 1);
+}
+
+/* json-c indents by two spaces or by a tab, and rqlite by four spaces. Tabs inside strings are escaped. */
+static void add_indented(struct spool *out, const char *text)
+{
+    while (*text != '\0') {
+        size_t n = strcspn(text, "\t");
+
+        spool_add(out, text, n);
+        for (text += n; *text == '\t'; text++) {
+            spool_add(out, "    ", 4);
+        }
+    }
+}
+
+void reply_json(struct http_request *r, unsigned status, struct json_object *value)
+{
+    int pretty = JSON_C_TO_STRING_PRETTY | JSON_C_TO_STRING_PRETTY_TAB | JSON_C_TO_STRING_SPACED;
+    const char *text =
+        json_object_to_json_string_ext(value, JSON_C_TO_STRING_NOSLASHESCAPE | (param_flag(r, "pretty") ? pretty : 0));
+    struct spool out;
+
+    spool_init(&out, r->server->dir);
+    if (text != NULL) {
+        add_indented(&out, text);
+    } else {
+        out.error = ENOMEM;
+    }
+    json_object_put(value);
+    reply_spool(r, status, TYPE_JSON, &out);
+}
+
+void reply_spool(struct http_request *r, unsigned status, const char *type, struct spool *spool)
+{
+    if (spool->error == 0 && spool->fd < 0) {
+        reply_bytes(r, status, type, spool_bytes(spool), spool->size);
+    } else if (spool_file(spool) >= 0) {
+        set(r, status, type, MHD_create_response_from_fd64(spool->size, spool->fd));
+        spool->fd = r->response != NULL ? -1 : spool->fd;
+    } else {
+        reply_error(r, MHD_HTTP_INTERNAL_SERVER_ERROR,
+            "cannot store the response: %s. Check the memory, and the free space in the member's data directory",
+            strerror(spool->error));
+    }
+    spool_free(spool);
+}
+
+static ssize_t read_stream(void *ctx, uint64_t position, char *out, size_t max)
+{
+    const struct stream *s = ctx;
+    ssize_t n = s->read(s->ctx, out, max);
+
+    (void)position;
+    return n > 0 ? n : n == STREAM_END ? MHD_CONTENT_READER_END_OF_STREAM : MHD_CONTENT_READER_END_WITH_ERROR;
+}
+
+static void end_stream(void *ctx)
+{
+    struct stream *s = ctx;
+
+    s->done(s->ctx);
+    free(s);
+}
+
+void reply_stream(struct http_request *r, unsigned status, const char *type, struct stream stream)
+{
+    struct stream *copy = malloc(sizeof *copy);
+    struct MHD_Response *response = NULL;
+
+    if (copy != NULL) {
+        *copy = stream;
+        response = MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK, read_stream, copy, end_stream);
+    }
+    if (response == NULL) {
+        stream.done(stream.ctx);
+        free(copy);
+    }
+    set(r, status, type, response);
+}

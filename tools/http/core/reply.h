@@ -1,0 +1,47 @@
+/* reply - the ways to answer a request. Nothing is sent until the handler has returned. If memory runs out, the
+ * connection is closed instead. */
+#ifndef DUST_TOOLS_HTTP_REPLY_H
+#define DUST_TOOLS_HTTP_REPLY_H
+
+#include <sys/types.h>
+
+#include "tools/http/core/request.h"
+
+#define TYPE_JSON "application/json; charset=utf-8"
+#define TYPE_TEXT "text/plain; charset=utf-8"
+
+struct json_object;
+
+void reply_empty(struct http_request *r, unsigned status);
+
+/* Plain text: the message and a newline. */
+void reply_error(struct http_request *r, unsigned status, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+/* The bytes are copied. */
+void reply_bytes(struct http_request *r, unsigned status, const char *type, const void *data, size_t n);
+
+/* Takes over the reference. It obeys the parameter `pretty`. */
+void reply_json(struct http_request *r, unsigned status, struct json_object *value);
+
+/* Sends the spool's bytes and frees it. If the spool has failed, the reply is an error that says why. */
+void reply_spool(struct http_request *r, unsigned status, const char *type, struct spool *spool);
+
+/* A body of unknown length, which is produced as fast as the client takes it.
+ *
+ * `read` runs on the connection's thread. It returns the number of bytes, from 1 to `max`, or one of the two values
+ * below. `done` is called exactly once, also if the client goes away or the reply cannot be made. Neither may use the
+ * request, which can be gone by then. */
+#define STREAM_END (-1)
+#define STREAM_FAILED (-2) /* the connection is closed, so that the client sees an incomplete body */
+struct stream {
+    ssize_t (*read)(void *ctx, char *out, size_t max);
+    void (*done)(void *ctx);
+    void *ctx;
+};
+void reply_stream(struct http_request *r, unsigned status, const char *type, struct stream stream);
+
+/* Adds a header to the reply that was just made. */
+void reply_header(struct http_request *r, const char *name, const char *value);
+
+#endif

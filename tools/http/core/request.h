@@ -1,0 +1,34 @@
+/* request - one HTTP request, as a handler sees it.
+ *
+ * A handler runs on the connection's thread, after the whole body has arrived and the checks of access.h and params.h
+ * have passed. It calls exactly one function of reply.h. */
+#ifndef DUST_TOOLS_HTTP_REQUEST_H
+#define DUST_TOOLS_HTTP_REQUEST_H
+
+#include "tools/http/core/server.h"
+#include "tools/http/util/spool.h"
+
+struct MHD_Connection;
+struct MHD_Response;
+
+struct http_request {
+    struct server *server;
+    struct MHD_Connection *connection;
+    int socket;
+    const char *method;
+    const char *path; /* decoded, without the query */
+    char *target;     /* the path and the query, as they were sent */
+    struct spool body;
+    uint64_t started_us; /* by clock_us(), when the body was complete */
+
+    /* Set by reply.h. */
+    unsigned status;
+    struct MHD_Response *response;
+};
+
+typedef void handler_fn(struct http_request *r);
+
+/* A request header's value, or NULL. */
+const char *request_header(const struct http_request *r, const char *name);
+
+#endif

@@ -1,0 +1,40 @@
+/* server - the state that all requests share.
+ *
+ * Each HTTP connection has a thread of its own, so a handler may block. The fields are set before the first handler
+ * runs, and do not change afterwards. */
+#ifndef DUST_TOOLS_HTTP_SERVER_H
+#define DUST_TOOLS_HTTP_SERVER_H
+
+#include <limits.h>
+#include <stdatomic.h>
+#include <time.h>
+
+#include "tools/http/core/data_state.h"
+#include "tools/http/core/module.h"
+#include "tools/http/util/stats.h"
+
+/* The release of rqlite whose API this follows. Clients read it from X-Rqlite-Version. */
+#define RQLITE_VERSION "v10.2.7"
+#define SERVER_URL_MAX 300
+
+struct server {
+    struct http_options options;
+    char path[PATH_MAX];        /* of the database */
+    char dir[PATH_MAX + 8];     /* its data directory, where temporary files go */
+    char bound[SERVER_URL_MAX]; /* HOST:PORT, with the real port */
+    char url[SERVER_URL_MAX];   /* at which others reach this server: http://HOST:PORT */
+    struct timespec started;    /* CLOCK_REALTIME */
+    atomic_bool attached;       /* handlers run only once this is set */
+    atomic_bool stopping;       /* whoever waits should give up */
+    struct stats stats;
+    struct data_state data;
+    struct users *users; /* NULL without --auth */
+    struct sessions *sessions;
+    struct queue *queue;
+    struct listener *listener;
+};
+
+/* Writes one line to the command's log. Any thread. */
+void server_log(const struct server *s, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+#endif

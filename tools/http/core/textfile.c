@@ -1,0 +1,39 @@
+#include "tools/http/core/textfile.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/common/utf8.h"
+
+#define TEXT_MAX ((size_t)4 << 20)
+
+char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MAX])
+{
+    FILE *file = fopen(path, "re");
+    char *text = file != NULL ? malloc(TEXT_MAX + 1) : NULL;
+    size_t n = text != NULL ? fread(text, 1, TEXT_MAX + 1, file) : 0;
+    const char *problem = NULL;
+
+    if (text == NULL || ferror(file)) {
+        problem = strerror(errno);
+    } else if (n > TEXT_MAX) {
+        problem = "it is larger than 4 MiB";
+    } else if (memchr(text, '\0', n) != NULL) {
+        problem = "it is not UTF-8 text";
+    }
+    if (file != NULL) {
+        fclose(file);
+    }
+    if (text == NULL || problem != NULL) {
+        snprintf(error, HTTP_ERROR_MAX, "%s: cannot read %.700s: %s. Check the file", flag, path, problem);
+        free(text);
+        return NULL;
+    }
+    text[n] = '\0';
+    if (strncmp(text, UTF8_BYTE_ORDER_MARK, 3) == 0) {
+        memmove(text, text + 3, n - 2);
+    }
+    return text;
+}

@@ -1,0 +1,11 @@
+/* textfile - reads the small files that the server's options name. */
+#ifndef DUST_TOOLS_HTTP_TEXTFILE_H
+#define DUST_TOOLS_HTTP_TEXTFILE_H
+
+#include "tools/http/core/module.h"
+
+/* Returns the file's text, without a UTF-8 byte order mark, for the caller to free. Returns NULL if it cannot, with an
+ * error that begins with `flag`. */
+char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MAX]);
+
+#endif

@@ -1,0 +1,190 @@
+#include "tools/http/core/users.h"
+
+#include <gnutls/gnutls.h>
+
+#include <gnutls/crypto.h>
+#include <json-c/json.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "tools/http/core/textfile.h"
+#include "tools/http/util/json_input.h"
+
+#define DIGEST_SIZE 32
+#define PROBLEM_MAX 400
+#define DEPTH_MAX 32
+
+/* Digests have one length, so they can be compared in constant time. */
+struct user {
+    unsigned char digest[DIGEST_SIZE]; /* of "name:password" */
+    unsigned permissions;
+};
+
+struct users {
+    unsigned everyone; /* the permissions of the user "*" */
+    size_t n;
+    struct user list[];
+};
+
+/* NULL unless it is a string without a NUL, which would cut it short. */
+static const char *text_of(struct json_object *value)
+{
+    const char *text = json_object_is_type(value, json_type_string) ? json_object_get_string(value) : NULL;
+
+    return text != NULL && strlen(text) == (size_t)json_object_get_string_len(value) ? text : NULL;
+}
+
+/* rqlite's permissions for joining are accepted and grant nothing, because members use the cluster key. */
+static bool add_permission(const char *name, unsigned *permissions)
+{
+    static const struct {
+        const char *name;
+        unsigned bits;
+    } known[] = {{"all", MAY_ALL}, {"execute", MAY_EXECUTE}, {"query", MAY_QUERY}, {"status", MAY_STATUS},
+        {"ready", MAY_READY}, {"backup", MAY_BACKUP}, {"load", MAY_LOAD}, {"snapshot", MAY_SNAPSHOT},
+        {"remove", MAY_REMOVE}, {"leader-ops", MAY_LEADER_OPS}, {"ui", MAY_UI}, {"join", 0}, {"join-read-only", 0},
+        {"join-read-replica", 0}};
+
+    for (size_t i = 0; name != NULL && i < sizeof known / sizeof known[0]; i++) {
+        if (strcmp(name, known[i].name) == 0) {
+            *permissions |= known[i].bits;
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool read_permissions(struct json_object *list, unsigned *permissions, char problem[PROBLEM_MAX])
+{
+    if (list != NULL && !json_object_is_type(list, json_type_array)) {
+        snprintf(problem, PROBLEM_MAX, "\"perms\" is not an array");
+        return false;
+    }
+    for (size_t i = 0; list != NULL && i < json_object_array_length(list); i++) {
+        struct json_object *name = json_object_array_get_idx(list, i);
+
+        if (!add_permission(text_of(name), permissions)) {
+            snprintf(problem, PROBLEM_MAX,
+                "%.100s is not one of the permissions all, execute, query, status, ready, backup, load, snapshot, "
+                "remove, leader-ops and ui",
+                json_object_to_json_string(name));
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool add_user(struct users *users, struct json_object *entry, char problem[PROBLEM_MAX])
+{
+    const char *name = text_of(json_object_object_get(entry, "username"));
+    const char *password = text_of(json_object_object_get(entry, "password"));
+    struct user *user = &users->list[users->n];
+    char *login;
+    int rv;
+
+    if (name == NULL || *name == '\0' || strchr(name, ':') != NULL) {
+        snprintf(problem, PROBLEM_MAX, "an entry needs a \"username\", without a colon or a NUL");
+        return false;
+    }
+    if (strcmp(name, "*") == 0) {
+        return read_permissions(json_object_object_get(entry, "perms"), &users->everyone, problem);
+    }
+    if (password == NULL) {
+        snprintf(problem, PROBLEM_MAX, "the user \"%.100s\" needs a \"password\", as a string without a NUL", name);
+        return false;
+    }
+    snprintf(problem, PROBLEM_MAX, "out of memory");
+    if (asprintf(&login, "%s:%s", name, password) < 0) {
+        return false;
+    }
+    rv = gnutls_hash_fast(GNUTLS_DIG_SHA256, login, strlen(login), user->digest);
+    free(login);
+    users->n++;
+    user->permissions = LOGGED_IN;
+    return rv == 0 && read_permissions(json_object_object_get(entry, "perms"), &user->permissions, problem);
+}
+
+static struct users *users_from(struct json_object *list, char problem[PROBLEM_MAX])
+{
+    size_t n = json_object_array_length(list);
+    struct users *users = calloc(1, sizeof *users + n * sizeof users->list[0]);
+
+    snprintf(problem, PROBLEM_MAX, "out of memory");
+    for (size_t i = 0; users != NULL && i < n; i++) {
+        if (!add_user(users, json_object_array_get_idx(list, i), problem)) {
+            free(users);
+            users = NULL;
+        }
+    }
+    return users;
+}
+
+struct users *users_load(const char *path, char error[HTTP_ERROR_MAX])
+{
+    char *text = textfile_read("--auth", path, error), problem[PROBLEM_MAX];
+    struct json_limits limits = {.depth = DEPTH_MAX, .objects = UINT64_MAX, .lenient = true};
+    char syntax[JSON_PROBLEM_MAX] = "but another value";
+    struct json_object *list = NULL;
+    struct users *users = NULL;
+
+    if (text == NULL) {
+        return NULL;
+    }
+    if (json_input_parse(text, strlen(text), limits, &list, syntax) == JSON_NO_MEMORY) {
+        snprintf(problem, sizeof problem, "out of memory");
+    } else if (json_object_is_type(list, json_type_array)) {
+        users = users_from(list, problem);
+    } else {
+        snprintf(problem, sizeof problem, "it is not a JSON array (%s)", syntax);
+    }
+    if (users == NULL) {
+        snprintf(error, HTTP_ERROR_MAX,
+            "--auth: %.400s: %s. The file should look like "
+            "[{\"username\": \"ann\", \"password\": \"secret\", \"perms\": [\"all\"]}]",
+            path, problem);
+    }
+    json_object_put(list);
+    free(text);
+    return users;
+}
+
+void users_free(struct users *users)
+{
+    free(users);
+}
+
+static bool digest_of_login(const char *authorization, unsigned char digest[DIGEST_SIZE])
+{
+    static const char scheme[] = "Basic ";
+    gnutls_datum_t encoded, login;
+    int rv;
+
+    if (authorization == NULL || strncasecmp(authorization, scheme, strlen(scheme)) != 0) {
+        return false;
+    }
+    authorization += strlen(scheme);
+    encoded = (gnutls_datum_t){.data = (unsigned char *)authorization, .size = (unsigned)strlen(authorization)};
+    if (gnutls_base64_decode2(&encoded, &login) != 0) {
+        return false;
+    }
+    rv = gnutls_hash_fast(GNUTLS_DIG_SHA256, login.data, login.size, digest);
+    gnutls_free(login.data);
+    return rv == 0;
+}
+
+unsigned users_permissions(const struct users *users, const char *authorization)
+{
+    unsigned permissions = users->everyone;
+    unsigned char digest[DIGEST_SIZE];
+
+    if (digest_of_login(authorization, digest)) {
+        for (size_t i = 0; i < users->n; i++) {
+            unsigned matches = gnutls_memcmp(digest, users->list[i].digest, DIGEST_SIZE) == 0;
+
+            permissions |= users->list[i].permissions & (0u - matches);
+        }
+    }
+    return permissions;
+}

@@ -1,0 +1,30 @@
+/* users - rqlite's users file, and HTTP Basic logins against it. Read-only once loaded, so any thread may use it. */
+#ifndef DUST_TOOLS_HTTP_USERS_H
+#define DUST_TOOLS_HTTP_USERS_H
+
+#include "tools/http/core/module.h"
+
+enum permission {
+    MAY_EXECUTE = 1 << 0,
+    MAY_QUERY = 1 << 1,
+    MAY_STATUS = 1 << 2,
+    MAY_READY = 1 << 3,
+    MAY_BACKUP = 1 << 4,
+    MAY_LOAD = 1 << 5,
+    MAY_SNAPSHOT = 1 << 6,
+    MAY_REMOVE = 1 << 7,
+    MAY_LEADER_OPS = 1 << 8,
+    MAY_UI = 1 << 9,
+    MAY_ALL = (1 << 10) - 1,
+    LOGGED_IN = 1 << 10 /* the name and the password are right */
+};
+
+/* Returns NULL, with the cause and the remedy in `error`, if the file is not a valid users file. */
+struct users *users_load(const char *path, char error[HTTP_ERROR_MAX]);
+void users_free(struct users *users);
+
+/* What a request with this Authorization header, or NULL, may do. The time taken tells nothing of names or passwords.
+ */
+unsigned users_permissions(const struct users *users, const char *authorization);
+
+#endif

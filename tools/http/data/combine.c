@@ -1,0 +1,194 @@
+#include "tools/http/data/combine.h"
+
+#include <pthread.h>
+
+#include "tools/http/sql/patience.h"
+#include "tools/http/sql/script.h"
+#include "vfs/util/clock.h"
+
+#define RUNNING_MAX 2u /* one can be made while the other commits */
+#define WAIT_MS 20u
+#define LOCK_MS 100
+#define STATEMENTS_MS 100u
+#define OUTCOME_MS 30000u
+
+enum state { WAITING, LEADING, TAKEN, DONE };
+
+struct waiter {
+    struct insert *insert;
+    enum state state;
+    enum combined result;
+    pthread_cond_t changed;
+    struct waiter *next;
+};
+
+/* A process has one server. While there are waiters, `running` is at its maximum. */
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static struct waiter *first, **last = &first;
+static unsigned running;
+
+/* ---- the transaction ---- */
+
+static bool insert_row(struct session *session, struct insert *insert)
+{
+    struct script script = script_start(insert->item);
+    char error[HTTP_ERROR_MAX];
+    sqlite3_stmt *stmt;
+
+    if (script_next(&script, session, &stmt, error) != SQLITE_OK) {
+        return false;
+    }
+    if (stmt == NULL || !script_done(&script) || sqlite3_column_count(stmt) != 0 || sqlite3_step(stmt) != SQLITE_DONE) {
+        sqlite3_finalize(stmt);
+        return false;
+    }
+    session_keep(session, stmt);
+    insert->rowid = sqlite3_last_insert_rowid(session_db(session));
+    return sqlite3_changes64(session_db(session)) == 1;
+}
+
+static enum combined commit(struct server *server, struct session *session)
+{
+    _Atomic uint64_t deadline_ms = clock_ms() + OUTCOME_MS;
+    struct patience patience = {.server = server, .session = session, .deadline_ms = &deadline_ms};
+    sqlite3 *db = session_db(session);
+    enum outcome outcome;
+
+    if (sqlite3_exec(db, "COMMIT", NULL, NULL, NULL) == SQLITE_OK) {
+        return COMBINED_COMMITTED;
+    }
+    if (sqlite3_extended_errcode(db) != SQLITE_IOERR_COMMIT_ATOMIC) {
+        return COMBINED_ALONE;
+    }
+    if (!sqlite3_get_autocommit(db)) {
+        sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
+    }
+    outcome = patience_outcome(&patience);
+    return outcome == OUTCOME_COMMITTED ? COMBINED_COMMITTED
+           : outcome == OUTCOME_ABORTED ? COMBINED_ALONE
+                                        : COMBINED_LOST;
+}
+
+static enum combined insert_all(struct server *server, struct waiter *all)
+{
+    char error[HTTP_ERROR_MAX];
+    struct session *session = session_take_for_server(server, SESSION_WRITE, LEVEL_LOCAL, error);
+    enum combined result = COMBINED_ALONE;
+    sqlite3 *db;
+    bool good;
+
+    if (session == NULL) {
+        return COMBINED_ALONE;
+    }
+    db = session_db(session);
+    sqlite3_set_last_insert_rowid(db, atomic_load(&server->data.last_insert_id));
+    sqlite3_busy_timeout(db, LOCK_MS);
+    good = !member_lost_leader(server, session) && sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL) == SQLITE_OK;
+    session_limit(session, server->options.statement_ms < STATEMENTS_MS ? server->options.statement_ms : STATEMENTS_MS);
+    for (struct waiter *w = all; good && w != NULL; w = w->next) {
+        good = insert_row(session, w->insert);
+    }
+    session_limit(session, 0);
+    if (good) {
+        result = commit(server, session);
+    }
+    if (result == COMBINED_COMMITTED) {
+        atomic_store(&server->data.last_insert_id, sqlite3_last_insert_rowid(db));
+        atomic_store(&server->data.rows_affected, 1);
+    }
+    sqlite3_busy_timeout(db, (int)server->options.statement_ms);
+    session_give(session);
+    return result;
+}
+
+/* ---- the waiters; all under the mutex ---- */
+
+static void leave_list(const struct waiter *w)
+{
+    struct waiter **link = &first;
+
+    while (*link != NULL && *link != w) {
+        link = &(*link)->next;
+    }
+    *link = w->next;
+    last = *link == NULL ? link : last;
+}
+
+/* The first waiter gets the room, and takes all the others along. */
+static void pass_room_on(void)
+{
+    if (first == NULL) {
+        running--;
+        return;
+    }
+    for (struct waiter *w = first; w != NULL; w = w->next) {
+        w->state = w == first ? LEADING : TAKEN;
+    }
+    pthread_cond_signal(&first->changed);
+    first = NULL;
+    last = &first;
+}
+
+static void wait_in_list(struct waiter *w)
+{
+    struct timespec until = deadline_in_ms(WAIT_MS);
+
+    *last = w;
+    last = &w->next;
+    while (w->state == WAITING && pthread_cond_timedwait(&w->changed, &mutex, &until) == 0) {
+    }
+    if (w->state == WAITING) {
+        leave_list(w);
+    }
+    while (w->state == TAKEN) {
+        pthread_cond_wait(&w->changed, &mutex);
+    }
+}
+
+/* Releases the mutex while it inserts. */
+static void lead(struct server *server, struct waiter *leader)
+{
+    if (leader->next == NULL) {
+        leader->insert->has_room = true;
+        return;
+    }
+    pthread_mutex_unlock(&mutex);
+    leader->result = insert_all(server, leader);
+    pthread_mutex_lock(&mutex);
+    pass_room_on();
+    for (struct waiter *w = leader->next; w != NULL; w = w->next) {
+        w->result = leader->result;
+        w->state = DONE;
+        pthread_cond_signal(&w->changed);
+    }
+}
+
+enum combined combine_begin(struct server *server, struct insert *insert)
+{
+    struct waiter w = {.insert = insert, .state = WAITING, .result = COMBINED_ALONE};
+
+    cond_init_monotonic(&w.changed);
+    pthread_mutex_lock(&mutex);
+    insert->has_room = running < RUNNING_MAX;
+    if (insert->has_room) {
+        running++;
+    } else {
+        wait_in_list(&w);
+    }
+    if (w.state == LEADING) {
+        lead(server, &w);
+    }
+    pthread_mutex_unlock(&mutex);
+    pthread_cond_destroy(&w.changed);
+    /* NOLINTNEXTLINE(clang-analyzer-core.StackAddressEscape): whoever ends the wait takes `w` off the list */
+    return w.result;
+}
+
+void combine_end(const struct insert *insert)
+{
+    if (insert->has_room) {
+        pthread_mutex_lock(&mutex);
+        pass_room_on();
+        pthread_mutex_unlock(&mutex);
+    }
+}

@@ -1,0 +1,314 @@
+#include "tools/http/data/queue.h"
+
+#include <poll.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/http/data/writer.h"
+#include "tools/http/util/keywords.h"
+#include "vfs/util/clock.h"
+
+#define BATCH_REQUESTS 128u /* so many are written at once, without BATCH_DELAY_MS */
+#define BATCH_DELAY_MS 50u
+#define ROOM_WAIT_MS 250u /* a full queue is usually one commit away from having room */
+#define STOP_MS 5000u     /* after which a stopping server no longer retries */
+#define SESSION_RETRY_MS 100
+#define NS_PER_SECOND 1000000000u
+
+/* On the stack of a request that waits. */
+struct waiter {
+    struct queue_receipt *receipt;
+    bool done;
+};
+
+struct entry {
+    struct entry *next;
+    struct body body;
+    uint64_t sequence_number, statement_ms, added_ms;
+    bool transaction, may_share;
+    struct waiter *waiter; /* NULL if nobody waits, or no longer */
+};
+
+struct queue {
+    struct server *server;
+    pthread_t thread;
+    _Atomic uint64_t deadline_ms, last_written;
+    pthread_mutex_t mutex; /* for all below, and for the entries' `next` and `waiter` */
+    pthread_cond_t added, written;
+    struct entry *first, *last; /* a batch stays in the list until it is written */
+    unsigned length, waiters;
+    size_t bytes;
+    uint64_t last_added;
+    bool stopped;
+};
+
+/* The first `length` entries. */
+struct batch {
+    unsigned length;
+    struct item *items; /* a copy of all theirs; NULL if it is one entry */
+    size_t n_items;
+};
+
+/* ---- the thread ---- */
+
+static struct batch take_batch(const struct queue *q)
+{
+    const struct entry *first = q->first, *e = first;
+    struct batch b = {0};
+    struct item *next;
+
+    for (; e != NULL && e->may_share && e->statement_ms == first->statement_ms; e = e->next) {
+        b.length++;
+        b.n_items += e->body.n_items;
+    }
+    next = b.items = b.length > 1 ? calloc(b.n_items + 1, sizeof *b.items) : NULL;
+    if (next == NULL) {
+        return (struct batch){.length = 1, .n_items = first->body.n_items};
+    }
+    for (; first != e; first = first->next) {
+        next = mempcpy(next, first->body.items, first->body.n_items * sizeof *next);
+    }
+    return b;
+}
+
+static void write_batch(struct queue *q, struct write_job *job)
+{
+    struct output dropped = {0};
+    struct session *session;
+
+    while ((session = session_take_for_server(q->server, SESSION_WRITE, LEVEL_LOCAL, job->error)) == NULL) {
+        if (clock_ms() >= atomic_load(&q->deadline_ms)) {
+            return;
+        }
+        poll(NULL, 0, SESSION_RETRY_MS);
+    }
+    job->error[0] = '\0';
+    job->patience =
+        (struct patience){.server = q->server, .session = session, .deadline_ms = &q->deadline_ms, .queued = true};
+    job->out = &dropped;
+    writer_run(job);
+    job->out = NULL;
+    output_free(&dropped);
+    session_give(session);
+}
+
+static void remove_batch(struct queue *q, unsigned length, const char *error)
+{
+    for (unsigned i = 0; i < length && q->first != NULL; i++) {
+        struct entry *e = q->first;
+
+        if (e->waiter != NULL) {
+            snprintf(e->waiter->receipt->error, HTTP_ERROR_MAX, "%s", error);
+            e->waiter->done = true;
+            q->waiters--;
+        }
+        if (error[0] == '\0') {
+            atomic_store(&q->last_written, e->sequence_number);
+        }
+        q->first = e->next;
+        q->length--;
+        q->bytes -= e->body.memory;
+        body_free(&e->body);
+        free(e);
+    }
+    pthread_cond_broadcast(&q->written);
+}
+
+/* Returns false once the queue is stopped and empty. */
+static bool await_batch(struct queue *q)
+{
+    while (!q->stopped && q->waiters == 0 && q->length < BATCH_REQUESTS) {
+        uint64_t waited_ms = q->first != NULL ? clock_ms() - q->first->added_ms : 0;
+        struct timespec until;
+
+        if (waited_ms >= BATCH_DELAY_MS) {
+            break;
+        }
+        until = deadline_in_ms((uint32_t)(BATCH_DELAY_MS - waited_ms));
+        if (q->first != NULL) {
+            pthread_cond_timedwait(&q->added, &q->mutex, &until);
+        } else {
+            pthread_cond_wait(&q->added, &q->mutex);
+        }
+    }
+    return q->first != NULL;
+}
+
+static void *run(void *arg)
+{
+    struct queue *q = arg;
+
+    pthread_mutex_lock(&q->mutex);
+    while (await_batch(q)) {
+        struct batch b = take_batch(q);
+        struct write_job job = {.items = b.items != NULL ? b.items : q->first->body.items,
+            .n_items = b.n_items,
+            .statement_ms = q->first->statement_ms,
+            .transaction = q->first->transaction};
+
+        pthread_mutex_unlock(&q->mutex);
+        write_batch(q, &job);
+        free(b.items);
+        pthread_mutex_lock(&q->mutex);
+        if (job.error[0] != '\0') {
+            b.length = clock_ms() >= atomic_load(&q->deadline_ms) ? q->length : b.length;
+            server_log(q->server, "%u queued requests may not have been written: %s", b.length, job.error);
+        }
+        remove_batch(q, b.length, job.error);
+    }
+    pthread_mutex_unlock(&q->mutex);
+    return NULL;
+}
+
+/* ---- for the server ---- */
+
+struct queue *queue_new(struct server *server)
+{
+    struct queue *q = calloc(1, sizeof *q);
+
+    if (q == NULL) {
+        return NULL;
+    }
+    q->server = server;
+    q->deadline_ms = UINT64_MAX;
+    q->last_added = (uint64_t)server->started.tv_sec * NS_PER_SECOND + (uint64_t)server->started.tv_nsec;
+    pthread_mutex_init(&q->mutex, NULL);
+    cond_init_monotonic(&q->added);
+    cond_init_monotonic(&q->written);
+    if (pthread_create(&q->thread, NULL, run, q) != 0) {
+        queue_free(q);
+        return NULL;
+    }
+    return q;
+}
+
+void queue_stop(struct queue *q)
+{
+    if (q != NULL) {
+        atomic_store(&q->deadline_ms, clock_ms() + STOP_MS);
+        pthread_mutex_lock(&q->mutex);
+        q->stopped = true;
+        if (q->length > 0) {
+            server_log(q->server, "writing %u queued requests; they are lost if there is no leader", q->length);
+        }
+        pthread_cond_signal(&q->added);
+        pthread_mutex_unlock(&q->mutex);
+        pthread_join(q->thread, NULL);
+    }
+}
+
+void queue_free(struct queue *q)
+{
+    if (q != NULL) {
+        pthread_cond_destroy(&q->added);
+        pthread_cond_destroy(&q->written);
+        pthread_mutex_destroy(&q->mutex);
+        free(q);
+    }
+}
+
+uint64_t queue_last_written(struct queue *q)
+{
+    return q != NULL ? atomic_load(&q->last_written) : 0;
+}
+
+unsigned queue_length(struct queue *q)
+{
+    unsigned length = 0;
+
+    if (q != NULL) {
+        pthread_mutex_lock(&q->mutex);
+        length = q->length;
+        pthread_mutex_unlock(&q->mutex);
+    }
+    return length;
+}
+
+/* ---- for requests ---- */
+
+static bool has_room(const struct queue *q, const struct body *body)
+{
+    return q->length == 0 || (q->length < QUEUE_REQUESTS_MAX && q->bytes + body->memory <= QUEUE_BYTES_MAX);
+}
+
+static bool only_changes_rows(const struct body *body)
+{
+    for (size_t i = 0; i < body->n_items; i++) {
+        if (!sql_is_all(body->items[i].sql, SQL_ROWS)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Some clients ask for a transaction with every request, and single statements should still be batched. */
+static bool has_several_statements(const struct body *body)
+{
+    const char *semicolon = body->n_items == 1 ? strchr(body->items[0].sql, ';') : NULL;
+
+    return body->n_items > 1 || (semicolon != NULL && *sql_skip_blanks(semicolon) != '\0');
+}
+
+static void append(struct queue *q, struct entry *e)
+{
+    e->sequence_number = ++q->last_added;
+    e->added_ms = clock_ms();
+    *(q->first != NULL ? &q->last->next : &q->first) = e;
+    q->last = e;
+    q->length++;
+    q->bytes += e->body.memory;
+    if (q->length == 1 || q->length == BATCH_REQUESTS) {
+        pthread_cond_signal(&q->added);
+    }
+}
+
+static enum queue_answer await_written(struct queue *q, struct entry *e, uint64_t ms, struct queue_receipt *receipt)
+{
+    struct timespec until = deadline_in_ms(ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX);
+    struct waiter waiter = {.receipt = receipt};
+
+    e->waiter = &waiter;
+    q->waiters++;
+    pthread_cond_signal(&q->added);
+    while (!waiter.done && pthread_cond_timedwait(&q->written, &q->mutex, &until) == 0) {
+    }
+    if (!waiter.done) {
+        e->waiter = NULL;
+        q->waiters--;
+        return QUEUE_TIMED_OUT;
+    }
+    /* NOLINTNEXTLINE(clang-analyzer-core.StackAddressEscape): with `done` set, the entry has been freed */
+    return receipt->error[0] != '\0' ? QUEUE_FAILED : QUEUE_ACCEPTED;
+}
+
+enum queue_answer queue_add(
+    struct queue *q, struct body *body, struct queue_options options, struct queue_receipt *receipt)
+{
+    struct timespec until = deadline_in_ms(ROOM_WAIT_MS);
+    struct entry *e = malloc(sizeof *e);
+    enum queue_answer answer;
+
+    if (e == NULL) {
+        return QUEUE_FULL;
+    }
+    *e = (struct entry){.body = *body, .statement_ms = options.statement_ms};
+    e->transaction = options.transaction && has_several_statements(body);
+    e->may_share = !e->transaction && only_changes_rows(body);
+    receipt->error[0] = '\0';
+    pthread_mutex_lock(&q->mutex);
+    while (!q->stopped && !has_room(q, body) && pthread_cond_timedwait(&q->written, &q->mutex, &until) == 0) {
+    }
+    if (q->stopped || !has_room(q, body)) {
+        answer = q->stopped ? QUEUE_STOPPED : QUEUE_FULL;
+        free(e);
+    } else {
+        *body = (struct body){0};
+        append(q, e);
+        receipt->sequence_number = e->sequence_number;
+        answer = options.wait_ms != 0 ? await_written(q, e, options.wait_ms, receipt) : QUEUE_ACCEPTED;
+    }
+    pthread_mutex_unlock(&q->mutex);
+    return answer;
+}

@@ -1,0 +1,537 @@
+#include "tools/http/data/writer.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/http/sql/results.h"
+#include "tools/http/sql/script.h"
+#include "tools/http/util/keywords.h"
+#include "vfs/util/clock.h"
+
+#define TIMED_OUT "execute timeout"
+#define ROLLED_BACK "the transaction was rolled back"
+#define LEFT_OPEN                                                                                                      \
+    "the request left a transaction open, so it was rolled back: send COMMIT in the same request, or use the "         \
+    "parameter `transaction`"
+#define SAVEPOINT "dust_statement"
+
+enum owner { NONE, OURS, THEIRS };
+
+/* A place in the request, between two statements. */
+struct place {
+    size_t item;
+    struct script script; /* script.item is NULL if the item has not begun */
+    uint64_t item_started_us;
+    bool item_wrote;
+    struct output_place out;
+    int64_t last_insert_id, rows_affected;
+};
+
+struct writer {
+    struct write_job *job;
+    struct session *session;
+    sqlite3 *db;
+    struct place at, settled;
+    enum owner owner;
+    bool ours_has_writes;
+    bool bare; /* the request's one INSERT runs without BEGIN and COMMIT */
+    bool done;
+    bool counted_rows;        /* at.rows_affected comes from this request */
+    const char *starts_anew;  /* the statement that has rolled ours back, and is to come first in the next */
+    bool starts_anew_expired; /* it did so by running out of time, and is not run again */
+    size_t their_failed_item; /* the first that failed in their transaction, if their_error is not "" */
+    char their_error[HTTP_ERROR_MAX];
+    char error[HTTP_ERROR_MAX]; /* of the last failure */
+};
+
+/* ---- results ---- */
+
+static void set_error(struct writer *w, const char *text)
+{
+    snprintf(w->error, sizeof w->error, "%s", text);
+}
+
+/* Returns false, with the cause in w->error, if the results cannot be stored. */
+static bool store_output(struct writer *w)
+{
+    struct output *out = w->job->out;
+
+    if (out->failed) {
+        set_error(w, "the server has no memory for the results");
+        return false;
+    }
+    if (output_full(out) && w->job->spool != NULL && !spool_add(w->job->spool, out->buffer, out->size)) {
+        snprintf(w->error, sizeof w->error, "cannot store the results: %s", strerror(w->job->spool->error));
+        return false;
+    }
+    if (output_full(out)) {
+        output_taken(out);
+    }
+    return true;
+}
+
+static void cut_output(struct writer *w, struct output_place place)
+{
+    if (w->job->spool != NULL && !output_holds(w->job->out, place)) {
+        spool_cut(w->job->spool, place.offset);
+    }
+    output_cut(w->job->out, place);
+}
+
+static void next_item(struct writer *w)
+{
+    w->at.item++;
+    w->at.script.item = NULL;
+    w->at.out = w->job->out->at;
+}
+
+static void add_write_result(struct writer *w, int64_t last_insert_id, int64_t rows_affected)
+{
+    results_add_write(w->job->out, w->job->shape, last_insert_id, rows_affected, w->at.item_started_us);
+}
+
+/* Runs the statement, and adds its rows as a result. Returns SQLITE_ROW if they cannot be stored. */
+static int add_rows_result(struct writer *w, sqlite3_stmt *stmt)
+{
+    struct rows rows = {.stmt = stmt, .out = w->job->out, .shape = w->job->shape};
+    int rc;
+
+    output_open(rows.out, '{');
+    do {
+        rc = rows_write(&rows);
+    } while (rc == SQLITE_ROW && store_output(w));
+    if (w->job->shape.timings) {
+        results_put_time(rows.out, w->at.item_started_us);
+    }
+    output_close(rows.out, '}');
+    rows_free(&rows);
+    return rc;
+}
+
+/* ---- transactions ---- */
+
+/* Returns the extended code of the call that has just failed, and keeps its text. */
+static int note_failure(struct writer *w)
+{
+    int rc = sqlite3_extended_errcode(w->db);
+
+    set_error(w, session_error(w->session));
+    return rc != SQLITE_OK ? rc : SQLITE_ERROR;
+}
+
+static int run_own(struct writer *w, const char *sql)
+{
+    return sqlite3_exec(w->db, sql, NULL, NULL, NULL) == SQLITE_OK ? SQLITE_OK : note_failure(w);
+}
+
+static void roll_back(struct writer *w)
+{
+    if (!sqlite3_get_autocommit(w->db)) {
+        sqlite3_exec(w->db, "ROLLBACK", NULL, NULL, NULL);
+    }
+    w->owner = NONE;
+}
+
+static void go_back(struct writer *w)
+{
+    roll_back(w);
+    w->at = w->settled;
+    w->their_error[0] = '\0';
+    cut_output(w, w->at.out);
+    sqlite3_set_last_insert_rowid(w->db, w->at.last_insert_id);
+}
+
+static void give_up(struct writer *w)
+{
+    go_back(w);
+    memcpy(w->job->error, w->error, sizeof w->error);
+    w->done = true;
+}
+
+static void retry_or_give_up(struct writer *w, int rc)
+{
+    go_back(w);
+    if (!sqlite3_get_autocommit(w->db) || !patience_retry(&w->job->patience, rc, w->error)) {
+        give_up(w);
+    }
+}
+
+/* Turns an unknown outcome into success or an abort, if it can. */
+static int resolve(struct writer *w, int rc)
+{
+    if (rc != SQLITE_IOERR_COMMIT_ATOMIC) {
+        return rc;
+    }
+    roll_back(w);
+    switch (patience_outcome(&w->job->patience)) {
+    case OUTCOME_COMMITTED:
+        w->job->has_committed = true;
+        return SQLITE_OK;
+    case OUTCOME_ABORTED:
+        set_error(w, "the transaction was aborted by a change of leader, and nothing was written. Retry it");
+        return SQLITE_BUSY_SNAPSHOT;
+    default:
+        set_error(w, OUTCOME_LOST);
+        give_up(w);
+        return rc;
+    }
+}
+
+static bool begin(struct writer *w)
+{
+    int rc = run_own(w, "BEGIN IMMEDIATE");
+
+    if (rc != SQLITE_OK) {
+        retry_or_give_up(w, rc);
+        return false;
+    }
+    w->owner = OURS;
+    w->ours_has_writes = false;
+    return true;
+}
+
+static void commit(struct writer *w)
+{
+    int rc = resolve(w, run_own(w, "COMMIT"));
+
+    if (rc == SQLITE_OK) {
+        w->owner = NONE;
+        w->job->has_committed = true;
+    } else if (!w->done) {
+        retry_or_give_up(w, rc);
+    }
+}
+
+/* Their transaction is lost. Each of its items up to the current one gets an error, and the request ends. */
+static void end_theirs(struct writer *w, const char *why)
+{
+    roll_back(w);
+    cut_output(w, w->settled.out);
+    for (size_t i = w->settled.item; i < w->at.item && store_output(w); i++) {
+        bool failed = w->their_error[0] != '\0' && i == w->their_failed_item;
+
+        if (w->job->items[i].size > 0) {
+            results_add_error(w->job->out, failed ? w->their_error : ROLLED_BACK);
+        }
+    }
+    snprintf(w->job->error, sizeof w->job->error, "%s", why);
+    w->done = true;
+}
+
+/* ---- a statement that fails ---- */
+
+/* The error may rest on a transaction that has not committed yet. A PRAGMA with a row waits for those. */
+static bool roll_back_after_error(struct writer *w)
+{
+    int rc = sqlite3_get_autocommit(w->db) ? SQLITE_OK : run_own(w, "PRAGMA schema_version");
+
+    if (rc != SQLITE_OK) {
+        retry_or_give_up(w, rc);
+        return false;
+    }
+    roll_back(w);
+    return true;
+}
+
+/* Makes sure that the statement has left no more behind than it would have outside a transaction. Returns false if the
+ * writer has gone back instead. */
+static bool undo_in_ours(struct writer *w, const char *sql, bool undo, bool expired)
+{
+    bool lost = sqlite3_get_autocommit(w->db);
+    int rc = SQLITE_OK;
+
+    if (w->job->transaction || (!w->ours_has_writes && (lost || undo))) {
+        return roll_back_after_error(w);
+    }
+    if (lost) {
+        w->starts_anew = sql;
+        w->starts_anew_expired = expired;
+        go_back(w);
+        return false;
+    }
+    if (undo) {
+        rc = run_own(w, "ROLLBACK TO " SAVEPOINT);
+    }
+    if (rc != SQLITE_OK) {
+        retry_or_give_up(w, rc);
+    }
+    return rc == SQLITE_OK;
+}
+
+static void add_error_result(struct writer *w)
+{
+    bool theirs_lost = w->owner == THEIRS && sqlite3_get_autocommit(w->db);
+
+    if (w->owner == THEIRS && (theirs_lost || w->their_error[0] == '\0')) {
+        w->their_failed_item = w->at.item;
+        memcpy(w->their_error, w->error, sizeof w->error);
+    }
+    cut_output(w, w->at.out);
+    results_add_error(w->job->out, w->error);
+    next_item(w);
+    if (theirs_lost) {
+        end_theirs(w, "an error has rolled back the request's transaction, so the statements after it were not run");
+    }
+    w->done = w->done || w->job->transaction;
+}
+
+/* `undo` says that the statement at `sql` may have changed something that must not stay. */
+static void fail_statement(struct writer *w, const char *sql, int rc, bool undo)
+{
+    enum interruption why = (rc & 0xff) == SQLITE_INTERRUPT ? session_interruption(w->session) : INTERRUPTION_NONE;
+
+    if (why == INTERRUPTION_CLIENT_GONE || why == INTERRUPTION_STOPPING) {
+        set_error(w, why == INTERRUPTION_STOPPING ? NOT_READY : "the client has closed its connection");
+        give_up(w);
+    } else if ((rc & 0xff) == SQLITE_BUSY || ((rc & 0xff) == SQLITE_INTERRUPT && why == INTERRUPTION_NONE)) {
+        retry_or_give_up(w, rc);
+    } else if (w->bare) {
+        /* Only a transaction confirms the error, and tells the wait for the write lock from the statement's time. */
+        w->bare = false;
+        go_back(w);
+    } else {
+        if (why == INTERRUPTION_TIMEOUT) {
+            set_error(w, TIMED_OUT);
+        }
+        if (w->owner != OURS || undo_in_ours(w, sql, undo, why == INTERRUPTION_TIMEOUT)) {
+            add_error_result(w);
+        }
+    }
+}
+
+/* ---- a statement ---- */
+
+static bool is_shown(const struct writer *w, sqlite3_stmt *stmt, enum sql_kind kind)
+{
+    if (stmt == NULL || !script_done(&w->at.script)) {
+        return false;
+    }
+    if (kind == SQL_ROWS) {
+        return w->job->shows_returning && sqlite3_column_count(stmt) > 0;
+    }
+    return w->job->shows_reads && !w->at.item_wrote && (kind == SQL_READ || sqlite3_stmt_readonly(stmt));
+}
+
+/* Returns SQLITE_OK or an extended code. */
+static int step(struct writer *w, sqlite3_stmt *stmt, enum sql_kind kind, bool shown)
+{
+    int rc = SQLITE_DONE;
+
+    session_limit(w->session, w->job->statement_ms);
+    if (shown) {
+        rc = add_rows_result(w, stmt);
+    } else if (stmt != NULL) {
+        while ((rc = sqlite3_step(stmt)) == SQLITE_ROW && kind != SQL_READ) {
+        }
+    }
+    session_limit(w->session, 0);
+    w->done = shown && rc == SQLITE_ROW;
+    return rc == SQLITE_ROW || rc == SQLITE_DONE ? SQLITE_OK : note_failure(w);
+}
+
+/* Outside a transaction, the statement's own commit would have found this. */
+static bool breaks_deferred_key(const struct writer *w)
+{
+    int broken = 0, unused;
+
+    sqlite3_db_status(w->db, SQLITE_DBSTATUS_DEFERRED_FKS, &broken, &unused, 0);
+    return w->owner == OURS && !w->job->transaction && broken != 0;
+}
+
+/* After these errors SQLite has undone what the statement's ON CONFLICT clause asks for. After others, it may not have
+ * undone anything. */
+static bool is_conflict(int rc)
+{
+    return (rc & 0xff) == SQLITE_CONSTRAINT && rc != SQLITE_CONSTRAINT_DATATYPE;
+}
+
+static void succeed(struct writer *w, bool shown)
+{
+    if (w->owner != OURS) {
+        bool open = !sqlite3_get_autocommit(w->db);
+
+        w->job->has_committed = w->job->has_committed || (!open && (w->owner == THEIRS || w->at.item_wrote));
+        w->owner = open ? THEIRS : NONE;
+    }
+    if (script_done(&w->at.script)) {
+        if (!shown) {
+            add_write_result(w, w->at.last_insert_id, w->at.rows_affected);
+        }
+        next_item(w);
+    }
+}
+
+/* Takes over the statement. */
+static void execute(struct writer *w, const char *sql, sqlite3_stmt *stmt, enum sql_kind kind)
+{
+    bool shown = is_shown(w, stmt, kind), writes = kind != SQL_READ && !sqlite3_stmt_readonly(stmt), undo;
+    int64_t total_changes = sqlite3_total_changes64(w->db);
+    int rc = step(w, stmt, kind, shown);
+
+    if (kind == SQL_ROWS) {
+        w->at.rows_affected = w->bare && rc == SQLITE_IOERR_COMMIT_ATOMIC ? 1 : sqlite3_changes64(w->db);
+        w->counted_rows = true;
+    }
+    w->at.last_insert_id = sqlite3_last_insert_rowid(w->db);
+    if (w->done) {
+        roll_back(w); /* before the statement ends, which could commit it */
+        sqlite3_finalize(stmt);
+        give_up(w);
+        return;
+    }
+    if (rc == SQLITE_OK && kind == SQL_ROWS) {
+        session_keep(w->session, stmt); /* clients tend to send the same SQL with other parameters */
+    } else {
+        sqlite3_finalize(stmt);
+    }
+    rc = resolve(w, rc);
+    undo = writes && rc != SQLITE_OK && !is_conflict(rc);
+    if (writes && (rc == SQLITE_OK || is_conflict(rc)) && breaks_deferred_key(w)) {
+        set_error(w, "FOREIGN KEY constraint failed");
+        rc = SQLITE_CONSTRAINT_FOREIGNKEY;
+        undo = true;
+    }
+    /* With OR FAIL, a part of it may have been committed, so it must not run again. */
+    w->bare = w->bare && !(is_conflict(rc) && sqlite3_total_changes64(w->db) != total_changes);
+    if (rc == SQLITE_OK) {
+        w->at.item_wrote = w->at.item_wrote || writes;
+        succeed(w, shown);
+    } else if (!w->done) {
+        fail_statement(w, sql, rc, undo);
+    }
+    w->ours_has_writes = w->ours_has_writes || writes;
+}
+
+/* Opens the transaction that the statement needs, if any, and prepares it. Returns false if it cannot be run now. */
+static bool prepare(struct writer *w, enum sql_kind kind, bool needs_ours, sqlite3_stmt **stmt)
+{
+    const char *sql = w->at.script.sql;
+    bool begins = w->owner == NONE && needs_ours;
+    int rc = SQLITE_ERROR;
+
+    /* Where it can, it prepares before it takes the write lock, which other writers are waiting for. An error counts
+     * only with the lock, because this member may not have the newest schema until then. */
+    if (begins && kind == SQL_ROWS) {
+        rc = script_next(&w->at.script, w->session, stmt, w->error);
+        w->at.script = rc == SQLITE_OK ? w->at.script : w->settled.script;
+    }
+    if ((rc & 0xff) == SQLITE_BUSY) {
+        retry_or_give_up(w, rc);
+        return false;
+    }
+    w->bare = w->bare && rc == SQLITE_OK;
+    if (begins && !w->bare && !begin(w)) {
+        sqlite3_finalize(*stmt);
+        return false;
+    }
+    if (rc != SQLITE_OK) {
+        rc = script_next(&w->at.script, w->session, stmt, w->error);
+    }
+    if (rc != SQLITE_OK) {
+        fail_statement(w, sql, rc, false);
+    }
+    return rc == SQLITE_OK;
+}
+
+static void run_statement(struct writer *w)
+{
+    const char *sql = w->at.script.sql;
+    enum sql_kind kind = sql_kind(sql);
+    bool ordinary = kind == SQL_READ || kind == SQL_ROWS || kind == SQL_SCHEMA, has_savepoint;
+    sqlite3_stmt *stmt = NULL;
+    int rc;
+
+    if (w->owner == OURS && !w->job->transaction && (!ordinary || sql == w->starts_anew)) {
+        commit(w);
+        return;
+    }
+    if ((w->job->transaction && kind == SQL_END) || (sql == w->starts_anew && w->starts_anew_expired)) {
+        set_error(w, kind == SQL_END ? "cannot use COMMIT or ROLLBACK with the parameter `transaction`" : TIMED_OUT);
+        fail_statement(w, sql, SQLITE_ERROR, false);
+        return;
+    }
+    if (!prepare(w, kind, ordinary || w->job->transaction, &stmt)) {
+        return;
+    }
+    has_savepoint = w->owner == OURS && w->ours_has_writes && !w->job->transaction && kind != SQL_READ;
+    rc = has_savepoint ? run_own(w, "SAVEPOINT " SAVEPOINT) : SQLITE_OK;
+    if (rc == SQLITE_OK) {
+        execute(w, sql, stmt, kind);
+        rc = has_savepoint && w->owner == OURS ? run_own(w, "RELEASE " SAVEPOINT) : SQLITE_OK;
+    } else {
+        sqlite3_finalize(stmt);
+    }
+    if (rc != SQLITE_OK) {
+        retry_or_give_up(w, rc);
+    }
+}
+
+/* ---- the request ---- */
+
+static void advance(struct writer *w)
+{
+    const struct item *item = w->at.item < w->job->n_items ? &w->job->items[w->at.item] : NULL;
+
+    if (item != NULL && w->at.script.item == NULL) {
+        w->at.script = script_start(item);
+        w->at.item_started_us = w->job->shape.timings ? clock_us() : 0;
+        w->at.item_wrote = false;
+    }
+    if (w->owner == NONE) {
+        w->settled = w->at;
+        w->their_error[0] = '\0';
+    }
+    if (!store_output(w)) {
+        give_up(w);
+    } else if (item != NULL && !script_done(&w->at.script)) {
+        run_statement(w);
+    } else if (item != NULL) {
+        if (item->size > 0) {
+            add_write_result(w, 0, 0); /* only comments */
+        }
+        next_item(w);
+    } else if (w->owner == OURS) {
+        commit(w);
+    } else if (w->owner == THEIRS) {
+        end_theirs(w, LEFT_OPEN);
+    } else {
+        w->done = true;
+    }
+}
+
+/* A wait for the write lock is cut into parts, between which the writer looks for a leader. */
+static int lock_wait_ms(const struct write_job *job)
+{
+    uint64_t deadline = atomic_load(job->patience.deadline_ms), now = clock_ms();
+    uint64_t left = deadline > now ? deadline - now : 1;
+
+    return (int)(left < ELECTION_WAIT_MS ? left : ELECTION_WAIT_MS);
+}
+
+void writer_run(struct write_job *job)
+{
+    struct server *server = job->patience.server;
+    struct writer w = {.job = job, .session = job->patience.session, .db = session_db(job->patience.session)};
+    int64_t earlier_id = atomic_load(&server->data.last_insert_id);
+
+    if (!job->patience.queued && member_lost_leader(server, w.session)) {
+        snprintf(job->error, sizeof job->error, NO_LEADER);
+        return;
+    }
+    w.bare = job->n_items == 1 && !job->transaction && sql_inserts_one_row(job->items[0].sql);
+    w.at.out = job->out->at;
+    w.at.last_insert_id = earlier_id;
+    w.at.rows_affected = atomic_load(&server->data.rows_affected);
+    sqlite3_set_last_insert_rowid(w.db, earlier_id);
+    sqlite3_busy_timeout(w.db, lock_wait_ms(job));
+    while (!w.done) {
+        advance(&w);
+    }
+    sqlite3_busy_timeout(w.db, (int)server->options.statement_ms);
+    if (w.at.last_insert_id != earlier_id) {
+        atomic_store(&server->data.last_insert_id, w.at.last_insert_id);
+    }
+    if (w.counted_rows) {
+        atomic_store(&server->data.rows_affected, w.at.rows_affected);
+    }
+}

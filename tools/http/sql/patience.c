@@ -1,0 +1,64 @@
+#include "tools/http/sql/patience.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "vfs/util/clock.h"
+
+#define PAUSE_MAX_MS 100u
+#define MEMBER_PAUSE_MS 1000
+
+static bool has_time(const struct patience *p)
+{
+    return clock_ms() < atomic_load(p->deadline_ms) && (p->queued || !atomic_load(&p->server->stopping));
+}
+
+static bool is_failure_of_member(int code)
+{
+    return code == SQLITE_FULL || code == SQLITE_IOERR || code == SQLITE_READONLY || code == SQLITE_CANTOPEN ||
+           code == SQLITE_NOMEM || code == SQLITE_CORRUPT;
+}
+
+bool patience_retry(struct patience *p, int rc, char error[HTTP_ERROR_MAX])
+{
+    int code = rc & 0xff;
+    bool aborted = code == SQLITE_BUSY || code == SQLITE_INTERRUPT;
+
+    if (!aborted && !(p->queued && is_failure_of_member(code))) {
+        return false;
+    }
+    /* dust returns a plain SQLITE_BUSY only after it has waited for an election. */
+    if (aborted && (!has_time(p) || (rc == SQLITE_BUSY && !p->queued)) && !member_has_leader(p->server, p->session)) {
+        snprintf(error, HTTP_ERROR_MAX, NO_LEADER);
+        return false;
+    }
+    if (!has_time(p)) {
+        if (aborted && atomic_load(&p->server->stopping)) {
+            snprintf(error, HTTP_ERROR_MAX, NOT_READY);
+        }
+        return false;
+    }
+    poll(NULL, 0, aborted ? (int)p->attempts : MEMBER_PAUSE_MS);
+    p->attempts += p->attempts < PAUSE_MAX_MS;
+    return true;
+}
+
+enum outcome patience_outcome(struct patience *p)
+{
+    char id[TRANSACTION_ID_MAX];
+    enum outcome outcome;
+
+    session_discard(p->session); /* so that no other request finds this id */
+    if (!member_unknown_id(p->session, id)) {
+        return OUTCOME_UNKNOWN;
+    }
+    if (strcmp(id, p->unknown_id) == 0) {
+        return OUTCOME_ABORTED; /* no new id: it changed nothing, and what it read could not be confirmed */
+    }
+    memcpy(p->unknown_id, id, sizeof id);
+    while ((outcome = member_outcome(p->session)) == OUTCOME_PENDING && has_time(p)) {
+        poll(NULL, 0, PAUSE_MAX_MS);
+    }
+    return outcome == OUTCOME_PENDING ? OUTCOME_UNKNOWN : outcome;
+}

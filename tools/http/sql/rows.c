@@ -1,0 +1,267 @@
+#include "tools/http/sql/rows.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/common/utf8.h"
+#include "tools/http/util/dates.h"
+
+/* SQLite has this function only if it was built with SQLITE_ENABLE_COLUMN_METADATA. */
+#pragma weak sqlite3_column_table_name
+
+struct column {
+    char *name, *type; /* from sqlite3_mprintf */
+    int index;
+    bool is_text, is_boolean, is_date;
+};
+
+/* ---- columns ---- */
+
+static bool is_text_type(const char *type)
+{
+    static const char *const prefixes[] = {
+        "varchar", "varying character", "nchar", "native character", "nvarchar", "clob"};
+
+    for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
+        if (strncmp(type, prefixes[i], strlen(prefixes[i])) == 0) {
+            return true;
+        }
+    }
+    return *type == '\0' || strcmp(type, "text") == 0 || strcmp(type, "json") == 0;
+}
+
+static const char *type_of_value(const struct rows *r, int index)
+{
+    sqlite3_stmt *stmt = r->stmt;
+    const unsigned char *bytes;
+
+    switch (sqlite3_column_type(stmt, index)) {
+    case SQLITE_INTEGER:
+        return "integer";
+    case SQLITE_FLOAT:
+        return "real";
+    case SQLITE_TEXT:
+        return "text";
+    case SQLITE_BLOB:
+        bytes = sqlite3_column_blob(stmt, index);
+        if (r->shape.raw || (bytes != NULL && !is_utf8(bytes, (size_t)sqlite3_column_bytes(stmt, index)))) {
+            return "blob";
+        }
+        return "text";
+    default:
+        return "";
+    }
+}
+
+static bool describe(const struct rows *r, int index, bool has_row, struct column *c)
+{
+    const char *name = sqlite3_column_name(r->stmt, index), *type = sqlite3_column_decltype(r->stmt, index);
+    const char *table = NULL;
+
+    if (r->shape.qualify_columns && sqlite3_column_table_name != NULL) {
+        table = sqlite3_column_table_name(r->stmt, index);
+    }
+    if (type == NULL || *type == '\0') {
+        type = has_row ? type_of_value(r, index) : "";
+    }
+    c->index = index;
+    c->name = table != NULL ? sqlite3_mprintf("%s.%s", table, name) : sqlite3_mprintf("%s", name);
+    c->type = sqlite3_mprintf("%s", type);
+    if (name == NULL || c->name == NULL || c->type == NULL) {
+        return false;
+    }
+    for (char *p = c->type; *p != '\0'; p++) {
+        *p = (char)(*p >= 'A' && *p <= 'Z' ? *p | 0x20 : *p);
+    }
+    if (r->shape.raw) {
+        return true;
+    }
+    c->is_text = is_text_type(c->type);
+    c->is_boolean = strcmp(c->type, "boolean") == 0;
+    c->is_date = strcmp(c->type, "date") == 0 || strcmp(c->type, "datetime") == 0 || strcmp(c->type, "timestamp") == 0;
+    return true;
+}
+
+static void column_free(struct column *c)
+{
+    sqlite3_free(c->name);
+    sqlite3_free(c->type);
+}
+
+static int by_name(const void *left, const void *right)
+{
+    const struct column *a = left, *b = right;
+    int order = strcmp(a->name, b->name);
+
+    return order != 0 ? order : a->index - b->index;
+}
+
+/* Of columns with the same name, the last is kept. */
+static void sort_columns(struct rows *r)
+{
+    int kept = 0;
+
+    qsort(r->columns, (size_t)r->n_columns, sizeof *r->columns, by_name);
+    for (int i = 0; i < r->n_columns; i++) {
+        if (i + 1 < r->n_columns && strcmp(r->columns[i].name, r->columns[i + 1].name) == 0) {
+            column_free(&r->columns[i]);
+        } else {
+            r->columns[kept++] = r->columns[i];
+        }
+    }
+    r->n_columns = kept;
+}
+
+/* This follows the first step, in which SQLite may have prepared the statement again for a new schema. */
+static bool describe_all(struct rows *r, bool has_row)
+{
+    int n = sqlite3_column_count(r->stmt);
+
+    r->columns = calloc((size_t)n + 1, sizeof *r->columns);
+    if (r->columns == NULL) {
+        return false;
+    }
+    r->n_columns = n;
+    for (int i = 0; i < n; i++) {
+        if (!describe(r, i, has_row, &r->columns[i])) {
+            return false;
+        }
+    }
+    if (r->shape.associative) {
+        sort_columns(r);
+    }
+    return true;
+}
+
+static void write_header(struct rows *r, bool has_row)
+{
+    bool associative = r->shape.associative;
+
+    if (r->n_columns > 0 && !associative) {
+        output_key(r->out, "columns");
+        output_open(r->out, '[');
+        for (int i = 0; i < r->n_columns; i++) {
+            output_string(r->out, r->columns[i].name);
+        }
+        output_close(r->out, ']');
+    }
+    if (r->n_columns > 0) {
+        output_key(r->out, "types");
+        output_open(r->out, associative ? '{' : '[');
+        for (int i = 0; i < r->n_columns; i++) {
+            if (associative) {
+                output_key(r->out, r->columns[i].name);
+            }
+            output_string(r->out, r->columns[i].type);
+        }
+        output_close(r->out, associative ? '}' : ']');
+    }
+    r->in_list = has_row || associative;
+    if (r->in_list) {
+        output_key(r->out, associative ? "rows" : "values");
+        output_open(r->out, '[');
+    }
+}
+
+/* ---- values ---- */
+
+static void write_integer(struct rows *r, const struct column *c)
+{
+    int64_t value = sqlite3_column_int64(r->stmt, c->index);
+    char date[DATE_MAX];
+
+    if (c->is_boolean) {
+        output_literal(r->out, value > 0 ? "true" : "false");
+    } else if (c->is_date && date_from_integer(value, date)) {
+        output_string(r->out, date);
+    } else {
+        output_integer(r->out, value);
+    }
+}
+
+static void begin_bytes(struct rows *r, const struct column *c, bool is_blob)
+{
+    char date[DATE_MAX];
+
+    r->bytes = is_blob ? sqlite3_column_blob(r->stmt, c->index) : sqlite3_column_text(r->stmt, c->index);
+    r->size = (size_t)sqlite3_column_bytes(r->stmt, c->index);
+    r->done = 0;
+    if (r->bytes == NULL && (!is_blob || r->size > 0)) {
+        r->out->failed = true; /* SQLite is out of memory */
+    } else if (!is_blob && c->is_date && date_from_text((const char *)r->bytes, r->size, date)) {
+        output_string(r->out, date);
+    } else if (!is_blob || (c->is_text && is_utf8(r->bytes, r->size))) {
+        r->part = output_string_part;
+    } else {
+        r->part = r->shape.blob_array ? output_numbers_part : output_base64_part;
+    }
+}
+
+static void begin_value(struct rows *r, const struct column *c)
+{
+    int type = sqlite3_column_type(r->stmt, c->index);
+
+    if (r->shape.associative) {
+        output_key(r->out, c->name);
+    }
+    if (type == SQLITE_NULL) {
+        output_literal(r->out, "null");
+    } else if (type == SQLITE_INTEGER) {
+        write_integer(r, c);
+    } else if (type == SQLITE_FLOAT) {
+        output_real(r->out, sqlite3_column_double(r->stmt, c->index));
+    } else {
+        begin_bytes(r, c, type == SQLITE_BLOB);
+    }
+}
+
+static int next_row(struct rows *r)
+{
+    int rc = sqlite3_step(r->stmt);
+
+    if (!r->started && (rc == SQLITE_ROW || rc == SQLITE_DONE)) {
+        r->started = true;
+        if (!describe_all(r, rc == SQLITE_ROW)) {
+            r->out->failed = true;
+            return SQLITE_ROW;
+        }
+        write_header(r, rc == SQLITE_ROW);
+    }
+    if (rc == SQLITE_ROW) {
+        output_open(r->out, r->shape.associative ? '{' : '[');
+        r->in_row = true;
+        r->next_column = 0;
+    } else if (r->in_list) {
+        output_close(r->out, ']');
+    }
+    return rc;
+}
+
+int rows_write(struct rows *r)
+{
+    int rc = SQLITE_ROW;
+
+    while (rc == SQLITE_ROW && !output_full(r->out)) {
+        if (r->part != NULL) {
+            r->done = r->part(r->out, r->bytes, r->size, r->done);
+            r->part = r->done < r->size ? r->part : NULL;
+        } else if (!r->in_row) {
+            rc = next_row(r);
+        } else if (r->next_column < r->n_columns) {
+            begin_value(r, &r->columns[r->next_column++]);
+        } else {
+            output_close(r->out, r->shape.associative ? '}' : ']');
+            r->in_row = false;
+        }
+    }
+    return rc;
+}
+
+void rows_free(struct rows *r)
+{
+    for (int i = 0; i < r->n_columns; i++) {
+        column_free(&r->columns[i]);
+    }
+    free(r->columns);
+    *r = (struct rows){0};
+}

@@ -1,0 +1,107 @@
+#include "tools/http/sql/sandbox.h"
+
+#include <stddef.h>
+#include <string.h>
+#include <strings.h>
+
+#include "tools/http/sql/functions.h"
+#include "tools/http/util/keywords.h"
+
+static bool is_one_of(const char *name, const char *const *list)
+{
+    while (*list != NULL && (name == NULL || strcasecmp(name, *list) != 0)) {
+        list++;
+    }
+    return *list != NULL;
+}
+
+static bool is_dusts(const char *name)
+{
+    return strncasecmp(name, "dust_", 5) == 0;
+}
+
+/* ADD COLUMN accepts a function that the connection does not have. But a connection that has it would then find a call
+ * that is not allowed there, and take the whole schema for malformed. */
+static const char *check_alter(const struct sandbox *box)
+{
+    const char *sql = sql_skip_blanks(box->compiling != NULL ? box->compiling : ""), *name, *refusal = NULL;
+    size_t size;
+
+    while (refusal == NULL && (name = sql_next_call(&sql, &size)) != NULL) {
+        refusal = function_refusal(name, size, false);
+    }
+    return refusal;
+}
+
+static const char *check_pragma(struct sandbox *box, const char *name, const char *argument)
+{
+    static const char *const questions[] = {"table_info", "table_xinfo", "table_list", "index_info", "index_xinfo",
+        "index_list", "foreign_key_list", "foreign_key_check", "integrity_check", "quick_check", NULL};
+    static const char *const fixed[] = {"temp_store_directory", "data_store_directory", "lock_proxy_file",
+        "soft_heap_limit", "hard_heap_limit", "threads", "query_only", "schema_version", "busy_timeout", NULL};
+
+    if (argument == NULL || is_one_of(name, questions)) {
+        return NULL;
+    }
+    if (is_one_of(name, fixed) || is_dusts(name)) {
+        return "this PRAGMA cannot be set over HTTP";
+    }
+    box->changed = true;
+    return NULL;
+}
+
+static bool statement_is_running(sqlite3 *db)
+{
+    sqlite3_stmt *stmt = sqlite3_next_stmt(db, NULL);
+
+    while (stmt != NULL && !sqlite3_stmt_busy(stmt)) {
+        stmt = sqlite3_next_stmt(db, stmt);
+    }
+    return stmt != NULL;
+}
+
+/* A running VACUUM attaches a temporary database, whose name is empty. VACUUM INTO attaches the file that it names. */
+static const char *check_attach(struct sandbox *box, const char *file)
+{
+    if (box->may_write && file != NULL && file[0] == '\0' && statement_is_running(box->db)) {
+        box->changed = true;
+        return NULL;
+    }
+    return "SQL over HTTP cannot open other files. Use /db/backup for a copy of the database";
+}
+
+static int authorize(
+    void *ctx, int action, const char *first, const char *second, const char *schema, const char *trigger)
+{
+    struct sandbox *box = ctx;
+    const char *refusal = NULL;
+
+    (void)trigger;
+    if (box->suspended) {
+        return SQLITE_OK;
+    }
+    if (action == SQLITE_FUNCTION) {
+        refusal = function_refusal(second, strlen(second), box->may_write);
+    } else if (action == SQLITE_ALTER_TABLE) {
+        refusal = check_alter(box);
+    } else if (action == SQLITE_PRAGMA) {
+        refusal = check_pragma(box, first, second);
+    } else if (action == SQLITE_ATTACH) {
+        refusal = check_attach(box, first);
+    } else if (action != SQLITE_READ && schema != NULL && strcasecmp(schema, "main") != 0) {
+        box->changed = true; /* whatever creates a temporary object inserts into the schema table of "temp" */
+    }
+    box->refusal = refusal != NULL ? refusal : box->refusal;
+    return refusal != NULL ? SQLITE_DENY : SQLITE_OK;
+}
+
+int sandbox_enter(struct sandbox *box, sqlite3 *db, bool may_write)
+{
+    int rc = sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
+
+    *box = (struct sandbox){.db = db, .may_write = may_write};
+    if (rc == SQLITE_OK && !may_write) {
+        rc = sqlite3_exec(db, "PRAGMA query_only = 1", NULL, NULL, NULL);
+    }
+    return rc == SQLITE_OK ? sqlite3_set_authorizer(db, authorize, box) : rc;
+}

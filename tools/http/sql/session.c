@@ -1,0 +1,367 @@
+#include "tools/http/sql/session.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/http/core/reply.h"
+#include "tools/http/sql/functions.h"
+#include "tools/http/sql/sandbox.h"
+#include "vfs/util/clock.h"
+
+#define WAIT_MS 2000u /* for a session, when all are in use */
+#define FRESHNESS_MAX_MS 86400000u
+#define KEPT_SQL_MAX 2048u
+#define SERVICE_UNAVAILABLE 503
+
+struct session {
+    struct sessions *all;
+    struct session *next; /* among the idle ones */
+    enum session_kind kind;
+    sqlite3 *db;
+    sqlite3_stmt *kept;
+    enum level level;
+    uint64_t freshness_ms;
+    struct sandbox sandbox;
+    struct watch watch;
+    char error[HTTP_ERROR_MAX];
+};
+
+struct pool {
+    struct session *idle; /* the one used last comes first, because its cache is the warmest */
+    unsigned open;
+    pthread_cond_t given;
+};
+
+struct sessions {
+    struct server *server;
+    struct watchdog *watchdog;
+    pthread_mutex_t mutex;
+    struct pool pools[SESSION_KINDS];
+};
+
+static int run_own(struct session *s, const char *sql)
+{
+    int rc;
+
+    s->sandbox.suspended = true;
+    rc = sqlite3_exec(s->db, sql, NULL, NULL, NULL);
+    s->sandbox.suspended = false;
+    return rc;
+}
+
+/* Whatever options the member keeps, a client's reads are never speculative. */
+static int configure(struct session *s)
+{
+    const struct http_options *o = &s->all->server->options;
+    char sql[256];
+    int rc;
+
+    sqlite3_busy_timeout(s->db, (int)o->statement_ms);
+    sqlite3_db_config(s->db, SQLITE_DBCONFIG_DQS_DML, 1, NULL);
+    sqlite3_db_config(s->db, SQLITE_DBCONFIG_DQS_DDL, 1, NULL);
+    /* This has SQLite leave out definitions that it cannot parse, so a session opens, and the member's state can be
+     * read, with any schema. It is undone before a client's SQL runs. */
+    sqlite3_db_config(s->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
+    snprintf(sql, sizeof sql,
+        "PRAGMA dust_consistency = stale; PRAGMA dust_speculative_reads = 0; PRAGMA dust_transactions = %s;"
+        "PRAGMA foreign_keys = %d; SELECT dust_id()",
+        s->kind == SESSION_WRITE ? "immediate" : "deferred", o->foreign_keys);
+    s->level = LEVEL_STALE;
+    rc = run_own(s, sql);
+    if (rc != SQLITE_OK || s->kind == SESSION_ADMIN) {
+        return rc;
+    }
+    rc = functions_remove_refused(s->db, s->kind == SESSION_WRITE);
+    if (rc != SQLITE_OK || s->kind == SESSION_OWN) {
+        return rc;
+    }
+    rc = run_own(s, "PRAGMA writable_schema = RESET");
+    return rc == SQLITE_OK ? sandbox_enter(&s->sandbox, s->db, s->kind == SESSION_WRITE) : rc;
+}
+
+static void close_session(struct session *s)
+{
+    sqlite3_finalize(s->kept);
+    sqlite3_close_v2(s->db);
+    free(s);
+}
+
+static struct session *open_session(struct sessions *all, enum session_kind kind, char error[HTTP_ERROR_MAX])
+{
+    struct session *s = calloc(1, sizeof *s);
+    int flags = kind == SESSION_READ ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE;
+
+    if (s == NULL) {
+        snprintf(error, HTTP_ERROR_MAX, "out of memory");
+        return NULL;
+    }
+    s->all = all;
+    s->kind = kind;
+    if (sqlite3_open_v2(all->server->path, &s->db, flags | SQLITE_OPEN_URI, "dust") != SQLITE_OK ||
+        configure(s) != SQLITE_OK) {
+        snprintf(error, HTTP_ERROR_MAX, "cannot open the database: %s", sqlite3_errmsg(s->db));
+        close_session(s);
+        return NULL;
+    }
+    s->watch.db = s->db;
+    return s;
+}
+
+/* `s` is NULL if it was closed. */
+static void return_to_pool(struct sessions *all, enum session_kind kind, struct session *s)
+{
+    struct pool *pool = &all->pools[kind];
+
+    pthread_mutex_lock(&all->mutex);
+    if (s != NULL) {
+        s->next = pool->idle;
+        pool->idle = s;
+    } else {
+        pool->open--;
+    }
+    pthread_cond_signal(&pool->given);
+    pthread_mutex_unlock(&all->mutex);
+}
+
+struct session *session_take_for_server(
+    struct server *server, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
+{
+    struct timespec until = deadline_in_ms(WAIT_MS);
+    struct sessions *all = server->sessions;
+    struct pool *pool = &all->pools[kind];
+    struct session *s;
+    bool may_open;
+
+    pthread_mutex_lock(&all->mutex);
+    while (pool->idle == NULL && pool->open == SESSIONS_MAX &&
+           pthread_cond_timedwait(&pool->given, &all->mutex, &until) == 0) {
+    }
+    s = pool->idle;
+    pool->idle = s != NULL ? s->next : NULL;
+    may_open = s == NULL && pool->open < SESSIONS_MAX;
+    pool->open += may_open;
+    pthread_mutex_unlock(&all->mutex);
+    if (may_open) {
+        s = open_session(all, kind, error);
+        if (s == NULL) {
+            return_to_pool(all, kind, NULL);
+        }
+    } else if (s == NULL) {
+        snprintf(
+            error, HTTP_ERROR_MAX, "too many requests: %u of this kind are already running. Retry later", SESSIONS_MAX);
+    }
+    if (s != NULL) {
+        s->watch.socket = -1;
+        atomic_store(&s->watch.reason, INTERRUPTION_NONE);
+        session_set_level(s, level, s->freshness_ms);
+    }
+    return s;
+}
+
+struct session *session_take(struct http_request *r, enum session_kind kind, enum level level)
+{
+    char error[HTTP_ERROR_MAX];
+    struct session *s = session_take_for_server(r->server, kind, level, error);
+
+    if (s == NULL) {
+        reply_error(r, SERVICE_UNAVAILABLE, "%s", error);
+    } else {
+        s->watch.socket = r->socket;
+    }
+    return s;
+}
+
+void session_give(struct session *s)
+{
+    struct sessions *all;
+    enum session_kind kind;
+
+    if (s == NULL) {
+        return;
+    }
+    all = s->all;
+    kind = s->kind;
+    watch_end(all->watchdog, &s->watch);
+    if (s->sandbox.changed || (!sqlite3_get_autocommit(s->db) && run_own(s, "ROLLBACK") != SQLITE_OK)) {
+        close_session(s);
+        s = NULL;
+    } else {
+        s->sandbox.refusal = NULL;
+    }
+    return_to_pool(all, kind, s);
+}
+
+void session_discard(struct session *s)
+{
+    s->sandbox.changed = true;
+}
+
+sqlite3 *session_db(const struct session *s)
+{
+    return s->db;
+}
+
+static void set_or_discard(struct session *s, const char *pragma)
+{
+    /* dust acts when the PRAGMA is compiled. Running it could only fail, by an interruption meant for another
+     * statement. */
+    sqlite3_stmt *stmt = NULL;
+
+    s->sandbox.suspended = true;
+    if (sqlite3_prepare_v2(s->db, pragma, -1, &stmt, NULL) != SQLITE_OK) {
+        session_discard(s);
+    }
+    s->sandbox.suspended = false;
+    sqlite3_finalize(stmt);
+}
+
+void session_set_level(struct session *s, enum level level, uint64_t freshness_ms)
+{
+    static const char *const names[] = {"stale", "local", "fresh", "linearizable"};
+    char sql[64];
+
+    if (level != s->level) {
+        snprintf(sql, sizeof sql, "PRAGMA dust_consistency = %s", names[level]);
+        set_or_discard(s, sql);
+        s->level = level;
+    }
+    if (level == LEVEL_FRESH && freshness_ms != s->freshness_ms && freshness_ms != 0) {
+        snprintf(sql, sizeof sql, "PRAGMA dust_freshness = %u",
+            freshness_ms < FRESHNESS_MAX_MS ? (unsigned)freshness_ms : FRESHNESS_MAX_MS);
+        set_or_discard(s, sql);
+        s->freshness_ms = freshness_ms;
+    }
+}
+
+void session_limit(struct session *s, uint64_t ms)
+{
+    if (ms != 0) {
+        watch_begin(s->all->watchdog, &s->watch, ms);
+    } else {
+        watch_end(s->all->watchdog, &s->watch);
+    }
+}
+
+enum interruption session_interruption(struct session *s)
+{
+    return atomic_load(&s->watch.reason);
+}
+
+int session_prepare_once(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
+{
+    int rc;
+
+    s->sandbox.refusal = NULL;
+    s->sandbox.compiling = sql;
+    rc = sqlite3_prepare_v2(s->db, sql, n, stmt, tail);
+    s->sandbox.compiling = NULL;
+    return rc;
+}
+
+int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail)
+{
+    int rc = session_prepare_once(s, sql, n, stmt, tail);
+
+    if (rc == SQLITE_ERROR && s->level == LEVEL_LOCAL && s->sandbox.refusal == NULL &&
+        sqlite3_txn_state(s->db, NULL) == SQLITE_TXN_NONE && sqlite3_get_autocommit(s->db)) {
+        session_set_level(s, LEVEL_LINEARIZABLE, 0);
+        (void)run_own(s, "PRAGMA schema_version"); /* afterwards this member has every earlier commit */
+        session_set_level(s, LEVEL_LOCAL, 0);
+        rc = session_prepare_once(s, sql, n, stmt, tail);
+    }
+    return rc;
+}
+
+void session_keep(struct session *s, sqlite3_stmt *stmt)
+{
+    if (stmt == NULL || strnlen(sqlite3_sql(stmt), KEPT_SQL_MAX) == KEPT_SQL_MAX) {
+        sqlite3_finalize(stmt);
+        return;
+    }
+    sqlite3_reset(stmt);
+    sqlite3_clear_bindings(stmt);
+    sqlite3_finalize(s->kept);
+    s->kept = stmt;
+}
+
+sqlite3_stmt *session_reuse(struct session *s, const char *sql)
+{
+    sqlite3_stmt *stmt = s->kept;
+
+    if (stmt == NULL || strcmp(sqlite3_sql(stmt), sql) != 0) {
+        return NULL;
+    }
+    s->kept = NULL;
+    return stmt;
+}
+
+static void add_cause(struct session *s, const char *cause)
+{
+    size_t n = strlen(s->error);
+
+    if (cause != NULL && *cause != '\0') {
+        snprintf(s->error + n, sizeof s->error - n, ": %s", cause);
+    }
+}
+
+const char *session_error(struct session *s)
+{
+    int code = sqlite3_errcode(s->db) & 0xff;
+    sqlite3_stmt *stmt = NULL;
+
+    snprintf(s->error, sizeof s->error, "%s", sqlite3_errmsg(s->db));
+    if (s->sandbox.refusal != NULL) {
+        add_cause(s, s->sandbox.refusal);
+        s->sandbox.refusal = NULL;
+    } else if (code == SQLITE_ERROR) {
+        add_cause(s, function_refusal_behind(s->error, s->kind == SESSION_WRITE));
+    } else if (code == SQLITE_BUSY || code == SQLITE_IOERR || code == SQLITE_FULL || code == SQLITE_CANTOPEN) {
+        if (sqlite3_prepare_v2(s->db, "SELECT dust_status('connection_error')", -1, &stmt, NULL) == SQLITE_OK &&
+            sqlite3_step(stmt) == SQLITE_ROW) {
+            add_cause(s, (const char *)sqlite3_column_text(stmt, 0));
+        }
+        sqlite3_finalize(stmt);
+    }
+    return s->error;
+}
+
+struct sessions *sessions_new(struct server *server)
+{
+    struct sessions *all = calloc(1, sizeof *all);
+
+    if (all == NULL) {
+        return NULL;
+    }
+    all->server = server;
+    all->watchdog = watchdog_start(&server->stopping);
+    if (all->watchdog == NULL) {
+        free(all);
+        return NULL;
+    }
+    pthread_mutex_init(&all->mutex, NULL);
+    for (int kind = 0; kind < SESSION_KINDS; kind++) {
+        cond_init_monotonic(&all->pools[kind].given);
+    }
+    return all;
+}
+
+void sessions_free(struct sessions *all)
+{
+    if (all == NULL) {
+        return;
+    }
+    watchdog_stop(all->watchdog);
+    for (struct pool *pool = all->pools; pool < all->pools + SESSION_KINDS; pool++) {
+        while (pool->idle != NULL) {
+            struct session *s = pool->idle;
+
+            pool->idle = s->next;
+            close_session(s);
+        }
+        pthread_cond_destroy(&pool->given);
+    }
+    pthread_mutex_destroy(&all->mutex);
+    free(all);
+}

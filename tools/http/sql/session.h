@@ -1,0 +1,91 @@
+/* session - a SQLite connection to the member, lent to one request at a time.
+ *
+ *   idle ──session_take──▶ in use ──session_give──▶ idle, or closed if the request has left anything in it
+ *
+ * Invariants:
+ * - An idle session has no transaction, no temporary object and no changed PRAGMA, so nothing leaks between requests.
+ * - A client's SQL runs only in a session that sandbox.h guards.
+ * - There are at most SESSIONS_MAX of each kind, so a flood of queries cannot keep a probe from being answered.
+ *
+ * Failure cases. A watchdog thread interrupts a statement, and session_interruption says why, if:
+ * - the time given to session_limit is up;
+ * - the client has closed its connection;
+ * - the server is stopping.
+ * It cannot end a wait for the write lock, which has the same time limit, or a commit, which has the member's
+ * `timeout`. */
+#ifndef DUST_TOOLS_HTTP_SESSION_H
+#define DUST_TOOLS_HTTP_SESSION_H
+
+#include <sqlite3.h>
+
+#include "tools/http/core/request.h"
+#include "tools/http/util/watchdog.h"
+
+#define SESSIONS_MAX 256u
+
+/* Reads the schema again, and fails if SQLite cannot parse a definition in it. */
+#define SESSION_PARSE_SCHEMA "PRAGMA writable_schema = RESET; SELECT 1 FROM sqlite_master LIMIT 0"
+
+enum session_kind {
+    SESSION_READ,  /* for a client's SQL; it cannot write, not even to a temporary table */
+    SESSION_WRITE, /* for a client's SQL; a plain BEGIN takes the write lock before it reads */
+    SESSION_OWN,   /* for the server's own SQL only: it has no sandbox, and must be given back as it was taken */
+    SESSION_ADMIN, /* likewise, but it alone can administer the cluster, so it must not be used on any table */
+    SESSION_KINDS
+};
+
+/* dust's read consistency. Writes need only LEVEL_LOCAL, because a writer always sees the newest version. */
+enum level { LEVEL_STALE, LEVEL_LOCAL, LEVEL_FRESH, LEVEL_LINEARIZABLE };
+
+struct session;
+
+/* Takes a session at this level. If there is none to be had, it replies with 503 and returns NULL. */
+struct session *session_take(struct http_request *r, enum session_kind kind, enum level level);
+
+/* The same without a request, so no client is watched. Returns NULL with the reason in `error`. */
+struct session *session_take_for_server(
+    struct server *server, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX]);
+
+/* Rolls back what is open. All statements must have been finalized. NULL is fine. */
+void session_give(struct session *s);
+
+/* Have session_give close it, because the caller has changed a setting of the connection. */
+void session_discard(struct session *s);
+
+sqlite3 *session_db(const struct session *s);
+
+/* For read transactions that begin afterwards. `freshness_ms` counts only with LEVEL_FRESH. */
+void session_set_level(struct session *s, enum level level, uint64_t freshness_ms);
+
+/* Interrupts whatever runs after `ms` from now. 0 ends the limit, and the watch on the client too. Set it before each
+ * statement, and end it while waiting for the client. */
+void session_limit(struct session *s, uint64_t ms);
+
+/* Why the watchdog has interrupted since the last session_limit. */
+enum interruption session_interruption(struct session *s);
+
+/* sqlite3_prepare_v2 for a client's SQL. */
+int session_prepare_once(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail);
+
+/* The same, but at LEVEL_LOCAL it tries again on the newest schema if that fails, because the client may just
+ * have created the table on another member. */
+int session_prepare(struct session *s, const char *sql, int n, sqlite3_stmt **stmt, const char **tail);
+
+/* Like sqlite3_finalize, but a short statement is kept, in place of the one kept before. */
+void session_keep(struct session *s, sqlite3_stmt *stmt);
+
+/* Hands over the kept statement, without bindings, if `sql` is exactly its text. Otherwise it returns NULL. */
+sqlite3_stmt *session_reuse(struct session *s, const char *sql);
+
+/* The text for the connection's last error. It names the cause where SQLite would only say "not authorized" or
+ * "database is locked". Valid until the session is used again. */
+const char *session_error(struct session *s);
+
+/* ---- for the server ---- */
+
+struct sessions *sessions_new(struct server *server);
+
+/* Every session must have been given back. */
+void sessions_free(struct sessions *all);
+
+#endif

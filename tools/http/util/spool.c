@@ -1,0 +1,163 @@
+#include "tools/http/util/spool.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#define FIRST_ROOM ((size_t)1024)
+
+void spool_init(struct spool *s, const char *dir)
+{
+    *s = (struct spool){.dir = dir, .fd = -1};
+}
+
+void spool_free(struct spool *s)
+{
+    if (s->map != NULL) {
+        munmap(s->map, s->size + 1);
+    }
+    if (s->fd >= 0) {
+        close(s->fd);
+    }
+    free(s->buffer);
+    spool_init(s, s->dir);
+}
+
+static bool fail(struct spool *s, int error)
+{
+    s->error = s->error != 0 ? s->error : error;
+    return false;
+}
+
+static int open_unnamed(const char *dir)
+{
+    char path[PATH_MAX];
+    int fd = open(dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+
+    if (fd >= 0 || (errno != EOPNOTSUPP && errno != EISDIR)) {
+        return fd;
+    }
+    if (snprintf(path, sizeof path, "%s/http-XXXXXX", dir) >= (int)sizeof path) {
+        errno = ENAMETOOLONG;
+        return -1;
+    }
+    fd = mkostemp(path, O_CLOEXEC);
+    if (fd >= 0) {
+        unlink(path);
+    }
+    return fd;
+}
+
+static bool write_all(struct spool *s, const char *data, size_t n)
+{
+    while (n > 0) {
+        ssize_t written = write(s->fd, data, n);
+
+        if (written < 0 && errno != EINTR) {
+            return fail(s, errno);
+        }
+        data += written > 0 ? written : 0;
+        n -= written > 0 ? (size_t)written : 0;
+    }
+    return true;
+}
+
+static bool flush(struct spool *s)
+{
+    size_t n = s->buffered;
+
+    if (s->error != 0) {
+        return false;
+    }
+    if (s->fd < 0) {
+        s->fd = open_unnamed(s->dir);
+    }
+    s->buffered = 0;
+    return s->fd >= 0 ? write_all(s, s->buffer, n) : fail(s, errno);
+}
+
+/* Keeps a byte free for the NUL. */
+static bool add_to_buffer(struct spool *s, const void *data, size_t n)
+{
+    if (s->buffered + n >= s->room) {
+        size_t room = 2 * (s->buffered + n) + FIRST_ROOM;
+        char *larger;
+
+        room = room > SPOOL_MEMORY_MAX ? SPOOL_MEMORY_MAX + 1 : room;
+        larger = realloc(s->buffer, room);
+        if (larger == NULL) {
+            return fail(s, ENOMEM);
+        }
+        s->buffer = larger;
+        s->room = room;
+    }
+    memcpy(s->buffer + s->buffered, data, n);
+    s->buffered += n;
+    return true;
+}
+
+bool spool_add(struct spool *s, const void *data, size_t n)
+{
+    if (s->error != 0 || n == 0) {
+        return s->error == 0;
+    }
+    if (n > SPOOL_MEMORY_MAX - s->buffered && !flush(s)) {
+        return false;
+    }
+    if (!(n > SPOOL_MEMORY_MAX ? write_all(s, data, n) : add_to_buffer(s, data, n))) {
+        return false;
+    }
+    s->size += n;
+    return true;
+}
+
+void spool_cut(struct spool *s, uint64_t size)
+{
+    if (s->error != 0 || size >= s->size) {
+        return;
+    }
+    if (s->size - size <= s->buffered) {
+        s->buffered -= (size_t)(s->size - size);
+    } else if (ftruncate(s->fd, (off_t)size) == 0 && lseek(s->fd, (off_t)size, SEEK_SET) >= 0) {
+        s->buffered = 0;
+    } else {
+        fail(s, errno);
+    }
+    s->size = size;
+}
+
+int spool_file(struct spool *s)
+{
+    return flush(s) ? s->fd : -1;
+}
+
+const char *spool_bytes(struct spool *s)
+{
+    void *map;
+
+    if (s->error != 0 || s->map != NULL) {
+        return s->map;
+    }
+    if (s->fd < 0 && s->buffer == NULL) {
+        return "";
+    }
+    if (s->fd < 0) {
+        s->buffer[s->buffered] = '\0';
+        return s->buffer;
+    }
+    if (!flush(s) || !write_all(s, "", 1)) {
+        return NULL;
+    }
+    map = mmap(NULL, s->size + 1, PROT_READ, MAP_PRIVATE, s->fd, 0);
+    if (map == MAP_FAILED) {
+        fail(s, errno);
+        return NULL;
+    }
+    s->map = map;
+    return map;
+}

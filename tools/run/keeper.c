@@ -1,0 +1,298 @@
+/* See keeper.h. */
+#include "tools/run/keeper.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/futex.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/shm.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/run/databases.h"
+#include "vfs/ipc/takeover.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/typed.h"
+
+#define START_DELAY_MS 250
+#define LOOK_MS 50
+#define SEARCH_MS 1000
+#define EXEC_MS 250 /* a process that calls exec() has no attachment for a moment */
+#define RESEND_MS 10
+#define HOLDERS_MAX 64
+
+struct holder {
+    char *path;
+    pid_t pid;       /* 0: none is running */
+    bool was_member; /* then the database is not made a member again, for example after dust_leave() */
+};
+
+struct keeper {
+    struct keeper_options options;
+    struct keeper_shared *shared;
+    int segment;
+    int program_fd; /* a pidfd of the first process; -1 if the kernel has none */
+    int report_fd;  /* for the first holder; -1 if the program does not wait for it */
+    bool first_has_exited;
+    uint64_t last_seen_ms;
+    struct holder holders[HOLDERS_MAX];
+    unsigned n_holders;
+};
+
+static volatile sig_atomic_t terminated;
+
+static void on_terminate(int number)
+{
+    (void)number;
+    terminated = 1;
+}
+
+static void point_at_null(int fd)
+{
+    int null = open("/dev/null", O_RDWR);
+
+    if (null >= 0 && null != fd) {
+        dup2(null, fd);
+        close(null);
+    }
+}
+
+/* Whoever reads the program's output, or passed it a socket, must not have to wait for the keeper. */
+static void close_inherited_files(const struct keeper *k)
+{
+    DIR *dir = opendir("/proc/self/fd");
+    const struct dirent *entry;
+
+    while (dir != NULL && (entry = readdir(dir)) != NULL) {
+        int fd = (int)strtol(entry->d_name, NULL, 10);
+
+        if (fd > STDERR_FILENO && fd != k->program_fd && fd != k->report_fd && fd != dirfd(dir)) {
+            close(fd);
+        }
+    }
+    if (dir != NULL) {
+        closedir(dir);
+    }
+    point_at_null(STDIN_FILENO);
+    point_at_null(STDOUT_FILENO);
+}
+
+static void signal_holders(const struct keeper *k, int number)
+{
+    for (unsigned i = 0; i < k->n_holders; i++) {
+        if (k->holders[i].pid != 0) {
+            kill(k->holders[i].pid, number);
+        }
+    }
+}
+
+/* databases_found_fn */
+static void hold(void *ctx, const char *path, bool may_create)
+{
+    struct keeper *k = ctx;
+    struct holder *h = k->holders;
+    pid_t keeper = getpid();
+    int status = -1;
+
+    while (h < k->holders + k->n_holders && strcmp(h->path, path) != 0) {
+        h++;
+    }
+    if (h == k->holders + k->n_holders) {
+        if (k->n_holders == HOLDERS_MAX || (h->path = strdup(path)) == NULL) {
+            return;
+        }
+        k->n_holders++;
+    }
+    if (h->pid != 0 && waitpid(h->pid, &status, WNOHANG) == 0) {
+        return;
+    }
+    h->was_member = h->was_member || status == 0 || (is_member(path) && has_marks(path, false));
+    may_create = may_create && !h->was_member;
+    h->pid = may_create || (is_member(path) && access(path, F_OK) == 0) ? fork() : -1;
+    if (h->pid == 0) {
+        pid_t program = k->first_has_exited ? 0 : k->shared->program;
+
+        shmdt(k->shared);
+        k->options.holder(path, may_create, keeper, program, k->report_fd);
+    }
+    h->pid = h->pid > 0 ? h->pid : 0;
+}
+
+static bool first_process_runs(const struct keeper *k)
+{
+    if (k->program_fd >= 0) {
+        return poll(&(struct pollfd){.fd = k->program_fd, .events = POLLIN}, 1, 0) <= 0;
+    }
+    return kill(k->shared->program, 0) == 0 || errno != ESRCH;
+}
+
+static bool program_runs(struct keeper *k)
+{
+    struct shmid_ds info;
+
+    if (!k->first_has_exited && !first_process_runs(k)) {
+        k->first_has_exited = true;
+        point_at_null(STDERR_FILENO); /* a daemon lets go of its caller's pipe or terminal */
+        signal_holders(k, HOLDER_SILENCE);
+    }
+    if (!k->first_has_exited || (shmctl(k->segment, IPC_STAT, &info) == 0 && info.shm_nattch > 1)) {
+        k->last_seen_ms = clock_ms();
+        return true;
+    }
+    return false;
+}
+
+static void keep(struct keeper *k, const char *list)
+{
+    const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
+    uint64_t search_ms = clock_ms() + (k->report_fd >= 0 ? 0 : START_DELAY_MS);
+    bool first_search = true;
+
+    k->last_seen_ms = clock_ms();
+    while ((!terminated || k->options.archives) && atomic_load(&k->shared->state) == KEEPER_RUNNING) {
+        if (!program_runs(k)) {
+            if (clock_ms() - k->last_seen_ms > EXEC_MS) {
+                break;
+            }
+        } else if (clock_ms() >= search_ms) {
+            databases_find(list, first_search, hold, k);
+            first_search = false;
+            if (k->report_fd >= 0) {
+                close(k->report_fd);
+                k->report_fd = -1;
+            }
+            search_ms = clock_ms() + SEARCH_MS;
+        }
+        syscall(SYS_futex, &k->shared->state, FUTEX_WAIT, KEEPER_RUNNING, &look, NULL, 0);
+    }
+    signal_holders(k, SIGTERM);
+    /* Two signals that arrive together count as one, and a holder that archives drops any but the keeper's. */
+    while (k->options.archives && k->holders[0].pid != 0 && waitpid(k->holders[0].pid, NULL, WNOHANG) == 0) {
+        poll(NULL, 0, RESEND_MS);
+        signal_holders(k, SIGTERM);
+    }
+    while (wait(NULL) > 0 || errno == EINTR) {
+    }
+}
+
+static void run_keeper(struct keeper *k, const char *list)
+{
+    const struct sigaction terminate = {.sa_handler = on_terminate};
+
+    prctl(PR_SET_NAME, "dust-keeper");
+    sigaction(SIGTERM, &terminate, NULL);
+    sigaction(SIGINT, &terminate, NULL);
+    signal(SIGCHLD, SIG_DFL);
+    /* A service manager may send the program's reload signals to all processes of the service. */
+    signal(SIGHUP, SIG_IGN);
+    signal(SIGUSR1, SIG_IGN);
+    signal(SIGUSR2, SIG_IGN);
+    signal(SIGPIPE, SIG_IGN);
+    close_inherited_files(k);
+    keep(k, list);
+    atomic_store(&k->shared->state, KEEPER_STOPPED);
+    _exit(EXIT_OK);
+}
+
+/* Forks twice, so that a program that waits for all its children does not wait for the keeper. */
+static bool fork_keeper(struct keeper *k, const char *list)
+{
+    pid_t child = fork();
+
+    if (child == 0) {
+        setsid();
+        child = fork();
+        if (child == 0) {
+            run_keeper(k, list);
+        }
+        atomic_store(&k->shared->keeper, child);
+        _exit(EXIT_OK);
+    }
+    while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR) {
+    }
+    return atomic_load(&k->shared->keeper) > 0;
+}
+
+static void on_stop_while_waiting(int number)
+{
+    _exit(128 + number);
+}
+
+/* Process 1 of a container needs a handler to be stopped. The keeper then sees that the program has gone. */
+static int await_report(int fd, bool restores)
+{
+    const struct sigaction stop = {.sa_handler = on_stop_while_waiting};
+    struct sigaction terminate, interrupt;
+    unsigned char code;
+    ssize_t n;
+
+    sigaction(SIGTERM, &stop, &terminate);
+    sigaction(SIGINT, &stop, &interrupt);
+    while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
+    }
+    sigaction(SIGTERM, &terminate, NULL);
+    sigaction(SIGINT, &interrupt, NULL);
+    close(fd);
+    if (n != 1 && restores) {
+        return complain(EXIT_FAILED, "the process that was to restore the database has ended. Try again");
+    }
+    return n == 1 ? code : EXIT_OK;
+}
+
+int keeper_start(struct keeper_options options)
+{
+    static struct keeper k;
+    const char *list = getenv("DUST_DB");
+    bool started = false;
+    int report[2] = {-1, -1};
+    char id[16];
+
+    if (typed_is_blank(list)) {
+        return EXIT_OK;
+    }
+    if (options.archives && pipe2(report, O_CLOEXEC) != 0) {
+        return complain(EXIT_FAILED, "cannot create a pipe: %s", strerror(errno));
+    }
+    k.options = options;
+    k.report_fd = fd_high(report[1]);
+    k.segment = shmget(IPC_PRIVATE, sizeof *k.shared, 0600);
+    k.shared = k.segment >= 0 ? shmat(k.segment, NULL, 0) : NULL;
+    if (k.segment >= 0) {
+        shmctl(k.segment, IPC_RMID, NULL); /* Linux removes it with its last attachment, and allows more until then */
+    }
+    if (k.shared != NULL && (intptr_t)k.shared != -1) {
+        k.shared->magic = KEEPER_MAGIC;
+        k.shared->program = getpid();
+        k.program_fd = fd_high((int)syscall(SYS_pidfd_open, getpid(), 0));
+        snprintf(id, sizeof id, "%d", k.segment);
+        started = fork_keeper(&k, list) && setenv(KEEPER_VARIABLE, id, 1) == 0 &&
+                  (!options.archives || setenv(DEFERS_VARIABLE, "1", 1) == 0);
+    }
+    if (!started && options.archives) {
+        return complain(EXIT_FAILED,
+            "cannot start the process that archives the database (%s). Run `dust serve --archive` beside the program",
+            strerror(errno));
+    }
+    if (!started) {
+        complain(EXIT_OK,
+            "warning: cannot start a process to keep the member running (%s), so it runs only once the program has "
+            "opened the database",
+            strerror(errno));
+    }
+    if (k.report_fd < 0) {
+        return EXIT_OK;
+    }
+    close(k.report_fd);
+    return await_report(report[0], options.restores);
+}

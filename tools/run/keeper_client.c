@@ -1,0 +1,95 @@
+/* The program's side of keeper.h. Part of libdust-run. */
+#include <dlfcn.h>
+#include <errno.h>
+#include <linux/futex.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdbool.h>
+#include <stdlib.h>
+#include <sys/shm.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tools/run/keeper.h"
+
+#define EXPORT __attribute__((visibility("default")))
+#define POLL_MS 2
+
+static struct keeper_shared *shared;
+static int segment;
+static void (*next_exit)(int status);
+
+/* A child that is in the middle of exec() has no attachment, so the children are looked at too. */
+static bool leaves_processes_behind(void)
+{
+    struct shmid_ds info;
+    siginfo_t child = {0};
+
+    if (getpid() == 1) {
+        return false; /* the kernel is about to kill them all */
+    }
+    return (shmctl(segment, IPC_STAT, &info) == 0 && info.shm_nattch > 2) ||
+           (waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) == 0 && child.si_pid == 0);
+}
+
+/* Safe in a signal handler. */
+static void stop_keeper(void)
+{
+    uint32_t running = KEEPER_RUNNING;
+
+    if (shared == NULL || shared->program != getpid() || leaves_processes_behind() ||
+        !atomic_compare_exchange_strong(&shared->state, &running, KEEPER_STOPPING)) {
+        return;
+    }
+    syscall(SYS_futex, &shared->state, FUTEX_WAKE, 1, NULL, NULL, 0);
+    for (int waited = 0; waited < KEEPER_STOP_MS && atomic_load(&shared->state) != KEEPER_STOPPED; waited += POLL_MS) {
+        pid_t keeper = atomic_load(&shared->keeper);
+
+        if (waitpid(keeper, NULL, WNOHANG) > 0 || (kill(keeper, 0) != 0 && errno == ESRCH)) {
+            break;
+        }
+        poll(NULL, 0, POLL_MS);
+    }
+}
+
+static void at_exit(int status, void *unused)
+{
+    (void)status;
+    (void)unused;
+    stop_keeper();
+}
+
+/* Shells end with _exit(), which runs no exit handlers. */
+EXPORT void keeper_client_exit(int status) __asm__("_exit");
+
+void keeper_client_exit(int status)
+{
+    stop_keeper();
+    if (next_exit != NULL) {
+        next_exit(status);
+    }
+    _Exit(status);
+}
+
+__attribute__((constructor)) static void attach(void)
+{
+    const char *id = getenv(KEEPER_VARIABLE);
+    struct keeper_shared *found;
+    struct shmid_ds info;
+    int saved = errno;
+
+    next_exit = (void (*)(int))dlsym(RTLD_NEXT, "_exit");
+    segment = id != NULL ? (int)strtol(id, NULL, 10) : -1;
+    if (segment >= 0 && shmctl(segment, IPC_STAT, &info) == 0 && info.shm_segsz == sizeof *found) {
+        found = shmat(segment, NULL, 0);
+        if ((intptr_t)found != -1 && found->magic == KEEPER_MAGIC) {
+            shared = found;
+            /* A handler that is registered this early runs after all destructors, and so after libdust has stopped. */
+            on_exit(at_exit, NULL);
+        } else if ((intptr_t)found != -1) {
+            shmdt(found);
+        }
+    }
+    errno = saved;
+}
