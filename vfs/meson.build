@@ -10,6 +10,7 @@ dustvfs_sources = files(
   'util/region.c',
   'util/report.c',
   'util/scratch.c',
+  'util/quantity.c',
   'util/typed.c',
   'util/wakeup.c',
 

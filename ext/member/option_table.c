@@ -1,11 +1,11 @@
 #include "ext/member/option_table.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "raft/util/address_input.h"
+#include "vfs/util/quantity.h"
 #include "vfs/util/typed.h"
 
 #define JOIN_MAX 16
@@ -34,18 +34,18 @@ const struct member_option option_table[] = {
         "serve run start join restore sql", "immediate: BEGIN takes the write lock before reading"},
     {"speculative_reads", OPTION_SWITCH, SCOPE_KEPT, AT(db.speculative_reads), "", 0, 0, 1,
         "serve run start join restore sql", "reads in a write transaction count only if it commits"},
-    {"timeout", OPTION_NUMBER, SCOPE_PROCESS, AT(db.timeout_ms), "MS", 10000, 1, 3600000,
+    {"timeout", OPTION_NUMBER, SCOPE_PROCESS, AT(db.timeout_ms), OPTION_DURATION, 10000, 1, 3600000,
         "serve run start join restore", "how long to wait for a majority"},
-    {"join_timeout", OPTION_NUMBER, SCOPE_MEMBER, AT(join_timeout_ms), "MS", 15000, 0, 2147483647, "serve run join",
-        "how long a join waits for the cluster; 0: no limit"},
-    {"election", OPTION_NUMBER, SCOPE_HOST, AT(election_ms), "MS", 1000, 50, 60000, "serve run start join restore",
-        "election timeout"},
-    {"checkpoint_age", OPTION_NUMBER, SCOPE_HOST, AT(db.checkpoint_age_ms), "MS", 5000, 0, 86400000, "serve run",
-        "how far app.db may lag behind; 0: no limit"},
-    {"scrub_rate", OPTION_NUMBER, SCOPE_HOST, AT(db.scrub_kib_per_s), "KIB", 2048, 0, 102400, "serve run",
-        "KiB that the scrub reads a second; 0: off"},
-    {"scrub_interval", OPTION_NUMBER, SCOPE_HOST, AT(db.scrub_interval_ms), "MS", 21600000, 0, 2592000000, "serve run",
-        "rest between rounds of the scrub"},
+    {"join_timeout", OPTION_NUMBER, SCOPE_MEMBER, AT(join_timeout_ms), OPTION_DURATION, 15000, 0, 2147483647,
+        "serve run join", "how long a join waits for the cluster; 0: no limit"},
+    {"election", OPTION_NUMBER, SCOPE_HOST, AT(election_ms), OPTION_DURATION, 1000, 50, 60000,
+        "serve run start join restore", "election timeout"},
+    {"checkpoint_age", OPTION_NUMBER, SCOPE_HOST, AT(db.checkpoint_age_ms), OPTION_DURATION, 5000, 0, 86400000,
+        "serve run", "how far app.db may lag behind; 0: no limit"},
+    {"scrub_rate", OPTION_NUMBER, SCOPE_HOST, AT(db.scrub_kib_per_s), OPTION_KIB, 2048, 0, 102400, "serve run",
+        "how much the scrub reads a second; 0: off"},
+    {"scrub_interval", OPTION_NUMBER, SCOPE_HOST, AT(db.scrub_interval_ms), OPTION_DURATION, 21600000, 0, 2592000000,
+        "serve run", "rest between rounds of the scrub"},
 };
 const size_t option_count = sizeof option_table / sizeof option_table[0];
 
@@ -140,14 +140,25 @@ static int parse_choice(const struct member_option *opt, const char *text, struc
 
 static int parse_number(const struct member_option *opt, const char *text, struct start_options *o, struct err *e)
 {
-    size_t n = strlen(text);
-    const char *digits = typed_trim(text, &n);
-    char *end;
-    unsigned long long value = strtoull(digits, &end, 10);
+    const char *unit = "", *example = "";
+    uint64_t value = 0;
+    bool is_read;
 
-    if (n == 0 || !isdigit((unsigned char)*digits) || end != digits + n || value < opt->min || value > opt->max) {
-        return err_set(e, DUST_MISUSE, "\"%s\" is not a number%s from %u to %u", text,
-            strcmp(opt->argument, "MS") == 0 ? " of milliseconds" : "", opt->min, opt->max);
+    if (strcmp(opt->argument, OPTION_DURATION) == 0) {
+        is_read = quantity_duration(text, 1, &value);
+        unit = " of milliseconds";
+        example = ", or a duration in that range such as 5s";
+    } else if (strcmp(opt->argument, OPTION_KIB) == 0) {
+        is_read = quantity_size(text, 1024, &value);
+        value /= 1024;
+        unit = " of KiB";
+        example = ", or a size in that range such as 8MB";
+    } else {
+        is_read = quantity_number(text, &value);
+    }
+    if (!is_read || value < opt->min || value > opt->max) {
+        return err_set(
+            e, DUST_MISUSE, "\"%s\" is not a number%s from %u to %u%s", text, unit, opt->min, opt->max, example);
     }
     option_put(opt, o, (uint32_t)value);
     return DUST_OK;
@@ -155,15 +166,13 @@ static int parse_number(const struct member_option *opt, const char *text, struc
 
 static int parse_switch(const struct member_option *opt, const char *text, struct start_options *o, struct err *e)
 {
-    static const char *const words[] = {"0", "1", "false", "true", "no", "yes", "off", "on"};
+    bool is_on;
 
-    for (uint32_t i = 0; i < sizeof words / sizeof words[0]; i++) {
-        if (typed_is(text, words[i])) {
-            option_put(opt, o, i % 2);
-            return DUST_OK;
-        }
+    if (!quantity_switch(text, &is_on)) {
+        return err_set(e, DUST_MISUSE, "\"%s\" is not 0 or 1", text);
     }
-    return err_set(e, DUST_MISUSE, "\"%s\" is not 0 or 1", text);
+    option_put(opt, o, is_on);
+    return DUST_OK;
 }
 
 /* The text is stored even if it is invalid. Whoever uses an empty one says what is missing. */

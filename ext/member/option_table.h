@@ -13,6 +13,10 @@
 #define OPTION_NAME_MAX 40  /* bytes of any spelling, with the NUL */
 #define OPTION_VALUE_MAX 16 /* bytes of a number or a choice as text, with the NUL */
 
+/* The arguments of numbers that may have a unit. Without one they count milliseconds and KiB, as their fields do. */
+#define OPTION_DURATION "DURATION"
+#define OPTION_KIB "SIZE"
+
 enum option_type {
     OPTION_ADDRESS, /* these three are stored as a `const char *` */
     OPTION_ADDRESSES,

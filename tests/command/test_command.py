@@ -10,11 +10,12 @@ import time
 
 import pytest
 
-from cluster import ROOT, SLOW, address, child_env, plain, wait_until
+from cluster import SLOW, address, child_env, plain, wait_until
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
-NAMES = ["serve", "start", "join", "status", "ready", "members", "remove", "promote", "demote", "transfer", "leave", "backup",
-         "archive", "history", "verify", "restore", "recover", "refetch", "log", "key", "sql", "run", "bench"]
+NAMES = ["serve", "run", "start", "join", "status", "ready", "members", "log", "sql", "bench", "remove", "promote", "demote",
+         "transfer", "leave", "key", "backup", "archive", "history", "verify", "restore", "recover", "refetch"]
+MAN_PAGE = os.path.join(os.path.dirname(DUST), "tools/dust/dust.1")
 
 
 @pytest.fixture
@@ -26,28 +27,18 @@ def served(box):
 
 def test_help_and_manual_agree():
     """Each subcommand has its help and its paragraph, with the same arguments and options."""
-    with open(os.path.join(ROOT, "tools/dust/dust.1")) as f:
-        page = f.read()
-    paragraphs = {}
-    for head in re.findall(r"^\.TP\n\.B (\w+) ?(.*)$", page[page.index(".SH SUBCOMMANDS"):page.index(".SH OPTIONS")], re.M):
-        paragraphs[head[0]] = head[1].replace("\\-", "-").replace("\\fI", "").replace("\\fB", "").replace("\\fR", "")
-    overview = run("help")
-    assert re.findall(r"^  (\w+) ", overview, re.M) == NAMES == list(paragraphs)
-    described = set(re.findall(r"^\.B[IR]? (?:\\-\\-)([a-z]+)", page[page.index(".SH OPTIONS"):], re.M)) - {"help"}
-    seen = set()
+    with open(MAN_PAGE) as f:
+        page = re.sub(r"\\f[IBR]|\\(?=-)", "", f.read())
+    paragraphs = dict(re.findall(r"^\.TP\n\.B (\w+) (.*)$", page[page.index(".SH SUBCOMMANDS"):page.index(".SH FLAGS")], re.M))
+    assert re.findall(r"^  (\w+) ", run("help"), re.M) == NAMES == list(paragraphs)
+    described = re.findall(r"^\.TP\n(--[a-z-]+) .*\n.*\n\.br\nSubcommands: (all but )?(.*)\.$", page, re.M)
     for name in NAMES:
         text = run(name, "--help")
         assert text == run("help", name)
-        synopsis = re.match(r"usage: dust %s (.*)" % name, text).group(1)
-        options = set(re.findall(r"^  --([a-z]+)", text, re.M))
-        seen |= options
-        in_page = paragraphs[name]
-        assert [x for x in synopsis.replace("[", " ").replace("]", " ").split() if not x.startswith("-")][0] in in_page
-        if name == "run":
-            continue  # its options stand in the paragraph's text
-        assert set(re.findall(r"--([a-z]+)", in_page)) == options, name
-    assert seen == described
-    assert subprocess.run(["man", "--warnings", "-l", os.path.join(ROOT, "tools/dust/dust.1")], capture_output=True,
+        assert re.match(r"usage: dust %s (.*)" % name, text).group(1) == paragraphs[name]
+        assert re.findall(r"^  (--[a-z-]+)", text, re.M) == [
+            flag for flag, others, names in described if (name in names.split(", ")) != bool(others)], name
+    assert subprocess.run(["man", "--warnings", "-l", MAN_PAGE], capture_output=True,
                           text=True, stdin=subprocess.DEVNULL).stderr == "" if os.path.exists("/usr/bin/man") else True
 
 

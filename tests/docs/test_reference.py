@@ -118,8 +118,8 @@ def test_pragmas():
 
 def option_table():
     """The rows of ext/member/option_table.c."""
-    rows = re.findall(r'{"(\w+)", OPTION_(\w+), SCOPE_(\w+), AT\([\w.]+\),\s+"([^"]*)",\s+(\w+),\s+(\w+),\s+(\w+),'
-                      r'\s+"([a-z ]+)"', source("ext"))
+    rows = re.findall(r'{"(\w+)", OPTION_(\w+), SCOPE_(\w+), AT\([\w.]+\),\s+"?([^"\s]*?)"?,\s+(\w+),\s+(\w+),'
+                      r'\s+(\w+),\s+"([a-z ]+)"', source("ext"))
     assert len(rows) == len(re.findall(r'{"\w+", OPTION_', source("ext"))) >= 15
     return rows
 
@@ -152,7 +152,8 @@ def test_which_subcommands_take_an_option():
 
 def test_environment_variables():
     names = re.findall(r'\b(?:[gs]etenv|variable)\("(\w+)"', source("vfs", "raft", "ext", *COMMAND))
-    assert_explained(set(names) - {"DUST_" + row[0].upper() for row in option_table()}, "Environment variables", 6)
+    of_flags = {"DUST_" + row[0].upper() for row in option_table()} | explained("Flags") - {"DUST_ARCHIVE"}
+    assert_explained(set(names) - of_flags, "Environment variables", 6)
 
 
 def test_subcommands():
@@ -164,7 +165,11 @@ def test_subcommands():
 
 
 def test_flags():
-    assert_explained(re.findall(r'"(--[a-z-]+)"', source("tools/dust")), "Flags", 10)
+    program = Path(LIB).parent / "tools/dust/flag-documents"
+    generated = subprocess.run([program, "markdown"], capture_output=True, text=True, check=True).stdout
+    assert generated.count("\n| `--") >= 30
+    assert re.search(r"<!-- Generated .*? -->\n\n(.*)\n<!-- End", REFERENCE, re.DOTALL)[1] == generated, (
+        f"replace the generated part of docs/reference.md with the output of `{program} markdown`")
 
 
 def test_exit_codes():

@@ -9,6 +9,7 @@
 #include "tools/archive/target/s3_settings.h"
 #include "tools/archive/util/match.h"
 #include "tools/common/times.h"
+#include "vfs/util/quantity.h"
 #include "vfs/util/wall_clock.h"
 
 #define NOW_US ((uint64_t)1800000000 * 1000000)
@@ -91,7 +92,8 @@ static void read_times(const char *text)
     char printed[TIME_TEXT_SIZE];
     uint64_t value, again;
 
-    check(!parse_duration(text, &value) || value <= DURATION_MAX_MS);
+    check(!quantity_duration(text, 1, &value) || value <= DURATION_MAX_MS);
+    check(!quantity_size(text, 1024, &value) || value % 1024 == 0);
     if (parse_time(text, NOW_US, &value) && value < YEAR_10000_US) {
         check(parse_time(time_text(value, printed), NOW_US, &again) && again == value);
     }

@@ -50,8 +50,8 @@ def test_an_invalid_setting_is_named(box):
     assert 'DUST_SCRUB_RATE: "fast" is not a number' in m.error("SELECT dust_start(?)", m.address).text
     assert not os.path.exists(m.path + "-dust")
     b = box.member("b")
-    error = b.open_error("file:%s?vfs=dust&bind=%s&checkpoint_age=5s" % (b.path, b.address), uri=True)
-    assert 'checkpoint_age: "5s" is not a number of milliseconds' in error.text
+    error = b.open_error("file:%s?vfs=dust&bind=%s&checkpoint_age=5y" % (b.path, b.address), uri=True)
+    assert 'checkpoint_age: "5y" is not a number of milliseconds' in error.text
     assert '--scrub-interval: "-1" is not a number' in tool.run("serve", b.path, "--scrub-interval=-1", code=2)
 
 

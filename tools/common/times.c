@@ -5,6 +5,8 @@
 #include <strings.h>
 #include <time.h>
 
+#include "vfs/util/quantity.h"
+
 #define SPACE " \t\r\n"
 #define DIGITS "0123456789"
 
@@ -42,60 +44,6 @@ static bool read_fraction(const char **text, const char *separators, uint64_t *m
         *millionths += place * (uint64_t)(*(*text)++ - '0');
     }
     return true;
-}
-
-/* 0: it is no unit. */
-static uint64_t read_unit(const char **text)
-{
-    static const struct {
-        const char *names[5];
-        uint64_t ms;
-    } units[] = {{{"ms", "millisecond", "milliseconds"}, 1}, {{"s", "sec", "secs", "second", "seconds"}, 1000},
-        {{"m", "min", "mins", "minute", "minutes"}, 60000}, {{"h", "hr", "hrs", "hour", "hours"}, 3600000},
-        {{"d", "day", "days"}, 86400000}, {{"w", "week", "weeks"}, 7 * 86400000}};
-    size_t n = 0;
-
-    while (isalpha((unsigned char)(*text)[n])) {
-        n++;
-    }
-    for (size_t i = 0; i < sizeof units / sizeof units[0] && (n != 1 || **text != 'M'); i++) { /* M could be months */
-        for (size_t j = 0; j < 5 && units[i].names[j] != NULL; j++) {
-            if (strlen(units[i].names[j]) == n && strncasecmp(*text, units[i].names[j], n) == 0) {
-                *text += n;
-                return units[i].ms;
-            }
-        }
-    }
-    return 0;
-}
-
-/* Moves *text to what follows the duration. */
-static bool read_duration(const char **text, uint64_t *ms)
-{
-    *ms = 0;
-    *text += strspn(*text, SPACE);
-    do {
-        size_t n = strspn(*text, DIGITS);
-        uint64_t millionths, unit;
-        int whole;
-
-        if (n == 0 || n > 9 || !read_digits(text, n, &whole) || !read_fraction(text, ".", &millionths)) {
-            return false;
-        }
-        *text += strspn(*text, SPACE);
-        unit = read_unit(text);
-        *ms += (uint64_t)whole * unit + millionths * unit / 1000000;
-        if (unit == 0 || *ms > DURATION_MAX_MS) {
-            return false;
-        }
-        *text += strspn(*text, SPACE);
-    } while (isdigit((unsigned char)**text));
-    return true;
-}
-
-bool parse_duration(const char *text, uint64_t *ms)
-{
-    return read_duration(&text, ms) && *text == '\0';
 }
 
 static bool is_word(const char *text, const char *word)
@@ -231,7 +179,7 @@ bool parse_time(const char *text, uint64_t now_us, uint64_t *time_us)
     const char *rest = text;
     uint64_t ms = 0;
 
-    if (is_word(text, "now") || (read_duration(&rest, &ms) && is_word(rest, "ago"))) {
+    if (is_word(text, "now") || (quantity_read_duration(&rest, &ms) && is_word(rest, "ago"))) {
         *time_us = now_us > ms * 1000 ? now_us - ms * 1000 : 0;
         return true;
     }

@@ -1,14 +1,9 @@
-/* times - durations and points in time, as users type them. */
+/* times - points in time, as users type them. */
 #ifndef DUST_TOOLS_TIMES_H
 #define DUST_TOOLS_TIMES_H
 
 #include <stdbool.h>
 #include <stdint.h>
-
-#define DURATION_MAX_MS ((uint64_t)100 * 365 * 86400 * 1000)
-
-/* "90s", "1h30m", "1.5h", "7 days". The units are ms, s, m, h, d and w. At most DURATION_MAX_MS. */
-bool parse_duration(const char *text, uint64_t *ms);
 
 /* A date and time with a zone, in RFC 3339 or as common programs print them; @SECONDS; a duration followed by "ago"; or
  * "now". Times are microseconds since 1970, and at least 0. */

@@ -8,9 +8,9 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
-#include "tools/dust/archive_flags.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/archive_readers.h"
+#include "tools/dust/archive_settings.h"
 #include "tools/dust/placeholder.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
@@ -31,7 +31,7 @@ static void warn(const char *line)
 static int prepare(const struct request *r, const struct archive_module **module, struct archive_settings **settings)
 {
     const char *url = r->args[0];
-    int rv = archive_flags_finish(r->command, settings);
+    int rv = archive_settings_read(r, settings);
 
     return rv == EXIT_OK ? archive_library_load(&url, 1, module) : rv;
 }
@@ -111,7 +111,7 @@ int restore_from_archive(const struct request *r, const char *path)
     request.wanted = settings->wanted;
     request.value = settings->value;
     request.text = settings->before;
-    request.generation = settings->generation;
+    request.generation = (unsigned)settings->generation;
     request.progress = archive_show_progress;
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
     stop_before_ending(module->abandon_restore);

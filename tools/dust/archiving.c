@@ -1,12 +1,13 @@
 #include "tools/dust/archiving.h"
 
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
-#include "tools/dust/archive_flags.h"
 #include "tools/dust/archive_library.h"
+#include "tools/dust/archive_settings.h"
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
@@ -25,7 +26,7 @@ static struct archiver *archiver;
 
 int archiving_configure(const struct request *r)
 {
-    int rv = archive_flags_finish(r->command, &settings);
+    int rv = archive_settings_read(r, &settings);
     const struct archiver_options *o = &settings->archiver;
 
     request = r;

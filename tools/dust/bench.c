@@ -175,11 +175,6 @@ static int open_client(const struct request *r, const struct work *w, const char
     return rv;
 }
 
-static void wait_seconds(int seconds)
-{
-    stop_wait(seconds * 1000);
-}
-
 /* All clients, for as long as the request says. *per_second, *all: of them together. */
 static int run_stage(const struct request *r, struct stage *stage, const char *plain, int n, double *per_second,
     struct times *all, uint64_t *errors)
@@ -203,7 +198,7 @@ static int run_stage(const struct request *r, struct stage *stage, const char *p
         begun = now_us();
         pthread_mutex_unlock(&stage->gate);
         if (rv == EXIT_OK) {
-            wait_seconds(r->seconds);
+            stop_wait((int)r->bench_ms);
         }
         atomic_store(&stage->over, true);
         ended = now_us();
@@ -358,7 +353,7 @@ static int make_plain(const char *plain)
 
 int run_bench(struct request *r)
 {
-    int clients[STAGES_MAX], n, rv = parse_clients(r->clients != NULL ? r->clients : "1,8,64", clients, &n);
+    int clients[STAGES_MAX], n, rv = parse_clients(r->clients, clients, &n);
     sqlite3 *db = NULL, *results = NULL;
     sqlite3_stmt *stmt = NULL;
     char plain[4096];

@@ -3,19 +3,17 @@
 #define DUST_TOOLS_COMMAND_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
-/* The options of the command itself: a bit each. Those of a member are in ext/member/option_table.c. */
-enum {
-    OPT_JSON = 32, OPT_TIMEOUT = 64,
-    OPT_FOLLOW = 128, OPT_FORCE = 256, OPT_DB = 512, OPT_CLIENTS = 1024, OPT_SECONDS = 2048,
-    OPT_STALE = 1 << 20, OPT_SKIP_DAMAGE = 1 << 21
-};
-
-#define FLAGS_MAX 32
+#define FLAGS_MAX 80
+#define URLS_MAX 8
 
 struct request {
     const struct command *command;
-    const char *values[FLAGS_MAX]; /* the URI parameters, by row of the option table (flags.h) */
+    const char *given[FLAGS_MAX];  /* the text on the command line, by the flag's number (flag_table.h) */
+    const char *values[FLAGS_MAX]; /* the URI parameters, by row of the option table (member_options.h) */
+    const char *urls[URLS_MAX];    /* of --archive or --to */
+    unsigned n_urls;
     const char *bind, *join, *role, *keyfile; /* from a flag or a variable */
     bool join_is_flag;
     bool may_bootstrap; /* it has bootstrap_expect */
@@ -25,7 +23,8 @@ struct request {
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
     bool timeout_given;
-    int timeout_ms, seconds;
+    int timeout_ms;
+    uint64_t given_timeout_ms, bench_ms;
     int n; /* what is left of the command line */
     char **args;
 };
@@ -41,11 +40,10 @@ struct command {
     enum command_id id;
     const char *name;
     const char *synopsis; /* behind the name */
+    int min, max; /* arguments that are no options; max -1: any number, and options end at the first of them or at `--` */
+    const char *heading; /* in `dust help`, of the group that begins with it; else NULL */
     const char *summary;
     const char *details; /* for --help; lines of at most 80 columns */
-    unsigned options;
-    int min, max; /* arguments that are no options; max -1: any number, and options end at the first of them or at `--` */
-    int (*run)(struct request *r);
 };
 
 #endif

@@ -9,10 +9,10 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
-#include "tools/dust/archive_flags.h"
 #include "tools/dust/archive_readers.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
+#include "tools/dust/flags.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
@@ -100,7 +100,7 @@ static int recovered(const char *from, const char *to, bool force)
 
 static int check_file_to_restore(const struct request *r, const char *from)
 {
-    const char *flag = r->force ? "--force" : archive_flags_any_given();
+    const char *flag = r->force ? "--force" : flags_any_given(r, GROUP_ARCHIVE);
     char real[REAL_PATH_SIZE];
     struct stat st;
 

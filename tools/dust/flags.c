@@ -1,257 +1,245 @@
 #include "tools/dust/flags.h"
 
-#include <limits.h>
+#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "ext/member/misspelled.h"
+#include "tools/archive/core/module.h"
 #include "tools/common/complain.h"
-#include "tools/dust/command.h"
+#include "tools/common/times.h"
+#include "tools/dust/help.h"
+#include "tools/dust/member_options.h"
+#include "vfs/util/quantity.h"
 #include "vfs/util/typed.h"
+#include "vfs/util/wall_clock.h"
 
-#define NAME_COLUMNS 22
+_Static_assert(URLS_MAX == ARCHIVE_TARGETS_MAX, "a request holds the URLs of an archiver");
 
-_Static_assert(FLAGS_MAX >= OPTIONS_MAX, "raise FLAGS_MAX");
+/* ---- values; `name` is the flag or the variable that the text came from ---- */
 
-static bool has_flag(const struct command *c, const struct member_option *opt)
+static int read_time(const char *name, const char *text, uint64_t *time_us)
 {
-    for (const char *at = opt->subcommands; *at != '\0'; at += *at == ' ') {
-        size_t n = strcspn(at, " ");
-
-        if (n == strlen(c->name) && strncmp(at, c->name, n) == 0) {
-            return true;
-        }
-        at += n;
+    if (!parse_time(text, wall_clock_us(), time_us)) {
+        return complain(EXIT_USAGE,
+            "%s: \"%s\" is not a time. Write it with its zone, as in 2026-01-31T14:05:00Z or "
+            "'2026-01-31 15:05 +01:00', or like '10m ago'",
+            name, text);
     }
-    return false;
+    if (*time_us > wall_clock_us() + 1000000) {
+        char given_time[TIME_TEXT_SIZE], now[TIME_TEXT_SIZE];
+
+        complain(EXIT_OK, "warning: %s: %s is in the future, as it is now %s. Check the time zone", name,
+            time_text(*time_us, given_time), time_text(wall_clock_us(), now));
+    }
+    return EXIT_OK;
 }
 
-static bool makes_members(const struct command *c)
+static int read_duration(const struct flag *flag, const char *name, const char *text, uint64_t *ms)
 {
-    return has_flag(c, option_named("bind"));
+    char min[DURATION_TEXT_SIZE], max[DURATION_TEXT_SIZE];
+
+    if (quantity_duration(text, flag->bare_ms, ms) && *ms >= flag->min && *ms <= flag->max) {
+        return EXIT_OK;
+    }
+    if (flag->bare_ms == 0) {
+        return complain(EXIT_USAGE, "%s: \"%s\" is not a duration from %s to 100 years, such as 30s, 10m, 12h or 7d",
+            name, text, duration_text(flag->min, min));
+    }
+    return complain(EXIT_USAGE, "%s: \"%s\" is not a number of %sseconds or a duration such as 5s, from %s to %s", name,
+        text, flag->bare_ms == 1 ? "milli" : "", duration_text(flag->min, min),
+        duration_text(flag->max - flag->max % 86400000, max));
 }
 
-/* Where --timeout is the busy timeout too, main.c handles the flag. */
-static bool is_listed(const struct command *c, const struct member_option *opt)
+static int read_number(const struct flag *flag, const char *name, const char *text, uint64_t *number)
 {
-    return has_flag(c, opt) && !(opt == option_named("timeout") && (c->options & OPT_TIMEOUT) != 0);
+    bool is_size = flag->kind == FLAG_SIZE;
+    bool is_read = is_size ? quantity_size(text, 1, number) : quantity_number(text, number);
+
+    if (is_read && *number >= flag->min && *number <= flag->max) {
+        return EXIT_OK;
+    }
+    return complain(EXIT_USAGE, "%s: \"%s\" is not a number from %llu to %llu%s", name, text,
+        (unsigned long long)flag->min, (unsigned long long)flag->max,
+        is_size ? " bytes. It may end in KB, MB or GB" : "");
 }
 
-const struct member_option *flags_find(const struct command *c, const char *name, size_t n)
+static int read_value(const struct flag *flag, const char *name, const char *text, void *fields)
 {
-    char flag[OPTION_NAME_MAX];
+    void *field = (char *)fields + flag->offset;
 
-    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
-        if (is_listed(c, opt) && strlen(option_spelling(opt, FORM_FLAG, flag)) == n && memcmp(flag, name, n) == 0) {
-            return opt;
+    switch (flag->kind) {
+    case FLAG_TEXT:
+        *(const char **)field = text;
+        return EXIT_OK;
+    case FLAG_SWITCH:
+        return quantity_switch(text, field) ? EXIT_OK : complain(EXIT_USAGE, "%s: \"%s\" is not 0 or 1", name, text);
+    case FLAG_NUMBER:
+    case FLAG_SIZE:
+        return read_number(flag, name, text, field);
+    case FLAG_DURATION:
+        return read_duration(flag, name, text, field);
+    case FLAG_TIME:
+        return read_time(name, text, field);
+    default:
+        return EXIT_OK;
+    }
+}
+
+/* ---- groups ---- */
+
+static const char *variable_of(const struct flag *flag)
+{
+    const char *text = flag->variable != NULL ? getenv(flag->variable) : NULL;
+
+    return typed_is_blank(text) ? NULL : text;
+}
+
+/* Returns the flag that the group's other flags need, if it is missing. */
+static const struct flag *missing_flag(const struct request *r, enum flag_group group)
+{
+    const char *name = group == GROUP_HTTP ? "--http" : "--archive";
+    const struct flag *flag = group != GROUP_COMMAND ? flag_find(r->command, name, strlen(name)) : NULL;
+
+    return flag != NULL && r->given[flag_number(flag)] == NULL && variable_of(flag) == NULL ? flag : NULL;
+}
+
+int flags_read_group(const struct request *r, enum flag_group group, void *fields)
+{
+    const struct flag *flag, *missing = missing_flag(r, group);
+    int rv = EXIT_OK;
+
+    for (size_t i = 0; rv == EXIT_OK && (flag = flag_at(i)) != NULL; i++) {
+        if (flag->group != group || !flag_belongs_to(flag, r->command)) {
+            continue;
+        }
+        if (r->given[i] != NULL && missing != NULL) {
+            rv = complain(EXIT_USAGE, "%s has no effect without %s. Add %s %s", flag->name, missing->name,
+                missing->name, missing->argument);
+        } else if (r->given[i] != NULL) {
+            rv = read_value(flag, flag->name, r->given[i], fields);
+        } else if (missing == NULL && variable_of(flag) != NULL) {
+            rv = read_value(flag, flag->variable, variable_of(flag), fields);
+        } else if (flag->initial != NULL) {
+            rv = read_value(flag, flag->name, flag->initial, fields);
+        }
+    }
+    return rv;
+}
+
+const char *flags_given(const struct request *r, const char *name)
+{
+    const struct flag *flag = flag_find(r->command, name, strlen(name));
+
+    return flag != NULL ? r->given[flag_number(flag)] : NULL;
+}
+
+const char *flags_any_given(const struct request *r, enum flag_group group)
+{
+    const struct flag *flag;
+
+    for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+        if (flag->group == group && r->given[i] != NULL) {
+            return flag->name;
         }
     }
     return NULL;
 }
 
-static void help_line(const struct member_option *opt, FILE *out)
+int flags_add_url(const char **urls, unsigned *n, const char *url)
 {
-    struct start_options defaults = {.bind = NULL};
-    char flag[OPTION_NAME_MAX], value[OPTION_VALUE_MAX], name[128];
-
-    if (snprintf(name, sizeof name, "%s %s", option_spelling(opt, FORM_FLAG, flag), opt->argument) > NAME_COLUMNS) {
-        fprintf(out, "  %s\n", name);
-        name[0] = '\0';
-    }
-    fprintf(out, "  %-*s %s", NAME_COLUMNS, name, opt->help);
-    if (opt->type == OPTION_CHOICE || (opt->type == OPTION_NUMBER && opt->scope != SCOPE_MEMBER)) {
-        option_put(opt, &defaults, opt->initial);
-        fprintf(out, " (default %s)", option_text(opt, &defaults, value));
-    }
-    fputc('\n', out);
-}
-
-void flags_help(const struct command *c, FILE *out)
-{
-    if (makes_members(c)) {
-        fputs("\nAn option such as --bind can also be set by a variable, such as DUST_BIND.\n\n", out);
-    } else if (c->options != 0) {
-        fputs("\n", out);
-    }
-    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
-        if (is_listed(c, opt)) {
-            help_line(opt, out);
+    for (unsigned i = 0; i < *n; i++) {
+        if (strcmp(urls[i], url) == 0) {
+            return EXIT_OK;
         }
     }
-}
-
-static int check(const struct member_option *opt, enum option_form form, const char *value, struct start_options *o)
-{
-    struct err e;
-
-    if (option_parse(opt, form, value, o, &e) == DUST_OK) {
-        return EXIT_OK;
+    if (*n == URLS_MAX) {
+        return complain(EXIT_USAGE, "too many archives: at most %d URLs can be given", URLS_MAX);
     }
-    return complain(opt->type >= OPTION_NUMBER && form == FORM_FLAG ? EXIT_USAGE : EXIT_FAILED, "%s", e.text);
-}
-
-int flags_set(struct request *r, const struct member_option *opt, const char *value)
-{
-    struct start_options o = {.bind = NULL};
-
-    r->values[opt - option_table] = value;
-    return check(opt, FORM_FLAG, value, &o);
-}
-
-int flags_set_timeout(struct request *r, const char *value)
-{
-    static char nearest[OPTION_VALUE_MAX];
-    const struct member_option *opt = option_named("timeout");
-    char *end;
-    unsigned long long ms = strtoull(value, &end, 10);
-
-    if (*value < '0' || *value > '9' || *end != '\0' || ms > INT_MAX) { /* a busy timeout has a wider range */
-        return complain(EXIT_USAGE, "--timeout: \"%s\" is not a number of milliseconds from 0 to %d", value, INT_MAX);
-    }
-    r->timeout_ms = (int)ms;
-    r->timeout_given = true;
-    if (has_flag(r->command, opt) && ms >= opt->min) {
-        snprintf(nearest, sizeof nearest, "%u", ms < opt->max ? (unsigned)ms : opt->max);
-        r->values[opt - option_table] = nearest;
-    }
+    urls[(*n)++] = url;
     return EXIT_OK;
 }
 
-/* The library would log the same warning again, so this process forgets the variable unless it runs a program. */
-static void warn_of_misspelled_variables(const struct request *r)
+/* ---- the command line ---- */
+
+/* Takes the flag at argv[*i], and its value there or in the next argument. */
+static int take_flag(struct request *r, int argc, char **argv, int *i)
 {
-    char name[256];
-    struct err e;
+    const char *word = argv[*i], *value = strchr(word, '=');
+    const struct flag *flag = flag_find(r->command, word, strcspn(word, "="));
 
-    for (size_t i = 0; environ != NULL && environ[i] != NULL;) {
-        const char *entry = environ[i];
-
-        if (misspelled_variable(entry, &e)) {
-            complain(EXIT_OK, "warning: %s", e.text);
-            snprintf(name, sizeof name, "%.*s", (int)strcspn(entry, "="), entry);
-            if (r->command->id != COMMAND_RUN) {
-                unsetenv(name);
-            }
-        }
-        i += environ[i] == entry;
+    if (flag == NULL) {
+        return complain(EXIT_USAGE, "`dust %s` has no option %s. Run `dust %s --help` to list its options",
+            r->command->name, word, r->command->name);
     }
+    if (value != NULL && flag->argument == NULL && flag->group == GROUP_COMMAND) {
+        return complain(EXIT_USAGE, "%s does not take a value", flag->name);
+    }
+    if (value == NULL && flag->argument != NULL && *i + 1 >= argc) {
+        return complain(EXIT_USAGE, "the value of %s is missing: use %s %s", word, word, flag->argument);
+    }
+    value = value != NULL ? value + 1 : flag->argument == NULL ? "1" : argv[++*i];
+    if (*value == '\0' && (flag->group == GROUP_ARCHIVE || flag->group == GROUP_HTTP)) {
+        return complain(EXIT_USAGE, "the value of %s is empty: use %s %s", flag->name, flag->name,
+            flag->argument != NULL ? flag->argument : "alone");
+    }
+    r->given[flag_number(flag)] = value;
+    if (flag->kind == FLAG_OPTION) {
+        return member_options_set(r, flag->option, value);
+    }
+    return flag->kind == FLAG_URL ? flags_add_url(r->urls, &r->n_urls, value) : EXIT_OK;
 }
 
-static int read_variable(struct request *r, const struct member_option *opt)
+/* SQL can begin with a comment, and so with two hyphens. */
+static bool is_flag(const struct command *c, const char *word)
 {
-    const char *value = option_variable(opt);
-    struct start_options o = {.bind = NULL};
-    char name[OPTION_NAME_MAX];
-    int rv;
-
-    if (value == NULL || r->values[opt - option_table] != NULL) {
-        return EXIT_OK;
-    }
-    if (opt->scope == SCOPE_MEMBER && !has_flag(r->command, opt)) {
-        return complain(EXIT_OK, "warning: %s has no effect on `dust %s`. `dust serve` uses it",
-            option_spelling(opt, FORM_VARIABLE, name), r->command->name);
-    }
-    rv = check(opt, FORM_VARIABLE, value, &o);
-    if (rv == EXIT_OK && opt == option_named("timeout")) {
-        r->timeout_ms = (int)o.db.timeout_ms;
-    }
-    r->values[opt - option_table] = value; /* glibc's unsetenv and setenv do not free it */
-    return rv;
+    return word[0] == '-' && word[1] == '-' &&
+           !(c->id == COMMAND_SQL && (strchr(word, '\n') != NULL || isspace((unsigned char)word[2])));
 }
 
-static bool goes_into_uri(const struct command *c, const struct member_option *opt)
+static int take_words(struct request *r, int argc, char **argv)
 {
-    return c->id != COMMAND_RUN && opt->scope == (makes_members(c) ? SCOPE_MEMBER : SCOPE_KEPT);
-}
-
-/* Afterwards r->values has the option only if it goes into the URI. */
-static int pass_on(struct request *r, const struct member_option *opt)
-{
-    const char **value = &r->values[opt - option_table];
-    char name[OPTION_NAME_MAX];
-    int failed = 0;
-
-    option_spelling(opt, FORM_VARIABLE, name);
-    if (goes_into_uri(r->command, opt)) {
-        failed = unsetenv(name);
-    } else if (*value != NULL) {
-        failed = setenv(name, *value, 1);
-        *value = NULL;
-    }
-    return failed == 0 ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
-}
-
-static const char *value_of(const struct request *r, const char *name)
-{
-    return r->values[option_named(name) - option_table];
-}
-
-static void copy_fields(struct request *r)
-{
-    const char *role = value_of(r, "role");
-
-    r->bind = value_of(r, "bind");
-    r->join = value_of(r, "join");
-    r->keyfile = value_of(r, "keyfile");
-    r->may_bootstrap = value_of(r, "bootstrap_expect") != NULL;
-    r->role = role == NULL ? NULL : typed_is(role, "voter") ? "voter" : typed_is(role, "later") ? "later" : "standby";
-}
-
-/* Unless `join_timeout` is given, --timeout limits a join. Without either, a service waits as long as it takes. */
-static void default_join_timeout(struct request *r)
-{
-    const struct member_option *opt = option_named("join_timeout");
-    bool is_service = r->command->id == COMMAND_SERVE || r->command->id == COMMAND_RUN;
-    const char *db = getenv("DUST_DB");
-
-    if (is_service && r->join != NULL && value_of(r, "join_timeout") == NULL && value_of(r, "timeout") == NULL &&
-        (r->command->id == COMMAND_SERVE || r->db != NULL || !typed_is_blank(db))) {
-        r->values[opt - option_table] = "0";
-    }
-    if (r->join != NULL && value_of(r, "join_timeout") == NULL && r->command->id != COMMAND_RUN) {
-        r->values[opt - option_table] = value_of(r, "timeout");
-    }
-}
-
-/* run.c warns if `bind` or `join` is among them. */
-static void warn_without_patterns(const struct request *r)
-{
-    char flag[OPTION_NAME_MAX], variable[OPTION_NAME_MAX];
-
-    if (r->command->id != COMMAND_RUN || r->db != NULL || !typed_is_blank(getenv("DUST_DB")) || r->bind != NULL ||
-        r->join != NULL) {
-        return;
-    }
-    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
-        if (opt->scope == SCOPE_MEMBER && r->values[opt - option_table] != NULL) {
-            complain(EXIT_OK, "warning: %s (%s) has no effect, because --db (DUST_DB) is missing. Add --db PATH",
-                option_spelling(opt, FORM_FLAG, flag), option_spelling(opt, FORM_VARIABLE, variable));
-        }
-    }
-}
-
-int flags_finish(struct request *r)
-{
-    const struct command *c = r->command;
+    bool flags_have_ended = false;
     int rv = EXIT_OK;
 
-    r->join_is_flag = value_of(r, "join") != NULL;
-    if (makes_members(c)) {
-        warn_of_misspelled_variables(r);
-    }
-    for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {
-        rv = makes_members(c) || opt->scope == SCOPE_KEPT ? read_variable(r, opt) : EXIT_OK;
-    }
-    copy_fields(r);
-    warn_without_patterns(r);
-    default_join_timeout(r);
-    r->join_is_empty = r->join == NULL && getenv("DUST_JOIN") != NULL;
-    for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {
-        rv = pass_on(r, opt);
-    }
-    if (makes_members(c) && c->id != COMMAND_RUN) {
-        unsetenv("DUST_DB");
+    for (int i = 2; rv == EXIT_OK && i < argc; i++) {
+        if (!flags_have_ended && strcmp(argv[i], "--") == 0) {
+            flags_have_ended = true;
+        } else if (!flags_have_ended && (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0)) {
+            help_one(r->command, stdout);
+            exit(EXIT_OK);
+        } else if (!flags_have_ended && is_flag(r->command, argv[i])) {
+            rv = take_flag(r, argc, argv, &i);
+        } else {
+            r->args[r->n++] = argv[i];
+            flags_have_ended = flags_have_ended || r->command->max < 0;
+        }
     }
     return rv;
+}
+
+static int count_arguments(const struct request *r)
+{
+    const struct command *c = r->command;
+
+    if (r->n < c->min) {
+        complain(EXIT_USAGE, "too few arguments for `dust %s`", c->name);
+    } else if (c->max >= 0 && r->n > c->max) {
+        complain(EXIT_USAGE, "unexpected argument '%s' for `dust %s`", r->args[c->max], c->name);
+    } else {
+        return EXIT_OK;
+    }
+    help_one(c, stderr);
+    return EXIT_USAGE;
+}
+
+int flags_read_command_line(struct request *r, int argc, char **argv)
+{
+    int rv = take_words(r, argc, argv);
+
+    rv = rv == EXIT_OK ? flags_read_group(r, GROUP_COMMAND, r) : rv;
+    rv = rv == EXIT_OK ? count_arguments(r) : rv;
+    if (rv == EXIT_OK && r->command->id != COMMAND_RUN && flags_given(r, "--timeout") != NULL) {
+        member_options_set_timeout(r, r->given_timeout_ms);
+    }
+    return rv == EXIT_OK ? member_options_finish(r) : rv;
 }

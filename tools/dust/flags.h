@@ -1,33 +1,26 @@
-/* flags - the options of ext/member/option_table.h on the command line, and how they reach the library.
+/* flags - reads the command line, and the variables that stand in for flags, by the table in flag_table.h.
  *
- * A flag overrides its variable. Both are checked here, so that an error names what the user typed. Then:
- *
- *   run                           Every flag is put into the environment, for the program.
- *   serve, start, join, restore   The options of SCOPE_MEMBER go into the URI, and leave the environment together with
- *                                 DUST_DB. The others go into the environment, from where the library keeps some.
- *   the other subcommands         The options of SCOPE_KEPT go into the URI, so that they apply to this command only.
- */
+ * A flag overrides its variable. The functions with an int print an error, and return an exit code. */
 #ifndef DUST_TOOLS_FLAGS_H
 #define DUST_TOOLS_FLAGS_H
 
-#include <stdio.h>
+#include "tools/dust/flag_table.h"
 
-#include "ext/member/option_table.h"
-#include "tools/dust/command.h"
+/* Fills in *r, whose `command` is set, and prepares the environment for the library (member_options.h). With --help it
+ * prints the help and exits. */
+int flags_read_command_line(struct request *r, int argc, char **argv);
 
-/* Returns the option whose flag is the n bytes at `name`, or NULL if the subcommand has no such flag. */
-const struct member_option *flags_find(const struct command *c, const char *name, size_t n);
+/* Writes the values of the archive's or the HTTP server's flags into the group's struct. In `serve` and `run`, these
+ * flags need --archive or --http; without it their variables are ignored. */
+int flags_read_group(const struct request *r, enum flag_group group, void *fields);
 
-/* Prints a line for each flag of the subcommand. */
-void flags_help(const struct command *c, FILE *out);
+/* The text that the command line has for this flag, or NULL. */
+const char *flags_given(const struct request *r, const char *name);
 
-/* Takes a flag's value. Returns an exit code. */
-int flags_set(struct request *r, const struct member_option *opt, const char *value);
+/* The name of one flag of the group that is on the command line, or NULL. */
+const char *flags_any_given(const struct request *r, enum flag_group group);
 
-/* Takes the value of --timeout, for any subcommand. Returns an exit code. */
-int flags_set_timeout(struct request *r, const char *value);
-
-/* Adds the variables, once the command line has been read, and prepares the environment. Returns an exit code. */
-int flags_finish(struct request *r);
+/* Adds an archive's URL to the list, unless that has it. */
+int flags_add_url(const char **urls, unsigned *n, const char *url);
 
 #endif

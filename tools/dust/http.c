@@ -5,8 +5,9 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/libraries.h"
-#include "tools/dust/http_flags.h"
+#include "tools/dust/flags.h"
 #include "tools/dust/ready.h"
+#include "tools/http/core/module.h"
 
 _Static_assert(READY_TEXT_MAX == HTTP_ERROR_MAX, "the server calls ready_probe");
 _Static_assert(offsetof(struct http_module, version) == 0, "module_load reads it");
@@ -26,11 +27,11 @@ static const struct http_module *module;
 static struct server *server;
 static atomic_bool is_on;
 
-int http_start(void (*log)(const char *line))
+int http_start(const struct request *r, void (*log)(const char *line))
 {
     char error[HTTP_ERROR_MAX];
-    struct http_options options;
-    int rv = http_flags_finish(&options);
+    struct http_options options = {.listen = NULL};
+    int rv = flags_read_group(r, GROUP_HTTP, &options);
 
     if (rv != EXIT_OK || options.listen == NULL) {
         return rv;

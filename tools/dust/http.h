@@ -5,8 +5,10 @@
 
 #include <stdbool.h>
 
+#include "tools/dust/command.h"
+
 /* These two return EXIT_OK, or print an error and return its exit code. */
-int http_start(void (*log)(const char *line));
+int http_start(const struct request *r, void (*log)(const char *line));
 int http_attach(const char *path);
 
 void http_tick(void);

@@ -1,15 +1,34 @@
 # The command. libdust.so exports only its entry points, so the command has its own copy of four files of ext/.
-dust_command_sources = keeper_sources + files(
-  'archive_flags.c', 'archive_library.c', 'archive_readers.c', 'archiving.c', 'bench.c', 'change.c',
-  'checkpoint_status.c', 'connect.c', 'copy.c', 'deadline.c', 'flags.c', 'holder.c', 'http.c', 'http_flags.c', 'look.c',
-  'main.c', 'output.c', 'placeholder.c', 'progress.c', 'query.c', 'ready.c', 'refetch.c', 'restore_if_empty.c', 'run.c',
-  'run_archive.c', 'schema.c', 'serve.c', 'stop.c',
-  '../../ext/member/misspelled.c', '../../ext/member/option_table.c', '../../ext/util/folder.c',
-  '../../ext/util/rows.c',
+tables = files('command_table.c', 'flag_table.c', '../../ext/member/option_table.c')
+dust_command_sources = keeper_sources + tables + files(
+  'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'bench.c', 'change.c',
+  'checkpoint_status.c', 'connect.c', 'copy.c', 'deadline.c', 'flags.c', 'help.c', 'holder.c', 'http.c', 'look.c',
+  'main.c', 'member_options.c', 'output.c', 'placeholder.c', 'progress.c', 'query.c', 'ready.c', 'refetch.c',
+  'restore_if_empty.c', 'run.c', 'run_archive.c', 'schema.c', 'serve.c', 'stop.c',
+  '../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/rows.c',
 )
 
-install_man(configure_file(
-  input: 'dust.1',
-  output: 'dust.1',
-  configuration: {'version': meson.project_version()},
-))
+# The man page and the completion get their flags from the tables. Programs with a sanitizer do not run everywhere.
+if get_option('b_sanitize') == 'none'
+  flag_documents = executable('flag-documents', 'flag_documents.c', tables,
+    include_directories: root,
+    link_with: [dustraft, dustvfs],
+    dependencies: [sqlite3_headers, libsodium, threads],
+  )
+  custom_target('man_page',
+    input: configure_file(input: 'dust.1', output: 'dust.1.in', configuration: {'version': meson.project_version()}),
+    output: 'dust.1',
+    command: [flag_documents, 'man', '@INPUT@'],
+    capture: true,
+    install: true,
+    install_dir: get_option('mandir') / 'man1',
+    install_tag: 'man',
+  )
+  custom_target('bash_completion',
+    output: 'dust',
+    command: [flag_documents, 'bash'],
+    capture: true,
+    install: true,
+    install_dir: get_option('datadir') / 'bash-completion' / 'completions',
+  )
+endif

@@ -6,9 +6,9 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
-#include "tools/dust/archive_flags.h"
 #include "tools/dust/archiving.h"
 #include "tools/dust/command.h"
+#include "tools/dust/flags.h"
 #include "tools/run/databases.h"
 #include "vfs/util/typed.h"
 
@@ -30,7 +30,7 @@ static void note_database(void *ctx, const char *path, bool may_create)
 
 int run_archive_configure(const struct request *r)
 {
-    const char *list = getenv("DUST_DB"), *flag = archive_flags_any_given();
+    const char *list = getenv("DUST_DB"), *flag = flags_any_given(r, GROUP_ARCHIVE);
     struct named named = {.is_ambiguous = false};
     int rv;
 

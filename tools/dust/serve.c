@@ -231,7 +231,7 @@ int run_serve(struct request *r)
     }
     rv = archiving_configure(r);
     rv = rv == EXIT_OK ? archiving_prepare(r->args[0], log_line) : rv;
-    rv = rv == EXIT_OK ? http_start(log_line) : rv;
+    rv = rv == EXIT_OK ? http_start(r, log_line) : rv;
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -1,0 +1,82 @@
+#include "tools/dust/archive_settings.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/common/complain.h"
+#include "tools/dust/flags.h"
+#include "vfs/util/quantity.h"
+#include "vfs/util/typed.h"
+
+#define SPACE " \t\r\n"
+
+/* The variable may hold several URLs, with white space between them. */
+static int read_urls(const struct request *r, struct archiver_options *o)
+{
+    static char *copy; /* lives as long as the process */
+    const char *list = getenv("DUST_ARCHIVE");
+    char *rest = NULL;
+    int rv = EXIT_OK;
+
+    memcpy((void *)o->urls, (const void *)r->urls, sizeof r->urls);
+    o->n_urls = r->n_urls;
+    if (r->n_urls != 0 || typed_is_blank(list) || !command_is_among(r->command, "serve run archive")) {
+        return EXIT_OK;
+    }
+    copy = strdup(list);
+    if (copy == NULL) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    for (char *url = strtok_r(copy, SPACE, &rest); rv == EXIT_OK && url != NULL; url = strtok_r(NULL, SPACE, &rest)) {
+        rv = flags_add_url(o->urls, &o->n_urls, url);
+    }
+    return rv;
+}
+
+static int choose_point(const struct request *r, struct archive_settings *s)
+{
+    bool at = flags_given(r, "--at") != NULL, index = flags_given(r, "--index") != NULL;
+    bool before = flags_given(r, "--before") != NULL;
+
+    if (at + index + before > 1) {
+        return complain(EXIT_USAGE, "--at, --index and --before each choose a point: give only one of them");
+    }
+    s->wanted = at ? WANTED_TIME : index ? WANTED_INDEX : before ? WANTED_BEFORE : WANTED_END;
+    return EXIT_OK;
+}
+
+static int read_key(const struct request *r, struct archive_settings *s)
+{
+    const char *name = flags_given(r, "--archive-key") != NULL ? "--archive-key" : "DUST_ARCHIVE_KEY";
+    struct err e;
+
+    if (s->key_path != NULL && keys_read(s->key_path, &s->archiver.keys, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s: %s", name, e.text);
+    }
+    return EXIT_OK;
+}
+
+/* Other variables are ignored without an archive. With this one ignored, a lost database would come up empty. */
+static int check_restore_variable(const struct request *r, const struct archive_settings *s)
+{
+    const char *text = getenv("DUST_RESTORE_IF_EMPTY");
+    bool is_on = true;
+
+    if (s->archiver.n_urls != 0 || !command_is_among(r->command, "serve run") || typed_is_blank(text) ||
+        (quantity_switch(text, &is_on) && !is_on)) {
+        return EXIT_OK;
+    }
+    return complain(EXIT_USAGE, "DUST_RESTORE_IF_EMPTY needs an archive. Set DUST_ARCHIVE, or add --archive URL");
+}
+
+int archive_settings_read(const struct request *r, struct archive_settings **out)
+{
+    static struct archive_settings settings;
+    int rv = read_urls(r, &settings.archiver);
+
+    *out = &settings;
+    rv = rv == EXIT_OK ? choose_point(r, &settings) : rv;
+    rv = rv == EXIT_OK ? flags_read_group(r, GROUP_ARCHIVE, &settings) : rv;
+    rv = rv == EXIT_OK ? read_key(r, &settings) : rv;
+    return rv == EXIT_OK ? check_restore_variable(r, &settings) : rv;
+}

@@ -1,0 +1,23 @@
+/* archive_settings - the values of the flags that have to do with archives. */
+#ifndef DUST_TOOLS_DUST_ARCHIVE_SETTINGS_H
+#define DUST_TOOLS_DUST_ARCHIVE_SETTINGS_H
+
+#include "tools/archive/core/module.h"
+#include "tools/dust/command.h"
+
+struct archive_settings {
+    struct archiver_options archiver; /* the targets, the key and the durations */
+    const char *key_path;
+    bool once, restore_if_empty;
+
+    enum wanted wanted;
+    uint64_t value; /* for --index and --at */
+    const char *before, *grep;
+    uint64_t since_us;
+    uint64_t generation;
+};
+
+/* Reads the flags, their variables and the key. The result lives as long as the process. Returns an exit code. */
+int archive_settings_read(const struct request *r, struct archive_settings **out);
+
+#endif

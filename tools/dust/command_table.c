@@ -1,0 +1,105 @@
+#include "tools/dust/command_table.h"
+
+#include <string.h>
+
+/* clang-format off */
+const struct command command_table[COMMANDS] = {
+    {COMMAND_SERVE, "serve", "app.db [--bind HOST:PORT [--join HOST:PORT,...]]", 1, 1, "Run a member",
+        "run a member in the foreground until it is stopped",
+        "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"
+        "--join joins an existing one. After that the path is enough. Events are logged\n"
+        "to stderr. Stop it with Ctrl-C or SIGTERM."},
+    {COMMAND_RUN, "run", "-- PROGRAM [ARGUMENT ...]", 1, -1, NULL,
+        "run an unmodified program with dust loaded",
+        "The program must use the system's shared SQLite library. Databases that are\n"
+        "already members need no options. Options go before the program's name. With\n"
+        "--archive, the program starts when the member is running."},
+    {COMMAND_START, "start", "app.db --bind HOST:PORT", 1, 1, NULL,
+        "start a new cluster with this database as its first member",
+        "The database keeps its contents, and is created if it does not exist. The\n"
+        "command then exits: use `dust serve` or your program to keep the member running."},
+    {COMMAND_JOIN, "join", "app.db --bind HOST:PORT --join HOST:PORT,...", 1, 1, NULL,
+        "join an existing cluster with a new, empty database",
+        "The command exits when the new member has received the data. Use `dust serve` or\n"
+        "your program to keep it running; it becomes a voter only then."},
+    {COMMAND_STATUS, "status", "app.db", 1, 1, "Use and inspect a member",
+        "show the state of this member",
+        "Prints the table dust_status. It works even when the cluster has no leader."},
+    {COMMAND_READY, "ready", "app.db", 1, 1, NULL,
+        "exit with 0 if the member is running, caught up and has a leader",
+        "Otherwise it prints the reason and exits with 1, within a second unless --timeout\n"
+        "says otherwise. It never starts the member. Use it for health checks."},
+    {COMMAND_MEMBERS, "members", "app.db", 1, 1, NULL,
+        "list the members of the cluster",
+        "Prints the table dust_members. It works even when the cluster has no leader."},
+    {COMMAND_LOG, "log", "app.db", 1, 1, NULL,
+        "list the entries of the Raft log",
+        "Prints the table dust_log. It works even when the cluster has no leader."},
+    {COMMAND_SQL, "sql", "\"SQL\" app.db", 2, 2, NULL,
+        "run SQL statements and print their rows",
+        "Separate statements with semicolons. The command stops at the first error."},
+    {COMMAND_BENCH, "bench", "app.db", 1, 1, NULL,
+        "measure this cluster against plain SQLite on the same disk",
+        "Inserts and reads rows in a table dust_bench, which it creates and then drops.\n"
+        "This puts the cluster under full load."},
+    {COMMAND_REMOVE, "remove", "ID app.db", 2, 2, "Change the cluster",
+        "remove a member from the cluster",
+        "ID is the member to remove, as `dust members` lists it. app.db is the database\n"
+        "of a member on this machine."},
+    {COMMAND_PROMOTE, "promote", "ID app.db", 2, 2, NULL,
+        "make a standby a voter",
+        "ID is the standby, as `dust members` lists it. Voters count towards a majority."},
+    {COMMAND_DEMOTE, "demote", "ID app.db", 2, 2, NULL,
+        "make a voter a standby",
+        "ID is the voter, as `dust members` lists it. A standby receives all data but\n"
+        "does not count towards a majority."},
+    {COMMAND_TRANSFER, "transfer", "ID app.db", 2, 2, NULL,
+        "transfer leadership to another voter",
+        "ID is the voter that should become the leader, as `dust members` lists it."},
+    {COMMAND_LEAVE, "leave", "app.db", 1, 1, NULL,
+        "leave the cluster and make the database a plain one again",
+        "app.db keeps its data. The data directory app.db-dust is deleted."},
+    {COMMAND_KEY, "key", "[FILE]", 0, 1, NULL,
+        "generate a key for a cluster or an archive",
+        "Writes the key to FILE, which must not exist, or prints it. Members need a key\n"
+        "to use addresses other than loopback. Give each the same key with --keyfile.\n"
+        "To encrypt an archive, pass a key with --archive-key."},
+    {COMMAND_BACKUP, "backup", "DEST app.db", 2, 2, "Back up and restore",
+        "copy a consistent snapshot to a plain SQLite file",
+        "DEST must not exist. Reads and writes continue during the backup."},
+    {COMMAND_ARCHIVE, "archive", "app.db --to URL", 1, 1, NULL,
+        "back up continuously to a directory or to S3",
+        "Uploads a snapshot, and then each second's transactions, until it is stopped. It\n"
+        "may run on every member. For s3://, dust reads the AWS_ variables and ~/.aws, as\n"
+        "the AWS tools do."},
+    {COMMAND_HISTORY, "history", "URL", 1, 1, NULL,
+        "list the transactions in an archive",
+        "Prints the index, time, member and SQL of each, oldest first, and any gaps."},
+    {COMMAND_VERIFY, "verify", "URL", 1, 1, NULL,
+        "check every object of an archive, and its hash chain",
+        "Names each object that is damaged or missing, and exits with 1 if there is one."},
+    {COMMAND_RESTORE, "restore", "SRC app.db [--bind HOST:PORT]", 2, 2, NULL,
+        "restore from an archive, a backup or any SQLite database",
+        "SRC is an archive's URL or a file. app.db must not exist. With --bind it becomes\n"
+        "the first member of a new cluster; a file needs that. Without --bind it is a\n"
+        "plain database. An archive is restored to its end, unless you choose a point."},
+    {COMMAND_RECOVER, "recover", "SRC DEST", 2, 2, NULL,
+        "salvage a member's data after the majority is lost for good",
+        "Writes the data of the stopped member SRC, including its log, to the new plain\n"
+        "database DEST. SRC is not changed. Then run `dust start` on DEST."},
+    {COMMAND_REFETCH, "refetch", "app.db", 1, 1, NULL,
+        "fetch a deleted or replaced database from the other members",
+        "Stop the programs that use app.db first. The member keeps its id and its log. A\n"
+        "file that is in the way is renamed to app.db-replaced."},
+};
+/* clang-format on */
+
+const struct command *command_named(const char *name)
+{
+    for (size_t i = 0; i < COMMANDS; i++) {
+        if (strcmp(command_table[i].name, name) == 0) {
+            return &command_table[i];
+        }
+    }
+    return NULL;
+}

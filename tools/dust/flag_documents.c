@@ -1,0 +1,225 @@
+/* flag-documents - writes what is generated from the table of flags. The build runs it; it is not installed.
+ *
+ *     flag-documents man PAGE    the man page, with its line .\" FLAGS replaced
+ *     flag-documents markdown    the tables in docs/reference.md
+ *     flag-documents bash        the completion
+ */
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/dust/command_table.h"
+#include "tools/dust/flag_table.h"
+
+#define MEANING_MAX 1024
+
+/* What the flag does, as sentences in Markdown. */
+static const char *meaning_of(const struct flag *flag, char out[MEANING_MAX])
+{
+    const char *bare = flag->bare_ms == 1000 ? " A number without a unit is in seconds." : "";
+
+    if (flag->kind == FLAG_DURATION && flag->bare_ms == 0) {
+        bare = " The duration needs a unit.";
+    }
+    snprintf(out, MEANING_MAX, "%s.%s%s%s", flag->help, flag->more != NULL ? " " : "",
+        flag->more != NULL ? flag->more : "", bare);
+    if (out[strcspn(out, " :")] != ':' || out[strcspn(out, ":") + 1] != '/') { /* a URL keeps its case */
+        out[0] = (char)toupper((unsigned char)out[0]);
+    }
+    return out;
+}
+
+/* Prints the names of the subcommands that have the flag, or of those that lack it if they are fewer. */
+static void print_subcommands(const struct flag *flag, const char *quote)
+{
+    const char *separator = "";
+    unsigned n = 0;
+
+    for (size_t i = 0; i < COMMANDS; i++) {
+        n += flag_belongs_to(flag, &command_table[i]);
+    }
+    fputs(n > COMMANDS / 2 ? "all but " : "", stdout);
+    for (size_t i = 0; i < COMMANDS; i++) {
+        if (flag_belongs_to(flag, &command_table[i]) != (n > COMMANDS / 2)) {
+            printf("%s%s%s%s", separator, quote, command_table[i].name, quote);
+            separator = ", ";
+        }
+    }
+}
+
+/* ---- the man page ---- */
+
+/* Code becomes bold, and a link becomes its text. */
+static void print_roff(const char *markdown)
+{
+    bool is_code = false;
+
+    for (const char *at = markdown; *at != '\0'; at++) {
+        if (*at == '`') {
+            is_code = !is_code;
+            fputs(is_code ? "\\fB" : "\\fR", stdout);
+        } else if (*at == '-' || *at == '\'') {
+            fputs(*at == '-' ? "\\-" : "\\(aq", stdout);
+        } else if (!is_code && *at == ']') {
+            at += strcspn(at, ")");
+        } else if (is_code || *at != '[') {
+            putchar(*at);
+        }
+    }
+}
+
+static void print_man_entry(const struct flag *flag)
+{
+    char meaning[MEANING_MAX];
+
+    fputs(".TP\n\\fB", stdout);
+    print_roff(flag->name);
+    printf("\\fR \\fI%s\\fR\n", flag->argument != NULL ? flag->argument : "");
+    print_roff(meaning_of(flag, meaning));
+    fputs("\n.br\nSubcommands: ", stdout);
+    print_subcommands(flag, "");
+    if (flag->initial != NULL || flag->unset != NULL) {
+        fputs(".\nDefault: ", stdout);
+        print_roff(flag->initial != NULL ? flag->initial : flag->unset);
+    }
+    if (flag->variable != NULL) {
+        printf(".\nVariable: %s", flag->variable);
+    }
+    fputs(".\n", stdout);
+}
+
+static void print_man_flags(void)
+{
+    const struct flag *flag;
+
+    for (enum flag_group group = 0; group < GROUPS; group++) {
+        printf(".SS %s\n", flag_group_title(group));
+        for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+            if (flag->group == group) {
+                print_man_entry(flag);
+            }
+        }
+    }
+}
+
+static bool print_man_page(const char *path)
+{
+    FILE *page = fopen(path, "r");
+    char line[1024];
+
+    if (page == NULL) {
+        perror(path);
+        return false;
+    }
+    while (fgets(line, sizeof line, page) != NULL) {
+        if (strcmp(line, ".\\\" FLAGS\n") == 0) {
+            print_man_flags();
+        } else {
+            fputs(line, stdout);
+        }
+    }
+    return fclose(page) == 0;
+}
+
+/* ---- the reference ---- */
+
+static void print_table_row(const struct flag *flag)
+{
+    char meaning[MEANING_MAX];
+
+    printf("| `%s%s%s`", flag->name, flag->argument != NULL ? " " : "", flag->argument != NULL ? flag->argument : "");
+    if (flag->variable != NULL) {
+        printf(", `%s`", flag->variable);
+    }
+    printf(" | %s | ", flag->initial != NULL ? flag->initial : flag->unset != NULL ? flag->unset : "");
+    print_subcommands(flag, "`");
+    printf(" | %s |\n", meaning_of(flag, meaning));
+}
+
+/* The library's options have their own table, so this only says which subcommands take them. */
+static void print_markdown(void)
+{
+    const struct flag *flag;
+
+    fputs("| Subcommand | Options |\n|---|---|\n", stdout);
+    for (const struct command *c = command_table; c < command_table + COMMANDS; c++) {
+        size_t n = 0;
+
+        for (size_t i = 0; i < option_count && !command_is_among(c, "serve run"); i++) {
+            if (command_is_among(c, option_table[i].subcommands)) {
+                printf(n == 0 ? "| `%s` | " : ", ", c->name);
+                printf("`%s`", flag_at(i)->name);
+                n++;
+            }
+        }
+        fputs(n != 0 ? " |\n" : "", stdout);
+    }
+    for (enum flag_group group = GROUP_ARCHIVE; group < GROUPS; group++) {
+        printf("\n#### %s\n\n", flag_group_title(group));
+        fputs("| Flag, variable | Default | Subcommands | Meaning |\n|---|---|---|---|\n", stdout);
+        for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+            if (flag->group == group) {
+                print_table_row(flag);
+            }
+        }
+    }
+}
+
+/* ---- bash ---- */
+
+static void print_values_case(const struct flag *flag)
+{
+    if (flag->argument == NULL || strcmp(flag->argument, "FILE") == 0 || strcmp(flag->argument, "PATTERN") == 0) {
+        return;
+    }
+    printf("    %s) compopt +o default 2>/dev/null; words='", flag->name);
+    for (const char *at = flag->argument; strchr(flag->argument, '|') != NULL && *at != '\0'; at++) {
+        putchar(*at == '|' ? ' ' : *at);
+    }
+    fputs("' ;;\n", stdout);
+}
+
+static void print_bash(void)
+{
+    const struct flag *flag;
+
+    fputs("# Completion for dust(1). Where it has no answer, bash offers file names.\n_dust() {\n", stdout);
+    fputs("    local word=$2 previous=$3 words=\n    case ${COMP_WORDS[1]} in\n", stdout);
+    for (const struct command *c = command_table; c < command_table + COMMANDS; c++) {
+        printf("    %s) words='--help", c->name);
+        for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+            if (flag_belongs_to(flag, c)) {
+                printf(" %s", flag->name);
+            }
+        }
+        fputs("' ;;\n", stdout);
+    }
+    fputs("    esac\n    [[ $word == -* && \" ${COMP_WORDS[*]:0:COMP_CWORD} \" != *' -- '* ]] || words=\n", stdout);
+    fputs("    case $previous in\n    \"${COMP_WORDS[0]}\" | help) words='help --version", stdout);
+    for (const struct command *c = command_table; c < command_table + COMMANDS; c++) {
+        printf(" %s", c->name);
+    }
+    fputs("' ;;\n", stdout);
+    for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+        print_values_case(flag);
+    }
+    fputs("    esac\n    mapfile -t COMPREPLY < <(compgen -W \"$words\" -- \"$word\")\n}\n", stdout);
+    fputs("complete -o default -F _dust dust\n", stdout);
+}
+
+int main(int argc, char **argv)
+{
+    bool is_done = true;
+
+    if (argc == 3 && strcmp(argv[1], "man") == 0) {
+        is_done = print_man_page(argv[2]);
+    } else if (argc == 2 && strcmp(argv[1], "markdown") == 0) {
+        print_markdown();
+    } else if (argc == 2 && strcmp(argv[1], "bash") == 0) {
+        print_bash();
+    } else {
+        fputs("usage: flag-documents man PAGE | markdown | bash\n", stderr);
+        is_done = false;
+    }
+    return is_done && fflush(stdout) == 0 ? 0 : 1;
+}

@@ -1,0 +1,229 @@
+#include "tools/dust/flag_table.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/dust/archive_settings.h"
+#include "tools/http/core/module.h"
+#include "vfs/util/quantity.h"
+
+#define ARCHIVE(kind, field) GROUP_ARCHIVE, FLAG_##kind, offsetof(struct archive_settings, field)
+#define HTTP(kind, field) "serve", GROUP_HTTP, FLAG_##kind, offsetof(struct http_options, field)
+#define COMMAND(kind, field) GROUP_COMMAND, FLAG_##kind, offsetof(struct request, field)
+#define ARCHIVERS "serve run archive"
+
+/* clang-format off */
+static const struct flag own_flags[] = {
+    {"--archive", "URL", "serve run", ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE",
+        .help = "back up continuously to this URL; may be repeated",
+        .more = "A [URL](backup.md#targets) is `file:///PATH` or `s3://BUCKET/PREFIX`. The variable can hold several, "
+                "with spaces between them."},
+    {"--to", "URL", "archive", ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE",
+        .help = "file:///PATH or s3://BUCKET/PREFIX; may be repeated"},
+    {"--archive-key", "FILE", ARCHIVERS " restore history verify", ARCHIVE(TEXT, key_path),
+        .variable = "DUST_ARCHIVE_KEY", .help = "key from `dust key` that the archive is encrypted with",
+        .more = "Without one, the archive holds your data and the literals in your SQL unencrypted."},
+    {"--keep", "DURATION", ARCHIVERS, ARCHIVE(DURATION, archiver.keep_ms), .min = 1000, .max = DURATION_MAX_MS,
+        .variable = "DUST_ARCHIVE_KEEP", .unset = "as before, or 7d", .help = "how far back a restore can go",
+        .more = "The archive [records it](backup.md#retention)."},
+    {"--snapshot-every", "DURATION", ARCHIVERS, ARCHIVE(DURATION, archiver.snapshot_every_ms), .min = 1000,
+        .max = DURATION_MAX_MS, .variable = "DUST_ARCHIVE_SNAPSHOT_EVERY", .unset = "24h, or half of --keep",
+        .help = "time between snapshots", .more = "A shorter one makes restores faster, and the archive larger."},
+    {"--archive-interval", "DURATION", ARCHIVERS, ARCHIVE(DURATION, archiver.interval_ms), .min = 1,
+        .max = DURATION_MAX_MS, .bare_ms = 1, .variable = "DUST_ARCHIVE_INTERVAL", .initial = "1s",
+        .help = "time between uploads of the log"},
+    {"--once", NULL, "archive", ARCHIVE(SWITCH, once), .help = "upload what is committed now, and exit",
+        .more = "The exit code is 1 if a target keeps failing."},
+    {"--restore-if-empty", NULL, "serve run", ARCHIVE(SWITCH, restore_if_empty), .variable = "DUST_RESTORE_IF_EMPTY",
+        .help = "begin a new cluster with the data in the archive",
+        .more = "[This happens](backup.md#after-the-loss-of-a-cluster) if there is no data and no cluster to join. "
+                "Other programs wait for the restore. A database with data that is not the archive's is refused."},
+    {"--at", "TIME", "restore", ARCHIVE(TIME, value), .help = "restore to this time, with its zone, or like '10m ago'",
+        .more = "Without `--at`, `--index` or `--before`, an archive is [restored](backup.md#restoring) to its end."},
+    {"--index", "N", "restore", ARCHIVE(NUMBER, value), .max = INT64_MAX, .help = "restore to this log index"},
+    {"--before", "TEXT", "restore", ARCHIVE(TEXT, before), .help = "stop before the newest transaction with this SQL",
+        .more = "The text may be any part of the SQL, in any letter case."},
+    {"--generation", "N", "restore", ARCHIVE(NUMBER, generation), .min = 1, .max = 9999,
+        .help = "use this generation of the archive only",
+        .more = "Each cluster that is restored from the archive, or recovered from its cluster, is a new "
+                "[generation](backup.md#generations)."},
+    {"--grep", "TEXT", "history", ARCHIVE(TEXT, grep),
+        .help = "only transactions whose SQL has this text, in any case"},
+    {"--since", "TIME", "history", ARCHIVE(TIME, since_us), .help = "only transactions from this time on"},
+
+    {"--http", "HOST:PORT", HTTP(TEXT, listen), .variable = "DUST_HTTP",
+        .help = "serve rqlite's HTTP API, /metrics and the console here",
+        .more = "Any address but loopback needs `--auth`."},
+    {"--http-advertise", "HOST:PORT", HTTP(TEXT, advertise), .variable = "DUST_HTTP_ADVERTISE", .unset = "--http",
+        .help = "address or URL that HTTP clients use",
+        .more = "The URL may end in a proxy's path prefix. If `--http` is `0.0.0.0` or `[::]`, the default is the "
+                "member's own host."},
+    {"--auth", "FILE", HTTP(TEXT, auth), .variable = "DUST_AUTH",
+        .help = "users file for HTTP; required except on loopback",
+        .more = "It has the [users and their permissions](http.md#users-and-permissions), in rqlite's JSON format."},
+    {"--http-cert", "FILE", HTTP(TEXT, cert), .variable = "DUST_HTTP_CERT",
+        .help = "certificate for HTTPS, in PEM format",
+        .more = "The file also has its chain. The port then speaks only HTTPS."},
+    {"--http-key", "FILE", HTTP(TEXT, key), .variable = "DUST_HTTP_KEY",
+        .help = "private key of the certificate, in PEM format"},
+    {"--http-allow-origin", "ORIGIN,...", HTTP(TEXT, allow_origin), .variable = "DUST_HTTP_ALLOW_ORIGIN",
+        .help = "web sites that may use the API", .more = "`*` allows all."},
+    {"--http-foreign-keys", NULL, HTTP(SWITCH, foreign_keys), .variable = "DUST_HTTP_FOREIGN_KEYS",
+        .help = "enforce foreign keys in SQL from HTTP"},
+    {"--http-max-body", "SIZE", HTTP(SIZE, max_body), .min = 1, .max = (uint64_t)1 << 30, .initial = "16M",
+        .variable = "DUST_HTTP_MAX_BODY", .help = "largest request body", .more = "The most is `1G`."},
+    {"--http-max-load", "SIZE", HTTP(SIZE, max_load), .min = 1, .max = (uint64_t)1 << 50, .initial = "64G",
+        .variable = "DUST_HTTP_MAX_LOAD", .help = "largest body for /db/load and /boot"},
+    {"--http-max-header", "SIZE", HTTP(SIZE, max_header), .min = 4096, .max = 16 << 20, .initial = "128K",
+        .variable = "DUST_HTTP_MAX_HEADER", .help = "room for the URL and the headers",
+        .more = "This is the memory of one connection."},
+    {"--http-max-depth", "N", HTTP(NUMBER, max_depth), .min = 1, .max = 1000, .initial = "16",
+        .variable = "DUST_HTTP_MAX_DEPTH", .help = "deepest nesting of JSON"},
+    {"--http-max-connections", "N", HTTP(NUMBER, max_connections), .min = 1, .max = 100000, .initial = "2048",
+        .variable = "DUST_HTTP_MAX_CONNECTIONS", .help = "most connections at a time",
+        .more = "It is lowered, with a warning, if the limit on open files is too small."},
+    {"--http-statement-timeout", "DURATION", HTTP(DURATION, statement_ms), .min = 1, .max = INT_MAX, .bare_ms = 1,
+        .initial = "60s", .variable = "DUST_HTTP_STATEMENT_TIMEOUT", .help = "longest time for one statement"},
+    {"--http-idle-timeout", "DURATION", HTTP(DURATION, idle_ms), .min = 1000, .max = INT_MAX, .bare_ms = 1,
+        .initial = "5m", .variable = "DUST_HTTP_IDLE_TIMEOUT", .help = "longest silence of a client",
+        .more = "A connection on which the client sends or reads nothing for that long is closed."},
+
+    {"--db", "PATTERN", "run", COMMAND(TEXT, db), .help = "databases to make members: glob patterns separated by ':'",
+        .more = "This sets `DUST_DB`. Without it, `run` creates no new members, and warns if `--bind` is given. `run` "
+                "also reports on stderr when the program writes to a matching file without dust."},
+    {"--clients", "N,...", "bench", COMMAND(TEXT, clients), .initial = "1,8,64",
+        .help = "numbers of concurrent clients to measure", .more = "Give up to 16 numbers from 1 to 512."},
+    {"--seconds", "DURATION", "bench", COMMAND(DURATION, bench_ms), .min = 1, .max = 86400000, .bare_ms = 1000,
+        .initial = "3s", .help = "length of each measurement"},
+    {"--json", NULL, "status members log sql bench history", COMMAND(SWITCH, json), .help = "print JSON",
+        .more = "The output is one array of objects, with the column names as keys. It holds the rows of all "
+                "statements, and is complete even after an error. BLOBs are hex strings, infinity is `1e999`, and "
+                "bytes that are not UTF-8 become U+FFFD."},
+    {"--follow", NULL, "log", COMMAND(SWITCH, follow), .help = "keep printing new entries until interrupted",
+        .more = "With `--json`, it prints one object per line."},
+    {"--force", NULL, "recover", COMMAND(SWITCH, force),
+        .help = "recover even if the cluster may be running or data is corrupt"},
+    {"--force", NULL, "restore", COMMAND(SWITCH, force), .help = "restore without damaged objects that hold no data",
+        .more = "The end of the archive is taken as it is found."},
+    {"--stale", NULL, "sql backup", COMMAND(SWITCH, stale), .help = "read what this member has, even without a leader",
+        .more = "The data may be out of date."},
+    {"--timeout", "DURATION", "serve start join status ready members remove promote demote transfer leave backup "
+        "archive history verify restore refetch log sql bench", COMMAND(DURATION, given_timeout_ms), .max = INT_MAX,
+        .bare_ms = 1, .unset = "30s", .help = "wait for a lock, a leader or an archive",
+        .more = "It also limits the wait for the host process and for a membership change. It sets the option "
+                "`timeout`, and so limits commits and joins. It does not limit work that makes progress, such as a "
+                "long query."},
+};
+/* clang-format on */
+#define OWN_FLAGS (sizeof own_flags / sizeof own_flags[0])
+
+_Static_assert(OPTIONS_MAX + OWN_FLAGS <= FLAGS_MAX, "raise FLAGS_MAX");
+
+/* The library's options come first. */
+static struct flag flags[FLAGS_MAX];
+
+const char *duration_text(uint64_t ms, char out[DURATION_TEXT_SIZE])
+{
+    static const struct {
+        const char *name;
+        uint64_t ms;
+    } units[] = {{"d", 86400000}, {"h", 3600000}, {"m", 60000}, {"s", 1000}, {"ms", 1}};
+    size_t i = 0;
+
+    while (ms % units[i].ms != 0) {
+        i++;
+    }
+    snprintf(out, DURATION_TEXT_SIZE, "%llu%s", (unsigned long long)(ms / units[i].ms), ms != 0 ? units[i].name : "");
+    return out;
+}
+
+static const char *initial_value(const struct member_option *opt, char out[DURATION_TEXT_SIZE])
+{
+    struct start_options defaults = {.bind = NULL};
+
+    if (opt->type == OPTION_CHOICE) {
+        option_put(opt, &defaults, opt->initial);
+        return option_text(opt, &defaults, out);
+    }
+    if (opt->type != OPTION_NUMBER || opt->scope == SCOPE_MEMBER) {
+        return NULL;
+    }
+    if (strcmp(opt->argument, OPTION_DURATION) == 0) {
+        return duration_text(opt->initial, out);
+    }
+    snprintf(out, DURATION_TEXT_SIZE, "%u%s", opt->initial, strcmp(opt->argument, OPTION_KIB) == 0 ? "K" : "");
+    return out;
+}
+
+static struct flag flag_of_option(const struct member_option *opt)
+{
+    static struct {
+        char name[OPTION_NAME_MAX], variable[OPTION_NAME_MAX], initial[DURATION_TEXT_SIZE];
+    } texts[OPTIONS_MAX];
+    size_t i = (size_t)(opt - option_table);
+    struct flag flag = {.kind = FLAG_OPTION, .option = opt, .help = opt->help};
+
+    flag.name = option_spelling(opt, FORM_FLAG, texts[i].name);
+    flag.variable = option_spelling(opt, FORM_VARIABLE, texts[i].variable);
+    flag.initial = initial_value(opt, texts[i].initial);
+    flag.argument = opt->type == OPTION_SWITCH ? NULL : opt->argument;
+    flag.group = opt->scope == SCOPE_MEMBER ? GROUP_MEMBER : GROUP_TUNING;
+    flag.group = opt->scope == SCOPE_KEPT ? GROUP_TRANSACTIONS : flag.group;
+    flag.subcommands = opt == option_named("timeout") ? "run" : opt->subcommands; /* the others have the command's */
+    return flag;
+}
+
+const struct flag *flag_at(size_t number)
+{
+    if (flags[0].name == NULL) {
+        for (size_t i = 0; i < option_count; i++) {
+            flags[i] = flag_of_option(&option_table[i]);
+        }
+        memcpy(flags + option_count, own_flags, sizeof own_flags);
+    }
+    return number < option_count + OWN_FLAGS ? &flags[number] : NULL;
+}
+
+size_t flag_number(const struct flag *flag)
+{
+    return (size_t)(flag - flags);
+}
+
+bool command_is_among(const struct command *c, const char *names)
+{
+    for (const char *at = names; *at != '\0'; at += *at == ' ') {
+        size_t n = strcspn(at, " ");
+
+        if (n == strlen(c->name) && strncmp(at, c->name, n) == 0) {
+            return true;
+        }
+        at += n;
+    }
+    return false;
+}
+
+bool flag_belongs_to(const struct flag *flag, const struct command *c)
+{
+    return command_is_among(c, flag->subcommands);
+}
+
+const struct flag *flag_find(const struct command *c, const char *name, size_t n)
+{
+    const struct flag *flag;
+
+    for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+        if (strlen(flag->name) == n && memcmp(flag->name, name, n) == 0 && flag_belongs_to(flag, c)) {
+            break;
+        }
+    }
+    return flag;
+}
+
+const char *flag_group_title(enum flag_group group)
+{
+    static const char *const titles[GROUPS] = {
+        "Member flags", "Transaction flags", "Tuning flags", "Archive flags", "HTTP flags", "General flags"};
+
+    return titles[group];
+}

@@ -1,0 +1,74 @@
+/* flag_table - every flag of the command.
+ *
+ * The parser (flags.c), --help, the man page, the reference's tables and the bash completion (flag_documents.c) all
+ * come from this table. To add a flag, add a row that points at its field, and run tests/docs, which says how to bring
+ * the reference up to date. Main thread only. */
+#ifndef DUST_TOOLS_DUST_FLAG_TABLE_H
+#define DUST_TOOLS_DUST_FLAG_TABLE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "ext/member/option_table.h"
+#include "tools/dust/command.h"
+
+/* In the order of --help. The first three are the library's options, and the others name the struct of their fields. */
+enum flag_group {
+    GROUP_MEMBER,
+    GROUP_TRANSACTIONS,
+    GROUP_TUNING,
+    GROUP_ARCHIVE, /* struct archive_settings */
+    GROUP_HTTP,    /* struct http_options */
+    GROUP_COMMAND, /* struct request */
+    GROUPS
+};
+
+enum flag_kind {
+    FLAG_OPTION, /* the library parses it */
+    FLAG_URL,    /* may be repeated; it goes into request.urls */
+    FLAG_TEXT,   /* the field is a `const char *` */
+    FLAG_SWITCH, /* a bool */
+    FLAG_NUMBER, /* from here on a uint64_t */
+    FLAG_SIZE,
+    FLAG_DURATION, /* in ms */
+    FLAG_TIME      /* in microseconds since 1970 */
+};
+
+struct flag {
+    const char *name;
+    const char *argument;    /* NULL: it needs no value */
+    const char *subcommands; /* those that have the flag, separated by spaces */
+    enum flag_group group;
+    enum flag_kind kind;
+    size_t offset;
+    const char *help; /* one short line */
+    const char *more; /* further sentences for the manual, in Markdown; may be NULL, like the next three */
+    const char *variable;
+    const char *initial; /* the value if none is given */
+    const char *unset;   /* otherwise, what happens without one */
+    uint64_t min, max;
+    uint64_t bare_ms; /* of a duration: what a number without a unit counts; 0 if that is refused */
+    const struct member_option *option;
+};
+
+/* Returns the flag with this number, or NULL after the last. There are at most FLAGS_MAX. */
+const struct flag *flag_at(size_t number);
+size_t flag_number(const struct flag *flag);
+
+bool flag_belongs_to(const struct flag *flag, const struct command *c);
+
+/* Returns the subcommand's flag whose name is the n bytes at `name`, or NULL. */
+const struct flag *flag_find(const struct command *c, const char *name, size_t n);
+
+const char *flag_group_title(enum flag_group group);
+
+/* Is the subcommand among the names, which are separated by spaces? */
+bool command_is_among(const struct command *c, const char *names);
+
+#define DURATION_TEXT_SIZE 24
+
+/* Writes a duration in the largest unit that divides it. Returns `out`. */
+const char *duration_text(uint64_t ms, char out[DURATION_TEXT_SIZE]);
+
+#endif

@@ -1,0 +1,64 @@
+#include "tools/dust/help.h"
+
+#include <ctype.h>
+
+#include "tools/dust/command_table.h"
+#include "tools/dust/flag_table.h"
+
+#define NAME_COLUMNS 22
+
+void help_all(FILE *out)
+{
+    fputs("usage: dust SUBCOMMAND [ARGUMENT ...] [FLAG ...]\n\n", out);
+    fputs("Runs and manages the members of a replicated SQLite database.\n", out);
+    for (const struct command *c = command_table; c < command_table + COMMANDS; c++) {
+        if (c->heading != NULL) {
+            fprintf(out, "\n%s:\n", c->heading);
+        }
+        fprintf(out, "  %-9s %s\n", c->name, c->summary);
+    }
+    fputs("\nRun `dust SUBCOMMAND --help` for details, or `man dust` for the manual.\n", out);
+    fputs("`dust --version` prints the version.\n", out);
+}
+
+static void print_flag(const struct flag *flag, FILE *out)
+{
+    char name[128];
+
+    if (snprintf(name, sizeof name, "%s %s", flag->name, flag->argument != NULL ? flag->argument : "") > NAME_COLUMNS) {
+        fprintf(out, "  %s\n", name);
+        name[0] = '\0';
+    }
+    fprintf(out, "  %-*s %s", NAME_COLUMNS, name, flag->help);
+    if (flag->initial != NULL || flag->unset != NULL) {
+        fprintf(out, " (default %s)", flag->initial != NULL ? flag->initial : flag->unset);
+    }
+    fputc('\n', out);
+}
+
+void help_one(const struct command *c, FILE *out)
+{
+    const struct flag *flag, *example = NULL;
+
+    fprintf(out, "usage: dust %s %s\n\n%c%s.\n\n%s\n", c->name, c->synopsis, toupper((unsigned char)c->summary[0]),
+        c->summary + 1, c->details);
+    for (enum flag_group group = 0; group < GROUPS; group++) {
+        bool has_title = false;
+
+        for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
+            if (flag->group != group || !flag_belongs_to(flag, c)) {
+                continue;
+            }
+            if (!has_title) {
+                fprintf(out, "\n%s:\n", flag_group_title(group));
+            }
+            has_title = true;
+            example = example == NULL && flag->variable != NULL ? flag : example;
+            print_flag(flag, out);
+        }
+    }
+    if (example != NULL) {
+        fprintf(
+            out, "\nA flag such as %s can also be set by a variable, such as %s.\n", example->name, example->variable);
+    }
+}

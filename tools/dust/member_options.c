@@ -1,0 +1,190 @@
+#include "tools/dust/member_options.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "ext/member/misspelled.h"
+#include "tools/common/complain.h"
+#include "tools/dust/flag_table.h"
+#include "vfs/util/typed.h"
+
+static bool has_flag(const struct command *c, const struct member_option *opt)
+{
+    return command_is_among(c, opt->subcommands);
+}
+
+static bool makes_members(const struct command *c)
+{
+    return has_flag(c, option_named("bind"));
+}
+
+static int check(const struct member_option *opt, enum option_form form, const char *value, struct start_options *o)
+{
+    struct err e;
+
+    if (option_parse(opt, form, value, o, &e) == DUST_OK) {
+        return EXIT_OK;
+    }
+    return complain(opt->type >= OPTION_NUMBER && form == FORM_FLAG ? EXIT_USAGE : EXIT_FAILED, "%s", e.text);
+}
+
+int member_options_set(struct request *r, const struct member_option *opt, const char *value)
+{
+    struct start_options o = {.bind = NULL};
+
+    r->values[opt - option_table] = value;
+    return check(opt, FORM_FLAG, value, &o);
+}
+
+void member_options_set_timeout(struct request *r, uint64_t ms)
+{
+    static char nearest[OPTION_VALUE_MAX];
+    const struct member_option *opt = option_named("timeout");
+
+    r->timeout_ms = (int)ms;
+    r->timeout_given = true;
+    if (has_flag(r->command, opt) && ms >= opt->min) {
+        snprintf(nearest, sizeof nearest, "%u", ms < opt->max ? (unsigned)ms : opt->max);
+        r->values[opt - option_table] = nearest;
+    }
+}
+
+/* The library would log the same warning again, so this process forgets the variable unless it runs a program. */
+static void warn_of_misspelled_variables(const struct request *r)
+{
+    char name[256];
+    struct err e;
+
+    for (size_t i = 0; environ != NULL && environ[i] != NULL;) {
+        const char *entry = environ[i];
+
+        if (misspelled_variable(entry, &e)) {
+            complain(EXIT_OK, "warning: %s", e.text);
+            snprintf(name, sizeof name, "%.*s", (int)strcspn(entry, "="), entry);
+            if (r->command->id != COMMAND_RUN) {
+                unsetenv(name);
+            }
+        }
+        i += environ[i] == entry;
+    }
+}
+
+static int read_variable(struct request *r, const struct member_option *opt)
+{
+    const char *value = option_variable(opt);
+    struct start_options o = {.bind = NULL};
+    char name[OPTION_NAME_MAX];
+    int rv;
+
+    if (value == NULL || r->values[opt - option_table] != NULL) {
+        return EXIT_OK;
+    }
+    if (opt->scope == SCOPE_MEMBER && !has_flag(r->command, opt)) {
+        return complain(EXIT_OK, "warning: %s has no effect on `dust %s`. `dust serve` uses it",
+            option_spelling(opt, FORM_VARIABLE, name), r->command->name);
+    }
+    rv = check(opt, FORM_VARIABLE, value, &o);
+    if (rv == EXIT_OK && opt == option_named("timeout")) {
+        r->timeout_ms = (int)o.db.timeout_ms;
+    }
+    r->values[opt - option_table] = value; /* glibc's unsetenv and setenv do not free it */
+    return rv;
+}
+
+static bool goes_into_uri(const struct command *c, const struct member_option *opt)
+{
+    return c->id != COMMAND_RUN && opt->scope == (makes_members(c) ? SCOPE_MEMBER : SCOPE_KEPT);
+}
+
+/* Afterwards r->values has the option only if it goes into the URI. */
+static int pass_on(struct request *r, const struct member_option *opt)
+{
+    const char **value = &r->values[opt - option_table];
+    char name[OPTION_NAME_MAX];
+    int failed = 0;
+
+    option_spelling(opt, FORM_VARIABLE, name);
+    if (goes_into_uri(r->command, opt)) {
+        failed = unsetenv(name);
+    } else if (*value != NULL) {
+        failed = setenv(name, *value, 1);
+        *value = NULL;
+    }
+    return failed == 0 ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
+}
+
+static const char *value_of(const struct request *r, const char *name)
+{
+    return r->values[option_named(name) - option_table];
+}
+
+static void copy_fields(struct request *r)
+{
+    const char *role = value_of(r, "role");
+
+    r->bind = value_of(r, "bind");
+    r->join = value_of(r, "join");
+    r->keyfile = value_of(r, "keyfile");
+    r->may_bootstrap = value_of(r, "bootstrap_expect") != NULL;
+    r->role = role == NULL ? NULL : typed_is(role, "voter") ? "voter" : typed_is(role, "later") ? "later" : "standby";
+}
+
+/* Unless `join_timeout` is given, --timeout limits a join. Without either, a service waits as long as it takes. */
+static void default_join_timeout(struct request *r)
+{
+    const struct member_option *opt = option_named("join_timeout");
+    bool is_service = r->command->id == COMMAND_SERVE || r->command->id == COMMAND_RUN;
+    const char *db = getenv("DUST_DB");
+
+    if (is_service && r->join != NULL && value_of(r, "join_timeout") == NULL && value_of(r, "timeout") == NULL &&
+        (r->command->id == COMMAND_SERVE || r->db != NULL || !typed_is_blank(db))) {
+        r->values[opt - option_table] = "0";
+    }
+    if (r->join != NULL && value_of(r, "join_timeout") == NULL && r->command->id != COMMAND_RUN) {
+        r->values[opt - option_table] = value_of(r, "timeout");
+    }
+}
+
+/* run.c warns if `bind` or `join` is among them. */
+static void warn_without_patterns(const struct request *r)
+{
+    char flag[OPTION_NAME_MAX], variable[OPTION_NAME_MAX];
+
+    if (r->command->id != COMMAND_RUN || r->db != NULL || !typed_is_blank(getenv("DUST_DB")) || r->bind != NULL ||
+        r->join != NULL) {
+        return;
+    }
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if (opt->scope == SCOPE_MEMBER && r->values[opt - option_table] != NULL) {
+            complain(EXIT_OK, "warning: %s (%s) has no effect, because --db (DUST_DB) is missing. Add --db PATH",
+                option_spelling(opt, FORM_FLAG, flag), option_spelling(opt, FORM_VARIABLE, variable));
+        }
+    }
+}
+
+int member_options_finish(struct request *r)
+{
+    const struct command *c = r->command;
+    int rv = EXIT_OK;
+
+    r->join_is_flag = value_of(r, "join") != NULL;
+    if (makes_members(c)) {
+        warn_of_misspelled_variables(r);
+    }
+    for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {
+        rv = makes_members(c) || opt->scope == SCOPE_KEPT ? read_variable(r, opt) : EXIT_OK;
+    }
+    copy_fields(r);
+    warn_without_patterns(r);
+    default_join_timeout(r);
+    r->join_is_empty = r->join == NULL && getenv("DUST_JOIN") != NULL;
+    for (const struct member_option *opt = option_table; rv == EXIT_OK && opt < option_table + option_count; opt++) {
+        rv = pass_on(r, opt);
+    }
+    if (makes_members(c) && c->id != COMMAND_RUN) {
+        unsetenv("DUST_DB");
+    }
+    return rv;
+}
