@@ -7,7 +7,8 @@
  *   Two writers at once  flock() on the data directory orders them. Each changes only the options that it was given.
  *   A crash              The file is replaced atomically: a reader finds the old one or the new one.
  *   It cannot be read    The connection is refused: it might record SQL text or read stale data against the user's
- * will. An unknown name      The line is skipped. A later version of dust may have written it.
+ *                        will.
+ *   An unknown name      The line is skipped. A later version of dust may have written it.
  *
  * Any thread. */
 #ifndef DUST_EXT_MEMBER_KEPT_H

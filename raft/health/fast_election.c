@@ -11,7 +11,9 @@
  * each in its slot, for one election timeout.
  *
  *   following ──no connection, and quiet──▶ leader lost ──its slot──▶ pre-vote ──a majority agrees──▶ candidate
- * (libraft) ▲─────a connection, or a message───────┘                      └──▲ its next slot
+ *       ▲─────a connection, or a message───────┘                      └──▲ its next slot
+ *
+ * From "candidate" on, libraft does the rest.
  *
  * Safety does not depend on when a member campaigns. A voter agrees only if its own election timeout has expired by the
  * same rule (leader_lost in libraft/guard_recv.c), and a pre-vote changes nothing. A member that is wrong about its
@@ -19,11 +21,11 @@
  *
  * Failure cases
  *   - A connection breaks while the leader lives: it is made again within about 20 ms, and the leader's messages come
- * on a connection of their own.
+ *     on a connection of their own.
  *   - The leader's machine goes silent, or the network drops packets: TCP keeps the connections, and the normal
- * election timeout decides.
+ *     election timeout decides.
  *   - A stalled voter grants a pre-vote, then reads the leader's last message and refuses the vote. The candidate
- * starts another term once that voter has had time to notice again. It does the same after a split vote.
+ *     starts another term once that voter has had time to notice again. It does the same after a split vote.
  *   - Another process takes the leader's member over: it comes back as a follower, as after any restart. */
 #include "raft/health/fast_election.h"
 

@@ -19,8 +19,8 @@
  * Failure cases
  *   - The holder is silent for an election timeout: the lease is free again.
  *   - A large transaction is still arriving after the release. The next member waits as long as chunks come, so that
- * its transaction does not take that one's place. The leader gives up after an election timeout without a chunk, or
- * after ten if the holder is alive and says that it has something in flight.
+ *     its transaction does not take that one's place. The leader gives up after an election timeout without a chunk, or
+ *     after ten if the holder is alive and says that it has something in flight.
  *   - The leader changes. The new one grants nothing until it knows what is in flight, and then starts with the member
  *     that has something, so that writers see a pause and not an error. If several have, it picks the one that held the
  *     lease last, whose transactions are based on the others'.

@@ -14,7 +14,7 @@
  *
  * Failure cases
  *   - A request or a reply is lost, or the leader changes: the process asks again. A new leader that cannot tell
- * whether the standby at that address is the one that asks replaces it.
+ *     whether the standby at that address is the one that asks replaces it.
  *   - A request of a process that is long gone arrives late: it removes nobody, because the same process has to go on
  *     asking for an election timeout while the member is silent.
  *   - Too few voters are left to commit the removal, as in a cluster of two: the join fails at its deadline. */

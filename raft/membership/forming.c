@@ -17,7 +17,7 @@
  *
  * Failure cases
  *   - The founder loses its disk before there are three voters: the others learn it from its replies, and all start
- * over.
+ *     over.
  *   - It loses its disk later: the others elect a leader, which replaces it like any member.
  *   - A member stays down: the others wait for it, or for another new member. */
 #include <stdio.h>

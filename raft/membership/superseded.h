@@ -12,7 +12,7 @@
  *
  * Failure cases
  *   - Writes are accepted until the first call arrives. They stay in this member's files, where dust_recover finds
- * them.
+ *     them.
  *   - The `member` file cannot be written: the member stops all the same, and the next call stops it again. */
 #ifndef DUST_RAFT_MEMBERSHIP_SUPERSEDED_H
 #define DUST_RAFT_MEMBERSHIP_SUPERSEDED_H

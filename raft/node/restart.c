@@ -21,7 +21,7 @@
  * Invariants
  *   - What was applied stays applied: the next instance skips those entries (fsm_restart).
  *   - A member that went offline has acknowledged nothing that is not on its disk (libraft/guard.h), so it may come
- * back at any time. */
+ *     back at any time. */
 #include "raft/node/restart.h"
 
 #include <errno.h>

@@ -8,7 +8,7 @@
  *
  * Failure cases
  *   - The target is down or hangs: the smaller limits apply. Past them the log is compacted as if there were no
- * archiver, which then starts again from a snapshot.
+ *     archiver, which then starts again from a snapshot.
  *   - The archiver dies: its lag goes on growing in the list, so that monitoring notices.
  *   - Another process becomes the host: the list is empty until the next reports. */
 #include "raft/replication/archivers.h"

@@ -13,7 +13,8 @@
  *                 └──this member gained or lost the leadership
  *
  *   A round on the leader:    note the commit index, send RPC_CONFIRM_LEADER, wait for a majority of
- * RPC_LEADER_CONFIRMED. A round on a follower:    send RPC_READ_INDEX to the leader, wait for RPC_READ_INDEX_REPLY.
+ *                             RPC_LEADER_CONFIRMED.
+ *   A round on a follower:    send RPC_READ_INDEX to the leader, wait for RPC_READ_INDEX_REPLY.
  *
  * Invariants
  *   - Every reader in a round arrived before the round's first message left.
@@ -27,7 +28,7 @@
  * Failure cases
  *   - A message is lost: the round's messages are sent again after RESEND_MS.
  *   - The leader is not ready or has been deposed: it replies DUST_AGAIN or not at all, and it or its successor is
- * asked again.
+ *     asked again.
  *   - There is no leader: each reader waits until its own deadline.
  *   - A member restarts: its readers are gone, and replies to its old rounds match no new one.
  *   - A leader is stalled and then continues. A confirmation that it finds in its socket either belongs to no round any

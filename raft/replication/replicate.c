@@ -13,7 +13,7 @@
  *
  * Failure cases
  *   - Memory runs out: the request comes from a reserve, nothing is sent, and it completes with an error before the
- * event loop sleeps.
+ *     event loop sleeps.
  *   - A probe goes to a member that is down. Its request does not wait for the messages to leave, because it holds an
  *     array of all the entries that the member lacks, and after an error libraft would only probe again.
  *   - A message is lost: Raft resends it. */

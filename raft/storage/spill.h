@@ -14,7 +14,7 @@
  *
  * Failure cases
  *   - The disk is short of space, which the log and the checkpoint need more urgently: entries stay on the heap, and
- * the next large entries bring another attempt. The same happens if memory runs out.
+ *     the next large entries bring another attempt. The same happens if memory runs out.
  *
  * Event loop thread only. */
 #ifndef DUST_RAFT_STORAGE_SPILL_H

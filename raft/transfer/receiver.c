@@ -30,7 +30,7 @@
  *     follows. The leader slows its writers to avoid this (replication/throttle.c).
  *   - The replies switch to another version, or entries are applied here meanwhile: a new session starts from page 1.
  *   - The process crashes: `incoming` is discarded. app.db is at the old version or, through its journal, at the new
- * one, which fsm_find_start then finds in the `member` file. */
+ *     one, which fsm_find_start then finds in the `member` file. */
 #include "raft/transfer/receiver.h"
 
 #include <errno.h>

@@ -1,8 +1,8 @@
 /* The sending side of a snapshot transfer: the pages of one committed version, for a member that asks for them.
  *
- *   no session ──the first request with a new session number──▶ the head is pinned ──requests──▶ served from that
- * version A session ends with the same member's next session, after SESSION_MS of silence, or with the libraft
- * instance.
+ *   no session ──the first request with a new session number──▶ the head is pinned ──requests──▶ served from it
+ *
+ * A session ends with the same member's next session, after SESSION_MS of silence, or with the libraft instance.
  *
  * Invariant: all replies of one session come from one version, however long the transfer takes.
  *

@@ -10,7 +10,7 @@
  *
  * Failure cases
  *   - A lock cannot be taken, or a process runs a release without these locks: that process is not seen. The others
- * then checkpoint more often than they have to.
+ *     then checkpoint more often than they have to.
  *   - A lock cannot be tested: the member counts as used, so that nothing is moved or rewritten.
  *   - Two processes close their last connections at once: each unlocks before it tests, so at least one is the last.
  *   - The process forks: the child closes its copies of the descriptors.

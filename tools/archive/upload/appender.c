@@ -15,7 +15,7 @@
  *
  * Failure cases
  *   - Two writers are both told that their objects were new: each reads `latest` before it writes it, and so one of
- * them sees the other within ten seconds.
+ *     them sees the other within ten seconds.
  *   - A directory has none of these faults, and gets none of the extra requests.
  *
  * It also records where the commit times go back, as timeline.c describes. */
