@@ -158,21 +158,27 @@ def test_member_too_far_behind_for_the_log(box):
     """It was away while much was written and the log was cut: its pages are streamed, and only those that differ."""
     a, b, c = box.cluster(3)
     a.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, x)")
-    mb = scaled(24, 4)
+    mb = 24
     a.sql("WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < ?) "
           "INSERT INTO t(x) SELECT randomblob(10000) FROM r", mb * 104)
     box.same_files(a, b, c)
     leader = box.leader(a, b, c)
     victim, other = [m for m in (a, b, c) if m is not leader]
     victim.kill9()
-    sent = leader.status()["bytes_out"]
-    for i in range(scaled(60, 20)):
+    leader.sql("UPDATE t SET x = randomblob(10000) WHERE id <= 100")
+    missed = leader.one("SELECT dust_index()")
+    for i in range(300):
+        if leader.one("SELECT min(idx) FROM dust_log") > missed:
+            break
         leader.sql("UPDATE t SET x = randomblob(10000) WHERE id <= 100")
-    leader.checkpoint()
+    transfers = "SELECT value FROM dust_metrics WHERE name = 'transfers_sent'"
+    before, sent = leader.one(transfers), leader.status()["bytes_out"]
     victim.restart()
     victim.sql("INSERT INTO t(x) VALUES('from the one that was away')")
     box.same_files(a, b, c)
-    print("sent", leader.status()["bytes_out"] - sent)
+    assert leader.one(transfers) > before
+    # 1 MB of the pages differs. The entries that the leader's log still has, under 20 MB, follow them.
+    assert 1e6 < leader.status()["bytes_out"] - sent < mb * 1e6
 
 
 def test_past_the_lock_byte_page(box):
