@@ -26,7 +26,7 @@ def steps_of(page):
     """[commands, expected output] for each `sh` block."""
     steps = []
     for block in blocks(page.read_text()):
-        if block.heading == BUILD_HEADING:
+        if block.heading == BUILD_HEADING or block.language == "":  # the second is a picture
             continue
         if block.language == "sh":
             steps.append([block.text, ""])
