@@ -20,7 +20,7 @@ static int read_urls(const struct request *r, struct archiver_options *o)
 
     memcpy((void *)o->urls, (const void *)r->urls, sizeof r->urls);
     o->n_urls = r->n_urls;
-    if (r->n_urls != 0 || typed_is_blank(list) || !command_is_among(r->command, "serve run archive")) {
+    if (r->n_urls != 0 || list == NULL || typed_is_blank(list) || !command_is_among(r->command, "serve run archive")) {
         return EXIT_OK;
     }
     copy = strdup(list);
