@@ -145,6 +145,12 @@ if archive_found
     install: true,
   )
 endif
+configure_file(
+  input: systemd_unit,
+  output: 'dust@.service',
+  configuration: {'bindir': bindir},
+  install_dir: get_option('prefix') / 'lib' / 'systemd' / 'system',
+)
 
 if get_option('tests')
   subdir('tests')

@@ -52,7 +52,8 @@ SECTIONS = {
         'until_true "dust status app.db | grep -q \'Not a directory\'"\n', "",
         r"failing.*Not a directory.*status 0\n$"),
     ("operations", "Losing the majority"): (
-        TWO + "kill_all\n", SHOW + "dust members app.db --json\n", r"term.*status 0\n.*status 0\n.*tea.*\[\n[^\n]*\n\]"),
+        TWO + "kill_all\n", SHOW + "dust members app.db --json\n",
+        r"term.*status 0\n.*status 0\n.*tea.*\[\n[^\n]*\n\]"),
 }
 
 
