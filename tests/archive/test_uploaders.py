@@ -164,6 +164,26 @@ def test_a_late_upload_of_a_member_that_took_over_leaves_no_hole(box, fake_s3):
     assert values(box, url) == [0, 1, 2, 3, 4] and "ok: " in dust("verify", url)
 
 
+def test_two_members_that_begin_the_log_at_once_leave_no_hole(box, fake_s3):
+    """The start at the lower index arrives last."""
+    url, fake_s3.conditions = "s3://b/p", "ignored"
+    a, b = members = box.cluster(2)
+    a.sql("CREATE TABLE t(x)")
+    late = fake_s3.hold("/log/")
+    first = archiver(box, a, url)
+    late.wait()
+    first.kill9()
+    insert(a, 1, 2)
+    box.settle(*members)
+    snapshot = fake_s3.hold("/pages/")
+    second = archiver(box, b, url)
+    snapshot.wait()
+    late.release()
+    snapshot.release()
+    second.says("is complete").stop()
+    assert values(box, url) == [1, 2] and "ok: " in dust("verify", url)
+
+
 @pytest.mark.parametrize("pause", [0.01, 1.2], ids=["many writes", "few writes"])
 def test_one_member_uploads_where_conditions_are_ignored(box, fake_s3, pause):
     url, fake_s3.conditions = "s3://b/p", "ignored"

@@ -16,6 +16,8 @@
  * Failure cases
  *   - Two writers are both told that their objects were new: each reads `latest` before it writes it, and so one of
  *     them sees the other within ten seconds.
+ *   - Two members begin the log at once, at different indexes: the one with the later start reads it back when there
+ *     is a snapshot, and writes it again if it was replaced.
  *   - A directory has none of these faults, and gets none of the extra requests.
  *
  * It also records where the commit times go back, as timeline.c describes. */
@@ -66,8 +68,33 @@ static int put_object(struct appender *p, struct header *h, const struct buffer 
 
 int appender_put(struct appender *p, struct header *h, struct err *e)
 {
+    int rv;
+
     h->last_jump = p->tip->exists ? p->tip->header.last_jump : 0;
-    return put_object(p, h, NULL, e);
+    rv = put_object(p, h, NULL, e);
+    if (rv == DUST_OK && h->kind == OBJECT_START) {
+        p->must_confirm_start = p->archive->target->may_replace;
+        p->start = *h;
+    }
+    return rv;
+}
+
+int appender_confirm_start(struct appender *p, struct err *e)
+{
+    struct name name = name_of_log(p->archive->generation.number, 0);
+    struct header found;
+    int rv;
+
+    if (!p->must_confirm_start || !vid_equal(&p->start.cluster, &p->archive->generation.cluster)) {
+        return DUST_OK;
+    }
+    rv = archive_get_header(p->archive, name, &found, e);
+    if (rv == DUST_OK && found.to.at.index < p->start.to.at.index) {
+        rv = archive_put(p->archive, name, &p->start, NULL, PUT_REPLACE, e);
+    }
+    rv = is_damage(rv) ? DUST_OK : rv;
+    p->must_confirm_start = rv != DUST_OK;
+    return rv;
 }
 
 static bool follows_tip(const struct appender *p)

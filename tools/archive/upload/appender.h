@@ -16,6 +16,9 @@ struct appender {
     bool has_marked;
     struct header marked; /* what it last wrote to `latest` */
 
+    bool must_confirm_start; /* it has written this start, and not read it back: */
+    struct header start;
+
     bool is_unsettled; /* the outcome of this request is not known: */
     struct name name;
     struct header header;
@@ -37,6 +40,9 @@ int appender_settle(struct appender *p, struct err *e);
 
 /* Writes the start or a gap. DUST_EXISTS: another writer was faster. */
 int appender_put(struct appender *p, struct header *h, struct err *e);
+
+/* Some time after it has written the start: writes it again if another writer's earlier start has replaced it. */
+int appender_confirm_start(struct appender *p, struct err *e);
 
 /* Writes some or all of the records that follow the tip, and sets *is_whole. `h` has the member and the snapshot.
  * DUST_EXISTS: the log has gone on. */

@@ -501,6 +501,7 @@ static int step(struct shipper *s, bool *has_more, struct err *e)
     int rv = s->db == NULL ? source_open(s->options, &s->db, e) : DUST_OK;
 
     rv = rv == DUST_OK && !s->is_attached ? attach(s, e) : rv;
+    rv = rv == DUST_OK && s->now.snapshot != 0 ? appender_confirm_start(&s->appender, e) : rv;
     if (rv != DUST_OK || !s->tip.exists) {
         return rv == DUST_OK ? begin_from_snapshot(s, e) : rv;
     }
