@@ -197,6 +197,20 @@ def test_a_generation_stays_as_long_as_one_before_it(box, url):
     assert values(box, url, "--at", "204h ago") == [-9]
 
 
+def test_the_age_of_a_copy_is_not_taken_for_the_end_of_its_original(box, url):
+    """The original's last writes have a wrong time, so only its successor shows when it ended."""
+    assert start_without_a_disk(box, url, -3.5).returncode == 0
+    original, copy = box.path("day-3.5.db"), box.path("copy.db")
+    dust("restore", url, copy, "--bind", address(), env=clock("-3.499d"))
+    dust("archive", copy, "--to", url, "--once", env=clock("-3.499d"))
+    for value, offset in (1, "-2.6d"), (2, "+365d"):
+        dust("sql", f"INSERT INTO t VALUES({value})", original, env=clock(offset))
+        dust("archive", original, "--to", url, "--once", env=clock(offset))
+    for day in -2.5, -1.5, -0.45:
+        assert start_without_a_disk(box, url, day).returncode == 0
+    assert values(box, url, "--generation", "1") == [-3.5, 1, 2]
+
+
 def start_without_a_disk(box, url, day, keep="3d"):
     path = box.path(f"day{day}.db")
     return attempt("run", "--db", path, "--bind", address(), "--archive", url, "--restore-if-empty", "--keep", keep,

@@ -185,6 +185,7 @@ struct ancestry {
     struct generation own;
     struct snapshot_list times; /* when each earlier one began, with its number as the index; then the own snapshots */
     size_t n_earlier;
+    struct numbers follows; /* for each earlier one, the generation that was the current one when it began */
 };
 
 static int read_ancestry(struct archive *a, struct ancestry *out, struct err *e)
@@ -200,6 +201,7 @@ static int read_ancestry(struct archive *a, struct ancestry *out, struct err *e)
         rv = generation_enter(a, (unsigned)all.at[i], e);
         if (rv == DUST_OK) {
             out->times.at[out->times.n++].id = (struct snapshot_id){all.at[i], a->generation.created_us, 0};
+            rv = numbers_add(&out->follows, a->generation.earlier) ? DUST_OK : out_of_memory(e);
         }
         rv = is_damage(rv) ? DUST_OK : rv;
     }
@@ -211,6 +213,18 @@ static int read_ancestry(struct archive *a, struct ancestry *out, struct err *e)
     return rv;
 }
 
+/* The place of the last generation that began while this one was current. Those before it may be test copies. */
+static size_t successor_of(const struct ancestry *y, size_t place)
+{
+    uint64_t number = y->times.at[place].id.index;
+    size_t last = y->n_earlier;
+
+    while (last > place + 1 && (last == y->n_earlier ? y->own.earlier : y->follows.at[last]) != number) {
+        last--;
+    }
+    return last;
+}
+
 /* Has it been followed by another, and silent since `last_us`, for this long? The generations' beginnings confirm the
  * time like snapshots do, so that those of a cluster which is restored at every start expire too. */
 static int check_is_old(
@@ -220,7 +234,8 @@ static int check_is_old(
     struct base base;
     int rv = ages_find_base(y->limits->ages, &y->times, keep_ms, &base, e);
 
-    *is_old = (base.id != NULL && base.id > &y->times.at[place].id && last_us + keep_ms * 1000 <= base.now_us) ||
+    *is_old = (base.id != NULL && base.id >= &y->times.at[successor_of(y, place)].id &&
+                  last_us + keep_ms * 1000 <= base.now_us) ||
               (own->id != NULL &&
                   (last_us > y->own.created_us ? last_us : y->own.created_us) + keep_ms * 1000 <= own->now_us);
     return rv;
@@ -328,6 +343,7 @@ static int expire_predecessors(struct expiry *x, struct archive *a, const struct
     }
     snapshot_list_free(&pieces);
     snapshot_list_free(&y.times);
+    numbers_free(&y.follows);
     return rv;
 }
 
