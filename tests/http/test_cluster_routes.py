@@ -62,7 +62,7 @@ def test_status(server):
 
 def test_parts_of_status(server):
     assert server.get("/status?key=store.raft.state").text == '"Leader"'
-    assert list(server.get("/status?key=dust").json) == ["version", "status", "metrics", "members"]
+    assert list(server.get("/status?key=dust").json) == ["version", "status", "metrics", "members", "archives"]
     for key in ("nothing", "store.nothing", "store.raft.state.more", "store.", "store.nodes.0", "dusty", "x" * 5000):
         assert server.get("/status?key=" + key).text == "{}"
     assert "store" in server.get("/status/?key=").json
@@ -159,7 +159,8 @@ def test_without_a_leader(servers):
             wait_until("it serves", lambda: "HTTP API at" in c.log() and c.get("/readyz?noleader").status == 200)
         store = c.get("/status").json["store"]
         assert store["leader"] == {"node_id": "", "addr": ""} and store["ready"] is False
-        assert [n["leader"] for n in c.get("/nodes").json.values()] == [False] * 3
+        nodes = c.get("/nodes?nonvoters").json  # after the restart, it may not know that its promotion is committed
+        assert [n["leader"] for n in nodes.values()] == [False] * 3
         for path in ("/readyz", "/readyz?sync"):
             reply = c.get(path)
             assert (reply.status, reply.text) == (503, "[+]node ok\n[+]leader does not exist")
