@@ -5,7 +5,7 @@
  * Invariants
  *   - Nothing is deleted unless the base has all of its pieces.
  *   - `oldest` names the base before the first deletion, so readers can tell what has expired from what is missing.
- *   - The objects in snapshots/ go first. So whatever follows one that is still there can be restored.
+ *   - The objects in snapshots/ go first. So every point after a remaining snapshot can be restored.
  *   - Generations go oldest first, because a restore by time finds each through the one after it.
  *   - The log says what is deleted before anything is.
  *
@@ -255,7 +255,7 @@ static int borrow_retention(struct archive *a, const struct ancestry *y, uint64_
     return rv;
 }
 
-/* `a` is in the generation at this place. One that is damaged stays too, but does not count as kept. */
+/* `a` is in the generation at this place. A damaged generation is not deleted, and does not set *is_kept. */
 static int expire_generation(
     struct expiry *x, struct archive *a, const struct ancestry *y, size_t place, bool *is_kept, struct err *e)
 {
