@@ -1,4 +1,4 @@
-"""Checks that docs/reference.md explains every name that a user can meet.
+"""Checks that docs/reference.md explains every name that a user can meet, and ext/member/README.md every data file.
 
 The names come from a running member or from the source, never from a list here. A name counts as explained if it is
 in the first cell of a table row, under the right heading, and the row has more text. Each extraction must find a
@@ -16,6 +16,7 @@ from cluster import LIB, PYTHON, SLOW, Box, child_env
 from manual import ROOT, section, table_rows
 
 REFERENCE = (ROOT / "docs" / "reference.md").read_text()
+DATA_DIRECTORY = (ROOT / "ext" / "member" / "README.md").read_text()
 COMMAND = ["tools/common", "tools/run", "tools/dust"]
 
 # Runs in a child process, because a member stays up until its process exits.
@@ -65,18 +66,18 @@ def numbered(name):
     return re.sub(r"(?<=[_-])(\d+|%[du])$", "N", name)
 
 
-def explained(heading):
+def explained(heading, page=REFERENCE):
     """The names that have a row under the heading: the first word of each code span in the row's first cell."""
     return {re.split(r"[ (]", span)[0]
-            for cells in table_rows(section(REFERENCE, heading)) if len(cells[-1]) > 5
+            for cells in table_rows(section(page, heading)) if len(cells[-1]) > 5
             for span in re.findall(r"`([^`]+)`", cells[0])}
 
 
-def assert_explained(names, heading, at_least):
+def assert_explained(names, heading, at_least, page=REFERENCE):
     names = set(names)
     assert len(names) >= at_least, f"found only {sorted(names)}; has the source changed its shape?"
-    missing = sorted(names - explained(heading))
-    assert not missing, f"docs/reference.md does not explain {missing} under {heading!r}"
+    missing = sorted(names - explained(heading, page))
+    assert not missing, f"the page {page.splitlines()[0]!r} does not explain {missing} under {heading!r}"
 
 
 def test_sql_functions(member):
@@ -129,7 +130,7 @@ def test_options():
     for name, kind, scope, argument, initial, least, most, _ in option_table():
         default, documented_scope, meaning = documented.pop(
             f"`{name}`, `DUST_{name.upper()}`, `--{name.replace('_', '-')}`")
-        assert documented_scope == scope.lower(), name
+        assert documented_scope == {"HOST": "host process"}.get(scope, scope.lower()), name
         if kind == "CHOICE":
             assert default == f"`{initial.split('_')[1].lower()}`", name
             assert [value for value in argument.split("|") if f"`{value}`" not in meaning] == []
@@ -152,7 +153,7 @@ def test_which_subcommands_take_an_option():
 
 def test_environment_variables():
     names = re.findall(r'\b(?:[gs]etenv|variable)\("(\w+)"', source("vfs", "raft", "ext", *COMMAND))
-    of_flags = {"DUST_" + row[0].upper() for row in option_table()} | explained("Flags") - {"DUST_ARCHIVE"}
+    of_flags = {"DUST_" + row[0].upper() for row in option_table()} | explained("Flags")
     assert_explained(set(names) - of_flags, "Environment variables", 6)
 
 
@@ -188,4 +189,4 @@ def test_error_codes():
 
 def test_files(member):
     names = [numbered(name) for name in member["files"] if not name.endswith(".new")]
-    assert_explained(names, "Files", 8)
+    assert_explained(names, "Files", 8, DATA_DIRECTORY)
