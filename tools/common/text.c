@@ -2,38 +2,19 @@
 #include "tools/common/text.h"
 
 #include <stdbool.h>
-#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/common/utf8.h"
+
 #define ESCAPE_SIZE 4 /* of \xNN */
 
-/* Decodes the character at the start of the `n` bytes. Returns its length, or 0 if the bytes are not UTF-8. */
-static size_t decode(const unsigned char *bytes, size_t n, uint32_t *code)
+/* `length` is that of the character at p, or 0 for a byte that is not UTF-8, which is taken for Latin-1. */
+static bool is_control(const unsigned char *p, size_t length)
 {
-    static const uint32_t smallest[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t length = bytes[0] >= 0xf0 ? 4 : bytes[0] >= 0xe0 ? 3 : 2;
+    unsigned char code = length == 2 && p[0] == 0xc2 ? p[1] : p[0];
 
-    *code = bytes[0];
-    if (bytes[0] < 0x80) {
-        return 1;
-    }
-    if (bytes[0] < 0xc0 || bytes[0] >= 0xf8 || length > n) {
-        return 0;
-    }
-    *code &= 0xffu >> (length + 1);
-    for (size_t i = 1; i < length; i++) {
-        if ((bytes[i] & 0xc0) != 0x80) {
-            return 0;
-        }
-        *code = *code << 6 | (bytes[i] & 0x3fu);
-    }
-    return *code < smallest[length] || *code > 0x10ffff || (*code >= 0xd800 && *code <= 0xdfff) ? 0 : length;
-}
-
-static bool is_control(uint32_t code)
-{
     return code < 0x20 || (code >= 0x7f && code < 0xa0);
 }
 
@@ -46,9 +27,8 @@ char *text_printable(const char *text, size_t n, FILE *out)
         return NULL;
     }
     for (size_t at = 0; at < n;) {
-        uint32_t code;
-        size_t length = decode(bytes + at, n - at, &code);
-        bool escape = length != 0 ? is_control(code) : is_control(bytes[at]) || isatty(fileno(out));
+        size_t length = utf8_character_size(bytes + at, n - at);
+        bool escape = is_control(bytes + at, length) || (length == 0 && isatty(fileno(out)));
 
         for (size_t stop = at + (length != 0 ? length : 1); at < stop; at++) {
             if (text[at] == '\t' || text[at] == '\n' || text[at] == '\r') {
@@ -88,20 +68,16 @@ void print_line(const char *fmt, ...)
 void print_json_text(const char *text, int n)
 {
     putchar('"');
-    for (size_t at = 0; at < (size_t)n;) {
-        uint32_t code;
-        size_t length = decode((const unsigned char *)text + at, (size_t)n - at, &code);
+    for (const unsigned char *p = (const unsigned char *)text, *end = p + n; p < end;) {
+        size_t length = utf8_character_size(p, (size_t)(end - p));
+        char escaped[JSON_ESCAPE_MAX];
 
-        if (length == 0) {
-            fputs("\\ufffd", stdout);
-        } else if (is_control(code)) {
-            printf("\\u%04x", code);
-        } else if (code == '"' || code == '\\') {
-            printf("\\%c", text[at]);
+        if (length == 0 || is_control(p, length) || *p == '"' || *p == '\\') {
+            fwrite(escaped, 1, json_escape(length == 0 ? UTF8_REPLACEMENT : p[length - 1], escaped), stdout);
         } else {
-            fwrite(text + at, 1, length, stdout);
+            fwrite(p, 1, length, stdout);
         }
-        at += length != 0 ? length : 1;
+        p += length != 0 ? length : 1;
     }
     putchar('"');
 }

@@ -5,45 +5,18 @@
 #include <strings.h>
 #include <time.h>
 
+#include "tools/common/scan.h"
 #include "vfs/util/quantity.h"
 
 #define SPACE " \t\r\n"
-#define DIGITS "0123456789"
-
-/* Reads exactly `n` digits. */
-static bool read_digits(const char **text, size_t n, int *out)
-{
-    if (strspn(*text, DIGITS) < n) {
-        return false;
-    }
-    for (*out = 0; n > 0; n--) {
-        *out = *out * 10 + (*(*text)++ - '0');
-    }
-    return true;
-}
-
-static bool read_one_of(const char **text, const char *characters)
-{
-    bool found = **text != '\0' && strchr(characters, **text) != NULL;
-
-    *text += found;
-    return found;
-}
 
 /* The digits after a decimal point, if there is one, in millionths. */
 static bool read_fraction(const char **text, const char *separators, uint64_t *millionths)
 {
-    *millionths = 0;
-    if (!read_one_of(text, separators)) {
-        return true;
-    }
-    if (!isdigit((unsigned char)**text)) {
-        return false;
-    }
-    for (uint64_t place = 100000; isdigit((unsigned char)**text); place /= 10) {
-        *millionths += place * (uint64_t)(*(*text)++ - '0');
-    }
-    return true;
+    bool has_point = scan_one_of(text, separators), has_digits = isdigit((unsigned char)**text);
+
+    *millionths = has_point ? (uint64_t)scan_fraction(text, 1000000) : 0;
+    return !has_point || has_digits;
 }
 
 static bool is_word(const char *text, const char *word)
@@ -75,12 +48,12 @@ static bool read_zone(const char **text, int *seconds)
     }
     *text += strspn(*text, SPACE);
     sign = **text == '-' ? -1 : 1;
-    if (!read_one_of(text, "+-") || !read_digits(text, 2, &hours) ||
-        ((read_one_of(text, ":") || isdigit((unsigned char)**text)) && !read_digits(text, 2, &minutes))) {
+    if (!scan_one_of(text, "+-") || !scan_digits(text, 2, 23, &hours) ||
+        ((scan_one_of(text, ":") || isdigit((unsigned char)**text)) && !scan_digits(text, 2, 59, &minutes))) {
         return false;
     }
     *seconds = sign * (hours * 3600 + minutes * 60);
-    return hours < 24 && minutes < 60;
+    return true;
 }
 
 /* The time of day, with or without seconds and colons. */
@@ -89,17 +62,17 @@ static bool read_clock(const char **text, struct tm *tm, uint64_t *millionths)
     bool has_colons;
 
     *millionths = 0;
-    if (!read_digits(text, 2, &tm->tm_hour)) {
+    if (!scan_digits(text, 2, 23, &tm->tm_hour)) {
         return false;
     }
-    has_colons = read_one_of(text, ":");
-    if (!read_digits(text, 2, &tm->tm_min)) {
+    has_colons = scan_one_of(text, ":");
+    if (!scan_digits(text, 2, 59, &tm->tm_min)) {
         return false;
     }
-    if (has_colons ? !read_one_of(text, ":") : !isdigit((unsigned char)**text)) {
+    if (has_colons ? !scan_one_of(text, ":") : !isdigit((unsigned char)**text)) {
         return true;
     }
-    return read_digits(text, 2, &tm->tm_sec) && tm->tm_sec <= 60 && read_fraction(text, ".,", millionths);
+    return scan_digits(text, 2, 60, &tm->tm_sec) && read_fraction(text, ".,", millionths);
 }
 
 static bool read_year(const char **text, struct tm *tm)
@@ -136,15 +109,14 @@ static bool parse_in_format(const char *text, const char *date, uint64_t *time_u
     seconds = (int64_t)timegm(&tm) - zone;
     *time_us = seconds < 0 ? 0 : (uint64_t)seconds * 1000000 + millionths;
     /* timegm makes a date such as 30 February into another one. */
-    return is_word(text, "") && tm.tm_mon == given.tm_mon && tm.tm_mday == given.tm_mday &&
-           tm.tm_hour == given.tm_hour && tm.tm_min == given.tm_min;
+    return is_word(text, "") && tm.tm_mon == given.tm_mon && tm.tm_mday == given.tm_mday;
 }
 
 /* Seconds since 1970, after an @, as `date` takes them. */
 static bool parse_seconds(const char *text, uint64_t *time_us)
 {
     uint64_t seconds = 0, millionths;
-    size_t n = read_one_of(&text, "@") ? strspn(text, DIGITS) : 0;
+    size_t n = scan_one_of(&text, "@") ? strspn(text, DIGITS) : 0;
 
     if (n == 0 || n > 11) {
         return false;

@@ -7,6 +7,8 @@
 #include <stdint.h>
 
 #define UTF8_CHARACTER_MAX 4
+#define UTF8_REPLACEMENT 0xfffd
+#define JSON_ESCAPE_MAX 6u
 #define UTF8_BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 /* The size of the character at p, or 0 if it is not valid. `left` is at least 1. */
@@ -19,6 +21,9 @@ bool is_utf8(const void *text, size_t size);
 
 /* Writes a code point of up to U+10FFFF, and returns its size. */
 size_t utf8_encode(uint32_t code, char out[UTF8_CHARACTER_MAX]);
+
+/* Writes the escape for a code point of up to U+FFFF in a JSON string, and returns its size. */
+size_t json_escape(uint16_t code, char out[JSON_ESCAPE_MAX]);
 
 /* Both count from 1, and the column counts characters. */
 struct text_place {

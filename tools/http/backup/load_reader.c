@@ -3,7 +3,6 @@
  * trigger one that follows "; END". */
 #include "tools/http/backup/load_reader.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <sqlite3.h>
 #include <stdbool.h>
@@ -13,31 +12,13 @@
 #include <unistd.h>
 
 #include "tools/common/utf8.h"
+#include "tools/http/util/keywords.h"
 
 #define FIRST_ROOM ((size_t)256 << 10)
 
-/* The end of the comment at p, or p if there is none. An open one ends with the text. */
-static char *skip_comment(char *p)
-{
-    char *end;
-
-    if (p[0] == '-' && p[1] == '-') {
-        return strchrnul(p, '\n');
-    }
-    if (p[0] != '/' || p[1] != '*') {
-        return p;
-    }
-    end = strstr(p + 2, "*/");
-    return end != NULL ? end + 2 : p + strlen(p);
-}
-
 static char *skip_blank(char *p)
 {
-    for (char *before = NULL; p != before;) {
-        before = p;
-        p = isspace((unsigned char)*p) ? p + 1 : skip_comment(p);
-    }
-    return p;
+    return p + sql_blank_size(p);
 }
 
 /* The next semicolon outside quotes and comments, or the end of the text. */
@@ -49,7 +30,7 @@ static char *find_semicolon(char *p)
             return p;
         }
         if (*p == '-' || *p == '/') {
-            char *end = skip_comment(p);
+            char *end = skip_blank(p);
 
             p = end != p ? end : p + 1;
         } else {

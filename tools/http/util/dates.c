@@ -4,21 +4,14 @@
 #include <string.h>
 #include <time.h>
 
+#include "tools/common/scan.h"
+
 #define FRACTION_MAX 9u
 #define SECONDS_MAX INT64_C(1000000000000)
 
-/* If the text at *p is `before` and a number of two digits up to `max`, it moves past them. */
-static bool take(const char **p, const char *before, int max, int *value)
+static bool scan_hours_and_minutes(const char **p, int *hours, int *minutes)
 {
-    size_t n = strlen(before);
-    const char *d = *p + (strncmp(*p, before, n) == 0 ? n : 0);
-
-    if (d != *p + n || d[0] < '0' || d[0] > '9' || d[1] < '0' || d[1] > '9' || (d[0] - '0') * 10 + d[1] - '0' > max) {
-        return false;
-    }
-    *value = (d[0] - '0') * 10 + d[1] - '0';
-    *p = d + 2;
-    return true;
+    return scan_digits(p, 2, 23, hours) && scan_one_of(p, ":") && scan_digits(p, 2, 59, minutes);
 }
 
 static int days_in(int year, int month)
@@ -40,35 +33,28 @@ static void format(const struct tm *t, const char *fraction, size_t digits, cons
 bool date_from_text(const char *text, size_t n, char out[DATE_MAX])
 {
     const char *p = text, *fraction = "", *zone;
-    int century, year, month, hours = 0, minutes = 0;
+    int year = 0, month = 0, hours = 0, minutes = 0;
     struct tm t = {0};
     size_t digits = 0;
+    bool ok = scan_digits(&p, 4, 9999, &year) && scan_one_of(&p, "-") && scan_digits(&p, 2, 12, &month) &&
+              scan_one_of(&p, "-") && scan_digits(&p, 2, days_in(year, month), &t.tm_mday) && t.tm_mday != 0;
 
-    if (!take(&p, "", 99, &century) || !take(&p, "", 99, &year) || !take(&p, "-", 12, &month) ||
-        !take(&p, "-", days_in(century * 100 + year, month), &t.tm_mday) || t.tm_mday == 0) {
-        return false;
-    }
-    t.tm_year = century * 100 + year - 1900;
+    t.tm_year = year - 1900;
     t.tm_mon = month - 1;
-    if (take(&p, " ", 23, &t.tm_hour) || take(&p, "T", 23, &t.tm_hour)) {
-        if (!take(&p, ":", 59, &t.tm_min)) {
-            return false;
-        }
-        if (take(&p, ":", 59, &t.tm_sec) && *p == '.') {
+    if (ok && scan_one_of(&p, " T")) {
+        ok = scan_hours_and_minutes(&p, &t.tm_hour, &t.tm_min);
+        if (ok && scan_one_of(&p, ":")) {
+            ok = scan_digits(&p, 2, 59, &t.tm_sec);
             fraction = p + 1;
-            digits = strspn(fraction, "0123456789");
+            digits = *p == '.' ? strspn(fraction, DIGITS) : 0;
             p += digits > 0 && digits <= FRACTION_MAX ? 1 + digits : 0;
         }
     }
     zone = p;
-    if (take(&p, "+", 23, &hours) || take(&p, "-", 23, &hours)) {
-        if (!take(&p, ":", 59, &minutes)) {
-            return false;
-        }
-    } else {
-        p += *p == 'Z';
+    if (ok && !scan_one_of(&p, "Z") && scan_one_of(&p, "+-")) {
+        ok = scan_hours_and_minutes(&p, &hours, &minutes);
     }
-    if (p != text + n) {
+    if (!ok || p != text + n) {
         return false;
     }
     format(&t, fraction, digits, hours != 0 || minutes != 0 ? zone : "Z", out);

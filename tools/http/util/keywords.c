@@ -5,7 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
-#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+#include "tools/common/utf8.h"
 
 /* A word, a quoted string or name, or one other byte. It is empty at the end of the statement. */
 struct token {
@@ -13,8 +13,10 @@ struct token {
     size_t size;
 };
 
-static const char *skip_space(const char *p)
+size_t sql_blank_size(const char *sql)
 {
+    const char *p = sql;
+
     for (;;) {
         if (*p == ' ' || (*p >= '\t' && *p <= '\r')) {
             p++;
@@ -24,12 +26,18 @@ static const char *skip_space(const char *p)
             const char *end = strstr(p + 2, "*/");
 
             p = end != NULL ? end + 2 : p + strlen(p);
-        } else if (*p == BYTE_ORDER_MARK[0] && strncmp(p, BYTE_ORDER_MARK, strlen(BYTE_ORDER_MARK)) == 0) {
-            p += strlen(BYTE_ORDER_MARK);
         } else {
-            return p;
+            return (size_t)(p - sql);
         }
     }
+}
+
+static const char *skip_space(const char *p)
+{
+    for (p += sql_blank_size(p); *p == UTF8_BYTE_ORDER_MARK[0] && strncmp(p, UTF8_BYTE_ORDER_MARK, 3) == 0;) {
+        p += 3 + sql_blank_size(p + 3);
+    }
+    return p;
 }
 
 const char *sql_skip_blanks(const char *sql)

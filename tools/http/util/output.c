@@ -11,7 +11,6 @@
 #define FIRST_ROOM 1024u
 #define INDENT 4u
 #define PART 6144u /* bytes of a value; a multiple of 3 for base64 */
-#define ESCAPE_MAX 6u
 
 void output_free(struct output *o)
 {
@@ -192,24 +191,6 @@ void output_real(struct output *o, double value)
 
 /* ---- strings and blobs ---- */
 
-static char *escape(char *p, unsigned char c)
-{
-    static const char plain[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt", hex[] = "0123456789abcdef";
-    const char *known = memchr(plain, c, sizeof plain - 1);
-
-    *p++ = '\\';
-    if (known != NULL) {
-        *p++ = letters[known - plain];
-    } else if (c >= 0x80) {
-        p = mempcpy(p, "ufffd", 5);
-    } else {
-        p = mempcpy(p, "u00", 3);
-        *p++ = hex[c >> 4];
-        *p++ = hex[c & 15];
-    }
-    return p;
-}
-
 /* Opens the quotes if this is the first part. Returns the offset at which the part should end. */
 static size_t begin_part(struct output *o, size_t size, size_t done)
 {
@@ -222,7 +203,7 @@ static size_t begin_part(struct output *o, size_t size, size_t done)
 size_t output_string_part(struct output *o, const unsigned char *bytes, size_t size, size_t done)
 {
     size_t end = begin_part(o, size, done);
-    char *start = reserve(o, (end - done) * ESCAPE_MAX + 1), *p = start;
+    char *start = reserve(o, (end - done) * JSON_ESCAPE_MAX + 1), *p = start;
 
     if (start == NULL) {
         return size;
@@ -238,7 +219,7 @@ size_t output_string_part(struct output *o, const unsigned char *bytes, size_t s
             p = mempcpy(p, bytes + done, n);
             done += n;
         } else {
-            p = escape(p, c);
+            p += json_escape(c < 0x80 ? c : UTF8_REPLACEMENT, p);
             done++;
         }
     }
