@@ -247,6 +247,15 @@ def test_dust_run_restores_and_archives(box, url):
     assert (done.returncode, done.stdout) == (1, "") and "/pages/" in done.stderr
 
 
+@pytest.mark.parametrize("is_member", [True, False])
+def test_dust_run_refuses_a_foreign_file_in_one_line(box, url, is_member):
+    site = lost_site(box, url)
+    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.binds[0]} if is_member else None).result()
+    done = run(site, url, START_UP, "--restore-if-empty")
+    assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1), done.stderr
+    assert "was not restored" in done.stderr
+
+
 def test_dust_run_archives_what_a_short_program_wrote(box, url):
     site = Site(box, url)
     for value in (1, 2):

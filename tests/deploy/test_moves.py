@@ -208,6 +208,15 @@ def test_a_wiped_first_member_stops_and_says_how_to_rejoin(three):
     three.all_write()
 
 
+def test_serve_logs_only_the_reason_when_its_member_has_failed(three):
+    three.lose_disk(0)
+    first = three.start(0)
+    assert first.p.wait(60) == 6, first.lines
+    first.reader.join()
+    assert "because the member has failed" in first.lines[-1] and "join=" in first.lines[-1], first.lines
+    assert not [line for line in first.lines if "SELECT" in line or line.rstrip().endswith(":")], first.lines
+
+
 def test_a_lone_survivor_does_not_stop_a_cluster_made_from_recovered_data(box):
     a, b, c = box.cluster(3)
     a.sql("CREATE TABLE t(x)")

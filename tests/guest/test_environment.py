@@ -64,6 +64,14 @@ def test_run_warns_of_a_missing_option(box):
     assert "--bind" in run("run", "--db", "app.db", "--", "false", code=1)
 
 
+@pytest.mark.parametrize("pattern, warns", [("app.db", False), ("*.db", False), ("app.db:new.db", True)])
+def test_run_needs_no_address_for_a_database_that_is_a_member(box, pattern, warns):
+    said = run("start", "app.db", "--bind", address(), cwd=box.dir)
+    assert "The member runs only while a program has the database open. Open app.db in your program" in said
+    said = run("run", "--db", pattern, "--", SHELL, "app.db", "SELECT 'id', dust_id()", code=None, cwd=box.dir)
+    assert "id|1" in said and ("warning" in said) == warns
+
+
 def test_run_keeps_a_relative_pattern_when_the_program_changes_directory(box):
     program = "import os, sqlite3, sys; os.chdir('/'); sqlite3.connect(sys.argv[1]).execute('SELECT dust_id()')"
     run("run", "--db", "'app.db'", "--bind", address(), "--", PYTHON, "-c", program, box.path("app.db"), cwd=box.dir)

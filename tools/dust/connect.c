@@ -30,7 +30,7 @@ int database_argument(const struct request *r)
 
 void print_stays(const char *path)
 {
-    print_line("It is up as long as a program has it open: open %s in yours, or run `dust serve %s`.", path, path);
+    print_line("The member runs only while a program has the database open. Open %s in your program, or run `dust serve %s`.", path, path);
 }
 
 static int opened(const struct request *r, const char *path, const char *level, int rc, sqlite3 **db)

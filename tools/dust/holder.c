@@ -33,13 +33,21 @@ static void on_silence(int number)
     }
 }
 
+static __thread bool is_opening;
+static char open_error[1024]; /* what the log said about the last open */
+
 /* The program has no log for what this process reports. Errors of the open itself are printed by open_database. */
 static void on_log(void *ctx, int code, const char *text)
 {
     (void)ctx;
-    (void)code;
-    if (strncmp(text, "dust: ", strlen("dust: ")) == 0) {
-        complain(EXIT_OK, "%s", text + strlen("dust: "));
+    if (strncmp(text, "dust: ", strlen("dust: ")) != 0) {
+        return;
+    }
+    text += strlen("dust: ");
+    if (is_opening && open_error[0] == '\0' && (code & 0xff) != SQLITE_NOTICE && (code & 0xff) != SQLITE_WARNING) {
+        snprintf(open_error, sizeof open_error, "%s", text);
+    } else {
+        complain(EXIT_OK, "%s", text);
     }
 }
 
@@ -82,10 +90,16 @@ static bool open_database(const char *path, bool may_create, bool tries_again)
     if (may_create && !is_member(path)) {
         create_for_owner(path, &parent);
     }
+    open_error[0] = '\0';
+    is_opening = true;
     rc = open_to_hold(path, may_create, &db);
+    is_opening = false;
     snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
     sqlite3_close(db);
     strip_extension_prefix(why);
+    if (strstr(why, open_error) == NULL) { /* the log may have only the beginning of the same text */
+        complain(EXIT_OK, "%s", open_error);
+    }
     if (rc != SQLITE_OK && strcmp(why, reported) != 0) {
         complain(EXIT_OK, tries_again ? "%s is not running yet, and will be tried again: %s" : "%s: %s", path, why);
         memcpy(reported, why, sizeof reported);

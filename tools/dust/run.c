@@ -19,6 +19,7 @@
 #include "tools/dust/holder.h"
 #include "tools/dust/run_archive.h"
 #include "tools/dust/subcommands.h"
+#include "tools/run/databases.h"
 #include "tools/run/keeper.h"
 #include "tools/run/preload_path.h"
 #include "vfs/util/patterns.h"
@@ -101,7 +102,7 @@ static void warn_of_mistakes(void)
 
     if (!db && (bind || !typed_is_blank(getenv("DUST_JOIN")))) {
         complain(EXIT_OK, "warning: no database will become a member, because --db (DUST_DB) is missing. Add --db PATH");
-    } else if (db && !bind) {
+    } else if (db && !bind && !databases_are_members(getenv("DUST_DB"))) {
         complain(EXIT_OK,
             "warning: no database will become a member, because --bind (DUST_BIND) is missing. Add --bind HOST:PORT");
     }

@@ -33,20 +33,22 @@
 
 /* ---- saying ---- */
 
-/* Errors in an HTTP client's SQL go to that client. They are not logged, because they may quote its data. */
-static bool is_about_a_request(int code, const char *text)
+/* Errors in an HTTP client's SQL go to that client. They are not logged, because they may quote its data. Nor is
+ * the SQL with which this process looks at a member that has failed: give_up logs the reason. */
+static bool is_about_sql(int code, const char *text)
 {
     int kind = code & 0xff;
 
-    return http_is_on() && strncmp(text, "dust", 4) != 0 && kind != SQLITE_IOERR && kind != SQLITE_CORRUPT &&
-           kind != SQLITE_FULL && kind != SQLITE_CANTOPEN && kind != SQLITE_NOMEM;
+    return (http_is_on() || strstr(text, "temp.dust_members") != NULL) && strncmp(text, "dust", 4) != 0 &&
+           kind != SQLITE_IOERR && kind != SQLITE_CORRUPT && kind != SQLITE_FULL && kind != SQLITE_CANTOPEN &&
+           kind != SQLITE_NOMEM;
 }
 
 /* What dust, and SQLite, report. Any thread. */
 static void on_log(void *ctx, int code, const char *text)
 {
     (void)ctx;
-    if ((code & 0xff) != SQLITE_SCHEMA && !is_about_a_request(code, text)) { /* SQLite retries after SQLITE_SCHEMA */
+    if ((code & 0xff) != SQLITE_SCHEMA && !is_about_sql(code, text)) { /* SQLite retries after SQLITE_SCHEMA */
         log_event("%s%s", (code & 0xff) == SQLITE_NOTICE ? "" : (code & 0xff) == SQLITE_WARNING ? "warning: " : "error: ", text);
     }
 }
@@ -113,7 +115,7 @@ static void tell(const struct seen *was, const struct seen *now)
     if (strcmp(now->leader, was->leader) != 0) {
         log_event("leader: %s", now->leader[0] != '\0' ? now->leader : "none");
     }
-    if (strcmp(now->members, was->members) != 0) {
+    if (strcmp(now->members, was->members) != 0 && now->members[0] != '\0') {
         log_event("members: %s", now->members);
     }
 }
@@ -251,7 +253,9 @@ int run_serve(struct request *r)
     }
     stop_orderly(r->args[0]);
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM temp.dust_members WHERE is_self");
-    log_event("%s: %s", r->args[0], self);
+    if (self[0] != '\0') { /* a member that has failed lists no members */
+        log_event("%s: %s", r->args[0], self);
+    }
     archiving_tick(sqlite3_db_filename(db, "main"));
     rv = http_attach(sqlite3_db_filename(db, "main"));
     if (rv != EXIT_OK) {

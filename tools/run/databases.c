@@ -112,3 +112,18 @@ void databases_find(const char *list, bool deep, databases_found_fn found, void 
     for_each_pattern(&s, count_literal);
     for_each_pattern(&s, find);
 }
+
+/* `ctx` counts the databases that are not members, and those that are. */
+static void count(void *ctx, const char *path, bool may_be_created)
+{
+    (void)may_be_created;
+    ((unsigned *)ctx)[is_member(path)]++;
+}
+
+bool databases_are_members(const char *list)
+{
+    unsigned counts[2] = {0, 0};
+
+    databases_find(list, false, count, counts);
+    return counts[false] == 0 && counts[true] > 0;
+}

@@ -11,4 +11,7 @@ typedef void (*databases_found_fn)(void *ctx, const char *path, bool may_create)
  * once. A wildcard also matches '/', but only a `deep` search follows it, and only for a few directories. */
 void databases_find(const char *list, bool deep, databases_found_fn found, void *ctx);
 
+/* Whether the list finds a member, and names no other file. */
+bool databases_are_members(const char *list);
+
 #endif
