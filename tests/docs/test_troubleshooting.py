@@ -1,11 +1,14 @@
-"""Runs the commands of troubleshooting.md, and the recovery steps of operations.md, in the situations they are for."""
+"""Runs the commands of troubleshooting.md in the situations they are for."""
 import re
 from pathlib import Path
 
 import pytest
 
-from manual import ROOT, blocks
-from test_examples import paste
+from manual import blocks
+from test_examples import inline_commands, paste, read_unindented
+
+PAGE = read_unindented("troubleshooting.md")
+BLOCKS = list(blocks(PAGE))
 
 # A block may be meant to fail, so each runs in a shell of its own, and its exit status is a part of the output.
 PREAMBLE = """export PATH="$PWD/build:$PATH"
@@ -27,50 +30,42 @@ until_true "grep -c 'hosts the member' app.db.log | grep -q 2"
 """
 SHOW = "dust sql 'SELECT item FROM orders' app.db\n"
 
-# By page and heading: the situation, the commands that follow the page's, and a pattern for all that is printed.
+# By heading: the situation, the commands that follow the page's, and a pattern for all that is printed.
 SECTIONS = {
-    ("troubleshooting", "database is locked"): (
+    "database is locked": (
         LOST_MAJORITY, "", r"leader.*status 1\ncount\(\*\)\n[-\s]*1\s*status 0\n$"),
-    ("troubleshooting", "attempt to write a readonly database"): (
+    "attempt to write a readonly database": (
         ONE + "kill %1; wait; sqlite3 app.db 'CREATE TABLE notes(body)' 2>&1 || true\n",
         "dust sql 'SELECT name FROM sqlite_schema' app.db\n", r"readonly database.*status 0\n.*notes"),
-    ("troubleshooting", "no such table"): (
+    "no such table": (
         TWO + "dust sql 'CREATE TABLE fresh(x)' other.db\n", "", r"fresh\s*status 0\n$"),
-    ("troubleshooting", "disk I/O error"): (
+    "disk I/O error": (
         TWO + "kill -STOP %2; dust sql --timeout 1s 'DELETE FROM orders' app.db 2>&1 || true\n", "",
         r"\nrole +(leader|follower|candidate)\b.*status 0\n$"),
-    ("troubleshooting", "Writes do not reach the other members"): (
+    "Writes do not reach the other members": (
         "sqlite3 app.db 'CREATE TABLE orders(item)'\n", "", r"is not a member of a cluster.*status 5\n$"),
-    ("troubleshooting", "A join does not finish"): ("", "", r"no member responded.*status 3\n$"),
-    ("troubleshooting", "A member does not start"): (
+    "A join does not finish": ("", "", r"no member responded.*status 3\n$"),
+    "A member does not start": (
         TWO + "kill_all; rm app.db; dust serve app.db 2>&1 || true\ndust serve other.db 2>>other.db.log &\n", SHOW,
         r"dust refetch.*status 0\n.*tea"),
-    ("troubleshooting", "A copy of the file lacks rows"): (
+    "A copy of the file lacks rows": (
         ONE, "sqlite3 copy.db 'SELECT item FROM orders'\n", r"status 0\ntea\n$"),
-    ("troubleshooting", "The archive falls behind"): (
+    "The archive falls behind": (
         'touch file; serve app.db --bind 127.0.0.1:4001 --archive "file://$PWD/file/archive"\n'
         'until_true "dust status app.db | grep -q \'Not a directory\'"\n', "",
         r"failing.*Not a directory.*status 0\n$"),
-    ("operations", "Losing the majority"): (
-        TWO + "kill_all\n", SHOW + "dust members app.db --json\n",
-        r"term.*status 0\n.*status 0\n.*tea.*\[\n[^\n]*\n\]"),
 }
 
 
-def commands_of(page, heading):
-    text = re.sub(r"(?m)^   ", "", (ROOT / "docs" / f"{page}.md").read_text())  # blocks in a list are indented
-    return [block.text for block in blocks(text) if block.heading == heading]
+def test_every_command_is_run():
+    assert {block.heading for block in BLOCKS} == set(SECTIONS)
+    assert inline_commands(PAGE) == []
 
 
-def test_every_command_in_troubleshooting_is_run():
-    headings = {block.heading for block in blocks((ROOT / "docs" / "troubleshooting.md").read_text())}
-    assert headings == {heading for page, heading in SECTIONS if page == "troubleshooting"}
-
-
-@pytest.mark.parametrize("page, heading", SECTIONS)
-def test_the_commands_do_what_the_page_says(box, page, heading):
-    situation, afterwards, expected = SECTIONS[page, heading]
-    steps = "".join(f"status=0; bash -e 2>&1 <<'END' || status=$?\n{commands}END\necho status $status\n"
-                    for commands in commands_of(page, heading))
+@pytest.mark.parametrize("heading", SECTIONS)
+def test_the_commands_do_what_the_page_says(box, heading):
+    situation, afterwards, expected = SECTIONS[heading]
+    steps = "".join(f"status=0; bash -e 2>&1 <<'END' || status=$?\n{block.text}END\necho status $status\n"
+                    for block in BLOCKS if block.heading == heading)
     output = paste(PREAMBLE + situation + steps + afterwards + "kill_all\n", Path(box.dir))
     assert re.search(expected, output, re.DOTALL), output

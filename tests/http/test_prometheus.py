@@ -1,4 +1,4 @@
-"""/metrics, and the alert rules in docs/operations.md."""
+"""/metrics, and the alert rules in tools/packaging/deploy."""
 import os
 import re
 import shutil
@@ -7,7 +7,6 @@ import subprocess
 import pytest
 
 from cluster import ROOT, wait_until
-from manual import blocks
 
 
 @pytest.fixture
@@ -42,9 +41,8 @@ def buckets(found, prefix):
 
 
 def alert_rules():
-    with open(os.path.join(ROOT, "docs", "operations.md")) as page:
-        rules, = (block.text for block in blocks(page.read()) if block.heading == "Prometheus")
-    return rules
+    with open(os.path.join(ROOT, "tools", "packaging", "deploy", "prometheus-alerts.yaml")) as file:
+        return file.read()
 
 
 def test_values(box, server):

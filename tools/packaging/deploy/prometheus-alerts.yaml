@@ -1,0 +1,36 @@
+# Alert rules for the metrics that `dust serve --http` has at /metrics. Name this file in `rule_files` of prometheus.yml.
+# The rules expect each cluster to have a scrape job of its own.
+#
+# See "Prometheus" in docs/operations.md.
+groups:
+  - name: dust
+    rules:
+      - alert: DustNoLeader
+        expr: dust_has_leader == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} knows no leader, and cannot write"}
+      - alert: DustMemberDown
+        expr: min by (job, member, address) (dust_member_up) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Member {{ $labels.member }} at {{ $labels.address }} is down"}
+      - alert: DustMemberLagging
+        expr: max by (job, member, address) (dust_member_lag_entries) > 10000
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Member {{ $labels.member }} is {{ $value }} log entries behind"}
+      - alert: DustDiskFailing
+        expr: >
+          increase(dust_log_failures_total[10m]) > 0 or increase(dust_checkpoint_failures_total[10m]) > 0
+          or dust_role{role="recovering"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} cannot write to its disk"}
+      - alert: DustCorruption
+        expr: increase(dust_corruptions_found_total[1h]) > 0
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has found a corrupt page"}
+      - alert: DustUnknownOutcomes
+        expr: increase(dust_commits_unknown_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Commits on {{ $labels.instance }} have ended with an unknown outcome"}
