@@ -15,18 +15,27 @@ from pathlib import Path
 import pytest
 
 from cluster import LIB, SLOW, child_env
-from manual import README, ROOT, blocks
+from manual import README, ROOT, blocks, prose
 
 GETTING_STARTED = ROOT / "docs" / "getting-started.md"
-BUILD_HEADING = "Build"  # needs root and the network; the test uses the existing build instead
 END_OF_STEP = "--- end of step ---\n"
+
+
+def read_unindented(name):
+    """A page of the manual, in which `blocks` also finds the code blocks that stand in a list."""
+    return re.sub(r"(?m)^ +", "", (ROOT / "docs" / name).read_text())
+
+
+def inline_commands(text):
+    """The whole commands that stand in the prose, where no test would run them."""
+    return re.findall(r"`((?:dust|sqlite3) [^`]*\.db\b[^`]*)`", prose(text))
 
 
 def steps_of(page):
     """[commands, expected output] for each `sh` block."""
     steps = []
     for block in blocks(page.read_text()):
-        if block.heading == BUILD_HEADING or block.language == "":  # the second is a picture
+        if block.language == "":  # a picture
             continue
         if block.language == "sh":
             steps.append([block.text, ""])
@@ -127,10 +136,14 @@ def test_commands_print_what_the_page_shows(box, page, least_outputs):
 
 
 def test_build_instructions_name_real_packages_and_options():
-    build, = [block.text for block in blocks(GETTING_STARTED.read_text()) if block.heading == BUILD_HEADING]
+    """They need root and the network, so they are not run."""
+    build = "".join(block.text for block in blocks((ROOT / "docs" / "install.md").read_text())
+                    if block.heading == "From the source")
     packages = re.search(r"apt-get install (.*)", build.replace("\\\n", ""))[1].split()
     installed_by_tools = re.findall(r"[\w.+-]+", (ROOT / "tools/dev/lib.sh").read_text())
     assert len(packages) >= 10
     assert set(packages) <= set(installed_by_tools)
-    for option in re.findall(r"-D(\w+)=", build):
+    options = re.findall(r"-D(\w+)=", build)
+    assert options
+    for option in options:
         assert f"option('{option}'" in (ROOT / "meson_options.txt").read_text()
