@@ -8,6 +8,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,6 +23,7 @@ BUILD = os.path.dirname(LIB)
 sys.path.append(str(BENCHMARK))
 
 import over_http  # noqa: E402
+import postgres  # noqa: E402
 import relay  # noqa: E402
 import served  # noqa: E402
 import systems  # noqa: E402
@@ -29,7 +31,7 @@ import workloads  # noqa: E402
 
 PROGRAMS = f"{BUILD}/tools/dev/benchmark"
 pytestmark = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-script"), reason="built with -Dbench=false")
-needs_http = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-http"), reason="built without http-parser")
+needs_postgres = pytest.mark.skipif(not postgres.programs(), reason="tools/bench has not installed PostgreSQL")
 needs_etcd = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-etcd") or not shutil.which("etcd"),
                                 reason="tools/bench has not installed etcd and its client")
 
@@ -43,82 +45,95 @@ def bench(*arguments, status=0):
 
 def measure(folder, *arguments):
     bench("--reps", 1, "--seconds", 0.2, "--dir", folder, "--json", folder / "run.json", *arguments)
-    result, = json.loads((folder / "run.json").read_text())
+    _machine, result = json.loads((folder / "run.json").read_text())
     return result
 
 
-def test_transactions_fill_the_page_and_draw_the_chart(tmp_path):
-    result = measure(tmp_path, "transactions")
-    assert len(result["measurements"]) == 4 + 6 * 3
-    assert all(measurement["p50_ms"] > 0 for measurement in result["measurements"].values())
-    assert len(result["targets"]) == 9
+@pytest.fixture
+def reachable_path():
+    """Under root, PostgreSQL runs as a user who cannot enter tmp_path."""
+    with tempfile.TemporaryDirectory() as folder:
+        os.chmod(folder, 0o711)
+        yield Path(folder)
 
-    page = Path(shutil.copy(Path(ROOT) / "docs" / "performance.md", tmp_path))
-    last_section = page.read_text().rpartition("\n## ")[2]
+
+@needs_postgres
+def test_transactions_fill_the_page_and_draw_the_chart(reachable_path):
+    result = measure(reachable_path, "transactions", "--writers", 4, "--workloads", "pgbench,pgbench-speculative,busy")
+    assert len(result["measurements"]) == 5 + 2 + 5
+    for name, measurement in result["measurements"].items():
+        waits_ms = 2 * ("2 ms of work" in name) + 5 * ("5 ms round trip" in name)
+        assert measurement["p50_ms"] > waits_ms, name  # the pause and the relays are in effect
+
+    page = reachable_path / "page.md"
+    page.write_text("Before\n<!-- bench transactions -->\nstale\n<!-- end -->\nAfter\n")
     for _ in range(2):
-        assert "| Commits per second" in bench("--show", tmp_path / "run.json", "--page", page)
-    assert page.read_text().count("(transactions.svg)") == 1
-    assert result["tables"][0][1][1] in page.read_text()
-    assert page.read_text().endswith(last_section)
-    assert "pgbench, speculative" in ElementTree.parse(tmp_path / "transactions.svg").getroot().itertext()
+        assert "| Commits per second" in bench("--show", reachable_path / "run.json", "--page", page)
+    text = page.read_text()
+    assert text.count("(transactions.svg)") == 1 and "stale" not in text
+    assert result["tables"][0][1][2] in text
+    assert text.startswith("Before\n") and text.endswith("\nAfter\n")
+    assert "pgbench, speculative" in ElementTree.parse(reachable_path / "transactions.svg").getroot().itertext()
 
 
-@pytest.mark.parametrize("arguments, measurements, targets", [
-    (["spread", "--writers", 6, "--workloads", "returning,pgbench"], 6, 0),
-    (["light", "--rtt-ms", 2], 2, 1),
-    (["vacuum", "--megabytes", 4], 4, 2),
-    (["--against", LIB], 8, 4),
-], ids=["spread", "light", "vacuum", "against"])
-def test_group_reports_its_figures(tmp_path, arguments, measurements, targets):
-    result = measure(tmp_path, *arguments)
-    assert (len(result["measurements"]), len(result["targets"])) == (measurements, targets)
+@needs_postgres
+def test_every_copy_of_postgres_is_checked(reachable_path):
+    with contextlib.ExitStack() as stack:
+        server = postgres.Postgres(stack, reachable_path, 0, 4)
+        workload = workloads.WORKLOADS["read-write"]
+        postgres.Pgbench(server, workload, 4).measure(0.2)
+        assert [copy.accounts > 0 for copy in workloads.totals(server)] == [True] * 3
+        with pytest.raises(systems.Failed, match="wrong data"):
+            postgres.Pgbench(server, dataclasses.replace(workload, statements=(workloads.INSERT,)), 4).measure(0.2)
+
+
+@pytest.mark.parametrize("arguments, measurements", [
+    (["placement", "--writers", 6], 4),
+    (["reads"], 4),
+    (["failover"], 1),
+    (["vacuum", "--megabytes", 4], 4),
+    (["--against", LIB], 8),
+    pytest.param(["http"], 6, marks=needs_etcd),
+], ids=["placement", "reads", "failover", "vacuum", "against", "http"])
+def test_group_reports_its_figures(tmp_path, arguments, measurements):
+    assert len(measure(tmp_path, *arguments)["measurements"]) == measurements
 
 
 def test_django_sees_no_locked_database_with_immediate_transactions(tmp_path):
-    immediate = measure(tmp_path, "django")["measurements"]["dust, `transactions=immediate`"]
+    immediate = measure(tmp_path, "django")["measurements"]["dust, `transactions=immediate`; Django"]
     assert immediate["requests"] > 0
     assert immediate["failures"] == 0
 
 
-@needs_http
-@needs_etcd
-def test_http_is_compared_with_etcd_and_fills_the_page(tmp_path):
-    result = measure(tmp_path, "http")
-    assert len(result["measurements"]) == 5 * 2 + 2
-    assert all(runs[0]["count"] > 0 for runs in result["measurements"].values())
-    assert len(result["targets"]) == 3
-
-    page = Path(shutil.copy(Path(ROOT) / "docs" / "performance.md", tmp_path))
-    bench("--show", tmp_path / "run.json", "--page", page)
-    assert result["tables"][0][2][1] in page.read_text()
-
-
-@needs_http
 def test_http_notices_a_lost_row_and_a_failed_request(tmp_path):
     with contextlib.ExitStack() as stack:
         cluster = served.Served(tmp_path)
         stack.callback(cluster.end)
         cluster.start()
         connection = stack.enter_context(served.connect(cluster.workers[0].target))
-        inserts = over_http.Load("insert", 4, "count=10", idle=20)
-        assert over_http.run(cluster, inserts, 1)["rows"] == 40
+        inserts = over_http.Requests(cluster, "insert", 4)
+        inserts.measure(0.2)
+        rows = cluster.rows
+        assert rows >= 2
         over_http.check_rows(cluster)
 
         served.request(connection, "/db/execute", "UPDATE foo SET name = 'twice' WHERE id <= 2")
-        with pytest.raises(systems.Failed, match=r"40 rows were acknowledged, but the members have \[39, 39, 39\]"):
+        with pytest.raises(systems.Failed, match=rf"{rows} rows were acknowledged, but the members have \[{rows - 1},"):
             over_http.check_rows(cluster)
 
         served.request(connection, "/db/execute", "DROP TABLE foo")
-        figures = over_http.run(cluster, inserts, 1)
-        assert (figures["rows"], figures["errors"]) == (0, 40)
-        assert "no such table: foo" in figures["why"]
+        inserts.measure(0.2)
+        assert cluster.rows == rows and inserts.samples.failures > 0
+        assert "no such table: foo" in inserts.samples.failure
 
 
-def test_older_groups_take_a_round_trip(tmp_path):
-    bench("returning", "--systems", "dust 3", "--rtt-ms", 4, "--reps", 1, "--seconds", 0.1, "--dir", tmp_path,
-          "--json", tmp_path / "run.json")
-    lone_writer = json.loads((tmp_path / "run.json").read_text())[0]["systems"]["dust 3"]
-    assert lone_writer["p50"] >= 3900  # a commit cannot be quicker than the round trip
+def test_first_sample_of_a_system_does_not_count(tmp_path):
+    with contextlib.ExitStack() as stack:
+        plain = workloads.start_plain(stack, tmp_path)
+        cases = {(name, "plain"): workloads.Case(plain, workloads.WORKLOADS[name], [1])
+                 for name in ("blind", "returning")}
+        report = workloads.measure_in_turn(cases, 0.05, 3)
+    assert [len(measurement["rates"]) for measurement in report.measurements.values()] == [3, 3]
 
 
 @pytest.mark.parametrize("name, statements, message", [
@@ -151,7 +166,8 @@ def test_relay_delays_and_delivers_everything_before_it_closes():
 
 @pytest.mark.parametrize("arguments, message", [
     (["--rtt-ms", "-1"], "from 0 to 200"),
-    (["--rtt-ms", "5", "join"], "does not apply to the group 'join'"),
+    (["writers"], "unknown group 'writers'"),
+    (["reads", "--page", Path(ROOT) / "docs" / "performance.md"], "this run lacks: transactions"),
     (["--workloads", "tpcc"], "unknown workload 'tpcc'"),
     (["against"], "needs --against"),
     (["--against", "missing.so"], "no such file"),

@@ -1,22 +1,19 @@
 """The group `archive`: what continuous backup costs the writers, and the time and memory for a large database."""
 import argparse
 import contextlib
-import json
 import os
 import shutil
-import statistics
 import subprocess
 import time
 from collections.abc import Iterator
 
-from report import Report, number, ratio
+from report import Report, number, ratio, with_range
 from s3_server import BUCKET, MinIO, S3Server
 from systems import BUILD, Dust, Failed, address, release, until
-from transactions import machine
 from vacuum import create_database
+from workloads import FIRST_SAMPLE_S, WORKLOADS, Case, start_cluster
 
 DUST = os.path.join(BUILD, "dust")
-WRITERS, REPETITIONS, LARGER = 64, 5, 10
 
 
 def run(env: dict[str, str], *args: str) -> tuple[float, float]:
@@ -47,13 +44,6 @@ def archivers(cluster: Dust, url: str, env: dict[str, str]) -> Iterator[None]:
             process.wait()
 
 
-def insert_rate(cluster: Dust, seconds: float, first: int) -> float:
-    answer = json.loads(cluster.order()[0].do(f"run insert {WRITERS} {seconds} first={first << 40}")[0])
-    if answer["errors"]:
-        raise Failed(f"inserts failed: {answer['why']}")
-    return float(answer["rate"])
-
-
 def check_archive(cluster: Dust, url: str, env: dict[str, str]) -> None:
     """A rate counts only if the archive has kept up with it."""
     said = subprocess.run([DUST, "verify", url], env=dict(os.environ, **env), capture_output=True, text=True)
@@ -62,24 +52,21 @@ def check_archive(cluster: Dust, url: str, env: dict[str, str]) -> None:
         raise Failed(f"the archive is not complete up to index {index}: {said.stdout}{said.stderr}")
 
 
-def measure_writers(report: Report, server: S3Server, seconds: float, folder: str) -> None:
-    cluster = Dust(folder, 3)
-    without, with_archive = [], []
-    try:
-        insert_rate(cluster, 1, 1)
-        for i in range(REPETITIONS):
+def measure_writers(server: S3Server, opt: argparse.Namespace, folder: str) -> list[float]:
+    """For each pair of samples, the rate with an archive divided by the rate without."""
+    with contextlib.ExitStack() as stack:
+        cluster = start_cluster(stack, folder, opt.rtt_ms or 0)
+        case = Case(cluster, WORKLOADS["blind"], [opt.writers])
+        case.measure(min(FIRST_SAMPLE_S, opt.seconds))
+        for i in range(opt.reps):
             url = f"s3://{BUCKET}/writers-{i}"
-            without.append(insert_rate(cluster, seconds, 2 * i + 2))
+            case.measure(opt.seconds)
             with archivers(cluster, url, server.env):
-                with_archive.append(insert_rate(cluster, seconds, 2 * i + 3))
+                case.measure(opt.seconds)
             check_archive(cluster, url, server.env)
-    finally:
-        cluster.end()
-    report.measurements.update(without=without, with_archive=with_archive)
-    report.tables.append([[f"{WRITERS} writers", "Commits a second"],
-                          ["Without an archive", number(statistics.median(without))],
-                          ["With an archiver on each member", number(statistics.median(with_archive))]])
-    report.at_least("Rate with an archive / without", statistics.median(map(ratio, with_archive, without)), 0.8)
+    if case.samples.failures:
+        raise Failed(f"inserts failed: {case.samples.failure}")
+    return list(map(ratio, case.samples.rates[2::2], case.samples.rates[1::2]))
 
 
 def measure_size(server: S3Server, mebibytes: int, folder: str) -> dict[str, float]:
@@ -101,31 +88,20 @@ def measure_size(server: S3Server, mebibytes: int, folder: str) -> dict[str, flo
     return {"archive_s": archive_s, "archive_mb": archive_mb, "restore_s": restore_s, "restore_mb": restore_mb}
 
 
-def measure_sizes(report: Report, server: S3Server, mebibytes: int, folder: str) -> None:
-    sizes = {size: measure_size(server, size, folder) for size in (mebibytes, LARGER * mebibytes)}
-    small, large = sizes.values()
-    report.measurements["sizes"] = sizes
-    report.tables.append([["Database of random blobs", "Archive, s", "Its memory, MB", "Restore, s", "Its memory, MB"]]
-                         + [[f"{size:,} MiB", *map(number, found.values())] for size, found in sizes.items()])
-    report.at_most("Most resident memory, MB", max(large["archive_mb"], large["restore_mb"]), 200)
-    for what in ("archive", "restore"):
-        growth = ratio(large[what + "_s"], small[what + "_s"])
-        report.at_most(f"Time to {what} {LARGER} times as much", growth, 1.3 * LARGER)
-
-
-def measure(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
-    report = Report(f"Each rate is the median of {REPETITIONS} runs of {seconds:g} s. The three members, their "
-                    f"archivers and MinIO share {machine(folder)}.")
+def measure(opt: argparse.Namespace, folder: str) -> Report:
     if MinIO.program() is None:
-        report.errors.append("MinIO is not installed; run tools/dev/fetch-s3-tools")
-        return report
+        raise Failed("the group 'archive' needs MinIO: run tools/dev/fetch-s3-tools minio")
     listen = address()
     release()
     server = MinIO(os.path.join(folder, "minio"), lambda: listen)
     try:
-        measure_writers(report, server, seconds, folder)
-        measure_sizes(report, server, opt.megabytes, folder)
+        ratios = measure_writers(server, opt, folder)
+        size = measure_size(server, opt.megabytes, folder)
     finally:
         server.kill()
         shutil.rmtree(server.folder)
-    return report
+    return Report(f"With `dust archive` on each member, {opt.writers} writers of blind inserts keep "
+                  f"{with_range(ratios)} of their rate. One upload of {opt.megabytes:,} MiB that do not compress takes "
+                  f"{number(size['archive_s'])} s and {size['archive_mb']:.0f} MB of memory. The restore takes "
+                  f"{number(size['restore_s'])} s and {size['restore_mb']:.0f} MB.",
+                  measurements={"ratios": ratios, "size": size})

@@ -4,7 +4,7 @@ from typing import TypedDict
 
 WIDTH, LEFT, RIGHT, TOP = 760, 230, 60, 84
 BAR, GAP = 15, 14
-COLORS = ("#888888", "#2b6cb0", "#c2452d", "#c98a1b")
+COLORS = ("#2b6cb0", "#c2452d", "#888888")
 
 
 class Chart(TypedDict):

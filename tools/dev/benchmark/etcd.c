@@ -3,11 +3,9 @@
  * It speaks gRPC (grpc.c); the few messages, which are protobuf, are encoded by hand. A connection that was lost is
  * made again by the operation after the one that failed.
  *
- * Keys: "p/" and 12 digits; "foo/" and the unique number in 12 digits, followed by "/" and the row if a transaction
- * has several. Reads that need not be linearizable are etcd's serializable ones, of the member the connection is to. In
- * place of SQL there are
+ * Keys: "p/" and 12 digits; "foo/" and the unique number in 12 digits. In place of SQL there are
  *
- *     fill N SIZE    puts the keys 1 to N of p with texts of so many bytes
+ *     fill N         puts the keys 1 to N of p
  *     count          how many keys are in foo
  *     role           "leader" or "follower": what the member is */
 #include <stdio.h>
@@ -17,15 +15,12 @@
 #include "tools/dev/benchmark/driver.h"
 #include "tools/dev/benchmark/grpc.h"
 
-#define OPS_MAX 128           /* in a Txn: etcd's --max-txn-ops, as it is by default */
-#define FILL_OPS 100          /* in a Txn of fill, and not more bytes of text than this */
-#define FILL_BYTES (1U << 20) /* etcd's --max-request-bytes is 1.5 MiB */
+#define FILL_OPS 100 /* in a Txn of fill; etcd's --max-txn-ops is 128 */
 #define KEY_MAX 48
 
 struct conn {
-    const struct job *job;
     struct grpc *grpc;
-    char *text; /* job.size bytes and a zero */
+    char text[TEXT_BYTES];
     char why[WHY_MAX];
 };
 
@@ -236,7 +231,7 @@ static bool call_put(struct conn *c, const char *key)
     struct reader r;
     struct field f;
 
-    put_put(grpc_prepare(c->grpc), key, c->text, c->job->size);
+    put_put(grpc_prepare(c->grpc), key, c->text, TEXT_BYTES);
     if (!call(c, "/etcdserverpb.KV/Put", &r)) {
         return false;
     }
@@ -245,16 +240,12 @@ static bool call_put(struct conn *c, const char *key)
     return r.at == r.end ? true : broken(c);
 }
 
-static bool call_range(struct conn *c, const char *key, const char *end, uint64_t *pairs)
+static bool call_range(struct conn *c, const char *key, uint64_t *pairs)
 {
-    struct bytes *b = grpc_prepare(c->grpc);
     uint64_t total;
     struct reader r;
 
-    put_range(b, key, end, c->job->rows);
-    if (!c->job->linearizable) {
-        put_number(b, 7, 1); /* RangeRequest.serializable */
-    }
+    put_range(grpc_prepare(c->grpc), key, NULL, 0);
     return call(c, "/etcdserverpb.KV/Range", &r) && count_range(c, &r, pairs, &total);
 }
 
@@ -293,31 +284,24 @@ static void close_conn(void *ctx)
     if (c->grpc != NULL) {
         grpc_free(c->grpc);
     }
-    free(c->text);
     free(c);
 }
 
-static void *open_conn(const char *target, const struct job *job, char *why)
+static void *open_conn(const char *target, char *why)
 {
     struct conn *c;
     uint64_t member, leader;
 
-    if (job->work == WORK_INSERT && job->rows > OPS_MAX) {
-        snprintf(why, WHY_MAX, "etcd has at most %d operations in a transaction (--max-txn-ops), not %u", OPS_MAX,
-            job->rows);
-        return NULL;
-    }
     c = calloc(1, sizeof *c);
     if (c == NULL) {
         snprintf(why, WHY_MAX, "out of memory");
         return NULL;
     }
     snprintf(c->why, sizeof c->why, "out of memory");
-    c->job = job;
-    c->text = new_text(job->size);
+    memset(c->text, 'f', sizeof c->text);
     c->grpc = grpc_new(target, c->why);
     /* A first call, so that the beginning of HTTP/2 is over before the clock starts. */
-    if (c->text == NULL || c->grpc == NULL || !call_status(c, &member, &leader)) {
+    if (c->grpc == NULL || !call_status(c, &member, &leader)) {
         snprintf(why, WHY_MAX, "%s", c->why);
         close_conn(c);
         return NULL;
@@ -333,28 +317,9 @@ static const char *key_of(char *buffer, const char *table, uint64_t number)
 
 static bool insert(void *ctx, uint64_t unique)
 {
-    struct conn *c = ctx;
-    struct bytes *b;
     char key[KEY_MAX];
 
-    if (c->job->rows == 1) {
-        return call_put(c, key_of(key, "foo", unique));
-    }
-    b = grpc_prepare(c->grpc);
-    for (unsigned i = 0; i < c->job->rows; i++) {
-        snprintf(key, sizeof key, "foo/%012llu/%03u", (unsigned long long)unique, i);
-        put_put_op(b, key, c->text, c->job->size);
-    }
-    return call_txn(c, c->job->rows);
-}
-
-static bool update(void *ctx, uint64_t key)
-{
-    struct conn *c = ctx;
-    char name[KEY_MAX];
-
-    next_text(c->text, c->job->size);
-    return call_put(c, key_of(name, "p", key));
+    return call_put(ctx, key_of(key, "foo", unique));
 }
 
 static bool rows_missing(struct conn *c)
@@ -369,18 +334,7 @@ static bool read_one(void *ctx, uint64_t key)
     char name[KEY_MAX];
     uint64_t pairs;
 
-    return call_range(c, key_of(name, "p", key), NULL, &pairs) && (pairs == 1 || rows_missing(c));
-}
-
-static bool scan(void *ctx, uint64_t key)
-{
-    struct conn *c = ctx;
-    char name[KEY_MAX];
-    uint64_t pairs;
-
-    /* "p0" is what comes first after all that begins with "p/". */
-    return call_range(c, key_of(name, "p", key), "p0", &pairs) &&
-           ((pairs > 0 && pairs <= c->job->rows) || rows_missing(c));
+    return call_range(c, key_of(name, "p", key), &pairs) && (pairs == 1 || rows_missing(c));
 }
 
 static const char *error(void *ctx)
@@ -392,16 +346,14 @@ static const char *error(void *ctx)
 
 static bool fill(struct conn *c, uint64_t keys)
 {
-    unsigned ops_max = FILL_BYTES / c->job->size;
     char name[KEY_MAX];
 
-    ops_max = ops_max == 0 ? 1 : ops_max > FILL_OPS ? FILL_OPS : ops_max;
     for (uint64_t key = 1; key <= keys;) {
         struct bytes *b = grpc_prepare(c->grpc);
         unsigned ops = 0;
 
-        for (; ops < ops_max && key <= keys; ops++, key++) {
-            put_put_op(b, key_of(name, "p", key), c->text, c->job->size);
+        for (; ops < FILL_OPS && key <= keys; ops++, key++) {
+            put_put_op(b, key_of(name, "p", key), c->text, TEXT_BYTES);
         }
         if (!call_txn(c, ops)) {
             return false;
@@ -438,16 +390,15 @@ static bool print_role(struct conn *c)
 
 static bool sql(const char *target, const char *statement, char *why)
 {
-    struct job job = {.rows = 1, .size = 1};
     unsigned long long keys = 0;
-    bool filling = sscanf(statement, "fill %llu %u", &keys, &job.size) == 2 && job.size > 0, ok;
+    bool filling = sscanf(statement, "fill %llu", &keys) == 1, ok;
     struct conn *c;
 
     if (!filling && strcmp(statement, "count") != 0 && strcmp(statement, "role") != 0) {
-        snprintf(why, WHY_MAX, "neither \"fill N SIZE\" nor \"count\" nor \"role\": \"%.100s\"", statement);
+        snprintf(why, WHY_MAX, "neither \"fill N\" nor \"count\" nor \"role\": \"%.100s\"", statement);
         return false;
     }
-    c = open_conn(target, &job, why);
+    c = open_conn(target, why);
     if (c == NULL) {
         return false;
     }
@@ -459,4 +410,4 @@ static bool sql(const char *target, const char *statement, char *why)
     return ok;
 }
 
-const struct driver driver = {open_conn, insert, update, read_one, scan, error, close_conn, sql};
+const struct driver driver = {open_conn, insert, read_one, error, close_conn, sql};

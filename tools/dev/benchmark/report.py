@@ -1,5 +1,7 @@
 """The result of a group, in a form that JSON can hold, and its rendering as Markdown."""
 import math
+import re
+import statistics
 import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -7,38 +9,36 @@ from typing import Any
 
 from bars import Chart
 
+PLAIN = "Plain SQLite"
+BLOCK = re.compile(r"^<!-- bench (\w+) -->\n.*?^<!-- end -->$", re.MULTILINE | re.DOTALL)
+
 
 @dataclass
 class Report:
-    conditions: str
+    text: str = ""
     tables: list[list[list[str]]] = field(default_factory=list)  # the first row of each is its heading
-    targets: list[dict[str, Any]] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
     measurements: dict[str, Any] = field(default_factory=dict)  # the numbers behind the tables
     chart: Chart | None = None
 
-    def at_least(self, name: str, value: float, target: float, aim: float | None = None) -> None:
-        self._add_target(name, value, f"at least {target:.3g}", aim, value >= target)
-
-    def at_most(self, name: str, value: float, target: float, aim: float | None = None) -> None:
-        self._add_target(name, value, f"at most {target:.3g}", aim, value <= target)
-
-    def _add_target(self, name: str, value: float, target: str, aim: float | None, reached: bool) -> None:
-        self.targets.append({"name": name, "value": value if math.isfinite(value) else None, "target": target,
-                             "aim": aim, "reached": reached})
-
 
 def ratio(value: float, base: float) -> float:
-    """Not a number if there is no base, so that no target counts as reached."""
     return value / base if base else math.nan
 
 
-def number(value: float | None) -> str:
-    if value is None or math.isnan(value):
+def number(value: float) -> str:
+    if math.isnan(value):
         return "none"
-    if isinstance(value, int):
-        return f"{value:,}"
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.1f}" if abs(value) >= 10 else f"{value:.2f}"
+
+
+def with_range(values: Sequence[float]) -> str:
+    """The median, the lowest and the highest."""
+    return f"{number(statistics.median(values))} ({number(min(values))}–{number(max(values))})"
+
+
+def network(rtt_ms: float) -> str:
+    return f"{rtt_ms:g} ms round trip" if rtt_ms else "loopback"
 
 
 def markdown(rows: Sequence[Sequence[str]]) -> str:
@@ -50,27 +50,18 @@ def markdown(rows: Sequence[Sequence[str]]) -> str:
         for row in [rows[0], rule, *rows[1:]])
 
 
-def render(saved: dict[str, Any]) -> str:
+def render(saved: dict[str, Any], with_chart: bool = False) -> str:
     """`saved` is a Report as a dictionary, with the name of its group."""
-    parts = [f"## {saved['group']}", saved["conditions"], *map(markdown, saved["tables"])]
-    if saved["targets"]:
-        parts.append(markdown([["Figure", "Measured", "Target", "Aim", "Result"]] + [
-            [target["name"], number(target["value"]), target["target"], f"{target['aim']:.3g}" if target["aim"] else "",
-             "reached" if target["reached"] else "MISSED"] for target in saved["targets"]]))
-    parts += [f"ERROR: {error}" for error in saved["errors"]]
-    return "\n" + "\n\n".join(parts) + "\n"
+    chart = f"![{saved['chart']['title']}]({saved['group']}.svg)" if with_chart and saved["chart"] else ""
+    parts = [textwrap.fill(saved["text"], 120), chart, *map(markdown, saved["tables"])]
+    return "\n\n".join(filter(None, parts + [f"ERROR: {error}" for error in saved["errors"]]))
 
 
-def fill_page(page: str, saved: dict[str, Any]) -> str:
-    """Replaces what is between the lines `<!-- bench GROUP -->` and `<!-- end -->`, if the page has them."""
-    before, begin, rest = page.partition(f"<!-- bench {saved['group']} -->\n")
-    _, end, after = rest.partition("<!-- end -->\n")
-    if not end:
-        return page
-    parts = [textwrap.fill(saved["conditions"], 120), *map(markdown, saved["tables"])]
-    if saved["chart"]:
-        parts.insert(1, f"![{saved['chart']['title']}]({saved['group']}.svg)")
-    if saved["targets"]:
-        parts.append(markdown([["Figure", "Measured"]] + [[t["name"], number(t["value"])] for t in saved["targets"]]))
-    parts += [f"ERROR: {error}" for error in saved["errors"]]
-    return before + begin + "\n" + "\n\n".join(parts) + "\n\n" + end + after
+def groups_of(page: str) -> list[str]:
+    return BLOCK.findall(page)
+
+
+def fill_page(page: str, results: list[dict[str, Any]]) -> str:
+    """Replaces what is between each line `<!-- bench GROUP -->` and the next `<!-- end -->`."""
+    texts = {saved["group"]: render(saved, with_chart=True) for saved in results}
+    return BLOCK.sub(lambda found: f"<!-- bench {found[1]} -->\n\n{texts[found[1]]}\n\n<!-- end -->", page)

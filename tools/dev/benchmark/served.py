@@ -3,16 +3,16 @@ import contextlib
 import http.client
 import json
 import os
-import resource
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from systems import BUILD, PATIENCE_S, TABLES, Failed, System, Worker, address, release, until
+from systems import BUILD, KEYS, PATIENCE_S, TEXT, Failed, System, Worker, address, release, until
 
 MEMBERS = 3
-SPARE_FILES = 256  # that this process may need beside its idle connections
+TABLES = ("CREATE TABLE foo(id INTEGER PRIMARY KEY, name TEXT)", "CREATE TABLE p(id INTEGER PRIMARY KEY, name TEXT)",
+          f"WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < {KEYS}) "
+          f"INSERT INTO p(name) SELECT printf('%0{TEXT}d', i) FROM r")
 
 
 def connect(target: str) -> contextlib.closing[http.client.HTTPConnection]:
@@ -38,23 +38,6 @@ def value(worker: Worker, sql: str, level: str) -> Any:
     """The first value that a query gives on the worker's member."""
     with connect(worker.target) as connection:
         return request(connection, f"/db/query?level={level}", sql)["values"][0][0]
-
-
-@contextlib.contextmanager
-def idle_connections(target: str, count: int) -> Iterator[None]:
-    """Each connection makes one request before the block, and one after it, which shows that it stayed open."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if hard < count + SPARE_FILES:
-        raise Failed(f"{count} idle connections need a limit of {count + SPARE_FILES} open files; raise `ulimit -Hn`")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, count + SPARE_FILES), hard))
-    with contextlib.ExitStack() as stack:
-        connections = [stack.enter_context(connect(target)) for _ in range(count)]
-        for connection in connections:
-            request(connection, "/db/query?level=none", "SELECT 1")
-            connection.auto_open = False
-        yield
-        for connection in connections:
-            request(connection, "/db/query?level=none", "SELECT 1")
 
 
 class Served(System):

@@ -1,12 +1,10 @@
-"""What is measured: systems, each with workers (worker.c), and what they cost the machine meanwhile."""
+"""What is measured: systems, each with workers (script.c or worker.c)."""
 import contextlib
 import os
 import shutil
 import socket
-import statistics
 import subprocess
 import tempfile
-import threading
 import time
 from collections.abc import Callable
 from typing import Any
@@ -19,9 +17,6 @@ BUILD = os.environ.get("DUST_BUILD", os.path.join(ROOT, "build"))
 LIB = os.environ.get("DUST_LIB", os.path.join(BUILD, "libdust.so"))
 KEYS = 100000  # rows of the table p
 TEXT = 20      # bytes in each
-TABLES = ("CREATE TABLE foo(id INTEGER PRIMARY KEY, name TEXT)", "CREATE TABLE p(id INTEGER PRIMARY KEY, name TEXT)",
-          "WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < %d) "
-          "INSERT INTO p(name) SELECT substr('some text of a row, for reads', 1, %d) FROM r" % (KEYS, TEXT))
 PATIENCE_S = 120  # for a system to come up
 
 _ports = []
@@ -99,7 +94,7 @@ class Worker:
         except subprocess.TimeoutExpired:
             self.kill()
 
-    def kill(self):
+    def kill(self) -> None:
         self.p.kill()
         self.p.wait()
 
@@ -112,9 +107,6 @@ class System:
         self.workers: list[Worker] = []
         self.servers: list[subprocess.Popen[Any]] = []
         self.rows = self.errors = 0  # acknowledged, and of transactions that may have taken effect or not
-
-    def pids(self):
-        return [x.p.pid for x in self.workers] + [p.pid for p in self.servers]
 
     def leads(self, worker):
         """Is its member the leader?"""
@@ -129,21 +121,18 @@ class System:
         """Waits until all members have everything."""
 
     def count(self) -> list[int]:
-        """Rows in foo, on each member, when all have everything."""
-        return [int(w.one("SELECT count(*) FROM foo")) for w in self.workers]
+        """Rows in foo, on each member, when all have everything. Only for systems that worker.c drives."""
+        raise NotImplementedError
 
-    def counters(self):
-        """What it counts itself."""
-        return {}
+    def on_each(self, sql: str) -> list[str]:
+        """The only row of a query, on each member."""
+        return [row for w in self.workers for row in w.sql(sql)]
 
     def end(self) -> None:
         for w in self.workers:
             w.end()
         for p in self.servers:
-            if p.stdin is not None:
-                p.stdin.close()
-            else:
-                p.terminate()
+            p.terminate()
         for p in self.servers:
             try:
                 p.wait(20)
@@ -156,12 +145,11 @@ class System:
 class Plain(System):
     """One file, not replicated."""
 
-    def __init__(self, folder: str, journal: str, synchronous: str, program: str = "bench-sqlite",
-                 tables: tuple[str, ...] = TABLES):
-        super().__init__("plain %s %s" % (journal, synchronous), folder)
-        w = Worker(program, os.path.join(self.dir, "plain.db"), BENCH_SYNCHRONOUS=synchronous)
+    def __init__(self, folder: str, tables: tuple[str, ...]):
+        super().__init__("plain SQLite", folder)
+        w = Worker("bench-script", os.path.join(self.dir, "plain.db"))
         self.workers.append(w)
-        w.sql("PRAGMA journal_mode=" + journal)
+        w.sql("PRAGMA journal_mode=WAL")
         for sql in tables:
             w.sql(sql)
 
@@ -170,10 +158,10 @@ class Dust(System):
     """Members in a process each, in which its clients are threads. With `rtt_ms`, they reach each other through relays.
     `seed` is a database file, which is moved to the first member."""
 
-    def __init__(self, folder: str, members: int, name: str | None = None, lib: str | None = None, rtt_ms: float = 0,
-                 program: str = "bench-sqlite", tables: tuple[str, ...] = TABLES, seed: str | None = None):
-        super().__init__(name or "dust %d" % members, folder)
-        self.lib, self.program = lib or LIB, program
+    def __init__(self, folder: str, members: int, lib: str = LIB, rtt_ms: float = 0, tables: tuple[str, ...] = (),
+                 seed: str | None = None):
+        super().__init__("dust %d" % members, folder)
+        self.lib = lib
         self.binds = [address() for _ in range(members)]
         self.addresses = [address() for _ in range(members)] if rtt_ms else self.binds
         release()
@@ -190,12 +178,12 @@ class Dust(System):
             "SELECT count(*) FROM dust_members WHERE role = 'voter'") == str(members))
         self.settle()
 
-    def member(self, i):
+    def member(self, i: int) -> Worker:
         path, env = os.path.join(self.dir, "%d.db" % i), {}
         if self.relays:  # dust_start and dust_join take no address to advertise
             env = dict(DUST_DB=path, DUST_BIND=self.binds[i], DUST_ADVERTISE=self.addresses[i],
                        DUST_JOIN=self.addresses[0] if i else "")
-        w = Worker(self.program, path, BENCH_LOAD=self.lib, **env)
+        w = Worker("bench-script", path, BENCH_LOAD=self.lib, **env)
         self.workers.insert(i, w)
         return w
 
@@ -207,7 +195,7 @@ class Dust(System):
     def leads(self, worker):
         return worker.one("SELECT dust_role()") == "leader"
 
-    def settle(self):
+    def settle(self) -> None:
         index = max(int(w.one("SELECT dust_index()")) for w in self.workers)  # a follower can be ahead of the leader
         if self.relays and any(w.one("SELECT dust_status('address')") not in self.addresses for w in self.workers):
             raise Failed("%s: this build ignores DUST_ADVERTISE, so it bypasses the delay. Omit --rtt-ms" % self.name)
@@ -215,29 +203,6 @@ class Dust(System):
             w.sql("SELECT dust_wait(%s, 60000)" % index)
         if len({w.one("SELECT dust_head()") for w in self.workers}) != 1:
             raise Failed("%s: the members are at different versions" % self.name)
-
-    def count(self):
-        self.settle()
-        return super().count()
-
-    def counters(self):
-        return dict((name, float(value)) for name, value in
-                    (row.split("|") for row in self.order()[0].sql("SELECT name, value FROM dust_metrics")))
-
-
-class Floor(System):
-    """One round trip and one flush (floor.c)."""
-
-    def __init__(self, folder):
-        super().__init__("floor", folder)
-        a, b = address(), address()
-        release()
-        for role, own, other in (("lead", a, b), ("follow", b, a)):
-            self.workers.append(Worker("bench-floor", os.path.join(self.dir, role)))
-            self.workers[-1].sql("%s tcp://%s tcp://%s" % (role, own, other))
-
-    def count(self):
-        return None  # it keeps no rows
 
 
 class Etcd(System):
@@ -259,7 +224,7 @@ class Etcd(System):
             log.close()
         self.workers = [Worker("bench-etcd", a) for a in clients]
         until("etcd", self.up)
-        self.workers[0].sql("fill %d %d" % (KEYS, TEXT))
+        self.workers[0].sql("fill %d" % KEYS)
 
     def leads(self, worker):
         return worker.one("role") == "leader"
@@ -274,96 +239,12 @@ class Etcd(System):
         return [int(w.one("count")) for w in self.workers]
 
 
-class Dqlite(System):
-    """Three nodes; its clients go to the leader wherever they ask first."""
-
-    def __init__(self, folder):
-        super().__init__("dqlite 3", folder)
-        nodes = [address() for _ in range(3)]
-        release()
-        for i, a in enumerate(nodes):
-            os.mkdir(os.path.join(self.dir, "n%d" % i))
-            p = subprocess.Popen([os.path.join(BUILD, "tools/dev/benchmark", "dqlite-node"), str(i + 1), a, os.path.join(self.dir, "n%d" % i)],
-                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-            self.servers.append(p)
-            if p.stdout.readline().strip() != "ready":
-                raise Failed("dqlite-node did not start")
-        w = Worker("bench-dqlite", nodes[0])
-        self.workers.append(w)
-        until("dqlite", lambda: w.one("leader"))
-        for i in (1, 2):
-            w.sql("add %d %s" % (i + 1, nodes[i]))
-        for sql in TABLES:
-            w.sql(sql)
-
-
-class Cost:
-    """What a system and the machine spend while something is measured; a system's processes, and the whole disk and loopback
-    of the machine, on which nothing else should go on."""
-
-    def __init__(self, system):
-        self.pids = system.pids()
-        st = os.stat(system.dir)
-        self.disk = "%d %d " % (os.major(st.st_dev), os.minor(st.st_dev))
-        self.begun = self.look()
-
-    def look(self):
-        now = dict.fromkeys(("cpu_us", "disk_bytes", "disk_flushes", "disk_writes", "net_bytes"), 0)
-        tick = 1e6 / os.sysconf("SC_CLK_TCK")
-        for pid in self.pids:
-            try:
-                with open("/proc/%d/stat" % pid) as f:
-                    words = f.read().rpartition(")")[2].split()
-                now["cpu_us"] += (int(words[11]) + int(words[12])) * tick
-            except OSError:
-                pass  # it was killed meanwhile
-        with open("/proc/diskstats") as f:
-            for line in f:
-                words = line.split()
-                if "%s %s " % (words[0], words[1]) == self.disk and len(words) > 18:
-                    now.update(disk_writes=int(words[7]), disk_bytes=int(words[9]) * 512, disk_flushes=int(words[18]))
-        with open("/proc/net/dev") as f:
-            for line in f:
-                if line.strip().startswith("lo:"):
-                    now["net_bytes"] = int(line.split(":")[1].split()[8])
-        return now
-
-    def each(self, count):
-        """Of each operation."""
-        now = self.look()
-        return {name: (now[name] - self.begun[name]) / max(count, 1) for name in now}
-
-
 def memory(pid: int) -> dict[str, int]:
-    """Of a process, in bytes: resident, and of that its own (not files)."""
+    """Of a process, in bytes: its own resident memory (not files), and its shared memory."""
     found = {}
     with open("/proc/%d/status" % pid) as f:
         for line in f:
             name, _, rest = line.partition(":")
-            if name in ("VmRSS", "RssAnon", "RssShmem", "VmHWM"):
+            if name in ("RssAnon", "RssShmem"):
                 found[name] = int(rest.split()[0]) * 1024
     return found
-
-
-def at_once(actions):
-    """Each in a thread of its own; their values."""
-    values, errors = [None] * len(actions), []
-
-    def act(i):
-        try:
-            values[i] = actions[i]()
-        except Exception as e:  # whatever it is, it is told below
-            errors.append(e)
-
-    threads = [threading.Thread(target=act, args=(i,)) for i in range(len(actions))]
-    for t in threads:
-        t.start()
-    for t in threads:
-        t.join()
-    if errors:
-        raise errors[0]
-    return values
-
-
-def median(values):
-    return statistics.median(values)

@@ -1,191 +1,153 @@
-"""The groups that run the workloads of workloads.py: `transactions`, `spread`, `light` and `against`."""
+"""The groups that run the workloads of workloads.py: `transactions`, `placement`, `reads`, `failover`, `against`."""
 import argparse
 import contextlib
-import functools
-import os
-import statistics
-import tempfile
+import dataclasses
 import time
-from collections.abc import Mapping
 
-from relay import measured_rtt_ms
-from report import Report, number, ratio
-from systems import BUILD, System
-from workloads import (POINT_READ, WORKLOADS, Case, has_pragma, measure_in_turn, shares, start_cluster, start_plain)
+from bars import Chart
+from postgres import Pgbench, Postgres
+from report import PLAIN, Report, network, number, ratio, with_range
+from systems import Dust, Failed, until
+from workloads import (POINT_READ, SPECULATIVE, WARM_UP_S, WORKLOADS, Case, Measurable, Samples, Workload,
+                       measure_in_turn, shares, start_cluster, start_plain)
 
-Cases = Mapping[tuple[str, str], Case]  # by row and column
-
-TARGET_WRITERS, TARGET_RTT_MS = 64, 5
-# The target and the aim for a workload's rate, as a share of the rate of blind inserts in the host process.
-SHARE_OF_BLIND = {"returning": (0.7, 0.95), "read-write": (0.25, 0.5), "pgbench": (0.25, 0.5),
-                  "pgbench-speculative": (0.6, 0.9)}
-CLIENT_FACTOR = 0.7  # client processes have to reach this much of each share
-LEVEL = 0.9  # two builds count as level down to this ratio, because ratios vary by a tenth between runs
-PLAIN = "Plain SQLite"
+RTT_MS = 5
+BUSY_WRITERS = 12  # as many as the workers of three small web servers
+PAUSE_MS = 50  # the mean pause of a light writer
+FAILOVER_WRITERS = 8
+POSTGRES = "PostgreSQL"
 
 
-def flush_ms(folder: str) -> float:
-    """The median time to overwrite one block and flush it."""
-    times = []
-    with tempfile.TemporaryFile(dir=folder) as file:
-        for _ in range(50):
-            begun = time.perf_counter()
-            os.pwrite(file.fileno(), os.urandom(4096), 0)
-            os.fdatasync(file.fileno())
-            times.append(time.perf_counter() - begun)
-    return statistics.median(times) * 1e3
+def transaction_rows(opt: argparse.Namespace) -> dict[str, tuple[Workload, int]]:
+    """The workload and the number of writers, by title."""
+    names = opt.workloads or list(WORKLOADS)
+    loads = [(WORKLOADS[name], BUSY_WRITERS if name == "busy" else opt.writers) for name in names]
+    loads += [(WORKLOADS["blind"], 1)] * ("blind" in names)
+    return {workload.title + (f", {count} writer{'s' * (count > 1)}" if count != opt.writers else ""): (workload, count)
+            for workload, count in loads}
 
 
-@functools.cache  # one run states one flush time
-def machine(folder: str) -> str:
-    with open("/proc/cpuinfo") as file:
-        model = next((f" ({line.partition(':')[2].strip()})" for line in file if line.startswith("model name")), "")
-    return f"{len(os.sched_getaffinity(0))} cores{model}, where a disk flush takes {flush_ms(folder):.2f} ms"
-
-
-def network(rtt_ms: float) -> str:
-    return f"{rtt_ms:g} ms round trip" if rtt_ms else "loopback"
-
-
-def conditions(opt: argparse.Namespace, seconds: float, folder: str, *rtts_ms: float) -> str:
-    relays = "".join(f" The {rtt:g} ms round trip measures {measured_rtt_ms(BUILD, rtt):.2f} ms."
-                     for rtt in rtts_ms if rtt)
-    return f"Three members share {machine(folder)}. Medians of {opt.reps} × {seconds:g} s.{relays}"
-
-
-def chosen_workloads(opt: argparse.Namespace, cluster: System, default: list[str]) -> list[str]:
-    names: list[str] = opt.workloads or default
-    if has_pragma(cluster, "dust_speculative_reads"):
-        return names
-    print("skipping the speculative workloads: this build has no speculative_reads")
-    return [name for name in names if not WORKLOADS[name].speculative]
-
-
-def measured(cases: Cases, opt: argparse.Namespace, seconds: float, description: str) -> Report:
-    measure_in_turn(cases.values(), seconds, opt.reps)
-    report = Report(description)
-    for (row, column), case in cases.items():
-        report.measurements[f"{row}; {column}"] = case.samples.summary()
-        if case.samples.failures:
-            report.errors.append(f"{row}; {column}: {case.samples.failures} transactions failed, for example "
-                                 f"{case.samples.failure}")
-    return report
-
-
-def add_workload_tables(report: Report, cases: Cases) -> None:
-    """A table of rates and one of latencies, with a row for each workload."""
-    rows, columns = (list(dict.fromkeys(key[i] for key in cases)) for i in (0, 1))
-    rates = {key: f"{case.samples.rate:,.0f}" for key, case in cases.items()}
-    latencies = {key: f"{number(case.samples.percentile_ms(50))} / {number(case.samples.percentile_ms(99))}"
-                 for key, case in cases.items()}
-    for heading, cells in (("Commits per second", rates), ("Median / 99th percentile, ms", latencies)):
-        report.tables.append([[heading, *columns]] + [
-            [WORKLOADS[row].title, *(cells.get((row, column), "") for column in columns)] for row in rows])
-
-
-def add_transaction_targets(report: Report, cases: Cases, rtt_ms: float) -> None:
-    rates = {key: case.samples.rate for key, case in cases.items()}
-    host = f"dust, {network(TARGET_RTT_MS)}"
-    if rtt_ms == TARGET_RTT_MS and ("blind", host) in rates:
-        for column, where, factor in ((host, "", 1), (f"{host}, client processes", " in clients", CLIENT_FACTOR)):
-            for name, (target, aim) in SHARE_OF_BLIND.items():
-                if (name, column) in rates:
-                    report.at_least(f"{WORKLOADS[name].title}{where} / blind in the host, {rtt_ms:g} ms",
-                                    ratio(rates[name, column], rates["blind", host]), target * factor, aim * factor)
-    if ("returning", PLAIN) in rates:
-        report.at_least(f"{WORKLOADS['returning'].title} on loopback / plain SQLite",
-                        ratio(rates["returning", "dust, loopback"], rates["returning", PLAIN]), 1.5, 3)
-
-
-def transactions(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
-    rtt_ms = TARGET_RTT_MS if opt.rtt_ms is None else opt.rtt_ms
+def transactions(opt: argparse.Namespace, folder: str) -> Report:
+    rows = transaction_rows(opt)
+    rtts_ms = sorted({0, RTT_MS if opt.rtt_ms is None else opt.rtt_ms})
+    cases: dict[tuple[str, str], Measurable] = {}
     with contextlib.ExitStack() as stack:
-        hosts = {PLAIN: start_plain(stack, folder)}
-        for rtt in sorted({0, rtt_ms}):
-            hosts[f"dust, {network(rtt)}"] = start_cluster(stack, folder, rtt)
-        last = f"dust, {network(rtt_ms)}"
-        names = chosen_workloads(opt, hosts[last], list(WORKLOADS))
-        cases = {}
-        for name in names:
-            for column, system in hosts.items():
-                if column != PLAIN or not WORKLOADS[name].speculative:
-                    cases[name, column] = Case(system, WORKLOADS[name], [opt.writers])
-            if opt.processes:
-                cases[name, f"{last}, client processes"] = Case(hosts[last], WORKLOADS[name], [opt.writers],
-                                                                opt.processes)
-        clients = f", in its host process or in {opt.processes} client processes" if opt.processes else ""
-        report = measured(cases, opt, seconds,
-                          f"{opt.writers} writers on the leader{clients}. {conditions(opt, seconds, folder, rtt_ms)}")
-    add_workload_tables(report, cases)
-    if opt.writers == TARGET_WRITERS:
-        add_transaction_targets(report, cases, rtt_ms)
-    # Plain SQLite has no speculative reads, so those rows repeat its rate for the same statements.
-    bars = {name: [cases.get((name.removesuffix("-speculative") if column == PLAIN else name, column))
-                   for column in hosts] for name in names}
-    report.chart = {"title": f"Commits per second with {opt.writers} writers", "series": list(hosts),
-                    "conditions": f"Three members share {machine(folder)}",
-                    "rows": {WORKLOADS[name].title.replace("`", ""): [case.samples.rate for case in row if case]
-                             for name, row in bars.items() if all(row)}}
+        peers = {network(rtt): Postgres(stack, folder, rtt, opt.writers) for rtt in rtts_ms}
+        clusters = {network(rtt): start_cluster(stack, folder, rtt) for rtt in rtts_ms}
+        plain = start_plain(stack, folder)
+        for row, (workload, count) in rows.items():
+            for net, cluster in clusters.items():
+                cases[row, f"dust, {net}"] = Case(cluster, workload, [count])
+            if workload.setup != SPECULATIVE:
+                cases[row, PLAIN] = Case(plain, workload, [count])
+                cases |= {(row, f"{POSTGRES}, {net}"): Pgbench(peer, workload, count) for net, peer in peers.items()}
+        report = measure_in_turn(cases, opt.seconds, opt.reps)
+        version = peers[network(0)].sql(0, "SHOW server_version").split()[0]
+    report.text = f"There are {opt.writers} writers unless stated, all on the leader. {POSTGRES} is version {version}."
+    found = {key: case.samples for key, case in cases.items()}
+    report.tables = [transaction_table(found, list(rows), rtt) for rtt in rtts_ms]
+    report.chart = transaction_chart(found, list(rows), network(rtts_ms[-1]), opt.writers)
     return report
 
 
-def spread(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
-    rtt_ms = TARGET_RTT_MS if opt.rtt_ms is None else opt.rtt_ms
-    places = {"On the leader": [opt.writers], "On a follower": [0, opt.writers],
-              "On all members": shares(opt.writers, 3)}
+def same_statements(row: str) -> str:
+    """Only dust has speculative reads. Such a row is compared with the other systems' row for the same statements."""
+    return row.removesuffix(", speculative")
+
+
+def transaction_table(found: dict[tuple[str, str], Samples], rows: list[str], rtt_ms: float) -> list[list[str]]:
+    net = network(rtt_ms)
+    last = f"99%, ms: dust / {POSTGRES}" if rtt_ms else PLAIN
+    table = [[f"Commits per second, {net}", "dust", POSTGRES, "Ratio", last]]
+    for row in rows:
+        dust, peer = found[row, f"dust, {net}"], found.get((row, f"{POSTGRES}, {net}"))
+        base = found.get((same_statements(row), f"{POSTGRES}, {net}"))
+        tails = " / ".join(number(samples.percentile_ms(99)) for samples in (dust, peer) if samples)
+        table.append([row, str(dust), str(peer or ""), number(ratio(dust.rate, base.rate)) if base else "",
+                      tails if rtt_ms else str(found.get((row, PLAIN), ""))])
+    return table
+
+
+def transaction_chart(found: dict[tuple[str, str], Samples], rows: list[str], net: str, writers: int) -> Chart:
+    columns = [f"dust, {net}", f"{POSTGRES}, {net}", PLAIN]
+    return {"title": "Commits per second", "series": [*columns[:2], f"{PLAIN}, not replicated"],
+            "conditions": f"{writers} writers unless stated. Three copies of the data on one machine.",
+            "rows": {row.replace("`", ""): [found[row, column].rate for column in columns if (row, column) in found]
+                     for row in rows}}
+
+
+def placement(opt: argparse.Namespace, folder: str) -> Report:
+    rtt_ms = RTT_MS if opt.rtt_ms is None else opt.rtt_ms
+    workload, many = WORKLOADS["returning"], f"{opt.writers} writers"
     with contextlib.ExitStack() as stack:
         cluster = start_cluster(stack, folder, rtt_ms)
-        names = chosen_workloads(opt, cluster, [name for name in WORKLOADS if not WORKLOADS[name].speculative])
-        cases = {(name, place): Case(cluster, WORKLOADS[name], writers)
-                 for name in names for place, writers in places.items()}
-        report = measured(cases, opt, seconds, f"{opt.writers} writers in the host processes, {network(rtt_ms)}. "
-                          + conditions(opt, seconds, folder, rtt_ms))
-    add_workload_tables(report, cases)
+        rows = {f"{many} in 4 client processes of the leader": Case(cluster, workload, [opt.writers], 4),
+                f"{many} on a follower": Case(cluster, workload, [0, opt.writers]),
+                f"{many} over all members": Case(cluster, workload, shares(opt.writers, 3)),
+                "A light writer on each member": Case(cluster, workload, [1, 1, 1], think_ms=PAUSE_MS)}
+        report = measure_in_turn({(row, "dust"): case for row, case in rows.items()}, opt.seconds, opt.reps)
+    report.text = f"A light writer pauses between transactions, for {PAUSE_MS} ms on average."
+    report.tables.append([[f"{workload.title}, {network(rtt_ms)}", "Commits per second", "Median / 99%, ms"]]
+                         + [[row, str(case.samples), case.samples.latency()] for row, case in rows.items()])
     return report
 
 
-def light(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
-    rtts_ms = [2, 20] if opt.rtt_ms is None else [opt.rtt_ms]
-    pauses_ms = {rtt: max(20, 10 * rtt) if opt.think_ms is None else opt.think_ms for rtt in rtts_ms}
-    places = {"together": [3], "apart": [1, 1, 1]}
-    with contextlib.ExitStack() as stack:
-        clusters = {rtt: start_cluster(stack, folder, rtt) for rtt in rtts_ms}
-        names = chosen_workloads(opt, clusters[rtts_ms[0]], ["blind"])
-        rows = {f"{WORKLOADS[name].title}, {network(rtt)}, {pauses_ms[rtt]:g} ms pauses": (name, rtt)
-                for name in names for rtt in rtts_ms}
-        cases = {(row, place): Case(clusters[rtt], WORKLOADS[name], writers, think_ms=pauses_ms[rtt])
-                 for row, (name, rtt) in rows.items() for place, writers in places.items()}
-        report = measured(cases, opt, seconds, "Three writers that pause for a random time, of the given mean, between "
-                          f"transactions. {conditions(opt, seconds, folder, *rtts_ms)}")
-    table = [["Median commit, ms (round trips)", "All on the leader", "One on each: leader", "Follower", "Follower"]]
-    for row, (_, rtt) in rows.items():
-        together = cases[row, "together"].samples.percentile_ms(50)
-        apart = [cases[row, "apart"].samples.percentile_ms(50, member) for member in range(3)]
-        table.append([row, *(number(ms) + (f" ({ms / rtt:.1f})" if rtt else "") for ms in [together, *apart])])
-        if rtt == 2:
-            report.at_most(f"{row}: worst median / all on the leader", ratio(max(apart), together), 4, 2.5)
-        if rtt == 20:
-            report.at_most(f"{row}: a follower's median in round trips", max(apart[1:]) / rtt, 3.3, 2.2)
-    report.tables.append(table)
-    return report
-
-
-def against(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
-    rtt_ms = opt.rtt_ms or 0
-    rows = {f"{WORKLOADS[name].title}, {writers} at once": (WORKLOADS[name], writers)
-            for name in opt.workloads or ["blind"] for writers in (1, opt.writers)}
-    rows |= {f"{POINT_READ.title}, {readers} at once": (POINT_READ, readers) for readers in (1, 8)}
-    with contextlib.ExitStack() as stack:
-        builds = {"this": start_cluster(stack, folder, rtt_ms),
-                  "other": start_cluster(stack, folder, rtt_ms, opt.against)}
-        cases = {(row, build): Case(cluster, workload, [count])
-                 for row, (workload, count) in rows.items() for build, cluster in builds.items()}
-        report = measured(cases, opt, seconds, f"The two builds in turn, on the leader, {network(rtt_ms)}. "
-                          + conditions(opt, seconds, folder, rtt_ms))
-    table = [["Per second (lowest to highest)", "This build", "The other build"]]
+def compare(opt: argparse.Namespace, heading: str, cases: dict[tuple[str, str], Case]) -> Report:
+    """A table with two columns of rates, and the first divided by the second."""
+    report = measure_in_turn(cases, opt.seconds, opt.reps)
+    rows, columns = (list(dict.fromkeys(key[i] for key in cases)) for i in (0, 1))
+    table = [[heading, *columns, "Ratio"]]
     for row in rows:
-        this, other = (cases[row, build].samples for build in builds)
-        table.append([row, *(f"{s.rate:,.0f} ({min(s.rates):,.0f} to {max(s.rates):,.0f})" for s in (this, other))])
-        report.at_least(f"{row}: this build / the other", ratio(this.rate, other.rate), LEVEL, 1)
+        first, second = (cases[row, column].samples for column in columns)
+        table.append([row, str(first), str(second), number(ratio(first.rate, second.rate))])
     report.tables.append(table)
     return report
+
+
+def reads(opt: argparse.Namespace, folder: str) -> Report:
+    rows = {"From SQLite's cache": POINT_READ,
+            "With a cache of 10 pages": dataclasses.replace(POINT_READ, setup="PRAGMA cache_size = 10")}
+    with contextlib.ExitStack() as stack:
+        systems = {"dust": start_cluster(stack, folder, opt.rtt_ms or 0), PLAIN: start_plain(stack, folder)}
+        report = compare(opt, "Point reads per second, 1 reader", {
+            (row, name): Case(system, read, [1]) for row, read in rows.items() for name, system in systems.items()})
+    return report
+
+
+def against(opt: argparse.Namespace, folder: str) -> Report:
+    rtt_ms = opt.rtt_ms or 0
+    loads = [(WORKLOADS[name], writers) for name in opt.workloads or ["blind"] for writers in (1, opt.writers)]
+    loads += [(POINT_READ, readers) for readers in (1, 8)]
+    with contextlib.ExitStack() as stack:
+        builds = {"This build": start_cluster(stack, folder, rtt_ms),
+                  "The other build": start_cluster(stack, folder, rtt_ms, opt.against)}
+        report = compare(opt, f"Per second, on the leader, {network(rtt_ms)}", {
+            (f"{workload.title}, {count} at once", build): Case(cluster, workload, [count])
+            for workload, count in loads for build, cluster in builds.items()})
+    return report
+
+
+def slowest_commit_s(cluster: Dust, seconds: float) -> float:
+    """Of the writers on a follower, while the leader is killed. It is started again afterwards."""
+    def kill_leader() -> None:
+        time.sleep(min(WARM_UP_S, seconds) + seconds / 3)  # a third of the way into the sample
+        cluster.workers.pop(place).kill()
+
+    place = cluster.workers.index(cluster.order()[0])
+    case = Case(cluster, WORKLOADS["blind"], [0, FAILOVER_WRITERS])
+    case.measure(seconds, kill_leader)
+    if case.samples.failures:
+        raise Failed(f"{case.samples.failures} commits failed when the leader was killed: {case.samples.failure}")
+    member = cluster.member(place)
+    until("the killed member to follow", lambda: member.sql("SELECT dust_role()") == ["follower"])
+    return max(case.samples.latencies_ms) / 1e3
+
+
+def failover(opt: argparse.Namespace, folder: str) -> Report:
+    rtt_ms = opt.rtt_ms or 0
+    with contextlib.ExitStack() as stack:
+        cluster = start_cluster(stack, folder, rtt_ms)
+        pauses_s = [slowest_commit_s(cluster, opt.seconds) for _ in range(opt.reps)]
+    return Report(f"When the leader's process is killed under {FAILOVER_WRITERS} writers on a follower "
+                  f"({network(rtt_ms)}), no commit fails, and the slowest takes {with_range(pauses_s)} s.",
+                  measurements={"pauses_s": pauses_s})

@@ -10,10 +10,8 @@ from dataclasses import asdict, dataclass
 
 from report import Report
 from systems import Dust, Failed, System, Worker, memory
-from transactions import machine
-from workloads import PROGRAM
 
-TARGET_MIB = 1024
+WAIT_SAMPLES = 10  # how long the members get to release memory, as a multiple of --seconds
 SAMPLE_S = 0.01
 ROWS_PER_MIB = 1024  # four rows fill a page
 CHECKSUM = "SELECT count(*), sum(length(data)), sum(id * unicode(hex(substr(data, -1)))) FROM blobs"
@@ -77,32 +75,28 @@ def check_rows(workers: list[Worker], checksum: str) -> None:
             raise Failed(f"{worker.target}: wrong data after VACUUM: the checksum is {found}, and was {checksum}")
 
 
-def measure(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
+def measure(opt: argparse.Namespace, folder: str) -> Report:
+    wait_s = WAIT_SAMPLES * opt.seconds
     seed, copy = os.path.join(folder, "vacuum.db"), os.path.join(folder, "vacuum-plain.db")
     checksum = create_database(seed, opt.megabytes)
     with contextlib.ExitStack() as stack:
         shutil.copyfile(seed, copy)
         stack.callback(os.remove, copy)
-        plain = Worker(PROGRAM, copy)
+        plain = Worker("bench-script", copy)
         stack.callback(plain.end)
         plain.sql("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL")
         plain_seconds, plain_usage = watch_vacuum([plain], None, 0)
-    cluster = Dust(folder, 3, rtt_ms=opt.rtt_ms or 0, program=PROGRAM, tables=(), seed=seed)
+    cluster = Dust(folder, 3, rtt_ms=opt.rtt_ms or 0, seed=seed)
     try:
-        dust_seconds, members = watch_vacuum(cluster.order(), cluster, seconds)
+        dust_seconds, members = watch_vacuum(cluster.order(), cluster, wait_s)
         check_rows(cluster.workers, checksum)
     finally:
         cluster.end()
 
-    report = Report(f"VACUUM of {opt.megabytes:,} MiB takes {dust_seconds:.1f} s on three members, and "
-                    f"{plain_seconds:.1f} s in plain SQLite. The members share {machine(folder)}.")
+    report = Report(f"One `VACUUM` of {opt.megabytes:,} MiB takes {dust_seconds:.1f} s on three members, and "
+                    f"{plain_seconds:.1f} s in plain SQLite. A member's anonymous memory peaks at "
+                    f"{max(usage.peak for usage in members):.0f} MB (plain SQLite: {plain_usage[0].peak:.0f} MB), and "
+                    f"is at most {max(usage.later for usage in members):.0f} MB after another {wait_s:g} s.")
     usages = dict(zip(("Plain SQLite", "Leader", "Follower 1", "Follower 2"), plain_usage + members))
     report.measurements = {name: asdict(usage) for name, usage in usages.items()}
-    table = [["Anonymous memory, MB", "Before", "Peak", f"{seconds:g} s later", "Peak of shared memory"]]
-    table += [[name, *(f"{mb:,.0f}" for mb in asdict(usage).values())] for name, usage in usages.items()]
-    table[1][3] = ""  # the run does not wait for plain SQLite
-    report.tables.append(table)
-    report.at_most("Highest peak of a member, MB", max(usage.peak for usage in members), 300)
-    report.at_most(f"Most that a member has kept after {seconds:g} s, MB",
-                   max(usage.later - usage.idle for usage in members), 64)
     return report

@@ -14,14 +14,12 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from report import Report, number
+from report import PLAIN, Report, network
 from systems import HERE, LIB, Failed, System
-from transactions import PLAIN, conditions, network
-from workloads import ACCOUNTS, Samples, Totals, check, has_pragma, start_cluster, start_plain, totals
+from workloads import ACCOUNTS, Samples, Totals, check, measure_in_turn, start_cluster, start_plain, totals
 
 RTT_MS = 2
 WORKERS = 4  # processes of each server, and also its concurrent requests
-WARM_UP_S = 0.5
 TIMEOUT_S = 60
 LOCKED = "database is locked"
 
@@ -72,7 +70,7 @@ class Site:
                 responses.append(post(port, self.alias))
             return responses
 
-        before = totals(self.system.workers[0])
+        before = totals(self.system)[0]
         until = time.monotonic() + seconds
         with ThreadPoolExecutor(len(self.ports) * WORKERS) as pool:
             responses = [response for some in pool.map(client, self.ports * WORKERS) for response in some]
@@ -85,7 +83,7 @@ class Site:
         responses, until = self.load(seconds)
         good = [response for response in responses if not response.error]
         self.samples.rates.append(sum(response.ended < until for response in good) / seconds)
-        self.samples.latencies_ms.setdefault(0, []).extend((r.ended - r.begun) * 1e3 for r in good)
+        self.samples.latencies_ms.extend((r.ended - r.begun) * 1e3 for r in good)
         self.outcomes.update(response.error for response in responses)
 
 
@@ -93,15 +91,11 @@ def start_sites(stack: contextlib.ExitStack, folder: str, rtt_ms: float) -> dict
     plain, cluster = start_plain(stack, folder), start_cluster(stack, folder, rtt_ms)
     plain_ports = [start_server(stack, plain.workers[0].target) for _ in cluster.workers]
     ports = [start_server(stack, member.target, BENCH_LOAD=LIB) for member in cluster.workers]
-    sites = {PLAIN: Site(plain, plain_ports, "default"), "dust": Site(cluster, ports, "default")}
-    if has_pragma(cluster, "dust_transactions"):
-        sites["dust, `transactions=immediate`"] = Site(cluster, ports, "immediate")
-    else:
-        print("skipping transactions=immediate: this build does not have it")
-    return sites
+    return {PLAIN: Site(plain, plain_ports, "default"), "dust": Site(cluster, ports, "default"),
+            "dust, `transactions=immediate`": Site(cluster, ports, "immediate")}
 
 
-def measure(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
+def measure(opt: argparse.Namespace, folder: str) -> Report:
     if not all(map(importlib.util.find_spec, ("django", "gunicorn"))):
         raise Failed("the group 'django' needs Django and gunicorn: install python3-django and python3-gunicorn")
     rtt_ms = RTT_MS if opt.rtt_ms is None else opt.rtt_ms
@@ -109,20 +103,15 @@ def measure(opt: argparse.Namespace, seconds: float, folder: str) -> Report:
         sites = start_sites(stack, folder, rtt_ms)
         for site in sites.values():
             site.load(0)  # waits for the servers to start
-            site.load(min(WARM_UP_S, seconds))
-        for site in list(sites.values()) * opt.reps:
-            site.measure(seconds)
-    report = Report(f"Three gunicorn servers with {WORKERS} workers and {WORKERS} clients each, {network(rtt_ms)}. "
-                    + conditions(opt, seconds, folder, rtt_ms))
-    table = [["Django", "Successful requests per second", "Median, ms", "99th percentile, ms", f'"{LOCKED}"']]
+        report = measure_in_turn({(name, "Django"): site for name, site in sites.items()}, opt.seconds, opt.reps)
+    report.text = f"Three gunicorn servers have {WORKERS} workers and {WORKERS} clients each ({network(rtt_ms)})."
+    table = [["Django", "Successful requests per second", "Median / 99%, ms", f'"{LOCKED}"']]
     for name, site in sites.items():
         locked, requests = site.outcomes[LOCKED], site.outcomes.total()
-        table.append([name, f"{site.samples.rate:,.0f}", *(number(site.samples.percentile_ms(p)) for p in (50, 99)),
-                      f"{locked:,} of {requests:,} ({locked / requests:.0%})"])
-        report.measurements[name] = {**site.samples.summary(), "requests": requests, "failures": locked}
+        share = f"{locked / requests:.0%}" if locked else "none"
+        table.append([name, str(site.samples), site.samples.latency(), share])
+        report.measurements[f"{name}; Django"].update(requests=requests, failures=locked)
         report.errors += [f"{name}: {count} requests failed with: {error}"
                           for error, count in site.outcomes.items() if error not in ("", LOCKED)]
-        if site.alias == "immediate":
-            report.at_most(f'{name}: "{LOCKED}" errors', locked, 0)
     report.tables.append(table)
     return report

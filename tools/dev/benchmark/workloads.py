@@ -6,15 +6,16 @@ the amounts of the acknowledged commits. Otherwise the run stops.
 import contextlib
 import itertools
 import math
+import os
 import statistics
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
+from report import Report, number, with_range
 from systems import LIB, Dust, Failed, Plain, System, Worker
 
-PROGRAM = "bench-script"
 ACCOUNTS = 10000
 TABLES = (
     "CREATE TABLE history(id INTEGER PRIMARY KEY, note TEXT)",
@@ -25,7 +26,8 @@ TABLES = (
     "INSERT INTO accounts SELECT id, 0, printf('%80s', '') FROM history",
     "INSERT INTO tills SELECT id - 1, 0 FROM history WHERE id <= 11",
 )
-WARM_UP_S = 0.25
+WARM_UP_S = 0.25  # of each sample
+FIRST_SAMPLE_S = 2
 SEEDS = itertools.count(1)
 
 
@@ -41,9 +43,10 @@ class Workload:
     title: str
     statements: tuple[str, ...]  # script.c explains the parameters
     adds: Totals  # with each commit
-    speculative: bool = False
+    setup: str = ""  # for each connection
 
 
+SPECULATIVE = "PRAGMA dust_speculative_reads = 1"
 INSERT = "INSERT INTO history(note) VALUES('entry')"
 SELECT = "SELECT balance FROM accounts WHERE id = ?1"
 # The new balance comes from the value that was read, so a stale read shows in the totals.
@@ -56,8 +59,10 @@ WORKLOADS = {
     "returning": Workload("`INSERT … RETURNING id`", (INSERT + " RETURNING id",), Totals(history_rows=1)),
     "read-write": Workload("Read, then write", READ_WRITE, Totals(accounts=1)),
     "pgbench": Workload("pgbench", PGBENCH, Totals(1, 1, 1, 1)),
-    "read-write-speculative": Workload("Read, then write, speculative", READ_WRITE, Totals(accounts=1), True),
-    "pgbench-speculative": Workload("pgbench, speculative", PGBENCH, Totals(1, 1, 1, 1), True),
+    "read-write-speculative": Workload("Read, then write, speculative", READ_WRITE, Totals(accounts=1), SPECULATIVE),
+    "pgbench-speculative": Workload("pgbench, speculative", PGBENCH, Totals(1, 1, 1, 1), SPECULATIVE),
+    "busy": Workload("Read, 2 ms of work, write", (*READ_WRITE[:2], r"\sleep 2000 us", *READ_WRITE[2:]),
+                     Totals(accounts=1)),
 }
 POINT_READ = Workload("Point read", (SELECT,), Totals())
 
@@ -66,7 +71,7 @@ POINT_READ = Workload("Point read", (SELECT,), Totals())
 class Samples:
     """The repetitions of one measurement."""
     rates: list[float] = field(default_factory=list)
-    latencies_ms: dict[int, list[float]] = field(default_factory=dict)  # by member; 0 is the leader
+    latencies_ms: list[float] = field(default_factory=list)
     failures: int = 0
     failure: str = ""
 
@@ -74,8 +79,26 @@ class Samples:
     def rate(self) -> float:
         return statistics.median(self.rates)
 
-    def percentile_ms(self, percent: float, member: int | None = None) -> float:
-        times = sorted(ms for i, some in self.latencies_ms.items() if member in (None, i) for ms in some)
+    def add(self, answers: Iterable[list[str]], seconds: float) -> tuple[int, int, int]:
+        """Takes what each process answered to `run`. Returns all commits, the failures, and the sum of the values."""
+        counts = []
+        for numbers, failure, latencies in answers:
+            counts.append([int(word) for word in numbers.split()])
+            self.failure = failure or self.failure
+            self.latencies_ms.extend(int(ns) / 1e6 for ns in latencies.split())
+        commits, measured, failures, value_sum = (sum(column) for column in zip(*counts))
+        self.rates.append(measured / seconds)
+        self.failures += failures
+        return commits, failures, value_sum
+
+    def __str__(self) -> str:
+        return with_range(self.rates)
+
+    def latency(self) -> str:
+        return f"{number(self.percentile_ms(50))} / {number(self.percentile_ms(99))}"
+
+    def percentile_ms(self, percent: float) -> float:
+        times = sorted(self.latencies_ms)
         return times[int(len(times) * percent / 100)] if times else math.nan
 
     def summary(self) -> dict[str, Any]:
@@ -85,35 +108,28 @@ class Samples:
 
 
 def start_plain(stack: contextlib.ExitStack, folder: str) -> System:
-    system = Plain(folder, "WAL", "FULL", PROGRAM, TABLES)
+    system = Plain(folder, TABLES)
     stack.callback(system.end)
     return system
 
 
-def start_cluster(stack: contextlib.ExitStack, folder: str, rtt_ms: float, lib: str = LIB) -> System:
-    system = Dust(folder, 3, lib=lib, rtt_ms=rtt_ms, program=PROGRAM, tables=TABLES)
+def start_cluster(stack: contextlib.ExitStack, folder: str, rtt_ms: float, lib: str = LIB) -> Dust:
+    system = Dust(folder, 3, lib=lib, rtt_ms=rtt_ms, tables=TABLES)
     stack.callback(system.end)
     return system
 
 
-def has_pragma(system: System, name: str) -> bool:
-    """Older builds, which DUST_LIB can select, lack some options."""
-    try:
-        return bool(system.workers[0].sql(f"PRAGMA {name}"))
-    except Failed:
-        return False
-
-
-def totals(worker: Worker) -> Totals:
-    row, = worker.sql("SELECT (SELECT count(*) FROM history), (SELECT sum(balance) FROM accounts), "
-                      "(SELECT sum(balance) FROM tills WHERE id < 10), (SELECT balance FROM tills WHERE id = 10)")
-    return Totals(*map(int, row.split("|")))
+def totals(system: System) -> list[Totals]:
+    """On each member, once all of them have everything."""
+    system.settle()
+    rows = system.on_each("SELECT (SELECT count(*) FROM history), (SELECT sum(balance) FROM accounts), "
+                          "(SELECT sum(balance) FROM tills WHERE id < 10), (SELECT balance FROM tills WHERE id = 10)")
+    return [Totals(*map(int, row.split("|"))) for row in rows]
 
 
 def check(system: System, what: str, before: Totals, adds: Totals, commits: int, in_doubt: int = 0) -> None:
     """Raises Failed unless all members show `commits` whole transactions, and at most `in_doubt` more."""
-    system.settle()
-    found = {totals(worker) for worker in system.workers}
+    found = set(totals(system))
     allowed = [Totals(*(old + count * add for old, add in zip(before, adds)))
                for count in range(commits, commits + in_doubt + 1)]
     if len(found) != 1 or not found.issubset(allowed):
@@ -136,51 +152,71 @@ class Case:
     think_ms: float = 0
     samples: Samples = field(default_factory=Samples)
 
-    def _processes(self, stack: contextlib.ExitStack) -> list[tuple[int, Worker, int]]:
-        """The member, the process and its number of threads, for each process that writes."""
+    def _processes(self, stack: contextlib.ExitStack) -> list[tuple[Worker, int]]:
+        """Each process that writes, and its number of threads."""
         found = []
-        for member, (host, writers) in enumerate(zip(self.system.order(), self.writers)):
+        for host, writers in zip(self.system.order(), self.writers):
             for threads in filter(None, shares(writers, self.client_processes or 1)):
                 worker = host
                 if self.client_processes:
-                    worker = Worker(PROGRAM, host.target, BENCH_LOAD=LIB)
+                    worker = Worker("bench-script", host.target, BENCH_LOAD=LIB)
                     stack.callback(worker.end)
-                found.append((member, worker, threads))
+                found.append((worker, threads))
         return found
 
-    def _run(self, seconds: float) -> list[tuple[int, list[str]]]:
-        """The member and the answer of each process."""
-        setup = "PRAGMA synchronous = FULL" + "; PRAGMA dust_speculative_reads = 1" * self.workload.speculative
-        timed = int(self.workload is not POINT_READ)
+    def _run(self, seconds: float, meanwhile: Callable[[], object]) -> list[list[str]]:
+        """The answer of each process."""
+        setup = f"PRAGMA synchronous = FULL; {self.workload.setup}"
+        timed = int(any(self.workload.adds))  # reads are too many to keep their times
         with contextlib.ExitStack() as stack:
             processes = self._processes(stack)
-            for _, worker, threads in processes:
+            for worker, threads in processes:
                 numbers = f"{threads} {round(self.think_ms * 1000)} {ACCOUNTS} {next(SEEDS)} {timed}"
                 worker.do("\t".join([f"open {numbers}", setup, *self.workload.statements]))
             from_ns = time.monotonic_ns() + round(min(WARM_UP_S, seconds) * 1e9)
-            for _, worker, _ in processes:
+            for worker, _ in processes:
                 worker.tell(f"run {from_ns} {from_ns + round(seconds * 1e9)}")
-            answers = [(member, worker.answer("run")) for member, worker, _ in processes]
+            meanwhile()
+            answers = [worker.answer("run") for worker, _ in processes]
         return answers
 
-    def measure(self, seconds: float) -> None:
+    def measure(self, seconds: float, meanwhile: Callable[[], object] = lambda: None) -> None:
         """Adds one repetition to the samples, and checks the data."""
-        before = totals(self.system.workers[0])
-        counts = []
-        for member, (numbers, failure, latencies) in self._run(seconds):
-            counts.append([int(word) for word in numbers.split()])
-            self.samples.failure = failure or self.samples.failure
-            self.samples.latencies_ms.setdefault(member, []).extend(int(ns) / 1e6 for ns in latencies.split())
-        commits, measured, failures, value_sum = (sum(column) for column in zip(*counts))
-        self.samples.rates.append(measured / seconds)
-        self.samples.failures += failures
+        before = totals(self.system)[0]
+        commits, failures, value_sum = self.samples.add(self._run(seconds, meanwhile), seconds)
         check(self.system, self.workload.title, before, self.workload.adds, commits, failures)
         if self.workload is WORKLOADS["returning"] and not failures:
             if value_sum != sum(range(before.history_rows + 1, before.history_rows + commits + 1)):
                 raise Failed(f"{self.system.name}: RETURNING gave ids other than those of the inserted rows")
 
 
-def measure_in_turn(cases: Iterable[Case], seconds: float, repetitions: int) -> None:
-    """Takes turns, so that a passing load on the machine affects all cases alike."""
-    for case in list(cases) * repetitions:
-        case.measure(seconds)
+class Measurable(Protocol):
+    samples: Samples
+
+    @property
+    def system(self) -> System:
+        """What is measured."""
+
+    def measure(self, seconds: float) -> None:
+        """Adds one repetition to the samples."""
+
+
+def measure_in_turn(cases: Mapping[tuple[str, str], Measurable], seconds: float, repetitions: int) -> Report:
+    """`cases` are by row and column. They take turns, so that a passing load on the machine affects all of them alike.
+
+    Each system first runs a sample that does not count. A new log grows with each commit, and a flush of a growing
+    file also has to write the file system's journal, so whichever case came first would be slower than the others.
+    The order is reversed in every other round, so that no case always follows the same one."""
+    for case in {case.system: case for case in reversed(list(cases.values()))}.values():
+        case.measure(min(FIRST_SAMPLE_S, seconds))
+        case.samples = Samples()
+    for i in range(repetitions):
+        for case in list(cases.values())[::-1 if i % 2 else 1]:
+            os.sync()  # what the previous case left unwritten is not this one's cost
+            case.measure(seconds)
+    report = Report()
+    for (row, column), case in cases.items():
+        report.measurements[f"{row}; {column}"] = case.samples.summary()
+        if case.samples.failures:
+            report.errors.append(f"{row}; {column}: {case.samples.failures} failed, for example {case.samples.failure}")
+    return report
