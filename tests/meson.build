@@ -175,7 +175,7 @@ if get_option('b_sanitize') == 'none'
     dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, threads],
     override_options: ['b_ndebug=false'],
   )
-  test('node', node_sim, args: ['--ci'], suite: 'sim', timeout: 1800)
+  test('node', node_sim, args: ['--ci'], suite: 'sim', timeout: 7200)
 endif
 
 # A C program that registers dust as an automatic extension and opens plain paths. Where it can, it is one at a fixed address,

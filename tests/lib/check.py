@@ -1,8 +1,8 @@
 """Runs the tests of all suites, on up to three builds; called by tools/check, which installs what they need.
 
 The arguments and the two tiers are in check_plan.py. Each unit program and each Python file is one run, with a time
-limit and a log of its own in BUILD/check/. What fails is printed, and named again at the end. The last line is the sum:
-N passed, N failed, N skipped.
+limit and a log of its own in BUILD/check/. What fails is printed, and named again at the end, as is every skipped test.
+A skip that check_skips.py does not accept is a failure. The last line is the sum: N passed, N failed, N skipped.
 """
 import glob
 import os
@@ -16,11 +16,14 @@ import threading
 import time
 import xml.etree.ElementTree
 
+import check_background
 import check_debian13
 import check_lint
 import check_packages
 import check_plan
 import check_programs
+import check_skips
+import fresh_root
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 PYTHON = "/usr/bin/python3"
@@ -36,7 +39,8 @@ BUILDS = {
     "normal": {"dir": "build", "options": ["-Dwerror=true", "-Dtests=true"], "suites": SUITES, "slow": 1, "scale": 1},
     "asan": {
         "dir": "build-asan",
-        "options": ["-Db_sanitize=address,undefined", "-Db_lundef=false", "-Db_ndebug=false", "-Dbench=false"],
+        "options": ["-Db_sanitize=address,undefined", "-Db_lundef=false", "-Db_ndebug=false", "-Dbench=false",
+                    "-Doptimization=1"],  # it compiles in little more than half the time of -O2
         "suites": ["unit", "fuzz", "sql", "cluster", "attach", "http", "archive", "faults"], "select": SANITIZED, "slow": 4, "scale": 0.25,
         "preload": "libasan.so",
     },
@@ -47,23 +51,43 @@ BUILDS = {
         "preload": "libtsan.so",
     },
 }
-LIMIT = {  # seconds, one run
-    "unit": 600, "fuzz": 300, "sim": 1800, "sql": 300, "cluster": 600, "attach": 400, "command": 300, "crash": 400, "nth": 600, "faults": 600,
-    "http": 600, "archive": 1200, "guest": 400, "deploy": 600, "clients": 600, "docs": 300, "tools": 300, "packages": 3600,
+LIMIT = {  # seconds, one run. The simulations get only the processor time that the other runs leave.
+    "unit": 900, "fuzz": 300, "sim": 4 * 3600, "sql": 600, "cluster": 1200, "attach": 900, "command": 600, "crash": 900, "nth": 1800,
+    "faults": 1200, "http": 1200, "archive": 1800, "guest": 900, "deploy": 1200, "clients": 1800, "docs": 900, "tools": 600,
+    "packages": 3 * 3600,
 }
 ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
-LONG = {("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits"), ("clients", "node")}  # begun first, so that all cores have work to the end
+LONG = {  # begun first, so that all cores have work to the end
+    ("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits"), ("clients", "node"), ("cluster", "kill"), ("http", "console"),
+    ("archive", "worst_days"),
+}
 MUTATIONS = 20000  # of the corpus of a fuzz target
 
 started = time.monotonic()
 say_lock = threading.Lock()
 total = {"passed": 0, "failed": 0, "skipped": 0}
 failures = []  # a line or more of each run that had any
+skips = []  # a line for each test that this machine cannot run
 
 
 def say(text):
     with say_lock:
         print("[%4d s] %s" % (time.monotonic() - started, text), flush=True)
+
+
+def add(counts):
+    with say_lock:
+        for k, n in counts.items():
+            total[k] += n
+
+
+def judge(build, place, found):
+    """Count the skipped tests, and keep a line for each. Returns how many of them count as failed."""
+    explained, unexplained = check_skips.judge(build, place, found)
+    add({"skipped": len(explained), "failed": len(unexplained)})
+    skips.extend(explained)
+    failures.extend(unexplained)
+    return len(unexplained)
 
 
 class Run:
@@ -112,14 +136,16 @@ class Run:
             elif self.suite in ("unit", "fuzz", "sim"):
                 failed = 1
                 why.append("it ran no test")
-        with say_lock:
-            for k, n in (("passed", passed), ("failed", failed), ("skipped", skipped)):
-                total[k] += n
+        add({"passed": passed, "failed": failed})
+        found = check_skips.in_tap(text) if self.suite in ("unit", "fuzz") else check_skips.in_junit(self.base + ".xml")
+        found += [check_skips.Skip("", "")] * (skipped - len(found))  # such as by exit status 77
+        unexplained = judge(self.build["name"], "%s %s %s" % (self.build["name"], self.suite, self.name), found)
         if passed + failed + skipped == 0:
             return
         say("%-6s %-7s %-22s %4d passed%s%s  (%.0f s)%s" % (
             self.build["name"], self.suite, self.name, passed, ", %d FAILED" % failed if failed else "",
-            ", %d skipped" % skipped if skipped else "", time.monotonic() - t, "  " + "; ".join(why) if why else ""))
+            ", %d skipped" % skipped if skipped else "", time.monotonic() - t,
+            "".join("  " + w for w in why + ["FAILED: unexplained skips"] * bool(unexplained))))
         if failed:
             names = re.findall(r"^(?:FAILED|ERROR|not ok) .*", text, re.M)
             for r in reports:
@@ -147,8 +173,8 @@ class Run:
             if status not in (0, 77) and passed + failed + skipped < planned:
                 failed = planned - passed - skipped
             return passed, failed, skipped
-        if self.suite == "sim" and "--seeds" in self.argv:  # all its seeds count as one test
-            return (1, 0, 0) if status == 0 and re.search(r"^[1-9]\d* seeds\b", text, re.M) else (0, 1, 0)
+        if self.suite == "sim" and "--ci" not in self.argv:  # all its seeds or points count as one test
+            return (1, 0, 0) if status == 0 and re.search(r"^[1-9]\d* (seeds|power losses)\b", text, re.M) else (0, 1, 0)
         if self.suite == "sim":
             m = re.findall(r"^(\d+) passed, (\d+) failed, (\d+) skipped", text, re.M)
             return tuple(int(x) for x in m[-1]) if m else (0, 1, 0)
@@ -258,8 +284,7 @@ def run_all(runs, jobs):
             try:
                 r()
             except Exception as e:
-                total["failed"] += 1
-                say("%s %s: %r" % (r.suite, r.name, e))
+                fail("%s %s: %r" % (r.suite, r.name, e))
 
     threads = [threading.Thread(target=work) for _ in range(jobs)]
     for t in threads:
@@ -271,7 +296,7 @@ def run_all(runs, jobs):
 def fail(text):
     """Count a failure that is not the result of a run."""
     say(text)
-    total["failed"] += 1
+    add({"failed": 1})
     failures.append(text)
 
 
@@ -283,17 +308,20 @@ def shell(function, *args):
 
 def lint(plan):
     say("lint")
-    counts, failed = check_lint.run(ROOT, plan.lint_files)
-    for k, n in counts.items():
-        total[k] += n
+    counts, failed, skipped = check_lint.run(ROOT, plan.lint_files)
+    add(counts)
     failures.extend("lint " + step for step in failed)
+    judge("normal", "lint", skipped)
 
 
 def debian13():
+    if reason := fresh_root.obstacle():
+        judge("normal", "debian13", [check_skips.Skip("", reason)])
+        return
     result = check_debian13.run(ROOT, say)
-    for k, n in result.counts.items():
-        total[k] += n
+    add(result.counts)
     failures.extend("debian13 " + line for line in result.failures)
+    skips.extend("debian13 " + line for line in result.skips)
 
 
 def make(build, suites):
@@ -322,14 +350,15 @@ def usable(build):
             try:
                 p = subprocess.run(prefix + probe, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=60)
                 ok = ok and p.stdout == "1\nok\n"
-            except (OSError, subprocess.TimeoutExpired):
-                ok = False
+                said = p.stderr.strip()[-300:]
+            except (OSError, subprocess.TimeoutExpired) as e:
+                ok, said = False, str(e)
             if not ok:
                 break
         if ok:
             build["prefix"] = prefix
             return build["runtime"] is not None
-    say("%s: programs of this build do not run on this machine: %s" % (build["name"], p.stderr.strip()[-300:]))
+    say("%s: %s: %s" % (build["name"], check_skips.BUILD_DOES_NOT_RUN, said))
     return False
 
 
@@ -346,31 +375,35 @@ def main(args):
     packages = check_packages.needed(plan)
     if packages and not shell("dust_install", *packages):
         fail("cannot install the packages that the tests need: " + " ".join(packages))
-    if check_packages.needs_promtool(plan):
-        subprocess.run([os.path.join(ROOT, "tools", "dev", "fetch-promtool")], stdin=subprocess.DEVNULL)
-    if check_packages.needs_s3_tools(plan):
-        subprocess.run([os.path.join(ROOT, "tools", "dev", "fetch-s3-tools")], stdin=subprocess.DEVNULL)
-    # The tests of the short tier mostly wait, and none of them keeps several cores busy.
-    jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES + 1 if plan.short else max(1, CORES)))
-    if plan.lint and "normal" not in plan.builds:
+    check_packages.fetch(plan)
+    builds = {name: dict(BUILDS[name], name=name, path=os.path.join(ROOT, BUILDS[name]["dir"])) for name in plan.builds}
+    background = check_background.worker()
+    waiting = []  # for jobs in the background
+    if plan.lint and "normal" not in builds:
+        if not plan.lint_files:  # the step "calls" compiles what it needs
+            shell("dust_configure", os.path.join(ROOT, BUILDS["normal"]["dir"]), *BUILDS["normal"]["options"])
         lint(plan)
+    later = {}  # the builds after the first
     for name, suites in plan.builds.items():
-        build = dict(BUILDS[name], name=name)
-        build["path"] = os.path.join(ROOT, build["dir"])
-        built = make(build, suites)
+        build = builds[name]
+        built = later[name].result() if name in later else make(build, suites)
         if plan.lint and name == "normal":  # after the build, whose object files it reads
-            lint(plan)
+            waiting.append(background.submit(lint, plan))
+        if not later:
+            later = {n: background.submit(make, b, plan.builds[n]) for n, b in builds.items() if n != name}
         if not built:
             continue
         if not usable(build):
-            total["skipped"] += 1
+            judge(name, name, [check_skips.Skip("", check_skips.BUILD_DOES_NOT_RUN)])
             continue
+        # Most tests wait more than they work, except under a sanitizer.
+        jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES if "preload" in build else CORES + 1))
         runs = [r for r in runs_of(build, suites, plan) if not plan.leaves_out(name, r.suite, r.name)]
         for suite in suites:
             if not any(r.suite == suite for r in runs):
                 fail("%s %s: no tests were found" % (name, suite))
-        # Each of the simulations takes all cores by itself; the others share them.
-        run_all([r for r in runs if r.suite == "sim"], 1)
+        # Each of the simulations can use all cores by itself.
+        waiting.append(background.submit(run_all, [r for r in runs if r.suite == "sim"], 1))
         # The short tier has too few runs to fill two phases, so all of them are in the second.
         early = () if plan.short else ("unit", "fuzz", "sql", "tools")
         run_all([r for r in runs if r.suite in early and (r.suite, r.name) not in LONG], jobs)
@@ -378,15 +411,22 @@ def main(args):
         others = [r for r in runs if r.suite not in ("sim", *early) or (r.suite, r.name) in LONG]
         others.sort(key=lambda r: (r.suite, r.name) not in LONG)
         run_all([r for r in others if (r.suite, r.name) not in ALONE], jobs)
+        if not plan.short:  # its runs of these are more sensitive
+            waiting[-1].result()
         run_all([r for r in others if (r.suite, r.name) in ALONE], 1)
         shutil.rmtree(os.path.join(build["path"], "check", "tmp"), ignore_errors=True)
+    for job in waiting:
+        job.result()
     if plan.debian13:  # last, because the normal build empties the folder of its logs
         debian13()
     say("done")
+    for line in skips:
+        print("SKIPPED: " + line)
     for line in failures:
         print("FAILED: " + line)
     print("%(passed)d passed, %(failed)d failed, %(skipped)d skipped" % total, flush=True)
     return 1 if total["failed"] else 0
 
 
-sys.exit(main(sys.argv[1:]))
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -22,6 +22,7 @@ LOCAL_AUTHORITIES = "usr/local/share/ca-certificates"
 class Result:
     counts: dict[str, int] = field(default_factory=lambda: {"passed": 0, "failed": 0, "skipped": 0})
     failures: list[str] = field(default_factory=list)
+    skips: list[str] = field(default_factory=list)
 
     def fail(self, text: str) -> None:
         self.counts["failed"] += 1
@@ -69,7 +70,7 @@ def add_micromamba(root: Path) -> str:
 
 
 def follow(argv: Sequence[str], log: Path, result: Result) -> None:
-    """Runs a tools/check, prints and logs its output as it comes, and adds its counts and failures to the result."""
+    """Runs a tools/check, prints and logs its output as it comes, and adds its last lines to the result."""
     counts = None
     with log.open("w", buffering=1) as file, subprocess.Popen(
             argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
@@ -82,6 +83,8 @@ def follow(argv: Sequence[str], log: Path, result: Result) -> None:
                                       line)
                 if line.startswith("FAILED: "):
                     result.failures.append(line.removeprefix("FAILED: ").rstrip())
+                elif line.startswith("SKIPPED: "):
+                    result.skips.append(line.removeprefix("SKIPPED: ").rstrip())
                 elif not counts:  # the outer tools/check prints the only sum
                     print("    " + line, end="", flush=True)
         except BaseException:
@@ -122,10 +125,6 @@ def _check_in(root: Path, tree: Path, logs: Path, result: Result, say: Callable[
 def run(top: str, say: Callable[[str], None]) -> Result:
     """`top` is the top folder of the tree. `say` prints a line of progress."""
     result = Result()
-    if reason := fresh_root.obstacle():
-        say(f"debian13: skipped, because it {reason}")
-        result.counts["skipped"] = 1
-        return result
     tree = Path(top)
     folder, logs = tree / "build/debian13", tree / "build/check/debian13"
     shutil.rmtree(logs, ignore_errors=True)

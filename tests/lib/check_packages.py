@@ -1,7 +1,11 @@
-"""The Debian packages that only some tests need. tools/check installs them when it is about to run those tests."""
+"""What only some tests need. tools/check installs it when it is about to run those tests."""
 import shutil
+import subprocess
+from pathlib import Path
 
 from check_plan import Plan
+
+ROOT = Path(__file__).resolve().parents[2]
 
 # For any test of the suite.
 BY_SUITE = {
@@ -26,9 +30,20 @@ BROWSER = ["chromium", "chromium-driver", "python3-selenium"]
 # Only on a machine without Node.js, because these packages conflict with other builds of it.
 NODE = ["nodejs", "npm", "libnode-dev"]
 
+# Commands that install more programs, for the tests of a suite that are not in the smoke list.
+FETCHED = {
+    "http": ["tools/dev/fetch-promtool"],
+    "archive": ["tools/dev/fetch-s3-tools"],
+    "clients": ["tools/bench", "--help"],  # it installs PostgreSQL and etcd without leaving them running
+}
+
+
+def _suites(plan: Plan) -> list[str]:
+    return sorted({suite for suites in plan.builds.values() for suite in suites})
+
 
 def needed(plan: Plan) -> list[str]:
-    suites = plan.builds.get("normal", [])
+    suites = _suites(plan)
     packages = [package for suite in suites for package in BY_SUITE.get(suite, [])]
     if "clients" in suites and plan.runs_whole("normal", "clients"):
         packages += HEAVY_CLIENTS
@@ -44,11 +59,8 @@ def needed(plan: Plan) -> list[str]:
     return packages
 
 
-def needs_promtool(plan: Plan) -> bool:
-    """It is unpacked by tools/dev/fetch-promtool rather than installed."""
-    return "http" in plan.builds.get("normal", []) and plan.runs_whole("normal", "http")
-
-
-def needs_s3_tools(plan: Plan) -> bool:
-    """tools/dev/fetch-s3-tools installs them into the build folder."""
-    return any("archive" in suites for suites in plan.builds.values())
+def fetch(plan: Plan) -> None:
+    """If a program cannot be fetched, its tests are skipped, and check_skips.py decides whether that is a failure."""
+    for suite in _suites(plan):
+        if suite in FETCHED and not plan.short:
+            subprocess.run(FETCHED[suite], cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)

@@ -20,19 +20,27 @@ builds: {builds}
 suites: {suites}
 
 Installs missing packages with apt. The last line is "N passed, N failed, N skipped", and the exit status is 0 only if
-nothing failed. Logs are in check/ under each build folder. docs/testing.md has the details."""
+nothing failed. A skipped test fails unless this machine cannot run it. Logs are in check/ under each build folder.
+docs/testing.md has the details."""
 
 # The short tier runs these suites whole. Of the others it runs SHORT_SIMULATIONS and the tests in SMOKE_LIST.
 SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "guest", "docs", "tools"], "asan": ["unit", "fuzz"]}
-# It leaves out these parts of them, which take a minute or more each: build, suite, and program or file.
-TOO_SLOW_FOR_SHORT = {("asan", "unit", "checkpoint"), ("normal", "guest", "trust")}
+# It leaves out the slowest parts of them: build, suite, and program or file.
+TOO_SLOW_FOR_SHORT = {
+    ("normal", "unit", "checkpoint"), ("asan", "unit", "checkpoint"),
+    ("normal", "sql", "life"), ("normal", "sql", "model"),
+    ("normal", "guest", "closed_files"), ("normal", "guest", "trust"),
+    ("normal", "tools", "lint"),
+}
 
 # By name: a program in the build's tests/ folder, and its arguments.
 SHORT_SIMULATIONS = {
     "guard-3": "guard_sim --seeds 1 300 --members 3 --disk-failures",
     "guard-5": "guard_sim --seeds 1 200 --members 5",
-    "node-3": "node_sim --seeds 1 300 --members 3",
-    "node-5-keyed": "node_sim --seeds 1 100 --members 5 --keyed",
+    "node-3": "node_sim --seeds 1 150 --members 3",
+    "node-5-keyed": "node_sim --seeds 1 40 --members 5 --keyed",
+    "node-bootstrap": "node_sim --seeds 1 40 --members 3 --bootstrap",
+    "node-power-loss": "node_sim --points 997",
 }
 
 

@@ -40,11 +40,19 @@ def test_arguments_select_whole_suites(args, builds, lint):
 def test_no_argument_selects_the_short_tier():
     plan = check_plan.parse([], AVAILABLE)
     assert plan.lint
-    assert set(plan.builds["normal"]) >= set(NORMAL) - {"crash", "nth"}
+    assert set(plan.builds["normal"]) >= set(NORMAL) - {"nth"}
     assert plan.builds["asan"] == ["unit", "fuzz"] and "tsan" not in plan.builds
     assert plan.runs_whole("normal", "docs") and not plan.runs_whole("normal", "cluster")
     assert plan.runs_whole("normal", "guest") and not plan.runs_whole("normal", "clients")
-    assert plan.leaves_out("asan", "unit", "checkpoint") and not plan.leaves_out("normal", "unit", "checkpoint")
+    assert plan.leaves_out("asan", "unit", "checkpoint") and not plan.leaves_out("normal", "unit", "store")
+    assert {"--points", "--bootstrap"} <= set(" ".join(check_plan.SHORT_SIMULATIONS.values()).split())
+
+
+def test_the_full_tier_runs_what_the_short_tier_leaves_out():
+    plan = check_plan.parse(["full"], AVAILABLE)
+    for build, suite, name in check_plan.TOO_SLOW_FOR_SHORT:
+        assert list(ROOT.glob(f"tests/{suite}/**/test_{name}.*"))
+        assert suite in plan.builds[build] and not plan.leaves_out(build, suite, name)
 
 
 @pytest.mark.parametrize("args, chosen", [
@@ -75,6 +83,7 @@ def packages_for(args):
 def test_packages_are_installed_only_for_the_tests_that_run():
     assert packages_for("lint") == packages_for("cluster") == set()
     assert "libsqlite3-mod-spatialite" in packages_for("guest") & packages_for("") & packages_for("full")
+    assert "chromium" in check_packages.needed(check_plan.Plan({"asan": ["http"]}))
     assert "libdbd-sqlite3-perl" in packages_for("")
     assert {"ruby-sqlite3", "golang-go"} <= packages_for("clients") & packages_for("full") - packages_for("")
 
@@ -118,8 +127,8 @@ def test_a_smoke_entry_outside_the_suites_is_rejected(tmp_path):
 def test_a_lint_that_crashes_counts_as_a_failure(tmp_path):
     (tmp_path / "tools/dev/lint").mkdir(parents=True)
     (tmp_path / "tools/dev/lint/__main__.py").write_text("print('PASSED includes')\nraise OSError\n")
-    counts, _ = check_lint.run(str(tmp_path), [])
-    assert counts == {"passed": 1, "failed": 1, "skipped": 0}
+    counts, _, _ = check_lint.run(str(tmp_path), [])
+    assert counts == {"passed": 1, "failed": 1}
 
 
 def scratch_project(root, tests):

@@ -77,6 +77,13 @@ def test_the_results_of_two_runs_add_up(tmp_path: Path, capsys: pytest.CaptureFi
     assert "passed" not in capsys.readouterr().out
 
 
+def test_the_skipped_tests_are_passed_on(tmp_path: Path) -> None:
+    result = check_debian13.Result()
+    output = "SKIPPED: normal deploy upgrade test_it: needs root\n0 passed, 0 failed, 1 skipped\n"
+    check_debian13.follow(["printf", output], tmp_path / "short.log", result)
+    assert result.skips == ["normal deploy upgrade test_it: needs root"]
+
+
 def test_logs_are_kept_and_programs_are_not(tmp_path: Path) -> None:
     logs = {"build/apt.log": "a", "build/check/http-data.log": "b", "build-asan/check/unit-log.san.7": "c"}
     write(tmp_path / "copy", {**logs, "build/libdust.so": "", "build/check/tmp/box/app.db": ""})
@@ -89,8 +96,7 @@ def test_without_privileges_the_step_is_one_skip() -> None:
     unprivileged = ["setpriv", "--bounding-set", "-sys_admin", "--inh-caps", "-sys_admin"] if root else []
     reason = "needs the privilege to create namespaces" if root else "needs root"
     lines = run(*unprivileged, sys.executable, "-B", LIB / "check.py", "debian13").splitlines()
-    assert lines[0].endswith(f"debian13: skipped, because it {reason}")
-    assert lines[-1] == "0 passed, 0 failed, 1 skipped"
+    assert lines[-2:] == [f"SKIPPED: debian13: {reason}", "0 passed, 0 failed, 1 skipped"]
 
 
 def test_a_root_is_not_deleted_while_a_folder_is_mounted_in_it(tmp_path: Path) -> None:

@@ -1,0 +1,142 @@
+"""Decides whether this machine explains a skipped test. tools/check counts any other skip as a failure.
+
+Only something that tools/check can neither install nor change is an explanation. The reason that a test gives selects a
+row of EXPLANATIONS, and that row's function then looks at the machine itself.
+"""
+import os
+import platform
+import re
+import shutil
+import subprocess
+import tempfile
+import xml.etree.ElementTree
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+import fresh_root
+
+ROOT = Path(__file__).resolve().parents[2]
+SANITIZERS = {"asan": "address", "tsan": "thread"}
+BUILD_DOES_NOT_RUN = "programs of this build do not run on this machine"
+
+# cmocka's skip() takes no reason.
+UNIT_REASONS = {"most_addresses_are_left": "a sanitizer needs the address space for itself"}
+
+
+@dataclass(frozen=True)
+class Skip:
+    test: str
+    reason: str
+
+
+def in_tap(text: str) -> list[Skip]:
+    """cmocka 1.1.5 prints "not ok N # SKIP NAME", and later versions begin with "ok"."""
+    names = re.findall(r"^(?:not )?ok\b.*# SKIP *(.*)", text, re.M)
+    return [Skip(name, UNIT_REASONS.get(name, "")) for name in names]
+
+
+def in_junit(path: str) -> list[Skip]:
+    """The skips in pytest's report. There are none if it did not write one."""
+    try:
+        cases = xml.etree.ElementTree.parse(path).iter("testcase")
+    except (OSError, xml.etree.ElementTree.ParseError):
+        return []
+    skips = []
+    for case in cases:
+        for skipped in case.findall("skipped"):
+            message = skipped.get("message", "")
+            reason = (skipped.text or "") if message == "collection skipped" else message
+            skips.append(Skip(case.get("name", ""), " ".join(reason.split())))
+    return skips
+
+
+def _is_refused(*argv: str) -> bool:
+    """Whether the command runs and fails. A missing program is no refusal."""
+    try:
+        return subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True).returncode not in (0, 127)
+    except FileNotFoundError:
+        return False
+
+
+def _is_not_root() -> bool:
+    return os.geteuid() != 0
+
+
+def _namespaces_refuse(script: str, *kinds: str) -> bool:
+    return _is_refused("unshare", *kinds, *(["--map-root-user"] if _is_not_root() else []), "sh", "-ec", script)
+
+
+def _lacks_commit(commit: str) -> bool:
+    return _is_refused("git", "-C", str(ROOT), "cat-file", "-e", commit + "^{commit}")
+
+
+def _raft_is(version: str) -> bool:
+    found = subprocess.run(["pkg-config", "--modversion", "raft"], capture_output=True, text=True).stdout
+    return found.startswith(version + ".")
+
+
+def _is_debian_12() -> bool:
+    return platform.freedesktop_os_release().get("VERSION_CODENAME") == "bookworm"
+
+
+def _sanitizer_fails(build: str) -> bool:
+    """Whether even an empty program fails under the sanitizer, as it does with some kernels."""
+    with tempfile.TemporaryDirectory() as folder:
+        program = os.path.join(folder, "empty")
+        compiled = subprocess.run(["gcc", "-fsanitize=" + SANITIZERS[build], "-x", "c", "-", "-o", program],
+                                  input=b"int main(void) { return 0; }", capture_output=True)
+        runs = (subprocess.run([program], capture_output=True) for _ in range(20))
+        return compiled.returncode != 0 or any(run.returncode != 0 for run in runs)
+
+
+# A pattern for the reason, and whether it is true here. The function gets the build's name and the pattern's groups.
+EXPLANATIONS: dict[str, Callable[..., bool]] = {
+    r"(?:needs|takes) root$": lambda build: _is_not_root(),
+    r"needs the privilege to create namespaces$": lambda build: fresh_root.obstacle() is not None,
+    r"^cannot (?:mount|make a mount namespace)":
+        lambda build: _is_not_root() or _namespaces_refuse("mount -t tmpfs none /tmp", "--mount"),
+    r"^no network namespace|network namespaces are not available$":
+        lambda build: _namespaces_refuse("ip link set lo up; ip addr add fd77::1/128 dev lo", "--net"),
+    r"^no namespaces":
+        lambda build: _namespaces_refuse("ip link set lo up; mount --bind /dev/null /etc/hosts", "--net", "--mount"),
+    r"^cannot make network namespaces with a bridge":
+        lambda build: _is_not_root() or _namespaces_refuse("ip link add type bridge", "--net"),
+    r"^the number of pread64 is not known": lambda build: platform.machine() != "x86_64",
+    r"^the numbers of the system's calls": lambda build: platform.machine() not in ("x86_64", "aarch64"),
+
+    r"history does not reach back to version \S+ \((\w+)\)": lambda build, commit: _lacks_commit(commit),
+    r"^this copy lacks commit (\w+)": lambda build, commit: _lacks_commit(commit),
+    r"^this copy has no git history": lambda build: _lacks_commit("HEAD"),
+
+    r"^micromamba is needed": lambda build: not shutil.which("micromamba"),
+    r"\(tools/dev/fetch-s3-tools\)$": lambda build: not any(map(shutil.which, ["micromamba", "mamba", "conda"])),
+    # Debian and conda-forge have no such Python, and the test has just searched the machine for one.
+    r"^this machine has no Python without enable_load_extension": lambda build: True,
+
+    r"needs libraft ([\d.]+)$": lambda build, version: not _raft_is(version),
+    r"^every other test uses cowsql's raft": lambda build: _raft_is("0.22"),
+    r"^cannot fetch cowsql's raft|tools/dev/fetch-cowsql failed": lambda build: not _is_debian_12(),
+
+    r"^a sanitizer needs|cannot be loaded beside a sanitizer$": lambda build: build in SANITIZERS,
+    r"^ThreadSanitizer allows no": lambda build: build == "tsan",
+    BUILD_DOES_NOT_RUN: lambda build: build in SANITIZERS and _sanitizer_fails(build),
+}
+
+
+def is_explained(build: str, reason: str) -> bool:
+    return any(is_true(build, *match.groups())
+               for pattern, is_true in EXPLANATIONS.items() if (match := re.search(pattern, reason)))
+
+
+def judge(build: str, place: str, skips: list[Skip]) -> tuple[list[str], list[str]]:
+    """A line for each skip that is explained, and one for each that is not. `place` is what the lines begin with."""
+    explained, unexplained = [], []
+    for skip in skips:
+        name = f"{place} {skip.test}".rstrip()
+        if is_explained(build, skip.reason):
+            explained.append(f"{name}: {skip.reason}")
+        else:
+            reason = skip.reason or "it gives no reason"
+            unexplained.append(f"{name}: skipped, although this machine should run it: {reason}")
+    return explained, unexplained
