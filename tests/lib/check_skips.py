@@ -119,7 +119,7 @@ EXPLANATIONS: dict[str, Callable[..., bool]] = {
     r"^cannot fetch cowsql's raft|tools/dev/fetch-cowsql failed": lambda build: not _is_debian_12(),
 
     r"^a sanitizer needs|cannot be loaded beside a sanitizer$": lambda build: build in SANITIZERS,
-    r"^ThreadSanitizer allows no": lambda build: build == "tsan",
+    r"^ThreadSanitizer allows no": lambda build: SANITIZERS.get(build) == "thread",
     BUILD_DOES_NOT_RUN: lambda build: build in SANITIZERS and _sanitizer_fails(build),
 }
 
