@@ -1,6 +1,6 @@
 """Lint the files that are not exempt, and check includes and calls against the order of the folders.
 
-The last line is "N passed, N failed, N skipped", counting steps. docs/testing.md describes them.
+The last line is "N passed, N failed, N skipped", counting steps. README.md beside this file describes them.
 """
 import argparse
 import os
