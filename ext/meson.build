@@ -7,6 +7,7 @@ dustext_sources = files(
   'util/target.c',
 
   'member/begin.c',
+  'member/classify.c',
   'member/environment.c',
   'member/founding.c',
   'member/in_effect.c',

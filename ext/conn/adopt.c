@@ -6,10 +6,8 @@
 #include "ext/conn/enroll.h"
 #include "ext/member/begin.h"
 #include "ext/member/in_effect.h"
-#include "ext/member/open.h"
 #include "ext/member/options.h"
 #include "ext/member/permission.h"
-#include "ext/member/restoring.h"
 #include "ext/util/pragma.h"
 
 /* SQLite's own in-memory journal grows with the transaction. A connection whose VFS is dust's now can use dust's
@@ -93,19 +91,10 @@ int adopt_if_member(struct conn *c, struct err *e)
     if (path == NULL || *path == '\0' || c->files != NULL || begin_is_preparing()) {
         return DUST_OK;
     }
-    rv = registry_is_member_path(path) ? DUST_OK : restoring_await(path, e); /* open_member waits too */
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    if (!registry_is_member_path(path)) {
-        rv = enroll_if_asked(c, path, &h, e);
-        return rv == DUST_OK && h != NULL ? adopt_connection(c, h, e) : rv;
-    }
     if (permission_of(path) != PERMISSION_WRITE) {
         return DUST_OK; /* it stays a plain connection, which the header marker makes read-only */
     }
-    rv = open_member(
-        c->lib, path, c->lib->api->db_readonly(c->db, "main") ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE, &h, e);
+    rv = enroll_open(c, path, &h, e);
     if (rv == DUST_OK && h != NULL) {
         rv = adopt_connection(c, h, e);
         registry_unpin(h->db);

@@ -1,17 +1,15 @@
 /* See enroll.h.
  *
- * Every check that can refuse the connection comes before the first change to the file. If another thread or process
- * makes the database a member at the same time, this connection uses that member. */
+ * Every check that can refuse the connection comes before the first change to the file. */
 #include "ext/conn/enroll.h"
 
 #include <sqlite3ext.h>
 #include <string.h>
 
 #include "ext/member/begin.h"
-#include "ext/member/leftover.h"
 #include "ext/member/open.h"
 #include "ext/member/options.h"
-#include "ext/member/replaced.h"
+#include "ext/member/restoring.h"
 #include "ext/util/pragma.h"
 #include "vfs/file/cksumvfs.h"
 #include "vfs/format/mark.h"
@@ -70,7 +68,7 @@ static int check_connection(struct conn *c, const char *path, struct err *e)
             "make a plain database from it",
             path);
     }
-    return options_check_uri(c->lib, path, e);
+    return DUST_OK;
 }
 
 static int leave_wal_mode(struct conn *c, struct err *e)
@@ -145,8 +143,11 @@ static int prepare_file(struct conn *c, sqlite3_file *file, const struct start_o
     return rv;
 }
 
-static int enroll(struct conn *c, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
+/* plain_connection.prepare */
+static int prepare(void *ctx, const struct start_options *o, struct err *e)
 {
+    struct conn *c = ctx;
+    const char *path = c->lib->api->db_filename(c->db, "main");
     sqlite3_file *file = NULL;
     struct err why;
     int rv;
@@ -162,47 +163,22 @@ static int enroll(struct conn *c, const char *path, const struct start_options *
     rv = check_connection(c, path, &why);
     rv = rv == DUST_OK ? begin_check_own(o, &why) : rv;
     rv = rv == DUST_OK ? prepare_file(c, file, o, &why) : rv;
-    if (rv != DUST_OK) {
-        return err_set(e, rv, "%s cannot become a member: %s", path, why.text);
-    }
-    return o->join != NULL ? registry_join(c->lib, path, o, out, e) : registry_start(c->lib, path, o, out, e);
+    return rv == DUST_OK ? DUST_OK : err_set(e, rv, "%s cannot become a member: %s", path, why.text);
 }
 
-int enroll_if_asked(struct conn *c, const char *path, struct hosted **out, struct err *e)
+int enroll_open(struct conn *c, const char *path, struct hosted **out, struct err *e)
 {
-    struct start_options o;
+    bool read_only = c->lib->api->db_readonly(c->db, "main") != 0, was_enrolling = enrolling;
+    struct plain_connection plain = {.prepare = prepare, .ctx = c};
     int rv;
 
     *out = NULL;
-    if (opened_by_dust() || c->lib->api->db_readonly(c->db, "main") != 0 || strcmp(vfs_name(c), "memdb") == 0) {
-        return DUST_OK;
+    if ((read_only || opened_by_dust() || strcmp(vfs_name(c), "memdb") == 0) && !registry_is_member_path(path)) {
+        return restoring_await(path, e);
     }
-    start_options_init(&o);
-    rv = options_read_uri(c->lib, path, &o, e);
-    if (rv == DUST_OK) {
-        rv = options_read_environment(c->lib, path, &o, e);
-    }
-    if (rv == DUST_OK && has_marker(c)) { /* the file may have been opened before dust was loaded */
-        struct err why;
-
-        if (replaced_adopt_copy(c->lib, path, &why) != DUST_OK) {
-            c->lib->api->log(SQLITE_WARNING, "dust: %s", why.text);
-        }
-    }
-    if (rv != DUST_OK || o.bind == NULL) {
-        return rv;
-    }
+    plain.sees_marker = has_marker(c);
     enrolling = true;
-    rv = enroll(c, path, &o, out, e);
-    if (o.join != NULL && (rv == DUST_BUSY || rv == DUST_AGAIN || (rv == DUST_NOLEADER && o.join_timeout_ms == 0))) {
-        rv = open_member(c->lib, path, SQLITE_OPEN_READWRITE, out, e); /* it waits, or starts over */
-        if (rv == DUST_OK && *out != NULL) {
-            registry_unpin((*out)->db);
-        }
-    } else if (rv != DUST_OK && registry_is_member_path(path) &&
-               !(o.join != NULL && (leftover_is(path) || (o.bootstrap_expect != 0 && rv == DUST_NOLEADER)))) {
-        rv = registry_resume(c->lib, path, &o, out, e);
-    }
-    enrolling = false;
+    rv = open_member(c->lib, path, read_only ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE, &plain, out, e);
+    enrolling = was_enrolling;
     return rv;
 }

@@ -8,9 +8,8 @@
 #include "ext/conn/conn.h"
 #include "ext/member/registry.h"
 
-/* If the URI or the environment asks for it, starts or joins a cluster with the connection's main database, which is
- * not a member yet, and sets *out. The caller then adopts the connection. *out stays NULL if nothing asks for it, if
- * the connection is read-only, or if dust opened the connection itself. */
-int enroll_if_asked(struct conn *c, const char *path, struct hosted **out, struct err *e);
+/* open_member for the connection's main database. If that yields a member, it is pinned, and the caller then adopts the
+ * connection. A read-only connection, and one that dust has opened itself, never makes a new member. */
+int enroll_open(struct conn *c, const char *path, struct hosted **out, struct err *e);
 
 #endif

@@ -17,7 +17,7 @@ static int open_database(
 {
     struct database_options options;
     struct hosted *h = NULL;
-    int rv = open_member(lib, name, flags, &h, e);
+    int rv = open_member(lib, name, flags, NULL, &h, e);
 
     if (rv != DUST_OK || h == NULL) {
         return rv;

@@ -1,3 +1,22 @@
+/* The state of the path (classify.h) and what the connection asks for select one action from the table `actions`.
+ * docs/architecture.md has the same table in words, and tests/guest/test_opening.py walks it.
+ *
+ *   classify ──▶ read the options ──▶ act ──▶ a plain database, a pinned member, or an error
+ *      ▲                               ├─DUST_REPLACED──▶ classify_replaced ──▶ act
+ *      └──────────DUST_AGAIN───────────┘
+ *
+ * An action returns DUST_AGAIN if it has brought about another state, or finds that another thread or process has.
+ *
+ * Invariants
+ *   - A connection that may not write never creates a member, and never changes or moves a file.
+ *   - Only a single-member cluster ever starts over (replaced.c).
+ *   - A failed action is followed by another only if the table now selects a different one. So its error is not lost.
+ *
+ * Failure cases
+ *   - Two processes create the member at once: one gets the host lock. The other's start or join fails, and it then
+ *     finds a member, or waits for one.
+ *   - The process that was creating the member dies or gives up: those that waited find a leftover, and take it over.
+ *   - The state keeps changing: the open fails with DUST_BUSY after ATTEMPTS_MAX attempts, or when a join's time is up. */
 #include "ext/member/open.h"
 
 #include <poll.h>
@@ -7,210 +26,345 @@
 #include <unistd.h>
 
 #include "ext/member/begin.h"
+#include "ext/member/classify.h"
 #include "ext/member/environment.h"
 #include "ext/member/kept.h"
-#include "ext/member/leftover.h"
 #include "ext/member/replaced.h"
 #include "ext/member/restoring.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
 
 #define ADDRESS_WAIT_MS 3000u /* for an idle host process to notice that its data directory was set aside */
-#define ADDRESS_POLL_MS 50
+#define CREATOR_WAIT_MS 15000u
+#define POLL_MS 50
 #define RETRY_NS 50000000
 #define ATTEMPTS_MAX 10
+
+enum request { REQUEST_READ, REQUEST_WRITE, REQUEST_START, REQUEST_JOIN, REQUEST_COUNT };
 
 /* One call of open_member. */
 struct opening {
     struct sqlite_lib *lib;
     const char *name;
     int flags;
+    const struct plain_connection *plain;
+    uint64_t begun_ms;
+
+    /* Of the present attempt. */
+    enum path_state state;
     struct start_options o;
     struct hosted *h;
-    uint64_t begun_ms;
 };
 
-/* May this connection make the file a member, or change it in any other way? */
-static bool may_change(const struct opening *op)
+typedef int action(struct opening *op, struct err *e);
+
+/* Does the table select the same action for the path's present state as for op->state? */
+static bool still_selects(const struct opening *op);
+
+/* ---- plain databases and copies ---- */
+
+static int open_plain(struct opening *op, struct err *e)
 {
-    return (op->flags & SQLITE_OPEN_READWRITE) != 0 &&
-           ((op->flags & SQLITE_OPEN_CREATE) != 0 || access(op->name, F_OK) == 0);
+    (void)op;
+    (void)e;
+    return DUST_OK;
 }
 
-/* ---- a new member ---- */
+static int refuse_copy(struct opening *op, struct err *e)
+{
+    return err_set(e, DUST_REFUSED,
+        "%s is a read-only copy of a cluster member's database. Run `dust recover %s NEW.db` to make a plain database "
+        "from it. If the member's own file was renamed, rename its data directory to %s-dust instead",
+        op->name, op->name, op->name);
+}
 
-static int create(struct opening *op, struct err *e)
+/* It can still be read, and SQLite reports a write as an error. */
+static int read_with_warning(struct opening *op, const struct err *why)
+{
+    op->lib->api->log(SQLITE_WARNING, "dust: %s", why->text);
+    return DUST_OK;
+}
+
+static int read_copy(struct opening *op, struct err *e)
+{
+    refuse_copy(op, e);
+    return read_with_warning(op, e);
+}
+
+static int make_plain(struct opening *op, struct err *e)
+{
+    int rv = unmark_copy(op->lib->base, op->name, e);
+
+    if (rv != DUST_OK) {
+        return op->o.bind == NULL ? read_with_warning(op, e) : rv;
+    }
+    op->lib->api->log(SQLITE_NOTICE, "dust: %s has no data directory, so it is now a plain database", op->name);
+    return DUST_AGAIN;
+}
+
+/* ---- restores ---- */
+
+static int await_restore(struct opening *op, struct err *e)
+{
+    return restoring_await(op->name, e) == DUST_BUSY ? DUST_BUSY : DUST_AGAIN;
+}
+
+static int refuse_partial(struct opening *op, struct err *e)
+{
+    return restoring_check(op->name, e) == DUST_REFUSED ? DUST_REFUSED : DUST_AGAIN;
+}
+
+/* ---- new members ---- */
+
+static bool is_prepared_by_connection(const struct opening *op)
+{
+    return op->plain != NULL && op->state == PATH_PLAIN;
+}
+
+static int start(struct opening *op, struct err *e)
 {
     int rv;
 
-    if (op->o.join != NULL) {
-        rv = registry_join(op->lib, op->name, &op->o, &op->h, e);
+    if (is_prepared_by_connection(op)) {
+        rv = op->plain->prepare(op->plain->ctx, &op->o, e);
     } else {
         rv = begin_check_own(&op->o, e);
-        if (rv == DUST_OK) {
-            rv = begin_prepare(op->lib, op->name, false, e);
-        }
-        if (rv == DUST_OK) {
-            rv = registry_start(op->lib, op->name, &op->o, &op->h, e);
-        }
+        rv = rv == DUST_OK ? begin_prepare(op->lib, op->name, false, e) : rv;
     }
-    if (op->o.join != NULL && rv != DUST_OK &&
-        (leftover_is(op->name) || (op->o.bootstrap_expect != 0 && rv == DUST_NOLEADER))) {
-        return rv; /* there is no member to resume, or its time is up */
-    }
-    if (rv != DUST_OK && registry_is_member_path(op->name)) {
-        /* Another thread or process made it a member first. */
-        rv = registry_resume(op->lib, op->name, &op->o, &op->h, e);
-        return rv == DUST_OK && op->h == NULL ? DUST_AGAIN : rv;
-    }
-    return rv;
+    rv = rv == DUST_OK ? registry_start(op->lib, op->name, &op->o, &op->h, e) : rv;
+    return rv == DUST_OK || still_selects(op) ? rv : DUST_AGAIN;
 }
 
-static int open_without_directory(struct opening *op, struct err *e)
+static int join(struct opening *op, struct err *e)
 {
-    struct err why;
+    int rv = is_prepared_by_connection(op) ? op->plain->prepare(op->plain->ctx, &op->o, e) : DUST_OK;
+
+    rv = rv == DUST_OK ? registry_join(op->lib, op->name, &op->o, &op->h, e) : rv;
+    if (rv == DUST_NOLEADER && op->o.bootstrap_expect != 0) {
+        return rv; /* its time is up, although it may have become the first member */
+    }
+    return rv == DUST_OK || still_selects(op) ? rv : DUST_AGAIN;
+}
+
+/* A start writes to the file before it takes the host lock. So it waits while another process has that lock, and may be
+ * joining with the file. A join takes the lock first, and waits in join_repeats. */
+static int start_on_leftover(struct opening *op, struct err *e)
+{
+    uint64_t until = clock_ms() + CREATOR_WAIT_MS;
     int rv;
 
-    if (!may_change(op)) {
-        return DUST_OK;
-    }
-    rv = options_read_environment(op->lib, op->name, &op->o, e);
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    rv = replaced_adopt_copy(op->lib, op->name, &why);
-    if (op->o.bind == NULL) {
-        if (rv != DUST_OK) { /* it can still be read, and SQLite reports a write as an error */
-            op->lib->api->log(SQLITE_WARNING, "dust: %s", why.text);
+    while (registry_is_claimed(op->name)) {
+        if (!still_selects(op)) {
+            return DUST_AGAIN;
         }
-        return DUST_OK;
+        if (clock_ms() >= until) {
+            return err_set(e, DUST_BUSY, "another process is making %s a member; try again", op->name);
+        }
+        poll(NULL, 0, POLL_MS);
     }
-    if (rv != DUST_OK) {
-        *e = why;
-        return rv;
-    }
-    rv = options_check_uri(op->lib, op->name, e);
-    return rv == DUST_OK ? create(op, e) : rv;
+    rv = start(op, e);
+    return rv == DUST_BUSY && registry_is_claimed(op->name) ? DUST_AGAIN : rv;
 }
 
-/* ---- an existing member ---- */
+/* ---- existing members ---- */
 
-/* A new single-member cluster takes the place of `old`, with its addresses and keys unless others are given. */
-static int succeed(struct opening *op, const struct predecessor *old, struct err *e)
+/* It waits for a `member` file that another process is about to write, and says what is wrong with a leftover. */
+static int resume(struct opening *op, struct err *e)
+{
+    int rv = registry_resume(op->lib, op->name, &op->o, &op->h, e);
+
+    if (rv == DUST_OK) {
+        return op->h != NULL ? DUST_OK : DUST_AGAIN; /* it has just left its cluster */
+    }
+    return rv == DUST_REPLACED || still_selects(op) ? rv : DUST_AGAIN;
+}
+
+static int release_old_name(struct opening *op, struct err *e)
+{
+    struct hosted *old = registry_find_folder(op->name);
+
+    if (old == NULL) {
+        return DUST_AGAIN;
+    }
+    if (!replaced_is_used(op->name)) {
+        if (registry_pin(old, replaced_since_close) != DUST_OK) {
+            return DUST_AGAIN;
+        }
+        registry_unpin(old->db);
+    }
+    return err_set(e, DUST_MOVED,
+        "%s was moved while it was open as %s. Move it back, or close all connections to it first", op->name,
+        old->db->path);
+}
+
+/* ---- members whose file was deleted or replaced; *e says so already ---- */
+
+static int refuse_replaced(struct opening *op, struct err *e)
+{
+    (void)op;
+    (void)e;
+    return DUST_REPLACED;
+}
+
+static int read_replacement(struct opening *op, struct err *e)
+{
+    return access(op->name, F_OK) == 0
+               ? DUST_OK
+               : err_set(e, DUST_REPLACED,
+                     "the database %s is missing. Put it back, or create a new one with `dust start`", op->name);
+}
+
+/* A new member takes the place of `old`, with its addresses and keys unless others are given. */
+static int create_successor(struct opening *op, const struct predecessor *old, struct err *e)
 {
     uint64_t until = clock_ms() + ADDRESS_WAIT_MS;
     bool was_empty = unmark_inspect(op->lib->base, op->name).kind != FILE_PLAIN, inherits;
-    int rv;
+    int rv = options_read_environment(op->lib, op->name, &op->o, e);
 
-    if ((rv = options_read_environment(op->lib, op->name, &op->o, e)) != DUST_OK ||
-        (rv = kept_read(old->dir, &op->o, e)) != DUST_OK) {
-        replaced_put_back(op->name, old);
+    rv = rv == DUST_OK ? kept_read(old->dir, &op->o, e) : rv;
+    if (rv != DUST_OK) {
         return rv;
     }
+    op->state = PATH_PLAIN;
+    op->plain = NULL; /* that connection may have seen the header marker, and cannot write then */
     inherits = op->o.bind == NULL;
     if (inherits) {
         op->o.bind = old->self.bind;
         op->o.advertise = strcmp(old->self.address, old->self.bind) != 0 ? old->self.address : NULL;
         op->o.keyfile = op->o.keyfile == NULL && old->keyfile[0] != '\0' ? old->keyfile : op->o.keyfile;
     }
-    while ((rv = create(op, e)) == DUST_EXISTS && clock_ms() < until) {
-        poll(NULL, 0, ADDRESS_POLL_MS);
+    while ((rv = op->o.join != NULL ? join(op, e) : start(op, e)) == DUST_EXISTS && clock_ms() < until) {
+        poll(NULL, 0, POLL_MS);
     }
-    if (rv != DUST_OK) {
-        replaced_put_back(op->name, old);
-    } else if (inherits) {
+    if (rv == DUST_OK && inherits) {
         atomic_store(&op->h->inherited, was_empty ? INHERITED_EMPTY : INHERITED_CONTENT);
     }
     return rv;
 }
 
-/* *e says why the file is not the member's database. */
-static int open_replaced(struct opening *op, struct err *e)
+static int start_over(struct opening *op, struct err *e)
 {
     struct predecessor old;
+    int rv = replaced_set_aside(op->lib, op->name, &old, e);
+
+    if (rv == DUST_OK && (rv = create_successor(op, &old, e)) != DUST_OK) {
+        replaced_put_back(op->name, &old);
+    }
+    return rv;
+}
+
+/* ---- the decision ---- */
+
+// clang-format off
+static action *const actions[PATH_STATE_COUNT][REQUEST_COUNT] = {
+    /*                            read-only         no `bind`         `bind`             `bind` and `join` */
+    [PATH_RUNNING]             = {resume,           resume,           resume,            resume},
+    [PATH_BEING_RESTORED]      = {await_restore,    await_restore,    await_restore,     await_restore},
+    [PATH_RESTORE_INTERRUPTED] = {refuse_partial,   refuse_partial,   refuse_partial,    refuse_partial},
+    [PATH_PLAIN]               = {open_plain,       open_plain,       start,             join},
+    [PATH_COPY_OF_SINGLE]      = {open_plain,       make_plain,       make_plain,        make_plain},
+    [PATH_COPY]                = {open_plain,       read_copy,        refuse_copy,       refuse_copy},
+    [PATH_LEFTOVER]            = {resume,           resume,           start_on_leftover, join},
+    [PATH_ABANDONED]           = {resume,           resume,           resume,            join},
+    [PATH_MOVED]               = {release_old_name, release_old_name, release_old_name,  release_old_name},
+    [PATH_MEMBER]              = {resume,           resume,           resume,            resume},
+    [PATH_REPLACED_SINGLE]     = {read_replacement, start_over,       start_over,        start_over},
+    [PATH_REPLACED]            = {refuse_replaced,  refuse_replaced,  refuse_replaced,   refuse_replaced},
+};
+// clang-format on
+
+static bool may_write(const struct opening *op)
+{
+    return (op->flags & SQLITE_OPEN_READWRITE) != 0 &&
+           ((op->flags & SQLITE_OPEN_CREATE) != 0 || access(op->name, F_OK) == 0);
+}
+
+static enum request request_of(const struct opening *op)
+{
+    if (!may_write(op)) {
+        return REQUEST_READ;
+    }
+    if (op->o.bind == NULL) {
+        return REQUEST_WRITE;
+    }
+    return op->o.join == NULL ? REQUEST_START : REQUEST_JOIN;
+}
+
+/* The header is not read again: it is the data directory that shows what another process has done. */
+static bool still_selects(const struct opening *op)
+{
+    enum request request = request_of(op);
+
+    return actions[classify(NULL, op->name)][request] == actions[op->state][request];
+}
+
+/* Completes the options from the URI with the variables that apply in this state, and checks the URI's other ones. */
+static int complete_options(struct opening *op, struct err *e)
+{
     int rv;
 
-    if (!may_change(op)) {
-        if (!registry_is_alone(op->name)) {
-            return DUST_REPLACED;
-        }
-        return access(op->name, F_OK) == 0 /* it is read as a plain file */
-                   ? DUST_OK
-                   : err_set(e, DUST_REPLACED,
-                         "the database %s is missing. Put it back, or create a new one with `dust start`", op->name);
+    switch (op->state) {
+    case PATH_BEING_RESTORED:
+    case PATH_RESTORE_INTERRUPTED:
+        return DUST_OK;
+    case PATH_PLAIN:
+    case PATH_COPY_OF_SINGLE:
+    case PATH_COPY:
+        rv = may_write(op) ? options_read_environment(op->lib, op->name, &op->o, e) : DUST_OK;
+        return rv == DUST_OK && request_of(op) >= REQUEST_START ? options_check_uri(op->lib, op->name, e) : rv;
+    default:
+        rv = options_check_uri(op->lib, op->name, e);
+        return rv == DUST_OK && op->state != PATH_RUNNING ? environment_read_for_member(op->lib, op->name, &op->o, e)
+                                                          : rv;
     }
-    rv = replaced_set_aside(op->lib, op->name, &old, e);
-    return rv == DUST_OK ? succeed(op, &old, e) : rv;
 }
 
-/* Does this open repeat a start or a join that was interrupted? */
-static bool takes_over(const struct opening *op)
+/* A member without connections is released instead of pinned if its file has been replaced. */
+static int pin(struct opening *op, struct err *e)
 {
-    return op->o.bind != NULL && may_change(op) && registry_find(op->name, (int)strlen(op->name)) == NULL &&
-           leftover_is(op->name);
+    bool hosted_elsewhere = atomic_load(&op->h->node) == NULL;
+    int rv = registry_pin(op->h, replaced_since_close);
+
+    if (rv == DUST_OK) {
+        return DUST_OK;
+    }
+    op->h = NULL;
+    if (rv == DUST_REPLACED && hosted_elsewhere) {
+        return replaced_error(op->name, "it was deleted or replaced", e);
+    }
+    return DUST_AGAIN; /* the member is not running any more, and a new start looks at its files */
 }
 
-static int open_with_directory(struct opening *op, struct err *e)
+static int act(struct opening *op, struct err *e)
 {
-    int rv = options_check_uri(op->lib, op->name, e);
+    int rv = actions[op->state][request_of(op)](op, e);
 
-    if (rv == DUST_OK && registry_find(op->name, (int)strlen(op->name)) == NULL) {
-        rv = environment_read_for_member(op->lib, op->name, &op->o, e);
-    }
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    if (op->o.join != NULL && takes_over(op)) {
-        return create(op, e);
-    }
-    rv = registry_resume(op->lib, op->name, &op->o, &op->h, e);
-    if (rv == DUST_CORRUPT && op->o.join == NULL && takes_over(op)) { /* no other process is starting it, then */
-        return create(op, e);
-    }
-    if (rv != DUST_OK && op->o.join != NULL && takes_over(op)) { /* the join that was under way has been given up */
-        return DUST_AGAIN;
-    }
-    if (rv == DUST_REPLACED) {
-        return open_replaced(op, e);
-    }
-    return rv == DUST_OK && op->h == NULL ? DUST_AGAIN : rv; /* it has just left its cluster */
+    return rv == DUST_OK && op->h != NULL ? pin(op, e) : rv;
 }
 
-/* DUST_AGAIN: the member has changed meanwhile. */
 static int attempt(struct opening *op, struct err *e)
 {
-    bool known = registry_find(op->name, (int)strlen(op->name)) != NULL;
-    bool hosted_elsewhere;
     int rv;
 
     start_options_init(&op->o);
     op->h = NULL;
     rv = options_read_uri(op->lib, op->name, &op->o, e);
-    rv = rv == DUST_OK && !known ? restoring_await(op->name, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = known || registry_is_member_path(op->name) ? open_with_directory(op, e) : open_without_directory(op, e);
-    if (rv != DUST_OK || op->h == NULL) {
-        return rv;
+    op->state = classify(op->plain == NULL || op->plain->sees_marker ? op->lib->base : NULL, op->name);
+    rv = complete_options(op, e);
+    rv = rv == DUST_OK ? act(op, e) : rv;
+    if (rv == DUST_REPLACED) {
+        op->state = classify_replaced(op->name);
+        rv = act(op, e);
     }
-    hosted_elsewhere = atomic_load(&op->h->node) == NULL;
-    rv = registry_pin(op->h, replaced_since_close);
-    if (rv == DUST_OK) {
-        return DUST_OK;
-    }
-    op->h = NULL;
-    if (rv == DUST_AGAIN || !hosted_elsewhere) {
-        return DUST_AGAIN; /* the member is not running any more, and a new start looks at its files */
-    }
-    replaced_error(op->name, "it was deleted or replaced", e);
-    rv = open_replaced(op, e);
-    return rv == DUST_OK && op->h != NULL && registry_pin(op->h, replaced_since_close) != DUST_OK ? DUST_AGAIN : rv;
+    return rv;
 }
 
 /* Should a join that has ended with `rv` be tried again? It waits for another process that is making the file a member,
  * and starts over if a new cluster was abandoned. Without a time limit it also starts over after it has stalled. */
-static bool goes_on(const struct opening *op, int rv, const struct err *e)
+static bool join_repeats(const struct opening *op, int rv, const struct err *e)
 {
     struct node_options limits = {.mode = NODE_JOIN};
 
@@ -228,13 +382,14 @@ static bool goes_on(const struct opening *op, int rv, const struct err *e)
     return rv == DUST_AGAIN || (rv == DUST_BUSY && registry_is_member_path(op->name));
 }
 
-int open_member(struct sqlite_lib *lib, const char *name, int flags, struct hosted **out, struct err *e)
+int open_member(struct sqlite_lib *lib, const char *name, int flags, const struct plain_connection *plain,
+    struct hosted **out, struct err *e)
 {
-    struct opening op = {.lib = lib, .name = name, .flags = flags, .begun_ms = clock_ms()};
+    struct opening op = {.lib = lib, .name = name, .flags = flags, .plain = plain, .begun_ms = clock_ms()};
     int rv = DUST_AGAIN;
 
     for (int i = 0; i < ATTEMPTS_MAX && rv == DUST_AGAIN; i++) {
-        for (rv = attempt(&op, e); goes_on(&op, rv, e); rv = attempt(&op, e)) {
+        for (rv = attempt(&op, e); join_repeats(&op, rv, e); rv = attempt(&op, e)) {
             nanosleep(&(struct timespec){.tv_nsec = RETRY_NS}, NULL);
         }
     }

@@ -367,13 +367,16 @@ int registry_resume(struct sqlite_lib *lib, const char *path, const struct start
     return rv;
 }
 
-bool registry_is_alone(const char *path)
+bool registry_is_claimed(const char *path)
 {
     char dir[4096 + 16];
-    struct member self;
+    bool claimed;
 
     snprintf(dir, sizeof dir, "%s-dust", path);
-    return member_load(dir, &self, NULL) == DUST_OK && member_is_alone(&self);
+    begin_opening(); /* looking at a host lock of this process would release it */
+    claimed = registry_find_folder(path) != NULL || (!is_copied(path) && folder_in_use(dir));
+    pthread_mutex_unlock(&registry.opening);
+    return claimed;
 }
 
 /* Stop a member that has no connections, and close its files. The entry stays in the list, which is read without a lock. */

@@ -60,8 +60,8 @@ bool registry_is_member_path(const char *path);
 int registry_resume(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
     struct err *e);
 
-/* Is the member beside this path the only one of its cluster, according to its `member` file? */
-bool registry_is_alone(const char *path);
+/* Is a process at work in the data directory of this path? Waits while another thread brings a member up. */
+bool registry_is_claimed(const char *path);
 
 /* Keep the member from being released, for a connection that is about to use it. If it has no other connection in this
  * process and `replaced` says so, it is released instead: DUST_REPLACED. DUST_AGAIN: it is gone already. */

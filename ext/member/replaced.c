@@ -1,11 +1,6 @@
-/* Programs delete, copy, rename and overwrite closed database files, and know nothing of the data directory.
- *
- *   What is found at the next open        Single-member cluster                    Larger cluster
- *   data directory, file missing/empty    directory set aside; a new cluster       refused: `dust refetch`
- *   data directory, another database      directory set aside; a new cluster       refused: `dust refetch`
- *   marked file, no data directory        it becomes a plain database              read-only: `dust recover`
- *
- * A larger cluster is never changed this way, because the other members did not see it happen.
+/* Programs delete, rename and overwrite closed database files, and know nothing of the data directory. A single-member
+ * cluster then starts over on the file that is there, with its old directory set aside. A larger cluster is never
+ * changed this way, because the other members did not see it happen: its member waits for `dust refetch`.
  *
  * Invariants
  *   - Nothing is set aside while any process has a connection to the member (vfs/db/users.h).
@@ -39,11 +34,15 @@
 
 /* ---- noticing ---- */
 
-static bool is_used(const char *dir)
+bool replaced_is_used(const char *path)
 {
-    int fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    bool used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
+    char dir[NAME_SIZE];
+    bool used;
+    int fd;
 
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
     if (fd >= 0) {
         close(fd);
     }
@@ -98,9 +97,9 @@ bool replaced_since_close(struct hosted *h)
         return false; /* a dust_leave() that failed half way has to be run again */
     }
     if (attachment_is_host(db)) {
-        return replaced_under_host(db) && !is_used(db->dir);
+        return replaced_under_host(db) && !replaced_is_used(db->path);
     }
-    return !is_used(db->dir) && replaced_under_client(db) && !is_used(db->dir);
+    return !replaced_is_used(db->path) && replaced_under_client(db) && !replaced_is_used(db->path);
 }
 
 int replaced_error(const char *path, const char *reason, struct err *e)
@@ -222,27 +221,4 @@ int replaced_make_room(const char *path, struct err *e)
     ownership_copy(from, fd);
     close(fd);
     return folder_flush_parent(path, e);
-}
-
-/* ---- copies ---- */
-
-int replaced_adopt_copy(struct sqlite_lib *lib, const char *path, struct err *e)
-{
-    struct file_facts file = unmark_inspect(lib->base, path);
-    int rv;
-
-    if (file.kind != FILE_MARKED) {
-        return DUST_OK;
-    }
-    if (!file.alone) {
-        return err_set(e, DUST_REFUSED,
-            "%s is a read-only copy of a cluster member's database. Run `dust recover %s NEW.db` to make a plain "
-            "database from it. If the member's own file was renamed, rename its data directory to %s-dust instead",
-            path, path, path);
-    }
-    rv = unmark_copy(lib->base, path, e);
-    if (rv == DUST_OK) {
-        lib->api->log(SQLITE_NOTICE, "dust: %s has no data directory, so it is now a plain database", path);
-    }
-    return rv;
 }

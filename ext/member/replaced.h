@@ -1,11 +1,13 @@
-/* replaced - what happens when a member's database was deleted, replaced, copied or renamed while it was closed. The
- * cases are listed at the top of replaced.c. Any thread. */
+/* replaced - what happens when a member's database was deleted, replaced or renamed while it was closed. Any thread. */
 #ifndef DUST_EXT_MEMBER_REPLACED_H
 #define DUST_EXT_MEMBER_REPLACED_H
 
 #include <stdbool.h>
 
 #include "ext/member/registry.h"
+
+/* Does any process have a connection to the member at this path? */
+bool replaced_is_used(const char *path);
 
 /* For a member that this process has no connection to: is the file at its path no longer the member's database? */
 bool replaced_since_close(struct hosted *h);
@@ -31,9 +33,5 @@ void replaced_put_back(const char *path, const struct predecessor *old);
 
 /* Rename whatever is at `path` to PATH-replaced, together with its journal or WAL, and create an empty file. */
 int replaced_make_room(const char *path, struct err *e);
-
-/* The file at `path` has no data directory. If it comes from a single-member cluster, make it a plain database.
- * DUST_REFUSED: it comes from a larger cluster, and stays read-only. Otherwise DUST_OK, or as unmark_copy. */
-int replaced_adopt_copy(struct sqlite_lib *lib, const char *path, struct err *e);
 
 #endif

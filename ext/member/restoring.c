@@ -11,7 +11,6 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "ext/member/leftover.h"
 #include "ext/util/folder.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
@@ -163,14 +162,10 @@ int restoring_check(const char *path, struct err *e)
 int restoring_await(const char *path, struct err *e)
 {
     uint64_t begun_ms = clock_ms();
-    struct err why;
     int rv;
 
-    while ((rv = restoring_check(path, &why)) == DUST_BUSY && clock_ms() - begun_ms < WAIT_MS) {
+    while ((rv = restoring_check(path, e)) == DUST_BUSY && clock_ms() - begun_ms < WAIT_MS) {
         poll(NULL, 0, POLL_MS);
     }
-    if (rv == DUST_OK || (rv == DUST_REFUSED && exists(path, "-dust/member") && !leftover_is(path))) {
-        return DUST_OK;
-    }
-    return err_set(e, rv, "%s", why.text);
+    return rv;
 }

@@ -34,7 +34,7 @@ int restoring_begin(const char *path, bool must_complete, struct err *e);
 /* The database at this full path is complete, or there was nothing to restore. */
 void restoring_end(const char *path);
 
-/* Waits until the database may be opened, for up to 15 s. DUST_BUSY, DUST_REFUSED. */
+/* As restoring_check, but it waits up to 15 s for a restore that is under way. */
 int restoring_await(const char *path, struct err *e);
 
 /* May this process begin a cluster on the database? It does not wait. DUST_BUSY, DUST_REFUSED. */

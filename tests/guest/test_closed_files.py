@@ -288,3 +288,71 @@ def test_a_copy_from_a_larger_cluster_stays_read_only(box):
         assert "`dust recover %s NEW.db`" % copy in refusal
     run("recover", copy, box.path("new.db"))
     run("start", box.path("new.db"), "--bind", "127.0.0.1:0")
+
+
+# ---- a renamed directory ----
+
+@pytest.mark.parametrize("next_user", ["same process", "next process"], indirect=True)
+def test_its_directory_is_renamed(box, next_user):
+    env = dict(ENV, DUST_BIND=address())
+    w, staging, live = box.worker(env=env), box.path("staging"), box.path("live")
+    os.mkdir(staging)
+    write(w, staging + "/app.db", 1)
+    second = next_user(w, env)
+    os.rename(staging, live)
+    write(second, live + "/app.db", 2)
+    assert read(second, live + "/app.db") == [1, 2] and is_member(second, live + "/app.db")
+
+
+def test_an_idle_host_under_the_old_name_refuses_writes_until_it_exits(box):
+    host, other = box.worker(env=ENV), box.worker("other")
+    staging, live = box.path("staging"), box.path("live")
+    os.mkdir(staging)
+    write(host, staging + "/app.db", 1)
+    os.rename(staging, live)
+    other.open(live + "/app.db")
+    wait_until("the host notices", lambda: "renamed" in str(other.one("SELECT dust_status('last_error')")))
+    assert other.error("INSERT INTO t VALUES(2)").name == "SQLITE_READONLY_DBMOVED"
+    other.close()
+    assert host.end() == 0
+    write(other, live + "/app.db", 3)
+    assert read(other, live + "/app.db") == [1, 3]
+
+
+def test_a_new_directory_takes_the_place_of_the_old_again_and_again(box):
+    w, staging, live = box.worker(env=ENV), box.path("staging"), box.path("live")
+    for i in range(3):
+        os.mkdir(staging)
+        write(w, staging + "/app.db", i)
+        if i > 0:
+            os.rename(live, box.path("old-%d" % i))
+        os.rename(staging, live)
+        write(w, live + "/app.db", "live")
+        assert read(w, live + "/app.db") == [i, "live"]
+    assert read(w, box.path("old-1/app.db")) == [0, "live"]
+
+
+def test_a_directory_that_is_renamed_while_it_is_open(box):
+    w, staging, live = box.worker(env=ENV), box.path("staging"), box.path("live")
+    os.mkdir(staging)
+    write(w, staging + "/app.db", 1)
+    w.open(staging + "/app.db", conn="held")
+    os.rename(staging, live)
+    assert "was moved while it was open as %s/app.db" % staging in w.open_error(live + "/app.db").text
+    w.close("held")
+    write(w, live + "/app.db", 2)
+    assert read(w, live + "/app.db") == [1, 2]
+
+
+def test_the_directory_of_a_member_of_a_larger_cluster_is_renamed(box):
+    a = box.member("a").create()
+    os.mkdir(box.path("staging"))
+    b = box.member("b", path=box.path("staging/app.db")).join(a)
+    b.sql("CREATE TABLE t(x)")
+    member_id = b.id()
+    b.close()
+    os.rename(box.path("staging"), box.path("live"))
+    b.open(box.path("live/app.db"))
+    b.sql("INSERT INTO t VALUES(1)")
+    assert b.id() == member_id
+    wait_until("a has the row", lambda: a.sql("SELECT x FROM t") == [(1,)])
