@@ -3,6 +3,7 @@
 #include <sqlite3ext.h>
 #include <stddef.h>
 
+#include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 
 int pragma_int(struct sqlite_lib *lib, sqlite3 *db, const char *sql)
@@ -18,22 +19,39 @@ int pragma_int(struct sqlite_lib *lib, sqlite3 *db, const char *sql)
     return n;
 }
 
+static void note_default_size(struct sqlite_lib *lib, sqlite3 *db)
+{
+    uint8_t header[HEADER_SIZE];
+    sqlite3_file *file = NULL;
+
+    if (lib->api->exec(db, "BEGIN EXCLUSIVE", NULL, NULL, NULL) != SQLITE_OK) {
+        return;
+    }
+    lib->api->file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+    if (file->pMethods->xRead(file, header, sizeof header, 0) == SQLITE_OK && header_note_default_size(header)) {
+        file->pMethods->xWrite(file, header, sizeof header, 0); /* without it, the database merely keeps this size */
+    }
+    lib->api->exec(db, "ROLLBACK", NULL, NULL, NULL);
+}
+
 /* A connection that has written the first page accepts no other page size afterwards. So another connection writes it,
  * unless this one has settings for it. */
 static bool create_by_other_connection(struct sqlite_lib *lib, sqlite3 *db)
 {
     const sqlite3_api_routines *api = lib->api;
+    int reserved = -1, size = pragma_int(lib, db, "PRAGMA main.page_size");
     sqlite3 *other = NULL;
-    int reserved = -1;
     bool done;
 
     api->file_control(db, "main", SQLITE_FCNTL_RESERVE_BYTES, &reserved);
-    if (reserved > 0 || pragma_int(lib, db, "PRAGMA main.page_size") != DEFAULT_PAGE_SIZE) {
-        return false;
-    }
-    done = api->open_v2(api->db_filename(db, "main"), &other, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE,
+    done = reserved <= 0 &&
+           api->open_v2(api->db_filename(db, "main"), &other, SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE,
                lib->base->zName) == SQLITE_OK &&
+           pragma_int(lib, other, "PRAGMA main.page_size") == size &&
            api->exec(other, "BEGIN IMMEDIATE; COMMIT", NULL, NULL, NULL) == SQLITE_OK;
+    if (done && size != DEFAULT_PAGE_SIZE) {
+        note_default_size(lib, other);
+    }
     api->close(other);
     return done;
 }

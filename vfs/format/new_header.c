@@ -5,7 +5,9 @@
 
 enum { OFF_RESERVED = 20, OFF_COUNTER = 24, OFF_VALID_FOR = 92 };
 
-/* Would an empty file mean the same? */
+#define COUNTER_DEFAULT_SIZE UINT32_MAX /* not 0 yet, because the checkpoint that adds the marker has to change it */
+
+/* Would an empty file mean the same, but for the page size? */
 static bool has_only_defaults(const uint8_t *header)
 {
     for (int i = 0; i < HEADER_LASTING_SIZE; i++) {
@@ -13,7 +15,7 @@ static bool has_only_defaults(const uint8_t *header)
             return false;
         }
     }
-    return header_page_size(header) == DEFAULT_PAGE_SIZE && header_n_pages(header) == 1 && header[OFF_RESERVED] == 0;
+    return header_n_pages(header) == 1 && header[OFF_RESERVED] == 0;
 }
 
 bool header_is_placeholder(const uint8_t *header)
@@ -21,12 +23,30 @@ bool header_is_placeholder(const uint8_t *header)
     return header_change_counter(header) == 0 && has_only_defaults(header);
 }
 
-bool header_make_placeholder(uint8_t *header)
+static void set_counter(uint8_t *header, uint32_t counter)
 {
-    if (header_change_counter(header) > 1 || !has_only_defaults(header)) {
+    put_be32(header + OFF_COUNTER, counter);
+    put_be32(header + OFF_VALID_FOR, counter);
+}
+
+bool header_note_default_size(uint8_t *header)
+{
+    if (header_change_counter(header) != 1 || !has_only_defaults(header)) {
         return false;
     }
-    put_be32(header + OFF_COUNTER, 0);
-    put_be32(header + OFF_VALID_FOR, 0);
+    set_counter(header, COUNTER_DEFAULT_SIZE);
+    return true;
+}
+
+bool header_make_placeholder(uint8_t *header)
+{
+    uint32_t counter = header_change_counter(header);
+    bool is_new =
+        counter == 1 ? header_page_size(header) == DEFAULT_PAGE_SIZE : counter == 0 || counter == COUNTER_DEFAULT_SIZE;
+
+    if (!is_new || !has_only_defaults(header)) {
+        return false;
+    }
+    set_counter(header, 0);
     return true;
 }

@@ -12,9 +12,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define DEFAULT_PAGE_SIZE 4096
+#define DEFAULT_PAGE_SIZE 4096 /* in most builds of SQLite */
 
 bool header_is_placeholder(const uint8_t *header);
+
+/* For a file that was just given its first page by a SQLite with another default page size: notes that the program has
+ * not chosen that size. False if the file is not such a one. */
+bool header_note_default_size(uint8_t *header);
 
 /* Turns the header into a placeholder if it is that of a file which was just given its first page, with no settings.
  * Returns whether it is a placeholder now. */
