@@ -32,6 +32,7 @@ dustext_sources = files(
   'conn/lookup.c',
   'conn/queries.c',
   'conn/start_over.c',
+  'conn/vacuum.c',
   'conn/vfs_hooks.c',
 
   'sql/archive_api.c',

@@ -19,6 +19,7 @@
 #include <strings.h>
 
 #include "ext/conn/queries.h"
+#include "ext/conn/vacuum.h"
 #include "ext/util/pragma.h"
 #include "ext/util/target.h"
 #include "vfs/file/forked.h"
@@ -365,6 +366,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         queries_begin_nested(c, stmt, sql);
         return;
     }
+    vacuum_set_page_size(c, sql);
     rows = api->column_count(stmt) > 0;
     reads_only = api->stmt_readonly(stmt);
     /* If the connection has several members attached, the hook cannot tell which one a statement writes to. */

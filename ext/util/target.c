@@ -79,6 +79,11 @@ struct token first_token(const char **sql)
     return token;
 }
 
+bool is_vacuum(const char *sql)
+{
+    return may_begin_with(sql, 'V') && is(first_token(&sql), "VACUUM");
+}
+
 bool is_vacuum_into(const char *sql)
 {
     return may_begin_with(sql, 'V') && is(first_token(&sql), "VACUUM") &&

@@ -38,6 +38,8 @@ bool creates(const char *sql, struct target *t);
 bool is_commit(const char *sql);
 bool is_rollback(const char *sql); /* of the transaction, not to a savepoint */
 
+bool is_vacuum(const char *sql); /* with INTO or without */
+
 /* A VACUUM … INTO reads the database, and writes another file. */
 bool is_vacuum_into(const char *sql);
 

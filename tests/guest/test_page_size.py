@@ -2,10 +2,11 @@
 import os
 import shutil
 import sqlite3
+import subprocess
 
 import pytest
 
-from cluster import SqlError, plain
+from cluster import LIB, SqlError, child_env, plain
 
 FILL = ("CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, x UNIQUE); WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 "
         "FROM r WHERE i < 200) INSERT INTO t(x) SELECT randomblob(20 + i * 9) FROM r")
@@ -155,3 +156,94 @@ def test_it_needs_news_of_every_member(box):
     a.py(RESTORE, arg=path)
     box.settle(a, b, c)
     check(c, 1024, 200)
+
+
+@pytest.mark.parametrize("script", [
+    "PRAGMA page_size=16384",
+    "PRAGMA page_size=1024; VACUUM INTO '{first}'",
+    "PRAGMA page_size=1024; VACUUM INTO '{first}'; VACUUM",
+    "PRAGMA page_size=16384; PRAGMA page_size=0",
+    "PRAGMA page_size=16384; VACUUM",
+    "PRAGMA page_size=1000",
+    "PRAGMA page_size=512; PRAGMA auto_vacuum=FULL",
+])
+def test_vacuum_into_is_as_in_wal_mode(box, script):
+    m = box.member("m").create()
+    m.open(box.path("plain.db"), conn="plain")
+    found = {}
+    for conn in ("main", "plain"):
+        copy = box.path(conn + ".copy")
+        m.script("PRAGMA journal_mode=WAL; %s; %s; /* export */ VACUUM main INTO '%s'"
+                 % (FILL, script.format(first=box.path(conn + ".first")), copy), conn=conn)
+        size = plain(copy, "PRAGMA page_size")[0][0]
+        check_plain(copy, size, 200)
+        check(m, 4096, 200, conn=conn)
+        found[conn] = size, plain(copy, "PRAGMA auto_vacuum")
+    assert found["main"] == found["plain"]
+
+
+# On a disk with sectors of 8 KiB, SQLite's default page size is 8192, as it is with SQLITE_DEFAULT_PAGE_SIZE=8192.
+LARGE_SECTORS = """
+#include <sqlite3.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+static sqlite3_vfs vfs, *unix_vfs;
+static sqlite3_io_methods methods;
+
+static int sector_size(sqlite3_file *file) { return 8192; }
+static int characteristics(sqlite3_file *file) { return 0; }
+static int print(void *unused, int n, char **values, char **names) { return printf("%s ", values[0]) < 0; }
+
+static int open_file(sqlite3_vfs *unused, const char *name, sqlite3_file *file, int flags, int *out)
+{
+    int rc = unix_vfs->xOpen(unix_vfs, name, file, flags, out);
+
+    if (rc == SQLITE_OK && (flags & SQLITE_OPEN_MAIN_DB)) {
+        methods = *file->pMethods;
+        methods.xSectorSize = sector_size;
+        methods.xDeviceCharacteristics = characteristics;
+        file->pMethods = &methods;
+    }
+    return rc;
+}
+
+int main(int argc, char **argv) /* library, database, SQL; with a fourth, the connection loads dust itself */
+{
+    sqlite3 *db;
+
+    vfs = *(unix_vfs = sqlite3_vfs_find(NULL));
+    vfs.zName = "unix-large-sectors";
+    vfs.xOpen = open_file;
+    sqlite3_vfs_register(&vfs, 1);
+    sqlite3_open(argc > 4 ? argv[2] : ":memory:", &db);
+    sqlite3_enable_load_extension(db, 1);
+    if (sqlite3_load_extension(db, argv[1], NULL, NULL) != SQLITE_OK ||
+        (argc == 4 && sqlite3_open(argv[2], &db) != SQLITE_OK)) {
+        return 2;
+    }
+    return sqlite3_exec(db, argv[3], print, NULL, NULL);
+}
+"""
+
+
+@pytest.fixture(scope="module")
+def large_sectors(tmp_path_factory):
+    path = str(tmp_path_factory.mktemp("sectors") / "program")
+    subprocess.run(["gcc", "-x", "c", "-", "-o", path, "-lsqlite3"], input=LARGE_SECTORS, text=True, check=True)
+    return path
+
+
+@pytest.mark.parametrize("script, size, auto_vacuum", [
+    ("PRAGMA page_size=16384; PRAGMA auto_vacuum=2", 16384, 2), ("PRAGMA page_size=4096", 4096, 0),
+    ("PRAGMA page_size=8192; PRAGMA auto_vacuum=1", 8192, 1)])
+@pytest.mark.parametrize("loader", [[], ["itself"]])
+def test_settings_of_a_new_database_where_the_default_is_another(box, large_sectors, script, size, auto_vacuum, loader):
+    env = child_env({"DUST_DB": "*/member.db", "DUST_BIND": "127.0.0.1:0"})
+    for name in ("plain.db", "member.db"):
+        sql = "%s; %s; PRAGMA page_size; PRAGMA auto_vacuum" % (script, FILL)
+        argv = [large_sectors, LIB, box.path(name), sql, *loader]
+        said = subprocess.check_output(argv, env=env, text=True, timeout=60)
+        assert said.split() == [str(size), str(auto_vacuum)], name
+        check_plain(box.path(name), size, 200)
+    assert os.path.exists(box.path("member.db-dust/member"))

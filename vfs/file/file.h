@@ -66,6 +66,7 @@ struct dfile {
     bool naming_wal;          /* see wal_answer.c */
     bool said_exclusive;      /* the program has set locking_mode=EXCLUSIVE */
     bool page_size_set;       /* the program has asked for a page size other than dust's */
+    uint32_t vacuum_page_size; /* one that it asked for too late, which counts for VACUUM INTO; 0: none */
     int64_t mmap_size;        /* as the program has set it */
     int lock;     /* SQLITE_LOCK_… */
     int consistency;

@@ -128,12 +128,18 @@ static int mmap_size(struct dfile *f, char **arg)
 static int page_size(struct dfile *f, char **arg)
 {
     long size = arg[2] != NULL ? strtol(arg[2], NULL, strncasecmp(arg[2], "0x", 2) == 0 ? 16 : 10) : 0;
+    bool valid = size >= 512 && size <= 65536 && (size & (size - 1)) == 0;
 
-    if (size >= 512 && size <= 65536 && (size & (size - 1)) == 0 && layout_accepts_page_size(f, (uint32_t)size)) {
+    if (f->own_pragma) {
+        return SQLITE_NOTFOUND;
+    }
+    if (valid && layout_accepts_page_size(f, (uint32_t)size)) {
         f->page_size_set = size != f->db->page_size;
+        f->vacuum_page_size = 0;
         return SQLITE_NOTFOUND;
     }
     if (arg[2] != NULL && arg[2][0] != '\0' && f->db->page_size != 0) {
+        f->vacuum_page_size = valid ? (uint32_t)size : 0;
         strcpy(arg[2], "0");
     }
     return SQLITE_NOTFOUND;

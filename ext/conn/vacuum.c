@@ -1,0 +1,29 @@
+#include "ext/conn/vacuum.h"
+
+#include <sqlite3ext.h>
+#include <stdio.h>
+
+#include "ext/util/target.h"
+
+void vacuum_set_page_size(struct conn *c, const char *sql)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_file *file = NULL;
+    struct dfile *f;
+    char pragma[48];
+
+    if (!is_vacuum(sql) || api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file) != SQLITE_OK) {
+        return;
+    }
+    f = file_of(file);
+    if (f == NULL || f->vacuum_page_size == 0) {
+        return;
+    }
+    if (!is_vacuum_into(sql)) {
+        f->vacuum_page_size = 0;
+    }
+    snprintf(pragma, sizeof pragma, "PRAGMA main.page_size=%u", f->vacuum_page_size);
+    c->inside = f->own_pragma = true;
+    api->exec(c->db, pragma, NULL, NULL, NULL);
+    c->inside = f->own_pragma = false;
+}
