@@ -33,40 +33,41 @@ static bool has_moved(const char *path)
     return place_lost(&h->db->host_place, old_name);
 }
 
-static enum path_state without_directory(sqlite3_vfs *base, const char *path)
+enum path_state classify_directory(const char *path)
 {
-    struct file_facts file = base != NULL ? unmark_inspect(base, path) : (struct file_facts){.kind = FILE_PLAIN};
-
-    if (file.kind != FILE_MARKED) {
+    if (registry_find(path, (int)strlen(path)) != NULL) {
+        return PATH_RUNNING;
+    }
+    if (!registry_is_member_path(path)) {
         return PATH_PLAIN;
     }
-    return file.alone ? PATH_COPY_OF_SINGLE : PATH_COPY;
-}
-
-static enum path_state with_directory(const char *path)
-{
-    if (!leftover_is(path)) {
-        return has_moved(path) ? PATH_MOVED : PATH_MEMBER;
+    if (leftover_is(path)) {
+        return has_member_file(path) ? PATH_ABANDONED : PATH_LEFTOVER;
     }
-    return has_member_file(path) ? PATH_ABANDONED : PATH_LEFTOVER;
+    return has_moved(path) ? PATH_MOVED : PATH_MEMBER;
 }
 
 enum path_state classify(sqlite3_vfs *base, const char *path)
 {
     struct err why;
-    int restore;
+    int restore = registry_find(path, (int)strlen(path)) != NULL ? DUST_OK : restoring_check(path, &why);
+    enum path_state state = classify_directory(path);
+    struct file_facts file;
 
-    if (registry_find(path, (int)strlen(path)) != NULL) {
-        return PATH_RUNNING;
-    }
-    restore = restoring_check(path, &why);
     if (restore == DUST_BUSY) {
         return PATH_BEING_RESTORED;
     }
-    if (restore != DUST_OK && (!has_member_file(path) || leftover_is(path))) {
+    if (restore != DUST_OK && (!has_member_file(path) || state == PATH_ABANDONED)) {
         return PATH_RESTORE_INTERRUPTED;
     }
-    return registry_is_member_path(path) ? with_directory(path) : without_directory(base, path);
+    if (state != PATH_PLAIN || base == NULL) {
+        return state;
+    }
+    file = unmark_inspect(base, path);
+    if (file.kind != FILE_MARKED) {
+        return PATH_PLAIN;
+    }
+    return file.alone ? PATH_COPY_OF_SINGLE : PATH_COPY;
 }
 
 enum path_state classify_replaced(const char *path)

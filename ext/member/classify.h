@@ -34,6 +34,10 @@ enum path_state {
  * is not, and a copy counts as plain. */
 enum path_state classify(sqlite3_vfs *base, const char *path);
 
+/* The same by the data directory alone, which shows whether another thread or process has made the path a member. It
+ * opens no file. Without a directory the state is PATH_PLAIN. */
+enum path_state classify_directory(const char *path);
+
 /* For a PATH_MEMBER or PATH_RUNNING whose file has turned out not to be its database. It takes the host lock and the
  * log to tell that: an older copy looks like the database, and so does a plain file after an interrupted start. */
 enum path_state classify_replaced(const char *path);

@@ -290,12 +290,11 @@ static enum request request_of(const struct opening *op)
     return op->o.join == NULL ? REQUEST_START : REQUEST_JOIN;
 }
 
-/* The header is not read again: it is the data directory that shows what another process has done. */
 static bool still_selects(const struct opening *op)
 {
     enum request request = request_of(op);
 
-    return actions[classify(NULL, op->name)][request] == actions[op->state][request];
+    return actions[classify_directory(op->name)][request] == actions[op->state][request];
 }
 
 /* Completes the options from the URI with the variables that apply in this state, and checks the URI's other ones. */
