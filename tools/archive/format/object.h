@@ -1,5 +1,5 @@
 /* object - the bytes of one object of an archive: a header, and a body that is compressed and may be encrypted.
- * docs/backup.md describes the format. What is decoded is not trusted. A codec is for one thread at a time. */
+ * README.md beside it has the format. What is decoded is not trusted. A codec is for one thread at a time. */
 #ifndef DUST_TOOLS_ARCHIVE_OBJECT_H
 #define DUST_TOOLS_ARCHIVE_OBJECT_H
 
