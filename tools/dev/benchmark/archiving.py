@@ -4,6 +4,7 @@ import contextlib
 import os
 import shutil
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 
@@ -14,18 +15,19 @@ from vacuum import create_database
 from workloads import FIRST_SAMPLE_S, WORKLOADS, Case, start_cluster
 
 DUST = os.path.join(BUILD, "dust")
+# A child's peak of memory starts at its parent's size. So a small process starts the command, and prints its peak.
+PRINT_PEAK_KIB = ("import resource, subprocess, sys; status = subprocess.call(sys.argv[1:], stdout=subprocess.DEVNULL);"
+                  "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss); sys.exit(status)")
 
 
 def run(env: dict[str, str], *args: str) -> tuple[float, float]:
     """Runs the command. Returns its seconds, and its peak of resident memory in MB, mapped files included."""
     begun = time.monotonic()
-    process = subprocess.Popen([DUST, *args], env=dict(os.environ, **env), stdout=subprocess.DEVNULL,
-                               stderr=subprocess.PIPE, text=True)
-    errors = process.stderr.read() if process.stderr else ""
-    _, status, usage = os.wait4(process.pid, 0)
-    if status != 0:
-        raise Failed(f"dust {args[0]}: {errors[-600:]}")
-    return time.monotonic() - begun, usage.ru_maxrss * 1024 / 1e6
+    done = subprocess.run([sys.executable, "-c", PRINT_PEAK_KIB, DUST, *args], env=dict(os.environ, **env),
+                          capture_output=True, text=True)
+    if done.returncode != 0:
+        raise Failed(f"dust {args[0]}: {done.stderr[-600:]}")
+    return time.monotonic() - begun, int(done.stdout) * 1024 / 1e6
 
 
 @contextlib.contextmanager
@@ -101,7 +103,7 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
         server.kill()
         shutil.rmtree(server.folder)
     return Report(f"With `dust archive` on each member, {opt.writers} writers of blind inserts keep "
-                  f"{with_range(ratios)} of their rate. One upload of {opt.megabytes:,} MiB that do not compress takes "
-                  f"{number(size['archive_s'])} s and {size['archive_mb']:.0f} MB of memory. The restore takes "
-                  f"{number(size['restore_s'])} s and {size['restore_mb']:.0f} MB.",
+                  f"{with_range(ratios)} of their rate. One upload of {opt.megabytes:,} MiB of random data takes "
+                  f"{number(size['archive_s'])} s, and its restore {number(size['restore_s'])} s. Neither needs more "
+                  f"than {max(size['archive_mb'], size['restore_mb']):.0f} MB of memory.",
                   measurements={"ratios": ratios, "size": size})

@@ -13,7 +13,7 @@ groups (default: transactions and reads):
   failover      the pause in commits when the leader is killed
   vacuum        the time and memory of VACUUM of 1 GiB
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 1 GiB
-  all           all of the above, in about 14 minutes
+  all           all of the above, in about 15 minutes
   against       blind inserts and point reads, compared with the build that --against names
 """
 import argparse

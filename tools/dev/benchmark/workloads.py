@@ -204,8 +204,8 @@ class Measurable(Protocol):
 def measure_in_turn(cases: Mapping[tuple[str, str], Measurable], seconds: float, repetitions: int) -> Report:
     """`cases` are by row and column. They take turns, so that a passing load on the machine affects all of them alike.
 
-    Each system first runs a sample that does not count. A new log grows with each commit, and a flush of a growing
-    file also has to write the file system's journal, so whichever case came first would be slower than the others.
+    Each system first runs a sample that does not count. Its logs are new and still growing, and the set-up has left
+    data to write, so whichever case came first could be much slower than the others.
     The order is reversed in every other round, so that no case always follows the same one."""
     for case in {case.system: case for case in reversed(list(cases.values()))}.values():
         case.measure(min(FIRST_SAMPLE_S, seconds))
