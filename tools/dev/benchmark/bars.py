@@ -2,7 +2,7 @@
 from html import escape
 from typing import TypedDict
 
-WIDTH, LEFT, RIGHT, TOP = 760, 230, 60, 84
+WIDTH, LEFT, RIGHT, TOP = 760, 250, 60, 84
 BAR, GAP = 15, 14
 COLORS = ("#2b6cb0", "#c2452d", "#888888")
 
@@ -11,7 +11,7 @@ class Chart(TypedDict):
     title: str
     conditions: str
     series: list[str]
-    rows: dict[str, list[float]]  # one value for each series
+    rows: dict[str, list[float]]  # a value for each series, or only for the first ones
 
 
 def text(x: float, y: float, content: str, attributes: str = "") -> str:
@@ -23,8 +23,7 @@ def box(x: float, y: float, width: float, height: float, color: str) -> str:
 
 
 def svg(chart: Chart) -> str:
-    row_height = len(chart["series"]) * BAR + GAP
-    height = TOP + len(chart["rows"]) * row_height
+    height = TOP + sum(len(values) * BAR + GAP for values in chart["rows"].values())
     largest = max(value for values in chart["rows"].values() for value in values) or 1
     parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" '
              'font-size="12">', box(0, 0, WIDTH, height, "white"), text(12, 24, chart["title"], ' font-size="15"'),
@@ -32,11 +31,12 @@ def svg(chart: Chart) -> str:
     for i, (name, color) in enumerate(zip(chart["series"], COLORS)):
         x = 12 + i * (WIDTH - 24) / len(chart["series"])
         parts += [box(x, 56, 12, 12, color), text(x + 18, 66, name)]
-    for i, (name, values) in enumerate(chart["rows"].items()):
-        top = TOP + i * row_height
-        parts.append(text(LEFT - 8, top + (row_height - GAP) / 2 + 4, name, ' text-anchor="end"'))
+    top = TOP
+    for name, values in chart["rows"].items():
+        parts.append(text(LEFT - 8, top + len(values) * BAR / 2 + 4, name, ' text-anchor="end"'))
         for k, (value, color) in enumerate(zip(values, COLORS)):
             width = value / largest * (WIDTH - LEFT - RIGHT)
             parts += [box(LEFT, top + k * BAR, width, BAR - 2, color),
                       text(LEFT + width + 5, top + k * BAR + 11, f"{value:,.0f}")]
+        top += len(values) * BAR + GAP
     return "\n".join([*parts, "</svg>", ""])
