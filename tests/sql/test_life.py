@@ -302,7 +302,7 @@ def test_opened_by_another_name(m):
     names = [(m.path + end, m.box.path("moved/m.db" + end)) for end in ("", "-dust")]
     for old, new in names:
         os.rename(old, new)
-    assert "by that name" in m.open_error(names[0][1]).text
+    assert "was moved while it was open as %s. Move it back" % m.path in m.open_error(names[0][1]).text
     assert "open in this process" in m.error("SELECT dust_recover(?, ?)", names[0][1], m.box.path("copy.db")).text
     for old, new in names:
         os.rename(new, old)
