@@ -521,6 +521,7 @@ void change_forgotten(struct node *n, raft_index had)
         "member, delete this database and its data directory %s, and join again",
         (unsigned long long)n->self.id, (unsigned long long)had, (unsigned long long)n->loaded_index,
         (unsigned long long)n->self.id, n->db->dir);
+    database_strayed(n->db); /* it may have caught up just before it was told */
     clone_check_refuse_self(n, &e);
 }
 
