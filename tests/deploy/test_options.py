@@ -10,8 +10,8 @@ from tool import DUST, Serve, as_json, run, sql, status
 
 KEPT = {"consistency": "linearizable", "statements": "off"}
 INVALID = {"bind": "a b", "advertise": "10.0.0.1:x", "join": "10.0.0.1:99999", "bootstrap_expect": "three",
-           "role": "king", "refetch": "2", "consistency": "strong", "statements": "all", "join_timeout": "1m",
-           "election": "10", "checkpoint_age": "5s", "scrub_rate": "-1", "scrub_interval": "1e3"}
+           "role": "king", "refetch": "2", "consistency": "strong", "statements": "all", "join_timeout": "soon",
+           "election": "10", "checkpoint_age": "5MB", "scrub_rate": "-1", "scrub_interval": "1e3"}
 
 
 def variables(options):
