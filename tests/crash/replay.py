@@ -311,7 +311,7 @@ class Disk:
 
     def do_open(self, r):
         folder, name = self.find(r.path) if r.path else (None, None)
-        node = self.root if not r.path else folder.names.get(name)
+        node = self.root if not r.path else folder if name == "." else folder.names.get(name)
         if node is None:
             assert r.flags & os.O_CREAT, r
             node = File(r.path)
