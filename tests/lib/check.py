@@ -201,7 +201,8 @@ def sanitizer_env(build, base):
     host = build.get("preload") == "libasan.so"
     return {
         # Memory that the host program leaks is not our matter.
-        "ASAN_OPTIONS": "detect_leaks=0:abort_on_error=0:exitcode=66:%s" % log if host else "",
+        # `dust run` puts its own library before the sanitizer's, which is harmless: it has no malloc.
+        "ASAN_OPTIONS": "detect_leaks=0:abort_on_error=0:verify_asan_link_order=0:exitcode=66:%s" % log if host else "",
         "UBSAN_OPTIONS": "print_stacktrace=1:%s" % log,
         "LSAN_OPTIONS": "suppressions=%s/lsan.supp" % tests,
         "TSAN_OPTIONS": "exitcode=66:second_deadlock_stack=1:history_size=4:suppressions=%s/tsan.supp:%s" % (tests, log),
