@@ -308,6 +308,8 @@ def test_promote_one_that_is_down(box, behind):
     a.sql("CREATE TABLE t(x)")
     box.settle(a, b)
     b.kill9()
+    silence = "SELECT last_contact_ms FROM dust_members WHERE id = ?"
+    wait_until("its last message has been read", lambda: a.one(silence, number) > 200)  # long before it counts as down
     if behind:
         a.sql("INSERT INTO t VALUES(1)")
     assert "the member is down" in a.error("SELECT dust_promote(?)", number).text
