@@ -602,8 +602,10 @@ long syscall(long number, ...)
     case SYS_copy_file_range:
         odd((int)a[2], "copy_file_range");
         break;
+    case SYS_io_uring_setup: /* a newer libuv asks for one, and does without: then nothing can be written through it */
+        errno = ENOSYS;
+        return -1;
     case SYS_io_setup:
-    case SYS_io_uring_setup:
         lock();
         note(ODD, -1, 0, "asynchronous writes", NULL, 0, 0);
         unlock();
