@@ -71,6 +71,7 @@ dustvfs_sources = files(
   'file/memjournal.c',
   'file/page.c',
   'file/pragma.c',
+  'file/private_cache.c',
   'file/remote.c',
   'file/remote_commit.c',
   'file/seal.c',

@@ -9,6 +9,7 @@
 #include "ext/member/options.h"
 #include "ext/member/permission.h"
 #include "ext/util/pragma.h"
+#include "vfs/file/private_cache.h"
 
 /* SQLite's own in-memory journal grows with the transaction. A connection whose VFS is dust's now can use dust's
  * journal, which does not. If the switch fails, it keeps SQLite's. */
@@ -44,6 +45,7 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
             "database again. If the driver runs PRAGMAs first, load dust on a connection to :memory:");
     }
     rv = options_check_uri(c->lib, api->db_filename(c->db, "main"), e);
+    rv = rv == DUST_OK ? private_cache_check(c->lib, c->db, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
@@ -84,7 +86,7 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
 
 int adopt_if_member(struct conn *c, struct err *e)
 {
-    const char *path = c->lib->api->db_filename(c->db, "main");
+    const char *path = private_cache_main_path(c->lib, c->db);
     struct hosted *h;
     int rv;
 

@@ -12,6 +12,7 @@
 #include "ext/member/restoring.h"
 #include "ext/util/pragma.h"
 #include "vfs/file/cksumvfs.h"
+#include "vfs/file/private_cache.h"
 #include "vfs/format/mark.h"
 
 #define BUSY_MS 5000
@@ -68,7 +69,7 @@ static int check_connection(struct conn *c, const char *path, struct err *e)
             "make a plain database from it",
             path);
     }
-    return DUST_OK;
+    return private_cache_check(c->lib, c->db, e);
 }
 
 static int leave_wal_mode(struct conn *c, struct err *e)
@@ -147,7 +148,7 @@ static int prepare_file(struct conn *c, sqlite3_file *file, const struct start_o
 static int prepare(void *ctx, const struct start_options *o, struct err *e)
 {
     struct conn *c = ctx;
-    const char *path = c->lib->api->db_filename(c->db, "main");
+    const char *path = private_cache_main_path(c->lib, c->db);
     sqlite3_file *file = NULL;
     struct err why;
     int rv;

@@ -3,6 +3,7 @@
 #include <sqlite3ext.h>
 
 #include "ext/conn/conn.h"
+#include "ext/member/environment.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/open.h"
 #include "ext/member/permission.h"
@@ -44,6 +45,12 @@ static bool is_member(const char *path, int len)
     return registry_find(path, len) != NULL;
 }
 
+static bool expects_member(struct sqlite_lib *lib, const char *path, const char *uri)
+{
+    return registry_is_member_path(path) || (uri != NULL && lib->api->uri_parameter(uri, "bind") != NULL) ||
+           environment_makes_member(path);
+}
+
 static void log_failure(struct sqlite_lib *lib, int rc, const struct err *e)
 {
     lib->api->log(rc, "dust: %s", e->text);
@@ -56,6 +63,7 @@ const struct host vfs_hooks = {
     .rejoin = registry_rejoin,
     .close = registry_unpin,
     .is_member = is_member,
+    .expects_member = expects_member,
     .connected = conn_connected,
     .files_of = conn_files,
     .closing = conn_closing,

@@ -149,6 +149,13 @@ int environment_read(struct sqlite_lib *lib, const char *path, struct start_opti
     return rv;
 }
 
+bool environment_makes_member(const char *path)
+{
+    const char *list = variable("DUST_DB");
+
+    return list != NULL && variable("DUST_BIND") != NULL && patterns_match(list, path);
+}
+
 /* Looks among the data directories that `dirs` expands to for a member that matches the list and has another name. */
 static bool find_other(const char *dirs, const char *list, const char *name, char other[PATH_MAX])
 {

@@ -20,7 +20,10 @@
 /* See options_read_environment. */
 int environment_read(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
-/* The same for an existing member, before this process starts it or attaches to it. It needs no `bind`. */
+/* Do the variables make a member of the database at this full path? */
+bool environment_makes_member(const char *path);
+
+/* As environment_read, for an existing member, before this process starts it or attaches to it. It needs no `bind`. */
 int environment_read_for_member(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
 /* The check on this machine, for o->patterns. Returns DUST_REFUSED if `path` must not join. Call both functions with

@@ -109,15 +109,9 @@ int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_opti
 
 int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e)
 {
-    const char *cache = lib->api->uri_parameter(name, "cache");
     const char *level = lib->api->uri_parameter(name, "consistency");
     struct start_options unused = {.bind = NULL};
 
-    if (cache != NULL && strcmp(cache, "shared") == 0) {
-        return err_set(e, DUST_MISUSE,
-            "cache=shared: a member's database cannot be opened with a shared cache. Remove the parameter; readers and "
-            "writers do not block each other in dust");
-    }
     for (const char *const *p = (const char *const[]){"immutable", "nolock", NULL}; *p != NULL; p++) {
         if (lib->api->uri_boolean(name, *p, 0)) {
             return err_set(e, DUST_MISUSE,

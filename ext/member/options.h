@@ -62,8 +62,8 @@ bool options_in_uri(const struct start_options *o, const char *name);
  * own. */
 int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_options *o, struct err *e);
 
-/* Returns DUST_MISUSE if the URI asks for something that a member's database does not support: `cache=shared`,
- * `immutable`, `nolock` or an unknown `consistency`. */
+/* Returns DUST_MISUSE if the URI asks for something that a member's database does not support: `immutable`,
+ * `nolock` or an unknown `consistency`. */
 int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e);
 
 /* For a database that is not a member. If `path` matches DUST_DB, sets the options of SCOPE_MEMBER that *o lacks from

@@ -26,6 +26,7 @@
 #include "ext/util/sqlite_api.h"
 #include "ext/util/version.h"
 #include "vfs/file/cksumvfs.h"
+#include "vfs/file/private_cache.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/clock.h"
 
@@ -162,14 +163,16 @@ static int make_ready(struct args *a, struct err *e)
 
 static const char *main_path(struct args *a, struct err *e)
 {
-    const char *path = a->api->db_filename(a->c->db, "main");
+    const char *path = private_cache_main_path(a->c->lib, a->c->db);
 
     if (path == NULL || *path == '\0') {
         err_set(e, DUST_MISUSE,
             "this connection's main database is in memory or temporary: open a database file first");
         return NULL;
     }
-    return options_check_uri(a->c->lib, path, e) == DUST_OK ? path : NULL;
+    return options_check_uri(a->c->lib, path, e) == DUST_OK && private_cache_check(a->c->lib, a->c->db, e) == DUST_OK
+               ? path
+               : NULL;
 }
 
 static const char *arg_text(struct args *a, int i)
@@ -180,7 +183,7 @@ static const char *arg_text(struct args *a, int i)
 /* Fail if the main database is a member's already. `h` may be that of one that is attached. */
 static bool refuse_member(struct args *a, const struct hosted *h)
 {
-    const char *path = a->api->db_filename(a->c->db, "main");
+    const char *path = private_cache_main_path(a->c->lib, a->c->db);
     struct err e;
 
     if (h == NULL || path == NULL || strcmp(path, h->db->path) != 0) {
@@ -211,7 +214,7 @@ static bool started_over(struct args *a, struct hosted *h, const struct start_op
 /* The options for dust_start and dust_join, whose arguments give `bind`, `join` and `keyfile`. */
 static void read_options(struct args *a, struct start_options *o, const char *join, const char *keyfile)
 {
-    const char *path = a->api->db_filename(a->c->db, "main");
+    const char *path = private_cache_main_path(a->c->lib, a->c->db);
     struct err checked_at_open;
 
     start_options_init(o);
@@ -440,7 +443,7 @@ static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v
     } else if (r->f != NULL) {
         r->f->run(&a, h);
     } else if (h == NULL) {
-        const char *path = lib->api->db_filename(r->c->db, "main");
+        const char *path = private_cache_main_path(lib, r->c->db);
 
         if (r->c->files != NULL || path == NULL || !registry_is_member_path(path) || unmarked(&a, path, &e) == DUST_OK) {
             err_set(&e, DUST_MISUSE,

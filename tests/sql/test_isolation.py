@@ -176,48 +176,6 @@ def test_no_reading_without_a_snapshot(two, parameter):
     assert two.one("SELECT count(*) FROM t", conn="p") == 0
 
 
-def test_shared_cache(two):
-    """Refused with an error that says so; others go on."""
-    e = two.open_error("file:%s?cache=shared" % two.path, uri=True)
-    assert "shared cache" in e.text, e
-    two.open("file:%s?cache=private" % two.path, conn="p", uri=True)
-    e = two.error("ATTACH ? AS d", "file:%s?cache=shared" % two.path, conn="p")
-    assert e.name.startswith("SQLITE_CANTOPEN"), e
-    two.sql("INSERT INTO t(x) VALUES(1)", conn="p")
-    assert two.one("SELECT count(*) FROM t") == 2
-    two.open("file:%s?cache=shared" % two.box.path("plain.db"), conn="plain", uri=True)
-    e = two.error("SELECT dust_start('127.0.0.1:1')", conn="plain")
-    assert "shared cache" in e.text, e
-
-
-def test_shared_cache_of_the_whole_process(two):
-    """No parameter tells. One connection is as good as any; a second one that shares with it is refused."""
-    text = two.py("""
-        import ctypes
-        enable_shared_cache = ctypes.CDLL('libsqlite3.so.0').sqlite3_enable_shared_cache
-        enable_shared_cache(1)
-        one = connect(arg)
-        one.execute('INSERT INTO t(x) VALUES(1)')
-        try:
-            connect(arg)
-            result = None
-        except sqlite3.Error as e:
-            result = str(e)
-        try:
-            one.execute('INSERT INTO t(x) VALUES(2)')
-            result = 'it was not refused'
-        except sqlite3.Error as e:
-            pass
-        one.close()
-        again = connect(arg)
-        again.execute('INSERT INTO t(x) VALUES(3)')
-        again.close()
-        enable_shared_cache(0)
-        """, two.path)
-    assert "use SQLite's shared cache" in text, text
-    assert two.sql("SELECT x FROM t ORDER BY id") == [(0,), (1,), (3,)]
-
-
 def test_many_threads(two):
     """Readers see whole transactions only; writers lose nothing."""
     two.sql("CREATE TABLE pair(a, b)")

@@ -35,6 +35,9 @@ struct host {
     void (*close)(struct database *db);
     /* Is the path (without -journal or -wal) that of a member open in this process? */
     bool (*is_member)(const char *path, int len);
+    /* Is the database at this full path a member, or would an open make it one? `uri`: its name with the URI parameters,
+     * or NULL. May be NULL. */
+    bool (*expects_member)(struct sqlite_lib *lib, const char *path, const char *uri);
     /* The connection of a file is known. */
     void (*connected)(struct sqlite_lib *lib, struct dfile *file, sqlite3 *conn);
     /* The dust files of a connection, linked by `next`. Under that connection's mutex. */

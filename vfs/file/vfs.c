@@ -10,6 +10,7 @@
 #include "vfs/file/file.h"
 #include "vfs/file/journals.h"
 #include "vfs/file/memjournal.h"
+#include "vfs/file/private_cache.h"
 #include "vfs/ipc/attachment.h"
 
 static _Thread_local unsigned opening;
@@ -39,9 +40,10 @@ static struct sqlite_lib *lib_of(sqlite3_vfs *vfs)
 /* Is `name` a member's path with `suffix` behind it? */
 static bool member_with(struct sqlite_lib *lib, const char *name, const char *suffix)
 {
-    size_t n = name != NULL ? strlen(name) : 0, m = strlen(suffix);
+    const char *path = private_cache_path(name);
+    size_t n = path != NULL ? strlen(path) : 0, m = strlen(suffix);
 
-    return n > m && memcmp(name + n - m, suffix, m) == 0 && lib->host->is_member(name, (int)(n - m));
+    return n > m && memcmp(path + n - m, suffix, m) == 0 && lib->host->is_member(path, (int)(n - m));
 }
 
 /* The rollback journal of a file that dust has open? A connection that was opened before there was a member is a plain one: it
@@ -67,6 +69,7 @@ static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int fl
     int consistency = -1;
     struct err e;
 
+    private_cache_opening();
     if ((flags & SQLITE_OPEN_WAL) != 0 && member_with(lib, name, "-wal")) {
         file->pMethods = NULL; /* what goes to a WAL never comes to the commit point */
         return SQLITE_CANTOPEN;
@@ -78,15 +81,16 @@ static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int fl
         return memjournal_open(file, name, journal_is_full);
     }
     if ((flags & SQLITE_OPEN_MAIN_DB) != 0 && name != NULL) {
+        const char *path = private_cache_path(name);
         enum permission may = PERMISSION_WRITE;
-        int rv = lib->host->permission != NULL ? lib->host->permission(lib, name, &may, &e) : DUST_OK;
+        int rv = lib->host->permission != NULL ? lib->host->permission(lib, path, &may, &e) : DUST_OK;
 
         if (may != PERMISSION_WRITE) {
             flags = (flags & ~(SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE)) | SQLITE_OPEN_READONLY;
         }
         if (rv == DUST_OK && may != PERMISSION_READ_CHECKPOINT) {
             opening++;
-            rv = lib->host->open(lib, name, flags, &db, &consistency, &e);
+            rv = lib->host->open(lib, path, flags, &db, &consistency, &e);
             opening--;
         }
         if (rv != DUST_OK) {
@@ -139,7 +143,13 @@ static int v_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
 
 static int v_full_pathname(sqlite3_vfs *vfs, const char *name, int n, char *out)
 {
-    return lib_of(vfs)->base->xFullPathname(lib_of(vfs)->base, name, n, out);
+    struct sqlite_lib *lib = lib_of(vfs);
+    int rc = lib->base->xFullPathname(lib->base, name, n, out);
+
+    if ((rc & 0xff) == SQLITE_OK) {
+        private_cache_respell(lib, name, out, n);
+    }
+    return rc;
 }
 
 static void *v_dlopen(sqlite3_vfs *vfs, const char *name)
@@ -247,6 +257,7 @@ void vfs_replace_unix(struct sqlite_lib *lib)
     lib->api->vfs_register(lib->base, 0);
     __atomic_store_n(&object->xAccess, v_access, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->xDelete, v_delete, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&object->xFullPathname, v_full_pathname, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->xOpen, v_open, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->zName, lib->vfs.zName, __ATOMIC_SEQ_CST);
 }

@@ -1,0 +1,85 @@
+#include "vfs/file/private_cache.h"
+
+#include <sqlite3ext.h>
+#include <stdint.h>
+#include <string.h>
+#include <xxhash.h>
+
+/* The last question of this thread, unless an open has followed it. */
+static _Thread_local struct {
+    const char *name;
+    uint64_t hash;
+} asked;
+
+/* SQLite puts four NULs before a name that is followed by URI parameters. Other callers pass ordinary strings. */
+static bool has_parameters(const char *name)
+{
+    return name[-1] == '\0' && name[-2] == '\0' && name[-3] == '\0' && name[-4] == '\0';
+}
+
+static bool asks_for_shared_cache(struct sqlite_lib *lib, const char *name)
+{
+    const char *cache = lib->api->uri_parameter(name, "cache");
+
+    return cache != NULL && strcmp(cache, "shared") == 0;
+}
+
+static void add_slashes(char *path, int size, size_t count)
+{
+    size_t n = strlen(path) + 1;
+
+    if (path[0] == '/' && n + count + sizeof "-journal" <= (size_t)size) {
+        memmove(path + count, path, n);
+        memset(path, '/', count);
+    }
+}
+
+void private_cache_respell(struct sqlite_lib *lib, const char *name, char *path, int size)
+{
+    uint64_t hash = XXH3_64bits(path, strlen(path));
+    bool is_second = asked.name == name && asked.hash == hash;
+
+    asked.name = is_second ? NULL : name;
+    asked.hash = hash;
+    if (is_second) {
+        if (lib->host->expects_member != NULL && lib->host->expects_member(lib, path, has_parameters(name) ? name : NULL)) {
+            add_slashes(path, size, 1);
+        }
+    } else if (lib->host->is_member(path, (int)strlen(path)) && has_parameters(name) &&
+               asks_for_shared_cache(lib, name)) {
+        add_slashes(path, size, 2);
+    }
+}
+
+void private_cache_opening(void)
+{
+    asked.name = NULL;
+}
+
+const char *private_cache_path(const char *name)
+{
+    while (name != NULL && name[0] == '/' && name[1] == '/') {
+        name++;
+    }
+    return name;
+}
+
+const char *private_cache_main_path(struct sqlite_lib *lib, sqlite3 *db)
+{
+    return private_cache_path(lib->api->db_filename(db, "main"));
+}
+
+int private_cache_check(struct sqlite_lib *lib, sqlite3 *db, struct err *e)
+{
+    int whole = 0, own_share = 0, highest;
+
+    if (!asks_for_shared_cache(lib, lib->api->db_filename(db, "main"))) {
+        return DUST_OK;
+    }
+    lib->api->db_status(db, SQLITE_DBSTATUS_CACHE_USED, &whole, &highest, 0);
+    lib->api->db_status(db, SQLITE_DBSTATUS_CACHE_USED_SHARED, &own_share, &highest, 0);
+    return whole == own_share ? DUST_OK
+                              : err_set(e, DUST_MISUSE,
+                                    "this connection has a shared cache with another one: close the other "
+                                    "connections to the database first. Those that are opened later get private caches");
+}
