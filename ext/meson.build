@@ -27,10 +27,12 @@ dustext_sources = files(
   'member/resume.c',
 
   'conn/adopt.c',
+  'conn/auto_mode.c',
   'conn/conn.c',
   'conn/enroll.c',
   'conn/lookup.c',
   'conn/queries.c',
+  'conn/rerun.c',
   'conn/start_over.c',
   'conn/vacuum.c',
   'conn/vfs_hooks.c',

@@ -73,6 +73,7 @@ dustraft_sources = files(
   'replication/span.c',
   'replication/submit.c',
   'replication/throttle.c',
+  'replication/unchanged.c',
 
   'transfer/receiver.c',
   'transfer/sender.c',

@@ -22,9 +22,11 @@ dustvfs_sources = files(
   'format/page_sum.c',
 
   'store/commit_time.c',
+  'store/conflicts.c',
   'store/fold.c',
   'store/frame.c',
   'store/locals.c',
+  'store/lock_info.c',
   'store/store.c',
   'store/store_attach.c',
   'store/trim.c',
@@ -49,6 +51,7 @@ dustvfs_sources = files(
   'db/database.c',
   'db/fence.c',
   'db/in_place.c',
+  'db/slow_writer.c',
   'db/users.c',
 
   'ipc/attachment.c',
@@ -78,7 +81,9 @@ dustvfs_sources = files(
   'file/speculation.c',
   'file/sqltext.c',
   'file/statements.c',
+  'file/upgrade.c',
   'file/vfs.c',
+  'file/waiting.c',
   'file/wal_answer.c',
 )
 dustvfs = static_library('dustvfs', dustvfs_sources,

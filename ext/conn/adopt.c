@@ -90,6 +90,7 @@ int adopt_if_member(struct conn *c, struct err *e)
     struct hosted *h;
     int rv;
 
+    private_cache_opening();
     if (path == NULL || *path == '\0' || c->files != NULL || begin_is_preparing()) {
         return DUST_OK;
     }

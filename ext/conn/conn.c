@@ -18,6 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "ext/conn/auto_mode.h"
 #include "ext/conn/queries.h"
 #include "ext/conn/vacuum.h"
 #include "ext/util/pragma.h"
@@ -72,6 +73,7 @@ void conn_forget(struct conn *c)
         }
     }
     pthread_mutex_unlock(&conns.mutex);
+    auto_mode_free(c);
     free(c);
 }
 
@@ -209,7 +211,10 @@ static void take_turn(struct conn *c, struct dfile *f, const char *sql)
         return;
     }
     ms = busy_timeout_of(c);
-    if (file_take_turn(f, ms > 0 ? (uint32_t)ms : 0) != DUST_OK && ms > 0) {
+    f->waiting.has_timeout = ms > 0;
+    if (ms <= 0) {
+        (void)waiting_without_timeout(f);
+    } else if (file_take_turn(f, (uint32_t)ms) != DUST_OK) {
         /* The time is up: let the statement find the lock taken, and not wait all over again. */
         c->saved_timeout = ms;
         c->lib->api->busy_timeout(c->db, 0);
@@ -294,11 +299,13 @@ static void lock_before_query(struct conn *c, sqlite3_stmt *stmt, const char *sq
 
     if (!file_locks_before_read(f) || f->next != NULL || c->writer != NULL || c->locker != NULL ||
         may_be_pragma(sql, "pragma") || strcasestr(sql, "dust_") != NULL) {
+        f->upgrade.locks_early = false;
         return;
     }
     c->locker = stmt;
     take_turn(c, f, sql);
-    if (f->has_turn && f->options.speculative_reads) {
+    auto_mode_locked_early(c);
+    if (f->has_turn && f->options.immediate && f->options.speculative_reads) {
         begin_writing(c, f);
     }
 }
@@ -363,8 +370,12 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     have_something_to_roll_back(c, sql);
     end_modes(c, sql);
     if (is_inner(c, stmt, sql)) {
+        auto_mode_nested(c);
         queries_begin_nested(c, stmt, sql);
         return;
+    }
+    if (auto_mode_is_on(c)) {
+        auto_mode_statement(c, stmt, sql);
     }
     vacuum_set_page_size(c, sql);
     rows = api->column_count(stmt) > 0;
@@ -431,14 +442,33 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
     switch (event) {
     case SQLITE_TRACE_STMT:
         on_statement(c, p, x);
+        if (!c->inside && c->files != NULL && x != NULL && !is_inner(c, p, x)) {
+            waiting_note_statement(c->files, x);
+            if (c->reads != NULL && !c->lib->api->stmt_readonly(p)) {
+                auto_mode_before_write(c);
+            }
+        }
+        break;
+    case SQLITE_TRACE_ROW:
+        if (!c->inside) {
+            auto_mode_row(c, p);
+        }
         break;
     case SQLITE_TRACE_PROFILE:
         on_end(c, p);
+        if (!c->inside && auto_mode_is_on(c)) {
+            auto_mode_ended(c, p);
+        }
         break;
     default:
         break;
     }
     return 0;
+}
+
+void conn_trace_rows(struct conn *c, bool on)
+{
+    c->lib->api->trace_v2(c->db, SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE | (on ? SQLITE_TRACE_ROW : 0), on_trace, c);
 }
 
 /* ---- for the VFS ---- */

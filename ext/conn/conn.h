@@ -18,6 +18,7 @@ struct conn {
     void *writer;     /* the statement that is writing, between its STMT and PROFILE events */
     void *locker;     /* likewise, the query that has asked for the write lock (transactions=immediate) */
     void *unguarded;  /* likewise, the statement that may read uncommitted pages (queries.h) */
+    struct reads *reads; /* of the transaction, with transactions=auto (auto_mode.c); NULL until it is needed */
     bool rollback_due; /* the last statement was a COMMIT that has rolled back: a ROLLBACK may follow */
     bool inside;      /* one of our own nested statements is running */
     bool maybe_exclusive; /* a dust file may have been opened so: see end_modes */
@@ -33,6 +34,9 @@ void conn_forget(struct conn *c);
 
 /* From within a statement: is it to end, by sqlite3_interrupt()? SQLite before 3.41 tells only other statements. */
 bool conn_interrupted(struct conn *c);
+
+/* From within the statement hook: is it to be told of each row? */
+void conn_trace_rows(struct conn *c, bool on);
 
 /* In a forked child, before anything else: all files that are open are the parent's (vfs/file/forked.h). */
 void conns_forked(void);

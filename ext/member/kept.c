@@ -12,6 +12,7 @@
 #include "vfs/util/fd.h"
 
 #define FILE_NAME "options"
+#define NEWER "0.3:"
 #define TEXT_MAX (OPTIONS_MAX * (OPTION_NAME_MAX + OPTION_VALUE_MAX))
 
 static int parse_line(char *line, struct start_options *o, struct err *e)
@@ -24,7 +25,7 @@ static int parse_line(char *line, struct start_options *o, struct err *e)
         return err_set(e, DUST_CORRUPT, "a line is not NAME=VALUE");
     }
     *value++ = '\0';
-    opt = option_named(line);
+    opt = option_named(strncmp(line, NEWER, strlen(NEWER)) == 0 ? line + strlen(NEWER) : line);
     if (opt != NULL && opt->scope == SCOPE_KEPT && o->source[opt - option_table] == SOURCE_DEFAULT) {
         rv = option_parse(opt, FORM_PARAMETER, value, o, e);
         o->source[opt - option_table] = SOURCE_KEPT;
@@ -68,7 +69,10 @@ static size_t format(const struct start_options *o, char text[TEXT_MAX])
         const struct member_option *opt = &option_table[i];
 
         if (opt->scope == SCOPE_KEPT && o->source[i] != SOURCE_DEFAULT) {
-            n += (size_t)snprintf(text + n, TEXT_MAX - n, "%s=%s\n", opt->name, option_text(opt, o, value));
+            bool is_newer = opt == option_named("transactions") && o->db.transactions == TRANSACTIONS_AUTO;
+
+            n += (size_t)snprintf(
+                text + n, TEXT_MAX - n, "%s%s=%s\n", is_newer ? NEWER : "", opt->name, option_text(opt, o, value));
         }
     }
     return n;

@@ -24,7 +24,7 @@ static int read_variables(struct start_options *o, struct err *e)
 
 void start_options_init(struct start_options *o)
 {
-    *o = (struct start_options){.db.turn_timeout_ms = 30000};
+    *o = (struct start_options){.bind = NULL};
     for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
         if (opt->type >= OPTION_NUMBER) {
             option_put(opt, o, opt->initial);

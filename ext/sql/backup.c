@@ -39,7 +39,7 @@ static void same_level(const sqlite3_api_routines *api, sqlite3 *from, const str
     if (api->file_control(from, "main", SQLITE_FCNTL_FILE_POINTER, &file) != SQLITE_OK || file_of(file) == NULL) {
         return;
     }
-    file_of(file)->options.immediate = false;
+    file_of(file)->options.immediate = file_of(file)->options.automatic = false;
     if (as != NULL) {
         file_of(file)->consistency = as->consistency;
         file_of(file)->freshness_ms = as->freshness_ms;

@@ -18,6 +18,7 @@
 #include "ext/sql/call.h"
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
 #define LOG_SLICE 512u /* entries at a time: the member has other things to do */
@@ -132,6 +133,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     struct store_stats st;
     struct node_view v;
     struct head_info head, base;
+    struct turn_holder holder;
     char hex[VID_HEX_SIZE], name[32], line[ERR_TEXT_MAX + 64];
     unsigned waiting;
     bool held;
@@ -143,6 +145,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     store_agreed(h->db->store, &head);
     store_base(h->db->store, &base);
     turn_state(&h->db->turn, &waiting, &held);
+    holder = turn_holder(&h->db->turn);
     status_text(r, "version", DUST_VERSION_TEXT);
     status_int(r, "id", v.id);
     status_text(r, "address", v.address);
@@ -174,6 +177,10 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     status_int(r, "turn_waiting", waiting);
     status_int(r, "turn_held", held);
     status_int(r, "turn_holder", v.turn_holder);
+    if (holder.grant != 0) {
+        status_int(r, "turn_process", (uint64_t)holder.process);
+        status_int(r, "turn_age_ms", clock_ms() - holder.since_ms);
+    }
     status_int(r, "messages_in", v.messages_in);
     status_int(r, "messages_out", v.messages_out);
     status_int(r, "bytes_in", v.bytes_in);

@@ -43,13 +43,16 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/lease/lease_leader.h"
+#include "raft/libraft/inside.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
 #include "raft/membership/divergence.h"
 #include "raft/membership/features.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
+#include "vfs/db/slow_writer.h"
 #include "vfs/store/commit_time.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 
 #define BUSY_LINGER_US 2000u
@@ -90,6 +93,13 @@ struct lease_member *lease_member_new(void)
 bool lease_member_holds(const struct node *n)
 {
     return n->lease_member->held != 0;
+}
+
+raft_id lease_member_holder(const struct node *n)
+{
+    raft_id named = atomic_load(&lock_info_of(n->db->store)->member);
+
+    return named != n->self.id || lease_member_holds(n) ? named : 0;
 }
 
 const struct roster *lease_member_roster(const struct node *n)
@@ -297,6 +307,13 @@ static void accept_grant(struct node *n, const struct lease_state *state)
     }
 }
 
+static void publish_holder(struct node *n, raft_id id)
+{
+    const struct raft_server *s = id != 0 ? inside_server(&n->raft, id) : NULL;
+
+    lock_info_set_member(n->db->store, s != NULL ? id : 0, s != NULL ? node_address(n, s) : "");
+}
+
 void lease_member_update(struct node *n, const struct lease_state *state)
 {
     struct lease_member *m = n->lease_member;
@@ -312,6 +329,7 @@ void lease_member_update(struct node *n, const struct lease_state *state)
     if (!check_members(n, state)) {
         return;
     }
+    publish_holder(n, state->holder);
     if (state->holder == n->self.id) {
         accept_grant(n, state);
     } else if (m->held != 0 || m->offered != 0) {
@@ -347,6 +365,7 @@ void lease_member_leader_changed(struct node *n)
 
     if (m->term != n->raft.current_term || !node_is_leader(n)) {
         lose(n);
+        publish_holder(n, 0);
         n->leader_ready = false;
         m->leader_clock_ms = 0;
         m->term = n->raft.current_term;
@@ -373,5 +392,5 @@ void lease_member_poll(struct node *n)
 
 void lease_member_tick(struct node *n)
 {
-    turn_expire(&n->db->turn, n->lease_member->revoked);
+    slow_writer_tick(n->db, n->lease_member->revoked);
 }

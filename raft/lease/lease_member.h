@@ -3,6 +3,7 @@
 #ifndef DUST_RAFT_LEASE_LEASE_MEMBER_H
 #define DUST_RAFT_LEASE_LEASE_MEMBER_H
 
+#include <raft.h>
 #include <stdbool.h>
 
 #include "raft/net/messages.h"
@@ -16,13 +17,16 @@ struct lease_member *lease_member_new(void);
 /* Does this member hold the write lease? */
 bool lease_member_holds(const struct node *n);
 
+/* The member that holds it, as far as this one has heard; 0: none. */
+raft_id lease_member_holder(const struct node *n);
+
 /* The status of the members, from the last status heartbeat. */
 const struct roster *lease_member_roster(const struct node *n);
 
 /* Take up, release or ask for the lease if that is due. Call before the event loop sleeps. */
 void lease_member_poll(struct node *n);
 
-/* Enforce the time limit on the write lock. */
+/* Enforce the time limits on the write lock, and name a holder that keeps others waiting. */
 void lease_member_tick(struct node *n);
 
 /* The Raft state, the term or the leader has changed. */

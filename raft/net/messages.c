@@ -307,6 +307,7 @@ struct note read_index_request_encode(const struct read_index_request *m)
         .req = m->request,
         .num[0] = m->last_index,
         .num[1] = m->last_term,
+        .num[2] = m->term,
     };
 }
 
@@ -316,6 +317,7 @@ struct read_index_request read_index_request_decode(const struct note *note)
         .request = note->req,
         .last_index = note->num[0],
         .last_term = note->num[1],
+        .term = note->num[2],
     };
 }
 

@@ -198,12 +198,13 @@ bool release_probe_decode(const struct note *note, struct release *out);
 
 /* ---- linearizable reads (replication/read_index.c) ---- */
 
-/* Member to leader: which index is committed? A member that may have been removed sends it, with the last two fields,
- * to provoke a removal notice. */
+/* Member to leader: which index is committed? A member that may have been removed sends it, with an entry of its
+ * log, to provoke a removal notice. */
 struct read_index_request {
     uint64_t request;
     uint64_t last_index; /* an entry in the sender's log */
     uint64_t last_term;  /* that entry's term; 0: no entry is given */
+    uint64_t term;       /* the sender's; 0 without FEATURE_OVERLAPPING_READS */
 };
 struct note read_index_request_encode(const struct read_index_request *m);
 struct read_index_request read_index_request_decode(const struct note *note);

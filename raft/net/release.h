@@ -7,11 +7,12 @@
 
 /* Bits of release.features. They are part of the wire format. */
 enum feature {
-    FEATURE_ANY_PAGE_SIZE = 1 << 0, /* SQLite's page size may differ from dust's (vfs/file/layout.c) */
-    FEATURE_HOST_NAMES = 1 << 1,    /* a member's address may be a host name */
-    FEATURE_EARLY_COMMIT = 1 << 2,  /* RPC_LEADER_STORED (replication/early_commit.c) */
-    FEATURE_HTTP_URL = 1 << 3,      /* RPC_HTTP_URL (membership/http_urls.c) */
-    FEATURE_COMMIT_TIMES = 1 << 4,  /* transactions record their time (vfs/store/commit_time.h) */
+    FEATURE_ANY_PAGE_SIZE = 1 << 0,     /* SQLite's page size may differ from dust's (vfs/file/layout.c) */
+    FEATURE_HOST_NAMES = 1 << 1,        /* a member's address may be a host name */
+    FEATURE_EARLY_COMMIT = 1 << 2,      /* RPC_LEADER_STORED (replication/early_commit.c) */
+    FEATURE_HTTP_URL = 1 << 3,          /* RPC_HTTP_URL (membership/http_urls.c) */
+    FEATURE_COMMIT_TIMES = 1 << 4,      /* transactions record their time (vfs/store/commit_time.h) */
+    FEATURE_OVERLAPPING_READS = 1 << 5, /* as the leader, it starts a round at once (replication/read_index.c) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

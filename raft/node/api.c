@@ -96,7 +96,7 @@ static void view_run(struct node *n, struct job *job)
         v->stored = n->raft.last_stored;
         v->commit = n->raft.commit_index;
         v->ready = node_is_leader(n) ? submit_ready(n) : n->leader_ready;
-        v->turn_holder = node_is_leader(n) ? n->lease_holder : lease_member_holds(n) ? n->self.id : 0;
+        v->turn_holder = node_is_leader(n) ? n->lease_holder : lease_member_holder(n);
         v->log_bytes = retention_log_bytes(n);
         v->snapshot_index = inside_snapshot_index(&n->raft);
     }

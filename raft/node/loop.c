@@ -126,9 +126,9 @@ void loop_before_sleep(struct node *n)
         if (n->running && !n->stopping) {
             submit_look(n);
             loop_check_raft(n);
+            read_index_poll(n); /* first, because it may pass the write lock on */
             lease_member_poll(n);
             lease_leader_poll(n);
-            read_index_poll(n);
             replicate_commit(n);
             alone_poll(n);
         }

@@ -27,6 +27,7 @@
 #include "raft/replication/read_index.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/submit.h"
+#include "raft/replication/unchanged.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "raft/util/codes.h"
@@ -415,7 +416,8 @@ int node_start(struct node **out, struct database *db, const struct node_options
         goto fail;
     }
     db->rep = (struct replicator){.ctx = n, .room = submit_request_size(), .submit = submit_from_sql, .hurry = jobs_hurry,
-        .confirm_read = read_index_confirm, .took_effect = node_took_effect, .found_damage = wake, .turn_changed = wake};
+        .confirm_read = read_index_confirm, .confirm_unchanged = unchanged_confirm,
+        .took_effect = node_took_effect, .found_damage = wake, .turn_changed = wake};
     if (thread_begin(&n->thread->id, loop_thread, n) != 0) {
         work_loop_close(&n->loop);
         rv = err_set(e, DUST_NOMEM, "cannot start a thread");

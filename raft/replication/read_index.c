@@ -5,8 +5,9 @@
  * they are still in its term. If a majority is, no later leader can have committed anything. Nothing is written to the
  * log, and no clock is trusted.
  *
- * Readers that arrive while a round is running share the next round. That holds for the readers of one member and, on
- * the leader, for the requests of all members.
+ * Readers that arrive while a round is running share the next round. Two kinds do not wait for the running round to
+ * end, so that rounds can overlap: a transaction that holds the write lock (unchanged.c), and on the leader a member's
+ * request that names its term. The answer to a round also serves the rounds before it.
  *
  *   reader ──▶ waiting ──a round starts──▶ in the round ──▶ answered with the index
  *                 ▲                             │
@@ -14,7 +15,8 @@
  *
  *   A round on the leader:    note the commit index, send RPC_CONFIRM_LEADER, wait for a majority of
  *                             RPC_LEADER_CONFIRMED.
- *   A round on a follower:    send RPC_READ_INDEX to the leader, wait for RPC_READ_INDEX_REPLY.
+ *   A round on a follower:    send RPC_READ_INDEX to the leader, wait for RPC_READ_INDEX_REPLY. The term in the request
+ *                             is the follower's confirmation, so with up to three voters the leader asks nobody.
  *
  * Invariants
  *   - Every reader in a round arrived before the round's first message left.
@@ -39,6 +41,7 @@
 #include <stdlib.h>
 
 #include "raft/core/rpc.h"
+#include "raft/membership/features.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/read_index_impl.h"
@@ -65,14 +68,14 @@ void read_index_deinit(struct node *n)
     free(n->read_index->in_round.items);
 }
 
-/* ---- requesters ---- */
+/* ---- readers ---- */
 
 /* False: out of memory. */
-static bool add(struct requesters *list, const struct requester *who)
+static bool add(struct readers *list, const struct reader *reader)
 {
     if (list->n == list->capacity) {
         unsigned capacity = list->capacity == 0 ? 16 : list->capacity * 2;
-        struct requester *items = realloc(list->items, capacity * sizeof *items);
+        struct reader *items = realloc(list->items, capacity * sizeof *items);
 
         if (items == NULL) {
             return false;
@@ -80,29 +83,29 @@ static bool add(struct requesters *list, const struct requester *who)
         list->items = items;
         list->capacity = capacity;
     }
-    list->items[list->n++] = *who;
+    list->items[list->n++] = *reader;
     return true;
 }
 
-/* A member runs one round at a time, so its new request replaces its earlier one. */
-static bool add_member(struct read_index *r, const struct requester *who)
+/* The answer to a member's new request also serves its earlier ones, so it replaces one that is waiting. */
+static bool add_member(struct read_index *r, const struct reader *reader)
 {
     for (unsigned i = 0; i < r->in_round.n; i++) {
-        const struct requester *other = &r->in_round.items[i];
+        const struct requester *other = &r->in_round.items[i].who;
 
-        if (other->call == NULL && other->from == who->from && other->request == who->request) {
+        if (other->call == NULL && other->from == reader->who.from && other->request == reader->who.request) {
             return true; /* a resend: the running round answers it */
         }
     }
     for (unsigned i = 0; i < r->waiting.n; i++) {
-        struct requester *other = &r->waiting.items[i];
+        struct reader *other = &r->waiting.items[i];
 
-        if (other->call == NULL && other->from == who->from) {
-            *other = *who;
+        if (other->who.call == NULL && other->who.from == reader->who.from) {
+            *other = *reader;
             return true;
         }
     }
-    return add(&r->waiting, who);
+    return add(&r->waiting, reader);
 }
 
 static void answer(struct node *n, const struct requester *who, int code, raft_index index)
@@ -117,18 +120,29 @@ static void answer(struct node *n, const struct requester *who, int code, raft_i
 }
 
 /* Tell the other members in the list to ask again, and keep this member's calls. */
-static void turn_members_away(struct node *n, struct requesters *list)
+static void turn_members_away(struct node *n, struct readers *list)
 {
     unsigned kept = 0;
 
     for (unsigned i = 0; i < list->n; i++) {
-        if (list->items[i].call == NULL) {
-            answer(n, &list->items[i], DUST_AGAIN, 0);
+        if (list->items[i].who.call == NULL) {
+            answer(n, &list->items[i].who, DUST_AGAIN, 0);
         } else {
             list->items[kept++] = list->items[i];
         }
     }
     list->n = kept;
+}
+
+/* A reader for which there is no memory is told so. */
+static void move_all(struct node *n, struct readers *from, struct readers *to)
+{
+    for (unsigned i = 0; i < from->n; i++) {
+        if (!add(to, &from->items[i])) {
+            answer(n, &from->items[i].who, from->items[i].who.call != NULL ? DUST_NOMEM : DUST_AGAIN, 0);
+        }
+    }
+    from->n = 0;
 }
 
 /* ---- rounds ---- */
@@ -138,47 +152,60 @@ static bool leads_round(const struct read_index *r)
     return r->term != 0;
 }
 
-/* The round's messages may have been sent more than once. */
-static bool has_confirmed(const struct read_index *r, raft_id id)
+/* Is `round` the reader's own, or a later one that has begun? The numbers may wrap around. */
+static bool serves(const struct read_index *r, uint64_t round, const struct reader *reader)
 {
+    return round - reader->round <= r->round - reader->round;
+}
+
+static bool has_confirmed(const struct read_index *r, raft_id id, const struct reader *reader)
+{
+    if (reader->who.call == NULL && reader->who.from == id && reader->term == r->term) {
+        return true;
+    }
     for (unsigned i = 0; i < r->n_confirmed; i++) {
-        if (r->confirmed[i] == id) {
-            return true;
+        if (r->confirmed[i].id == id) {
+            return serves(r, r->confirmed[i].round, reader);
         }
     }
     return false;
 }
 
-static void finish_round(struct node *n, raft_index index)
-{
-    struct requesters *list = &n->read_index->in_round;
-    unsigned count = list->n;
-
-    list->n = 0;
-    for (unsigned i = 0; i < count; i++) {
-        if (list->items[i].call == NULL) {
-            replicate_wanted(n, list->items[i].from, index);
-        }
-        answer(n, &list->items[i], DUST_OK, index);
-    }
-}
-
-static void finish_if_confirmed(struct node *n)
+static bool has_majority(const struct node *n, const struct reader *reader)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
-    struct read_index *r = n->read_index;
     unsigned voters = 0, confirmed = 0;
 
     for (unsigned i = 0; i < conf->n; i++) {
         if (conf->servers[i].role == RAFT_VOTER) {
             voters++;
-            confirmed += conf->servers[i].id == n->self.id || has_confirmed(r, conf->servers[i].id);
+            confirmed += conf->servers[i].id == n->self.id || has_confirmed(n->read_index, conf->servers[i].id, reader);
         }
     }
-    if (confirmed > voters / 2 && guard_settled(&n->guard) && n->raft.current_term == r->term &&
-        n->raft.commit_index >= r->index) {
-        finish_round(n, r->index);
+    return confirmed > voters / 2;
+}
+
+static void finish_confirmed(struct node *n)
+{
+    struct readers *list = &n->read_index->in_round;
+    unsigned kept = 0;
+
+    if (!guard_settled(&n->guard) || n->raft.current_term != n->read_index->term) {
+        return;
     }
+    for (unsigned i = 0; i < list->n; i++) {
+        const struct reader *reader = &list->items[i];
+
+        if (n->raft.commit_index >= reader->index && has_majority(n, reader)) {
+            if (reader->who.call == NULL) {
+                replicate_wanted(n, reader->who.from, reader->index);
+            }
+            answer(n, &reader->who, DUST_OK, reader->index);
+        } else if (kept++ != i) {
+            list->items[kept - 1] = *reader;
+        }
+    }
+    list->n = kept;
 }
 
 static void send_round(struct node *n)
@@ -189,7 +216,7 @@ static void send_round(struct node *n)
 
     r->sent_ms = node_now(n);
     if (!leads_round(r)) {
-        struct read_index_request request = {.request = r->round};
+        struct read_index_request request = {.request = r->round, .term = n->raft.current_term};
         const char *address;
         raft_id leader = node_leader(n, &address);
 
@@ -206,76 +233,111 @@ static void send_round(struct node *n)
     }
 }
 
-/* This member's readers wait for the next round. */
-static void abandon_round(struct node *n)
+/* Will the leader note its commit index as soon as this member asks? */
+static bool is_leader_prompt(struct node *n)
 {
-    struct read_index *r = n->read_index;
+    return node_is_leader(n) || features_member_has(n, node_leader(n, NULL), FEATURE_OVERLAPPING_READS);
+}
 
-    turn_members_away(n, &r->in_round);
-    for (unsigned i = 0; i < r->in_round.n; i++) {
-        if (!add(&r->waiting, &r->in_round.items[i])) {
-            answer(n, &r->in_round.items[i], DUST_NOMEM, 0);
+static bool is_urgent(struct node *n, const struct reader *reader)
+{
+    return reader->who.call != NULL ? reader->grant != 0 && is_leader_prompt(n) : reader->term != 0;
+}
+
+static bool is_round_due(struct node *n)
+{
+    const struct read_index *r = n->read_index;
+
+    for (unsigned i = 0; i < r->waiting.n; i++) {
+        if (r->in_round.n == 0 || is_urgent(n, &r->waiting.items[i])) {
+            return true;
         }
     }
-    r->in_round.n = 0;
+    return false;
+}
+
+static void start_round(struct node *n, bool leads)
+{
+    struct read_index *r = n->read_index;
+    raft_index index = leads ? early_commit_bound(n) : 0;
+    uint64_t grant = 0;
+    bool has_to_ask = !leads;
+
+    r->round++;
+    if (r->in_round.n == 0) {
+        r->n_confirmed = 0;
+        r->term = leads ? n->raft.current_term : 0;
+    }
+    for (struct reader *reader = r->waiting.items; reader < r->waiting.items + r->waiting.n; reader++) {
+        reader->round = r->round;
+        reader->index = index;
+        has_to_ask = has_to_ask || !has_majority(n, reader);
+        grant = reader->grant > grant ? reader->grant : grant;
+    }
+    move_all(n, &r->waiting, &r->in_round);
+    if (has_to_ask) {
+        send_round(n);
+    }
+    if (grant != 0 && is_leader_prompt(n)) {
+        turn_pass_grant(&n->db->turn, grant);
+    }
 }
 
 void read_index_poll(struct node *n)
 {
     struct read_index *r = n->read_index;
     bool leads = node_is_leader(n);
-    struct requesters empty;
 
     if (r->in_round.n != 0 && (leads != leads_round(r) || (leads && r->term != n->raft.current_term))) {
-        abandon_round(n);
+        turn_members_away(n, &r->in_round);
+        move_all(n, &r->in_round, &r->waiting); /* this member's readers wait for the next round */
     }
     if (!leads) {
         turn_members_away(n, &r->waiting);
-    } else if (r->in_round.n != 0) {
-        finish_if_confirmed(n); /* it may have waited for the commit index */
     }
-    if (r->in_round.n != 0 || r->waiting.n == 0 ||
-        (leads ? !guard_settled(&n->guard) || n->disputed : node_leader(n, NULL) == 0)) {
-        return;
+    if (is_round_due(n) && (leads ? guard_settled(&n->guard) && !n->disputed : node_leader(n, NULL) != 0)) {
+        start_round(n, leads);
     }
-    empty = r->in_round;
-    r->in_round = r->waiting;
-    r->waiting = empty;
-    r->round++;
-    r->n_confirmed = 0;
-    r->term = leads ? n->raft.current_term : 0;
-    r->index = leads ? early_commit_bound(n) : 0;
-    send_round(n);
-    if (leads) {
-        finish_if_confirmed(n); /* it may be the only voter */
+    if (leads && r->in_round.n != 0) {
+        finish_confirmed(n); /* it may need nobody's confirmation, or have waited for the commit index */
     }
 }
 
 void read_index_run(struct node *n, struct job *job)
 {
-    struct requester who = {.call = (struct call *)job};
+    struct call *call = (struct call *)job;
+    struct reader reader = {.who.call = call, .grant = call->arg[0]};
 
-    if (!call_refuse_if_offline(n, who.call) && !add(&n->read_index->waiting, &who)) {
-        call_answer(who.call, DUST_NOMEM, NULL, 0, NULL);
+    if (!call_refuse_if_offline(n, call) && !add(&n->read_index->waiting, &reader)) {
+        call_answer(call, DUST_NOMEM, NULL, 0, NULL);
     }
 }
 
 /* ---- messages ---- */
 
-static void on_request(struct node *n, struct requester who)
+static void on_request(struct node *n, struct requester who, struct read_index_request request)
 {
-    if (!node_is_leader(n) || !add_member(n->read_index, &who)) {
+    if (!node_is_leader(n) || !add_member(n->read_index, &(struct reader){.who = who, .term = request.term})) {
         answer(n, &who, DUST_AGAIN, 0);
     }
 }
 
 static void on_reply(struct node *n, struct read_index_reply reply)
 {
-    const struct read_index *r = n->read_index;
+    struct read_index *r = n->read_index;
+    unsigned kept = 0;
 
-    if (r->in_round.n != 0 && !leads_round(r) && reply.request == r->round && reply.code == DUST_OK) {
-        finish_round(n, reply.index);
+    if (leads_round(r) || reply.code != DUST_OK) {
+        return;
     }
+    for (unsigned i = 0; i < r->in_round.n; i++) {
+        if (serves(r, reply.request, &r->in_round.items[i])) {
+            answer(n, &r->in_round.items[i].who, DUST_OK, reply.index);
+        } else {
+            r->in_round.items[kept++] = r->in_round.items[i];
+        }
+    }
+    r->in_round.n = kept;
 }
 
 static void on_confirm(struct node *n, const struct wire_head *from, struct confirmation question)
@@ -285,15 +347,25 @@ static void on_confirm(struct node *n, const struct wire_head *from, struct conf
     }
 }
 
+/* Each voter's latest round is kept. The oldest reader is first in the list. */
 static void on_confirmed(struct node *n, raft_id from, struct confirmation yes)
 {
     struct read_index *r = n->read_index;
+    unsigned i = 0;
 
-    if (r->in_round.n != 0 && leads_round(r) && yes.round == r->round && yes.term == r->term &&
-        r->n_confirmed < MAX_MEMBERS && !has_confirmed(r, from)) {
-        r->confirmed[r->n_confirmed++] = from;
-        finish_if_confirmed(n);
+    if (r->in_round.n == 0 || !leads_round(r) || yes.term != r->term || !serves(r, yes.round, r->in_round.items)) {
+        return;
     }
+    while (i < r->n_confirmed && r->confirmed[i].id != from) {
+        i++;
+    }
+    if (i == MAX_MEMBERS || (i < r->n_confirmed && r->round - r->confirmed[i].round <= r->round - yes.round)) {
+        return;
+    }
+    r->n_confirmed += i == r->n_confirmed;
+    r->confirmed[i].id = from;
+    r->confirmed[i].round = yes.round;
+    finish_confirmed(n);
 }
 
 void read_index_received(struct node *n, const struct wire_head *from, const struct note *note)
@@ -303,7 +375,7 @@ void read_index_received(struct node *n, const struct wire_head *from, const str
     }
     switch (note->kind) {
     case RPC_READ_INDEX:
-        on_request(n, requester_of(from, note));
+        on_request(n, requester_of(from, note), read_index_request_decode(note));
         break;
     case RPC_READ_INDEX_REPLY:
         on_reply(n, read_index_reply_decode(note));
@@ -338,13 +410,13 @@ static void answer_late(struct node *n, struct call *call)
     call_answer(call, e.code, e.text, 0, NULL);
 }
 
-static void drop_late(struct node *n, struct requesters *list)
+static void drop_late(struct node *n, struct readers *list)
 {
     uint64_t now = clock_ms();
     unsigned kept = 0;
 
     for (unsigned i = 0; i < list->n; i++) {
-        struct call *call = list->items[i].call;
+        struct call *call = list->items[i].who.call;
 
         if (call != NULL && now >= call->deadline_ms) {
             answer_late(n, call);
@@ -366,11 +438,11 @@ void read_index_tick(struct node *n)
     }
 }
 
-static void fail_calls(struct requesters *list, int code, const char *text)
+static void fail_calls(struct readers *list, int code, const char *text)
 {
     for (unsigned i = 0; i < list->n; i++) {
-        if (list->items[i].call != NULL) {
-            call_answer(list->items[i].call, code, text, 0, NULL);
+        if (list->items[i].who.call != NULL) {
+            call_answer(list->items[i].who.call, code, text, 0, NULL);
         }
     }
     list->n = 0;
@@ -427,10 +499,10 @@ void read_index_applied(struct node *n)
 
 /* ---- SQL threads ---- */
 
-int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
+int read_index_catch_up_passing(struct node *n, uint64_t grant, uint64_t *index, uint32_t timeout_ms, struct err *e)
 {
-    uint64_t until = clock_ms() + timeout_ms, index, now;
-    int rv = forward_call(n, read_index_run, 0, 0, &index, timeout_ms, e);
+    uint64_t until = clock_ms() + timeout_ms, now;
+    int rv = forward_call(n, read_index_run, grant, 0, index, timeout_ms, e);
 
     if (rv == DUST_AGAIN) {
         return err_set(e, DUST_NOLEADER, "no leader could confirm the read within %u ms. Try again", timeout_ms);
@@ -439,7 +511,7 @@ int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
         return rv;
     }
     now = clock_ms();
-    if (store_wait_applied(n->db->store, index, now < until ? (uint32_t)(until - now) : 1) != DUST_OK) {
+    if (store_wait_applied(n->db->store, *index, now < until ? (uint32_t)(until - now) : 1) != DUST_OK) {
         return err_set(e, DUST_BUSY,
             "this member has not caught up with the cluster within %u ms. Try again, or use another member",
             timeout_ms);
@@ -454,6 +526,13 @@ int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
     }
     database_caught_up(n->db);
     return DUST_OK;
+}
+
+int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
+{
+    uint64_t index;
+
+    return read_index_catch_up_passing(n, 0, &index, timeout_ms, e);
 }
 
 int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)

@@ -6,18 +6,28 @@
 #include "raft/core/state.h"
 #include "raft/replication/read_index.h"
 
-struct requesters {
-    struct requester *items;
+struct reader {
+    struct requester who;
+    raft_term term;   /* another member: the term that it was in when it asked; 0: it has not said */
+    uint64_t grant;   /* a call: the grant of the write lock to pass on; 0: none */
+    uint64_t round;   /* once it is in one */
+    raft_index index; /* if this member leads that round: early_commit_bound when it began */
+};
+
+struct readers {
+    struct reader *items;
     unsigned n, capacity;
 };
 
 struct read_index {
-    struct requesters waiting;  /* for the next round */
-    struct requesters in_round; /* empty: no round is running */
-    uint64_t round;             /* the number of the running round, or of the last one */
-    raft_term term;             /* the term in which this member leads the round; 0: it asked the leader */
-    raft_index index;           /* if it leads the round: early_commit_bound when the round began */
-    raft_id confirmed[MAX_MEMBERS];
+    struct readers waiting;  /* for the next round */
+    struct readers in_round; /* oldest first; empty: no round is running */
+    uint64_t round;          /* the number of the newest round */
+    raft_term term;          /* the term in which this member leads the running rounds; 0: it asked the leader */
+    struct {
+        raft_id id;
+        uint64_t round; /* the newest that it has confirmed */
+    } confirmed[MAX_MEMBERS];
     unsigned n_confirmed;
     uint64_t sent_ms; /* when the round's messages were last sent */
 

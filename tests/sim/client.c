@@ -191,14 +191,16 @@ static void close_db(struct client *c)
 static int open_with_settings(struct client *c)
 {
     bool speculative = chance_below(100) < client_habits.speculative, in_uri = chance(5000);
+    bool automatic;
     char text[128] = "";
     int rc;
 
     c->immediate = chance_below(100) < client_habits.immediate;
-    if (speculative || c->immediate) {
+    automatic = !c->immediate && chance(5000);
+    if (speculative || c->immediate || automatic) {
         snprintf(text, sizeof text,
             in_uri ? "speculative_reads=%d&transactions=%s" : "PRAGMA dust_speculative_reads=%d; PRAGMA dust_transactions=%s",
-            speculative, c->immediate ? "immediate" : "deferred");
+            speculative, c->immediate ? "immediate" : automatic ? "auto" : "deferred");
     }
     rc = client_open(c->machine, in_uri ? text : "", &c->db, c->complaint, sizeof c->complaint);
     if (rc == SQLITE_OK && !in_uri && sqlite3_exec(c->db, text, NULL, NULL, NULL) != SQLITE_OK) {

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "vfs/db/slow_writer.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/format/page_sum.h"
@@ -67,6 +68,8 @@ int database_prepare(
     place_note_fd(&db->host_place, db->lock.fd);
     report_init(&db->report);
     turn_init(&db->turn, opt->turn_timeout_ms, turn_changed, db);
+    db->turn.lock_timeout_ms = opt->lock_timeout_ms;
+    db->turn.lost = slow_writer_lost;
     db->turn.waits = &db->metrics.times[TIMING_TURN];
     ticket_init(&db->reserved);
     db->reserved.told = reserved_told;

@@ -23,11 +23,12 @@
 #include "vfs/write/turn.h"
 
 enum statements { STATEMENTS_OFF, STATEMENTS_TEXT, STATEMENTS_EXPANDED };
-enum transactions { TRANSACTIONS_DEFERRED, TRANSACTIONS_IMMEDIATE };
+enum transactions { TRANSACTIONS_DEFERRED, TRANSACTIONS_IMMEDIATE, TRANSACTIONS_AUTO };
 
 struct database_options {
     uint32_t timeout_ms; /* how long a commit waits for a majority that was lost */
-    uint32_t turn_timeout_ms;
+    uint32_t turn_timeout_ms; /* the option idle_timeout */
+    uint32_t lock_timeout_ms; /* 0: no limit */
     enum consistency consistency; /* of a connection that does not say */
     enum statements statements;
     enum transactions transactions;
@@ -49,6 +50,9 @@ struct database {
     struct attachment *attachment; /* NULL: this process has been the host from the beginning */
     void (*close_attachment)(struct attachment *a); /* set together with `attachment`; called by database_free */
     struct turn turn;
+    uint64_t logged_holder, logged_loss; /* the last grants that slow_writer.c has logged */
+    _Atomic unsigned contenders;         /* files of this process that have the turn or want it (vfs/file/waiting.h) */
+    _Atomic uint32_t writer_thread;      /* of the one that has it; 0: none has */
     struct ticket reserved; /* holds the turn for an attached process that had it from the host before */
     _Atomic uint32_t reserved_for; /* that process's number then; 0: none; RESERVED_FOR_SENT: whoever has sent `awaited` */
     struct vid awaited;            /* the head of the host before, which was not agreed; set before this one serves */

@@ -34,6 +34,11 @@ struct replicator {
      * DUST_NOLEADER. SQL threads. */
     int (*confirm_read)(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);
 
+    /* A write transaction on the head, whose seq this is, has changed nothing. Has it seen all that was committed before it
+     * began, provided that this version commits? `grant`: of the write lock (turn_grant_of), which is passed on as early as
+     * possible. DUST_OK, DUST_STALE, or as confirm_read. SQL threads. */
+    int (*confirm_unchanged)(void *ctx, uint64_t seq, uint64_t grant, uint32_t timeout_ms, struct err *e);
+
     /* Has the transaction of this id, made on `parent`, taken effect, as far as the log here tells? Everything that had been
      * committed when it was called is looked at. Waits at most timeout_ms. DUST_OK, DUST_NOLEADER, DUST_BUSY, DUST_CLOSED.
      * SQL threads. */

@@ -116,6 +116,13 @@ static int f_read(sqlite3_file *file, void *out, int n, sqlite3_int64 offset)
             rc = SQLITE_IOERR_SHORT_READ;
             break;
         }
+        if (f->upgrade.is_recording && !pinned) {
+            upgrade_note(f, pgno, first_page);
+        }
+        if (f->upgrade.is_refused) {
+            rc = upgrade_refuse(f);
+            break;
+        }
         rc = f->snap_lost ? SQLITE_BUSY_SNAPSHOT : file_read_guarded(f, pgno, within, part, buf, first_page);
         f->snap_lost = f->writing && rc == SQLITE_BUSY_SNAPSHOT;
         f->torn = f->torn || (f->writing && rc != SQLITE_OK);
@@ -290,18 +297,26 @@ static int f_check_reserved(sqlite3_file *file, int *out)
 
 static int agreed_too(struct dfile *f)
 {
+    bool is_newest, has_lost;
+    struct err lost;
     int rv;
 
     if (!f->writing || f->committed) {
         return SQLITE_OK;
     }
     /* Nothing was changed. What the program saw meanwhile has to be true all the same. */
-    rv = file_wait_agreed(f, f->snap.seq, &f->snap_id);
+    has_lost = waiting_has_lost(f, &lost);
+    is_newest = file_is_newest(f);
+    file_pass_turn(f);
+    rv = is_newest ? file_wait_agreed(f, f->snap.seq, &f->snap_id) : DUST_STALE;
     f->snap_ahead = f->snap_ahead && rv != DUST_OK;
     if (rv == DUST_VOID || (rv == DUST_OK && store_snap_void(f->store, &f->snap))) {
         return SQLITE_BUSY_SNAPSHOT;
     }
-    if (rv == DUST_OK && !file_is_newest(f)) { /* cut off from the others, this member may not know yet what they have written */
+    if (!is_newest && has_lost) {
+        return file_fail(f, &lost, true);
+    }
+    if (!is_newest) { /* cut off from the others, this member may not know yet what they have written */
         return file_refuse(f, DUST_STALE,
             "the transaction changed nothing, but it may have missed newer commits from other members: roll back and "
             "retry");
@@ -399,12 +414,15 @@ static void release(sqlite3_file *file, struct dfile *f)
 {
     f->lib->host->closing(f->lib, f);
     journals_remove(&f->journal);
+    upgrade_end(f);
+    free(f->upgrade.pages);
     if (f->forked) { /* what it holds is the parent's */
         file->pMethods = f->adopted ? f->real_methods : NULL;
         sqltext_deinit(&f->sql);
         return;
     }
     file_unlock(f, SQLITE_LOCK_NONE);
+    waiting_ended(f);
     turn_drop(&f->db->turn, &f->ticket);
     if (users_remove(&f->db->users) && f->lib->host->last_closing != NULL) {
         f->lib->host->last_closing(f);
@@ -457,6 +475,7 @@ void file_set_options(struct dfile *f, const struct database_options *o)
     f->consistency = (int)o->consistency;
     f->statements = o->statements;
     f->options.immediate = o->transactions == TRANSACTIONS_IMMEDIATE;
+    f->options.automatic = o->transactions == TRANSACTIONS_AUTO;
     f->options.speculative_reads = o->speculative_reads != 0;
 }
 

@@ -18,6 +18,8 @@
 #include "vfs/file/lib.h"
 #include "vfs/file/remote.h"
 #include "vfs/file/speculation.h"
+#include "vfs/file/upgrade.h"
+#include "vfs/file/waiting.h"
 #include "vfs/file/sqltext.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/txn.h"
@@ -35,6 +37,7 @@ struct dfile_methods {
 struct file_options {
     bool speculative_reads;
     bool immediate;  /* transactions=immediate */
+    bool automatic;  /* transactions=auto */
     bool read_only;  /* the file was opened read-only */
     bool query_only; /* PRAGMA query_only is on */
 };
@@ -79,6 +82,7 @@ struct dfile {
     bool snap_ahead;    /* its version may not be agreed yet */
     struct vid snap_id; /* … and, hosted elsewhere, is this one; none: not known */
     struct speculation speculation;
+    struct upgrade upgrade;
     uint32_t slot[2]; /* slot[0] holds snap; slot[1] a version just committed */
     bool has_slot[2];
     struct store *next_store; /* hosted elsewhere: where next_snap is, in next_slot; may be that of another host */
@@ -101,6 +105,7 @@ struct dfile {
     int (*busy)(void *); /* SQLite's busy handler; NULL: not known, the connection was open before */
     void *busy_arg;
     bool waits; /* it has one that waits */
+    struct waiting waiting;
 
     struct txn txn;
     bool writing;    /* RESERVED or more */
@@ -147,15 +152,15 @@ void file_own_methods(struct dfile *f);
 
 /* ---- for the statement hook ---- */
 
-/* Take the write turn before a statement takes its snapshot, waiting 10 ms at most, and as long as those before it
- * would take if they were quick. DUST_OK; DUST_BUSY: it has a place in the queue, which it keeps for file_take_turn or until
+/* Take the write turn before a statement takes its snapshot. If the connection had a busy timeout last time, it waits as
+ * file_await_briefly does. DUST_OK; DUST_BUSY: it has a place in the queue, which it keeps for file_take_turn or until
  * file_return_turn; others: as that. */
 int file_await_turn(struct dfile *f);
 
 /* And wait longer. DUST_OK; DUST_BUSY: not within that time, the place is given up; DUST_CLOSED, DUST_FULL, DUST_IO. */
 int file_take_turn(struct dfile *f, uint32_t timeout_ms);
 
-/* With transactions=immediate: would a read be the first of a transaction, and so need the write lock? */
+/* With transactions=immediate, or upgrade.locks_early: would a read be the first of a transaction, and so need the write lock? */
 bool file_locks_before_read(const struct dfile *f);
 
 /* A statement begins. If an earlier one stopped partway with SQLITE_BUSY_SNAPSHOT, SQLite's cache holds its half-made
@@ -206,8 +211,8 @@ int file_wait_for_head(struct dfile *f); /* … the one that the next writer wou
  * code. */
 int file_header_agreed(struct dfile *f, const uint8_t *page);
 
-/* Is the file's snapshot, which is agreed on, the newest there is anywhere? Asked of a majority, except at the level `stale`. False
- * also if that cannot be told in time. */
+/* For a write transaction that has changed nothing: does its snapshot have all that was committed before it began? Asked of a
+ * majority, except at the level `stale`. False also if that cannot be told in time. The turn may be passed on meanwhile. */
 bool file_is_newest(struct dfile *f);
 
 /* Has the connection a transaction open here already, so that SQLite cannot begin it again on a newer snapshot? */
@@ -230,6 +235,20 @@ void file_at_work(struct dfile *f);
 
 /* Pass the turn on, if the file has it. */
 void file_pass_turn(struct dfile *f);
+
+/* As turn_take_place and turn_keep, here or with the host. `sure`: as remote_turn_keep has it. */
+int file_take_place(struct dfile *f, uint32_t timeout_ms, uint32_t lease_ms);
+bool file_keep_turn(struct dfile *f, bool sure);
+
+/* With the turn: hold in slot[0] the version that a writer starts on. */
+void file_pin_to_write(struct dfile *f);
+
+/* Give up the place in the queue. */
+void file_leave_queue(struct dfile *f);
+
+/* In the host process, wait for the turn 10 ms at most, and as long as those before it would take if they were quick. As
+ * file_await_turn. */
+int file_await_briefly(struct dfile *f);
 
 /* An error of this code and text, as file_fail. */
 int file_refuse(struct dfile *f, int code, const char *text);

@@ -2,6 +2,7 @@
  * for this; what the file held is forgotten, not given back: it is the parent's. */
 #include "vfs/file/forked.h"
 
+#include <sqlite3ext.h>
 #include <string.h>
 
 #define IN_THE_MIDDLE                                                                                                  \
@@ -16,13 +17,14 @@ int file_rejoin(struct dfile *f, struct err *e)
     if (!f->forked) {
         return DUST_OK;
     }
-    if (f->lock != SQLITE_LOCK_NONE) {
+    if (f->lock != SQLITE_LOCK_NONE || (upgrade_is_parked(f) && f->lib->api->get_autocommit(f->conn) == 0)) {
         return err_set(e, DUST_VOID, IN_THE_MIDDLE);
     }
     rv = f->lib->host->rejoin(f->lib, f->db, &db, e);
     if (rv != DUST_OK) {
         return rv;
     }
+    upgrade_end(f);
     f->db = db;
     users_add(&db->users, db->base, db->path, db->dir);
     f->store = f->next_store = NULL;
@@ -35,6 +37,7 @@ int file_rejoin(struct dfile *f, struct err *e)
     f->txn = (struct txn){.store = NULL};
     f->pager_seq = f->pager_seq != 0 ? UINT64_MAX : 0; /* of another store */
     f->unconfirmed_ms = 0;
+    f->waiting = (struct waiting){.has_timeout = false};
     ticket_init(&f->ticket);
     sqltext_forget(&f->sql);
     f->forked = false;

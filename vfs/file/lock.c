@@ -20,14 +20,13 @@
 #include "vfs/file/forked.h"
 #include "vfs/file/layout.h"
 #include "vfs/file/statements.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 
 /* Without the hook, the write lock waits this long for the turn at a time, then lets SQLite's busy handler decide
  * whether to go on. */
 #define TURN_SLICE_MS 30
 #define TURN_IN_TRANSACTION_MS 1000
-/* … and the place that was reached in the queue is kept this long for the retry. */
-#define TURN_RETRY_LEASE_MS 300
 /* With the hook, the connection is asked how long it would wait only after a while: to wake up and ask costs half a small
  * transaction. Behind a long queue that is later, or all in it would. */
 #define TURN_AWAIT_MS 10
@@ -44,19 +43,33 @@
 
 static int take_turn(struct dfile *f, uint32_t timeout_ms)
 {
-    return store_attached(f->store) ? remote_take_turn(f, timeout_ms, 0, false)
-                                    : turn_take(&f->db->turn, &f->ticket, timeout_ms, 0);
+    int rv;
+
+    waiting_asked(f);
+    rv = store_attached(f->store) ? remote_take_turn(f, timeout_ms, 0, false)
+                                  : turn_take(&f->db->turn, &f->ticket, timeout_ms, 0);
+    if (rv == DUST_OK) {
+        waiting_granted(f);
+    } else {
+        waiting_ended(f);
+    }
+    return rv;
 }
 
-/* As turn_take_place. */
-static int take_place(struct dfile *f, uint32_t timeout_ms, uint32_t lease_ms)
+int file_take_place(struct dfile *f, uint32_t timeout_ms, uint32_t lease_ms)
 {
     int rv;
 
     pace_asked(&f->pace, clock_us());
+    waiting_asked(f);
     rv = store_attached(f->store) ? remote_take_turn(f, timeout_ms, lease_ms, true)
                                   : turn_take_place(&f->db->turn, &f->ticket, timeout_ms, lease_ms);
     f->has_place = rv == DUST_BUSY;
+    if (rv == DUST_OK) {
+        waiting_granted(f);
+    } else if (rv != DUST_BUSY) {
+        waiting_ended(f);
+    }
     return rv;
 }
 
@@ -65,7 +78,7 @@ static bool holds_turn(struct dfile *f)
     return store_attached(f->store) || remote_has_turn(f) ? remote_turn_held(f) : turn_held(&f->db->turn, &f->ticket);
 }
 
-static bool keep_turn(struct dfile *f, bool sure)
+bool file_keep_turn(struct dfile *f, bool sure)
 {
     f->kept_ms = clock_coarse_ms();
     return store_attached(f->store) || remote_has_turn(f) ? remote_turn_keep(f, sure)
@@ -74,19 +87,21 @@ static bool keep_turn(struct dfile *f, bool sure)
 
 static bool is_time_to_keep(const struct dfile *f)
 {
-    return clock_coarse_ms() - f->kept_ms >= f->db->options.turn_timeout_ms / 8;
+    uint32_t of_host = atomic_load_explicit(&lock_info_of(f->store)->idle_timeout_ms, memory_order_relaxed);
+
+    return clock_coarse_ms() - f->kept_ms >= (of_host != 0 ? of_host : f->db->options.turn_timeout_ms) / 8;
 }
 
 /* A write lock that the hook has just got from the host process needs no renewal. That saves a message while writers wait. */
 static bool keep_turn_to_write(struct dfile *f)
 {
-    return (f->by_hook && f->remote.turn && !is_time_to_keep(f)) || keep_turn(f, !f->by_hook);
+    return (f->by_hook && f->remote.turn && !is_time_to_keep(f)) || file_keep_turn(f, !f->by_hook);
 }
 
 void file_at_work(struct dfile *f)
 {
     if ((f->writing || f->before_read) && !f->committed && !f->forked && is_time_to_keep(f)) {
-        (void)keep_turn(f, false); /* if it was lost, the commit tells */
+        (void)file_keep_turn(f, false); /* if it was lost, the commit tells */
     }
 }
 
@@ -117,15 +132,24 @@ static int confirm_read(struct dfile *f, int level)
 
 bool file_is_newest(struct dfile *f)
 {
+    struct database *db = f->db;
     struct head_info agreed;
-    int rc;
+    struct err e;
+    int rv;
 
     if (f->consistency == CONSISTENCY_STALE) {
         return true;
     }
-    rc = confirm_read(f, CONSISTENCY_LINEARIZABLE);
-    store_agreed(f->store, &agreed);
-    return rc == SQLITE_OK && agreed.seq == f->snap.seq && store_state(f->store) == STORE_LIVE;
+    if (!store_attached(f->store)) {
+        rv = db->rep.confirm_unchanged(db->rep.ctx, f->snap.seq, turn_grant_of(&db->turn, &f->ticket), CONFIRM_WAIT_MS, &e);
+    } else if (lock_info_is_served(f->store)) {
+        rv = remote_confirm_unchanged(f, CONFIRM_WAIT_MS, &e);
+    } else {
+        rv = confirm_read(f, CONSISTENCY_LINEARIZABLE) == SQLITE_OK ? DUST_OK : DUST_BUSY;
+        store_agreed(f->store, &agreed);
+        rv = agreed.seq > f->snap.seq ? DUST_STALE : rv;
+    }
+    return rv == DUST_OK && store_state(f->store) == STORE_LIVE;
 }
 
 /* The hook knows that a writer comes, and holds back what it shows. A turn that is left from a write lock that was tried
@@ -149,9 +173,15 @@ static void pin_with_turn(struct dfile *f)
         file_wait_for_head(f);
     } else {
         store_head(f->store, &head);
-        file_wait_agreed_for(f, head.seq, &head.id, TURN_RETRY_LEASE_MS); /* as long as its place is kept */
+        file_wait_agreed_for(f, head.seq, &head.id, WAITING_LEASE_MS); /* as long as its place is kept */
     }
     store_pin(f->store, f->slot[0], &f->snap);
+}
+
+void file_pin_to_write(struct dfile *f)
+{
+    store_pin(f->store, f->slot[0], &f->snap);
+    pin_with_turn(f);
 }
 
 /* Pin a snapshot that may be shown. What was confirmed was so of one store; if another process has become the host before the
@@ -181,15 +211,16 @@ static void retry_before_snapshot(struct dfile *f)
 {
     if (f->in_vain && f->has_place && !f->has_turn) {
         file_bind(f);
-        f->has_turn = take_place(f, TURN_SLICE_MS, TURN_RETRY_LEASE_MS) == DUST_OK;
+        f->waits = true;
+        f->has_turn = file_take_place(f, waiting_allowed_ms(f, TURN_SLICE_MS), WAITING_LEASE_MS) == DUST_OK;
         f->by_hook = false;
     }
 }
 
 bool file_locks_before_read(const struct dfile *f)
 {
-    return f->options.immediate && f->lock == SQLITE_LOCK_NONE && !f->options.read_only && !f->options.query_only &&
-           f->conn != NULL && f->lib->api->get_autocommit(f->conn) == 0;
+    return (f->options.immediate || f->upgrade.locks_early) && f->lock == SQLITE_LOCK_NONE && !f->options.read_only &&
+           !f->options.query_only && f->conn != NULL && f->lib->api->get_autocommit(f->conn) == 0;
 }
 
 static int take_turn_late(struct dfile *f);
@@ -201,6 +232,14 @@ static int lock_shared(struct dfile *f)
 
     if (atomic_load_explicit(&f->db->left, memory_order_relaxed)) {
         return file_refuse_left(f);
+    }
+    if (upgrade_is_parked(f) && (rc = upgrade_resume(f)) != SQLITE_OK) {
+        return rc;
+    }
+    if (upgrade_is_parked(f)) {
+        f->before_read = f->upgrade.locks_early && f->has_turn;
+        f->lock = SQLITE_LOCK_SHARED;
+        return SQLITE_OK;
     }
     retry_before_snapshot(f);
     /* With no statement running, SQLite is only loading the schema, and gives up that snapshot at once. */
@@ -234,7 +273,7 @@ static int lock_shared(struct dfile *f)
     }
     f->before_read = before_read && f->has_turn;
     if (f->before_read && !f->by_hook) {
-        (void)keep_turn(f, false); /* renew it: it was granted only for the length of a retry */
+        (void)file_keep_turn(f, false); /* renew it: it was granted only for the length of a retry */
     }
     f->lock = SQLITE_LOCK_SHARED;
     return SQLITE_OK;
@@ -242,11 +281,18 @@ static int lock_shared(struct dfile *f)
 
 static void drop_turn(struct dfile *f)
 {
+    waiting_ended(f);
     if (store_attached(f->store) || remote_has_turn(f)) {
         remote_pass_turn(f);
     } else {
         turn_drop(&f->db->turn, &f->ticket);
     }
+}
+
+void file_leave_queue(struct dfile *f)
+{
+    f->has_place = false;
+    drop_turn(f);
 }
 
 void file_pass_turn(struct dfile *f)
@@ -300,21 +346,6 @@ static bool comes_back(struct dfile *f)
     return f->waits;
 }
 
-/* SQLite has only "database is locked" for it; connection_error says more. */
-static int say_busy(struct dfile *f)
-{
-    bool held, here = !store_attached(f->store);
-    unsigned waiting;
-
-    turn_state(&f->db->turn, &waiting, &held);
-    here = here && (held || turn_is_open(&f->db->turn));
-    return file_refuse(f, DUST_BUSY,
-        here ? "timed out waiting for the write lock: another connection on this member is writing. Increase PRAGMA "
-               "busy_timeout to wait longer"
-             : "timed out waiting for the write lock or write lease: another connection or member is writing, or there "
-               "is no leader (SELECT dust_leader() returns NULL) because a majority of the voters is not reachable");
-}
-
 static int say_stale(struct dfile *f)
 {
     return file_refuse(f, DUST_STALE,
@@ -332,14 +363,13 @@ static int take_turn_late(struct dfile *f)
     if (head.seq != f->snap.seq && file_in_transaction(f)) {
         return say_stale(f);
     }
-    rv = take_place(f, late_wait_ms(f), TURN_RETRY_LEASE_MS);
+    rv = file_take_place(f, waiting_allowed_ms(f, late_wait_ms(f)), WAITING_LEASE_MS);
     if (rv == DUST_BUSY && !comes_back(f)) {
-        f->has_place = false;
-        drop_turn(f);
+        file_leave_queue(f);
         rv = f->in_vain ? DUST_BUSY : take_turn(f, 0); /* it waits on if another member has it, and only then */
     }
     if (rv != DUST_OK) {
-        return rv == DUST_BUSY ? say_busy(f) : file_refuse(f, rv, no_turn(rv));
+        return rv == DUST_BUSY ? waiting_refuse(f) : file_refuse(f, rv, no_turn(rv));
     }
     f->has_turn = true;
     f->by_hook = false;
@@ -363,6 +393,7 @@ static int refuse_second(struct dfile *f)
 static int lock_reserved(struct dfile *f)
 {
     struct head_info head;
+    struct err lost;
     int rc = refuse_second(f);
 
     if (rc != SQLITE_OK) {
@@ -370,6 +401,16 @@ static int lock_reserved(struct dfile *f)
     }
     if (f->displaced) {
         return SQLITE_BUSY_SNAPSHOT;
+    }
+    if (f->upgrade.is_refused) {
+        return upgrade_refuse(f);
+    }
+    if (f->before_read && waiting_has_lost(f, &lost)) {
+        store_head(f->store, &head);
+        file_pass_turn(f);
+        if (head.seq != f->snap.seq) {
+            return file_fail(f, &lost, false);
+        }
     }
     if (f->has_turn && !holds_turn(f)) {
         file_pass_turn(f); /* it took too long */
@@ -554,7 +595,7 @@ void file_unlock(struct dfile *f, int level)
     if (level == SQLITE_LOCK_NONE && f->before_read) {
         file_pass_turn(f);
     }
-    if (level == SQLITE_LOCK_NONE && f->snap.seq != 0) {
+    if (level == SQLITE_LOCK_NONE && f->snap.seq != 0 && !upgrade_keeps_snapshot(f)) {
         store_unpin(f->store, &f->snap);
         f->pager_seq = f->snap_ahead ? UINT64_MAX : f->pager_seq; /* nobody has waited for what is cached */
     }
@@ -562,6 +603,19 @@ void file_unlock(struct dfile *f, int level)
 }
 
 /* ---- for the statement hook ---- */
+
+static int await(struct dfile *f, uint32_t timeout_ms)
+{
+    int rv = store_attached(f->store) ? DUST_BUSY : file_take_place(f, timeout_ms, 0);
+
+    f->has_turn = f->by_hook = rv == DUST_OK;
+    return rv;
+}
+
+int file_await_briefly(struct dfile *f)
+{
+    return await(f, waiting_allowed_ms(f, TURN_AWAIT_MS + turn_queued(&f->db->turn) / TURN_AWAIT_WRITERS_PER_MS));
+}
 
 int file_await_turn(struct dfile *f)
 {
@@ -582,11 +636,7 @@ int file_await_turn(struct dfile *f)
     if (f->snap.seq != 0 && head.seq != f->snap.seq && file_in_transaction(f)) {
         return DUST_OK; /* it is too old to write, and waiting makes it no younger */
     }
-    rv = store_attached(f->store)
-             ? DUST_BUSY
-             : take_place(f, TURN_AWAIT_MS + turn_queued(&f->db->turn) / TURN_AWAIT_WRITERS_PER_MS, 0);
-    f->has_turn = f->by_hook = rv == DUST_OK;
-    return rv;
+    return f->waiting.has_timeout ? file_await_briefly(f) : await(f, 0);
 }
 
 int file_take_turn(struct dfile *f, uint32_t timeout_ms)
@@ -613,8 +663,7 @@ void file_return_turn(struct dfile *f)
     f->in_vain = false;
     if (!f->writing && !f->forked && !(f->before_read && f->lib->api->get_autocommit(f->conn) == 0)) {
         if (f->has_place && !f->has_turn) { /* nobody would wait at it */
-            f->has_place = false;
-            drop_turn(f);
+            file_leave_queue(f);
         }
         file_pass_turn(f);
         sqltext_forget(&f->sql);

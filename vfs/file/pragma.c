@@ -199,17 +199,18 @@ static int dust_speculative_reads(struct dfile *f, char **arg)
 
 static int dust_transactions(struct dfile *f, char **arg)
 {
-    static const char *const modes[] = {"deferred", "immediate", NULL};
+    static const char *const modes[] = {"deferred", "immediate", "auto", NULL};
     const char *asked = one_of(arg[2], modes);
 
     if (arg[2] != NULL && asked == NULL) {
-        arg[0] = f->lib->api->mprintf("dust_transactions: \"%s\" is not one of deferred, immediate", arg[2]);
+        arg[0] = f->lib->api->mprintf("dust_transactions: \"%s\" is not one of deferred, immediate, auto", arg[2]);
         return SQLITE_ERROR;
     }
     if (asked != NULL) {
-        f->options.immediate = asked == modes[1];
+        f->options.immediate = asked == modes[TRANSACTIONS_IMMEDIATE];
+        f->options.automatic = asked == modes[TRANSACTIONS_AUTO];
     }
-    return answer(f, arg, modes[f->options.immediate]);
+    return answer(f, arg, modes[f->options.automatic ? TRANSACTIONS_AUTO : f->options.immediate]);
 }
 
 /* SQLite handles it. A connection that cannot write has no use for the write lock. */

@@ -39,10 +39,11 @@ void private_cache_respell(struct sqlite_lib *lib, const char *name, char *path,
     uint64_t hash = XXH3_64bits(path, strlen(path));
     bool is_second = asked.name == name && asked.hash == hash;
 
-    asked.name = is_second ? NULL : name;
+    asked.name = name;
     asked.hash = hash;
     if (is_second) {
-        if (lib->host->expects_member != NULL && lib->host->expects_member(lib, path, has_parameters(name) ? name : NULL)) {
+        if (lib->host->expects_member != NULL &&
+            lib->host->expects_member(lib, path, has_parameters(name) ? name : NULL)) {
             add_slashes(path, size, 1);
         }
     } else if (lib->host->is_member(path, (int)strlen(path)) && has_parameters(name) &&
@@ -78,8 +79,9 @@ int private_cache_check(struct sqlite_lib *lib, sqlite3 *db, struct err *e)
     }
     lib->api->db_status(db, SQLITE_DBSTATUS_CACHE_USED, &whole, &highest, 0);
     lib->api->db_status(db, SQLITE_DBSTATUS_CACHE_USED_SHARED, &own_share, &highest, 0);
-    return whole == own_share ? DUST_OK
-                              : err_set(e, DUST_MISUSE,
-                                    "this connection has a shared cache with another one: close the other "
-                                    "connections to the database first. Those that are opened later get private caches");
+    return whole == own_share
+               ? DUST_OK
+               : err_set(e, DUST_MISUSE,
+                     "this connection has a shared cache with another one: close the other "
+                     "connections to the database first. Those that are opened later get private caches");
 }

@@ -19,7 +19,7 @@
 /* For xFullPathname: `path`, in a buffer of `size` bytes, is the underlying VFS's answer for `name`. Respells it. */
 void private_cache_respell(struct sqlite_lib *lib, const char *name, char *path, int size);
 
-/* For xOpen: the next question is about another open. */
+/* For xOpen, and for a connection that has been opened without it: the next question is about another open. */
 void private_cache_opening(void);
 
 /* The usual spelling of a name that SQLite has given to the VFS. It keeps its URI parameters. NULL stays NULL. */

@@ -373,6 +373,29 @@ int remote_confirm(struct dfile *f, int level, uint32_t wait_ms, struct err *e)
     }
 }
 
+int remote_confirm_unchanged(struct dfile *f, uint32_t wait_ms, struct err *e)
+{
+    uint64_t until = clock_ms() + wait_ms;
+    uint8_t body[20];
+    struct pack k = {.p = body, .room = sizeof body};
+    int rv = DUST_AGAIN;
+
+    pack_uint(&k, CONSISTENCY_LINEARIZABLE, 4);
+    pack_uint(&k, 0, 4);
+    pack_uint(&k, wait_ms, 4);
+    pack_uint(&k, f->snap.seq, 8);
+    while (rv == DUST_AGAIN && clock_ms() < until) {
+        if (remote_connected(f, clock_ms(), e) != DUST_OK || store_state(f->store) != STORE_LIVE) {
+            return DUST_CLOSED;
+        }
+        rv = request(f, LINK_CONFIRM, &k, until + SPARE_MS, e);
+        if (rv == DUST_AGAIN) {
+            poll(NULL, 0, AGAIN_MS);
+        }
+    }
+    return rv;
+}
+
 /* This process is the host now: by the id, which may yet have to be sent again by whoever made it. */
 static int wait_here(struct dfile *f, const struct vid *id, uint64_t until)
 {

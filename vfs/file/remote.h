@@ -37,6 +37,9 @@ bool remote_turn_keep(struct dfile *f, bool sure);
 /* As replicator.confirm_read. */
 int remote_confirm(struct dfile *f, int level, uint32_t wait_ms, struct err *e);
 
+/* As replicator.confirm_unchanged, for the file's snapshot. Only the host of that snapshot is asked. */
+int remote_confirm_unchanged(struct dfile *f, uint32_t wait_ms, struct err *e);
+
 /* Wait until the version of this seq in the file's store, whose id is `id` (none: not known), is agreed. As
  * store_wait_agreed. */
 int remote_wait_agreed(struct dfile *f, uint64_t seq, const struct vid *id, uint32_t timeout_ms);

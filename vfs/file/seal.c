@@ -299,6 +299,9 @@ int file_commit(struct dfile *f)
         return file_refuse(f, DUST_VOID,
             "the host process that this transaction started under has exited: roll back and retry");
     }
+    if (waiting_has_lost(f, &e)) { /* it would take the place of whoever has the lock now */
+        return file_fail(f, &e, true);
+    }
     if (f->torn) { /* only after an error of the disk does SQLite undo by itself what the statement had done */
         return file_refuse(f, DUST_VOID,
             "a statement in this transaction stopped partway because a page could not be read: roll back and retry");

@@ -53,7 +53,7 @@ int speculation_wait(struct dfile *f, bool whole_snapshot)
     struct speculation *s = &f->speculation;
     int rv;
 
-    if (BUG(ROW) || (f->writing && (s->in_write || f->options.speculative_reads))) {
+    if (BUG(ROW) || f->upgrade.is_comparing || (f->writing && (s->in_write || f->options.speculative_reads))) {
         return DUST_OK;
     }
     if (whole_snapshot && (f->snap.seq == 0 || f->snap_ahead)) {

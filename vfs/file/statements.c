@@ -18,6 +18,16 @@ bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
     return is_running(lib->api, conn, false);
 }
 
+bool statements_sql_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    for (sqlite3_stmt *s = lib->api->next_stmt(conn, NULL); s != NULL; s = lib->api->next_stmt(conn, s)) {
+        if (lib->api->stmt_busy(s) && lib->api->sql(s) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
 {
     return is_running(lib->api, conn, true);

@@ -11,6 +11,9 @@
 
 bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
+/* The same without open BLOBs, which are statements without SQL text. */
+bool statements_sql_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
+
 /* A query returns rows and writes nothing. */
 bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 

@@ -237,6 +237,7 @@ struct errand {
     uint32_t number;
     int level;
     uint32_t freshness_ms, wait_ms;
+    uint64_t unchanged_seq, grant; /* see replicator.confirm_unchanged; 0: it is a read */
     size_t n;
     uint8_t body[];
 };
@@ -256,7 +257,8 @@ static void run_confirm(struct crew_job *job)
     struct errand *a = (struct errand *)job;
     struct replicator *rep = &a->g->s->db->rep;
     struct err e = {0};
-    int rv = rep->confirm_read(rep->ctx, a->level, a->freshness_ms, a->wait_ms, &e);
+    int rv = a->unchanged_seq != 0 ? rep->confirm_unchanged(rep->ctx, a->unchanged_seq, a->grant, a->wait_ms, &e)
+                                   : rep->confirm_read(rep->ctx, a->level, a->freshness_ms, a->wait_ms, &e);
 
     atomic_store(&a->g->calling, false);
     guest_reply(a->g, a->number, rv, e.text);
@@ -302,6 +304,7 @@ static bool confirm(struct guest *g, const struct link_msg *m)
     struct errand *a = calloc(1, sizeof *a);
     uint32_t level = (uint32_t)unpack_uint(&k, 4), fresh = (uint32_t)unpack_uint(&k, 4);
     uint32_t wait_ms = (uint32_t)unpack_uint(&k, 4);
+    uint64_t unchanged_seq = k.left != 0 ? unpack_uint(&k, 8) : 0;
 
     if (k.bad || k.left != 0 || level > CONSISTENCY_LINEARIZABLE || wait_ms > LINK_WAIT_MAX_MS) {
         free(a);
@@ -311,6 +314,11 @@ static bool confirm(struct guest *g, const struct link_msg *m)
         a->level = (int)level;
         a->freshness_ms = fresh;
         a->wait_ms = wait_ms;
+        a->unchanged_seq = unchanged_seq;
+        a->grant = unchanged_seq != 0 ? turn_grant_of(&g->s->db->turn, &g->ticket) : 0;
+        if (a->grant != 0) {
+            store_set_turn_of(g->s->db->store, 0, 0); /* as in guest_drop_turn */
+        }
     }
     return send_out(g, a, m->number, run_confirm);
 }

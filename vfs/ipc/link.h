@@ -16,6 +16,7 @@
  *                                                        ▶ DONE     code 4, seq 8, pages 4, after 8, text
  *     ABANDON   the outcome of a COMMIT                    no answer
  *     CONFIRM   level 4, freshness_ms 4, wait_ms 4       ▶ REPLY
+ *               … and seq 8, for a transaction that has changed nothing; it ends the turn (lock_info_is_served)
  *     AGREED    seq 8, wait_ms 4, id 16                  ▶ REPLY    (seq 0: the version of this id, maybe yet to come)
  *     DAMAGE    page 4, where 1 (0: app.db, 1: pages)      no answer
  *     CALL      a function or table: call.h of ext/      ▶ ROWS, any number of them; or REPLY

@@ -166,6 +166,7 @@ static void accept_one(struct service *s, int fd)
         guest_unref(g);
         return;
     }
+    g->ticket.process = g->pid != 0 ? g->pid : -1; /* 0: it is in another PID namespace */
     pthread_mutex_lock(&s->mutex);
     g->next = s->first;
     s->first = g;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "vfs/ipc/attachment.h"
+#include "vfs/store/lock_info.h"
 
 /* What the previous host process left in its page store. */
 struct previous_host {
@@ -63,6 +64,7 @@ int database_host(struct database *db, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    lock_info_init(db->store, db->options.turn_timeout_ms, db->options.lock_timeout_ms);
     reserve_write_lock(db, &previous);
     if (db->attachment == NULL) {
         db->bound = store_ref(db->store);

@@ -6,7 +6,9 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "vfs/store/conflicts.h"
 #include "vfs/store/locals.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/store/store.h"
 #include "vfs/util/racy.h"
 #include "vfs/util/region.h"
@@ -61,11 +63,17 @@ struct store_head {
     _Atomic uint32_t any_page_size; /* see store_any_page_size; a host of an older release leaves it 0 */
     _Atomic uint32_t records_times; /* see commit_time.h; likewise */
     _Atomic uint64_t newest_time_us;
+    struct lock_info lock; /* likewise */
 };
 
 struct store_readers {
     _Atomic uint32_t n_slots; /* slots at or above this have never been used */
+    _Alignas(64) struct lock_statement statement;
+    _Alignas(64) struct conflict conflicts[CONFLICT_PLACES];
 };
+
+_Static_assert(sizeof(struct store_head) <= READERS_AT && sizeof(struct store_readers) <= SLOTS_AT - READERS_AT,
+    "each has one page");
 
 /* In a slot's seq: nothing is held, but the host may put a snapshot there, in the place of just this number. */
 #define SLOT_OFFERED ((uint64_t)1 << 63)
@@ -122,6 +130,7 @@ struct store {
     struct version *oldest, *newest; /* above the base */
     uint64_t n_versions;             /* of these */
     struct version *agreed;          /* NULL: the base */
+    _Atomic uint64_t newest_foreign; /* see store_newest_foreign */
     struct head_info base;
     struct vid next;                /* see store_told */
     uint64_t backlog_from;          /* seq of the last fold's target */

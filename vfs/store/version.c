@@ -244,6 +244,7 @@ int store_agree(struct store *s, const struct vid *id, const struct vid *parent,
     pthread_mutex_lock(&s->mutex);
     *voided = oldest_speculative(s);
     if (*voided != NULL && vid_equal(&(*voided)->id, id)) {
+        atomic_store(&s->newest_foreign, (*voided)->seq);
         publish(s, *voided, index);
         pthread_mutex_unlock(&s->mutex);
         *voided = NULL;
@@ -254,6 +255,7 @@ int store_agree(struct store *s, const struct vid *id, const struct vid *parent,
         make_void(s, *voided);
     }
     stage(s, v, nodes, n);
+    atomic_store(&s->newest_foreign, v->seq);
     publish(s, v, index);
     pthread_mutex_unlock(&s->mutex);
     return DUST_OK;
@@ -302,6 +304,7 @@ void store_rebase(struct store *s, const struct head_info *head)
     gen_open(s);
     s->base = *head;
     s->base.seq = new_seq(s);
+    atomic_store(&s->newest_foreign, s->base.seq);
     atomic_store(&s->head->base_n_pages, head->n_pages);
     atomic_store(&s->head->base, s->base.seq);
     atomic_store(&s->head->head, s->base.seq);
@@ -377,6 +380,11 @@ uint64_t store_seq_of(struct store *s, const struct vid *id)
     }
     pthread_mutex_unlock(&s->mutex);
     return seq;
+}
+
+uint64_t store_newest_foreign(const struct store *s)
+{
+    return atomic_load(&s->newest_foreign);
 }
 
 struct version *store_oldest_speculative(struct store *s)

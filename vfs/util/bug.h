@@ -10,6 +10,7 @@
 #define BUG_RESEND 5 /* what is sent again gets a new id */
 #define BUG_ROW 6    /* a query does not wait for the uncommitted pages that its transaction has read */
 #define BUG_GUARD 7  /* programs are not kept away from a database that is being restored */
+#define BUG_UPGRADE 8 /* transactions=auto does not compare the pages that a transaction has read */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0

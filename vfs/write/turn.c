@@ -1,6 +1,7 @@
 #include "vfs/write/turn.h"
 
 #include <stddef.h>
+#include <unistd.h>
 
 #include "vfs/util/clock.h"
 #include "vfs/util/err.h"
@@ -84,6 +85,12 @@ static void score_arrival(struct turn *t, uint64_t now_us)
     }
 }
 
+static void note_wanted(struct turn *t, uint64_t now_ms)
+{
+    t->held.is_wanted = true;
+    t->held.wanted_since_ms = t->held.wanted_since_ms != 0 ? t->held.wanted_since_ms : now_ms;
+}
+
 static void enqueue(struct turn *t, struct ticket *k)
 {
     k->next = NULL;
@@ -98,6 +105,7 @@ static void enqueue(struct turn *t, struct ticket *k)
     k->state = TICKET_WAITING;
     k->asked_us = clock_us();
     score_arrival(t, k->asked_us);
+    note_wanted(t, k->asked_us / 1000);
 }
 
 static void dequeue(struct turn *t, struct ticket *k)
@@ -130,6 +138,8 @@ static void grant_next(struct turn *t)
     k->granted_ms = now_us / 1000;
     t->holder = k;
     t->grants++;
+    t->held = (struct turn_holder){.grant = t->grants, .process = k->process, .since_ms = k->granted_ms,
+        .wanted_since_ms = t->first != NULL ? k->granted_ms : 0};
     if (t->waits != NULL) {
         times_add(t->waits, now_us - k->asked_us);
     }
@@ -156,13 +166,27 @@ static void turn_away(struct turn *t, int code)
     }
 }
 
+/* When the holder loses the turn to one who waits. */
+static uint64_t lost_at_ms(const struct turn *t)
+{
+    uint64_t idle = t->holder->granted_ms + t->holder->lease_ms, total = t->held.wanted_since_ms + t->lock_timeout_ms;
+
+    return t->lock_timeout_ms != 0 && t->held.wanted_since_ms != 0 && total < idle ? total : idle;
+}
+
 static bool expired(const struct turn *t)
 {
-    return t->holder != NULL && clock_ms() - t->holder->granted_ms >= t->holder->lease_ms;
+    return t->holder != NULL && clock_ms() >= lost_at_ms(t);
 }
 
 static void take_away(struct turn *t)
 {
+    if (t->holder->lease_ms == t->timeout_ms) { /* one with a shorter lease has not begun to use it */
+        t->loser = t->held;
+        if (t->lost != NULL) {
+            t->lost(t->ctx, lost_at_ms(t) == t->holder->granted_ms + t->holder->lease_ms);
+        }
+    }
     t->holder->state = TICKET_LOST;
     t->holder = NULL;
     grant_next(t);
@@ -184,6 +208,9 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
     }
     gate_until = k->asked_us / 1000 + TURN_GATE_GRACE_MS; /* from when it queued up, in whichever call */
     grant_next(t);
+    if (timeout_ms == 0 && t->holder != k && expired(t)) { /* the loop below would give up first */
+        take_away(t);
+    }
     tell = k->state != TICKET_GRANTED && !t->open;
     if (tell) {
         unlock(t);
@@ -215,7 +242,7 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
             break;
         }
         if (t->holder != NULL) {
-            uint64_t lost = t->holder->granted_ms + t->holder->lease_ms;
+            uint64_t lost = lost_at_ms(t);
 
             if (now >= lost) {
                 take_away(t);
@@ -265,6 +292,9 @@ void turn_ask(struct turn *t, struct ticket *k, uint32_t lease_ms)
             enqueue(t, k);
         }
         grant_next(t);
+        if (t->holder != k && expired(t)) {
+            take_away(t);
+        }
         tell = k->state != TICKET_GRANTED && !t->open;
     }
     unlock(t);
@@ -318,6 +348,31 @@ void turn_drop(struct turn *t, struct ticket *k)
 void turn_pass(struct turn *t, struct ticket *k)
 {
     give_up_and_tell(t, k, false);
+}
+
+uint64_t turn_grant_of(struct turn *t, const struct ticket *k)
+{
+    uint64_t grant;
+
+    pthread_mutex_lock(&t->mutex);
+    grant = t->holder == k ? t->grants : 0;
+    unlock(t);
+    return grant;
+}
+
+void turn_pass_grant(struct turn *t, uint64_t grant)
+{
+    bool tell = false;
+
+    pthread_mutex_lock(&t->mutex);
+    if (t->holder != NULL && t->grants == grant) {
+        t->writes++; /* it was used as it was meant to be */
+        tell = give_up(t, t->holder, false);
+    }
+    unlock(t);
+    if (tell) {
+        t->notify(t->ctx);
+    }
 }
 
 bool turn_held(struct turn *t, struct ticket *k)
@@ -465,11 +520,39 @@ void turn_state(struct turn *t, unsigned *waiting, bool *held)
     unlock(t);
 }
 
+static struct turn_holder with_process(struct turn_holder h)
+{
+    h.process = h.process == 0 && h.grant != 0 ? getpid() : h.process;
+    return h;
+}
+
+void turn_holders(struct turn *t, struct turn_holder *holder, struct turn_holder *loser)
+{
+    pthread_mutex_lock(&t->mutex);
+    *holder = with_process(t->holder != NULL ? t->held : (struct turn_holder){0});
+    *loser = with_process(t->loser);
+    t->held.is_wanted = t->first != NULL;
+    unlock(t);
+}
+
+struct turn_holder turn_holder(struct turn *t)
+{
+    struct turn_holder holder;
+
+    pthread_mutex_lock(&t->mutex);
+    holder = with_process(t->holder != NULL ? t->held : (struct turn_holder){0});
+    unlock(t);
+    return holder;
+}
+
 void turn_expire(struct turn *t, bool contested)
 {
     bool tell = false;
 
     pthread_mutex_lock(&t->mutex);
+    if (contested && t->holder != NULL) {
+        note_wanted(t, clock_ms());
+    }
     if (expired(t) && (contested || t->first != NULL)) {
         take_away(t);
         tell = t->holder == NULL;

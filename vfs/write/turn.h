@@ -39,9 +39,19 @@ struct ticket {
     uint64_t asked_us;   /* when it queued up */
     uint64_t granted_ms; /* when */
     uint64_t lease_ms;   /* how long it may be held while others wait */
+    long process;        /* of a client process's ticket; 0: it is this process's */
     /* For a ticket that is queued by turn_ask, set before: called instead of waking whoever waits. Granted (DUST_OK), or
      * refused, with a code of turn_take's. With the turn's mutex held: it may do nothing but pass the news on. */
     void (*told)(struct ticket *k, int code);
+};
+
+/* One grant of the turn. */
+struct turn_holder {
+    uint64_t grant; /* its number; 0: there is none */
+    long process;
+    uint64_t since_ms;
+    uint64_t wanted_since_ms; /* when somebody first waited for it; 0: nobody has */
+    bool is_wanted;           /* somebody has waited since turn_holders was last called */
 };
 
 struct turn {
@@ -53,6 +63,10 @@ struct turn {
     bool closing;
     int refusing; /* not 0: the code that everybody gets who asks */
     uint32_t timeout_ms; /* after which a holder loses it to one who waits */
+    uint32_t lock_timeout_ms; /* … and one that is not idle, counted from when the first began to wait; 0: never */
+    struct turn_holder held;  /* while there is a holder */
+    struct turn_holder loser; /* the last one that lost it to one of these two limits */
+    void (*lost)(void *ctx, bool was_idle); /* called then, with the mutex held; may be NULL */
     const void *call;     /* who has been told, and is to be woken when the mutex is free */
     struct times *waits;  /* how long they waited for it; NULL: nobody wants to know */
     /* Called without the mutex held, from any thread: the number of waiters or the holder has changed in a way that
@@ -101,6 +115,11 @@ void turn_drop(struct turn *t, struct ticket *k);
 /* Give the turn to the next. Harmless if the ticket does not hold it (any more). */
 void turn_pass(struct turn *t, struct ticket *k);
 
+/* The number of the grant that the ticket holds, or 0. With it, another thread can pass the lock on without the ticket,
+ * and does nothing if it comes too late. */
+uint64_t turn_grant_of(struct turn *t, const struct ticket *k);
+void turn_pass_grant(struct turn *t, uint64_t grant);
+
 /* Is it still this ticket's turn? */
 bool turn_held(struct turn *t, struct ticket *k);
 
@@ -135,6 +154,12 @@ unsigned turn_queued(struct turn *t);
 
 /* How many wait, and does anybody hold it. */
 void turn_state(struct turn *t, unsigned *waiting, bool *held);
+
+/* The present holder, and the last one that has lost the turn to a time limit. For the gate's owner. */
+void turn_holders(struct turn *t, struct turn_holder *holder, struct turn_holder *loser);
+
+/* The present holder alone, for anybody. */
+struct turn_holder turn_holder(struct turn *t);
 
 /* Take the turn away from a holder that had it longer than its lease, if others (here, or `contested` elsewhere)
  * want it. Called on a timer tick by the gate's owner. */

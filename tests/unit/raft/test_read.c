@@ -51,7 +51,7 @@ static void test_a_round_begun_again_without_memory(void **state)
         read_index_run(n, &c->job);
     }
     n->read_index->in_round = n->read_index->waiting;
-    n->read_index->waiting = (struct requesters){0};
+    n->read_index->waiting = (struct readers){0};
     n->read_index->term = 1;
     left = 2;
     read_index_poll(n);

@@ -18,6 +18,7 @@
 
 #include "vfs/file/file.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 
 enum mode { AGREE, SAY_VOID, SILENT, LATER };
@@ -81,6 +82,15 @@ static int confirm_read(void *ctx, int consistency, uint32_t freshness_ms, uint3
     (void)freshness_ms;
     (void)timeout_ms;
     return cut_off && consistency == CONSISTENCY_LINEARIZABLE ? err_set(e, DUST_BUSY, "nobody answers") : DUST_OK;
+}
+
+static int confirm_unchanged(void *ctx, uint64_t seq, uint64_t grant, uint32_t timeout_ms, struct err *e)
+{
+    struct head_info head;
+
+    (void)grant;
+    store_head(db->store, &head);
+    return head.seq != seq ? DUST_STALE : confirm_read(ctx, CONSISTENCY_LINEARIZABLE, 0, timeout_ms, e);
 }
 
 static void turn_changed(void *ctx)
@@ -230,7 +240,8 @@ static int set_up(void **state)
         print_error("%s\n", e.text);
         return -1;
     }
-    db->rep = (struct replicator){.submit = submit, .confirm_read = confirm_read, .turn_changed = turn_changed};
+    db->rep = (struct replicator){.submit = submit, .confirm_read = confirm_read,
+        .confirm_unchanged = confirm_unchanged, .turn_changed = turn_changed};
     db->caught_up = true;
     turn_open(&db->turn);
     mode = AGREE;
@@ -350,7 +361,8 @@ static void test_a_long_transaction_keeps_the_turn(void **state)
     uint64_t begun = clock_ms();
 
     (void)state;
-    db->turn.timeout_ms = db->options.turn_timeout_ms = 1000;
+    db->turn.timeout_ms = 1000;
+    lock_info_init(db->store, 1000, 0);
     assert_int_equal(run(a, "PRAGMA cache_size=1; BEGIN IMMEDIATE"), SQLITE_OK);
     while (clock_ms() - begun < 2500) {
         assert_int_equal(run(a, "INSERT INTO t VALUES(zeroblob(50000))"), SQLITE_OK);

@@ -1,0 +1,511 @@
+/* With transactions=auto, a deferred transaction that has read an older snapshot goes on to write if nothing that it
+ * has read has changed. It is then the same as one that began at the head, so writes stay serializable.
+ *
+ * After each query the file is parked (vfs/file/upgrade.h): the hook runs COMMIT, and then the program's BEGIN and
+ * savepoints again. What was read between two parkings is a *step*. At the first write a step holds if its pages are
+ * the same at the head, or if it is one query that gives the same rows there (rerun.h).
+ *
+ *   none ──BEGIN, SAVEPOINT──▶ reading ──a write, and every step holds──▶ fixed, on the head
+ *   reading ──a write, and a step does not hold──▶ fixed: the write fails with SQLITE_BUSY_SNAPSHOT
+ *   reading ──a query after which writes were lately refused (vfs/store/conflicts.h)──▶ fixed, with the write lock
+ *   reading ──a limit, or a read that cannot be followed──▶ fixed: as with transactions=deferred
+ *   reading ──the hook's BEGIN fails──▶ lost: it is begun again, and refuses everything
+ *   any ──the program's transaction ends──▶ none
+ *
+ * A read cannot be followed if it is a PRAGMA, uses another database of the connection, or runs statements of its own.
+ * FTS5 does that, and keeps what it has read in a cache of its own.
+ *
+ * Invariants
+ *   - Between its statements the program sees its transaction, its savepoints and one snapshot.
+ *   - A query never fails because of this mode: if it cannot have the write lock or move, it reads where it is.
+ *   - In any doubt the transaction stays on its snapshot.
+ *
+ * Failure cases
+ *   - The authorizer refuses COMMIT or BEGIN, or there is no memory: they are prepared before anything is run.
+ *   - Rows differ when a query is run again. SQLite has then begun to read the head and cannot go back, so every further
+ *     read and write is refused until the transaction ends.
+ *   - A query fails because the schema has changed, and SQLite runs it again unseen: the file is not parked in between,
+ *     and only the pages of that step count. */
+#include "ext/conn/auto_mode.h"
+
+#include <sqlite3ext.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <xxhash.h>
+
+#include "ext/conn/rerun.h"
+#include "ext/util/pragma.h"
+#include "ext/util/target.h"
+#include "vfs/store/conflicts.h"
+
+#define STEPS_MAX 32u
+#define QUERIES_MAX 64u
+#define CONTROLS_MAX 16u
+#define BEGIN_TRIES 3
+#define SQLITE_NEEDED 3039000 /* for sqlite3_db_name */
+
+enum phase { PHASE_NONE, PHASE_READING, PHASE_FIXED, PHASE_LOST };
+
+struct step {
+    uint32_t pages_end; /* in upgrade.pages */
+    uint32_t query;     /* the hash of its first one */
+    unsigned n_queries;
+    struct rerun rerun;
+};
+
+struct reads {
+    enum phase phase;
+    char *controls[CONTROLS_MAX]; /* the statement that began the transaction, and those on savepoints since */
+    unsigned n_controls;
+    struct step steps[STEPS_MAX + 1]; /* the last one in use is not parked yet */
+    unsigned n_parked, n_queries;
+    sqlite3_stmt *running; /* the query whose rows are being recorded */
+    sqlite3_stmt *newest;  /* the query that began last, */
+    uint32_t newest_from;  /* and upgrade.n_reads at that time */
+    uint32_t suspect;      /* the query that has fixed the transaction, or whose step did not hold; 0: none */
+    bool has_written, was_refused;
+    bool may_defer_keys; /* the connection has used PRAGMA defer_foreign_keys; outlasts the transaction */
+};
+
+static bool begins_with_word(const char *sql, const char *word)
+{
+    struct token first = first_token(&sql);
+
+    return first.n == strlen(word) && strncasecmp(first.at, word, first.n) == 0;
+}
+
+static int run(struct conn *c, const char *sql)
+{
+    int rc;
+
+    c->inside = c->files->upgrade.is_announced = true;
+    rc = c->lib->api->exec(c->db, sql, NULL, NULL, NULL);
+    c->inside = false;
+    return rc;
+}
+
+static void fix(struct conn *c, uint32_t suspect)
+{
+    struct reads *r = c->reads;
+
+    if (r->phase == PHASE_READING) {
+        r->phase = PHASE_FIXED;
+        r->suspect = suspect;
+        r->running = NULL;
+        c->files->upgrade.is_recording = false;
+        conn_trace_rows(c, false);
+    }
+}
+
+static void fix_at_this_step(struct conn *c)
+{
+    fix(c, c->reads->steps[c->reads->n_parked].query);
+}
+
+/* ---- the transaction ---- */
+
+static void add_control(struct conn *c, const char *sql)
+{
+    struct reads *r = c->reads;
+    char *copy = r->n_controls < CONTROLS_MAX ? strdup(sql) : NULL;
+
+    if (copy != NULL) {
+        r->controls[r->n_controls++] = copy;
+    } else {
+        fix_at_this_step(c);
+    }
+}
+
+static void begin(struct conn *c, const char *sql)
+{
+    const struct dfile *f = c->files;
+    sqlite3_file *main_file = NULL;
+
+    if (!f->options.automatic || f->options.read_only || f->options.query_only || f->next != NULL || f->forked ||
+        f->snap.seq != 0 || c->lib->api->libversion_number() < SQLITE_NEEDED ||
+        c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&main_file) != SQLITE_OK ||
+        file_of(main_file) != f) {
+        return;
+    }
+    c->reads->phase = PHASE_READING;
+    add_control(c, sql);
+}
+
+static void forget_steps(struct conn *c)
+{
+    struct reads *r = c->reads;
+
+    for (unsigned i = 0; i <= r->n_parked; i++) {
+        rerun_forget(c->lib, &r->steps[i].rerun);
+        r->steps[i] = (struct step){.query = 0};
+    }
+    r->n_parked = 0;
+    r->running = NULL;
+}
+
+static void forget(struct conn *c)
+{
+    struct reads *r = c->reads;
+
+    forget_steps(c);
+    while (r->n_controls > 0) {
+        free(r->controls[--r->n_controls]);
+    }
+    r->phase = PHASE_NONE;
+    r->n_queries = r->suspect = 0;
+    r->has_written = r->was_refused = false;
+}
+
+static void learn(const struct reads *r, struct store *store)
+{
+    if (r->was_refused) {
+        conflicts_note(store, r->suspect != 0 ? r->suspect : r->steps[0].query, CONFLICT_REFUSED);
+        return;
+    }
+    for (unsigned i = 0; i <= r->n_parked; i++) {
+        if (r->steps[i].query != 0) {
+            conflicts_note(store, r->steps[i].query, r->has_written ? CONFLICT_WROTE : CONFLICT_ONLY_READ);
+        }
+    }
+}
+
+static void end(struct conn *c)
+{
+    struct dfile *f = c->files;
+
+    if (f->store != NULL && !f->forked) {
+        learn(c->reads, f->store);
+    }
+    fix(c, 0);
+    forget(c);
+    for (; f != NULL; f = f->next) {
+        upgrade_end(f);
+    }
+}
+
+/* ---- parking ---- */
+
+struct parking {
+    struct conn *c;
+    sqlite3_stmt *commit, *controls[CONTROLS_MAX];
+};
+
+static bool step_to_end(const sqlite3_api_routines *api, sqlite3_stmt *stmt)
+{
+    int rc = api->step(stmt);
+
+    api->reset(stmt);
+    return rc == SQLITE_DONE;
+}
+
+/* An interrupt can hit any statement, so each is tried again. One that failed for the program fails here too. */
+static void commit_and_begin(void *ctx)
+{
+    struct parking *p = ctx;
+    const sqlite3_api_routines *api = p->c->lib->api;
+    struct reads *r = p->c->reads;
+    bool is_whole = true;
+
+    if (!step_to_end(api, p->commit) || api->get_autocommit(p->c->db) == 0) {
+        return;
+    }
+    for (unsigned i = 0; i < r->n_controls && is_whole; i++) {
+        is_whole = false;
+        for (int tries = 0; tries < BEGIN_TRIES && !is_whole; tries++) {
+            is_whole = step_to_end(api, p->controls[i]) || api->errcode(p->c->db) == SQLITE_ERROR;
+        }
+    }
+    if (!is_whole || api->get_autocommit(p->c->db) != 0) {
+        fix(p->c, 0);
+        r->phase = PHASE_LOST;
+        p->c->files->upgrade.is_refused = true;
+    }
+}
+
+/* COMMIT would end the transactions on the other databases, and would clear defer_foreign_keys. */
+static bool may_commit(struct conn *c)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    const char *name;
+
+    for (int i = 1; (name = api->db_name(c->db, i)) != NULL; i++) {
+        if (api->txn_state(c->db, name) > SQLITE_TXN_NONE) {
+            return false;
+        }
+    }
+    return !c->reads->may_defer_keys || pragma_int(c->lib, c->db, "PRAGMA defer_foreign_keys") == 0;
+}
+
+static void park(struct conn *c, sqlite3_stmt *ended)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    struct reads *r = c->reads;
+    struct parking p = {.c = c};
+    bool is_ready;
+
+    c->inside = true;
+    is_ready =
+        r->n_parked < STEPS_MAX && may_commit(c) && api->prepare_v2(c->db, "COMMIT", -1, &p.commit, NULL) == SQLITE_OK;
+    for (unsigned i = 0; i < r->n_controls && is_ready; i++) {
+        is_ready = api->prepare_v2(c->db, r->controls[i], -1, &p.controls[i], NULL) == SQLITE_OK;
+    }
+    if (is_ready && api->stmt_busy(ended)) {
+        api->reset(ended); /* the program is resetting or finalizing it */
+    }
+    if (!is_ready) {
+        fix_at_this_step(c);
+    } else if (upgrade_park(c->files, commit_and_begin, &p)) {
+        r->steps[r->n_parked++].pages_end = c->files->upgrade.n_pages;
+    }
+    api->finalize(p.commit);
+    for (unsigned i = 0; i < r->n_controls; i++) {
+        api->finalize(p.controls[i]);
+    }
+    c->inside = false;
+}
+
+/* A query that has read only page 1 may have failed because the schema has changed. Resetting a statement that stands on an
+ * error would erase that error. */
+static bool is_parkable(struct conn *c, sqlite3_stmt *ended)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    const struct reads *r = c->reads;
+    const struct dfile *f = c->files;
+
+    return f->lock == SQLITE_LOCK_SHARED && !f->has_turn && !f->forked && api->column_count(ended) > 0 &&
+           (ended != r->newest || f->upgrade.n_reads != r->newest_from) &&
+           (!api->stmt_busy(ended) || api->data_count(ended) > 0);
+}
+
+/* ---- the program's statements ---- */
+
+static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
+{
+    struct reads *r = c->reads;
+    struct dfile *f = c->files;
+    uint32_t query = (uint32_t)XXH3_64bits(sql, strlen(sql)) | 1U << 31;
+    struct step *step;
+
+    if (f->snap.seq == 0) { /* earlier queries have read no table */
+        forget_steps(c);
+        upgrade_record(f);
+        conn_trace_rows(c, true);
+    }
+    r->newest = stmt;
+    r->newest_from = f->upgrade.n_reads;
+    step = &r->steps[r->n_parked];
+    step->query = step->query != 0 ? step->query : query;
+    if (!f->upgrade.is_recording || ++r->n_queries > QUERIES_MAX || begins_with_word(sql, "PRAGMA")) {
+        fix_at_this_step(c);
+        return;
+    }
+    rerun_forget(c->lib, &step->rerun);
+    r->running = NULL;
+    if (step->n_queries++ == 0 && f->lock == SQLITE_LOCK_NONE) {
+        rerun_begin(c->lib, &step->rerun, stmt);
+        r->running = stmt;
+    }
+    f->upgrade.locks_early = f->lock == SQLITE_LOCK_NONE && f->store != NULL && conflicts_expected(f->store, query);
+}
+
+static void begin_command(struct conn *c, const char *sql)
+{
+    if (is_commit(sql) || is_rollback(sql) || begins_with_word(sql, "BEGIN")) {
+        return;
+    }
+    if (begins_with_word(sql, "SAVEPOINT") || begins_with_word(sql, "RELEASE") || begins_with_word(sql, "ROLLBACK")) {
+        add_control(c, sql);
+    } else if (c->files->snap.seq != 0) {
+        fix_at_this_step(c);
+    }
+}
+
+void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    bool reads_only = api->stmt_readonly(stmt), is_outside = api->get_autocommit(c->db) != 0;
+    struct reads *r = c->reads = c->reads != NULL ? c->reads : calloc(1, sizeof *c->reads);
+
+    if (r == NULL) {
+        return;
+    }
+    for (struct dfile *f = c->files; f != NULL; f = f->next) {
+        f->upgrade.is_announced = true;
+    }
+    r->may_defer_keys =
+        r->may_defer_keys || (may_begin_with(sql, 'P') && strcasestr(sql, "defer_foreign_keys") != NULL);
+    if (r->phase == PHASE_LOST && is_outside) {
+        run(c, "BEGIN"); /* otherwise the statements would commit one by one */
+    } else if (r->phase != PHASE_NONE && is_outside) {
+        end(c); /* SQLite has rolled back, outside any statement */
+    }
+    if (r->phase == PHASE_NONE && is_outside && reads_only && api->column_count(stmt) == 0 &&
+        (begins_with_word(sql, "BEGIN") || begins_with_word(sql, "SAVEPOINT"))) {
+        begin(c, sql);
+    } else if (r->phase == PHASE_READING && c->files->next != NULL) {
+        fix(c, 0);
+    } else if (r->phase == PHASE_READING && reads_only && api->column_count(stmt) > 0) {
+        begin_query(c, stmt, sql);
+    } else if (r->phase == PHASE_READING && reads_only) {
+        begin_command(c, sql);
+    }
+}
+
+void auto_mode_nested(struct conn *c)
+{
+    if (c->reads != NULL) {
+        fix_at_this_step(c);
+    }
+}
+
+/* Opening a BLOB looks like a statement with one row. The BLOB's page may be in SQLite's cache already. */
+void auto_mode_row(struct conn *c, sqlite3_stmt *stmt)
+{
+    struct reads *r = c->reads;
+
+    if (r != NULL && stmt == r->running) {
+        rerun_row(c->lib, &r->steps[r->n_parked].rerun, stmt);
+    } else if (r != NULL) {
+        rerun_forget(c->lib, &r->steps[r->n_parked].rerun);
+    }
+}
+
+void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
+{
+    struct reads *r = c->reads;
+    const char *sql;
+
+    if (r == NULL || r->phase == PHASE_NONE) {
+        return;
+    }
+    c->files->upgrade.is_announced = c->files->upgrade.locks_early = false;
+    if (c->lib->api->get_autocommit(c->db) != 0) {
+        sql = c->lib->api->sql(stmt);
+        if (r->phase != PHASE_LOST || (sql != NULL && (is_commit(sql) || is_rollback(sql)))) {
+            end(c);
+        }
+    } else if (r->phase == PHASE_READING) {
+        if (stmt == r->running) {
+            rerun_end(c->lib, &r->steps[r->n_parked].rerun, stmt);
+        } else if (c->lib->api->column_count(stmt) > 0) {
+            rerun_forget(c->lib, &r->steps[r->n_parked].rerun);
+        }
+        r->running = NULL;
+        if (is_parkable(c, stmt)) {
+            park(c, stmt);
+        }
+    }
+}
+
+/* ---- moving ---- */
+
+/* Compares the pages of each step. One that differs gets a statement in `again`, if that is given. False: a step does not
+ * hold, and is the suspect. */
+static bool compare_pages(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
+{
+    struct reads *r = c->reads;
+    uint32_t from = 0;
+
+    for (unsigned i = 0; i < r->n_parked; from = r->steps[i++].pages_end) {
+        if (!upgrade_pages_hold(c->files, from, r->steps[i].pages_end) &&
+            (again == NULL || (again[i] = rerun_prepare(c->lib, c->db, &r->steps[i].rerun)) == NULL)) {
+            r->suspect = r->steps[i].query;
+            return false;
+        }
+    }
+    return upgrade_pages_hold(c->files, from, c->files->upgrade.n_pages);
+}
+
+static bool compare_rows(struct conn *c, sqlite3_stmt *again[STEPS_MAX])
+{
+    struct reads *r = c->reads;
+    bool holds = true;
+
+    c->files->upgrade.is_comparing = true;
+    for (unsigned i = 0; i < r->n_parked && holds; i++) {
+        holds = again[i] == NULL || rerun_gives_same_rows(c->lib, &r->steps[i].rerun, again[i]);
+        r->suspect = holds ? r->suspect : r->steps[i].query;
+    }
+    c->files->upgrade.is_comparing = false;
+    return holds;
+}
+
+/* Returns whether the transaction is on the head now. */
+static bool move(struct conn *c, bool may_compare_rows)
+{
+    sqlite3_stmt *again[STEPS_MAX] = {NULL};
+    struct dfile *f = c->files;
+    bool has_moved;
+
+    if (!upgrade_try(f)) {
+        return false;
+    }
+    c->inside = true;
+    has_moved = compare_pages(c, may_compare_rows ? again : NULL);
+    if (has_moved) {
+        upgrade_accept(f);
+        f->upgrade.is_refused = !compare_rows(c, again);
+    } else {
+        upgrade_cancel(f);
+    }
+    for (unsigned i = 0; i < STEPS_MAX; i++) {
+        c->lib->api->finalize(again[i]);
+    }
+    c->inside = false;
+    if (f->upgrade.is_refused) {
+        c->lib->api->db_release_memory(c->db);
+    }
+    return has_moved;
+}
+
+void auto_mode_locked_early(struct conn *c)
+{
+    struct dfile *f = c->files;
+
+    if (!f->upgrade.locks_early) {
+        return;
+    }
+    if (f->has_turn && (!upgrade_is_parked(f) || move(c, false))) {
+        fix_at_this_step(c);
+    } else {
+        f->upgrade.locks_early = false;
+        c->reads->suspect = 0;
+        file_return_turn(f);
+    }
+}
+
+static bool is_stale(struct dfile *f)
+{
+    struct head_info head;
+
+    if (f->snap.seq == 0 || f->forked) {
+        return false;
+    }
+    store_head(f->store, &head);
+    return head.seq != f->snap.seq;
+}
+
+void auto_mode_before_write(struct conn *c)
+{
+    struct reads *r = c->reads;
+    struct dfile *f = c->files;
+
+    if (r == NULL || r->phase == PHASE_NONE || r->has_written) {
+        return;
+    }
+    if (upgrade_is_parked(f) && !(r->phase == PHASE_READING && move(c, true))) {
+        run(c, "PRAGMA main.schema_version"); /* without a transaction SQLite would wait for a write that must fail */
+    }
+    fix(c, r->suspect);
+    r->has_written = true;
+    r->was_refused = f->upgrade.is_refused || is_stale(f);
+}
+
+void auto_mode_free(struct conn *c)
+{
+    if (c->reads != NULL) {
+        forget(c);
+        free(c->reads);
+    }
+}

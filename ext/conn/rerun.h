@@ -1,0 +1,41 @@
+/* rerun - records a query and its rows, and later tells whether it gives the same rows again.
+ *
+ * A query is run again only if that is certain to be the same query, and to have no effect:
+ *   - Its parameters are integers, BLOBs or NULL. SQLite shows them only as SQL text, in which a REAL is rounded and a
+ *     TEXT ends at its first NUL.
+ *   - It uses no virtual table, and no function but the plain aggregates. The program's own must not run twice.
+ *   - Its rows are few.
+ * In any other case, and without memory, the answer is no. Used under the connection's mutex. */
+#ifndef DUST_EXT_CONN_RERUN_H
+#define DUST_EXT_CONN_RERUN_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "vfs/file/lib.h"
+
+/* All zeros: nothing is recorded, and it cannot be run again. */
+struct rerun {
+    char *sql;      /* as it was prepared */
+    char *expanded; /* with its parameters as literals */
+    uint8_t *rows;  /* each value as its type, its length and its bytes */
+    size_t n_bytes, capacity;
+    bool is_whole; /* the program has read it to its end */
+};
+
+/* The query begins; stands on a row; ends or is reset. */
+void rerun_begin(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt);
+void rerun_row(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt);
+void rerun_end(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt);
+
+/* Frees what is recorded. */
+void rerun_forget(struct sqlite_lib *lib, struct rerun *r);
+
+/* The statement to run, with its parameters bound, or NULL. It reads no table. The caller finalizes it. */
+sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct rerun *r);
+
+/* Runs that statement as far as the program did. */
+bool rerun_gives_same_rows(struct sqlite_lib *lib, const struct rerun *r, sqlite3_stmt *stmt);
+
+#endif

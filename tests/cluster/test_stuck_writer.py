@@ -1,0 +1,49 @@
+"""A writer that keeps others waiting is named, and loses the write lock with an error that says why."""
+import pytest
+
+from cluster import wait_until
+
+
+def why(w):
+    return w.one("SELECT dust_status('connection_error')")
+
+
+@pytest.fixture(params=["host", "client"])
+def start(box, request):
+    """Gives a waiter on one follower, and a holder of the write lock on the other, with its member."""
+    def start_with(**variables):
+        members = box.cluster(3, env=variables)
+        waiter, member = (m for m in members if m is not box.leader(*members))
+        waiter.sql("CREATE TABLE t(x)")
+        box.settle(*members)
+        holder = member if request.param == "host" else box.worker("client")
+        holder.open(member.path)
+        holder.sql("BEGIN IMMEDIATE")
+        holder.sql("INSERT INTO t VALUES('stuck')")
+        return waiter, holder, member
+    return start_with
+
+
+def test_the_holder_is_named(start):
+    waiter, holder, member = start()
+    waiter.sql("PRAGMA busy_timeout = 100")
+    assert waiter.error("INSERT INTO t VALUES(1)").name == "SQLITE_BUSY"
+    assert "member %d (%s)" % (member.id(), member.address) in why(waiter)
+    assert waiter.status()["turn_holder"] == member.id()
+    member.again(conn="status")
+    status = dict(member.sql("SELECT name, value FROM dust_status", conn="status"))
+    assert status["turn_process"] == holder.pid and status["turn_age_ms"] > 1000
+    assert "process %d" % holder.pid in status["last_error"] and "VALUES('stuck')" in status["last_error"]
+    holder.sql("COMMIT")
+
+
+@pytest.mark.parametrize("option", ["idle_timeout", "lock_timeout"])
+def test_the_holder_loses_the_lock(start, option):
+    waiter, holder, _ = start(**{"DUST_" + option.upper(): "1s"})
+    write = waiter.start("sql", conn="main", sql="INSERT INTO t VALUES('waiter')", params=[])
+    if option == "lock_timeout":
+        wait_until("the waiter has written", lambda: holder.sql("SELECT x FROM t") and write.done())
+    waiter.get(write)
+    assert holder.error("COMMIT").name == "SQLITE_BUSY_SNAPSHOT"
+    assert option in why(holder)
+    assert waiter.sql("SELECT x FROM t") == [("waiter",)]

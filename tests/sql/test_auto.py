@@ -1,0 +1,84 @@
+"""transactions=auto: a deferred transaction goes on to write if nothing that it has read has changed."""
+import json
+import os
+import subprocess
+
+import pytest
+
+from cluster import LIB, PYTHON, SLOW, child_env, scaled
+
+FILL = """CREATE TABLE t(k INTEGER PRIMARY KEY, v, name TEXT); CREATE TABLE log(x);
+          INSERT INTO t VALUES(1, 0, 'one'), (2, 0, 'two'); PRAGMA dust_transactions = auto"""
+
+
+@pytest.fixture(params=["host", "client"])
+def m(box, request):
+    """`main` has the mode. `other` has not, and does not wait."""
+    host = box.member("m").create()
+    w = host if request.param == "host" else box.worker("client")
+    w.open(host.path)
+    w.script(FILL)
+    w.open(host.path, conn="other", timeout=0)
+    return w
+
+
+def write_after(m, read, change, *params):
+    """The name of the error of a write that follows `read` and another connection's `change`, or None."""
+    m.sql("BEGIN")
+    m.sql(read, *params)
+    m.sql(change, conn="other")
+    return m.py("""
+        try:
+            conn.execute("INSERT INTO log VALUES(1)")
+            conn.commit()
+        except Exception as e:
+            result = e.sqlite_errorname
+            conn.rollback()
+    """)
+
+
+@pytest.mark.parametrize("read, params, change, error", [
+    ("SELECT v FROM t WHERE name = ?", ["one"], "INSERT INTO log VALUES(0)", None),
+    ("SELECT v FROM t WHERE k = ?", [1], "UPDATE t SET v = 1 WHERE k = 2", None),
+    ("SELECT v FROM t WHERE k = ?", [1], "UPDATE t SET v = 1 WHERE k = 1", "SQLITE_BUSY_SNAPSHOT"),
+    ("SELECT v FROM t WHERE k = ?", [3], "INSERT INTO t(k) VALUES(3)", "SQLITE_BUSY_SNAPSHOT"),
+    ("SELECT v FROM t WHERE name = ?", ["a\0b"], "UPDATE t SET name = CAST(x'610062' AS TEXT)", "SQLITE_BUSY_SNAPSHOT"),
+    ("SELECT v FROM t WHERE k = ?", [1], "CREATE TABLE u(x)", "SQLITE_BUSY_SNAPSHOT"),
+])
+def test_a_write_follows_only_what_still_holds(m, read, params, change, error):
+    assert write_after(m, read, change, *params) == error
+
+
+def test_after_a_refusal_the_query_takes_the_lock_first(m):
+    read = "SELECT v FROM t WHERE k = 1"
+    assert write_after(m, read, "UPDATE t SET v = v + 1") == "SQLITE_BUSY_SNAPSHOT"
+    m.sql("BEGIN")
+    m.sql(read)
+    assert m.error("UPDATE t SET v = v + 1", conn="other").name == "SQLITE_BUSY"
+    m.sql("COMMIT")
+    for _ in range(8):  # and it stops doing so if the transactions only read
+        m.sql("BEGIN")
+        m.sql(read)
+        m.sql("COMMIT")
+    assert write_after(m, read, "INSERT INTO log VALUES(0)") is None
+
+
+def test_a_trace_callback_that_is_set_midway_never_shows_an_old_snapshot_later(m):
+    m.sql("BEGIN")
+    m.sql("SELECT v FROM t")
+    m.call("trace", conn="main")
+    m.sql("COMMIT")
+    m.sql("UPDATE t SET v = 5", conn="other")
+    m.sql("BEGIN")
+    assert m.error("SELECT v FROM t").name == "SQLITE_ABORT"
+    m.sql("ROLLBACK")
+    assert m.sql("SELECT v FROM t") == [(5,), (5,)]
+
+
+def test_interleaved_transactions_are_serializable(box):
+    script = os.path.join(os.path.dirname(__file__), "interleave.py")
+    done = subprocess.run([PYTHON, script, LIB, box.dir, "1", str(scaled(20, 5))], capture_output=True, text=True,
+                          env=child_env(), timeout=200 * SLOW)
+    assert done.returncode == 0, done.stderr
+    counts = json.loads(done.stdout)
+    assert counts["upgrades"] > counts["commits"] / 10 and counts["SQLITE_BUSY_SNAPSHOT"] > 0

@@ -1,0 +1,212 @@
+#include "vfs/file/upgrade.h"
+
+#include <sqlite3ext.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "vfs/file/file.h"
+#include "vfs/file/statements.h"
+#include "vfs/util/bug.h"
+
+#define PAGES_MAX 1024u
+
+/* Fields of the header that change with any commit, and that SQLite reads again when it locks. */
+enum {
+    COUNTER_AND_SIZES = 24,
+    COUNTER_AND_SIZES_BYTES = 16,
+    VALID_FOR_AND_VERSION = 92,
+    VALID_FOR_AND_VERSION_BYTES = 8
+};
+
+/* ---- recording ---- */
+
+static void empty_cache(struct dfile *f)
+{
+    f->lib->api->db_release_memory(f->conn);
+    f->upgrade.saw_first_page = false;
+}
+
+void upgrade_record(struct dfile *f)
+{
+    struct upgrade *u = &f->upgrade;
+
+    u->pages = u->pages != NULL ? u->pages : malloc(PAGES_MAX * sizeof *u->pages);
+    u->n_pages = 0;
+    u->is_recording = u->pages != NULL;
+    empty_cache(f);
+}
+
+void upgrade_note(struct dfile *f, uint32_t pgno, bool is_first_page)
+{
+    struct upgrade *u = &f->upgrade;
+
+    u->saw_first_page = u->saw_first_page || is_first_page;
+    u->n_reads += !is_first_page;
+    if (pgno == 1) {
+        return;
+    }
+    if (u->n_pages < PAGES_MAX) {
+        u->pages[u->n_pages++] = pgno;
+    } else {
+        u->is_recording = false;
+    }
+}
+
+/* ---- parking ---- */
+
+bool upgrade_is_parked(const struct dfile *f)
+{
+    return f->upgrade.keeps_snapshot && f->lock == SQLITE_LOCK_NONE;
+}
+
+bool upgrade_park(struct dfile *f, void (*commit)(void *ctx), void *ctx)
+{
+    struct upgrade *u = &f->upgrade;
+
+    u->is_recording = u->is_recording && u->saw_first_page;
+    u->keeps_snapshot = u->is_parking = true;
+    commit(ctx);
+    u->is_parking = false;
+    if (f->lock != SQLITE_LOCK_NONE) {
+        return false;
+    }
+    empty_cache(f);
+    return true;
+}
+
+/* Within a transaction SQLite also locks and unlocks to check its schema, when it prepares a statement. */
+bool upgrade_keeps_snapshot(struct dfile *f)
+{
+    struct upgrade *u = &f->upgrade;
+
+    if (u->keeps_snapshot && !u->is_parking && f->lib->api->get_autocommit(f->conn) != 0) {
+        u->keeps_snapshot = u->is_recording = false;
+    }
+    u->is_refused = u->is_refused && u->keeps_snapshot;
+    return u->keeps_snapshot;
+}
+
+int upgrade_resume(struct dfile *f)
+{
+    struct head_info newest;
+
+    if (f->lib->api->get_autocommit(f->conn) != 0) {
+        upgrade_end(f);
+        return SQLITE_OK;
+    }
+    if (f->upgrade.is_announced || !statements_sql_is_running(f->lib, f->conn)) {
+        return SQLITE_OK;
+    }
+    store_agreed(f->store, &newest);
+    f->upgrade.is_recording = false;
+    if (newest.seq == f->snap.seq && f->consistency != CONSISTENCY_LINEARIZABLE) {
+        return SQLITE_OK;
+    }
+    upgrade_end(f);
+    file_refuse(f, DUST_STALE,
+        "the program set a trace callback during a transaction, which transactions=auto cannot follow: roll back and "
+        "retry");
+    return SQLITE_ABORT; /* after SQLITE_BUSY_SNAPSHOT, SQLite would silently try again on a new snapshot */
+}
+
+/* ---- moving ---- */
+
+static void swap_slots(struct dfile *f)
+{
+    uint32_t slot = f->slot[0];
+
+    f->slot[0] = f->slot[1];
+    f->slot[1] = slot;
+}
+
+/* `buffer` has room for two pages. */
+static bool page_holds(struct dfile *f, uint32_t pgno, uint8_t *buffer)
+{
+    uint32_t size = f->db->page_size;
+    uint8_t *then = buffer, *now = buffer + size;
+
+    if (pgno > f->upgrade.old.n_pages || pgno > f->snap.n_pages ||
+        store_read(f->store, &f->upgrade.old, pgno, 0, size, then, file_read_base, f) != DUST_OK ||
+        store_read(f->store, &f->snap, pgno, 0, size, now, file_read_base, f) != DUST_OK) {
+        return false;
+    }
+    if (pgno == 1) {
+        memcpy(then + COUNTER_AND_SIZES, now + COUNTER_AND_SIZES, COUNTER_AND_SIZES_BYTES);
+        memcpy(then + VALID_FOR_AND_VERSION, now + VALID_FOR_AND_VERSION, VALID_FOR_AND_VERSION_BYTES);
+    }
+    return memcmp(then, now, size) == 0;
+}
+
+static bool all_hold(struct dfile *f, const uint32_t *pages, uint32_t count)
+{
+    uint8_t *buffer;
+    bool holds;
+
+    if (f->snap.seq == f->upgrade.old.seq) {
+        return true;
+    }
+    buffer = malloc(2 * (size_t)f->db->page_size);
+    holds = buffer != NULL;
+    for (uint32_t i = 0; i < count && holds; i++) {
+        holds = page_holds(f, pages[i], buffer);
+    }
+    free(buffer);
+    return holds;
+}
+
+bool upgrade_try(struct dfile *f)
+{
+    static const uint32_t first_page = 1;
+
+    if (!f->upgrade.is_recording || !f->has_turn || !f->by_hook || store_state(f->store) != STORE_LIVE ||
+        file_take_slot(f, 1) != SQLITE_OK) {
+        return false;
+    }
+    f->upgrade.old = f->snap;
+    swap_slots(f);
+    file_pin_to_write(f);
+    if (store_state(f->store) == STORE_LIVE && all_hold(f, &first_page, 1)) {
+        return true;
+    }
+    upgrade_cancel(f);
+    return false;
+}
+
+bool upgrade_pages_hold(struct dfile *f, uint32_t from, uint32_t to)
+{
+    return BUG(UPGRADE) || all_hold(f, f->upgrade.pages + from, to - from);
+}
+
+void upgrade_accept(struct dfile *f)
+{
+    store_unpin(f->store, &f->upgrade.old);
+    f->upgrade.is_recording = false;
+    f->speculation.read_seq = 0;
+}
+
+void upgrade_cancel(struct dfile *f)
+{
+    store_unpin(f->store, &f->snap);
+    swap_slots(f);
+    f->snap = f->upgrade.old;
+    f->snap_ahead = false;
+    f->snap_id = (struct vid){{0}};
+}
+
+int upgrade_refuse(struct dfile *f)
+{
+    return file_refuse(f, DUST_STALE,
+        "another transaction has changed what this one had read: roll back and retry. Use BEGIN IMMEDIATE to wait for "
+        "the write lock before reading");
+}
+
+void upgrade_end(struct dfile *f)
+{
+    struct upgrade *u = &f->upgrade;
+
+    if (upgrade_is_parked(f) && !f->forked) {
+        store_unpin(f->store, &f->snap);
+        f->pager_seq = f->snap_ahead ? UINT64_MAX : f->pager_seq;
+    }
+    *u = (struct upgrade){.pages = u->pages, .is_refused = u->is_refused && f->lock != SQLITE_LOCK_NONE};
+}

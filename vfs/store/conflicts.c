@@ -1,0 +1,49 @@
+#include "vfs/store/conflicts.h"
+
+#include "vfs/store/store_impl.h"
+
+#define LOCKED_LEAST 32u
+#define LOCKED_MOST 8192u
+#define GROWTH 8u
+#define CALM_ENOUGH 200u /* writes between two refusals, at which taking the lock first costs more than it saves */
+
+static struct conflict *place_of(const struct store *s, uint32_t query)
+{
+    return &s->readers->conflicts[query % CONFLICT_PLACES];
+}
+
+bool conflicts_expected(const struct store *s, uint32_t query)
+{
+    const struct conflict *c = place_of(s, query);
+
+    return c->query == query && c->locked != 0;
+}
+
+static void note_refusal(struct conflict *c, uint32_t query)
+{
+    bool is_known = c->query == query;
+    unsigned period = is_known && c->calm < CALM_ENOUGH ? c->period * GROWTH : LOCKED_LEAST;
+
+    if (is_known && c->locked != 0) {
+        return; /* this transaction began before the last refusal was known */
+    }
+    c->query = query;
+    c->period = c->locked = (uint16_t)(period < LOCKED_LEAST  ? LOCKED_LEAST
+                                       : period > LOCKED_MOST ? LOCKED_MOST
+                                                              : period);
+    c->calm = 0;
+}
+
+void conflicts_note(struct store *s, uint32_t query, enum conflict_outcome outcome)
+{
+    struct conflict *c = place_of(s, query);
+    uint16_t locked = c->locked;
+
+    if (outcome == CONFLICT_REFUSED) {
+        note_refusal(c, query);
+    } else if (c->query == query && locked != 0) {
+        c->locked = outcome == CONFLICT_WROTE ? locked - 1 : locked / 2;
+    } else if (c->query == query && outcome == CONFLICT_WROTE && c->calm < CALM_ENOUGH) {
+        c->calm++;
+    }
+}

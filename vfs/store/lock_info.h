@@ -1,0 +1,56 @@
+/* lock_info - what the processes of a member know about its write lock, in the page store's shared memory.
+ *
+ * Nothing here is needed for safety, and nothing is locked. A text that is read while it is written may be a mixture of
+ * two, which only garbles a message. A process of an older release neither writes nor reads any of it. Any thread. */
+#ifndef DUST_VFS_STORE_LOCK_INFO_H
+#define DUST_VFS_STORE_LOCK_INFO_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#define LOCK_ADDRESS_SIZE 264
+#define LOCK_STATEMENT_SIZE 160
+
+struct store;
+
+/* In the part that only the host process writes. */
+struct lock_info {
+    _Atomic uint32_t idle_timeout_ms; /* 0: the host process runs an older release */
+    _Atomic uint32_t lock_timeout_ms;
+    _Atomic uint32_t losses;    /* how often a holder has lost the lock to one of the two */
+    _Atomic uint32_t lost_idle; /* the last one did to idle_timeout */
+    _Atomic uint64_t member;    /* the holder of the write lease; 0: none is known */
+    char address[LOCK_ADDRESS_SIZE];
+};
+
+/* In the part that every process writes. */
+struct lock_statement {
+    _Atomic uint64_t at_ms;
+    char text[LOCK_STATEMENT_SIZE];
+};
+
+/* ---- the host process ---- */
+
+void lock_info_init(struct store *s, uint32_t idle_timeout_ms, uint32_t lock_timeout_ms);
+void lock_info_set_member(struct store *s, uint64_t id, const char *address);
+void lock_info_note_loss(struct store *s, bool was_idle);
+
+/* ---- any process ---- */
+
+const struct lock_info *lock_info_of(const struct store *s);
+
+/* Does the host process keep this information? It then also passes the lock on for a transaction that has changed
+ * nothing (link.h). */
+bool lock_info_is_served(const struct store *s);
+
+/* The member that holds the write lease, or 0. */
+uint64_t lock_info_member(const struct store *s, char address[LOCK_ADDRESS_SIZE]);
+
+/* The holder of the write lock begins a statement. */
+void lock_info_set_statement(struct store *s, const char *sql);
+
+/* The beginning of the last such statement, on one line. False: there has been none since `since_ms`. */
+bool lock_info_statement(const struct store *s, uint64_t since_ms, char text[LOCK_STATEMENT_SIZE]);
+
+#endif
