@@ -330,7 +330,8 @@ void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     if (r == NULL) {
         return;
     }
-    for (struct dfile *f = c->files; f != NULL; f = f->next) {
+    c->files->upgrade.is_announced = true;
+    for (struct dfile *f = c->files->next; f != NULL; f = f->next) {
         f->upgrade.is_announced = true;
     }
     r->may_defer_keys =

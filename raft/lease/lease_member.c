@@ -355,6 +355,7 @@ void lease_member_received(struct node *n, const struct wire_head *from, const s
     lease_member_update(n, &state);
     if (state.roster_len != 0) {
         features_heartbeat(n, from, &state);
+        read_index_note_leader(n, from->from, features_member_has(n, from->from, FEATURE_OVERLAPPING_READS));
     }
     send_request(n, 0);
 }

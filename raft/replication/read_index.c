@@ -41,7 +41,6 @@
 #include <stdlib.h>
 
 #include "raft/core/rpc.h"
-#include "raft/membership/features.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/read_index_impl.h"
@@ -236,7 +235,12 @@ static void send_round(struct node *n)
 /* Will the leader note its commit index as soon as this member asks? */
 static bool is_leader_prompt(struct node *n)
 {
-    return node_is_leader(n) || features_member_has(n, node_leader(n, NULL), FEATURE_OVERLAPPING_READS);
+    return node_is_leader(n) || node_leader(n, NULL) == n->read_index->prompt_leader;
+}
+
+void read_index_note_leader(struct node *n, raft_id leader, bool overlaps)
+{
+    n->read_index->prompt_leader = overlaps ? leader : 0;
 }
 
 static bool is_urgent(struct node *n, const struct reader *reader)

@@ -29,7 +29,8 @@ struct read_index {
         uint64_t round; /* the newest that it has confirmed */
     } confirmed[MAX_MEMBERS];
     unsigned n_confirmed;
-    uint64_t sent_ms; /* when the round's messages were last sent */
+    raft_id prompt_leader; /* the last leader that was heard, if it has FEATURE_OVERLAPPING_READS; else 0 */
+    uint64_t sent_ms;      /* when the round's messages were last sent */
 
     /* Freshness, by clock_boot_ms(). */
     _Atomic uint64_t fresh_ms; /* everything committed at this time is applied; 0: not known. Any thread reads it */

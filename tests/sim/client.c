@@ -421,7 +421,8 @@ static int body(struct client *c, struct op *op)
     return rc == SQLITE_OK && op->kind != OP_KIND_NONE ? advance(c, op) : rc;
 }
 
-static int commit(struct client *c, const struct op *op, bool savepoint)
+/* `least`: the state that a transaction which only read must have seen. */
+static int commit(struct client *c, const struct op *op, bool savepoint, uint64_t least)
 {
     bool only_read = op->kind == OP_KIND_NONE;
     int rc = run(c, "%s", savepoint ? "RELEASE outermost" : "COMMIT");
@@ -429,7 +430,7 @@ static int commit(struct client *c, const struct op *op, bool savepoint)
     if (rc == SQLITE_OK && only_read && op->script != NULL) {
         cells_check(op->script, true, "COMMIT of a transaction that only read");
     } else if (rc == SQLITE_OK && only_read) {
-        history_check_read(c->machine, &op->read, c->seen_n, "COMMIT of a transaction that only read");
+        history_check_read(c->machine, &op->read, c->seen_n > least ? c->seen_n : least, "COMMIT of a transaction that only read");
     }
     cover(COVERED_PROVISIONAL_FAILED, c->session.uncommitted && rc != SQLITE_OK);
     cover(rc == SQLITE_OK ? COVERED_ONLY_READ_COMMIT : COVERED_ONLY_READ_FAILED, c->session.uncommitted && only_read);
@@ -459,6 +460,7 @@ static int transaction(struct client *c, struct op *op)
 {
     bool deferred = chance(c->immediate ? 7000 : 3500), savepoint = deferred && chance(2500);
     bool reads_first = op->kind != OP_KIND_CELLS || chance(5000);
+    uint64_t least = !deferred && c->level != CONSISTENCY_STALE ? history_acked() : 0;
     int rc = run(c, "%s", savepoint ? "SAVEPOINT outermost" : deferred ? "BEGIN" : "BEGIN IMMEDIATE");
 
     say(2, "m%u: tx %llu begins%s%s%s%s%s", c->machine->number, (unsigned long long)op->tx,
@@ -482,7 +484,7 @@ static int transaction(struct client *c, struct op *op)
         return SQLITE_ABORT; /* the caller rolls back */
     }
     if (rc == SQLITE_OK) {
-        rc = commit(c, op, savepoint);
+        rc = commit(c, op, savepoint, least);
     }
     if (deferred && reads_first && op->kind != OP_KIND_NONE) {
         check_deferred(c, op, rc);

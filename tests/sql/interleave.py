@@ -3,8 +3,8 @@
     interleave.py LIBRARY DIRECTORY FIRST_SEED SEEDS
 
 Several connections to a member take random turns, one statement at a time. Each has a twin on a plain file in WAL mode.
-Until a transaction writes, its twin runs the same queries on the same snapshot. When it commits, or has moved to the head
-before a query, the twin runs all of it again there. The last line of the output is JSON, with the counts of what happened.
+Until a transaction writes, its twin runs the same queries on the same snapshot. When it commits, or has moved to the
+head before a query, the twin runs all of it again there. The output is JSON, with the counts of what happened.
 """
 import collections
 import ctypes
