@@ -67,12 +67,15 @@ void rerun_begin(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 
 void rerun_row(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
-    for (int i = 0; r->sql != NULL && i < lib->api->column_count(stmt); i++) {
+    int columns = r->sql != NULL ? lib->api->column_count(stmt) : 0;
+
+    for (int i = 0; i < columns; i++) {
         struct value v;
 
         read_value(lib->api, stmt, i, &v);
         if (!append(r, v.head, sizeof v.head) || !append(r, v.bytes, v.n)) {
             rerun_forget(lib, r);
+            return;
         }
     }
 }
@@ -87,7 +90,7 @@ void rerun_forget(struct sqlite_lib *lib, struct rerun *r)
     lib->api->free(r->sql);
     lib->api->free(r->expanded);
     free(r->rows);
-    *r = (struct rerun){.sql = NULL};
+    memset(r, 0, sizeof *r);
 }
 
 static bool skip_equal(const struct rerun *r, size_t *at, const void *bytes, size_t n)
