@@ -60,10 +60,11 @@ struct reads {
     unsigned n_controls;
     struct step steps[STEPS_MAX + 1]; /* the last one in use is not parked yet */
     unsigned n_parked, n_queries;
-    sqlite3_stmt *running; /* the query whose rows are being recorded */
-    sqlite3_stmt *newest;  /* the query that began last, */
-    uint32_t newest_from;  /* and upgrade.n_reads at that time */
-    uint32_t suspect;      /* the query that has fixed the transaction, or whose step did not hold; 0: none */
+    sqlite3_stmt *running;   /* the query whose rows are being recorded */
+    sqlite3_stmt *newest;    /* the query that began last, */
+    uint32_t newest_from;    /* and upgrade.n_reads at that time */
+    sqlite3_stmt *repeating; /* a query that SQLite may be about to run again */
+    uint32_t suspect;        /* the query that has fixed the transaction, or whose step did not hold; 0: none */
     bool has_written, was_refused;
     bool may_defer_keys; /* the connection has used PRAGMA defer_foreign_keys; outlasts the transaction */
 };
@@ -153,6 +154,7 @@ static void forget(struct conn *c)
         free(r->controls[--r->n_controls]);
     }
     r->phase = PHASE_NONE;
+    r->repeating = NULL;
     r->n_queries = r->suspect = 0;
     r->has_written = r->was_refused = false;
 }
@@ -265,17 +267,35 @@ static void park(struct conn *c, sqlite3_stmt *ended)
     c->inside = false;
 }
 
-/* A query that has read only page 1 may have failed because the schema has changed. Resetting a statement that stands on an
- * error would erase that error. */
-static bool is_parkable(struct conn *c, sqlite3_stmt *ended)
+static bool is_only_one_running(struct conn *c, sqlite3_stmt *stmt)
 {
     const sqlite3_api_routines *api = c->lib->api;
-    const struct reads *r = c->reads;
+    sqlite3_stmt *other = api->next_stmt(c->db, NULL);
+
+    while (other != NULL && (other == stmt || !api->stmt_busy(other))) {
+        other = api->next_stmt(c->db, other);
+    }
+    return other == NULL;
+}
+
+/* A query that has read only page 1 may have failed because the schema has changed. A virtual table may run queries
+ * of its own before SQLite runs that one again. Resetting a statement that stands on an error would erase that error. */
+static void park_if_possible(struct conn *c, sqlite3_stmt *ended)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    struct reads *r = c->reads;
     const struct dfile *f = c->files;
 
-    return f->lock == SQLITE_LOCK_SHARED && !f->has_turn && !f->forked && api->column_count(ended) > 0 &&
-           (ended != r->newest || f->upgrade.n_reads != r->newest_from) &&
-           (!api->stmt_busy(ended) || api->data_count(ended) > 0);
+    r->repeating = r->repeating != ended ? r->repeating : NULL;
+    if (f->lock != SQLITE_LOCK_SHARED || f->has_turn || f->forked || api->column_count(ended) == 0 ||
+        r->repeating != NULL) {
+        return;
+    }
+    if (ended == r->newest && f->upgrade.n_reads == r->newest_from) {
+        r->repeating = is_only_one_running(c, ended) ? ended : NULL;
+    } else if (!api->stmt_busy(ended) || api->data_count(ended) > 0) {
+        park(c, ended);
+    }
 }
 
 /* ---- the program's statements ---- */
@@ -393,9 +413,7 @@ void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
             rerun_forget(c->lib, &r->steps[r->n_parked].rerun);
         }
         r->running = NULL;
-        if (is_parkable(c, stmt)) {
-            park(c, stmt);
-        }
+        park_if_possible(c, stmt);
     }
 }
 

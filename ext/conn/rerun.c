@@ -65,10 +65,21 @@ void rerun_begin(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
     }
 }
 
+/* Between two rows the program may have read something that no hook shows, such as that a BLOB does not exist. Then the
+ * connection's last result is no longer the row. */
+static void forget_if_disturbed(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
+{
+    if (r->n_bytes > 0 && lib->api->errcode(lib->api->db_handle(stmt)) != SQLITE_ROW) {
+        rerun_forget(lib, r);
+    }
+}
+
 void rerun_row(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
-    int columns = r->sql != NULL ? lib->api->column_count(stmt) : 0;
+    int columns;
 
+    forget_if_disturbed(lib, r, stmt);
+    columns = r->sql != NULL ? lib->api->column_count(stmt) : 0;
     for (int i = 0; i < columns; i++) {
         struct value v;
 
@@ -82,6 +93,7 @@ void rerun_row(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 
 void rerun_end(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
+    forget_if_disturbed(lib, r, stmt);
     r->is_whole = !lib->api->stmt_busy(stmt);
 }
 

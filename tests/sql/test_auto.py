@@ -49,6 +49,30 @@ def test_a_write_follows_only_what_still_holds(m, read, params, change, error):
     assert write_after(m, read, change, *params) == error
 
 
+def test_a_blob_that_was_missing_during_a_query_counts_as_read(m):
+    m.py("""
+        conn.execute("BEGIN")
+        rows = conn.execute("SELECT v FROM t WHERE k < 3")
+        try:
+            conn.blobopen("t", "name", 3, readonly=True)
+        except Exception:
+            rows.fetchall()
+    """)
+    m.sql("INSERT INTO t VALUES(3, 0, 'three')", conn="other")
+    assert m.error("INSERT INTO log VALUES(1)").name == "SQLITE_BUSY_SNAPSHOT"
+
+
+def test_a_full_text_query_that_sqlite_prepares_again_does_not_fail(m):
+    search = "SELECT rowid FROM doc WHERE doc MATCH 'red'"
+    m.script("CREATE VIRTUAL TABLE doc USING fts5(text); INSERT INTO doc VALUES('red')")
+    m.sql(search)
+    m.sql("CREATE TABLE u(x)", conn="other")
+    m.sql("BEGIN")
+    m.sql("SELECT v FROM t")
+    m.sql("INSERT INTO log VALUES(0)", conn="other")
+    assert m.sql(search) == [(1,)]
+
+
 def test_after_a_refusal_the_query_takes_the_lock_first(m):
     read = "SELECT v FROM t WHERE k = 1"
     assert write_after(m, read, "UPDATE t SET v = v + 1") == "SQLITE_BUSY_SNAPSHOT"
