@@ -35,7 +35,7 @@ QUERIES = [("SELECT v FROM cell WHERE k = %d" % k, "by key") for k in range(CELL
 
 # What a long run must have met.
 KINDS = ["by key", "scan", "copy", "page 1", "schema", "returning", "own write", "speculative", "in a client process",
-         "only read, committed", "deferred", "deferred with transactions=immediate",
+         "only read, committed", "BEGIN, deferred", "BEGIN, immediate", "BEGIN, auto",
          "provisional, of an aborted version", "default, before a version aborted"]
 
 
@@ -208,7 +208,7 @@ def count(counts, op, facts, timeline, places):
     if op.outcome == "ok" and op.what["op"] == "cells_read":
         counts["only read, committed"] += op.what["begin"] is not None
     elif op.outcome == "ok" and op.what["begin"] != "BEGIN IMMEDIATE" and op.steps[0][0] == "read":
-        counts["deferred with transactions=immediate" if op.what["immediate"] else "deferred"] += 1
+        counts["BEGIN, " + op.what["mode"]] += 1
 
 
 def check(ops, final, places, wrong):

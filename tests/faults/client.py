@@ -27,7 +27,7 @@ ACCOUNTS = 8
 START = 100
 KEYS = 6
 REGISTERS = 3
-MODES = {False: "deferred", True: "immediate"}
+MODES = ["deferred", "immediate", "auto"]
 BEGINS = ["BEGIN IMMEDIATE", "BEGIN IMMEDIATE", "BEGIN IMMEDIATE", "BEGIN", "BEGIN", "SAVEPOINT outermost"]
 
 SCHEMA = """
@@ -77,8 +77,13 @@ def classify(e):
 
 class Connection(sqlite3.Connection):
     speculative = False  # speculative_reads
-    immediate = False  # transactions=immediate
+    mode = "deferred"  # the option transactions
     cell = 0  # the cell that it used last, which is likely to be in SQLite's cache
+
+    @property
+    def immediate(self):
+        """Whether a query may take the write lock."""
+        return self.mode != "deferred"
 
 
 class Client(threading.Thread):
@@ -102,11 +107,11 @@ class Client(threading.Thread):
     def conn(self, level="local"):
         c = self.conns.get(level)
         if c is None:
-            speculative, immediate = self.settings(level)
+            speculative, mode = self.settings(level)
             c = sqlite3.connect(
-                "file:%s?speculative_reads=%d&transactions=%s" % (self.path, speculative, MODES[immediate]), uri=True,
+                "file:%s?speculative_reads=%d&transactions=%s" % (self.path, speculative, mode), uri=True,
                 timeout=self.busy, isolation_level=None, check_same_thread=False, factory=Connection)
-            c.speculative, c.immediate = speculative, immediate
+            c.speculative, c.mode = speculative, mode
             if level != "local":
                 c.execute("PRAGMA dust_consistency = " + level)
             if self.random.random() < self.hookless:
@@ -115,16 +120,16 @@ class Client(threading.Thread):
         return c
 
     def settings(self, level="local"):
-        """speculative_reads and transactions=immediate. The connections of the other levels never take the write lock."""
-        return self.random.random() < 0.35, level == "local" and self.random.random() < 0.35
+        """speculative_reads and transactions. The connections of the other levels never take the write lock."""
+        return self.random.random() < 0.35, self.random.choice(MODES) if level == "local" else "deferred"
 
     def op_settings(self):
         c = self.conns.get("local")
         if c is not None:
-            c.speculative, c.immediate = self.settings()
+            c.speculative, c.mode = self.settings()
             try:
                 c.execute("PRAGMA dust_speculative_reads = %d" % c.speculative)
-                c.execute("PRAGMA dust_transactions = " + MODES[c.immediate])
+                c.execute("PRAGMA dust_transactions = " + c.mode)
             except sqlite3.Error:
                 self.conns.pop("local").close()
 
@@ -313,8 +318,8 @@ class Client(threading.Thread):
                 c.execute("RELEASE outermost" if begin.startswith("SAVEPOINT") else "COMMIT")
             return {"n": n}
 
-        immediate = "local" in self.conns and self.conns["local"].immediate
-        self.do(dict(what, op="cells" if writes else "cells_read", begin=begin, immediate=immediate), body)
+        mode = self.conns["local"].mode if "local" in self.conns else "deferred"
+        self.do(dict(what, op="cells" if writes else "cells_read", begin=begin, mode=mode), body)
 
     def op_cells(self):
         writes = self.random.random() < 0.65
@@ -421,7 +426,7 @@ class Witness(Client):
         self.speculative_ops = self.random.randrange(8)
 
     def settings(self, level="local"):
-        return self.ops < self.speculative_ops, self.random.random() < 0.7
+        return self.ops < self.speculative_ops, self.random.choices(MODES, [1, 4, 2])[0]
 
     def op_witness(self):
         def fill(s):

@@ -23,6 +23,7 @@ BUGS = {
     "sync": "a checkpoint does not flush its journal",
     "resend": "what is sent again gets a new id",
     "row": "a read does not wait for the uncommitted version that changed its pages",
+    "upgrade": "with transactions=auto, the pages that a transaction has read are not compared",
 }
 
 
