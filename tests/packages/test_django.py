@@ -101,6 +101,16 @@ def test_three_sites_survive_the_kill_of_the_leader(bin, new_site, server):
     assert [site.get("count") for site in sites] == ["31", "32"]
 
 
+@pytest.mark.parametrize("options, locks", [({}, "1"), ({"transactions": "auto"}, "0")], ids=["default", "auto"])
+def test_a_block_that_only_reads_takes_no_lock_with_auto(new_site, options, locks):
+    script = """
+from django.db import connection, transaction
+with transaction.atomic():
+    print(connection.cursor().execute("SELECT dust_status('turn_held')").fetchone()[0])
+"""
+    assert new_site(**options).manage("shell", "-c", script).split()[-1] == locks
+
+
 def test_dbshell(new_site):
     site = new_site(transaction_mode="deferred", consistency="linearizable")
     script = "CREATE TABLE t(x); SELECT dust_status('address'); PRAGMA dust_consistency; PRAGMA busy_timeout;"

@@ -39,9 +39,11 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
             return super().get_new_connection(conn_params)
 
     def _transaction_mode(self) -> str:
-        # A deferred transaction that reads and then writes fails if any member has committed in between. Test
-        # databases keep Django's default, because a TestCase opens a transaction on a database and on its mirrors.
-        default = "DEFERRED" if is_test_database(self.settings_dict) else "IMMEDIATE"
+        # Without transactions=auto, a deferred transaction that reads and then writes fails if any member has committed
+        # in between. Test databases keep Django's default, because a TestCase opens a transaction on a database and on
+        # its mirrors.
+        is_auto = str(self.settings_dict["OPTIONS"].get("transactions")).lower() == "auto"
+        default = "DEFERRED" if is_auto or is_test_database(self.settings_dict) else "IMMEDIATE"
         mode = str(self.settings_dict["OPTIONS"].get("transaction_mode", default) or "DEFERRED").upper()
         if mode not in TRANSACTION_MODES:
             raise ImproperlyConfigured(f"settings.DATABASES[{self.alias!r}]: transaction_mode is {mode!r}. "
