@@ -1,6 +1,7 @@
 """The console, driven in headless Chromium against real members."""
 import json
 import os
+import re
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -34,7 +35,7 @@ def page(chromium):
 
 def members(page):
     """The state and the role of each address."""
-    return {row[0].replace("this member", ""): row[1:3] for row in page.cells("#members tr")}
+    return {re.match(r"[\d.:]+", row[0])[0]: row[1:3] for row in page.cells("#members tr")}
 
 
 def test_a_write_and_a_query_through_a_follower(page, servers):
@@ -60,6 +61,16 @@ def test_a_write_and_a_query_through_a_follower(page, servers):
     page.wait_for("#health", "Healthy")
     assert page.errors() == []
     assert {url.split("/")[2] for url in page.requests()} == {servers[1].http}
+
+
+def test_the_holder_of_the_write_lock_is_shown(box, page, servers):
+    holder = box.worker("holder")
+    holder.open(servers[1].path)
+    holder.sql("BEGIN IMMEDIATE")
+    page.open(servers[1])
+    page.wait_for("#members", f"write lock: process {holder.pid}, for ")
+    page.open(servers[2])
+    wait_until("the other member is marked", lambda: servers[1].address + "write lock" in sum(page.cells("#members tr"), []))
 
 
 def test_failures_of_members_appear(page, servers, tmp_path):

@@ -26,16 +26,30 @@ export function consoleLink(member, prefix = '') {
 
 /**
  * @param {Object} member A row of dust_members.
+ * @param {Object<string, string|number>} status dust_status.
+ * @returns {?HTMLElement} A mark, if the member holds the write lock. Only the holder knows the process and the age.
+ */
+function lockMark(member, status) {
+    const process = member.is_self && status.turn_process;
+    const detail = process ? `: process ${process}, for ${duration(status.turn_age_ms)}` : '';
+    const holds = process || (!member.is_self && String(member.id) === String(status.turn_holder));
+    return holds ? tag(`write lock${detail}`) : null;
+}
+
+/**
+ * @param {Object} member A row of dust_members.
+ * @param {Object<string, string|number>} status dust_status.
  * @returns {HTMLElement} Its row in the table.
  */
-function memberRow(member) {
+function memberRow(member, status) {
     const [state, tone] = STATES[member.state] || ['Unknown', ''];
     const role = member.role.charAt(0).toUpperCase() + member.role.slice(1);
     const heard = !member.is_self && typeof member.last_contact_ms === 'number';
     // A new leader reports a match index of 0 for a member that has not answered it yet.
     const lag = member.match_index ? count(member.lag) : '–';
     return element('tr', {'data-key': member.id, 'class': member.state === 'down' ? 'down' : ''},
-        element('td', {}, element('span', {class: 'mono'}, member.address), member.is_self && tag('this member')),
+        element('td', {}, element('span', {class: 'mono'}, member.address), member.is_self && tag('this member'),
+            lockMark(member, status)),
         element('td', {}, element('span', {class: `state ${tone}`}, state)),
         element('td', {}, member.is_leader ? tag('Leader', 'accent') : role),
         element('td', {'class': 'number', 'data-label': 'Lag'}, lag),
@@ -47,9 +61,10 @@ function memberRow(member) {
 
 /**
  * @param {Object[]} members The rows of dust_members.
+ * @param {Object<string, string|number>} status dust_status.
  * @returns {void}
  */
-export function showMembers(members) {
-    updateRows(byId('members'), members.map(memberRow));
+export function showMembers(members, status) {
+    updateRows(byId('members'), members.map((member) => memberRow(member, status)));
     byId('members-empty').hidden = members.length > 0;
 }
