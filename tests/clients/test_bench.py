@@ -59,8 +59,8 @@ def reachable_path():
 
 @needs_postgres
 def test_transactions_fill_the_page_and_draw_the_chart(reachable_path):
-    result = measure(reachable_path, "transactions", "--writers", 4, "--workloads", "pgbench,pgbench-speculative,busy")
-    assert len(result["measurements"]) == 5 + 2 + 5
+    result = measure(reachable_path, "transactions", "--writers", 4, "--workloads", "pgbench,pgbench-speculative,busy,busy-auto")
+    assert len(result["measurements"]) == 5 + 2 + 5 + 2
     for name, measurement in result["measurements"].items():
         waits_ms = 2 * ("2 ms of work" in name) + 5 * ("5 ms round trip" in name)
         assert measurement["p50_ms"] > waits_ms, name  # the pause and the relays are in effect
@@ -89,12 +89,13 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
 
 @pytest.mark.parametrize("arguments, measurements", [
     (["placement", "--writers", 6], 4),
+    (["lock"], 12),
     (["reads"], 4),
     (["failover"], 1),
     (["vacuum", "--megabytes", 4], 4),
     (["--against", LIB], 8),
     pytest.param(["http"], 6, marks=needs_etcd),
-], ids=["placement", "reads", "failover", "vacuum", "against", "http"])
+], ids=["placement", "lock", "reads", "failover", "vacuum", "against", "http"])
 def test_group_reports_its_figures(tmp_path, arguments, measurements):
     assert len(measure(tmp_path, *arguments)["measurements"]) == measurements
 

@@ -7,13 +7,14 @@ and clients share this machine, unlike in production. docs/performance.md has th
 groups (default: transactions and reads):
   transactions  dust, PostgreSQL and plain SQLite, on loopback and with a 5 ms round trip
   placement     writers in client processes, on a follower and on all members, with a 5 ms round trip
+  lock          transactions that change nothing, and transactions=auto with a transaction for each request
   reads         point reads, compared with plain SQLite
   django        a Django application under gunicorn on three members, with a 2 ms round trip
   http          inserts and point reads through `dust serve --http`, compared with etcd, always on loopback
   failover      the pause in commits when the leader is killed
   vacuum        the time and memory of VACUUM of 1 GiB
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 1 GiB
-  all           all of the above, in about 15 minutes
+  all           all of the above, in about 20 minutes
   against       blind inserts and point reads, compared with the build that --against names
 """
 import argparse
@@ -70,6 +71,7 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "machine": machine,
     "transactions": transactions.transactions,
     "placement": transactions.placement,
+    "lock": transactions.lock,
     "reads": transactions.reads,
     "django": web.measure,
     "http": over_http.measure,

@@ -10,11 +10,13 @@
  *     open THREADS THINK_US KEYS SEED TIMED <tab> SETUP <tab> STATEMENT [<tab> STATEMENT ...]
  *         Opens a connection for each thread, runs SETUP on it, and prepares the statements of the transaction. In
  *         them, ?1 is a random key from 1 to KEYS, and ?2 is the last value that the transaction has read. One
- *         STATEMENT may be `\sleep N us`, as in pgbench: the application's own time inside the transaction.
+ *         STATEMENT may be `\sleep N us`, as in pgbench: the application's own time inside the transaction. One may be
+ *         `\one in N`: the other transactions skip the statement that follows it.
  *     run FROM_NS UNTIL_NS
  *         Runs the transactions until UNTIL_NS on the monotonic clock, and closes the connections. Before each one, a
  *         thread pauses for 0 to 2 * THINK_US. The time before FROM_NS is the warm-up. Prints three lines:
- *           - the commits, those of them between the two times, the failures, and the sum of the commits' last values;
+ *           - the commits that skipped nothing, all commits between the two times, the failures, and the sum of the
+ *             commits' last values;
  *           - the message of one failure;
  *           - if TIMED is 1, the latency in ns of every commit that ended after FROM_NS.
  *
@@ -48,6 +50,7 @@ static const char *database;
 static struct client clients[THREADS_MAX];
 static int64_t client_count, think_ns, keys, from_ns, until_ns;
 static int64_t sleep_before, sleep_ns; /* the index of the statement that follows `\sleep`, or -1; and its time */
+static int64_t optional, one_in;       /* the same for `\one in` */
 static bool timed;
 
 static _Noreturn void die(const char *what, const char *why)
@@ -93,12 +96,16 @@ static bool run_transaction(struct client *client)
 {
     int64_t key = 1 + nrand48(client->random) % keys;
     int64_t value = 0;
+    bool skips = optional >= 0 && nrand48(client->random) % one_in != 0;
 
     for (sqlite3_stmt **next = client->statements; *next != NULL; next++) {
         int parameters = sqlite3_bind_parameter_count(*next);
 
         if (next - client->statements == sleep_before) {
             nanosleep(&(struct timespec){sleep_ns / NS_PER_S, sleep_ns % NS_PER_S}, NULL);
+        }
+        if (skips && next - client->statements == optional) {
+            continue;
         }
         for (int i = 1; i <= parameters; i++) {
             sqlite3_bind_int64(*next, i, i == 1 ? key : value);
@@ -115,7 +122,7 @@ static bool run_transaction(struct client *client)
             return false;
         }
     }
-    client->commits++;
+    client->commits += !skips;
     client->value_sum += value;
     return true;
 }
@@ -192,13 +199,17 @@ static void command_open(char *arguments)
         clients[i] = (struct client){.db = open_connection(setup),
             .random = {(unsigned short)seed, (unsigned short)(i * 40503), (unsigned short)(seed * 25033 + i)}};
     }
-    sleep_before = -1;
+    sleep_before = optional = -1;
     for (int n = 0; arguments != NULL; n++) {
         const char *sql = strsep(&arguments, "\t");
 
         if (strncmp(sql, "\\sleep ", 7) == 0 && arguments != NULL) {
             sleep_before = n;
             sleep_ns = strtoll(sql + 7, NULL, 10) * 1000;
+            sql = strsep(&arguments, "\t");
+        }
+        if (strncmp(sql, "\\one in ", 8) == 0 && arguments != NULL && (one_in = strtoll(sql + 8, NULL, 10)) > 0) {
+            optional = n;
             sql = strsep(&arguments, "\t");
         }
         if (n == STATEMENTS_MAX) {

@@ -1,4 +1,5 @@
-"""The groups that run the workloads of workloads.py: `transactions`, `placement`, `reads`, `failover`, `against`."""
+"""The groups that run the workloads of workloads.py: `transactions`, `placement`, `lock`, `reads`, `failover` and
+`against`."""
 import argparse
 import contextlib
 import dataclasses
@@ -8,8 +9,8 @@ from bars import Chart
 from postgres import Pgbench, Postgres
 from report import PLAIN, Report, network, number, ratio, with_range
 from systems import Dust, Failed, until
-from workloads import (POINT_READ, SPECULATIVE, WARM_UP_S, WORKLOADS, Case, Measurable, Samples, Workload,
-                       measure_in_turn, shares, start_cluster, start_plain)
+from workloads import (POINT_READ, REQUEST, UNCHANGED, WARM_UP_S, WORKLOADS, Case, Measurable, Samples, Totals,
+                       Workload, measure_in_turn, shares, start_cluster, start_plain)
 
 RTT_MS = 5
 BUSY_WRITERS = 12  # as many as the workers of three small web servers
@@ -21,7 +22,7 @@ POSTGRES = "PostgreSQL"
 def transaction_rows(opt: argparse.Namespace) -> dict[str, tuple[Workload, int]]:
     """The workload and the number of writers, by title."""
     names = opt.workloads or list(WORKLOADS)
-    loads = [(WORKLOADS[name], BUSY_WRITERS if name == "busy" else opt.writers) for name in names]
+    loads = [(WORKLOADS[name], BUSY_WRITERS if name.startswith("busy") else opt.writers) for name in names]
     loads += [(WORKLOADS["blind"], 1)] * ("blind" in names)
     return {workload.title + (f", {count} writer{'s' * (count > 1)}" if count != opt.writers else ""): (workload, count)
             for workload, count in loads}
@@ -38,21 +39,23 @@ def transactions(opt: argparse.Namespace, folder: str) -> Report:
         for row, (workload, count) in rows.items():
             for net, cluster in clusters.items():
                 cases[row, f"dust, {net}"] = Case(cluster, workload, [count])
-            if workload.setup != SPECULATIVE:
+            if not workload.setup:
                 cases[row, PLAIN] = Case(plain, workload, [count])
                 cases |= {(row, f"{POSTGRES}, {net}"): Pgbench(peer, workload, count) for net, peer in peers.items()}
         report = measure_in_turn(cases, opt.seconds, opt.reps)
         version = peers[network(0)].sql(0, "SHOW server_version").split()[0]
     report.text = f"There are {opt.writers} writers unless stated, all on the leader. {POSTGRES} is version {version}."
     found = {key: case.samples for key, case in cases.items()}
+    report.text += "".join(f" With `auto`, the share that failed on a conflict was {samples.failed()} ({column[6:]})."
+                           for (_, column), samples in found.items() if samples.may_conflict and samples.failures)
     report.tables = [transaction_table(found, list(rows), rtt) for rtt in rtts_ms]
     report.chart = transaction_chart(found, list(rows), network(rtts_ms[-1]), opt.writers)
     return report
 
 
 def same_statements(row: str) -> str:
-    """Only dust has speculative reads. Such a row is compared with the other systems' row for the same statements."""
-    return row.removesuffix(", speculative")
+    """A row with one of dust's options is compared with the other systems' row for the same statements."""
+    return row.replace(", speculative", "").replace(", `auto`", "")
 
 
 def transaction_table(found: dict[tuple[str, str], Samples], rows: list[str], rtt_ms: float) -> list[list[str]]:
@@ -101,6 +104,28 @@ def compare(opt: argparse.Namespace, heading: str, cases: dict[tuple[str, str], 
         first, second = (cases[row, column].samples for column in columns)
         table.append([row, str(first), str(second), number(ratio(first.rate, second.rate))])
     report.tables.append(table)
+    return report
+
+
+def lock(opt: argparse.Namespace, folder: str) -> Report:
+    """Transactions that need the write lock only briefly, or not at all."""
+    rtt_ms = RTT_MS if opt.rtt_ms is None else opt.rtt_ms
+    places = {"On the leader": [BUSY_WRITERS], "On a follower": [0, BUSY_WRITERS],
+              "Over all members": shares(BUSY_WRITERS, 3)}
+    ends = {"Changes nothing": UNCHANGED, "Writes": WORKLOADS["read-write"]}
+    modes = {f"`{mode}`": Workload("Request", REQUEST, Totals(accounts=1), f"PRAGMA dust_transactions = {mode}")
+             for mode in ("auto", "immediate")}
+    with contextlib.ExitStack() as stack:
+        cluster = start_cluster(stack, folder, rtt_ms)
+        report, requests = (
+            compare(opt, heading, {(row, column): Case(cluster, workload, writers)
+                                   for row, writers in places.items() for column, workload in columns.items()})
+            for heading, columns in [("`BEGIN IMMEDIATE` and a read, per second", ends),
+                                     ("Read, 2 ms of work, one in ten writes, per second", modes)])
+    report.text = f"There are {BUSY_WRITERS} threads in all ({network(rtt_ms)})."
+    report.tables += requests.tables
+    report.measurements |= requests.measurements
+    report.errors += requests.errors
     return report
 
 

@@ -14,14 +14,14 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from report import PLAIN, Report, network
+from report import PLAIN, Report, network, number
 from systems import HERE, LIB, Failed, System
-from workloads import ACCOUNTS, Samples, Totals, check, measure_in_turn, start_cluster, start_plain, totals
+from workloads import ACCOUNTS, LOCKED, Samples, Totals, check, measure_in_turn, start_cluster, start_plain, totals
 
 RTT_MS = 2
 WORKERS = 4  # processes of each server, and also its concurrent requests
 TIMEOUT_S = 60
-LOCKED = "database is locked"
+FEW_ACCOUNTS = 200  # a few pages, which nearly every transaction changes
 
 
 class Response(NamedTuple):
@@ -42,11 +42,11 @@ def start_server(stack: contextlib.ExitStack, database: str, **env: str) -> int:
         return int(listener.getsockname()[1])
 
 
-def post(port: int, alias: str) -> Response:
+def post(port: int, alias: str, accounts: int) -> Response:
     begun = time.monotonic()
     try:
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)) as connection:
-            connection.request("POST", f"/{alias}/{random.randint(1, ACCOUNTS)}")
+            connection.request("POST", f"/{alias}/{random.randint(1, accounts)}")
             response = connection.getresponse()
             body = " ".join(response.read().decode().split())
     except (OSError, http.client.HTTPException) as error:
@@ -59,15 +59,16 @@ class Site:
     system: System
     ports: list[int]
     alias: str
+    accounts: int = ACCOUNTS
     samples: Samples = field(default_factory=Samples)
     outcomes: Counter[str] = field(default_factory=Counter)  # by error
 
     def load(self, seconds: float) -> tuple[list[Response], float]:
         """Sends requests and checks the data. Returns the responses, and the time at which sending stopped."""
         def client(port: int) -> list[Response]:
-            responses = [post(port, self.alias)]
+            responses = [post(port, self.alias, self.accounts)]
             while responses[-1].ended < until:
-                responses.append(post(port, self.alias))
+                responses.append(post(port, self.alias, self.accounts))
             return responses
 
         before = totals(self.system)[0]
@@ -92,7 +93,9 @@ def start_sites(stack: contextlib.ExitStack, folder: str, rtt_ms: float) -> dict
     plain_ports = [start_server(stack, plain.workers[0].target) for _ in cluster.workers]
     ports = [start_server(stack, member.target, BENCH_LOAD=LIB) for member in cluster.workers]
     return {PLAIN: Site(plain, plain_ports, "default"), "dust": Site(cluster, ports, "default"),
-            "dust, `transactions=immediate`": Site(cluster, ports, "immediate")}
+            "dust, `transactions=immediate`": Site(cluster, ports, "immediate"),
+            "dust, `transactions=auto`": Site(cluster, ports, "auto"),
+            f"dust, `transactions=auto`, {FEW_ACCOUNTS} rows": Site(cluster, ports, "auto", FEW_ACCOUNTS)}
 
 
 def measure(opt: argparse.Namespace, folder: str) -> Report:
@@ -108,7 +111,7 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
     table = [["Django", "Successful requests per second", "Median / 99%, ms", f'"{LOCKED}"']]
     for name, site in sites.items():
         locked, requests = site.outcomes[LOCKED], site.outcomes.total()
-        share = f"{locked / requests:.0%}" if locked else "none"
+        share = f"{number(100 * locked / requests)}%" if locked else "none"
         table.append([name, str(site.samples), site.samples.latency(), share])
         report.measurements[f"{name}; Django"].update(requests=requests, failures=locked)
         report.errors += [f"{name}: {count} requests failed with: {error}"

@@ -1,7 +1,7 @@
 """The Django application that web.py runs under gunicorn. It uses Django's own SQLite backend.
 
 BENCH_DATABASE is the database's path. If BENCH_LOAD is set, it names the libdust to load.
-POST /ALIAS/N adds 1 to account N. The two database aliases differ only in dust's option `transactions`.
+POST /ALIAS/N adds 1 to account N. The database aliases differ only in dust's option `transactions`.
 """
 import os
 import sqlite3
@@ -27,7 +27,8 @@ if "BENCH_LOAD" in os.environ:
     loader.close()
 
 settings.configure(SECRET_KEY="benchmark", ALLOWED_HOSTS=["127.0.0.1"], ROOT_URLCONF=__name__,
-                   DATABASES={"default": database(""), "immediate": database("?transactions=immediate")})
+                   DATABASES={"default": database(""),
+                              **{mode: database(f"?transactions={mode}") for mode in ("immediate", "auto")}})
 application = get_wsgi_application()
 
 

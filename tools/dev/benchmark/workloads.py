@@ -47,10 +47,14 @@ class Workload:
 
 
 SPECULATIVE = "PRAGMA dust_speculative_reads = 1"
+AUTO = "PRAGMA dust_transactions = auto"
+LOCKED = "database is locked"
+WORK = r"\sleep 2000 us"
 INSERT = "INSERT INTO history(note) VALUES('entry')"
 SELECT = "SELECT balance FROM accounts WHERE id = ?1"
 # The new balance comes from the value that was read, so a stale read shows in the totals.
-READ_WRITE = ("BEGIN IMMEDIATE", SELECT, "UPDATE accounts SET balance = ?2 + 1 WHERE id = ?1", "COMMIT")
+UPDATE = "UPDATE accounts SET balance = ?2 + 1 WHERE id = ?1"
+READ_WRITE = ("BEGIN IMMEDIATE", SELECT, UPDATE, "COMMIT")
 PGBENCH = ("BEGIN IMMEDIATE", "UPDATE accounts SET balance = balance + 1 WHERE id = ?1", SELECT,
            "UPDATE tills SET balance = balance + 1 WHERE id = ?1 % 10",
            "UPDATE tills SET balance = balance + 1 WHERE id = 10", "INSERT INTO history(note) VALUES(?1)", "COMMIT")
@@ -61,9 +65,13 @@ WORKLOADS = {
     "pgbench": Workload("pgbench", PGBENCH, Totals(1, 1, 1, 1)),
     "read-write-speculative": Workload("Read, then write, speculative", READ_WRITE, Totals(accounts=1), SPECULATIVE),
     "pgbench-speculative": Workload("pgbench, speculative", PGBENCH, Totals(1, 1, 1, 1), SPECULATIVE),
-    "busy": Workload("Read, 2 ms of work, write", (*READ_WRITE[:2], r"\sleep 2000 us", *READ_WRITE[2:]),
+    "busy": Workload("Read, 2 ms of work, write", ("BEGIN IMMEDIATE", SELECT, WORK, UPDATE, "COMMIT"),
                      Totals(accounts=1)),
+    "busy-auto": Workload("Read, 2 ms of work, write, `auto`", ("BEGIN", SELECT, WORK, UPDATE, "COMMIT"),
+                          Totals(accounts=1), AUTO),
 }
+UNCHANGED = Workload("Read, and change nothing", ("BEGIN IMMEDIATE", SELECT, "COMMIT"), Totals())
+REQUEST = ("BEGIN", SELECT, WORK, r"\one in 10", UPDATE, "COMMIT")
 POINT_READ = Workload("Point read", (SELECT,), Totals())
 
 
@@ -72,8 +80,10 @@ class Samples:
     """The repetitions of one measurement."""
     rates: list[float] = field(default_factory=list)
     latencies_ms: list[float] = field(default_factory=list)
+    transactions: int = 0
     failures: int = 0
     failure: str = ""
+    may_conflict: bool = False  # then LOCKED is a result, not an error of the run
 
     @property
     def rate(self) -> float:
@@ -88,6 +98,7 @@ class Samples:
             self.latencies_ms.extend(int(ns) / 1e6 for ns in latencies.split())
         commits, measured, failures, value_sum = (sum(column) for column in zip(*counts))
         self.rates.append(measured / seconds)
+        self.transactions += measured + failures
         self.failures += failures
         return commits, failures, value_sum
 
@@ -97,13 +108,16 @@ class Samples:
     def latency(self) -> str:
         return f"{number(self.percentile_ms(50))} / {number(self.percentile_ms(99))}"
 
+    def failed(self) -> str:
+        return f"{number(100 * self.failures / self.transactions)}%" if self.failures else "none"
+
     def percentile_ms(self, percent: float) -> float:
         times = sorted(self.latencies_ms)
         return times[int(len(times) * percent / 100)] if times else math.nan
 
     def summary(self) -> dict[str, Any]:
         times = {f"p{percent}_ms": self.percentile_ms(percent) for percent in (50, 99)}
-        return {"rates": self.rates, "failures": self.failures,
+        return {"rates": self.rates, "transactions": self.transactions, "failures": self.failures,
                 **{name: ms for name, ms in times.items() if not math.isnan(ms)}}
 
 
@@ -183,6 +197,7 @@ class Case:
     def measure(self, seconds: float, meanwhile: Callable[[], object] = lambda: None) -> None:
         """Adds one repetition to the samples, and checks the data."""
         before = totals(self.system)[0]
+        self.samples.may_conflict = self.workload.setup == AUTO
         commits, failures, value_sum = self.samples.add(self._run(seconds, meanwhile), seconds)
         check(self.system, self.workload.title, before, self.workload.adds, commits, failures)
         if self.workload is WORKLOADS["returning"] and not failures:
@@ -217,6 +232,6 @@ def measure_in_turn(cases: Mapping[tuple[str, str], Measurable], seconds: float,
     report = Report()
     for (row, column), case in cases.items():
         report.measurements[f"{row}; {column}"] = case.samples.summary()
-        if case.samples.failures:
+        if case.samples.failures and not (case.samples.may_conflict and case.samples.failure.endswith(LOCKED)):
             report.errors.append(f"{row}; {column}: {case.samples.failures} failed, for example {case.samples.failure}")
     return report
