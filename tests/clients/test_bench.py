@@ -59,7 +59,8 @@ def reachable_path():
 
 @needs_postgres
 def test_transactions_fill_the_page_and_draw_the_chart(reachable_path):
-    result = measure(reachable_path, "transactions", "--writers", 4, "--workloads", "pgbench,pgbench-speculative,busy,busy-auto")
+    names = "pgbench,pgbench-speculative,busy,busy-auto"
+    result = measure(reachable_path, "transactions", "--writers", 4, "--workloads", names)
     assert len(result["measurements"]) == 5 + 2 + 5 + 2
     for name, measurement in result["measurements"].items():
         waits_ms = 2 * ("2 ms of work" in name) + 5 * ("5 ms round trip" in name)

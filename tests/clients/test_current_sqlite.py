@@ -1,4 +1,4 @@
-"""transactions=auto depends on details of SQLite, so its seeded test also runs on the newer one inside better-sqlite3."""
+"""transactions=auto depends on details of SQLite, so its seeded test also runs on better-sqlite3's newer one."""
 import json
 import os
 import sqlite3

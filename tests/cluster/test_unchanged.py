@@ -1,5 +1,5 @@
-"""A write transaction that has changed nothing passes the write lock on, and still succeeds only if it ran on the newest
-version (raft/replication/unchanged.c)."""
+"""A write transaction that has changed nothing passes the write lock on, and still succeeds only if it ran on the
+newest version (raft/replication/unchanged.c)."""
 import contextlib
 import os
 import sys

@@ -70,7 +70,8 @@ def test_the_holder_of_the_write_lock_is_shown(box, page, servers):
     page.open(servers[1])
     page.wait_for("#members", f"write lock: process {holder.pid}, for ")
     page.open(servers[2])
-    wait_until("the other member is marked", lambda: servers[1].address + "write lock" in sum(page.cells("#members tr"), []))
+    marked = servers[1].address + "write lock"
+    wait_until("the other member is marked", lambda: marked in [row[0] for row in page.cells("#members tr")])
 
 
 def test_failures_of_members_appear(page, servers, tmp_path):
