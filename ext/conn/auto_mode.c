@@ -9,7 +9,7 @@
  *   reading ──a write, and a step does not hold──▶ fixed: the write fails with SQLITE_BUSY_SNAPSHOT
  *   reading ──a query after which writes were lately refused (vfs/store/conflicts.h)──▶ fixed, with the write lock
  *   reading ──a limit, or a read that cannot be followed──▶ fixed: as with transactions=deferred
- *   reading ──the hook's BEGIN fails──▶ lost: it is begun again, and refuses everything
+ *   reading ──the hook's BEGIN fails──▶ lost: it refuses everything until the program ends it or begins another
  *   any ──the program's transaction ends──▶ none
  *
  * A read cannot be followed if it is a PRAGMA, uses another database of the connection, or runs statements of its own.
@@ -22,6 +22,7 @@
  *
  * Failure cases
  *   - The authorizer refuses COMMIT or BEGIN, or there is no memory: they are prepared before anything is run.
+ *   - A progress handler stops them, or the authorizer ignores BEGIN: they are tried again, and then it is lost.
  *   - Rows differ when a query is run again. SQLite has then begun to read the head and cannot go back, so every further
  *     read and write is refused until the transaction ends.
  *   - A query fails because the schema has changed, and SQLite runs it again unseen: the file is not parked in between,
@@ -182,6 +183,7 @@ static void end(struct conn *c)
     fix(c, 0);
     forget(c);
     for (; f != NULL; f = f->next) {
+        f->upgrade.is_lost = false;
         upgrade_end(f);
     }
 }
@@ -201,28 +203,35 @@ static bool step_to_end(const sqlite3_api_routines *api, sqlite3_stmt *stmt)
     return rc == SQLITE_DONE;
 }
 
-/* An interrupt can hit any statement, so each is tried again. One that failed for the program fails here too. */
+/* A control that failed for the program fails here too. */
+static bool begin_again(struct parking *p)
+{
+    const sqlite3_api_routines *api = p->c->lib->api;
+
+    for (unsigned i = 0; i < p->c->reads->n_controls; i++) {
+        if ((!step_to_end(api, p->controls[i]) && api->errcode(p->c->db) != SQLITE_ERROR) ||
+            api->get_autocommit(p->c->db) != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A statement that was interrupted may or may not have had its effect, so each try starts with a COMMIT. */
 static void commit_and_begin(void *ctx)
 {
     struct parking *p = ctx;
     const sqlite3_api_routines *api = p->c->lib->api;
-    struct reads *r = p->c->reads;
-    bool is_whole = true;
 
-    if (!step_to_end(api, p->commit) || api->get_autocommit(p->c->db) == 0) {
-        return;
-    }
-    for (unsigned i = 0; i < r->n_controls && is_whole; i++) {
-        is_whole = false;
-        for (int tries = 0; tries < BEGIN_TRIES && !is_whole; tries++) {
-            is_whole = step_to_end(api, p->controls[i]) || api->errcode(p->c->db) == SQLITE_ERROR;
+    for (int tries = 0; tries < BEGIN_TRIES; tries++) {
+        step_to_end(api, p->commit);
+        if (api->get_autocommit(p->c->db) == 0 ? tries == 0 : begin_again(p)) {
+            return;
         }
     }
-    if (!is_whole || api->get_autocommit(p->c->db) != 0) {
-        fix(p->c, 0);
-        r->phase = PHASE_LOST;
-        p->c->files->upgrade.is_refused = true;
-    }
+    fix(p->c, 0);
+    p->c->reads->phase = PHASE_LOST;
+    p->c->files->upgrade.is_lost = true;
 }
 
 /* COMMIT would end the transactions on the other databases, and would clear defer_foreign_keys. */
@@ -356,8 +365,8 @@ void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
     r->may_defer_keys =
         r->may_defer_keys || (may_begin_with(sql, 'P') && strcasestr(sql, "defer_foreign_keys") != NULL);
-    if (r->phase == PHASE_LOST && is_outside) {
-        run(c, "BEGIN"); /* otherwise the statements would commit one by one */
+    if (r->phase == PHASE_LOST && is_outside && !begins_with_word(sql, "BEGIN")) {
+        run(c, "BEGIN"); /* so that the program has something to roll back */
     } else if (r->phase != PHASE_NONE && is_outside) {
         end(c); /* SQLite has rolled back, outside any statement */
     }

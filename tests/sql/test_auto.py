@@ -62,6 +62,46 @@ def test_a_blob_that_was_missing_during_a_query_counts_as_read(m):
     assert m.error("INSERT INTO log VALUES(1)").name == "SQLITE_BUSY_SNAPSHOT"
 
 
+DISTURBED = """
+import sqlite3
+other, calls, result = conns["other"], 0, []
+
+def stop():
+    global calls
+    calls += 1
+    return calls == moment or (arg["how"] == "always" and calls > moment)
+
+def ignore_begin(action, what, *_):
+    return sqlite3.SQLITE_IGNORE if what in ("BEGIN", "a") else sqlite3.SQLITE_OK
+
+for moment in range(1, 40):
+    other.execute("UPDATE t SET v = 0")
+    conn.execute(arg["begin"])
+    calls = 0
+    conn.set_authorizer(ignore_begin) if arg["how"] == "authorizer" else conn.set_progress_handler(stop, 1)
+    try:
+        (v,), = conn.execute("SELECT v AS v%d FROM t WHERE k = 1" % moment).fetchall()
+        conn.set_progress_handler(None, 1)
+        other.execute("UPDATE t SET v = v + %d" % arg["change"])
+        conn.execute("UPDATE t SET v = ? WHERE k = 1", (v + 1,))
+        conn.execute(arg["end"])
+        result.append(other.execute("SELECT v FROM t WHERE k = 1").fetchall()[0][0])
+    except sqlite3.Error:
+        pass
+    conn.set_progress_handler(None, 1)
+    conn.set_authorizer(None)
+    conn.rollback()
+"""
+
+
+@pytest.mark.parametrize("how", ["once", "always", "authorizer"])
+@pytest.mark.parametrize("begin, end", [("BEGIN", "COMMIT"), ("SAVEPOINT a", "RELEASE a")])
+def test_a_callback_that_stops_the_extra_statements_loses_no_update(m, how, begin, end):
+    assert m.py(DISTURBED, {"how": how, "begin": begin, "end": end, "change": 10}) == []
+    assert set(m.py(DISTURBED, {"how": how, "begin": begin, "end": end, "change": 0})) <= {1}
+    assert write_after(m, "SELECT v FROM t WHERE k = 2", "INSERT INTO log VALUES(0)") is None
+
+
 def test_a_full_text_query_that_sqlite_prepares_again_does_not_fail(m):
     search = "SELECT rowid FROM doc WHERE doc MATCH 'red'"
     m.script("CREATE VIRTUAL TABLE doc USING fts5(text); INSERT INTO doc VALUES('red')")

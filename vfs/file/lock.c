@@ -482,6 +482,9 @@ int file_lock(struct dfile *f, int level)
     if (f->adopting && level >= SQLITE_LOCK_RESERVED) {
         return SQLITE_BUSY; /* on its way to a journal in memory, SQLite would delete the one on disk: a checkpoint's, maybe */
     }
+    if (f->upgrade.is_lost) {
+        return upgrade_refuse_lost(f);
+    }
     if (f->shared) {
         say_shared(&e);
         file_fail(f, &e, false);

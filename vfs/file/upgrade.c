@@ -200,6 +200,14 @@ int upgrade_refuse(struct dfile *f)
         "the write lock before reading");
 }
 
+int upgrade_refuse_lost(struct dfile *f)
+{
+    file_refuse(f, DUST_STALE,
+        "the program's progress handler or authorizer stopped a statement that transactions=auto needs: roll back and "
+        "retry");
+    return SQLITE_ABORT;
+}
+
 void upgrade_end(struct dfile *f)
 {
     struct upgrade *u = &f->upgrade;
@@ -208,5 +216,6 @@ void upgrade_end(struct dfile *f)
         store_unpin(f->store, &f->snap);
         f->pager_seq = f->snap_ahead ? UINT64_MAX : f->pager_seq;
     }
-    *u = (struct upgrade){.pages = u->pages, .is_refused = u->is_refused && f->lock != SQLITE_LOCK_NONE};
+    *u = (struct upgrade){
+        .pages = u->pages, .is_lost = u->is_lost, .is_refused = u->is_refused && f->lock != SQLITE_LOCK_NONE};
 }

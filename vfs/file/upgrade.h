@@ -47,6 +47,7 @@ struct upgrade {
     bool is_comparing;   /* the running queries show their rows to nobody */
     bool locks_early;    /* the next read takes the write lock, as with transactions=immediate */
     bool is_refused;     /* it has moved, and what it had read is not true there: nothing more is read or written */
+    bool is_lost;        /* the hook could not begin the transaction again; outlasts upgrade_end */
     struct snap old;     /* between upgrade_try and its outcome */
 };
 
@@ -79,6 +80,7 @@ void upgrade_cancel(struct dfile *f);
 
 /* Records why a transaction with `is_refused` fails. A SQLite code. */
 int upgrade_refuse(struct dfile *f);
+int upgrade_refuse_lost(struct dfile *f); /* the same for `is_lost` */
 
 /* The transaction has ended, or the file is closing. */
 void upgrade_end(struct dfile *f);

@@ -142,7 +142,7 @@ int waiting_refuse(struct dfile *f)
             "no leader (SELECT dust_leader() returns NULL) because a majority of the voters is not reachable");
     } else {
         err_set(&e, DUST_BUSY,
-            "timed out waiting for the write lock: %s member %llu (%s)%s is writing. Increase PRAGMA busy_timeout to "
+            "timed out waiting for the write lock: %s member %llu (%s)%s is writing. Increase the busy timeout to "
             "wait longer. That member's log names a process that keeps others waiting",
             member == f->db->origin ? "another connection on this member," : "a connection on", member, address,
             member == f->db->origin ? "," : "");
