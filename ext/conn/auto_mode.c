@@ -417,7 +417,9 @@ void auto_mode_ended(struct conn *c, sqlite3_stmt *stmt)
         }
     } else if (r->phase == PHASE_READING) {
         if (stmt == r->running) {
+            c->inside = true;
             rerun_end(c->lib, &r->steps[r->n_parked].rerun, stmt);
+            c->inside = false;
         } else if (c->lib->api->column_count(stmt) > 0) {
             rerun_forget(c->lib, &r->steps[r->n_parked].rerun);
         }

@@ -9,6 +9,7 @@
 #define ROWS_MAX_BYTES 32768u
 #define ROWS_FIRST_BYTES 256u
 #define VALUE_HEAD_BYTES 5u
+#define PARAMETERS_MAX 100
 
 /* ---- rows ---- */
 
@@ -91,16 +92,52 @@ void rerun_row(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
     }
 }
 
+/* Lends the parameters to a statement that returns them. That is safe only when the query has just run to its end: a
+ * running one could be aborted, and by the time of a reset the program may have freed them. */
+static void copy_parameters(const sqlite3_api_routines *api, struct rerun *r, sqlite3_stmt *stmt)
+{
+    char sql[sizeof "SELECT ?" + 2 * (size_t)PARAMETERS_MAX] = "SELECT ?";
+    int n = api->bind_parameter_count(stmt);
+    sqlite3_stmt *echo = NULL;
+
+    if (api->transfer_bindings == NULL || n == 0 || n > PARAMETERS_MAX) {
+        return;
+    }
+    for (size_t i = 1, at = strlen(sql); i < (size_t)n; i++, at += 2) {
+        memcpy(sql + at, ",?", sizeof ",?");
+    }
+    r->values = (sqlite3_value **)calloc((size_t)n, sizeof *r->values);
+    if (r->values != NULL && api->prepare_v2(api->db_handle(stmt), sql, -1, &echo, NULL) == SQLITE_OK &&
+        api->transfer_bindings(stmt, echo) == SQLITE_OK) {
+        bool has_row = api->step(echo) == SQLITE_ROW;
+
+        while (has_row && r->n_values < n &&
+               (r->values[r->n_values] = api->value_dup(api->column_value(echo, r->n_values))) != NULL) {
+            r->n_values++;
+        }
+        api->reset(echo);
+        api->transfer_bindings(echo, stmt);
+    }
+    api->finalize(echo);
+}
+
 void rerun_end(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
 {
     forget_if_disturbed(lib, r, stmt);
     r->is_whole = !lib->api->stmt_busy(stmt);
+    if (r->is_whole && r->expanded != NULL && strchr(r->expanded, '\'') != NULL) {
+        copy_parameters(lib->api, r, stmt);
+    }
 }
 
 void rerun_forget(struct sqlite_lib *lib, struct rerun *r)
 {
     lib->api->free(r->sql);
     lib->api->free(r->expanded);
+    for (int i = 0; i < r->n_values; i++) {
+        lib->api->value_free(r->values[i]);
+    }
+    free((void *)r->values);
     free(r->rows);
     memset(r, 0, sizeof *r);
 }
@@ -216,6 +253,16 @@ static bool bind_parameters(const sqlite3_api_routines *api, sqlite3_stmt *stmt,
     return is_same;
 }
 
+static bool bind_copies(const sqlite3_api_routines *api, sqlite3_stmt *stmt, const struct rerun *r)
+{
+    bool is_bound = r->n_values == api->bind_parameter_count(stmt);
+
+    for (int i = 0; i < r->n_values && is_bound; i++) {
+        is_bound = api->bind_value(stmt, i + 1, r->values[i]) == SQLITE_OK;
+    }
+    return is_bound;
+}
+
 /* ---- what the query does ---- */
 
 static bool begins_with(const char *text, const char *start)
@@ -260,7 +307,7 @@ sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct re
     sqlite3_stmt *stmt = NULL;
 
     if (r->sql != NULL && lib->api->prepare_v2(db, r->sql, -1, &stmt, NULL) == SQLITE_OK && stmt != NULL &&
-        bind_parameters(lib->api, stmt, r) && has_no_effects(lib->api, db, r->sql)) {
+        (r->n_values > 0 ? bind_copies : bind_parameters)(lib->api, stmt, r) && has_no_effects(lib->api, db, r->sql)) {
         return stmt;
     }
     lib->api->finalize(stmt);

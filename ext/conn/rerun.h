@@ -1,8 +1,9 @@
 /* rerun - records a query and its rows, and later tells whether it gives the same rows again.
  *
  * A query is run again only if that is certain to be the same query, and to have no effect:
- *   - Its parameters are integers, BLOBs or NULL. SQLite shows them only as SQL text, in which a REAL is rounded and a
- *     TEXT ends at its first NUL.
+ *   - Its parameters are known exactly. SQLite shows them as SQL text, which will do for integers, BLOBs and NULL. There
+ *     a REAL is rounded and a TEXT ends at its first NUL. A query with a TEXT has its parameters copied, if it was read to
+ *     its end and SQLite has sqlite3_transfer_bindings.
  *   - It uses no virtual table, and no function but the plain aggregates. The program's own must not run twice.
  *   - Its rows are few.
  * In any other case, and without memory, the answer is no. Used under the connection's mutex. */
@@ -17,14 +18,16 @@
 
 /* All zeros: nothing is recorded, and it cannot be run again. */
 struct rerun {
-    char *sql;      /* as it was prepared */
-    char *expanded; /* with its parameters as literals */
-    uint8_t *rows;  /* each value as its type, its length and its bytes */
+    char *sql;              /* as it was prepared */
+    char *expanded;         /* with its parameters as literals */
+    sqlite3_value **values; /* copies of its parameters, if any */
+    int n_values;
+    uint8_t *rows; /* each value as its type, its length and its bytes */
     size_t n_bytes, capacity;
     bool is_whole; /* the program has read it to its end */
 };
 
-/* The query begins; stands on a row; ends or is reset. */
+/* The query begins; stands on a row; ends or is reset. The last may run a statement. */
 void rerun_begin(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt);
 void rerun_row(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt);
 void rerun_end(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt);

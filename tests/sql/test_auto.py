@@ -40,6 +40,7 @@ def write_after(m, read, change, *params):
 @pytest.mark.parametrize("read, params, change, error", [
     ("SELECT v FROM t WHERE name = ?", ["one"], "INSERT INTO log VALUES(0)", None),
     ("SELECT v FROM t WHERE k = ?", [1], "UPDATE t SET v = 1 WHERE k = 2", None),
+    ("SELECT v FROM t WHERE name = ? AND v < ?", ["one", 0.5], "UPDATE t SET v = 1 WHERE k = 2", None),
     ("SELECT v FROM t WHERE k = ?", [1], "UPDATE t SET v = 1 WHERE k = 1", "SQLITE_BUSY_SNAPSHOT"),
     ("SELECT v FROM t WHERE k = ?", [3], "INSERT INTO t(k) VALUES(3)", "SQLITE_BUSY_SNAPSHOT"),
     ("SELECT v FROM t WHERE name = ?", ["a\0b"], "UPDATE t SET name = CAST(x'610062' AS TEXT)", "SQLITE_BUSY_SNAPSHOT"),
