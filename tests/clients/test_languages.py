@@ -13,6 +13,7 @@ EXAMPLES = {
     "django": ("Django", "from Django"),
     "sqlalchemy": ("SQLAlchemy", "from SQLAlchemy"),
     "ruby": ("Ruby", "from Ruby"),
+    "rails": ("Rails", "from Rails"),
     "php-sqlite3": ("PHP with SQLite3", "from PHP"),
     "php-pdo": ("PHP with PDO", "from PDO"),
     "perl": ("Perl", "from Perl"),

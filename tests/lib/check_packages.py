@@ -16,9 +16,9 @@ BY_SUITE = {
 }
 
 # For the tests of the suite "clients" that are not in the smoke list.
-HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "golang-go", "golang-github-mattn-go-sqlite3-dev", "default-jdk-headless",
-                 "libxerial-sqlite-jdbc-java", "g++", "make", "python3-django", "python3-sqlalchemy",
-                 "python3-gunicorn"]
+HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "ruby-activerecord", "golang-go", "golang-github-mattn-go-sqlite3-dev",
+                 "default-jdk-headless", "libxerial-sqlite-jdbc-java", "g++", "make", "python3-django",
+                 "python3-sqlalchemy", "python3-gunicorn"]
 
 # For the tests of the wheel and the npm package in the suite "packages".
 LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "python3-gunicorn", "python3-mypy", "git",
