@@ -217,9 +217,10 @@ def test_sqlalchemy_recipe(dist, box, kind):
         "INSERT INTO notes VALUES(1, 0)", cwd=box.dir)
     assert run(bin / "python", "-c", recipe + textwrap.dedent("""
         from concurrent.futures import ThreadPoolExecutor
+        from sqlalchemy.exc import OperationalError
         from sqlalchemy.orm import Session
 
-        def increment(_):
+        def increment():
             with Session(engine) as session, session.begin():
                 count = session.scalar(text("SELECT body FROM notes WHERE id = 1"))
                 session.execute(text("UPDATE notes SET body = :n WHERE id = 1"), {"n": count + 1})
@@ -227,7 +228,14 @@ def test_sqlalchemy_recipe(dist, box, kind):
                 session.execute(text("DELETE FROM notes"))
                 savepoint.rollback()
 
-        list(ThreadPoolExecutor(4).map(increment, range(100)))
+        def increment_and_retry(_):
+            for _ in range(20):
+                try:
+                    return increment()
+                except OperationalError as error:
+                    assert "database is locked" in str(error)
+
+        list(ThreadPoolExecutor(4).map(increment_and_retry, range(100)))
         with Session(engine) as session:
             session.execute(text("DROP TABLE notes"))
             session.rollback()
