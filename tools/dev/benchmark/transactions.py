@@ -46,8 +46,8 @@ def transactions(opt: argparse.Namespace, folder: str) -> Report:
         version = peers[network(0)].sql(0, "SHOW server_version").split()[0]
     report.text = f"There are {opt.writers} writers unless stated, all on the leader. {POSTGRES} is version {version}."
     found = {key: case.samples for key, case in cases.items()}
-    report.text += "".join(f" With `auto`, the share that failed on a conflict was {samples.failed()} ({column[6:]})."
-                           for (_, column), samples in found.items() if samples.may_conflict and samples.failures)
+    if failed := [each.failures / max(each.transactions, 1) for each in found.values() if each.may_conflict]:
+        report.text += f" With `auto`, at most {number(100 * max(failed))}% failed on a conflict."
     report.tables = [transaction_table(found, list(rows), rtt) for rtt in rtts_ms]
     report.chart = transaction_chart(found, list(rows), network(rtts_ms[-1]), opt.writers)
     return report

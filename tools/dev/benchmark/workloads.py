@@ -108,9 +108,6 @@ class Samples:
     def latency(self) -> str:
         return f"{number(self.percentile_ms(50))} / {number(self.percentile_ms(99))}"
 
-    def failed(self) -> str:
-        return f"{number(100 * self.failures / self.transactions)}%" if self.failures else "none"
-
     def percentile_ms(self, percent: float) -> float:
         times = sorted(self.latencies_ms)
         return times[int(len(times) * percent / 100)] if times else math.nan
