@@ -106,7 +106,7 @@ static void copy_parameters(const sqlite3_api_routines *api, struct rerun *r, sq
     for (size_t i = 1, at = strlen(sql); i < (size_t)n; i++, at += 2) {
         memcpy(sql + at, ",?", sizeof ",?");
     }
-    r->values = (sqlite3_value **)calloc((size_t)n, sizeof *r->values);
+    r->values = (sqlite3_value **)calloc((size_t)n, sizeof(sqlite3_value *));
     if (r->values != NULL && api->prepare_v2(api->db_handle(stmt), sql, -1, &echo, NULL) == SQLITE_OK &&
         api->transfer_bindings(stmt, echo) == SQLITE_OK) {
         bool has_row = api->step(echo) == SQLITE_ROW;
