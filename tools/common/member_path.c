@@ -10,7 +10,8 @@
 
 const char *real_path(const char *path, char out[REAL_PATH_SIZE])
 {
-    sqlite3_vfs *vfs = sqlite3_vfs_find("unix"); /* dust's own may respell a path (vfs/file/private_cache.h) */
+    /* Not the default VFS: dust's VFS may add leading slashes to the path (vfs/file/private_cache.h). */
+    sqlite3_vfs *vfs = sqlite3_vfs_find("unix");
 
     /* Through a link, the result is SQLITE_OK_SYMLINK. */
     return vfs != NULL && (vfs->xFullPathname(vfs, path, REAL_PATH_SIZE, out) & 0xff) == SQLITE_OK ? out : path;

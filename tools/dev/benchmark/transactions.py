@@ -47,7 +47,7 @@ def transactions(opt: argparse.Namespace, folder: str) -> Report:
     report.text = f"There are {opt.writers} writers unless stated, all on the leader. {POSTGRES} is version {version}."
     found = {key: case.samples for key, case in cases.items()}
     if failed := [each.failures / max(each.transactions, 1) for each in found.values() if each.may_conflict]:
-        report.text += f" With `auto`, at most {number(100 * max(failed))}% failed on a conflict."
+        report.text += f" With `auto`, at most {number(100 * max(failed))}% of the transactions failed on a conflict."
     report.tables = [transaction_table(found, list(rows), rtt) for rtt in rtts_ms]
     report.chart = transaction_chart(found, list(rows), network(rtts_ms[-1]), opt.writers)
     return report
