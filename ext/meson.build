@@ -43,7 +43,9 @@ dustext_sources = files(
   'sql/call.c',
   'sql/caller.c',
   'sql/functions.c',
+  'sql/lock_host.c',
   'sql/member_functions.c',
+  'sql/run_api.c',
   'sql/tables.c',
 
   'init.c',

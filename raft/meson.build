@@ -65,6 +65,7 @@ dustraft_sources = files(
   'replication/heads.c',
   'replication/io.c',
   'replication/log_reader.c',
+  'replication/named_locks.c',
   'replication/outcome.c',
   'replication/outcome_ring.c',
   'replication/read_index.c',
@@ -95,6 +96,7 @@ dustraft_sources = files(
   'lease/applicants.c',
   'lease/lease_leader.c',
   'lease/lease_member.c',
+  'lease/lock_renewal.c',
 
   'health/alone.c',
   'health/clocks.c',
@@ -108,6 +110,7 @@ dustraft_sources = files(
   'node/archive_calls.c',
   'node/dispatch.c',
   'node/forked.c',
+  'node/lock_calls.c',
   'node/loop.c',
   'node/node.c',
   'node/parts.c',

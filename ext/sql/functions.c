@@ -21,6 +21,7 @@
 #include "ext/sql/call.h"
 #include "ext/sql/caller.h"
 #include "ext/sql/functions.h"
+#include "ext/sql/run_api.h"
 #include "ext/sql/tables.h"
 #include "ext/util/pragma.h"
 #include "ext/util/sqlite_api.h"
@@ -314,10 +315,14 @@ static void fn_status(struct args *a, struct hosted *h)
 static void fn_archive_api(struct args *a, struct hosted *h)
 {
     const struct archive_api **out = a->api->value_pointer(a->v[0], ARCHIVE_API_TYPE);
+    const struct run_api **run = a->api->value_pointer(a->v[0], RUN_API_TYPE);
 
     (void)h;
     if (out != NULL) {
         *out = &archive_api;
+    }
+    if (run != NULL) {
+        *run = &run_api;
     }
 }
 

@@ -5,6 +5,7 @@
 
 #include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
+#include "ext/sql/lock_host.h"
 
 #define CHANGE_TIMEOUT_MS 30000u
 #define OUTCOME_TIMEOUT_MS 5000u
@@ -198,6 +199,11 @@ const struct callable *function_find(const char *name, unsigned n_args)
     for (size_t i = 0; i < ARCHIVE_CALLS; i++) {
         if (strcmp(archive_calls[i].name, name) == 0 && archive_calls[i].n_args == n_args) {
             return &archive_calls[i];
+        }
+    }
+    for (size_t i = 0; i < LOCK_CALLS; i++) {
+        if (strcmp(lock_calls[i].name, name) == 0 && lock_calls[i].n_args == n_args) {
+            return &lock_calls[i];
         }
     }
     return NULL;

@@ -138,6 +138,7 @@ struct node {
     struct early_commit *early_commit;
     struct fsm *fsm;
     struct io *io;
+    struct named_locks *named_locks;
     struct outcome_ring *outcomes;
     struct read_index *read_index;
     struct replicate *replicate;
@@ -156,6 +157,7 @@ struct node {
     struct move *move;
     struct lease_leader *lease_leader;
     struct lease_member *lease_member;
+    struct lock_renewal *lock_renewal;
     struct alone *alone;
     struct fast_election *fast_election;
     struct moved_files *moved_files;

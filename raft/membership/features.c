@@ -23,6 +23,7 @@
 #include <string.h>
 
 #include "raft/core/rpc.h"
+#include "raft/replication/named_locks.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/commit_time.h"
 
@@ -155,6 +156,10 @@ bool features_allow_joiner(struct node *n, struct release joiner, const char **w
     if ((joiner.features & FEATURE_HOST_NAMES) == 0 && uses_host_names(n)) {
         *why = "this cluster's members have host names, which this version of dust does not support: upgrade dust and "
                "join again";
+        return false;
+    }
+    if ((joiner.features & FEATURE_NAMED_LOCKS) == 0 && named_locks_in_use(n)) {
+        *why = "this cluster uses named locks, which this version of dust does not support: upgrade dust and join again";
         return false;
     }
     return true;

@@ -379,3 +379,28 @@ struct locate locate_decode(const struct note *note)
         .addresses_len = note->data_len,
     };
 }
+
+struct note lock_round_encode(const struct lock_round *m)
+{
+    return (struct note){
+        .kind = RPC_LOCK_ROUND,
+        .num[0] = m->token,
+        .num[1] = m->is_probe,
+        .num[2] = m->is_answer,
+        .num[3] = m->incarnation,
+        .num[4] = m->sent_ms,
+        .num[5] = m->silence_ms,
+    };
+}
+
+struct lock_round lock_round_decode(const struct note *note)
+{
+    return (struct lock_round){
+        .token = note->num[0],
+        .is_probe = note->num[1] != 0,
+        .is_answer = note->num[2] != 0,
+        .incarnation = note->num[3],
+        .sent_ms = note->num[4],
+        .silence_ms = note->num[5],
+    };
+}

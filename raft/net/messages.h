@@ -41,6 +41,7 @@ enum rpc_kind {
     RPC_PROBE_REPLY = 20, /* probe.h */
     RPC_LEADER_STORED,    /* struct leader_stored */
     RPC_HTTP_URL,         /* http_url.h */
+    RPC_LOCK_ROUND,       /* struct lock_round */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -122,6 +123,19 @@ struct lease_request {
 };
 struct note lease_request_encode(const struct lease_request *m);
 struct lease_request lease_request_decode(const struct note *note);
+
+/* ---- named locks (lease/lock_renewal.c) ---- */
+
+/* A renewal or a probe, to every member. The answer echoes it. */
+struct lock_round {
+    uint64_t token;
+    bool is_probe, is_answer;
+    uint64_t incarnation; /* of the member that asks */
+    uint64_t sent_ms;     /* by its clock_boot_ms() */
+    uint64_t silence_ms;  /* in an answer: for so long no renewal has come */
+};
+struct note lock_round_encode(const struct lock_round *m);
+struct lock_round lock_round_decode(const struct note *note);
 
 /* ---- membership (membership/) ---- */
 

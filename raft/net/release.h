@@ -13,6 +13,7 @@ enum feature {
     FEATURE_HTTP_URL = 1 << 3,          /* RPC_HTTP_URL (membership/http_urls.c) */
     FEATURE_COMMIT_TIMES = 1 << 4,      /* transactions record their time (vfs/store/commit_time.h) */
     FEATURE_OVERLAPPING_READS = 1 << 5, /* as the leader, it starts a round at once (replication/read_index.c) */
+    FEATURE_NAMED_LOCKS = 1 << 6,       /* in entries and snapshots, and RPC_LOCK_ROUND (replication/named_locks.h) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

@@ -15,6 +15,7 @@
 #include "raft/health/fast_election.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
+#include "raft/lease/lock_renewal.h"
 #include "raft/membership/admit.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
@@ -95,6 +96,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     case RPC_HTTP_URL:
         http_urls_received(n, h, note);
+        break;
+    case RPC_LOCK_ROUND:
+        lock_renewal_received(n, h, note);
         break;
     case RPC_LOCATE:
         break; /* admit() has passed it on */

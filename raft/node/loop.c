@@ -29,6 +29,7 @@
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
+#include "raft/replication/named_locks.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
@@ -154,6 +155,7 @@ static void tick_instance(struct node *n)
     lease_leader_tick(n);
     throttle_tick(n);
     http_urls_tick(n);
+    named_locks_publish(n);
     clocks_tick(&n->event_loop->clocks, n->db);
     retention_adapt(n);
     retention_reclaim(n);

@@ -12,6 +12,7 @@
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
+#include "raft/lease/lock_renewal.h"
 #include "raft/membership/admit.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
@@ -28,6 +29,7 @@
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
+#include "raft/replication/named_locks.h"
 #include "raft/replication/outcome_ring.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/replicate.h"
@@ -64,6 +66,7 @@ static const struct node_events events = {
     X(early_commit, early_commit_new)                                                                                  \
     X(fsm, fsm_new)                                                                                                    \
     X(io, io_new)                                                                                                      \
+    X(named_locks, named_locks_new)                                                                                    \
     X(outcomes, outcome_ring_new)                                                                                      \
     X(read_index, read_index_new)                                                                                      \
     X(replicate, replicate_new)                                                                                        \
@@ -82,6 +85,7 @@ static const struct node_events events = {
     X(move, move_new)                                                                                                  \
     X(lease_leader, lease_leader_new)                                                                                  \
     X(lease_member, lease_member_new)                                                                                  \
+    X(lock_renewal, lock_renewal_new)                                                                                  \
     X(alone, alone_new)                                                                                                \
     X(fast_election, fast_election_new)                                                                                \
     X(moved_files, moved_files_new)                                                                                    \

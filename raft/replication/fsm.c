@@ -22,6 +22,7 @@
 
 #include "raft/core/state.h"
 #include "raft/replication/fsm_impl.h"
+#include "raft/replication/named_locks.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
 #include "raft/storage/descriptor.h"
@@ -78,7 +79,7 @@ static int effect_foreign(struct node *n, raft_index index, struct err *e)
     return DUST_OK;
 }
 
-static int take_effect(struct node *n, raft_index index, struct err *e)
+static int take_effect(struct node *n, const struct entry *last, raft_index index, struct err *e)
 {
     struct fsm *f = n->fsm;
     int rv = DUST_OK;
@@ -94,6 +95,7 @@ static int take_effect(struct node *n, raft_index index, struct err *e)
     }
     if (rv == DUST_OK) {
         metrics_add(&n->db->metrics, METRIC_APPLIED, 1);
+        named_locks_applied(n, index, last);
     }
     drop_assembly(n);
     return rv;
@@ -164,7 +166,7 @@ static int apply_part(struct node *n, const struct entry *entry, raft_index inde
         return rv;
     }
     f->next_part = entry->part + 1;
-    return entry->last ? take_effect(n, index, e) : DUST_OK;
+    return entry->last ? take_effect(n, entry, index, e) : DUST_OK;
 }
 
 static int apply(struct node *n, raft_index index, const struct raft_buffer *buf)
@@ -175,6 +177,9 @@ static int apply(struct node *n, raft_index index, const struct raft_buffer *buf
     int rv;
 
     retention_count(n, buf->len);
+    if (index <= n->fsm->skip_until) {
+        named_locks_skipped(n, index, buf->base, buf->len);
+    }
     if (index <= n->fsm->skip_until || n->state == NODE_FAILED || n->fsm->stuck || n->fsm->paused) {
         return 0;
     }
@@ -253,6 +258,7 @@ void fsm_apply_rest(struct node *n, raft_index last)
 static int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsigned *n_bufs)
 {
     struct node *n = node_of(fsm);
+    uint8_t locks[LOCK_TABLE_BYTES_MAX];
     struct head_info head;
     struct descriptor d;
 
@@ -268,15 +274,15 @@ static int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsign
     if (*bufs == NULL) {
         return RAFT_NOMEM;
     }
-    (*bufs)[0].len = DESCRIPTOR_SIZE;
-    (*bufs)[0].base = raft_malloc(DESCRIPTOR_SIZE);
+    d = (struct descriptor){.index = head.index, .page_size = n->db->page_size, .n_pages = head.n_pages, .id = head.id,
+        .cluster = n->self.cluster, .locks = locks, .locks_len = named_locks_encode(n, locks)};
+    (*bufs)[0].len = descriptor_size(&d);
+    (*bufs)[0].base = raft_malloc((*bufs)[0].len);
     if ((*bufs)[0].base == NULL) {
         raft_free(*bufs);
         return RAFT_NOMEM;
     }
     *n_bufs = 1;
-    d = (struct descriptor){.index = head.index, .page_size = n->db->page_size, .n_pages = head.n_pages, .id = head.id,
-        .cluster = n->self.cluster};
     descriptor_write(&d, (*bufs)[0].base);
     retention_snapshot_started(n);
     return 0;
@@ -319,10 +325,10 @@ static int fsm_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 {
     struct descriptor d;
 
-    (void)fsm;
     if (descriptor_read(buf->base, buf->len, &d) != DUST_OK) {
         return RAFT_MALFORMED;
     }
+    named_locks_begin(node_of(fsm), &d.id, d.locks, d.locks_len);
     raft_free(buf->base);
     return 0;
 }
@@ -456,6 +462,7 @@ int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_in
     if (n_entries != 0) {
         find_newest_time(n, entries, n_entries);
     }
+    named_locks_begin(n, &n->self.cluster, NULL, 0);
     if (n->opt.mode == NODE_JOIN) {
         return DUST_OK; /* nothing yet: a snapshot will be installed first */
     }
@@ -474,6 +481,7 @@ int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_in
                 "database and its data directory, and join again",
                 n->db->dir, n->db->dir);
         }
+        named_locks_begin(n, &descriptor.id, descriptor.locks, descriptor.locks_len);
         head = descriptor.id;
         after = snapshot->index;
     } else if (n->opt.mode == NODE_BOOTSTRAP || (file.n_pages == 0 && n_entries == 0)) {

@@ -5,7 +5,10 @@
  *    16   4  page size
  *    20   4  number of pages
  *    24  16  version id
- *    40  16  cluster id */
+ *    40  16  cluster id
+ * Format 2 is for a cluster that has used named locks. It goes on:
+ *    56   4  bytes of their table, at least 1
+ *    60      the table (vfs/format/lock_table.h), and zeros up to a multiple of 8 */
 #include "raft/storage/descriptor.h"
 
 #include <string.h>
@@ -15,32 +18,56 @@
 
 #define MAGIC "dsnp"
 #define FORMAT 1
+#define FORMAT_WITH_LOCKS 2
+#define OFF_LOCKS 60
+
+size_t descriptor_size(const struct descriptor *d)
+{
+    return d->locks_len != 0 ? (OFF_LOCKS + d->locks_len + 7) / 8 * 8 : DESCRIPTOR_SIZE;
+}
 
 void descriptor_write(const struct descriptor *d, uint8_t *out)
 {
     memcpy(out, MAGIC, 4);
-    put32(out + 4, FORMAT);
+    put32(out + 4, d->locks_len != 0 ? FORMAT_WITH_LOCKS : FORMAT);
     put64(out + 8, d->index);
     put32(out + 16, d->page_size);
     put32(out + 20, d->n_pages);
     memcpy(out + 24, d->id.b, 16);
     memcpy(out + 40, d->cluster.b, 16);
+    if (d->locks_len != 0) {
+        memset(out + OFF_LOCKS, 0, descriptor_size(d) - OFF_LOCKS);
+        put32(out + DESCRIPTOR_SIZE, (uint32_t)d->locks_len);
+        memcpy(out + OFF_LOCKS, d->locks, d->locks_len);
+    }
 }
 
 int descriptor_read(const void *data, size_t len, struct descriptor *out)
 {
     const uint8_t *p = data;
+    struct descriptor d = {.locks_len = 0};
 
-    if (len != DESCRIPTOR_SIZE || memcmp(p, MAGIC, 4) != 0) {
+    if (len < DESCRIPTOR_SIZE || memcmp(p, MAGIC, 4) != 0) {
         return DUST_CORRUPT;
     }
-    if (get32(p + 4) != FORMAT) {
+    if (get32(p + 4) != FORMAT && get32(p + 4) != FORMAT_WITH_LOCKS) {
         return DUST_VERSION;
     }
-    out->index = get64(p + 8);
-    out->page_size = get32(p + 16);
-    out->n_pages = get32(p + 20);
-    memcpy(out->id.b, p + 24, 16);
-    memcpy(out->cluster.b, p + 40, 16);
+    if (get32(p + 4) == FORMAT_WITH_LOCKS) {
+        d.locks_len = len > OFF_LOCKS ? get32(p + DESCRIPTOR_SIZE) : 0;
+        if (d.locks_len == 0) {
+            return DUST_CORRUPT;
+        }
+        d.locks = p + OFF_LOCKS;
+    }
+    if (len != descriptor_size(&d)) {
+        return DUST_CORRUPT;
+    }
+    d.index = get64(p + 8);
+    d.page_size = get32(p + 16);
+    d.n_pages = get32(p + 20);
+    memcpy(d.id.b, p + 24, 16);
+    memcpy(d.cluster.b, p + 40, 16);
+    *out = d;
     return DUST_OK;
 }

@@ -17,9 +17,14 @@ struct descriptor {
     uint32_t page_size, n_pages;
     struct vid id; /* of the version */
     struct vid cluster;
+    const uint8_t *locks; /* the encoded table of named locks; in what was read, it points into the data */
+    size_t locks_len;     /* 0: the cluster has never had one */
 };
 
-/* Write it into DESCRIPTOR_SIZE bytes. */
+/* DESCRIPTOR_SIZE, unless it has locks. */
+size_t descriptor_size(const struct descriptor *d);
+
+/* Write it into that many bytes. */
 void descriptor_write(const struct descriptor *d, uint8_t *out);
 
 /* Read one of any origin. DUST_OK; DUST_VERSION: a newer dust wrote it; DUST_CORRUPT: it is none. On failure *out is

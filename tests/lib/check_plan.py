@@ -37,7 +37,8 @@ TOO_SLOW_FOR_SHORT = {
 SHORT_SIMULATIONS = {
     "guard-3": "guard_sim --seeds 1 300 --members 3 --disk-failures",
     "guard-5": "guard_sim --seeds 1 200 --members 5",
-    "node-3": "node_sim --seeds 1 150 --members 3",
+    "node-3": "node_sim --seeds 1 110 --members 3",
+    "node-locks": "node_sim --seeds 1 40 --members 3 --locks",
     "node-5-keyed": "node_sim --seeds 1 40 --members 5 --keyed",
     "node-bootstrap": "node_sim --seeds 1 40 --members 3 --bootstrap",
     "node-power-loss": "node_sim --points 997",

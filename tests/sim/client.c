@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "tests/sim/faults.h"
+#include "tests/sim/locks.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/sched.h"
 #include "tests/sim/statements.h"
@@ -551,6 +552,9 @@ static void do_write(struct client *c, bool cells)
     uint64_t acked_n;
     int rc, extended;
 
+    if (locks_are_used) {
+        locks_choose_token(c->machine, c->db, op, clients.finishing);
+    }
     task_set_note(op);
     if (cells) {
         op->script = must(calloc(1, sizeof *op->script));
@@ -574,6 +578,7 @@ static void do_write(struct client *c, bool cells)
         } else {
             op_refused(op);
             tally()->refused++;
+            locks_check_refusal(c->db, op, op->token != 0 ? extended : SQLITE_OK);
         }
     }
     if (sqlite3_get_autocommit(c->db) == 0) {
@@ -603,7 +608,9 @@ static void client_run(void *arg)
             task_sleep(chance_between(20 * MS_NS, 200 * MS_NS));
             continue;
         }
-        if (clients.finishing || chance_below(100) < writes) {
+        if (locks_are_used && !clients.finishing && chance(700)) {
+            locks_take(c->machine);
+        } else if (clients.finishing || chance_below(100) < writes) {
             do_write(c, cells);
         } else if (chance(9700)) {
             (cells ? do_read_cells : do_read)(c);

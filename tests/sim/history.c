@@ -20,6 +20,7 @@
 #include "raft/storage/descriptor.h"
 #include "raft/storage/storage.h"
 #include "tests/sim/faults.h"
+#include "tests/sim/locks.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/ondisk.h"
 #include "tests/sim/sched.h"
@@ -295,6 +296,7 @@ static void append(const struct machine *m, const struct vid *id, uint64_t index
     }
     if (op != NULL) {
         op->position = history.n_places;
+        locks_committed(op);
     }
     push_place(id, index);
     tally()->versions++;

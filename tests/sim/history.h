@@ -50,6 +50,7 @@ struct op {
     bool has_read;
     struct state read;     /* what it found */
     struct script *script; /* NULL: it does not use the cells */
+    uint64_t token, grant; /* see locks.h: the token that it writes under or replaces, and a new one; 0: none */
     /* what it writes */
     int which, other;
     int64_t value, other_value;

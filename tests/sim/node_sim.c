@@ -33,6 +33,7 @@
 #include "tests/sim/faults.h"
 #include "tests/sim/history.h"
 #include "tests/sim/jobs.h"
+#include "tests/sim/locks.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/points.h"
 #include "tests/sim/sched.h"
@@ -272,7 +273,7 @@ static bool seed_ended(void *ctx, uint64_t seed, void *result, int status)
             snprintf(which, sizeof which, "--point %u %llu %u", p.scene, N(p.change), p.variant);
         }
         printf("seed %llu: %s\n    again: node_sim --members %u%s%s %s --verbose\n", N(seed), o->reason, n_machines,
-            opt->keyed ? " --keyed" : "", opt->bootstrap ? " --bootstrap" : "", which);
+            opt->keyed ? " --keyed" : "", opt->bootstrap ? " --bootstrap" : locks_are_used ? " --locks" : "", which);
     } else if (opt->verbose) {
         printf("seed %llu: passed, trace %016llx\n", N(seed), N(o->hash));
     }
@@ -384,8 +385,10 @@ static int run_ci(const struct options *base)
         unsigned n_members;
         bool keyed, bootstrap;
         uint64_t n_seeds;
-    } plan[] = {{3, false, false, 5000}, {3, true, false, 2600}, {5, false, false, 1000}, {5, true, false, 1000},
-        {3, false, true, 1000}, {3, true, true, 500}, {5, false, true, 250}, {5, true, true, 250}};
+        bool locks;
+    } plan[] = {{3, false, false, 3500, false}, {3, false, false, 1500, true}, {3, true, false, 2600, false},
+        {5, false, false, 1000, false}, {5, true, false, 1000, true}, {3, false, true, 1000, false},
+        {3, true, true, 500, false}, {5, false, true, 250, false}, {5, true, true, 250, false}};
     uint64_t *hashes =
         mmap(NULL, 2 * TWICE * sizeof *hashes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     struct report r = {0};
@@ -404,11 +407,12 @@ static int run_ci(const struct options *base)
         opt.n_members = plan[i].n_members;
         opt.keyed = plan[i].keyed;
         opt.bootstrap = plan[i].bootstrap;
+        locks_are_used = plan[i].locks;
         opt.seed_from = 1;
         opt.n_seeds = plan[i].n_seeds;
         run_part(&opt, &t);
         snprintf(text, sizeof text, "%u members%s%s: of %llu seeds %llu break a promise, %llu get stuck, %llu crash",
-            opt.n_members, opt.keyed ? " with a key" : "", opt.bootstrap ? ", by bootstrap_expect" : "", N(t.n_seeds),
+            opt.n_members, opt.keyed ? " with a key" : "", opt.bootstrap ? ", by bootstrap_expect" : locks_are_used ? ", with a named lock" : "", N(t.n_seeds),
             N(t.n_violations), N(t.n_stuck), N(t.n_crashed));
         report(&r, n_failed(&t) == 0, text);
         tally_add(&sum, &t.tally);
@@ -446,13 +450,14 @@ static int usage(FILE *to, int status)
 {
     fprintf(to,
         "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--keyed] [--jobs J] [--stop-after N]\n"
-        "                [--bootstrap] [--verbose] [--verbose]\n"
+        "                [--bootstrap | --locks] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
         "       node_sim --ci [--jobs J]\n"
         "\n"
         "Runs a cluster through COUNT simulations; or through scenes in which the power fails after every STEPth\n"
         "change of a disk (points.h), or after one. --keyed: the cluster has a key. --stop-after: that many have failed.\n"
         "--bootstrap: each cluster forms by bootstrap_expect, under faults.\n"
+        "--locks: the clients take a named lock from each other, and write under it.\n"
         "--verbose: what happens in each; twice: every transaction, and what dust logs. Exit status 0: none\n"
         "failed; 1: otherwise; 2: the simulation itself could not be run.\n");
     return status;
@@ -516,6 +521,8 @@ int main(int argc, char **argv)
             i++;
         } else if (strcmp(arg, "--stop-after") == 0 && number(value, &opt.stop_after)) {
             i++;
+        } else if (strcmp(arg, "--locks") == 0) {
+            locks_are_used = true;
         } else if (strcmp(arg, "--keyed") == 0) {
             opt.keyed = true;
         } else if (strcmp(arg, "--bootstrap") == 0) {

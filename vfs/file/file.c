@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/file/fencing.h"
 #include "vfs/file/layout.h"
 #include "vfs/format/mark.h"
 
@@ -493,6 +494,7 @@ static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
     f->remote.link.fd = -1;
     file_set_options(f, &db->options);
     f->freshness_ms = FRESHNESS_DEFAULT_MS;
+    f->token = fencing_token_for(db->path);
     ticket_init(&f->ticket);
     return f;
 }

@@ -106,6 +106,9 @@ struct dfile {
     void *busy_arg;
     bool waits; /* it has one that waits */
     struct waiting waiting;
+    uint64_t token;       /* of the named lock that its commits need (fencing.h); 0: none */
+    const uint8_t *locks; /* the table of named locks that the commit under way carries (direct.h) */
+    size_t locks_len;
 
     struct txn txn;
     bool writing;    /* RESERVED or more */

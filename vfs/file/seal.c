@@ -15,12 +15,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/file/fencing.h"
 #include "vfs/file/file.h"
 #include "vfs/file/layout.h"
 #include "vfs/file/statements.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/store/commit_time.h"
+#include "vfs/store/lock_tokens.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -55,7 +57,8 @@ static int is_commit(struct dfile *f, uint8_t before[HEADER_SIZE], bool *yes)
         f->writing = true;
     }
     *yes = rc == SQLITE_OK &&
-           (header_change_counter(before) != header_change_counter(after) || header_is_placeholder(before));
+           (header_change_counter(before) != header_change_counter(after) || header_is_placeholder(before) ||
+               f->locks != NULL);
     return rc;
 }
 
@@ -106,6 +109,8 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
         .sql = f->sql.text,
         .sql_len = f->sql.len,
         .time_us = commit_time_next(f->store),
+        .locks = f->locks,
+        .locks_len = f->locks_len,
         .dir = f->db->dir,
     };
     struct seal seal;
@@ -120,7 +125,7 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
         bool kept, is_new = pages[i].pgno > f->snap.n_pages;
         int rc = is_new ? SQLITE_OK : old_page(f, pages[i].pgno, old);
 
-        if (damage_in(-rc) != NULL) {
+        if (damage_in(-rc) != NULL || f->locks != NULL) { /* the page has to be in the entry although it is unchanged */
             replaced(old, store_frame(f->store, pages[i].node), f->db->page_size);
             rc = SQLITE_OK;
         }
@@ -168,6 +173,9 @@ static int stage(struct dfile *f, struct commit *commit, struct sealed **sealed,
     rv = seal_txn(f, &parent, n_pages, pages, n, sealed, e);
     if (rv != DUST_OK || store_attached(f->store)) {
         goto done;
+    }
+    if (f->locks != NULL) {
+        lock_tokens_expect_change(f->store, f->snap.seq);
     }
     rv = store_stage(f->store, &(*sealed)->id, &parent, n_pages, nodes, n, commit, v, e);
     if (rv != DUST_OK) {
@@ -300,6 +308,9 @@ int file_commit(struct dfile *f)
             "the host process that this transaction started under has exited: roll back and retry");
     }
     if (waiting_has_lost(f, &e)) { /* it would take the place of whoever has the lock now */
+        return file_fail(f, &e, true);
+    }
+    if (fencing_check(f, &e) != DUST_OK) {
         return file_fail(f, &e, true);
     }
     if (f->torn) { /* only after an error of the disk does SQLite undo by itself what the statement had done */

@@ -23,6 +23,8 @@
  *
  * The SQL text may end with the commit time: a NUL, the letter T, and 8 bytes of microseconds since 1970. It counts as part
  * of the text, so the id covers it. Version 0.1.0 shows the text only up to the NUL, and so can still read such a log.
+ * Before the time there may be a new table of named locks: a NUL, the table (lock_table.h), a NUL, the letter L, and 8
+ * bytes with the table's length.
  *
  * A record:
  *     varint  page number
@@ -195,6 +197,18 @@ static void split_off_time(struct entry *x)
     }
 }
 
+static void split_off_locks(struct entry *x)
+{
+    const uint8_t *end = (const uint8_t *)x->sql + x->sql_len;
+
+    if (x->sql_len >= LOCKS_OVERHEAD && end[-10] == '\0' && end[-9] == LOCKS_TAG &&
+        get64(end - 8) <= x->sql_len - LOCKS_OVERHEAD) {
+        x->locks_len = (uint32_t)get64(end - 8);
+        x->sql_len -= x->locks_len + LOCKS_OVERHEAD;
+        x->locks = (const uint8_t *)x->sql + x->sql_len + 1;
+    }
+}
+
 bool entry_peek(const void *buf, size_t len, struct entry *out)
 {
     const uint8_t *p = buf;
@@ -270,6 +284,7 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
         return damaged(e, "a page in it is malformed");
     }
     split_off_time(&x);
+    split_off_locks(&x);
     *out = x;
     return DUST_OK;
 }

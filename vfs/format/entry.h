@@ -37,6 +37,8 @@ struct entry_meta {
     const char *sql;        /* its text, not NUL-terminated, or NULL: for the record only */
     size_t sql_len;         /* bytes; ENTRY_OVERHEAD + sql_len must fit into a part */
     uint64_t time_us;       /* when it commits, since 1970; 0: not recorded */
+    const uint8_t *locks;   /* the new table of named locks (lock_table.h), if locks_len is not 0 */
+    size_t locks_len;
     const char *dir;        /* for the scratch files of a large one, or NULL; has to live until the seal ends */
 };
 
@@ -116,8 +118,10 @@ struct entry {
     bool last;       /* no part follows this one */
     const char *sql; /* not NUL-terminated; only in part 0; never NULL */
     uint32_t sql_len;
-    uint32_t text_len; /* of the SQL and the time that follows it */
+    uint32_t text_len; /* of the SQL and what follows it */
     uint64_t time_us;  /* only in part 0; 0: not recorded */
+    const uint8_t *locks; /* as in entry_meta; only in part 0 */
+    uint32_t locks_len;
     uint32_t n_records;             /* in this part */
     uint32_t first_pgno, last_pgno; /* of this part; 0 if it has no records */
     const uint8_t *records;

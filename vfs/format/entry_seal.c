@@ -58,6 +58,8 @@ static size_t room_for(const struct seal *s, size_t used)
 
 int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, struct err *e)
 {
+    size_t text_len = meta->sql_len + (meta->locks_len != 0 ? meta->locks_len + LOCKS_OVERHEAD : 0);
+
     s->buf = NULL;
     s->parts = NULL;
     s->n_parts = s->parts_room = 0;
@@ -71,7 +73,7 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
         return err_set(e, DUST_MISUSE, "cannot encode a transaction that leaves the database with no pages");
     }
     if (part_max > INT32_MAX || part_max < ENTRY_OVERHEAD + ENTRY_RECORD_OVERHEAD + (size_t)meta->page_size ||
-        meta->sql_len > part_max - ENTRY_OVERHEAD) {
+        text_len > part_max - ENTRY_OVERHEAD) {
         return err_set(e, DUST_MISUSE,
             "cannot encode a transaction with %zu bytes of SQL text in chunks of %zu bytes", meta->sql_len,
             part_max);
@@ -79,7 +81,7 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
     s->meta = *meta;
     s->part_max = part_max;
     s->last_pgno = s->n_pages = 0;
-    s->room = room_for(s, HEAD_SIZE + meta->sql_len + RECORDS_TYPICAL);
+    s->room = room_for(s, HEAD_SIZE + text_len + RECORDS_TYPICAL);
     s->buf = malloc(s->room);
     if (s->buf == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
@@ -88,6 +90,14 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
     if (meta->sql_len != 0) {
         memcpy(s->buf + s->used, meta->sql, meta->sql_len);
         s->used += meta->sql_len;
+    }
+    if (meta->locks_len != 0) {
+        s->buf[s->used] = '\0';
+        memcpy(s->buf + s->used + 1, meta->locks, meta->locks_len);
+        s->used += meta->locks_len + LOCKS_OVERHEAD;
+        s->buf[s->used - 10] = '\0';
+        s->buf[s->used - 9] = LOCKS_TAG;
+        put64(s->buf + s->used - 8, meta->locks_len);
     }
     if (meta->time_us != 0) {
         s->buf[s->used] = '\0';

@@ -20,6 +20,7 @@
 #include "vfs/db/assembly.h"
 #include "vfs/ipc/service_impl.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/store/lock_tokens.h"
 #include "vfs/util/clock.h"
 
 #define PARK_MS 5000u
@@ -89,6 +90,9 @@ static int assemble(struct database *db, uint32_t slot, struct sealed *sealed, s
         }
         if (rv == DUST_OK && i == 0) {
             sealed->origin_seq = entry.origin_seq;
+            if (entry.locks_len != 0) {
+                lock_tokens_expect_change(db->store, snap.seq);
+            }
             rv = assembly_begin(a, db, &snap, &entry, e);
         }
         if (rv == DUST_OK) {

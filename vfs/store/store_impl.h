@@ -9,6 +9,7 @@
 #include "vfs/store/conflicts.h"
 #include "vfs/store/locals.h"
 #include "vfs/store/lock_info.h"
+#include "vfs/store/lock_tokens.h"
 #include "vfs/store/store.h"
 #include "vfs/util/racy.h"
 #include "vfs/util/region.h"
@@ -63,7 +64,8 @@ struct store_head {
     _Atomic uint32_t any_page_size; /* see store_any_page_size; a host of an older release leaves it 0 */
     _Atomic uint32_t records_times; /* see commit_time.h; likewise */
     _Atomic uint64_t newest_time_us;
-    struct lock_info lock; /* likewise */
+    struct lock_info lock;          /* likewise */
+    struct lock_tokens named_locks; /* likewise */
 };
 
 struct store_readers {

@@ -11,6 +11,7 @@
 #define BUG_ROW 6    /* a query does not wait for the uncommitted pages that its transaction has read */
 #define BUG_GUARD 7  /* programs are not kept away from a database that is being restored */
 #define BUG_UPGRADE 8 /* transactions=auto does not compare the pages that a transaction has read */
+#define BUG_FENCE 9   /* a program commits without checking that it still holds its named lock */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0

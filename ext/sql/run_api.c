@@ -1,0 +1,116 @@
+#include "ext/sql/run_api.h"
+
+#include "ext/sql/lock_host.h"
+#include "ext/util/version.h"
+#include "vfs/file/file.h"
+#include "vfs/util/clock.h"
+
+static bool confirms_reads(struct dfile *f)
+{
+    return f->consistency > CONSISTENCY_LOCAL;
+}
+
+static void set_token(struct dfile *f, uint64_t token)
+{
+    f->token = token;
+}
+
+/* On success `answer` has one row. It is to be freed in any case. */
+static int ask(struct dfile *f, const struct callable *what, uint64_t a, uint64_t b, struct rows *answer, struct err *e)
+{
+    struct cell cells[] = {{.type = CELL_INT, .i = (int64_t)a}, {.type = CELL_INT, .i = (int64_t)b}};
+    const struct rows args = {.cells = cells, .n = 1, .columns = what->n_args};
+    struct hosted *h = registry_of(f->db);
+    int rv;
+
+    if (h == NULL) {
+        return err_set(e, DUST_CLOSED, "the database is not a member of a cluster any more");
+    }
+    rv = call_member(h, f, CALL_FUNCTION, what, &args, answer, e);
+    return rv == DUST_OK && answer->n != 1 ? err_set(e, DUST_AGAIN, "the member's host process did not answer") : rv;
+}
+
+static int wait_for_entry(struct dfile *f, uint64_t *index, uint32_t timeout_ms, struct err *e)
+{
+    struct rows answer = {.n = 0};
+    int rv = ask(f, function_find("dust_wait", 2), *index + 1, timeout_ms, &answer, e);
+
+    rows_free(&answer);
+    file_bind(f);
+    *index = store_applied(f->store);
+    return rv;
+}
+
+static int read_locks(struct dfile *f, bool to_change, struct locks_seen *out, struct err *e)
+{
+    struct rows answer = {.n = 0};
+    int rv = ask(f, &lock_calls[LOCK_CALL_READ], to_change, 0, &answer, e);
+
+    if (rv == DUST_OK) {
+        struct unpack table = cell_get_blob(&answer.cells[3]);
+
+        out->member = (uint64_t)cell_get_int(&answer.cells[0]);
+        out->index = (uint64_t)cell_get_int(&answer.cells[1]) + 1;
+        out->election_ms = (uint32_t)cell_get_int(&answer.cells[2]);
+        if (table.bad || !lock_table_decode(table.p, table.left, &out->table)) {
+            rv = err_set(e, DUST_CORRUPT, "the member's host process sent a malformed answer");
+        }
+    }
+    rows_free(&answer);
+    return rv;
+}
+
+static int commit_locks(struct dfile *f, const struct lock_table *table, struct err *e)
+{
+    uint8_t bytes[LOCK_TABLE_BYTES_MAX];
+
+    return direct_commit_locks(f, bytes, lock_table_encode(table, bytes), e);
+}
+
+/* Returns the answer, or -1 if there is none. */
+static int64_t send_round(struct dfile *f, uint64_t token, bool is_probe)
+{
+    struct rows answer = {.n = 0};
+    struct err e;
+    int rv = ask(f, &lock_calls[LOCK_CALL_ROUND], token, is_probe, &answer, &e);
+    int64_t ms = rv == DUST_OK && answer.cells[0].type == CELL_INT ? answer.cells[0].i : -1;
+
+    rows_free(&answer);
+    return ms;
+}
+
+static uint64_t renew(struct dfile *f, uint64_t token)
+{
+    uint64_t before = clock_boot_ms();
+    int64_t age_ms = send_round(f, token, false);
+
+    return age_ms >= 0 && (uint64_t)age_ms < before ? before - (uint64_t)age_ms : 0;
+}
+
+static uint64_t probe(struct dfile *f, uint64_t token)
+{
+    int64_t ms = send_round(f, token, true);
+
+    return ms > 0 ? (uint64_t)ms : 0;
+}
+
+const struct run_api run_api = {
+    .version = DUST_VERSION_TEXT,
+    .file_of = file_of,
+    .confirms_reads = confirms_reads,
+    .set_token = set_token,
+    .pin = direct_pin,
+    .begin = direct_begin,
+    .release = direct_release,
+    .is_newest = direct_is_newest,
+    .size = direct_size,
+    .read = direct_read,
+    .write = direct_write,
+    .commit = direct_commit,
+    .changes = direct_changes,
+    .wait = wait_for_entry,
+    .read_locks = read_locks,
+    .commit_locks = commit_locks,
+    .renew = renew,
+    .probe = probe,
+};

@@ -1,0 +1,61 @@
+/* run_api - how `dust run` reaches a member without SQL. It is private: the two must be of the same version.
+ *
+ * The command gets it as it gets archive_api.h, with the pointer type RUN_API_TYPE. The functions work in the host
+ * process and in client processes. Those that vfs/file/direct.h describes have the same names there. */
+#ifndef DUST_EXT_SQL_RUN_API_H
+#define DUST_EXT_SQL_RUN_API_H
+
+#include <sqlite3.h>
+
+#include "vfs/file/direct.h"
+#include "vfs/format/lock_table.h"
+
+#define RUN_API_TYPE "dust run api"
+
+struct locks_seen {
+    struct lock_table table;
+    uint64_t member; /* this one */
+    uint64_t index;  /* the token for a grant in the next transaction */
+    uint32_t election_ms;
+};
+
+struct run_api {
+    const char *version; /* of dust */
+
+    /* NULL unless the VFS has opened it as a member's. */
+    struct dfile *(*file_of)(sqlite3_file *file);
+
+    /* Was it opened with the consistency `fresh` or `linearizable`? */
+    bool (*confirms_reads)(struct dfile *f);
+
+    /* From now on the file commits only while this token is held; 0: always. */
+    void (*set_token)(struct dfile *f, uint64_t token);
+
+    int (*pin)(struct dfile *f, struct err *e);
+    int (*begin)(struct dfile *f, uint32_t timeout_ms, struct err *e);
+    void (*release)(struct dfile *f);
+    bool (*is_newest)(struct dfile *f);
+    uint64_t (*size)(struct dfile *f);
+    int (*read)(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e);
+    int (*write)(struct dfile *f, const void *bytes, size_t n, uint64_t offset, struct err *e);
+    int (*commit)(struct dfile *f, struct err *e);
+    void (*changes)(struct dfile *older, struct dfile *newer, direct_changed_fn changed, void *ctx);
+
+    /* Waits until the member has applied an entry after *index, and updates that. */
+    int (*wait)(struct dfile *f, uint64_t *index, uint32_t timeout_ms, struct err *e);
+
+    /* As node_locks. To change them, call `begin`, this, and then `commit_locks`. */
+    int (*read_locks)(struct dfile *f, bool to_change, struct locks_seen *out, struct err *e);
+    int (*commit_locks)(struct dfile *f, const struct lock_table *table, struct err *e);
+
+    /* Starts a round of renewals, and returns the time of the newest one that a majority has confirmed, by
+     * clock_boot_ms(). 0: there is none. */
+    uint64_t (*renew)(struct dfile *f, uint64_t token);
+
+    /* Starts a round of probes, and returns for how long a majority is known to have heard no renewal. */
+    uint64_t (*probe)(struct dfile *f, uint64_t token);
+};
+
+extern const struct run_api run_api;
+
+#endif

@@ -1,0 +1,200 @@
+#include "vfs/file/direct.h"
+
+#include <sqlite3.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "vfs/file/file.h"
+#include "vfs/file/forked.h"
+#include "vfs/store/changed_pages.h"
+#include "vfs/util/clock.h"
+
+#define LOCK_COMMENT "-- a change of dust_locks"
+
+/* Turns a code of SQLite's into one of dust's, with the reason that the file has recorded since `since_us`. */
+static int outcome(struct dfile *f, int rc, uint64_t since_us, struct err *e)
+{
+    if (rc == SQLITE_OK) {
+        return DUST_OK;
+    }
+    if (f->last.code != DUST_OK && f->last_us >= since_us) {
+        *e = f->last;
+        return e->code;
+    }
+    return (rc & 0xff) == SQLITE_BUSY
+               ? err_set(e, DUST_STALE, "another transaction has committed meanwhile: roll back and retry")
+               : err_set(e, DUST_IO, "a page of the database is corrupt or unreadable (SQLite error %d)", rc);
+}
+
+void direct_release(struct dfile *f)
+{
+    file_unlock(f, SQLITE_LOCK_NONE);
+    file_return_turn(f);
+}
+
+int direct_pin(struct dfile *f, struct err *e)
+{
+    uint64_t since_us = clock_us();
+
+    direct_release(f);
+    f->consistency = CONSISTENCY_LOCAL;
+    return outcome(f, file_lock(f, SQLITE_LOCK_SHARED), since_us, e);
+}
+
+static int try_to_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
+{
+    uint64_t since_us = clock_us();
+    int rv;
+
+    file_bind(f);
+    rv = file_take_place(f, timeout_ms, 0);
+    f->has_turn = f->by_hook = rv == DUST_OK;
+    if (rv == DUST_BUSY) {
+        return outcome(f, waiting_refuse(f), since_us, e);
+    }
+    rv = outcome(f, file_lock(f, SQLITE_LOCK_RESERVED), since_us, e); /* it says why the lock was refused */
+    return rv == DUST_OK ? outcome(f, sqlite_code(file_wait_to_show(f)), since_us, e) : rv;
+}
+
+int direct_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
+{
+    uint64_t now = clock_ms(), until = now + timeout_ms;
+    int rv;
+
+    f->consistency = CONSISTENCY_LOCAL;
+    do {
+        direct_release(f);
+        rv = try_to_begin(f, (uint32_t)(until - now), e);
+        now = clock_ms();
+    } while ((rv == DUST_STALE || rv == DUST_VOID) && now < until);
+    if (rv != DUST_OK) {
+        direct_release(f);
+    }
+    return rv == DUST_STALE || rv == DUST_VOID || rv == DUST_NOLEADER ? DUST_BUSY : rv;
+}
+
+static bool is_readable(struct dfile *f)
+{
+    return f->snap.seq != 0 && !f->displaced && store_state(f->store) == STORE_LIVE;
+}
+
+bool direct_is_newest(struct dfile *f)
+{
+    struct head_info newest;
+
+    if (!is_readable(f)) {
+        return false;
+    }
+    store_agreed(f->store, &newest);
+    return newest.seq == f->snap.seq;
+}
+
+uint64_t direct_size(struct dfile *f)
+{
+    return (uint64_t)f->snap.n_pages * f->db->page_size;
+}
+
+int direct_read(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e)
+{
+    uint32_t size = f->db->page_size;
+    uint32_t n_pages = f->writing && f->txn.n_pages > f->snap.n_pages ? f->txn.n_pages : f->snap.n_pages;
+    int rc = SQLITE_OK;
+
+    for (uint8_t *to = out; n > 0 && rc == SQLITE_OK;) {
+        uint32_t within = (uint32_t)(offset % size), part = size - within < n ? size - within : (uint32_t)n;
+
+        if (offset / size >= n_pages) {
+            memset(to, 0, n);
+            break;
+        }
+        rc = file_read_page(f, (uint32_t)(offset / size) + 1, within, part, to);
+        to += part;
+        offset += part;
+        n -= part;
+    }
+    return outcome(f, rc, rc == SQLITE_BUSY_SNAPSHOT ? 0 : UINT64_MAX, e);
+}
+
+int direct_write(struct dfile *f, const void *bytes, size_t n, uint64_t offset, struct err *e)
+{
+    return outcome(f, file_write(f, bytes, (int)n, (sqlite3_int64)offset), 0, e);
+}
+
+int direct_commit(struct dfile *f, struct err *e)
+{
+    uint64_t since_us = clock_us();
+    int rv = outcome(f, file_commit(f), since_us, e);
+
+    if (rv == DUST_OK && !f->committed) {
+        rv = err_set(e, DUST_MISUSE, "cannot commit: the transaction has not advanced the change counter");
+    }
+    f->accepted = f->committed;
+    file_unlock(f, rv == DUST_OK ? SQLITE_LOCK_SHARED : SQLITE_LOCK_NONE);
+    return rv;
+}
+
+/* Every version has a first page of its own. */
+int direct_commit_locks(struct dfile *f, const uint8_t *table, size_t len, struct err *e)
+{
+    uint8_t *page = malloc(f->db->page_size);
+    int rv = page != NULL ? direct_read(f, page, f->db->page_size, 0, e) : err_set(e, DUST_NOMEM, "out of memory");
+
+    rv = rv == DUST_OK ? direct_write(f, page, f->db->page_size, 0, e) : rv;
+    free(page);
+    if (rv == DUST_OK) {
+        txn_truncate(&f->txn, f->snap.n_pages);
+        sqltext_add(&f->sql, LOCK_COMMENT);
+        f->locks = table;
+        f->locks_len = len;
+        rv = direct_commit(f, e);
+        f->locks = NULL;
+        f->locks_len = 0;
+    }
+    direct_release(f);
+    return rv;
+}
+
+/* ---- changes ---- */
+
+struct listener {
+    direct_changed_fn changed;
+    void *ctx;
+    uint32_t page_size;
+};
+
+static void tell_page(void *ctx, uint32_t pgno)
+{
+    const struct listener *l = ctx;
+
+    l->changed(l->ctx, (uint64_t)(pgno - 1) * l->page_size, l->page_size);
+}
+
+/* After another process has become the host. A page that cannot be read counts as changed. */
+static void compare_pages(struct dfile *older, struct dfile *newer, struct listener *l)
+{
+    uint8_t *then = malloc(2 * (size_t)l->page_size);
+
+    for (uint32_t pgno = 1; pgno <= older->snap.n_pages && pgno <= newer->snap.n_pages; pgno++) {
+        if (then == NULL || older->displaced || file_read_page(older, pgno, 0, l->page_size, then) != SQLITE_OK ||
+            file_read_page(newer, pgno, 0, l->page_size, then + l->page_size) != SQLITE_OK ||
+            memcmp(then, then + l->page_size, l->page_size) != 0) {
+            tell_page(l, pgno);
+        }
+    }
+    free(then);
+}
+
+void direct_changes(struct dfile *older, struct dfile *newer, direct_changed_fn changed, void *ctx)
+{
+    struct listener l = {.changed = changed, .ctx = ctx, .page_size = newer->db->page_size};
+
+    if (older->store != newer->store || !is_readable(older) || older->snap.seq > newer->snap.seq ||
+        (older->snap.seq != newer->snap.seq &&
+            !changed_pages(newer->store, &older->snap, &newer->snap, tell_page, &l))) {
+        compare_pages(older, newer, &l);
+    }
+    if (newer->snap.n_pages > older->snap.n_pages) {
+        changed(ctx, (uint64_t)older->snap.n_pages * l.page_size,
+            (uint64_t)(newer->snap.n_pages - older->snap.n_pages) * l.page_size);
+    }
+}

@@ -1,0 +1,81 @@
+#include "vfs/store/lock_tokens.h"
+
+#include "vfs/store/store_impl.h"
+
+static bool is_held(const struct lock_table *t, uint64_t token)
+{
+    for (unsigned i = 0; i < t->n; i++) {
+        if (t->rows[i].token == token && t->rows[i].state != LOCK_RESERVED) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void lock_tokens_set(struct store *s, const struct lock_table *t)
+{
+    _Atomic uint64_t *held = s->head->named_locks.held;
+    unsigned place = 0;
+
+    for (unsigned i = 0; i < LOCKS_MAX; i++) {
+        if (!is_held(t, held[i])) {
+            held[i] = 0;
+        }
+    }
+    for (unsigned i = 0; i < t->n; i++) {
+        if (t->rows[i].state != LOCK_RESERVED && !lock_tokens_has(s, t->rows[i].token)) {
+            while (place < LOCKS_MAX - 1 && held[place] != 0) {
+                place++;
+            }
+            held[place] = t->rows[i].token;
+        }
+    }
+}
+
+void lock_tokens_confirm(struct store *s, uint64_t seq)
+{
+    s->head->named_locks.known_seq = seq;
+}
+
+void lock_tokens_expect_change(struct store *s, uint64_t parent_seq)
+{
+    _Atomic uint64_t *after = &s->head->named_locks.changing_after;
+    uint64_t before = *after;
+
+    while (before < parent_seq && !atomic_compare_exchange_weak(after, &before, parent_seq)) {
+    }
+}
+
+bool lock_tokens_may_change(struct store *s, uint64_t seq)
+{
+    uint64_t after = s->head->named_locks.changing_after;
+
+    return seq > after && s->head->agreed <= after;
+}
+
+bool lock_tokens_are_known(struct store *s, uint64_t seq)
+{
+    uint64_t agreed = s->head->agreed;
+
+    return s->head->named_locks.known_seq >= (seq < agreed ? seq : agreed);
+}
+
+bool lock_tokens_has(const struct store *s, uint64_t token)
+{
+    for (unsigned i = 0; i < LOCKS_MAX; i++) {
+        if (s->head->named_locks.held[i] == token) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool lock_tokens_has_any(const struct store *s)
+{
+    for (unsigned i = 0; s->head != NULL && i < LOCKS_MAX; i++) {
+        if (s->head->named_locks.held[i] != 0) {
+            return true;
+        }
+    }
+    return false;
+}

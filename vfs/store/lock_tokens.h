@@ -1,0 +1,44 @@
+/* lock_tokens - the tokens of the named locks that are held, in the page store's shared memory, where every process can
+ * check its own before it commits (vfs/file/fencing.h).
+ *
+ * Invariants
+ *   - The tokens are those of the version `known_seq`, or of a later one.
+ *   - A token keeps its place for as long as it is held, so a reader needs no lock.
+ *   - `changing_after` is set before a version that changes the locks is staged.
+ *
+ * One thread of the host process publishes. Any thread of any process reads. */
+#ifndef DUST_VFS_STORE_LOCK_TOKENS_H
+#define DUST_VFS_STORE_LOCK_TOKENS_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "vfs/format/lock_table.h"
+
+struct store;
+
+struct lock_tokens {
+    _Atomic uint64_t known_seq;
+    _Atomic uint64_t changing_after; /* the seq of the parent of the newest such version */
+    _Atomic uint64_t held[LOCKS_MAX];
+};
+
+void lock_tokens_set(struct store *s, const struct lock_table *t);
+
+/* The tokens that were set last are those of this committed version. */
+void lock_tokens_confirm(struct store *s, uint64_t seq);
+
+/* Any thread of the host process: a version that changes the locks is about to be staged on this one. */
+void lock_tokens_expect_change(struct store *s, uint64_t parent_seq);
+
+/* May the version `seq` come after a change of the locks that has not committed yet? */
+bool lock_tokens_may_change(struct store *s, uint64_t seq);
+
+/* Is everything known that committed up to the version `seq`? */
+bool lock_tokens_are_known(struct store *s, uint64_t seq);
+
+bool lock_tokens_has(const struct store *s, uint64_t token);
+bool lock_tokens_has_any(const struct store *s);
+
+#endif
