@@ -27,7 +27,7 @@ add_project_arguments(
 )
 
 if get_option('bug') != 'none'
-  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row', 'guard', 'upgrade'] # as numbered in vfs/util/bug.h
+  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row', 'guard', 'upgrade', 'fence'] # as numbered in vfs/util/bug.h
   foreach number : range(bugs.length())
     if bugs[number] == get_option('bug')
       add_project_arguments('-DDUST_BUG=@0@'.format(number), language: 'c')
@@ -100,7 +100,7 @@ subdir('tools')
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,
   link_with: [dustcommon, dustraft, dustvfs], # the last two for what keys and marks look like
-  dependencies: [dust, sqlite3, libsodium, threads],
+  dependencies: [dust, sqlite3, libsodium, seccomp_headers, threads, cc.find_library('dl', required: false)],
   install_rpath: standalone ? '' : ':'.join('$ORIGIN', '$ORIGIN' / bindir_to_libdir, libdir),
   install: true,
 )
@@ -120,6 +120,12 @@ dust_run_lib = shared_library('dust-run', preload_sources,
   # Loaded with it and for all to see, so that a program whose own SQLite is loaded by a module uses this very copy.
   link_args: ['-Wl,--no-as-needed', '-lsqlite3', '-Wl,--as-needed'],
   dependencies: [sqlite3_headers, threads, cc.find_library('dl', required: false)],
+  gnu_symbol_visibility: 'hidden',
+  override_options: ['b_sanitize=none'],
+  install: true,
+)
+dust_retry_lib = shared_library('dust-retry', retry_sources,
+  dependencies: cc.find_library('dl', required: false),
   gnu_symbol_visibility: 'hidden',
   override_options: ['b_sanitize=none'],
   install: true,

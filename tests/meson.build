@@ -163,7 +163,7 @@ if get_option('b_sanitize') == 'none'
     dustvfs_sources, dustraft_sources, dustext_sources,
     'sim/alone.c', 'sim/bootstrap.c', 'sim/cells.c', 'sim/coverage.c', 'sim/statements.c', 'sim/thread_locals.c',
     'sim/churn.c', 'sim/client.c', 'sim/faults.c', 'sim/files.c', 'sim/filevfs.c', 'sim/history.c', 'sim/jobs.c', 'sim/loop.c',
-    'sim/machine.c', 'sim/net.c', 'sim/node_sim.c', 'sim/ondisk.c', 'sim/points.c', 'sim/posix.c', 'sim/sched.c', 'sim/world.c',
+    'sim/locks.c', 'sim/machine.c', 'sim/net.c', 'sim/node_sim.c', 'sim/ondisk.c', 'sim/points.c', 'sim/posix.c', 'sim/sched.c', 'sim/world.c',
     include_directories: root,
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
     # commits are a row.
@@ -200,7 +200,7 @@ env = {
   'DUST_AUTOEXT': autoext.full_path(),
   'PYTHONDONTWRITEBYTECODE': '1',
 }
-programs = [dust_lib, dust_command, dust_run_lib, autoext, proxy]
+programs = [dust_lib, dust_command, dust_run_lib, dust_retry_lib, autoext, proxy]
 if get_option('b_sanitize') == 'none'
   # Comes before libc, which a sanitizer wants to do as well.
   record = shared_library('record', 'crash/record.c', dependencies: [threads, cc.find_library('dl', required: false)])
@@ -209,7 +209,7 @@ if get_option('b_sanitize') == 'none'
   programs += record
   # Puts itself between libdust, and what it uses, and what they call.
   nth = shared_library('nth', 'nth/nth.c', dependencies: [threads, cc.find_library('dl', required: false)])
-  suites += ['nth', 'command', 'http', 'archive', 'guest', 'deploy', 'clients', 'docs', 'tools']
+  suites += ['nth', 'command', 'run', 'http', 'archive', 'guest', 'deploy', 'clients', 'docs', 'tools']
   env += {'NTH_LIBRARY': nth.full_path()}
   programs += nth
 endif

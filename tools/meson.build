@@ -2,6 +2,7 @@
 subdir('common')
 subdir('archive')
 subdir('http')
+subdir('view')
 subdir('run')
 subdir('dust')
 subdir('packaging')

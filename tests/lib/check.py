@@ -28,8 +28,8 @@ import fresh_root
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 PYTHON = "/usr/bin/python3"
 CORES = os.cpu_count() or 1
-SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "http", "archive", "guest", "deploy", "clients", "docs",
-          "crash", "nth", "faults", "tools", "packages"]
+SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "guest", "deploy",
+          "clients", "docs", "crash", "nth", "faults", "tools", "packages"]
 
 SANITIZED = {"cluster": "sanitize", "attach": "sanitize", "faults": "sanitize"}
 
@@ -54,7 +54,7 @@ BUILDS = {
 LIMIT = {  # seconds, one run. The simulations get only the processor time that the other runs leave.
     "unit": 900, "fuzz": 300, "sim": 4 * 3600, "sql": 600, "cluster": 1200, "attach": 900, "command": 600, "crash": 900, "nth": 1800,
     "faults": 1200, "http": 1200, "archive": 1800, "guest": 900, "deploy": 1200, "clients": 1800, "docs": 900, "tools": 600,
-    "packages": 3 * 3600,
+    "run": 1800, "packages": 3 * 3600,
 }
 ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
 LONG = {  # begun first, so that all cores have work to the end

@@ -13,6 +13,9 @@ enum exit_code {
     EXIT_MEMBER_FAILED = 6 /* of `serve`: the member has failed for good */
 };
 
+/* For `dust run`, with the path. */
+#define OTHER_DATABASE "%s is not replicated, because --db does not match it. It stays on this machine"
+
 /* Print "dust: …" to stderr. Returns `code`. */
 int complain(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 

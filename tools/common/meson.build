@@ -1,8 +1,8 @@
 # What the command and its modules share.
 dustcommon = static_library('dustcommon',
-  'complain.c', 'libraries.c', 'member_path.c', 'text.c', 'times.c', 'utf8.c',
+  'complain.c', 'libraries.c', 'member_file.c', 'member_path.c', 'text.c', 'times.c', 'unused.c', 'utf8.c',
   include_directories: root,
-  dependencies: [sqlite3_headers, libsodium],
+  dependencies: [sqlite3_headers, raft.partial_dependency(includes: true), libsodium],
   gnu_symbol_visibility: 'hidden',
   pic: true,
 )

@@ -2,7 +2,7 @@
 
 dust_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 dust_packages="gcc libc6-dev pkg-config meson ninja-build libsqlite3-dev sqlite3 libraft-dev libuv1-dev
-    libnanomsg-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
+    libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
     libcurl4-openssl-dev libzstd-dev python3 python3-pytest"
 
 dust_say() {
@@ -23,7 +23,7 @@ dust_require() {
         command -v "$name" >/dev/null || missing+=("$name")
     done
     if command -v pkg-config >/dev/null; then
-        for name in sqlite3 raft libuv nanomsg libsodium libxxhash cmocka; do
+        for name in sqlite3 raft libuv nanomsg libseccomp libsodium libxxhash cmocka; do
             pkg-config --exists "$name" || missing+=("$name.pc")
         done
     fi
@@ -31,7 +31,7 @@ dust_require() {
         dust_die "This system has no apt, so dust cannot install what the build needs. Missing: ${missing[*]}
 A .pc file comes with the development package of its library. On Fedora, run:
     sudo dnf install gcc pkgconf-pkg-config meson ninja-build sqlite sqlite-devel 'pkgconfig(raft)' libuv-devel \\
-        nanomsg-devel libsodium-devel xxhash-devel libmicrohttpd-devel json-c-devel zlib-devel libcmocka-devel \\
+        nanomsg-devel libseccomp-devel libsodium-devel xxhash-devel libmicrohttpd-devel json-c-devel zlib-devel libcmocka-devel \\
         libcurl-devel libzstd-devel python3 python3-pytest
 On other systems, install the equivalents of these Debian packages:
     $dust_packages${*:+ $*}"

@@ -2,13 +2,11 @@
 
 #include <stddef.h>
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
-#include "ext/dust.h"
-#include "ext/util/version.h"
 #include "tools/common/complain.h"
 #include "tools/common/libraries.h"
+#include "tools/common/member_file.h"
 #include "vfs/util/clock.h"
 
 #define TERMINAL_EVERY_MS 100u
@@ -43,21 +41,7 @@ int archive_library_load(const char *const *urls, unsigned n_urls, const struct 
 
 int archive_library_api(const struct archive_api **out)
 {
-    sqlite3_stmt *stmt = NULL;
-    sqlite3 *db = NULL;
-
-    *out = NULL;
-    if (dust_register() == SQLITE_OK && sqlite3_open(":memory:", &db) == SQLITE_OK &&
-        sqlite3_prepare_v2(db, ARCHIVE_API_SQL, -1, &stmt, NULL) == SQLITE_OK &&
-        sqlite3_bind_pointer(stmt, 1, (void *)out, ARCHIVE_API_TYPE, NULL) == SQLITE_OK) {
-        sqlite3_step(stmt);
-    }
-    sqlite3_finalize(stmt);
-    sqlite3_close(db);
-    if (*out == NULL || strcmp((*out)->version, DUST_VERSION_TEXT) != 0) {
-        return complain(EXIT_FAILED, "libdust.so belongs to another version of dust. Build or install dust again");
-    }
-    return EXIT_OK;
+    return private_api_get(ARCHIVE_API_TYPE, (const void **)out) ? EXIT_OK : complain(EXIT_FAILED, OTHER_LIBRARY);
 }
 
 int archive_complain(const char *url, const struct err *e)

@@ -99,7 +99,10 @@ static int change(const struct request *r, const char *function, const char *don
         return complain(EXIT_USAGE, "invalid member id '%s': expected a positive number. `dust members` lists the ids", id);
     }
     rv = open_member(r, r->args[at], &db);
-    if (rv == EXIT_OK) {
+    if (rv == EXIT_OK && r->lock != NULL) {
+        rv = move_lock(r, r->args[at], strtoull(id, NULL, 10));
+        sqlite3_close(db);
+    } else if (rv == EXIT_OK) {
         snprintf(sql, sizeof sql, "SELECT printf('Member %%d %s.', %s(CAST(? AS INTEGER)))", done, function);
         deadline_begin(r, r->args[at], NOT_CONFIRMED);
         rv = print_answer(db, sql, id);

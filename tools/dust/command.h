@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define FLAGS_MAX 80
+#define FLAGS_MAX 88
 #define URLS_MAX 8
 
 struct request {
@@ -18,8 +18,8 @@ struct request {
     bool join_is_flag;
     bool may_bootstrap; /* it has bootstrap_expect */
     bool join_is_empty; /* DUST_JOIN is set, but empty */
-    const char *db, *clients;
-    bool json, follow, force, stale, refetch;
+    const char *db, *clients, *lock;
+    bool json, follow, force, stale, refetch, builtin_sqlite, no_wait;
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
     bool timeout_given;

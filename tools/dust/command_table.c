@@ -10,10 +10,10 @@ const struct command command_table[COMMANDS] = {
         "--join joins an existing one. After that the path is enough. Events are logged\n"
         "to stderr. Stop it with Ctrl-C or SIGTERM."},
     {COMMAND_RUN, "run", "-- PROGRAM [ARGUMENT ...]", 1, -1, NULL,
-        "run an unmodified program with dust loaded",
-        "The program must use the system's shared SQLite library. Databases that are\n"
-        "already members need no options. Options go before the program's name. With\n"
-        "--archive, the program starts when the member is running."},
+        "run an unmodified program on a replicated database",
+        "The program may use the system's SQLite or a copy of its own. Databases that are\n"
+        "already members need no options. Options go before the program's name. On a new\n"
+        "member, and with --archive, the program starts when the member is running."},
     {COMMAND_START, "start", "app.db --bind HOST:PORT", 1, 1, NULL,
         "start a new cluster with this database as its first member",
         "The database keeps its contents, and is created if it does not exist. The\n"
@@ -54,8 +54,9 @@ const struct command command_table[COMMANDS] = {
         "ID is the voter, as `dust members` lists it. A standby receives all data but\n"
         "does not count towards a majority."},
     {COMMAND_TRANSFER, "transfer", "ID app.db", 2, 2, NULL,
-        "transfer leadership to another voter",
-        "ID is the voter that should become the leader, as `dust members` lists it."},
+        "transfer the leadership, or a named lock, to another member",
+        "ID is the voter that should become the leader, as `dust members` lists it. With\n"
+        "--lock, the holder's program is stopped, and that member's is started."},
     {COMMAND_LEAVE, "leave", "app.db", 1, 1, NULL,
         "leave the cluster and make the database a plain one again",
         "app.db keeps its data. The data directory app.db-dust is deleted."},

@@ -92,6 +92,16 @@ static const struct flag own_flags[] = {
     {"--db", "PATTERN", "run", COMMAND(TEXT, db), .help = "databases to make members: glob patterns separated by ':'",
         .more = "This sets `DUST_DB`. Without it, `run` creates no new members, and warns if `--bind` is given. `run` "
                 "also reports on stderr when the program writes to a matching file without dust."},
+    {"--builtin-sqlite", NULL, "run", COMMAND(SWITCH, builtin_sqlite),
+        .help = "the program has a copy of SQLite of its own",
+        .more = "It is [chosen by itself](applications.md#programs-with-their-own-sqlite) if the program's file contains "
+                "SQLite."},
+    {"--lock", "NAME", "run", COMMAND(TEXT, lock), .help = "run the program only while this member holds the lock",
+        .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "
+                "`.`, `_` and `-`."},
+    {"--no-wait", NULL, "run", COMMAND(SWITCH, no_wait), .help = "exit with 3 if another process holds the lock"},
+    {"--lock", "NAME", "ready", COMMAND(TEXT, lock), .help = "ask instead whether this member holds the lock"},
+    {"--lock", "NAME", "transfer", COMMAND(TEXT, lock), .help = "move this lock instead of the leadership"},
     {"--clients", "N,...", "bench", COMMAND(TEXT, clients), .initial = "1,8,64",
         .help = "numbers of concurrent clients to measure", .more = "Give up to 16 numbers from 1 to 512."},
     {"--seconds", "DURATION", "bench", COMMAND(DURATION, bench_ms), .min = 1, .max = 86400000, .bare_ms = 1000,

@@ -13,14 +13,17 @@
 #include "ext/dust.h"
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
+#include "tools/common/unused.h"
 #include "tools/dust/archiving.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/query.h"
 #include "tools/dust/stop.h"
 #include "tools/run/keeper.h"
 #include "vfs/util/patterns.h"
 
 #define RETRY_MS 1000
 #define LOOK_MS 500
+#define HIDING_LOOK_MS 100
 
 static void on_silence(int number)
 {
@@ -36,7 +39,7 @@ static void on_silence(int number)
 static __thread bool is_opening;
 static char open_error[1024]; /* what the log said about the last open */
 
-/* The program has no log for what this process reports. Errors of the open itself are printed by open_database. */
+/* The program has no log for what this process reports. Errors of the open itself are printed by holder_open. */
 static void on_log(void *ctx, int code, const char *text)
 {
     (void)ctx;
@@ -75,9 +78,40 @@ static void log_archive(const char *line)
     complain(EXIT_OK, "%s", line);
 }
 
-/* Returns whether the member is running now. */
-static bool open_database(const char *path, bool may_create, bool tries_again)
+void holder_make_directory(const char *path)
 {
+    char directory[REAL_PATH_SIZE];
+    struct stat above = {.st_uid = 0};
+
+    snprintf(directory, sizeof directory, "%s", path);
+    for (char *slash = directory; (slash = strchr(slash + 1, '/')) != NULL; *slash = '/') {
+        *slash = '\0';
+        if (stat(directory, &above) != 0 && mkdir(directory, 0777) == 0 && geteuid() == 0) {
+            (void)!lchown(directory, above.st_uid, above.st_gid);
+        }
+    }
+}
+
+static bool has_data(sqlite3 *db)
+{
+    sqlite3_exec(db, STALE, NULL, NULL, NULL);
+    return one_int(db, "PRAGMA page_count", 1) != 0;
+}
+
+bool holder_keeps_hiding(const char *path)
+{
+    sqlite3 *db = NULL;
+
+    if (unused_is_marked(path) && open_to_hold(path, false, &db) == SQLITE_OK && has_data(db)) {
+        unused_unmark(path);
+    }
+    sqlite3_close(db);
+    return unused_is_marked(path);
+}
+
+bool holder_open(const char *path, bool may_create, bool tries_again)
+{
+    bool was_missing = may_create && access(path, F_OK) != 0;
     static char reported[1024];
     char why[sizeof reported];
     struct stat parent;
@@ -95,6 +129,9 @@ static bool open_database(const char *path, bool may_create, bool tries_again)
     rc = open_to_hold(path, may_create, &db);
     is_opening = false;
     snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
+    if (rc == SQLITE_OK && (was_missing || unused_is_marked(path))) {
+        (has_data(db) ? unused_unmark : unused_mark)(path);
+    }
     sqlite3_close(db);
     strip_extension_prefix(why);
     if (strstr(why, open_error) == NULL) { /* the log may have only the beginning of the same text */
@@ -116,6 +153,17 @@ static ino_t data_directory(const char *path)
     return stat(dir, &st) == 0 ? st.st_ino : 0;
 }
 
+bool holder_load_dust(void)
+{
+    sqlite3_shutdown(); /* SQLite has been used to resolve paths, and the log can only be set before that */
+    sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
+    if (dust_register() != SQLITE_OK) {
+        complain(EXIT_FAILED, CANNOT_REGISTER);
+        return false;
+    }
+    return true;
+}
+
 static void set_up(pid_t keeper)
 {
     prctl(PR_SET_NAME, "dust-member");
@@ -123,10 +171,8 @@ static void set_up(pid_t keeper)
     signal(SIGTERM, SIG_DFL);
     signal(SIGINT, SIG_DFL);
     prctl(PR_SET_PDEATHSIG, SIGTERM);
-    sqlite3_shutdown(); /* the keeper has used SQLite to resolve paths, and the log can only be set before that */
-    sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
     stop_only_from(archiving_is_on() ? keeper : 0);
-    if (getppid() != keeper || !stop_init(false, false) || dust_register() != SQLITE_OK) {
+    if (getppid() != keeper || !stop_init(false, false) || !holder_load_dust()) {
         _exit(EXIT_FAILED);
     }
 }
@@ -148,7 +194,7 @@ static void open_until_done(const char *path, bool may_create, int *report_fd)
 {
     bool tries_again = *report_fd < 0 || !archiving_restores();
 
-    while (!open_database(path, may_create, tries_again)) {
+    while (!holder_open(path, may_create, tries_again)) {
         report(report_fd, tries_again ? EXIT_OK : EXIT_FAILED);
         poll(NULL, 0, RETRY_MS);
         if (!may_create && (!is_member(path) || access(path, F_OK) != 0)) {
@@ -172,7 +218,8 @@ void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, 
     directory = data_directory(path);
     stop_orderly(path);
     report(&report_fd, archiving_tick(path));
-    while (stop_wait(LOOK_MS) == 0 && directory != 0 && data_directory(path) == directory) {
+    while (stop_wait(holder_keeps_hiding(path) ? HIDING_LOOK_MS : LOOK_MS) == 0 && directory != 0 &&
+           data_directory(path) == directory) {
         if (is_archiving && archiving_tick(path) != EXIT_OK) { /* the program would serve the wrong data */
             is_archiving = false;
             if (program != 0) {

@@ -17,4 +17,19 @@
 /* A holder_fn. */
 _Noreturn void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, int report_fd);
 
+/* ---- for the supervisor too, which holds its members itself ---- */
+
+/* Registers dust, with its log on stderr. The process must not have a connection yet. */
+bool holder_load_dust(void);
+
+/* Starts the member, and prints why it cannot. A file that it creates for a cluster without data is marked as unused
+ * (tools/common/unused.h). One thread at a time. */
+bool holder_open(const char *path, bool may_create, bool tries_again);
+
+/* Is the file still marked? It takes the mark away if data has arrived. */
+bool holder_keeps_hiding(const char *path);
+
+/* Creates the missing directories above the file. Under root, they take the owner of the one above them. */
+void holder_make_directory(const char *path);
+
 #endif

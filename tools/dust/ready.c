@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "ext/sql/call.h"
+#include "ext/sql/lock_host.h"
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/subcommands.h"
@@ -78,23 +78,54 @@ static int judge(const struct rows *status, struct err *e)
                                                             : err_set(e, DUST_BUSY, "it has not caught up yet");
 }
 
-static int check_status(struct link *link, uint64_t until, struct err *e)
+static int fetch_table(struct link *link, const char *table, struct rows *rows, uint64_t until, struct err *e)
 {
-    static const char table[] = "dust_status";
-    struct rows status = {.columns = 2};
     uint8_t bytes[32];
     struct pack body = {.p = bytes, .room = sizeof bytes};
-    int rv;
 
     pack_uint(&body, CALL_TABLE, 1);
     pack_uint(&body, strlen(table), 1);
     pack_bytes(&body, table, strlen(table));
     pack_uint(&body, 0, 1);
-    rv = ask(link, LINK_CALL, &body, &status, until, e);
+    return ask(link, LINK_CALL, &body, rows, until, e);
+}
+
+static int check_status(struct link *link, uint64_t until, struct err *e)
+{
+    struct rows status = {.columns = 2};
+    int rv = fetch_table(link, "dust_status", &status, until, e);
+
     if (rv == DUST_OK) {
         rv = judge(&status, e);
     }
     rows_free(&status);
+    return rv;
+}
+
+static bool is_text(const struct cell *c, const char *text)
+{
+    return c->type == CELL_TEXT && strcmp(c->text, text) == 0;
+}
+
+/* The lock does not depend on a leader, so an election does not take its holder out of a load balancer. */
+static int check_lock(struct link *link, const char *name, uint64_t until, struct err *e)
+{
+    enum { NAME, MEMBER, IS_SELF = 3, STATE };
+    struct rows locks = {.columns = LOCKS_COLUMNS};
+    int rv = fetch_table(link, "dust_locks", &locks, until, e);
+    const struct cell *row = NULL;
+
+    for (size_t i = 0; rv == DUST_OK && i < locks.n; i++) {
+        row = is_text(&locks.cells[i * LOCKS_COLUMNS + NAME], name) ? &locks.cells[i * LOCKS_COLUMNS] : row;
+    }
+    if (rv == DUST_OK && row == NULL) {
+        rv = err_set(e, DUST_BUSY, "nobody holds the lock %s", name);
+    } else if (rv == DUST_OK && cell_get_int(&row[IS_SELF]) == 0) {
+        rv = err_set(e, DUST_BUSY, "member %lld holds the lock %s", (long long)cell_get_int(&row[MEMBER]), name);
+    } else if (rv == DUST_OK && !is_text(&row[STATE], "held")) {
+        rv = err_set(e, DUST_BUSY, "its lock %s has expired or is moving", name);
+    }
+    rows_free(&locks);
     return rv;
 }
 
@@ -115,7 +146,7 @@ static int confirm_read(struct link *link, uint64_t until, struct err *e)
     return DUST_OK;
 }
 
-bool ready_probe(const char *path, int timeout_ms, char why[READY_TEXT_MAX])
+static bool probe(const char *path, const char *lock, int timeout_ms, char why[READY_TEXT_MAX])
 {
     uint64_t until = clock_ms() + (uint64_t)timeout_ms;
     char dir[REAL_PATH_SIZE + 8], real[REAL_PATH_SIZE];
@@ -130,11 +161,20 @@ bool ready_probe(const char *path, int timeout_ms, char why[READY_TEXT_MAX])
         err_set(&e, rv, "it is not running, or is still starting or joining");
     }
     rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
-    rv = rv == DUST_OK ? check_status(&link, until, &e) : rv;
-    rv = rv == DUST_OK ? confirm_read(&link, until, &e) : rv;
+    if (rv == DUST_OK && lock != NULL) {
+        rv = check_lock(&link, lock, until, &e);
+    } else if (rv == DUST_OK) {
+        rv = check_status(&link, until, &e);
+        rv = rv == DUST_OK ? confirm_read(&link, until, &e) : rv;
+    }
     link_close(&link);
     snprintf(why, READY_TEXT_MAX, "%s", rv == DUST_OK ? "" : e.text);
     return rv == DUST_OK;
+}
+
+bool ready_probe(const char *path, int timeout_ms, char why[READY_TEXT_MAX])
+{
+    return probe(path, NULL, timeout_ms, why);
 }
 
 int run_ready(struct request *r)
@@ -147,7 +187,7 @@ int run_ready(struct request *r)
     if (!is_member(path)) {
         return complain(EXIT_FAILED, "%s is not ready: it is not a member of a cluster", path);
     }
-    if (!ready_probe(path, timeout_ms > 2 * REPLY_MS ? timeout_ms : 2 * REPLY_MS, why)) {
+    if (!probe(path, r->lock, timeout_ms > 2 * REPLY_MS ? timeout_ms : 2 * REPLY_MS, why)) {
         return complain(EXIT_FAILED, "%s is not ready: %s", path, why);
     }
     return EXIT_OK;

@@ -1,11 +1,12 @@
 /* dust run -- PROGRAM …: a program that cannot be told to load an extension, with its databases going through dust.
  *
- * A small library (preload.c) is put before the program's own (LD_PRELOAD, ld.so(8)), and told by the environment which
- * databases are meant. The dynamic linker ignores that for programs with more rights than who starts them, and programs
- * without a dynamic linker have nobody to do it: both are refused, rather than run without being replicated. */
-#include <elf.h>
+ * A program with the system's SQLite gets a small library (preload.c) before its own (LD_PRELOAD, ld.so(8)), which the
+ * environment tells which databases are meant. The dynamic linker ignores that for programs with more rights than who
+ * starts them, and programs without a dynamic linker have nobody to do it: both are refused, rather than run without
+ * being replicated. A program with its own SQLite gets a view instead (tools/view/view.h).
+ *
+ * The command replaces itself with the program, unless a view or a named lock needs it to stay (supervisor.h). */
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,18 +16,20 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/common/unused.h"
 #include "tools/dust/archiving.h"
 #include "tools/dust/holder.h"
 #include "tools/dust/run_archive.h"
 #include "tools/dust/subcommands.h"
+#include "tools/dust/supervisor.h"
 #include "tools/run/databases.h"
 #include "tools/run/keeper.h"
+#include "tools/run/own_sqlite.h"
 #include "tools/run/preload_path.h"
+#include "vfs/format/lock_table.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
-
-#define EXIT_NOT_EXECUTABLE 126
-#define EXIT_NOT_FOUND 127
 
 /* As execvp looks for it. */
 static int find_program(const char *name, char out[PATH_MAX])
@@ -55,44 +58,50 @@ static int find_program(const char *name, char out[PATH_MAX])
                  : complain(EXIT_NOT_FOUND, "there is no program %s in PATH", name);
 }
 
-/* A 64-bit program without PT_INTERP has no dynamic linker. What is no such file (a script) is not judged. */
-static bool is_static(int fd)
-{
-    Elf64_Ehdr h;
-    Elf64_Phdr p;
-
-    if (pread(fd, &h, sizeof h, 0) != sizeof h || memcmp(h.e_ident, ELFMAG, SELFMAG) != 0 ||
-        h.e_ident[EI_CLASS] != ELFCLASS64 || h.e_phentsize != sizeof p) {
-        return false;
-    }
-    for (unsigned i = 0; i < h.e_phnum; i++) {
-        if (pread(fd, &p, sizeof p, (off_t)(h.e_phoff + i * sizeof p)) != sizeof p || p.p_type == PT_INTERP) {
-            return false;
-        }
-    }
-    return true;
-}
-
-static int check_program(const char *path)
+static bool is_privileged(const char *path)
 {
     struct stat st;
-    int fd = open(path, O_RDONLY | O_CLOEXEC), rv = EXIT_OK;
 
-    if (stat(path, &st) == 0 && (((st.st_mode & S_ISUID) != 0 && st.st_uid != geteuid()) ||
-                                    ((st.st_mode & S_ISGID) != 0 && st.st_gid != getegid()) ||
-                                    (geteuid() != 0 && getxattr(path, "security.capability", NULL, 0) > 0))) {
-        rv = complain(EXIT_FAILED,
+    return stat(path, &st) == 0 && (((st.st_mode & S_ISUID) != 0 && st.st_uid != geteuid()) ||
+                                       ((st.st_mode & S_ISGID) != 0 && st.st_gid != getegid()) ||
+                                       (geteuid() != 0 && getxattr(path, "security.capability", NULL, 0) > 0));
+}
+
+static int prepare_preload(const char *program, struct program_traits traits)
+{
+    if (is_privileged(program)) {
+        return complain(EXIT_FAILED,
             "cannot load dust into %s: it is set-user-ID, set-group-ID or has file capabilities, so LD_PRELOAD is ignored. "
             "Make the program load the extension itself",
-            path);
-    } else if (fd >= 0 && is_static(fd)) {
-        rv = complain(EXIT_FAILED,
-            "cannot load dust into %s: it is statically linked. Use a build that links libsqlite3 dynamically", path);
+            program);
     }
-    if (fd >= 0) {
-        close(fd);
+    if (traits.is_static) {
+        return complain(EXIT_FAILED,
+            "cannot load dust into %s: it is statically linked. If it or a program that it starts has SQLite, add "
+            "--builtin-sqlite",
+            program);
     }
-    return rv;
+    return preload_path_add("libdust-run.so");
+}
+
+/* A program that was not said to need the view may also load dust itself, so it still runs where there is none. */
+static int choose_way(const struct request *r, struct guarded_program *program)
+{
+    static struct filter filter;
+    struct program_traits traits = r->builtin_sqlite ? (struct program_traits){0} : program_traits_of(program->path);
+    struct err e;
+
+    if ((r->builtin_sqlite || traits.has_own_sqlite) && !is_privileged(program->path)) {
+        if (filter_make(&filter, &e) == DUST_OK && filter_try(&filter, &e) == DUST_OK) {
+            program->filter = &filter;
+            return preload_path_add("libdust-retry.so");
+        }
+        if (r->builtin_sqlite || traits.is_static) {
+            return complain(EXIT_FAILED, "cannot run a program with its own SQLite here: %s", e.text);
+        }
+        complain(EXIT_OK, "warning: %s has its own SQLite, which dust cannot reach here: %s", program->path, e.text);
+    }
+    return prepare_preload(program->path, traits);
 }
 
 /* These set-ups still run, because databases that are already members need no options. */
@@ -119,38 +128,85 @@ static void anchor_patterns(void)
     }
 }
 
+static int check_lock(const struct request *r, char path[REAL_PATH_SIZE])
+{
+    if (r->lock == NULL) {
+        return r->no_wait ? complain(EXIT_USAGE, "--no-wait needs --lock NAME") : EXIT_OK;
+    }
+    if (!lock_name_is_valid(r->lock)) {
+        return complain(EXIT_USAGE, "invalid name '%s' for --lock: use 1 to 63 letters, digits, '.', '_' and '-'", r->lock);
+    }
+    if (!databases_single(getenv("DUST_DB"), path)) {
+        return complain(EXIT_USAGE,
+            "--lock: a lock belongs to one database's cluster, so --db (DUST_DB) has to name exactly one file, without "
+            "wildcards");
+    }
+    return r->bind != NULL || is_member(path)
+               ? EXIT_OK
+               : complain(EXIT_NO_MEMBER, "--lock needs --bind HOST:PORT, because %s is not a member yet", path);
+}
+
+struct launch {
+    bool joins;
+    char new_database[REAL_PATH_SIZE]; /* one that is still to be created, or has no data; empty if there is none */
+};
+
+/* A program may want to create its own directory, but a member that joins cannot wait for that. */
+static void note_if_new(void *ctx, const char *path, bool may_create)
+{
+    struct launch *l = ctx;
+
+    if ((may_create && access(path, F_OK) != 0) || unused_is_marked(path)) {
+        snprintf(l->new_database, sizeof l->new_database, "%s", path);
+        if (l->joins) {
+            holder_make_directory(path);
+        }
+    }
+}
+
+static int start_keeper(const struct request *r, bool stays)
+{
+    struct launch l = {.joins = r->join != NULL || stays};
+    struct keeper_options options = {holder_run, archiving_is_on(), archiving_restores(), false};
+
+    if (!typed_is_blank(getenv("DUST_DB"))) {
+        databases_find(getenv("DUST_DB"), false, note_if_new, &l);
+    }
+    options.creates = l.new_database[0] != '\0';
+    if (options.creates && setenv(UNUSED_VARIABLE, l.new_database, 1) != 0) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    return stays && !options.archives ? EXIT_OK : keeper_start(options);
+}
+
 int run_run(struct request *r)
 {
-    char library[PATH_MAX], program[PATH_MAX], preload[2 * PATH_MAX];
-    const char *before = getenv("LD_PRELOAD");
+    static char path[PATH_MAX], locked_path[REAL_PATH_SIZE];
+    struct guarded_program program = {.path = path, .args = r->args, .locked_path = r->lock != NULL ? locked_path : NULL};
     int rv;
 
     if (r->join_is_flag && r->bind == NULL) {
         return complain(EXIT_USAGE, "--join also needs --bind HOST:PORT, the address for the new member to listen on");
     }
-    rv = preload_path_prepare(library);
-    if (rv == EXIT_OK) {
-        rv = find_program(r->args[0], program);
-    }
-    if (rv == EXIT_OK) {
-        rv = check_program(program);
-    }
-    if (rv != EXIT_OK) {
-        return rv;
-    }
-    snprintf(preload, sizeof preload, "%s%s%s", library, before != NULL && *before != '\0' ? ":" : "",
-        before != NULL ? before : "");
-    if (setenv("LD_PRELOAD", preload, 1) != 0 || (r->db != NULL && setenv("DUST_DB", r->db, 1) != 0)) {
+    if (r->db != NULL && setenv("DUST_DB", r->db, 1) != 0) {
         return complain(EXIT_FAILED, "out of memory");
     }
-    if ((rv = run_archive_configure(r)) != EXIT_OK) {
+    rv = check_lock(r, locked_path);
+    rv = rv == EXIT_OK ? find_program(r->args[0], path) : rv;
+    rv = rv == EXIT_OK ? choose_way(r, &program) : rv;
+    rv = rv == EXIT_OK ? run_archive_configure(r) : rv;
+    if (rv != EXIT_OK) {
         return rv;
     }
     warn_of_mistakes();
     anchor_patterns();
-    if ((rv = keeper_start((struct keeper_options){holder_run, archiving_is_on(), archiving_restores()})) != EXIT_OK) {
+    rv = start_keeper(r, program.filter != NULL || r->lock != NULL);
+    if (rv != EXIT_OK) {
         return rv;
     }
-    execv(program, r->args);
-    return complain(errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", program, strerror(errno));
+    if (program.filter != NULL || r->lock != NULL) {
+        return supervise(r, program);
+    }
+    execv(path, r->args);
+    return complain(errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", path, strerror(errno));
 }

@@ -28,4 +28,7 @@ int run_sql(struct request *r);
 int run_run(struct request *r);
 int run_bench(struct request *r);
 
+/* `dust transfer --lock`, once the member is open. */
+int move_lock(const struct request *r, const char *path, uint64_t member);
+
 #endif

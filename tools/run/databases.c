@@ -113,6 +113,17 @@ void databases_find(const char *list, bool deep, databases_found_fn found, void 
     for_each_pattern(&s, find);
 }
 
+bool databases_single(const char *list, char *path)
+{
+    struct search s = {.list = list};
+
+    if (list != NULL && strpbrk(list, "*?[") == NULL) {
+        for_each_pattern(&s, count_literal);
+    }
+    snprintf(path, REAL_PATH_SIZE, "%s", s.first_literal);
+    return s.first_literal[0] != '\0' && !s.several_literals;
+}
+
 /* `ctx` counts the databases that are not members, and those that are. */
 static void count(void *ctx, const char *path, bool may_be_created)
 {

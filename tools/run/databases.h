@@ -11,6 +11,9 @@ typedef void (*databases_found_fn)(void *ctx, const char *path, bool may_create)
  * once. A wildcard also matches '/', but only a `deep` search follows it, and only for a few directories. */
 void databases_find(const char *list, bool deep, databases_found_fn found, void *ctx);
 
+/* Does the list, which may be NULL, name exactly one file, without wildcards? `path` has REAL_PATH_SIZE bytes. */
+bool databases_single(const char *list, char *path);
+
 /* Whether the list finds a member, and names no other file. */
 bool databases_are_members(const char *list);
 

@@ -250,6 +250,20 @@ static int await_report(int fd, bool restores)
     return n == 1 ? code : EXIT_OK;
 }
 
+static struct keeper_shared *started_with;
+
+pid_t keeper_pid(void)
+{
+    return started_with != NULL ? atomic_load(&started_with->keeper) : 0;
+}
+
+void keeper_stop(void)
+{
+    if (started_with != NULL) {
+        keeper_shared_stop(started_with);
+    }
+}
+
 int keeper_start(struct keeper_options options)
 {
     static struct keeper k;
@@ -261,7 +275,7 @@ int keeper_start(struct keeper_options options)
     if (typed_is_blank(list)) {
         return EXIT_OK;
     }
-    if (options.archives && pipe2(report, O_CLOEXEC) != 0) {
+    if ((options.archives || options.creates) && pipe2(report, O_CLOEXEC) != 0) {
         return complain(EXIT_FAILED, "cannot create a pipe: %s", strerror(errno));
     }
     k.options = options;
@@ -279,6 +293,7 @@ int keeper_start(struct keeper_options options)
         started = fork_keeper(&k, list) && setenv(KEEPER_VARIABLE, id, 1) == 0 &&
                   (!options.archives || setenv(DEFERS_VARIABLE, "1", 1) == 0);
     }
+    started_with = started ? k.shared : NULL;
     if (!started && options.archives) {
         return complain(EXIT_FAILED,
             "cannot start the process that archives the database (%s). Run `dust serve --archive` beside the program",

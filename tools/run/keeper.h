@@ -7,8 +7,8 @@
  * does not lose it. The number of attachments thus tells the keeper whether a daemon has outlived the first process.
  *
  *   RUNNING    Holders are started after a short delay, so that a short command runs without any. With an
- *              archive, the program starts only when the holder has reported through a pipe. So the holder hosts the
- *              member, and can upload the last transactions while the program exits.
+ *              archive or a new member, the program starts only when the holder has reported through a pipe. So it
+ *              finds its database, and the holder can upload the last transactions while the program exits.
  *   STOPPING   Set by the first process when it exits and leaves no other behind. It then waits for STOPPED, so that
  *              the database is complete and no member runs when its parent sees it exit.
  *   STOPPED    Set by the keeper when its holders have exited.
@@ -34,6 +34,7 @@
 #define KEEPER_VARIABLE "LIBDUST_RUN_KEEPER" /* the id of the segment */
 #define KEEPER_MAGIC UINT64_C(0x317065656b747364)
 #define KEEPER_STOP_MS 8000
+#define KEEPER_NAMED_MAX 16
 
 enum keeper_state { KEEPER_RUNNING, KEEPER_STOPPING, KEEPER_STOPPED };
 
@@ -42,7 +43,14 @@ struct keeper_shared {
     pid_t program;
     _Atomic pid_t keeper;
     _Atomic uint32_t state; /* enum keeper_state; the keeper waits on it as a futex */
+    _Atomic uint64_t named[KEEPER_NAMED_MAX]; /* hashes of the paths that watch.c has named on stderr */
 };
+
+/* Asks the keeper to stop, and waits for that. Safe in a signal handler. */
+void keeper_shared_stop(struct keeper_shared *shared);
+
+/* In a process of the program: the segment, or NULL. */
+struct keeper_shared *keeper_client_shared(void);
 
 #define HOLDER_SILENCE SIGURG /* makes a holder close its stderr; ignored until the holder is ready for it */
 
@@ -55,10 +63,15 @@ struct keeper_options {
     holder_fn holder;
     bool archives;
     bool restores; /* with --restore-if-empty */
+    bool creates;  /* a database is not there yet, or has no data */
 };
 
 /* Start the keeper for the databases in DUST_DB, if that is set. The calling process must have one thread. Returns an
  * exit code. */
 int keeper_start(struct keeper_options options);
+
+/* For a `dust run` that stays, and so counts as the program. The pid is 0 if there is no keeper. */
+pid_t keeper_pid(void);
+void keeper_stop(void);
 
 #endif

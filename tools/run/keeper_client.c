@@ -1,20 +1,16 @@
 /* The program's side of keeper.h. Part of libdust-run. */
 #include <dlfcn.h>
 #include <errno.h>
-#include <linux/futex.h>
-#include <poll.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <sys/shm.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "tools/run/keeper.h"
 
 #define EXPORT __attribute__((visibility("default")))
-#define POLL_MS 2
 
 static struct keeper_shared *shared;
 static int segment;
@@ -36,21 +32,14 @@ static bool leaves_processes_behind(void)
 /* Safe in a signal handler. */
 static void stop_keeper(void)
 {
-    uint32_t running = KEEPER_RUNNING;
-
-    if (shared == NULL || shared->program != getpid() || leaves_processes_behind() ||
-        !atomic_compare_exchange_strong(&shared->state, &running, KEEPER_STOPPING)) {
-        return;
+    if (shared != NULL && shared->program == getpid() && !leaves_processes_behind()) {
+        keeper_shared_stop(shared);
     }
-    syscall(SYS_futex, &shared->state, FUTEX_WAKE, 1, NULL, NULL, 0);
-    for (int waited = 0; waited < KEEPER_STOP_MS && atomic_load(&shared->state) != KEEPER_STOPPED; waited += POLL_MS) {
-        pid_t keeper = atomic_load(&shared->keeper);
+}
 
-        if (waitpid(keeper, NULL, WNOHANG) > 0 || (kill(keeper, 0) != 0 && errno == ESRCH)) {
-            break;
-        }
-        poll(NULL, 0, POLL_MS);
-    }
+struct keeper_shared *keeper_client_shared(void)
+{
+    return shared;
 }
 
 static void at_exit(int status, void *unused)

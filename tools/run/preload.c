@@ -14,13 +14,16 @@
  * No lock is held over a call of the real one. A thread that comes while another is registering waits for it: until
  * then a database would be opened without dust. */
 #include <dlfcn.h>
+#include <limits.h>
 #include <pthread.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "tools/run/watch.h"
+#include "vfs/file/fencing.h"
 
 #define EXPORT __attribute__((visibility("default")))
 
@@ -54,6 +57,23 @@ static int_fn dust_register_fn(void)
     return lib != NULL ? (int_fn)dlsym(lib, "dust_register") : NULL;
 }
 
+/* Some servers, such as PHP-FPM, empty the environment of their workers. A commit must not escape its lock by that. */
+static char fence[PATH_MAX + 32];
+
+__attribute__((constructor)) static void remember_fence(void)
+{
+    const char *value = getenv(FENCING_VARIABLE);
+
+    snprintf(fence, sizeof fence, "%s", value != NULL ? value : "");
+}
+
+static void restore_fence(void)
+{
+    if (fence[0] != '\0' && getenv(FENCING_VARIABLE) == NULL) {
+        setenv(FENCING_VARIABLE, fence, 0);
+    }
+}
+
 static int register_once(void)
 {
     static int_fn fn;
@@ -61,6 +81,7 @@ static int register_once(void)
 
     pthread_mutex_lock(&mutex);
     if (!atomic_load(&registered)) {
+        restore_fence();
         fn = fn != NULL ? fn : dust_register_fn();
         rc = fn != NULL ? fn() : SQLITE_CANTOPEN;
         if (rc == SQLITE_OK) {

@@ -6,10 +6,12 @@
  *
  * A file has one of three states in a process:
  *
- *   unknown    It becomes watched when it is opened for reading and writing, matches DUST_DB and is not a member.
- *   watched    It is reported when a SQLite without dust creates its journal or WAL. It is also reported at exit, if it
- *              has changed and is still not a member; that covers journal_mode=OFF and MEMORY.
+ *   unknown    It becomes watched when it is opened for reading and writing, and matches DUST_DB or is a member.
+ *   watched    A member is reported when a SQLite without dust locks it. Another file is reported when that creates its
+ *              journal or WAL, and also at exit if it has changed; that covers journal_mode=OFF and MEMORY.
  *   reported   Nothing more is said about it.
+ *
+ * A database that DUST_DB does not match is named once for the whole program, when its journal or WAL is created.
  *
  * open() can be called from any thread, from a signal handler and in a forked child, so the table takes no lock: an
  * entry is claimed with a counter and published by its state. Files beyond FILES_MAX are not watched. A file is never
@@ -30,24 +32,32 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "tools/common/complain.h"
+#include "tools/run/hide.h"
+#include "tools/run/keeper.h"
 #include "vfs/util/patterns.h"
 
 #define EXPORT __attribute__((visibility("default")))
 #define FILES_MAX 16
+#define HASH_PRIME UINT64_C(1099511628211)
+#define ADVICE "Add --builtin-sqlite to `dust run`\n"
 
 typedef int (*open_fn)(const char *path, int flags, ...);
+typedef int (*fcntl_fn)(int fd, int command, ...);
 
 enum state { UNKNOWN, WATCHED, REPORTED };
 
 static struct watched {
     _Atomic enum state state;
     pid_t pid;
+    int member_fd; /* -1 unless it was a member already */
     struct stat before;
     char path[PATH_MAX];
 } files[FILES_MAX];
 static _Atomic unsigned n_files;
 static void *_Atomic sqlite_with_dust; /* the base address of that library */
 static _Atomic(open_fn) next_open, next_open64;
+static _Atomic(fcntl_fn) next_fcntl, next_fcntl64;
 
 static void *library_of(void *address)
 {
@@ -69,24 +79,61 @@ static bool is_member(const char *path)
     return access(dir, F_OK) == 0;
 }
 
+/* This runs inside the program's own open(), where allocating may be unsafe, so it cannot use text.h. */
+static const char *printable(const char *path, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%s", path);
+    for (unsigned char *c = (unsigned char *)out; *c != '\0'; c++) {
+        if (c[0] == 0xc2 && c[1] >= 0x80 && c[1] < 0xa0) { /* a C1 control character in UTF-8 */
+            c[0] = c[1] = '?';
+        } else if (*c < ' ' || *c == 0x7f) {
+            *c = '?';
+        }
+    }
+    return out;
+}
+
 static void report(struct watched *w)
 {
-    if (!is_member(w->path) && atomic_exchange(&w->state, REPORTED) == WATCHED) {
-        char shown[PATH_MAX];
+    char shown[PATH_MAX];
 
-        /* This runs inside the program's own open(), where allocating may be unsafe, so it cannot use text.h. */
-        snprintf(shown, sizeof shown, "%s", w->path);
-        for (unsigned char *c = (unsigned char *)shown; *c != '\0'; c++) {
-            if (c[0] == 0xc2 && c[1] >= 0x80 && c[1] < 0xa0) { /* a C1 control character in UTF-8 */
-                c[0] = c[1] = '?';
-            } else if (*c < ' ' || *c == 0x7f) {
-                *c = '?';
-            }
-        }
+    if ((w->member_fd >= 0 || !is_member(w->path)) && atomic_exchange(&w->state, REPORTED) == WATCHED) {
         dprintf(STDERR_FILENO,
-            "dust: %s is NOT replicated: %s writes to it without dust, probably with its own copy of SQLite. Make the "
-            "program load the extension libdust, or use a build of it that links the system's libsqlite3\n",
-            shown, program_invocation_short_name);
+            w->member_fd >= 0 ? "dust: %s is read-only: %s uses it without dust, probably with its own copy of SQLite. " ADVICE
+                              : "dust: %s is NOT replicated: %s writes to it without dust, probably with its own copy of "
+                                "SQLite. " ADVICE,
+            printable(w->path, shown), program_invocation_short_name);
+    }
+}
+
+static bool is_named_first(const char *path)
+{
+    struct keeper_shared *shared = keeper_client_shared();
+    uint64_t hash = 1;
+
+    for (; *path != '\0'; path++) {
+        hash = (hash ^ (unsigned char)*path) * HASH_PRIME;
+    }
+    for (unsigned i = 0; shared != NULL && i < KEEPER_NAMED_MAX; i++) {
+        uint64_t found = 0;
+
+        if (atomic_compare_exchange_strong(&shared->named[i], &found, hash) || found == hash) {
+            return found != hash;
+        }
+    }
+    return false;
+}
+
+/* `journal` is the database's path with this suffix. */
+static void name_if_not_replicated(const char *journal, const char *suffix)
+{
+    const char *list = getenv("DUST_DB");
+    char path[PATH_MAX], shown[PATH_MAX];
+
+    snprintf(path, sizeof path, "%.*s", (int)(strlen(journal) - strlen(suffix)), journal);
+    if (list != NULL && !is_member(path) && !patterns_match(list, path) && strstr(path, "-dust/") == NULL &&
+        strcmp(program_invocation_short_name, "dust") != 0 && is_named_first(path)) {
+        dprintf(STDERR_FILENO, "dust: " OTHER_DATABASE "\n", printable(path, shown));
     }
 }
 
@@ -110,20 +157,26 @@ static bool has_suffix(const char *path, const char *suffix)
     return n >= m && strcmp(path + n - m, suffix) == 0;
 }
 
-static void start_watching(const char *path, int fd)
+static void start_watching(const char *path, int flags, int fd)
 {
     const char *list = getenv("DUST_DB");
+    bool is_already_member;
     struct stat st;
     unsigned i;
 
-    if (list == NULL || getenv("DUST_BIND") == NULL || has_suffix(path, "-shm") || strstr(path, "-dust/") != NULL ||
-        atomic_load(&n_files) >= FILES_MAX || find(path, "") != NULL || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
-        !patterns_match(list, path) || is_member(path)) {
+    if (has_suffix(path, "-shm") || strstr(path, "-dust/") != NULL || atomic_load(&n_files) >= FILES_MAX ||
+        find(path, "") != NULL || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode)) {
+        return;
+    }
+    is_already_member = (flags & O_NOFOLLOW) != 0 && is_member(path);
+    if (!is_already_member &&
+        (list == NULL || getenv("DUST_BIND") == NULL || !patterns_match(list, path) || is_member(path))) {
         return;
     }
     i = atomic_fetch_add(&n_files, 1);
     if (i < FILES_MAX) {
         files[i].pid = getpid();
+        files[i].member_fd = is_already_member ? fd : -1;
         files[i].before = st;
         snprintf(files[i].path, sizeof files[i].path, "%s", path);
         atomic_store(&files[i].state, WATCHED);
@@ -139,17 +192,21 @@ static void opened(const char *path, int flags, int fd, void *caller)
     if ((flags & O_ACCMODE) != O_RDWR || (flags & O_CLOEXEC) == 0 || path[0] != '/') {
         return;
     }
+    suffix = has_suffix(path, "-journal") ? "-journal" : has_suffix(path, "-wal") ? "-wal" : NULL;
+    if (suffix != NULL && (flags & O_CREAT) != 0) {
+        name_if_not_replicated(path, suffix);
+    }
     if (atomic_load(&sqlite_with_dust) != NULL && library_of(caller) == atomic_load(&sqlite_with_dust)) {
         return;
     }
-    suffix = has_suffix(path, "-journal") ? "-journal" : has_suffix(path, "-wal") ? "-wal" : NULL;
     if (suffix == NULL) {
-        start_watching(path, fd);
+        start_watching(path, flags, fd);
         return;
     }
     w = find(path, suffix);
     /* A program that has loaded dust itself writes the first page just before the file becomes a member. */
-    if (w != NULL && atomic_load(&w->state) == WATCHED && dlsym(RTLD_DEFAULT, "sqlite3_dust_init") == NULL) {
+    if (w != NULL && w->member_fd < 0 && atomic_load(&w->state) == WATCHED &&
+        dlsym(RTLD_DEFAULT, "sqlite3_dust_init") == NULL) {
         report(w);
     }
 }
@@ -167,12 +224,15 @@ __attribute__((constructor)) static void resolve_early(void)
 {
     resolve(&next_open, "open");
     resolve(&next_open64, "open64");
+    next_fcntl = (fcntl_fn)dlsym(RTLD_NEXT, "fcntl");
+    next_fcntl64 = (fcntl_fn)dlsym(RTLD_NEXT, "fcntl64");
 }
 
 static int open_and_watch(open_fn real, const char *path, int flags, va_list args, void *caller)
 {
     bool has_mode = (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
-    int fd = real(path, flags, has_mode ? va_arg(args, mode_t) : 0), saved = errno;
+    mode_t mode = has_mode ? va_arg(args, mode_t) : 0;
+    int fd = hide_applies_to_open(path, &flags, caller) ? -1 : real(path, flags, mode), saved = errno;
 
     if (fd >= 0) {
         opened(path, flags, fd, caller);
@@ -206,13 +266,66 @@ int watch_open64(const char *path, int flags, ...)
     return fd;
 }
 
+/* A program may open a member and then load dust, which takes the connection over before it locks anything. */
+static void locking(int fd)
+{
+    int saved = errno;
+
+    for (struct watched *w = files; w < files + FILES_MAX && w < files + atomic_load(&n_files); w++) {
+        if (atomic_load(&w->state) == WATCHED && w->member_fd == fd) {
+            struct stat now;
+
+            if (fstat(fd, &now) == 0 && now.st_ino == w->before.st_ino && dlsym(RTLD_DEFAULT, "sqlite3_dust_init") == NULL) {
+                report(w);
+            }
+            atomic_store(&w->state, REPORTED);
+        }
+    }
+    errno = saved;
+}
+
+/* Every command has at most one argument, which fits into a pointer. */
+static int lock_and_watch(fcntl_fn real, const char *name, int fd, int command, va_list args)
+{
+    real = real != NULL ? real : (fcntl_fn)dlsym(RTLD_NEXT, name);
+    if (command == F_SETLK) {
+        locking(fd);
+    }
+    return real(fd, command, va_arg(args, void *));
+}
+
+EXPORT int watch_fcntl(int fd, int command, ...) __asm__("fcntl");
+EXPORT int watch_fcntl64(int fd, int command, ...) __asm__("fcntl64");
+
+int watch_fcntl(int fd, int command, ...)
+{
+    va_list args;
+    int result;
+
+    va_start(args, command);
+    result = lock_and_watch(next_fcntl, "fcntl", fd, command, args);
+    va_end(args);
+    return result;
+}
+
+int watch_fcntl64(int fd, int command, ...)
+{
+    va_list args;
+    int result;
+
+    va_start(args, command);
+    result = lock_and_watch(next_fcntl64, "fcntl64", fd, command, args);
+    va_end(args);
+    return result;
+}
+
 __attribute__((destructor)) static void report_changed_files(void)
 {
     for (unsigned i = 0; i < FILES_MAX; i++) {
         struct watched *w = &files[i];
         struct stat now;
 
-        if (atomic_load(&w->state) == WATCHED && w->pid == getpid() && stat(w->path, &now) == 0 &&
+        if (atomic_load(&w->state) == WATCHED && w->member_fd < 0 && w->pid == getpid() && stat(w->path, &now) == 0 &&
             (now.st_size != w->before.st_size || now.st_mtim.tv_sec != w->before.st_mtim.tv_sec ||
                 now.st_mtim.tv_nsec != w->before.st_mtim.tv_nsec)) {
             report(w);

@@ -5,7 +5,7 @@
 # See "Deploying" in docs/operations.md.
 FROM debian:12-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev pkg-config meson ninja-build \
-    libsqlite3-dev libraft-dev libuv1-dev libnanomsg-dev libsodium-dev libxxhash-dev \
+    libsqlite3-dev libraft-dev libuv1-dev libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev \
     libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcurl4-openssl-dev libzstd-dev
 COPY . /src
 RUN meson setup /build /src --prefix=/usr/local --libdir=lib -Dhttp=enabled -Darchive=enabled -Dtests=false \
@@ -13,7 +13,7 @@ RUN meson setup /build /src --prefix=/usr/local --libdir=lib -Dhttp=enabled -Dar
 
 FROM debian:12-slim
 RUN apt-get update && apt-get install -y --no-install-recommends \
-    libsqlite3-0 libraft2 libuv1 libnanomsg5 libsodium23 libxxhash0 libmicrohttpd12 libgnutls30 libjson-c5 zlib1g \
+    libsqlite3-0 libraft2 libuv1 libnanomsg5 libseccomp2 libsodium23 libxxhash0 libmicrohttpd12 libgnutls30 libjson-c5 zlib1g \
     libcurl4 libzstd1 ca-certificates && rm -rf /var/lib/apt/lists/*
 COPY --from=build /stage/usr/local/bin /usr/local/bin
 COPY --from=build /stage/usr/local/lib /usr/local/lib

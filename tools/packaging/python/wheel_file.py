@@ -14,7 +14,7 @@ ROOT = HERE.parents[2]
 VERSION = (ROOT / "VERSION").read_text().strip()
 NAME = f"sqlite_dust-{VERSION}"
 DIST_INFO = f"{NAME}.dist-info"
-BINARIES = ["bin/dust", "lib/libdust.so", "lib/libdust-run.so"]
+BINARIES = ["bin/dust", "lib/libdust.so", "lib/libdust-run.so", "lib/libdust-retry.so"]
 OPTIONAL = ["lib/libdust-http.so", "lib/libdust-archive.so"]  # a build from source may lack them
 
 METADATA = f"""\

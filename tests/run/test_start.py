@@ -1,0 +1,73 @@
+"""A program under `dust run` starts when its database is there, and does not see a file that has no data yet."""
+import os
+import shutil
+
+import pytest
+
+import tool
+from cluster import PYTHON, address
+from programs import dust_run, said
+
+WAYS = pytest.mark.parametrize("way", [[], ["--lock", "app"], ["--builtin-sqlite"], ["--builtin-sqlite", "--lock", "app"]],
+                               ids=["system", "system-lock", "builtin", "builtin-lock"])
+INSTALLER = """
+import os, sqlite3, sys
+path = sys.argv[1]
+looks = {os.path.exists(path), os.access(path, os.R_OK), os.system("test -f %s || cat %s 2>/dev/null >&2" % (path, path)) == 0}
+db = sqlite3.connect(path, timeout=10)
+if looks == {False}:
+    db.execute("CREATE TABLE users(name)")
+assert os.path.exists(path)
+print(*looks, db.execute("SELECT count(*) FROM users").fetchone()[0])
+"""
+
+
+def install(box, name, *flags):
+    return tool.run("run", "--db", name, "--bind", address(), *flags, "--", PYTHON, "-c", INSTALLER, name, cwd=box.dir)
+
+
+@WAYS
+def test_a_new_cluster_has_no_file(box, way):
+    tool.run("run", "--db", "app.db", "--bind", address(), *way, "--", "true", cwd=box.dir)
+    assert tool.run("run", "--db", "app.db", *way, "--", PYTHON, "-c", INSTALLER, "app.db", cwd=box.dir) == "False 0\n"
+    assert tool.run("run", "--db", "app.db", *way, "--", PYTHON, "-c", INSTALLER, "app.db", cwd=box.dir) == "True 0\n"
+
+
+@WAYS
+@pytest.mark.parametrize("has_data", [False, True])
+def test_a_joining_member(box, way, has_data):
+    first = box.member("first").create()
+    if has_data:
+        first.script("CREATE TABLE users(name); INSERT INTO users VALUES('one')")
+    assert install(box, "new/app.db", "--join", first.address, "--role", "standby", *way) == "%s %d\n" % (has_data, has_data)
+
+
+@pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+def test_the_file_appears_with_the_first_data(box, way):
+    first = box.member("first").create()
+    run = dust_run(box, "--db", "app.db", "--bind", address(), "--join", first.address, *way, "--", "sh", "-c",
+                   "test -e app.db || echo missing >&2; until test -e app.db; do sleep 0.05; done")
+    said(run, "missing")
+    first.sql("CREATE TABLE t(x)")
+    assert run.end() == 0
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@WAYS
+def test_a_file_that_root_creates_takes_the_owner_of_its_directory(box, way):
+    first = box.member("first").create()
+    first.sql("CREATE TABLE users(name)")
+    os.mkdir(box.path("data"))
+    shutil.chown(box.path("data"), "nobody")
+    install(box, "data/more/app.db", "--join", first.address, "--role", "standby", *way)
+    names = ["data", "data/more", "data/more/app.db", "data/more/app.db-dust"]
+    assert len({os.stat(box.path(name)).st_uid for name in names}) == 1
+
+
+def test_another_database_is_named_once(box):
+    write = "sqlite3 cache.db 'CREATE TABLE IF NOT EXISTS c(x); INSERT INTO c VALUES(1)'"
+    run = dust_run(box, "--db", "app.db", "--bind", address(), "--", "sh", "-c",
+                   "%s; %s; sqlite3 app.db 'CREATE TABLE t(x)'" % (write, write))
+    assert run.end() == 0
+    said(run, "cache.db is not replicated")
+    assert len(run.stderr) == 1

@@ -1,0 +1,274 @@
+"""A program with its own SQLite reads and writes a member through `dust run --builtin-sqlite` (tools/view/view.h)."""
+import os
+
+import pytest
+
+from cluster import LIB, SqlError, address, plain, wait_until
+from programs import said, signal_all, through_view
+
+MODES = ["wal", "delete", "truncate", "persist", "memory"]
+ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"
+SUM = "SELECT count(*), total(length(x)), max(hex(x)) FROM t"
+
+
+@pytest.fixture
+def member(box):
+    m = box.member("m").create()
+    m.sql("CREATE TABLE t(x)")
+    return m
+
+
+def in_mode(box, path, mode, *flags, **args):
+    program = through_view(box, path, *flags, **args)
+    assert program.one("PRAGMA journal_mode = " + mode) == mode
+    return program
+
+
+def test_a_new_database_is_a_member_in_wal_mode(box):
+    path = box.path("data/new.db")
+    program = through_view(box, path, "--db", "data/new.db", "--bind", address())
+    program.script("CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    assert program.one("PRAGMA journal_mode") == "wal"
+    assert program.end() == 0 and program.stderr == []
+    assert sorted(os.listdir(box.path("data"))) == ["new.db", "new.db-dust"]
+    assert plain(path, "SELECT x FROM t") == [(1,)]
+
+
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("synchronous", ["off", "full"])
+def test_both_sides_see_each_commit_at_once(box, member, mode, synchronous):
+    program = in_mode(box, member.path, mode)
+    program.sql("PRAGMA synchronous = " + synchronous)
+    for i in range(1, 21):
+        writer, reader = (program, member) if i % 3 else (member, program)
+        writer.sql("INSERT INTO t VALUES(?)", i)
+        assert reader.one("SELECT sum(x) FROM t") == i * (i + 1) // 2
+    assert program.stderr == []
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete", "memory"])
+def test_large_transactions_spills_savepoints_and_vacuum(box, member, mode):
+    program = in_mode(box, member.path, mode)
+    program.script("PRAGMA cache_size = 10; PRAGMA mmap_size = 100000000")
+    program.script("BEGIN; %s; SAVEPOINT s; DELETE FROM t WHERE rowid %% 2; %s; ROLLBACK TO s; "
+                   "UPDATE t SET x = randomblob(900) WHERE rowid %% 7 = 0; COMMIT" % (ROWS % (9000, 2500), ROWS % (500, 99)))
+    assert program.sql(SUM) == member.sql(SUM) and member.one("SELECT count(*) FROM t") == 9000
+    program.script("BEGIN; DELETE FROM t WHERE rowid > 5; %s; ROLLBACK" % (ROWS % (3000, 4000)))
+    member.sql(ROWS % (9000, 2500))
+    assert program.sql(SUM) == member.sql(SUM) and member.one("SELECT count(*) FROM t") == 18000
+    program.script("DELETE FROM t WHERE rowid > 100; VACUUM")
+    assert program.one("PRAGMA page_count") == member.one("PRAGMA page_count") < 200
+    assert program.sql(SUM) == member.sql(SUM)
+    assert program.one("PRAGMA integrity_check") == member.one("PRAGMA integrity_check") == "ok"
+
+
+def test_a_reader_keeps_its_snapshot_and_holds_nobody_up(box, member):
+    program = through_view(box, member.path)
+    program.open(member.path, conn="reader")
+    program.sql(ROWS % (500, 1000))
+    program.sql("BEGIN", conn="reader")
+    program.sql("PRAGMA cache_size = 0", conn="reader")
+    before = program.sql(SUM, conn="reader")
+    for writer in [member, program] * 3:
+        writer.sql("UPDATE t SET x = randomblob(1001)")
+        member.checkpoint()
+        program.sql("PRAGMA wal_checkpoint")
+    assert program.sql(SUM) == member.sql(SUM) != before == program.sql(SUM, conn="reader")
+    assert program.error("DELETE FROM t", conn="reader").name == "SQLITE_BUSY_SNAPSHOT"
+    program.sql("COMMIT", conn="reader")
+    assert program.sql("PRAGMA wal_checkpoint(TRUNCATE)") == [(0, 0, 0)]
+    assert program.sql(SUM, conn="reader") == member.sql(SUM)
+
+
+def test_the_mode_changes_back_and_forth(box, member):
+    program = through_view(box, member.path)
+    for i, mode in enumerate(["delete", "wal", "truncate", "delete", "wal", "wal", "delete"]):
+        member.sql("INSERT INTO t VALUES(1)")
+        assert program.one("PRAGMA journal_mode = " + mode) == mode
+        member.sql("INSERT INTO t VALUES(1)")
+        program.sql("INSERT INTO t VALUES(1)")
+        program.open(member.path, conn="second")
+        assert program.one("PRAGMA journal_mode = " + mode, conn="second") == mode
+        assert program.one("SELECT sum(x) FROM t", conn="second") == member.one("SELECT sum(x) FROM t") == 3 * i + 3
+        program.close("second")
+
+
+@pytest.mark.parametrize("size", [512, 65536])
+def test_other_page_sizes(box, size):
+    m = box.member("m").create()
+    m.script("PRAGMA page_size = %d; CREATE TABLE t(x)" % size)
+    program = through_view(box, m.path)
+    for writer in [program, m] * 2:
+        writer.sql(ROWS % (300, 700))
+        assert program.sql(SUM) == m.sql(SUM)
+    assert (program.one("PRAGMA page_size"), program.one("PRAGMA integrity_check")) == (size, "ok")
+
+
+COUNT = """
+for _ in range(arg):
+    conn.execute("BEGIN IMMEDIATE")
+    conn.execute("UPDATE t SET x = ?", (conn.execute("SELECT x FROM t").fetchall()[0][0] + 1,))
+    conn.execute("COMMIT")
+"""
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_a_counter_on_all_members(box, mode):
+    members = box.cluster(3)
+    members[0].script("CREATE TABLE t(x); INSERT INTO t VALUES(0)")
+    box.settle(*members)
+    writers = [members[0]] + [in_mode(box, m.path, mode, name="on " + m.name) for m in members + members[2:]]
+    for writer, work in [(w, w.start("py", conn="main", code=COUNT, arg=100)) for w in writers]:
+        writer.get(work, 120)
+    box.same_files(*members)
+    assert [w.one("SELECT x FROM t") for w in writers] == [500] * 5
+
+
+@pytest.mark.parametrize("mode, synchronous", [("wal", "off"), ("delete", "full"), ("delete", "off"),
+                                               ("persist", "off"), ("memory", "off")])
+def test_a_commit_without_a_majority_fails_and_is_not_shown(box, mode, synchronous):
+    a, b = box.cluster(2, env={"DUST_ELECTION": "5000"})
+    a.sql("CREATE TABLE t(x)")
+    program = in_mode(box, a.path, mode, "--timeout", "500")
+    program.script("PRAGMA synchronous = %s; BEGIN IMMEDIATE; INSERT INTO t VALUES(1)" % synchronous)
+    b.freeze()
+    assert program.error("COMMIT").name.startswith("SQLITE_IOERR")
+    said(program, "may still commit")
+    assert program.sql("SELECT x FROM t") == []
+    b.thaw()
+    program.sql("INSERT INTO t VALUES(2)")
+    assert program.sql("SELECT x FROM t") == a.sql("SELECT x FROM t")
+
+
+def test_a_writer_on_another_member_means_busy(box):
+    a, b = box.cluster(2)
+    a.script("CREATE TABLE t(x); BEGIN IMMEDIATE")
+    program = through_view(box, b.path, timeout=0.1)
+    assert program.error("INSERT INTO t VALUES(1)").name == "SQLITE_BUSY"
+    said(program, "member %d (%s) is writing" % (a.id(), a.address))
+    a.sql("COMMIT")
+    program.sql("INSERT INTO t VALUES(1)")
+
+
+KILLED_WRITER = """
+import subprocess
+child = subprocess.Popen([sys.executable, "-c", '''
+import sqlite3, sys, time
+db = sqlite3.connect(sys.argv[1], isolation_level=None)
+db.executescript("PRAGMA cache_size = 5; BEGIN; %s")
+print(flush=True)
+time.sleep(100)''', arg], stdout=subprocess.PIPE)
+child.stdout.readline()
+child.kill()
+child.wait()
+""" % (ROWS % (300, 3000))
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_a_writer_that_is_killed_leaves_nothing(box, member, mode):
+    program = in_mode(box, member.path, mode)
+    for writer in member, program:
+        program.py(KILLED_WRITER, member.path)
+        writer.sql("INSERT INTO t VALUES(1)")
+    assert program.sql("SELECT x FROM t") == member.sql("SELECT x FROM t") == [(1,), (1,)]
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_the_host_process_dies(box, member, mode):
+    program = in_mode(box, member.path, mode)
+    program.sql(ROWS % (500, 1000))
+    member.sql("UPDATE t SET x = 1 WHERE rowid % 50 = 0")
+    expected = member.sql(SUM)
+    member.kill9()
+    program.sql("PRAGMA cache_size = 0")
+    program.sql("INSERT INTO t VALUES(NULL)")
+    member.restart().sql("DELETE FROM t WHERE x IS NULL")
+    member.checkpoint()
+    assert program.sql(SUM) == expected and program.one("PRAGMA integrity_check") == "ok"
+
+
+@pytest.mark.parametrize("first", ["PRAGMA user_version", "PRAGMA cache_size = 10"])
+def test_exclusive_locking_fails_with_the_reason(box, member, first):
+    program = through_view(box, member.path)
+    program.sql(first)
+    program.sql("PRAGMA locking_mode = EXCLUSIVE")
+    with pytest.raises(SqlError):
+        for i in range(3):
+            program.sql("INSERT INTO t VALUES(?)", i)
+            assert member.one("SELECT max(x) FROM t") == i
+    said(program, "locking_mode=EXCLUSIVE")
+
+
+def test_the_program_gets_no_writable_descriptor(box, member):
+    program = through_view(box, member.path)
+    program.sql("INSERT INTO t VALUES(1)")
+    errors = program.py("""
+        result = []
+        for flags in os.O_RDWR, os.O_WRONLY | os.O_APPEND, os.O_WRONLY | os.O_TRUNC, os.O_RDWR | os.O_NOFOLLOW:
+            try:
+                os.write(os.open(arg, flags), b"damage")
+            except OSError as e:
+                result.append(e.strerror)
+    """, member.path)
+    assert len(errors) == 4
+    assert member.one("PRAGMA integrity_check") == "ok" and member.checkpoint()
+
+
+def test_own_descriptors_in_the_ranges_and_a_low_limit(box, member):
+    program = through_view(box)
+    program.py("""
+        import mmap, resource
+        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+        own = os.open("own", os.O_RDWR | os.O_CREAT)
+        for fd in range(100, min(hard, 8192), 127):
+            os.dup2(own, fd)
+            os.ftruncate(fd, 0)
+            os.pwrite(fd, b"%d" % fd, 0)
+            assert os.pread(fd, 9, 0) == mmap.mmap(fd, os.fstat(fd).st_size)[:] == b"%d" % fd
+        resource.setrlimit(resource.RLIMIT_NOFILE, (200, hard))
+    """)
+    program.open(member.path)
+    program.sql("INSERT INTO t VALUES(1)")
+    assert program.py("import resource; result = resource.getrlimit(resource.RLIMIT_NOFILE)[0]") == 200
+
+
+@pytest.mark.parametrize("loads", ["before", "after"])
+def test_a_process_that_loads_dust_is_left_alone(box, member, loads):
+    program = through_view(box)
+    if loads == "before":
+        program.call("load", lib=LIB, conn="loader")
+    program.open(member.path)
+    if loads == "after":
+        program.py("conn.enable_load_extension(True); conn.load_extension(arg)", LIB)
+    program.sql("INSERT INTO t VALUES(dust_id())")
+    member.checkpoint()
+    assert program.one("SELECT x FROM t") == member.one("SELECT x FROM t") == member.id()
+
+
+def test_another_database_is_named_once(box, member):
+    program = through_view(box, box.path("cache.db"), "--db", member.path)
+    program.script("CREATE TABLE c(x); INSERT INTO c VALUES(1)")
+    assert program.end() == 0
+    said(program, "cache.db is not replicated")
+    assert len(program.stderr) == 1 and not os.path.exists(box.path("cache.db-dust"))
+
+
+def test_confirmed_reads_are_refused(box, member):
+    program = through_view(box, member.path, "--consistency", "linearizable")
+    assert program.error("CREATE TABLE u(x)").name == "SQLITE_READONLY"
+    said(program, "--consistency local")
+
+
+def test_a_storm_of_signals_repeats_no_commit(box, member):
+    program = through_view(box, member.path)
+    program.py("""
+        import ctypes
+        ctypes.CDLL(None).signal(23, ctypes.CDLL(None).getpid)  # SIGURG, as Go sends it
+        ctypes.CDLL(None).siginterrupt(23, 1)
+    """)
+    pid, thread = program.py("result = [os.getpid(), threading.get_native_id()]")
+    work = program.start("py", conn="main", code="for i in range(300): conn.execute('INSERT INTO t VALUES(?)', (i,))")
+    wait_until("the commits are done", lambda: signal_all([thread] * 20, 23) or work.done(), 120, every=0.001)
+    program.get(work)
+    assert member.sql("SELECT x FROM t") == [(i,) for i in range(300)]

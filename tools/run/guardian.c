@@ -1,0 +1,361 @@
+#include "tools/run/guardian.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "vfs/file/fencing.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
+
+#define LEFTOVER_GRACE_MS 1000U
+#define KILL_AGAIN_MS 10
+#define LOOK_MS 250 /* poll does not count the time in which the machine sleeps */
+
+enum kind { LAUNCH, DEADLINE, SIGNAL, LAUNCHED, ENDED };
+
+struct message {
+    enum kind kind;
+    uint64_t token;
+    struct deadline deadline;
+    bool is_hiding;
+    int signal;
+    struct program_end end;
+};
+
+union descriptor_room {
+    struct cmsghdr header;
+    char bytes[CMSG_SPACE(sizeof(int))];
+};
+
+/* `fd` goes with it, unless it is -1. */
+static void send_message(int socket, struct message m, int fd)
+{
+    union descriptor_room room = {
+        .header = {.cmsg_len = CMSG_LEN(sizeof fd), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS}};
+    struct msghdr h = {.msg_iov = &(struct iovec){&m, sizeof m},
+        .msg_iovlen = 1,
+        .msg_control = fd >= 0 ? room.bytes : NULL,
+        .msg_controllen = fd >= 0 ? sizeof room.bytes : 0};
+
+    memcpy(CMSG_DATA(&room.header), &fd, sizeof fd);
+    while (sendmsg(socket, &h, MSG_NOSIGNAL) < 0 && errno == EINTR) {
+    }
+}
+
+/* False: the other side has gone. */
+static bool receive_message(int socket, struct message *m, int *fd)
+{
+    union descriptor_room room = {.bytes = {0}};
+    struct msghdr h = {.msg_iov = &(struct iovec){m, sizeof *m},
+        .msg_iovlen = 1,
+        .msg_control = room.bytes,
+        .msg_controllen = sizeof room.bytes};
+    ssize_t n;
+
+    while ((n = recvmsg(socket, &h, MSG_CMSG_CLOEXEC)) < 0 && errno == EINTR) {
+    }
+    if (fd != NULL && n > 0 && h.msg_controllen != 0) {
+        memcpy(fd, CMSG_DATA(&room.header), sizeof *fd);
+    }
+    return n == sizeof *m;
+}
+
+/* ---- processes ---- */
+
+static pid_t parent_of(int proc, const char *name)
+{
+    char text[512];
+    const char *after_name;
+    int fd = snprintf(text, sizeof text, "%s/stat", name) > 0 ? openat(proc, text, O_RDONLY | O_CLOEXEC) : -1;
+    ssize_t n = fd >= 0 ? read(fd, text, sizeof text - 1) : 0;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    text[n > 0 ? n : 0] = '\0';
+    after_name = strrchr(text, ')');
+    return after_name != NULL && strlen(after_name) > strlen(") S ") ? (pid_t)strtol(after_name + 4, NULL, 10) : 0;
+}
+
+/* A child keeps its pid until it is reaped, so no other process is hit. Returns one of them, or 0. */
+static pid_t signal_children(int number, pid_t spared)
+{
+    DIR *proc = opendir("/proc");
+    const struct dirent *entry;
+    pid_t found = 0;
+
+    while (proc != NULL && (entry = readdir(proc)) != NULL) {
+        pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
+
+        if (pid > 0 && pid != spared && parent_of(dirfd(proc), entry->d_name) == getpid() && kill(pid, number) == 0) {
+            found = pid;
+        }
+    }
+    if (proc != NULL) {
+        closedir(proc);
+    }
+    return found;
+}
+
+/* The children of a process that is killed become this one's. */
+static void kill_descendants(pid_t spared)
+{
+    pid_t child;
+
+    while ((child = signal_children(SIGKILL, spared)) != 0 && (waitpid(child, NULL, 0) == child || errno == EINTR)) {
+    }
+}
+
+/* ---- the guardian ---- */
+
+struct watch {
+    struct guarded_program program;
+    int socket;
+    sigset_t mask; /* the program's */
+    struct sigaction on_child;
+
+    bool is_running;
+    pid_t first; /* 0: it has exited */
+    struct deadline deadline;
+    uint64_t kill_ms; /* 0: not yet */
+    struct program_end end;
+};
+
+static void pass_token(const char *locked_path, uint64_t token)
+{
+    char value[PATH_MAX + 32];
+
+    snprintf(value, sizeof value, "%llu:%s", (unsigned long long)token, locked_path);
+    if (setenv(FENCING_VARIABLE, value, 1) != 0 ||
+        (value[strcspn(value, ":")] = '\0', setenv("DUST_LOCK_TOKEN", value, 1)) != 0) {
+        _exit(complain(EXIT_FAILED, "out of memory"));
+    }
+}
+
+static _Noreturn void become_program(const struct watch *w, const struct message *m, pid_t guardian)
+{
+    int listener = -1;
+
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (getppid() != guardian) {
+        _exit(EXIT_FAILED);
+    }
+    if (m->token != 0) {
+        pass_token(w->program.locked_path, m->token);
+    }
+    if (w->program.filter != NULL && (listener = filter_install(w->program.filter, m->is_hiding)) < 0) {
+        _exit(complain(EXIT_FAILED, "cannot install the seccomp filter: %s", strerror(errno)));
+    }
+    send_message(w->socket, (struct message){.kind = LAUNCHED}, listener);
+    if (listener >= 0) {
+        close(listener);
+    }
+    sigaction(SIGCHLD, &w->on_child, NULL);
+    sigprocmask(SIG_SETMASK, &w->mask, NULL);
+    execv(w->program.path, w->program.args);
+    _exit(complain(
+        errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", w->program.path, strerror(errno)));
+}
+
+static void launch(struct watch *w, const struct message *m)
+{
+    pid_t guardian = getpid(), child = fork();
+
+    if (child == 0) {
+        become_program(w, m, guardian);
+    }
+    if (child < 0) {
+        complain(EXIT_FAILED, "cannot start a process: %s", strerror(errno));
+    }
+    w->is_running = true;
+    w->first = child > 0 ? child : 0;
+    w->deadline = m->deadline;
+    w->kill_ms = 0;
+    w->end = (struct program_end){.status = W_EXITCODE(EXIT_FAILED, 0)};
+}
+
+static void signal_program(const struct watch *w, int number)
+{
+    if (w->first != 0) {
+        kill(w->first, number);
+    } else {
+        signal_children(number, 0);
+    }
+}
+
+static void kill_by(struct watch *w, uint64_t ms)
+{
+    w->kill_ms = w->kill_ms == 0 || ms < w->kill_ms ? ms : w->kill_ms;
+}
+
+static void keep_deadline(struct watch *w)
+{
+    if (w->deadline.stop_ms != 0 && !w->end.has_lapsed && clock_boot_ms() >= w->deadline.stop_ms) {
+        w->end.has_lapsed = true;
+        kill_by(w, w->deadline.kill_ms);
+        signal_program(w, SIGTERM);
+    }
+    if (w->kill_ms != 0 && clock_boot_ms() >= w->kill_ms) {
+        signal_program(w, SIGKILL);
+    }
+}
+
+static void reap(struct watch *w)
+{
+    bool first_has_exited = false;
+    pid_t child;
+    int status;
+
+    while ((child = waitpid(-1, &status, WNOHANG)) > 0) {
+        if (child == w->first) {
+            w->first = 0;
+            w->end.status = status;
+            first_has_exited = true;
+        }
+    }
+    if (child < 0) {
+        w->is_running = false;
+        send_message(w->socket, (struct message){.kind = ENDED, .end = w->end}, -1);
+    } else if (first_has_exited && w->deadline.stop_ms != 0) {
+        w->end.left_processes = true;
+        kill_by(w, clock_boot_ms() + LEFTOVER_GRACE_MS);
+        signal_program(w, SIGTERM);
+    }
+}
+
+static void obey(struct watch *w, const struct message *m)
+{
+    if (m->kind == LAUNCH) {
+        launch(w, m);
+    } else if (w->is_running && m->kind == DEADLINE) {
+        keep_deadline(w);
+        w->deadline = m->deadline;
+    } else if (w->is_running && m->signal == SIGKILL) {
+        kill_by(w, 1);
+    } else if (w->is_running) {
+        signal_program(w, m->signal);
+    }
+}
+
+static int time_to_wait(const struct watch *w)
+{
+    uint64_t now = clock_boot_ms(), next = w->end.has_lapsed ? 0 : w->deadline.stop_ms;
+
+    next = w->kill_ms != 0 && (next == 0 || w->kill_ms < next) ? w->kill_ms : next;
+    if (!w->is_running || next == 0) {
+        return -1;
+    }
+    return next <= now ? KILL_AGAIN_MS : next - now < LOOK_MS ? (int)(next - now) : LOOK_MS;
+}
+
+static _Noreturn void guard(struct watch *w)
+{
+    struct pollfd events[] = {{.fd = w->socket, .events = POLLIN}, {.events = POLLIN}};
+    struct signalfd_siginfo info;
+    struct message m;
+    sigset_t signals;
+
+    sigfillset(&signals);
+    sigprocmask(SIG_SETMASK, &signals, &w->mask);
+    sigaction(SIGCHLD, &(struct sigaction){.sa_handler = SIG_DFL}, &w->on_child);
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGCHLD);
+    events[1].fd = fd_high(signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK));
+    prctl(PR_SET_NAME, "dust-guardian");
+    prctl(PR_SET_CHILD_SUBREAPER, 1);
+    while (events[1].fd >= 0 && (poll(events, 2, time_to_wait(w)) >= 0 || errno == EINTR)) {
+        if (events[0].revents != 0 && !receive_message(w->socket, &m, NULL)) {
+            break;
+        }
+        if (events[0].revents != 0) {
+            obey(w, &m);
+        }
+        (void)!read(events[1].fd, &info, sizeof info);
+        if (w->is_running) {
+            reap(w);
+        }
+        if (w->is_running) {
+            keep_deadline(w);
+        }
+    }
+    if (w->is_running && w->first != 0) {
+        kill(w->first, SIGKILL);
+    }
+    if (w->is_running) {
+        kill_descendants(0);
+    }
+    _exit(EXIT_OK);
+}
+
+/* ---- the supervisor's side ---- */
+
+bool guardian_start(struct guardian *g, struct guarded_program program)
+{
+    int pair[2];
+
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
+        return false;
+    }
+    pair[0] = fd_high(pair[0]);
+    pair[1] = fd_high(pair[1]);
+    prctl(PR_SET_CHILD_SUBREAPER, 1);
+    *g = (struct guardian){.pid = fork(), .socket = pair[0]};
+    if (g->pid == 0) {
+        close(pair[0]);
+        guard(&(struct watch){.program = program, .socket = pair[1]});
+    }
+    close(pair[1]);
+    return g->pid > 0;
+}
+
+int guardian_launch(const struct guardian *g, uint64_t token, struct deadline deadline, bool is_hiding)
+{
+    struct message m = {.kind = LAUNCH, .token = token, .deadline = deadline, .is_hiding = is_hiding};
+    int listener = -1;
+
+    send_message(g->socket, m, -1);
+    if (recv(g->socket, &m, sizeof m, MSG_PEEK) == sizeof m && m.kind == LAUNCHED) {
+        receive_message(g->socket, &m, &listener);
+    }
+    return listener;
+}
+
+void guardian_set_deadline(const struct guardian *g, struct deadline deadline)
+{
+    send_message(g->socket, (struct message){.kind = DEADLINE, .deadline = deadline}, -1);
+}
+
+void guardian_signal(const struct guardian *g, int number)
+{
+    send_message(g->socket, (struct message){.kind = SIGNAL, .signal = number}, -1);
+}
+
+bool guardian_await_end(const struct guardian *g, int timeout_ms, pid_t spared, struct program_end *out)
+{
+    struct message m;
+
+    if (poll(&(struct pollfd){.fd = g->socket, .events = POLLIN}, 1, timeout_ms) <= 0) {
+        return false;
+    }
+    if (receive_message(g->socket, &m, NULL)) {
+        *out = m.end;
+        return m.kind == ENDED;
+    }
+    complain(EXIT_FAILED, "the process that watches over the program was killed, so the program is killed too");
+    kill_descendants(spared);
+    *out = (struct program_end){.status = SIGKILL};
+    return true;
+}

@@ -1,0 +1,216 @@
+#include "tools/run/holding.h"
+
+#include <poll.h>
+
+#include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
+
+#define LEASE_MIN_MS 3500U
+#define WRITE_LOCK_MS 1000U
+#define PROBE_MS 400U        /* while the holder is heard */
+#define SUSPECT_MS 1000U     /* after this much silence it is probed at every look */
+#define ALIVE_MARGIN_MS 150U /* a probe takes some time, which does not count as silence */
+#define FIRST_RENEWAL_MS 2
+
+/* Takes the write lock, and reads the table as it is then. */
+static int begin_change(struct holding *h, struct err *e)
+{
+    int rv = member_api->begin(h->file.f, WRITE_LOCK_MS, e);
+
+    return rv == DUST_OK ? member_api->read_locks(h->file.f, true, &h->seen, e) : rv;
+}
+
+/* Commits the table if `rv` is DUST_OK. Returns the outcome. */
+static int end_change(struct holding *h, int rv, struct err *e)
+{
+    rv = rv == DUST_OK ? member_api->commit_locks(h->file.f, &h->seen.table, e) : rv;
+    member_api->release(h->file.f);
+    return rv;
+}
+
+static struct lock_row *own_row(struct holding *h)
+{
+    return lock_table_find(&h->seen.table, h->name);
+}
+
+/* ---- waiting ---- */
+
+static bool may_take(const struct holding *h, const struct lock_row *row)
+{
+    if (row == NULL || (row->token == h->watched && h->silence_ms >= row->lease_ms)) {
+        return true;
+    }
+    return row->state == LOCK_RESERVED ? h->waits && row->next == h->seen.member
+                                       : row->token == h->former && row->state != LOCK_ACCEPTED;
+}
+
+static bool is_offered_here(const struct holding *h, const struct lock_row *row)
+{
+    return h->waits && row != NULL && row->state == LOCK_OFFERED && row->next == h->seen.member;
+}
+
+/* A process that does not wait gives up at the first sign that the holder is alive, such as its release. */
+static bool gives_up(const struct holding *h, const struct lock_row *row)
+{
+    return !h->waits && h->watched != 0 && (row == NULL || row->token != h->watched);
+}
+
+static int watch(struct holding *h, const struct lock_row *row)
+{
+    uint64_t now = clock_ms(), before = h->probed_ms;
+
+    if (row->token != h->watched) {
+        h->watched = row->token;
+        h->watched_ms = now;
+        h->silence_ms = h->probed_ms = before = 0;
+    }
+    if (!h->waits || h->silence_ms >= SUSPECT_MS || now - before >= PROBE_MS) {
+        h->silence_ms = member_api->probe(h->file.f, row->token);
+        h->probed_ms = now;
+    }
+    return !h->waits && h->silence_ms != 0 && h->watched_ms + h->silence_ms + ALIVE_MARGIN_MS < before ? DUST_EXISTS
+                                                                                                       : DUST_AGAIN;
+}
+
+static bool await_first_renewal(struct holding *h, uint64_t granted_ms)
+{
+    for (int pause_ms = FIRST_RENEWAL_MS;; pause_ms += pause_ms < HOLDING_LOOK_MS ? pause_ms : 0) {
+        h->confirmed_ms = member_api->renew(h->file.f, h->token);
+        if (clock_boot_ms() - granted_ms >= lock_stop_after_ms(h->lease_ms)) {
+            return false;
+        }
+        if (h->confirmed_ms != 0) {
+            return true;
+        }
+        poll(NULL, 0, pause_ms);
+    }
+}
+
+static int take(struct holding *h, struct lock_row *row, struct err *e)
+{
+    uint64_t granted_ms = clock_boot_ms(), token = h->seen.index;
+    int rv = DUST_OK;
+
+    h->lease_ms = h->seen.election_ms / 2 * 7 > LEASE_MIN_MS ? h->seen.election_ms / 2 * 7 : LEASE_MIN_MS;
+    row = row != NULL ? row : lock_table_add(&h->seen.table, h->name);
+    if (row == NULL) {
+        rv = err_set(e, DUST_TOOBIG, "the cluster has %u named locks already, which is the limit", LOCKS_MAX);
+    } else {
+        row->member = h->seen.member;
+        row->token = token;
+        row->since_us = wall_clock_us();
+        row->lease_ms = h->lease_ms;
+        row->next = 0;
+        row->state = LOCK_HELD;
+    }
+    rv = end_change(h, rv, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    h->token = h->former = token;
+    h->watched = 0;
+    if (!await_first_renewal(h, granted_ms)) {
+        h->token = 0;
+        return err_set(e, DUST_NOLEADER, "a majority of the voters does not answer");
+    }
+    return DUST_OK;
+}
+
+static int change(struct holding *h, struct err *e)
+{
+    int rv = begin_change(h, e);
+    struct lock_row *row = rv == DUST_OK ? own_row(h) : NULL;
+
+    if (rv == DUST_OK && gives_up(h, row)) {
+        return end_change(h, DUST_EXISTS, e);
+    }
+    if (rv == DUST_OK && may_take(h, row)) {
+        return take(h, row, e);
+    }
+    if (is_offered_here(h, row)) {
+        row->state = LOCK_ACCEPTED;
+        rv = end_change(h, DUST_OK, e);
+    } else {
+        member_api->release(h->file.f);
+    }
+    return rv == DUST_OK && row != NULL ? watch(h, row) : rv == DUST_AGAIN ? DUST_BUSY : rv;
+}
+
+int holding_try(struct holding *h, struct err *e)
+{
+    int rv = h->watched != 0 ? member_api->read_locks(h->file.f, false, &h->seen, e) : DUST_OK;
+    const struct lock_row *row = own_row(h);
+
+    if (rv != DUST_OK) {
+        return rv == DUST_AGAIN ? DUST_BUSY : rv;
+    }
+    if (gives_up(h, row)) {
+        return DUST_EXISTS;
+    }
+    return h->watched == 0 || may_take(h, row) || is_offered_here(h, row) ? change(h, e) : watch(h, row);
+}
+
+/* ---- holding ---- */
+
+enum holding_news holding_renew(struct holding *h)
+{
+    uint64_t confirmed_ms = member_api->renew(h->file.f, h->token);
+    const struct lock_row *row;
+    struct err e;
+
+    h->confirmed_ms = confirmed_ms > h->confirmed_ms ? confirmed_ms : h->confirmed_ms;
+    if (member_api->read_locks(h->file.f, false, &h->seen, &e) != DUST_OK) {
+        return HOLDING_KEPT;
+    }
+    row = own_row(h);
+    if (row == NULL || row->token != h->token) {
+        return h->seen.index > h->token + 1 ? HOLDING_LOST : HOLDING_KEPT; /* a new host process may be behind */
+    }
+    return row->state == LOCK_ACCEPTED ? HOLDING_ASKED_TO_MOVE : HOLDING_KEPT;
+}
+
+struct deadline holding_deadline(const struct holding *h)
+{
+    return (struct deadline){.stop_ms = h->confirmed_ms + lock_stop_after_ms(h->lease_ms),
+        .kill_ms = h->confirmed_ms + lock_kill_after_ms(h->lease_ms)};
+}
+
+bool holding_release(struct holding *h)
+{
+    struct err e;
+    int rv = begin_change(h, &e);
+    struct lock_row *row = rv == DUST_OK ? own_row(h) : NULL;
+
+    h->token = 0;
+    if (row == NULL || row->token != h->former) {
+        member_api->release(h->file.f);
+        return rv == DUST_OK;
+    }
+    if (row->state >= LOCK_ACCEPTED) {
+        row->state = LOCK_RESERVED;
+    } else {
+        lock_table_remove(&h->seen.table, row);
+    }
+    return end_change(h, DUST_OK, &e) == DUST_OK;
+}
+
+/* ---- moving it ---- */
+
+int holding_offer(struct holding *h, uint64_t member, bool is_withdrawn, struct err *e)
+{
+    int rv = begin_change(h, e);
+    struct lock_row *row = rv == DUST_OK ? own_row(h) : NULL;
+
+    if (rv == DUST_OK && row == NULL) {
+        rv = err_set(e, DUST_NOTFOUND, "nobody holds the lock %s. SELECT * FROM dust_locks lists the locks", h->name);
+    } else if (rv == DUST_OK && row->state >= LOCK_ACCEPTED) {
+        rv = err_set(e, DUST_EXISTS, "the lock %s is already moving to member %llu. Wait for that", h->name,
+            (unsigned long long)row->next);
+    } else if (rv == DUST_OK) {
+        bool is_needed = !is_withdrawn && row->member != member;
+
+        row->state = is_needed ? LOCK_OFFERED : LOCK_HELD;
+        row->next = is_needed ? member : 0;
+    }
+    return end_change(h, rv, e);
+}

@@ -1,0 +1,61 @@
+/* holding - one process's claim on a named lock.
+ *
+ * Every change of the lock is a transaction, decided on the table as it is under the cluster's write lock.
+ *
+ *   waiting ──the lock is free, or reserved for this member──▶ holding, with a new token
+ *   waiting ──a majority has heard no renewal for the lease──▶ holding
+ *   holding ──holding_release──▶ waiting
+ *
+ * Invariants
+ *   - The deadline comes from a renewal that a majority has confirmed, and ends before anybody else may take the lock
+ *     (raft/lease/lock_renewal.h).
+ *   - A token is used for one run of the program. After a lapse, the lock has to be taken again.
+ *
+ * Failure cases
+ *   - The outcome of taking the lock is unknown: it counts as not taken, and expires if it was.
+ *   - It cannot be released: it expires, or this process takes it again once there is a majority.
+ *   - The member to which it is to move has no waiting process: the holder is never told to stop.
+ *
+ * One thread at a time. Results are dust's codes. */
+#ifndef DUST_TOOLS_RUN_HOLDING_H
+#define DUST_TOOLS_RUN_HOLDING_H
+
+#include "tools/common/member_file.h"
+#include "tools/run/guardian.h"
+
+#define HOLDING_RENEW_MS 200
+#define HOLDING_LOOK_MS 50
+
+struct holding {
+    struct member_file file;
+    const char *name;
+    bool waits;
+
+    uint64_t token;  /* 0 while waiting */
+    uint64_t former; /* a token of this process whose program has ended */
+    uint64_t confirmed_ms;
+    uint32_t lease_ms;
+
+    uint64_t watched;                           /* the token of another holder, */
+    uint64_t watched_ms, probed_ms, silence_ms; /* since when, and what is known of its silence */
+    struct locks_seen seen;
+};
+
+enum holding_news { HOLDING_KEPT, HOLDING_ASKED_TO_MOVE, HOLDING_LOST };
+
+/* Call it every HOLDING_LOOK_MS. DUST_OK: the lock is taken. DUST_AGAIN: another process holds it. DUST_EXISTS: the
+ * same, and this one does not wait. Otherwise *e says why it cannot be told or taken now. */
+int holding_try(struct holding *h, struct err *e);
+
+/* Call it every HOLDING_RENEW_MS. */
+enum holding_news holding_renew(struct holding *h);
+
+struct deadline holding_deadline(const struct holding *h);
+
+/* The program has ended. Returns whether the lock is known to be released. */
+bool holding_release(struct holding *h);
+
+/* For `dust transfer --lock`: offers the lock to a member, or withdraws that offer. */
+int holding_offer(struct holding *h, uint64_t member, bool is_withdrawn, struct err *e);
+
+#endif

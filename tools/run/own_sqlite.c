@@ -1,0 +1,67 @@
+#include "tools/run/own_sqlite.h"
+
+#include <elf.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+static bool has_interpreter(const uint8_t *file, size_t size, const Elf64_Ehdr *h)
+{
+    Elf64_Phdr p;
+
+    for (unsigned i = 0; i < h->e_phnum; i++) {
+        if (h->e_phoff > size || size - h->e_phoff < (i + 1) * sizeof p) {
+            return true;
+        }
+        memcpy(&p, file + h->e_phoff + i * sizeof p, sizeof p);
+        if (p.p_type == PT_INTERP) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Texts that only the library itself has, also when it is translated to Go. They are reversed here, so that the command
+ * does not find them in itself. */
+static bool has_sqlite(const uint8_t *file, size_t size)
+{
+    static const char *const reversed[] = {"demroflam si egami ksid esabatad", "eliftod-xinu"};
+    char text[64];
+
+    for (size_t i = 0; i < sizeof reversed / sizeof reversed[0]; i++) {
+        size_t n = strlen(reversed[i]);
+
+        for (size_t k = 0; k < n; k++) {
+            text[k] = *(const volatile char *)&reversed[i][n - 1 - k];
+        }
+        if (memmem(file, size, text, n) == NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+struct program_traits program_traits_of(const char *path)
+{
+    struct program_traits traits = {false, false};
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    struct stat st;
+    size_t size = fd >= 0 && fstat(fd, &st) == 0 ? (size_t)st.st_size : 0;
+    void *file = size >= sizeof(Elf64_Ehdr) ? mmap(NULL, size, PROT_READ, MAP_PRIVATE, fd, 0) : MAP_FAILED;
+    const Elf64_Ehdr *h = file;
+
+    if (file != MAP_FAILED && memcmp(h->e_ident, ELFMAG, SELFMAG) == 0 && h->e_ident[EI_CLASS] == ELFCLASS64 &&
+        h->e_phentsize == sizeof(Elf64_Phdr)) {
+        traits.is_static = !has_interpreter(file, size, h);
+        traits.has_own_sqlite = has_sqlite(file, size);
+    }
+    if (file != MAP_FAILED) {
+        munmap(file, size);
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return traits;
+}

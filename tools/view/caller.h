@@ -1,0 +1,52 @@
+/* caller - a thread of the program that waits in a trapped call: its memory, its descriptors and its answer.
+ *
+ * The thread may be killed at any moment, and its id be used again. So what is read from it counts only if it is still
+ * waiting afterwards, and nothing is written to it unless it is waiting just before. Any thread. */
+#ifndef DUST_TOOLS_VIEW_CALLER_H
+#define DUST_TOOLS_VIEW_CALLER_H
+
+#include <limits.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/stat.h>
+#include <sys/types.h>
+
+/* An answer is the call's result, or a negative errno value, or this: the kernel carries the call out. */
+#define ANSWER_PASS INT64_MIN
+
+struct caller {
+    int listener;
+    uint64_t id;
+    pid_t thread;
+    long call;
+    uint64_t args[6];
+};
+
+/* Waits for a call. False: there is none, for example because a signal came. */
+bool caller_receive(struct caller *c, int listener);
+void caller_answer(const struct caller *c, int64_t answer);
+
+/* Both return false, with errno, unless all bytes were copied. */
+bool caller_read(const struct caller *c, uint64_t address, void *out, size_t n);
+bool caller_write(const struct caller *c, uint64_t address, const void *bytes, size_t n);
+bool caller_read_text(const struct caller *c, uint64_t address, char out[PATH_MAX]);
+
+/* Makes the caller's path absolute, without symbolic links in its directories. `dirfd` is as for openat. */
+bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX]);
+
+/* The file that a descriptor of the caller's leads to, and its offset. */
+bool caller_stat(const struct caller *c, int fd, struct stat *out);
+bool caller_offset(const struct caller *c, int fd, uint64_t *out);
+
+/* Gives the caller a copy of `own`, as the highest free one of `count` descriptors from `first` on, or as its lowest free
+ * one if `count` is 0. Returns an answer. One thread at a time. */
+int64_t caller_give(const struct caller *c, int own, int first, int count, bool closes_on_exec);
+
+/* Puts a copy of `own` in place of the caller's descriptor. */
+bool caller_replace(const struct caller *c, int own, int fd);
+
+/* Has its process loaded libdust.so? */
+bool caller_has_dust(const struct caller *c);
+
+#endif

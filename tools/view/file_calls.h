@@ -1,0 +1,14 @@
+/* file_calls - answers the program's calls on descriptors in the filter's ranges.
+ *
+ * Nothing is remembered about a descriptor. Each call looks up which file it leads to, so fork, exec and dup need no
+ * care. SQLite seeks before every read and write, so these do not advance the offset. Any thread. */
+#ifndef DUST_TOOLS_VIEW_FILE_CALLS_H
+#define DUST_TOOLS_VIEW_FILE_CALLS_H
+
+#include "tools/view/caller.h"
+#include "tools/view/shown.h"
+
+/* Returns an answer. */
+int64_t file_call(struct shown_list *list, const struct caller *c);
+
+#endif

@@ -1,0 +1,219 @@
+/* libseccomp is loaded only here, so that the rest of the command runs without it. It only compiles the filter, because
+ * its version 2.5 cannot pass the flag that keeps a signal from restarting a commit. */
+#include "tools/view/filter.h"
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/seccomp.h>
+#include <seccomp.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#ifndef SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
+#define SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV (1UL << 5)
+#endif
+
+#define RANGE_MAX 1024
+#define RANGE_MIN 16
+#define FIRST_RANGE 5 /* in lengths of a range, so that the three end at eight */
+#define INSTEAD "Make the program load the extension libdust, or use a build of it that links the system's libsqlite3"
+
+struct compiler {
+    __typeof__(&seccomp_init) init;
+    __typeof__(&seccomp_attr_set) attr_set;
+    __typeof__(&seccomp_rule_add_array) rule_add_array;
+    __typeof__(&seccomp_export_bpf) export_bpf;
+    __typeof__(&seccomp_release) release;
+    scmp_filter_ctx ctx;
+    int error;
+};
+
+static bool load(struct compiler *c)
+{
+    void *library = dlopen("libseccomp.so.2", RTLD_NOW | RTLD_LOCAL);
+
+    if (library == NULL) {
+        return false;
+    }
+    c->init = (__typeof__(c->init))dlsym(library, "seccomp_init");
+    c->attr_set = (__typeof__(c->attr_set))dlsym(library, "seccomp_attr_set");
+    c->rule_add_array = (__typeof__(c->rule_add_array))dlsym(library, "seccomp_rule_add_array");
+    c->export_bpf = (__typeof__(c->export_bpf))dlsym(library, "seccomp_export_bpf");
+    c->release = (__typeof__(c->release))dlsym(library, "seccomp_release");
+    return c->init != NULL && c->attr_set != NULL && c->rule_add_array != NULL && c->export_bpf != NULL &&
+           c->release != NULL;
+}
+
+/* Traps the call if its argument, under the mask, has this value. With a mask of 0 it always does. */
+static void trap(struct compiler *c, long call, unsigned argument, uint32_t mask, uint32_t value)
+{
+    struct scmp_arg_cmp test = {.arg = argument, .op = SCMP_CMP_MASKED_EQ, .datum_a = mask, .datum_b = value};
+
+    c->error = c->error != 0 ? c->error : -c->rule_add_array(c->ctx, SCMP_ACT_NOTIFY, (int)call, mask != 0, &test);
+}
+
+static void trap_descriptors(struct compiler *c, const struct filter *f)
+{
+    static const long changes[] = {SYS_write, SYS_pwrite64, SYS_ftruncate, SYS_fsync, SYS_fdatasync};
+    static const long looks[] = {SYS_read, SYS_pread64, SYS_fcntl, SYS_fstat, SYS_newfstatat, SYS_statx};
+    uint32_t mask = ~(uint32_t)(f->count - 1), database = (uint32_t)filter_range_start(f, RANGE_DATABASE);
+
+    for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
+        trap(c, changes[i], 0, mask, database);
+        trap(c, changes[i], 0, mask, (uint32_t)filter_range_start(f, RANGE_LOG));
+    }
+    for (size_t i = 0; i < sizeof looks / sizeof looks[0]; i++) {
+        trap(c, looks[i], 0, mask, database);
+    }
+    trap(c, SYS_mmap, 4, mask, database);
+    trap(c, SYS_fcntl, 0, mask, (uint32_t)filter_range_start(f, RANGE_INDEX));
+}
+
+/* Those for writing, and SQLite's. */
+static void trap_opens(struct compiler *c, long call, unsigned flags, bool is_hiding)
+{
+    trap(c, call, flags, is_hiding ? O_DIRECTORY : O_WRONLY, is_hiding ? 0 : O_WRONLY);
+    trap(c, call, flags, O_RDWR, O_RDWR);
+    trap(c, call, flags, O_NOFOLLOW | O_CLOEXEC | O_DIRECTORY | O_NONBLOCK | O_PATH, O_NOFOLLOW | O_CLOEXEC);
+}
+
+static void trap_paths(struct compiler *c, bool is_hiding)
+{
+    static const long looks[] = {
+#ifdef SYS_open
+        SYS_stat, SYS_lstat, SYS_access,
+#endif
+#ifdef SYS_faccessat2
+        SYS_faccessat2,
+#endif
+        SYS_newfstatat, SYS_statx, SYS_faccessat};
+
+#ifdef SYS_open
+    trap_opens(c, SYS_open, 1, is_hiding);
+    trap(c, SYS_creat, 0, 0, 0);
+    trap(c, SYS_unlink, 0, 0, 0);
+#endif
+    trap_opens(c, SYS_openat, 2, is_hiding);
+    trap(c, SYS_unlinkat, 2, AT_REMOVEDIR, 0);
+    for (size_t i = 0; is_hiding && i < sizeof looks / sizeof looks[0]; i++) {
+        trap(c, looks[i], 0, 0, 0);
+    }
+}
+
+/* Returns 0 or an errno value. */
+static int export_program(struct compiler *c, struct sock_fprog *out)
+{
+    int fd = memfd_create("dust-filter", MFD_CLOEXEC);
+    int error = fd < 0 ? errno : -c->export_bpf(c->ctx, fd);
+    off_t size = error == 0 ? lseek(fd, 0, SEEK_END) : 0;
+
+    out->len = (unsigned short)((size_t)size / sizeof *out->filter);
+    out->filter = size > 0 ? malloc((size_t)size) : NULL;
+    if (error == 0 && (out->filter == NULL || pread(fd, out->filter, (size_t)size, 0) != size)) {
+        error = ENOMEM;
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return error;
+}
+
+static int compile(struct compiler *c, const struct filter *f, bool is_hiding, struct sock_fprog *out)
+{
+    c->ctx = c->init(SCMP_ACT_ALLOW);
+    if (c->ctx == NULL) {
+        return ENOMEM;
+    }
+    c->error = -c->attr_set(c->ctx, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ALLOW);
+    trap_paths(c, is_hiding);
+    trap_descriptors(c, f);
+    c->error = c->error != 0 ? c->error : export_program(c, out);
+    c->release(c->ctx);
+    return c->error;
+}
+
+static int refuse(struct err *e, int error)
+{
+    const char *why = error == EBUSY ? "another program above this one already uses seccomp user notification, such as "
+                                       "an outer `dust run`, a container runtime or WSL 2"
+                      : error == EPERM || error == EACCES
+                          ? "a sandbox or kernel.yama.ptrace_scope forbids seccomp filters or process_vm_readv here"
+                          : "this kernel or sandbox lacks seccomp user notification as of Linux 5.19";
+
+    return err_set(e, DUST_REFUSED, "%s (%s). " INSTEAD, why, strerror(error));
+}
+
+int filter_make(struct filter *f, struct err *e)
+{
+    struct compiler c = {.error = 0};
+    struct rlimit limit = {0};
+    int error;
+
+    getrlimit(RLIMIT_NOFILE, &limit);
+    *f = (struct filter){.count = RANGE_MAX};
+    while (f->count >= RANGE_MIN && (rlim_t)f->count * (FIRST_RANGE + RANGES) > limit.rlim_max) {
+        f->count /= 2;
+    }
+    f->first = FIRST_RANGE * f->count;
+    if (f->count < RANGE_MIN) {
+        return err_set(e, DUST_REFUSED, "the hard limit on open files is too low. Raise it with `ulimit -n 1024`");
+    }
+    if (!load(&c)) {
+        return err_set(e, DUST_REFUSED,
+            "libseccomp.so.2 is missing. On Debian or Ubuntu, run: sudo apt-get install libseccomp2. On Fedora: sudo "
+            "dnf install libseccomp");
+    }
+    error = compile(&c, f, false, &f->usual);
+    error = error != 0 ? error : compile(&c, f, true, &f->hiding);
+    return error == 0 ? DUST_OK : refuse(e, error);
+}
+
+/* Without CAP_SYS_ADMIN, the kernel insists that the program gains no privileges from then on. */
+int filter_install(const struct filter *f, bool is_hiding)
+{
+    const unsigned long flags =
+        SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_SPEC_ALLOW | SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV;
+    const struct sock_fprog *program = is_hiding ? &f->hiding : &f->usual;
+    long listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, flags, program);
+
+    if (listener < 0 && errno == EACCES && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0) {
+        listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, flags, program);
+    }
+    return (int)listener;
+}
+
+int filter_try(const struct filter *f, struct err *e)
+{
+    int answer[2], error = ENOSYS, copy;
+    struct iovec here = {&copy, sizeof copy}, there = {&error, sizeof error};
+    pid_t child = pipe2(answer, O_CLOEXEC) == 0 ? fork() : -1;
+
+    if (child < 0) {
+        return err_sys(e, errno, "cannot start a process");
+    }
+    if (child == 0) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        error = filter_install(f, false) < 0 ? errno : 0;
+        (void)!write(answer[1], &error, sizeof error);
+        pause();
+        _exit(0);
+    }
+    close(answer[1]);
+    if (read(answer[0], &error, sizeof error) == sizeof error && error == 0 &&
+        process_vm_readv(child, &here, 1, &there, 1, 0) < 0) {
+        error = errno;
+    }
+    close(answer[0]);
+    kill(child, SIGKILL);
+    waitpid(child, NULL, 0);
+    return error == 0 ? DUST_OK : refuse(e, error);
+}

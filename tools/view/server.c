@@ -1,0 +1,163 @@
+#include "tools/view/server.h"
+
+#include <errno.h>
+#include <linux/seccomp.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/ioctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "tools/view/file_calls.h"
+#include "tools/view/path_calls.h"
+#include "vfs/util/thread.h"
+
+/* Since Linux 6.6. The answer then runs on the caller's core, which saves a wake-up. */
+#ifndef SECCOMP_IOCTL_NOTIF_SET_FLAGS
+#define SECCOMP_IOCTL_NOTIF_SET_FLAGS SECCOMP_IOW(4, __u64)
+#define SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP (1UL << 0)
+#endif
+
+#define THREADS_MAX 64U
+#define RESEND_MS 5U
+
+struct server {
+    int listener;
+    struct shown_list list;
+    atomic_bool is_stopping;
+    atomic_uint n_idle;
+    pthread_mutex_t mutex;
+    pthread_t threads[THREADS_MAX];
+    unsigned n_threads;
+};
+
+/* These two have both a descriptor and a path. */
+static int64_t on_stat(struct shown_list *list, const struct caller *c)
+{
+    return filter_range_of(list->settings.filter, (int)c->args[0]) == RANGE_DATABASE
+               ? file_call(list, c)
+               : path_call_look(list, c, (int)c->args[0], c->args[1]);
+}
+
+static int64_t serve(struct shown_list *list, const struct caller *c)
+{
+    switch (c->call) {
+#ifdef SYS_open
+    case SYS_open:
+        return path_call_open(list, c, AT_FDCWD, c->args[0], (int)c->args[1]);
+    case SYS_creat:
+        return path_call_open(list, c, AT_FDCWD, c->args[0], O_CREAT | O_WRONLY | O_TRUNC);
+    case SYS_unlink:
+        return path_call_unlink(list, c, AT_FDCWD, c->args[0]);
+    case SYS_stat:
+    case SYS_lstat:
+    case SYS_access:
+        return path_call_look(list, c, AT_FDCWD, c->args[0]);
+#endif
+    case SYS_openat:
+        return path_call_open(list, c, (int)c->args[0], c->args[1], (int)c->args[2]);
+    case SYS_unlinkat:
+        return path_call_unlink(list, c, (int)c->args[0], c->args[1]);
+#ifdef SYS_faccessat2
+    case SYS_faccessat2:
+#endif
+    case SYS_faccessat:
+        return path_call_look(list, c, (int)c->args[0], c->args[1]);
+    case SYS_newfstatat:
+    case SYS_statx:
+        return on_stat(list, c);
+    default:
+        return file_call(list, c);
+    }
+}
+
+static void *receive(void *arg);
+
+static bool add_thread(struct server *s)
+{
+    bool is_added;
+
+    pthread_mutex_lock(&s->mutex);
+    s->n_idle++;
+    is_added =
+        !s->is_stopping && s->n_threads < THREADS_MAX && thread_begin(&s->threads[s->n_threads], receive, s) == 0;
+    s->n_threads += is_added;
+    s->n_idle -= !is_added;
+    pthread_mutex_unlock(&s->mutex);
+    return is_added;
+}
+
+static void *receive(void *arg)
+{
+    struct server *s = arg;
+    struct caller c;
+    sigset_t stop;
+
+    sigemptyset(&stop);
+    sigaddset(&stop, SERVER_SIGNAL);
+    while (!s->is_stopping) {
+        int64_t answer;
+
+        pthread_sigmask(SIG_UNBLOCK, &stop, NULL);
+        if (!caller_receive(&c, s->listener)) {
+            if (errno != EINTR) { /* the caller was interrupted, or all have gone */
+                struct pollfd listener = {.fd = s->listener, .events = POLLIN};
+
+                poll(NULL, 0, poll(&listener, 1, 0) > 0 && (listener.revents & POLLIN) == 0 ? (int)RESEND_MS : 0);
+            }
+            continue;
+        }
+        pthread_sigmask(SIG_BLOCK, &stop, NULL);
+        if (--s->n_idle == 0) {
+            add_thread(s);
+        }
+        answer = serve(&s->list, &c);
+        s->n_idle++;
+        caller_answer(&c, answer);
+    }
+    return NULL;
+}
+
+static void on_stop(int number)
+{
+    (void)number;
+}
+
+struct server *server_start(int listener, struct view_settings settings)
+{
+    struct server *s = calloc(1, sizeof *s);
+
+    if (s == NULL) {
+        close(listener);
+        return NULL;
+    }
+    s->listener = listener;
+    shown_init(&s->list, settings);
+    pthread_mutex_init(&s->mutex, NULL);
+    sigaction(SERVER_SIGNAL, &(struct sigaction){.sa_handler = on_stop}, NULL);
+    ioctl(listener, SECCOMP_IOCTL_NOTIF_SET_FLAGS, SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP);
+    if (!add_thread(s)) {
+        server_stop(s);
+        return NULL;
+    }
+    return s;
+}
+
+void server_stop(struct server *s)
+{
+    if (s == NULL) {
+        return;
+    }
+    pthread_mutex_lock(&s->mutex);
+    s->is_stopping = true;
+    pthread_mutex_unlock(&s->mutex);
+    for (unsigned i = 0; i < s->n_threads; i++) {
+        do { /* the signal may come just before the thread begins to wait */
+            pthread_kill(s->threads[i], SERVER_SIGNAL);
+        } while (pthread_tryjoin_np(s->threads[i], NULL) == EBUSY && poll(NULL, 0, 1) >= 0);
+    }
+    shown_free(&s->list);
+    close(s->listener);
+    pthread_mutex_destroy(&s->mutex);
+    free(s);
+}

@@ -1,0 +1,27 @@
+/* server - the threads that answer the trapped calls of one run of a program.
+ *
+ * A call may wait for the cluster, so another thread is started whenever all are busy, up to a limit. The kernel lets only
+ * a fatal signal interrupt a call that has been received. So a commit is never started twice.
+ *
+ * Failure cases
+ *   - The caller is killed: its call is carried out or not, and the answer goes nowhere.
+ *   - This process dies: every trapped call fails with ENOSYS, and the program is killed (tools/run/guardian.h).
+ *   - No thread can be started: the calls wait for one that is busy. */
+#ifndef DUST_TOOLS_VIEW_SERVER_H
+#define DUST_TOOLS_VIEW_SERVER_H
+
+#include <signal.h>
+
+#include "tools/view/shown.h"
+
+#define SERVER_SIGNAL SIGRTMAX /* the server's threads take it, to be stopped */
+
+struct server;
+
+/* Takes over the listener. NULL: out of memory or threads. */
+struct server *server_start(int listener, struct view_settings settings);
+
+/* The program has gone. Waits for the calls that are under way, and closes the views. NULL is fine. */
+void server_stop(struct server *s);
+
+#endif

@@ -1,0 +1,257 @@
+#include "tools/view/wal_index.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stddef.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "tools/view/byte_lock.h"
+
+#define FORMAT 3007000
+#define MARKS 5
+#define MARK_UNUSED UINT32_MAX
+#define BLOCK_FRAMES 4096U
+#define BLOCK_SLOTS 8192U
+#define HASH_FACTOR 383U
+#define GROWTH_BYTES ((uint64_t)64 << 10) /* SQLite maps whole pages of memory, which may be this large */
+#define MAP_BYTES ((size_t)1 << 30)       /* enough for 134 million frames */
+
+struct header {
+    uint32_t format, unused, changes;
+    uint8_t is_initialized, has_big_endian_sums;
+    uint16_t page_size;
+    uint32_t frames, n_pages, frame_sum[2], salt[2], sum[2];
+};
+
+/* It lies over the first page numbers of the first block. */
+struct top {
+    struct header copies[2]; /* a writer changes the second one first */
+    _Atomic uint32_t checkpointed, marks[MARKS];
+    uint8_t locks[8];
+    _Atomic uint32_t attempted, unused;
+};
+
+struct block {
+    uint32_t pgnos[BLOCK_FRAMES];
+    _Atomic uint16_t slots[BLOCK_SLOTS]; /* a hash table of positions among the block's page numbers, from 1 */
+};
+
+#define TOP_FRAMES ((uint32_t)(sizeof(struct top) / sizeof(uint32_t)))
+
+_Static_assert(sizeof(struct top) == 136 && offsetof(struct top, locks) == WAL_LOCK_WRITE, "SQLite's layout");
+
+static struct top *top_of(const struct wal_index *w)
+{
+    return (struct top *)(void *)w->map;
+}
+
+static int allocate(struct wal_index *w, uint64_t bytes)
+{
+    int error = 0;
+
+    bytes = (bytes + GROWTH_BYTES - 1) / GROWTH_BYTES * GROWTH_BYTES;
+    if (bytes > w->allocated) {
+        error = bytes <= MAP_BYTES ? posix_fallocate(w->fd, 0, (off_t)bytes) : EFBIG;
+        w->allocated = error == 0 ? bytes : w->allocated;
+    }
+    return error;
+}
+
+int wal_index_open(struct wal_index *w)
+{
+    void *map;
+
+    *w = (struct wal_index){.fd = memfd_create("dust-shm", MFD_CLOEXEC)};
+    map = w->fd >= 0 ? mmap(NULL, MAP_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, w->fd, 0) : MAP_FAILED;
+    if (map == MAP_FAILED) {
+        return errno;
+    }
+    w->map = map;
+    /* The first SQLite to use the index would otherwise empty it. */
+    return byte_lock(w->fd, F_RDLCK, WAL_LOCK_IN_USE, 1) ? allocate(w, sizeof(struct block)) : errno;
+}
+
+void wal_index_close(struct wal_index *w)
+{
+    if (w->map != NULL) {
+        munmap(w->map, MAP_BYTES);
+    }
+    if (w->fd > 0) {
+        close(w->fd);
+    }
+}
+
+/* ---- the header ---- */
+
+static struct header with_sum(struct header h)
+{
+    uint32_t words[offsetof(struct header, sum) / sizeof(uint32_t)];
+
+    memcpy(words, &h, sizeof words);
+    h.sum[0] = h.sum[1] = 0;
+    for (size_t i = 0; i < sizeof words / sizeof words[0]; i += 2) {
+        h.sum[0] += words[i] + h.sum[1];
+        h.sum[1] += words[i + 1] + h.sum[0];
+    }
+    return h;
+}
+
+static void store_header(struct wal_index *w, struct header h)
+{
+    atomic_thread_fence(memory_order_seq_cst);
+    top_of(w)->copies[1] = h;
+    atomic_thread_fence(memory_order_seq_cst);
+    top_of(w)->copies[0] = h;
+    atomic_thread_fence(memory_order_seq_cst);
+}
+
+static void change_header(struct wal_index *w, struct header h)
+{
+    h.changes++; /* makes every connection empty its cache */
+    store_header(w, with_sum(h));
+}
+
+static void forget_checkpoint(struct wal_index *w)
+{
+    struct top *top = top_of(w);
+
+    top->checkpointed = top->attempted = top->marks[1] = 0;
+    for (int i = 2; i < MARKS; i++) {
+        top->marks[i] = MARK_UNUSED;
+    }
+}
+
+void wal_index_reset(struct wal_index *w, uint32_t page_size, uint32_t n_pages)
+{
+    forget_checkpoint(w);
+    change_header(w, (struct header){.format = FORMAT,
+                         .changes = top_of(w)->copies[0].changes,
+                         .is_initialized = 1,
+                         .page_size = (uint16_t)(page_size == 65536 ? 1 : page_size),
+                         .n_pages = n_pages});
+}
+
+uint32_t wal_index_frames(const struct wal_index *w)
+{
+    atomic_thread_fence(memory_order_seq_cst);
+    return top_of(w)->copies[0].frames;
+}
+
+uint32_t wal_index_checkpointed(const struct wal_index *w)
+{
+    return top_of(w)->checkpointed;
+}
+
+bool wal_index_is_locked(const struct wal_index *w)
+{
+    return byte_lock_conflicts(w->fd, F_RDLCK, WAL_LOCK_WRITE, 1);
+}
+
+bool wal_index_lock(struct wal_index *w)
+{
+    struct top *top = top_of(w);
+    struct header second;
+
+    if (!byte_lock(w->fd, F_WRLCK, WAL_LOCK_WRITE, 1)) {
+        return false;
+    }
+    second = with_sum(top->copies[1]);
+    if (memcmp(&top->copies[0], &top->copies[1], sizeof second) != 0) {
+        store_header(w, memcmp(&second, &top->copies[1], sizeof second) == 0 ? second : top->copies[0]);
+    }
+    if (top->checkpointed > top->copies[0].frames) { /* it died during a restart */
+        top->checkpointed = top->attempted = 0;
+    }
+    return true;
+}
+
+void wal_index_unlock(struct wal_index *w)
+{
+    byte_lock(w->fd, F_UNLCK, WAL_LOCK_WRITE, 1);
+}
+
+/* ---- frames ---- */
+
+bool wal_index_add(struct wal_index *w, uint32_t frame, uint32_t pgno)
+{
+    uint32_t number = (frame - 1 + TOP_FRAMES) / BLOCK_FRAMES, at = (frame - 1 + TOP_FRAMES) % BLOCK_FRAMES;
+    uint32_t position = at + 1 - (number == 0 ? TOP_FRAMES : 0), slot = pgno * HASH_FACTOR % BLOCK_SLOTS;
+    struct block *block = (struct block *)(void *)w->map + number;
+
+    if (allocate(w, ((uint64_t)number + 1) * sizeof *block) != 0) {
+        return false;
+    }
+    if (position == 1 || block->pgnos[at] != 0) { /* left from before a restart, or by a writer that died */
+        for (uint32_t i = 0; i < BLOCK_SLOTS; i++) {
+            if (atomic_load_explicit(&block->slots[i], memory_order_relaxed) >= position) {
+                atomic_store_explicit(&block->slots[i], 0, memory_order_relaxed);
+            }
+        }
+        memset(block->pgnos + at, 0, (BLOCK_FRAMES - at) * sizeof block->pgnos[0]);
+    }
+    for (uint32_t tries = 0; block->slots[slot] != 0; slot = (slot + 1) % BLOCK_SLOTS) {
+        if (++tries == BLOCK_SLOTS) {
+            return false; /* the program has overwritten the index */
+        }
+    }
+    block->pgnos[at] = pgno;
+    block->slots[slot] = (uint16_t)position;
+    return true;
+}
+
+void wal_index_commit(struct wal_index *w, uint32_t frame, uint32_t n_pages)
+{
+    struct header h = top_of(w)->copies[0];
+
+    h.frames = frame;
+    h.n_pages = n_pages;
+    change_header(w, h);
+}
+
+bool wal_index_restart(struct wal_index *w)
+{
+    struct header h = top_of(w)->copies[0];
+
+    if (h.frames == 0) {
+        return true;
+    }
+    if (wal_index_checkpointed(w) != h.frames || !byte_lock(w->fd, F_WRLCK, WAL_LOCK_READ_1, MARKS - 1)) {
+        return false;
+    }
+    h.frames = 0;
+    h.salt[0]++;
+    change_header(w, h);
+    forget_checkpoint(w);
+    byte_lock(w->fd, F_UNLCK, WAL_LOCK_READ_1, MARKS - 1);
+    return true;
+}
+
+bool wal_index_checkpoint(struct wal_index *w, void (*replace)(void *ctx), void *ctx)
+{
+    struct top *top = top_of(w);
+    uint32_t frames = wal_index_frames(w);
+
+    if (top->checkpointed == frames) {
+        return true;
+    }
+    for (int i = 1; i < MARKS; i++) {
+        if (top->marks[i] < frames) {
+            if (!byte_lock(w->fd, F_WRLCK, WAL_LOCK_READ_0 + i, 1)) {
+                return false;
+            }
+            top->marks[i] = i == 1 ? frames : MARK_UNUSED;
+            byte_lock(w->fd, F_UNLCK, WAL_LOCK_READ_0 + i, 1);
+        }
+    }
+    if (!byte_lock(w->fd, F_WRLCK, WAL_LOCK_READ_0, 1)) {
+        return false;
+    }
+    top->attempted = frames;
+    replace(ctx);
+    top->checkpointed = frames;
+    byte_lock(w->fd, F_UNLCK, WAL_LOCK_READ_0, 1);
+    return true;
+}
