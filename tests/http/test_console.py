@@ -74,6 +74,15 @@ def test_the_holder_of_the_write_lock_is_shown(box, page, servers):
     wait_until("the other member is marked", lambda: marked in [row[0] for row in page.cells("#members tr")])
 
 
+def test_the_holder_of_a_named_lock_is_shown(box, page, servers):
+    Process(box, [DUST, "run", "--db", servers[1].path, "--lock", "app", "--", "cat"])
+    page.open(servers[2])
+    marked = servers[1].address + "lock app: held"
+    wait_until("its member is marked", lambda: any(row[0].replace("write lock", "") == marked
+                                                   for row in page.cells("#members tr")))
+    assert 'dust_lock_held{name="app",holder="%s"} 1' % servers[1].address in servers[1].get("/metrics").text
+
+
 def test_failures_of_members_appear(page, servers, tmp_path):
     a, b, c = servers
     page.open(c)

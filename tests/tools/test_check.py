@@ -12,7 +12,7 @@ import check_plan
 import check_programs
 
 ROOT = Path(__file__).resolve().parents[2]
-NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "http", "archive", "guest", "deploy",
+NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "guest", "deploy",
           "clients", "docs", "crash", "nth", "faults", "tools"]
 AVAILABLE = {"normal": NORMAL, "asan": ["unit", "fuzz", "sql", "cluster"], "tsan": ["unit", "cluster"]}
 

@@ -158,6 +158,12 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
             SHAPE_ROWS, &v->archives, error);
         ok = v->archives != NULL;
     }
+    if (ok && (parts & VIEW_LOCKS) != 0) { /* the status says at once whether there is any */
+        read_table(s,
+            "SELECT * FROM temp.dust_locks WHERE (SELECT max(name GLOB 'lock:*') FROM temp.dust_status) ORDER BY name",
+            SHAPE_ROWS, &v->locks, error);
+        ok = v->locks != NULL;
+    }
     session_give(s);
     if (!ok) {
         view_free(v);
@@ -173,6 +179,7 @@ void view_free(struct view *v)
     json_object_put(v->members);
     json_object_put(v->histograms);
     json_object_put(v->archives);
+    json_object_put(v->locks);
     *v = (struct view){0};
 }
 

@@ -7,13 +7,20 @@
 #include "tools/http/core/request.h"
 
 /* dust_status is always read. These add to it. */
-enum view_part { VIEW_STATUS = 0, VIEW_MEMBERS = 1, VIEW_METRICS = 2, VIEW_HISTOGRAMS = 4, VIEW_ARCHIVES = 8 };
+enum view_part {
+    VIEW_STATUS = 0,
+    VIEW_MEMBERS = 1,
+    VIEW_METRICS = 2,
+    VIEW_HISTOGRAMS = 4,
+    VIEW_ARCHIVES = 8,
+    VIEW_LOCKS = 16
+};
 
 /* A part that was not asked for is NULL. A member that is offline lists no members. */
 struct view {
     json_object *status, *metrics;     /* objects, with a key for each row */
     json_object *members, *histograms; /* arrays of objects, with a key for each column */
-    json_object *archives;             /* likewise */
+    json_object *archives, *locks;     /* likewise */
 };
 
 /* If the tables cannot be read, it replies with 503 and returns false. */

@@ -242,7 +242,7 @@ static void write_members(FILE *f, const json_object *members)
     }
 }
 
-/* ---- the archives ---- */
+/* ---- the archives and the named locks ---- */
 
 static void write_archives(FILE *f, const json_object *archives)
 {
@@ -271,6 +271,22 @@ static void write_archives(FILE *f, const json_object *archives)
         label(f, ',', "state", field_text(archive, "state"));
         label(f, ',', "last_error", field_text(archive, "last_error"));
         fputs("} 1\n", f);
+    }
+}
+
+static void write_locks(FILE *f, const json_object *locks)
+{
+    for (size_t i = 0; i < json_object_array_length(locks); i++) {
+        const json_object *lock = json_object_array_get_idx(locks, i);
+
+        if (i == 0) {
+            family(f, "dust_lock_held", "gauge", "1 if this member holds the named lock, and 0 if `holder` is another.");
+        }
+        fputs("dust_lock_held", f);
+        label(f, '{', "name", field_text(lock, "name"));
+        label(f, ',', "holder", field_text(lock, "address"));
+        fputc('}', f);
+        value(f, field_int(lock, "is_self"), UNIT_BASE);
     }
 }
 
@@ -356,6 +372,7 @@ static void write_page(FILE *f, const struct server *server, const struct view *
         write_timing(f, v, &timings[i]);
     }
     write_archives(f, v->archives);
+    write_locks(f, v->locks);
     write_server(f, server);
 }
 
@@ -367,7 +384,7 @@ void metrics_get_page(struct http_request *r)
     bool ok = false;
     FILE *f;
 
-    if (!view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES, &v)) {
+    if (!view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES | VIEW_LOCKS, &v)) {
         return;
     }
     f = open_memstream(&text, &size);

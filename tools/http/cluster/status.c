@@ -224,6 +224,7 @@ static void add_dust(json_object *dust, const struct view *v)
     put(dust, "metrics", json_object_get(v->metrics));
     put(dust, "members", json_object_get(v->members));
     put(dust, "archives", json_object_get(v->archives));
+    put(dust, "locks", json_object_get(v->locks));
 }
 
 /* ---- the route ---- */
@@ -249,7 +250,7 @@ void status_get(struct http_request *r)
     struct view v;
 
     if (atomic_load(&r->server->attached)) {
-        if (view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES, &v)) {
+        if (view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS, &v)) {
             if (!only_dust) {
                 add_rqlite(root, r->server, &v);
             }

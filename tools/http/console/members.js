@@ -38,10 +38,11 @@ function lockMark(member, status) {
 
 /**
  * @param {Object} member A row of dust_members.
- * @param {Object<string, string|number>} status dust_status.
+ * @param {Report} report What this member reports.
  * @returns {HTMLElement} Its row in the table.
  */
-function memberRow(member, status) {
+function memberRow(member, {status, locks}) {
+    const held = locks.filter((lock) => lock.member === member.id);
     const [state, tone] = STATES[member.state] || ['Unknown', ''];
     const role = member.role.charAt(0).toUpperCase() + member.role.slice(1);
     const heard = !member.is_self && typeof member.last_contact_ms === 'number';
@@ -49,7 +50,7 @@ function memberRow(member, status) {
     const lag = member.match_index ? count(member.lag) : '–';
     return element('tr', {'data-key': member.id, 'class': member.state === 'down' ? 'down' : ''},
         element('td', {}, element('span', {class: 'mono'}, member.address), member.is_self && tag('this member'),
-            lockMark(member, status)),
+            lockMark(member, status), ...held.map((lock) => tag(`lock ${lock.name}: ${lock.state}`, 'accent'))),
         element('td', {}, element('span', {class: `state ${tone}`}, state)),
         element('td', {}, member.is_leader ? tag('Leader', 'accent') : role),
         element('td', {'class': 'number', 'data-label': 'Lag'}, lag),
@@ -60,11 +61,10 @@ function memberRow(member, status) {
 }
 
 /**
- * @param {Object[]} members The rows of dust_members.
- * @param {Object<string, string|number>} status dust_status.
+ * @param {Report} report What this member reports.
  * @returns {void}
  */
-export function showMembers(members, status) {
-    updateRows(byId('members'), members.map((member) => memberRow(member, status)));
-    byId('members-empty').hidden = members.length > 0;
+export function showMembers(report) {
+    updateRows(byId('members'), report.members.map((member) => memberRow(member, report)));
+    byId('members-empty').hidden = report.members.length > 0;
 }

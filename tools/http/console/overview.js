@@ -81,7 +81,7 @@ export function showOverview({report, error}) {
     extendCharts(error ? null : report);
     if (!error && 'index' in report.status) {
         showFigures(report);
-        showMembers(report.members, report.status);
+        showMembers(report);
         showArchives(report.archives);
         showEvents(report.status);
     }

@@ -12,6 +12,7 @@ const OVERDUE_MS = 3000;
  * @property {Object<string, number>} metrics dust_metrics.
  * @property {Object[]} members The rows of dust_members.
  * @property {Object[]} archives The rows of dust_archives.
+ * @property {Object[]} locks The rows of dust_locks.
  */
 /**
  * @typedef {Object} Poll What is known of the cluster.
@@ -55,7 +56,7 @@ export async function pollStatus() {
     const overdue = latest.report && setTimeout(reportOverdue, OVERDUE_MS);
     try {
         const report = await call('status?key=dust', 'status', latest.report && AbortSignal.timeout(GIVE_UP_MS));
-        latest.report = {status: {}, metrics: {}, members: [], archives: [], ...report};
+        latest.report = {status: {}, metrics: {}, members: [], archives: [], locks: [], ...report};
         latest.received = new Date();
         latest.error = null;
     } catch (error) {
