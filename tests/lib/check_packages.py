@@ -34,6 +34,7 @@ NODE = ["nodejs", "npm", "libnode-dev"]
 FETCHED = {
     "http": ["tools/dev/fetch-promtool"],
     "archive": ["tools/dev/fetch-s3-tools"],
+    "run": ["tools/dev/fetch-conda", "gitea", "temporal"],
     "clients": ["tools/bench", "--help"],  # it installs PostgreSQL and etcd without leaving them running
 }
 
@@ -49,6 +50,8 @@ def needed(plan: Plan) -> list[str]:
         packages += HEAVY_CLIENTS
     if not plan.short and "archive" in suites:
         packages += ["libfaketime", "openssl"]
+    if not plan.short and "run" in suites:
+        packages += ["git", "iproute2"]
     if not plan.short and "http" in suites:
         packages += BROWSER
     if "packages" in suites:

@@ -110,7 +110,8 @@ EXPLANATIONS: dict[str, Callable[..., bool]] = {
     r"^this copy has no git history": lambda build: _lacks_commit("HEAD"),
 
     r"^micromamba is needed": lambda build: not shutil.which("micromamba"),
-    r"\(tools/dev/fetch-s3-tools\)$": lambda build: not any(map(shutil.which, ["micromamba", "mamba", "conda"])),
+    r"\(tools/dev/fetch-(?:s3-tools|conda)\)$":
+        lambda build: not any(map(shutil.which, ["micromamba", "mamba", "conda"])),
     # Debian and conda-forge have no such Python, and the test has just searched the machine for one.
     r"^this machine has no Python without enable_load_extension": lambda build: True,
 

@@ -1,0 +1,254 @@
+"""Gitea and Temporal, unchanged, survive a machine that is killed, one that is paused and one that is cut off.
+
+They run as an unprivileged user, in a network namespace that has only loopback. Every copy that exists gets requests,
+whether it still holds the lock or not. `pytest -s` shows the counts, and how long each next copy took."""
+import contextlib
+import ctypes
+import http.client
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+import tool
+from applications import DATABASE, Gitea, Temporal
+from cluster import LIB, ROOT, SLOW, Process, child_env, free_port, wait_until
+from programs import is_running, signal_all, tree
+
+sys.path.insert(0, os.path.join(ROOT, "tests", "faults"))
+from faults import Network  # noqa: E402
+
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
+
+NOBODY = 65534
+CLONE_NEWNET = 0x40000000
+PAUSE_S = 60
+BETWEEN_REQUESTS_S = 0.25
+
+
+@dataclass(frozen=True)
+class Copy:
+    """One run of the application."""
+
+    machine: "Machine"
+    pid: int
+    token: int
+
+
+@dataclass
+class Request:
+    copy: Copy
+    sent: float
+    ended: float | None = None
+    is_acknowledged: bool = False
+
+
+class Machine:
+    """A folder, a member behind the proxy, and a port for the application."""
+
+    def __init__(self, box, name, application):
+        self.box, self.name, self.application = box, name, application
+        self.front, self.back, self.port = free_port(), free_port(), free_port(2)
+        self.folder = box.path(name)
+        self.path = os.path.join(self.folder, DATABASE)
+        self.run = None
+        os.makedirs(os.path.dirname(self.path))
+        application.configure(self.folder)
+        self.dust_run = ["setpriv", "--reuid", str(NOBODY), "--regid", str(NOBODY), "--clear-groups",
+                         "env", "--chdir", self.folder, "dust", "run", "--db", DATABASE]
+        self.env = {"PATH": box.path("bin") + ":/usr/bin:/bin", "LD_LIBRARY_PATH": box.path("bin"),
+                    "HOME": self.folder, "USER": "nobody", "TMPDIR": self.folder, "DUST_SCRUB_INTERVAL": "6h"}
+
+    def start(self, machines):
+        self.run = Process(self.box, [
+            *self.dust_run, "--bind", "127.0.0.1:%d" % self.back, "--advertise", "127.0.0.1:%d" % self.front,
+            "--join", ",".join("127.0.0.1:%d" % each.front for each in machines), "--bootstrap-expect", "3",
+            "--lock", "app", "--", *self.application.command(self.folder, self.port)], self.env, self.name)
+        threading.Thread(target=self.run.stderr.extend, args=[self.run.p.stdout], daemon=True).start()
+
+    def run_beside(self, command):
+        done = subprocess.run([*self.dust_run, "--", *command], env=child_env(self.env), stdin=subprocess.DEVNULL,
+                              capture_output=True, text=True, timeout=120 * SLOW)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    def processes(self):
+        """`dust run`, its guardian, the application and its children."""
+        while self.run is not None and self.run.alive():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread or a child has just ended
+                return tree(self.run.pid)
+        return []
+
+    def copy(self):
+        for pid in self.processes():
+            with contextlib.suppress(OSError):
+                if Path("/proc/%d/exe" % pid).readlink().name == self.application.program:
+                    token = Path("/proc/%d/environ" % pid).read_bytes().partition(b"DUST_LOCK_TOKEN=")[2]
+                    return Copy(self, pid, int(token.partition(b"\0")[0])) if token else None
+        return None
+
+
+class Site:
+    """Three machines, and a client for each."""
+
+    def __init__(self, box, net, application):
+        self.net, self.application = net, application
+        self.machines = [Machine(box, name, application) for name in "abc"]
+        self.requests = {}
+        self.started = {}  # when each copy was first seen
+        self.stopping = threading.Event()
+        self.clients = [threading.Thread(target=self._send, args=[machine]) for machine in self.machines]
+        for machine in self.machines:
+            net.listen(machine.front, machine.back, machine.name)
+        subprocess.run(["chown", "-R", "%d:%d" % (NOBODY, NOBODY), box.dir], check=True)
+
+    def start(self):
+        for machine in self.machines:
+            machine.start(self.machines)
+        first = self.await_copy(0)
+        self.application.prepare(first.machine)
+        for client in self.clients:
+            client.start()
+        self.await_writes(first)
+        return first
+
+    def _send(self, machine):
+        while not self.stopping.wait(BETWEEN_REQUESTS_S):
+            if copy := machine.copy():
+                name = "request-%s-%d" % (machine.name, len(self.requests))
+                request = self.requests[name] = Request(copy, time.monotonic())
+                with contextlib.suppress(OSError, http.client.HTTPException):
+                    self.application.write(machine.port, name)
+                    request.is_acknowledged = True
+                request.ended = time.monotonic()
+
+    def stop_clients(self):
+        self.stopping.set()
+        for client in self.clients:
+            if client.is_alive():
+                client.join()
+
+    def close(self):
+        for machine in self.machines:
+            signal_all(machine.processes())
+        self.stop_clients()
+
+    def ended(self, copy, since=0.0):
+        return [r for r in list(self.requests.values()) if r.copy == copy and r.ended and r.sent > since]
+
+    def await_copy(self, former_token):
+        copy = wait_until("the next copy starts", lambda: [
+            copy for machine in self.machines if (copy := machine.copy()) and copy.token > former_token], 60, 0.05)[0]
+        self.started[copy] = time.monotonic()
+        return copy
+
+    def await_writes(self, copy):
+        """Waits for twenty more. Returns the time of the copy's very first."""
+        now = time.monotonic()
+        wait_until("it takes writes", lambda: sum(r.is_acknowledged for r in self.ended(copy, now)) >= 20, 180, 0.1)
+        return min(r.ended for r in self.ended(copy) if r.is_acknowledged)
+
+    def await_successor(self, former, fault, since):
+        copy = self.await_copy(former.token)
+        assert copy.machine is not former.machine
+        assert fault == "paused" or not is_running(former.pid)
+        first_write = self.await_writes(copy)
+        print("%s, %s: the next copy started after %.1f s, and acknowledged a write after %.1f s" % (
+            self.application.program, fault, self.started[copy] - since, first_write - since))
+        return copy
+
+    def await_waiting(self, machine, holder):
+        """Until the machine is back in the cluster, without a copy."""
+        line = "waiting for the lock app, which member %d holds" % tool.status(holder.machine.path)["id"]
+        wait_until("%s is %s" % (machine.name, line), lambda: machine.copy() is None and line in next(
+            (said for said in reversed(machine.run.stderr) if "waiting for the lock" in said), ""), 60, 0.1)
+
+    def link(self, machine, state):
+        for other in self.machines:
+            if other is not machine:
+                self.net.link(machine.name, other.name, state)
+                self.net.link(other.name, machine.name, state)
+
+    def check(self):
+        self.stop_clients()
+        acknowledged = {name for name, request in self.requests.items() if request.is_acknowledged}
+        late = {name for name, request in self.requests.items() if any(
+            copy.token > request.copy.token and started < request.sent for copy, started in self.started.items())}
+        assert late, "no request went to a former copy"
+        for machine in self.machines:
+            rows = tool.as_json("sql", "--consistency", "linearizable", self.application.stored, machine.path)
+            stored = [name for row in rows for name in row.values()]
+            assert acknowledged - set(stored) == set(), "acknowledged requests are lost"
+            assert late & set(stored) == set(), "a former copy has committed"
+            tokens = [self.requests[name].copy.token for name in stored]
+            assert tokens == sorted(tokens), "a commit follows one of a later copy"
+            assert set(tokens) == {copy.token for copy in self.started}
+            assert tool.sql(machine.path, "PRAGMA integrity_check") == [["ok"]]
+        print("%s: %d requests, %d acknowledged, %d stored, none lost; %d went to a former copy, which stored none" % (
+            self.application.program, len(self.requests), len(acknowledged), len(stored), len(late)))
+
+
+@pytest.fixture
+def only_loopback():
+    """Moves this thread, and so the threads and processes that it starts, to a network namespace of its own."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/thread-self/ns/net") as former:
+        if libc.unshare(CLONE_NEWNET) != 0:
+            pytest.skip("no network namespace: " + os.strerror(ctypes.get_errno()))
+        try:
+            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+            yield
+        finally:
+            assert libc.setns(former.fileno(), CLONE_NEWNET) == 0
+
+
+@pytest.fixture(params=[Gitea, Temporal], ids=lambda application: application.program)
+def site(box, only_loopback, request):
+    name = request.param.program
+    program = shutil.which(name) or shutil.which(name, path=os.path.join(ROOT, "build", name, "bin"))
+    if program is None:
+        pytest.skip(f"{name} is not installed (tools/dev/fetch-conda)")
+    os.mkdir(box.path("bin"))  # the user may be unable to reach the build
+    for file in [program, tool.DUST, *Path(LIB).parent.glob("libdust*.so")]:
+        shutil.copy(file, box.path("bin"))
+    with contextlib.closing(Network(1, None)) as net, contextlib.closing(Site(box, net, request.param())) as site:
+        yield site
+
+
+def test_it_survives_a_kill_a_pause_and_a_cut(site):
+    first = site.start()
+
+    since = time.monotonic()
+    signal_all(first.machine.processes())
+    second = site.await_successor(first, "killed", since)
+    first.machine.start(site.machines)
+    site.await_waiting(first.machine, second)
+
+    since = time.monotonic()
+    supervisor, guardian, *application = second.machine.processes()
+    signal_all([supervisor, guardian, *application], signal.SIGSTOP)
+    third = site.await_successor(second, "paused", since)
+    time.sleep(max(0, since + PAUSE_S - time.monotonic()))
+    resumed = time.monotonic()
+    signal_all([supervisor, *application], signal.SIGCONT)  # without the guardian, only the fence stops it
+    wait_until("the former copy is asked three times, or gives up",
+               lambda: site.ended(second, resumed)[2:] or not is_running(second.pid), 120)
+    signal_all([guardian], signal.SIGCONT)
+    site.await_waiting(second.machine, third)
+    site.await_writes(third)
+
+    since = time.monotonic()
+    site.link(third.machine, "cut")
+    fourth = site.await_successor(third, "cut off", since)
+    site.link(third.machine, "open")
+    site.await_waiting(third.machine, fourth)
+    site.await_writes(fourth)
+
+    site.check()
