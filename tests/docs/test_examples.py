@@ -67,6 +67,16 @@ def private_network(script):
     return []
 
 
+def runs_in_group(group):
+    """A zombie does not count: after a `kill -9`, process 1 collects the orphans in its own time."""
+    for path in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            state, _, its_group = (path / "stat").read_text().rpartition(") ")[2].split()[:3]
+            if int(its_group) == group and state != "Z":
+                return True
+    return False
+
+
 def paste(script, directory):
     """Runs the script in a stand-in for the repository. Returns its standard output."""
     checkout, temporary = directory / "checkout", directory / "tmp"
@@ -77,14 +87,13 @@ def paste(script, directory):
         shell = subprocess.Popen([*private_network(script), "bash", "-e"], stdin=subprocess.PIPE, stdout=stdout,
                                  stderr=stderr, cwd=checkout, env=child_env({"TMPDIR": str(temporary)}), text=True,
                                  start_new_session=True)
-    left_running = False
     try:
         with contextlib.suppress(subprocess.TimeoutExpired):
             shell.communicate(script, timeout=90 * SLOW)
     finally:
+        left_running = runs_in_group(shell.pid)
         with contextlib.suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)
-            left_running = True
         shell.wait()
     logs = [directory / "stdout", directory / "stderr", *sorted(temporary.glob("*/*.log"))]
     report = "\n".join(f"{log.name}:\n{log.read_text()}" for log in logs)
