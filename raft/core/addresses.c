@@ -68,6 +68,18 @@ bool addresses_heard(struct node *n, const struct raft_server *server, const cha
     return news;
 }
 
+void addresses_forget_replaced(struct node *n)
+{
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        const struct raft_server *server = &n->raft.configuration.servers[i];
+        struct sighting *s = find(n, server->id);
+
+        if (s != NULL && strcmp(s->replaces, server->address) != 0) {
+            s->address[0] = '\0';
+        }
+    }
+}
+
 uint64_t addresses_silence_ms(const struct node *n, raft_id id)
 {
     const struct sighting *s = find(n, id);

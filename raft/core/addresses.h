@@ -19,6 +19,9 @@ const char *node_address(const struct node *n, const struct raft_server *server)
 /* A message from this server was accepted. Returns whether `address` was news. */
 bool addresses_heard(struct node *n, const struct raft_server *server, const char *address);
 
+/* Forgets what the configuration has overtaken, so that it does not count again if a member moves back. */
+void addresses_forget_replaced(struct node *n);
+
 /* Milliseconds since a message from this member was last accepted, whatever its address; UINT64_MAX: never. */
 uint64_t addresses_silence_ms(const struct node *n, raft_id id);
 

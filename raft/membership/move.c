@@ -265,6 +265,7 @@ static void commit_addresses(struct node *n)
 
 void move_tick(struct node *n)
 {
+    addresses_forget_replaced(n);
     if (!n->running || n->stopping || join_active(n) || node_is_led(n)) {
         n->move->led_ticks = n->ticks;
     } else if (n->ticks % SEARCH_TICKS == 1) {
