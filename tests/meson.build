@@ -52,7 +52,7 @@ endforeach
 # Each is fuzz/fuzz_NAME.c, run over its corpus and random changes of it; fuzz/run fuzzes with libFuzzer.
 fuzz = [
   'address', 'batch', 'bundle', 'channel', 'delta', 'descriptor', 'entry', 'fetch', 'http_url', 'journal', 'key', 'link', 'mark', 'member', 'roster',
-  'snapshot', 'sums', 'termfile', 'wire',
+  'lock_table', 'snapshot', 'sums', 'termfile', 'wire',
 ]
 foreach name : fuzz
   test(name,

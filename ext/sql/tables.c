@@ -241,7 +241,7 @@ static int fill_metrics(struct hosted *h, const struct cell *args, struct rows *
     status_int(r, "bytes_in", v.bytes_in);
     status_int(r, "bytes_out", v.bytes_out);
     status_int(r, "messages_dropped", v.dropped);
-    status_int(r, "locks_held", lock_count_own(h));
+    metric_int(r, "locks_held", "", lock_count_own(h));
     return DUST_OK;
 }
 

@@ -103,6 +103,7 @@ static void check_entry(const struct entry *x, const struct part *p)
     check(x->n_pages_after >= 1 && !vid_none(&x->id) && p->len % 8 == 0);
     check(x->sql != NULL && (x->part == 0 || x->sql_len == 0));
     check((const uint8_t *)x->sql + x->text_len == x->records && x->records >= p->data + HEAD);
+    check(x->locks_len == 0 || (x->locks > (const uint8_t *)x->sql && x->locks + x->locks_len < x->records));
     check(x->records_len <= (size_t)(end - x->records));
     check_records(x);
 }
@@ -290,6 +291,8 @@ static struct sealed *seal(const struct pages *p, struct input *in)
     meta.sql_len = input_number(in, 1) % sizeof sql;
     input_bytes(in, sql, meta.sql_len);
     meta.time_us = meta.origin_seq % 2 * meta.origin;
+    meta.locks = meta.parent.b;
+    meta.locks_len = meta.origin_seq / 2 % sizeof meta.parent.b;
     part_max = ENTRY_OVERHEAD + ENTRY_RECORD_OVERHEAD + p->size + sizeof sql + input_number(in, 2) % 4096;
     check(seal_begin(&s, &meta, part_max, NULL) == DUST_OK);
     for (uint32_t i = 0; i < p->n_new; i++) {

@@ -17,6 +17,7 @@
 #include "vfs/disk/pair.h"
 #include "vfs/format/delta.h"
 #include "vfs/format/entry.h"
+#include "vfs/format/lock_table.h"
 #include "vfs/format/mark.h"
 #include "vfs/ipc/link.h"
 
@@ -435,6 +436,26 @@ static void descriptor_seeds(void)
     save("descriptor");
     buf[4] = 2;
     save("descriptor");
+    d.locks = d.id.b;
+    d.locks_len = 5;
+    len = descriptor_size(&d);
+    descriptor_write(&d, buf);
+    save("descriptor");
+}
+
+static void lock_table_seeds(void)
+{
+    static const char *const names[] = {"a", "gitea", "nightly-report_2.0"};
+    struct lock_table t = {.n = 0};
+
+    for (unsigned i = 0; i < 3; i++) {
+        struct lock_row *row = lock_table_add(&t, names[i]);
+
+        row->member = row->token = row->lease_ms = i + 1;
+        row->state = (enum lock_state)i;
+        len = lock_table_encode(&t, buf);
+        save("lock_table");
+    }
 }
 
 static void fetch_seeds(void)
@@ -849,6 +870,7 @@ int main(int argc, char **argv)
     bundle_seeds();
     mark_seeds();
     descriptor_seeds();
+    lock_table_seeds();
     fetch_seeds();
     journal_seeds();
     link_seeds();

@@ -39,10 +39,30 @@ static void test_what_is_none(void **state)
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE - 1, &d), DUST_CORRUPT);
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE + 1, &d), DUST_CORRUPT);
     bytes[4] = 2;
+    assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_CORRUPT); /* its locks are missing */
+    bytes[4] = 3;
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_VERSION);
     bytes[0] = 'x';
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_CORRUPT);
     assert_true(d.index == 5 && d.page_size == 0);
+}
+
+static void test_with_named_locks(void **state)
+{
+    static const uint8_t table[] = {1, 2, 3, 4, 5}, end[] = {5, 0, 0, 0, 1, 2, 3, 4, 5, 0, 0, 0, 0, 0, 0, 0};
+    uint8_t bytes[DESCRIPTOR_SIZE + sizeof end];
+    struct descriptor d = some;
+
+    (void)state;
+    d.locks = table;
+    d.locks_len = sizeof table;
+    assert_int_equal(descriptor_size(&d), sizeof bytes);
+    descriptor_write(&d, bytes);
+    assert_int_equal(bytes[4], 2);
+    assert_memory_equal(bytes + DESCRIPTOR_SIZE, end, sizeof end);
+    assert_int_equal(descriptor_read(bytes, sizeof bytes, &d), DUST_OK);
+    assert_true(d.index == some.index && d.locks == bytes + DESCRIPTOR_SIZE + 4 && d.locks_len == sizeof table);
+    assert_int_equal(descriptor_read(bytes, sizeof bytes - 8, &d), DUST_CORRUPT);
 }
 
 int main(void)
@@ -50,6 +70,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_there_and_back),
         cmocka_unit_test(test_what_is_none),
+        cmocka_unit_test(test_with_named_locks),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
