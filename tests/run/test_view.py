@@ -6,7 +6,7 @@ import pytest
 from cluster import LIB, SqlError, address, plain, wait_until
 from programs import said, signal_all, through_view
 
-MODES = ["wal", "delete", "truncate", "persist", "memory"]
+MODES = ["wal", "delete", "truncate", "persist", "memory", "off"]
 ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"
 SUM = "SELECT count(*), total(length(x)), max(hex(x)) FROM t"
 
@@ -197,6 +197,23 @@ def test_exclusive_locking_fails_with_the_reason(box, member, first):
             program.sql("INSERT INTO t VALUES(?)", i)
             assert member.one("SELECT max(x) FROM t") == i
     said(program, "locking_mode=EXCLUSIVE")
+
+
+@pytest.mark.parametrize("mode", ["memory", "off"])
+@pytest.mark.parametrize("then", ["closes", "writes again", "is killed"])
+def test_exclusive_locking_without_a_journal_file_or_a_flush(box, member, mode, then):
+    program = in_mode(box, member.path, mode)
+    program.script("PRAGMA synchronous = OFF; PRAGMA locking_mode = EXCLUSIVE; " + ROWS % (3000, 2000))
+    if then == "closes":
+        program.close("main")
+    elif then == "writes again":
+        assert program.error("DELETE FROM t").name.startswith("SQLITE_IOERR")
+    else:
+        signal_all([program.py("result = os.getpid()")])
+    if then != "closes":
+        said(program, "last transaction was NOT stored")
+    assert member.one("SELECT count(*) FROM t") == (3000 if then == "closes" else 0)
+    assert member.one("PRAGMA integrity_check") == "ok"
 
 
 def test_the_program_gets_no_writable_descriptor(box, member):

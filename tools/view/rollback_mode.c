@@ -8,6 +8,9 @@
  * A rollback puts the old counter back. What SQLite does next depends on its settings: it flushes the file, or ends the
  * journal, or only lowers its lock. The first of these commits, and SQLite reports the failure of each.
  *
+ * With locking_mode=EXCLUSIVE, no journal file and no flush, SQLite makes no call at all after its last write. The view
+ * then commits when the file is closed. If another transaction or the program's end comes first, it says what is lost.
+ *
  * The transaction that leaves WAL mode changes only the header. It stays in the view, so it needs no majority and
  * conflicts with nothing. */
 #include <errno.h>
@@ -50,10 +53,31 @@ static void catch_up(struct view *v)
     view_release(v, newest);
 }
 
+static bool is_complete(const struct view *v)
+{
+    return v->state == VIEW_WRITING && v->txn.has_header &&
+           header_change_counter(v->txn.header) != v->txn.parent_counter + v->counter_offset;
+}
+
+static bool awaits_any_call(const struct view *v)
+{
+    return is_complete(v) && !v->txn.has_journal;
+}
+
+void rollback_mode_abandon(struct view *v)
+{
+    if (!v->is_wal && awaits_any_call(v)) {
+        view_complain(v, 0,
+            "the program's last transaction was NOT stored. Either the program was killed while it committed, or it "
+            "uses PRAGMA locking_mode=EXCLUSIVE, which --builtin-sqlite does not support: configure it to use NORMAL");
+    }
+    view_end(v, false);
+}
+
 static void end_if_writer_is_gone(struct view *v)
 {
     if (view_grant_is_old(v) && !is_reserved(v)) {
-        view_end(v, false);
+        rollback_mode_abandon(v);
     }
 }
 
@@ -95,12 +119,6 @@ static int begin_writing(struct view *v)
     return error;
 }
 
-static bool is_complete(const struct view *v)
-{
-    return v->state == VIEW_WRITING && v->txn.has_header &&
-           header_change_counter(v->txn.header) != v->txn.parent_counter + v->counter_offset;
-}
-
 /* If the writer has died, the call is another process's, and pages may be missing. */
 int rollback_mode_finish(struct view *v)
 {
@@ -131,6 +149,9 @@ int rollback_mode_lock(struct view *v, const struct flock *lock)
         rollback_mode_tick(v);
     } else if (lock->l_type == F_RDLCK) {
         return rollback_mode_finish(v);
+    } else if (lock->l_type == F_UNLCK && lock->l_len == 0 && awaits_any_call(v)) {
+        rollback_mode_finish(v);
+        view_end(v, false);
     } else if (lock->l_type == F_WRLCK && lock->l_start == LOCK_BYTE_RESERVED) {
         return begin_writing(v);
     } else if (lock->l_type == F_UNLCK && lock->l_start == LOCK_BYTE_PENDING && lock->l_len == 2 &&
@@ -174,9 +195,9 @@ int rollback_mode_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t
         return view_refuse_exclusive_mode(v);
     }
     /* A commit writes in ascending order. Without a journal file or a flush, only this shows that another has begun. */
-    if (is_complete(v) && !v->txn.has_journal && offset <= v->txn.last_offset) {
-        view_end(v, false);
-        return view_refuse_exclusive_mode(v);
+    if (awaits_any_call(v) && offset <= v->txn.last_offset) {
+        rollback_mode_abandon(v);
+        return EIO;
     }
     if (member_api->write(v->writer, bytes, n, offset, &e) != DUST_OK) {
         return view_fail(v, &e);

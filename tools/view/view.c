@@ -139,6 +139,7 @@ void view_close(struct view *v)
     v->is_closing = true;
     if (v->has_follower) {
         pthread_join(v->follower, NULL);
+        rollback_mode_abandon(v);
     }
     for (int i = 0; i < VIEW_PINS; i++) {
         member_file_close(&v->pins[i]);

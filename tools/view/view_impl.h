@@ -127,6 +127,9 @@ int rollback_mode_lock(struct view *v, const struct flock *lock);
 /* A write to the database file, in either mode. */
 int rollback_mode_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset);
 
+/* Drops the open transaction, if there is one, and says so if the program may take it for committed. */
+void rollback_mode_abandon(struct view *v);
+
 /* The program has done something that ends a transaction. Commits it, if it is complete and was not rolled back. */
 int rollback_mode_finish(struct view *v);
 
