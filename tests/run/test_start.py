@@ -64,10 +64,16 @@ def test_a_file_that_root_creates_takes_the_owner_of_its_directory(box, way):
     assert len({os.stat(box.path(name)).st_uid for name in names}) == 1
 
 
-def test_another_database_is_named_once(box):
-    write = "sqlite3 cache.db 'CREATE TABLE IF NOT EXISTS c(x); INSERT INTO c VALUES(1)'"
+@pytest.mark.parametrize("redirection", ["", "2>/dev/null"], ids=["with-stderr", "without"])
+def test_another_database_is_named_once(box, redirection):
+    write = "sqlite3 cache.db 'CREATE TABLE IF NOT EXISTS c(x); INSERT INTO c VALUES(1)' " + redirection
     run = dust_run(box, "--db", "app.db", "--bind", address(), "--", "sh", "-c",
                    "%s; %s; sqlite3 app.db 'CREATE TABLE t(x)'" % (write, write))
     assert run.end() == 0
     said(run, "cache.db is not replicated")
     assert len(run.stderr) == 1
+
+
+def test_a_directory_on_the_path_is_not_the_program(box):
+    os.mkdir(box.path("true"))
+    assert dust_run(box, "--", "true", env={"PATH": box.dir + ":/usr/bin:/bin"}).end() == 0

@@ -106,6 +106,15 @@ def test_the_program_dies_with_dust(box, victim):
     wait_until("all have gone", lambda: not any(map(is_running, processes)))
 
 
+def test_no_zombie_is_left(box):
+    run = dust_run(box, *VIEW, "sh", "-c", "echo ready >&2; read line")
+    said(run, "ready")
+    processes = tree(run.pid)
+    run.p.terminate()
+    run.p.wait(30 * SLOW)
+    assert [pid for pid in processes if os.path.exists("/proc/%d" % pid)] == []
+
+
 def test_a_daemon_is_served_until_it_ends(box, own_sqlite):
     run = dust_run(box, "--db", "app.db", "--bind", address(), *VIEW, "sh", "-c",
                    "exec 3<&0; (read line <&3; %s app.db) & echo $$ >&2" % own_sqlite())

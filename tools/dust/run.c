@@ -36,6 +36,7 @@ static int find_program(const char *name, char out[PATH_MAX])
 {
     const char *path = getenv("PATH");
     bool there = false;
+    struct stat st;
 
     if (strchr(name, '/') != NULL) {
         snprintf(out, PATH_MAX, "%s", name);
@@ -49,10 +50,13 @@ static int find_program(const char *name, char out[PATH_MAX])
         if (snprintf(out, PATH_MAX, "%.*s/%s", n == 0 ? 1 : n, n == 0 ? "." : path, name) >= PATH_MAX) {
             continue;
         }
+        if (stat(out, &st) != 0 || S_ISDIR(st.st_mode)) {
+            continue;
+        }
         if (access(out, X_OK) == 0) {
             return EXIT_OK;
         }
-        there = there || access(out, F_OK) == 0;
+        there = true;
     }
     return there ? complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed: the file in PATH lacks execute permission", name)
                  : complain(EXIT_NOT_FOUND, "there is no program %s in PATH", name);

@@ -269,6 +269,7 @@ int supervise(const struct request *r, struct guarded_program program)
     }
     relay_opened();
     status = run_until_done(&s);
+    guardian_stop(&s.guardian);
     member_file_close(&s.holding.file);
     return relay_finish(status);
 }

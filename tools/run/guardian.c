@@ -343,6 +343,13 @@ void guardian_signal(const struct guardian *g, int number)
     send_message(g->socket, (struct message){.kind = SIGNAL, .signal = number}, -1);
 }
 
+void guardian_stop(const struct guardian *g)
+{
+    shutdown(g->socket, SHUT_RDWR);
+    while (waitpid(g->pid, NULL, 0) < 0 && errno == EINTR) {
+    }
+}
+
 bool guardian_await_end(const struct guardian *g, int timeout_ms, pid_t spared, struct program_end *out)
 {
     struct message m;

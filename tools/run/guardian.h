@@ -62,6 +62,9 @@ void guardian_set_deadline(const struct guardian *g, struct deadline deadline);
 /* For the first process, or for the others if that has exited. SIGKILL is for all. */
 void guardian_signal(const struct guardian *g, int number);
 
+/* Ends the guardian, and the program if it is running. Waits for that, so that no zombie is left to process 1. */
+void guardian_stop(const struct guardian *g);
+
 /* Waits so long for the report. If the guardian has died, this kills every child but `spared`. */
 bool guardian_await_end(const struct guardian *g, int timeout_ms, pid_t spared, struct program_end *out);
 

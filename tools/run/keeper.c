@@ -153,6 +153,18 @@ static bool program_runs(struct keeper *k)
     return false;
 }
 
+static void name_other_databases(struct keeper_shared *shared)
+{
+    for (unsigned i = 0; i < KEEPER_NAMED_MAX; i++) {
+        if (atomic_exchange(&shared->to_name[i].is_waiting, false)) {
+            char path[KEEPER_NAME_SIZE];
+
+            snprintf(path, sizeof path, "%.*s", KEEPER_NAME_SIZE - 1, shared->to_name[i].path);
+            complain(EXIT_OK, OTHER_DATABASE, path);
+        }
+    }
+}
+
 static void keep(struct keeper *k, const char *list)
 {
     const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
@@ -175,7 +187,9 @@ static void keep(struct keeper *k, const char *list)
             search_ms = clock_ms() + SEARCH_MS;
         }
         syscall(SYS_futex, &k->shared->state, FUTEX_WAIT, KEEPER_RUNNING, &look, NULL, 0);
+        name_other_databases(k->shared);
     }
+    name_other_databases(k->shared);
     signal_holders(k, SIGTERM);
     /* Two signals that arrive together count as one, and a holder that archives drops any but the keeper's. */
     while (k->options.archives && k->holders[0].pid != 0 && waitpid(k->holders[0].pid, NULL, WNOHANG) == 0) {

@@ -35,6 +35,7 @@
 #define KEEPER_MAGIC UINT64_C(0x317065656b747364)
 #define KEEPER_STOP_MS 8000
 #define KEEPER_NAMED_MAX 16
+#define KEEPER_NAME_SIZE 512
 
 enum keeper_state { KEEPER_RUNNING, KEEPER_STOPPING, KEEPER_STOPPED };
 
@@ -44,6 +45,10 @@ struct keeper_shared {
     _Atomic pid_t keeper;
     _Atomic uint32_t state; /* enum keeper_state; the keeper waits on it as a futex */
     _Atomic uint64_t named[KEEPER_NAMED_MAX]; /* hashes of the paths that watch.c has named on stderr */
+    struct {
+        char path[KEEPER_NAME_SIZE];
+        atomic_bool is_waiting;
+    } to_name[KEEPER_NAMED_MAX]; /* the keeper names these, for processes that have no stderr, as PHP-FPM's workers */
 };
 
 /* Asks the keeper to stop, and waits for that. Safe in a signal handler. */

@@ -106,34 +106,47 @@ static void report(struct watched *w)
     }
 }
 
-static bool is_named_first(const char *path)
+static bool has_stderr(void)
+{
+    struct stat own, null;
+
+    return fstat(STDERR_FILENO, &own) == 0 &&
+           !(S_ISCHR(own.st_mode) && stat("/dev/null", &null) == 0 && own.st_rdev == null.st_rdev);
+}
+
+static void name_once(const char *path)
 {
     struct keeper_shared *shared = keeper_client_shared();
-    uint64_t hash = 1;
+    uint64_t hash = 1, found = 0;
+    char shown[PATH_MAX];
+    unsigned i = 0;
 
-    for (; *path != '\0'; path++) {
-        hash = (hash ^ (unsigned char)*path) * HASH_PRIME;
+    for (const char *c = path; *c != '\0'; c++) {
+        hash = (hash ^ (unsigned char)*c) * HASH_PRIME;
     }
-    for (unsigned i = 0; shared != NULL && i < KEEPER_NAMED_MAX; i++) {
-        uint64_t found = 0;
-
-        if (atomic_compare_exchange_strong(&shared->named[i], &found, hash) || found == hash) {
-            return found != hash;
+    for (; shared != NULL && !atomic_compare_exchange_strong(&shared->named[i], &found, hash); found = 0) {
+        if (found == hash || ++i == KEEPER_NAMED_MAX) {
+            return;
         }
     }
-    return false;
+    if (shared != NULL && has_stderr()) {
+        dprintf(STDERR_FILENO, "dust: " OTHER_DATABASE "\n", printable(path, shown));
+    } else if (shared != NULL) {
+        snprintf(shared->to_name[i].path, KEEPER_NAME_SIZE, "%.*s", KEEPER_NAME_SIZE - 1, path);
+        atomic_store(&shared->to_name[i].is_waiting, true);
+    }
 }
 
 /* `journal` is the database's path with this suffix. */
 static void name_if_not_replicated(const char *journal, const char *suffix)
 {
     const char *list = getenv("DUST_DB");
-    char path[PATH_MAX], shown[PATH_MAX];
+    char path[PATH_MAX];
 
     snprintf(path, sizeof path, "%.*s", (int)(strlen(journal) - strlen(suffix)), journal);
     if (list != NULL && !is_member(path) && !patterns_match(list, path) && strstr(path, "-dust/") == NULL &&
-        strcmp(program_invocation_short_name, "dust") != 0 && is_named_first(path)) {
-        dprintf(STDERR_FILENO, "dust: " OTHER_DATABASE "\n", printable(path, shown));
+        strcmp(program_invocation_short_name, "dust") != 0) {
+        name_once(path);
     }
 }
 
