@@ -14,6 +14,7 @@ groups (default: transactions and reads):
   failover      the pause in commits when the leader is killed
   vacuum        the time and memory of VACUUM of 1 GiB
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 1 GiB
+  builtin       a program under `dust run --builtin-sqlite`: commits, point reads, idle time and memory
   all           all of the above, in about 20 minutes
   against       blind inserts and point reads, compared with the build that --against names
 """
@@ -32,6 +33,7 @@ from typing import Any
 
 import archiving
 import bars
+import builtin
 import over_http
 import transactions
 import vacuum
@@ -78,6 +80,7 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "failover": transactions.failover,
     "vacuum": vacuum.measure,
     "archive": archiving.measure,
+    "builtin": builtin.measure,
     "against": transactions.against,
 }
 
@@ -135,7 +138,7 @@ def make_parser() -> argparse.ArgumentParser:
     add("--writers", type=between(int, 1, 1024), default=64, metavar="N",
         help="for transactions, placement, archive and against: the number of writers (default %(default)s)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=1024, metavar="N",
-        help="for vacuum and archive: the size of the database in MiB (default %(default)s)")
+        help="for vacuum, archive and builtin: the size of the database in MiB (default %(default)s)")
     return parser
 
 

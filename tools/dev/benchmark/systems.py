@@ -53,10 +53,11 @@ def until(what: str, test: Callable[[], object]) -> Any:
 class Worker:
     """A worker process."""
 
-    def __init__(self, program: str, target: str, **env: str):
+    def __init__(self, program: str, target: str, prefix: tuple[str, ...] = (), **env: str):
         self.target = target
-        self.p = subprocess.Popen([os.path.join(BUILD, "tools/dev/benchmark", program), target], stdin=subprocess.PIPE,
-                                  stdout=subprocess.PIPE, text=True, bufsize=1, env=dict(os.environ, **env))
+        self.p = subprocess.Popen([*prefix, os.path.join(BUILD, "tools/dev/benchmark", program), target],
+                                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1,
+                                  env=dict(os.environ, **env))
 
     def tell(self, line: str) -> None:
         try:
