@@ -73,7 +73,7 @@ static int64_t send_round(struct dfile *f, uint64_t token, bool is_probe)
     struct rows answer = {.n = 0};
     struct err e;
     int rv = ask(f, &lock_calls[LOCK_CALL_ROUND], token, is_probe, &answer, &e);
-    int64_t ms = rv == DUST_OK && answer.cells[0].type == CELL_INT ? answer.cells[0].i : -1;
+    int64_t ms = rv == DUST_OK && answer.n == 1 && answer.cells[0].type == CELL_INT ? answer.cells[0].i : -1;
 
     rows_free(&answer);
     return ms;

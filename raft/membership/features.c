@@ -159,7 +159,8 @@ bool features_allow_joiner(struct node *n, struct release joiner, const char **w
         return false;
     }
     if ((joiner.features & FEATURE_NAMED_LOCKS) == 0 && named_locks_in_use(n)) {
-        *why = "this cluster uses named locks, which this version of dust does not support: upgrade dust and join again";
+        *why =
+            "this cluster uses named locks, which this version of dust does not support: upgrade dust and join again";
         return false;
     }
     return true;

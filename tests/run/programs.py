@@ -19,7 +19,8 @@ def dust_run(box, *arguments, env=None, name="run"):
 
 
 def said(process, text):
-    return wait_until("%s says: %s" % (process.name, text), lambda: [line for line in process.stderr if text in line])[0]
+    return wait_until("%s says: %s" % (process.name, text),
+                      lambda: [line for line in process.stderr if text in line])[0]
 
 
 def is_running(pid):

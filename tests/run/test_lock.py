@@ -51,8 +51,9 @@ class Site:
         for name in names:
             front, port = self.ports[name]
             self.runs[name] = dust_run(
-                self.box, "--db", self.path(name), "--bind", "127.0.0.1:%d" % port, "--advertise", "127.0.0.1:%d" % front,
-                "--join", everyone, "--bootstrap-expect", "3", "--lock", "app", *self.flags, "--",
+                self.box, "--db", self.path(name), "--bind", "127.0.0.1:%d" % port,
+                "--advertise", "127.0.0.1:%d" % front, "--join", everyone, "--bootstrap-expect", "3",
+                "--lock", "app", *self.flags, "--",
                 PYTHON, "-c", SERVER, self.path(name), *arguments, name=name)
         return self
 

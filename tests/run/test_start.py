@@ -8,12 +8,14 @@ import tool
 from cluster import PYTHON, address
 from programs import dust_run, said
 
-WAYS = pytest.mark.parametrize("way", [[], ["--lock", "app"], ["--builtin-sqlite"], ["--builtin-sqlite", "--lock", "app"]],
-                               ids=["system", "system-lock", "builtin", "builtin-lock"])
+WAYS = pytest.mark.parametrize(
+    "way", [[], ["--lock", "app"], ["--builtin-sqlite"], ["--builtin-sqlite", "--lock", "app"]],
+    ids=["system", "system-lock", "builtin", "builtin-lock"])
 INSTALLER = """
 import os, sqlite3, sys
 path = sys.argv[1]
-looks = {os.path.exists(path), os.access(path, os.R_OK), os.system("test -f %s || cat %s 2>/dev/null >&2" % (path, path)) == 0}
+looks = {os.path.exists(path), os.access(path, os.R_OK),
+         os.system("test -f %s || cat %s 2>/dev/null >&2" % (path, path)) == 0}
 db = sqlite3.connect(path, timeout=10)
 if looks == {False}:
     db.execute("CREATE TABLE users(name)")
@@ -39,7 +41,8 @@ def test_a_joining_member(box, way, has_data):
     first = box.member("first").create()
     if has_data:
         first.script("CREATE TABLE users(name); INSERT INTO users VALUES('one')")
-    assert install(box, "new/app.db", "--join", first.address, "--role", "standby", *way) == "%s %d\n" % (has_data, has_data)
+    output = install(box, "new/app.db", "--join", first.address, "--role", "standby", *way)
+    assert output == "%s %d\n" % (has_data, has_data)
 
 
 @pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])

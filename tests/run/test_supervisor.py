@@ -19,7 +19,8 @@ WRITER = """
 int main(int argc, char **argv)
 {
     sqlite3 *db;
-    return sqlite3_open(argv[1], &db) != 0 || sqlite3_exec(db, "CREATE TABLE t(x); INSERT INTO t VALUES(1)", 0, 0, 0) != 0;
+    return sqlite3_open(argv[1], &db) != 0 ||
+           sqlite3_exec(db, "CREATE TABLE t(x); INSERT INTO t VALUES(1)", 0, 0, 0) != 0;
 }
 """
 
@@ -54,8 +55,9 @@ def test_it_needs_no_privilege(own_sqlite):
         for name in tool.DUST, LIB, LIB.replace(".so", "-retry.so"), own_sqlite("-static"):
             shutil.copy(name, folder)
         shutil.chown(folder, "nobody")
-        subprocess.run(["./dust", "run", "--db", "app.db", "--bind", address(), "--lock", "app", "--", "./writer-static",
-                        "app.db"], cwd=folder, user="nobody", env=child_env(), check=True, timeout=60 * SLOW)
+        subprocess.run(["./dust", "run", "--db", "app.db", "--bind", address(), "--lock", "app", "--",
+                        "./writer-static", "app.db"],
+                       cwd=folder, user="nobody", env=child_env(), check=True, timeout=60 * SLOW)
         assert plain(folder + "/app.db", "SELECT x FROM t") == [(1,)]
 
 
@@ -130,7 +132,7 @@ def test_a_sandbox_without_the_feature_is_named_before_the_start(box):
 
 def test_with_an_archive(box, own_sqlite):
     url = "file://" + box.path("archive")
-    tool.run("run", "--db", "app.db", "--bind", address(), "--archive", url, "--lock", "app", "--", own_sqlite(), "app.db",
-             cwd=box.dir)
+    tool.run("run", "--db", "app.db", "--bind", address(), "--archive", url, "--lock", "app", "--", own_sqlite(),
+             "app.db", cwd=box.dir)
     tool.run("restore", url, box.path("restored.db"))
     assert plain(box.path("restored.db"), "SELECT x FROM t") == [(1,)]

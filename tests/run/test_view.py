@@ -51,7 +51,8 @@ def test_large_transactions_spills_savepoints_and_vacuum(box, member, mode):
     program = in_mode(box, member.path, mode)
     program.script("PRAGMA cache_size = 10; PRAGMA mmap_size = 100000000")
     program.script("BEGIN; %s; SAVEPOINT s; DELETE FROM t WHERE rowid %% 2; %s; ROLLBACK TO s; "
-                   "UPDATE t SET x = randomblob(900) WHERE rowid %% 7 = 0; COMMIT" % (ROWS % (9000, 2500), ROWS % (500, 99)))
+                   "UPDATE t SET x = randomblob(900) WHERE rowid %% 7 = 0; COMMIT"
+                   % (ROWS % (9000, 2500), ROWS % (500, 99)))
     assert program.sql(SUM) == member.sql(SUM) and member.one("SELECT count(*) FROM t") == 9000
     program.script("BEGIN; DELETE FROM t WHERE rowid > 5; %s; ROLLBACK" % (ROWS % (3000, 4000)))
     member.sql(ROWS % (9000, 2500))

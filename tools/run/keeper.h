@@ -43,7 +43,7 @@ struct keeper_shared {
     uint64_t magic;
     pid_t program;
     _Atomic pid_t keeper;
-    _Atomic uint32_t state; /* enum keeper_state; the keeper waits on it as a futex */
+    _Atomic uint32_t state;                   /* enum keeper_state; the keeper waits on it as a futex */
     _Atomic uint64_t named[KEEPER_NAMED_MAX]; /* hashes of the paths that watch.c has named on stderr */
     struct {
         char path[KEEPER_NAME_SIZE];

@@ -24,9 +24,8 @@ int preload_path_add(const char *library)
     char folder[PATH_MAX], path[PATH_MAX];
 
     if (!library_find(library, folder, path)) {
-        return complain(EXIT_FAILED,
-            "cannot find %s next to this program or next to %s. Build or install dust again", library,
-            path_of_libdust());
+        return complain(EXIT_FAILED, "cannot find %s next to this program or next to %s. Build or install dust again",
+            library, path_of_libdust());
     }
 
     /* The dynamic linker splits LD_PRELOAD at spaces and colons, and LD_LIBRARY_PATH at colons and semicolons. It skips

@@ -99,9 +99,10 @@ static void report(struct watched *w)
 
     if ((w->member_fd >= 0 || !is_member(w->path)) && atomic_exchange(&w->state, REPORTED) == WATCHED) {
         dprintf(STDERR_FILENO,
-            w->member_fd >= 0 ? "dust: %s is read-only: %s uses it without dust, probably with its own copy of SQLite. " ADVICE
-                              : "dust: %s is NOT replicated: %s writes to it without dust, probably with its own copy of "
-                                "SQLite. " ADVICE,
+            w->member_fd >= 0
+                ? "dust: %s is read-only: %s uses it without dust, probably with its own copy of SQLite. " ADVICE
+                : "dust: %s is NOT replicated: %s writes to it without dust, probably with its own copy of "
+                  "SQLite. " ADVICE,
             printable(w->path, shown), program_invocation_short_name);
     }
 }
@@ -288,7 +289,8 @@ static void locking(int fd)
         if (atomic_load(&w->state) == WATCHED && w->member_fd == fd) {
             struct stat now;
 
-            if (fstat(fd, &now) == 0 && now.st_ino == w->before.st_ino && dlsym(RTLD_DEFAULT, "sqlite3_dust_init") == NULL) {
+            if (fstat(fd, &now) == 0 && now.st_ino == w->before.st_ino &&
+                dlsym(RTLD_DEFAULT, "sqlite3_dust_init") == NULL) {
                 report(w);
             }
             atomic_store(&w->state, REPORTED);

@@ -32,7 +32,7 @@ class BuiltIn(Dust):
     def takes_leadership(self, worker: Worker) -> bool:
         with contextlib.suppress(Failed):  # an election may be under way
             worker.sql("SELECT dust_transfer(dust_id()) WHERE dust_role() = 'follower'")
-        return bool(self.leads(worker))
+        return self.leads(worker)
 
     def order(self) -> list[Worker]:
         return [self.program] if self.program else super().order()
@@ -86,8 +86,9 @@ def rates(opt: argparse.Namespace, folder: str) -> Report:
         idle = idle_percent([with_descendants(system.order()[0].p.pid) for system in (builtin, extension)],
                             IDLE_SAMPLES * opt.seconds)
     commits, own_commits, reads, plain_reads = (case.samples for case in cases.values())
-    report.text = (f"A lone writer commits {commits} times a second, which is {commits.rate / own_commits.rate:.2f} of its "
-                   f"rate with the extension. A point read takes {1e6 / reads.rate:.0f} µs, or "
+    report.text = (f"A lone writer commits {commits} times a second, which is "
+                   f"{commits.rate / own_commits.rate:.2f} of its rate with the extension. A point read takes "
+                   f"{1e6 / reads.rate:.0f} µs, or "
                    f"{plain_reads.rate / reads.rate:.1f} times as long as on a plain file. An idle leader uses "
                    f"{idle[0]:.1f}% of a core, and {idle[1]:.1f}% with the extension.")
     return report
@@ -106,6 +107,6 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
         system.settle()
         if set(found := system.on_each(CHECKSUM)) != set(program.sql(CHECKSUM)):
             raise Failed(f"{system.name}: the members' checksums {found} differ from the program's")
-    report.text += (f" To change {changed:,} MiB in one transaction and then read all {opt.megabytes:,} MiB, `dust run` "
-                    f"and the program need {peak:.0f} MB of memory together.")
+    report.text += (f" To change {changed:,} MiB in one transaction and then read all {opt.megabytes:,} MiB, "
+                    f"`dust run` and the program need {peak:.0f} MB of memory together.")
     return report

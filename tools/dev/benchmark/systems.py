@@ -193,8 +193,8 @@ class Dust(System):
         for relay in self.relays:
             relay.end()
 
-    def leads(self, worker):
-        return worker.one("SELECT dust_role()") == "leader"
+    def leads(self, worker: Worker) -> bool:
+        return worker.sql("SELECT dust_role()") == ["leader"]
 
     def settle(self) -> None:
         index = max(int(w.one("SELECT dust_index()")) for w in self.workers)  # a follower can be ahead of the leader

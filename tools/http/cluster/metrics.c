@@ -280,7 +280,8 @@ static void write_locks(FILE *f, const json_object *locks)
         const json_object *lock = json_object_array_get_idx(locks, i);
 
         if (i == 0) {
-            family(f, "dust_lock_held", "gauge", "1 if this member holds the named lock, and 0 if `holder` is another.");
+            family(
+                f, "dust_lock_held", "gauge", "1 if this member holds the named lock, and 0 if `holder` is another.");
         }
         fputs("dust_lock_held", f);
         label(f, '{', "name", field_text(lock, "name"));
