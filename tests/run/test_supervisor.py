@@ -108,6 +108,22 @@ def test_the_program_dies_with_dust(box, victim):
     wait_until("all have gone", lambda: not any(map(is_running, processes)))
 
 
+@pytest.mark.parametrize("way", [["--builtin-sqlite"], ["--lock", "app"]], ids=["builtin", "lock"])
+def test_a_server_behind_shells_gets_one_sigterm_and_time_to_stop(box, way):
+    server = """
+import signal, sys
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print("ready", file=sys.stderr)
+signal.sigwait([signal.SIGTERM])
+print("again" if signal.sigtimedwait([signal.SIGTERM], 2) else "stopped in its own time", file=sys.stderr)"""
+    run = dust_run(box, "--db", "app.db", "--bind", address(), *way, "--", "sh", "-c",
+                   """sh -c '"$0" -c "$1"; true' "$0" "$1"; true""", PYTHON, server)
+    said(run, "ready")
+    run.p.terminate()
+    assert run.p.wait(30 * SLOW) == -signal.SIGTERM
+    said(run, "stopped in its own time")
+
+
 def test_no_zombie_is_left(box):
     run = dust_run(box, *VIEW, "sh", "-c", "echo ready >&2; read line")
     said(run, "ready")

@@ -4,7 +4,7 @@ import os
 import pytest
 
 from cluster import LIB, SqlError, address, plain, wait_until
-from programs import said, signal_all, through_view
+from programs import dust_run, said, signal_all, through_view
 
 MODES = ["wal", "delete", "truncate", "persist", "memory", "off"]
 ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"
@@ -230,6 +230,37 @@ def test_the_program_gets_no_writable_descriptor(box, member):
     """, member.path)
     assert len(errors) == 4
     assert member.one("PRAGMA integrity_check") == "ok" and member.checkpoint()
+
+
+def test_the_file_can_be_neither_replaced_nor_moved(box, member):
+    program = through_view(box, member.path)
+    assert program.py("""
+        result = []
+        open("other", "w").close()
+        for paths in ("other", arg), (arg, "moved"), ("other", "another"):
+            try:
+                result.append(os.replace(*paths))
+            except OSError as e:
+                result.append(e.strerror)
+    """, member.path) == ["Operation not permitted"] * 2 + [None]
+    program.sql("INSERT INTO t VALUES(1)")
+    assert member.checkpoint()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.other_users
+@pytest.mark.parametrize("mode, reads, writes", [(0o600, False, False), (0o644, True, False), (0o660, True, True)])
+def test_a_process_that_drops_root_has_only_its_own_rights(box, member, mode, reads, writes):
+    member.checkpoint()
+    for folder in box.dir, os.path.dirname(member.path):
+        os.chmod(folder, 0o755)
+    os.chown(member.path, 0, 4242)
+    os.chmod(member.path, mode)
+    for statement, works in ("SELECT count(*) FROM t", reads), ("INSERT INTO t VALUES(1)", writes):
+        run = dust_run(box, "--builtin-sqlite", "--db", member.path, "--", "setpriv", "--reuid", "65534", "--regid",
+                       "65534", "--groups", "4242", "sqlite3", "-init", "/dev/null", member.path, statement)
+        assert (run.end() == 0) == works, run.stderr
+    assert member.one("SELECT count(*) FROM t") == writes
 
 
 def test_own_descriptors_in_the_ranges_and_a_low_limit(box, member):

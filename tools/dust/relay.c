@@ -19,6 +19,7 @@ static struct {
     sigset_t signals;
     pthread_mutex_t mutex; /* held while the program is being launched */
     bool is_running;
+    bool hangs_up; /* SIGHUP is likely to mean that a terminal has gone, and not to ask for a reload */
     atomic_bool is_opening, is_finishing;
     atomic_int stop_signal;
     int fatal_signal;
@@ -52,7 +53,7 @@ static void *take_signals(void *unused)
 
         pthread_mutex_lock(&relay.mutex);
         is_running = relay.is_running;
-        if (ends || (number == SIGHUP && !is_running && info.si_code == SI_KERNEL)) {
+        if (ends || (number == SIGHUP && !is_running && (info.si_code == SI_KERNEL || relay.hangs_up))) {
             ends = true;
             atomic_compare_exchange_strong(&relay.stop_signal, &none, number);
         }
@@ -80,6 +81,8 @@ bool relay_start(const struct guardian *guardian)
 
     relay.guardian = guardian;
     relay.is_opening = true;
+    relay.hangs_up = (isatty(STDIN_FILENO) || isatty(STDERR_FILENO)) && sigaction(SIGHUP, NULL, &inherited) == 0 &&
+                     inherited.sa_handler != SIG_IGN;
     sigfillset(&relay.signals);
     for (size_t i = 0; i < sizeof left_alone / sizeof left_alone[0]; i++) {
         sigdelset(&relay.signals, left_alone[i]);

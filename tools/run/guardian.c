@@ -20,7 +20,8 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
-#define LEFTOVER_GRACE_MS 1000U
+#define LEFTOVER_GRACE_MS 10000U
+#define TOLD_MAX 256U
 #define KILL_AGAIN_MS 10
 #define LOOK_MS 250 /* poll does not count the time in which the machine sleeps */
 
@@ -90,8 +91,28 @@ static pid_t parent_of(int proc, const char *name)
     return after_name != NULL && strlen(after_name) > strlen(") S ") ? (pid_t)strtol(after_name + 4, NULL, 10) : 0;
 }
 
-/* A child keeps its pid until it is reaped, so no other process is hit. Returns one of them, or 0. */
-static pid_t signal_children(int number, pid_t spared)
+struct pids {
+    unsigned n;
+    pid_t at[TOLD_MAX];
+};
+
+/* False: it was there already, or there is no room. */
+static bool add_pid(struct pids *set, pid_t pid)
+{
+    for (unsigned i = 0; i < set->n; i++) {
+        if (set->at[i] == pid) {
+            return false;
+        }
+    }
+    if (set->n < TOLD_MAX) {
+        set->at[set->n] = pid;
+    }
+    return set->n < TOLD_MAX && ++set->n != 0;
+}
+
+/* A child keeps its pid until it is reaped, so no other process is hit. Those in `told`, which may be NULL, are left out,
+ * and the others added. Returns one of them, or 0. */
+static pid_t signal_children(int number, pid_t spared, struct pids *told)
 {
     DIR *proc = opendir("/proc");
     const struct dirent *entry;
@@ -100,7 +121,8 @@ static pid_t signal_children(int number, pid_t spared)
     while (proc != NULL && (entry = readdir(proc)) != NULL) {
         pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
 
-        if (pid > 0 && pid != spared && parent_of(dirfd(proc), entry->d_name) == getpid() && kill(pid, number) == 0) {
+        if (pid > 0 && pid != spared && parent_of(dirfd(proc), entry->d_name) == getpid() &&
+            (told == NULL || add_pid(told, pid)) && kill(pid, number) == 0) {
             found = pid;
         }
     }
@@ -115,7 +137,8 @@ static void kill_descendants(pid_t spared)
 {
     pid_t child;
 
-    while ((child = signal_children(SIGKILL, spared)) != 0 && (waitpid(child, NULL, 0) == child || errno == EINTR)) {
+    while (
+        (child = signal_children(SIGKILL, spared, NULL)) != 0 && (waitpid(child, NULL, 0) == child || errno == EINTR)) {
     }
 }
 
@@ -131,6 +154,8 @@ struct watch {
     pid_t first; /* 0: it has exited */
     struct deadline deadline;
     uint64_t kill_ms; /* 0: not yet */
+    bool was_asked_to_stop, stops_leftovers;
+    struct pids told; /* the leftovers that have had their SIGTERM */
     struct program_end end;
 };
 
@@ -184,6 +209,8 @@ static void launch(struct watch *w, const struct message *m)
     w->first = child > 0 ? child : 0;
     w->deadline = m->deadline;
     w->kill_ms = 0;
+    w->was_asked_to_stop = w->stops_leftovers = false;
+    w->told.n = 0;
     w->end = (struct program_end){.status = W_EXITCODE(EXIT_FAILED, 0)};
 }
 
@@ -192,7 +219,7 @@ static void signal_program(const struct watch *w, int number)
     if (w->first != 0) {
         kill(w->first, number);
     } else {
-        signal_children(number, 0);
+        signal_children(number, 0, NULL);
     }
 }
 
@@ -229,10 +256,14 @@ static void reap(struct watch *w)
     if (child < 0) {
         w->is_running = false;
         send_message(w->socket, (struct message){.kind = ENDED, .end = w->end}, -1);
-    } else if (first_has_exited && w->deadline.stop_ms != 0) {
-        w->end.left_processes = true;
+        return;
+    }
+    if (first_has_exited && (w->deadline.stop_ms != 0 || w->was_asked_to_stop)) {
+        w->end.left_processes = w->stops_leftovers = true;
         kill_by(w, clock_boot_ms() + LEFTOVER_GRACE_MS);
-        signal_program(w, SIGTERM);
+    }
+    if (w->stops_leftovers) { /* a shell passes no signal on, and its children come here when it has gone */
+        signal_children(SIGTERM, 0, &w->told);
     }
 }
 
@@ -246,6 +277,7 @@ static void obey(struct watch *w, const struct message *m)
     } else if (w->is_running && m->signal == SIGKILL) {
         kill_by(w, 1);
     } else if (w->is_running) {
+        w->was_asked_to_stop = w->was_asked_to_stop || m->signal == SIGTERM;
         signal_program(w, m->signal);
     }
 }
@@ -274,7 +306,7 @@ static _Noreturn void guard(struct watch *w)
     sigemptyset(&signals);
     sigaddset(&signals, SIGCHLD);
     events[1].fd = fd_high(signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK));
-    prctl(PR_SET_NAME, "dust-guardian");
+    prctl(PR_SET_NAME, "run-guardian"); /* `pkill -9 dust` must leave it, to kill the program */
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     while (events[1].fd >= 0 && (poll(events, 2, time_to_wait(w)) >= 0 || errno == EINTR)) {
         if (events[0].revents != 0 && !receive_message(w->socket, &m, NULL)) {

@@ -5,7 +5,7 @@
  *
  *   idle ──guardian_launch──▶ running ──the last process has gone──▶ idle, with a report
  *   running ──the deadline passes──▶ lapsed: SIGTERM, then SIGKILL
- *   running, with a deadline ──the first process exits──▶ the others get SIGTERM, then SIGKILL
+ *   running, with a deadline or after SIGTERM ──the first process exits──▶ the others get SIGTERM, and SIGKILL 10 s later
  *
  * Invariants
  *   - A deadline that has passed is not extended.

@@ -14,6 +14,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/common/complain.h"
 #include "tools/common/unused.h"
 #include "vfs/util/patterns.h"
 
@@ -54,43 +55,80 @@ bool hide_applies(int dirfd, const char *path, const void *caller)
     return applies;
 }
 
-bool hide_applies_to_open(const char *path, int *flags, const void *caller)
+static void explain_refusal(void)
+{
+    dprintf(STDERR_FILENO, "dust: " ONLY_THROUGH_SQLITE "\n", "the new database");
+}
+
+/* A program may create the file, but a copy that it wrote into it would damage the member. */
+bool hide_applies_to_open(int dirfd, const char *path, int *flags, const void *caller)
 {
     int saved = errno;
-    bool applies = hide_applies(AT_FDCWD, path, caller);
+    bool applies = hide_applies(dirfd, path, caller);
 
     if (!applies || (*flags & O_CREAT) == 0) {
         return applies;
     }
     unused_unmark(hidden);
-    *flags &= ~(O_EXCL | O_TRUNC);
+    if ((*flags & O_NOFOLLOW) == 0 && (*flags & (O_EXCL | O_TRUNC)) != 0) {
+        explain_refusal();
+    }
+    *flags &= ~(O_EXCL | O_TRUNC | ((*flags & O_NOFOLLOW) == 0 ? O_ACCMODE : 0));
     errno = saved;
     return false;
 }
 
-/* The name, the result's type and its value on failure, the parameters, the arguments, and where a relative path starts.
+static bool applies_to_fopen(const char *path, const char **mode, const void *caller)
+{
+    int flags = (*mode)[0] == 'r' ? O_RDONLY : O_WRONLY | O_CREAT | ((*mode)[0] == 'w' ? O_TRUNC : 0), asked = flags;
+    bool applies = hide_applies_to_open(AT_FDCWD, path, &flags, caller);
+
+    *mode = flags != asked ? "re" : *mode;
+    return applies;
+}
+
+static bool applies_to_rename(int dirfd, const char *path, const void *caller)
+{
+    bool applies = hide_applies(dirfd, path, caller);
+
+    if (applies) {
+        explain_refusal();
+        errno = EPERM;
+    }
+    return applies;
+}
+
+#define CALLER __builtin_return_address(0)
+#define IN(dirfd) hide_applies(dirfd, path, CALLER)
+#define HERE IN(AT_FDCWD)
+#define STREAM applies_to_fopen(path, &mode, CALLER)
+#define ONTO(dirfd) applies_to_rename(dirfd, path, CALLER)
+
+/* The name, the result's type and its value on failure, the parameters, the arguments, and when the call fails.
  * The names with an x are those that programs call if they were built with glibc before 2.33. */
 /* clang-format off */
 #define INTERPOSED(X)                                                                                                  \
-    X(access, int, -1, (const char *path, int a), (path, a), AT_FDCWD)                                                 \
-    X(eaccess, int, -1, (const char *path, int a), (path, a), AT_FDCWD)                                                \
-    X(euidaccess, int, -1, (const char *path, int a), (path, a), AT_FDCWD)                                             \
-    X(faccessat, int, -1, (int dirfd, const char *path, int a, int b), (dirfd, path, a, b), dirfd)                     \
-    X(stat, int, -1, (const char *path, void *out), (path, out), AT_FDCWD)                                             \
-    X(stat64, int, -1, (const char *path, void *out), (path, out), AT_FDCWD)                                           \
-    X(lstat, int, -1, (const char *path, void *out), (path, out), AT_FDCWD)                                            \
-    X(lstat64, int, -1, (const char *path, void *out), (path, out), AT_FDCWD)                                          \
-    X(fstatat, int, -1, (int dirfd, const char *path, void *out, int a), (dirfd, path, out, a), dirfd)                 \
-    X(fstatat64, int, -1, (int dirfd, const char *path, void *out, int a), (dirfd, path, out, a), dirfd)               \
-    X(statx, int, -1, (int dirfd, const char *path, int a, unsigned b, void *out), (dirfd, path, a, b, out), dirfd)    \
-    X(__xstat, int, -1, (int a, const char *path, void *out), (a, path, out), AT_FDCWD)                                \
-    X(__xstat64, int, -1, (int a, const char *path, void *out), (a, path, out), AT_FDCWD)                              \
-    X(__lxstat, int, -1, (int a, const char *path, void *out), (a, path, out), AT_FDCWD)                               \
-    X(__lxstat64, int, -1, (int a, const char *path, void *out), (a, path, out), AT_FDCWD)                             \
-    X(fopen, FILE *, NULL, (const char *path, const char *mode), (path, mode), mode[0] == 'r' ? AT_FDCWD : NO_FILE)    \
-    X(fopen64, FILE *, NULL, (const char *path, const char *mode), (path, mode), mode[0] == 'r' ? AT_FDCWD : NO_FILE)
+    X(access, int, -1, (const char *path, int a), (path, a), HERE)                                                     \
+    X(eaccess, int, -1, (const char *path, int a), (path, a), HERE)                                                    \
+    X(euidaccess, int, -1, (const char *path, int a), (path, a), HERE)                                                 \
+    X(faccessat, int, -1, (int dirfd, const char *path, int a, int b), (dirfd, path, a, b), IN(dirfd))                 \
+    X(stat, int, -1, (const char *path, void *out), (path, out), HERE)                                                 \
+    X(stat64, int, -1, (const char *path, void *out), (path, out), HERE)                                               \
+    X(lstat, int, -1, (const char *path, void *out), (path, out), HERE)                                                \
+    X(lstat64, int, -1, (const char *path, void *out), (path, out), HERE)                                              \
+    X(fstatat, int, -1, (int dirfd, const char *path, void *out, int a), (dirfd, path, out, a), IN(dirfd))             \
+    X(fstatat64, int, -1, (int dirfd, const char *path, void *out, int a), (dirfd, path, out, a), IN(dirfd))           \
+    X(statx, int, -1, (int dirfd, const char *path, int a, unsigned b, void *out), (dirfd, path, a, b, out), IN(dirfd))\
+    X(__xstat, int, -1, (int a, const char *path, void *out), (a, path, out), HERE)                                    \
+    X(__xstat64, int, -1, (int a, const char *path, void *out), (a, path, out), HERE)                                  \
+    X(__lxstat, int, -1, (int a, const char *path, void *out), (a, path, out), HERE)                                   \
+    X(__lxstat64, int, -1, (int a, const char *path, void *out), (a, path, out), HERE)                                 \
+    X(fopen, FILE *, NULL, (const char *path, const char *mode), (path, mode), STREAM)                                 \
+    X(fopen64, FILE *, NULL, (const char *path, const char *mode), (path, mode), STREAM)                               \
+    X(rename, int, -1, (const char *a, const char *path), (a, path), ONTO(AT_FDCWD))                                   \
+    X(renameat, int, -1, (int a, const char *b, int dirfd, const char *path), (a, b, dirfd, path), ONTO(dirfd))        \
+    X(renameat2, int, -1, (int a, const char *b, int at, const char *path, int c), (a, b, at, path, c), ONTO(at))
 /* clang-format on */
-#define NO_FILE INT_MIN
 
 static void *resolve(void *_Atomic *next, const char *name)
 {
@@ -101,7 +139,7 @@ static void *resolve(void *_Atomic *next, const char *name)
 }
 
 /* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are types and lists */
-#define DEFINE(name, type, failure, parameters, arguments, start)                                                      \
+#define DEFINE(name, type, failure, parameters, arguments, fails)                                                      \
     static void *_Atomic next_##name;                                                                                  \
     EXPORT type hide_##name parameters __asm__(#name);                                                                 \
     type hide_##name parameters                                                                                        \
@@ -112,11 +150,36 @@ static void *resolve(void *_Atomic *next, const char *name)
             errno = ENOSYS;                                                                                            \
             return failure;                                                                                            \
         }                                                                                                              \
-        return (start) != NO_FILE && hide_applies(start, path, __builtin_return_address(0)) ? failure                  \
-                                                                                            : next arguments;          \
+        return (fails) ? failure : next arguments;                                                                     \
     }
 INTERPOSED(DEFINE)
 /* NOLINTEND(bugprone-macro-parentheses) */
+
+static void *_Atomic next_openat, *_Atomic next_openat64;
+
+/* watch.c has open(). The mode is passed on as the register that it came in. */
+static int open_at(void *next, int dirfd, const char *path, int flags, int mode, const void *caller)
+{
+    if (next == NULL) {
+        errno = ENOSYS;
+    }
+    return next == NULL || hide_applies_to_open(dirfd, path, &flags, caller)
+               ? -1
+               : ((int (*)(int, const char *, int, int))next)(dirfd, path, flags, mode);
+}
+
+EXPORT int hide_openat(int dirfd, const char *path, int flags, int mode) __asm__("openat");
+EXPORT int hide_openat64(int dirfd, const char *path, int flags, int mode) __asm__("openat64");
+
+int hide_openat(int dirfd, const char *path, int flags, int mode)
+{
+    return open_at(resolve(&next_openat, "openat"), dirfd, path, flags, mode, CALLER);
+}
+
+int hide_openat64(int dirfd, const char *path, int flags, int mode)
+{
+    return open_at(resolve(&next_openat64, "openat64"), dirfd, path, flags, mode, CALLER);
+}
 
 /* dlsym() is not safe in a signal handler. */
 __attribute__((constructor)) static void set_up(void)
@@ -126,6 +189,8 @@ __attribute__((constructor)) static void set_up(void)
 
 #define RESOLVE(name, ...) resolve(&next_##name, #name);
     INTERPOSED(RESOLVE)
+    RESOLVE(openat)
+    RESOLVE(openat64)
     dlerror();
     if (path != NULL && unused_is_marked(path)) {
         snprintf(hidden, sizeof hidden, "%s", path);

@@ -12,6 +12,6 @@
 bool hide_applies(int dirfd, const char *path, const void *caller);
 
 /* The same for an open. One that creates the hidden file goes on, without O_EXCL and O_TRUNC. */
-bool hide_applies_to_open(const char *path, int *flags, const void *caller);
+bool hide_applies_to_open(int dirfd, const char *path, int *flags, const void *caller);
 
 #endif

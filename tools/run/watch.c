@@ -246,7 +246,7 @@ static int open_and_watch(open_fn real, const char *path, int flags, va_list arg
 {
     bool has_mode = (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
     mode_t mode = has_mode ? va_arg(args, mode_t) : 0;
-    int fd = hide_applies_to_open(path, &flags, caller) ? -1 : real(path, flags, mode), saved = errno;
+    int fd = hide_applies_to_open(AT_FDCWD, path, &flags, caller) ? -1 : real(path, flags, mode), saved = errno;
 
     if (fd >= 0) {
         opened(path, flags, fd, caller);

@@ -101,7 +101,12 @@ static void trap_paths(struct compiler *c, bool is_hiding)
     trap_opens(c, SYS_open, 1, is_hiding);
     trap(c, SYS_creat, 0, 0, 0);
     trap(c, SYS_unlink, 0, 0, 0);
+    trap(c, SYS_rename, 0, 0, 0);
 #endif
+#ifdef SYS_renameat
+    trap(c, SYS_renameat, 0, 0, 0);
+#endif
+    trap(c, SYS_renameat2, 0, 0, 0);
     trap_opens(c, SYS_openat, 2, is_hiding);
     trap(c, SYS_unlinkat, 2, AT_REMOVEDIR, 0);
     for (size_t i = 0; is_hiding && i < sizeof looks / sizeof looks[0]; i++) {

@@ -1,7 +1,7 @@
 # `dust run --builtin-sqlite`. It is a part of the command, and loads libseccomp when it is used.
 seccomp_headers = dependency('libseccomp', version: '>=2.5').partial_dependency(compile_args: true, includes: true)
 view_sources = files(
-  'caller.c', 'file_calls.c', 'filter.c', 'path_calls.c', 'rollback_mode.c', 'server.c', 'shown.c', 'versions.c',
+  'caller.c', 'file_calls.c', 'filter.c', 'path_calls.c', 'rights.c', 'rollback_mode.c', 'server.c', 'shown.c', 'versions.c',
   'view.c', 'wal_index.c', 'wal_mode.c',
 )
 

@@ -8,6 +8,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
+#include "tools/view/rights.h"
 #include "vfs/util/patterns.h"
 
 #define SQLITE_FLAGS (O_NOFOLLOW | O_CLOEXEC)
@@ -61,6 +62,24 @@ static bool is_wanted(struct shown_list *list, const char *path)
     return is_member(path) || (list->settings.patterns != NULL && patterns_match(list->settings.patterns, path));
 }
 
+/* `dust run` may have more rights than a process of its program, which must not get them from the view. */
+static bool is_left_to_kernel(struct shown_list *list, const struct caller *c, const char *path)
+{
+    if (caller_has_dust(c)) {
+        return true;
+    }
+    if (caller_may_write(c, path)) {
+        return false;
+    }
+    if (shown_is_new_warning(list, "user")) {
+        complain(EXIT_OK,
+            "warning: process %d has changed to a user that may not write to %s. Start `dust run` as the user that "
+            "the program runs as",
+            c->thread, path);
+    }
+    return true;
+}
+
 /* ---- open ---- */
 
 static int64_t give(
@@ -99,7 +118,7 @@ static int64_t open_for_sqlite(struct shown_list *list, const struct caller *c, 
     if (file != VIEW_DATABASE && s == NULL && file != VIEW_INDEX && (flags & O_CREAT) != 0 && !is_wanted(list, path)) {
         name_other_database(list, path);
     }
-    if ((s == NULL && (file != VIEW_DATABASE || !is_wanted(list, path))) || caller_has_dust(c)) {
+    if ((s == NULL && (file != VIEW_DATABASE || !is_wanted(list, path))) || is_left_to_kernel(list, c, path)) {
         return ANSWER_PASS;
     }
     if (file == VIEW_DATABASE && (flags & O_CREAT) == 0 && (access(path, F_OK) != 0 || unused_is_marked(path))) {
@@ -121,7 +140,7 @@ static int64_t open_for_others(struct shown_list *list, const struct caller *c, 
     bool is_hidden = unused_is_marked(path);
     int fd;
 
-    if (!is_member(path) || caller_has_dust(c)) {
+    if (!is_member(path) || is_left_to_kernel(list, c, path)) {
         return ANSWER_PASS;
     }
     if (is_hidden && (flags & O_CREAT) == 0) {
@@ -131,8 +150,10 @@ static int64_t open_for_others(struct shown_list *list, const struct caller *c, 
     if ((flags & O_ACCMODE) == O_RDONLY || (!is_hidden && (flags & O_EXCL) != 0)) {
         return ANSWER_PASS;
     }
+    if ((flags & (O_TRUNC | O_EXCL)) != 0) {
+        complain(EXIT_OK, ONLY_THROUGH_SQLITE, path);
+    }
     if (!is_hidden && (flags & O_TRUNC) != 0) {
-        complain(EXIT_OK, "%s: the program may not overwrite a member's file. Use SQL, or `dust restore`", path);
         return -EPERM;
     }
     if ((flags & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC) && !is_hidden && shown_is_new_warning(list, path)) {
@@ -169,11 +190,30 @@ int64_t path_call_unlink(struct shown_list *list, const struct caller *c, int di
     struct shown *s;
 
     if (file == VIEW_DATABASE || !has_known_name(list, text) || !caller_resolve(c, dirfd, text) || !is_member(text) ||
-        caller_has_dust(c)) {
+        is_left_to_kernel(list, c, text)) {
         return ANSWER_PASS;
     }
     s = shown_at(list, text);
     return s != NULL && s->view != NULL ? -view_remove(s->view, file) : 0;
+}
+
+static bool refuses_to_move(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
+{
+    char text[PATH_MAX];
+    bool refuses = read_path(list, c, path, text) && has_known_name(list, text) && caller_resolve(c, dirfd, text) &&
+                   is_member(text) && !caller_has_dust(c);
+
+    if (refuses) {
+        complain(EXIT_OK, ONLY_THROUGH_SQLITE, text);
+    }
+    return refuses;
+}
+
+/* The member would go offline. With --lock, the next copy of the program would then do the same to the next member. */
+int64_t path_call_rename(
+    struct shown_list *list, const struct caller *c, int from_dirfd, uint64_t from, int to_dirfd, uint64_t to)
+{
+    return refuses_to_move(list, c, to_dirfd, to) || refuses_to_move(list, c, from_dirfd, from) ? -EPERM : ANSWER_PASS;
 }
 
 int64_t path_call_look(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)

@@ -1,8 +1,9 @@
-/* path_calls - answers the program's calls that name a file: open, unlink, and those that ask whether it exists.
+/* path_calls - answers the program's calls that name a file: open, unlink, rename, and those that ask whether
+ * it exists.
  *
  * SQLite's opens are told from others by their flags, which include O_NOFOLLOW since its version 3.31. They get the
  * view's private files. Any other open of a member's file gets a descriptor for reading only. A process that has loaded
- * dust itself is left alone. Any thread. */
+ * dust itself is left to the kernel, and so is one that may not write to the member's file. Any thread. */
 #ifndef DUST_TOOLS_VIEW_PATH_CALLS_H
 #define DUST_TOOLS_VIEW_PATH_CALLS_H
 
@@ -12,6 +13,8 @@
 /* Each returns an answer. `dirfd` and `path` are as for openat. */
 int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags);
 int64_t path_call_unlink(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path);
+int64_t path_call_rename(
+    struct shown_list *list, const struct caller *c, int from_dirfd, uint64_t from, int to_dirfd, uint64_t to);
 int64_t path_call_look(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path);
 
 #endif

@@ -52,6 +52,9 @@ static bool never_waits(int command)
     X(access, int, -1, (const char *path, int a), (path, a), true)                                                     \
     X(unlink, int, -1, (const char *path), (path), true)                                                               \
     X(unlinkat, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), true)                                 \
+    X(rename, int, -1, (const char *a, const char *b), (a, b), true)                                                   \
+    X(renameat, int, -1, (int a, const char *b, int c, const char *d), (a, b, c, d), true)                             \
+    X(renameat2, int, -1, (int a, const char *b, int c, const char *d, int e), (a, b, c, d, e), true)                  \
     X(open, int, -1, (const char *path, int a, int b), (path, a, b), opens_at_once(AT_FDCWD, path))                    \
     X(open64, int, -1, (const char *path, int a, int b), (path, a, b), opens_at_once(AT_FDCWD, path))                  \
     X(openat, int, -1, (int dirfd, const char *path, int a, int b), (dirfd, path, a, b), opens_at_once(dirfd, path))   \

@@ -49,6 +49,8 @@ static int64_t serve(struct shown_list *list, const struct caller *c)
         return path_call_open(list, c, AT_FDCWD, c->args[0], O_CREAT | O_WRONLY | O_TRUNC);
     case SYS_unlink:
         return path_call_unlink(list, c, AT_FDCWD, c->args[0]);
+    case SYS_rename:
+        return path_call_rename(list, c, AT_FDCWD, c->args[0], AT_FDCWD, c->args[1]);
     case SYS_stat:
     case SYS_lstat:
     case SYS_access:
@@ -58,6 +60,11 @@ static int64_t serve(struct shown_list *list, const struct caller *c)
         return path_call_open(list, c, (int)c->args[0], c->args[1], (int)c->args[2]);
     case SYS_unlinkat:
         return path_call_unlink(list, c, (int)c->args[0], c->args[1]);
+#ifdef SYS_renameat
+    case SYS_renameat:
+#endif
+    case SYS_renameat2:
+        return path_call_rename(list, c, (int)c->args[0], c->args[1], (int)c->args[2], c->args[3]);
 #ifdef SYS_faccessat2
     case SYS_faccessat2:
 #endif
