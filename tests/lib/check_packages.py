@@ -13,6 +13,7 @@ BY_SUITE = {
     "guest": ["libsqlite3-mod-spatialite"],
     "packages": ["debootstrap", "lintian", "man-db"],
     "clients": ["libdbd-sqlite3-perl"],
+    "faults": ["python3-dev"],
 }
 
 # For the tests of the suite "clients" that are not in the smoke list.
@@ -30,6 +31,9 @@ BROWSER = ["chromium", "chromium-driver", "python3-selenium"]
 # Only on a machine without Node.js, because these packages conflict with other builds of it.
 NODE = ["nodejs", "npm", "libnode-dev"]
 
+# The suites that use the old and the current SQLite, outside the short tier.
+STATIC_SQLITE = {"sql", "faults", "run"}
+
 # Commands that install more programs, for the tests of a suite that are not in the smoke list.
 FETCHED = {
     "http": ["tools/dev/fetch-promtool"],
@@ -41,6 +45,10 @@ FETCHED = {
 
 def _suites(plan: Plan) -> list[str]:
     return sorted({suite for suites in plan.builds.values() for suite in suites})
+
+
+def _needs_static_sqlite(plan: Plan) -> bool:
+    return not plan.short and not STATIC_SQLITE.isdisjoint(_suites(plan))
 
 
 def needed(plan: Plan) -> list[str]:
@@ -56,7 +64,10 @@ def needed(plan: Plan) -> list[str]:
         packages += BROWSER
     if "packages" in suites:
         packages += LANGUAGE_PACKAGES
-    if "packages" in suites or ("clients" in suites and plan.runs_whole("normal", "clients")):
+    static_sqlite = _needs_static_sqlite(plan)
+    if static_sqlite:
+        packages += ["python3-dev"]
+    if static_sqlite or "packages" in suites or ("clients" in suites and plan.runs_whole("normal", "clients")):
         if not (shutil.which("node") and shutil.which("npm")):
             packages += NODE
     return packages
@@ -64,6 +75,8 @@ def needed(plan: Plan) -> list[str]:
 
 def fetch(plan: Plan) -> None:
     """If a program cannot be fetched, its tests are skipped, and check_skips.py decides whether that is a failure."""
+    if _needs_static_sqlite(plan):  # its tests fail without it
+        subprocess.run(["tools/dev/fetch-sqlite", "old", "current"], cwd=ROOT, stdin=subprocess.DEVNULL)
     for suite in _suites(plan):
         if suite in FETCHED and not plan.short:
             subprocess.run(FETCHED[suite], cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)

@@ -192,8 +192,8 @@ class Process:
 class Worker(Process):
     """A Python program that runs commands (worker.py)."""
 
-    def __init__(self, box, name="w", load=True, env=None, prefix=()):
-        super().__init__(box, [*prefix, PYTHON, os.path.join(ROOT, "tests", "lib", "worker.py")], env, name)
+    def __init__(self, box, name="w", load=True, env=None, prefix=(), python=PYTHON):
+        super().__init__(box, [*prefix, python, os.path.join(ROOT, "tests", "lib", "worker.py")], env, name)
         self._lock = threading.Lock()
         self._next = 0
         self._waiting = {}
