@@ -50,6 +50,12 @@ static void *follow(void *arg)
 void view_catch_up(struct view *v, pid_t thread)
 {
     pthread_mutex_lock(&v->mutex);
+    /* Another process is closing its connection. It is refused the lock, and says so at once unless it has died. */
+    while (v->is_wal && clock_ms() < v->frozen_until_ms && !member_api->is_newest(v->shown)) {
+        pthread_mutex_unlock(&v->mutex);
+        poll(NULL, 0, 1);
+        pthread_mutex_lock(&v->mutex);
+    }
     if (v->catching_up == thread) {
         v->catching_up = 0;
     } else if (v->is_wal && !member_api->is_newest(v->shown) && wal_mode_catch_up(v)) {
