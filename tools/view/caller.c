@@ -138,6 +138,24 @@ bool caller_offset(const struct caller *c, int fd, uint64_t *out)
     return strncmp(text, "pos:", 4) == 0;
 }
 
+bool caller_has_lock(const struct caller *c, int fd)
+{
+    char text[PROC_PATH_SIZE];
+    bool has_lock = false;
+    FILE *info;
+
+    snprintf(text, sizeof text, "/proc/%d/fdinfo/%d", c->thread, fd);
+    info = fopen(text, "re");
+    if (info == NULL) {
+        return false;
+    }
+    while (!has_lock && fgets(text, sizeof text, info) != NULL) {
+        has_lock = strncmp(text, "lock:", 5) == 0;
+    }
+    fclose(info);
+    return has_lock;
+}
+
 static int64_t add_descriptor(const struct caller *c, int own, int fd, bool closes_on_exec)
 {
     struct seccomp_notif_addfd add = {.id = c->id,

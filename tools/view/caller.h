@@ -39,6 +39,9 @@ bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX]);
 bool caller_stat(const struct caller *c, int fd, struct stat *out);
 bool caller_offset(const struct caller *c, int fd, uint64_t *out);
 
+/* Has the caller locked any part of the file through this descriptor? */
+bool caller_has_lock(const struct caller *c, int fd);
+
 /* Gives the caller a copy of `own`, as the highest free one of `count` descriptors from `first` on, or as its lowest free
  * one if `count` is 0. Returns an answer. One thread at a time. */
 int64_t caller_give(const struct caller *c, int own, int first, int count, bool closes_on_exec);

@@ -28,7 +28,7 @@ static bool identify(struct shown_list *list, const struct caller *c, int fd, st
 /* Readers make two of these calls for each transaction, so theirs pass without a look at the descriptor. */
 static bool is_readers_lock(struct shown_list *list, const struct caller *c, const struct flock *lock)
 {
-    if (filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_INDEX ||
+    if (filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_INDEX || lock->l_start == WAL_LOCK_IN_USE ||
         lock->l_start < (lock->l_type == F_WRLCK ? WAL_LOCK_READ_1 : WAL_LOCK_READ_0)) {
         return false;
     }
@@ -50,6 +50,13 @@ static int64_t on_fcntl(struct shown_list *list, const struct caller *c)
         !caller_read(c, c->args[2], &lock, sizeof lock) || is_readers_lock(list, c, &lock) ||
         !identify(list, c, (int)c->args[0], &t)) {
         return ANSWER_PASS;
+    }
+    /* A recent SQLite leaves WAL mode only if nobody else uses the index, and the view always does. One that is opening
+     * the index asks the same, but has no lock yet. Other connections are kept out by the lock on the database. */
+    if (command == F_GETLK && t.file == VIEW_INDEX && lock.l_start == WAL_LOCK_IN_USE &&
+        caller_has_lock(c, (int)c->args[0])) {
+        lock.l_type = F_UNLCK;
+        return caller_write(c, c->args[2], &lock, sizeof lock) ? 0 : -EFAULT;
     }
     if (command == F_GETLK) { /* with RESERVED held, SQLite does not take a checkpoint's journal for a hot one */
         lock.l_type = F_WRLCK;
