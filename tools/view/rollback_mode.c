@@ -74,9 +74,10 @@ void rollback_mode_abandon(struct view *v)
     view_end(v, false);
 }
 
+/* One that has written has had its lock, however new the grant is. */
 static void end_if_writer_is_gone(struct view *v)
 {
-    if (view_grant_is_old(v) && !is_reserved(v)) {
+    if ((view_grant_is_old(v) || (v->state == VIEW_WRITING && v->txn.has_written)) && !is_reserved(v)) {
         rollback_mode_abandon(v);
     }
 }
@@ -147,7 +148,10 @@ int rollback_mode_lock(struct view *v, const struct flock *lock)
 {
     if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_PENDING) {
         rollback_mode_tick(v);
+    } else if (lock->l_type == F_RDLCK && v->state == VIEW_COMMITTING) {
+        return EAGAIN; /* the base is about to move, even if the writer has died */
     } else if (lock->l_type == F_RDLCK) {
+        end_if_writer_is_gone(v);
         return rollback_mode_finish(v);
     } else if (lock->l_type == F_UNLCK && lock->l_len == 0 && awaits_any_call(v)) {
         rollback_mode_finish(v);
