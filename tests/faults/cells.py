@@ -15,7 +15,9 @@ RETURNING rows are provisional, and so are the reads in a write transaction with
 """
 import collections
 import json
+import sqlite3
 
+HAS_RETURNING = sqlite3.sqlite_version_info >= (3, 35)
 CELLS = 8
 COPY, USER_VERSION, VIEW = CELLS, CELLS + 1, CELLS + 2
 SLOTS = CELLS + 3
@@ -77,6 +79,7 @@ class Statements:
 
     def add(self, k, returning=False):
         value = self.random.randrange(1, 1 << 30)
+        returning = returning and HAS_RETURNING
         self.will_write("add", k, value)
         sql = "UPDATE cell SET v = v + ? WHERE k = ?" + (" RETURNING v" if returning else "")
         for v, in self.conn.execute(sql, (value, k)):

@@ -89,6 +89,9 @@ class Connection(sqlite3.Connection):
 class Client(threading.Thread):
     """One thread: a connection for writing, and one for each level of reading as needed."""
 
+    classify = staticmethod(classify)
+    levels = ["stale", "local", "local", "fresh", "linearizable", "linearizable"]
+
     def __init__(self, path, history, name, seed, mix, busy):
         super().__init__(daemon=True)
         self.path, self.history, self.name_, self.busy = path, history, name, busy
@@ -168,7 +171,7 @@ class Client(threading.Thread):
             self.rollback(c)
             self.history.end(op, "fail", {})
         except sqlite3.Error as e:
-            outcome, name = classify(e)
+            outcome, name = self.classify(e)
             result = {"error": name, "text": str(e)}
             if outcome == "unknown":
                 result["id"] = self.unknown_id(c)
@@ -218,7 +221,7 @@ class Client(threading.Thread):
 
     def place(self, c, op, effect):
         sql = "INSERT INTO hist(op, effect) VALUES(?, ?)"
-        if self.random.random() < 0.3:
+        if self.random.random() < 0.3 and cells.HAS_RETURNING:
             n = c.execute(sql + " RETURNING n", (op, json.dumps(effect))).fetchone()[0]
         else:
             n = c.execute(sql, (op, json.dumps(effect))).lastrowid
@@ -279,12 +282,15 @@ class Client(threading.Thread):
 
         self.do({"op": "list"}, body)
 
+    def increment(self, c, counter):
+        return c.execute("UPDATE counter SET v = v + 1 WHERE id = %d RETURNING v" % counter).fetchone()[0]
+
     def op_counter(self):
         def body(c, op):
             provisional = self.begin(c)
             n, last = self.last(c)
             self.history.seen(op, {"n": n, "last": last, "provisional": provisional})
-            v = c.execute("UPDATE counter SET v = v + 1 WHERE id = 1 RETURNING v").fetchone()[0]
+            v = self.increment(c, 1)
             n = self.place(c, op, ["count", v])
             c.execute("COMMIT")
             return {"n": n, "v": v}
@@ -331,7 +337,7 @@ class Client(threading.Thread):
 
     def op_read(self):
         """A snapshot of everything, at some level."""
-        level = self.random.choice(["stale", "local", "local", "fresh", "linearizable", "linearizable"])
+        level = self.random.choice(self.levels)
         key = int(time.monotonic() / 30) * KEYS + self.random.randrange(KEYS)
 
         def body(c, op):
@@ -359,7 +365,7 @@ class Client(threading.Thread):
     def op_bump(self):
         """The counter with a single statement: its row is handed out only if it is true."""
         def body(c, op):
-            return {"v": c.execute("UPDATE counter SET v = v + 1 WHERE id = 2 RETURNING v").fetchone()[0]}
+            return {"v": self.increment(c, 2)}
 
         self.do({"op": "bump"}, body)
 

@@ -33,6 +33,8 @@ import cluster  # noqa: E402
 import client  # noqa: E402
 import history  # noqa: E402
 import power  # noqa: E402
+import static_sqlite  # noqa: E402
+import view_process  # noqa: E402
 from cluster import SLOW, SqlError, Dead, Late, wait_until  # noqa: E402
 
 TOOLS = os.environ.get("DUST_FAULTS", os.path.join(os.path.dirname(cluster.LIB), "tests"))
@@ -84,6 +86,7 @@ class Member(cluster.Worker):
         self.is_member = False
         self.moved = False
         self.client_process = None
+        self.view = view_process.View(self)
         os.makedirs(self.dir)
         self.control_path = os.path.join(run.box.dir, name + ".control")
         with open(self.control_path, "wb") as f:
@@ -137,6 +140,7 @@ class Member(cluster.Worker):
 
     def kill_client_process(self):
         """This comes before every end of the host process. Otherwise the client process would take over."""
+        self.view.kill()
         process, self.client_process = self.client_process, None
         if process is not None:
             if not process.alive():
@@ -180,6 +184,7 @@ class Member(cluster.Worker):
             self.client_process = cluster.Worker(self.box_, self.name + "-client", load=False, env=self.environment())
             self.load(self.client_process)
             start(self.client_process, "c", self.run.threads // 2)
+        self.view.start()
 
     def halt_work(self, timeout=150.0):
         return self.py("import client; result = client.stop()", timeout=timeout)
@@ -257,6 +262,9 @@ class Run:
         self.random = random.Random("faults/%d" % args.seed)
         self.pause = args.pause
         self.quiet = args.quiet
+        self.ages = args.sqlite.split(",")
+        for age in self.ages:
+            static_sqlite.python(age)  # it may have to be built
         self.box = cluster.Box("faults")
         self.keyed = args.key == "yes" or (args.key is None and self.seed >> 1 & 1 == 1)
         self.net = Network(self.seed, self.box.make_key() if self.keyed else None)
@@ -383,6 +391,8 @@ class Run:
                     self.say("   %s is back, late" % m.name)
                 except (SqlError, Dead, Late) as e:
                     self.say("   %s cannot come back: %s" % (m.name, str(e).split("\n")[0][:150]))
+            elif m.up() and m.is_member and m.view.process is None:
+                m.view.start()
 
     # ---- the end ----
 
@@ -411,6 +421,7 @@ class Run:
         ops = 0
         stops = [(p, p.start("py", conn="main", code="import client; result = client.stop()"))
                  for m in self.members for p in m.processes()]
+        stops += [(m.view.process, m.view.stop()) for m in self.members if m.view.process]
         for m, f in stops:
             done = m.get(f, 180)
             ops += done["ops"]
@@ -483,10 +494,12 @@ class Run:
         }
 
     def check(self, final):
-        paths = [os.path.join(self.box.dir, "history-" + m.name + suffix) for m in self.members for suffix in ("", "-client")]
+        paths = [os.path.join(self.box.dir, "history-" + m.name + suffix) for m in self.members
+                 for suffix in ("", "-client", "-view")]
         ops = history.load([p for p in paths if os.path.exists(p)])
         c = history.Checker(ops, final, client.ACCOUNTS, client.START)
-        self.violations += c.check()
+        self.violations += c.check() + view_process.unexpected_errors(ops.values())
+        c.notes["view"] = view_process.count(ops.values(), self.ages)
         outcomes = {}
         for op in ops.values():
             outcomes[op.outcome] = outcomes.get(op.outcome, 0) + 1
@@ -815,15 +828,20 @@ def lose_disk(run):
 
 
 def takeover(run):
-    """Only the host process is killed, and the client process takes over."""
+    """Only the host process is killed, and the client process or `dust run` takes over."""
     m = run.pick()
     if m is None or m.client_process is None:
         return
-    m.client_process.freeze()  # it must not append to the undo log before that is mended
+    heirs = [p for p in (m.client_process, m.view.process) if p is not None]
+    for p in heirs:
+        p.freeze()  # it must not append to the undo log before that is mended
     cluster.Worker.kill9(m)
     power.mend(m.undo)
-    m.client_process.thaw()
+    for p in run.random.sample(heirs, len(heirs)):
+        p.thaw()
     yield m.name
+    for p in heirs:
+        p.freeze()  # or the second one would take over when the first is killed
     m.kill9()
     m.come_back()
     yield m.name + " is back"
@@ -844,7 +862,7 @@ def abort_version(run):
         return others[0].ask("SELECT max(n) FROM hist", 3) or 0
 
     def tell(members, code):
-        for p in [p for x in members for p in x.processes()]:
+        for p in [p for x in members for p in x.processes() + [x.view.process] if p is not None]:
             p.py("import client; client." + code)
 
     try:
@@ -866,7 +884,7 @@ def abort_version(run):
 
 FAULTS = [kill, kill_majority, kill_all, power_lost, power_lost_everywhere, freeze, partition, partition_one_way, bridge,
           bad_links, reset, transfer, checkpoint, long_reader, disk_full, disk_full_everywhere, disk_errors, clock_jump,
-          replace, move, move_all, lose_disk, takeover, abort_version]
+          replace, move, move_all, lose_disk, takeover, abort_version, view_process.signal_storm, view_process.kill_view]
 ALONE = [replace, lose_disk, takeover, abort_version]  # never combined with another fault
 BY_NAME_ONLY = []
 
@@ -880,6 +898,7 @@ def main():
     p.add_argument("--pause", type=float, default=0.025, help="of each client between operations, seconds at most")
     p.add_argument("--faults", default="", help="comma list of " + " ".join(f.__name__ for f in FAULTS))
     p.add_argument("--key", choices=["yes", "no"], help="whether the cluster has a key; else the seed says")
+    p.add_argument("--sqlite", default=",".join(static_sqlite.AGES), help="under the view: comma list of old current debian")
     p.add_argument("--keep", default=None, help="move the folder there")
     p.add_argument("--quiet", action="store_true")
     args = p.parse_args()

@@ -4,7 +4,8 @@
     long.py [--minutes M] [--seconds S] [--seed N]
 
 Prints a line for each run, and at the end the sums: seconds of faults, operations, faults of each kind, violations. The
-exit status is 0 if there were none and every kind of read occurred; the folder of a run that found something stays, and is named.
+exit status is 0 if there were none and every kind of read occurred, and both SQLites committed through the view; the folder of
+a run that found something stays, and is named.
 """
 import argparse
 import collections
@@ -37,6 +38,7 @@ def main():
     args = p.parse_args()
     seed, done, violations = args.seed, 0, 0
     sums, reads = collections.Counter(), collections.Counter()
+    view = collections.defaultdict(collections.Counter)
     kinds, outcomes, network = collections.Counter(), collections.Counter(), collections.Counter()
     while done < args.minutes * 60:
         members = 3 if (seed - args.seed) % 2 == 0 else 5
@@ -51,6 +53,8 @@ def main():
         outcomes.update(result.get("outcomes", {}))
         network.update(result.get("network", {}))
         reads.update(result.get("notes", {}).get("reads", {}))
+        for sqlite, counts in result.get("notes", {}).get("view", {}).items():
+            view[sqlite].update(counts)
         done += args.seconds
         seed += 1
     print("faults: " + ", ".join("%s %d" % i for i in sorted(kinds.items())))
@@ -60,9 +64,14 @@ def main():
     missing = [kind for kind, n in reads.items() if n == 0]
     if missing:
         print("these kinds of read never occurred: " + "; ".join(missing))
+    for sqlite, counts in view.items():
+        print("through the view on the %s SQLite: %s" % (sqlite, ", ".join("%s %d" % i for i in counts.items())))
+    idle = [sqlite for sqlite, counts in view.items() if counts["commits"] == 0]
+    if idle:
+        print("nothing was committed through the view on this SQLite: " + " or ".join(idle))
     print("%d runs, %d minutes of faults, %d operations, %d faults, %d violations" % (
         seed - args.seed, done / 60, sums["operations"], sums["faults"], violations))
-    return 1 if violations or missing else 0
+    return 1 if violations or missing or idle else 0
 
 
 if __name__ == "__main__":

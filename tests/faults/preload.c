@@ -71,6 +71,8 @@ static bool flushing[FDS]; /* O_DSYNC or O_SYNC */
 static size_t dir_len;
 static int undo_fd = -1;
 static unsigned stash;
+/* Stands for a file without a name. None outlives its process, and processes other than the host write them too. */
+static const char nameless[] = "/nameless";
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
@@ -135,7 +137,7 @@ static void note(enum kind kind, const char *path, const char *other, uint64_t o
     struct iovec v[6] = {{head, sizeof head}, {&offset, 8}, {&size, 8}, {&len, 4}, {(void *)path, head[2]},
         {(void *)other, head[3]}};
 
-    if (undo_fd < 0) {
+    if (undo_fd < 0 || strcmp(path, nameless) == 0) {
         return;
     }
     pthread_mutex_lock(&mutex); /* the two parts of a record together */
@@ -251,7 +253,8 @@ static int opened(int fd, const char *path, int flags, bool existed)
         __atomic_store_n(&paths[fd], NULL, __ATOMIC_RELEASE); /* closed in a way that we have not seen */
     } else if (fd >= 0 && fd < FDS) {
         flushing[fd] = (flags & O_DSYNC) != 0;
-        char *old = __atomic_exchange_n(&paths[fd], strdup(path), __ATOMIC_ACQ_REL);
+        char *name = strdup((flags & O_TMPFILE) == O_TMPFILE ? nameless : path);
+        char *old = __atomic_exchange_n(&paths[fd], name, __ATOMIC_ACQ_REL);
 
         (void)old; /* another thread may be looking at it: it is lost, and small */
         if ((flags & O_CREAT) != 0 && !existed) {

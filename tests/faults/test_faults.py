@@ -1,4 +1,5 @@
 """A short run of the fault harness: all faults mixed, three members and five. By hand: faults.py."""
+import json
 import os
 import random
 import subprocess
@@ -16,9 +17,12 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 def test_mixed(members):
     seed = int(os.environ.get("FAULTS_SEED", random.SystemRandom().randrange(1 << 30)))
     seconds = scaled(60, 60) if members == 3 else scaled(30, 20)
+    sqlite = "old,current" if members == 3 else "debian"  # the short tier runs five members, and fetches nothing
     p = subprocess.run([sys.executable, "-B", os.path.join(HERE, "faults.py"), "--seed", str(seed), "--seconds", str(seconds),
-                        "--members", str(members), "--pause", str(0.02 * SLOW)],
+                        "--members", str(members), "--pause", str(0.02 * SLOW), "--sqlite", sqlite],
                        capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=500)
     print(p.stdout[-12000:])
     print(p.stderr[-4000:])
     assert p.returncode == 0, p.stdout.splitlines()[-1:]
+    view = json.loads(p.stdout.splitlines()[-2])["notes"]["view"]
+    assert all(counts["operations"] > 0 for counts in view.values()), view
