@@ -28,7 +28,7 @@ SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "guest", "docs", "tools"
 # It leaves out the slowest parts of them: build, suite, and program or file.
 TOO_SLOW_FOR_SHORT = {
     ("normal", "unit", "checkpoint"), ("asan", "unit", "checkpoint"),
-    ("normal", "sql", "life"), ("normal", "sql", "model"),
+    ("normal", "sql", "life"), ("normal", "sql", "model"), ("normal", "sql", "through_view"),
     ("normal", "guest", "closed_files"), ("normal", "guest", "trust"),
     ("normal", "tools", "lint"),
 }

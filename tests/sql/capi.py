@@ -295,7 +295,7 @@ class Api:
 
 
 def main():
-    api = Api(sys.argv[1])
+    api = Api(*sys.argv[1:])
     for line in sys.stdin:
         print(json.dumps(api.do(json.loads(line))), flush=True)
 

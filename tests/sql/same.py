@@ -2,10 +2,12 @@
 """The same random calls on a member and on plain SQLite in WAL mode, step by step: the same answers.
 
     tests/sql/same.py [--first N] [--seeds N] [--steps N] [--processes 1|2|3] [--restarts N] [--members] [-v]
+                      [--view old|current]
 
 Several connections take turns, in the state that SQL and chance bring them into: statements half read, savepoints, blobs and
 backups under way. With several processes on the member, those end now and then (--restarts: so many in a hundred steps), by
-themselves or not, and what the others are doing goes on. With --members, each has a member of its own.
+themselves or not, and what the others are doing goes on. With --members, each has a member of its own. With --view,
+each has that SQLite linked in and runs under `dust run --builtin-sqlite`, and the plain side has the same SQLite.
 
 What is not the same, and said to be so in docs/sqlite-differences.md, is told in verdict()."""
 import argparse
@@ -22,6 +24,7 @@ sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "lib")]
 
 import capi  # noqa: E402
 import cluster  # noqa: E402
+import static_sqlite  # noqa: E402
 
 SCHEMA = """
     CREATE TABLE a(id INTEGER PRIMARY KEY, k INT UNIQUE, v, CHECK(k <> 13));
@@ -234,6 +237,10 @@ class Plain:
             return ""
         return self.api.do([x.replace("@", self.folder + "/") if isinstance(x, str) else x for x in op]).replace(self.folder, "@")
 
+    def close(self):
+        for c in list(self.api.conns):
+            self.do(["close", c])
+
 
 class Dust:
     """Each process has the connections whose number, divided by that of the processes, leaves its own."""
@@ -279,6 +286,47 @@ class Dust:
         self.processes[i] = self.begin()
 
 
+class Static(Dust):
+    """Plain SQLite, in a program that has it linked in."""
+
+    def __init__(self, box, folder, age, n=1):
+        self.age = age
+        super().__init__(box, folder, n, False)
+
+    def begin(self, prefix=()):
+        return cluster.Process(self.box, [*prefix, static_sqlite.python(self.age), "-B", os.path.join(HERE, "capi.py")])
+
+    def send(self, op):
+        if self.age == "old":  # it has neither of these words
+            op = [re.sub(r" RETURNING (\*|\w+)", "", x).replace("sqlite_schema", "sqlite_master") if isinstance(x, str) else x
+                  for x in op]
+        super().send(op)
+
+    def do(self, op):
+        return "" if op[0] == "checkpoint" else super().do(op)
+
+    def close(self):
+        self.processes[0].end()
+
+
+class View(Static):
+    """Such programs, each under a `dust run` of its own. An ordinary client is the host, and makes the checkpoints."""
+
+    def __init__(self, box, folder, age, n):
+        self.host = Dust(box, folder, 1, False)
+        super().__init__(box, folder, age, n)
+
+    def begin(self):
+        return super().begin(static_sqlite.view_of(self.folder + "/main.db"))
+
+    def send(self, op):
+        self.by_host = op[0] == "checkpoint"
+        (self.host if self.by_host else super()).send(op)
+
+    def get(self):
+        return (self.host if self.by_host else super()).get()
+
+
 def verdict(op, want, got, restarted):
     """Is it the same (True, False), or different as it is said to be, so that there is nothing to compare from now on (None)?"""
     code, answer = want.split(" ", 1)[0], got.split(" ", 1)[0]
@@ -295,15 +343,20 @@ def verdict(op, want, got, restarted):
 
 
 class Run:
-    def __init__(self, box, seed, processes=1, members=False, restarts=0.0, conns=3, verbose=False):
+    def __init__(self, box, seed, processes=1, members=False, restarts=0.0, conns=3, verbose=False, view=None):
         self.r = random.Random(seed)
-        self.maker = Maker(seed, conns, processes, members)
+        # A writer waits as long for one under another `dust run` as for one on another member.
+        self.maker = Maker(seed, conns, processes, members or (view is not None and processes > 1))
         self.verbose, self.restarts, self.conns, self.members = verbose, restarts, range(conns), members
         self.done, self.restarted = [], False
         folders = [box.path("%s%d" % (name, seed)) for name in ("plain", "dust")]
         for folder in folders:
             os.mkdir(folder)
-        self.plain, self.dust = Plain(folders[0]), Dust(box, folders[1], processes, members)
+        if view:
+            self.plain, self.dust = Static(box, folders[0], view), View(box, folders[1], view, processes)
+        else:
+            self.plain, self.dust = Plain(folders[0]), Dust(box, folders[1], processes, members)
+        self.host = self.dust.host if view else self.dust
 
     def both(self, op):
         self.dust.send(op)
@@ -333,11 +386,12 @@ class Run:
         for i, address in enumerate(addresses[1:] if self.members else [], 1):
             steps += [["open", "m%d" % i, "@main.db"], ["sql", "m%d" % i, "SELECT dust_join('%s', '%s')" % (address, addresses[0])]]
         for op in steps:
-            answer = self.dust.do(op)
+            answer = self.host.do(op)
             assert answer.startswith("0"), answer
         for op in (["open", "side", "@main.db"], ["sql", "side", sizes + "; PRAGMA journal_mode=WAL"]):
             self.plain.do(op)
-        self.dust.do(["open", "side", "@main.db"])
+        for side in {self.host, self.dust}:
+            side.do(["open", "side", "@main.db"])
         self.both(["sql", "side", SCHEMA])
         self.open(["m%d" % i for i in range(len(addresses))] + list(self.conns))
 
@@ -363,8 +417,7 @@ class Run:
         try:
             self.steps(steps)
         finally:
-            for c in list(self.plain.api.conns):
-                self.plain.do(["close", c])
+            self.plain.close()
 
     def steps(self, steps):
         self.begin()
@@ -378,7 +431,10 @@ class Run:
                 self.restart()
         for c in self.conns:
             self.both(["close", c])
-        self.content("side")
+        if self.content("side") and self.host is not self.dust:
+            for op in (["sql", "side", sql] for sql in CONTENT):
+                want, got = (side.do(op).split("||")[0] for side in (self.plain, self.host))
+                assert want == got, "%s\nplain SQLite:       %s\nan ordinary client: %s" % (op, want, got)
 
 
 def main():
@@ -389,14 +445,16 @@ def main():
     a.add_argument("--conns", type=int, default=3)
     a.add_argument("--processes", type=int, default=1)
     a.add_argument("--restarts", type=float, default=0)
-    a.add_argument("--members", action="store_true")
+    where = a.add_mutually_exclusive_group()  # reads through the view are local, so members would differ
+    where.add_argument("--members", action="store_true")
+    where.add_argument("--view", choices=static_sqlite.AGES)
     a.add_argument("-v", "--verbose", action="store_true")
     a = a.parse_args()
     bad = 0
     for seed in range(a.first, a.first + a.seeds):
         with cluster.Box("same") as box:
             try:
-                Run(box, seed, a.processes, a.members, a.restarts, a.conns, a.verbose).run(a.steps)
+                Run(box, seed, a.processes, a.members, a.restarts, a.conns, a.verbose, a.view).run(a.steps)
             except (AssertionError, cluster.Dead, cluster.Late) as e:
                 print("seed %d: %s" % (seed, e), flush=True)
                 bad += 1
