@@ -126,7 +126,7 @@ static int64_t open_for_sqlite(struct shown_list *list, const struct caller *c, 
     }
     s = s != NULL ? s : shown_add(list, path, (flags & O_CREAT) != 0);
     if (s == NULL) {
-        return -EIO;
+        return -EISDIR; /* after any other error SQLite tries again for reading only, which may then succeed */
     }
     if (file == VIEW_DATABASE) {
         unused_unmark(path);
