@@ -11,7 +11,7 @@
 /* Is the call of `caller` on this path to fail? If so, errno is ENOENT. Otherwise errno is unchanged. */
 bool hide_applies(int dirfd, const char *path, const void *caller);
 
-/* The same for an open. One that creates the hidden file goes on, without O_EXCL and O_TRUNC. */
+/* The same for an open. One that creates the hidden file goes on, but only SQLite gets to write. */
 bool hide_applies_to_open(int dirfd, const char *path, int *flags, const void *caller);
 
 #endif
