@@ -77,6 +77,7 @@ def test_every_counter_is_served(server):
     rows = [name for name in server.get("/status?key=dust.metrics").json if "_us_" not in name]
     types = re.findall(r"^# TYPE dust_(?!http_)\w+ (\w+)$", server.get("/metrics").text, re.MULTILINE)
     assert types.count("histogram") == len([name for name in rows if name.endswith("_count")])
+    rows.remove("locks_held")  # a gauge, dust_lock_held, has a line for each lock
     assert types.count("histogram") + types.count("counter") == len(rows)
 
 

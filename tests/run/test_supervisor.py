@@ -68,7 +68,8 @@ def test_the_exit_status(box, command, status):
 
 
 def test_signals_are_passed_on(box):
-    run = dust_run(box, *VIEW, "sh", "-c", "trap 'echo HUP >&2' HUP; trap 'echo USR1 >&2' USR1; echo ready >&2; "
+    run = dust_run(box, *VIEW, "env", "--default-signal=HUP",  # the tests may run under nohup
+                   "sh", "-c", "trap 'echo HUP >&2' HUP; trap 'echo USR1 >&2' USR1; echo ready >&2; "
                    "while :; do read line; done")
     said(run, "ready")
     for name in "HUP", "USR1":
