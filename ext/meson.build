@@ -43,6 +43,7 @@ dustext_sources = files(
   'sql/call.c',
   'sql/caller.c',
   'sql/functions.c',
+  'sql/health_host.c',
   'sql/lock_host.c',
   'sql/member_functions.c',
   'sql/run_api.c',

@@ -484,7 +484,7 @@ int begin_joined(
     if (rv != DUST_OK) {
         goto fail;
     }
-    opt.self.role = o->standby ? MEMBER_STANDBY : MEMBER_VOTER;
+    opt.self.role = o->db.is_spare ? MEMBER_SPARE : o->standby ? MEMBER_STANDBY : MEMBER_VOTER;
     opt.self.starts = 1;
     h = registry_entry(lib, db, o, e);
     rv = h != NULL ? node_start(&node, db, &opt, e) : DUST_NOMEM;

@@ -122,7 +122,7 @@ static void check_keys(struct hosted *h, const struct start_options *o)
 /* `running`: the member was running before this open. */
 static void check_member_options(struct hosted *h, const struct start_options *o, bool running)
 {
-    bool has_role = options_given(o, "role") && o->role != ROLE_LATER;
+    bool has_role = options_given(o, "role") && o->role != ROLE_LATER && o->role != ROLE_SPARE;
     struct member self;
 
     if (running) {
@@ -192,7 +192,8 @@ void in_effect_started(struct hosted *h, const struct start_options *o)
 {
     (void)are_new(h, o);
     if (o->standby) {
-        warn(h, "role", "standby", "the first member of a cluster is always a voter. Add `join` to join a cluster");
+        warn(h, "role", o->db.is_spare ? "spare" : "standby",
+            "the first member of a cluster is always a voter. Add `join` to join a cluster");
     }
 }
 

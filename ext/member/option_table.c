@@ -20,7 +20,7 @@ const struct member_option option_table[] = {
         "addresses of one or more members of the cluster to join"},
     {"bootstrap_expect", OPTION_NUMBER, SCOPE_MEMBER, AT(bootstrap_expect), "N", 0, 1, JOIN_MAX, "serve run",
         "form a cluster once N new members in --join see each other"},
-    {"role", OPTION_CHOICE, SCOPE_MEMBER, AT(role), "voter|standby|later", ROLE_VOTER, 0, 0, "serve run join",
+    {"role", OPTION_CHOICE, SCOPE_MEMBER, AT(role), "voter|standby|later|spare", ROLE_VOTER, 0, 0, "serve run join",
         "role to join with"},
     {"keyfile", OPTION_FILE, SCOPE_MEMBER, AT(keyfile), "FILE", 0, 0, 0, "serve run start join restore",
         "cluster key from `dust key`; required except on loopback"},
@@ -40,6 +40,8 @@ const struct member_option option_table[] = {
         "serve run join", "how long a join waits for the cluster; 0: no limit"},
     {"election", OPTION_NUMBER, SCOPE_HOST, AT(election_ms), OPTION_DURATION, 1000, 50, 60000,
         "serve run start join restore", "election timeout"},
+    {"replace_after", OPTION_NUMBER, SCOPE_HOST, AT(db.replace_after_ms), OPTION_DURATION, REPLACE_AFTER_DEFAULT_MS, 0,
+        2592000000, "serve run", "a spare replaces a voter that is down this long; 0: never"},
     {"idle_timeout", OPTION_NUMBER, SCOPE_HOST, AT(db.turn_timeout_ms), OPTION_DURATION, 30000, 500, 86400000,
         "serve run", "an idle writer loses the write lock after this if others wait"},
     {"lock_timeout", OPTION_NUMBER, SCOPE_HOST, AT(db.lock_timeout_ms), OPTION_DURATION, 0, 0, 86400000, "serve run",
@@ -100,7 +102,8 @@ uint32_t option_get(const struct member_option *opt, const struct start_options 
 void option_put(const struct member_option *opt, struct start_options *o, uint32_t value)
 {
     memcpy((char *)o + opt->offset, &value, sizeof value);
-    o->standby = o->role == ROLE_STANDBY;
+    o->db.is_spare = o->role == ROLE_SPARE;
+    o->standby = o->role == ROLE_STANDBY || o->db.is_spare;
     o->vote_later = o->role == ROLE_LATER;
 }
 

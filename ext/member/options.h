@@ -18,7 +18,7 @@
 #define OPTIONS_MAX 24
 
 enum option_source { SOURCE_DEFAULT, SOURCE_KEPT, SOURCE_ENVIRONMENT, SOURCE_URI };
-enum join_role { ROLE_VOTER, ROLE_STANDBY, ROLE_LATER };
+enum join_role { ROLE_VOTER, ROLE_STANDBY, ROLE_LATER, ROLE_SPARE };
 
 /* The strings are borrowed, and NULL if not given. */
 struct start_options {

@@ -1,5 +1,5 @@
-/* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log, dust_archives, dust_locks: eponymous,
- * read-only. Each scan takes a copy of the state when it begins (xFilter) and hands out its rows.
+/* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log, dust_archives, dust_locks,
+ * dust_health: eponymous, read-only. Each scan takes a copy of the state when it begins (xFilter) and hands out its rows.
  *
  * For SQLite they are in the main database, so that a read transaction of it is begun for them, which may be refused
  * (vfs/file/lock.c). What dust_status says can be had all the same, by a function of that name. */
@@ -16,6 +16,7 @@
 #include "ext/member/option_table.h"
 #include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
+#include "ext/sql/health_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
@@ -190,6 +191,9 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     add_kept_options(h, r);
     archive_add_status(h, r);
     lock_add_status(h, r);
+    if (v.slow[0] != '\0') {
+        status_text(r, "slow", v.slow);
+    }
     if (v.failure.code != DUST_OK) {
         status_text(r, "failure", v.failure.text);
     }
@@ -346,6 +350,7 @@ static const struct table {
         "bytes INTEGER, statements TEXT, time TEXT)"},
     {{"dust_archives", 0, ARCHIVES_COLUMNS, archive_fill_table, false}, ARCHIVES_SCHEMA},
     {{"dust_locks", 0, LOCKS_COLUMNS, lock_fill_table, false}, LOCKS_SCHEMA},
+    {{"dust_health", 0, HEALTH_COLUMNS, health_fill_table, false}, HEALTH_SCHEMA},
 };
 
 static const struct table *table_named(const char *name)

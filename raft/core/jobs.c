@@ -12,7 +12,8 @@
  *   - The event loop is woken at most once between two calls of jobs_run_queued.
  *
  * Failure case: the event loop hangs, usually on its disk. A caller gives up GRACE_MS after its deadline. The call
- * stays allocated until the event loop answers it. */
+ * stays allocated until the event loop answers it. jobs_inspect gives up after an election timeout without a tick, and
+ * from then on at once. */
 #include "raft/core/jobs.h"
 
 #include <stdlib.h>
@@ -24,6 +25,10 @@
 #include "vfs/util/clock.h"
 
 #define GRACE_MS 5000u /* the event loop answers a call by its deadline; this is extra time for a busy one */
+#define INSPECT_MS 7000u
+#define STALL_MIN_MS 1000u
+#define MOMENT_MS 250u
+#define STALLED_TEXT "this member's event loop thread does not answer. Check whether its disk is stuck"
 #define AWAIT_US 150u  /* enough for a writer to wake up and make a small transaction */
 
 struct job_queue {
@@ -35,6 +40,7 @@ struct job_queue {
     bool halted;
 
     struct bell bell; /* any thread may ring it */
+    _Atomic uint64_t stalled_after_ms; /* the tick after which jobs_inspect has found the event loop stalled */
 
     /* Event loop thread only. */
     struct job *deferred;
@@ -103,6 +109,7 @@ void jobs_stop(struct node *n)
 
 void jobs_halt_locked(struct node *n)
 {
+    n->ticked_ms = 0;
     n->jobs->halted = true;
 }
 
@@ -274,8 +281,9 @@ void jobs_group_answered(struct node *n, unsigned count, unsigned back_to_back, 
 
 /* ---- calls ---- */
 
-int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
-    struct call_result *r, struct err *e)
+/* COMMIT_PENDING: there is no answer yet. */
+static int call_and_wait(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
+    uint32_t grace_ms, struct call_result *r, struct err *e)
 {
     struct commit *commit = commit_new(sizeof(struct call));
     struct call *c;
@@ -290,10 +298,8 @@ int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], ui
     memcpy(c->arg, arg, sizeof c->arg);
     c->deadline_ms = clock_ms() + timeout_ms;
     jobs_post(n, &c->job);
-    rv = commit_wait(commit, timeout_ms + GRACE_MS, e);
-    if (rv == COMMIT_PENDING) {
-        rv = err_set(e, DUST_BUSY, "this member's event loop thread does not answer. Check whether its disk is stuck");
-    } else if (rv == DUST_OK && r != NULL) {
+    rv = commit_wait(commit, timeout_ms + grace_ms, e);
+    if (rv == DUST_OK && r != NULL) {
         r->num = c->num;
         r->data = commit->gift;
         commit->gift = NULL;
@@ -302,10 +308,41 @@ int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], ui
     return rv;
 }
 
+int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
+    struct call_result *r, struct err *e)
+{
+    int rv = call_and_wait(n, run, arg, timeout_ms, GRACE_MS, r, e);
+
+    return rv == COMMIT_PENDING ? err_set(e, DUST_BUSY, STALLED_TEXT) : rv;
+}
+
 int jobs_call(
     struct node *n, job_fn run, uint64_t a0, uint64_t a1, uint32_t timeout_ms, struct call_result *r, struct err *e)
 {
     return jobs_call_args(n, run, (uint64_t[CALL_ARGS]){a0, a1}, timeout_ms, r, e);
+}
+
+/* A process that was stopped has not ticked either, so the first caller gives the event loop a moment. */
+int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r, struct err *e)
+{
+    uint64_t until = clock_ms() + INSPECT_MS, ticked_ms = n->ticked_ms;
+    uint64_t stall_ms = n->opt.election_ms > STALL_MIN_MS ? n->opt.election_ms : STALL_MIN_MS;
+
+    while (ticked_ms != n->jobs->stalled_after_ms || ticked_ms == 0) {
+        uint64_t now = clock_ms(), stalled_ms = ticked_ms + stall_ms < until ? ticked_ms + stall_ms : until;
+        uint64_t wait_ms = stalled_ms > now + MOMENT_MS ? stalled_ms - now : MOMENT_MS;
+        int rv = call_and_wait(n, run, (uint64_t[CALL_ARGS]){a0}, (uint32_t)wait_ms, 0, r, e);
+
+        if (rv != COMMIT_PENDING) {
+            return rv;
+        }
+        if (n->ticked_ms == ticked_ms || clock_ms() >= until) {
+            n->jobs->stalled_after_ms = ticked_ms;
+            break;
+        }
+        ticked_ms = n->ticked_ms;
+    }
+    return err_set(e, DUST_BUSY, STALLED_TEXT);
 }
 
 void call_answer(struct call *c, int code, const char *text, uint64_t num, void *data)

@@ -78,6 +78,9 @@ void jobs_wake(struct node *n);
 int jobs_call(
     struct node *n, job_fn run, uint64_t a0, uint64_t a1, uint32_t timeout_ms, struct call_result *r, struct err *e);
 
+/* The same for a job that changes nothing and answers at once. DUST_BUSY: the event loop is stalled. */
+int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r, struct err *e);
+
 /* The same with more arguments. */
 int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
     struct call_result *r, struct err *e);

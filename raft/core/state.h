@@ -101,7 +101,8 @@ struct node {
     bool up;              /* node_start may return; under the mutex */
 
     uv_loop_t loop;
-    uint64_t ticks; /* since the member started; loop.c */
+    uint64_t ticks;             /* since the member started; loop.c */
+    _Atomic uint64_t ticked_ms; /* the last one, by clock_ms(), for any thread; loop.c */
 
     /* The libraft instance. restart.c clears all of these. */
     struct raft raft;
@@ -133,6 +134,7 @@ struct node {
     struct addresses *addresses;
     struct job_queue *jobs;
     struct forward *forward;
+    struct health_table *health_table;
     struct archivers *archivers;
     struct checkpointer *checkpointer;
     struct early_commit *early_commit;
@@ -163,8 +165,13 @@ struct node {
     struct moved_files *moved_files;
     struct refetch *refetch;
     struct repair *repair;
+    struct reports *reports;
     struct scrub *scrub;
+    struct slow_disk *slow_disk;
+    struct slow_leader *slow_leader;
+    struct spares *spares;
     struct event_loop *event_loop;
+    struct node_view *last_view; /* under the mutex; api.c */
     struct restart *restart;
     struct node_thread *thread;
 };

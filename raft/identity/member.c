@@ -8,7 +8,7 @@
  *     address=<address>                where the others reach it; port not 0
  *     bind=<address>                   where it listens
  *     page_size=<number>               of the database, in bytes
- *     role=voter                       or standby
+ *     role=voter                       or standby; or spare, which versions before 0.3.0 refuse
  *     promotion=<number>               optional, of a voter: it has not been made one since it joined, and asks for it
  *                                      once it has applied the entry of this index, not 0
  *     starts=<number>                  optional: how often this member has been started, from 1, 32 bits
@@ -69,7 +69,7 @@ static bool member_valid(const struct member *m)
     return !vid_none(&m->cluster) && m->id != 0 && address_is_canonical(m->address, true) &&
            address_is_canonical(m->bind, false) && m->page_size >= 512 && m->page_size <= 65536 &&
            (m->page_size & (m->page_size - 1)) == 0 &&
-           (m->role == MEMBER_VOTER || (m->role == MEMBER_STANDBY && m->promotion == 0)) && seen_valid(m) &&
+           (m->role == MEMBER_VOTER || (m->role <= MEMBER_SPARE && m->promotion == 0)) && seen_valid(m) &&
            (m->file_index == 0 || !vid_none(&m->file_version)) &&
            (m->prior_index == 0 || !vid_none(&m->prior_version)) &&
            (vid_none(&m->prior_version) || !vid_none(&m->file_version));
@@ -99,7 +99,7 @@ static size_t member_print(const struct member *m, char text[FILE_MAX])
         "# copy of this folder as another member: two members with one identity damage the cluster.\n"
         "format=%d\ncluster=%s\nid=%" PRIu64 "\naddress=%s\nbind=%s\npage_size=%u\nrole=%s\n",
         FORMAT, vid_hex(&m->cluster, hex), m->id, m->address, m->bind, m->page_size,
-        m->role == MEMBER_VOTER ? "voter" : "standby");
+        m->role == MEMBER_VOTER ? "voter" : m->role == MEMBER_SPARE ? "spare" : "standby");
     if (m->promotion != 0) {
         n += snprintf(text + n, FILE_MAX - (size_t)n, "promotion=%" PRIu64 "\n", m->promotion);
     }
@@ -263,10 +263,10 @@ static bool parse_lines(char *p, struct member *m)
     }
     m->page_size = (uint32_t)page_size;
     role = take(&p, "role");
-    if (role == NULL || (strcmp(role, "voter") != 0 && strcmp(role, "standby") != 0)) {
+    if (role == NULL || (strcmp(role, "voter") != 0 && strcmp(role, "standby") != 0 && strcmp(role, "spare") != 0)) {
         return false;
     }
-    m->role = role[0] == 'v' ? MEMBER_VOTER : MEMBER_STANDBY;
+    m->role = role[0] == 'v' ? MEMBER_VOTER : role[1] == 'p' ? MEMBER_SPARE : MEMBER_STANDBY;
     if (strncmp(p, "promotion=", 10) == 0 && (!take_number(&p, "promotion", &m->promotion) || m->promotion == 0)) {
         return false;
     }

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum member_role { MEMBER_VOTER, MEMBER_STANDBY };
+enum member_role { MEMBER_VOTER, MEMBER_STANDBY, MEMBER_SPARE };
 
 enum member_state {
     MEMBER_ORDINARY,
@@ -26,7 +26,7 @@ struct member {
     char address[ADDRESS_TEXT_MAX]; /* where the others reach it; canonical, port not 0 */
     char bind[ADDRESS_TEXT_MAX];    /* where it listens; canonical */
     uint32_t page_size;             /* of the database, bytes: a power of two, 512 to 65536 */
-    enum member_role role; /* as it was asked for at the start; the cluster's configuration is what counts */
+    enum member_role role; /* what it is meant to be (health/spares.c); the cluster's configuration is what counts */
     uint64_t promotion;    /* it is still to become the voter that it joined as, once it has applied this; 0: not so */
     uint32_t starts;         /* how often it has been started; 0: by a dust that did not count */
     unsigned n_seen;         /* at most MEMBER_SEEN_MAX */

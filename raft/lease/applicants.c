@@ -1,6 +1,9 @@
 #include "raft/lease/applicants.h"
 
+#include "raft/core/health_table.h"
 #include "raft/lease/lease_leader_impl.h"
+
+#define QUIET_TIMEOUTS 5U /* election timeouts */
 
 struct applicant *applicant_of(struct node *n, raft_id id)
 {
@@ -25,6 +28,14 @@ struct applicant *applicant_of(struct node *n, raft_id id)
 bool applicant_alive(const struct node *n, const struct applicant *a)
 {
     return a->id != 0 && (a->id == n->self.id || node_now(n) - a->heard_ms <= n->raft.election_timeout);
+}
+
+/* A member with a slow disk would keep the others waiting in each of its turns. So it gets none while they write. */
+static bool is_asking(const struct node *n, const struct applicant *a)
+{
+    return a->wants && applicant_alive(n, a) &&
+           (!health_table_has(n, a->id, HEALTH_SLOW) ||
+               node_now(n) - n->lease_leader->quick_writer_ms >= (uint64_t)QUIET_TIMEOUTS * n->raft.election_timeout);
 }
 
 /* Is a ahead of b in the queue? */
@@ -60,7 +71,7 @@ raft_id applicants_next(const struct node *n)
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
         const struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (applicant_alive(n, a) && a->wants && (first == NULL || is_before(a, first, node_now(n)))) {
+        if (is_asking(n, a) && (first == NULL || is_before(a, first, node_now(n)))) {
             first = a;
         }
     }
@@ -75,7 +86,7 @@ bool applicants_waiting(struct node *n)
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
         const struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (applicant_alive(n, a) && a->id != n->lease_holder && a->wants && (idle || node_now(n) >= a->penalty_ms)) {
+        if (is_asking(n, a) && a->id != n->lease_holder && (idle || node_now(n) >= a->penalty_ms)) {
             return true;
         }
     }
@@ -87,7 +98,7 @@ bool applicants_contend(const struct node *n)
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
         const struct applicant *a = &n->lease_leader->applicants[i];
 
-        if (a->wants && a->id != n->lease_holder && applicant_alive(n, a) && node_now(n) >= a->penalty_ms) {
+        if (is_asking(n, a) && a->id != n->lease_holder && node_now(n) >= a->penalty_ms) {
             return true;
         }
     }

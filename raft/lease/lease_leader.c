@@ -25,6 +25,7 @@
  *     that has something, so that writers see a pause and not an error. If several have, it picks the one that held the
  *     lease last, whose transactions are based on the others'.
  *   - The holder runs an older release, and ignores that the lease is shared: it is revoked after a time slice.
+ *   - A member's disk is slow: it gets the lease only when no other member has written for a while.
  *   - The leader's own event loop stalls: that time does not count as anybody's silence. */
 #include "raft/lease/lease_leader.h"
 
@@ -32,6 +33,7 @@
 #include <string.h>
 
 #include "raft/core/group.h"
+#include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/lease/lease_member.h"
@@ -410,6 +412,9 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
     }
     a->wants = request->waiting_writers != 0;
     a->waiting = (unsigned)request->waiting_writers;
+    if ((a->wants || a->in_flight != 0) && !health_table_has(n, from, HEALTH_SLOW)) {
+        l->quick_writer_ms = node_now(n);
+    }
     a->many_writers = request->waiting_writers + request->in_flight >= GROUP_FULL_MIN;
     if (request->released_grant != 0 && request->released_grant == l->grant && from == n->lease_holder) {
         /* A member that never took up the lease repeats its release with every request. That is not progress. */

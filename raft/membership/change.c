@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/membership/clone_check.h"
@@ -198,7 +199,7 @@ static bool answers_now(const struct node *n, const struct raft_server *s)
                                       node_last_heard_ms(n, node_address(n, s)) < (int64_t)n->raft.election_timeout);
 }
 
-raft_id change_next_up(const struct node *n, raft_id after, int role, const char **address)
+static raft_id next_up(const struct node *n, raft_id after, int role, bool is_slow, const char **address)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     const struct raft_server *best = NULL;
@@ -211,7 +212,8 @@ raft_id change_next_up(const struct node *n, raft_id after, int role, const char
     for (unsigned k = 1; k <= conf->n; k++) {
         unsigned i = (first + k) % conf->n;
         const struct raft_server *s = &conf->servers[i];
-        raft_index match = s->id != n->self.id && s->role == role && answers_now(n, s) ? inside_match(&n->raft, i) : 0;
+        bool fits = s->id != n->self.id && s->role == role && health_table_has(n, s->id, HEALTH_SLOW) == is_slow;
+        raft_index match = fits && answers_now(n, s) ? inside_match(&n->raft, i) : 0;
 
         if (match > best_match && match >= inside_offset(&n->raft)) {
             best = s;
@@ -223,6 +225,13 @@ raft_id change_next_up(const struct node *n, raft_id after, int role, const char
     }
     *address = best != NULL ? node_address(n, best) : NULL;
     return best != NULL ? best->id : 0;
+}
+
+raft_id change_next_up(const struct node *n, raft_id after, int role, const char **address)
+{
+    raft_id id = next_up(n, after, role, false, address);
+
+    return id != 0 ? id : next_up(n, after, role, true, address);
 }
 
 /* Would a majority of the voters be up with this member as one, or without it? */
@@ -363,6 +372,7 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
     if (what == CHANGE_PROMOTE || what == CHANGE_DEMOTE) {
         note_demoted(n, id, what == CHANGE_DEMOTE);
     }
+    what = what == CHANGE_RETIRE ? CHANGE_DEMOTE : what;
     if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && is_catching_up(n, id)) {
         give_up_promotion(n);
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the member was being promoted to voter; try again");

@@ -13,6 +13,7 @@
 /* Kinds of change besides those of enum node_change. */
 #define CHANGE_JOIN 100
 #define CHANGE_MOVE 101
+#define CHANGE_RETIRE 102 /* a demotion that nobody asked for, after which the member is a spare (health/spares.h) */
 
 /* Allocate the state. NULL: out of memory. */
 struct change *change_new(void);
@@ -37,7 +38,7 @@ bool change_busy(const struct node *n);
 bool change_running(const struct node *n, int what);
 
 /* The next member with this role after `after` (0: the first) that is up and has the log, or failing that the one that
- * has most of it. It goes round the configuration, so repeated calls reach every candidate. 0: there is none. */
+ * has most of it. One with a slow disk comes last. It goes round the configuration, so repeated calls reach every candidate. 0: there is none. */
 raft_id change_next_up(const struct node *n, raft_id after, int role, const char **address);
 
 /* ---- for admit.c and move.c, which call libraft themselves ---- */

@@ -42,6 +42,7 @@ enum rpc_kind {
     RPC_LEADER_STORED,    /* struct leader_stored */
     RPC_HTTP_URL,         /* http_url.h */
     RPC_LOCK_ROUND,       /* struct lock_round */
+    RPC_HEALTH,           /* health_line.h */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,

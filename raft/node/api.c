@@ -9,11 +9,14 @@
 
 #include "raft/core/forward.h"
 #include "raft/core/state.h"
+#include "raft/health/slow_disk.h"
+#include "raft/health/spares.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
 #include "raft/membership/committed.h"
 #include "raft/membership/features.h"
 #include "raft/membership/http_urls.h"
+#include "raft/node/node_impl.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
@@ -44,7 +47,7 @@ static const char *role_of(const struct node *n)
     }
     self = inside_server(&n->raft, n->self.id);
     if (self != NULL && self->role != RAFT_VOTER) {
-        return "standby";
+        return spares_is_spare(n, self) ? "spare" : "standby";
     }
     switch (n->raft.state) {
     case RAFT_LEADER:
@@ -99,6 +102,9 @@ static void view_run(struct node *n, struct job *job)
         v->turn_holder = node_is_leader(n) ? n->lease_holder : lease_member_holder(n);
         v->log_bytes = retention_log_bytes(n);
         v->snapshot_index = inside_snapshot_index(&n->raft);
+        if (slow_disk_is_slow(n)) {
+            slow_disk_explain(n, v->slow);
+        }
     }
     if (n->peers != NULL && !n->stopping) {
         peers_stats(n->peers, &st);
@@ -108,14 +114,44 @@ static void view_run(struct node *n, struct job *job)
         v->bytes_out = st.bytes_out;
         v->dropped = st.dropped + n->messages_rejected;
     }
+    pthread_mutex_lock(&n->mutex);
+    *n->last_view = *v;
+    pthread_mutex_unlock(&n->mutex);
     call_answer(call, DUST_OK, NULL, 0, v);
+}
+
+struct node_view *node_view_new(void)
+{
+    return calloc(1, sizeof(struct node_view));
+}
+
+/* The others have stopped hearing this member, so whatever it was, it is not that now. False: there is no such view. */
+static bool view_of_stalled(struct node *n, const struct err *why, struct node_view *out)
+{
+    pthread_mutex_lock(&n->mutex);
+    *out = *n->last_view;
+    pthread_mutex_unlock(&n->mutex);
+    if (out->role == NULL || why->code != DUST_BUSY) {
+        return false;
+    }
+    out->role = n->state == NODE_FAILED ? "failed" : "recovering";
+    out->leader_id = out->turn_holder = 0;
+    out->leader[0] = '\0';
+    out->ready = false;
+    snprintf(out->slow, sizeof out->slow, "%s", why->text);
+    return true;
 }
 
 void node_view(struct node *n, struct node_view *out)
 {
     struct call_result r;
+    struct err e;
+    int rv = n != NULL ? jobs_inspect(n, view_run, 0, &r, &e) : DUST_CLOSED;
 
-    if (n != NULL && jobs_call(n, view_run, 0, 0, VIEW_TIMEOUT_MS, &r, NULL) == DUST_OK) {
+    if (rv != DUST_OK && n != NULL && view_of_stalled(n, &e, out)) {
+        return;
+    }
+    if (rv == DUST_OK || (rv == DUST_BUSY && jobs_call(n, view_run, 0, 0, VIEW_TIMEOUT_MS, &r, NULL) == DUST_OK)) {
         memcpy(out, r.data, sizeof *out);
         free(r.data);
     } else {
@@ -141,7 +177,8 @@ static void describe_member(struct node *n, struct node_member *m)
     } else if (line != NULL && age <= fresh) {
         m->has_match = true;
         m->match_index = line->match_index;
-        if (line->heard_ms >= 0 && (m->last_contact_ms < 0 || line->heard_ms + (int64_t)age < m->last_contact_ms)) {
+        /* A follower is up if it answers the leader. This member may hear it although it hears nobody. */
+        if (line->heard_ms >= 0 && (!m->is_leader || m->last_contact_ms < 0 || (int64_t)age < m->last_contact_ms)) {
             m->last_contact_ms = line->heard_ms + (int64_t)age;
         }
     } else if (!m->is_leader && m->last_contact_ms > (int64_t)fresh) {
@@ -184,7 +221,7 @@ static void answer_members(struct node *n, struct call *call, const struct raft_
 
         m->id = conf->servers[i].id;
         snprintf(m->address, sizeof m->address, "%s", node_address(n, &conf->servers[i]));
-        m->role = conf->servers[i].role;
+        m->role = spares_is_spare(n, &conf->servers[i]) ? RAFT_SPARE : conf->servers[i].role;
         m->is_self = m->id == n->self.id;
         m->is_leader = m->id == leader;
         m->superseded = conf != &n->raft.configuration;
@@ -247,8 +284,11 @@ int node_committed_members(struct node *n, struct node_member **list, unsigned *
     uint64_t until = clock_ms() + COMMIT_WAIT_MS;
 
     for (;;) {
-        int rv = call_for_list(n, members_run, 1, 0, (void **)list, count, e);
+        struct call_result r = {.data = NULL};
+        int rv = jobs_inspect(n, members_run, 1, &r, e);
 
+        *list = r.data;
+        *count = (unsigned)r.num;
         if (rv != DUST_OK || !(*list)[0].superseded || clock_ms() >= until) {
             return rv;
         }

@@ -13,6 +13,7 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/health/fast_election.h"
+#include "raft/health/reports.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/lease/lock_renewal.h"
@@ -99,6 +100,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     case RPC_LOCK_ROUND:
         lock_renewal_received(n, h, note);
+        break;
+    case RPC_HEALTH:
+        reports_received(n, h, note);
         break;
     case RPC_LOCATE:
         break; /* admit() has passed it on */
@@ -204,6 +208,17 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
     return true;
 }
 
+/* A member whose port is closed still sends what it would send unasked. That must neither show it as up, nor keep the
+ * watchdog from replacing a connection that TCP has backed off on. A follower asks the other followers nothing. */
+static bool shows_it_hears(const struct node *n, const struct wire_head *h, const struct wire_body *b)
+{
+    if (h->type != WIRE_NOTE || is_locate(h, b)) {
+        return h->type != RAFT_IO_REQUEST_VOTE && h->type != WIRE_NOTE;
+    }
+    return n->raft.state == RAFT_FOLLOWER || !n->running || b->note.kind == RPC_LEASE_REQUEST ||
+           b->note.kind == RPC_LEADER_CONFIRMED || b->note.kind == RPC_FETCH || b->note.kind == RPC_FETCH_REPLY;
+}
+
 static bool admit(struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
     if (h->type == WIRE_NOTE &&
@@ -235,7 +250,9 @@ static bool admit(struct node *n, const struct wire_head *h, const struct wire_b
         return false;
     }
     move_heard(n, h);
-    peers_heard(n->peers, h->address);
+    if (shows_it_hears(n, h, b)) {
+        peers_heard(n->peers, h->address);
+    }
     return true;
 }
 

@@ -59,7 +59,7 @@ static void locks_run(struct node *n, struct job *job)
 int node_locks(struct node *n, bool to_change, struct node_locks **out, struct err *e)
 {
     struct call_result r;
-    int rv = jobs_call(n, locks_run, to_change, 0, CALL_TIMEOUT_MS, &r, e);
+    int rv = jobs_inspect(n, locks_run, to_change, &r, e);
 
     *out = rv == DUST_OK ? r.data : NULL;
     return rv;

@@ -17,6 +17,10 @@
 #include "raft/health/moved_files.h"
 #include "raft/health/refetch.h"
 #include "raft/health/repair.h"
+#include "raft/health/reports.h"
+#include "raft/health/slow_disk.h"
+#include "raft/health/slow_leader.h"
+#include "raft/health/spares.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/bootstrap.h"
@@ -132,6 +136,7 @@ void loop_before_sleep(struct node *n)
             lease_leader_poll(n);
             replicate_commit(n);
             alone_poll(n);
+            slow_leader_poll(n);
         }
         jobs_run_deferred(n);
     } while (io_write(n) || (early && jobs_await_writer(n))); /* this is the only place that writes the log */
@@ -155,6 +160,10 @@ static void tick_instance(struct node *n)
     lease_leader_tick(n);
     throttle_tick(n);
     http_urls_tick(n);
+    slow_disk_tick(n);
+    slow_leader_tick(n);
+    spares_tick(n);
+    reports_tick(n);
     named_locks_publish(n);
     clocks_tick(&n->event_loop->clocks, n->db);
     retention_adapt(n);
@@ -172,6 +181,7 @@ static void on_tick(uv_timer_t *timer)
     struct node *n = timer->data;
 
     n->ticks++;
+    n->ticked_ms = clock_ms();
     if (n->stopping) {
         return;
     }
@@ -215,6 +225,7 @@ void loop_open(struct node *n)
 
 void loop_start_ticks(struct node *n)
 {
+    n->ticked_ms = clock_ms();
     uv_timer_start(&n->event_loop->tick, on_tick, TICK_MS, TICK_MS);
 }
 

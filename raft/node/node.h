@@ -33,7 +33,7 @@ void node_halt(struct node *n);
 struct node_view {
     uint64_t id, leader_id, term, applied, stored, commit;
     char address[ADDRESS_TEXT_MAX], leader[ADDRESS_TEXT_MAX];
-    const char *role; /* leader, follower, candidate, standby, joining, recovering, stopped, failed */
+    const char *role; /* leader, follower, candidate, standby, spare, joining, recovering, stopped, failed */
     bool ready;       /* a leader is known and takes transactions */
     bool promotion_due; /* a standby as yet, that asks to be made the voter that it joined as */
     uint64_t turn_holder;
@@ -42,13 +42,14 @@ struct node_view {
     uint64_t messages_in, messages_out, bytes_in, bytes_out, dropped;
     char key[KEYS_MAX * (KEY_HINT_TEXT + 2)]; /* hints of the keys that it has; or "none" */
     struct err failure;
+    char slow[ERR_TEXT_MAX]; /* why it should not be used now: its disk is slow, or hangs. Otherwise empty */
 };
 void node_view(struct node *n, struct node_view *out);
 
 struct node_member {
     uint64_t id;
     char address[ADDRESS_TEXT_MAX];
-    int role; /* RAFT_VOTER, RAFT_STANDBY, RAFT_SPARE */
+    int role; /* RAFT_VOTER, RAFT_STANDBY; RAFT_SPARE for a spare, and for a member that is being added */
     bool is_self, is_leader, has_match;
     bool superseded; /* a newer configuration is waiting to be committed */
     uint64_t match_index, lag;

@@ -18,4 +18,7 @@ void node_close_all(struct node *n);
  * on. Only the first failure is kept. */
 void node_fail(struct node *n, const struct err *e);
 
+/* Allocates the copy that node_view gives while the event loop is stalled. NULL: out of memory. */
+struct node_view *node_view_new(void);
+
 #endif

@@ -3,13 +3,18 @@
 #include <stdlib.h>
 
 #include "raft/core/forward.h"
+#include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
 #include "raft/health/alone.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/moved_files.h"
 #include "raft/health/refetch.h"
 #include "raft/health/repair.h"
+#include "raft/health/reports.h"
 #include "raft/health/scrub.h"
+#include "raft/health/slow_disk.h"
+#include "raft/health/slow_leader.h"
+#include "raft/health/spares.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/lease/lock_renewal.h"
@@ -61,6 +66,7 @@ static const struct node_events events = {
     X(addresses, addresses_new)                                                                                        \
     X(jobs, jobs_new)                                                                                                  \
     X(forward, forward_new)                                                                                            \
+    X(health_table, health_table_new)                                                                                  \
     X(archivers, archivers_new)                                                                                        \
     X(checkpointer, checkpointer_new)                                                                                  \
     X(early_commit, early_commit_new)                                                                                  \
@@ -91,8 +97,13 @@ static const struct node_events events = {
     X(moved_files, moved_files_new)                                                                                    \
     X(refetch, refetch_new)                                                                                            \
     X(repair, repair_new)                                                                                              \
+    X(reports, reports_new)                                                                                            \
     X(scrub, scrub_new)                                                                                                \
+    X(slow_disk, slow_disk_new)                                                                                        \
+    X(slow_leader, slow_leader_new)                                                                                    \
+    X(spares, spares_new)                                                                                              \
     X(event_loop, loop_new)                                                                                            \
+    X(last_view, node_view_new)                                                                                        \
     X(restart, restart_new)                                                                                            \
     X(thread, node_thread_new)
 

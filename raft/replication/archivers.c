@@ -103,6 +103,25 @@ bool archivers_note(struct node *n, const struct archiver_report *report)
     return i < ARCHIVERS_MAX;
 }
 
+bool archivers_lag(struct node *n, uint64_t *lag_ms)
+{
+    struct archivers *a = n->archivers;
+    bool is_any = false;
+
+    *lag_ms = 0;
+    pthread_mutex_lock(&a->mutex);
+    for (unsigned i = 0; i < a->n; i++) {
+        uint64_t ms = a->list[i].report.lag_ms + (is_silent(a, i) ? clock_ms() - a->list[i].at_ms : 0);
+
+        if (a->list[i].report.state != ARCHIVER_CLOSED) {
+            is_any = true;
+            *lag_ms = ms > *lag_ms ? ms : *lag_ms;
+        }
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return is_any;
+}
+
 unsigned archivers_list(struct node *n, struct archiver_report out[ARCHIVERS_MAX])
 {
     struct archivers *a = n->archivers;

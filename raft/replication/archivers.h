@@ -46,6 +46,9 @@ bool archivers_note(struct node *n, const struct archiver_report *report);
 /* Fills `out` and returns the number of reports. Any thread. */
 unsigned archivers_list(struct node *n, struct archiver_report out[ARCHIVERS_MAX]);
 
+/* How far the archive that is furthest behind lags. False: this member has no archiver. Any thread. */
+bool archivers_lag(struct node *n, uint64_t *lag_ms);
+
 /* The log has this size on disk, and is about to be compacted: the first entry to keep for archivers, or 0 for none.
  * Event loop thread only. */
 uint64_t archivers_first_kept(struct node *n, uint64_t disk_bytes);

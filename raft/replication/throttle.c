@@ -17,6 +17,7 @@
  * Failure cases
  *   - The member dies or stands still: the writers are released after STALL_TIMEOUTS election timeouts. While it writes
  *     app.db it reports no progress; it then has WRITE_MS plus twice the time of the transfer, as long as it answers.
+ *   - Its disk is slow (health/slow_disk.h): the writers are not held up for it.
  *   - The limits are exceeded all the same: the log is compacted. The member finishes its transfer, and fetches the
  *     pages that have changed in another one (transfer/receiver.c).
  *   - The leader changes: the new one starts with no measurements. */
@@ -25,6 +26,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/health_table.h"
 #include "raft/core/state.h"
 #include "raft/storage/storage.h"
 
@@ -265,7 +267,7 @@ static uint64_t rate_for(const struct node *n, const struct laggard *m)
     uint64_t room = BUDGET_BYTES - least(most(m->backlog, disk_growth(n, m)), BUDGET_BYTES);
     uint64_t left_ms;
 
-    if (!m->catching_up || !is_moving(n, m)) {
+    if (!m->catching_up || !is_moving(n, m) || health_table_has(n, m->id, HEALTH_SLOW)) {
         return UNLIMITED;
     }
     if (!m->needs_snapshot) {

@@ -122,13 +122,17 @@ static const char *value_of(const struct request *r, const char *name)
 
 static void copy_fields(struct request *r)
 {
+    static const char *const roles[] = {"voter", "standby", "later", "spare"};
     const char *role = value_of(r, "role");
 
     r->bind = value_of(r, "bind");
     r->join = value_of(r, "join");
     r->keyfile = value_of(r, "keyfile");
     r->may_bootstrap = value_of(r, "bootstrap_expect") != NULL;
-    r->role = role == NULL ? NULL : typed_is(role, "voter") ? "voter" : typed_is(role, "later") ? "later" : "standby";
+    r->role = NULL;
+    for (size_t i = 0; role != NULL && i < sizeof roles / sizeof roles[0]; i++) {
+        r->role = typed_is(role, roles[i]) ? roles[i] : r->role;
+    }
 }
 
 /* Unless `join_timeout` is given, --timeout limits a join. Without either, a service waits as long as it takes. */

@@ -62,10 +62,14 @@ static const struct cell *value_of(const struct rows *status, const char *name)
 static int judge(const struct rows *status, struct err *e)
 {
     const struct cell *role = value_of(status, "role"), *failure = value_of(status, "failure");
+    const struct cell *slow = value_of(status, "slow");
     const char *state = role->type == CELL_TEXT ? role->text : "stopped";
 
     if (strcmp(state, "failed") == 0) {
         return err_set(e, DUST_REFUSED, "it has failed: %s", failure->type == CELL_TEXT ? failure->text : "");
+    }
+    if (slow->type == CELL_TEXT) {
+        return err_set(e, DUST_BUSY, "%s", slow->text);
     }
     if (strcmp(state, "recovering") == 0 || strcmp(state, "joining") == 0 || strcmp(state, "stopped") == 0) {
         return err_set(e, DUST_BUSY, "it is %s. `dust status` shows more", state);

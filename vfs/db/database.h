@@ -25,6 +25,8 @@
 enum statements { STATEMENTS_OFF, STATEMENTS_TEXT, STATEMENTS_EXPANDED };
 enum transactions { TRANSACTIONS_DEFERRED, TRANSACTIONS_IMMEDIATE, TRANSACTIONS_AUTO };
 
+#define REPLACE_AFTER_DEFAULT_MS 20000u
+
 struct database_options {
     uint32_t timeout_ms; /* how long a commit waits for a majority that was lost */
     uint32_t turn_timeout_ms; /* the option idle_timeout */
@@ -36,6 +38,8 @@ struct database_options {
     uint32_t checkpoint_age_ms; /* how far app.db may lag behind; 0: no limit */
     uint32_t scrub_kib_per_s;   /* 0: no scrub */
     uint32_t scrub_interval_ms; /* the rest between two rounds of the scrub */
+    uint32_t replace_after_ms;  /* until a spare replaces a voter that is down; 0: never */
+    bool is_spare;              /* role=spare was given */
 };
 
 struct database {

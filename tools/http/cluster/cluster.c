@@ -204,6 +204,8 @@ static bool check_status(struct http_request *r)
     }
     if (!field_is(v.status, "failure", "")) {
         reply_lines(r, 503, "\n[+]store not ready: ", field_text(v.status, "failure"));
+    } else if (!field_is(v.status, "slow", "")) {
+        reply_lines(r, 503, "\n[+]store not ready: ", field_text(v.status, "slow"));
     } else if (field_int(v.status, "leader_id") == 0) {
         reply_lines(r, 503, "\n[+]leader does not exist", "");
     } else {

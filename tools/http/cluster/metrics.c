@@ -155,7 +155,7 @@ static void bucket(FILE *f, char before, int64_t bound_us, int64_t count)
 static void write_identity(FILE *f, const json_object *status)
 {
     static const char *const roles[] = {
-        "leader", "follower", "candidate", "standby", "joining", "recovering", "failed", "stopped"};
+        "leader", "follower", "candidate", "standby", "spare", "joining", "recovering", "failed", "stopped"};
 
     family(f, "dust_info", "gauge", "This member's id, address and version.");
     fputs("dust_info", f);

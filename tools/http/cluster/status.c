@@ -65,7 +65,10 @@ static const char *raft_state(const json_object *status)
     if (field_is(status, "role", "candidate")) {
         return "Candidate";
     }
-    return field_is(status, "role", "follower") || field_is(status, "role", "standby") ? "Follower" : "Shutdown";
+    return field_is(status, "role", "follower") || field_is(status, "role", "standby") ||
+                   field_is(status, "role", "spare")
+               ? "Follower"
+               : "Shutdown";
 }
 
 static int64_t at_least(int64_t value, int64_t least)
@@ -132,7 +135,7 @@ static void add_store(json_object *store, struct server *server, const struct vi
     add_nodes(put(store, "nodes", json_object_new_array()), v);
     put_bool(store, "open", true);
     add_raft(section(store, "raft"), v);
-    put_bool(store, "ready", led && field_int(v->status, "caught_up") != 0);
+    put_bool(store, "ready", led && field_int(v->status, "caught_up") != 0 && field_is(v->status, "slow", ""));
     part = section(store, "sqlite3");
     put_size(part, "db_size", field_int(v->status, "pages") * field_int(v->status, "page_size"));
     put_text(part, "path", server->path);
@@ -247,12 +250,14 @@ void status_get(struct http_request *r)
     const char *key = param_text(r, "key");
     bool only_dust = key != NULL && strncmp(key, "dust", strlen("dust")) == 0; /* as the console asks all the time */
     json_object *root = json_object_new_object();
+    unsigned status = 200;
     struct view v;
 
     if (atomic_load(&r->server->attached)) {
         if (view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS, &v)) {
             if (!only_dust) {
                 add_rqlite(root, r->server, &v);
+                status = field_is(v.status, "slow", "") ? 200 : 503;
             }
             add_dust(section(root, "dust"), &v);
             view_free(&v);
@@ -263,7 +268,7 @@ void status_get(struct http_request *r)
         add_starting(root, r->server);
     }
     if (r->status == 0) {
-        reply_json(r, 200, key != NULL && key[0] != '\0' ? select_part(root, key) : json_object_get(root));
+        reply_json(r, status, key != NULL && key[0] != '\0' ? select_part(root, key) : json_object_get(root));
     }
     json_object_put(root);
 }

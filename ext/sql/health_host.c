@@ -1,0 +1,35 @@
+#include "ext/sql/health_host.h"
+
+#include <stdlib.h>
+
+#include "raft/node/health_calls.h"
+
+int health_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
+{
+    struct health_line *lines;
+    unsigned count;
+    int rv = node_health(h->node, &lines, &count, e);
+
+    (void)args;
+    for (unsigned i = 0; i < count; i++) {
+        const struct health_line *line = &lines[i];
+        struct cell *c = row_new(r);
+
+        cell_int(&c[0], line->id);
+        cell_int(&c[1], (line->flush_us + UINT64_C(999)) / 1000);
+        cell_int(&c[2], (line->flags & HEALTH_SLOW) != 0);
+        cell_int(&c[3], (uint64_t)line->clock_ms);
+        if (line->disk_bytes != 0) {
+            cell_int(&c[4], line->disk_free_bytes);
+            cell_int(&c[5], line->disk_bytes);
+        }
+        if ((line->flags & HEALTH_WRITING) != 0) {
+            cell_int(&c[6], line->write_lock_ms);
+        }
+        if ((line->flags & HEALTH_ARCHIVES) != 0) {
+            cell_int(&c[7], line->archive_lag_ms);
+        }
+    }
+    free(lines);
+    return rv;
+}

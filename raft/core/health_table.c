@@ -1,0 +1,72 @@
+#include "raft/core/health_table.h"
+
+#include <stdlib.h>
+
+struct health_row {
+    struct health_line line;
+    uint64_t put_ms;
+};
+
+struct health_table {
+    struct health_row rows[MAX_MEMBERS];
+};
+
+struct health_table *health_table_new(void)
+{
+    return calloc(1, sizeof(struct health_table));
+}
+
+static struct health_row *find(const struct node *n, raft_id id)
+{
+    for (unsigned i = 0; id != 0 && i < MAX_MEMBERS; i++) {
+        if (n->health_table->rows[i].line.id == id) {
+            return &n->health_table->rows[i];
+        }
+    }
+    return NULL;
+}
+
+static uint32_t age_of(const struct node *n, const struct health_row *row)
+{
+    uint64_t age_ms = row->line.age_ms + (node_now(n) - row->put_ms);
+
+    return age_ms < UINT32_MAX ? (uint32_t)age_ms : UINT32_MAX;
+}
+
+void health_table_put(struct node *n, const struct health_line *line)
+{
+    struct health_row *row = find(n, line->id);
+
+    if (!node_knows(n, line->id) || (row != NULL && age_of(n, row) + (uint64_t)HEALTH_FRESH_MS < line->age_ms)) {
+        return;
+    }
+    for (unsigned i = 0; row == NULL && i < MAX_MEMBERS; i++) {
+        row = node_knows(n, n->health_table->rows[i].line.id) ? NULL : &n->health_table->rows[i];
+    }
+    if (row != NULL) {
+        *row = (struct health_row){.line = *line, .put_ms = node_now(n)};
+    }
+}
+
+bool health_table_last(const struct node *n, raft_id id, struct health_line *out)
+{
+    const struct health_row *row = find(n, id);
+
+    if (row != NULL) {
+        *out = row->line;
+        out->age_ms = age_of(n, row);
+    }
+    return row != NULL;
+}
+
+bool health_table_fresh(const struct node *n, raft_id id, struct health_line *out)
+{
+    return health_table_last(n, id, out) && out->age_ms <= HEALTH_FRESH_MS;
+}
+
+bool health_table_has(const struct node *n, raft_id id, enum health_flag flag)
+{
+    const struct health_row *row = find(n, id);
+
+    return row != NULL && (row->line.flags & flag) != 0;
+}

@@ -1,0 +1,26 @@
+/* health_table - what each member last said about its health. health/reports.c fills it in. It is kept in memory only,
+ * and safety depends on none of it. Event loop only. */
+#ifndef DUST_RAFT_CORE_HEALTH_TABLE_H
+#define DUST_RAFT_CORE_HEALTH_TABLE_H
+
+#include "raft/core/state.h"
+#include "raft/net/health_line.h"
+
+#define HEALTH_FRESH_MS 3500U
+
+/* Allocates the state. NULL: out of memory. */
+struct health_table *health_table_new(void);
+
+/* Takes over the line, unless it is of no member, or a newer one is known. */
+void health_table_put(struct node *n, const struct health_line *line);
+
+/* The member's last line, with its age now. False: there is none. */
+bool health_table_last(const struct node *n, raft_id id, struct health_line *out);
+
+/* The same, if that is recent. */
+bool health_table_fresh(const struct node *n, raft_id id, struct health_line *out);
+
+/* Did it last say so? A member whose disk is slow can be silent for seconds, so the age does not matter. */
+bool health_table_has(const struct node *n, raft_id id, enum health_flag flag);
+
+#endif

@@ -1,0 +1,28 @@
+/* reports - members tell each other how they are (net/health_line.h).
+ *
+ * Each member sends its own line to the leader, and the leader sends all lines to every member. Both do so once a second,
+ * and sooner when something has changed that others act on.
+ *
+ * Invariant: a member takes nothing of its own line from another member, except the offset of its clock.
+ *
+ * Failure cases
+ *   - A message is lost: the next one has everything.
+ *   - A member is down, or there is no leader: the lines grow old.
+ *   - A member runs an older release: it is sent nothing. If it leads, each member knows only its own line.
+ *
+ * Event loop only. */
+#ifndef DUST_RAFT_HEALTH_REPORTS_H
+#define DUST_RAFT_HEALTH_REPORTS_H
+
+#include "raft/core/state.h"
+#include "raft/net/wire.h"
+
+/* Allocates the state. NULL: out of memory. */
+struct reports *reports_new(void);
+
+void reports_tick(struct node *n);
+
+/* RPC_HEALTH has arrived. */
+void reports_received(struct node *n, const struct wire_head *from, const struct note *note);
+
+#endif

@@ -1,0 +1,241 @@
+#include "raft/health/spares.h"
+
+#include <stdlib.h>
+
+#include "raft/core/health_table.h"
+#include "raft/lease/lease_member.h"
+#include "raft/membership/change.h"
+#include "raft/replication/submit.h"
+
+#define LOOK_TICKS 5U
+#define SETTLED_TIMEOUTS 2U /* election timeouts, until a new leader has heard from all that are up */
+
+struct absence {
+    raft_id id;
+    uint64_t ms;
+};
+
+struct spares {
+    struct absence absences[MAX_MEMBERS];
+    raft_term term; /* of the next two */
+    raft_id voter;  /* that is being replaced; 0: none */
+    raft_id substitute;
+};
+
+struct spares *spares_new(void)
+{
+    return calloc(1, sizeof(struct spares));
+}
+
+bool spares_claims_role(const struct node *n)
+{
+    const struct raft_server *self = inside_server(&n->raft, n->self.id);
+
+    if (self == NULL || n->self.role == MEMBER_STANDBY || n->self.promotion != 0) {
+        return false;
+    }
+    return self->role == RAFT_VOTER ? n->self.role == MEMBER_SPARE : !change_was_demoted(n, self->id);
+}
+
+bool spares_is_spare(const struct node *n, const struct raft_server *server)
+{
+    return server->role == RAFT_STANDBY && !change_was_demoted(n, server->id) &&
+           (server->id == n->self.id ? spares_claims_role(n) : health_table_has(n, server->id, HEALTH_SPARE));
+}
+
+static bool is_voter(const struct node *n, raft_id id)
+{
+    const struct raft_server *s = inside_server(&n->raft, id);
+
+    return s != NULL && s->role == RAFT_VOTER;
+}
+
+/* ---- on every member ---- */
+
+/* As the leader sees it. -1: that is not known. */
+static int64_t silence_ms(const struct node *n, const struct raft_server *s)
+{
+    const struct roster *roster = lease_member_roster(n);
+    const struct roster_line *line = roster_find(roster, s->id);
+
+    if (node_is_leader(n)) {
+        return s->id == n->self.id ? 0 : node_last_heard_ms(n, node_address(n, s));
+    }
+    return line != NULL && node_now(n) - roster->at_ms < n->raft.election_timeout ? line->heard_ms : -1;
+}
+
+static struct absence *absence_of(struct node *n, raft_id id)
+{
+    struct absence *unused = NULL;
+
+    for (struct absence *a = n->spares->absences; a < n->spares->absences + MAX_MEMBERS; a++) {
+        if (a->id == id) {
+            return a;
+        }
+        unused = unused == NULL && !node_knows(n, a->id) ? a : unused;
+    }
+    if (unused != NULL) {
+        *unused = (struct absence){.id = id};
+    }
+    return unused;
+}
+
+/* Returns whether all voters are known to be up. A new leader that has never heard a member counts from its election,
+ * which must not be taken for a sign of life. */
+static bool count_absences(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    int64_t timeout = n->raft.election_timeout;
+    bool is_settled = node_now(n) - n->changed_ms >= (uint64_t)timeout * SETTLED_TIMEOUTS, are_all_up = is_settled;
+
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        struct absence *a = absence_of(n, s->id);
+        int64_t silence = silence_ms(n, s);
+
+        if (a != NULL && silence >= timeout) {
+            a->ms = (a->ms != 0 ? a->ms : (uint64_t)timeout) + (uint64_t)LOOK_TICKS * TICK_MS;
+        } else if (a != NULL && silence >= 0 && is_settled) {
+            a->ms = 0;
+        }
+        are_all_up = are_all_up && (s->role != RAFT_VOTER || (silence >= 0 && silence < timeout));
+    }
+    return are_all_up;
+}
+
+/* The `member` file follows the configuration, so that it says what this member is to be if it is made a standby. */
+static void note_own_role(struct node *n, bool are_all_up)
+{
+    struct member self = n->self;
+
+    if (n->raft.configuration_uncommitted_index != 0 || !atomic_load(&n->db->caught_up) || self.promotion != 0) {
+        return;
+    }
+    if (is_voter(n, self.id) && are_all_up) {
+        self.role = MEMBER_VOTER;
+    } else if (!is_voter(n, self.id) && change_was_demoted(n, self.id)) {
+        self.role = MEMBER_STANDBY;
+    } else if (!is_voter(n, self.id) && n->db->options.is_spare) {
+        self.role = MEMBER_SPARE;
+    }
+    if (self.role != n->self.role && member_save(n->db->dir, &self, NULL) == DUST_OK) {
+        n->self = self;
+    }
+}
+
+/* ---- on the leader ---- */
+
+static bool is_up(const struct node *n, const struct raft_server *s)
+{
+    return s != NULL && silence_ms(n, s) < (int64_t)n->raft.election_timeout;
+}
+
+/* The one that has most of the log. */
+static const struct raft_server *best_spare(const struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    const struct raft_server *best = NULL;
+    raft_index best_match = 0;
+    struct health_line line;
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        const struct raft_server *s = &conf->servers[i];
+
+        if (spares_is_spare(n, s) && is_up(n, s) && health_table_fresh(n, s->id, &line) &&
+            (line.flags & HEALTH_SLOW) == 0 && inside_match(&n->raft, i) > best_match) {
+            best = s;
+            best_match = inside_match(&n->raft, i);
+        }
+    }
+    return best;
+}
+
+/* A promoted spare whose voter a former leader did not get to retire. */
+static const struct raft_server *unfinished_spare(const struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    const struct raft_server *found = NULL;
+    unsigned voters = 0;
+
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        voters += s->role == RAFT_VOTER;
+        found = s->role == RAFT_VOTER && is_up(n, s) && health_table_has(n, s->id, HEALTH_SPARE) ? s : found;
+    }
+    return voters % 2 == 0 ? found : NULL;
+}
+
+/* The option may be given on the spare or on the voters. */
+static uint64_t replace_after_ms(const struct node *n, raft_id spare)
+{
+    struct health_line line;
+
+    return health_table_last(n, spare, &line) && line.replace_after_ms != REPLACE_AFTER_DEFAULT_MS
+               ? line.replace_after_ms
+               : n->db->options.replace_after_ms;
+}
+
+static void begin_if_due(struct node *n)
+{
+    struct spares *p = n->spares;
+    const struct absence *longest = NULL;
+    const struct raft_server *spare;
+
+    for (const struct absence *a = p->absences; a < p->absences + MAX_MEMBERS; a++) {
+        longest = a->ms != 0 && is_voter(n, a->id) && (longest == NULL || a->ms > longest->ms) ? a : longest;
+    }
+    spare = longest != NULL ? unfinished_spare(n) : NULL;
+    spare = longest != NULL && spare == NULL ? best_spare(n) : spare;
+    if (spare != NULL && replace_after_ms(n, spare->id) != 0 && longest->ms >= replace_after_ms(n, spare->id)) {
+        p->voter = longest->id;
+        p->substitute = spare->id;
+        report_warning(&n->db->report,
+            "member %llu has been down for %llu s, so the spare %llu takes its place as a voter",
+            (unsigned long long)p->voter, (unsigned long long)(longest->ms / 1000), (unsigned long long)spare->id);
+    }
+}
+
+static void take_next_step(struct node *n)
+{
+    struct spares *p = n->spares;
+    const struct raft_server *spare = inside_server(&n->raft, p->substitute);
+    struct requester nobody = {0};
+    struct health_line retired = {.id = p->voter, .age_ms = UINT32_MAX};
+
+    if (is_voter(n, p->voter) && is_voter(n, p->substitute)) {
+        change_lead(n, &nobody, CHANGE_RETIRE, p->voter);
+    } else if (is_voter(n, p->voter) && !is_up(n, inside_server(&n->raft, p->voter)) && is_up(n, spare) &&
+               spares_is_spare(n, spare)) {
+        change_lead(n, &nobody, CHANGE_PROMOTE, p->substitute);
+    } else {
+        if (node_knows(n, p->voter) && !is_voter(n, p->voter)) { /* it cannot say so itself until it is back */
+            health_table_last(n, p->voter, &retired);
+            retired.flags |= HEALTH_SPARE;
+            health_table_put(n, &retired);
+        }
+        p->voter = 0;
+    }
+}
+
+void spares_tick(struct node *n)
+{
+    struct spares *p = n->spares;
+
+    if (n->ticks % LOOK_TICKS != 0 || n->forming) {
+        return;
+    }
+    note_own_role(n, count_absences(n));
+    if (!node_is_leader(n) || p->term != n->raft.current_term) {
+        p->term = n->raft.current_term;
+        p->voter = 0;
+        return;
+    }
+    if (!submit_ready(n) || change_busy(n) || n->raft.configuration_uncommitted_index != 0 ||
+        node_now(n) - n->changed_ms < (uint64_t)n->raft.election_timeout * SETTLED_TIMEOUTS) {
+        return;
+    }
+    if (p->voter == 0) {
+        begin_if_due(n);
+    }
+    if (p->voter != 0) {
+        take_next_step(n);
+    }
+}

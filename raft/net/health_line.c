@@ -1,0 +1,58 @@
+#include "raft/net/health_line.h"
+
+#include "raft/net/messages.h"
+#include "vfs/util/bytes.h"
+
+enum {
+    OFF_ID = 0,
+    OFF_FLAGS = 8,
+    OFF_AGE = 12,
+    OFF_FLUSH = 16,
+    OFF_REPLACE_AFTER = 20,
+    OFF_CLOCK = 24,
+    OFF_DISK_FREE = 32,
+    OFF_DISK = 40,
+    OFF_WRITE_LOCK = 48,
+    OFF_ARCHIVE_LAG = 52,
+};
+
+struct note health_encode(const struct health_line *lines, unsigned count, uint8_t *room)
+{
+    uint8_t *p = room;
+
+    for (const struct health_line *line = lines; line < lines + count; line++, p += HEALTH_LINE_SIZE) {
+        put64(p + OFF_ID, line->id);
+        put32(p + OFF_FLAGS, line->flags);
+        put32(p + OFF_AGE, line->age_ms);
+        put32(p + OFF_FLUSH, line->flush_us);
+        put32(p + OFF_REPLACE_AFTER, line->replace_after_ms);
+        put64(p + OFF_CLOCK, (uint64_t)line->clock_ms);
+        put64(p + OFF_DISK_FREE, line->disk_free_bytes);
+        put64(p + OFF_DISK, line->disk_bytes);
+        put32(p + OFF_WRITE_LOCK, line->write_lock_ms);
+        put32(p + OFF_ARCHIVE_LAG, line->archive_lag_ms);
+    }
+    return (struct note){
+        .kind = RPC_HEALTH, .num[0] = HEALTH_LINE_SIZE, .data = room, .data_len = count * HEALTH_LINE_SIZE};
+}
+
+bool health_decode(const struct note *note, unsigned position, struct health_line *out)
+{
+    const uint8_t *p;
+
+    if (note->num[0] < HEALTH_LINE_SIZE || position >= note->data_len / note->num[0]) {
+        return false;
+    }
+    p = note->data + position * note->num[0];
+    *out = (struct health_line){.id = get64(p + OFF_ID),
+        .flags = get32(p + OFF_FLAGS),
+        .age_ms = get32(p + OFF_AGE),
+        .flush_us = get32(p + OFF_FLUSH),
+        .replace_after_ms = get32(p + OFF_REPLACE_AFTER),
+        .clock_ms = (int64_t)get64(p + OFF_CLOCK),
+        .disk_free_bytes = get64(p + OFF_DISK_FREE),
+        .disk_bytes = get64(p + OFF_DISK),
+        .write_lock_ms = get32(p + OFF_WRITE_LOCK),
+        .archive_lag_ms = get32(p + OFF_ARCHIVE_LAG)};
+    return true;
+}

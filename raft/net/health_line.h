@@ -1,0 +1,48 @@
+/* health_line - how one member is, as RPC_HEALTH carries it. Pure functions.
+ *
+ * The note's data is a sequence of lines, and its first number is the size of one. A later release may make them longer.
+ *
+ *     0  8  id                      24  8  clock_ms
+ *     8  4  flags                   32  8  disk_free_bytes
+ *    12  4  age_ms                  40  8  disk_bytes
+ *    16  4  flush_us                48  4  write_lock_ms
+ *    20  4  replace_after_ms        52  4  archive_lag_ms
+ *
+ * All integers are little-endian. */
+#ifndef DUST_RAFT_NET_HEALTH_LINE_H
+#define DUST_RAFT_NET_HEALTH_LINE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "raft/net/wire.h"
+
+#define HEALTH_LINE_SIZE 56U
+
+/* They are part of the wire format. */
+enum health_flag {
+    HEALTH_SLOW = 1 << 0,  /* its disk is much slower than those of a majority */
+    HEALTH_SPARE = 1 << 1, /* raft/health/spares.c */
+    HEALTH_WRITING = 1 << 2,
+    HEALTH_ARCHIVES = 1 << 3,
+};
+
+struct health_line {
+    uint64_t id;
+    uint32_t flags;
+    uint32_t age_ms;
+    uint32_t flush_us;         /* how long a write of its log takes now */
+    uint32_t replace_after_ms; /* its option */
+    int64_t clock_ms;          /* to the leader: its time of day. From the leader: that, minus the leader's */
+    uint64_t disk_free_bytes, disk_bytes;
+    uint32_t write_lock_ms;  /* with HEALTH_WRITING: for how long a connection has held the write lock */
+    uint32_t archive_lag_ms; /* with HEALTH_ARCHIVES */
+};
+
+/* `room` has HEALTH_LINE_SIZE bytes for each line. The note points into it. */
+struct note health_encode(const struct health_line *lines, unsigned count, uint8_t *room);
+
+/* Reads one line of a note of any origin. False: it has no such line. */
+bool health_decode(const struct note *note, unsigned position, struct health_line *out);
+
+#endif
