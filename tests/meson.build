@@ -134,7 +134,7 @@ if get_option('b_sanitize') == 'none'
     'wakeup_call',
     'pthread_sigmask', 'pthread_atfork', 'atexit', 'clock_gettime', 'nanosleep', 'sched_yield',
     # sim/loop.c
-    'work_loop_init', 'work_loop_close', 'uv_run', 'uv_now', 'uv_hrtime', 'uv_walk', 'bell_open', 'bell_listen', 'bell_ring',
+    'work_loop_init', 'work_loop_close', 'uv_run', 'uv_now', 'uv_update_time', 'uv_hrtime', 'uv_walk', 'bell_open', 'bell_listen', 'bell_ring',
     'uv_timer_init', 'uv_timer_start', 'uv_prepare_init', 'uv_prepare_start', 'uv_idle_init', 'uv_idle_start',
     'uv_idle_stop', 'uv_poll_init', 'uv_poll_start', 'uv_poll_stop', 'uv_close', 'uv_is_closing', 'uv_is_active',
     'uv_unref', 'work_queue', 'work_owns',
@@ -164,6 +164,7 @@ if get_option('b_sanitize') == 'none'
     'sim/alone.c', 'sim/bootstrap.c', 'sim/cells.c', 'sim/coverage.c', 'sim/statements.c', 'sim/thread_locals.c',
     'sim/churn.c', 'sim/client.c', 'sim/faults.c', 'sim/files.c', 'sim/filevfs.c', 'sim/history.c', 'sim/jobs.c', 'sim/loop.c',
     'sim/locks.c', 'sim/machine.c', 'sim/net.c', 'sim/node_sim.c', 'sim/ondisk.c', 'sim/points.c', 'sim/posix.c', 'sim/sched.c', 'sim/world.c',
+    'sim/waiting.c',
     include_directories: root,
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
     # commits are a row.

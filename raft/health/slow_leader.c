@@ -26,6 +26,7 @@ struct slow_leader {
     uint64_t sampled_tick;
     uint64_t peak_us;
     int64_t score_us;
+    uint64_t unheard_ms; /* by ticks: for so long all other voters have been silent */
     unsigned doublings;
     uint64_t tried_ms;
     struct raft_transfer transfer;
@@ -122,6 +123,38 @@ static void hand_over(struct node *n)
     l->doublings += l->doublings < DOUBLINGS_MAX;
 }
 
+/* The voter with most of the log, if no other voter has answered lately. Otherwise 0. */
+static raft_id successor_if_unheard(const struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    unsigned voters = 0, heard = 1, best = conf->n;
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        const struct raft_server *s = &conf->servers[i];
+
+        voters += s->role == RAFT_VOTER;
+        if (s->role == RAFT_VOTER && s->id != n->self.id) {
+            heard += node_last_heard_ms(n, node_address(n, s)) < (int64_t)n->raft.election_timeout / 2;
+            best = best == conf->n || inside_match(&n->raft, i) > inside_match(&n->raft, best) ? i : best;
+        }
+    }
+    return voters >= 3 && heard == 1 ? conf->servers[best].id : 0;
+}
+
+static void hand_over_if_unheard(struct node *n)
+{
+    struct slow_leader *l = n->slow_leader;
+    raft_id next = successor_if_unheard(n);
+
+    l->unheard_ms = next != 0 ? l->unheard_ms + TICK_MS : 0;
+    if (l->unheard_ms >= n->raft.election_timeout / 2 && n->raft.transfer == NULL &&
+        raft_transfer(&n->raft, &l->transfer, next, on_transfer) == 0) {
+        report_warning(&n->db->report,
+            "giving up the leadership, because no other voter answers. Check that they are running, and can reach %s",
+            n->address);
+    }
+}
+
 void slow_leader_tick(struct node *n)
 {
     struct slow_leader *l = n->slow_leader;
@@ -132,8 +165,10 @@ void slow_leader_tick(struct node *n)
     l->peak_us -= l->peak_us / PEAK_TICKS;
     l->doublings = node_now(n) - l->tried_ms < CALM_MS ? l->doublings : 0;
     if (!node_is_leader(n) || l->term != n->raft.current_term) {
+        l->unheard_ms = 0;
         return;
     }
+    hand_over_if_unheard(n);
     if (s->index != 0 && s->others_us != 0) {
         score_us = score_with(n, clock_us() - s->begun_us);
     }

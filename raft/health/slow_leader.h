@@ -1,4 +1,4 @@
-/* slow_leader - a leader whose disk holds up the commits hands over to a quicker voter.
+/* slow_leader - a leader that holds up the commits hands over: because its disk is slow, or because it hears nobody.
  *
  * Every commit waits for the leader's own disk. So the leader times single entries: how long its disk takes for one, and
  * how long until a majority has it without the leader. That needs no message, and works with followers of any release.
@@ -9,7 +9,10 @@
  * The score adds up by how much the leader's time exceeds SLOW_FACTOR times the others', and falls when it does not. The
  * others' time is the longest of the recent ones, so disks that are all slow, however unevenly, move nothing.
  *
- * Invariant: it hands over only if the other voters have just been a majority.
+ * A leader whose port is closed still sends heartbeats, so nobody would campaign until it has stepped down. After an election
+ * timeout in which no other voter has answered, it tells one of them to campaign.
+ *
+ * Invariant: for its disk, it hands over only if the other voters have just been a majority.
  *
  * Failure cases
  *   - The flush hangs: the entry that is being timed counts with the time so far.

@@ -4,6 +4,9 @@
 #include "raft/lease/lease_leader_impl.h"
 
 #define QUIET_TIMEOUTS 5U /* election timeouts */
+#define SLOWER_US 15000U
+#define SLOWER_FACTOR 3U
+#define REST_FLUSHES 8U
 
 struct applicant *applicant_of(struct node *n, raft_id id)
 {
@@ -30,12 +33,33 @@ bool applicant_alive(const struct node *n, const struct applicant *a)
     return a->id != 0 && (a->id == n->self.id || node_now(n) - a->heard_ms <= n->raft.election_timeout);
 }
 
-/* A member with a slow disk would keep the others waiting in each of its turns. So it gets none while they write. */
+/* Its flush time, if that is much longer than the leader's. Otherwise 0. */
+static uint64_t slower_flush_ms(const struct node *n, raft_id id)
+{
+    struct health_line theirs, own;
+
+    return health_table_last(n, id, &theirs) && health_table_last(n, n->self.id, &own) &&
+                   theirs.flush_us >= SLOWER_US && theirs.flush_us / SLOWER_FACTOR >= own.flush_us
+               ? theirs.flush_us / 1000
+               : 0;
+}
+
+bool applicant_is_quick(const struct node *n, const struct applicant *a)
+{
+    return slower_flush_ms(n, a->id) == 0 && !health_table_has(n, a->id, HEALTH_SLOW);
+}
+
+/* Each turn of a member keeps the others waiting for a flush or two of its disk. So while they write, a member with a
+ * slower disk rests between its turns, and one that calls itself slow gets none. */
 static bool is_asking(const struct node *n, const struct applicant *a)
 {
-    return a->wants && applicant_alive(n, a) &&
-           (!health_table_has(n, a->id, HEALTH_SLOW) ||
-               node_now(n) - n->lease_leader->quick_writer_ms >= (uint64_t)QUIET_TIMEOUTS * n->raft.election_timeout);
+    uint64_t now = node_now(n);
+
+    if (!a->wants || !applicant_alive(n, a)) {
+        return false;
+    }
+    return now - n->lease_leader->quick_writer_ms >= (uint64_t)QUIET_TIMEOUTS * n->raft.election_timeout ||
+           (!health_table_has(n, a->id, HEALTH_SLOW) && now - a->turn_ms >= REST_FLUSHES * slower_flush_ms(n, a->id));
 }
 
 /* Is a ahead of b in the queue? */

@@ -18,6 +18,7 @@ struct applicant {
     uint64_t heard_ms;
     uint64_t clock_ms;   /* its own clock, to be echoed back */
     uint64_t echo_ms;    /* it was in this term after the leader's clock showed this; 0: not known */
+    uint64_t turn_ms; /* when its last turn ended */
     uint64_t penalty_ms; /* it could not take up a grant, so the others come first until this time */
 };
 
@@ -37,5 +38,8 @@ bool applicants_waiting(struct node *n);
 /* Does a member want it for which an idle holder has to give it up at once? One that lately failed to take up a grant
  * does not count. */
 bool applicants_contend(const struct node *n);
+
+/* Is its disk about as quick as the leader's? */
+bool applicant_is_quick(const struct node *n, const struct applicant *a);
 
 #endif

@@ -25,7 +25,7 @@
  *     that has something, so that writers see a pause and not an error. If several have, it picks the one that held the
  *     lease last, whose transactions are based on the others'.
  *   - The holder runs an older release, and ignores that the lease is shared: it is revoked after a time slice.
- *   - A member's disk is slow: it gets the lease only when no other member has written for a while.
+ *   - A member's disk is slow: while other members write, it gets the lease less often or never (applicants.c).
  *   - The leader's own event loop stalls: that time does not count as anybody's silence. */
 #include "raft/lease/lease_leader.h"
 
@@ -33,7 +33,6 @@
 #include <string.h>
 
 #include "raft/core/group.h"
-#include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/lease/lease_member.h"
@@ -195,7 +194,11 @@ static bool is_sole_writer(struct lease_leader *l, raft_id id)
 static void take_back(struct node *n)
 {
     struct lease_leader *l = n->lease_leader;
+    struct applicant *holder = applicant_of(n, n->lease_holder);
 
+    if (holder != NULL) {
+        holder->turn_ms = node_now(n);
+    }
     if (n->lease_holder == n->self.id && !vid_equal(&l->granted_tail, submit_last_proposed(n))) {
         l->last_writer = n->self.id;
     }
@@ -412,7 +415,7 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
     }
     a->wants = request->waiting_writers != 0;
     a->waiting = (unsigned)request->waiting_writers;
-    if ((a->wants || a->in_flight != 0) && !health_table_has(n, from, HEALTH_SLOW)) {
+    if ((a->wants || a->in_flight != 0) && applicant_is_quick(n, a)) {
         l->quick_writer_ms = node_now(n);
     }
     a->many_writers = request->waiting_writers + request->in_flight >= GROUP_FULL_MIN;

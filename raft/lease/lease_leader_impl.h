@@ -23,7 +23,7 @@ struct lease_leader {
     uint64_t recovery_until_ms; /* the deadline of lease recovery; 0: recovery is over */
     uint64_t heartbeat_ms;      /* when the last status heartbeat left */
     uint64_t ticked_ms;
-    uint64_t quick_writer_ms; /* when a member whose disk is not slow last wrote or asked to */
+    uint64_t quick_writer_ms; /* when a member with a quick disk last wrote or asked to */
     uint64_t last_position;
     struct vid granted_tail; /* the last transaction proposed before the last grant */
     raft_id last_writer;     /* the last member that asked for the lease and got it, or wrote; 0: none in this term */

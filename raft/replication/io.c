@@ -25,6 +25,7 @@
 
 #define RESERVED 16u
 #define HERE_BYTES ((size_t)128 << 10) /* the loop itself writes no more than that (log_write) */
+#define VOTE_FLUSH_MAX_MS 5000u
 #define STUCK_TICKS (10000u / TICK_MS)
 
 struct append_req {
@@ -71,6 +72,8 @@ struct io {
     struct reserve *reserve;
     struct put_req *kept_put; /* a snapshot request to cancel when the instance closes */
     int write_code;
+    uint64_t term_write_ms;     /* how long the last write of the term or the vote took */
+    uint64_t campaign_after_ms; /* without a leader, libraft gets no tick before this */
 };
 
 static struct append_req *append_req_new(struct node *n)
@@ -141,7 +144,7 @@ static void on_tick(struct raft_io *raft_io)
     struct node *n = io_node(raft_io);
 
     guard_release(&n->guard, deliver, n);
-    if (guard_tick(&n->guard)) {
+    if ((node_now(n) >= n->io->campaign_after_ms || node_leader(n, NULL) != 0) && guard_tick(&n->guard)) {
         n->io->tick(raft_io);
     }
 }
@@ -441,9 +444,25 @@ static int io_snapshot_put(struct raft_io *raft_io, unsigned trailing, struct ra
     return 0;
 }
 
+/* Each voter flushes its term and its vote before it answers. On slow disks that takes longer than the election timeout,
+ * and every election would be given up just before it is won. So after two slow writes in a row, this member waits twice
+ * as long as they took. */
+static void allow_for_slow_votes(struct node *n, uint64_t begun_ms)
+{
+    uint64_t took_ms = clock_ms() - begun_ms, before_ms = n->io->term_write_ms;
+
+    n->io->term_write_ms = took_ms < VOTE_FLUSH_MAX_MS ? took_ms : VOTE_FLUSH_MAX_MS;
+    if (took_ms >= n->raft.heartbeat_timeout && before_ms >= n->raft.heartbeat_timeout &&
+        !inside_sole_voter(&n->raft)) {
+        uv_update_time(&n->loop);
+        n->io->campaign_after_ms = node_now(n) + 2 * (before_ms + n->io->term_write_ms);
+    }
+}
+
 static int io_set_term(struct raft_io *raft_io, raft_term term)
 {
     struct node *n = io_node(raft_io);
+    uint64_t begun_ms = clock_ms();
 
     if (guard_dead(&n->guard)) {
         return 0;
@@ -453,12 +472,14 @@ static int io_set_term(struct raft_io *raft_io, raft_term term)
     } else {
         promise_term(&n->promise, term);
     }
+    allow_for_slow_votes(n, begun_ms);
     return 0;
 }
 
 static int io_set_vote(struct raft_io *raft_io, raft_id id)
 {
     struct node *n = io_node(raft_io);
+    uint64_t begun_ms = clock_ms();
 
     if (guard_dead(&n->guard)) {
         return 0; /* it may be of a term that could not be stored, and would go with the one before */
@@ -468,6 +489,7 @@ static int io_set_vote(struct raft_io *raft_io, raft_id id)
     } else {
         promise_vote(&n->promise, id);
     }
+    allow_for_slow_votes(n, begun_ms);
     return 0;
 }
 

@@ -6,6 +6,7 @@
 
 #include "ext/member/registry.h"
 #include "raft/core/state.h"
+#include "raft/health/spares.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/sched.h"
 
@@ -79,4 +80,35 @@ bool churn_can_lose_disk(void)
         }
     }
     return churn_settled(true);
+}
+
+static bool all_vote_or_are_spares(unsigned *voters, unsigned *promoted)
+{
+    *voters = *promoted = 0;
+    for (unsigned i = 1; i <= n_machines; i++) {
+        const struct node *n = registry_find(machines[i].path, (int)strlen(machines[i].path))->node;
+        const struct raft_server *self = inside_server(&n->raft, n->self.id);
+
+        if (self == NULL || (self->role != RAFT_VOTER && !spares_is_spare(n, self))) {
+            return false;
+        }
+        *voters += self->role == RAFT_VOTER;
+        *promoted += self->role == RAFT_VOTER && machines[i].is_spare;
+    }
+    return *voters >= 3;
+}
+
+void churn_check_spares(void)
+{
+    uint64_t until = world.now_ns + 20 * S_NS;
+    unsigned voters = 0, promoted = 0;
+
+    while (machines[n_machines].is_spare && !all_vote_or_are_spares(&voters, &promoted)) {
+        if (world.now_ns > until) {
+            violation("the cluster has fewer than three voters, or a member that is neither a voter nor a spare");
+        }
+        task_sleep(20 * MS_NS);
+    }
+    tally()->spares_promoted += promoted;
+    tally()->extra_voters += voters > 3;
 }

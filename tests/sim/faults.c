@@ -151,6 +151,7 @@ static void good_disk(void *arg)
     m->slow = 1;
     m->failing = 0;
     m->late_ns = 0;
+    m->flush_ns = 0;
 }
 
 static void bad_disk(struct machine *m, enum fault f)
@@ -397,12 +398,29 @@ static void do_fault(enum fault f)
     case FAULT_LOSE_DISK:
         lose_disk(m);
         break;
+    case FAULT_SICK_DISK:
+        m->flush_ns = chance(3000) ? NEVER : chance_between(20 * MS_NS, S_NS);
+        say(1, "m%u: its flushes are slow, or hang", m->number);
+        tally()->sick_disks++;
+        event_at(world.now_ns + chance_between(100 * MS_NS, 4 * S_NS), good_disk, m);
+        break;
+    case FAULT_CLOSED_PORT:
+        say(1, "m%u: its port is closed", m->number);
+        tally()->closed_ports++;
+        net_close_port(m->number);
+        heal_later();
+        break;
     case FAULT_DAMAGE:
         files_decay(&machines[faults.decaying], machines[faults.decaying].path);
         break;
     default:
         break;
     }
+}
+
+void faults_note_one(void)
+{
+    faults.begun = true;
 }
 
 bool faults_none_yet(void)
@@ -507,6 +525,11 @@ void faults_vary(void)
 void faults_keep_voters_while_decaying(void)
 {
     faults.has[FAULT_ROLE] = faults.has[FAULT_ROLE] && !faults.has[FAULT_DAMAGE];
+}
+
+void faults_leave_roles_to_spares(void)
+{
+    faults.has[FAULT_ROLE] = faults.has[FAULT_REPLACE] = faults.has[FAULT_LOSE_DISK] = false;
 }
 
 void faults_choose(unsigned kinds, uint64_t ns)
@@ -693,6 +716,7 @@ void faults_run(void *arg)
         }
         task_sleep(20 * MS_NS);
     }
+    churn_check_spares();
     for (unsigned i = 1; i <= n_machines; i++) {
         task_spawn(&machines[i], "final", final_run, &machines[i]);
     }

@@ -29,6 +29,8 @@ enum fault {
     FAULT_DAMAGE, /* a page of app.db decays */
     FAULT_MOVE,   /* one machine, or all, come back at other addresses */
     FAULT_LOSE_DISK,
+    FAULT_SICK_DISK, /* its flushes take long, or hang */
+    FAULT_CLOSED_PORT,
     FAULT_KINDS
 };
 
@@ -37,6 +39,9 @@ void faults_vary(void);
 
 /* Leave out changes of role if a disk decays. Together they can stop a cluster of two voters: see docs/limits.md. */
 void faults_keep_voters_while_decaying(void);
+
+/* For a cluster with spares: leave out what changes roles by command, or needs every member to be a voter. */
+void faults_leave_roles_to_spares(void);
 
 /* Or say it: these kinds only (bits), for so long; and snapshots soon. */
 void faults_choose(unsigned kinds, uint64_t ns);
@@ -55,6 +60,9 @@ void faults_write(struct machine *m, bool first);
 
 /* A client has staged a version on it, which has not been sent yet. It changes that slot (cells.h), or none if -1. */
 void faults_staged(struct machine *m, int slot);
+
+/* A fault has been made elsewhere. */
+void faults_note_one(void);
 
 /* True until the first fault of the run. */
 bool faults_none_yet(void);

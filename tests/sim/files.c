@@ -379,3 +379,17 @@ void files_take_time(struct machine *m)
         task_sleep(chance_between(50 * US_NS, 400 * US_NS) * m->slow);
     }
 }
+
+/* A disk that recovers meanwhile ends the wait. */
+void files_wait_for_flush(struct machine *m)
+{
+    uint64_t flush_ns = task_self() != NULL && m != NULL ? m->flush_ns : 0, until;
+
+    if (flush_ns == 0) {
+        return;
+    }
+    until = flush_ns == NEVER ? NEVER : world.now_ns + chance_between(flush_ns / 2, flush_ns + flush_ns / 2);
+    while (world.now_ns < until && m->flush_ns >= flush_ns) {
+        task_sleep(until - world.now_ns < 100 * MS_NS ? until - world.now_ns : 100 * MS_NS);
+    }
+}

@@ -52,5 +52,6 @@ sqlite3_vfs *files_vfs(void);
 /* A write or flush of this machine takes its time; it may fail. For a thread of it. */
 bool files_write_fails(struct machine *m);
 void files_take_time(struct machine *m);
+void files_wait_for_flush(struct machine *m); /* machine.flush_ns */
 
 #endif

@@ -60,6 +60,7 @@ static int s_sync(sqlite3_file *f, int flags)
 {
     (void)flags;
     files_take_time(vf(f)->machine);
+    files_wait_for_flush(vf(f)->machine);
     if (files_write_fails(vf(f)->machine)) {
         return SQLITE_IOERR_FSYNC;
     }

@@ -24,6 +24,7 @@
 #include "tests/sim/machine.h"
 #include "tests/sim/ondisk.h"
 #include "tests/sim/sched.h"
+#include "tests/sim/waiting.h"
 #include "vfs/store/store.h"
 
 #define TABLE_SIZE 65536
@@ -188,6 +189,7 @@ void op_acked(struct op *op)
     if (op->kind == OP_KIND_NONE && !op->staged) {
         return; /* it has written nothing */
     }
+    waiting_note_commit(op->machine);
     if (!op->staged || op->position == 0) {
         violation("tx %llu is acknowledged on m%u, and nobody has put it into effect", (unsigned long long)op->tx,
             op->machine->number);

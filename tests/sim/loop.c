@@ -84,6 +84,7 @@ int __wrap_work_loop_init(uv_loop_t *uv, struct err *e);
 void __wrap_work_loop_close(uv_loop_t *uv);
 int __wrap_uv_run(uv_loop_t *uv, uv_run_mode mode);
 uint64_t __wrap_uv_now(const uv_loop_t *uv);
+void __wrap_uv_update_time(uv_loop_t *uv);
 uint64_t __wrap_uv_hrtime(void);
 void __wrap_uv_walk(uv_loop_t *uv, uv_walk_cb cb, void *arg);
 int __wrap_bell_open(struct bell *b, void (*rung)(void *ctx), void *ctx, struct err *e);
@@ -141,6 +142,11 @@ void __wrap_work_loop_close(uv_loop_t *uv)
 uint64_t __wrap_uv_now(const uv_loop_t *uv)
 {
     return loop_of(uv)->now_ms;
+}
+
+void __wrap_uv_update_time(uv_loop_t *uv)
+{
+    loop_of(uv)->now_ms = world.now_ns / MS_NS;
 }
 
 uint64_t __wrap_uv_hrtime(void)

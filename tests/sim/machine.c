@@ -68,6 +68,9 @@ int machine_parameters(struct machine *m, char *out, size_t size)
     char path[FILES_PATH_MAX];
     size_t there;
 
+    if (m->is_spare) {
+        n += snprintf(out + n, size - (size_t)n, "&role=spare&replace_after=600");
+    }
     if (!machine_habits.keyed) {
         return n;
     }

@@ -26,6 +26,8 @@ struct machine {
     uint64_t id;      /* its member's */
     uint64_t lost_id; /* of the member whose disk it lost last; what that one had acknowledged cannot be checked */
     unsigned slow;    /* its disk is so many times slower; 1: as it should be */
+    uint64_t flush_ns; /* what a flush takes besides, on average; NEVER: it hangs */
+    bool is_spare;    /* it joins as one */
     unsigned failing; /* its disk's writes fail, of 10,000 */
     uint64_t late_ns; /* its timers fire late by up to this */
     bool cached_only; /* its file system knows no O_DIRECT */

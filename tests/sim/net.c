@@ -54,6 +54,7 @@ struct socket {
 
 static struct socket sockets[SOCKETS_MAX];
 static bool cut[MACHINES_MAX + 1][MACHINES_MAX + 1];
+static bool is_port_closed[MACHINES_MAX + 1];
 static int net_errno;
 
 struct net_weather net_weather = {.delay_min_ns = 30 * US_NS, .delay_max_ns = 300 * US_NS, .buffer = 1 << 20};
@@ -178,7 +179,7 @@ static void try_connect(void *arg)
     s->to = machine_at(s->address);
     a = s->machine->number;
     b = s->to->number;
-    if (cut[a][b] || cut[b][a] || pull_of(s->to) == NULL) {
+    if (cut[a][b] || (cut[b][a] && !is_port_closed[a]) || pull_of(s->to) == NULL) {
         connect_later(s, chance_between(20 * MS_NS, 300 * MS_NS));
         return;
     }
@@ -212,8 +213,17 @@ void net_cut(unsigned a, unsigned b, bool now)
     }
 }
 
+void net_close_port(unsigned machine)
+{
+    is_port_closed[machine] = true;
+    for (unsigned a = 1; a <= n_machines; a++) {
+        cut[a][machine] = a != machine;
+    }
+}
+
 void net_heal_all(void)
 {
+    memset(is_port_closed, 0, sizeof is_port_closed);
     for (unsigned a = 1; a <= n_machines; a++) {
         for (unsigned b = 1; b <= n_machines; b++) {
             if (cut[a][b]) {

@@ -20,6 +20,9 @@ extern struct net_weather net_weather;
 void net_cut(unsigned a, unsigned b, bool cut);
 void net_heal_all(void);
 
+/* Nothing reaches the machine any more, while its own calls still get out. Until net_heal_all. */
+void net_close_port(unsigned machine);
+
 /* The connections from a to b break; what is under way is lost, most of the time. */
 void net_reset(unsigned a, unsigned b);
 

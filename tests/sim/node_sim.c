@@ -37,6 +37,7 @@
 #include "tests/sim/machine.h"
 #include "tests/sim/points.h"
 #include "tests/sim/sched.h"
+#include "tests/sim/waiting.h"
 
 #define SEED_SECONDS 60 /* of real time: a seed that takes longer is taken to hang */
 #define SETUP_NS (60 * S_NS)
@@ -51,6 +52,8 @@ struct options {
     uint64_t step;
     struct point point; /* of that scene; of this change and variant alone, if it is given */
 };
+
+static bool has_spares; /* the last two of five machines */
 
 /* ---- setting up ---- */
 
@@ -123,6 +126,10 @@ static void set_up(unsigned n, bool keyed, bool bootstrap, unsigned verbose, str
         exit(2);
     }
     machines_init(n);
+    machines[n].is_spare = machines[n - 1].is_spare = has_spares;
+    if (waiting_is_measured) {
+        waiting_set_up();
+    }
     if (bootstrap) {
         return;
     }
@@ -174,14 +181,19 @@ static void run_seed(const struct options *opt, uint64_t seed, struct result *re
     }
     if (opt->points) {
         points_begin(&p);
+    } else if (waiting_is_measured) {
+        waiting_vary(seed);
     } else {
         faults_vary();
     }
     if (opt->bootstrap) {
         faults_keep_voters_while_decaying();
     }
+    if (has_spares) {
+        faults_leave_roles_to_spares();
+    }
     spawn_clients();
-    sched_run(task_spawn(NULL, "faults", faults_run, NULL), NEVER);
+    sched_run(task_spawn(NULL, "faults", waiting_is_measured ? waiting_run : faults_run, NULL), NEVER);
 }
 
 /* ---- many seeds ---- */
@@ -220,6 +232,8 @@ static void tally_print(const struct tally *t)
     printf("# membership: %llu elections, %llu transfers, %llu members replaced, %llu changes of role, %llu moves, "
            "%llu disks lost\n",
         N(t->elections), N(t->transfers), N(t->removals), N(t->roles), N(t->moves), N(t->lost_disks));
+    printf("# %llu slow or hung disks, %llu closed ports; %llu spares ended as voters, %llu clusters with more voters\n",
+        N(t->sick_disks), N(t->closed_ports), N(t->spares_promoted), N(t->extra_voters));
     printf("# %llu versions, %llu checkpoints, %llu snapshots taken, %llu installed, pages fetched %llu times, %llu "
            "instances begun anew; the turn open at two members at once %llu times\n",
         N(t->versions), N(t->folds), N(t->snapshots), N(t->installs), N(t->pulls), N(t->loops - t->starts),
@@ -242,6 +256,15 @@ static uint64_t n_failed(const struct totals *t)
     return t->n_violations + t->n_stuck + t->n_crashed;
 }
 
+static const char *mode_flag(const struct options *opt)
+{
+    return opt->bootstrap        ? " --bootstrap"
+           : locks_are_used      ? " --locks"
+           : has_spares          ? " --spares"
+           : waiting_is_measured ? " --waiting"
+                                 : "";
+}
+
 static bool seed_ended(void *ctx, uint64_t seed, void *result, int status)
 {
     const struct options *opt = ((struct run *)ctx)->opt;
@@ -261,6 +284,9 @@ static bool seed_ended(void *ctx, uint64_t seed, void *result, int status)
     totals->n_stuck += o->verdict == VERDICT_STUCK;
     totals->n_crashed += o->verdict == VERDICT_CRASHED;
     tally_add(&totals->tally, &o->tally);
+    if (waiting_is_measured) {
+        waiting_collect(seed, o);
+    }
     if (opt->hashes != NULL) {
         opt->hashes[seed - opt->seed_from] = o->hash;
     }
@@ -273,7 +299,7 @@ static bool seed_ended(void *ctx, uint64_t seed, void *result, int status)
             snprintf(which, sizeof which, "--point %u %llu %u", p.scene, N(p.change), p.variant);
         }
         printf("seed %llu: %s\n    again: node_sim --members %u%s%s %s --verbose\n", N(seed), o->reason, n_machines,
-            opt->keyed ? " --keyed" : "", opt->bootstrap ? " --bootstrap" : locks_are_used ? " --locks" : "", which);
+            opt->keyed ? " --keyed" : "", mode_flag(opt), which);
     } else if (opt->verbose) {
         printf("seed %llu: passed, trace %016llx\n", N(seed), N(o->hash));
     }
@@ -294,6 +320,7 @@ static void run_seeds(const struct options *opt, struct totals *totals)
         .run = seed_begins,
         .ended = seed_ended,
         .ctx = &run});
+    waiting_print();
 }
 
 /* ---- the fixed programme of the continuous tests ---- */
@@ -376,7 +403,8 @@ static bool everything_met(const struct tally *t)
            t->reads_refused > 0 && t->crashes > 0 && t->power_losses > 0 && t->cuts > 0 && t->one_way_cuts > 0 &&
            t->resets > 0 && t->pauses > 0 && t->disk_faults > 0 && t->transfers > 0 && t->removals > 0 &&
            t->moves > 0 && t->lost_disks > 0 && t->roles > 0 && t->elections > 0 && t->snapshots > 0 && t->installs > 0 && t->pulls > 0 &&
-           t->bootstraps > 0 && t->loops > t->starts && t->failed_writes > 0 && t->writes_cut > 0;
+           t->bootstraps > 0 && t->loops > t->starts && t->failed_writes > 0 && t->writes_cut > 0 &&
+           t->sick_disks > 0 && t->closed_ports > 0 && t->spares_promoted > 0;
 }
 
 static int run_ci(const struct options *base)
@@ -385,10 +413,11 @@ static int run_ci(const struct options *base)
         unsigned n_members;
         bool keyed, bootstrap;
         uint64_t n_seeds;
-        bool locks;
-    } plan[] = {{3, false, false, 3500, false}, {3, false, false, 1500, true}, {3, true, false, 2600, false},
-        {5, false, false, 1000, false}, {5, true, false, 1000, true}, {3, false, true, 1000, false},
-        {3, true, true, 500, false}, {5, false, true, 250, false}, {5, true, true, 250, false}};
+        bool *mode;
+    } plan[] = {{3, false, false, 3000, NULL}, {3, false, false, 1500, &locks_are_used}, {3, true, false, 2400, NULL},
+        {5, false, false, 700, NULL}, {5, true, false, 700, &locks_are_used}, {5, false, false, 700, &has_spares},
+        {3, false, false, 400, &waiting_is_measured}, {5, true, false, 100, &waiting_is_measured},
+        {3, false, true, 1000, NULL}, {3, true, true, 500, NULL}, {5, false, true, 250, NULL}, {5, true, true, 250, NULL}};
     uint64_t *hashes =
         mmap(NULL, 2 * TWICE * sizeof *hashes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     struct report r = {0};
@@ -407,12 +436,15 @@ static int run_ci(const struct options *base)
         opt.n_members = plan[i].n_members;
         opt.keyed = plan[i].keyed;
         opt.bootstrap = plan[i].bootstrap;
-        locks_are_used = plan[i].locks;
+        locks_are_used = has_spares = waiting_is_measured = false;
+        if (plan[i].mode != NULL) {
+            *plan[i].mode = true;
+        }
         opt.seed_from = 1;
         opt.n_seeds = plan[i].n_seeds;
         run_part(&opt, &t);
         snprintf(text, sizeof text, "%u members%s%s: of %llu seeds %llu break a promise, %llu get stuck, %llu crash",
-            opt.n_members, opt.keyed ? " with a key" : "", opt.bootstrap ? ", by bootstrap_expect" : locks_are_used ? ", with a named lock" : "", N(t.n_seeds),
+            opt.n_members, opt.keyed ? " with a key" : "", mode_flag(&opt), N(t.n_seeds),
             N(t.n_violations), N(t.n_stuck), N(t.n_crashed));
         report(&r, n_failed(&t) == 0, text);
         tally_add(&sum, &t.tally);
@@ -450,7 +482,7 @@ static int usage(FILE *to, int status)
 {
     fprintf(to,
         "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--keyed] [--jobs J] [--stop-after N]\n"
-        "                [--bootstrap | --locks] [--verbose] [--verbose]\n"
+        "                [--bootstrap | --locks | --spares | --waiting] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
         "       node_sim --ci [--jobs J]\n"
         "\n"
@@ -458,6 +490,8 @@ static int usage(FILE *to, int status)
         "change of a disk (points.h), or after one. --keyed: the cluster has a key. --stop-after: that many have failed.\n"
         "--bootstrap: each cluster forms by bootstrap_expect, under faults.\n"
         "--locks: the clients take a named lock from each other, and write under it.\n"
+        "--spares: five members, of which two are spares.\n"
+        "--waiting: one fault in each seed, and a bound on the time without a commit.\n"
         "--verbose: what happens in each; twice: every transaction, and what dust logs. Exit status 0: none\n"
         "failed; 1: otherwise; 2: the simulation itself could not be run.\n");
     return status;
@@ -523,6 +557,10 @@ int main(int argc, char **argv)
             i++;
         } else if (strcmp(arg, "--locks") == 0) {
             locks_are_used = true;
+        } else if (strcmp(arg, "--spares") == 0) {
+            has_spares = true;
+        } else if (strcmp(arg, "--waiting") == 0) {
+            waiting_is_measured = true;
         } else if (strcmp(arg, "--keyed") == 0) {
             opt.keyed = true;
         } else if (strcmp(arg, "--bootstrap") == 0) {
@@ -537,6 +575,7 @@ int main(int argc, char **argv)
             return usage(stderr, 2);
         }
     }
+    opt.n_members = has_spares ? 5 : opt.n_members;
     without_chance_in_addresses(argv, opt.verbose != 0);
     if (opt.n_jobs == 0) {
         long cpus = opt.ci ? sysconf(_SC_NPROCESSORS_ONLN) : 1;

@@ -237,6 +237,7 @@ static ssize_t write_through(struct descriptor *d, const uint8_t *p, size_t n, s
     d->writing = true;
     faults_write(m, d->file->log && at == 0);
     file_store_blocks(d->file, at, p, first);
+    files_wait_for_flush(m);
     for (unsigned n_times = chance(50) ? 20 : 1; n_times > 0; n_times--) { /* now and then a disk hesitates */
         files_take_time(m);
     }
@@ -379,6 +380,7 @@ static int flush(int fd, bool name)
         return fail(EBADF);
     }
     files_take_time(m);
+    files_wait_for_flush(m);
     if (files_write_fails(m)) {
         return fail(EIO);
     }
