@@ -73,6 +73,7 @@ struct io {
     struct put_req *kept_put; /* a snapshot request to cancel when the instance closes */
     int write_code;
     uint64_t term_write_ms;     /* how long the last write of the term or the vote took */
+    uint64_t allowance_ms;      /* for each step of an election; 0 unless that write was slow */
     uint64_t campaign_after_ms; /* without a leader, libraft gets no tick before this */
 };
 
@@ -144,6 +145,10 @@ static void on_tick(struct raft_io *raft_io)
     struct node *n = io_node(raft_io);
 
     guard_release(&n->guard, deliver, n);
+    /* The guard holds the followers' answers back until a new leader has stored an entry. That is not their silence. */
+    if (n->guard.n_held != 0 && node_is_leader(n) && node_now(n) - n->changed_ms < n->io->allowance_ms) {
+        n->raft.election_timer_start = node_now(n);
+    }
     if ((node_now(n) >= n->io->campaign_after_ms || node_leader(n, NULL) != 0) && guard_tick(&n->guard)) {
         n->io->tick(raft_io);
     }
@@ -452,10 +457,12 @@ static void allow_for_slow_votes(struct node *n, uint64_t begun_ms)
     uint64_t took_ms = clock_ms() - begun_ms, before_ms = n->io->term_write_ms;
 
     n->io->term_write_ms = took_ms < VOTE_FLUSH_MAX_MS ? took_ms : VOTE_FLUSH_MAX_MS;
+    n->io->allowance_ms = 0;
     if (took_ms >= n->raft.heartbeat_timeout && before_ms >= n->raft.heartbeat_timeout &&
         !inside_sole_voter(&n->raft)) {
         uv_update_time(&n->loop);
-        n->io->campaign_after_ms = node_now(n) + 2 * (before_ms + n->io->term_write_ms);
+        n->io->allowance_ms = 2 * (before_ms + n->io->term_write_ms);
+        n->io->campaign_after_ms = node_now(n) + n->io->allowance_ms;
     }
 }
 
