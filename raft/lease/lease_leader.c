@@ -33,6 +33,7 @@
 #include <string.h>
 
 #include "raft/core/group.h"
+#include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/lease/lease_member.h"
@@ -290,11 +291,14 @@ static bool slice_is_over(struct node *n)
     return node_now(n) - l->granted_ms >= (l->taken ? slice_ms(n) : n->raft.election_timeout);
 }
 
+/* One with a slow disk may hold the write lock for as long as it waits for that disk. */
 static bool holder_is_gone(struct node *n)
 {
     const struct applicant *a = applicant_of(n, n->lease_holder);
 
-    return a == NULL || !applicant_alive(n, a);
+    return a == NULL || !applicant_alive(n, a) ||
+           (n->lease_leader->revoked && health_table_has(n, a->id, HEALTH_SLOW) &&
+               node_now(n) - n->lease_leader->quick_writer_ms < n->raft.election_timeout && applicants_waiting(n));
 }
 
 /* After a release: when the last of the transactions that the holder had staged made progress. */

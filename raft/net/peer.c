@@ -492,10 +492,15 @@ static void on_housekeeping(uv_timer_t *timer)
 {
     struct peers *p = timer->data;
     uint64_t now = uv_now(p->loop);
+    bool was_stalled = p->watched_ms != 0 && now - p->watched_ms >= PEER_WATCHDOG_MS / 2;
 
+    p->watched_ms = now;
     listen_again(p);
     route_tick(p);
     for (struct peer *peer = p->first; peer != NULL; peer = peer->next) {
+        if (was_stalled && peer->sending_since_ms != 0) { /* that silence was this event loop's own */
+            peer->sending_since_ms = now;
+        }
         peer_watch(peer, now);
         if (peer->asking || (!is_open(peer) && peer->count != 0)) {
             peer_ask_session(peer);

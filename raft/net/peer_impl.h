@@ -64,6 +64,7 @@ struct peers {
     int socket;
     uv_poll_t poll;
     uv_timer_t timer;
+    uint64_t watched_ms; /* when it last fired */
     uv_timer_t patience;    /* active if messages wait that are patient … */
     uint64_t patient_until; /* … and then it fires */
     struct peer *first;

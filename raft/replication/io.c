@@ -74,7 +74,7 @@ struct io {
     int write_code;
     uint64_t term_write_ms;     /* how long the last write of the term or the vote took */
     uint64_t allowance_ms;      /* for each step of an election; 0 unless that write was slow */
-    uint64_t campaign_after_ms; /* without a leader, libraft gets no tick before this */
+    uint64_t campaign_after_ms; /* until there is a leader, libraft gets no tick before this */
 };
 
 static struct append_req *append_req_new(struct node *n)
@@ -149,7 +149,10 @@ static void on_tick(struct raft_io *raft_io)
     if (n->guard.n_held != 0 && node_is_leader(n) && node_now(n) - n->changed_ms < n->io->allowance_ms) {
         n->raft.election_timer_start = node_now(n);
     }
-    if ((node_now(n) >= n->io->campaign_after_ms || node_leader(n, NULL) != 0) && guard_tick(&n->guard)) {
+    if (node_is_leader(n) || (n->leader_ready && node_is_led(n))) {
+        n->io->campaign_after_ms = 0;
+    }
+    if (node_now(n) >= n->io->campaign_after_ms && guard_tick(&n->guard)) {
         n->io->tick(raft_io);
     }
 }
@@ -451,7 +454,7 @@ static int io_snapshot_put(struct raft_io *raft_io, unsigned trailing, struct ra
 
 /* Each voter flushes its term and its vote before it answers. On slow disks that takes longer than the election timeout,
  * and every election would be given up just before it is won. So after two slow writes in a row, this member waits twice
- * as long as they took. */
+ * as long as they took, and a random time that keeps two candidates apart. */
 static void allow_for_slow_votes(struct node *n, uint64_t begun_ms)
 {
     uint64_t took_ms = clock_ms() - begun_ms, before_ms = n->io->term_write_ms;
@@ -462,7 +465,8 @@ static void allow_for_slow_votes(struct node *n, uint64_t begun_ms)
         !inside_sole_voter(&n->raft)) {
         uv_update_time(&n->loop);
         n->io->allowance_ms = 2 * (before_ms + n->io->term_write_ms);
-        n->io->campaign_after_ms = node_now(n) + n->io->allowance_ms;
+        n->io->campaign_after_ms = node_now(n) + (uint64_t)n->io->raft_io.random(&n->io->raft_io, 0, 3 * (int)n->io->allowance_ms) +
+                                   n->io->allowance_ms;
     }
 }
 

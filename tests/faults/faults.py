@@ -35,11 +35,13 @@ import history  # noqa: E402
 import power  # noqa: E402
 import static_sqlite  # noqa: E402
 import view_process  # noqa: E402
+import waiting  # noqa: E402
 from cluster import SLOW, SqlError, Dead, Late, wait_until  # noqa: E402
 
 TOOLS = os.environ.get("DUST_FAULTS", os.path.join(os.path.dirname(cluster.LIB), "tests"))
 LIBS = [cluster.LIB, os.environ.get("DUST_OTHER_LIB", cluster.LIB)]
 TIMEOUT_MS = 4000
+FLUSH_MS_AT, HANGS = 40, -1  # preload.c
 
 
 class Network:
@@ -112,6 +114,9 @@ class Member(cluster.Worker):
         self.kill_client_process()
         self.control[16:20] = struct.pack("<i", writes)
 
+    def flush(self, ms):
+        self.control[FLUSH_MS_AT:FLUSH_MS_AT + 4] = struct.pack("<i", ms)
+
     def wall_clock(self, ms):
         self.control[8:16] = struct.pack("<q", ms)
 
@@ -154,6 +159,8 @@ class Member(cluster.Worker):
 
     def uri(self, join=None):
         u = "file:%s?vfs=dust&timeout=%d" % (self.path, TIMEOUT_MS)
+        if self.name == "s":
+            u += "&role=spare&replace_after=2500"
         if join is False and self.moved:
             join = [m for m in self.run.members if m is not self]
         if join is not False:
@@ -273,6 +280,7 @@ class Run:
         self.counts = {}
         self.leaving = set()  # members that may have been removed
         self.violations = []
+        self.waiting = waiting.Waiting()
         self.members = [Member(self, "abcde"[i]) for i in range(args.members)]
         self.faults = [f for f in FAULTS if f.__name__ in args.faults or (not args.faults and f not in BY_NAME_ONLY)]
 
@@ -337,6 +345,10 @@ class Run:
         for m in self.members[1:]:
             if not together:
                 m.open_db(join=[first])
+        if self.seed % 4 == 2:
+            self.members.append(Member(self, "s"))
+            self.members[-1].launch()
+            self.members[-1].open_db(join=[first])
         for m in self.members:
             m.work()
         self.say("%d members at work, seed %d" % (len(self.members), self.seed))
@@ -360,6 +372,7 @@ class Run:
 
     def inflict(self, makes):
         chosen = []
+        is_measured = self.waiting.note(self, [make.__name__ for make in makes])
         for make in makes:
             fault = make(self)
             try:
@@ -373,6 +386,8 @@ class Run:
             chosen.append(fault)
         if makes != [abort_version]:  # which is over by now
             self.wait(0.3, 5.0)
+        if is_measured and chosen and self.random.random() < 0.3:  # long enough to pass the bound
+            self.wait(waiting.BOUND_S)
         for fault in chosen:
             try:
                 end = next(fault, None)
@@ -399,6 +414,7 @@ class Run:
     def heal(self):
         for m in self.members:
             m.disk(0)
+            m.flush(0)
             m.wall_clock(0)
             if m.alive() and m.frozen:
                 m.thaw()
@@ -416,6 +432,7 @@ class Run:
 
     def finish(self):
         self.say("healing")
+        self.waiting.note(self, [])
         self.heal()
         self.wait_for_all()
         ops = 0
@@ -500,6 +517,8 @@ class Run:
         c = history.Checker(ops, final, client.ACCOUNTS, client.START)
         self.violations += c.check() + view_process.unexpected_errors(ops.values())
         c.notes["view"] = view_process.count(ops.values(), self.ages)
+        c.notes["longest wait"] = self.waiting.longest(ops.values())
+        self.violations += waiting.violations(c.notes["longest wait"])
         outcomes = {}
         for op in ops.values():
             outcomes[op.outcome] = outcomes.get(op.outcome, 0) + 1
@@ -772,6 +791,34 @@ def disk_errors(run):
     yield m.name + "'s disk is well again"
 
 
+def with_flushes(run, ms):
+    m = run.pick()
+    if m is None:
+        return
+    m.flush(ms)
+    yield "%s, %d ms" % (m.name, ms)
+    m.flush(0)
+    yield m.name + "'s disk is quick again"
+
+
+def slow_disk(run):
+    yield from with_flushes(run, run.random.choice([30, 300, 2000]))
+
+
+def hung_disk(run):
+    yield from with_flushes(run, HANGS)
+
+
+def closed_port(run):
+    """Nothing reaches one member, while its own calls still get out."""
+    m = run.pick() or run.members[0]
+    pairs = between([x for x in run.members if x is not m], [m], False)
+    links(run, pairs, state="hold")
+    yield m.name
+    links(run, pairs)
+    yield "the port is open"
+
+
 def clock_jump(run):
     for m in run.members:
         m.wall_clock(run.random.choice([0, 3600, -3600, 86400 * 365, -86400 * 365, 1, -1]) * 1000)
@@ -884,8 +931,9 @@ def abort_version(run):
 
 FAULTS = [kill, kill_majority, kill_all, power_lost, power_lost_everywhere, freeze, partition, partition_one_way, bridge,
           bad_links, reset, transfer, checkpoint, long_reader, disk_full, disk_full_everywhere, disk_errors, clock_jump,
-          replace, move, move_all, lose_disk, takeover, abort_version, view_process.signal_storm, view_process.kill_view]
-ALONE = [replace, lose_disk, takeover, abort_version]  # never combined with another fault
+          replace, move, move_all, lose_disk, takeover, abort_version, view_process.signal_storm, view_process.kill_view,
+          slow_disk, hung_disk, closed_port]
+ALONE = [replace, lose_disk, takeover, abort_version, hung_disk]  # never combined with another fault
 BY_NAME_ONLY = []
 
 

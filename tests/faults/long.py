@@ -38,6 +38,7 @@ def main():
     args = p.parse_args()
     seed, done, violations = args.seed, 0, 0
     sums, reads = collections.Counter(), collections.Counter()
+    longest = {}
     view = collections.defaultdict(collections.Counter)
     kinds, outcomes, network = collections.Counter(), collections.Counter(), collections.Counter()
     while done < args.minutes * 60:
@@ -55,12 +56,15 @@ def main():
         reads.update(result.get("notes", {}).get("reads", {}))
         for sqlite, counts in result.get("notes", {}).get("view", {}).items():
             view[sqlite].update(counts)
+        for kind, seconds in result.get("notes", {}).get("longest wait", {}).items():
+            longest[kind] = max(longest.get(kind, 0), seconds)
         done += args.seconds
         seed += 1
     print("faults: " + ", ".join("%s %d" % i for i in sorted(kinds.items())))
     print("outcomes: " + ", ".join("%s %d" % i for i in sorted(outcomes.items(), key=lambda i: -i[1])))
     print("messages: " + ", ".join("%s %d" % i for i in network.items()))
     print("reads: " + "; ".join("%s %d" % i for i in reads.items()))
+    print("longest time without a commit, in s: " + ", ".join("%s %g" % i for i in sorted(longest.items())))
     missing = [kind for kind, n in reads.items() if n == 0]
     if missing:
         print("these kinds of read never occurred: " + "; ".join(missing))

@@ -28,6 +28,8 @@
  * With `slow_ms` each removal of a file takes so much longer, or fails if that is negative, and with `slow_log_ms` each write to a file of the log, before
  * anything of it is there.
  *
+ * With `flush_ms` each flush, and each write to a file with O_DSYNC, takes so much longer. While it is negative they hang.
+ *
  * Clock. The time of day (not the monotonic clock) is off by clock_ms. */
 #undef _FILE_OFFSET_BITS /* it would make one of open and open64 */
 #include <dirent.h>
@@ -61,6 +63,7 @@ struct control {
     int32_t slow_ms;
     int32_t slow_log_ms;
     volatile int64_t bad_at;
+    volatile int32_t flush_ms;
 };
 
 enum kind { UNDO_WRITE = 1, UNDO_SYNC, UNDO_CREATE, UNDO_UNLINK, UNDO_RENAME, UNDO_SYNCDIR, UNDO_WRITTEN };
@@ -130,6 +133,16 @@ static const char *path_of(int fd)
     return fd >= 0 && fd < FDS ? __atomic_load_n(&paths[fd], __ATOMIC_ACQUIRE) : NULL;
 }
 
+static void wait_for_flush(int fd)
+{
+    for (int32_t waited = 0; path_of(fd) != NULL && (control->flush_ms < 0 || waited < control->flush_ms);) {
+        int32_t ms = control->flush_ms - waited > 0 && control->flush_ms - waited < 20 ? control->flush_ms - waited : 20;
+
+        usleep((useconds_t)ms * 1000u);
+        waited += ms;
+    }
+}
+
 static void note(enum kind kind, const char *path, const char *other, uint64_t offset, uint64_t size, const void *data,
     uint32_t len)
 {
@@ -162,6 +175,9 @@ static void before_write(int fd, uint64_t offset, uint64_t len)
     uint64_t size = size_of(fd);
     int again;
 
+    if (path != NULL && flushing[fd]) {
+        wait_for_flush(fd);
+    }
     if (path != NULL && control->slow_log_ms != 0 && strncmp(strrchr(path, '/'), "/log-", 5) == 0) {
         usleep((useconds_t)control->slow_log_ms * 1000u);
     }
@@ -483,6 +499,7 @@ static int flushed(int fd, int rv)
 
 int fsync(int fd)
 {
+    wait_for_flush(fd);
     if (path_of(fd) != NULL && control->disk == 2) {
         errno = EIO;
         return -1;
@@ -492,6 +509,7 @@ int fsync(int fd)
 
 int fdatasync(int fd)
 {
+    wait_for_flush(fd);
     if (path_of(fd) != NULL && control->disk == 2) {
         errno = EIO;
         return -1;
