@@ -9,8 +9,8 @@ QUICK = {"DUST_REPLACE_AFTER": "3s"}
 
 
 def joined(box, name, to, role, **env):
-    m = box.member(name, env={"DUST_ROLE": role, **env})
-    m.open("file:%s?vfs=dust&bind=%s&join=%s" % (m.path, m.address, to.address), uri=True)
+    m = box.member(name, env=env)
+    m.open("file:%s?vfs=dust&bind=%s&join=%s&role=%s" % (m.path, m.address, to.address, role), uri=True)
     m.sql("PRAGMA user_version")
     return m
 
@@ -21,7 +21,7 @@ def roles(m):
 
 def await_roles(m, **expected):
     wanted = {each.address: role for role, members in expected.items() for each in members}
-    wait_until("the roles are %s" % wanted, lambda: roles(m) == wanted, 60)
+    wait_until("the roles are %s" % wanted, lambda: roles(m) == wanted, 40)
 
 
 def await_down_for(m, other, ms):
@@ -60,8 +60,7 @@ def test_a_standby_and_a_demoted_spare_stay_as_they_are(box):
     await_roles(a, voter=[a, b, c], standby=[standby, demoted])
 
     standby.kill9()
-    standby.env = {"DUST_ROLE": "spare"}
-    standby.restart()
+    standby.restart(open_=False).open("file:%s?vfs=dust&role=spare" % standby.path, uri=True)
     await_roles(a, voter=[a, b, standby], spare=[c], standby=[demoted])
 
 
