@@ -74,6 +74,7 @@ dustvfs_sources = files(
   'file/file.c',
   'file/forked.c',
   'file/journals.c',
+  'file/layered.c',
   'file/layout.c',
   'file/lock.c',
   'file/memjournal.c',

@@ -225,17 +225,17 @@ static void for_each_file(struct conn *c, void (*end_mode)(struct sqlite_lib *li
 {
     const sqlite3_api_routines *api = c->lib->api;
     sqlite3_stmt *list = NULL;
-    sqlite3_file *file = NULL;
 
     c->inside = true;
     if (api->prepare_v2(c->db, "PRAGMA database_list", -1, &list, NULL) == SQLITE_OK) {
         while (api->step(list) == SQLITE_ROW) {
             const char *name = (const char *)api->column_text(list, 1);
+            struct dfile *f = layered_file_of(c->lib, c->db, name);
 
-            if (api->file_control(c->db, name, SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK && file_of(file) != NULL) {
-                file_of(file)->own_pragma = true;
+            if (f != NULL) {
+                f->own_pragma = true;
                 end_mode(c->lib, c->db, name);
-                file_of(file)->own_pragma = false;
+                f->own_pragma = false;
             }
         }
     }

@@ -207,6 +207,7 @@ int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset)
         return without_lock(f);
     }
     if (f->committed) { /* the old pages, in vain: see file_unlock */
+        f->layered.wrote_late = true;
         pager_saw(f, (uint32_t)((uint64_t)offset / size) + 1, (uint32_t)((uint64_t)offset % size), (uint32_t)n, buf);
         return SQLITE_OK;
     }
@@ -269,11 +270,19 @@ static int f_truncate(sqlite3_file *file, sqlite3_int64 size)
     return SQLITE_OK;
 }
 
+/* For the statement hook: SQLite rolls back now. */
+static int told(struct dfile *f, int rc)
+{
+    f->refused = f->refused || rc != SQLITE_OK;
+    return rc;
+}
+
 static int f_sync(sqlite3_file *file, int flags)
 {
-    (void)file;
+    struct dfile *f = file_of(file);
+
     (void)flags;
-    return SQLITE_OK; /* FCNTL_SYNC has done it: durability does not hang on PRAGMA synchronous */
+    return told(f, layered_sync(f)); /* otherwise FCNTL_SYNC has done it: durability does not hang on PRAGMA synchronous */
 }
 
 /* ---- locks, control ---- */
@@ -285,8 +294,11 @@ static int f_lock(sqlite3_file *file, int level)
 
 static int f_unlock(sqlite3_file *file, int level)
 {
-    file_unlock(file_of(file), level);
-    return SQLITE_OK;
+    struct dfile *f = file_of(file);
+    int rc = layered_unlock(f, level);
+
+    file_unlock(f, level);
+    return told(f, rc);
 }
 
 static int f_check_reserved(sqlite3_file *file, int *out)
@@ -302,7 +314,7 @@ static int agreed_too(struct dfile *f)
     struct err lost;
     int rv;
 
-    if (!f->writing || f->committed) {
+    if (!f->writing) {
         return SQLITE_OK;
     }
     /* Nothing was changed. What the program saw meanwhile has to be true all the same. */
@@ -328,17 +340,10 @@ static int agreed_too(struct dfile *f)
 /* SQLite lowers the lock next, unless it means to keep it. The transaction is over all the same. */
 static int commit_phase_two(struct dfile *f)
 {
-    int rc = agreed_too(f);
+    int rc = f->committed ? layered_check_whole(f) : agreed_too(f);
 
     f->accepted = f->committed;
     file_unlock(f, SQLITE_LOCK_SHARED);
-    return rc;
-}
-
-/* For the statement hook: SQLite rolls back now. */
-static int told(struct dfile *f, int rc)
-{
-    f->refused = f->refused || rc != SQLITE_OK;
     return rc;
 }
 
@@ -348,9 +353,12 @@ static int f_control(sqlite3_file *file, int op, void *arg)
 
     switch (op) {
     case SQLITE_FCNTL_SYNC:
-        return told(f, file_commit(f));
+        return layered_announce(f) ? SQLITE_OK : told(f, file_commit(f));
     case SQLITE_FCNTL_COMMIT_PHASETWO:
-        return told(f, commit_phase_two(f));
+        return layered_postpone(f) ? SQLITE_OK : told(f, commit_phase_two(f));
+    case LAYERED_FCNTL_FILE:
+        *(struct dfile **)arg = f;
+        return SQLITE_OK;
     case SQLITE_FCNTL_PRAGMA:
         return file_pragma(f, arg);
     case SQLITE_FCNTL_PDB:

@@ -8,13 +8,15 @@
  *                                                committed; pass the turn
  *
  * In WRITING, FCNTL_SYNC is the commit point (seal.c), and FCNTL_COMMIT_PHASETWO says that SQLite takes it for
- * committed. Everything is used by one thread at a time, under the mutex of SQLite's connection. */
+ * committed. Everything is used by one thread at a time, under the mutex of SQLite's connection.
+ * Under another VFS the commit point is later (layered.h). */
 #ifndef DUST_VFS_FILE_H
 #define DUST_VFS_FILE_H
 
 #include "vfs/db/database.h"
 #include "vfs/disk/ahead.h"
 #include "vfs/file/journals.h"
+#include "vfs/file/layered.h"
 #include "vfs/file/lib.h"
 #include "vfs/file/remote.h"
 #include "vfs/file/speculation.h"
@@ -111,6 +113,7 @@ struct dfile {
     size_t locks_len;
 
     struct txn txn;
+    struct layered layered;
     bool writing;    /* RESERVED or more */
     bool torn;       /* … and a page could not be read: a statement may have ended in its middle */
     bool snap_lost;  /* … because the snapshot is gone: no page is read any more */
@@ -272,6 +275,9 @@ int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset);
 
 /* The commit point. Returns a SQLite code. */
 int file_commit(struct dfile *f);
+
+/* Do the pages written so far make a commit, and not a rollback? */
+bool file_has_commit(struct dfile *f);
 
 /* Answer a PRAGMA. Returns SQLITE_OK (answered), SQLITE_NOTFOUND (not ours), or an error with *arg[0] set. */
 int file_pragma(struct dfile *f, char **arg);

@@ -35,6 +35,7 @@ int file_rejoin(struct dfile *f, struct err *e)
     f->snap_ahead = f->has_turn = f->has_place = f->by_hook = f->writing = f->torn = f->failed = f->committed = false;
     f->snap_lost = f->before_read = false;
     f->txn = (struct txn){.store = NULL};
+    f->layered = (struct layered){.kind = f->layered.kind};
     f->pager_seq = f->pager_seq != 0 ? UINT64_MAX : 0; /* of another store */
     f->unconfirmed_ms = 0;
     f->waiting = (struct waiting){.has_timeout = false};

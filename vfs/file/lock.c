@@ -582,6 +582,7 @@ static void end_writing(struct dfile *f)
         f->pager_seq = UINT64_MAX;
     }
     f->snap_lost = false;
+    f->layered = (struct layered){.kind = f->layered.kind};
     f->writing = f->torn = f->failed = f->committed = f->accepted = f->pager_differs = f->remote.resent = false;
     sqltext_forget(&f->sql);
     file_pass_turn(f);

@@ -62,6 +62,14 @@ static int is_commit(struct dfile *f, uint8_t before[HEADER_SIZE], bool *yes)
     return rc;
 }
 
+bool file_has_commit(struct dfile *f)
+{
+    uint8_t before[HEADER_SIZE];
+    bool yes;
+
+    return is_commit(f, before, &yes) == SQLITE_OK && yes;
+}
+
 static int no_old_page(const struct dfile *f, int rc, uint32_t pgno, struct err *e)
 {
     if (rc != SQLITE_BUSY_SNAPSHOT) {

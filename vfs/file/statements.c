@@ -18,6 +18,16 @@ bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
     return is_running(lib->api, conn, false);
 }
 
+unsigned statements_count_running(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    unsigned count = 0;
+
+    for (sqlite3_stmt *s = lib->api->next_stmt(conn, NULL); s != NULL; s = lib->api->next_stmt(conn, s)) {
+        count += lib->api->stmt_busy(s) != 0;
+    }
+    return count;
+}
+
 bool statements_sql_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
 {
     for (sqlite3_stmt *s = lib->api->next_stmt(conn, NULL); s != NULL; s = lib->api->next_stmt(conn, s)) {

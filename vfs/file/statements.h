@@ -10,8 +10,9 @@
 #include "vfs/file/sqltext.h"
 
 bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
+unsigned statements_count_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
-/* The same without open BLOBs, which are statements without SQL text. */
+/* As statements_any_is_running, without open BLOBs, which are statements without SQL text. */
 bool statements_sql_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
 /* A query returns rows and writes nothing. */

@@ -1,0 +1,119 @@
+#include "vfs/file/layered.h"
+
+#include <sqlite3ext.h>
+
+#include "vfs/file/file.h"
+#include "vfs/file/statements.h"
+
+struct dfile *layered_file_of(struct sqlite_lib *lib, sqlite3 *conn, const char *schema)
+{
+    struct dfile *f = NULL;
+
+    return lib->api->file_control(conn, schema, LAYERED_FCNTL_FILE, (void *)&f) == SQLITE_OK ? f : NULL;
+}
+
+static bool is_called_directly(const struct dfile *f)
+{
+    const sqlite3_api_routines *api = f->lib->api;
+    bool has_names = api->libversion_number() >= 3039000;
+    const char *name = "main";
+
+    for (int i = 1; name != NULL; name = has_names ? api->db_name(f->conn, i++) : NULL) {
+        sqlite3_file *file = NULL;
+
+        if (api->file_control(f->conn, name, SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK && file_of(file) == f) {
+            return true;
+        }
+    }
+    if (!has_names) { /* an attached file normally has the VFS of the main one */
+        sqlite3_vfs *vfs = NULL;
+
+        return api->file_control(f->conn, "main", SQLITE_FCNTL_VFS_POINTER, &vfs) == SQLITE_OK &&
+               vfs == f->lib->registered;
+    }
+    return false;
+}
+
+static bool has_layer(struct dfile *f)
+{
+    if (f->layered.kind == LAYER_UNKNOWN) {
+        f->layered.kind = f->adopted || (f->conn != NULL && is_called_directly(f)) ? LAYER_NONE : LAYER_ABOVE;
+    }
+    return f->layered.kind == LAYER_ABOVE;
+}
+
+bool layered_announce(struct dfile *f)
+{
+    if (!f->writing || !has_layer(f)) {
+        return false;
+    }
+    f->layered.commit = LAYERED_ANNOUNCED;
+    return true;
+}
+
+int layered_sync(struct dfile *f)
+{
+    return f->layered.commit == LAYERED_ANNOUNCED && !f->forked ? file_commit(f) : SQLITE_OK;
+}
+
+bool layered_postpone(struct dfile *f)
+{
+    if (!f->writing || f->committed || (f->layered.commit == LAYERED_IDLE && f->txn.n == 0) || !has_layer(f)) {
+        return false;
+    }
+    f->layered.commit = LAYERED_DUE;
+    return true;
+}
+
+static int refuse(struct dfile *f)
+{
+    file_refuse(f, DUST_IO,
+        "the transaction was not committed, because a VFS on top of dust's has kept the commit from it. That VFS has "
+        "to "
+        "pass on every file control, and its writes before xUnlock");
+    return SQLITE_IOERR_WRITE;
+}
+
+/* Only an I/O error makes SQLite drop its cache while another statement is using it. A plain SQLITE_BUSY would say that
+ * the transaction is still open. */
+static int fit_to_unlock(struct dfile *f, int rc)
+{
+    if (rc == SQLITE_FULL || (rc & 0xff) == SQLITE_IOERR) {
+        return rc;
+    }
+    if (f->conn == NULL || statements_count_running(f->lib, f->conn) > 1) {
+        return SQLITE_IOERR_WRITE;
+    }
+    return (rc & 0xff) == SQLITE_BUSY ? SQLITE_BUSY_SNAPSHOT : rc;
+}
+
+int layered_unlock(struct dfile *f, int level)
+{
+    bool is_due = f->layered.commit == LAYERED_DUE;
+    int rc;
+
+    if (!f->writing || f->committed || level != SQLITE_LOCK_SHARED) { /* NONE comes after an error, or at a close */
+        return SQLITE_OK;
+    }
+    if (is_due) {
+        rc = file_commit(f);
+        rc = rc == SQLITE_OK && !f->committed ? refuse(f) : rc;
+    } else {
+        rc = !f->failed && f->txn.n != 0 && has_layer(f) && file_has_commit(f) ? refuse(f) : SQLITE_OK;
+    }
+    f->accepted = f->committed;
+    f->pager_differs = f->pager_differs || rc != SQLITE_OK;
+    return rc == SQLITE_OK ? rc : fit_to_unlock(f, rc);
+}
+
+int layered_check_whole(struct dfile *f)
+{
+    if (!f->layered.wrote_late || f->layered.kind != LAYER_ABOVE) {
+        return SQLITE_OK;
+    }
+    f->pager_differs = true;
+    file_refuse(f, DUST_IO,
+        "the transaction was committed without its last writes, because a VFS on top of dust's passed them on after "
+        "xSync. Run PRAGMA integrity_check, and make that VFS write before it flushes");
+    return SQLITE_IOERR_WRITE;
+}
