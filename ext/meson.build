@@ -33,6 +33,7 @@ dustext_sources = files(
   'conn/lookup.c',
   'conn/queries.c',
   'conn/rerun.c',
+  'conn/savepoint.c',
   'conn/start_over.c',
   'conn/vacuum.c',
   'conn/vfs_hooks.c',

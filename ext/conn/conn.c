@@ -20,6 +20,7 @@
 
 #include "ext/conn/auto_mode.h"
 #include "ext/conn/queries.h"
+#include "ext/conn/savepoint.h"
 #include "ext/conn/vacuum.h"
 #include "ext/util/pragma.h"
 #include "ext/util/target.h"
@@ -342,9 +343,7 @@ static void end_savepoint(struct conn *c, sqlite3_stmt *stmt)
         f->undone = f->refused = false;
     }
     if (undone && c->lib->api->get_autocommit(c->db) == 0) {
-        c->inside = true;
-        c->lib->api->exec(c->db, "ROLLBACK", NULL, NULL, NULL);
-        c->inside = false;
+        savepoint_end(c);
     } else if (refused && (sql = c->lib->api->sql(stmt)) != NULL) {
         c->rollback_due = is_commit(sql);
     }
@@ -366,6 +365,12 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         sets_mode = sets_mode || g->saw_journal_mode;
         g->undone = g->refused = false; /* by what was no statement: a backup into it that was given up */
         file_drop_torn_pages(g);
+    }
+    if (c->savepoint_due && !is_inner(c, stmt, sql)) {
+        savepoint_end_before(c, sql);
+    }
+    if (may_begin_with(sql, 'R') && !is_inner(c, stmt, sql)) {
+        c->release = stmt;
     }
     have_something_to_roll_back(c, sql);
     end_modes(c, sql);
@@ -417,6 +422,7 @@ static void on_end(struct conn *c, sqlite3_stmt *stmt)
     if (!c->inside) {
         end_savepoint(c, stmt);
     }
+    c->release = c->release == stmt ? NULL : c->release;
     queries_end(c, stmt);
     if (c->writer != stmt && c->locker != stmt) {
         if (!c->inside && c->files != NULL && c->files->before_read) {

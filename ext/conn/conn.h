@@ -18,8 +18,10 @@ struct conn {
     void *writer;     /* the statement that is writing, between its STMT and PROFILE events */
     void *locker;     /* likewise, the query that has asked for the write lock (transactions=immediate) */
     void *unguarded;  /* likewise, the statement that may read uncommitted pages (queries.h) */
+    void *release;    /* likewise, one that may be a RELEASE */
     struct reads *reads; /* of the transaction, with transactions=auto (auto_mode.c); NULL until it is needed */
     bool rollback_due; /* the last statement was a COMMIT that has rolled back: a ROLLBACK may follow */
+    bool savepoint_due; /* a failed RELEASE has left its savepoint (savepoint.h) */
     bool inside;      /* one of our own nested statements is running */
     bool maybe_exclusive; /* a dust file may have been opened so: see end_modes */
     int saved_timeout; /* busy timeout taken away for one statement, in ms; -1: none */

@@ -3,6 +3,7 @@
 #include <sqlite3ext.h>
 
 #include "ext/conn/conn.h"
+#include "ext/conn/savepoint.h"
 #include "ext/member/environment.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/open.h"
@@ -69,4 +70,6 @@ const struct host vfs_hooks = {
     .closing = conn_closing,
     .last_closing = registry_last_closing,
     .failed = log_failure,
+    .write_failed = savepoint_write_failed,
+    .error_reported = savepoint_error_reported,
 };

@@ -160,6 +160,11 @@ bool target_of(const char *sql, struct target *t)
     return true;
 }
 
+bool begins_with(const char *sql, const char *word)
+{
+    return is(first_token(&sql), word);
+}
+
 bool is_commit(const char *sql)
 {
     struct token t = first_token(&sql);

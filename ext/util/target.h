@@ -35,6 +35,9 @@ bool target_of(const char *sql, struct target *t);
 /* Is it a CREATE TABLE or INDEX? Then *t tells which, always with a schema. */
 bool creates(const char *sql, struct target *t);
 
+/* Is this its first word? */
+bool begins_with(const char *sql, const char *word);
+
 bool is_commit(const char *sql);
 bool is_rollback(const char *sql); /* of the transaction, not to a savepoint */
 

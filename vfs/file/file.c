@@ -252,9 +252,16 @@ int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset)
     return SQLITE_OK;
 }
 
+static int tell_host(struct dfile *f, int rc)
+{
+    return rc != SQLITE_OK && f->lib->host->write_failed != NULL ? f->lib->host->write_failed(f, rc) : rc;
+}
+
 static int f_write(sqlite3_file *file, const void *in, int n, sqlite3_int64 offset)
 {
-    return file_write(file_of(file), in, n, offset);
+    struct dfile *f = file_of(file);
+
+    return tell_host(f, file_write(f, in, n, offset));
 }
 
 static int f_truncate(sqlite3_file *file, sqlite3_int64 size)
@@ -274,7 +281,7 @@ static int f_truncate(sqlite3_file *file, sqlite3_int64 size)
 static int told(struct dfile *f, int rc)
 {
     f->refused = f->refused || rc != SQLITE_OK;
-    return rc;
+    return tell_host(f, rc);
 }
 
 static int f_sync(sqlite3_file *file, int flags)
@@ -289,7 +296,9 @@ static int f_sync(sqlite3_file *file, int flags)
 
 static int f_lock(sqlite3_file *file, int level)
 {
-    return file_lock(file_of(file), level);
+    struct dfile *f = file_of(file);
+
+    return tell_host(f, file_lock(f, level));
 }
 
 static int f_unlock(sqlite3_file *file, int level)

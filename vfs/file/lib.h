@@ -48,6 +48,10 @@ struct host {
     void (*last_closing)(struct dfile *file);
     /* A file could not be opened: to be logged. */
     void (*failed)(struct sqlite_lib *lib, int rc, const struct err *e);
+    /* A write or a commit fails with this SQLite code. Returns the code that SQLite is to get. May be NULL. */
+    int (*write_failed)(struct dfile *file, int rc);
+    /* SQLite is ending a statement of this thread with an I/O error (xGetLastError). May be NULL. */
+    void (*error_reported)(void);
 };
 
 struct sqlite_lib {

@@ -189,7 +189,13 @@ static int v_current_time(sqlite3_vfs *vfs, double *out)
 
 static int v_last_error(sqlite3_vfs *vfs, int n, char *out)
 {
-    return lib_of(vfs)->base->xGetLastError != NULL ? lib_of(vfs)->base->xGetLastError(lib_of(vfs)->base, n, out) : 0;
+    struct sqlite_lib *lib = lib_of(vfs);
+    int error = lib->base->xGetLastError != NULL ? lib->base->xGetLastError(lib->base, n, out) : 0;
+
+    if (lib->host->error_reported != NULL) {
+        lib->host->error_reported();
+    }
+    return error;
 }
 
 static int v_current_time_int64(sqlite3_vfs *vfs, sqlite3_int64 *out)
@@ -258,6 +264,7 @@ void vfs_replace_unix(struct sqlite_lib *lib)
     __atomic_store_n(&object->xAccess, v_access, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->xDelete, v_delete, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->xFullPathname, v_full_pathname, __ATOMIC_SEQ_CST);
+    __atomic_store_n(&object->xGetLastError, v_last_error, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->xOpen, v_open, __ATOMIC_SEQ_CST);
     __atomic_store_n(&object->zName, lib->vfs.zName, __ATOMIC_SEQ_CST);
 }

@@ -1,0 +1,65 @@
+"""A RELEASE that fails to commit ends its savepoint, so that a second one cannot report success."""
+import pytest
+
+# Fails a commit, interrupts the connection while SQLite rolls back, and releases again once the query has ended.
+INTERRUPTED = """
+    import sqlite3, threading
+    query = conn.execute("SELECT value FROM json_each('[1, 2, 3]')")
+    done = threading.Event()
+
+    def interrupt():
+        other = connect(arg)
+        while not done.is_set() and other.execute("SELECT dust_status('in_flight')").fetchone()[0] == 0:
+            pass
+        conn.interrupt()
+        other.close()
+    thread = threading.Thread(target=interrupt)
+    thread.start()
+    try:
+        conn.execute("RELEASE s")
+    except sqlite3.Error as e:
+        result = e.sqlite_errorname
+    done.set()
+    thread.join()
+    query.close()
+"""
+
+
+def start(box, name, options):
+    m = box.member(name)
+    m.open("file:%s?vfs=dust&bind=%s&%s" % (m.path, m.address, options), uri=True)
+    m.sql("CREATE TABLE IF NOT EXISTS t(v)")
+    return m
+
+
+def assert_ended(m, conn):
+    assert "no such savepoint" in m.error("RELEASE s", conn=conn).text
+    assert not m.py("result = conn.in_transaction", conn=conn)
+
+
+@pytest.mark.parametrize("trace, code", [(False, "SQLITE_BUSY_SNAPSHOT"), (True, "SQLITE_IOERR_WRITE")])
+def test_a_refused_commit(box, trace, code):
+    m = start(box, "a", "idle_timeout=500ms")
+    m.again(conn="slow", trace=trace)
+    m.script("SAVEPOINT s; INSERT INTO t VALUES('lost')", conn="slow")
+    m.sql("INSERT INTO t VALUES('first')")  # it gets the write lock after idle_timeout
+    failure = m.error("RELEASE s", conn="slow")
+    assert_ended(m, "slow")
+    assert failure.name == code
+    m.script("SAVEPOINT s; INSERT INTO t VALUES('second'); RELEASE s", conn="slow")
+    assert m.sql("SELECT v FROM t") == [("first",), ("second",)]
+
+
+@pytest.mark.parametrize("how", ["own hook", "interrupted"])
+def test_an_unknown_outcome(box, how):
+    a = start(box, "a", "timeout=3s")
+    b = start(box, "b", "join=" + a.address)
+    box.settle(a, b)
+    a.again(conn="writer", trace=how == "own hook")
+    a.script("SAVEPOINT s; INSERT INTO t VALUES('unknown')", conn="writer")
+    b.freeze()
+    if how == "own hook":
+        assert a.error("RELEASE s", conn="writer").name == "SQLITE_IOERR_COMMIT_ATOMIC"
+    else:
+        assert a.py(INTERRUPTED, a.path, conn="writer") == "SQLITE_IOERR_COMMIT_ATOMIC"
+    assert_ended(a, "writer")
