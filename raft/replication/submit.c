@@ -430,14 +430,16 @@ static void answer(struct node *n, struct inflight *list, int code, const char *
     enum outcome what = code == DUST_OK ? OUTCOME_AGREED : code == DUST_VOID ? OUTCOME_VOID : OUTCOME_UNKNOWN;
     uint64_t now_us = clock_us();
     struct sleeper seats[LOBBY_CROWD];
-    unsigned count = 0, eager = 0, n_seats = 0;
+    unsigned count = 0, counted = 0, eager = 0, n_seats = 0;
 
     for (const struct inflight *f = list; f != NULL; f = f->next) {
         count++;
+        counted += what == OUTCOME_UNKNOWN && atomic_load(&f->commit->state) == COMMIT_ABANDONED; /* at its timeout */
         eager += pace_is_eager(&f->commit->pace);
     }
     metrics_add(&n->db->metrics,
-        what == OUTCOME_AGREED ? METRIC_COMMITS : what == OUTCOME_VOID ? METRIC_COMMITS_VOID : METRIC_COMMITS_UNKNOWN, count);
+        what == OUTCOME_AGREED ? METRIC_COMMITS : what == OUTCOME_VOID ? METRIC_COMMITS_VOID : METRIC_COMMITS_UNKNOWN,
+        count - counted);
     atomic_fetch_sub(&n->submit->count, count);
     jobs_group_answered(n, count, eager, now_us);
     while (list != NULL) {

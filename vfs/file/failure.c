@@ -65,3 +65,12 @@ int file_refuse(struct dfile *f, int code, const char *text)
     err_set(&e, code, "%s", text);
     return file_fail(f, &e, false);
 }
+
+void file_set_unknown(struct dfile *f, const struct vid *id, uint64_t after)
+{
+    for (struct dfile *g = f->conn != NULL ? f->lib->host->files_of(f->lib, f->conn) : NULL; g != NULL; g = g->next) {
+        g->unknown = (struct vid){{0}};
+    }
+    f->unknown = id != NULL ? *id : (struct vid){{0}};
+    f->unknown_after = after;
+}

@@ -343,7 +343,13 @@ static int agreed_too(struct dfile *f)
             "the transaction changed nothing, but it may have missed newer commits from other members: roll back and "
             "retry");
     }
-    return rv == DUST_OK ? SQLITE_OK : SQLITE_IOERR_COMMIT_ATOMIC;
+    if (rv == DUST_OK) {
+        return SQLITE_OK;
+    }
+    file_set_unknown(f, NULL, 0);
+    return file_refuse(f, DUST_UNKNOWN,
+        "the transaction changed nothing, but what it read is based on an earlier one that has not committed yet. It is "
+        "safe to retry when a majority is up");
 }
 
 /* SQLite lowers the lock next, unless it means to keep it. The transaction is over all the same. */

@@ -256,6 +256,9 @@ void file_leave_queue(struct dfile *f);
  * file_await_turn. */
 int file_await_briefly(struct dfile *f);
 
+/* For connection_unknown: this is the transaction whose commit has just failed. `id` NULL: it changed nothing. */
+void file_set_unknown(struct dfile *f, const struct vid *id, uint64_t after);
+
 /* An error of this code and text, as file_fail. */
 int file_refuse(struct dfile *f, int code, const char *text);
 int file_refuse_left(struct dfile *f); /* … that the member has left its cluster */

@@ -555,8 +555,7 @@ static void step_back(struct dfile *f)
     }
     f->pager_seq = UINT64_MAX;
     f->displaced = true; /* for statements under way: the pager has put nothing back if the super-journal was gone already */
-    f->unknown = f->next_id;
-    f->unknown_after = f->next_after;
+    file_set_unknown(f, &f->next_id, f->next_after);
     err_set(&e, DUST_UNKNOWN,
         "the transaction was committed in this database, but failed to commit in another database that it wrote to. "
         "The committed part is transaction %s",

@@ -236,6 +236,9 @@ static int commit_here(struct dfile *f, struct vid *id, uint64_t *after, struct 
     file_pass_turn(f);
     rv = BUG(ACK) ? DUST_OK : commit_wait_agreed(commit, f->db->store, f->db->options.timeout_ms, e);
     pace_returned(&f->pace, clock_us());
+    if (rv == COMMIT_PENDING) {
+        metrics_add(&f->db->metrics, METRIC_COMMITS_UNKNOWN, 1);
+    }
     commit_unref(commit);
     if (rv != DUST_OK) {
         txn_disown(&f->txn); /* the pages are the version's, or gone with it */
@@ -263,8 +266,7 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
     if (e->code == DUST_UNKNOWN) {
         struct err why = *e;
 
-        f->unknown = *id;
-        f->unknown_after = after;
+        file_set_unknown(f, id, after);
         err_set(e, DUST_UNKNOWN,
             "%.160s; transaction %s may still commit. Run SELECT dust_outcome('%s') to find out (on another member: "
             "dust_outcome('%s', %llu))",

@@ -352,8 +352,8 @@ static bool damage(struct guest *g, const struct link_msg *m)
 static bool abandon(struct guest *g)
 {
     pthread_mutex_lock(&g->mutex);
-    if (g->commit != NULL) {
-        commit_abandon(g->commit);
+    if (g->commit != NULL && commit_abandon(g->commit)) {
+        metrics_add(&g->s->db->metrics, METRIC_COMMITS_UNKNOWN, 1);
     }
     pthread_mutex_unlock(&g->mutex);
     return true;

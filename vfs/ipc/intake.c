@@ -197,6 +197,7 @@ static int commit_here(struct database *db, struct sealed *sealed, uint32_t read
         until_ms = now + db->options.timeout_ms;
     }
     rv = commit_wait_agreed(commit, db->store, now < until_ms ? (uint32_t)(until_ms - now) : 0, e);
+    metrics_add(&db->metrics, METRIC_COMMITS_UNKNOWN, rv == COMMIT_PENDING);
     commit_unref(commit);
     if (rv != DUST_OK) {
         store_unpin(db->store, snap);

@@ -55,11 +55,11 @@ bool commit_done(struct commit *c, int code, const char *text)
     return heard;
 }
 
-void commit_abandon(struct commit *c)
+bool commit_abandon(struct commit *c)
 {
     int before = COMMIT_UNDER_WAY;
 
-    atomic_compare_exchange_strong(&c->state, &before, COMMIT_ABANDONED);
+    return atomic_compare_exchange_strong(&c->state, &before, COMMIT_ABANDONED);
 }
 
 static int wait_for(struct commit *c, uint32_t timeout_ms, bool then_abandon, struct err *e)

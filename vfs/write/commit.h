@@ -55,8 +55,8 @@ bool commit_done(struct commit *c, int code, const char *text);
 /* The same, but the waiter sleeps on until *call is given to wakeup_call, or its time is up. */
 bool commit_done_quietly(struct commit *c, int code, const char *text, const void **call);
 
-/* The waiter will not wait any longer; it keeps its reference. */
-void commit_abandon(struct commit *c);
+/* The waiter will not wait any longer; it keeps its reference. False: it has ended, or was given up before. */
+bool commit_abandon(struct commit *c);
 
 #define COMMIT_PENDING (-1)
 

@@ -2,7 +2,6 @@
 
 #include <poll.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "vfs/util/clock.h"
 
@@ -53,10 +52,9 @@ enum outcome patience_outcome(struct patience *p)
     if (!member_unknown_id(p->session, id)) {
         return OUTCOME_UNKNOWN;
     }
-    if (strcmp(id, p->unknown_id) == 0) {
-        return OUTCOME_ABORTED; /* no new id: it changed nothing, and what it read could not be confirmed */
+    if (id[0] == '\0') {
+        return OUTCOME_ABORTED; /* no id: it changed nothing, and what it read could not be confirmed */
     }
-    memcpy(p->unknown_id, id, sizeof id);
     while ((outcome = member_outcome(p->session)) == OUTCOME_PENDING && has_time(p)) {
         poll(NULL, 0, PAUSE_MAX_MS);
     }

@@ -25,7 +25,6 @@ struct patience {
     bool queued;
 
     unsigned attempts;
-    char unknown_id[TRANSACTION_ID_MAX]; /* of the last commit that patience_outcome was asked about */
 };
 
 /* For a transaction that was rolled back after SQLite's extended code `rc`. Returns true, after a pause, if it should
