@@ -1,9 +1,13 @@
 #include "vfs/file/private_cache.h"
 
+#include <errno.h>
 #include <sqlite3ext.h>
 #include <stdint.h>
 #include <string.h>
+#include <unistd.h>
 #include <xxhash.h>
+
+#define PAGE_BYTES_MIN 4096u
 
 /* The last question of this thread, unless an open has followed it. */
 static _Thread_local struct {
@@ -11,10 +15,46 @@ static _Thread_local struct {
     uint64_t hash;
 } asked;
 
-/* SQLite puts four NULs before a name that is followed by URI parameters. Other callers pass ordinary strings. */
+/* The byte before p can be read. If p begins a page, the kernel tells whether that is mapped. */
+static bool can_read(const char *p)
+{
+    return (uintptr_t)p % PAGE_BYTES_MIN != 0 || access(p, F_OK) == 0 || errno != EFAULT;
+}
+
+/* Moves *p past its string. False: that runs into memory that cannot be read. */
+static bool skip_string(const char **p)
+{
+    do {
+        if (!can_read(*p)) {
+            return false;
+        }
+    } while (*(*p)++ != '\0');
+    return true;
+}
+
+static bool skip_parameter(const char **p)
+{
+    bool has_key = skip_string(p);
+
+    return has_key && skip_string(p);
+}
+
+/* SQLite begins an allocation with four NULs, the name and its URI parameters. Other callers pass ordinary strings, and
+ * nothing says which kind this is. So the four bytes are read only if they share an aligned word with the name, which
+ * they do in SQLite's, and the parameters count only if they can be read to their end. */
 static bool has_parameters(const char *name)
 {
-    return name[-1] == '\0' && name[-2] == '\0' && name[-3] == '\0' && name[-4] == '\0';
+    const char *p = name;
+
+    if ((uintptr_t)name % 8 != 4 || memcmp(name - 4, "\0\0\0", 4) != 0) {
+        return false;
+    }
+    for (bool is_whole = skip_string(&p); is_whole && can_read(p); is_whole = skip_parameter(&p)) {
+        if (*p == '\0') {
+            return true;
+        }
+    }
+    return false;
 }
 
 static bool asks_for_shared_cache(struct sqlite_lib *lib, const char *name)
