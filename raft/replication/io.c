@@ -36,6 +36,7 @@ struct append_req {
     const struct raft_entry *entries; /* libraft's, until the callback */
     unsigned n_entries;
     raft_index last_index; /* of these */
+    raft_term last_term;
     uint64_t begun;        /* n->ticks */
     uint64_t begun_us, bytes;
     struct append_req *older;   /* the next one not given back */
@@ -222,7 +223,8 @@ static void on_append(struct storage_append *storage, int status)
     count_append(n, a, status, took_us);
     if (status == 0) {
         jobs_group_written(n, took_us);
-        promise_stored(&n->promise, a->last_index, agreed_with(n, a->last_index)); /* before anybody is told */
+        promise_stored(&n->promise, a->last_index, a->last_term,
+            agreed_with(n, a->last_index)); /* before anybody is told */
     } else if (!n->stopping) {
         n->io->write_code = code_of_raft(status) == DUST_FULL ? DUST_FULL : DUST_IO;
     }
@@ -301,6 +303,7 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
 {
     struct node *n = io_node(raft_io);
     struct err *e = &n->io->load_err;
+    raft_index promised = n->promise.index;
     int rv;
 
     rv = damaged(storage_load(n->storage, term, voted_for, snapshot, start, entries, n_entries, e), e);
@@ -308,6 +311,9 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
         return code_to_raft(rv);
     }
     rv = promise_check_log(&n->promise, n->db->dir, last_loaded(*snapshot, *start, *n_entries), e);
+    if (rv == DUST_OK && promised >= *start && (*snapshot == NULL || promised > (*snapshot)->index)) {
+        rv = promise_check_entry(&n->promise, n->db->dir, (*entries)[promised - *start].term, e);
+    }
     if (rv == DUST_OK) {
         rv = promise_check_vote(&n->promise, n->db->dir, *term, *voted_for, e);
     }
@@ -347,6 +353,7 @@ static int io_append(struct raft_io *raft_io, struct raft_io_append *req, const 
         a->bytes += entries[i].buf.len;
     }
     a->last_index = inside_last_index(&n->raft); /* libraft has put them into its log in memory just now */
+    a->last_term = inside_term(&n->raft, a->last_index);
     spill_appended(storage_spill(n->storage), a->last_index + 1 - n_entries, entries, n_entries);
     *n->io->delayed_tail = a;
     n->io->delayed_tail = &a->delayed;
@@ -423,7 +430,7 @@ static void on_put(struct raft_io_snapshot_put *req, int status)
         return;
     }
     if (status == 0 && p->installs != 0) {
-        promise_stored(&n->promise, p->installs, p->installs);
+        promise_stored(&n->promise, p->installs, 0, p->installs);
     } else if (status == 0 && storage_spill(n->storage)->n_files != 0) {
         libraft_before_compaction(&n->raft);
     }

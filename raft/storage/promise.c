@@ -8,12 +8,15 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <xxhash.h>
 
+#include "vfs/util/bytes.h"
 #include "vfs/util/ownership.h"
 
 #define SIZE 64
 #define BODY 48
 #define SUM 16
+#define WHOLE (SIZE + 16) /* with the term of the last entry */
 
 static void encode(const struct promise *p, uint8_t out[SIZE])
 {
@@ -23,6 +26,11 @@ static void encode(const struct promise *p, uint8_t out[SIZE])
     memcpy(out, "dustprom", 8);
     memcpy(out + 8, w, sizeof w);
     crypto_generichash(out + BODY, SUM, out, BODY, NULL, 0);
+}
+
+static uint64_t last_term_sum(const uint8_t record[WHOLE])
+{
+    return XXH3_64bits(record, SIZE + 8);
 }
 
 static void decode(struct promise *p, const uint8_t in[SIZE])
@@ -48,12 +56,14 @@ static void decode(struct promise *p, const uint8_t in[SIZE])
 
 static bool put(const struct promise *p)
 {
-    uint8_t out[SIZE];
+    uint8_t out[WHOLE];
     ssize_t n = 0;
 
     encode(p, out);
-    for (int at = 0; at < SIZE; at += (int)n) { /* half of it would be taken for damage */
-        n = pwrite(p->fd, out + at, (size_t)(SIZE - at), at);
+    put64(out + SIZE, p->last_term);
+    put64(out + SIZE + 8, last_term_sum(out));
+    for (int at = 0; at < WHOLE; at += (int)n) { /* half of it would be taken for damage */
+        n = pwrite(p->fd, out + at, (size_t)(WHOLE - at), at);
         if (n <= 0) {
             return false;
         }
@@ -63,7 +73,7 @@ static bool put(const struct promise *p)
 
 int promise_open(struct promise *p, const char *dir, struct err *e)
 {
-    uint8_t in[SIZE];
+    uint8_t in[WHOLE];
     char path[4096];
     ssize_t n;
     int rv;
@@ -77,18 +87,19 @@ int promise_open(struct promise *p, const char *dir, struct err *e)
     if (p->fd < 0) {
         return err_sys(e, errno, "cannot open %s", path);
     }
-    n = pread(p->fd, in, SIZE, 0);
+    n = pread(p->fd, in, WHOLE, 0);
     if (n < 0) {
         rv = err_sys(e, errno, "cannot read %s", path);
         close(p->fd);
         return rv;
     }
-    if (n == SIZE) {
+    if (n >= SIZE) {
         decode(p, in);
+        p->last_term = n == WHOLE && get64(in + SIZE + 8) == last_term_sum(in) ? get64(in + SIZE) : 0;
     } else if (n != 0) {
         p->damaged = true;
     } else {
-        rv = posix_fallocate(p->fd, 0, SIZE); /* so that a full disk is no reason not to write to it */
+        rv = posix_fallocate(p->fd, 0, WHOLE); /* so that a full disk is no reason not to write to it */
         if (rv != 0) {
             close(p->fd);
             return err_sys(e, rv, "cannot create %s", path);
@@ -122,6 +133,17 @@ int promise_check_log(const struct promise *p, const char *dir, uint64_t index, 
         dir, p->index, index);
 }
 
+int promise_check_entry(const struct promise *p, const char *dir, uint64_t term, struct err *e)
+{
+    if (p->last_term == 0 || term == p->last_term) {
+        return DUST_OK;
+    }
+    return err_set(e, DUST_CORRUPT,
+        "the log in %s/raft is corrupt: this member had stored entry %" PRIu64 " of term %" PRIu64
+        ", but the readable part has the one of term %" PRIu64 " that it replaced",
+        dir, p->index, p->last_term, term);
+}
+
 int promise_check_vote(const struct promise *p, const char *dir, uint64_t term, uint64_t vote, struct err *e)
 {
     if (term > p->term || (term == p->term && (p->vote == 0 || vote == p->vote))) {
@@ -143,10 +165,11 @@ static bool agree(struct promise *p, uint64_t index)
     return p->agreed != before;
 }
 
-bool promise_stored(struct promise *p, uint64_t index, uint64_t agreed)
+bool promise_stored(struct promise *p, uint64_t index, uint64_t term, uint64_t agreed)
 {
     bool more = index > p->index;
 
+    p->last_term = more ? term : p->last_term;
     p->index = more ? index : p->index;
     return agree(p, agreed) || more ? put(p) : true;
 }
@@ -177,6 +200,7 @@ bool promise_lower(struct promise *p, uint64_t index)
         return true;
     }
     p->index = index;
+    p->last_term = 0;
     p->agreed = index < p->agreed ? index : p->agreed;
     if (put(p) && fdatasync(p->fd) == 0) {
         return true;

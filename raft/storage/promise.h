@@ -19,6 +19,10 @@
  * BLAKE2b-128 of what stands before, 16. Only zeros, or no bytes at all, are no promise, and nothing is compared with it.
  * Anything else is damage, and refused: the log's end, which nothing vouches for then, may be damaged as well.
  *
+ * 16 more bytes follow: the term of the entry at `index` 8 (0: not known), and the XXH3 of all that stands before, 8. If a
+ * write that replaced entries is lost, those are back, and only their term shows it. Versions up to 0.2.0 neither read nor
+ * write these bytes, so they are ignored if the hash does not fit.
+ *
  * All on the loop thread. */
 #ifndef DUST_RAFT_PROMISE_H
 #define DUST_RAFT_PROMISE_H
@@ -32,6 +36,7 @@ struct promise {
     bool open, damaged;
     int fd;
     uint64_t term, vote, index; /* vote: 0 for none in this term; index: of the last entry on disk, or of the snapshot */
+    uint64_t last_term;         /* of the entry at index; 0: not known */
     uint64_t agreed;            /* <= index; entries of the log on disk are agreed on up to here, or further */
 };
 
@@ -46,9 +51,13 @@ void promise_close(struct promise *p);
 int promise_check_log(const struct promise *p, const char *dir, uint64_t index, struct err *e);
 int promise_check_vote(const struct promise *p, const char *dir, uint64_t term, uint64_t vote, struct err *e);
 
+/* The log that can be read has an entry of this term at p->index. DUST_CORRUPT: another one had been promised. */
+int promise_check_entry(const struct promise *p, const char *dir, uint64_t term, struct err *e);
+
 /* On disk are: the log up to `index`, of which the cluster has agreed on what comes up to `agreed`; this term, with no
- * vote in it; this vote. False: it could not be written, and what is noted may stay behind. */
-bool promise_stored(struct promise *p, uint64_t index, uint64_t agreed);
+ * vote in it; this vote. False: it could not be written, and what is noted may stay behind. The `term` of promise_stored is that of
+ * the entry at `index`, or 0 for a snapshot. */
+bool promise_stored(struct promise *p, uint64_t index, uint64_t term, uint64_t agreed);
 bool promise_term(struct promise *p, uint64_t term);
 bool promise_vote(struct promise *p, uint64_t vote);
 

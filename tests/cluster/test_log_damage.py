@@ -410,6 +410,34 @@ def test_after_an_end(box):
     assert rows_of(m) == ALL
 
 
+def test_replaced_entries_do_not_come_back(box):
+    """A new leader's entry replaces several, and that write is corrupted: the log is no shorter than it was."""
+    a, b, c = three(box)
+    box.led_by(a, b, c)
+    writers = ["writer %d" % i for i in range(6)]
+    for conn in writers:
+        a.again(conn=conn)
+        a.sql("INSERT INTO t(v) VALUES('agreed')", conn=conn)
+    box.settle(a, b, c)
+    end = raftlog.log(raft_of(a))[-1].last
+    b.kill9()
+    c.kill9()
+    for conn in writers:
+        a.start("sql", conn=conn, sql="INSERT INTO t(v) VALUES('replaced')")
+    wait_until("they are in its log", lambda: raftlog.log(raft_of(a))[-1].last >= end + len(writers), 10)
+    a.kill9()
+    restart(b, c)
+    box.leader(b, c)
+    a.restart()
+    box.settle(a, b, c)
+    a.kill9()
+    replacing = [batch for batch in raftlog.log(raft_of(a)) if batch.last > end and batch.entries[-1][2] != COMMAND]
+    assert replacing[-1].last < end + len(writers), replacing
+    for batch in replacing:
+        flip(batch.path, batch.at)
+    assert "that it replaced" in refused(a).text
+
+
 def test_power_is_lost_before_the_note(box):
     """What is noted may be behind: that is no damage."""
     m = box.member("a").create()

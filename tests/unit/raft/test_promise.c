@@ -44,8 +44,8 @@ static void test_kept(void **state)
     assert_int_equal(promise_check_vote(&p, dir, 0, 0, &e), DUST_OK);
     assert_true(promise_term(&p, 7));
     assert_true(promise_vote(&p, 2));
-    assert_true(promise_stored(&p, 100, 0));
-    assert_true(promise_stored(&p, 90, 0)); /* an earlier write is told of later: nothing changes */
+    assert_true(promise_stored(&p, 100, 1, 0));
+    assert_true(promise_stored(&p, 90, 1, 0)); /* an earlier write is told of later: nothing changes */
     p = again(&p);
     assert_true(p.term == 7 && p.vote == 2 && p.index == 100);
     assert_true(promise_term(&p, 8));
@@ -64,7 +64,7 @@ static void test_agreed(void **state)
 
     (void)state;
     assert_int_equal(promise_open(&p, dir, &e), DUST_OK);
-    assert_true(promise_stored(&p, 100, 0));
+    assert_true(promise_stored(&p, 100, 1, 0));
     assert_true(promise_agreed(&p, 80));
     assert_true(promise_agreed(&p, 70));
     p = again(&p);
@@ -86,7 +86,7 @@ static void test_less_than_promised(void **state)
     assert_int_equal(promise_open(&p, dir, &e), DUST_OK);
     promise_term(&p, 7);
     promise_vote(&p, 2);
-    promise_stored(&p, 100, 0);
+    promise_stored(&p, 100, 1, 0);
     assert_int_equal(promise_check_log(&p, dir, 100, &e), DUST_OK);
     assert_int_equal(promise_check_log(&p, dir, 101, &e), DUST_OK); /* a power loss took the last note */
     assert_int_equal(promise_check_log(&p, dir, 99, &e), DUST_CORRUPT);
@@ -110,13 +110,13 @@ static void test_taken_back(void **state)
 
     (void)state;
     assert_int_equal(promise_open(&p, dir, &e), DUST_OK);
-    promise_stored(&p, 100, 0);
+    promise_stored(&p, 100, 1, 0);
     assert_true(promise_lower(&p, 200)); /* it ends before that anyhow */
     assert_true(p.index == 100);
     assert_true(promise_lower(&p, 50));
     p = again(&p);
     assert_true(p.index == 50);
-    promise_stored(&p, 60, 0);
+    promise_stored(&p, 60, 1, 0);
     p = again(&p);
     assert_true(p.index == 60);
     promise_close(&p);
@@ -131,7 +131,7 @@ static void test_not_taken_back(void **state)
 
     (void)state;
     assert_int_equal(promise_open(&p, dir, &e), DUST_OK);
-    promise_stored(&p, 100, 0);
+    promise_stored(&p, 100, 1, 0);
     fd = p.fd;
     p.fd = open(file, O_RDONLY);
     assert_false(promise_lower(&p, 50));
@@ -154,9 +154,9 @@ static void test_damaged(void **state)
     for (int i = 0; i < 64; i++) {
         assert_int_equal(promise_open(&p, dir, &e), DUST_OK);
         promise_term(&p, 3);
-        promise_stored(&p, 40, 0);
+        promise_stored(&p, 40, 1, 0);
         p.index = 0; /* of the one before */
-        promise_stored(&p, 40, 0);
+        promise_stored(&p, 40, 1, 0);
         promise_close(&p);
         fd = open(file, O_RDWR);
         assert_int_equal(pread(fd, &byte, 1, i), 1);
@@ -171,7 +171,7 @@ static void test_damaged(void **state)
         unlink(file);
     }
     assert_int_equal(promise_open(&p, dir, &e), DUST_OK);
-    promise_stored(&p, 40, 0);
+    promise_stored(&p, 40, 1, 0);
     promise_close(&p);
     assert_int_equal(truncate(file, 20), 0);
     assert_int_equal(promise_open(&p, dir, &e), DUST_OK);
@@ -183,6 +183,35 @@ static void test_damaged(void **state)
     promise_close(&p);
     assert_int_equal(promise_open(&p, dir, &e), DUST_OK); /* zeros */
     assert_int_equal(promise_check_log(&p, dir, 0, &e), DUST_OK);
+    promise_close(&p);
+}
+
+/* An older version reads and writes the first 64 bytes only. */
+static void test_term_of_the_last_entry(void **state)
+{
+    struct promise p = {0};
+    uint8_t older[64];
+    struct err e;
+
+    (void)state;
+    assert_int_equal(promise_open(&p, dir, &e), DUST_OK);
+    promise_stored(&p, 100, 3, 0);
+    assert_int_equal(pread(p.fd, older, sizeof older, 0), sizeof older);
+    assert_true(promise_lower(&p, 50));
+    p = again(&p);
+    assert_int_equal(promise_check_entry(&p, dir, 2, &e), DUST_OK);
+    promise_stored(&p, 51, 4, 0);
+    p = again(&p);
+    assert_int_equal(promise_check_entry(&p, dir, 4, &e), DUST_OK);
+    assert_int_equal(promise_check_entry(&p, dir, 3, &e), DUST_CORRUPT);
+    assert_int_equal(promise_check_entry(&p, dir, 5, &e), DUST_CORRUPT);
+    assert_int_equal(pwrite(p.fd, older, sizeof older, 0), sizeof older);
+    for (int i = 0; i < 2; i++) {
+        p = again(&p);
+        assert_true(p.index == 100 && !p.damaged);
+        assert_int_equal(promise_check_entry(&p, dir, 3, &e), DUST_OK);
+        assert_int_equal(truncate(file, sizeof older), 0);
+    }
     promise_close(&p);
 }
 
@@ -206,6 +235,7 @@ int main(void)
         cmocka_unit_test_setup(test_taken_back, setup),
         cmocka_unit_test_setup(test_not_taken_back, setup),
         cmocka_unit_test_setup(test_damaged, setup),
+        cmocka_unit_test_setup(test_term_of_the_last_entry, setup),
         cmocka_unit_test_setup(test_no_folder, setup),
     };
     int failed;
