@@ -17,6 +17,7 @@
 #include "raft/replication/fsm.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/submit.h"
+#include "raft/storage/servers.h"
 #include "raft/storage/storage.h"
 #include "raft/util/codes.h"
 #include "raft/util/smallfile.h"
@@ -351,6 +352,9 @@ static int io_append(struct raft_io *raft_io, struct raft_io_append *req, const 
     a->begun_us = clock_us();
     for (unsigned i = 0; i < n_entries; i++) {
         a->bytes += entries[i].buf.len;
+        if (entries[i].type == RAFT_CHANGE) {
+            servers_clear_padding(&entries[i].buf); /* a leader appends an entry before it sends it */
+        }
     }
     a->last_index = inside_last_index(&n->raft); /* libraft has put them into its log in memory just now */
     a->last_term = inside_term(&n->raft, a->last_index);

@@ -8,17 +8,25 @@
 #define FORMAT 1u
 #define HEAD 9u
 
+void servers_clear_padding(const struct raft_buffer *buf)
+{
+    uint8_t *p = buf->base;
+    size_t at = HEAD;
+
+    for (uint64_t n = buf->len >= HEAD ? get64(p + 1) : 0; n > 0 && at + 8 < buf->len; n--) {
+        at += 8 + strnlen((const char *)p + at + 8, buf->len - at - 8) + 2;
+    }
+    if (at < buf->len && buf->len - at < 8 && p[0] == FORMAT) {
+        memset(p + at, 0, buf->len - at);
+    }
+}
+
 int servers_encode(const struct raft_configuration *c, struct raft_buffer *out)
 {
-    size_t n = HEAD;
-
     if (raft_configuration_encode(c, out) != 0) {
         return DUST_NOMEM;
     }
-    for (unsigned i = 0; i < c->n; i++) {
-        n += 8 + strlen(c->servers[i].address) + 2;
-    }
-    memset((uint8_t *)out->base + n, 0, out->len - n);
+    servers_clear_padding(out);
     return DUST_OK;
 }
 
