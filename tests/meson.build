@@ -33,6 +33,8 @@ unit_wrapped = {
 if cowsql
   unit += {'cowsql': ['driver']}
   unit_wrapped += {'driver': ['-Wl,--wrap=malloc']}
+else
+  unit += {'raft': unit['raft'] + ['second_copy']}
 endif
 foreach layer, names : unit
   foreach name : names

@@ -109,6 +109,15 @@ static inline void libraft_unbatch(struct raft *r)
     (void)r;
 }
 
+/* The driver counts references by an entry's data, not by its index and term (entries.h). */
+static inline bool libraft_counts_entry(const struct raft *r, raft_index index, raft_term term)
+{
+    (void)r;
+    (void)index;
+    (void)term;
+    return false;
+}
+
 /* A request keeps the original data alive by itself (entries.h). */
 static inline bool libraft_may_move(const struct raft *r, raft_index index)
 {

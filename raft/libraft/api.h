@@ -10,6 +10,7 @@
  *   libraft_move             point an entry of the log at a copy of its data, which the caller keeps alive, and free
  *                            the original; false: out of memory
  *   libraft_is_moved, libraft_may_move   whether that was done; whether no request stands in the way of it
+ *   libraft_counts_entry     whether it counts references, from the log or a request, under this index and term
  *   libraft_before_compaction   call it right before the callback that reports a snapshot of one's own as stored
  *   libraft_pre_vote, libraft_set_pre_vote   whether a RequestVote result answers a pre-vote
  *   libraft_set_async_work   the function of a raft_io that runs work on another thread */

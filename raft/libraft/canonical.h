@@ -67,6 +67,16 @@ static inline bool libraft_may_move(const struct raft *r, raft_index index)
     return ref->index == index && ref->count == 1 && ref->next == NULL;
 }
 
+static inline bool libraft_counts_entry(const struct raft *r, raft_index index, raft_term term)
+{
+    const struct raft_entry_ref *ref = r->log.refs != NULL ? &r->log.refs[(index - 1) % r->log.refs_size] : NULL;
+
+    while (ref != NULL && (ref->count == 0 || ref->index != index || ref->term != term)) {
+        ref = ref->next;
+    }
+    return ref != NULL;
+}
+
 static inline bool libraft_move(struct raft_entry *entry, void *copy)
 {
     void *token = raft_malloc(1);

@@ -49,6 +49,10 @@
  * held until the disk is idle and no snapshot is being taken; libraft would drop it, and the leader would
  * wait for install_snapshot_timeout. Only the newest is held: the leader of an older one has given up on it.
  *
+ * libraft counts the references to an entry by its index and term. A former leader may still be sending an
+ * entry that the next leader has cut off, and that the one after brings back. The two copies would share a
+ * count, so that message is stripped too, until the send has ended.
+ *
  * 5. "A configuration holds from when its entry is in the log; who campaigns has on disk what it shows." (+)
  *
  * A follower whose writes complete after it has become a candidate never takes up a configuration among them;

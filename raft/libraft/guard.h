@@ -59,7 +59,7 @@ enum guard_fault {
 struct guard_counts {
     uint64_t clamped;       /* results that claimed more than was proven or stored */
     uint64_t held;          /* results held until an entry of our own term was stored */
-    uint64_t stripped;      /* AppendEntries that would have truncated a busy log, cut down to heartbeats */
+    uint64_t stripped;      /* AppendEntries that came too early (rule 4), cut down to heartbeats */
     uint64_t put_off;       /* InstallSnapshots and TimeoutNows held until the disk was idle */
     uint64_t skipped;       /* AppendEntries made to begin later, where our log does */
     uint64_t dropped;       /* messages swallowed or ignored */

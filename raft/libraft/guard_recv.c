@@ -39,6 +39,19 @@ static raft_index truncation(const struct raft *r, const struct raft_append_entr
     return 0;
 }
 
+/* Whether the message brings back an entry that was cut off the log, and that a request still holds (rule 4). */
+static bool brings_second_copy(const struct raft *r, const struct raft_append_entries *a)
+{
+    for (unsigned i = 0; i < a->n_entries; i++) {
+        raft_index index = a->prev_log_index + 1 + i;
+
+        if (libraft_counts_entry(r, index, a->entries[i].term) && !inside_has(r, index, a->entries[i].term)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Let the message begin where our log does, if it begins before (rule 9). */
 static void skip_known(struct guard *g, struct raft_message *m)
 {
@@ -69,7 +82,7 @@ static void recv_append_entries(struct guard *g, struct raft_message *m, guard_d
 
     skip_known(g, m);
     cut = truncation(g->r, a);
-    if (cut != 0 && busy(g)) {
+    if ((cut != 0 && busy(g)) || brings_second_copy(g->r, a)) {
         guard_message_free(m);
         g->counts.stripped++;
     } else if (cut > g->r->commit_index && inside_has_change(g->r, cut)) {
