@@ -125,6 +125,7 @@ struct node {
     bool leader_ready;    /* the leader has said that it accepts transactions; lease_member.c */
     raft_id lease_holder; /* on the leader: the member that holds the write lease, or 0; lease_leader.c */
     bool disputed;        /* on the leader: a voter has another history, and no majority has decided; divergence.c */
+    bool unconfirmed;     /* counts on the leader: no majority is known to share its history; divergence.c */
     bool forming;         /* its cluster is not known to accept writes yet; bootstrap.c, forming.c */
     bool heartbeat_due;   /* set by node_request_heartbeat, cleared by lease_leader.c */
 

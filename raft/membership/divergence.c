@@ -4,18 +4,24 @@
  *
  * The leader's states:
  *
+ *   unconfirmed ──a majority has its head, or cannot tell──▶ undisputed
  *   undisputed ──a voter differs beyond the confirmed point──▶ disputed
  *   disputed ──a majority shares the leader's history up to there──▶ undisputed, and the members that differ stop
  *   disputed ──a majority shares another history──▶ the leader stops, and the others elect a new one
  *
+ * Histories that are equal once stay so, because the logs do. So a leader is unconfirmed only if its process has not yet
+ * found what it loaded from disk to be the majority's. A usual change of leader does not wait.
+ *
  * Invariants
  *   - A member stops only if a majority of the voters has a history other than its own.
- *   - While its history is disputed, the leader proposes no transaction and confirms no read.
+ *   - While its history is unconfirmed or disputed, the leader proposes no transaction and confirms no read.
  *
  * Failure cases
  *   - Neither history has a majority, because voters are down or evenly split: the dispute lasts until more voters
  *     report, or until the operator removes a member.
  *   - A report is ahead of the leader, or older than the leader remembers: it is ignored, and the next one counts.
+ *   - A voter applies nothing, because it waits for a repair, or it runs 0.1.0: after an election timeout of such reports
+ *     the leader no longer waits for it. Only then can a diverged leader acknowledge a commit.
  *   - A member of an older release reports nothing, and so counts for neither side. A leader of an older release sends
  *     its own point unconfirmed, and a follower that differs stops. */
 #include "raft/membership/divergence.h"
@@ -25,16 +31,21 @@
 
 #include "raft/core/state.h"
 #include "raft/replication/fsm.h"
+#include "raft/replication/submit.h"
 
 struct witness {
     raft_id id;
     raft_index equal_until;      /* its history is the leader's up to here */
     raft_index differs_from;     /* where it was first seen to differ; 0: it does not differ */
     struct history_point newest; /* its last report that could be compared */
+    struct history_point last;   /* its last report of any kind */
+    uint64_t last_since_ms;      /* when it first made that one to a leader that was ready; 0: it has not */
+    bool is_stuck;               /* it has repeated that one for an election timeout */
 };
 
 struct divergence {
     struct witness witnesses[MAX_MEMBERS];
+    bool is_sound; /* a majority shares what this process has loaded from disk */
 };
 
 struct divergence *divergence_new(void)
@@ -44,8 +55,9 @@ struct divergence *divergence_new(void)
 
 void divergence_reset(struct node *n)
 {
-    memset(n->divergence, 0, sizeof *n->divergence);
+    memset(n->divergence->witnesses, 0, sizeof n->divergence->witnesses);
     n->disputed = false;
+    n->unconfirmed = !n->divergence->is_sound; /* a candidate that wins is not reset again */
 }
 
 /* NULL: the entry has not been applied yet, or too long ago. */
@@ -66,6 +78,8 @@ struct history_point divergence_own(const struct node *n)
     return own_point(n, fsm_covered(n));
 }
 
+static void confirm(struct node *n);
+
 void divergence_check(struct node *n, const struct history_point *confirmed)
 {
     const struct vid *ours = own_version(n, confirmed->index);
@@ -74,6 +88,8 @@ void divergence_check(struct node *n, const struct history_point *confirmed)
     struct err e;
 
     if (ours == NULL || vid_equal(ours, &confirmed->version)) {
+        n->divergence->is_sound = n->divergence->is_sound || (ours != NULL && confirmed->index >= n->loaded_index);
+        confirm(n); /* the only voter gets no reports */
         return;
     }
     err_set(&e, DUST_CORRUPT,
@@ -157,6 +173,36 @@ struct history_point divergence_confirmed(const struct node *n)
     return own_point(n, confirmed_index(voters, count));
 }
 
+/* The head does not move while the leader is ready and unconfirmed, and equal versions have equal histories. */
+static void confirm(struct node *n)
+{
+    struct witness voters[MAX_MEMBERS];
+    struct head_info head;
+    unsigned count, sharing = 0;
+
+    if (!n->unconfirmed || !submit_ready(n)) {
+        return;
+    }
+    count = list_voters(n, voters);
+    store_agreed(n->db->store, &head);
+    for (unsigned i = 0; i < count; i++) {
+        const struct witness *w = &voters[i];
+
+        sharing +=
+            w->id == n->self.id || vid_equal(&w->last.version, &head.id) || (w->is_stuck && w->differs_from == 0);
+    }
+    n->unconfirmed = sharing <= count / 2;
+}
+
+static void note_report(struct node *n, struct witness *w, const struct history_point *theirs)
+{
+    if (w->last_since_ms == 0 || theirs->index != w->last.index) {
+        w->last_since_ms = submit_ready(n) ? node_now(n) : 0;
+    }
+    w->last = *theirs;
+    w->is_stuck = w->last_since_ms != 0 && node_now(n) - w->last_since_ms >= n->raft.election_timeout;
+}
+
 /* Does a majority differ from the leader, and have the same version as `one`? */
 static bool has_majority(const struct witness *voters, unsigned count, const struct witness *one)
 {
@@ -200,10 +246,13 @@ static void judge(struct node *n)
 void divergence_reported(struct node *n, raft_id from, const struct history_point *theirs)
 {
     const struct vid *ours = from != n->self.id ? own_version(n, theirs->index) : NULL;
-    struct witness *w = ours != NULL ? add_witness(n, from) : NULL;
-    bool differs = w != NULL && !vid_equal(ours, &theirs->version);
+    struct witness *w = ours != NULL || (n->unconfirmed && from != n->self.id) ? add_witness(n, from) : NULL;
+    bool differs = w != NULL && ours != NULL && !vid_equal(ours, &theirs->version);
 
-    if (w != NULL) {
+    if (w != NULL && n->unconfirmed) {
+        note_report(n, w, theirs);
+    }
+    if (w != NULL && ours != NULL) {
         w->newest = *theirs;
         if (!differs) {
             w->equal_until = theirs->index;
@@ -215,4 +264,5 @@ void divergence_reported(struct node *n, raft_id from, const struct history_poin
     if (differs || n->disputed) {
         judge(n);
     }
+    confirm(n);
 }

@@ -299,7 +299,8 @@ void read_index_poll(struct node *n)
     if (!leads) {
         turn_members_away(n, &r->waiting);
     }
-    if (is_round_due(n) && (leads ? guard_settled(&n->guard) && !n->disputed : node_leader(n, NULL) != 0)) {
+    if (is_round_due(n) &&
+        (leads ? guard_settled(&n->guard) && !n->disputed && !n->unconfirmed : node_leader(n, NULL) != 0)) {
         start_round(n, leads);
     }
     if (leads && r->in_round.n != 0) {
@@ -481,7 +482,7 @@ void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms
 static bool has_applied(const struct node *n, raft_index index)
 {
     return n->raft.last_applied >= index && n->state != NODE_FAILED && !fsm_paused(n) && fsm_stuck(n) == NULL &&
-           !atomic_load(&n->db->verifying) && !n->disputed;
+           !atomic_load(&n->db->verifying) && !n->disputed && !(n->unconfirmed && node_is_leader(n));
 }
 
 void read_index_applied(struct node *n)

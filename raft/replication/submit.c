@@ -175,8 +175,8 @@ void submit_look(struct node *n)
 {
     struct submit *s = n->submit;
 
-    if (s->n_batch != 0 && !n->disputed && n->ticks - s->proposed_tick >= checkpointer_pause_ticks(n) &&
-        !waits_for_own_disk(n)) {
+    if (s->n_batch != 0 && !n->disputed && !n->unconfirmed &&
+        n->ticks - s->proposed_tick >= checkpointer_pause_ticks(n) && !waits_for_own_disk(n)) {
         s->proposed_tick = n->ticks;
         flush(n);
     }
@@ -205,7 +205,7 @@ static enum offer offer(struct node *n, const void *data, size_t len, const stru
         return OFFER_REFUSED; /* another one on the same parent is coming: they would throw each other out for ever */
     }
     if (s->batch_bytes + len > BATCH_BYTES) {
-        if (n->disputed) {
+        if (n->disputed || n->unconfirmed) {
             return OFFER_REFUSED;
         }
         flush(n); /* so that none waits long behind the others */

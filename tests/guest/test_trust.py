@@ -5,7 +5,8 @@ import shutil
 import pytest
 
 import raftlog
-from cluster import SqlError, copy_folder, hold_up_checkpoint, wait_until
+from cluster import SqlError, copy_folder, free_port, hold_up_checkpoint, wait_until
+from tap import Tap
 
 ROWS = [(i, "row %06d " % i + "x" * 100) for i in range(400)]
 COMMAND = 1  # the type of a log entry with a transaction
@@ -161,6 +162,34 @@ def test_a_diverged_leader_stops_and_the_majority_goes_on(box):
     diverge(box, members)
     restart(a, b, c)
     assert_only_the_first_stops(a, b, c)
+
+
+def is_report(message):
+    """A lease request, in which a member reports its version (raft/net/wire.c)."""
+    return message[5] == 16 and message[47 + message[46] + 4] == 4
+
+
+@pytest.mark.parametrize("sql", ["INSERT INTO t VALUES('acknowledged')", "SELECT * FROM t"])
+def test_a_diverged_leader_answers_nothing(box, sql):
+    """The others store its entries, and their reports are late."""
+    port = free_port()
+    tap = Tap(port, loses=lambda message: False)
+    a = box.member("a", addr=tap.address)
+    a.open("file:%s?vfs=dust&bind=127.0.0.1:%d&advertise=%s" % (a.path, port, a.address), uri=True)
+    b, c = (box.member(name).join(a) for name in "bc")
+    diverge(box, (a, b, c))
+    tap.loses = is_report
+    restart(a, b, c)
+    a.sql("PRAGMA dust_consistency = stale")
+    wait_until("it leads", lambda: a.role() == "leader")
+    wait_until("it has applied its log", lambda: a.sql("SELECT * FROM t") == [("never",)])
+    a.sql("PRAGMA dust_consistency = %s" % ("stale" if sql.startswith("INSERT") else "local"))
+    a.sql("PRAGMA busy_timeout = 3000")
+    assert a.error(sql).name in ("SQLITE_IOERR_COMMIT_ATOMIC", "SQLITE_BUSY")
+    tap.loses = lambda message: False
+    a.sql("PRAGMA dust_consistency = local")
+    assert_only_the_first_stops(a, b, c)
+    tap.close()
 
 
 def test_without_a_majority_for_either_history_the_members_wait(box):

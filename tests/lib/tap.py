@@ -9,9 +9,10 @@ from cluster import free_port
 
 class Tap:
     """rate: bytes a second that each connection passes on; None: all. While `through` is cleared, nothing gets to the member.
-    port: where it listens; None: on a free one."""
+    port: where it listens; None: on a free one. loses: says of a message without a key whether it is to be lost."""
 
-    def __init__(self, target, rate=None, port=None):
+    def __init__(self, target, rate=None, port=None, loses=None):
+        self.loses = loses
         self.target = target
         self.rate = rate
         self.port = port or free_port()
@@ -39,6 +40,7 @@ class Tap:
             threading.Thread(target=self._pass, args=(far, near, None), daemon=True).start()
 
     def _pass(self, a, b, tape):
+        passed = 0
         try:
             while True:
                 data = a.recv(65536)
@@ -49,6 +51,8 @@ class Tap:
                     tape += data
                     if self.rate:
                         time.sleep(len(data) / self.rate)
+                    if self.loses is not None:
+                        data, passed = self._sift(tape, passed)
                 b.sendall(data)
         except OSError:
             pass
@@ -57,6 +61,14 @@ class Tap:
                 s.shutdown(socket.SHUT_RDWR)
             except OSError:
                 pass
+
+    def _sift(self, tape, passed):
+        """What to pass on of the whole messages after the first `passed` bytes, and where those end."""
+        out, at = bytes(tape[passed:8]), max(passed, min(len(tape), 8))
+        for whole in messages(bytes(8) + tape[at:]):
+            at += 8 + len(whole)
+            out += b"".join(struct.pack(">Q", len(m)) + m for m in unbundle(whole) if not self.loses(m))
+        return out, at
 
     def close(self):
         self.through.set()
@@ -72,4 +84,16 @@ def messages(tape):
             break
         out.append(bytes(tape[at + 8:at + 8 + n]))
         at += 8 + n
+    return out
+
+
+def unbundle(message):
+    """The messages of a bundle (raft/net/bundle.h), or this one."""
+    if not message.startswith(b"many"):
+        return [message]
+    at, out = 4, []
+    while at < len(message):
+        n, = struct.unpack_from("<I", message, at)
+        out.append(message[at + 4:at + 4 + n])
+        at += 4 + n
     return out
