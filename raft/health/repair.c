@@ -8,6 +8,7 @@
  *                                     damaged ──another leads──▶ repairing: a transfer of all pages that differ
  *                                     damaged ──this is the only voter, and a standby is up──▶ repairing: from that one
  *                                     damaged ──it leads, and a change of the members does not end──▶ likewise
+ *                                     damaged ──it leads, and the other voters have not helped──▶ likewise
  *                                     damaged ──tried in vain with all of them, and again──▶ damaged, left for a while
  *                                     repairing ──folded into app.db──▶ well, and the instance is begun anew
  *                                     repairing ──no answer, damaged there, too, or the leader changed──▶ damaged
@@ -43,6 +44,7 @@
 #define IN_VAIN_MAX 2u  /* times the number of members */
 #define GIVEN_UP_MAX 4u /* the time to the next try doubles so often */
 #define HELD_UP_MAX 10u
+#define VOTER_TRIES_MAX 4u
 #define VERIFY_PATIENCE_MS 10000u
 #define VERIFY_AGAIN_MS 1500u /* time enough to apply the log and run a checkpoint */
 #define VERIFY_STAY_MS 5000u
@@ -55,6 +57,8 @@ struct repair {
     unsigned in_vain;  /* attempts that brought no pages, or that transferred the leadership */
     unsigned given_up; /* how often the repair was postponed */
     unsigned held_up;  /* attempts in a row at which a membership change prevented a leadership transfer */
+    unsigned tries;    /* leadership transfers and refusals since a standby was last asked */
+    bool from_standby; /* it leads, and has asked a standby because of those */
     uint64_t again_ms; /* no attempt before this time */
 
     uint64_t patient_until_ms; /* while unverified: reads and writes wait until then */
@@ -83,9 +87,19 @@ static bool stays_leader(const struct node *n)
     return inside_sole_voter(&n->raft) || n->repair->held_up > HELD_UP_MAX;
 }
 
+/* No other voter has the page, or none can take over because it needs that page to catch up. */
+static bool needs_standby(const struct node *n)
+{
+    const char *address;
+
+    return n->repair->tries >= VOTER_TRIES_MAX && atomic_load(&n->db->damaged) != 0 &&
+           change_next_up(n, n->repair->from, RAFT_STANDBY, &address) != 0;
+}
+
 bool repair_may_ask(const struct node *n, raft_id id)
 {
-    return node_is_leader(n) ? stays_leader(n) && node_knows(n, id) : node_leader(n, NULL) == id;
+    return node_is_leader(n) ? (stays_leader(n) || n->repair->from_standby) && node_knows(n, id)
+                             : node_leader(n, NULL) == id;
 }
 
 /* Does no entry need the page? Or is nobody there who could have it? fsm.c says so then. */
@@ -159,7 +173,7 @@ void repair_tick(struct node *n)
     }
     if (atomic_load(&n->db->damaged) == 0 && !database_unverified(n->db)) {
         r->asked = false;
-        r->in_vain = r->given_up = 0;
+        r->in_vain = r->given_up = r->tries = 0;
         r->again_ms = 0;
         scrub_tick(n);
         return;
@@ -175,12 +189,15 @@ void repair_tick(struct node *n)
     r->held_up = change_busy(n) && n->raft.configuration_uncommitted_index != 0 ? r->held_up + 1 : 0;
     /* (A leader that has been silent, or has no majority, has them still. The only voter has others waiting.) */
     r->in_vain += r->asked && (r->refused || node_is_leader(n));
+    r->tries = r->asked && r->from_standby ? 0 : r->tries + r->refused;
     r->asked = r->refused = false;
+    r->from_standby = node_is_leader(n) && needs_standby(n);
     if (r->in_vain > IN_VAIN_MAX * n->raft.configuration.n && can_do_without(n)) {
         give_up_for_now(n);
         return;
     }
-    if (node_is_leader(n) && !stays_leader(n)) {
+    if (node_is_leader(n) && !stays_leader(n) && !r->from_standby) {
+        r->tries++;
         change_lead(n, &nobody, CHANGE_TRANSFER, 0);
         r->in_vain += change_running(n, CHANGE_TRANSFER);
         r->stay_until_ms = change_running(n, CHANGE_TRANSFER) ? node_now(n) + VERIFY_STAY_MS : 0;

@@ -342,6 +342,53 @@ def test_two_voters_at_once(box, n):
     box.settle(a, b)
 
 
+def test_two_voters_at_once_and_a_standby(box):
+    a, b = cluster(box, 2)
+    c = box.member("c")
+    c.open("file:%s?vfs=dust&bind=%s&join=%s&role=standby" % (c.path, c.address, a.address), uri=True)
+    box.same_files(a, b, c)
+    for m in (a, b):
+        m.freeze()
+    for m in (a, b):
+        flip(m.path, b"row 000123 ")
+    for m in (a, b):
+        m.thaw()
+    repaired(a)
+    repaired(b)
+    box.same_files(a, b, c)
+
+
+def test_the_other_voter_needs_the_page_to_catch_up(box):
+    """A third voter was being made a standby when the leader restarted. Now nothing is committed, and the leader cannot
+    hand over."""
+    a, b, c = cluster(box, 3)
+    box.led_by(a, b, c)
+    last, third = a.index(), c.id()
+    b.kill9()
+
+    def is_cut():
+        a.sql("UPDATE other SET x = randomblob(1000000)")
+        return a.one("SELECT min(idx) FROM dust_log") > last + 1
+    wait_until("the log is cut", is_cut, 60, every=0.2)
+    box.same_files(a, c)
+    reader = hold_up_checkpoint(b)  # it answers, and does not catch up
+    b.restart()
+    wait_until("it is up", lambda: a.one("SELECT min(state = 'up') FROM dust_members"))
+    stored = c.status()["stored_index"]
+    a.again(conn="change").start("sql", conn="change", sql="SELECT dust_demote(?)", params=[third])
+    wait_until("the change is stored", lambda: min(m.status()["stored_index"] for m in (a, c)) > stored)
+    a.kill9()
+    b.kill9()
+    reader.close()
+    flip(a.path, b"row 000123 ")
+    a.restart()
+    b.restart()
+    wait_until("it is repaired", lambda: "repaired" in log_of(a), 40)
+    b.sql("INSERT INTO other VALUES('goes on')")
+    assert right(read(b, "well"))
+    box.same_files(a, b, c)
+
+
 def test_left_alone_while_it_repairs(box):
     """The one that it fetches from leaves: it goes on with what was agreed on meanwhile."""
     a = box.member("a").create()

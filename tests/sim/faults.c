@@ -522,11 +522,6 @@ void faults_vary(void)
     fast_net(NULL);
 }
 
-void faults_keep_voters_while_decaying(void)
-{
-    faults.has[FAULT_ROLE] = faults.has[FAULT_ROLE] && !faults.has[FAULT_DAMAGE];
-}
-
 void faults_leave_roles_to_spares(void)
 {
     faults.has[FAULT_ROLE] = faults.has[FAULT_REPLACE] = faults.has[FAULT_LOSE_DISK] = false;

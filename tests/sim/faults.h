@@ -37,9 +37,6 @@ enum fault {
 /* Draw how this seed's world is: which faults there are, how busy the clients. */
 void faults_vary(void);
 
-/* Leave out changes of role if a disk decays. Together they can stop a cluster of two voters: see docs/limits.md. */
-void faults_keep_voters_while_decaying(void);
-
 /* For a cluster with spares: leave out what changes roles by command, or needs every member to be a voter. */
 void faults_leave_roles_to_spares(void);
 

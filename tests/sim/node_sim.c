@@ -186,9 +186,6 @@ static void run_seed(const struct options *opt, uint64_t seed, struct result *re
     } else {
         faults_vary();
     }
-    if (opt->bootstrap) {
-        faults_keep_voters_while_decaying();
-    }
     if (has_spares) {
         faults_leave_roles_to_spares();
     }
