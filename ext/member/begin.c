@@ -394,6 +394,16 @@ static bool is_blank(struct database *db, const struct database_content *content
            memcmp(page + HEADER_SIZE + 3, zeros, 2) == 0; /* the number of rows in the schema */
 }
 
+/* Plain SQLite would apply it to the cluster's pages. */
+static bool has_wal(const struct database *db)
+{
+    char wal[4096 + 8];
+    struct stat st;
+
+    snprintf(wal, sizeof wal, "%s-wal", db->path);
+    return stat(wal, &st) == 0 && st.st_size != 0;
+}
+
 /* Only an empty database can join. With bootstrap_expect, a database with data can begin the cluster instead. */
 static int check_content(struct database *db, struct database_content *content, struct node_options *opt, struct err *e)
 {
@@ -403,6 +413,12 @@ static int check_content(struct database *db, struct database_content *content, 
         return leftover_empty_database(db, e);
     }
     opt->has_data = content->n_pages != 0;
+    if (!opt->has_data && has_wal(db)) {
+        return err_set(e, DUST_REFUSED,
+            "%s-wal is left over from an earlier database, and may hold its last transactions: put it back beside that "
+            "database, or delete it, and join again",
+            db->path);
+    }
     if (opt->has_data && (opt->bootstrap_expect == 0 || content->marked)) {
         return err_set(e, DUST_REFUSED,
             content->marked && opt->bootstrap_expect != 0

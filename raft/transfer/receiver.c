@@ -29,6 +29,7 @@
  *   - The leader compacts its log beyond the version being fetched: that version is installed, and another transfer
  *     follows. The leader slows its writers to avoid this (replication/throttle.c).
  *   - The replies switch to another version, or entries are applied here meanwhile: a new session starts from page 1.
+ *   - A plain program has written to the empty database meanwhile: the member fails, and the file stays as it is.
  *   - The process crashes: `incoming` is discarded. app.db is at the old version or, through its journal, at the new
  *     one, which fsm_find_start then finds in the `member` file. */
 #include "raft/transfer/receiver.h"
@@ -364,6 +365,7 @@ static void write_run(struct work *work)
         .id = t->head.id,
         .marked = true,
         .repeat_ok = true,
+        .is_new = true,
         .any_page_size = true,
         .next = next_incoming,
         .rewind = rewind_incoming,
@@ -402,6 +404,12 @@ static void write_done(struct work *work)
     if (n->stopping) {
         stop_receiving(n, true);
         forget_transfer(n->receiver);
+        return;
+    }
+    if (t->result.code == DUST_EXISTS && t->empty) {
+        stop_receiving(n, true);
+        t->result.code = DUST_REFUSED;
+        n->events->fail(n, &t->result);
         return;
     }
     if (t->result.code != DUST_OK) {

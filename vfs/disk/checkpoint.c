@@ -130,6 +130,12 @@ static int survey(struct folding *f, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    if (src->is_new && (wal || (size > 0 && mark_read(f->header, NULL) != MARK_DUST))) {
+        return err_set(e, DUST_EXISTS,
+            "a program without dust has written to %s while it was waiting for the cluster's data, and that would be "
+            "overwritten. Stop the program, move the database and any -wal file away, and try again",
+            f->p.path);
+    }
     if (wal && header_valid(f->header) && f->header[19] == 2) {
         return err_set(e, DUST_MISUSE,
             "%s is in WAL mode: run PRAGMA journal_mode=DELETE on it first", f->p.path);

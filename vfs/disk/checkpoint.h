@@ -51,6 +51,7 @@ struct fold_source {
     bool alone;             /* with `marked`: the cluster has one member */
     bool repeat_ok; /* do not insist that bytes 24..39 change (see above): the caller knows that no plain
                      * connection is open */
+    bool is_new;    /* the file was empty: refuse with DUST_EXISTS if a plain program has written to it or its WAL */
     bool any_page_size; /* the header may name another page size than `page_size` (vfs/file/layout.c) */
     bool lost_ok;   /* of what is overwritten, the disk may not give a page any more: the caller knows by its checksum if the
                      * zeros that the journal has in its place are ever put back */
