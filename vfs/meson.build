@@ -3,6 +3,7 @@ dustvfs_sources = files(
   'util/crew.c',
   'util/err.c',
   'util/fd.c',
+  'util/log_pieces.c',
   'util/metrics.c',
   'util/ownership.c',
   'util/patterns.c',

@@ -9,6 +9,7 @@
 #include "ext/member/open.h"
 #include "ext/member/permission.h"
 #include "ext/member/registry.h"
+#include "ext/util/sqlite_api.h"
 #include "vfs/file/file.h"
 #include "vfs/util/ownership.h"
 
@@ -54,7 +55,7 @@ static bool expects_member(struct sqlite_lib *lib, const char *path, const char 
 
 static void log_failure(struct sqlite_lib *lib, int rc, const struct err *e)
 {
-    lib->api->log(rc, "dust: %s", e->text);
+    sqlite_api_logf(lib, rc, "%s", e->text);
 }
 
 const struct host vfs_hooks = {

@@ -10,6 +10,7 @@
 
 #include "ext/member/misspelled.h"
 #include "ext/member/option_table.h"
+#include "ext/util/sqlite_api.h"
 #include "raft/identity/key.h"
 #include "raft/identity/member.h"
 #include "raft/util/address_input.h"
@@ -31,7 +32,7 @@ static const char *variable(const char *name)
 static void warn_once(struct sqlite_lib *lib, atomic_bool *done, const char *path, const char *why)
 {
     if (!atomic_exchange(done, true)) {
-        lib->api->log(SQLITE_WARNING, "dust: not replicated, because %s: %s", why, path);
+        sqlite_api_logf(lib, SQLITE_WARNING, "not replicated, because %s: %s", why, path);
     }
 }
 
@@ -45,7 +46,7 @@ static void warn_of_misspelled_variables(struct sqlite_lib *lib)
     }
     for (char **entry = environ; entry != NULL && *entry != NULL; entry++) {
         if (misspelled_variable(*entry, &e)) {
-            lib->api->log(SQLITE_WARNING, "dust: %s", e.text);
+            sqlite_api_logf(lib, SQLITE_WARNING, "%s", e.text);
         }
     }
 }
@@ -62,7 +63,7 @@ static void warn_unused(struct sqlite_lib *lib, atomic_bool *done, const char *p
         }
     }
     if (names.text[0] != '\0' && !atomic_exchange(done, true)) {
-        lib->api->log(SQLITE_WARNING, "dust: %s: no effect, because %s: %s", names.text, why, path);
+        sqlite_api_logf(lib, SQLITE_WARNING, "%s: no effect, because %s: %s", names.text, why, path);
     }
 }
 
@@ -132,7 +133,7 @@ static int read_for_new_member(struct sqlite_lib *lib, const char *path, struct 
     }
     rv = read_variables(list, o, e);
     if (rv == DUST_OK && o->join == NULL && getenv("DUST_JOIN") != NULL) {
-        lib->api->log(SQLITE_WARNING, "dust: DUST_JOIN is empty, so a new cluster is started for %s", path);
+        sqlite_api_logf(lib, SQLITE_WARNING, "DUST_JOIN is empty, so a new cluster is started for %s", path);
     }
     return rv;
 }
@@ -273,7 +274,7 @@ int environment_read_for_member(struct sqlite_lib *lib, const char *path, struct
     }
     rv = read_variables(list, o, e);
     if (rv == DUST_OK && complete && o->keyfile != uri_keyfile && !continues_keys(o->keyfile, dir, &why)) {
-        lib->api->log(SQLITE_WARNING, "dust: DUST_KEYFILE has no effect: %s", why.text);
+        sqlite_api_logf(lib, SQLITE_WARNING, "DUST_KEYFILE has no effect: %s", why.text);
         o->keyfile = NULL;
         o->source[option_named("keyfile") - option_table] = SOURCE_DEFAULT;
     }

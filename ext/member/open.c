@@ -31,6 +31,7 @@
 #include "ext/member/kept.h"
 #include "ext/member/replaced.h"
 #include "ext/member/restoring.h"
+#include "ext/util/sqlite_api.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
 
@@ -81,7 +82,7 @@ static int refuse_copy(struct opening *op, struct err *e)
 /* It can still be read, and SQLite reports a write as an error. */
 static int read_with_warning(struct opening *op, const struct err *why)
 {
-    op->lib->api->log(SQLITE_WARNING, "dust: %s", why->text);
+    sqlite_api_logf(op->lib, SQLITE_WARNING, "%s", why->text);
     return DUST_OK;
 }
 
@@ -98,7 +99,7 @@ static int make_plain(struct opening *op, struct err *e)
     if (rv != DUST_OK) {
         return op->o.bind == NULL ? read_with_warning(op, e) : rv;
     }
-    op->lib->api->log(SQLITE_NOTICE, "dust: %s has no data directory, so it is now a plain database", op->name);
+    sqlite_api_logf(op->lib, SQLITE_NOTICE, "%s has no data directory, so it is now a plain database", op->name);
     return DUST_AGAIN;
 }
 
@@ -375,7 +376,7 @@ static bool join_repeats(const struct opening *op, int rv, const struct err *e)
         return false;
     }
     if (rv == DUST_NOLEADER && limits.join_timeout_ms == JOIN_NO_LIMIT) {
-        op->lib->api->log(SQLITE_WARNING, "dust: trying again: %s", e->text);
+        sqlite_api_logf(op->lib, SQLITE_WARNING, "trying again: %s", e->text);
         return true;
     }
     return rv == DUST_AGAIN || (rv == DUST_BUSY && registry_is_member_path(op->name));

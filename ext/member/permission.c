@@ -11,6 +11,7 @@
 
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
+#include "ext/util/sqlite_api.h"
 #include "vfs/util/ownership.h"
 
 /* Only a definite refusal counts. Any other failure is left for the open to report. */
@@ -95,6 +96,6 @@ int permission_at_open(struct sqlite_lib *lib, const char *name, enum permission
     if (level != NULL && (strcasecmp(level, "linearizable") == 0 || strcasecmp(level, "fresh") == 0)) {
         return err_set(e, DUST_REFUSED, "consistency=%s: %s", level, why.text);
     }
-    lib->api->log(SQLITE_NOTICE, "dust: %s", why.text);
+    sqlite_api_logf(lib, SQLITE_NOTICE, "%s", why.text);
     return DUST_OK;
 }

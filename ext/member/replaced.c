@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "ext/util/folder.h"
+#include "ext/util/sqlite_api.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/fd.h"
@@ -169,7 +170,7 @@ int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predeces
     if (rv != DUST_OK) {
         return rv;
     }
-    lib->api->log(SQLITE_NOTICE, "dust: %s was deleted or replaced; its old data directory is now %s", path, old->dir);
+    sqlite_api_logf(lib, SQLITE_NOTICE, "%s was deleted or replaced; its old data directory is now %s", path, old->dir);
     snprintf(old->keyfile, sizeof old->keyfile, "%s/key", old->dir);
     if (access(old->keyfile, F_OK) != 0) {
         old->keyfile[0] = '\0';

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "vfs/file/file.h"
+#include "vfs/util/log_pieces.h"
 
 static struct {
     pthread_mutex_t mutex;
@@ -51,12 +52,19 @@ void sqlite_api_forked(void)
     pthread_mutex_init(&libs.mutex, NULL);
 }
 
+void sqlite_api_logf(const struct sqlite_lib *lib, int rc, const char *fmt, ...)
+{
+    struct err e;
+    va_list ap;
+
+    va_start(ap, fmt);
+    err_setv(&e, DUST_OK, fmt, ap);
+    va_end(ap);
+    log_in_pieces(lib->api->log, rc, e.text);
+}
+
 void sqlite_api_log(void *ctx, int code, const char *text)
 {
-    const struct sqlite_lib *lib = ctx;
-
-    lib->api->log(code == DUST_OK          ? SQLITE_NOTICE
-                  : code == REPORT_WARNING ? SQLITE_WARNING
-                                           : sqlite_code(code),
-        "dust: %s", text);
+    sqlite_api_logf(
+        ctx, code == DUST_OK ? SQLITE_NOTICE : code == REPORT_WARNING ? SQLITE_WARNING : sqlite_code(code), "%s", text);
 }

@@ -24,6 +24,9 @@ struct sqlite_lib *sqlite_api_at(unsigned number);
 /* Resets the table's mutex. Call it in a forked child before any other function of this file. */
 void sqlite_api_forked(void);
 
+/* Logs "dust: " and a line, however long (vfs/util/log_pieces.h), with one of SQLite's codes. Any thread. */
+void sqlite_api_logf(const struct sqlite_lib *lib, int rc, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+
 /* A `report.log` callback: passes a line to sqlite3_log() of the copy of SQLite that `ctx` (a struct sqlite_lib) names.
  * `code` is one of dust's codes. The library logs only to the application's SQLite log. */
 void sqlite_api_log(void *ctx, int code, const char *text);

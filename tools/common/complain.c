@@ -6,7 +6,26 @@
 #include <string.h>
 #include <time.h>
 
+#include "tools/common/json_log.h"
 #include "tools/common/text.h"
+
+static __attribute__((format(printf, 3, 0))) void print_to_log(const char *prefix, bool is_error, const char *fmt, va_list ap)
+{
+    char *text, *printable = NULL;
+
+    if (vasprintf(&text, fmt, ap) < 0) {
+        text = NULL;
+    }
+    strip_extension_prefix(text);
+    if (json_log_is_on()) {
+        json_log_print(text != NULL ? text : "error: out of memory", is_error);
+    } else {
+        printable = text != NULL ? text_printable(text, strlen(text), stderr) : NULL;
+        fprintf(stderr, "%s%s\n", prefix, printable != NULL ? printable : "out of memory");
+    }
+    free(printable);
+    free(text);
+}
 
 int complain(int code, const char *fmt, ...)
 {
@@ -14,7 +33,7 @@ int complain(int code, const char *fmt, ...)
 
     va_start(ap, fmt);
     fflush(stdout);
-    text_print_line(stderr, "dust: ", fmt, ap);
+    print_to_log("dust: ", code != EXIT_OK, fmt, ap);
     va_end(ap);
     return code;
 }
@@ -32,9 +51,8 @@ void strip_extension_prefix(char *text)
 
 void log_event(const char *fmt, ...)
 {
-    char line[10000], when[32] = "", *printable;
+    char when[32] = "";
     va_list ap;
-    size_t n;
 
     if (getenv("JOURNAL_STREAM") == NULL) {
         time_t now = time(NULL);
@@ -43,14 +61,9 @@ void log_event(const char *fmt, ...)
         gmtime_r(&now, &tm);
         strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%SZ ", &tm);
     }
-    n = (size_t)snprintf(line, sizeof line - 1, "%s", when);
     va_start(ap, fmt);
-    vsnprintf(line + n, sizeof line - 1 - n, fmt, ap);
+    print_to_log(when, false, fmt, ap);
     va_end(ap);
-    strip_extension_prefix(line);
-    printable = text_printable(line, strlen(line), stderr);
-    fprintf(stderr, "%s\n", printable != NULL ? printable : "out of memory");
-    free(printable);
 }
 
 void log_line(const char *line)

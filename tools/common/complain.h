@@ -10,7 +10,8 @@ enum exit_code {
     EXIT_BUSY = 3,         /* no leader, no majority, or a lock held by somebody else, within the time */
     EXIT_UNKNOWN = 4,      /* a transaction's outcome is not known */
     EXIT_NO_MEMBER = 5,    /* the database is no member of a cluster, or does not exist */
-    EXIT_MEMBER_FAILED = 6 /* of `serve`: the member has failed for good */
+    EXIT_MEMBER_FAILED = 6, /* of `serve`: the member has failed for good */
+    EXIT_QUEUE_LOST = 7    /* of `serve`: it has stopped, and queued writes may be lost */
 };
 
 /* For `dust run`, with the path. */

@@ -65,19 +65,24 @@ void print_line(const char *fmt, ...)
     va_end(ap);
 }
 
-void print_json_text(const char *text, int n)
+void text_print_json(FILE *out, const char *text, int n)
 {
-    putchar('"');
+    putc('"', out);
     for (const unsigned char *p = (const unsigned char *)text, *end = p + n; p < end;) {
         size_t length = utf8_character_size(p, (size_t)(end - p));
         char escaped[JSON_ESCAPE_MAX];
 
         if (length == 0 || is_control(p, length) || *p == '"' || *p == '\\') {
-            fwrite(escaped, 1, json_escape(length == 0 ? UTF8_REPLACEMENT : p[length - 1], escaped), stdout);
+            fwrite(escaped, 1, json_escape(length == 0 ? UTF8_REPLACEMENT : p[length - 1], escaped), out);
         } else {
-            fwrite(p, 1, length, stdout);
+            fwrite(p, 1, length, out);
         }
         p += length != 0 ? length : 1;
     }
-    putchar('"');
+    putc('"', out);
+}
+
+void print_json_text(const char *text, int n)
+{
+    text_print_json(stdout, text, n);
 }

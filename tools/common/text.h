@@ -19,7 +19,10 @@ void text_print_line(FILE *out, const char *prefix, const char *fmt, va_list ap)
 /* The same on stdout, without a prefix. */
 void print_line(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
-/* Prints a JSON string on stdout. Control characters are escaped, and each byte that is not UTF-8 becomes U+FFFD. */
+/* Prints a JSON string. Control characters are escaped, and each byte that is not UTF-8 becomes U+FFFD. */
+void text_print_json(FILE *out, const char *text, int n);
+
+/* The same on stdout. */
 void print_json_text(const char *text, int n);
 
 #endif

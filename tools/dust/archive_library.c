@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/json_log.h"
 #include "tools/common/libraries.h"
 #include "tools/common/member_file.h"
 #include "vfs/util/clock.h"
@@ -63,14 +64,18 @@ void archive_show_progress(const char *what, uint64_t done, uint64_t total)
     if (now < progress.next_ms) {
         return;
     }
-    if (isatty(STDERR_FILENO)) {
+    if (isatty(STDERR_FILENO) && !json_log_is_on()) {
         fprintf(stderr, "%s: %u%%\033[K\r", what, percent); /* the cursor waits where the next output belongs */
         progress.is_shown = true;
         progress.next_ms = now + TERMINAL_EVERY_MS;
     } else if (progress.next_ms == 0) {
         progress.next_ms = now + FIRST_LINE_MS;
     } else {
-        fprintf(stderr, "%s: %u%%\n", what, percent);
+        if (json_log_is_on()) {
+            log_event("%s: %u%%", what, percent);
+        } else {
+            fprintf(stderr, "%s: %u%%\n", what, percent);
+        }
         progress.next_ms = now + LINE_EVERY_MS;
     }
 }

@@ -110,6 +110,9 @@ static const struct flag own_flags[] = {
         .more = "The output is one array of objects, with the column names as keys. It holds the rows of all "
                 "statements, and is complete even after an error. BLOBs are hex strings, infinity is `1e999`, and "
                 "bytes that are not UTF-8 become U+FFFD."},
+    {"--log-format", "FORMAT", ARCHIVERS, COMMAND(TEXT, log_format), .variable = "DUST_LOG_FORMAT", .initial = "text",
+        .help = "log as text or as json",
+        .more = "With `json`, each [line](operations.md#the-log) is an object with `time`, `level` and `message`."},
     {"--follow", NULL, "log", COMMAND(SWITCH, follow), .help = "keep printing new entries until interrupted",
         .more = "With `--json`, it prints one object per line."},
     {"--force", NULL, "recover", COMMAND(SWITCH, force),

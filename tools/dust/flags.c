@@ -6,6 +6,7 @@
 
 #include "tools/archive/core/module.h"
 #include "tools/common/complain.h"
+#include "tools/common/json_log.h"
 #include "tools/common/times.h"
 #include "tools/dust/help.h"
 #include "tools/dust/member_options.h"
@@ -232,12 +233,23 @@ static int count_arguments(const struct request *r)
     return EXIT_USAGE;
 }
 
+static int choose_log_format(const char *format)
+{
+    if (format != NULL && typed_is(format, "json")) {
+        json_log_turn_on();
+    } else if (format != NULL && !typed_is(format, "text")) {
+        return complain(EXIT_USAGE, "--log-format (DUST_LOG_FORMAT): \"%s\" is not text or json", format);
+    }
+    return EXIT_OK;
+}
+
 int flags_read_command_line(struct request *r, int argc, char **argv)
 {
     int rv = take_words(r, argc, argv);
 
     rv = rv == EXIT_OK ? flags_read_group(r, GROUP_COMMAND, r) : rv;
     rv = rv == EXIT_OK ? count_arguments(r) : rv;
+    rv = rv == EXIT_OK ? choose_log_format(r->log_format) : rv;
     if (rv == EXIT_OK && r->command->id != COMMAND_RUN && flags_given(r, "--timeout") != NULL) {
         member_options_set_timeout(r, r->given_timeout_ms);
     }

@@ -12,6 +12,7 @@
 
 #include "ext/dust.h"
 #include "tools/common/complain.h"
+#include "tools/common/json_log.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/dust/archiving.h"
@@ -19,6 +20,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/stop.h"
 #include "tools/run/keeper.h"
+#include "vfs/util/log_pieces.h"
 #include "vfs/util/patterns.h"
 
 #define RETRY_MS 1000
@@ -42,13 +44,18 @@ static char open_error[1024]; /* what the log said about the last open */
 /* The program has no log for what this process reports. Errors of the open itself are printed by holder_open. */
 static void on_log(void *ctx, int code, const char *text)
 {
+    static __thread struct log_line line;
+
     (void)ctx;
-    if (strncmp(text, "dust: ", strlen("dust: ")) != 0) {
+    text = log_join_pieces(text, &line);
+    if (text == NULL || strncmp(text, "dust: ", strlen("dust: ")) != 0) {
         return;
     }
     text += strlen("dust: ");
     if (is_opening && open_error[0] == '\0' && (code & 0xff) != SQLITE_NOTICE && (code & 0xff) != SQLITE_WARNING) {
         snprintf(open_error, sizeof open_error, "%s", text);
+    } else if (json_log_is_on() && (code & 0xff) != SQLITE_NOTICE) {
+        log_event("%s: %s", (code & 0xff) == SQLITE_WARNING ? "warning" : "error", text);
     } else {
         complain(EXIT_OK, "%s", text);
     }
@@ -134,7 +141,7 @@ bool holder_open(const char *path, bool may_create, bool tries_again)
     }
     sqlite3_close(db);
     strip_extension_prefix(why);
-    if (strstr(why, open_error) == NULL) { /* the log may have only the beginning of the same text */
+    if (strstr(why, open_error) == NULL) {
         complain(EXIT_OK, "%s", open_error);
     }
     if (rc != SQLITE_OK && strcmp(why, reported) != 0) {

@@ -23,6 +23,7 @@
 #include "tools/dust/ready.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/util/log_pieces.h"
 
 #define LOOK_S 1
 #define HAND_OVER_MS 1000
@@ -47,8 +48,11 @@ static bool is_about_sql(int code, const char *text)
 /* What dust, and SQLite, report. Any thread. */
 static void on_log(void *ctx, int code, const char *text)
 {
+    static __thread struct log_line line;
+
     (void)ctx;
-    if ((code & 0xff) != SQLITE_SCHEMA && !is_about_sql(code, text)) { /* SQLite retries after SQLITE_SCHEMA */
+    text = log_join_pieces(text, &line);
+    if (text != NULL && (code & 0xff) != SQLITE_SCHEMA && !is_about_sql(code, text)) { /* SQLite retries after SQLITE_SCHEMA */
         log_event("%s%s", (code & 0xff) == SQLITE_NOTICE ? "" : (code & 0xff) == SQLITE_WARNING ? "warning: " : "error: ", text);
     }
 }

@@ -5,10 +5,10 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "tools/common/complain.h"
 #include "tools/dust/ready.h"
 #include "vfs/util/fd.h"
 
@@ -34,7 +34,7 @@ static void end_process(int number)
         clean_up();
     }
     if (stop.is_service) {
-        dprintf(STDERR_FILENO, "received %s while waiting, stopping\n", number == SIGINT ? "SIGINT" : "SIGTERM");
+        log_event("received %s while waiting, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
         _exit(0);
     }
     pthread_sigmask(SIG_UNBLOCK, &stop.signals, NULL);

@@ -3,7 +3,11 @@
 #include <errno.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+
+#define ELLIPSIS "..."
+#define WORD_KEPT 60u
 
 /* The bytes of the character that begins here; 0: it is none. The Unicode Standard, table 3-7. */
 static size_t character(const uint8_t *p)
@@ -42,11 +46,57 @@ void text_mend(char *text)
     }
 }
 
+/* Puts "..." in place of the middle of the n bytes at `part`, so that they become `by` fewer. */
+static void elide(char *part, size_t n, size_t by)
+{
+    size_t from = (n - by - strlen(ELLIPSIS)) / 2, to = from + by + strlen(ELLIPSIS);
+
+    while (from > 0 && (part[from] & 0xc0) == 0x80) {
+        from--;
+    }
+    while ((part[to] & 0xc0) == 0x80) {
+        to++;
+    }
+    memmove(mempcpy(part + from, ELLIPSIS, strlen(ELLIPSIS)), part + to, strlen(part + to) + 1);
+}
+
+/* The cause is at the beginning of a text, and the remedy at its end. So one that is too long loses the middle of its
+ * longest words, which are paths, or else its own middle. */
+static void fit(struct err *e, char *text)
+{
+    for (size_t n; (n = strlen(text)) >= sizeof e->text;) {
+        size_t excess = n - sizeof e->text + 1, longest = 0;
+        char *word = text;
+
+        for (char *p = text; *p != '\0'; p += strspn(p, " ")) {
+            size_t length = strcspn(p, " ");
+
+            word = length > longest ? p : word;
+            longest = length > longest ? length : longest;
+            p += length;
+        }
+        if (longest > WORD_KEPT) {
+            elide(word, longest, excess < longest - WORD_KEPT ? excess : longest - WORD_KEPT);
+        } else {
+            elide(text, n, excess);
+        }
+    }
+    strcpy(e->text, text);
+}
+
 int err_setv(struct err *e, int code, const char *fmt, va_list ap)
 {
     if (e != NULL) {
+        va_list again;
+        char *whole;
+
         e->code = code;
-        vsnprintf(e->text, sizeof e->text, fmt, ap);
+        va_copy(again, ap);
+        if (vsnprintf(e->text, sizeof e->text, fmt, ap) >= (int)sizeof e->text && vasprintf(&whole, fmt, again) >= 0) {
+            fit(e, whole);
+            free(whole);
+        }
+        va_end(again);
         text_mend(e->text);
     }
     return code;
@@ -64,19 +114,18 @@ int err_set(struct err *e, int code, const char *fmt, ...)
 
 void err_add(struct err *e, const char *fmt, ...)
 {
-    char more[ERR_TEXT_MAX / 2];
-    size_t n, room;
+    char whole[2 * ERR_TEXT_MAX];
+    struct err more;
     va_list ap;
 
     if (e == NULL) {
         return;
     }
     va_start(ap, fmt);
-    vsnprintf(more, sizeof more, fmt, ap);
+    err_setv(&more, DUST_OK, fmt, ap);
     va_end(ap);
-    n = strlen(e->text);
-    room = sizeof e->text - strlen(more) - 1;
-    strcpy(e->text + (n < room ? n : room), more);
+    snprintf(whole, sizeof whole, "%s%s", e->text, more.text);
+    fit(e, whole);
     text_mend(e->text);
 }
 

@@ -1,0 +1,15 @@
+/* json_log - the lines of complain.h as JSON objects, for --log-format json. */
+#ifndef DUST_TOOLS_COMMON_JSON_LOG_H
+#define DUST_TOOLS_COMMON_JSON_LOG_H
+
+#include <stdbool.h>
+
+/* Call this before any other thread exists. */
+void json_log_turn_on(void);
+bool json_log_is_on(void);
+
+/* Prints one object on stderr. Its level is what the text says with "error: " or "warning: ", or else follows from
+ * `is_error`. Any thread. */
+void json_log_print(const char *text, bool is_error);
+
+#endif
