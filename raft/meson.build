@@ -103,6 +103,7 @@ dustraft_sources = files(
   'health/alone.c',
   'health/clocks.c',
   'health/fast_election.c',
+  'health/key_reload.c',
   'health/moved_files.c',
   'health/refetch.c',
   'health/repair.c',

@@ -163,6 +163,7 @@ struct node {
     struct lock_renewal *lock_renewal;
     struct alone *alone;
     struct fast_election *fast_election;
+    struct key_reload *key_reload;
     struct moved_files *moved_files;
     struct refetch *refetch;
     struct repair *repair;

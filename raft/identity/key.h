@@ -6,7 +6,7 @@
  *
  * and there are one to four. Messages are sealed with the first; one sealed with any of them is opened. So a key is
  * replaced without a pause: the new one is added behind the old one on all members, then put first on all, then the old
- * one is taken out on all (a member reads its keys when it is started).
+ * one is taken out on all (a running member notices new keys: raft/health/key_reload.c).
  *
  * A member keeps its keys in app.db-dust/key (mode 0600). A hint, some digits of a key's hash, tells keys apart without
  * giving them away: it stands in messages, and people are shown it. */

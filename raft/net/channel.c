@@ -79,6 +79,14 @@ struct channel {
     struct heard *heard;             /* who was heard last is first */
 };
 
+void channel_set_keys(struct channel *c, const struct keys *keys)
+{
+    c->keys = *keys;
+    for (unsigned i = 0; i < keys->n; i++) {
+        crypto_kdf_derive_from_key(c->keys.key[i].secret, KEY_BYTES, 1, "dustpeer", keys->key[i].secret);
+    }
+}
+
 int channel_new(struct channel **out, const struct keys *keys, struct err *e)
 {
     struct channel *c;
@@ -90,10 +98,7 @@ int channel_new(struct channel **out, const struct keys *keys, struct err *e)
     if (c == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    c->keys = *keys;
-    for (unsigned i = 0; i < keys->n; i++) {
-        crypto_kdf_derive_from_key(c->keys.key[i].secret, KEY_BYTES, 1, "dustpeer", keys->key[i].secret);
-    }
+    channel_set_keys(c, keys);
     randombytes_buf(c->own.b, sizeof c->own.b);
     *out = c;
     return DUST_OK;

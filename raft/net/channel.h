@@ -49,6 +49,9 @@ struct channel;
 int channel_new(struct channel **out, const struct keys *keys, struct err *e);
 void channel_free(struct channel *c); /* NULL is fine */
 
+/* Replace the keys. The sessions and their counters stay. */
+void channel_set_keys(struct channel *c, const struct keys *keys);
+
 /* Seal, in place, a message of CHANNEL_HEAD + len + CHANNEL_TAIL bytes whose body is at CHANNEL_HEAD, for the receiver's
  * start `to`. Messages of one lane have to leave about in this order. */
 void channel_seal(struct channel *c, const struct session *to, unsigned lane, void *msg, size_t len);

@@ -64,6 +64,11 @@ void peer_ask_session(struct peer *peer)
     }
 }
 
+void peers_set_keys(struct peers *p, const struct keys *keys)
+{
+    channel_set_keys(p->channel, keys);
+}
+
 /* ---- receiving ---- */
 
 /* A member with a host name may also be known by an address that the name stands for (peers_expand). Which peer that

@@ -85,6 +85,9 @@ bool peers_unresolved(const struct peers *p, const char *address, struct err *wh
 /* The peer at this address does not know yet that this is a new start: tell it. */
 void peers_greet(struct peers *p, const char *address);
 
+/* Go on with other keys. It must have been opened with some. */
+void peers_set_keys(struct peers *p, const struct keys *keys);
+
 /* Has a greeting shown that this address leads to this member itself? Always false without keys. */
 bool peers_is_self(const struct peers *p, const char *address);
 

@@ -14,6 +14,7 @@
 #include "raft/health/alone.h"
 #include "raft/health/clocks.h"
 #include "raft/health/fast_election.h"
+#include "raft/health/key_reload.h"
 #include "raft/health/moved_files.h"
 #include "raft/health/refetch.h"
 #include "raft/health/repair.h"
@@ -196,6 +197,7 @@ static void on_tick(uv_timer_t *timer)
         checkpointer_tick(n);
         moved_files_tick(n);
     }
+    key_reload_tick(n);
     refetch_tick(n);
     restart_tick(n);
     forward_tick(n);

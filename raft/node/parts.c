@@ -7,6 +7,7 @@
 #include "raft/core/jobs.h"
 #include "raft/health/alone.h"
 #include "raft/health/fast_election.h"
+#include "raft/health/key_reload.h"
 #include "raft/health/moved_files.h"
 #include "raft/health/refetch.h"
 #include "raft/health/repair.h"
@@ -94,6 +95,7 @@ static const struct node_events events = {
     X(lock_renewal, lock_renewal_new)                                                                                  \
     X(alone, alone_new)                                                                                                \
     X(fast_election, fast_election_new)                                                                                \
+    X(key_reload, key_reload_new)                                                                                      \
     X(moved_files, moved_files_new)                                                                                    \
     X(refetch, refetch_new)                                                                                            \
     X(repair, repair_new)                                                                                              \
