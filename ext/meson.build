@@ -1,6 +1,7 @@
 dustext_sources = files(
   'util/api_check.c',
   'util/folder.c',
+  'util/leaving.c',
   'util/pragma.c',
   'util/rows.c',
   'util/sqlite_api.c',

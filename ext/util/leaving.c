@@ -1,0 +1,46 @@
+#include "ext/util/leaving.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "vfs/util/fd.h"
+
+static int open_sign(const char *dir)
+{
+    char name[PATH_MAX + 16];
+
+    snprintf(name, sizeof name, "%s/raft", dir);
+    return fd_high(open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+}
+
+int leaving_begin(const char *dir)
+{
+    int fd = open_sign(dir);
+
+    if (fd >= 0) {
+        fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK});
+    }
+    return fd;
+}
+
+void leaving_end(int sign)
+{
+    if (sign >= 0) {
+        fcntl(sign, F_OFD_SETLK, &(struct flock){.l_type = F_UNLCK}); /* a forked child may have the descriptor too */
+        close(sign);
+    }
+}
+
+bool leaving_is_under_way(const char *dir)
+{
+    struct flock lock = {.l_type = F_WRLCK};
+    int fd = open_sign(dir);
+    bool is_held = fd >= 0 && fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return is_held;
+}
