@@ -65,6 +65,9 @@ void sqlite_api_logf(const struct sqlite_lib *lib, int rc, const char *fmt, ...)
 
 void sqlite_api_log(void *ctx, int code, const char *text)
 {
-    sqlite_api_logf(
-        ctx, code == DUST_OK ? SQLITE_NOTICE : code == REPORT_WARNING ? SQLITE_WARNING : sqlite_code(code), "%s", text);
+    sqlite_api_logf(ctx,
+        code == DUST_OK          ? SQLITE_NOTICE
+        : code == REPORT_WARNING ? SQLITE_WARNING
+                                 : sqlite_code(code),
+        "%s", text);
 }

@@ -53,8 +53,9 @@ static void use_keys(struct node *n, const struct keys *keys)
     if (n->peers != NULL) {
         peers_set_keys(n->peers, keys);
     }
-    report(&n->db->report, DUST_OK, "this member now uses the cluster keys that were reloaded: it has %u, and encrypts with %s",
-        keys->n, key_hint(keys, 0, first));
+    report(&n->db->report, DUST_OK,
+        "this member now uses the cluster keys that were reloaded: it has %u, and encrypts with %s", keys->n,
+        key_hint(keys, 0, first));
 }
 
 static void read_done(struct work *work)
@@ -64,8 +65,8 @@ static void read_done(struct work *work)
 
     k->is_reading = false;
     if (k->result == DUST_MISUSE && !k->has_warned) {
-        report_warning(&n->db->report, "keeping the cluster keys in use: %s. Restore the file before the next start",
-            k->why.text);
+        report_warning(
+            &n->db->report, "keeping the cluster keys in use: %s. Restore the file before the next start", k->why.text);
     } else if (k->result == DUST_OK && k->keys.n != 0 && !n->stopping && !keys_equal(&k->keys, &n->opt.keys)) {
         use_keys(n, &k->keys);
     }

@@ -13,7 +13,7 @@ class Service(Process):
         return "".join(self.stderr)
 
     def says(self, text, times=1):
-        wait_until("it logs " + text, lambda: self.log().count(text) >= times or not self.alive(), 60)
+        wait_until("it logs " + text, lambda: self.log().count(text) >= times or not self.alive())
         assert self.alive(), (self.p.returncode, self.log())
         return self
 

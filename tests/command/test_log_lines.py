@@ -33,7 +33,8 @@ def test_a_long_line_keeps_its_remedy(box, by):
 def test_json_has_one_object_a_line(box):
     open(box.path("file"), "w").close()
     member = Served(box, 'a "quoted"\nname', "--log-format", "json", "--http", "127.0.0.1:0",
-                    "--archive", "file://" + box.path("file/archive"), env={"DUST_ELECTON": "1", "JOURNAL_STREAM": "1:1"})
+                    "--archive", "file://" + box.path("file/archive"),
+                    env={"DUST_ELECTON": "1", "JOURNAL_STREAM": "1:1"})
     assert member.says("Not a directory").hang_up().says("SIGHUP").stop() == 0
     lines = objects(member)
 
@@ -58,7 +59,7 @@ def test_a_stop_while_waiting_is_json_too(box):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         seed = "127.0.0.1:%d" % silent.getsockname()[1]
         joiner = Service(box, "serve", box.path("a.db"), "--bind", address(), "--join", seed, "--log-format=json")
-        assert joiner.says(seed).stop() == 0
+        assert joiner.says("waiting").stop() == 0
     assert "while waiting" in objects(joiner)[-1]["message"]
 
 

@@ -353,7 +353,7 @@ def test_serve_exits_when_its_member_is_removed(box, served):
     assert served.serves[2].p.wait(30 * SLOW) == 6
     served.serves[2].reader.join()
     assert "was removed" in served.serves[2].lines[-1]
-    assert "RestartPreventExitStatus=2 6\n" in Path(DUST).with_name("dust@.service").read_text()
+    assert "RestartPreventExitStatus=2 6 7\n" in Path(DUST).with_name("dust@.service").read_text()
 
 
 def test_serve_stays_while_its_disk_is_full(box, small_disk, spawn):

@@ -9,7 +9,8 @@
 #include "tools/common/json_log.h"
 #include "tools/common/text.h"
 
-static __attribute__((format(printf, 3, 0))) void print_to_log(const char *prefix, bool is_error, const char *fmt, va_list ap)
+static __attribute__((format(printf, 3, 0))) void print_to_log(
+    const char *prefix, bool is_error, const char *fmt, va_list ap)
 {
     char *text, *printable = NULL;
 

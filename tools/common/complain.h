@@ -5,13 +5,13 @@
 /* Exit codes; dust(1) lists them. */
 enum exit_code {
     EXIT_OK = 0,
-    EXIT_FAILED = 1,       /* it was refused, or something is wrong */
-    EXIT_USAGE = 2,        /* the command line makes no sense */
-    EXIT_BUSY = 3,         /* no leader, no majority, or a lock held by somebody else, within the time */
-    EXIT_UNKNOWN = 4,      /* a transaction's outcome is not known */
-    EXIT_NO_MEMBER = 5,    /* the database is no member of a cluster, or does not exist */
+    EXIT_FAILED = 1,        /* it was refused, or something is wrong */
+    EXIT_USAGE = 2,         /* the command line makes no sense */
+    EXIT_BUSY = 3,          /* no leader, no majority, or a lock held by somebody else, within the time */
+    EXIT_UNKNOWN = 4,       /* a transaction's outcome is not known */
+    EXIT_NO_MEMBER = 5,     /* the database is no member of a cluster, or does not exist */
     EXIT_MEMBER_FAILED = 6, /* of `serve`: the member has failed for good */
-    EXIT_QUEUE_LOST = 7    /* of `serve`: it has stopped, and queued writes may be lost */
+    EXIT_QUEUE_LOST = 7     /* of `serve`: it has stopped, and queued writes may be lost */
 };
 
 /* For `dust run`, with the path. */

@@ -11,8 +11,10 @@ static bool is_on;
 /* The buffer makes one write of a line, so the lines of several processes do not mix. */
 void json_log_turn_on(void)
 {
+    static char buffer[BUFSIZ];
+
     is_on = true;
-    setvbuf(stderr, NULL, _IOLBF, 0);
+    setvbuf(stderr, buffer, _IOLBF, sizeof buffer);
 }
 
 bool json_log_is_on(void)
@@ -53,7 +55,8 @@ void json_log_print(const char *text, bool is_error)
     clock_gettime(CLOCK_REALTIME, &now);
     strftime(seconds, sizeof seconds, "%Y-%m-%dT%H:%M:%S", gmtime_r(&now.tv_sec, &tm));
     flockfile(stderr);
-    fprintf(stderr, "{\"time\": \"%s.%03ldZ\", \"level\": \"%s\", \"message\": ", seconds, now.tv_nsec / 1000000, level);
+    fprintf(
+        stderr, "{\"time\": \"%s.%03ldZ\", \"level\": \"%s\", \"message\": ", seconds, now.tv_nsec / 1000000, level);
     text_print_json(stderr, text, (int)strlen(text));
     fputs("}\n", stderr);
     funlockfile(stderr);

@@ -9,6 +9,7 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/archive_settings.h"
 #include "tools/dust/checkpoint_status.h"
+#include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/restore_if_empty.h"
@@ -98,6 +99,57 @@ static void stop_archiver(void)
     archiver = NULL;
 }
 
+void archiving_abandon(void)
+{
+    if (archiver != NULL) {
+        stop_archiver();
+    }
+}
+
+/* The question whether an archive admits some cluster reads the first object of each generation, which needs its key. */
+static int check_keys_fit(const struct keys *keys, struct err *e)
+{
+    for (unsigned i = 0; i < settings->archiver.n_urls; i++) {
+        const struct reader reader = {.url = settings->archiver.urls[i], .keys = keys};
+        struct summary summary;
+        struct err why;
+        int rv = module->summarize(&reader, &(struct vid){{1}}, &summary, &why);
+
+        if (rv != DUST_OK && rv != DUST_NOTFOUND) {
+            return err_set(e, rv, "%s: %s. %s", reader.url, why.text,
+                rv == DUST_REFUSED ? "To change the key, begin a new archive at another URL"
+                                   : "Send SIGHUP again when the target works");
+        }
+    }
+    return DUST_OK;
+}
+
+/* The next archiving_tick starts the new archiver if this cannot. */
+void archiving_reload(void)
+{
+    struct keys keys;
+    struct err e;
+    int rv;
+
+    if (module == NULL || settings->key_path == NULL) {
+        return;
+    }
+    rv = keys_read_again(settings->key_path, &keys, &e);
+    if (rv == DUST_OK && keys_equal(&keys, &settings->archiver.keys)) {
+        return;
+    }
+    if (rv != DUST_OK || check_keys_fit(&keys, &e) != DUST_OK) {
+        log_error("keeping the old archive keys", &e);
+        return;
+    }
+    archiving_abandon();
+    settings->archiver.keys = keys;
+    if (settings->archiver.path != NULL) {
+        archiving_tick(settings->archiver.path);
+    }
+    settings->archiver.log("reloaded the archive keys");
+}
+
 void archiving_stop(void)
 {
     uint64_t until = clock_ms() + LAST_UPLOAD_MS;
@@ -149,18 +201,26 @@ static bool has_failed(sqlite3 *db)
     return failed;
 }
 
+static void reload(void)
+{
+    log_event("received SIGHUP, reloading");
+    archiving_reload();
+}
+
 static int archive_until_stopped(sqlite3 *db, const char *path)
 {
     unsigned failed_looks = 0;
 
+    stop_on_sighup(reload);
     while (stop_wait(LOOK_MS) == 0) {
-        if (module->is_refused(archiver)) {
+        archiving_tick(settings->archiver.path);
+        if (archiver != NULL && module->is_refused(archiver)) {
             stop_archiver();
             return complain(EXIT_FAILED, "stopping, because no target accepts this member: see the errors above");
         }
         failed_looks = has_failed(db) || !is_member(path) ? failed_looks + 1 : 0;
         if (failed_looks > 1000 / LOOK_MS) {
-            stop_archiver();
+            archiving_abandon();
             return complain(EXIT_MEMBER_FAILED, "stopping, because the member has failed or has left its cluster");
         }
     }

@@ -20,6 +20,12 @@ int archiving_prepare(const char *path, void (*log)(const char *line));
  * it cannot. The member's absolute path must stay valid. It fails if --restore-if-empty forbids the member to go on. */
 int archiving_tick(const char *path);
 
+/* Reads the archive's keys again, and goes on with the new ones if they open every target. Otherwise it logs why not. */
+void archiving_reload(void);
+
+/* Stops at once, for a member whose log is gone. */
+void archiving_abandon(void);
+
 /* Uploads the last transactions, if the targets take them within a few seconds, and stops. */
 void archiving_stop(void);
 

@@ -14,7 +14,11 @@
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/util/clock.h"
 
+#define LAST_UPLOAD_MS 4500
+#define LAG_KNOWN_MS 500u
+#define ARCHIVE_LOOK_MS 50
 #define NOT_CONFIRMED "the cluster has not confirmed the change, which may still take effect"
 
 /* If the database was deleted or replaced, the library decides whether a new member may take the old one's place. */
@@ -132,12 +136,41 @@ int run_transfer(struct request *r)
     return change(r, "dust_transfer", "is taking over as the leader");
 }
 
+/* `index` may be that of an entry which is no transaction, so a lag of 0 counts too, once the archiver has had time to look. */
+static bool are_archives_behind(sqlite3 *db, int64_t index, uint64_t waited_ms)
+{
+    char sql[200];
+
+    snprintf(sql, sizeof sql,
+        "SELECT count(*) FROM temp.dust_archives WHERE state = 'starting' OR "
+        "(ifnull(archived_index, 0) < %lld AND (lag_ms > 0 OR %d))",
+        (long long)index, waited_ms < LAG_KNOWN_MS);
+    return one_int(db, sql, 0) != 0;
+}
+
+/* The log goes with the member, and with it what its archivers have not uploaded yet. */
+static void await_archives(const struct request *r, sqlite3 *db)
+{
+    uint64_t began = clock_ms(), limit_ms = (uint64_t)(r->timeout_ms < LAST_UPLOAD_MS ? r->timeout_ms : LAST_UPLOAD_MS);
+    int64_t index = one_int(db, "SELECT dust_index()", 0);
+
+    while (are_archives_behind(db, index, clock_ms() - began)) {
+        if (clock_ms() - began > limit_ms + LAG_KNOWN_MS) {
+            complain(EXIT_OK, "warning: the last transactions are not in every archive. Keep the database file, or check "
+                              "that another member archives them");
+            return;
+        }
+        sqlite3_sleep(ARCHIVE_LOOK_MS);
+    }
+}
+
 int run_leave(struct request *r)
 {
     sqlite3 *db;
     int rv = open_member(r, r->args[0], &db);
 
     if (rv == EXIT_OK) {
+        await_archives(r, db);
         /* A host process limits its own wait, and must not be interrupted while it converts the file. */
         if (r->timeout_given && one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'host_pid'", 0) != getpid()) {
             deadline_begin(r, r->args[0], NOT_CONFIRMED);

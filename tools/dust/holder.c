@@ -16,6 +16,7 @@
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/dust/archiving.h"
+#include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/stop.h"
@@ -80,7 +81,7 @@ static void create_for_owner(const char *path, const struct stat *parent)
     }
 }
 
-static void log_archive(const char *line)
+static void log_to_stderr(const char *line)
 {
     complain(EXIT_OK, "%s", line);
 }
@@ -171,6 +172,19 @@ bool holder_load_dust(void)
     return true;
 }
 
+void holder_reload_keys(const char *path)
+{
+    cluster_keys_reload(path, getenv("DUST_KEYFILE"), log_to_stderr);
+}
+
+static const char *held_path;
+
+static void reload(void)
+{
+    holder_reload_keys(held_path);
+    archiving_reload();
+}
+
 static void set_up(pid_t keeper)
 {
     prctl(PR_SET_NAME, "dust-member");
@@ -179,7 +193,7 @@ static void set_up(pid_t keeper)
     signal(SIGINT, SIG_DFL);
     prctl(PR_SET_PDEATHSIG, SIGTERM);
     stop_only_from(archiving_is_on() ? keeper : 0);
-    if (getppid() != keeper || !stop_init(false, false) || !holder_load_dust()) {
+    if (getppid() != keeper || !stop_init(STOP_SIGHUP_RELOADS) || !holder_load_dust()) {
         _exit(EXIT_FAILED);
     }
 }
@@ -217,12 +231,14 @@ void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, 
     int rv;
 
     set_up(keeper);
-    rv = archiving_prepare(path, log_archive);
+    rv = archiving_prepare(path, log_to_stderr);
     if (rv != EXIT_OK) {
         report(&report_fd, rv);
     }
     open_until_done(path, may_create, &report_fd);
     directory = data_directory(path);
+    held_path = path;
+    stop_on_sighup(reload);
     stop_orderly(path);
     report(&report_fd, archiving_tick(path));
     while (stop_wait(holder_keeps_hiding(path) ? HIDING_LOOK_MS : LOOK_MS) == 0 && directory != 0 &&

@@ -7,7 +7,7 @@
  *   opening   Tries until it succeeds, and logs each new reason for waiting. SIGTERM ends it at once. With
  *             --restore-if-empty, the first holder tries only once.
  *   holding   Ends on SIGTERM, with a last upload, a hand-over and a checkpoint, or when the data directory is gone or
- *             replaced. */
+ *             replaced. SIGHUP reloads the keys. */
 #ifndef DUST_TOOLS_HOLDER_H
 #define DUST_TOOLS_HOLDER_H
 
@@ -25,6 +25,9 @@ bool holder_load_dust(void);
 /* Starts the member, and prints why it cannot. A file that it creates for a cluster without data is marked as unused
  * (tools/common/unused.h). One thread at a time. */
 bool holder_open(const char *path, bool may_create, bool tries_again);
+
+/* Gives the member the keys in DUST_KEYFILE, or prints why not. */
+void holder_reload_keys(const char *path);
 
 /* Is the file still marked? It takes the mark away if data has arrived. */
 bool holder_keeps_hiding(const char *path);

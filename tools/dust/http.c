@@ -1,5 +1,6 @@
 #include "tools/dust/http.h"
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stddef.h>
 
@@ -26,6 +27,8 @@ static const struct module_file library = {
 static const struct http_module *module;
 static struct server *server;
 static atomic_bool is_on;
+static atomic_uint unwritten;
+static unsigned lost;
 
 int http_start(const struct request *r, void (*log)(const char *line))
 {
@@ -41,6 +44,7 @@ int http_start(const struct request *r, void (*log)(const char *line))
         return EXIT_FAILED;
     }
     options.log = log;
+    options.unwritten = &unwritten;
     options.ready = ready_probe;
     server = module->start(&options, error);
     atomic_store(&is_on, server != NULL);
@@ -61,12 +65,38 @@ void http_tick(void)
     }
 }
 
+void http_reload(void)
+{
+    if (server != NULL) {
+        module->reload(server);
+    }
+}
+
 void http_stop(void)
 {
     if (server != NULL) {
         module->stop(server);
         server = NULL;
     }
+}
+
+static void count_lost(void)
+{
+    lost = atomic_load(&unwritten);
+    if (lost != 0) {
+        log_event(
+            "error: %u queued requests were not confirmed before the stop, and may be lost. Check which of them are in "
+            "the database, and send the others again",
+            lost);
+    }
+}
+
+int http_report_lost_queue(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    pthread_once(&once, count_lost);
+    return lost != 0 ? EXIT_QUEUE_LOST : EXIT_OK;
 }
 
 bool http_is_on(void)

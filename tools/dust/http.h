@@ -12,7 +12,12 @@ int http_start(const struct request *r, void (*log)(const char *line));
 int http_attach(const char *path);
 
 void http_tick(void);
+void http_reload(void);
 void http_stop(void);
+
+/* For the end of the process: logs, once, how many queued requests were not written. Returns EXIT_QUEUE_LOST if there are
+ * any, or else EXIT_OK. Any thread. */
+int http_report_lost_queue(void);
 
 /* Has http_start started a server? Any thread. */
 bool http_is_on(void);

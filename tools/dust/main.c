@@ -25,6 +25,14 @@ static int (*const runs[COMMANDS])(struct request *r) = {
     [COMMAND_RESTORE] = run_restore, [COMMAND_RECOVER] = run_recover, [COMMAND_REFETCH] = run_refetch,
 };
 
+static unsigned manner_of_stopping(const struct request *r)
+{
+    if (r->command->id == COMMAND_SERVE || r->command->id == COMMAND_ARCHIVE) {
+        return STOP_SIGHUP_RELOADS | (flags_given(r, "--once") == NULL ? STOP_SERVICE : 0);
+    }
+    return r->command->id == COMMAND_LOG || r->command->id == COMMAND_BENCH ? STOP_ALWAYS_SIGINT : 0;
+}
+
 int main(int argc, char **argv)
 {
     struct request r = {.timeout_ms = 30000};
@@ -62,9 +70,7 @@ int main(int argc, char **argv)
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (r.command->id != COMMAND_RUN &&
-        !stop_init(r.command->id == COMMAND_SERVE || (r.command->id == COMMAND_ARCHIVE && flags_given(&r, "--once") == NULL),
-            r.command->id == COMMAND_LOG || r.command->id == COMMAND_BENCH)) {
+    if (r.command->id != COMMAND_RUN && !stop_init(manner_of_stopping(&r))) {
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
     rv = runs[r.command->id](&r);

@@ -20,7 +20,7 @@ static struct {
     pthread_mutex_t mutex; /* held while the program is being launched */
     bool is_running;
     bool hangs_up; /* SIGHUP is likely to mean that a terminal has gone, and not to ask for a reload */
-    atomic_bool is_opening, is_finishing;
+    atomic_bool is_opening, is_finishing, has_sighup;
     atomic_int stop_signal;
     int fatal_signal;
 } relay = {.mutex = PTHREAD_MUTEX_INITIALIZER};
@@ -51,6 +51,9 @@ static void *take_signals(void *unused)
         int none = 0, number = sigwaitinfo(&relay.signals, &info);
         bool ends = number == SIGTERM || number == SIGINT || number == SIGQUIT, is_running;
 
+        if (number == SIGHUP) {
+            relay.has_sighup = true;
+        }
         pthread_mutex_lock(&relay.mutex);
         is_running = relay.is_running;
         if (ends || (number == SIGHUP && !is_running && (info.si_code == SI_KERNEL || relay.hangs_up))) {
@@ -106,6 +109,11 @@ void relay_opened(void)
 int relay_stop_signal(void)
 {
     return relay.stop_signal;
+}
+
+bool relay_take_sighup(void)
+{
+    return atomic_exchange(&relay.has_sighup, false);
 }
 
 bool relay_launching(void)

@@ -20,6 +20,9 @@ void relay_opened(void);
 /* The first signal that has asked for the end, or 0. Any thread. */
 int relay_stop_signal(void);
 
+/* Has a SIGHUP come since the last call? The program gets it too. */
+bool relay_take_sighup(void);
+
 /* False: such a signal has come, and no program may start. */
 bool relay_launching(void);
 void relay_launched(void);

@@ -1,6 +1,6 @@
 /* A process that only hosts a member, in the foreground, for a service manager or a terminal.
  *
- * Until SIGTERM or SIGINT comes (stop.h), or the member fails for good, the member is
+ * Until SIGTERM or SIGINT comes (stop.h), or the member leaves its cluster or fails for good, the member is
  * looked at once a second, and what has changed is said. If another process hosts the member this one is attached, and
  * takes over when that one ends. At the end the member hands over what it leads, its file is completed, and it goes. */
 #include <pthread.h>
@@ -14,9 +14,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "ext/util/leaving.h"
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/archiving.h"
+#include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/http.h"
 #include "tools/dust/query.h"
@@ -32,7 +34,35 @@
 #define HAND_OVER_LOOK_MS 10
 #define LEADERLESS_LOOKS 10 /* without a leader, until nobody is to wait for this member */
 
+static const struct request *request;
+static char data_directory[REAL_PATH_SIZE + 8];
+static atomic_bool is_open;      /* data_directory is set before */
+static atomic_bool has_departed; /* the library has said that the member is out of its cluster by its own wish */
+
 /* ---- saying ---- */
+
+/* When the member leaves, all that still uses it complains. That is no news: end_after_leave says it once. */
+static bool is_about_leaving(const char *text)
+{
+    if (!atomic_load(&is_open)) {
+        return false;
+    }
+    if (strstr(text, "this database has left its cluster") != NULL) {
+        atomic_store(&has_departed, true);
+        return true;
+    }
+    return (strstr(text, "was removed from its cluster:") != NULL || strstr(text, "is not a member of a cluster") != NULL ||
+               strstr(text, "is shutting down") != NULL) &&
+           (leaving_is_under_way(data_directory) || access(data_directory, F_OK) != 0);
+}
+
+/* For the HTTP server and the archiver. Any thread. */
+static void log_of_module(const char *line)
+{
+    if (!is_about_leaving(line)) {
+        log_line(line);
+    }
+}
 
 /* Errors in an HTTP client's SQL go to that client. They are not logged, because they may quote its data. Nor is
  * the SQL with which this process looks at a member that has failed: give_up logs the reason. */
@@ -40,7 +70,7 @@ static bool is_about_sql(int code, const char *text)
 {
     int kind = code & 0xff;
 
-    return (http_is_on() || strstr(text, "temp.dust_members") != NULL) && strncmp(text, "dust", 4) != 0 &&
+    return (http_is_on() || strstr(text, "temp.dust_") != NULL) && strncmp(text, "dust", 4) != 0 &&
            kind != SQLITE_IOERR && kind != SQLITE_CORRUPT && kind != SQLITE_FULL && kind != SQLITE_CANTOPEN &&
            kind != SQLITE_NOMEM;
 }
@@ -52,7 +82,8 @@ static void on_log(void *ctx, int code, const char *text)
 
     (void)ctx;
     text = log_join_pieces(text, &line);
-    if (text != NULL && (code & 0xff) != SQLITE_SCHEMA && !is_about_sql(code, text)) { /* SQLite retries after SQLITE_SCHEMA */
+    if (text != NULL && (code & 0xff) != SQLITE_SCHEMA && !is_about_sql(code, text) && /* SQLite retries after SQLITE_SCHEMA */
+        !is_about_leaving(text)) {
         log_event("%s%s", (code & 0xff) == SQLITE_NOTICE ? "" : (code & 0xff) == SQLITE_WARNING ? "warning: " : "error: ", text);
     }
 }
@@ -84,6 +115,7 @@ static void notify(const char *state)
 
 struct seen {
     int64_t host_pid;
+    bool is_leaving, is_half_left, has_left;
     char role[16], leader[320], members[9800];
 };
 
@@ -95,17 +127,40 @@ static void copy_text(char *out, size_t size, sqlite3 *db, const char *sql)
     sqlite3_free(text);
 }
 
+/* dust_role() has no other reason for this error than a database that is no member. */
+static bool has_left(sqlite3 *db)
+{
+    return sqlite3_exec(db, "SELECT dust_role()", NULL, NULL, NULL) == SQLITE_ERROR;
+}
+
+static bool is_out(const struct seen *s)
+{
+    return strcmp(s->role, "failed") == 0 || strcmp(s->role, "stopped") == 0;
+}
+
 static void look(sqlite3 *db, struct seen *s)
 {
     s->host_pid = one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'host_pid'", 0);
     copy_text(s->role, sizeof s->role, db, "SELECT dust_role()");
+    s->is_leaving = is_out(s) && leaving_is_under_way(data_directory);
+    s->is_half_left = is_out(s) && !s->is_leaving && atomic_load(&has_departed);
     copy_text(s->leader, sizeof s->leader, db, "SELECT printf('member %d (%s)', id, address) FROM temp.dust_members WHERE is_leader");
     copy_text(s->members, sizeof s->members, db,
         "SELECT group_concat(printf('%d (%s) %s %s', id, address, role, state), ', ') FROM temp.dust_members");
+    s->has_left = has_left(db); /* last, because it may leave in between */
 }
 
 static void tell(const struct seen *was, const struct seen *now)
 {
+    if (now->is_leaving && !was->is_leaving) {
+        log_event("the member is leaving its cluster");
+    }
+    if (now->is_leaving) {
+        return;
+    }
+    if (now->is_half_left && !was->is_half_left) {
+        log_event("warning: the member is out of its cluster, but its file is not plain yet. Run `dust leave` again");
+    }
     if (now->host_pid != was->host_pid && now->host_pid != 0) {
         if (now->host_pid == getpid()) {
             log_event("this process hosts the member");
@@ -181,8 +236,6 @@ static bool is_ready(sqlite3 *db, const struct seen *now, int looks)
            (now->leader[0] == '\0' && looks > LEADERLESS_LOOKS);
 }
 
-static atomic_bool is_open;
-
 /* A new member may wait for others that are started only after this one has reported. */
 static void *report_long_wait(void *unused)
 {
@@ -197,7 +250,7 @@ static void *report_long_wait(void *unused)
 /* A member that leaves its cluster is "failed" for a moment too, so one look is not enough. */
 static bool has_failed(const struct seen *was, const struct seen *now)
 {
-    return strcmp(was->role, "failed") == 0 && strcmp(now->role, "failed") == 0;
+    return strcmp(was->role, "failed") == 0 && strcmp(now->role, "failed") == 0 && !was->is_leaving && !now->is_leaving;
 }
 
 static int give_up(sqlite3 *db)
@@ -209,14 +262,35 @@ static int give_up(sqlite3 *db)
     archiving_stop();
     sqlite3_close(db);
     notify("STOPPING=1\n");
+    http_report_lost_queue();
     log_event("error: stopping, because the member has failed: %s", why);
     return EXIT_MEMBER_FAILED;
+}
+
+static int end_after_leave(sqlite3 *db, const char *path)
+{
+    stop_finishing();
+    notify("STOPPING=1\n");
+    archiving_abandon();
+    http_stop();
+    sqlite3_close(db);
+    stop_wait(LOOK_S * 1000); /* another thread may still have to answer the process that asked for it */
+    log_event("stopping, because the member has left its cluster. %s is a plain database again", path);
+    return http_report_lost_queue();
+}
+
+static void reload(void)
+{
+    log_event("received SIGHUP, reloading");
+    http_reload();
+    cluster_keys_reload(request->args[0], request->keyfile, log_line);
+    archiving_reload();
 }
 
 int run_serve(struct request *r)
 {
     struct seen was = {.host_pid = -1}, now = {0};
-    char self[320];
+    char self[320], real[REAL_PATH_SIZE];
     pthread_t thread;
     bool ready = false;
     int looks = 0;
@@ -236,8 +310,8 @@ int run_serve(struct request *r)
             r->args[0]);
     }
     rv = archiving_configure(r);
-    rv = rv == EXIT_OK ? archiving_prepare(r->args[0], log_line) : rv;
-    rv = rv == EXIT_OK ? http_start(r, log_line) : rv;
+    rv = rv == EXIT_OK ? archiving_prepare(r->args[0], log_of_module) : rv;
+    rv = rv == EXIT_OK ? http_start(r, log_of_module) : rv;
     if (rv != EXIT_OK) {
         return rv;
     }
@@ -245,6 +319,7 @@ int run_serve(struct request *r)
         pthread_detach(thread);
     }
     rv = open_to_serve(r, r->args[0], &db);
+    snprintf(data_directory, sizeof data_directory, "%s-dust", real_path(r->args[0], real));
     atomic_store(&is_open, true);
     if (rv != EXIT_OK) {
         http_stop();
@@ -255,6 +330,9 @@ int run_serve(struct request *r)
         sqlite3_close(db);
         return complain(EXIT_FAILED, "cannot serve %s: this user may not write to it or to its directory", r->args[0]);
     }
+    request = r;
+    stop_on_sighup(reload);
+    stop_exit_with(http_report_lost_queue);
     stop_orderly(r->args[0]);
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM temp.dust_members WHERE is_self");
     if (self[0] != '\0') { /* a member that has failed lists no members */
@@ -276,15 +354,19 @@ int run_serve(struct request *r)
             http_stop();
             archiving_stop();
             sqlite3_close(db);
+            http_report_lost_queue();
             return rv;
         }
         look(db, &now);
+        if (now.has_left) {
+            return end_after_leave(db, r->args[0]);
+        }
         if (!ready && is_ready(db, &now, ++looks)) {
             ready = true;
             notify("READY=1\n");
         }
         tell(&was, &now);
-        if (has_failed(&was, &now) && is_member(r->args[0])) {
+        if (has_failed(&was, &now)) {
             return give_up(db);
         }
         was = now;
@@ -301,5 +383,5 @@ int run_serve(struct request *r)
     if (hand_over(db, r->args[0], &now)) {
         sqlite3_close(db);
     }
-    return EXIT_OK; /* leaving main() takes the member down */
+    return http_report_lost_queue(); /* leaving main() takes the member down */
 }

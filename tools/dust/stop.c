@@ -10,6 +10,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/dust/ready.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
 #define STOP_PATIENCE_MS 500
@@ -17,11 +18,13 @@
 
 static struct {
     sigset_t signals;
-    bool is_service;
+    unsigned manner;
     int wakeup;
     const char *_Atomic path; /* NULL: the state is "at once" */
     void (*_Atomic clean_up)(void);
-    atomic_bool finishing;
+    int (*_Atomic status)(void);
+    void (*reload)(void);
+    atomic_bool finishing, wants_reload;
     atomic_int requested;
     _Atomic pid_t sender; /* 0: any */
 } stop;
@@ -33,26 +36,39 @@ static void end_process(int number)
     if (clean_up != NULL) {
         clean_up();
     }
-    if (stop.is_service) {
+    if ((stop.manner & STOP_SERVICE) != 0) {
+        int (*status)(void) = atomic_load(&stop.status);
+
         log_event("received %s while waiting, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
-        _exit(0);
+        _exit(status != NULL ? status() : EXIT_OK);
     }
     pthread_sigmask(SIG_UNBLOCK, &stop.signals, NULL);
     raise(number);
     _exit(128 + number); /* process 1 does not die of its own signal */
 }
 
+static int await_stop_signal(void)
+{
+    for (;;) {
+        siginfo_t info;
+        int number = sigwaitinfo(&stop.signals, &info);
+
+        if (number == SIGHUP && (stop.manner & STOP_SIGHUP_RELOADS) != 0) {
+            atomic_store(&stop.wants_reload, true);
+            eventfd_write(stop.wakeup, 1);
+        } else if (number > 0 && (atomic_load(&stop.sender) == 0 || info.si_pid == atomic_load(&stop.sender))) {
+            return number;
+        }
+    }
+}
+
 static void *take_signal(void *unused)
 {
     char why[READY_TEXT_MAX];
     const char *path;
-    siginfo_t info;
-    int number;
+    int number = await_stop_signal();
 
     (void)unused;
-    do {
-        number = sigwaitinfo(&stop.signals, &info);
-    } while (number < 0 || (atomic_load(&stop.sender) != 0 && info.si_pid != atomic_load(&stop.sender)));
     path = atomic_load(&stop.path);
     if (path != NULL) {
         atomic_store(&stop.requested, number);
@@ -67,21 +83,37 @@ static void *take_signal(void *unused)
     return NULL;
 }
 
-bool stop_init(bool is_service, bool always_sigint)
+static void take_unless_ignored(int number, bool always)
 {
     struct sigaction inherited;
+
+    if (always || sigaction(number, NULL, &inherited) != 0 || inherited.sa_handler != SIG_IGN) {
+        sigaddset(&stop.signals, number);
+    }
+}
+
+bool stop_init(unsigned manner)
+{
     pthread_t thread;
 
-    stop.is_service = is_service;
+    stop.manner = manner;
     sigemptyset(&stop.signals);
     sigaddset(&stop.signals, SIGTERM);
-    /* A shell makes its background jobs ignore SIGINT. */
-    if (is_service || always_sigint || sigaction(SIGINT, NULL, &inherited) != 0 || inherited.sa_handler != SIG_IGN) {
-        sigaddset(&stop.signals, SIGINT);
-    }
+    take_unless_ignored(SIGINT, (manner & (STOP_SERVICE | STOP_ALWAYS_SIGINT)) != 0);
+    take_unless_ignored(SIGHUP, (manner & STOP_SIGHUP_RELOADS) != 0);
     stop.wakeup = fd_high(eventfd(0, EFD_CLOEXEC));
     pthread_sigmask(SIG_BLOCK, &stop.signals, NULL);
     return stop.wakeup >= 0 && pthread_create(&thread, NULL, take_signal, NULL) == 0 && pthread_detach(thread) == 0;
+}
+
+void stop_on_sighup(void (*reload)(void))
+{
+    stop.reload = reload;
+}
+
+void stop_exit_with(int (*status)(void))
+{
+    atomic_store(&stop.status, status);
 }
 
 void stop_only_from(pid_t sender)
@@ -111,6 +143,20 @@ int stop_requested(void)
 
 int stop_wait(int ms)
 {
-    poll(&(struct pollfd){.fd = stop.wakeup, .events = POLLIN}, 1, ms);
+    uint64_t until = clock_ms() + (uint64_t)ms;
+
+    while (stop_requested() == 0) {
+        uint64_t now = clock_ms();
+        eventfd_t count;
+
+        if (stop.reload != NULL && atomic_exchange(&stop.wants_reload, false)) {
+            stop.reload();
+        } else if (poll(&(struct pollfd){.fd = stop.wakeup, .events = POLLIN}, 1,
+                       now < until ? (int)(until - now) : 0) > 0) {
+            eventfd_read(stop.wakeup, &count);
+        } else {
+            break;
+        }
+    }
     return stop_requested();
 }

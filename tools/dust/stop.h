@@ -6,17 +6,31 @@
  *   at once     The initial state. The process ends. A member survives that at any point, as it survives a crash.
  *   orderly     The main thread is told, and cleans up. That may need the cluster, so the process ends anyway as soon
  *               as the member is found not to be ready, which is first checked STOP_PATIENCE_MS after the signal.
- *   finishing   The main thread has only local work left, such as a checkpoint, and is left to finish it. */
+ *   finishing   The main thread has only local work left, such as a checkpoint, and is left to finish it.
+ *
+ * SIGHUP never ends a process that runs a member or an archiver for others. It is noted, in any state, and the main
+ * thread reloads when it next waits. For any other command it is one more signal to stop, unless it is ignored, as under
+ * nohup. */
 #ifndef DUST_TOOLS_STOP_H
 #define DUST_TOOLS_STOP_H
 
 #include <stdbool.h>
 #include <sys/types.h>
 
-/* Call this before any other thread exists. A service exits with status 0 when it is stopped; any other command dies of
- * the signal. If SIGINT is ignored, as in a script's background job, it stays so, except for a service and with
- * `always_sigint`. Returns false if the thread cannot be created. */
-bool stop_init(bool is_service, bool always_sigint);
+enum {
+    STOP_SERVICE = 1,       /* it exits with status 0 when it is stopped; any other command dies of the signal */
+    STOP_ALWAYS_SIGINT = 2, /* or else SIGINT stays ignored if it is, as in a script's background job */
+    STOP_SIGHUP_RELOADS = 4
+};
+
+/* Call this before any other thread exists. Returns false if the thread cannot be created. */
+bool stop_init(unsigned manner);
+
+/* Have stop_wait call `reload` after a SIGHUP, also after one that came earlier. */
+void stop_on_sighup(void (*reload)(void));
+
+/* If a signal ends a service at once, its exit status is what `status` returns, on another thread. */
+void stop_exit_with(int (*status)(void));
 
 /* From now on, drop the signal unless this process has sent it. */
 void stop_only_from(pid_t sender);

@@ -64,6 +64,36 @@ static bool is_hiding(const struct supervisor *s)
     return s->unused[0] != '\0' && holder_keeps_hiding(s->unused);
 }
 
+static void reload_member(void *ctx, const char *path, bool may_create)
+{
+    (void)ctx;
+    (void)may_create;
+    holder_reload_keys(path);
+}
+
+static void *reload_members(void *patterns)
+{
+    databases_find(patterns, false, reload_member, NULL);
+    return NULL;
+}
+
+/* On a thread of its own, because a slow disk must not delay the renewal of the lock. The keeper's holder has the archiver. */
+static void reload_after_sighup(void)
+{
+    char *patterns = getenv("DUST_DB");
+    pthread_t thread;
+
+    if (!relay_take_sighup() || patterns == NULL) {
+        return;
+    }
+    if (thread_begin(&thread, reload_members, patterns) == 0) {
+        pthread_detach(thread);
+    }
+    if (keeper_pid() > 0) {
+        kill(keeper_pid(), SIGHUP);
+    }
+}
+
 /* ---- the lock ---- */
 
 static void *take_leadership(void *path)
@@ -118,6 +148,7 @@ static int await_lock(struct holding *h)
         /* A member that is down has not said which version it runs. */
         bool is_unknown = rv == DUST_VERSION && strstr(e.text, " runs ") == NULL;
 
+        reload_after_sighup();
         failing_ms = rv == DUST_AGAIN ? now : failing_ms;
         if (rv == DUST_OK) {
             break;
@@ -200,6 +231,7 @@ static bool run_program(struct supervisor *s, struct program_end *end)
     bool is_locked = s->holding.token != 0;
 
     while (!guardian_await_end(&s->guardian, HOLDING_RENEW_MS, keeper_pid(), end)) {
+        reload_after_sighup();
         if (is_locked) {
             keep_lock(s, &run);
         }

@@ -1,7 +1,6 @@
 #include "tools/http/listener.h"
 
 #include <errno.h>
-#include <gnutls/gnutls.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,7 +8,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "tools/http/core/textfile.h"
+#include "tools/http/certificate.h"
 #include "tools/http/exchange.h"
 #include "tools/http/util/endpoint.h"
 
@@ -19,7 +18,6 @@
 
 struct listener {
     struct MHD_Daemon *daemon;
-    char *cert, *key;
 };
 
 static bool describe(const struct sockaddr *address, socklen_t size, struct endpoint *out)
@@ -93,34 +91,6 @@ static int open_socket(struct server *s, char error[HTTP_ERROR_MAX])
     return rv;
 }
 
-/* libmicrohttpd would only say that it failed. */
-static bool load_certificate(struct listener *l, const struct http_options *o, char error[HTTP_ERROR_MAX])
-{
-    gnutls_certificate_credentials_t credentials;
-    int rv;
-
-    l->cert = textfile_read("--http-cert", o->cert, error);
-    l->key = l->cert != NULL ? textfile_read("--http-key", o->key, error) : NULL;
-    if (l->key == NULL) {
-        return false;
-    }
-    rv = gnutls_certificate_allocate_credentials(&credentials);
-    if (rv == 0) {
-        gnutls_datum_t cert = {(unsigned char *)l->cert, (unsigned)strlen(l->cert)};
-        gnutls_datum_t key = {(unsigned char *)l->key, (unsigned)strlen(l->key)};
-
-        rv = gnutls_certificate_set_x509_key_mem(credentials, &cert, &key, GNUTLS_X509_FMT_PEM);
-        gnutls_certificate_free_credentials(credentials);
-    }
-    if (rv < 0) {
-        snprintf(error, HTTP_ERROR_MAX,
-            "cannot use --http-cert and --http-key: %s Give a certificate and its unencrypted private key, both in PEM "
-            "format",
-            gnutls_strerror(rv));
-    }
-    return rv >= 0;
-}
-
 /* Clients must not be able to use up the descriptors that the member needs for its log. */
 static void fit_to_file_limit(struct server *s)
 {
@@ -144,11 +114,11 @@ static void fit_to_file_limit(struct server *s)
     }
 }
 
-static struct MHD_Daemon *start_daemon(struct server *s, const struct listener *l, int fd)
+static struct MHD_Daemon *start_daemon(struct server *s, int fd)
 {
     const struct http_options *o = &s->options;
     unsigned flags = MHD_USE_THREAD_PER_CONNECTION | MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC;
-    struct MHD_OptionItem tls[] = {{MHD_OPTION_HTTPS_MEM_CERT, 0, l->cert}, {MHD_OPTION_HTTPS_MEM_KEY, 0, l->key},
+    struct MHD_OptionItem tls[] = {{MHD_OPTION_HTTPS_CERT_CALLBACK, 0, __extension__(void *) certificate_for_handshake},
         {MHD_OPTION_HTTPS_PRIORITIES, 0, (void *)"NORMAL:-VERS-TLS1.0:-VERS-TLS1.1"}, {MHD_OPTION_END, 0, NULL}};
     struct MHD_OptionItem limits[] = {{MHD_OPTION_LISTEN_SOCKET, fd, NULL},
         {MHD_OPTION_CONNECTION_LIMIT, (intptr_t)(o->max_connections + EXCESS_CONNECTIONS), NULL},
@@ -156,10 +126,10 @@ static struct MHD_Daemon *start_daemon(struct server *s, const struct listener *
         {MHD_OPTION_CONNECTION_MEMORY_LIMIT, (intptr_t)o->max_header, NULL},
         {MHD_OPTION_THREAD_STACK_SIZE, (intptr_t)STACK_BYTES, NULL}, {MHD_OPTION_END, 0, NULL}};
 
-    if (l->cert == NULL) {
+    if (o->cert == NULL) {
         tls[0].option = MHD_OPTION_END;
     }
-    return MHD_start_daemon(flags | (l->cert != NULL ? MHD_USE_TLS : 0), 0, NULL, NULL, exchange_step, s,
+    return MHD_start_daemon(flags | (o->cert != NULL ? MHD_USE_TLS : 0), 0, NULL, NULL, exchange_step, s,
         MHD_OPTION_ARRAY, limits, MHD_OPTION_ARRAY, tls, MHD_OPTION_NOTIFY_CONNECTION, exchange_connection, s,
         MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, s, MHD_OPTION_NOTIFY_COMPLETED, exchange_end, s, MHD_OPTION_END);
 }
@@ -173,12 +143,12 @@ struct listener *listener_start(struct server *s, char error[HTTP_ERROR_MAX])
         snprintf(error, HTTP_ERROR_MAX, "out of memory");
         return NULL;
     }
-    if (s->options.cert == NULL || load_certificate(l, &s->options, error)) {
+    if (s->options.cert == NULL || certificate_load(s, error)) {
         fd = open_socket(s, error);
     }
     if (fd >= 0) {
         fit_to_file_limit(s);
-        l->daemon = start_daemon(s, l, fd);
+        l->daemon = start_daemon(s, fd);
         snprintf(error, HTTP_ERROR_MAX, "cannot start the HTTP server: memory, threads or open files have run out");
     }
     if (l->daemon == NULL) {
@@ -196,7 +166,6 @@ void listener_stop(struct listener *l)
     if (l->daemon != NULL) {
         MHD_stop_daemon(l->daemon);
     }
-    free(l->cert);
-    free(l->key);
+    certificate_free();
     free(l);
 }

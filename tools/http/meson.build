@@ -23,7 +23,7 @@ http_sources = files(
   'backup/load_unistr.c', 'backup/load_warnings.c',
   'cluster/cluster.c', 'cluster/cluster_change.c', 'cluster/cluster_view.c', 'cluster/metrics.c', 'cluster/status.c',
   'console/console.c',
-  'exchange.c', 'listener.c', 'module.c', 'routes.c',
+  'certificate.c', 'exchange.c', 'listener.c', 'module.c', 'routes.c',
 )
 
 subdir('console')

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/http/certificate.h"
 #include "tools/http/cluster/cluster.h"
 #include "tools/http/core/users.h"
 #include "tools/http/data/queue.h"
@@ -134,5 +135,23 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
     return true;
 }
 
+static void tick(struct server *s)
+{
+    cluster_announce(s);
+    certificate_watch(s);
+}
+
+static void reload(struct server *s)
+{
+    char error[HTTP_ERROR_MAX];
+
+    if (s->users != NULL && users_reload(s->users, s->options.auth, error)) {
+        server_log(s, "reloaded the users from %s", s->options.auth);
+    } else if (s->users != NULL) {
+        server_log(s, "error: keeping the old users: %s", error);
+    }
+    certificate_reload(s);
+}
+
 __attribute__((visibility("default")))
-const struct http_module dust_http_module = {DUST_VERSION_TEXT, start, attach, cluster_announce, stop};
+const struct http_module dust_http_module = {DUST_VERSION_TEXT, start, attach, tick, reload, stop};

@@ -50,7 +50,13 @@ struct keeper {
     unsigned n_holders;
 };
 
-static volatile sig_atomic_t terminated;
+static volatile sig_atomic_t terminated, hung_up;
+
+static void on_hang_up(int number)
+{
+    (void)number;
+    hung_up = 1;
+}
 
 static void on_terminate(int number)
 {
@@ -186,6 +192,10 @@ static void keep(struct keeper *k, const char *list)
             }
             search_ms = clock_ms() + SEARCH_MS;
         }
+        if (hung_up) {
+            hung_up = 0;
+            signal_holders(k, SIGHUP);
+        }
         syscall(SYS_futex, &k->shared->state, FUTEX_WAIT, KEEPER_RUNNING, &look, NULL, 0);
         name_other_databases(k->shared);
     }
@@ -209,7 +219,7 @@ static void run_keeper(struct keeper *k, const char *list)
     sigaction(SIGINT, &terminate, NULL);
     signal(SIGCHLD, SIG_DFL);
     /* A service manager may send the program's reload signals to all processes of the service. */
-    signal(SIGHUP, SIG_IGN);
+    signal(SIGHUP, on_hang_up);
     signal(SIGUSR1, SIG_IGN);
     signal(SIGUSR2, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
@@ -243,20 +253,34 @@ static void on_stop_while_waiting(int number)
     _exit(128 + number);
 }
 
+/* Only a terminal that is closed ends the wait. Any other SIGHUP asks the program to reload, which has not begun yet. */
+static void on_hang_up_while_waiting(int number, siginfo_t *info, void *context)
+{
+    (void)context;
+    if (info->si_code == SI_KERNEL) {
+        on_stop_while_waiting(number);
+    }
+}
+
 /* Process 1 of a container needs a handler to be stopped. The keeper then sees that the program has gone. */
 static int await_report(int fd, bool restores)
 {
     const struct sigaction stop = {.sa_handler = on_stop_while_waiting};
-    struct sigaction terminate, interrupt;
+    const struct sigaction go_on = {.sa_sigaction = on_hang_up_while_waiting, .sa_flags = SA_SIGINFO};
+    struct sigaction terminate, interrupt, hang_up;
     unsigned char code;
     ssize_t n;
 
     sigaction(SIGTERM, &stop, &terminate);
     sigaction(SIGINT, &stop, &interrupt);
+    if (sigaction(SIGHUP, NULL, &hang_up) == 0 && hang_up.sa_handler != SIG_IGN) {
+        sigaction(SIGHUP, &go_on, NULL);
+    }
     while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
     }
     sigaction(SIGTERM, &terminate, NULL);
     sigaction(SIGINT, &interrupt, NULL);
+    sigaction(SIGHUP, &hang_up, NULL);
     close(fd);
     if (n != 1 && restores) {
         return complain(EXIT_FAILED, "the process that was to restore the database has ended. Try again");

@@ -5,10 +5,11 @@
  *
  *   start ──▶ listening, and answering 503 ──attach──▶ serving ──stop──▶ gone
  *
- * All four functions are called by the command's main thread. */
+ * All its functions are called by the command's main thread. */
 #ifndef DUST_TOOLS_HTTP_MODULE_H
 #define DUST_TOOLS_HTTP_MODULE_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -28,6 +29,9 @@ struct http_options {
     bool foreign_keys;
     void (*log)(const char *line); /* any thread */
 
+    /* The queue keeps this at the number of its requests that would be lost if the process ended now. It outlives the server. */
+    atomic_uint *unwritten;
+
     /* The check of `dust ready` (tools/dust/ready.h). Any thread. */
     bool (*ready)(const char *path, int timeout_ms, char why[HTTP_ERROR_MAX]);
 };
@@ -45,6 +49,9 @@ struct http_module {
 
     /* Called about once a second while serving. */
     void (*tick)(struct server *s);
+
+    /* Reads the users and the certificate again. What cannot be used is logged, and stays as it was. */
+    void (*reload)(struct server *s);
 
     /* Finishes or interrupts the requests under way, and frees the server. */
     void (*stop)(struct server *s);

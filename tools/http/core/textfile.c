@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "tools/common/utf8.h"
 
@@ -36,4 +37,15 @@ char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MA
         memmove(text, text + 3, n - 2);
     }
     return text;
+}
+
+char *textfile_read_again(const char *flag, const char *path, char error[HTTP_ERROR_MAX])
+{
+    struct stat st;
+
+    if (stat(path, &st) == 0 && !S_ISREG(st.st_mode)) {
+        snprintf(error, HTTP_ERROR_MAX, "%s: %.700s is not a regular file. Put its text into one", flag, path);
+        return NULL;
+    }
+    return textfile_read(flag, path, error);
 }

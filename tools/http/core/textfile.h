@@ -8,4 +8,7 @@
  * error that begins with `flag`. */
 char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MAX]);
 
+/* The same, but it refuses a pipe, which can be read only once. */
+char *textfile_read_again(const char *flag, const char *path, char error[HTTP_ERROR_MAX]);
+
 #endif

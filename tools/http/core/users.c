@@ -4,6 +4,7 @@
 
 #include <gnutls/crypto.h>
 #include <json-c/json.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +26,8 @@ struct user {
 struct users {
     unsigned everyone; /* the permissions of the user "*" */
     size_t n;
-    struct user list[];
+    struct user *list;
+    pthread_mutex_t mutex; /* for the three above */
 };
 
 /* NULL unless it is a string without a NUL, which would cut it short. */
@@ -109,21 +111,27 @@ static bool add_user(struct users *users, struct json_object *entry, char proble
 static struct users *users_from(struct json_object *list, char problem[PROBLEM_MAX])
 {
     size_t n = json_object_array_length(list);
-    struct users *users = calloc(1, sizeof *users + n * sizeof users->list[0]);
+    struct users *users = calloc(1, sizeof *users);
 
     snprintf(problem, PROBLEM_MAX, "out of memory");
+    if (users == NULL || (users->list = calloc(n + 1, sizeof *users->list)) == NULL) {
+        free(users);
+        return NULL;
+    }
+    pthread_mutex_init(&users->mutex, NULL);
     for (size_t i = 0; users != NULL && i < n; i++) {
         if (!add_user(users, json_object_array_get_idx(list, i), problem)) {
-            free(users);
+            users_free(users);
             users = NULL;
         }
     }
     return users;
 }
 
-struct users *users_load(const char *path, char error[HTTP_ERROR_MAX])
+/* Frees the text, which is NULL if the file could not be read. */
+static struct users *users_parse(char *text, const char *path, char error[HTTP_ERROR_MAX])
 {
-    char *text = textfile_read("--auth", path, error), problem[PROBLEM_MAX];
+    char problem[PROBLEM_MAX];
     struct json_limits limits = {.depth = DEPTH_MAX, .objects = UINT64_MAX, .lenient = true};
     char syntax[JSON_PROBLEM_MAX] = "but another value";
     struct json_object *list = NULL;
@@ -150,9 +158,36 @@ struct users *users_load(const char *path, char error[HTTP_ERROR_MAX])
     return users;
 }
 
+struct users *users_load(const char *path, char error[HTTP_ERROR_MAX])
+{
+    return users_parse(textfile_read("--auth", path, error), path, error);
+}
+
+bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_MAX])
+{
+    struct users *fresh = users_parse(textfile_read_again("--auth", path, error), path, error);
+    struct user *old = users->list;
+
+    if (fresh == NULL) {
+        return false;
+    }
+    pthread_mutex_lock(&users->mutex);
+    users->everyone = fresh->everyone;
+    users->n = fresh->n;
+    users->list = fresh->list;
+    pthread_mutex_unlock(&users->mutex);
+    fresh->list = old;
+    users_free(fresh);
+    return true;
+}
+
 void users_free(struct users *users)
 {
-    free(users);
+    if (users != NULL) {
+        pthread_mutex_destroy(&users->mutex);
+        free(users->list);
+        free(users);
+    }
 }
 
 static bool digest_of_login(const char *authorization, unsigned char digest[DIGEST_SIZE])
@@ -174,17 +209,19 @@ static bool digest_of_login(const char *authorization, unsigned char digest[DIGE
     return rv == 0;
 }
 
-unsigned users_permissions(const struct users *users, const char *authorization)
+unsigned users_permissions(struct users *users, const char *authorization)
 {
-    unsigned permissions = users->everyone;
     unsigned char digest[DIGEST_SIZE];
+    bool has_login = digest_of_login(authorization, digest);
+    unsigned permissions;
 
-    if (digest_of_login(authorization, digest)) {
-        for (size_t i = 0; i < users->n; i++) {
-            unsigned matches = gnutls_memcmp(digest, users->list[i].digest, DIGEST_SIZE) == 0;
+    pthread_mutex_lock(&users->mutex);
+    permissions = users->everyone;
+    for (size_t i = 0; has_login && i < users->n; i++) {
+        unsigned matches = gnutls_memcmp(digest, users->list[i].digest, DIGEST_SIZE) == 0;
 
-            permissions |= users->list[i].permissions & (0u - matches);
-        }
+        permissions |= users->list[i].permissions & (0u - matches);
     }
+    pthread_mutex_unlock(&users->mutex);
     return permissions;
 }

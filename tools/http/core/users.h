@@ -1,4 +1,6 @@
-/* users - rqlite's users file, and HTTP Basic logins against it. Read-only once loaded, so any thread may use it. */
+/* users - rqlite's users file, and HTTP Basic logins against it.
+ *
+ * Any thread. A reload replaces the whole list under a mutex, so a request sees either the old users or the new ones. */
 #ifndef DUST_TOOLS_HTTP_USERS_H
 #define DUST_TOOLS_HTTP_USERS_H
 
@@ -23,8 +25,11 @@ enum permission {
 struct users *users_load(const char *path, char error[HTTP_ERROR_MAX]);
 void users_free(struct users *users);
 
+/* If the file is not valid, the users stay as they are, and it returns false with `error` as above. */
+bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_MAX]);
+
 /* What a request with this Authorization header, or NULL, may do. The time taken tells nothing of names or passwords.
  */
-unsigned users_permissions(const struct users *users, const char *authorization);
+unsigned users_permissions(struct users *users, const char *authorization);
 
 #endif

@@ -107,6 +107,9 @@ static void remove_batch(struct queue *q, unsigned length, const char *error)
         if (error[0] == '\0') {
             atomic_store(&q->last_written, e->sequence_number);
         }
+        if (error[0] == '\0' || !atomic_load(&q->server->stopping)) {
+            atomic_fetch_sub(q->server->options.unwritten, 1);
+        }
         q->first = e->next;
         q->length--;
         q->bytes -= e->body.memory;
@@ -154,7 +157,7 @@ static void *run(void *arg)
         pthread_mutex_lock(&q->mutex);
         if (job.error[0] != '\0') {
             b.length = clock_ms() >= atomic_load(&q->deadline_ms) ? q->length : b.length;
-            server_log(q->server, "%u queued requests may not have been written: %s", b.length, job.error);
+            server_log(q->server, "warning: %u queued requests may not have been written: %s", b.length, job.error);
         }
         remove_batch(q, b.length, job.error);
     }
@@ -258,6 +261,7 @@ static void append(struct queue *q, struct entry *e)
     *(q->first != NULL ? &q->last->next : &q->first) = e;
     q->last = e;
     q->length++;
+    atomic_fetch_add(q->server->options.unwritten, 1);
     q->bytes += e->body.memory;
     if (q->length == 1 || q->length == BATCH_REQUESTS) {
         pthread_cond_signal(&q->added);

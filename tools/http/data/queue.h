@@ -14,7 +14,7 @@
  * - A commit's outcome cannot be told, or the server stops and the write lock stays taken: the log says how many
  *   requests may be lost, and clients that wait get the error.
  * - The process is killed, or is stopped while there is no leader, which the command does not wait for: the queue is
- *   lost. */
+ *   lost. After a stop, the command reports `unwritten` (module.h), which also keeps what failed during the stop. */
 #ifndef DUST_TOOLS_HTTP_QUEUE_H
 #define DUST_TOOLS_HTTP_QUEUE_H
 

@@ -1,0 +1,202 @@
+#include "tools/http/certificate.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "tools/http/core/textfile.h"
+
+#define CHAIN_MAX 16u
+
+struct pair {
+    struct pair *older;
+    char *pem; /* of the chain */
+    gnutls_pcert_st chain[CHAIN_MAX];
+    unsigned length;
+    gnutls_privkey_t key;
+};
+
+/* What tells that the two files have changed. Zeros for one that is missing, or is a pipe. */
+struct stamp {
+    struct {
+        int64_t inode, size, seconds, nanoseconds;
+    } files[2];
+};
+
+static struct pair *_Atomic current;
+static struct stamp last_read, last_seen;
+
+/* ---- reading ---- */
+
+static struct stamp stamp_of(const struct http_options *o)
+{
+    const char *paths[] = {o->cert, o->key};
+    struct stamp stamp = {0};
+    struct stat st;
+
+    for (int i = 0; i < 2; i++) {
+        if (stat(paths[i], &st) == 0 && S_ISREG(st.st_mode)) {
+            stamp.files[i].inode = (int64_t)st.st_ino;
+            stamp.files[i].size = st.st_size;
+            stamp.files[i].seconds = st.st_ctim.tv_sec;
+            stamp.files[i].nanoseconds = st.st_ctim.tv_nsec;
+        }
+    }
+    return stamp;
+}
+
+static void pair_free(struct pair *p)
+{
+    for (unsigned i = 0; i < p->length; i++) {
+        gnutls_pcert_deinit(&p->chain[i]);
+    }
+    gnutls_privkey_deinit(p->key);
+    free(p->pem);
+    free(p);
+}
+
+static int take_chain(struct pair *p, gnutls_certificate_credentials_t credentials)
+{
+    gnutls_datum_t der;
+    int rv = 0;
+
+    while (rv == 0 && p->length < CHAIN_MAX && gnutls_certificate_get_crt_raw(credentials, 0, p->length, &der) == 0) {
+        rv = gnutls_pcert_import_x509_raw(&p->chain[p->length], &der, GNUTLS_X509_FMT_DER, 0);
+        p->length += rv == 0;
+    }
+    return rv;
+}
+
+/* The credentials put the chain in order, and check that the key belongs to it. Returns GnuTLS's code. */
+static int parse(struct pair *p, char *key_pem)
+{
+    gnutls_datum_t cert = {(unsigned char *)p->pem, (unsigned)strlen(p->pem)};
+    gnutls_datum_t key = {(unsigned char *)key_pem, (unsigned)strlen(key_pem)};
+    gnutls_certificate_credentials_t credentials;
+    int rv = gnutls_certificate_allocate_credentials(&credentials);
+
+    if (rv < 0) {
+        return rv;
+    }
+    rv = gnutls_certificate_set_x509_key_mem(credentials, &cert, &key, GNUTLS_X509_FMT_PEM);
+    rv = rv >= 0 ? take_chain(p, credentials) : rv;
+    rv = rv >= 0 ? gnutls_privkey_init(&p->key) : rv;
+    rv = rv >= 0 ? gnutls_privkey_import_x509_raw(p->key, &key, GNUTLS_X509_FMT_PEM, NULL, 0) : rv;
+    gnutls_certificate_free_credentials(credentials);
+    return rv;
+}
+
+/* Each block has four runs of five hyphens. */
+static bool has_whole_blocks(const char *pem)
+{
+    unsigned runs = 0;
+
+    for (; (pem = strstr(pem, "-----")) != NULL; pem += strspn(pem, "-")) {
+        runs++;
+    }
+    return runs % 4 == 0;
+}
+
+static bool fill(struct pair *p, const struct http_options *o, bool is_renewal, char error[HTTP_ERROR_MAX])
+{
+    char *(*read_file)(const char *, const char *, char *) = is_renewal ? textfile_read_again : textfile_read;
+    char *key;
+    int rv;
+
+    p->pem = read_file("--http-cert", o->cert, error);
+    if (p->pem != NULL && is_renewal && !has_whole_blocks(p->pem)) {
+        snprintf(error, HTTP_ERROR_MAX, "--http-cert: %.700s is incomplete. Write the whole chain to it", o->cert);
+        return false;
+    }
+    key = p->pem != NULL ? read_file("--http-key", o->key, error) : NULL;
+    if (key == NULL) {
+        return false;
+    }
+    rv = parse(p, key);
+    explicit_bzero(key, strlen(key));
+    free(key);
+    if (rv < 0) {
+        snprintf(error, HTTP_ERROR_MAX,
+            "cannot use --http-cert and --http-key: %s Give a certificate and its unencrypted private key, both in PEM "
+            "format",
+            gnutls_strerror(rv));
+    }
+    return rv >= 0;
+}
+
+bool certificate_load(const struct server *s, char error[HTTP_ERROR_MAX])
+{
+    struct pair *p = calloc(1, sizeof *p), *old = atomic_load(&current);
+
+    last_read = last_seen = stamp_of(&s->options);
+    if (p == NULL) {
+        snprintf(error, HTTP_ERROR_MAX, "out of memory");
+        return false;
+    }
+    if (!fill(p, &s->options, old != NULL, error)) {
+        pair_free(p);
+        return false;
+    }
+    if (old != NULL && strcmp(old->pem, p->pem) == 0) {
+        pair_free(p);
+    } else {
+        p->older = old;
+        atomic_store(&current, p);
+    }
+    return true;
+}
+
+/* ---- renewal ---- */
+
+void certificate_reload(const struct server *s)
+{
+    const struct pair *old = atomic_load(&current);
+    char error[HTTP_ERROR_MAX];
+
+    if (old != NULL && !certificate_load(s, error)) {
+        server_log(s, "error: keeping the old certificate: %s", error);
+    } else if (old != atomic_load(&current)) {
+        server_log(s, "reloaded the certificate from %s", s->options.cert);
+    }
+}
+
+void certificate_watch(const struct server *s)
+{
+    struct stamp before = last_seen;
+
+    if (atomic_load(&current) == NULL) {
+        return;
+    }
+    last_seen = stamp_of(&s->options);
+    if (memcmp(&last_seen, &before, sizeof before) == 0 && memcmp(&last_seen, &last_read, sizeof before) != 0) {
+        certificate_reload(s);
+    }
+}
+
+/* ---- use ---- */
+
+int certificate_for_handshake(gnutls_session_t session, const gnutls_datum_t *authorities, int n_authorities,
+    const gnutls_pk_algorithm_t *algorithms, int n_algorithms, gnutls_pcert_st **chain, unsigned *length,
+    gnutls_privkey_t *key)
+{
+    struct pair *p = atomic_load(&current);
+
+    (void)session;
+    (void)authorities;
+    (void)n_authorities;
+    (void)algorithms;
+    (void)n_algorithms;
+    *chain = p->chain;
+    *length = p->length;
+    *key = p->key;
+    return 0;
+}
+
+void certificate_free(void)
+{
+    for (struct pair *p = atomic_exchange(&current, NULL), *older; p != NULL; p = older) {
+        older = p->older;
+        pair_free(p);
+    }
+}
