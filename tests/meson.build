@@ -51,6 +51,15 @@ foreach layer, names : unit
   endforeach
 endforeach
 
+test('findings',
+  executable('test_findings', 'unit/tools/test_findings.c',
+    include_directories: root,
+    link_with: dustcommon,
+    dependencies: [cmocka, sqlite3],
+  ),
+  suite: 'unit',
+)
+
 # Each is fuzz/fuzz_NAME.c, run over its corpus and random changes of it; fuzz/run fuzzes with libFuzzer.
 fuzz = [
   'address', 'batch', 'bundle', 'channel', 'delta', 'descriptor', 'entry', 'fetch', 'http_url', 'journal', 'key', 'link', 'mark', 'member', 'roster',

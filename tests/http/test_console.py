@@ -89,9 +89,11 @@ def test_failures_of_members_appear(page, servers, tmp_path):
     healthy = {a.address: ["Up", "Leader"], b.address: ["Up", "Voter"], c.address: ["Up", "Voter"]}
     wait_until("three members are up", lambda: members(page) == healthy)
     assert page.texts("#banner") == []
+    page.wait_for("#advice", "has an archive")
 
     a.kill9()
     page.wait_for("#banner", a.address + " is down")
+    page.wait_for("#banner", "dust serve " + c.path)
     wait_until("another member leads", lambda: sorted(members(page).values()) ==
                [["Down", "Voter"], ["Up", "Leader"], ["Up", "Voter"]])
     assert members(page)[a.address] == ["Down", "Voter"]

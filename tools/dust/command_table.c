@@ -8,7 +8,8 @@ const struct command command_table[COMMANDS] = {
         "run a member in the foreground until it is stopped",
         "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"
         "--join joins an existing one. After that the path is enough. Events are logged\n"
-        "to stderr. Stop it with Ctrl-C or SIGTERM."},
+        "to stderr. Stop it with Ctrl-C or SIGTERM. SIGHUP reloads its keys, its users\n"
+        "and its certificate."},
     {COMMAND_RUN, "run", "-- PROGRAM [ARGUMENT ...]", 1, -1, NULL,
         "run an unmodified program on a replicated database",
         "The program may use the system's SQLite or a copy of its own. Databases that are\n"
@@ -29,6 +30,11 @@ const struct command command_table[COMMANDS] = {
         "exit with 0 if the member is running, caught up and has a leader",
         "Otherwise it prints the reason and exits with 1, within a second unless --timeout\n"
         "says otherwise. It never starts the member. Use it for health checks."},
+    {COMMAND_DOCTOR, "doctor", "app.db", 1, 1, NULL,
+        "say what is wrong or risky in the cluster, and how to mend it",
+        "It exits with 0 if the cluster is healthy, 1 after a warning, 2 if something is\n"
+        "critical, and 3 if it cannot look. It never starts the member, and waits for it\n"
+        "for 5s unless --timeout says otherwise."},
     {COMMAND_MEMBERS, "members", "app.db", 1, 1, NULL,
         "list the members of the cluster",
         "Prints the table dust_members. It works even when the cluster has no leader."},
@@ -59,7 +65,8 @@ const struct command command_table[COMMANDS] = {
         "--lock, the holder's program is stopped, and that member's is started."},
     {COMMAND_LEAVE, "leave", "app.db", 1, 1, NULL,
         "leave the cluster and make the database a plain one again",
-        "app.db keeps its data. The data directory app.db-dust is deleted."},
+        "app.db keeps its data. The data directory app.db-dust is deleted, and the\n"
+        "member's `dust serve` exits."},
     {COMMAND_KEY, "key", "[FILE]", 0, 1, NULL,
         "generate a key for a cluster or an archive",
         "Writes the key to FILE, which must not exist, or prints it. Members need a key\n"

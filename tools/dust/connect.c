@@ -241,6 +241,11 @@ int open_to_look(const struct request *r, const char *path, sqlite3 **db)
     return rv;
 }
 
+int open_running(const struct request *r, const char *path, sqlite3 **db)
+{
+    return open_at(r, path, STALE, db);
+}
+
 int open_new(const struct request *r, const char *path, sqlite3 **db)
 {
     return open_by_uri(r, path, r->role, LOCAL, db);

@@ -106,7 +106,7 @@ static const struct flag own_flags[] = {
         .help = "numbers of concurrent clients to measure", .more = "Give up to 16 numbers from 1 to 512."},
     {"--seconds", "DURATION", "bench", COMMAND(DURATION, bench_ms), .min = 1, .max = 86400000, .bare_ms = 1000,
         .initial = "3s", .help = "length of each measurement"},
-    {"--json", NULL, "status members log sql bench history", COMMAND(SWITCH, json), .help = "print JSON",
+    {"--json", NULL, "status doctor members log sql bench history", COMMAND(SWITCH, json), .help = "print JSON",
         .more = "The output is one array of objects, with the column names as keys. It holds the rows of all "
                 "statements, and is complete even after an error. BLOBs are hex strings, infinity is `1e999`, and "
                 "bytes that are not UTF-8 become U+FFFD."},
@@ -121,8 +121,8 @@ static const struct flag own_flags[] = {
         .more = "The end of the archive is taken as it is found."},
     {"--stale", NULL, "sql backup", COMMAND(SWITCH, stale), .help = "read what this member has, even without a leader",
         .more = "The data may be out of date."},
-    {"--timeout", "DURATION", "serve start join status ready members remove promote demote transfer leave backup "
-        "archive history verify restore refetch log sql bench", COMMAND(DURATION, given_timeout_ms), .max = INT_MAX,
+    {"--timeout", "DURATION", "serve start join status ready doctor members remove promote demote transfer leave "
+        "backup archive history verify restore refetch log sql bench", COMMAND(DURATION, given_timeout_ms), .max = INT_MAX,
         .bare_ms = 1, .unset = "30s", .help = "wait for a lock, a leader or an archive",
         .more = "It also limits the wait for the host process and for a membership change. It sets the option "
                 "`timeout`, and so limits commits and joins. It does not limit work that makes progress, such as a "

@@ -2,8 +2,8 @@
 tables = files('command_table.c', 'flag_table.c', '../../ext/member/option_table.c')
 dust_command_sources = keeper_sources + view_sources + tables + files(
   'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'bench.c', 'change.c',
-  'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'flags.c', 'help.c', 'holder.c',
-  'http.c', 'look.c',
+  'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'doctor.c', 'flags.c', 'help.c',
+  'holder.c', 'http.c', 'look.c',
   'main.c', 'member_options.c', 'move_lock.c', 'output.c', 'placeholder.c', 'progress.c', 'query.c', 'ready.c',
   'refetch.c', 'relay.c', 'restore_if_empty.c', 'run.c', 'run_archive.c', 'schema.c', 'serve.c', 'stop.c',
   'supervisor.c',

@@ -9,6 +9,7 @@ int run_start(struct request *r);
 int run_join(struct request *r);
 int run_status(struct request *r);
 int run_ready(struct request *r);
+int run_doctor(struct request *r);
 int run_members(struct request *r);
 int run_remove(struct request *r);
 int run_promote(struct request *r);

@@ -22,6 +22,7 @@ http_sources = files(
   'backup/load.c', 'backup/load_file.c', 'backup/load_reader.c', 'backup/load_sql.c', 'backup/load_text.c',
   'backup/load_unistr.c', 'backup/load_warnings.c',
   'cluster/cluster.c', 'cluster/cluster_change.c', 'cluster/cluster_view.c', 'cluster/metrics.c', 'cluster/status.c',
+  'cluster/view_findings.c',
   'console/console.c',
   'certificate.c', 'exchange.c', 'listener.c', 'module.c', 'routes.c',
 )

@@ -158,6 +158,10 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
             SHAPE_ROWS, &v->archives, error);
         ok = v->archives != NULL;
     }
+    if (ok && (parts & VIEW_HEALTH) != 0) { /* nor this one */
+        read_table(s, "SELECT * FROM temp.dust_health", SHAPE_ROWS, &v->health, error);
+        ok = v->health != NULL;
+    }
     if (ok && (parts & VIEW_LOCKS) != 0) { /* the status says at once whether there is any */
         read_table(s,
             "SELECT * FROM temp.dust_locks WHERE (SELECT max(name GLOB 'lock:*') FROM temp.dust_status) ORDER BY name",
@@ -180,6 +184,7 @@ void view_free(struct view *v)
     json_object_put(v->histograms);
     json_object_put(v->archives);
     json_object_put(v->locks);
+    json_object_put(v->health);
     *v = (struct view){0};
 }
 

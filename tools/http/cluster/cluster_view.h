@@ -13,7 +13,8 @@ enum view_part {
     VIEW_METRICS = 2,
     VIEW_HISTOGRAMS = 4,
     VIEW_ARCHIVES = 8,
-    VIEW_LOCKS = 16
+    VIEW_LOCKS = 16,
+    VIEW_HEALTH = 32
 };
 
 /* A part that was not asked for is NULL. A member that is offline lists no members. */
@@ -21,6 +22,7 @@ struct view {
     json_object *status, *metrics;     /* objects, with a key for each row */
     json_object *members, *histograms; /* arrays of objects, with a key for each column */
     json_object *archives, *locks;     /* likewise */
+    json_object *health;               /* likewise */
 };
 
 /* If the tables cannot be read, it replies with 503 and returns false. */

@@ -11,6 +11,7 @@
 
 #include "tools/http/cluster/cluster.h"
 #include "tools/http/cluster/cluster_view.h"
+#include "tools/http/cluster/view_findings.h"
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/data/queue.h"
@@ -220,7 +221,7 @@ static void add_starting(json_object *root, struct server *server)
     put_bool(store, "ready", false);
 }
 
-static void add_dust(json_object *dust, const struct view *v)
+static void add_dust(json_object *dust, const struct server *server, struct view *v)
 {
     put_text(dust, "version", field_text(v->status, "version"));
     put(dust, "status", json_object_get(v->status));
@@ -228,6 +229,7 @@ static void add_dust(json_object *dust, const struct view *v)
     put(dust, "members", json_object_get(v->members));
     put(dust, "archives", json_object_get(v->archives));
     put(dust, "locks", json_object_get(v->locks));
+    put(dust, "findings", view_findings(v, server->path));
 }
 
 /* ---- the route ---- */
@@ -254,12 +256,12 @@ void status_get(struct http_request *r)
     struct view v;
 
     if (atomic_load(&r->server->attached)) {
-        if (view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS, &v)) {
+        if (view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_HEALTH, &v)) {
             if (!only_dust) {
                 add_rqlite(root, r->server, &v);
                 status = field_is(v.status, "slow", "") ? 200 : 503;
             }
-            add_dust(section(root, "dust"), &v);
+            add_dust(section(root, "dust"), r->server, &v);
             view_free(&v);
         }
     } else if (only_dust) {

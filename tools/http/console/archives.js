@@ -1,32 +1,8 @@
-// The archives: their table, and what they mean for the cluster's health.
+// The table of the archives.
 import {byId, element, updateRows} from './dom.js';
 import {count, duration, moment} from './format.js';
 
-// The lag at which the manual recommends an alert.
-const BEHIND_MS = 60000;
-
 const WORKING = {starting: 'warn', uploading: 'good', standby: 'good'};
-const FAILURES = {failing: 'is failing', refused: 'is refused', stopped: 'has stopped'};
-
-/**
- * @param {Object} archive A row of dust_archives.
- * @returns {?Health} Its problem, if it has one.
- */
-export function judgeArchive(archive) {
-    const name = `The archive ${archive.target}`;
-    const lag = `Its newest point is ${duration(archive.lag_ms)} behind this member.`;
-    if (!(archive.state in WORKING)) {
-        const title = `${name} ${FAILURES[archive.state] || FAILURES.failing}`;
-        const detail = archive.state === 'stopped' ? 'Its archiver has ended or hangs. Start it again.'
-            : archive.last_error || lag;
-        return {tone: 'bad', label: 'Archive failing', title, detail};
-    }
-    if (archive.state === 'starting') {
-        return {tone: 'warn', label: 'Archive starting'};
-    }
-    return archive.lag_ms > BEHIND_MS ? {tone: 'warn', label: 'Archive behind', title: `${name} is behind`, detail: lag}
-        : null;
-}
 
 /**
  * @param {Object} archive A row of dust_archives.

@@ -1,7 +1,6 @@
-// The state of the cluster in a word and a sentence, shown above every view and in the page's title.
-import {judgeArchive} from './archives.js';
-import {byId, notice, update} from './dom.js';
-import {consoleLink, countVoters} from './members.js';
+// The findings of `dust doctor`: the worst in a word, the problems above every view, and the advice in the overview.
+import {byId, element, notice, update} from './dom.js';
+import {consoleLink} from './members.js';
 
 /**
  * @typedef {Object} Health
@@ -9,41 +8,41 @@ import {consoleLink, countVoters} from './members.js';
  * @property {string} label A word or two.
  * @property {string} [title] The banner's headline, if something is wrong.
  * @property {string} [detail] The rest of the banner.
+ * @property {string} [command] What mends it.
  */
 
+const TONES = {critical: 'bad', warning: 'warn', advice: ''};
+const LABELS = new Map([['offline', 'Offline'], ['no_leader', 'No leader'], ['catching_up', 'Catching up'],
+    ['member_down', 'Degraded'], ['member_slow', 'Degraded'], ['archive_failing', 'Archive failing'],
+    ['archive_starting', 'Archive starting'], ['archive_behind', 'Archive behind']]);
+
 /**
- * @param {Report} report What the member reports.
- * @returns {?Health} The worst of its problems, apart from the archives.
+ * @param {Object} finding One of the report's findings.
+ * @returns {Health} What to show.
  */
-function judgeCluster({status, members}) {
-    const voters = countVoters(members);
-    const tally = `${voters.up} of ${voters.all} voters ${voters.up === 1 ? 'is' : 'are'} up`;
-    const down = members.filter((member) => member.state === 'down').map((member) => member.address);
-    if (status.failure || ['recovering', 'failed', 'stopped'].includes(status.role)) {
-        const detail = status.failure || `Its state is “${status.role}”.`;
-        return {tone: 'bad', label: 'Offline', title: 'This member is offline', detail};
-    }
-    if (!status.leader) {
-        const detail = `Writes are not possible until a majority of the voters (${voters.majority} of ${voters.all}) ` +
-            'elects one.';
-        return {tone: 'bad', label: 'No leader', title: 'The cluster has no leader', detail};
-    }
-    if (down.length > 0) {
-        const title = `${down.join(', ')} ${down.length === 1 ? 'is' : 'are'} down`;
-        const detail = `${tally}, and writes need ${voters.majority}. The leader is ${status.leader}.`;
-        return {tone: voters.up < voters.majority ? 'bad' : 'warn', label: 'Degraded', title, detail};
-    }
-    return status.caught_up ? null : {tone: 'warn', label: 'Catching up'};
+function describe({level, check, problem, advice, command}) {
+    return {tone: TONES[level], label: LABELS.get(check) || 'At risk', title: problem, detail: advice, command};
 }
 
 /**
  * @param {Report} report What the member reports.
  * @returns {Health[]} Its problems with the worst first, or else that it is healthy.
  */
-function judgeReport(report) {
-    const problems = [judgeCluster(report), ...report.archives.map(judgeArchive)].filter(Boolean);
-    problems.sort((a, b) => Number(b.tone === 'bad') - Number(a.tone === 'bad'));
+function judgeReport({findings}) {
+    if (!findings) {
+        return [{tone: '', label: 'Status unknown'}];
+    }
+    const problems = findings.filter(({level}) => level !== 'advice').map(describe);
     return problems.length > 0 ? problems : [{tone: 'good', label: 'Healthy'}];
+}
+
+/**
+ * @param {Health} health What to show.
+ * @param {HTMLElement[]} links Other consoles.
+ * @returns {?HTMLElement} Its box, if it has a headline.
+ */
+function box({tone, title, detail, command}, links = []) {
+    return title ? notice(tone, title, detail, command && element('code', {class: 'text'}, command), ...links) : null;
 }
 
 /**
@@ -71,9 +70,11 @@ export function showHealth(poll) {
     const [health] = all;
     const others = poll.error && poll.report ? poll.report.members.filter((member) => !member.is_self) : [];
     const links = others.map((member) => consoleLink(member, 'Open '));
+    const advice = ((!poll.error && poll.report.findings) || []).filter(({level}) => level === 'advice');
     byId('health').className = `state ${health.tone}`;
     update(byId('health'), health.label);
-    update(byId('banner'), ...all.map(({tone, title, detail}) => title && notice(tone, title, detail, ...links)));
+    update(byId('banner'), ...all.map((one) => box(one, links)));
+    update(byId('advice'), ...advice.map((finding) => box(describe(finding))));
     update(byId('self'), poll.report && poll.report.status.address);
     document.title = `${health.title ? `${health.label} · ` : ''}dust · ${location.host}`;
 }

@@ -13,6 +13,7 @@ const OVERDUE_MS = 3000;
  * @property {Object[]} members The rows of dust_members.
  * @property {Object[]} archives The rows of dust_archives.
  * @property {Object[]} locks The rows of dust_locks.
+ * @property {?Object[]} findings What `dust doctor --json` prints.
  */
 /**
  * @typedef {Object} Poll What is known of the cluster.

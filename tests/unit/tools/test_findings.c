@@ -1,0 +1,158 @@
+/* findings: each rule, at its limit. tests/command/test_doctor.py has real clusters. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "tools/common/findings.h"
+
+struct fact {
+    enum fact_table table;
+    size_t row;
+    const char *column, *value;
+};
+
+/* clang-format off */
+#define S(column, value) {FACTS_STATUS, 0, column, value}
+#define M(row, column, value) {FACTS_MEMBERS, row, column, value}
+#define H(row, column, value) {FACTS_HEALTH, row, column, value}
+#define A(column, value) {FACTS_ARCHIVES, 0, column, value}
+#define VOTER(row, id) M(row, "id", id), M(row, "address", "db" id ":4001"), M(row, "role", "voter"), \
+    M(row, "state", "up"), M(row, "version", "0.3.0"), H(row, "id", id)
+#define END {FACT_TABLES, 0, NULL, NULL}
+/* clang-format on */
+
+static const struct fact healthy[] = {S("id", "1"), S("address", "db1:4001"), S("key", "none"), S("role", "leader"),
+    S("leader_id", "1"), S("caught_up", "1"), VOTER(0, "1"), VOTER(1, "2"), VOTER(2, "3"), M(0, "is_self", "1"),
+    M(0, "is_leader", "1"), A("target", "file:///a b"), A("state", "uploading"), END};
+
+static const char *value(void *changes, enum fact_table table, size_t row, const char *column)
+{
+    const struct fact *lists[] = {changes, healthy};
+
+    for (int i = 0; i < 2; i++) {
+        for (const struct fact *f = lists[i]; f->column != NULL; f++) {
+            if (f->table == table && f->row == row && strcmp(f->column, column) == 0) {
+                return f->value;
+            }
+        }
+    }
+    return NULL;
+}
+
+/* "level check member: command", for each finding. */
+static const char *summary(const char *path, struct fact *changes)
+{
+    static char text[1000];
+    struct findings found = {.n = 0};
+
+    findings_examine(&(struct facts){.path = path, .value = value, .tables = changes}, &found);
+    text[0] = '\0';
+    for (size_t i = 0; i < found.n; i++) {
+        const struct finding *f = &found.list[i];
+
+        snprintf(text + strlen(text), sizeof text - strlen(text), "%s%s %s %d: %s", i != 0 ? "; " : "",
+            finding_level_name(f->level), f->check, (int)f->member, f->command);
+    }
+    findings_free(&found);
+    return text;
+}
+
+#define EXPECT(expected, ...) assert_string_equal(summary("a.db", (struct fact[]){__VA_ARGS__, END}), expected)
+
+static void test_this_member(void **state)
+{
+    (void)state;
+    EXPECT("", END);
+    EXPECT("critical offline 1: dust status a.db", S("role", "recovering"), S("leader_id", "0"));
+    EXPECT("critical no_leader 0: dust serve a.db", S("leader_id", "0"));
+    EXPECT("warning catching_up 1: dust ready a.db", S("caught_up", "0"));
+    assert_string_equal(summary("it's \xc3\xa9.db", (struct fact[]){S("caught_up", "0"), END}),
+        "warning catching_up 1: dust ready 'it'\\''s \xc3\xa9.db'");
+}
+
+static void test_voters(void **state)
+{
+    (void)state;
+    EXPECT("warning voters 0: dust serve a.db --bind HOST:PORT --join db1:4001", M(2, "id", NULL));
+    EXPECT("warning voters 0: dust promote 3 a.db", M(2, "role", "standby"));
+    EXPECT("advice voters 0: dust serve a.db --bind HOST:PORT --join db1:4001 --keyfile FILE", M(1, "id", NULL),
+        S("key", "abcdef"));
+    EXPECT("advice voters 0: dust serve a.db --bind HOST:PORT --join db1:4001", VOTER(3, "4"));
+    EXPECT("warning member_down 3: dust serve a.db", M(2, "state", "down"), H(2, "is_slow", "1"));
+    EXPECT("critical member_down 2: dust serve a.db; critical member_down 3: dust serve a.db", M(1, "state", "down"),
+        M(2, "state", "down"));
+}
+
+static void test_speed(void **state)
+{
+    (void)state;
+    EXPECT("", H(1, "flush_ms", "999"), M(1, "lag", "9999"));
+    EXPECT("warning member_slow 2: iostat -x 1", H(1, "flush_ms", "1000"));
+    EXPECT("warning member_slow 2: iostat -x 1", M(1, "lag", "10000"));
+    EXPECT("warning member_slow 1: dust transfer 3 a.db; warning member_slow 2: iostat -x 1", H(0, "is_slow", "1"),
+        H(1, "is_slow", "1"));
+    EXPECT("warning member_slow 2: dust demote 2 a.db", H(1, "is_slow", "1"), VOTER(3, "4"), VOTER(4, "5"));
+}
+
+static void test_disks(void **state)
+{
+    (void)state;
+    EXPECT("", H(1, "disk_bytes", "1000000000"), H(1, "disk_free_bytes", "100000000"));
+    EXPECT("", H(1, "disk_bytes", "9000000000000"), H(1, "disk_free_bytes", "90000000000"));
+    EXPECT("warning disk 2: df -h a.db", H(1, "disk_bytes", "1000000000"), H(1, "disk_free_bytes", "99999999"));
+    EXPECT("critical disk 2: df -h a.db; warning catching_up 1: dust ready a.db", H(1, "disk_bytes", "1000000000"),
+        H(1, "disk_free_bytes", "0"), S("caught_up", "0"));
+}
+
+static void test_clocks(void **state)
+{
+    (void)state;
+    EXPECT("", H(1, "clock_offset_ms", "1999"), H(2, "clock_offset_ms", "-1999"));
+    EXPECT("warning clock 3: sudo timedatectl set-ntp true", H(2, "clock_offset_ms", "-2000"));
+    EXPECT("warning clock 1: sudo timedatectl set-ntp true", H(1, "clock_offset_ms", "60000"),
+        H(2, "clock_offset_ms", "60010"));
+    EXPECT("warning clock 2: sudo timedatectl set-ntp true", H(1, "clock_offset_ms", "60000"), H(2, "id", NULL));
+}
+
+static void test_versions_and_the_write_lock(void **state)
+{
+    (void)state;
+    EXPECT("", M(1, "version", NULL), S("turn_age_ms", "4999"), H(1, "write_lock_ms", "4999"));
+    EXPECT("warning versions 2: dust serve a.db", M(0, "version", "0.10.0"), M(1, "version", "0.2.0"));
+    EXPECT("warning write_lock 1: kill 77", S("turn_age_ms", "5000"), S("turn_process", "77"));
+    EXPECT("warning write_lock 1: dust doctor a.db", S("turn_age_ms", "5000"), S("turn_process", "0"));
+    EXPECT("warning write_lock 2: dust doctor a.db", H(1, "write_lock_ms", "5000"));
+}
+
+static void test_archives(void **state)
+{
+    (void)state;
+    EXPECT("advice no_archive 0: dust archive a.db --to s3://BUCKET/PREFIX", A("target", NULL));
+    EXPECT("", A("target", NULL), H(1, "archive_lag_ms", "60000"));
+    EXPECT("warning archive_behind 2: dust doctor a.db", H(1, "archive_lag_ms", "60001"));
+    EXPECT(
+        "warning archive_behind 1: dust backup backup.db a.db", A("lag_ms", "60001"), H(0, "archive_lag_ms", "60001"));
+    EXPECT("warning archive_starting 1: dust backup backup.db a.db", A("state", "starting"));
+    EXPECT("critical archive_failing 1: dust backup backup.db a.db", A("state", "refused"));
+    EXPECT("critical archive_failing 1: dust archive a.db --to 'file:///a b'", A("state", "stopped"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_this_member),
+        cmocka_unit_test(test_voters),
+        cmocka_unit_test(test_speed),
+        cmocka_unit_test(test_disks),
+        cmocka_unit_test(test_clocks),
+        cmocka_unit_test(test_versions_and_the_write_lock),
+        cmocka_unit_test(test_archives),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

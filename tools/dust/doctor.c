@@ -1,0 +1,170 @@
+/* dust doctor: prints the findings (tools/common/findings.h) of a running member. It never starts the member. */
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/findings.h"
+#include "tools/common/member_path.h"
+#include "tools/common/text.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/deadline.h"
+#include "tools/dust/output.h"
+#include "tools/dust/query.h"
+#include "tools/dust/subcommands.h"
+#include "vfs/ipc/attachment.h"
+#include "vfs/util/clock.h"
+
+#define DOCTOR_TIMEOUT_MS 5000
+#define HELLO_MIN_MS 200
+
+/* The exit codes are those of a Nagios plugin: the level of the worst finding, or this one. */
+#define COULD_NOT_LOOK 3
+_Static_assert(FINDING_ADVICE == 0 && FINDING_WARNING == 1 && FINDING_CRITICAL == 2, "they are exit codes");
+_Static_assert(COULD_NOT_LOOK == EXIT_BUSY, "with which a deadline ends the process");
+
+/* ---- looking ---- */
+
+/* From sqlite3_get_table. */
+struct table {
+    char **cells;
+    int rows, columns;
+};
+
+static const char *value(void *tables, enum fact_table which, size_t row, const char *column)
+{
+    const struct table *t = (const struct table *)tables + which;
+
+    for (int i = 1; which == FACTS_STATUS && i <= t->rows; i++) {
+        char **pair = t->cells + (size_t)i * 2;
+
+        if (strcmp(pair[0], column) == 0) {
+            return pair[1];
+        }
+    }
+    for (int i = 0; which != FACTS_STATUS && row < (size_t)t->rows && i < t->columns; i++) {
+        if (strcmp(t->cells[i], column) == 0) {
+            return t->cells[(row + 1) * (size_t)t->columns + (size_t)i];
+        }
+    }
+    return NULL;
+}
+
+/* Only dust_status is needed: an offline member lists no members, and an older host process lacks tables. */
+static int examine(const struct request *r, const char *path, struct findings *found)
+{
+    static const char *const queries[FACT_TABLES] = {[FACTS_STATUS] = "SELECT name, value FROM temp.dust_status",
+        [FACTS_MEMBERS] = "SELECT * FROM temp.dust_members ORDER BY id",
+        [FACTS_HEALTH] = "SELECT * FROM temp.dust_health",
+        [FACTS_ARCHIVES] = "SELECT * FROM temp.dust_archives"};
+    struct table tables[FACT_TABLES] = {{.cells = NULL}};
+    sqlite3 *db;
+    int rv = open_running(r, path, &db);
+
+    if (rv != EXIT_OK) {
+        findings_of_silent_member(path, SILENCE_CANNOT_OPEN, found);
+        return EXIT_OK;
+    }
+    deadline_begin(r, path, "the member's host process does not answer");
+    for (int i = 0; rv == EXIT_OK && i < FACT_TABLES; i++) {
+        struct table *t = &tables[i];
+
+        if (sqlite3_get_table(db, queries[i], &t->cells, &t->rows, &t->columns, NULL) != SQLITE_OK &&
+            i == FACTS_STATUS) {
+            rv = complain_sql(db, path);
+        }
+    }
+    deadline_end();
+    if (rv == EXIT_OK) {
+        findings_examine(&(struct facts){.path = path, .value = value, .tables = tables}, found);
+    }
+    for (int i = 0; i < FACT_TABLES; i++) {
+        sqlite3_free_table(tables[i].cells);
+    }
+    sqlite3_close(db);
+    return rv;
+}
+
+static int look(const struct request *r, const char *path, struct findings *found)
+{
+    uint64_t until = clock_ms() + (uint64_t)(r->timeout_ms > HELLO_MIN_MS ? r->timeout_ms : HELLO_MIN_MS);
+    char dir[REAL_PATH_SIZE + 8], real[REAL_PATH_SIZE];
+    struct link link = {.fd = -1};
+    struct welcome welcome;
+    struct err e;
+    int rv;
+
+    if (!is_member(path)) {
+        return complain(
+            EXIT_NO_MEMBER, "'%s' is not a member of a cluster. Give the path of a member's database", path);
+    }
+    snprintf(dir, sizeof dir, "%s-dust", real_path(path, real));
+    rv = link_connect(&link.fd, dir, &e);
+    rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
+    link_close(&link);
+    if (rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_BUSY) {
+        findings_of_silent_member(path, rv == DUST_NOTFOUND ? SILENCE_NOT_RUNNING : SILENCE_STALLED, found);
+        return EXIT_OK;
+    }
+    return rv == DUST_OK ? examine(r, path, found) : complain(EXIT_FAILED, "cannot examine %s: %s", path, e.text);
+}
+
+/* ---- saying ---- */
+
+static void print_text(const struct findings *found)
+{
+    for (const struct finding *f = found->list; f < found->list + found->n; f++) {
+        print_line("%s: %s.", finding_level_name(f->level), f->problem);
+        print_line("  %s", f->advice);
+        print_line("    %s", f->command);
+        putchar('\n');
+    }
+    if (found->n == 0 || found->list[0].level == FINDING_ADVICE) {
+        puts("The cluster is healthy.");
+    }
+}
+
+/* As rows, which output.h puts into the command's one array. */
+static bool print_json(const struct findings *found)
+{
+    static const char sql[] =
+        "SELECT ? AS level, ? AS \"check\", nullif(?, 0) AS member, ? AS problem, ? AS advice, ? AS command";
+    sqlite3_stmt *stmt = NULL;
+    sqlite3 *db = NULL;
+    bool ok = sqlite3_open(":memory:", &db) == SQLITE_OK && sqlite3_prepare_v2(db, sql, -1, &stmt, NULL) == SQLITE_OK;
+
+    for (size_t i = 0; ok && i < found->n; i++) {
+        const struct finding *f = &found->list[i];
+
+        sqlite3_reset(stmt);
+        sqlite3_bind_text(stmt, 1, finding_level_name(f->level), -1, SQLITE_STATIC);
+        sqlite3_bind_text(stmt, 2, f->check, -1, SQLITE_STATIC);
+        sqlite3_bind_int64(stmt, 3, f->member);
+        sqlite3_bind_text(stmt, 4, f->problem, -1, SQLITE_STATIC);
+        sqlite3_bind_text(stmt, 5, f->advice, -1, SQLITE_STATIC);
+        sqlite3_bind_text(stmt, 6, f->command, -1, SQLITE_STATIC);
+        ok = print_rows(stmt, true) == SQLITE_OK;
+    }
+    sqlite3_finalize(stmt);
+    sqlite3_close(db);
+    return ok;
+}
+
+int run_doctor(struct request *r)
+{
+    struct findings found = {.n = 0};
+    int rv;
+
+    r->timeout_ms = r->timeout_given ? r->timeout_ms : DOCTOR_TIMEOUT_MS;
+    r->timeout_given = true;
+    if (look(r, r->args[0], &found) != EXIT_OK) {
+        return COULD_NOT_LOOK;
+    }
+    rv = found.n != 0 ? (int)found.list[0].level : EXIT_OK;
+    if (found.is_incomplete || (r->json && !print_json(&found))) {
+        rv = complain(COULD_NOT_LOOK, "out of memory");
+    } else if (!r->json) {
+        print_text(&found);
+    }
+    findings_free(&found);
+    return rv;
+}

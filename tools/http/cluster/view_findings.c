@@ -1,0 +1,34 @@
+#include "tools/http/cluster/view_findings.h"
+
+#include "tools/common/findings.h"
+
+static const char *value(void *view, enum fact_table table, size_t row, const char *column)
+{
+    const struct view *v = view;
+    const json_object *rows = table == FACTS_MEMBERS ? v->members : table == FACTS_HEALTH ? v->health : v->archives;
+    const json_object *object = table == FACTS_STATUS ? v->status : json_object_array_get_idx(rows, row);
+
+    return json_object_get_string(json_object_object_get(object, column));
+}
+
+json_object *view_findings(struct view *v, const char *path)
+{
+    struct findings found = {.n = 0};
+    json_object *array;
+
+    findings_examine(&(struct facts){.path = path, .value = value, .tables = v}, &found);
+    array = found.is_incomplete ? NULL : json_object_new_array();
+    for (size_t i = 0; i < found.n; i++) {
+        const struct finding *f = &found.list[i];
+        json_object *object = append(array, json_object_new_object());
+
+        put_text(object, "level", finding_level_name(f->level));
+        put_text(object, "check", f->check);
+        put(object, "member", f->member != 0 ? json_object_new_int64(f->member) : NULL);
+        put_text(object, "problem", f->problem);
+        put_text(object, "advice", f->advice);
+        put_text(object, "command", f->command);
+    }
+    findings_free(&found);
+    return array;
+}
