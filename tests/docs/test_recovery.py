@@ -134,14 +134,25 @@ def test_scaling_up_and_down(operator):
         wait_until(line, lambda expected=expected: tuple(
             operator.members("db1")["db2"][column] for column in ("role", "is_leader")) == expected)
 
-    operator.stop("db4", how=signal.SIGTERM)
     operator.run_block("db4")
+    assert operator.serves.pop("db4").p.wait(30 * SLOW) == 0
     assert not operator.file("db4", "app.db-dust").exists()
     assert plain(operator.file("db4"), "DELETE FROM orders RETURNING item") == [("tea",)]
 
     operator.stop("db3")
     assert operator.addresses["db3"] in operator.run_block("db1", ids["db3"])
     operator.expect_voters("db1", "db2")
+
+
+@follows("Scaling down")
+def test_scaling_down_to_one(operator):
+    operator.start(2)
+    last = operator.members("db1")["db2"]["id"]
+    operator.run_block("db1", last)
+    operator.stop("db2", how=signal.SIGTERM)
+    operator.run_block("db1", last)
+    operator.expect_voters("db1")
+    assert operator.items("db1") == ["tea"]
 
 
 @follows("Changing an address")
