@@ -12,10 +12,11 @@ groups (default: transactions and reads):
   django        a Django application under gunicorn on three members, with a 2 ms round trip
   http          inserts and point reads through `dust serve --http`, compared with etcd, always on loopback
   failover      the pause in commits when the leader is killed
+  recovery      how soon writers are back after one fault, compared with etcd
   vacuum        the time and memory of VACUUM of 1 GiB
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 1 GiB
   builtin       a program under `dust run --builtin-sqlite`: commits, point reads, idle time and memory
-  all           all of the above, in about 20 minutes
+  all           all of the above, in about 30 minutes
   against       blind inserts and point reads, compared with the build that --against names
 """
 import argparse
@@ -35,6 +36,7 @@ import archiving
 import bars
 import builtin
 import over_http
+import recovery
 import transactions
 import vacuum
 import web
@@ -78,6 +80,7 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "django": web.measure,
     "http": over_http.measure,
     "failover": transactions.failover,
+    "recovery": recovery.measure,
     "vacuum": vacuum.measure,
     "archive": archiving.measure,
     "builtin": builtin.measure,
