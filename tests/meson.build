@@ -14,7 +14,7 @@ unit = {
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
     'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'spill', 'starts',
     'submit', 'termfile', 'watch', 'wire', 'work',
-    'archivers', 'early_commit', 'holder', 'log_reader',
+    'addresses', 'archivers', 'early_commit', 'holder', 'log_reader',
   ],
   'ext': [
     'adopt', 'call', 'target',
@@ -63,7 +63,7 @@ test('findings',
 # Each is fuzz/fuzz_NAME.c, run over its corpus and random changes of it; fuzz/run fuzzes with libFuzzer.
 fuzz = [
   'address', 'batch', 'bundle', 'channel', 'delta', 'descriptor', 'entry', 'fetch', 'http_url', 'journal', 'key', 'link', 'mark', 'member', 'roster',
-  'lock_table', 'snapshot', 'sums', 'termfile', 'wire',
+  'health_line', 'lock_table', 'snapshot', 'sums', 'termfile', 'wire',
 ]
 foreach name : fuzz
   test(name,

@@ -345,7 +345,7 @@ class Run:
         for m in self.members[1:]:
             if not together:
                 m.open_db(join=[first])
-        if self.seed % 4 == 2:
+        if self.seed % 4 == 2 and LIBS[0] == LIBS[1]:
             self.members.append(Member(self, "s"))
             self.members[-1].launch()
             self.members[-1].open_db(join=[first])

@@ -7,6 +7,7 @@
 #include "raft/net/bundle.h"
 #include "raft/net/channel.h"
 #include "raft/net/fetch.h"
+#include "raft/net/health_line.h"
 #include "raft/net/roster.h"
 #include "raft/net/wire.h"
 #include "raft/storage/batch.h"
@@ -443,6 +444,15 @@ static void descriptor_seeds(void)
     save("descriptor");
 }
 
+static void health_line_seeds(void)
+{
+    static const struct health_line lines[2] = {{.id = 1}, {.id = 2}};
+
+    buf[0] = HEALTH_LINE_SIZE;
+    len = 1 + health_encode(lines, 2, buf + 1).data_len;
+    save("health_line");
+}
+
 static void lock_table_seeds(void)
 {
     static const char *const names[] = {"a", "gitea", "nightly-report_2.0"};
@@ -870,6 +880,7 @@ int main(int argc, char **argv)
     bundle_seeds();
     mark_seeds();
     descriptor_seeds();
+    health_line_seeds();
     lock_table_seeds();
     fetch_seeds();
     journal_seeds();

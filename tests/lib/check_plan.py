@@ -40,7 +40,8 @@ SHORT_SIMULATIONS = {
     "node-3": "node_sim --seeds 1 110 --members 3",
     "node-locks": "node_sim --seeds 1 40 --members 3 --locks",
     "node-5-keyed": "node_sim --seeds 1 40 --members 5 --keyed",
-    "node-moves-back": "node_sim --seeds 222 1 --members 5 --keyed",
+    "node-spares": "node_sim --seeds 1 15 --spares",
+    "node-waiting": "node_sim --seeds 0 18 --waiting",
     "node-bootstrap": "node_sim --seeds 1 40 --members 3 --bootstrap",
     "node-power-loss": "node_sim --points 997",
 }
