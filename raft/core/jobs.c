@@ -29,7 +29,7 @@
 #define STALL_MIN_MS 1000u
 #define MOMENT_MS 250u
 #define STALLED_TEXT "this member's event loop thread does not answer. Check whether its disk is stuck"
-#define AWAIT_US 150u  /* enough for a writer to wake up and make a small transaction */
+#define AWAIT_US 150u /* enough for a writer to wake up and make a small transaction */
 
 struct job_queue {
     /* Under the node's mutex. */
@@ -39,7 +39,7 @@ struct job_queue {
     bool attached;
     bool halted;
 
-    struct bell bell; /* any thread may ring it */
+    struct bell bell;                  /* any thread may ring it */
     _Atomic uint64_t stalled_after_ms; /* the tick after which jobs_inspect has found the event loop stalled */
 
     /* Event loop thread only. */

@@ -18,7 +18,7 @@ struct applicant {
     uint64_t heard_ms;
     uint64_t clock_ms;   /* its own clock, to be echoed back */
     uint64_t echo_ms;    /* it was in this term after the leader's clock showed this; 0: not known */
-    uint64_t turn_ms; /* when its last turn ended */
+    uint64_t turn_ms;    /* when its last turn ended */
     uint64_t penalty_ms; /* it could not take up a grant, so the others come first until this time */
 };
 

@@ -166,7 +166,8 @@ def test_a_member_that_hears_nothing_is_down(box, deaf):
         wait_until("it campaigns", lambda: members[deaf].role() == "candidate")
         others[0].sql("INSERT INTO a VALUES(1)")
         wait_until("it is down, and stays so although it keeps calling", lambda: all(m.one(
-            "SELECT state = 'down' AND last_contact_ms > 5000 FROM dust_members WHERE id = ?", deaf_id) for m in others))
+            "SELECT state = 'down' AND last_contact_ms > 5000 FROM dust_members WHERE id = ?", deaf_id)
+            for m in others))
         for m in others:
             net.link(m.name, members[deaf].name)
         wait_until("it is up", lambda: all(state_of(m, deaf_id) == "up" for m in others))

@@ -1,7 +1,7 @@
 """The workloads of client.py, for a program that has its own SQLite and runs under `dust run --builtin-sqlite`.
 
-Its reads never go back within its process, but may be a moment behind its member, which is what `stale` promises. It has
-no options, and every I/O error leaves the outcome unknown."""
+Its reads never go back within its process, but may be a moment behind its member, which is what `stale` promises.
+It has no options, and every I/O error leaves the outcome unknown."""
 import ctypes
 import signal
 import sqlite3

@@ -128,7 +128,8 @@ def count(ops, ages):
 
 
 def unexpected_errors(ops):
-    """A fault may make it busy, fill the disk or fail an I/O. Any other error means that the program saw something wrong."""
+    """A fault may make it busy, fill the disk or fail an I/O. Any other error means that the program saw
+    something wrong."""
     expected = ("SQLITE_BUSY", "SQLITE_FULL", "SQLITE_IOERR")
     return ["view: %s (%s) got %s: %s" % (op.id, op.what, op.result["error"], op.result["text"]) for op in ops
             if "sqlite" in op.what and "error" in op.result and not op.result["error"].startswith(expected)]

@@ -16,7 +16,19 @@
 #define SHARED_GAP_NS (120 * S_NS)
 #define GAP_NS (5 * S_NS)
 
-enum kind { KILL, POWER, PAUSE, CUT, CLOSED_PORT, SLOW_DISK, SLUGGISH_DISK, HUNG_DISK, DISK_ERRORS, SHARED_DISK, KINDS };
+enum kind {
+    KILL,
+    POWER,
+    PAUSE,
+    CUT,
+    CLOSED_PORT,
+    SLOW_DISK,
+    SLUGGISH_DISK,
+    HUNG_DISK,
+    DISK_ERRORS,
+    SHARED_DISK,
+    KINDS
+};
 
 static const char *const names[KINDS] = {"process killed", "power lost", "process paused", "cut off", "port closed",
     "flushes of 2 s", "flushes of 100 ms", "disk hangs", "disk fails", "all disks slow"};
