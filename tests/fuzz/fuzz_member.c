@@ -52,7 +52,7 @@ static void check_member(const struct member *m)
     check(!vid_none(&m->cluster) && m->id != 0);
     check(canonical(m->address, true) && canonical(m->bind, false));
     check(m->page_size >= 512 && m->page_size <= 65536 && (m->page_size & (m->page_size - 1)) == 0);
-    check(m->role == MEMBER_VOTER || (m->role == MEMBER_STANDBY && m->promotion == 0));
+    check(m->role == MEMBER_VOTER || ((m->role == MEMBER_STANDBY || m->role == MEMBER_SPARE) && m->promotion == 0));
     check(m->file_index == 0 || !vid_none(&m->file_version));
     check(m->prior_index == 0 || !vid_none(&m->prior_version));
     check(vid_none(&m->prior_version) || !vid_none(&m->file_version));
