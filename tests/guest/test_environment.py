@@ -126,7 +126,8 @@ def test_one_name_joins_from_several_directories(box, pattern):
 
 
 def run_writer(box, *args, env=None, cwd=None):
-    p = subprocess.Popen([DUST, "run", "--db", "*/app.db", "--bind", address(), "--", box.path("writer"), *args],
+    """Behind `env`, `dust run` cannot see which SQLite the program has."""
+    p = subprocess.Popen([DUST, "run", "--db", "*/app.db", "--bind", address(), "--", "env", box.path("writer"), *args],
                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=cwd or box.dir,
                          env=child_env(env))
     out, err = p.communicate(timeout=60 * SLOW)
@@ -143,10 +144,19 @@ def test_run_reports_a_program_with_its_own_sqlite(box):
     for args in (["CREATE TABLE a(x); CREATE TABLE b(x)"], ["CREATE TABLE c(x)", "no exit handlers"],
                  ["PRAGMA journal_mode=OFF; CREATE TABLE d(x)"]):
         said = run_writer(box, *args)
-        assert said.count("app.db is NOT replicated") == 1 and "load the extension" in said
+        assert said.count("app.db is NOT replicated") == 1 and "--builtin-sqlite" in said
     assert run_writer(box, "SELECT * FROM a") == ""
     os.mkdir(box.path("\x1b[2J\x9b"))
     assert "/?[2J??/app.db is NOT replicated" in run_writer(box, "CREATE TABLE a(x)", cwd=box.path("\x1b[2J\x9b"))
+
+
+def test_run_replicates_a_program_that_plainly_has_its_own_sqlite(box):
+    compile_writer(box, "-l:libsqlite3.a", "-lm")
+    p = subprocess.run([DUST, "run", "--db", "*/app.db", "--bind", address(), "--", box.path("writer"),
+                        "CREATE TABLE a(x); INSERT INTO a VALUES(42)"],
+                       capture_output=True, text=True, cwd=box.dir, env=child_env(), timeout=60 * SLOW)
+    assert (p.returncode, p.stderr) == (7, "") and os.path.isdir(box.path("app.db-dust"))
+    assert "value|42" in shell(box, "app.db", None, "SELECT 'value', x FROM a")
 
 
 def test_run_with_a_library_that_calls_itself_directly(box):
