@@ -85,7 +85,7 @@ def test_sql_functions(member):
 
 
 def test_roles():
-    assert_explained(re.findall(r'return "(\w+)"', body_of("role_of", source("raft"))), "Roles", 8)
+    assert_explained(re.findall(r'"(\w+)"', body_of("role_of", source("raft"))), "Roles", 9)
 
 
 def test_tables_and_columns(member):
@@ -135,6 +135,8 @@ def test_options():
             assert default == f"`{initial.split('_')[1].lower()}`", name
             assert [value for value in argument.split("|") if f"`{value}`" not in meaning] == []
         elif kind == "NUMBER":
+            if not initial.isdigit():
+                initial, = re.findall(rf"#define {initial} (\d+)", (ROOT / "vfs/db/database.h").read_text())
             assert default == (initial if int(initial) >= int(least) else "none"), name
             assert f"({least} to {most})" in meaning or not most.isdigit(), name
     assert documented == {}
