@@ -8,6 +8,7 @@ import pytest
 import check
 import check_background
 import check_lint
+import check_packages
 import check_plan
 import check_skips
 
@@ -34,6 +35,8 @@ def tool(tmp_path, monkeypatch, capsys):
                 "make": lambda *_: True, "usable": lambda _: True,
                 "runs_of": lambda *_: [check.Run(folder, suite, "sample", list(argv), {})]}.items():
             monkeypatch.setattr(check, name, value)
+        monkeypatch.setattr(check_packages, "needed", lambda _: [])
+        monkeypatch.setattr(check_packages, "fetch", lambda _: None)
         monkeypatch.setenv("PATH", str(tmp_path))
         status = check.main([build, suite])
         return status, capsys.readouterr().out.partition("] done\n")[2].splitlines()
