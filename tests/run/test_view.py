@@ -321,3 +321,46 @@ def test_a_storm_of_signals_repeats_no_commit(box, member):
     wait_until("the commits are done", lambda: signal_all([thread] * 20, 23) or work.done(), 120, every=0.001)
     program.get(work)
     assert member.sql("SELECT x FROM t") == [(i,) for i in range(300)]
+
+
+# The filter does not see a call on a low descriptor, and a process's locks belong to all its descriptors of the file.
+UNSEEN_LOCK = """
+    import fcntl, os
+    name, byte, is_taken = arg
+    if not is_taken:
+        links = [(entry.name, os.readlink(entry.path)) for entry in os.scandir("/proc/self/fd")]
+        sys.low = os.dup(next(int(fd) for fd, target in links if name in target))
+    fcntl.lockf(sys.low, fcntl.LOCK_EX if is_taken else fcntl.LOCK_UN, 1, byte)
+"""
+
+
+def begin_with_a_stall(program, member, mode):
+    """To the view, the program gets its lock from the kernel only after the grant has been given up."""
+    lock = ["dust-shm", 120] if mode == "wal" else ["dust-database", 0x40000001]
+    program.sql("BEGIN IMMEDIATE")
+    program.py(UNSEEN_LOCK, [*lock, False])
+    member.script("BEGIN IMMEDIATE; ROLLBACK")
+    program.py(UNSEEN_LOCK, [*lock, True])
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete", "memory"])
+def test_a_writer_that_stalls_as_it_gets_the_lock_commits(box, member, mode):
+    program = in_mode(box, member.path, mode)
+    begin_with_a_stall(program, member, mode)
+    program.sql(ROWS % (10, 3000))
+    program.sql("COMMIT")
+    assert program.sql(SUM) == member.sql(SUM) and member.one("SELECT count(*) FROM t") == 10
+    assert program.stderr == []
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete", "memory"])
+def test_a_stalled_writer_does_not_overwrite_a_commit_that_came_between(box, member, mode):
+    program = in_mode(box, member.path, mode)
+    begin_with_a_stall(program, member, mode)
+    member.sql("INSERT INTO t VALUES('between')")
+    program.sql("INSERT INTO t VALUES('stalled')")
+    assert "I/O error" in program.error("COMMIT").text
+    said(program, "stalled")
+    program.sql("INSERT INTO t VALUES('again')")
+    assert program.sql("SELECT x FROM t") == member.sql("SELECT x FROM t") == [("between",), ("again",)]
+    assert not [line for line in program.stderr if "EXCLUSIVE" in line]

@@ -78,6 +78,7 @@ void rollback_mode_abandon(struct view *v)
 static void end_if_writer_is_gone(struct view *v)
 {
     if ((view_grant_is_old(v) || (v->state == VIEW_WRITING && v->txn.has_written)) && !is_reserved(v)) {
+        v->txn.has_lapsed = v->state == VIEW_WRITING && !v->txn.has_written;
         rollback_mode_abandon(v);
     }
 }
@@ -90,26 +91,13 @@ void rollback_mode_tick(struct view *v)
 
 /* ---- the program's transactions ---- */
 
-/* Every version that changes data has a new counter. */
-static bool base_is_parent(struct view *v)
-{
-    uint8_t counter[4];
-    struct err e;
-    int rv;
-
-    pthread_mutex_lock(&v->base_mutex);
-    rv = member_api->read(v->base, counter, sizeof counter, AT_COUNTER, &e);
-    pthread_mutex_unlock(&v->base_mutex);
-    return rv == DUST_OK && get_be32(counter) == v->txn.parent_counter;
-}
-
 static int begin_writing(struct view *v)
 {
     int error;
 
     end_if_writer_is_gone(v);
     error = is_reserved(v) ? EAGAIN : view_begin(v);
-    if (error == 0 && !base_is_parent(v)) {
+    if (error == 0 && !view_shows_parent(v)) {
         view_end(v, !v->txn.was_kept);
         return EAGAIN;
     }
@@ -178,7 +166,7 @@ static int leave_wal_mode(struct view *v, const uint8_t *bytes, size_t n, uint64
     leaves = offset == 0 && n == v->page_size && bytes[AT_READ_VERSION] == 1 && v->state == VIEW_IDLE &&
              v->shown == v->base && member_api->read(v->base, counter, sizeof counter, AT_COUNTER, &e) == DUST_OK;
     if (leaves) {
-        v->is_wal = false;
+        v->is_wal = v->txn.has_lapsed = false;
         v->counter_offset = header_change_counter(bytes) + 1 - get_be32(counter);
     }
     pthread_mutex_unlock(&v->base_mutex);
@@ -194,6 +182,9 @@ int rollback_mode_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t
     }
     if (v->state == VIEW_FAILED || n == 1) { /* SQLite rolls back, or only allocates space */
         return 0;
+    }
+    if (v->txn.has_lapsed && is_reserved(v) && view_resume(v) != 0) {
+        return EIO;
     }
     if (v->state != VIEW_WRITING) {
         return view_refuse_exclusive_mode(v);

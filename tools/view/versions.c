@@ -171,6 +171,38 @@ int view_begin(struct view *v)
     return 0;
 }
 
+/* Every version that changes data has a new counter. */
+bool view_shows_parent(struct view *v)
+{
+    uint8_t counter[4];
+    struct err e;
+    int rv;
+
+    pthread_mutex_lock(&v->base_mutex);
+    rv = member_api->read(v->shown, counter, sizeof counter, AT_COUNTER, &e);
+    pthread_mutex_unlock(&v->base_mutex);
+    return rv == DUST_OK && get_be32(counter) == v->txn.parent_counter;
+}
+
+int view_resume(struct view *v)
+{
+    bool has_journal = v->txn.has_journal;
+    struct err e;
+
+    if (view_begin(v) != 0) {
+        return EIO;
+    }
+    v->txn.has_journal = has_journal;
+    v->txn.size = v->base_size;
+    if (view_shows_parent(v)) {
+        return 0;
+    }
+    err_set(&e, DUST_BUSY,
+        "a transaction failed, because the program stalled as it took the write lock, and another committed "
+        "meanwhile. It can be tried again");
+    return view_fail(v, &e);
+}
+
 int view_fail(struct view *v, const struct err *e)
 {
     v->state = VIEW_FAILED;

@@ -21,6 +21,8 @@
  *   - A commit is aborted, or its outcome is unknown: the call fails with EIO, and the reason goes to stderr. If the
  *     transaction commits later, it is shown like another member's.
  *   - The writer dies: its lock is gone, which is noticed within a tick. What it had not committed is dropped.
+ *   - The writer stalls between the grant and the kernel's lock, and is taken for dead: its first write asks the cluster
+ *     again, and fails if another transaction has committed meanwhile.
  *   - Another process becomes the member's host: the view compares the pages, and moves its base.
  *   - The program uses locking_mode=EXCLUSIVE, and so writes without a lock: the write fails, and stderr says why.
  *

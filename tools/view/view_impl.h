@@ -30,6 +30,7 @@ struct view_transaction {
     uint64_t granted_ms;
     uint32_t parent_counter; /* the member's change counter */
     bool was_kept, has_written;
+    bool has_lapsed;                     /* the grant was given up before the program was seen to hold its lock */
     uint32_t commit_frame, commit_pages; /* WAL mode: from the header of the commit frame */
     uint8_t header[HEADER_SIZE];         /* rollback mode: as the program wrote it last, */
     bool has_header, has_journal;
@@ -88,6 +89,13 @@ void view_show_header(const struct view *v, uint8_t *bytes, size_t n, uint64_t o
 
 /* From IDLE or KEPT to WRITING. It may release the mutex while it waits. */
 int view_begin(struct view *v);
+
+/* Is the version that is shown the parent of the open transaction? */
+bool view_shows_parent(struct view *v);
+
+/* For a write of a program that holds its lock, although the grant has lapsed. To WRITING again, or to FAILED if another
+ * transaction has committed. It may release the mutex while it waits. */
+int view_resume(struct view *v);
 
 /* From WRITING to COMMITTED or FAILED, with this size in SQLite's pages. It releases the mutex meanwhile. */
 int view_commit(struct view *v, uint32_t n_pages);

@@ -245,6 +245,7 @@ static void end_if_writer_is_gone(struct view *v)
 {
     if (view_grant_is_old(v) && wal_index_lock(&v->index)) {
         wal_index_unlock(&v->index);
+        v->txn.has_lapsed = v->state == VIEW_WRITING && !v->txn.has_written;
         end_writing(v);
     }
 }
@@ -352,6 +353,9 @@ int wal_mode_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t offs
                        wal_index_frames(&v->index) < v->txn.commit_frame
                    ? write_whole(v->fds[VIEW_WAL], bytes, n, offset)
                    : view_refuse_exclusive_mode(v);
+    }
+    if (v->txn.has_lapsed && wal_index_is_locked(&v->index) && view_resume(v) != 0) {
+        return EIO;
     }
     if (v->state != VIEW_WRITING) {
         return v->state == VIEW_FAILED ? EIO : view_refuse_exclusive_mode(v);
