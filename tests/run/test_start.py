@@ -56,6 +56,22 @@ def test_the_file_appears_with_the_first_data(box, way):
     assert run.end() == 0
 
 
+@pytest.mark.parametrize("has_data", [False, True], ids=["forming", "joining"])
+def test_a_program_that_starts_before_its_cluster_answers(box, has_data):
+    own, other = address(), address()
+    flags = ["--join", other] if has_data else ["--join", own + "," + other, "--bootstrap-expect", "2"]
+    if has_data:
+        tool.run("start", "other.db", "--bind", other, cwd=box.dir)
+        tool.run("sql", "CREATE TABLE users(name); INSERT INTO users VALUES('one')", "other.db", cwd=box.dir)
+    program = "import sys; sys.stdout = sys.stderr" + INSTALLER.replace("db = ", "print('looked'); db = ")
+    run = dust_run(box, "--db", "app.db", "--bind", own, *flags, "--", PYTHON, "-c", program, "app.db")
+    said(run, "has not joined its cluster yet")
+    said(run, "looked")
+    dust_run(box, "--db", "other.db", *([] if has_data else ["--bind", other, *flags]), "--", "cat", name="other")
+    said(run, "%s %d" % (has_data, has_data))
+    assert run.end() == 0
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 @WAYS
 def test_a_file_that_root_creates_takes_the_owner_of_its_directory(box, way):

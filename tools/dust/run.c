@@ -171,13 +171,13 @@ static void note_if_new(void *ctx, const char *path, bool may_create)
 static int start_keeper(const struct request *r, bool stays)
 {
     struct launch l = {.joins = r->join != NULL || stays};
-    struct keeper_options options = {holder_run, archiving_is_on(), archiving_restores(), false};
+    struct keeper_options options = {holder_run, archiving_is_on(), archiving_restores(), NULL};
 
     if (!typed_is_blank(getenv("DUST_DB"))) {
         databases_find(getenv("DUST_DB"), false, note_if_new, &l);
     }
-    options.creates = l.new_database[0] != '\0';
-    if (options.creates && setenv(UNUSED_VARIABLE, l.new_database, 1) != 0) {
+    options.new_database = l.new_database[0] != '\0' ? l.new_database : NULL;
+    if (options.new_database != NULL && setenv(UNUSED_VARIABLE, l.new_database, 1) != 0) {
         return complain(EXIT_FAILED, "out of memory");
     }
     return stays && !options.archives ? EXIT_OK : keeper_start(options);

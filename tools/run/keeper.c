@@ -19,6 +19,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
+#include "tools/common/unused.h"
 #include "tools/run/databases.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
@@ -262,27 +263,58 @@ static void on_hang_up_while_waiting(int number, siginfo_t *info, void *context)
     }
 }
 
+static bool has_data_file(const char *path, const char *name)
+{
+    char file[REAL_PATH_SIZE + 32];
+
+    snprintf(file, sizeof file, "%s-dust/%s", path, name);
+    return access(file, F_OK) == 0;
+}
+
+/* A member that has been admitted is waited for, however long its copy takes. */
+static bool starts_unjoined(int report_fd, const char *path)
+{
+    uint64_t end_ms = clock_ms() + KEEPER_ADMISSION_MS;
+
+    for (uint64_t now = clock_ms(); now < end_ms; now = clock_ms()) {
+        if (poll(&(struct pollfd){.fd = report_fd, .events = POLLIN}, 1, (int)(end_ms - now)) > 0) {
+            return false;
+        }
+    }
+    if (!is_member(path) || has_data_file(path, "member")) {
+        return false;
+    }
+    if (has_data_file(path, "bootstrap")) { /* a cluster that has yet to form has no data */
+        unused_mark(path);
+    }
+    complain(
+        EXIT_OK, "starting the program, although %s has not joined its cluster yet. Opening it waits for that", path);
+    return true;
+}
+
 /* Process 1 of a container needs a handler to be stopped. The keeper then sees that the program has gone. */
-static int await_report(int fd, bool restores)
+static int await_report(int fd, const struct keeper_options *options)
 {
     const struct sigaction stop = {.sa_handler = on_stop_while_waiting};
     const struct sigaction go_on = {.sa_sigaction = on_hang_up_while_waiting, .sa_flags = SA_SIGINFO};
     struct sigaction terminate, interrupt, hang_up;
     unsigned char code;
-    ssize_t n;
+    ssize_t n = 0;
 
     sigaction(SIGTERM, &stop, &terminate);
     sigaction(SIGINT, &stop, &interrupt);
     if (sigaction(SIGHUP, NULL, &hang_up) == 0 && hang_up.sa_handler != SIG_IGN) {
         sigaction(SIGHUP, &go_on, NULL);
     }
-    while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
+    if (options->archives || !starts_unjoined(fd, options->new_database)) {
+        while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
+        }
     }
     sigaction(SIGTERM, &terminate, NULL);
     sigaction(SIGINT, &interrupt, NULL);
     sigaction(SIGHUP, &hang_up, NULL);
     close(fd);
-    if (n != 1 && restores) {
+    if (n != 1 && options->restores) {
         return complain(EXIT_FAILED, "the process that was to restore the database has ended. Try again");
     }
     return n == 1 ? code : EXIT_OK;
@@ -313,7 +345,7 @@ int keeper_start(struct keeper_options options)
     if (typed_is_blank(list)) {
         return EXIT_OK;
     }
-    if ((options.archives || options.creates) && pipe2(report, O_CLOEXEC) != 0) {
+    if ((options.archives || options.new_database != NULL) && pipe2(report, O_CLOEXEC) != 0) {
         return complain(EXIT_FAILED, "cannot create a pipe: %s", strerror(errno));
     }
     k.options = options;
@@ -347,5 +379,5 @@ int keeper_start(struct keeper_options options)
         return EXIT_OK;
     }
     close(k.report_fd);
-    return await_report(report[0], options.restores);
+    return await_report(report[0], &options);
 }

@@ -20,6 +20,8 @@
  *   A holder dies                The keeper starts another. Meanwhile a process of the program may take over.
  *   The keeper is killed         Its holders stop. Members then run from the program's first use, as without a keeper.
  *   The keeper cannot start      The same, with a warning. With an archive, the program is not started.
+ *   The cluster does not answer  Without an archive, the program starts after KEEPER_ADMISSION_MS all the same, because
+ *                                the network or the other members may wait for it. Its first open waits for the join.
  *   The restore fails or dies    The program is not started.
  *   A holder does not stop       The program waits for KEEPER_STOP_MS at most. */
 #ifndef DUST_TOOLS_KEEPER_H
@@ -34,6 +36,7 @@
 #define KEEPER_VARIABLE "LIBDUST_RUN_KEEPER" /* the id of the segment */
 #define KEEPER_MAGIC UINT64_C(0x317065656b747364)
 #define KEEPER_STOP_MS 8000
+#define KEEPER_ADMISSION_MS 15000
 #define KEEPER_NAMED_MAX 16
 #define KEEPER_NAME_SIZE 512
 
@@ -67,8 +70,8 @@ typedef void (*holder_fn)(const char *path, bool may_create, pid_t keeper, pid_t
 struct keeper_options {
     holder_fn holder;
     bool archives;
-    bool restores; /* with --restore-if-empty */
-    bool creates;  /* a database is not there yet, or has no data */
+    bool restores;            /* with --restore-if-empty */
+    const char *new_database; /* one that is not there yet, or has no data; NULL if there is none */
 };
 
 /* Start the keeper for the databases in DUST_DB, if that is set. The calling process must have one thread. Returns an
