@@ -23,10 +23,11 @@ def test_lintian_finds_no_error(deb):
     assert re.findall(r"^E: .*", run("lintian", "--fail-on", "error", deb), re.MULTILINE) == []
 
 
-def test_depends_on_glibc_sqlite_and_the_libraries_for_http_and_archives_only(deb):
+def test_depends_on_glibc_sqlite_and_the_libraries_of_optional_parts_only(deb):
     depends = run("dpkg-deb", "--field", deb, "Depends")
     assert [entry.split()[0].removesuffix("t64") for entry in depends.split(",")] == [
-        "libc6", "libcurl4", "libgnutls30", "libjson-c5", "libmicrohttpd12", "libsqlite3-0", "libzstd1", "zlib1g"]
+        "libc6", "libcurl4", "libgnutls30", "libjson-c5", "libmicrohttpd12", "libsqlite3-0", "libzstd1", "zlib1g",
+        "libseccomp2"]
 
 
 def test_version_is_in_the_package_and_the_man_page(deb, root):
