@@ -12,7 +12,8 @@
  *   - A flush hangs: it counts with the ticks that have passed. After 10 s the member goes offline (replication/io.c).
  *   - The process was stopped during a flush, or the disk has recovered, and nothing is written: a suspect member
  *     flushes a file of its own from time to time.
- *   - The others run an older release, or are silent: there is nothing to compare with, and the member is well.
+ *   - The other members run an older release, or send no reports: this member has nothing to compare with, and
+ *     does not count as slow.
  *
  * Event loop only. */
 #ifndef DUST_RAFT_HEALTH_SLOW_DISK_H
@@ -27,7 +28,7 @@ struct slow_disk *slow_disk_new(void);
 
 void slow_disk_tick(struct node *n);
 
-/* The time of recent flushes, or of the one that is under way if that is longer. */
+/* How long recent flushes took, or how long the current flush has taken so far, whichever is longer. */
 uint64_t slow_disk_flush_us(struct node *n);
 
 bool slow_disk_is_slow(const struct node *n);

@@ -152,7 +152,7 @@ static int check_lock(const struct request *r, char path[REAL_PATH_SIZE])
 
 struct launch {
     bool joins;
-    char new_database[REAL_PATH_SIZE]; /* one that is still to be created, or has no data; empty if there is none */
+    char new_database[REAL_PATH_SIZE]; /* the path of a missing or empty database, or "" */
 };
 
 /* A program may want to create its own directory, but a member that joins cannot wait for that. */

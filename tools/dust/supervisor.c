@@ -169,7 +169,7 @@ static int await_lock(struct holding *h)
         }
     }
     if (h->token != 0 && (named != 0 || logged != DUST_OK)) {
-        complain(EXIT_OK, "took the lock %s, and starts the program", h->name);
+        complain(EXIT_OK, "took the lock %s; starting the program", h->name);
     }
     return EXIT_OK;
 }

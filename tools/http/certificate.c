@@ -17,7 +17,7 @@ struct pair {
     gnutls_privkey_t key;
 };
 
-/* What tells that the two files have changed. Zeros for one that is missing, or is a pipe. */
+/* File metadata for detecting a change to the certificate or the key. It is zero for a missing file or a pipe. */
 struct stamp {
     struct {
         int64_t inode, size, seconds, nanoseconds;

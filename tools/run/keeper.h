@@ -71,7 +71,7 @@ struct keeper_options {
     holder_fn holder;
     bool archives;
     bool restores;            /* with --restore-if-empty */
-    const char *new_database; /* one that is not there yet, or has no data; NULL if there is none */
+    const char *new_database; /* the path of a missing or empty database, or NULL */
 };
 
 /* Start the keeper for the databases in DUST_DB, if that is set. The calling process must have one thread. Returns an

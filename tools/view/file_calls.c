@@ -51,8 +51,9 @@ static int64_t on_fcntl(struct shown_list *list, const struct caller *c)
         !identify(list, c, (int)c->args[0], &t)) {
         return ANSWER_PASS;
     }
-    /* A recent SQLite leaves WAL mode only if nobody else uses the index, and the view always does. One that is opening
-     * the index asks the same, but has no lock yet. Other connections are kept out by the lock on the database. */
+    /* Recent SQLite versions leave WAL mode only if no other process uses the WAL index, so the view hides its own lock
+     * from them. A connection that is opening the index makes the same call, but holds no lock yet, and gets the true
+     * answer. The lock on the database file keeps other connections out. */
     if (command == F_GETLK && t.file == VIEW_INDEX && lock.l_start == WAL_LOCK_IN_USE &&
         caller_has_lock(c, (int)c->args[0])) {
         lock.l_type = F_UNLCK;
