@@ -13,7 +13,8 @@ enum {
     HIDES_SYNC = 4,     /* xSync does nothing */
     HIDES_CONTROLS = 8, /* no file control is passed on */
     HIDES_COMMIT = 16,  /* … only those of a commit are not */
-    SYNCS_FIRST = 32    /* xSync is passed on before the writes */
+    SYNCS_FIRST = 32,   /* xSync is passed on before the writes */
+    SYNCS_ONLY = 64     /* … and the writes wait for xUnlock */
 };
 
 static struct kind {
@@ -28,6 +29,7 @@ static struct kind {
     {.name = "holds-last-hides-sync", .habits = HOLDS_LAST | HIDES_SYNC},
     {.name = "holds-all-syncs-first", .habits = HOLDS_ALL | SYNCS_FIRST},
     {.name = "holds-last-syncs-first", .habits = HOLDS_LAST | SYNCS_FIRST},
+    {.name = "holds-last-until-unlock", .habits = HOLDS_LAST | SYNCS_FIRST | SYNCS_ONLY},
     {.name = "hides-controls", .habits = HIDES_CONTROLS},
     {.name = "hides-commit", .habits = HIDES_COMMIT},
 };
@@ -92,7 +94,7 @@ static int l_sync(sqlite3_file *f, int how)
     }
     rc = (LAYER(f)->habits & SYNCS_FIRST) != 0 ? SQLITE_OK : flush(f);
     rc = rc == SQLITE_OK ? BELOW(f)->pMethods->xSync(BELOW(f), how) : rc;
-    return rc == SQLITE_OK ? flush(f) : rc;
+    return rc == SQLITE_OK && (LAYER(f)->habits & SYNCS_ONLY) == 0 ? flush(f) : rc;
 }
 
 static int l_close(sqlite3_file *f)

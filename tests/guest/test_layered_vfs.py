@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 WORKING = ["passes", "holds-all", "holds-last", "holds-all-hides-sync", "holds-last-hides-sync",
-           "holds-all-syncs-first",
+           "holds-all-syncs-first", "holds-last-syncs-first", "holds-last-until-unlock",
            "hides-controls"]  # dust does not hear of that connection, and so takes over its file above the layer
 INSERT = "INSERT INTO t VALUES(printf('%.20000c', 'x'))"
 INTACT = "SELECT count(*) FROM t WHERE a = printf('%.20000c', 'x')"
@@ -48,12 +48,16 @@ def test_commits_are_whole(box, layer, synchronous, process):
         assert host.one("PRAGMA integrity_check") == "ok", kind
 
 
-def test_attached_to_a_plain_database_that_keeps_its_lock(box, layer):
+@pytest.mark.parametrize("has_own_hook", [False, True])
+@pytest.mark.parametrize("kind, synchronous", [("holds-last", "OFF"), ("holds-last-until-unlock", "FULL")])
+def test_attached_to_a_plain_database_that_keeps_its_lock(box, layer, kind, synchronous, has_own_hook):
     m = prepare(box.member("a").create(), layer)
-    conn = through(m, "holds-last", path=box.path("plain.db"))
-    m.sql("PRAGMA locking_mode = EXCLUSIVE", conn=conn)
+    conn = through(m, kind, path=box.path("plain.db"))
     m.sql("ATTACH ? AS member", m.path, conn=conn)
-    m.sql("PRAGMA member.synchronous = OFF", conn=conn)
+    if has_own_hook:
+        m.call("trace", conn=conn)
+    m.sql("PRAGMA locking_mode = EXCLUSIVE", conn=conn)
+    m.sql("PRAGMA member.synchronous = " + synchronous, conn=conn)
     for n in (1, 2):
         m.sql(INSERT, conn=conn)
         assert m.one(INTACT) == n
@@ -69,11 +73,17 @@ def test_a_layer_that_hides_the_commit(box, layer, kind, is_attached):
     assert m.one("SELECT count(*) FROM t") == m.one("SELECT count(*) FROM t", conn=conn) == 0
 
 
-def test_a_layer_that_writes_after_it_has_flushed(box, layer):
-    m = prepare(box.member("a").create(), layer)
-    conn = through(m, "holds-last-syncs-first")
-    assert m.error(INSERT, conn=conn).name == "SQLITE_IOERR_WRITE"
-    assert "without its last writes" in m.one("SELECT dust_status('connection_error')", conn=conn)
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_a_refused_commit_undoes_the_other_files(box, layer, is_attached):
+    m = box.member("a")
+    m.open("file:%s?vfs=dust&bind=%s&idle_timeout=500ms" % (m.path, m.address), uri=True)
+    conn = through(prepare(m, layer), "holds-last", path=":memory:" if is_attached else None)
+    m.sql("ATTACH ? AS second", m.path if is_attached else box.path("plain.db"), conn=conn)
+    m.sql("CREATE TABLE %s.other(a)" % ("main" if is_attached else "second"), conn=conn)
+    m.script("BEGIN; INSERT INTO other VALUES(1); " + INSERT, conn=conn)
+    m.sql("INSERT INTO t VALUES('another writer')")
+    assert m.error("COMMIT", conn=conn).name == "SQLITE_BUSY_SNAPSHOT"
+    assert m.one("SELECT count(*) FROM other", conn=conn) == m.one(INTACT) == 0
 
 
 @pytest.mark.parametrize("synchronous", ["FULL", "OFF"])

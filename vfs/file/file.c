@@ -368,7 +368,7 @@ static int f_control(sqlite3_file *file, int op, void *arg)
 
     switch (op) {
     case SQLITE_FCNTL_SYNC:
-        return layered_announce(f) ? SQLITE_OK : told(f, file_commit(f));
+        return layered_announce(f, arg != NULL) ? SQLITE_OK : told(f, file_commit(f));
     case SQLITE_FCNTL_COMMIT_PHASETWO:
         return layered_postpone(f) ? SQLITE_OK : told(f, commit_phase_two(f));
     case LAYERED_FCNTL_FILE:

@@ -42,18 +42,57 @@ static bool has_layer(struct dfile *f)
     return f->layered.kind == LAYER_ABOVE;
 }
 
-bool layered_announce(struct dfile *f)
+/* The PRAGMA takes effect when it is prepared. It is not run, so no trace hook sees it. */
+static bool reset_locking_mode(struct dfile *f, const char *schema)
+{
+    const sqlite3_api_routines *api = f->lib->api;
+    char *sql = api->mprintf("PRAGMA \"%w\".locking_mode=NORMAL", schema);
+    sqlite3_stmt *stmt = NULL;
+    int rc;
+
+    f->own_pragma = true;
+    rc = sql != NULL ? api->prepare_v2(f->conn, sql, -1, &stmt, NULL) : SQLITE_NOMEM;
+    f->own_pragma = false;
+    api->finalize(stmt);
+    api->free(sql);
+    return rc == SQLITE_OK;
+}
+
+/* Without a super-journal, SQLite commits and unlocks the files of a transaction in the order of their schemas. */
+static bool is_unlocked_first(struct dfile *f)
+{
+    const sqlite3_api_routines *api = f->lib->api;
+    const char *name;
+
+    if (f->conn == NULL) {
+        return false;
+    }
+    if (layered_file_of(f->lib, f->conn, "main") == f) {
+        return true;
+    }
+    for (int i = 0; api->libversion_number() >= 3039000 && (name = api->db_name(f->conn, i)) != NULL; i++) {
+        if (layered_file_of(f->lib, f->conn, name) == f) {
+            return reset_locking_mode(f, name);
+        }
+        if (api->txn_state(f->conn, name) == SQLITE_TXN_WRITE) {
+            break;
+        }
+    }
+    return false;
+}
+
+bool layered_announce(struct dfile *f, bool has_super_journal)
 {
     if (!f->writing || !has_layer(f)) {
         return false;
     }
-    f->layered.commit = LAYERED_ANNOUNCED;
+    f->layered.commit = !has_super_journal && is_unlocked_first(f) ? LAYERED_ANNOUNCED : LAYERED_SHARED;
     return true;
 }
 
 int layered_sync(struct dfile *f)
 {
-    return f->layered.commit == LAYERED_ANNOUNCED && !f->forked ? file_commit(f) : SQLITE_OK;
+    return f->layered.commit == LAYERED_SHARED && !f->forked ? file_commit(f) : SQLITE_OK;
 }
 
 bool layered_postpone(struct dfile *f)
@@ -69,8 +108,7 @@ static int refuse(struct dfile *f)
 {
     file_refuse(f, DUST_IO,
         "the transaction was not committed, because a VFS on top of dust's has kept the commit from it. That VFS has "
-        "to "
-        "pass on every file control, and its writes before xUnlock");
+        "to pass on every file control, and its writes before xUnlock");
     return SQLITE_IOERR_WRITE;
 }
 

@@ -3,17 +3,20 @@
  * Such a layer may hold writes back until it is told to flush or to unlock. FCNTL_SYNC comes before both, so here it only
  * announces the commit:
  *
- *   idle ──FCNTL_SYNC──▶ announced ──xSync: the commit point──▶ as any other file (file.h)
- *                            └──FCNTL_COMMIT_PHASETWO──▶ due ──xUnlock(SHARED): the commit point──▶ idle
+ *   idle ──FCNTL_SYNC──▶ announced ──FCNTL_COMMIT_PHASETWO──▶ due ──xUnlock(SHARED): the commit point──▶ idle
+ *     └────FCNTL_SYNC──▶ shared ──xSync: the commit point──▶ as any other file (file.h)
+ *                           └──no xSync, FCNTL_COMMIT_PHASETWO──▶ due
  *
- * The second way is for synchronous=OFF, and for a layer that does not pass xSync on.
+ * A commit is shared if another file of the transaction would be committed before this one's xUnlock, whose result SQLite
+ * then ignores, or cannot act on.
  *
  * Invariant: SQLite gets an error unless everything that the layer has written is committed.
  *
  * Failure cases
  *   - The commit fails in xUnlock. SQLite has dropped its journal by then, so it is made to drop its cache instead.
  *   - The layer hides SQLite's file controls, so that a commit cannot be told from a failed rollback: xUnlock fails.
- *   - The layer writes after it has passed xSync on: the commit reports that it is incomplete.
+ *   - An attached file has inherited locking_mode=EXCLUSIVE, so that no xUnlock would come: the mode is reset.
+ *   - The layer writes after it has passed on the xSync of a shared commit: the commit reports that it is incomplete.
  *
  * Under the mutex of the connection. */
 #ifndef DUST_VFS_FILE_LAYERED_H
@@ -30,7 +33,7 @@ struct dfile;
 
 struct layered {
     enum { LAYER_UNKNOWN, LAYER_NONE, LAYER_ABOVE } kind;
-    enum { LAYERED_IDLE, LAYERED_ANNOUNCED, LAYERED_DUE } commit;
+    enum { LAYERED_IDLE, LAYERED_ANNOUNCED, LAYERED_SHARED, LAYERED_DUE } commit;
     bool wrote_late; /* a write has come after the commit point */
 };
 
@@ -38,7 +41,7 @@ struct layered {
 struct dfile *layered_file_of(struct sqlite_lib *lib, sqlite3 *conn, const char *schema);
 
 /* FCNTL_SYNC. True: the commit has to wait for the layer. */
-bool layered_announce(struct dfile *f);
+bool layered_announce(struct dfile *f, bool has_super_journal);
 
 /* xSync. A SQLite code. */
 int layered_sync(struct dfile *f);
