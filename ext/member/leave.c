@@ -6,7 +6,11 @@
 
 #include <stdlib.h>
 
+#include "ext/util/leaving.h"
 #include "raft/node/node.h"
+#include "vfs/util/clock.h"
+
+#define QUEUE_LOOK_NS 10000000
 
 /* Out of the cluster, unless it is out already: it was removed by others, or by an earlier try that got no further. Only
  * one that knows itself to be the only one need not ask: whose join was cut short knows nobody, but is known. */
@@ -102,7 +106,23 @@ static void note_leaving(const struct database *db)
     }
 }
 
-int leave_cluster(struct hosted *h, struct err *e)
+/* A member that was removed cannot commit them any more. */
+static int await_queued_writes(struct hosted *h, int sign, struct err *e)
+{
+    uint64_t until = clock_ms() + h->db->options.timeout_ms;
+
+    while (leaving_sees(sign, LEAVING_POSTPONED) && !node_was_removed(h->node)) {
+        if (clock_ms() >= until) {
+            return err_set(e, DUST_BUSY,
+                "this member's HTTP server has queued writes that are not committed yet, so the member has not left. "
+                "Try again when the cluster has a leader and the write lock is free");
+        }
+        nanosleep(&(struct timespec){.tv_nsec = QUEUE_LOOK_NS}, NULL);
+    }
+    return DUST_OK;
+}
+
+static int leave_behind_sign(struct hosted *h, int sign, struct err *e)
 {
     int rv = DUST_OK;
 
@@ -111,6 +131,7 @@ int leave_cluster(struct hosted *h, struct err *e)
     }
     if (!atomic_load(&h->db->left)) {
         rv = check(h, e);
+        rv = rv == DUST_OK ? await_queued_writes(h, sign, e) : rv;
         if (rv == DUST_OK) {
             rv = depart(h, e);
         }
@@ -130,4 +151,13 @@ int leave_cluster(struct hosted *h, struct err *e)
         return half_left(rv, e);
     }
     return registry_part(h, e);
+}
+
+int leave_cluster(struct hosted *h, struct err *e)
+{
+    int sign = leaving_raise(h->db->dir, LEAVING_UNDER_WAY);
+    int rv = leave_behind_sign(h, sign, e);
+
+    leaving_lower(sign);
+    return rv;
 }

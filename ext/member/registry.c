@@ -25,7 +25,6 @@
 #include "ext/member/option_table.h"
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
-#include "ext/util/leaving.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/node/forked.h"
 #include "raft/util/address_input.h"
@@ -520,12 +519,10 @@ int registry_part(struct hosted *h, struct err *e)
 
 int registry_leave(struct hosted *h, struct err *e)
 {
-    int rv, sign;
+    int rv;
 
     pthread_mutex_lock(&registry.leaving);
-    sign = leaving_begin(h->db->dir);
     rv = leave_cluster(h, e);
-    leaving_end(sign);
     pthread_mutex_unlock(&registry.leaving);
     return rv;
 }

@@ -25,6 +25,7 @@ http_sources = files(
   'cluster/view_findings.c',
   'console/console.c',
   'certificate.c', 'exchange.c', 'listener.c', 'module.c', 'routes.c',
+  '../../ext/util/leaving.c', '../../vfs/util/fd.c',
 )
 
 subdir('console')

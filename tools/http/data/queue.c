@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ext/util/leaving.h"
 #include "tools/http/data/writer.h"
 #include "tools/http/util/keywords.h"
 #include "vfs/util/clock.h"
@@ -42,6 +43,7 @@ struct queue {
     size_t bytes;
     uint64_t last_added;
     bool stopped;
+    int sign; /* postpones a leave while there are entries; otherwise -1 */
 };
 
 /* The first `length` entries. */
@@ -94,6 +96,14 @@ static void write_batch(struct queue *q, struct write_job *job)
     session_give(session);
 }
 
+static void allow_leave_if_empty(struct queue *q)
+{
+    if (q->length == 0) {
+        leaving_lower(q->sign);
+        q->sign = -1;
+    }
+}
+
 static void remove_batch(struct queue *q, unsigned length, const char *error)
 {
     for (unsigned i = 0; i < length && q->first != NULL; i++) {
@@ -116,6 +126,7 @@ static void remove_batch(struct queue *q, unsigned length, const char *error)
         body_free(&e->body);
         free(e);
     }
+    allow_leave_if_empty(q);
     pthread_cond_broadcast(&q->written);
 }
 
@@ -175,6 +186,7 @@ struct queue *queue_new(struct server *server)
         return NULL;
     }
     q->server = server;
+    q->sign = -1;
     q->deadline_ms = UINT64_MAX;
     q->last_added = (uint64_t)server->started.tv_sec * NS_PER_SECOND + (uint64_t)server->started.tv_nsec;
     pthread_mutex_init(&q->mutex, NULL);
@@ -234,6 +246,19 @@ unsigned queue_length(struct queue *q)
 static bool has_room(const struct queue *q, const struct body *body)
 {
     return q->length == 0 || (q->length < QUEUE_REQUESTS_MAX && q->bytes + body->memory <= QUEUE_BYTES_MAX);
+}
+
+/* False: the member is leaving already. */
+static bool postpone_leave(struct queue *q)
+{
+    if (q->sign < 0) {
+        q->sign = leaving_raise(q->server->dir, LEAVING_POSTPONED);
+    }
+    if (leaving_sees(q->sign, LEAVING_UNDER_WAY)) {
+        allow_leave_if_empty(q);
+        return false;
+    }
+    return true;
 }
 
 static bool only_changes_rows(const struct body *body)
@@ -306,6 +331,9 @@ enum queue_answer queue_add(
     }
     if (q->stopped || !has_room(q, body)) {
         answer = q->stopped ? QUEUE_STOPPED : QUEUE_FULL;
+        free(e);
+    } else if (!postpone_leave(q)) {
+        answer = QUEUE_STOPPED;
         free(e);
     } else {
         *body = (struct body){0};

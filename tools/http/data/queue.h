@@ -10,6 +10,7 @@
  *
  * Failure cases:
  * - There is no leader, or the member cannot write: the thread keeps trying (patience.h).
+ * - The member is told to leave: it waits until the queue is empty, and new requests are refused meanwhile.
  * - A statement fails: as in rqlite, nobody is told.
  * - A commit's outcome cannot be told, or the server stops and the write lock stays taken: the log says how many
  *   requests may be lost, and clients that wait get the error.
