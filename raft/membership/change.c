@@ -234,8 +234,14 @@ raft_id change_next_up(const struct node *n, raft_id after, int role, const char
     return id != 0 ? id : next_up(n, after, role, true, address);
 }
 
+static bool may_answer_soon(const struct node *n, const struct raft_server *s)
+{
+    return s->id == n->self.id || !is_silent(n, s);
+}
+
 /* Would a majority of the voters be up with this member as one, or without it? */
-static bool keeps_majority(const struct node *n, raft_id id, bool voter)
+static bool keeps_majority(
+    const struct node *n, raft_id id, bool voter, bool (*is_up)(const struct node *n, const struct raft_server *s))
 {
     unsigned count = 0, up = 0;
 
@@ -244,7 +250,7 @@ static bool keeps_majority(const struct node *n, raft_id id, bool voter)
 
         if (s->id == id ? voter : s->role == RAFT_VOTER) {
             count++;
-            up += answers_now(n, s);
+            up += is_up(n, s);
         }
     }
     return up > count / 2;
@@ -399,8 +405,11 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
             "the member is down: start it before promoting it to voter");
         return;
     }
-    if (what != CHANGE_TRANSFER && !keeps_majority(n, id, what == CHANGE_PROMOTE)) {
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN,
+    if (what != CHANGE_TRANSFER && !keeps_majority(n, id, what == CHANGE_PROMOTE, answers_now)) {
+        /* If it were asked for again and again, it could take effect long after its caller has given up. */
+        bool is_final = what != CHANGE_PROMOTE && !keeps_majority(n, id, false, may_answer_soon);
+
+        requester_answer(n, a, RPC_CHANGE_REPLY, is_final ? DUST_BUSY : DUST_AGAIN,
             "the change would leave the cluster without a running majority of voters: first start or remove the voters "
             "that are down");
         return;

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+import tool
 from cluster import Dead, Late, SLOW, SqlError, free_port, hold_up_checkpoint, plain, scaled, wait_until
 from tap import Tap
 
@@ -335,6 +336,20 @@ def test_leave_when_another_one_is_down(box):
     a.one("SELECT dust_remove(?)", number)
     b.one("SELECT dust_leave()")
     a.sql("INSERT INTO t VALUES(2)")
+
+
+def test_a_change_without_a_majority_is_not_left_pending(box):
+    a, b, c = box.cluster(3)
+    box.led_by(a, b, c)
+    number = c.id()
+    c.kill9()
+    wait_until("it is long down", lambda: a.one("SELECT last_contact_ms FROM dust_members WHERE id = ?", number) > 4000)
+    for args in ("leave", b.path), ("remove", str(b.id()), a.path):
+        assert "without a running majority" in tool.run(*args, "--timeout", "5s", code=3)
+    c.restart()
+    a.sql("CREATE TABLE t(x)")
+    box.settle(a, b, c)
+    assert a.one("SELECT count(*) FROM dust_members") == 3
 
 
 @pytest.mark.parametrize("how", ["leave", "demote"])
