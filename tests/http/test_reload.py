@@ -3,6 +3,7 @@ import json
 import os
 import signal
 import ssl
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -91,6 +92,15 @@ def test_a_renewal_by_symbolic_links_is_noticed_with_its_chain(box):
         os.replace(box.path("link"), file)
     said(server, "reloaded the certificate")
     assert server.shown() == server.new[0]
+
+
+def test_an_expired_certificate_replaces_none(box):
+    server = Secure(box).up()
+    subprocess.run(["openssl", "x509", "-in", server.cert, "-signkey", server.key, "-days", "-1", "-out",
+                    box.path("expired.crt")], check=True, capture_output=True)
+    os.replace(box.path("expired.crt"), server.cert)
+    said(server, "keeping the old certificate")
+    assert "has expired" in server.log() and server.shown() == server.old[0]
 
 
 @pytest.mark.parametrize("harm", ["other key", "half", "half a chain", "missing"])

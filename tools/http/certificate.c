@@ -1,9 +1,11 @@
 #include "tools/http/certificate.h"
 
+#include <gnutls/x509.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #include "tools/http/core/textfile.h"
 
@@ -98,6 +100,18 @@ static bool has_whole_blocks(const char *pem)
     return runs % 4 == 0;
 }
 
+static bool has_expired(const struct pair *p)
+{
+    gnutls_x509_crt_t leaf;
+    time_t end = -1;
+
+    if (gnutls_pcert_export_x509((gnutls_pcert_st *)&p->chain[0], &leaf) == 0) {
+        end = gnutls_x509_crt_get_expiration_time(leaf);
+        gnutls_x509_crt_deinit(leaf);
+    }
+    return end != -1 && end < time(NULL);
+}
+
 static bool fill(struct pair *p, const struct http_options *o, bool is_renewal, char error[HTTP_ERROR_MAX])
 {
     char *(*read_file)(const char *, const char *, char *) = is_renewal ? textfile_read_again : textfile_read;
@@ -121,6 +135,9 @@ static bool fill(struct pair *p, const struct http_options *o, bool is_renewal, 
             "cannot use --http-cert and --http-key: %s Give a certificate and its unencrypted private key, both in PEM "
             "format",
             gnutls_strerror(rv));
+    } else if (is_renewal && has_expired(p)) {
+        snprintf(error, HTTP_ERROR_MAX, "--http-cert: the certificate in %.700s has expired. Renew it", o->cert);
+        return false;
     }
     return rv >= 0;
 }
