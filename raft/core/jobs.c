@@ -28,7 +28,8 @@
 #define INSPECT_MS 7000u
 #define STALL_MIN_MS 1000u
 #define MOMENT_MS 250u
-#define STALLED_TEXT "this member's event loop thread does not answer. Check whether its disk is stuck"
+#define STALLED_TEXT                                                                                                   \
+    "this member's event loop thread does not answer. Check whether its disk is stuck, or nobody reads its log output"
 #define AWAIT_US 150u /* enough for a writer to wake up and make a small transaction */
 
 struct job_queue {

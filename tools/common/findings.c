@@ -152,7 +152,14 @@ static bool check_online(struct exam *x)
 
 static void check_leader(struct exam *x)
 {
-    if (number(x, FACTS_STATUS, 0, "leader_id") == 0) {
+    const char *error = text(x, FACTS_STATUS, 0, "last_error");
+    bool has_leader = number(x, FACTS_STATUS, 0, "leader_id") != 0;
+
+    if (!has_leader && error != NULL && strstr(error, "ignored a message") != NULL) {
+        add(x, (struct finding){FINDING_CRITICAL, "no_leader", 0, say("This member knows no leader"),
+                   say("It has refused messages from others: %s. To see its recent errors:", error),
+                   say("dust status %s", x->db)});
+    } else if (!has_leader) {
         add(x, (struct finding){FINDING_CRITICAL, "no_leader", 0, say("The cluster has no leader"),
                    say("This member reaches none, and cannot write until a majority of the voters (%u of %u) elects "
                        "one. Check the network, and start each member that is not running, on its machine:",

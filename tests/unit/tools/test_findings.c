@@ -70,6 +70,8 @@ static void test_this_member(void **state)
     EXPECT("", END);
     EXPECT("critical offline 1: dust status a.db", S("role", "recovering"), S("leader_id", "0"));
     EXPECT("critical no_leader 0: dust serve a.db", S("leader_id", "0"));
+    EXPECT("critical no_leader 0: dust status a.db", S("leader_id", "0"),
+        S("last_error", "ignored a message encrypted with the key 2045c8, which this member does not have"));
     EXPECT("warning catching_up 1: dust ready a.db", S("caught_up", "0"));
     assert_string_equal(summary("it's \xc3\xa9.db", (struct fact[]){S("caught_up", "0"), END}),
         "warning catching_up 1: dust ready 'it'\\''s \xc3\xa9.db'");
