@@ -283,7 +283,8 @@ def test_a_request_that_is_always_denied_does_not_renew_each_time(box, issuer, u
     issuer.s3.fault = lambda method, key: method == "PUT" and (denied.append(key) or (403, "AccessDenied"))
     insert(a, 1)
     wait_until("several denials", lambda: len(denied) >= 4, 60)
-    assert len(issuer.issued) == 2 and "Allow these credentials" in report(a, URL)["last_error"]
+    error = wait_until("it reports the error", lambda: report(a, URL)["last_error"])
+    assert len(issuer.issued) == 2 and "Allow these credentials" in error
     running.kill9()
 
 
