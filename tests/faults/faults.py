@@ -136,8 +136,11 @@ class Member(cluster.Worker):
         return {"LD_PRELOAD": ":".join(preload), "FAULTS_DIR": self.dir, "FAULTS_CONTROL": self.control_path,
                 "FAULTS_UNDO": self.undo, "DUST_TIMEOUT": str(TIMEOUT_MS)}
 
+    def library(self):
+        return LIBS[(ord(self.name) + self.start_number) % 2]
+
     def load(self, process):
-        process.call("load", lib=LIBS[(ord(self.name) + self.start_number) % 2], conn="loader", timeout=60)
+        process.call("load", lib=self.library(), conn="loader", timeout=60)
         process.py("import sys; sys.dont_write_bytecode = True; sys.path.insert(0, arg); import client", HERE)
 
     def processes(self):
@@ -795,6 +798,8 @@ def with_flushes(run, ms):
     m = run.pick()
     if m is None:
         return
+    if m.library() != cluster.LIB:  # 0.2.0 keeps the leadership on a slow disk
+        run.waiting.leave_unmeasured()
     m.flush(ms)
     yield "%s, %d ms" % (m.name, ms)
     m.flush(0)

@@ -23,6 +23,10 @@ class Waiting:
         self.starts.append((time.monotonic_ns(), kinds[0] if is_measured else None))
         return is_measured
 
+    def leave_unmeasured(self):
+        """The bound does not cover the round that has just begun."""
+        self.starts[-1] = (self.starts[-1][0], None)
+
     @staticmethod
     def _is_healthy(run):
         return len(run.up()) == len(run.members) and all(
