@@ -151,17 +151,18 @@ void jobs_post(struct node *n, struct job *job)
     post_and_unlock(n, job, true);
 }
 
-void jobs_post_grouped(struct node *n, struct job *job, size_t bytes)
+void jobs_post_grouped(struct replica *r, struct job *job, size_t bytes)
 {
-    unsigned queued = turn_queued(&n->db->turn);
+    struct node *n = r->node;
+    unsigned queued = turn_queued(&r->db->turn);
 
     pthread_mutex_lock(&n->mutex);
     post_and_unlock(n, job, group_add(&n->jobs->group, bytes, queued, clock_us()));
 }
 
-void jobs_hurry(void *node)
+void jobs_hurry(void *replica)
 {
-    struct node *n = node;
+    struct node *n = ((struct replica *)replica)->node;
 
     pthread_mutex_lock(&n->mutex);
     unlock(n, n->jobs->group.held != 0);
@@ -242,7 +243,9 @@ void jobs_check_group(struct node *n, bool at_once)
     due = group_look(&q->group, clock_us());
     watched = q->group.watched;
     unlock(n, due && !at_once);
-    watched = turn_watch_lobby(&n->db->turn) || watched;
+    FOR_EACH_REPLICA (r, n) {
+        watched = turn_watch_lobby(&r->db->turn) || watched;
+    }
     if (watched) {
         jobs_look_again(n);
     }
@@ -272,12 +275,14 @@ void jobs_group_written(struct node *n, uint64_t took_us)
     pthread_mutex_unlock(&n->mutex);
 }
 
-void jobs_group_answered(struct node *n, unsigned count, unsigned back_to_back, uint64_t now_us)
+void jobs_group_answered(struct replica *r, unsigned count, unsigned back_to_back, uint64_t now_us)
 {
+    struct node *n = r->node;
+
     pthread_mutex_lock(&n->mutex);
     group_answered(&n->jobs->group, count, back_to_back, now_us);
     pthread_mutex_unlock(&n->mutex);
-    turn_answered(&n->db->turn, back_to_back != 0, now_us);
+    turn_answered(&r->db->turn, back_to_back != 0, now_us);
 }
 
 /* ---- calls ---- */

@@ -11,6 +11,7 @@
 #include "vfs/write/commit.h"
 
 struct node;
+struct replica;
 struct job;
 
 typedef void (*job_fn)(struct node *n, struct job *job);
@@ -20,7 +21,7 @@ struct job {
     job_fn run;
 };
 
-#define CALL_ARGS 4
+#define CALL_ARGS 5
 
 /* A call is allocated together with its `struct commit`, where the two threads meet. It lives until the event loop has
  * answered and the caller has either read the answer or given up. */
@@ -62,10 +63,10 @@ void jobs_halt_locked(struct node *n);
 void jobs_post(struct node *n, struct job *job);
 
 /* Queue the job of a transaction of this size. It may wait for others, to share a group commit (group.h). */
-void jobs_post_grouped(struct node *n, struct job *job, size_t bytes);
+void jobs_post_grouped(struct replica *r, struct job *job, size_t bytes);
 
-/* Stop waiting for more transactions to join the group. This is replicator.hurry; `node` is the node. */
-void jobs_hurry(void *node);
+/* Stop waiting for more transactions to join the group. This is replicator.hurry. */
+void jobs_hurry(void *replica);
 
 /* Make the event loop go through one iteration. */
 void jobs_wake(struct node *n);
@@ -113,6 +114,6 @@ void jobs_look_again(struct node *n);
 
 /* Tell the group commit how long a log write took, and how many writers were answered (see group_answered). */
 void jobs_group_written(struct node *n, uint64_t took_us);
-void jobs_group_answered(struct node *n, unsigned count, unsigned back_to_back, uint64_t now_us);
+void jobs_group_answered(struct replica *r, unsigned count, unsigned back_to_back, uint64_t now_us);
 
 #endif

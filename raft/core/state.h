@@ -2,7 +2,8 @@
  *
  * `struct node` holds the shared state and one pointer to each part. A part's struct is private to its own source file,
  * so one part reaches another only through that part's header. Calls go to the same or a lower folder. Where a part has
- * to notify a higher one, it uses a callback from `struct node_events`.
+ * to notify a higher one, it uses a callback from `struct node_events`. What belongs to one database is in its
+ * `struct replica`, which is built in the same way.
  *
  * Everything belongs to the event loop thread unless a comment says otherwise. A field with a file name in its comment
  * is written only by that file, and cleared by restart.c where the comment says so.
@@ -27,6 +28,7 @@
 
 #include "raft/core/addresses.h"
 #include "raft/core/options.h"
+#include "raft/core/replica.h"
 #include "raft/identity/member.h"
 #include "raft/identity/starts.h"
 #include "raft/libraft/guard.h"
@@ -60,24 +62,25 @@ struct node_events {
     /* An RPC is about to be sent to this member. Entries that were held back for it have to leave first. */
     void (*before_rpc)(struct node *n, raft_id to);
     /* One chunk of a transaction has been applied; `last` if it completes the transaction. */
-    void (*applied)(struct node *n, const struct vid *id, uint32_t chunk, bool last);
+    void (*applied)(struct replica *r, const struct vid *id, uint32_t chunk, bool last);
     /* Another transaction was applied in place of this member's speculative versions. */
-    void (*aborted)(struct node *n);
+    void (*aborted)(struct replica *r);
     /* This member leads and has applied every entry of earlier terms. */
     void (*leader_ready)(struct node *n);
     /* The member that was granted the write lease and still waits for its start version; 0: none. */
-    raft_id (*awaited_member)(struct node *n);
+    raft_id (*awaited_member)(struct replica *r);
 
     /* The sender of a snapshot transfer has replied with an error. */
     void (*transfer_refused)(struct node *n, const struct note *reply);
     /* A repair has ended because the sender cannot read the page either. */
-    void (*repair_refused)(struct node *n);
+    void (*repair_refused)(struct replica *r);
     /* May a repair still fetch its pages from this member? */
-    bool (*repair_may_ask)(const struct node *n, raft_id id);
+    bool (*repair_may_ask)(const struct replica *r, raft_id id);
 };
 
 struct node {
-    struct database *db;
+    struct database *db;      /* the first database. Its data directory, options, errors and metrics are the member's */
+    struct replica *replicas; /* all databases */
     const struct node_events *events;
     struct node_options opt;
 
@@ -90,7 +93,6 @@ struct node {
     raft_index loaded_index;        /* the last entry in the log at that time */
     bool accepted;                  /* node_accept has recorded this incarnation */
     struct starts starts;           /* the incarnations of the other members */
-    struct vid noted;               /* the version of app.db that the `member` file on disk names */
 
     /* Shared with SQL threads. */
     pthread_mutex_t mutex;
@@ -121,13 +123,12 @@ struct node {
     struct err undecrypted;  /* why the last message that could not be decrypted was refused; dispatch.c */
     uint64_t undecrypted_ms; /* when that was; 0: never */
 
-    uint64_t changed_ms;  /* when the Raft state, the term or the leader last changed; loop.c */
-    bool leader_ready;    /* the leader has said that it accepts transactions; lease_member.c */
-    raft_id lease_holder; /* on the leader: the member that holds the write lease, or 0; lease_leader.c */
-    bool disputed;        /* on the leader: a voter has another history, and no majority has decided; divergence.c */
-    bool unconfirmed;     /* counts on the leader: no majority is known to share its history; divergence.c */
-    bool forming;         /* its cluster is not known to accept writes yet; bootstrap.c, forming.c */
-    bool heartbeat_due;   /* set by node_request_heartbeat, cleared by lease_leader.c */
+    uint64_t changed_ms; /* when the Raft state, the term or the leader last changed; loop.c */
+    bool leader_ready;   /* the leader has said that it accepts transactions; cluster_status.c */
+    bool disputed;       /* on the leader: a voter has another history, and no majority has decided; divergence.c */
+    bool unconfirmed;    /* counts on the leader: no majority is known to share its history; divergence.c */
+    bool forming;        /* its cluster is not known to accept writes yet; bootstrap.c, forming.c */
+    bool heartbeat_due;  /* set by node_request_heartbeat, cleared by cluster_status.c */
 
     uint64_t waiting_writers; /* on the leader: connections of all members that wait to write; lease_leader.c */
 
@@ -137,16 +138,14 @@ struct node {
     struct forward *forward;
     struct health_table *health_table;
     struct archivers *archivers;
-    struct checkpointer *checkpointer;
     struct early_commit *early_commit;
     struct fsm *fsm;
     struct io *io;
     struct named_locks *named_locks;
-    struct outcome_ring *outcomes;
+    struct proposer *proposer;
     struct read_index *read_index;
     struct replicate *replicate;
     struct retention *retention;
-    struct submit *submit;
     struct throttle *throttle;
     struct receiver *receiver;
     struct sender *sender;
@@ -158,17 +157,14 @@ struct node {
     struct http_urls *http_urls;
     struct join *join;
     struct move *move;
-    struct lease_leader *lease_leader;
-    struct lease_member *lease_member;
+    struct cluster_status *cluster_status;
     struct lock_renewal *lock_renewal;
     struct alone *alone;
     struct fast_election *fast_election;
     struct key_reload *key_reload;
     struct moved_files *moved_files;
     struct refetch *refetch;
-    struct repair *repair;
     struct reports *reports;
-    struct scrub *scrub;
     struct slow_disk *slow_disk;
     struct slow_leader *slow_leader;
     struct spares *spares;

@@ -35,7 +35,9 @@ void alone_poll(struct node *n)
     bool alone = conf->n == 1 && conf->servers[0].id == n->self.id && n->raft.configuration_uncommitted_index == 0;
     bool outdated = alone ? !member_is_alone(&n->self) : n->self.state != MEMBER_ORDINARY;
 
-    atomic_store_explicit(&n->db->alone, alone, memory_order_relaxed);
+    FOR_EACH_REPLICA (r, n) {
+        atomic_store_explicit(&r->db->alone, alone, memory_order_relaxed);
+    }
     if (outdated && n->state != NODE_FAILED && node_now(n) >= n->alone->retry_ms) {
         record(n, alone);
     }

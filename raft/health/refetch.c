@@ -1,5 +1,5 @@
 /* A member that has lost app.db still has its log and its vote, so it keeps its identity and counts towards the
- * majority. It starts with an empty file, as if every page were corrupt: fsm_find_start pauses the state machine, and
+ * majority. It starts with an empty file, as if every page were corrupt: log_start_find pauses the state machine, and
  * repair.c fetches the pages.
  *
  *   starting ──log loaded──▶ repairing ──the pages are in app.db──▶ up
@@ -14,7 +14,7 @@
 #include <stdlib.h>
 
 #include "raft/core/state.h"
-#include "raft/replication/fsm.h"
+#include "raft/replication/applier.h"
 #include "raft/transfer/receiver.h"
 
 struct refetch {
@@ -37,7 +37,7 @@ void refetch_tick(struct node *n)
         return;
     }
     store_agreed(n->db->store, &head);
-    if (head.n_pages != 0 && n->running && !fsm_paused(n) && !receiver_writing(n)) {
+    if (head.n_pages != 0 && n->running && !applier_paused(n->replicas) && !receiver_writing(n)) {
         n->opt.refetch = false;
         node_set_up(n);
     } else if (receiver_writing(n) || receiver_next_page(n) > r->furthest_page) {

@@ -13,7 +13,7 @@
  *                                     repairing ──folded into app.db──▶ well, and the instance is begun anew
  *                                     repairing ──no answer, damaged there, too, or the leader changed──▶ damaged
  *
- * While it repairs, nothing is applied (fsm.paused), so that the version that is fetched is not older than what is
+ * While it repairs, nothing is applied (applier.h), so that the version that is fetched is not older than what is
  * here; what was passed over is applied when the instance has been begun anew; also if nobody is left to fetch from.
  * Without another member the page stays as it is: an error for whoever reads it.
  *
@@ -35,7 +35,7 @@
 #include "raft/core/state.h"
 #include "raft/health/scrub.h"
 #include "raft/membership/change.h"
-#include "raft/replication/fsm.h"
+#include "raft/replication/applier.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 
@@ -70,144 +70,150 @@ struct repair *repair_new(void)
     return calloc(1, sizeof(struct repair));
 }
 
-void repair_reset(struct node *n)
+void repair_reset(struct replica *r)
 {
-    n->repair->asked = false;
+    r->repair->asked = false;
 }
 
-void repair_refused(struct node *n)
+void repair_refused(struct replica *r)
 {
-    n->repair->refused = true;
+    r->repair->refused = true;
 }
 
 /* A leader cannot hand over if there is no other voter; nor while a change of the members is under way. That may last: who is no
  * voter any more has the page, and the voter whose consent is wanted waits for this very page. */
-static bool stays_leader(const struct node *n)
+static bool stays_leader(const struct replica *r)
 {
-    return inside_sole_voter(&n->raft) || n->repair->held_up > HELD_UP_MAX;
+    return inside_sole_voter(&r->node->raft) || r->repair->held_up > HELD_UP_MAX;
 }
 
 /* No other voter has the page, or none can take over because it needs that page to catch up. */
-static bool needs_standby(const struct node *n)
+static bool needs_standby(const struct replica *r)
 {
     const char *address;
 
-    return n->repair->tries >= VOTER_TRIES_MAX && atomic_load(&n->db->damaged) != 0 &&
-           change_next_up(n, n->repair->from, RAFT_STANDBY, &address) != 0;
+    return r->repair->tries >= VOTER_TRIES_MAX && atomic_load(&r->db->damaged) != 0 &&
+           change_next_up(r->node, r->repair->from, RAFT_STANDBY, &address) != 0;
 }
 
-bool repair_may_ask(const struct node *n, raft_id id)
+bool repair_may_ask(const struct replica *r, raft_id id)
 {
-    return node_is_leader(n) ? (stays_leader(n) || n->repair->from_standby) && node_knows(n, id)
+    const struct node *n = r->node;
+
+    return node_is_leader(n) ? (stays_leader(r) || r->repair->from_standby) && node_knows(n, id)
                              : node_leader(n, NULL) == id;
 }
 
 /* Does no entry need the page? Or is nobody there who could have it? fsm.c says so then. */
-static bool can_do_without(const struct node *n)
+static bool can_do_without(const struct replica *r)
 {
-    return !fsm_missed_entry(n) || n->raft.configuration.n == 1;
+    return !applier_missed_entry(r) || r->node->raft.configuration.n == 1;
 }
 
 /* Nobody who is up has got what is missing here: leave it for a while. What was passed over is applied. */
-static void give_up_for_now(struct node *n)
+static void give_up_for_now(struct replica *r)
 {
-    struct repair *r = n->repair;
+    struct node *n = r->node;
+    struct repair *p = r->repair;
 
-    r->in_vain = 0;
-    r->again_ms = node_now(n) + (AGAIN_MS << r->given_up);
-    r->given_up += r->given_up < GIVEN_UP_MAX;
-    if (fsm_paused(n)) {
+    p->in_vain = 0;
+    p->again_ms = node_now(n) + (AGAIN_MS << p->given_up);
+    p->given_up += p->given_up < GIVEN_UP_MAX;
+    if (applier_paused(r)) {
         n->events->restart_now(n);
     }
 }
 
-static void verify_tick(struct node *n)
+static void verify_tick(struct replica *r)
 {
-    struct repair *r = n->repair;
+    struct node *n = r->node;
+    struct repair *p = r->repair;
     bool comparing = receiver_next_page(n) != 0 || receiver_writing(n);
 
     if (node_is_leader(n) && !comparing && sender_others_are_empty(n)) {
-        report(&n->db->report, DUST_OK,
+        report(&r->db->report, DUST_OK,
             "the page checksums were lost and have been rebuilt; there is no other copy to compare the pages with");
-        database_verified(n->db);
-        if (fsm_paused(n) && atomic_load(&n->db->damaged) == 0) {
+        database_verified(r->db);
+        if (applier_paused(r) && atomic_load(&r->db->damaged) == 0) {
             n->events->restart_now(n); /* apply what was skipped during an earlier attempt */
         }
-    } else if (r->patient_until_ms == 0 || comparing || !node_is_led(n)) {
-        r->patient_until_ms = node_now(n) + VERIFY_PATIENCE_MS;
-    } else if (node_now(n) >= r->patient_until_ms && atomic_exchange(&n->db->verifying, false)) {
-        report(&n->db->report, DUST_AGAIN,
+    } else if (p->patient_until_ms == 0 || comparing || !node_is_led(n)) {
+        p->patient_until_ms = node_now(n) + VERIFY_PATIENCE_MS;
+    } else if (node_now(n) >= p->patient_until_ms && atomic_exchange(&r->db->verifying, false)) {
+        report(&r->db->report, DUST_AGAIN,
             "the page checksums were lost and have been rebuilt, and no other member can confirm the pages yet. This "
             "member serves them, but sends them to no other member. Start the members that are down");
     }
 }
 
 /* With no page known to be corrupt: is it too early for the next comparison? */
-static bool verify_postponed(struct node *n)
+static bool verify_postponed(struct replica *r)
 {
-    struct repair *r = n->repair;
+    struct node *n = r->node;
+    struct repair *p = r->repair;
 
-    if (r->refused) {
-        r->asked = r->refused = false;
-        r->again_ms = node_now(n) + (VERIFY_AGAIN_MS << r->given_up);
-        r->given_up += r->given_up < GIVEN_UP_MAX;
+    if (p->refused) {
+        p->asked = p->refused = false;
+        p->again_ms = node_now(n) + (VERIFY_AGAIN_MS << p->given_up);
+        p->given_up += p->given_up < GIVEN_UP_MAX;
         n->events->restart_now(n); /* apply what was skipped meanwhile */
         return true;
     }
-    return node_is_leader(n) && !stays_leader(n) && !fsm_paused(n) &&
-           (node_now(n) < r->stay_until_ms || sender_busy(n));
+    return node_is_leader(n) && !stays_leader(r) && !applier_paused(r) &&
+           (node_now(n) < p->stay_until_ms || sender_busy(n));
 }
 
-void repair_tick(struct node *n)
+void repair_tick(struct replica *r)
 {
-    struct repair *r = n->repair;
+    struct node *n = r->node;
+    struct repair *p = r->repair;
     struct requester nobody = {0};
     const char *address;
     raft_id id;
 
-    if (database_unverified(n->db)) {
-        verify_tick(n);
+    if (database_unverified(r->db)) {
+        verify_tick(r);
     }
     if (n->stopping) {
         return;
     }
-    if (atomic_load(&n->db->damaged) == 0 && !database_unverified(n->db)) {
-        r->asked = false;
-        r->in_vain = r->given_up = r->tries = 0;
-        r->again_ms = 0;
-        scrub_tick(n);
+    if (atomic_load(&r->db->damaged) == 0 && !database_unverified(r->db)) {
+        p->asked = false;
+        p->in_vain = p->given_up = p->tries = 0;
+        p->again_ms = 0;
+        scrub_tick(r);
         return;
     }
-    if (atomic_load(&n->db->damaged) == 0 && verify_postponed(n)) {
+    if (atomic_load(&r->db->damaged) == 0 && verify_postponed(r)) {
         return;
     }
-    if (node_now(n) - r->tried_ms < RETRY_MS || (node_now(n) < r->again_ms && can_do_without(n)) ||
+    if (node_now(n) - p->tried_ms < RETRY_MS || (node_now(n) < p->again_ms && can_do_without(r)) ||
         receiver_next_page(n) != 0 || receiver_writing(n)) {
         return;
     }
-    r->tried_ms = node_now(n);
-    r->held_up = change_busy(n) && n->raft.configuration_uncommitted_index != 0 ? r->held_up + 1 : 0;
+    p->tried_ms = node_now(n);
+    p->held_up = change_busy(n) && n->raft.configuration_uncommitted_index != 0 ? p->held_up + 1 : 0;
     /* (A leader that has been silent, or has no majority, has them still. The only voter has others waiting.) */
-    r->in_vain += r->asked && (r->refused || node_is_leader(n));
-    r->tries = r->asked && r->from_standby ? 0 : r->tries + r->refused;
-    r->asked = r->refused = false;
-    r->from_standby = node_is_leader(n) && needs_standby(n);
-    if (r->in_vain > IN_VAIN_MAX * n->raft.configuration.n && can_do_without(n)) {
-        give_up_for_now(n);
+    p->in_vain += p->asked && (p->refused || node_is_leader(n));
+    p->tries = p->asked && p->from_standby ? 0 : p->tries + p->refused;
+    p->asked = p->refused = false;
+    p->from_standby = node_is_leader(n) && needs_standby(r);
+    if (p->in_vain > IN_VAIN_MAX * n->raft.configuration.n && can_do_without(r)) {
+        give_up_for_now(r);
         return;
     }
-    if (node_is_leader(n) && !stays_leader(n) && !r->from_standby) {
-        r->tries++;
+    if (node_is_leader(n) && !stays_leader(r) && !p->from_standby) {
+        p->tries++;
         change_lead(n, &nobody, CHANGE_TRANSFER, 0);
-        r->in_vain += change_running(n, CHANGE_TRANSFER);
-        r->stay_until_ms = change_running(n, CHANGE_TRANSFER) ? node_now(n) + VERIFY_STAY_MS : 0;
+        p->in_vain += change_running(n, CHANGE_TRANSFER);
+        p->stay_until_ms = change_running(n, CHANGE_TRANSFER) ? node_now(n) + VERIFY_STAY_MS : 0;
         return;
     }
-    id = node_is_leader(n) ? change_next_up(n, r->from, RAFT_STANDBY, &address) : node_leader(n, &address);
+    id = node_is_leader(n) ? change_next_up(n, p->from, RAFT_STANDBY, &address) : node_leader(n, &address);
     if (id != 0 && (node_is_leader(n) || n->leader_ready)) {
-        r->from = id;
-        r->asked = receiver_repair(n, id, address);
-    } else if (node_is_leader(n) && fsm_paused(n) && can_do_without(n)) {
+        p->from = id;
+        p->asked = receiver_repair(r, id, address);
+    } else if (node_is_leader(n) && applier_paused(r) && can_do_without(r)) {
         n->events->restart_now(n); /* it was to repair, and is alone now: what was passed over is applied */
     }
 }

@@ -6,21 +6,21 @@
 #include <raft.h>
 #include <stdbool.h>
 
-struct node;
+struct replica;
 
 /* Allocate the state. NULL: out of memory. */
 struct repair *repair_new(void);
 
 /* The libraft instance has been closed, and any transfer with it. */
-void repair_reset(struct node *n);
+void repair_reset(struct replica *r);
 
 /* Scrub a few more pages or, if one is corrupt, take the next step to repair it. */
-void repair_tick(struct node *n);
+void repair_tick(struct replica *r);
 
 /* May pages be fetched from this member now? */
-bool repair_may_ask(const struct node *n, raft_id id);
+bool repair_may_ask(const struct replica *r, raft_id id);
 
 /* The member that was asked cannot read the page either. */
-void repair_refused(struct node *n);
+void repair_refused(struct replica *r);
 
 #endif

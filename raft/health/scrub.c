@@ -88,37 +88,37 @@ static void read_pages(struct scrub *s, struct database *db, const struct head_i
 /* In the thread pool. */
 static void step_run(struct work *work)
 {
-    struct node *n = work->data;
-    struct database *db = n->db;
+    struct replica *r = work->data;
+    struct database *db = r->db;
     struct head_info base;
 
-    if (!n->scrub->loaded) {
-        load_progress(n->scrub, db);
+    if (!r->scrub->loaded) {
+        load_progress(r->scrub, db);
     }
-    if (clock_boot_ms() < n->scrub->rest_until_ms || pthread_mutex_trylock(&db->fold_mutex) != 0) {
+    if (clock_boot_ms() < r->scrub->rest_until_ms || pthread_mutex_trylock(&db->fold_mutex) != 0) {
         return;
     }
     store_base(db->store, &base);
     if (!db->half_folded && base.n_pages != 0) {
-        read_pages(n->scrub, db, &base);
+        read_pages(r->scrub, db, &base);
     }
     pthread_mutex_unlock(&db->fold_mutex);
 }
 
 static void step_done(struct work *work)
 {
-    ((struct node *)work->data)->scrub->running = false;
+    ((struct replica *)work->data)->scrub->running = false;
 }
 
-void scrub_tick(struct node *n)
+void scrub_tick(struct replica *r)
 {
-    struct scrub *s = n->scrub;
+    struct scrub *s = r->scrub;
 
-    if (s->running || n->ticks % STEP_TICKS != 0 || n->db->page_size == 0 || n->db->sums == NULL ||
-        n->db->options.scrub_kib_per_s == 0 || clock_boot_ms() < s->rest_until_ms) {
+    if (s->running || r->node->ticks % STEP_TICKS != 0 || r->db->page_size == 0 || r->db->sums == NULL ||
+        r->db->options.scrub_kib_per_s == 0 || clock_boot_ms() < s->rest_until_ms) {
         return;
     }
     s->running = true;
-    s->work.data = n;
-    work_queue(&n->loop, &s->work, step_run, step_done);
+    s->work.data = r;
+    work_queue(&r->node->loop, &s->work, step_run, step_done);
 }

@@ -2,12 +2,12 @@
 #ifndef DUST_RAFT_HEALTH_SCRUB_H
 #define DUST_RAFT_HEALTH_SCRUB_H
 
-struct node;
+struct replica;
 
 /* Allocates the state. NULL: out of memory. */
 struct scrub *scrub_new(void);
 
 /* Starts the next step if one is due. A corrupt page is reported with database_found_damage. */
-void scrub_tick(struct node *n);
+void scrub_tick(struct replica *r);
 
 #endif

@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "raft/core/health_table.h"
-#include "raft/lease/lease_member.h"
+#include "raft/lease/cluster_status.h"
 #include "raft/membership/change.h"
-#include "raft/replication/submit.h"
+#include "raft/replication/proposer.h"
 
 #define LOOK_TICKS 5U
 #define SETTLED_TIMEOUTS 2U /* election timeouts, until a new leader has heard from all that are up */
@@ -55,7 +55,7 @@ static bool is_voter(const struct node *n, raft_id id)
 /* As the leader sees it. -1: that is not known. */
 static int64_t silence_ms(const struct node *n, const struct raft_server *s)
 {
-    const struct roster *roster = lease_member_roster(n);
+    const struct roster *roster = cluster_status_roster(n);
     const struct roster_line *line = roster_find(roster, s->id);
 
     if (node_is_leader(n)) {
@@ -228,7 +228,7 @@ void spares_tick(struct node *n)
         p->voter = 0;
         return;
     }
-    if (!submit_ready(n) || change_busy(n) || n->raft.configuration_uncommitted_index != 0 ||
+    if (!proposer_ready(n) || change_busy(n) || n->raft.configuration_uncommitted_index != 0 ||
         node_now(n) - n->changed_ms < (uint64_t)n->raft.election_timeout * SETTLED_TIMEOUTS) {
         return;
     }

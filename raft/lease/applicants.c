@@ -8,17 +8,17 @@
 #define SLOWER_FACTOR 3U
 #define REST_FLUSHES 8U
 
-struct applicant *applicant_of(struct node *n, raft_id id)
+struct applicant *applicant_of(struct replica *r, raft_id id)
 {
     struct applicant *unused = NULL;
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        struct applicant *a = &n->lease_leader->applicants[i];
+        struct applicant *a = &r->lease_leader->applicants[i];
 
         if (a->id == id) {
             return a;
         }
-        if (unused == NULL && !node_knows(n, a->id)) {
+        if (unused == NULL && !node_knows(r->node, a->id)) {
             unused = a;
         }
     }
@@ -51,14 +51,15 @@ bool applicant_is_quick(const struct node *n, const struct applicant *a)
 
 /* Each turn of a member keeps the others waiting for a flush or two of its disk. So while they write, a member with a
  * slower disk rests between its turns, and one that calls itself slow gets none. */
-static bool is_asking(const struct node *n, const struct applicant *a)
+static bool is_asking(const struct replica *r, const struct applicant *a)
 {
+    const struct node *n = r->node;
     uint64_t now = node_now(n);
 
     if (!a->wants || !applicant_alive(n, a)) {
         return false;
     }
-    return now - n->lease_leader->quick_writer_ms >= (uint64_t)QUIET_TIMEOUTS * n->raft.election_timeout ||
+    return now - r->lease_leader->quick_writer_ms >= (uint64_t)QUIET_TIMEOUTS * n->raft.election_timeout ||
            (!health_table_has(n, a->id, HEALTH_SLOW) && now - a->turn_ms >= REST_FLUSHES * slower_flush_ms(n, a->id));
 }
 
@@ -71,58 +72,58 @@ static bool is_before(const struct applicant *a, const struct applicant *b, uint
 }
 
 /* Of the members with transactions in flight, the one that held the lease last. NULL: there are none. */
-static const struct applicant *last_with_transactions(const struct node *n)
+static const struct applicant *last_with_transactions(const struct replica *r)
 {
     const struct applicant *last = NULL;
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
+        const struct applicant *a = &r->lease_leader->applicants[i];
 
-        if (applicant_alive(n, a) && a->in_flight != 0 && (last == NULL || a->last_held > last->last_held)) {
+        if (applicant_alive(r->node, a) && a->in_flight != 0 && (last == NULL || a->last_held > last->last_held)) {
             last = a;
         }
     }
     return last;
 }
 
-raft_id applicants_next(const struct node *n)
+raft_id applicants_next(const struct replica *r)
 {
-    const struct applicant *first = n->lease_leader->recovery_until_ms != 0 ? last_with_transactions(n) : NULL;
+    const struct applicant *first = r->lease_leader->recovery_until_ms != 0 ? last_with_transactions(r) : NULL;
 
     if (first != NULL) {
         return first->id;
     }
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
+        const struct applicant *a = &r->lease_leader->applicants[i];
 
-        if (is_asking(n, a) && (first == NULL || is_before(a, first, node_now(n)))) {
+        if (is_asking(r, a) && (first == NULL || is_before(a, first, node_now(r->node)))) {
             first = a;
         }
     }
-    return first != NULL ? first->id : n->self.id;
+    return first != NULL ? first->id : r->node->self.id;
 }
 
-bool applicants_waiting(struct node *n)
+bool applicants_waiting(struct replica *r)
 {
-    const struct applicant *holder = applicant_of(n, n->lease_holder);
+    const struct applicant *holder = applicant_of(r, r->lease_holder);
     bool idle = holder == NULL || !holder->wants;
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
+        const struct applicant *a = &r->lease_leader->applicants[i];
 
-        if (is_asking(n, a) && a->id != n->lease_holder && (idle || node_now(n) >= a->penalty_ms)) {
+        if (is_asking(r, a) && a->id != r->lease_holder && (idle || node_now(r->node) >= a->penalty_ms)) {
             return true;
         }
     }
     return false;
 }
 
-bool applicants_contend(const struct node *n)
+bool applicants_contend(const struct replica *r)
 {
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
+        const struct applicant *a = &r->lease_leader->applicants[i];
 
-        if (is_asking(n, a) && a->id != n->lease_holder && node_now(n) >= a->penalty_ms) {
+        if (is_asking(r, a) && a->id != r->lease_holder && node_now(r->node) >= a->penalty_ms) {
             return true;
         }
     }

@@ -35,17 +35,14 @@
 #include "raft/core/group.h"
 #include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
+#include "raft/lease/cluster_status.h"
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/lease/lease_member.h"
-#include "raft/membership/change.h"
-#include "raft/membership/divergence.h"
 #include "raft/membership/features.h"
 #include "raft/replication/early_commit.h"
-#include "raft/replication/submit.h"
+#include "raft/replication/proposer.h"
 #include "vfs/store/commit_time.h"
-#include "vfs/util/clock.h"
 
-#define HEARTBEAT_MS 100u
 #define RECOVERY_MS 1000u      /* how long a new leader waits for the members' reports */
 #define RECOVERY_MIN_MS 150u   /* the same, for a member that libraft has not heard from either */
 #define IN_FLIGHT_TIMEOUTS 10u /* election timeouts to wait for a released holder that has something in flight */
@@ -59,120 +56,49 @@ struct lease_leader *lease_leader_new(void)
     return calloc(1, sizeof(struct lease_leader));
 }
 
-static uint64_t echo_of(const struct node *n, raft_id id)
+static void send_state(struct replica *r, raft_id id, const char *address, const uint8_t *roster, size_t roster_len)
 {
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        if (n->lease_leader->applicants[i].id == id) {
-            return n->lease_leader->applicants[i].echo_ms;
-        }
-    }
-    return 0;
-}
-
-/* Measured on the leader's own clock, which the members echo. The time at which their messages arrived proves nothing:
- * they may have waited in a socket. */
-uint64_t lease_leader_majority_age_ms(const struct node *n)
-{
-    const struct raft_configuration *conf = &n->raft.configuration;
-    uint64_t now = clock_boot_ms(), when[MAX_MEMBERS]; /* latest first; 0: not known */
-    unsigned voters = 0;
-
-    for (unsigned i = 0; i < conf->n && voters < MAX_MEMBERS; i++) {
-        if (conf->servers[i].role == RAFT_VOTER) {
-            uint64_t echo = conf->servers[i].id == n->self.id ? now : echo_of(n, conf->servers[i].id);
-            unsigned at = voters++;
-
-            for (; at > 0 && when[at - 1] < echo; at--) {
-                when[at] = when[at - 1];
-            }
-            when[at] = echo;
-        }
-    }
-    return voters != 0 && when[voters / 2] <= now ? now - when[voters / 2] : now;
-}
-
-static void send_state(struct node *n, raft_id id, const char *address, const uint8_t *roster, size_t roster_len)
-{
-    const struct applicant *a = applicant_of(n, id);
+    struct node *n = r->node;
     struct lease_state state = {
-        .term = n->raft.current_term,
-        .holder = n->lease_holder,
-        .grant = n->lease_leader->grant,
-        .leader_ready = submit_ready(n) && !n->forming,
-        .revoked = n->lease_leader->revoked,
-        .shared = n->lease_leader->shared,
-        .any_page_size = features_update(n),
-        .last_proposed = *submit_last_proposed(n),
-        .commit_index = n->raft.commit_index,
-        .early_index = early_commit_bound(n) > n->raft.commit_index ? early_commit_bound(n) : 0,
-        .member_clock_ms = a != NULL ? a->clock_ms : 0,
+        .holder = r->lease_holder,
+        .grant = r->lease_leader->grant,
+        .revoked = r->lease_leader->revoked,
+        .shared = r->lease_leader->shared,
+        .last_proposed = *proposer_tail(r),
         .roster = roster,
         .roster_len = (uint32_t)roster_len,
     };
-    struct history_point confirmed = divergence_confirmed(n);
     uint8_t releases[FEATURES_TABLE_SIZE];
 
-    if (roster_len != 0) {
-        state.releases = releases;
-        state.releases_len = features_table(n, releases);
-    }
-    state.applied_index = confirmed.index;
-    state.applied_version = confirmed.version;
-    state.disputed = n->disputed;
-    state.commit_times = commit_time_enabled(n->db->store);
-    state.newest_time_us = commit_time_newest(n->db->store);
-    state.leader_clock_ms = clock_boot_ms();
-    state.majority_age_ms = lease_leader_majority_age_ms(n);
+    (void)applicant_of(r, id); /* so that the records are in the order of the configuration */
+    cluster_status_fill_state(n, id, &state, releases);
     if (id == n->self.id) {
-        lease_member_update(n, &state);
+        lease_member_update(r, &state);
     } else {
         rpc_send(n, address, id, lease_state_encode(&state));
     }
 }
 
-static void send_state_to(struct node *n, raft_id id)
+static void send_state_to(struct replica *r, raft_id id)
 {
-    const struct raft_server *s = inside_server(&n->raft, id);
+    const struct raft_server *s = inside_server(&r->node->raft, id);
 
     if (s != NULL) {
-        send_state(n, id, node_address(n, s), NULL, 0);
+        send_state(r, id, node_address(r->node, s), NULL, 0);
     }
 }
 
-static size_t write_roster(struct node *n, uint8_t *out)
+static void send_heartbeat(struct replica *r)
 {
-    const struct raft_configuration *conf = &n->raft.configuration;
-    struct roster_line line[ROSTER_MAX];
-    unsigned count = 0;
+    struct node *n = r->node;
+    uint8_t roster[ROSTER_BYTES_MAX];
+    size_t len = cluster_status_begin_heartbeat(n, roster);
 
-    for (unsigned i = 0; i < conf->n && count < ROSTER_MAX; i++) {
-        bool self = conf->servers[i].id == n->self.id;
-
-        line[count++] = (struct roster_line){
-            .id = conf->servers[i].id,
-            .match_index = self ? n->raft.last_stored : inside_match(&n->raft, i),
-            .heard_ms = self ? 0 : node_last_heard_ms(n, node_address(n, &conf->servers[i])),
-            .boot = self ? n->boot : starts_known(&n->starts, conf->servers[i].id),
-            .demoted = change_was_demoted(n, conf->servers[i].id),
-            .had = starts_had_before(&n->starts, conf->servers[i].id),
-        };
-    }
-    roster_encode(line, count, out);
-    return (size_t)count * ROSTER_LINE_SIZE;
-}
-
-static void send_heartbeat(struct node *n)
-{
-    uint8_t roster[ROSTER_MAX * ROSTER_LINE_SIZE];
-    size_t len = write_roster(n, roster);
-
-    n->lease_leader->heartbeat_ms = node_now(n);
-    n->heartbeat_due = false;
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *s = &n->raft.configuration.servers[i];
 
         if (s->role != RAFT_SPARE) {
-            send_state(n, s->id, node_address(n, s), roster, len);
+            send_state(r, s->id, node_address(n, s), roster, len);
         }
     }
 }
@@ -192,64 +118,68 @@ static bool is_sole_writer(struct lease_leader *l, raft_id id)
 }
 
 /* The leader has the lease without asking, so only its transactions show that it is a writer. */
-static void take_back(struct node *n)
+static void take_back(struct replica *r)
 {
-    struct lease_leader *l = n->lease_leader;
-    struct applicant *holder = applicant_of(n, n->lease_holder);
+    struct node *n = r->node;
+    struct lease_leader *l = r->lease_leader;
+    struct applicant *holder = applicant_of(r, r->lease_holder);
 
     if (holder != NULL) {
         holder->turn_ms = node_now(n);
     }
-    if (n->lease_holder == n->self.id && !vid_equal(&l->granted_tail, submit_last_proposed(n))) {
+    if (r->lease_holder == n->self.id && !vid_equal(&l->granted_tail, proposer_tail(r))) {
         l->last_writer = n->self.id;
     }
-    n->lease_holder = 0;
+    r->lease_holder = 0;
 }
 
-static void grant_to(struct node *n, raft_id id)
+static void grant_to(struct replica *r, raft_id id)
 {
-    struct lease_leader *l = n->lease_leader;
-    struct applicant *a = applicant_of(n, id);
+    struct lease_leader *l = r->lease_leader;
+    struct applicant *a = applicant_of(r, id);
 
-    n->lease_holder = id;
+    r->lease_holder = id;
     l->grant++;
-    l->granted_ms = node_now(n);
-    l->granted_tail = *submit_last_proposed(n);
+    l->granted_ms = node_now(r->node);
+    l->granted_tail = *proposer_tail(r);
     l->revoked = l->taken = l->released = false;
-    l->shared = (id != n->self.id && !is_sole_writer(l, id)) || applicants_contend(n);
+    l->shared = (id != r->node->self.id && !is_sole_writer(l, id)) || applicants_contend(r);
     if (a != NULL) {
         a->held = 0;
         a->wants = false; /* its next request goes to the end of the queue */
         a->in_flight = 0;
         a->heard_ms = l->granted_ms;
     }
-    send_state_to(n, id);
+    send_state_to(r, id);
 }
 
 /* During recovery: ask the members that have not reported yet, in case the first message was lost. */
-static void ask_for_reports(struct node *n)
+static void ask_for_reports(struct replica *r)
 {
+    struct node *n = r->node;
+
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *s = &n->raft.configuration.servers[i];
-        const struct applicant *a = applicant_of(n, s->id);
+        const struct applicant *a = applicant_of(r, s->id);
 
         if (s->id != n->self.id && s->role != RAFT_SPARE && a != NULL && !a->reported) {
-            send_state(n, s->id, node_address(n, s), NULL, 0);
+            send_state(r, s->id, node_address(n, s), NULL, 0);
         }
     }
 }
 
 /* Has every reachable member reported what it has in flight? */
-static bool recovered(struct node *n)
+static bool recovered(struct replica *r)
 {
-    uint64_t now = node_now(n), since = n->lease_leader->recovery_until_ms - RECOVERY_MS;
+    struct node *n = r->node;
+    uint64_t now = node_now(n), since = r->lease_leader->recovery_until_ms - RECOVERY_MS;
 
-    if (now >= n->lease_leader->recovery_until_ms) {
+    if (now >= r->lease_leader->recovery_until_ms) {
         return true;
     }
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *s = &n->raft.configuration.servers[i];
-        struct applicant *a = applicant_of(n, s->id);
+        struct applicant *a = applicant_of(r, s->id);
 
         if (s->id == n->self.id || s->role == RAFT_SPARE || (a != NULL && a->reported)) {
             continue;
@@ -263,154 +193,155 @@ static bool recovered(struct node *n)
 
 /* Moving the lease empties the pipeline for about two commits. A few writers are better off with a short wait, and many
  * with fewer moves. An idle holder never gets the longer slice. */
-static uint64_t slice_ms(const struct node *n)
+static uint64_t slice_ms(const struct replica *r)
 {
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
+        const struct applicant *a = &r->lease_leader->applicants[i];
 
-        if (applicant_alive(n, a) && a->id != n->lease_holder && a->wants && !a->many_writers) {
+        if (applicant_alive(r->node, a) && a->id != r->lease_holder && a->wants && !a->many_writers) {
             return SLICE_MS;
         }
     }
-    return node_now(n) - submit_last_taken_ms(n) < IDLE_MS ? SLICE_CONTENDED_MS : SLICE_MS;
+    return node_now(r->node) - proposer_taken_ms(r) < IDLE_MS ? SLICE_CONTENDED_MS : SLICE_MS;
 }
 
 /* The slice begins when the holder takes up the lease. Until then it waits for its predecessor's last transaction,
  * which can take longer than a slice; that wait is timed only once the transaction is committed on the leader. */
-static bool slice_is_over(struct node *n)
+static bool slice_is_over(struct replica *r)
 {
-    struct lease_leader *l = n->lease_leader;
+    struct node *n = r->node;
+    struct lease_leader *l = r->lease_leader;
     struct head_info head;
 
     if (!l->taken) {
-        store_agreed(n->db->store, &head);
-        if (!vid_equal(&head.id, submit_last_proposed(n))) {
+        store_agreed(r->db->store, &head);
+        if (!vid_equal(&head.id, proposer_tail(r))) {
             l->granted_ms = node_now(n);
         }
     }
-    return node_now(n) - l->granted_ms >= (l->taken ? slice_ms(n) : n->raft.election_timeout);
+    return node_now(n) - l->granted_ms >= (l->taken ? slice_ms(r) : n->raft.election_timeout);
 }
 
 /* One with a slow disk may hold the write lock for as long as it waits for that disk. */
-static bool holder_is_gone(struct node *n)
+static bool holder_is_gone(struct replica *r)
 {
-    const struct applicant *a = applicant_of(n, n->lease_holder);
+    struct node *n = r->node;
+    const struct applicant *a = applicant_of(r, r->lease_holder);
 
     return a == NULL || !applicant_alive(n, a) ||
-           (n->lease_leader->revoked && health_table_has(n, a->id, HEALTH_SLOW) &&
-               node_now(n) - n->lease_leader->quick_writer_ms < n->raft.election_timeout && applicants_waiting(n));
+           (r->lease_leader->revoked && health_table_has(n, a->id, HEALTH_SLOW) &&
+               node_now(n) - r->lease_leader->quick_writer_ms < n->raft.election_timeout && applicants_waiting(r));
 }
 
 /* After a release: when the last of the transactions that the holder had staged made progress. */
-static uint64_t last_progress_ms(const struct node *n)
+static uint64_t last_progress_ms(const struct replica *r)
 {
-    return submit_last_taken_ms(n) > n->lease_leader->revoked_ms ? submit_last_taken_ms(n)
-                                                                 : n->lease_leader->revoked_ms;
+    return proposer_taken_ms(r) > r->lease_leader->revoked_ms ? proposer_taken_ms(r) : r->lease_leader->revoked_ms;
 }
 
 /* How long to wait for more progress. If the holder reports nothing in flight, the rest is lost. If it never took up
  * the lease, what it has in flight is proposed already, and it may be unable to apply that for a long time. */
-static uint64_t progress_limit_ms(struct node *n)
+static uint64_t progress_limit_ms(struct replica *r)
 {
-    const struct applicant *a = applicant_of(n, n->lease_holder);
+    const struct applicant *a = applicant_of(r, r->lease_holder);
 
-    return (uint64_t)n->raft.election_timeout *
-           (a != NULL && applicant_alive(n, a) && a->in_flight != 0 && n->lease_leader->taken ? IN_FLIGHT_TIMEOUTS : 1);
+    return (uint64_t)r->node->raft.election_timeout *
+           (a != NULL && applicant_alive(r->node, a) && a->in_flight != 0 && r->lease_leader->taken ? IN_FLIGHT_TIMEOUTS
+                                                                                                    : 1);
 }
 
 /* Tell the holder that its grant has changed. */
-static void tell_holder(struct node *n)
+static void tell_holder(struct replica *r)
 {
     raft_id next;
 
-    send_state_to(n, n->lease_holder);
+    send_state_to(r, r->lease_holder);
     /* Any message flushes the entries that are held back for the next holder, which needs them now. */
-    next = applicants_next(n);
-    if (n->lease_leader->revoked && next != n->self.id) {
-        send_state_to(n, next);
+    next = applicants_next(r);
+    if (r->lease_leader->revoked && next != r->node->self.id) {
+        send_state_to(r, next);
     }
 }
 
 /* Take the next step, if one is due. True: it may have made another one due, because the leader itself answers at once.
  */
-static bool advance(struct node *n)
+static bool advance(struct replica *r)
 {
-    struct lease_leader *l = n->lease_leader;
-    uint64_t now = node_now(n);
+    struct lease_leader *l = r->lease_leader;
+    uint64_t now = node_now(r->node);
 
-    if (n->lease_holder != 0) {
-        bool drained = l->released && (vid_equal(&l->released_head, submit_last_proposed(n)) ||
-                                          now - last_progress_ms(n) > progress_limit_ms(n));
+    if (r->lease_holder != 0) {
+        bool drained = l->released && (vid_equal(&l->released_head, proposer_tail(r)) ||
+                                          now - last_progress_ms(r) > progress_limit_ms(r));
 
-        if (drained || holder_is_gone(n)) {
-            take_back(n);
+        if (drained || holder_is_gone(r)) {
+            take_back(r);
         }
     }
-    if (n->lease_holder == 0) {
-        raft_id next = applicants_next(n);
+    if (r->lease_holder == 0) {
+        raft_id next = applicants_next(r);
 
         l->recovery_until_ms = 0;
-        grant_to(n, next);
-    } else if (!l->revoked && slice_is_over(n) && applicants_waiting(n)) {
+        grant_to(r, next);
+    } else if (!l->revoked && slice_is_over(r) && applicants_waiting(r)) {
         l->revoked = true;
         l->revoked_ms = now;
-        tell_holder(n);
-    } else if (!l->revoked && !l->shared && applicants_contend(n)) {
+        tell_holder(r);
+    } else if (!l->revoked && !l->shared && applicants_contend(r)) {
         l->shared = true;
-        tell_holder(n);
+        tell_holder(r);
     } else {
         return false;
     }
-    return n->lease_holder == 0 || l->released;
+    return r->lease_holder == 0 || l->released;
 }
 
 /* The holder needs its start version, a member in the queue will, and one with transactions in flight waits for them.
  */
-static void offer_early_commits(struct node *n)
+static void offer_early_commits(struct replica *r)
 {
+    struct node *n = r->node;
+
     if (n->raft.last_stored <= n->raft.commit_index) {
         return;
     }
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
+        const struct applicant *a = &r->lease_leader->applicants[i];
 
-        if (a->id != 0 && a->id != n->self.id && (a->id == n->lease_holder || a->wants || a->in_flight != 0) &&
+        if (a->id != 0 && a->id != n->self.id && (a->id == r->lease_holder || a->wants || a->in_flight != 0) &&
             features_all(n, FEATURE_EARLY_COMMIT)) {
             early_commit_offer(n, a->id);
         }
     }
 }
 
-void lease_leader_poll(struct node *n)
+void lease_leader_poll(struct replica *r)
 {
-    if (!node_is_leader(n) || !submit_ready(n) || (n->lease_leader->recovery_until_ms != 0 && !recovered(n))) {
+    if (!node_is_leader(r->node) || !proposer_ready(r->node) ||
+        (r->lease_leader->recovery_until_ms != 0 && !recovered(r))) {
         return;
     }
-    for (unsigned steps = 0; steps < STEPS_MAX && advance(n); steps++) {
+    for (unsigned steps = 0; steps < STEPS_MAX && advance(r); steps++) {
     }
-    offer_early_commits(n);
+    offer_early_commits(r);
 }
 
-void lease_leader_update(struct node *n, raft_id from, const struct lease_request *request)
+void lease_leader_update(struct replica *r, raft_id from, const struct lease_request *request)
 {
-    struct lease_leader *l = n->lease_leader;
-    struct applicant *a = applicant_of(n, from);
+    struct node *n = r->node;
+    struct lease_leader *l = r->lease_leader;
+    struct applicant *a = applicant_of(r, from);
 
     if (a == NULL) {
         return;
     }
-    divergence_reported(n, from, &(struct history_point){request->applied_index, request->applied_version});
+    cluster_status_read_request(n, from, request);
     a->reported = true;
     a->heard_ms = node_now(n);
-    a->clock_ms = request->member_clock_ms;
-    if (from != n->self.id && request->leader_clock_ms > a->echo_ms) { /* a lease state is answered at once */
-        early_commit_round_trip(n, from, clock_boot_ms() - request->leader_clock_ms);
-    }
-    a->echo_ms = request->leader_clock_ms;
     a->in_flight = (unsigned)request->in_flight;
     a->held = request->held_grant;
     a->last_held = request->last_held_grant;
-    if (from == n->lease_holder && (a->held == l->grant || a->last_held == l->grant) && !l->taken) {
+    if (from == r->lease_holder && (a->held == l->grant || a->last_held == l->grant) && !l->taken) {
         l->taken = true;
         l->granted_ms = node_now(n);
     }
@@ -423,7 +354,7 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
         l->quick_writer_ms = node_now(n);
     }
     a->many_writers = request->waiting_writers + request->in_flight >= GROUP_FULL_MIN;
-    if (request->released_grant != 0 && request->released_grant == l->grant && from == n->lease_holder) {
+    if (request->released_grant != 0 && request->released_grant == l->grant && from == r->lease_holder) {
         /* A member that never took up the lease repeats its release with every request. That is not progress. */
         if (!l->released) {
             l->revoked_ms = node_now(n);
@@ -434,30 +365,32 @@ void lease_leader_update(struct node *n, raft_id from, const struct lease_reques
             a->penalty_ms = node_now(n) + (uint64_t)PENALTY_TIMEOUTS * n->raft.election_timeout;
         }
         if (!l->taken && a->in_flight == 0) {
-            take_back(n); /* nothing was written under this grant, and nothing older is in flight */
+            take_back(r); /* nothing was written under this grant, and nothing older is in flight */
         }
     }
 }
 
-void lease_leader_received(struct node *n, const struct wire_head *from, const struct note *note)
+void lease_leader_received(struct replica *r, const struct wire_head *from, const struct note *note)
 {
+    struct node *n = r->node;
     struct lease_request request = lease_request_decode(note);
 
     if (node_is_leader(n) && request.term == n->raft.current_term) {
         features_merge(n, request.releases, request.releases_len);
         features_reported(n, from->from, from->boot, request.release);
         features_update(n);
-        commit_time_note(n->db->store, request.newest_time_us);
-        lease_leader_update(n, from->from, &request);
-        lease_leader_poll(n);
+        commit_time_note(r->db->store, request.newest_time_us);
+        lease_leader_update(r, from->from, &request);
+        lease_leader_poll(r);
     }
 }
 
-void lease_leader_ready(struct node *n)
+void lease_leader_ready(struct replica *r)
 {
-    struct lease_leader *l = n->lease_leader;
+    struct node *n = r->node;
+    struct lease_leader *l = r->lease_leader;
 
-    n->lease_holder = 0;
+    r->lease_holder = 0;
     l->revoked = l->released = l->shared = false;
     l->last_writer = 0;
     l->recovery_until_ms = node_now(n) + RECOVERY_MS;
@@ -465,33 +398,33 @@ void lease_leader_ready(struct node *n)
     if (l->grant < ((uint64_t)n->raft.current_term << 32)) {
         l->grant = (uint64_t)n->raft.current_term << 32;
     }
-    send_heartbeat(n);
-    lease_member_report(n);
-    lease_leader_poll(n);
+    send_heartbeat(r);
+    lease_member_report(r);
+    lease_leader_poll(r);
 }
 
-void lease_leader_reset(struct node *n)
+void lease_leader_reset(struct replica *r)
 {
-    n->lease_holder = 0;
+    r->lease_holder = 0;
 }
 
-raft_id lease_leader_awaited(struct node *n)
+raft_id lease_leader_awaited(struct replica *r)
 {
-    struct lease_leader *l = n->lease_leader;
+    struct lease_leader *l = r->lease_leader;
     struct applicant *a;
 
-    if (n->lease_holder == 0 || n->lease_holder == n->self.id) {
+    if (r->lease_holder == 0 || r->lease_holder == r->node->self.id) {
         return 0;
     }
-    a = applicant_of(n, n->lease_holder);
-    return a != NULL && a->held != l->grant ? n->lease_holder : 0;
+    a = applicant_of(r, r->lease_holder);
+    return a != NULL && a->held != l->grant ? r->lease_holder : 0;
 }
 
 /* While this event loop was stalled it could not hear anybody, so that time does not count as their silence. */
-static void forgive_silence(struct node *n)
+static void forgive_silence(struct replica *r)
 {
-    struct lease_leader *l = n->lease_leader;
-    uint64_t now = node_now(n), late = l->ticked_ms != 0 ? now - l->ticked_ms : 0;
+    struct lease_leader *l = r->lease_leader;
+    uint64_t now = node_now(r->node), late = l->ticked_ms != 0 ? now - l->ticked_ms : 0;
 
     l->ticked_ms = now;
     for (unsigned i = 0; late > STALL_MS && i < MAX_MEMBERS; i++) {
@@ -499,31 +432,35 @@ static void forgive_silence(struct node *n)
     }
 }
 
-static void count_waiting_writers(struct node *n)
+static void count_waiting_writers(struct replica *r)
 {
-    n->waiting_writers = 0;
-    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
-        const struct applicant *a = &n->lease_leader->applicants[i];
+    struct node *n = r->node;
+    struct lease_leader *l = r->lease_leader;
 
-        n->waiting_writers += applicant_alive(n, a) ? a->waiting : 0;
+    n->waiting_writers -= l->waiting_writers;
+    l->waiting_writers = 0;
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        l->waiting_writers += applicant_alive(n, &l->applicants[i]) ? l->applicants[i].waiting : 0;
     }
+    n->waiting_writers += l->waiting_writers;
 }
 
-void lease_leader_tick(struct node *n)
+void lease_leader_tick(struct replica *r)
 {
-    struct lease_leader *l = n->lease_leader;
+    struct node *n = r->node;
+    struct lease_leader *l = r->lease_leader;
 
-    forgive_silence(n);
+    forgive_silence(r);
     if (node_is_leader(n)) {
-        if (submit_ready(n)) {
-            lease_member_report(n); /* keep the leader's own record up to date */
+        if (proposer_ready(n)) {
+            lease_member_report(r); /* keep the leader's own record up to date */
         }
-        count_waiting_writers(n);
-        if (n->heartbeat_due || node_now(n) - l->heartbeat_ms >= HEARTBEAT_MS) {
-            send_heartbeat(n);
-        } else if (submit_ready(n) && l->recovery_until_ms != 0) {
-            ask_for_reports(n);
+        count_waiting_writers(r);
+        if (r == n->replicas && cluster_status_heartbeat_due(n)) {
+            send_heartbeat(r);
+        } else if (proposer_ready(n) && l->recovery_until_ms != 0) {
+            ask_for_reports(r);
         }
-        lease_leader_poll(n);
+        lease_leader_poll(r);
     }
 }

@@ -1,4 +1,4 @@
-/* lease_leader - the leader's side of the write lease, and its status heartbeat. The states are described at the top of
+/* lease_leader - the leader's side of one database's write lease. The states are described at the top of
  * lease_leader.c. Event loop thread only. */
 #ifndef DUST_RAFT_LEASE_LEASE_LEADER_H
 #define DUST_RAFT_LEASE_LEASE_LEADER_H
@@ -8,34 +8,31 @@
 
 #include "raft/net/messages.h"
 
-struct node;
+struct replica;
 
 /* Allocate the state. NULL: out of memory. */
 struct lease_leader *lease_leader_new(void);
 
 /* This member leads and accepts transactions now: begin lease recovery. */
-void lease_leader_ready(struct node *n);
+void lease_leader_ready(struct replica *r);
 
 /* The term has changed, or this member no longer leads: nobody holds a lease from it. */
-void lease_leader_reset(struct node *n);
+void lease_leader_reset(struct replica *r);
 
 /* Grant, revoke or take back the lease if that is due. Does nothing unless this member is a ready leader. Call before
  * the event loop sleeps. */
-void lease_leader_poll(struct node *n);
+void lease_leader_poll(struct replica *r);
 
-/* Send the status heartbeat when it is due. */
-void lease_leader_tick(struct node *n);
+/* Keep the queue up to date. The first database's lease state also serves as the status heartbeat. */
+void lease_leader_tick(struct replica *r);
 
 /* RPC_LEASE_REQUEST has arrived. */
-void lease_leader_received(struct node *n, const struct wire_head *from, const struct note *note);
+void lease_leader_received(struct replica *r, const struct wire_head *from, const struct note *note);
 
 /* Record a member's request, without acting on it yet. lease_member.c calls this for the leader's own. */
-void lease_leader_update(struct node *n, raft_id from, const struct lease_request *request);
+void lease_leader_update(struct replica *r, raft_id from, const struct lease_request *request);
 
 /* The other member that was granted the lease and has not taken it up yet; 0: none. */
-raft_id lease_leader_awaited(struct node *n);
-
-/* At most this long ago, a majority of the voters was in this leader's term. */
-uint64_t lease_leader_majority_age_ms(const struct node *n);
+raft_id lease_leader_awaited(struct replica *r);
 
 #endif

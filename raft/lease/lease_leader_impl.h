@@ -10,7 +10,7 @@
 #define SLICE_CONTENDED_MS 50u /* the same, if every member that wants it has many writers */
 #define SOLE_WRITER_GRANTS 3u  /* a member that gets the lease so often while no other writes keeps it the next time */
 
-/* The holder is node.lease_holder. */
+/* The holder is replica.lease_holder. */
 struct lease_leader {
     uint64_t grant;      /* the number of the last grant; its upper half is at least the term */
     uint64_t granted_ms; /* when the holder's time slice began */
@@ -21,7 +21,7 @@ struct lease_leader {
     bool released;              /* the holder has released it */
     struct vid released_head;   /* the last transaction that it staged before that */
     uint64_t recovery_until_ms; /* the deadline of lease recovery; 0: recovery is over */
-    uint64_t heartbeat_ms;      /* when the last status heartbeat left */
+    uint64_t waiting_writers;   /* this database's share of node.waiting_writers */
     uint64_t ticked_ms;
     uint64_t quick_writer_ms; /* when a member with a quick disk last wrote or asked to */
     uint64_t last_position;

@@ -42,11 +42,9 @@
 #include "raft/core/jobs.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
+#include "raft/lease/cluster_status.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/libraft/inside.h"
-#include "raft/membership/change.h"
-#include "raft/membership/clone_check.h"
-#include "raft/membership/divergence.h"
 #include "raft/membership/features.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
@@ -70,19 +68,16 @@ struct tenure {
 
 /* Each grant of the lease has a number, never 0. */
 struct lease_member {
-    raft_term term;           /* of the leader that the other fields refer to */
-    uint64_t leader_clock_ms; /* from its last lease state; 0: none in this term */
-    uint64_t held;            /* the grant that this member holds; 0: none */
-    uint64_t last_held;       /* the last grant that it held, in any term */
-    uint64_t offered;         /* a grant that waits for its start version; 0: none */
-    uint64_t released;        /* the last grant that it released */
+    uint64_t held;      /* the grant that this member holds; 0: none */
+    uint64_t last_held; /* the last grant that it held, in any term */
+    uint64_t offered;   /* a grant that waits for its start version; 0: none */
+    uint64_t released;  /* the last grant that it released */
     struct vid start_version;
     struct tenure tenure;
     unsigned unused; /* grants in a row under which its waiting writers wrote nothing */
     bool shared;     /* the lease is to be released whenever this member is idle */
     bool revoked;
     bool requested; /* the last lease request said that writers are waiting */
-    struct roster roster;
 };
 
 struct lease_member *lease_member_new(void)
@@ -90,27 +85,23 @@ struct lease_member *lease_member_new(void)
     return calloc(1, sizeof(struct lease_member));
 }
 
-bool lease_member_holds(const struct node *n)
+bool lease_member_holds(const struct replica *r)
 {
-    return n->lease_member->held != 0;
+    return r->lease_member->held != 0;
 }
 
-raft_id lease_member_holder(const struct node *n)
+raft_id lease_member_holder(const struct replica *r)
 {
-    raft_id named = atomic_load(&lock_info_of(n->db->store)->member);
+    raft_id named = atomic_load(&lock_info_of(r->db->store)->member);
 
-    return named != n->self.id || lease_member_holds(n) ? named : 0;
-}
-
-const struct roster *lease_member_roster(const struct node *n)
-{
-    return &n->lease_member->roster;
+    return named != r->node->self.id || lease_member_holds(r) ? named : 0;
 }
 
 /* `released`: the grant to release with this request, or 0. */
-static void send_request(struct node *n, uint64_t released)
+static void send_request(struct replica *r, uint64_t released)
 {
-    struct lease_member *m = n->lease_member;
+    struct node *n = r->node;
+    struct lease_member *m = r->lease_member;
     struct history_point own = divergence_own(n);
     uint8_t releases[FEATURES_TABLE_SIZE];
     struct lease_request request;
@@ -123,82 +114,70 @@ static void send_request(struct node *n, uint64_t released)
     if (leader == 0) {
         return;
     }
-    turn_state(&n->db->turn, &waiting, &locked);
-    store_head(n->db->store, &head);
-    request = (struct lease_request){
-        .term = n->raft.current_term,
-        .waiting_writers = atomic_load(&n->db->verifying) ? 0 : waiting,
-        .in_flight = submit_count(n) + locked,
-        .held_grant = m->held,
-        .released_grant = released,
-        .last_held_grant = m->last_held,
-        .head = head.id,
-        .applied_index = own.index,
-        .applied_version = own.version,
-        .member_clock_ms = clock_boot_ms(),
-        .leader_clock_ms = m->leader_clock_ms,
-        .newest_time_us = commit_time_newest(n->db->store),
-        .release = release_own(),
-    };
-    if (leader != n->self.id && features_leader_knows_less(n)) {
-        request.releases = releases;
-        request.releases_len = features_table(n, releases);
-    }
+    turn_state(&r->db->turn, &waiting, &locked);
+    store_head(r->db->store, &head);
+    request = cluster_status_request(n, own, releases);
+    request.waiting_writers = atomic_load(&r->db->verifying) ? 0 : waiting;
+    request.in_flight = submit_count(r) + locked;
+    request.held_grant = m->held;
+    request.released_grant = released;
+    request.last_held_grant = m->last_held;
+    request.head = head.id;
     m->requested = waiting != 0;
     if (leader == n->self.id) {
-        lease_leader_update(n, leader, &request);
+        lease_leader_update(r, leader, &request);
     } else {
         rpc_send(n, address, leader, lease_request_encode(&request));
     }
 }
 
-void lease_member_report(struct node *n)
+void lease_member_report(struct replica *r)
 {
-    send_request(n, 0);
+    send_request(r, 0);
 }
 
-static void try_take(struct node *n)
+static void try_take(struct replica *r)
 {
-    struct lease_member *m = n->lease_member;
+    struct lease_member *m = r->lease_member;
     struct head_info head, speculative_head;
 
-    if (m->offered == 0 || m->revoked || atomic_load(&n->db->verifying)) {
+    if (m->offered == 0 || m->revoked || atomic_load(&r->db->verifying)) {
         return;
     }
-    store_agreed(n->db->store, &head);
-    store_head(n->db->store, &speculative_head);
+    store_agreed(r->db->store, &head);
+    store_head(r->db->store, &speculative_head);
     if (vid_equal(&head.id, &m->start_version) || vid_equal(&speculative_head.id, &m->start_version)) {
-        struct turn_use use = turn_watch(&n->db->turn, false);
+        struct turn_use use = turn_watch(&r->db->turn, false);
 
         m->tenure = (struct tenure){
             .awaited = use.waiting != 0, .crowded = use.waiting >= GROUP_FULL_MIN, .writes = use.writes};
         m->held = m->last_held = m->offered;
         m->offered = 0;
-        turn_open(&n->db->turn);
-        send_request(n, 0);
+        turn_open(&r->db->turn);
+        send_request(r, 0);
     }
 }
 
 /* Did writers wait for the grant that is held, and write nothing? A client process may write without turn_keep. */
-static bool is_unused(const struct node *n, const struct turn_use *use)
+static bool is_unused(const struct replica *r, const struct turn_use *use)
 {
-    const struct lease_member *m = n->lease_member;
+    const struct lease_member *m = r->lease_member;
     struct head_info head;
 
     if (!m->tenure.awaited || use->writes != m->tenure.writes) {
         return false;
     }
-    store_head(n->db->store, &head);
+    store_head(r->db->store, &head);
     return vid_equal(&head.id, &m->start_version);
 }
 
 /* If the holder has been idle for long enough, let no more writers in and return true. */
-static bool stop_if_idle(struct node *n)
+static bool stop_if_idle(struct replica *r)
 {
-    struct lease_member *m = n->lease_member;
+    struct lease_member *m = r->lease_member;
     struct tenure *t = &m->tenure;
-    struct turn_use use = turn_watch(&n->db->turn, !t->crowded);
-    unsigned in_flight = submit_count(n);
+    struct turn_use use = turn_watch(&r->db->turn, !t->crowded);
+    unsigned in_flight = submit_count(r);
     uint64_t now_us = clock_us(), linger_us;
     bool busy, unused;
 
@@ -212,19 +191,19 @@ static bool stop_if_idle(struct node *n)
         t->idle_since_us = now_us;
         t->grants = use.grants;
     }
-    unused = is_unused(n, &use);
+    unused = is_unused(r, &use);
     linger_us = (busy ? BUSY_LINGER_US : 0) + (unused ? RETRY_LINGER_US << m->unused % RETRY_DOUBLINGS : 0);
-    if (now_us - t->idle_since_us < linger_us || !turn_shut_if_idle(&n->db->turn)) {
-        jobs_look_again(n);
+    if (now_us - t->idle_since_us < linger_us || !turn_shut_if_idle(&r->db->turn)) {
+        jobs_look_again(r->node);
         return false;
     }
     m->unused = unused ? m->unused + 1 : 0;
     return true;
 }
 
-static void try_release(struct node *n)
+static void try_release(struct replica *r)
 {
-    struct lease_member *m = n->lease_member;
+    struct lease_member *m = r->lease_member;
     uint64_t grant = m->held != 0 ? m->held : m->offered;
     unsigned waiting;
     bool locked, due;
@@ -233,69 +212,38 @@ static void try_release(struct node *n)
         return;
     }
     if (m->revoked) {
-        turn_state(&n->db->turn, &waiting, &locked);
+        turn_state(&r->db->turn, &waiting, &locked);
         due = !locked;
     } else if (m->held != 0) {
-        due = stop_if_idle(n);
+        due = stop_if_idle(r);
     } else { /* a new leader grants the lease for the sake of transactions in flight, which it may not have yet */
-        due = submit_count(n) == 0 && turn_watch(&n->db->turn, false).idle;
+        due = submit_count(r) == 0 && turn_watch(&r->db->turn, false).idle;
     }
     if (due) {
         m->released = grant;
         m->held = m->offered = 0;
         m->revoked = m->shared = false;
-        send_request(n, grant);
+        send_request(r, grant);
     }
 }
 
-static void lose(struct node *n)
+static void lose(struct replica *r)
 {
-    struct lease_member *m = n->lease_member;
+    struct lease_member *m = r->lease_member;
 
-    turn_shut(&n->db->turn);
+    turn_shut(&r->db->turn);
     m->held = m->offered = 0;
     m->revoked = m->shared = false;
 }
 
-/* The part of a lease state that is about the health of the members. False: this member is an old backup, and has
- * failed. */
-static bool check_members(struct node *n, const struct lease_state *state)
-{
-    struct roster *roster = &n->lease_member->roster;
-    const struct roster_line *self;
-
-    if (roster_decode(roster, state->roster, state->roster_len, node_now(n))) {
-        if (!node_is_leader(n)) {
-            clone_check_roster(n, roster);
-            change_roster(n, roster);
-        }
-        for (unsigned i = 0; i < roster->n; i++) {
-            const struct roster_line *l = &roster->line[i];
-
-            starts_has(&n->starts, l->id, l->boot,
-                l->match_index < state->commit_index ? l->match_index : state->commit_index);
-        }
-    }
-    divergence_check(n, &(struct history_point){state->applied_index, state->applied_version});
-    if (state->disputed) {
-        database_strayed(n->db); /* reads have to ask the leader, which answers when the dispute is over */
-    }
-    self = roster_find(roster, n->self.id);
-    if (state->roster_len != 0 && self != NULL && !node_is_leader(n) && self->had > n->loaded_index) {
-        change_forgotten(n, self->had);
-        return false;
-    }
-    return true;
-}
-
 /* The leader names this member as the holder. */
-static void accept_grant(struct node *n, const struct lease_state *state)
+static void accept_grant(struct replica *r, const struct lease_state *state)
 {
-    struct lease_member *m = n->lease_member;
+    struct lease_member *m = r->lease_member;
 
     if (state->grant != m->held) {
         if (state->grant != m->offered) {
-            lose(n);
+            lose(r);
         }
         m->offered = state->grant;
         m->start_version = state->last_proposed;
@@ -303,95 +251,81 @@ static void accept_grant(struct node *n, const struct lease_state *state)
     m->shared = m->shared || state->shared;
     if (state->revoked || state->grant == m->released) {
         m->revoked = true;
-        turn_shut(&n->db->turn);
+        turn_shut(&r->db->turn);
     }
 }
 
-static void publish_holder(struct node *n, raft_id id)
+static void publish_holder(struct replica *r, raft_id id)
 {
-    const struct raft_server *s = id != 0 ? inside_server(&n->raft, id) : NULL;
+    const struct raft_server *s = id != 0 ? inside_server(&r->node->raft, id) : NULL;
 
-    lock_info_set_member(n->db->store, s != NULL ? id : 0, s != NULL ? node_address(n, s) : "");
+    lock_info_set_member(r->db->store, s != NULL ? id : 0, s != NULL ? node_address(r->node, s) : "");
 }
 
-void lease_member_update(struct node *n, const struct lease_state *state)
+void lease_member_update(struct replica *r, const struct lease_state *state)
 {
-    struct lease_member *m = n->lease_member;
+    struct node *n = r->node;
+    struct lease_member *m = r->lease_member;
     bool was_ready = n->leader_ready;
 
-    n->leader_ready = state->leader_ready;
-    m->leader_clock_ms = state->leader_clock_ms;
-    if (state->leader_ready && !state->disputed) { /* until then it does not know what was committed before its term */
-        uint64_t index = state->early_index > state->commit_index ? state->early_index : state->commit_index;
-
-        read_index_leader_heard(n, index, state->member_clock_ms, state->majority_age_ms);
-    }
-    if (!check_members(n, state)) {
+    if (!cluster_status_read_state(n, state)) {
         return;
     }
-    publish_holder(n, state->holder);
+    publish_holder(r, state->holder);
     if (state->holder == n->self.id) {
-        accept_grant(n, state);
+        accept_grant(r, state);
     } else if (m->held != 0 || m->offered != 0) {
-        lose(n);
+        lose(r);
     }
     if (state->leader_ready && !was_ready) {
-        submit_again(n);
+        submit_again(r);
     }
-    try_take(n);
-    try_release(n);
+    try_take(r);
+    try_release(r);
 }
 
-void lease_member_received(struct node *n, const struct wire_head *from, const struct note *note)
+void lease_member_received(struct replica *r, const struct wire_head *from, const struct note *note)
 {
+    struct node *n = r->node;
     struct lease_state state = lease_state_decode(note);
 
     if (!n->running || from->from != node_leader(n, NULL) || state.term != n->raft.current_term) {
         return;
     }
-    store_set_any_page_size(n->db->store, state.any_page_size);
-    commit_time_note(n->db->store, state.newest_time_us);
-    commit_time_enable(n->db->store, state.commit_times);
-    lease_member_update(n, &state);
+    store_set_any_page_size(r->db->store, state.any_page_size);
+    commit_time_note(r->db->store, state.newest_time_us);
+    commit_time_enable(r->db->store, state.commit_times);
+    lease_member_update(r, &state);
     if (state.roster_len != 0) {
         features_heartbeat(n, from, &state);
         read_index_note_leader(n, from->from, features_member_has(n, from->from, FEATURE_OVERLAPPING_READS));
     }
-    send_request(n, 0);
+    send_request(r, 0);
 }
 
-void lease_member_leader_changed(struct node *n)
+void lease_member_reset(struct replica *r)
 {
-    struct lease_member *m = n->lease_member;
-
-    if (m->term != n->raft.current_term || !node_is_leader(n)) {
-        lose(n);
-        publish_holder(n, 0);
-        n->leader_ready = false;
-        m->leader_clock_ms = 0;
-        m->term = n->raft.current_term;
-        lease_leader_reset(n);
-        divergence_reset(n);
-    }
+    lose(r);
+    publish_holder(r, 0);
 }
 
-void lease_member_poll(struct node *n)
+void lease_member_poll(struct replica *r)
 {
-    struct lease_member *m = n->lease_member;
+    struct lease_member *m = r->lease_member;
     unsigned waiting;
     bool locked;
 
-    try_take(n);
-    try_release(n);
-    if (m->held == 0 || node_is_leader(n)) {
-        turn_state(&n->db->turn, &waiting, &locked);
-        if (waiting != 0 && !m->requested && n->leader_ready) {
-            send_request(n, 0);
+    try_take(r);
+    try_release(r);
+    if (m->held == 0 || node_is_leader(r->node)) {
+        turn_state(&r->db->turn, &waiting, &locked);
+        if (waiting != 0 && !m->requested && r->node->leader_ready) {
+            send_request(r, 0);
         }
     }
 }
 
-void lease_member_tick(struct node *n)
+void lease_member_tick(struct replica *r)
 {
-    slow_writer_tick(n->db, n->lease_member->revoked);
+    slow_writer_tick(r->db, r->lease_member->revoked);
 }

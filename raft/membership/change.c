@@ -20,8 +20,9 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/membership/clone_check.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
-#include "raft/replication/submit.h"
+#include "raft/replication/proposer.h"
 #include "raft/replication/throttle.h"
 #include "raft/util/codes.h"
 #include "vfs/util/clock.h"
@@ -260,7 +261,7 @@ bool change_begin(struct node *n, struct requester *a, int what, raft_id subject
 {
     struct change *c = n->change;
 
-    if (c->busy || n->raft.configuration_uncommitted_index != 0 || !submit_ready(n)) {
+    if (c->busy || n->raft.configuration_uncommitted_index != 0 || !proposer_ready(n)) {
         requester_answer(n, a, what == CHANGE_JOIN ? RPC_JOIN_REPLY : RPC_CHANGE_REPLY, DUST_AGAIN,
             "another membership change is in progress");
         return false;
@@ -365,7 +366,7 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
         }
         return;
     }
-    if (s == NULL && (n->raft.configuration_uncommitted_index != 0 || !submit_ready(n))) {
+    if (s == NULL && (n->raft.configuration_uncommitted_index != 0 || !proposer_ready(n))) {
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN,
             "another membership change is in progress"); /* its removal? */
         return;
@@ -511,7 +512,7 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
     if (fsm_stuck(n) != NULL || n->state == NODE_FAILED) {
         return; /* begun anew, it is told anew; or it has said what is wrong */
     }
-    if (fsm_paused(n)) {
+    if (applier_paused(n->replicas)) {
         err_set(&e, DUST_CORRUPT,
             "this member was removed from its cluster, and its last log entries need a corrupt page that it can no "
             "longer fetch. Close the database and use dust_recover(src, dest, 'force') to copy the data into a plain "
@@ -525,7 +526,7 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
         "dust_leave() to turn the file into a plain database; or delete this database and its data directory %s, and "
         "join again",
         n->db->dir);
-    database_caught_up(n->db); /* there is nothing more to come */
+    replicas_caught_up(n); /* there is nothing more to come */
     atomic_store(&n->removed, true);
     n->events->fail(n, &e);
 }
@@ -540,7 +541,7 @@ void change_forgotten(struct node *n, raft_index had)
         "member, delete this database and its data directory %s, and join again",
         (unsigned long long)n->self.id, (unsigned long long)had, (unsigned long long)n->loaded_index,
         (unsigned long long)n->self.id, n->db->dir);
-    database_strayed(n->db); /* it may have caught up just before it was told */
+    replicas_strayed(n); /* it may have caught up just before it was told */
     clone_check_refuse_self(n, &e);
 }
 

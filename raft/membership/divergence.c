@@ -30,8 +30,8 @@
 #include <string.h>
 
 #include "raft/core/state.h"
-#include "raft/replication/fsm.h"
-#include "raft/replication/submit.h"
+#include "raft/replication/applier.h"
+#include "raft/replication/proposer.h"
 
 struct witness {
     raft_id id;
@@ -63,7 +63,7 @@ void divergence_reset(struct node *n)
 /* NULL: the entry has not been applied yet, or too long ago. */
 static const struct vid *own_version(const struct node *n, raft_index index)
 {
-    return index != 0 && index <= fsm_covered(n) ? heads_at(fsm_history(n), index) : NULL;
+    return index != 0 && index <= applier_covered(n->replicas) ? heads_at(applier_history(n->replicas), index) : NULL;
 }
 
 static struct history_point own_point(const struct node *n, raft_index index)
@@ -75,7 +75,7 @@ static struct history_point own_point(const struct node *n, raft_index index)
 
 struct history_point divergence_own(const struct node *n)
 {
-    return own_point(n, fsm_covered(n));
+    return own_point(n, applier_covered(n->replicas));
 }
 
 static void confirm(struct node *n);
@@ -98,7 +98,7 @@ void divergence_check(struct node *n, const struct history_point *confirmed)
         "data directory %s, and join again",
         (unsigned long long)confirmed->index, vid_hex(ours, ours_hex), vid_hex(&confirmed->version, theirs_hex),
         (unsigned long long)n->self.id, n->db->dir);
-    database_strayed(n->db);
+    replicas_strayed(n);
     n->events->fail(n, &e);
 }
 
@@ -143,7 +143,8 @@ static unsigned list_voters(const struct node *n, struct witness voters[MAX_MEMB
         }
         w = id != n->self.id ? find_witness(n, id) : NULL;
         voters[count++] =
-            w != NULL ? *w : (struct witness){.id = id, .equal_until = id == n->self.id ? fsm_covered(n) : 0};
+            w != NULL ? *w
+                      : (struct witness){.id = id, .equal_until = id == n->self.id ? applier_covered(n->replicas) : 0};
     }
     return count;
 }
@@ -180,7 +181,7 @@ static void confirm(struct node *n)
     struct head_info head;
     unsigned count, sharing = 0;
 
-    if (!n->unconfirmed || !submit_ready(n)) {
+    if (!n->unconfirmed || !proposer_ready(n)) {
         return;
     }
     count = list_voters(n, voters);
@@ -197,7 +198,7 @@ static void confirm(struct node *n)
 static void note_report(struct node *n, struct witness *w, const struct history_point *theirs)
 {
     if (w->last_since_ms == 0 || theirs->index != w->last.index) {
-        w->last_since_ms = submit_ready(n) ? node_now(n) : 0;
+        w->last_since_ms = proposer_ready(n) ? node_now(n) : 0;
     }
     w->last = *theirs;
     w->is_stuck = w->last_since_ms != 0 && node_now(n) - w->last_since_ms >= n->raft.election_timeout;
@@ -233,7 +234,7 @@ static void judge(struct node *n)
                 (unsigned long long)voters[i].id, (unsigned long long)voters[i].differs_from);
         }
         n->disputed = true;
-        database_strayed(n->db);
+        replicas_strayed(n);
         if (has_majority(voters, count, &voters[i])) {
             divergence_check(n, &voters[i].newest);
         }

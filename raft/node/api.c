@@ -1,5 +1,6 @@
 /* The functions of node.h that inspect or change a running member. Each is called by an SQL thread and runs a job on
  * the event loop thread, which answers with a copy of what was asked for. */
+#include "raft/lease/cluster_status.h"
 #include "raft/node/node.h"
 
 #include <stdio.h>
@@ -17,6 +18,7 @@
 #include "raft/membership/features.h"
 #include "raft/membership/http_urls.h"
 #include "raft/node/node_impl.h"
+#include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
@@ -90,7 +92,9 @@ static void view_run(struct node *n, struct job *job)
     v->promotion_due = n->self.promotion != 0;
     key_fingerprints(&n->opt.keys, v->key, sizeof v->key);
     v->failure = n->failure;
-    v->in_flight = submit_count(n);
+    FOR_EACH_REPLICA (r, n) {
+        v->in_flight += submit_count(r);
+    }
     if (n->running && !n->stopping) {
         v->leader_id = node_is_led(n) ? node_leader(n, &leader) : 0;
         snprintf(v->leader, sizeof v->leader, "%s", v->leader_id != 0 ? leader : "");
@@ -98,8 +102,8 @@ static void view_run(struct node *n, struct job *job)
         v->applied = n->raft.last_applied;
         v->stored = n->raft.last_stored;
         v->commit = n->raft.commit_index;
-        v->ready = node_is_leader(n) ? submit_ready(n) : n->leader_ready;
-        v->turn_holder = node_is_leader(n) ? n->lease_holder : lease_member_holder(n);
+        v->ready = node_is_leader(n) ? proposer_ready(n) : n->leader_ready;
+        v->turn_holder = node_is_leader(n) ? n->replicas->lease_holder : lease_member_holder(n->replicas);
         v->log_bytes = retention_log_bytes(n);
         v->snapshot_index = inside_snapshot_index(&n->raft);
         if (slow_disk_is_slow(n)) {
@@ -165,7 +169,7 @@ void node_view(struct node *n, struct node_view *out)
 static void describe_member(struct node *n, struct node_member *m)
 {
     const struct raft_server *server = inside_server(&n->raft, m->id); /* NULL: it is being removed */
-    const struct roster *roster = lease_member_roster(n);
+    const struct roster *roster = cluster_status_roster(n);
     const struct roster_line *line = roster_find(roster, m->id);
     uint64_t age = node_now(n) - roster->at_ms, fresh = 2ull * n->raft.election_timeout;
 
@@ -445,7 +449,13 @@ bool node_was_removed(struct node *n)
 
 int node_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
 {
-    return read_index_catch_up(n, timeout_ms, e);
+    return read_index_catch_up(n->replicas, timeout_ms, e);
+}
+
+int node_outcome(
+    struct node *n, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out, struct err *e)
+{
+    return outcome_find(n->replicas, id, after, timeout_ms, out, e);
 }
 
 int node_checkpoint(struct node *n, struct err *e)

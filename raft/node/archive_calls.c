@@ -5,7 +5,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/node/node.h"
-#include "raft/replication/fsm.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/log_reader.h"
 #include "vfs/format/entry.h"
 
@@ -38,7 +38,8 @@ static void version_run(struct node *n, struct job *job)
     found.id = head.id;
     if (vid_none(&head.id) || call->arg[0] > head.seq ||
         (call->arg[0] != 0 && !store_id_of(n->db->store, call->arg[0], &found.id)) ||
-        (!heads_index_of(fsm_history(n), &found.id, &found.index) && !vid_equal(&found.id, &n->self.cluster))) {
+        (!heads_index_of(applier_history(n->replicas), &found.id, &found.index) &&
+            !vid_equal(&found.id, &n->self.cluster))) {
         call_answer(call, DUST_AGAIN, "the member does not know that version", 0, NULL);
         return;
     }
@@ -78,7 +79,7 @@ static void read_run(struct node *n, struct job *job)
     put64(from.head.b, call->arg[2]);
     put64(from.head.b + 8, call->arg[3]);
     records = n->running ? malloc(LOG_RECORDS_MAX) : NULL;
-    rv = !n->running ? DUST_CLOSED : records != NULL ? log_reader_read(n, from, records, &len) : DUST_NOMEM;
+    rv = !n->running ? DUST_CLOSED : records != NULL ? log_reader_read(n->replicas, from, records, &len) : DUST_NOMEM;
     if (rv != DUST_OK) {
         free(records);
         records = NULL;

@@ -14,6 +14,7 @@
 #include "raft/core/state.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/reports.h"
+#include "raft/lease/cluster_status.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/lease/lock_renewal.h"
@@ -28,6 +29,7 @@
 #include "raft/membership/superseded.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/io.h"
+#include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
 #include "raft/transfer/receiver.h"
@@ -37,23 +39,23 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
 {
     switch (note->kind) {
     case RPC_SUBMIT:
-        submit_received(n, h, note);
+        proposer_received(n->replicas, h, note);
         break;
     case RPC_SUBMIT_REFUSED:
-        submit_refused(n, note);
+        submit_refused(n->replicas, note);
         break;
     case RPC_LEADER_STORED:
         early_commit_received(n, h, note);
         break;
     case RPC_LEASE_STATE:
-        lease_member_received(n, h, note);
+        lease_member_received(n->replicas, h, note);
         break;
     case RPC_LEASE_REQUEST:
-        lease_leader_received(n, h, note);
+        lease_leader_received(n->replicas, h, note);
         break;
     case RPC_FETCH:
         if (n->running && !features_probe_received(n, h, note)) {
-            sender_received(n, h, note);
+            sender_received(n->replicas, h, note);
         }
         break;
     case RPC_FETCH_REPLY:
@@ -120,7 +122,7 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
 static bool log_had(const struct node *n, struct log_position entry)
 {
     const struct raft *r = &n->raft;
-    struct log_position elected = submit_elected_after(n);
+    struct log_position elected = proposer_elected_after(n);
 
     return inside_has(r, entry.index, entry.term) ||
            (entry.term != 0 && ((entry.term == inside_snapshot_term(r) && entry.index <= inside_snapshot_index(r)) ||
@@ -148,7 +150,7 @@ static struct log_position senders_entry(const struct node *n, const struct wire
 static struct removal_notice judge_log(const struct node *n, struct log_position theirs)
 {
     const struct raft *r = &n->raft;
-    struct log_position elected = submit_elected_after(n);
+    struct log_position elected = proposer_elected_after(n);
     raft_index last = inside_last_index(r), index;
 
     if (log_had(n, theirs)) {
@@ -172,8 +174,8 @@ static struct removal_notice judge_log(const struct node *n, struct log_position
  * sure that it still leads: a successor might have added a member that is unknown here. */
 static void tell_removed(struct node *n, const struct wire_head *h, const struct wire_body *b)
 {
-    if (submit_ready(n) && n->raft.configuration_uncommitted_index == 0 &&
-        lease_leader_majority_age_ms(n) < fast_election_quiet_ms(n)) {
+    if (proposer_ready(n) && n->raft.configuration_uncommitted_index == 0 &&
+        cluster_status_majority_age_ms(n) < fast_election_quiet_ms(n)) {
         struct removal_notice notice = judge_log(n, senders_entry(n, h, b));
 
         rpc_send(n, h->address, h->from, removal_notice_encode(&notice));

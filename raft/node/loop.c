@@ -29,12 +29,15 @@
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
+#include "raft/node/parts.h"
 #include "raft/node/restart.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/named_locks.h"
+#include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
@@ -55,7 +58,6 @@ struct event_loop {
     raft_term seen_term;
     int seen_state;
     raft_id seen_leader;
-    raft_index seen_applied;
 };
 
 /* ---- what has changed in libraft ---- */
@@ -94,15 +96,17 @@ void loop_check_raft(struct node *n)
     if (!n->running || n->stopping || restart_if_broken(n)) {
         return;
     }
-    store_set_durable(n->db->store, n->raft.last_stored, &n->noted);
+    FOR_EACH_REPLICA (r, n) {
+        store_set_durable(r->db->store, n->raft.last_stored, &r->noted);
+    }
     if (n->state == NODE_FAILED) {
         restart_never(n);
         return;
     }
-    if (n->raft.last_applied != l->seen_applied && !fsm_paused(n)) {
-        l->seen_applied = n->raft.last_applied;
-        store_set_applied(n->db->store, n->raft.last_applied);
-        read_index_applied(n);
+    FOR_EACH_REPLICA (r, n) {
+        if (applier_follow_log(r)) {
+            read_index_applied(n);
+        }
     }
     if (n->raft.current_term != l->seen_term || n->raft.state != l->seen_state || leader != l->seen_leader) {
         l->seen_term = n->raft.current_term;
@@ -110,8 +114,7 @@ void loop_check_raft(struct node *n)
         l->seen_leader = leader;
         n->changed_ms = node_now(n);
         metrics_add(&n->db->metrics, METRIC_LEADER_CHANGES, 1);
-        submit_leader_changed(n);
-        lease_member_leader_changed(n);
+        parts_leader_changed(n);
     }
 }
 
@@ -126,15 +129,19 @@ void loop_before_sleep(struct node *n)
         early = clock_us() - begun_us < UNPOLLED_US;
         replicate_ack(n);
         early_commit_poll(n);
-        submit_answer(n);
+        FOR_EACH_REPLICA (r, n) {
+            submit_answer(r);
+        }
         jobs_check_group(n, early);
         loop_check_raft(n);
         if (n->running && !n->stopping) {
-            submit_look(n);
+            proposer_poll(n);
             loop_check_raft(n);
             read_index_poll(n); /* first, because it may pass the write lock on */
-            lease_member_poll(n);
-            lease_leader_poll(n);
+            FOR_EACH_REPLICA (r, n) {
+                lease_member_poll(r);
+                lease_leader_poll(r);
+            }
             replicate_commit(n);
             alone_poll(n);
             slow_leader_poll(n);
@@ -155,10 +162,15 @@ static void tick_instance(struct node *n)
 {
     fast_election_tick(n);
     loop_check_raft(n);
-    submit_tick(n);
+    proposer_tick(n);
+    FOR_EACH_REPLICA (r, n) {
+        submit_tick(r);
+    }
     replicate_tick(n);
-    lease_member_tick(n);
-    lease_leader_tick(n);
+    FOR_EACH_REPLICA (r, n) {
+        lease_member_tick(r);
+        lease_leader_tick(r);
+    }
     throttle_tick(n);
     http_urls_tick(n);
     slow_disk_tick(n);
@@ -169,8 +181,10 @@ static void tick_instance(struct node *n)
     clocks_tick(&n->event_loop->clocks, n->db);
     retention_adapt(n);
     retention_reclaim(n);
-    if (!n->stopping) {
-        repair_tick(n);
+    FOR_EACH_REPLICA (r, n) {
+        if (!n->stopping) {
+            repair_tick(r);
+        }
     }
     if (!n->stopping) { /* repair_tick may have begun a restart */
         io_tick(n);
@@ -194,7 +208,9 @@ static void on_tick(uv_timer_t *timer)
         tick_instance(n);
     }
     if (n->running || n->state == NODE_FAILED) { /* the process of a failed member is still its host process */
-        checkpointer_tick(n);
+        FOR_EACH_REPLICA (r, n) {
+            checkpointer_tick(r);
+        }
         moved_files_tick(n);
     }
     key_reload_tick(n);

@@ -22,6 +22,7 @@
 #include "raft/node/node_impl.h"
 #include "raft/node/parts.h"
 #include "raft/node/restart.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/read_index.h"
@@ -68,7 +69,7 @@ void node_fail(struct node *n, const struct err *e)
     pthread_mutex_unlock(&n->mutex);
     if (first) {
         report_err(&n->db->report, e);
-        turn_refuse(&n->db->turn, DUST_REFUSED);
+        replicas_refuse_writes(n, DUST_REFUSED);
         parts_fail_waiters(n, e->text, e->code, e->text);
     }
 }
@@ -138,7 +139,9 @@ int node_begin_raft(struct node *n, struct err *e)
             "another member, delete this database and its data directory, and join again",
             n->db->dir, raft_errmsg(&n->raft));
     }
-    store_set_applied(n->db->store, fsm_skip_until(n));
+    FOR_EACH_REPLICA (r, n) {
+        store_set_applied(r->db->store, applier_skip_until(r));
+    }
     io_started(n);
     moved_files_start(n);
     n->running = true;
@@ -207,7 +210,9 @@ static void shut_down(struct node *n)
 
     n->restarting = false;
     n->stopping = true;
-    turn_close(&n->db->turn);
+    FOR_EACH_REPLICA (r, n) {
+        turn_close(&r->db->turn);
+    }
     parts_fail_waiters(n,
         "this member was stopped before the cluster responded", DUST_CLOSED, "this member is shutting down");
     sender_stop(n);
@@ -311,7 +316,9 @@ static void run_loop(struct node *n)
     node_close_handle((uv_handle_t *)&n->thread->limit);
     uv_run(&n->loop, UV_RUN_DEFAULT);
     io_close_done(n);
-    submit_answer(n);
+    FOR_EACH_REPLICA (r, n) {
+        submit_answer(r);
+    }
     jobs_run_deferred(n);
     work_loop_close(&n->loop);
 }
@@ -361,9 +368,9 @@ static void *loop_thread(void *arg)
     return NULL;
 }
 
-static void wake(void *ctx)
+static void wake(void *replica)
 {
-    jobs_wake(ctx);
+    jobs_wake(((struct replica *)replica)->node);
 }
 
 static int wait_for_own_name(struct node *n, struct err *e)
@@ -396,8 +403,8 @@ int node_start(struct node **out, struct database *db, const struct node_options
     n->started_ms = clock_boot_ms();
     starts_load(&n->starts, &n->self);
     db->origin = n->self.id;
-    n->noted = n->self.file_version;
-    store_set_durable(db->store, 0, &n->noted);
+    n->replicas->noted = n->self.file_version;
+    store_set_durable(db->store, 0, &n->replicas->noted);
     read_index_init(n);
     if (!fd_left(DESCRIPTORS)) {
         rv = err_set(e, DUST_IO,
@@ -415,9 +422,9 @@ int node_start(struct node **out, struct database *db, const struct node_options
     if (rv != DUST_OK) {
         goto fail;
     }
-    db->rep = (struct replicator){.ctx = n, .room = submit_request_size(), .submit = submit_from_sql, .hurry = jobs_hurry,
-        .confirm_read = read_index_confirm, .confirm_unchanged = unchanged_confirm,
-        .took_effect = node_took_effect, .found_damage = wake, .turn_changed = wake};
+    db->rep = (struct replicator){.ctx = n->replicas, .room = submit_request_size(), .submit = submit_from_sql,
+        .hurry = jobs_hurry, .confirm_read = read_index_confirm, .confirm_unchanged = unchanged_confirm,
+        .took_effect = outcome_took_effect, .found_damage = wake, .turn_changed = wake};
     if (thread_begin(&n->thread->id, loop_thread, n) != 0) {
         work_loop_close(&n->loop);
         rv = err_set(e, DUST_NOMEM, "cannot start a thread");

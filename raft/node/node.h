@@ -91,6 +91,10 @@ void node_hand_over(struct node *n, uint32_t timeout_ms);
 /* Wait until this member has applied everything committed before the call (as the leader knows it). */
 int node_catch_up(struct node *n, uint32_t timeout_ms, struct err *e);
 
+/* outcome_find, for a transaction on the first database. */
+int node_outcome(struct node *n, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
+    struct err *e);
+
 /* Bring app.db to the newest agreed version (see database_checkpoint); waits until that is safe in the log. */
 int node_checkpoint(struct node *n, struct err *e);
 

@@ -16,6 +16,7 @@
 #include "raft/health/slow_disk.h"
 #include "raft/health/slow_leader.h"
 #include "raft/health/spares.h"
+#include "raft/lease/cluster_status.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/lease/lock_renewal.h"
@@ -30,6 +31,7 @@
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
 #include "raft/node/restart.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/archivers.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/early_commit.h"
@@ -37,6 +39,7 @@
 #include "raft/replication/io.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/outcome_ring.h"
+#include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
@@ -46,16 +49,32 @@
 #include "raft/transfer/sender.h"
 #include "vfs/util/clock.h"
 
+static void on_transactions_queued(struct node *n)
+{
+    FOR_EACH_REPLICA (r, n) {
+        submit_pump(r);
+    }
+}
+
+static void on_leader_ready(struct node *n)
+{
+    cluster_status_leader_ready(n);
+    FOR_EACH_REPLICA (r, n) {
+        lease_leader_ready(r);
+        submit_again(r);
+    }
+}
+
 static const struct node_events events = {
     .fail = node_fail,
     .restart_later = restart_later,
     .restart_now = restart_now,
     .start_raft = node_begin_raft,
-    .transactions_queued = submit_pump,
+    .transactions_queued = on_transactions_queued,
     .before_rpc = replicate_flush,
     .applied = submit_applied,
     .aborted = submit_void,
-    .leader_ready = lease_leader_ready,
+    .leader_ready = on_leader_ready,
     .awaited_member = lease_leader_awaited,
     .transfer_refused = join_told,
     .repair_refused = repair_refused,
@@ -69,16 +88,14 @@ static const struct node_events events = {
     X(forward, forward_new)                                                                                            \
     X(health_table, health_table_new)                                                                                  \
     X(archivers, archivers_new)                                                                                        \
-    X(checkpointer, checkpointer_new)                                                                                  \
     X(early_commit, early_commit_new)                                                                                  \
     X(fsm, fsm_new)                                                                                                    \
     X(io, io_new)                                                                                                      \
     X(named_locks, named_locks_new)                                                                                    \
-    X(outcomes, outcome_ring_new)                                                                                      \
+    X(proposer, proposer_new)                                                                                          \
     X(read_index, read_index_new)                                                                                      \
     X(replicate, replicate_new)                                                                                        \
     X(retention, retention_new)                                                                                        \
-    X(submit, submit_new)                                                                                              \
     X(throttle, throttle_new)                                                                                          \
     X(receiver, receiver_new)                                                                                          \
     X(sender, sender_new)                                                                                              \
@@ -90,17 +107,14 @@ static const struct node_events events = {
     X(http_urls, http_urls_new)                                                                                        \
     X(join, join_new)                                                                                                  \
     X(move, move_new)                                                                                                  \
-    X(lease_leader, lease_leader_new)                                                                                  \
-    X(lease_member, lease_member_new)                                                                                  \
+    X(cluster_status, cluster_status_new)                                                                              \
     X(lock_renewal, lock_renewal_new)                                                                                  \
     X(alone, alone_new)                                                                                                \
     X(fast_election, fast_election_new)                                                                                \
     X(key_reload, key_reload_new)                                                                                      \
     X(moved_files, moved_files_new)                                                                                    \
     X(refetch, refetch_new)                                                                                            \
-    X(repair, repair_new)                                                                                              \
     X(reports, reports_new)                                                                                            \
-    X(scrub, scrub_new)                                                                                                \
     X(slow_disk, slow_disk_new)                                                                                        \
     X(slow_leader, slow_leader_new)                                                                                    \
     X(spares, spares_new)                                                                                              \
@@ -108,6 +122,48 @@ static const struct node_events events = {
     X(last_view, node_view_new)                                                                                        \
     X(restart, restart_new)                                                                                            \
     X(thread, node_thread_new)
+
+/* The same for `struct replica`. */
+#define REPLICA_PARTS(X)                                                                                               \
+    X(applier, applier_new)                                                                                            \
+    X(checkpointer, checkpointer_new)                                                                                  \
+    X(outcomes, outcome_ring_new)                                                                                      \
+    X(sequence, proposer_sequence_new)                                                                                 \
+    X(submit, submit_new)                                                                                              \
+    X(lease_leader, lease_leader_new)                                                                                  \
+    X(lease_member, lease_member_new)                                                                                  \
+    X(repair, repair_new)                                                                                              \
+    X(scrub, scrub_new)
+
+static void free_replica(struct replica *r)
+{
+#define FREE_PART(field, constructor) free(r->field);
+    REPLICA_PARTS(FREE_PART)
+#undef FREE_PART
+    free(r);
+}
+
+static struct replica *create_replica(struct node *n, struct database *db)
+{
+    struct replica *r = calloc(1, sizeof *r);
+    bool complete = true;
+
+    if (r == NULL) {
+        return NULL;
+    }
+#define NEW_PART(field, constructor)                                                                                   \
+    r->field = (constructor)();                                                                                        \
+    complete = complete && r->field != NULL;
+    REPLICA_PARTS(NEW_PART)
+#undef NEW_PART
+    if (!complete) {
+        free_replica(r);
+        return NULL;
+    }
+    r->node = n;
+    r->db = db;
+    return r;
+}
 
 static void free_parts(struct node *n)
 {
@@ -130,7 +186,8 @@ struct node *parts_create(struct database *db)
     complete = complete && n->field != NULL;
     PARTS(NEW_PART)
 #undef NEW_PART
-    if (!complete) {
+    n->replicas = complete ? create_replica(n, db) : NULL;
+    if (n->replicas == NULL) {
         free_parts(n);
         return NULL;
     }
@@ -147,8 +204,12 @@ void parts_destroy(struct node *n)
         return;
     }
     read_index_deinit(n);
-    submit_deinit(n);
-    fsm_deinit(n);
+    proposer_deinit(n);
+    for (struct replica *r = n->replicas, *next; r != NULL; r = next) {
+        next = r->next;
+        applier_deinit(r);
+        free_replica(r);
+    }
     promise_close(&n->promise);
     jobs_deinit(n);
     pthread_cond_destroy(&n->cond);
@@ -156,10 +217,27 @@ void parts_destroy(struct node *n)
     free_parts(n);
 }
 
+void parts_leader_changed(struct node *n)
+{
+    bool leases_end;
+
+    proposer_leader_changed(n);
+    leases_end = cluster_status_leader_changed(n);
+    FOR_EACH_REPLICA (r, n) {
+        submit_leader_changed(r);
+        if (leases_end) {
+            lease_member_reset(r);
+            lease_leader_reset(r);
+        }
+    }
+}
+
 void parts_fail_waiters(struct node *n, const char *transaction_text, int code, const char *text)
 {
     if (transaction_text != NULL) {
-        submit_fail(n, DUST_UNKNOWN, transaction_text);
+        FOR_EACH_REPLICA (r, n) {
+            submit_fail(r, DUST_UNKNOWN, transaction_text);
+        }
     }
     change_fail(n, code, text);
     forward_fail(n, code, text);

@@ -15,4 +15,7 @@ void parts_destroy(struct node *n);
  * transaction_text, unless that is NULL: then they stay in flight. The others get `code` and `text`. */
 void parts_fail_waiters(struct node *n, const char *transaction_text, int code, const char *text);
 
+/* The Raft state, the term or the leader has changed. */
+void parts_leader_changed(struct node *n);
+
 #endif

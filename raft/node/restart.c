@@ -32,14 +32,12 @@
 #include <unistd.h>
 
 #include "raft/health/repair.h"
-#include "raft/lease/lease_member.h"
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
 #include "raft/node/parts.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/replicate.h"
-#include "raft/replication/submit.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "raft/util/work.h"
@@ -74,8 +72,7 @@ void restart_now(struct node *n)
 {
     n->restarting = true;
     n->stopping = true;
-    submit_leader_changed(n);
-    lease_member_leader_changed(n);
+    parts_leader_changed(n);
     parts_fail_waiters(n, NULL, DUST_AGAIN, NULL);
     sender_stop(n);
     receiver_stop(n);
@@ -130,7 +127,7 @@ void restart_later(struct node *n, const struct err *e)
 
     report_err(&n->db->report, e);
     set_failure(n, e);
-    turn_refuse(&n->db->turn, code);
+    replicas_refuse_writes(n, code);
     n->restart_pending = true;
     schedule_probe(n);
     restart_now(n);
@@ -146,7 +143,9 @@ void restart_forget_instance(struct node *n)
     io_reset(n);
     replicate_reset(n);
     loop_reset(n);
-    repair_reset(n);
+    FOR_EACH_REPLICA (r, n) {
+        repair_reset(r);
+    }
     fsm_restart(n);
 }
 
@@ -199,7 +198,7 @@ static void probe_done(struct work *work)
     if (r->result.code == DUST_MOVED) { /* that may be why the disk seemed to fail */
         set_failure(n, &r->result);
     }
-    turn_refuse(&n->db->turn, writers_code(&r->result));
+    replicas_refuse_writes(n, writers_code(&r->result));
     schedule_probe(n);
 }
 
@@ -216,7 +215,7 @@ static void declare_healthy(struct node *n)
     }
     pthread_mutex_unlock(&n->mutex);
     if (!failed) {
-        turn_refuse(&n->db->turn, DUST_OK);
+        replicas_refuse_writes(n, DUST_OK);
         report(&n->db->report, DUST_OK, "this member is back online: its disk works and its files are in place");
     }
 }
@@ -235,7 +234,7 @@ void restart_tick(struct node *n)
         if (n->leader_ready && n->raft.last_stored >= n->raft.last_applied) {
             declare_healthy(n);
         } else if (n->raft.state == RAFT_CANDIDATE) {
-            turn_refuse(&n->db->turn, DUST_OK); /* writers now wait for a leader, not for the disk */
+            replicas_refuse_writes(n, DUST_OK); /* writers now wait for a leader, not for the disk */
         }
     }
 }

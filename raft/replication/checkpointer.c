@@ -46,36 +46,37 @@ struct checkpointer *checkpointer_new(void)
 /* In the thread pool. */
 static void checkpoint_run(struct work *work)
 {
-    struct node *n = work->data;
+    struct replica *r = work->data;
     struct err e;
 
-    n->checkpointer->failed = database_checkpoint(n->db, NULL, &e) != DUST_OK;
-    if (n->checkpointer->failed && e.code != DUST_BUSY) {
-        report_err(&n->db->report, &e);
+    r->checkpointer->failed = database_checkpoint(r->db, NULL, &e) != DUST_OK;
+    if (r->checkpointer->failed && e.code != DUST_BUSY) {
+        report_err(&r->db->report, &e);
     }
 }
 
 static void checkpoint_done(struct work *work)
 {
-    struct node *n = work->data;
-    struct checkpointer *c = n->checkpointer;
+    struct replica *r = work->data;
+    struct checkpointer *c = r->checkpointer;
 
     c->running = false;
-    c->idle_since_ms = c->ended_ms = node_now(n);
+    c->idle_since_ms = c->ended_ms = node_now(r->node);
     if (!c->failed) {
         c->complete_ms = c->begun_ms;
     }
 }
 
-static bool writes_have_stopped(struct node *n)
+static bool writes_have_stopped(struct replica *r)
 {
-    struct checkpointer *c = n->checkpointer;
+    struct node *n = r->node;
+    struct checkpointer *c = r->checkpointer;
     struct store_stats st;
 
     if (n->ticks % CHECK_TICKS != 0) {
         return false;
     }
-    store_stats(n->db->store, &st);
+    store_stats(r->db->store, &st);
     if (st.agreed_seq == st.base_seq || st.agreed_seq != c->seen_seq) {
         c->seen_seq = st.agreed_seq;
         c->idle_since_ms = node_now(n);
@@ -83,25 +84,26 @@ static bool writes_have_stopped(struct node *n)
     return node_now(n) - c->idle_since_ms >= IDLE_MS && n->raft.last_stored >= n->raft.last_applied;
 }
 
-static bool many_pages_are_dirty(const struct node *n)
+static bool many_pages_are_dirty(const struct replica *r)
 {
-    return store_backlog_bytes(n->db->store) >= MANY_DIRTY_BYTES && !store_is_folding(n->db->store) &&
-           (!n->checkpointer->failed || node_now(n) - n->checkpointer->ended_ms >= IDLE_MS);
+    return store_backlog_bytes(r->db->store) >= MANY_DIRTY_BYTES && !store_is_folding(r->db->store) &&
+           (!r->checkpointer->failed || node_now(r->node) - r->checkpointer->ended_ms >= IDLE_MS);
 }
 
 /* A checkpoint has to end within the age limit, so it starts earlier by twice the time that the last one took: by at
  * least a fifth of the limit, and by at most half of it. */
-static bool app_db_is_old(struct node *n)
+static bool app_db_is_old(struct replica *r)
 {
-    struct checkpointer *c = n->checkpointer;
-    uint64_t limit_ms = n->db->options.checkpoint_age_ms, lead_ms = 2 * (c->ended_ms - c->begun_ms);
+    struct node *n = r->node;
+    struct checkpointer *c = r->checkpointer;
+    uint64_t limit_ms = r->db->options.checkpoint_age_ms, lead_ms = 2 * (c->ended_ms - c->begun_ms);
     struct head_info head, base;
 
     if (limit_ms == 0 || !n->running) {
         return false;
     }
-    store_agreed(n->db->store, &head);
-    store_base(n->db->store, &base);
+    store_agreed(r->db->store, &head);
+    store_base(r->db->store, &base);
     if (head.seq == base.seq || c->complete_ms == 0) {
         c->complete_ms = node_now(n);
         return false;
@@ -111,37 +113,41 @@ static bool app_db_is_old(struct node *n)
 }
 
 /* The cluster has got its second member, or lost it (health/alone.h). */
-static bool marker_is_outdated(const struct node *n)
+static bool marker_is_outdated(const struct replica *r)
 {
-    return n->db->alone != n->db->marked_alone &&
-           (!n->checkpointer->failed || node_now(n) - n->checkpointer->ended_ms >= IDLE_MS);
+    return r->db->alone != r->db->marked_alone &&
+           (!r->checkpointer->failed || node_now(r->node) - r->checkpointer->ended_ms >= IDLE_MS);
 }
 
-void checkpointer_tick(struct node *n)
+void checkpointer_tick(struct replica *r)
 {
-    struct checkpointer *c = n->checkpointer;
+    struct node *n = r->node;
+    struct checkpointer *c = r->checkpointer;
 
     if (!c->running && !n->stopping &&
-        (writes_have_stopped(n) || many_pages_are_dirty(n) || app_db_is_old(n) || marker_is_outdated(n))) {
+        (writes_have_stopped(r) || many_pages_are_dirty(r) || app_db_is_old(r) || marker_is_outdated(r))) {
         c->begun_ms = node_now(n);
-        c->work.data = n;
+        c->work.data = r;
         c->running = true;
         work_queue(&n->loop, &c->work, checkpoint_run, checkpoint_done);
     }
 }
 
-bool checkpointer_busy(const struct node *n)
+bool checkpointer_busy(const struct replica *r)
 {
-    return n->checkpointer->running;
+    return r->checkpointer->running;
 }
 
 unsigned checkpointer_pause_ticks(const struct node *n)
 {
-    uint64_t bytes = store_backlog_bytes(n->db->store), ticks;
+    uint64_t ticks = 0;
 
-    if (bytes < MANY_DIRTY_BYTES || !store_is_folding(n->db->store)) {
-        return 0;
+    FOR_EACH_REPLICA (r, n) {
+        uint64_t bytes = store_backlog_bytes(r->db->store);
+
+        if (bytes >= MANY_DIRTY_BYTES && store_is_folding(r->db->store)) {
+            ticks += (bytes - MANY_DIRTY_BYTES) / PAUSE_BYTES;
+        }
     }
-    ticks = (bytes - MANY_DIRTY_BYTES) / PAUSE_BYTES;
     return ticks < PAUSE_TICKS_MAX ? (unsigned)ticks : PAUSE_TICKS_MAX;
 }

@@ -6,15 +6,16 @@
 #include <stdbool.h>
 
 struct node;
+struct replica;
 
 /* Allocate the state. NULL: out of memory. */
 struct checkpointer *checkpointer_new(void);
 
 /* Start a checkpoint if one is due. */
-void checkpointer_tick(struct node *n);
+void checkpointer_tick(struct replica *r);
 
 /* Is a checkpoint that this part started still running? */
-bool checkpointer_busy(const struct node *n);
+bool checkpointer_busy(const struct replica *r);
 
 /* How many ticks a leader has to leave between two proposals. Usually 0. */
 unsigned checkpointer_pause_ticks(const struct node *n);

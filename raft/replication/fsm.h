@@ -1,10 +1,8 @@
-/* fsm - the Raft state machine: it applies committed entries to the page store. The parent check is described at the
- * top of fsm.c. Event loop thread only.
+/* fsm - the Raft state machine: it hands committed entries to their databases (applier.h), and takes snapshots. Event
+ * loop thread only.
  *
- * libraft cannot be told that an entry failed to apply. So in two states the state machine skips entries, and a restart
- * of the libraft instance applies them later:
- *   stuck    the disk is full or failing, or memory ran out
- *   paused   a corrupt page is being repaired */
+ * libraft cannot be told that an entry failed to apply. So the state machine is stuck if the disk is full or failing,
+ * or memory ran out. It then skips all entries, and a restart of the libraft instance applies them later. */
 #ifndef DUST_RAFT_REPLICATION_FSM_H
 #define DUST_RAFT_REPLICATION_FSM_H
 
@@ -13,9 +11,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/identity/member.h"
-#include "raft/replication/heads.h"
-#include "vfs/store/store.h"
 #include "vfs/util/err.h"
 
 struct node;
@@ -31,14 +26,6 @@ struct raft_fsm *fsm_init(struct node *n);
 /* The instance has been closed and another follows. Remember what is applied, so that nothing is applied twice. */
 void fsm_restart(struct node *n);
 
-/* Release the pages and the reader slot that the state machine holds. Safe without fsm_init. */
-void fsm_deinit(struct node *n);
-
-/* Find the entry that made the version in app.db, so that the entries up to it are skipped. The arguments are what was
- * loaded from disk. DUST_CORRUPT: the log and app.db do not belong together. */
-int fsm_find_start(struct node *n, const struct raft_snapshot *snapshot, raft_index start,
-    const struct raft_entry *entries, size_t n_entries, struct err *e);
-
 /* ---- skipping entries ---- */
 
 /* Why the state machine is stuck, or NULL if it is not. */
@@ -46,35 +33,6 @@ const struct err *fsm_stuck(const struct node *n);
 
 /* Memory ran out inside libraft and left its log inconsistent. The instance has to be restarted. */
 void fsm_set_out_of_memory(struct node *n, const char *text);
-
-bool fsm_paused(const struct node *n);
-void fsm_set_paused(struct node *n, bool paused);
-
-/* Has an entry failed to apply since the instance started? */
-bool fsm_missed_entry(const struct node *n);
-
-/* The entries up to this index were in app.db already when the instance started, or came with a snapshot transfer. */
-raft_index fsm_skip_until(const struct node *n);
-
-/* ---- what is applied ---- */
-
-/* The index up to which everything in the log is part of the head. A transaction that is half applied is not. */
-raft_index fsm_covered(const struct node *n);
-
-/* The recent versions and the indexes that made them. */
-const struct heads *fsm_history(const struct node *n);
-
-/* How many chunks of this transaction have been applied; 0 unless it is being reassembled now. */
-uint32_t fsm_chunks_applied(const struct node *n, const struct vid *id);
-
-/* ---- snapshot transfer ---- */
-
-/* Record in *m that app.db is being brought to this version. The previous record is kept, because app.db may stay at
- * that version for a while. */
-void fsm_note(struct node *n, struct member *m, const struct vid *id, raft_index index);
-
-/* A snapshot transfer has made this version the head. */
-void fsm_adopt(struct node *n, const struct head_info *head);
 
 /* ---- applying entries without libraft ---- */
 

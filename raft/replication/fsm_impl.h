@@ -3,27 +3,11 @@
 #define DUST_RAFT_REPLICATION_FSM_IMPL_H
 
 #include "raft/replication/fsm.h"
-#include "vfs/db/assembly.h"
 
 struct fsm {
     struct raft_fsm raft_fsm;
-    raft_index skip_until; /* the entries up to here are in app.db already */
-    struct heads heads;
-    uint32_t slot; /* a reader slot in the page store, to pin the parent version */
-    bool has_slot;
-
-    /* The transaction whose chunks are being reassembled. */
-    bool assembling;
-    bool own;                   /* it is this member's oldest speculative version, so its pages are here already */
-    raft_index assembling_from; /* the index of its first chunk */
-    struct vid id, parent;
-    uint32_t next_part;
-    struct assembly parts; /* unused if `own` */
-
-    raft_index missed_from; /* the first chunk of a transaction that failed to apply; 0: none did */
     bool stuck;
     struct err stuck_on; /* why */
-    bool paused;
 };
 
 #endif

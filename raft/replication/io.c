@@ -14,9 +14,9 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
-#include "raft/replication/fsm.h"
+#include "raft/replication/log_start.h"
+#include "raft/replication/proposer.h"
 #include "raft/replication/replicate.h"
-#include "raft/replication/submit.h"
 #include "raft/storage/servers.h"
 #include "raft/storage/storage.h"
 #include "raft/util/codes.h"
@@ -132,7 +132,7 @@ static void probe_again(struct node *n, struct raft_message *m)
 
 void io_deliver(struct node *n, struct raft_message *m)
 {
-    if (m->type == RAFT_IO_APPEND_ENTRIES_RESULT && m->append_entries_result.rejected != 0 && !submit_ready(n) &&
+    if (m->type == RAFT_IO_APPEND_ENTRIES_RESULT && m->append_entries_result.rejected != 0 && !proposer_ready(n) &&
         inside_probing(&n->raft, m->server_id)) {
         probe_again(n, m);
         return;
@@ -323,7 +323,8 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
     }
     cut_entries(n, *start, entries, n_entries);
     e->code = DUST_OK;
-    if (fsm_find_start(n, *snapshot, *start, *entries, *n_entries, e) != DUST_OK || node_accept(n, e) != DUST_OK) {
+    if (log_start_find(n->replicas, *snapshot, *start, *entries, *n_entries, e) != DUST_OK ||
+        node_accept(n, e) != DUST_OK) {
         return RAFT_CORRUPT; /* as above */
     }
     return 0;

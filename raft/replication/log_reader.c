@@ -1,8 +1,9 @@
-/* The log does not say which entries took effect. So this file repeats the parent check of fsm.c, starting from the
- * version that the caller names. */
+/* The log does not say which entries took effect. So this file repeats the parent check of applier.c, starting from
+ * the version that the caller names. */
 #include "raft/replication/log_reader.h"
 
 #include "raft/core/state.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
 #include "vfs/format/entry.h"
 
@@ -72,27 +73,29 @@ static bool leads_to(const struct node *n, struct log_cursor at, const struct vi
 }
 
 /* Is the head the result of exactly the entries up to last_applied? */
-static bool head_matches_log(const struct node *n)
+static bool head_matches_log(const struct replica *r)
 {
-    return n->raft.last_applied >= fsm_skip_until(n) && !fsm_paused(n) && fsm_stuck(n) == NULL && !fsm_missed_entry(n);
+    return r->node->raft.last_applied >= applier_skip_until(r) && !applier_paused(r) && fsm_stuck(r->node) == NULL &&
+           !applier_missed_entry(r);
 }
 
-int log_reader_read(struct node *n, struct log_cursor from, uint8_t *out, size_t *len)
+int log_reader_read(struct replica *r, struct log_cursor from, uint8_t *out, size_t *len)
 {
+    struct node *n = r->node;
     struct log_record record;
     struct head_info head;
 
     *len = 0;
-    store_agreed(n->db->store, &head);
+    store_agreed(r->db->store, &head);
     if (from.chunk == 0 && vid_equal(&from.head, &head.id)) {
         return DUST_OK;
     }
     if (n->raft.last_applied < (from.chunk != 0 ? from.pending : from.index)) {
-        return head_matches_log(n) ? DUST_VOID : DUST_OK;
+        return head_matches_log(r) ? DUST_VOID : DUST_OK;
     }
     if (from.index < inside_offset(&n->raft)) { /* perhaps no transaction was among the compacted entries */
         from.index = inside_offset(&n->raft);
-        if (!head_matches_log(n)) {
+        if (!head_matches_log(r)) {
             return DUST_OK;
         }
         if (from.chunk != 0 || !leads_to(n, from, &head.id)) {
@@ -103,5 +106,5 @@ int log_reader_read(struct node *n, struct log_cursor from, uint8_t *out, size_t
         log_record_put(&record, out + *len);
         *len += LOG_RECORD_HEADER + record.len;
     }
-    return *len == 0 && head_matches_log(n) ? DUST_STALE : DUST_OK;
+    return *len == 0 && head_matches_log(r) ? DUST_STALE : DUST_OK;
 }

@@ -4,7 +4,7 @@
 
 #include "vfs/format/log_record.h"
 
-struct node;
+struct replica;
 
 /* Writes the records that follow `from` to `out`, which has LOG_RECORDS_MAX bytes, and their size to *len. Rejected
  * entries, and transactions that are not complete yet, are left out.
@@ -13,6 +13,6 @@ struct node;
  * DUST_VOID      this member has not come as far as `from`
  * DUST_NOTFOUND  the entries that follow have been compacted away
  * DUST_STALE     `from` is not in this member's history */
-int log_reader_read(struct node *n, struct log_cursor from, uint8_t *out, size_t *len);
+int log_reader_read(struct replica *r, struct log_cursor from, uint8_t *out, size_t *len);
 
 #endif

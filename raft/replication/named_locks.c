@@ -68,7 +68,7 @@ void named_locks_applied(struct node *n, raft_index index, const struct entry *l
     move_to(n, &last->id, last->locks, last->locks_len);
 }
 
-/* The same rules as apply_part in fsm.c. */
+/* The same rules as apply_part in applier.c. */
 void named_locks_skipped(struct node *n, raft_index index, const void *bytes, size_t len)
 {
     struct named_locks *l = n->named_locks;

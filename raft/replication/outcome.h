@@ -4,7 +4,7 @@
  * it was made: its entry can only come later. When it is decided after all, so is the note. A ring: the oldest note goes
  * when it is full; then the log alone can tell.
  *
- * node_outcome looks, in this order,
+ * outcome_find looks, in this order,
  *   1. at the notes;
  *   2. whether it is on its way still (it is sent again and again while this member runs);
  *   3. in the log, as far back as that goes, after having caught up with the cluster: there it took effect if it is on
@@ -25,11 +25,11 @@
 
 /* What became of transaction `id`; `after`: an index applied before it was made, 0 if not known. Waits for the leader,
  * and for the turn, at most timeout_ms each. DUST_NOLEADER, DUST_BUSY, DUST_UNKNOWN: not to be had now. SQL threads. */
-int node_outcome(struct node *n, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
+int outcome_find(struct replica *r, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
     struct err *e);
 
 /* replicator.took_effect. */
-int node_took_effect(void *ctx, const struct vid *id, const struct vid *parent, uint32_t timeout_ms, enum effect *out,
-    struct err *e);
+int outcome_took_effect(
+    void *ctx, const struct vid *id, const struct vid *parent, uint32_t timeout_ms, enum effect *out, struct err *e);
 
 #endif

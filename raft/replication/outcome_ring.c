@@ -27,30 +27,30 @@ static struct outcome_record *find(struct outcome_ring *ring, const struct vid *
     return NULL;
 }
 
-void outcome_ring_set(struct node *n, const struct vid *id, uint64_t after, enum outcome what)
+void outcome_ring_set(struct replica *r, const struct vid *id, uint64_t after, enum outcome what)
 {
-    struct outcome_ring *ring = n->outcomes;
+    struct outcome_ring *ring = r->outcomes;
     struct outcome_record *record;
 
-    pthread_mutex_lock(&n->mutex);
+    pthread_mutex_lock(&r->node->mutex);
     record = find(ring, id);
     if (record == NULL) {
         record = &ring->records[ring->n_added++ % OUTCOMES_MAX];
         *record = (struct outcome_record){.id = *id, .after = after};
     }
     record->what = what;
-    pthread_mutex_unlock(&n->mutex);
+    pthread_mutex_unlock(&r->node->mutex);
 }
 
-bool outcome_ring_get(struct node *n, const struct vid *id, struct outcome_record *out)
+bool outcome_ring_get(struct replica *r, const struct vid *id, struct outcome_record *out)
 {
     const struct outcome_record *record;
 
-    pthread_mutex_lock(&n->mutex);
-    record = find(n->outcomes, id);
+    pthread_mutex_lock(&r->node->mutex);
+    record = find(r->outcomes, id);
     if (record != NULL) {
         *out = *record;
     }
-    pthread_mutex_unlock(&n->mutex);
+    pthread_mutex_unlock(&r->node->mutex);
     return record != NULL;
 }

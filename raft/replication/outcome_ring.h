@@ -10,7 +10,7 @@
 
 #include "vfs/format/vid.h"
 
-struct node;
+struct replica;
 
 enum outcome {
     OUTCOME_UNKNOWN, /* not in this member's log, and not known otherwise */
@@ -29,9 +29,9 @@ struct outcome_record {
 struct outcome_ring *outcome_ring_new(void);
 
 /* Add a record, or update the outcome of an existing one. */
-void outcome_ring_set(struct node *n, const struct vid *id, uint64_t after, enum outcome what);
+void outcome_ring_set(struct replica *r, const struct vid *id, uint64_t after, enum outcome what);
 
 /* Copy the record of this transaction. Returns false, with *out untouched, if there is none. */
-bool outcome_ring_get(struct node *n, const struct vid *id, struct outcome_record *out);
+bool outcome_ring_get(struct replica *r, const struct vid *id, struct outcome_record *out);
 
 #endif

@@ -41,6 +41,7 @@
 #include <stdlib.h>
 
 #include "raft/core/rpc.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/read_index_impl.h"
@@ -260,11 +261,29 @@ static bool is_round_due(struct node *n)
     return false;
 }
 
+/* For the readers of the round that has just begun. */
+static void pass_write_locks(struct node *n)
+{
+    const struct readers *list = &n->read_index->in_round;
+
+    FOR_EACH_REPLICA (replica, n) {
+        uint64_t grant = 0;
+
+        for (unsigned i = list->n; i > 0 && list->items[i - 1].round == n->read_index->round; i--) {
+            const struct reader *reader = &list->items[i - 1];
+
+            grant = reader->database == replica->id && reader->grant > grant ? reader->grant : grant;
+        }
+        if (grant != 0) {
+            turn_pass_grant(&replica->db->turn, grant);
+        }
+    }
+}
+
 static void start_round(struct node *n, bool leads)
 {
     struct read_index *r = n->read_index;
     raft_index index = leads ? early_commit_bound(n) : 0;
-    uint64_t grant = 0;
     bool has_to_ask = !leads;
 
     r->round++;
@@ -276,14 +295,13 @@ static void start_round(struct node *n, bool leads)
         reader->round = r->round;
         reader->index = index;
         has_to_ask = has_to_ask || !has_majority(n, reader);
-        grant = reader->grant > grant ? reader->grant : grant;
     }
     move_all(n, &r->waiting, &r->in_round);
     if (has_to_ask) {
         send_round(n);
     }
-    if (grant != 0 && is_leader_prompt(n)) {
-        turn_pass_grant(&n->db->turn, grant);
+    if (is_leader_prompt(n)) {
+        pass_write_locks(n);
     }
 }
 
@@ -311,7 +329,7 @@ void read_index_poll(struct node *n)
 void read_index_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
-    struct reader reader = {.who.call = call, .grant = call->arg[0]};
+    struct reader reader = {.who.call = call, .grant = call->arg[0], .database = call->arg[1]};
 
     if (!call_refuse_if_offline(n, call) && !add(&n->read_index->waiting, &reader)) {
         call_answer(call, DUST_NOMEM, NULL, 0, NULL);
@@ -481,8 +499,13 @@ void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms
 /* libraft's last_applied alone is not enough: it also advances while the state machine skips entries. */
 static bool has_applied(const struct node *n, raft_index index)
 {
-    return n->raft.last_applied >= index && n->state != NODE_FAILED && !fsm_paused(n) && fsm_stuck(n) == NULL &&
-           !atomic_load(&n->db->verifying) && !n->disputed && !(n->unconfirmed && node_is_leader(n));
+    FOR_EACH_REPLICA (r, n) {
+        if (applier_paused(r) || atomic_load(&r->db->verifying)) {
+            return false;
+        }
+    }
+    return n->raft.last_applied >= index && n->state != NODE_FAILED && fsm_stuck(n) == NULL && !n->disputed &&
+           !(n->unconfirmed && node_is_leader(n));
 }
 
 void read_index_applied(struct node *n)
@@ -495,19 +518,21 @@ void read_index_applied(struct node *n)
     if (r->reported_ms > atomic_load(&r->fresh_ms)) {
         atomic_store(&r->fresh_ms, r->reported_ms);
     }
-    if (r->reported_ms >= n->started_ms && !atomic_load(&n->db->caught_up)) {
-        database_caught_up(n->db);
-        store_wake(n->db->store, false);
+    FOR_EACH_REPLICA (replica, n) {
+        if (r->reported_ms >= n->started_ms && !atomic_load(&replica->db->caught_up)) {
+            database_caught_up(replica->db);
+            store_wake(replica->db->store, false);
+        }
     }
     r->reported_ms = 0;
 }
 
 /* ---- SQL threads ---- */
 
-int read_index_catch_up_passing(struct node *n, uint64_t grant, uint64_t *index, uint32_t timeout_ms, struct err *e)
+int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *index, uint32_t timeout_ms, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms, now;
-    int rv = forward_call(n, read_index_run, grant, 0, index, timeout_ms, e);
+    int rv = forward_call(r->node, read_index_run, grant, r->id, index, timeout_ms, e);
 
     if (rv == DUST_AGAIN) {
         return err_set(e, DUST_NOLEADER, "no leader could confirm the read within %u ms. Try again", timeout_ms);
@@ -516,12 +541,12 @@ int read_index_catch_up_passing(struct node *n, uint64_t grant, uint64_t *index,
         return rv;
     }
     now = clock_ms();
-    if (store_wait_applied(n->db->store, *index, now < until ? (uint32_t)(until - now) : 1) != DUST_OK) {
+    if (store_wait_applied(r->db->store, *index, now < until ? (uint32_t)(until - now) : 1) != DUST_OK) {
         return err_set(e, DUST_BUSY,
             "this member has not caught up with the cluster within %u ms. Try again, or use another member",
             timeout_ms);
     }
-    while (atomic_load(&n->db->verifying)) {
+    while (atomic_load(&r->db->verifying)) {
         if (clock_ms() >= until) {
             return err_set(e, DUST_BUSY,
                 "this member has lost its page checksums, and is comparing its database with another member's. Try "
@@ -529,20 +554,20 @@ int read_index_catch_up_passing(struct node *n, uint64_t grant, uint64_t *index,
         }
         nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
     }
-    database_caught_up(n->db);
+    database_caught_up(r->db);
     return DUST_OK;
 }
 
-int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
+int read_index_catch_up(struct replica *r, uint32_t timeout_ms, struct err *e)
 {
     uint64_t index;
 
-    return read_index_catch_up_passing(n, 0, &index, timeout_ms, e);
+    return read_index_catch_up_passing(r, 0, &index, timeout_ms, e);
 }
 
 int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
 {
-    struct node *n = ctx;
+    struct replica *r = ctx;
     uint64_t begun_us;
     int rv;
 
@@ -550,7 +575,7 @@ int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32
         return DUST_OK;
     }
     if (consistency == CONSISTENCY_FRESH) {
-        uint64_t fresh = atomic_load(&n->read_index->fresh_ms), now = clock_boot_ms();
+        uint64_t fresh = atomic_load(&r->node->read_index->fresh_ms), now = clock_boot_ms();
 
         if (fresh == 0 || (now > fresh && now - fresh > freshness_ms)) {
             return err_set(e, DUST_NOLEADER,
@@ -558,12 +583,12 @@ int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32
                 "increase PRAGMA dust_freshness",
                 freshness_ms);
         }
-        if (atomic_load(&n->db->caught_up)) {
+        if (atomic_load(&r->db->caught_up)) {
             return DUST_OK;
         }
     }
     begun_us = clock_us();
-    rv = read_index_catch_up(n, timeout_ms, e);
-    times_add(&n->db->metrics.times[TIMING_CONFIRM], clock_us() - begun_us);
-    return rv != DUST_OK && consistency == CONSISTENCY_LOCAL && atomic_load(&n->db->caught_up) ? DUST_OK : rv;
+    rv = read_index_catch_up(r, timeout_ms, e);
+    times_add(&r->db->metrics.times[TIMING_CONFIRM], clock_us() - begun_us);
+    return rv != DUST_OK && consistency == CONSISTENCY_LOCAL && atomic_load(&r->db->caught_up) ? DUST_OK : rv;
 }

@@ -20,21 +20,21 @@ void read_index_deinit(struct node *n);
 
 /* ---- SQL threads ---- */
 
-/* replicator.confirm_read (vfs/db/replicator.h); `ctx` is the node. Waits at most timeout_ms. */
+/* replicator.confirm_read (vfs/db/replicator.h); `ctx` is the replica. Waits at most timeout_ms. */
 int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e);
 
 /* Wait until this member has applied everything that was committed before the call. DUST_NOLEADER: no leader confirmed
  * the index in time. DUST_BUSY: this member did not reach it in time. */
-int read_index_catch_up(struct node *n, uint32_t timeout_ms, struct err *e);
+int read_index_catch_up(struct replica *r, uint32_t timeout_ms, struct err *e);
 
 /* The same, and *index gets the index that was waited for. If `grant` is not 0, that grant of the write lock
  * (turn_grant_of) is passed on once the leader is certain to answer before it proposes anything later. */
-int read_index_catch_up_passing(struct node *n, uint64_t grant, uint64_t *index, uint32_t timeout_ms, struct err *e);
+int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *index, uint32_t timeout_ms, struct err *e);
 
 /* ---- linearizable reads ---- */
 
-/* The job of a call (core/jobs.h), whose argument is `grant`. Its answer is the index to apply before reading, or
- * DUST_NOLEADER at the deadline. */
+/* The job of a call (core/jobs.h), whose arguments are `grant` and the replica's id. Its answer is the index to apply
+ * before reading, or DUST_NOLEADER at the deadline. */
 void read_index_run(struct node *n, struct job *job);
 
 /* RPC_READ_INDEX, RPC_READ_INDEX_REPLY, RPC_CONFIRM_LEADER or RPC_LEADER_CONFIRMED has arrived. */

@@ -8,10 +8,11 @@
 
 struct reader {
     struct requester who;
-    raft_term term;   /* another member: the term that it was in when it asked; 0: it has not said */
-    uint64_t grant;   /* a call: the grant of the write lock to pass on; 0: none */
-    uint64_t round;   /* once it is in one */
-    raft_index index; /* if this member leads that round: early_commit_bound when it began */
+    raft_term term;    /* another member: the term that it was in when it asked; 0: it has not said */
+    uint64_t grant;    /* a call: the grant of the write lock to pass on; 0: none */
+    uint64_t database; /* the id of the replica with that write lock */
+    uint64_t round;    /* once it is in one */
+    raft_index index;  /* if this member leads that round: early_commit_bound when it began */
 };
 
 struct readers {

@@ -186,6 +186,16 @@ void replicate_urgent(struct node *n, raft_id id)
     n->replicate->urgent |= bit_of(id);
 }
 
+static uint64_t lease_holders(const struct node *n)
+{
+    uint64_t holders = 0;
+
+    FOR_EACH_REPLICA (r, n) {
+        holders |= bit_of(r->lease_holder);
+    }
+    return holders;
+}
+
 /* A commit needs only the fastest majority. The other followers get their entries coalesced, which saves messages,
  * wake-ups and flushes on both sides. They are at most SPAN_WAIT_MS behind, so one of them can take over at once when a
  * member of the fast quorum slows down. */
@@ -194,7 +204,7 @@ static void choose_fast_quorum(struct node *n)
     const struct raft_configuration *conf = &n->raft.configuration;
     struct leader_side *l = &n->replicate->leader;
     /* In order of preference. The lease holder comes first because it has to hear of its own commits at once anyway. */
-    const uint64_t candidates[] = {bit_of(n->lease_holder), l->fast_quorum, EVERYBODY};
+    const uint64_t candidates[] = {lease_holders(n), l->fast_quorum, EVERYBODY};
     uint64_t chosen = 0;
     unsigned voters = 0, found = 1;
 
@@ -302,7 +312,7 @@ static bool may_hold_back(const struct node *n, const struct raft_message *m)
     const struct leader_side *l = &n->replicate->leader;
 
     return m->type == RAFT_IO_APPEND_ENTRIES && m->append_entries.n_entries != 0 &&
-           (l->fast_quorum & bit_of(m->server_id)) == 0 && m->server_id != n->lease_holder &&
+           (l->fast_quorum & bit_of(m->server_id)) == 0 && !replicas_leased_to(n, m->server_id) &&
            !has_waiting_reader(n, m->server_id) && row_goes_on(&l->burst, node_now(n)) &&
            !inside_probing(&n->raft, m->server_id);
 }
@@ -524,6 +534,16 @@ static void send_commit_index(struct node *n, const struct raft_server *server, 
 
 static void on_commit_timer(uv_timer_t *timer);
 
+static bool awaits_start_version(const struct node *n, raft_id id)
+{
+    FOR_EACH_REPLICA (r, n) {
+        if (n->events->awaited_member(r) == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Outside a burst, every follower hears the commit index at once. During a burst only these do: the member whose
  * transaction was just committed, the one that waits to take up the write lease, and those with a waiting reader. The
  * others get it with the next entries, or from the timer. */
@@ -534,7 +554,6 @@ static void announce_commit(struct node *n, bool to_everybody)
     const struct raft *raft = &n->raft;
     uint64_t urgent = r->urgent;
     bool some_wait = false;
-    raft_id awaited;
 
     r->urgent = 0;
     if (!node_is_leader(n) || n->self.refused) {
@@ -543,7 +562,6 @@ static void announce_commit(struct node *n, bool to_everybody)
     }
     send_feeds(n);
     choose_fast_quorum(n);
-    awaited = n->events->awaited_member(n);
     if (l->seen_commit != raft->commit_index) {
         row_add(&l->burst, raft->commit_index - l->seen_commit, node_now(n));
         l->announce_until = row_goes_on(&l->burst, node_now(n)) ? l->announce_until : raft->commit_index;
@@ -557,7 +575,7 @@ static void announce_commit(struct node *n, bool to_everybody)
         if (server->id == n->self.id || commit <= was_told(n, server->id)) {
             continue;
         }
-        if (to_everybody || server->id == awaited || (urgent & bit_of(server->id)) != 0 ||
+        if (to_everybody || awaits_start_version(n, server->id) || (urgent & bit_of(server->id)) != 0 ||
             has_waiting_reader(n, server->id) || was_told(n, server->id) < l->announce_until) {
             send_commit_index(n, server, match, commit);
         } else {

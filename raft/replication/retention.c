@@ -16,7 +16,7 @@
 
 #include "raft/core/state.h"
 #include "raft/replication/archivers.h"
-#include "raft/replication/submit.h"
+#include "raft/replication/proposer.h"
 #include "raft/replication/throttle.h"
 #include "raft/storage/storage.h"
 #include "raft/util/work.h"
@@ -221,7 +221,7 @@ static void add_barrier_after_spill(struct node *n)
     struct retention *r = n->retention;
     struct raft_barrier *req;
 
-    if (!node_is_leader(n) || !submit_ready(n) || n->disputed) {
+    if (!node_is_leader(n) || !proposer_ready(n) || n->disputed) {
         return;
     }
     if (r->has_spill_files) {

@@ -23,16 +23,18 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
-#include "raft/replication/fsm.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/read_index.h"
 #include "vfs/util/bug.h"
 
 _Static_assert(sizeof(struct vid) == 2 * sizeof(uint64_t), "an id travels as two arguments of a call");
 
-/* The arguments are an index that is applied, and a version's id. The answer is 1 if nothing up to that index is newer. */
+/* The arguments are an index that is applied, a version's id, and the database's. The answer is 1 if nothing up to that
+ * index is newer. */
 static void compare_with_history(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
+    struct replica *r = replica_find(n, call->arg[3]);
     const struct vid *at_index;
     uint64_t own_index;
     struct vid id;
@@ -41,30 +43,30 @@ static void compare_with_history(struct node *n, struct job *job)
         return;
     }
     memcpy(&id, &call->arg[1], sizeof id);
-    at_index = heads_at(fsm_history(n), call->arg[0]);
+    at_index = heads_at(applier_history(r), call->arg[0]);
     call_answer(call, DUST_OK, NULL,
-        at_index != NULL &&
-            (vid_equal(at_index, &id) || (heads_index_of(fsm_history(n), &id, &own_index) && own_index > call->arg[0])),
+        at_index != NULL && (vid_equal(at_index, &id) ||
+                                (heads_index_of(applier_history(r), &id, &own_index) && own_index > call->arg[0])),
         NULL);
 }
 
 int unchanged_confirm(void *ctx, uint64_t seq, uint64_t grant, uint32_t timeout_ms, struct err *e)
 {
-    struct node *n = ctx;
-    uint64_t arg[CALL_ARGS] = {0};
+    struct replica *r = ctx;
+    uint64_t arg[CALL_ARGS] = {[3] = r->id};
     struct call_result is_newest = {0};
     struct head_info head;
     int rv;
 
-    store_head(n->db->store, &head);
+    store_head(r->db->store, &head);
     if (head.seq != seq) {
         return err_set(e, DUST_STALE, "another transaction has been written since this one took its snapshot");
     }
-    rv = BUG(READ) ? DUST_OK : read_index_catch_up_passing(n, grant, &arg[0], timeout_ms, e);
-    if (rv != DUST_OK || store_newest_foreign(n->db->store) <= seq) {
+    rv = BUG(READ) ? DUST_OK : read_index_catch_up_passing(r, grant, &arg[0], timeout_ms, e);
+    if (rv != DUST_OK || store_newest_foreign(r->db->store) <= seq) {
         return rv;
     }
     memcpy(&arg[1], &head.id, sizeof head.id);
-    rv = jobs_call_args(n, compare_with_history, arg, timeout_ms, &is_newest, e);
+    rv = jobs_call_args(r->node, compare_with_history, arg, timeout_ms, &is_newest, e);
     return rv != DUST_OK || is_newest.num != 0 ? rv : err_set(e, DUST_STALE, "another member has committed meanwhile");
 }

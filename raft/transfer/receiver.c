@@ -31,7 +31,7 @@
  *   - The replies switch to another version, or entries are applied here meanwhile: a new session starts from page 1.
  *   - A plain program has written to the empty database meanwhile: the member fails, and the file stays as it is.
  *   - The process crashes: `incoming` is discarded. app.db is at the old version or, through its journal, at the new
- *     one, which fsm_find_start then finds in the `member` file. */
+ *     one, which log_start_find then finds in the `member` file. */
 #include "raft/transfer/receiver.h"
 
 #include <errno.h>
@@ -45,8 +45,8 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/net/fetch.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/checkpointer.h"
-#include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/submit.h"
 #include "raft/util/work.h"
@@ -59,6 +59,7 @@
 
 struct transfer {
     enum { IDLE, FETCHING, WRITING } state;
+    struct replica *replica;  /* whose pages are fetched */
     bool repairing;           /* some pages are corrupt here; no message is held */
     struct raft_message held; /* the InstallSnapshot */
     raft_id from;
@@ -130,7 +131,7 @@ static void free_held(struct raft_message *m)
 
 static void incoming_path(const struct node *n, char *out, size_t size)
 {
-    snprintf(out, size, "%s/incoming", n->db->dir);
+    snprintf(out, size, "%s/incoming", n->receiver->transfer.replica->db->dir);
 }
 
 static void stop_receiving(struct node *n, bool drop_message)
@@ -141,7 +142,7 @@ static void stop_receiving(struct node *n, bool drop_message)
     if (drop_message) {
         free_held(&t->held);
     }
-    n->db->repairing = false;
+    t->replica->db->repairing = false;
     if (t->fd >= 0) {
         close(t->fd);
         t->fd = -1;
@@ -156,7 +157,7 @@ static void stop_receiving(struct node *n, bool drop_message)
     txn_deinit(&t->txn);
     if (t->state != WRITING || t->empty) {
         /* Otherwise write_run has released the hold already, and a checkpoint may be waiting for this thread. */
-        database_hold(n->db, false);
+        database_hold(t->replica->db, false);
     }
     t->state = IDLE;
 }
@@ -164,22 +165,23 @@ static void stop_receiving(struct node *n, bool drop_message)
 static void request_pages(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;
-    uint32_t size = n->db->page_size, count = FETCH_CHUNK_BYTES / size, own = 0;
+    struct database *db = t->replica->db;
+    uint32_t size = db->page_size, count = FETCH_CHUNK_BYTES / size, own = 0;
     struct fetch request = {.first = t->next_pgno, .n = count};
     struct head_info base;
     uint8_t *hashes = malloc((size_t)count * FETCH_HASH_SIZE);
 
     t->asked_ms = node_now(n);
-    store_base(n->db->store, &base);
+    store_base(db->store, &base);
     for (; hashes != NULL && own < count && t->next_pgno + own <= base.n_pages; own++) {
-        int rv = database_read_base(n->db, t->page, size, (uint64_t)(t->next_pgno + own - 1) * size);
+        int rv = database_read_base(db, t->page, size, (uint64_t)(t->next_pgno + own - 1) * size);
         bool corrupt = damage_in(-rv) != NULL;
 
         if (rv != SQLITE_OK && !corrupt) {
             break;
         }
         fetch_hash(hashes + (size_t)own * FETCH_HASH_SIZE, t->page, size);
-        if (corrupt || store_has(n->db->store, t->next_pgno + own, 0)) {
+        if (corrupt || store_has(db->store, t->next_pgno + own, 0)) {
             /* Have the page sent. Either it or its checksum is corrupt, and both must be rewritten; or the page store
              * has a newer version of it, which may differ or be corrupt. */
             memset(hashes + (size_t)own * FETCH_HASH_SIZE, 0, FETCH_HASH_SIZE);
@@ -197,7 +199,7 @@ static void begin_session(struct node *n)
     struct head_info own;
 
     t->session = n->boot + ++n->receiver->n_sessions; /* unique, also among incarnations */
-    store_agreed(n->db->store, &own);
+    store_agreed(t->replica->db->store, &own);
     t->own_seq = own.seq;
     t->known = t->start_over = false;
     t->next_pgno = 1;
@@ -206,53 +208,55 @@ static void begin_session(struct node *n)
     request_pages(n);
 }
 
-static bool begin_receiving(struct node *n, raft_id from, const char *address, bool repairing)
+static bool begin_receiving(struct replica *r, raft_id from, const char *address, bool repairing)
 {
+    struct node *n = r->node;
     struct transfer *t = &n->receiver->transfer;
     struct store_stats st;
     struct head_info base;
     char path[4096];
 
-    store_stats(n->db->store, &st);
-    store_base(n->db->store, &base);
-    if (n->db->page_size == 0 || checkpointer_busy(n) || !database_hold(n->db, true)) {
+    t->replica = r;
+    store_stats(r->db->store, &st);
+    store_base(r->db->store, &base);
+    if (r->db->page_size == 0 || checkpointer_busy(r) || !database_hold(r->db, true)) {
         return false; /* a checkpoint is running */
     }
-    n->db->repairing = t->repairing = repairing;
-    fsm_set_paused(n, fsm_paused(n) || repairing);
+    r->db->repairing = t->repairing = repairing;
+    applier_set_paused(r, applier_paused(r) || repairing);
     t->from = from;
     snprintf(t->address, sizeof t->address, "%s", address);
     t->empty = base.n_pages == 0 && st.versions == 0;
-    t->page = malloc(n->db->page_size);
+    t->page = malloc(r->db->page_size);
     t->tries = 0;
     if (t->empty) {
         incoming_path(n, path, sizeof path);
         t->fd = ownership_open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW);
     }
     if (t->page == NULL || (t->empty && t->fd < 0)) {
-        report(&n->db->report, DUST_IO, "cannot receive the database into %s: %s", n->db->dir, strerror(errno));
+        report(&n->db->report, DUST_IO, "cannot receive the database into %s: %s", r->db->dir, strerror(errno));
         stop_receiving(n, false);
         return false;
     }
     t->state = FETCHING;
-    txn_begin(&t->txn, n->db->store, 0);
+    txn_begin(&t->txn, r->db->store, 0);
     begin_session(n);
     return true;
 }
 
-bool receiver_repair(struct node *n, raft_id from, const char *address)
+bool receiver_repair(struct replica *r, raft_id from, const char *address)
 {
-    return n->receiver->transfer.state == IDLE && begin_receiving(n, from, address, true);
+    return r->node->receiver->transfer.state == IDLE && begin_receiving(r, from, address, true);
 }
 
 /* Does app.db hold the log up to this entry? A received version is in the page store before it is in app.db. If its
  * snapshot were installed during that time and the power failed, no log would lead from app.db to the snapshot. */
-static bool in_app_db(const struct node *n, raft_index index)
+static bool in_app_db(const struct replica *r, raft_index index)
 {
     struct head_info base;
 
-    store_base(n->db->store, &base);
-    return index <= fsm_skip_until(n) && (base.index >= index || vid_equal(&base.id, &n->self.file_version));
+    store_base(r->db->store, &base);
+    return index <= applier_skip_until(r) && (base.index >= index || vid_equal(&base.id, &r->node->self.file_version));
 }
 
 bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, const char *address)
@@ -262,7 +266,8 @@ bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, co
     if (m->install_snapshot.term < n->raft.current_term) {
         return false; /* libraft rejects it */
     }
-    if (m->install_snapshot.last_index <= n->raft.last_applied || in_app_db(n, m->install_snapshot.last_index)) {
+    if (m->install_snapshot.last_index <= n->raft.last_applied ||
+        in_app_db(n->replicas, m->install_snapshot.last_index)) {
         return false;
     }
     if (t->state != IDLE && !t->repairing && t->known && t->from == from &&
@@ -286,7 +291,7 @@ bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, co
         }
         stop_receiving(n, true);
     }
-    if (!begin_receiving(n, from, address, false)) {
+    if (!begin_receiving(n->replicas, from, address, false)) {
         free_held(m); /* the leader will send it again */
         return true;
     }
@@ -298,6 +303,7 @@ bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, co
 static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct err *e)
 {
     struct transfer *t = &n->receiver->transfer;
+    struct database *db = t->replica->db;
     uint32_t node;
     bool fresh;
     int rv;
@@ -305,7 +311,7 @@ static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct 
     if (!t->empty) {
         rv = txn_frame(&t->txn, pgno, &node, &fresh, e);
         if (rv == DUST_OK) {
-            store_frame_write(n->db->store, node, 0, page, n->db->page_size);
+            store_frame_write(db->store, node, 0, page, db->page_size);
         }
         return rv;
     }
@@ -319,8 +325,8 @@ static int take_page(struct node *n, uint32_t pgno, const uint8_t *page, struct 
         t->pgnos = p;
         t->capacity = more;
     }
-    if (pwrite(t->fd, page, n->db->page_size, (off_t)t->n * n->db->page_size) != (ssize_t)n->db->page_size) {
-        return err_sys(e, errno != 0 ? errno : ENOSPC, "cannot write %s/incoming", n->db->dir);
+    if (pwrite(t->fd, page, db->page_size, (off_t)t->n * db->page_size) != (ssize_t)db->page_size) {
+        return err_sys(e, errno != 0 ? errno : ENOSPC, "cannot write %s/incoming", db->dir);
     }
     t->pgnos[t->n++] = pgno;
     return DUST_OK;
@@ -330,11 +336,12 @@ static int next_incoming(void *ctx, uint32_t *pgno, const uint8_t **page, struct
 {
     struct node *n = ctx;
     struct transfer *t = &n->receiver->transfer;
+    struct database *db = t->replica->db;
 
     *pgno = 0;
     if (t->at < t->n) {
-        if (pread(t->fd, t->page, n->db->page_size, (off_t)t->at * n->db->page_size) != (ssize_t)n->db->page_size) {
-            return err_sys(e, errno != 0 ? errno : EIO, "cannot read %s/incoming", n->db->dir);
+        if (pread(t->fd, t->page, db->page_size, (off_t)t->at * db->page_size) != (ssize_t)db->page_size) {
+            return err_sys(e, errno != 0 ? errno : EIO, "cannot read %s/incoming", db->dir);
         }
         *pgno = t->pgnos[t->at++];
         *page = t->page;
@@ -351,7 +358,7 @@ static int rewind_incoming(void *ctx, struct err *e)
 
 static int incoming_in_place(void *ctx, struct err *e)
 {
-    return database_in_place(((struct node *)ctx)->db, e);
+    return database_in_place(((struct node *)ctx)->receiver->transfer.replica->db, e);
 }
 
 /* In the thread pool. */
@@ -359,8 +366,9 @@ static void write_run(struct work *work)
 {
     struct node *n = work->data;
     struct transfer *t = &n->receiver->transfer;
+    struct database *db = t->replica->db;
     struct fold_source src = {.ctx = n,
-        .page_size = n->db->page_size,
+        .page_size = db->page_size,
         .n_pages_after = t->head.n_pages,
         .id = t->head.id,
         .marked = true,
@@ -375,16 +383,16 @@ static void write_run(struct work *work)
     t->at = 0;
     t->result.code = DUST_OK;
     if (t->empty) {
-        pthread_mutex_lock(&n->db->fold_mutex);
-        src.lock = applock_open(&n->db->app_lock, n->db->base, n->db->path) ? &n->db->app_lock : NULL;
-        if (checkpoint_fold(n->db->base, n->db->file, n->db->path, &src, &t->result) == DUST_OK &&
-            database_sums_renew(n->db, &t->head.id, t->head.n_pages, &e) != DUST_OK) {
+        pthread_mutex_lock(&db->fold_mutex);
+        src.lock = applock_open(&db->app_lock, db->base, db->path) ? &db->app_lock : NULL;
+        if (checkpoint_fold(db->base, db->file, db->path, &src, &t->result) == DUST_OK &&
+            database_sums_renew(db, &t->head.id, t->head.n_pages, &e) != DUST_OK) {
             report_err(&n->db->report, &e);
         }
-        pthread_mutex_unlock(&n->db->fold_mutex);
+        pthread_mutex_unlock(&db->fold_mutex);
     } else {
-        database_hold(n->db, false);
-        database_checkpoint(n->db, NULL, &t->result);
+        database_hold(db, false);
+        database_checkpoint(db, NULL, &t->result);
     }
 }
 
@@ -392,14 +400,15 @@ static void write_done(struct work *work)
 {
     struct node *n = work->data;
     struct transfer *t = &n->receiver->transfer;
+    struct database *db = t->replica->db;
     struct raft_message m = t->held;
     bool compared_only;
 
     /* Also when the instance is closing, for the sake of the next one. If the database was not empty, adopt_version has
      * done this, and entries may have been applied since. */
     if (t->result.code == DUST_OK && t->empty) {
-        store_rebase(n->db->store, &t->head);
-        fsm_adopt(n, &t->head);
+        store_rebase(db->store, &t->head);
+        applier_adopt(t->replica, &t->head);
     }
     if (n->stopping) {
         stop_receiving(n, true);
@@ -418,11 +427,11 @@ static void write_done(struct work *work)
         return;
     }
     n->receiver->pages_done += t->head.n_pages;
-    compared_only = atomic_exchange(&n->db->damaged, 0) == 0 && database_unverified(n->db);
-    if (database_unverified(n->db)) {
+    compared_only = atomic_exchange(&db->damaged, 0) == 0 && database_unverified(db);
+    if (database_unverified(db)) {
         report(&n->db->report, DUST_OK,
             "compared this member's database with that of %s, because its page checksums had been rebuilt", t->address);
-        database_verified(n->db); /* every page was either equal to the sender's or replaced */
+        database_verified(db); /* every page was either equal to the sender's or replaced */
     }
     if (t->repairing) {
         if (!compared_only) {
@@ -433,12 +442,12 @@ static void write_done(struct work *work)
         n->events->restart_now(n); /* apply the entries that were skipped during the repair */
         return;
     }
-    if (fsm_paused(n) && n->raft.last_applied > t->head.index) {
+    if (applier_paused(t->replica) && n->raft.last_applied > t->head.index) {
         stop_receiving(n, true);
         n->events->restart_now(n); /* apply the entries that were skipped while the pages were written */
         return;
     }
-    fsm_set_paused(n, false); /* the new version includes every entry that was skipped */
+    applier_set_paused(t->replica, false); /* the new version includes every entry that was skipped */
     stop_receiving(n, false);
     m.server_id = t->from;
     m.server_address = t->address;
@@ -454,6 +463,7 @@ static void write_done(struct work *work)
 static int adopt_version(struct node *n, struct err *e)
 {
     struct transfer *t = &n->receiver->transfer;
+    struct database *db = t->replica->db;
     struct txn_page *pages = txn_sorted(&t->txn);
     uint32_t *nodes = malloc((t->txn.n + 1) * sizeof *nodes), count = t->txn.n;
     struct version *aborted = NULL, *next;
@@ -466,20 +476,20 @@ static int adopt_version(struct node *n, struct err *e)
         for (uint32_t i = 0; i < count; i++) {
             nodes[i] = pages[i].node;
         }
-        store_agreed(n->db->store, &own);
-        rv = store_agree(n->db->store, &t->head.id, &own.id, t->head.n_pages, nodes, count, t->head.index, &aborted, e);
+        store_agreed(db->store, &own);
+        rv = store_agree(db->store, &t->head.id, &own.id, t->head.n_pages, nodes, count, t->head.index, &aborted, e);
         if (rv == DUST_EXISTS) {
             /* The version is a transaction that was staged here. The fetched pages still go on top of it, because pages
              * that it does not change may be corrupt. */
             rv = store_agree(
-                n->db->store, &t->head.id, &t->head.id, t->head.n_pages, nodes, count, t->head.index, &aborted, e);
+                db->store, &t->head.id, &t->head.id, t->head.n_pages, nodes, count, t->head.index, &aborted, e);
         }
         if (rv == DUST_OK) {
             txn_disown(&t->txn);
-            fsm_adopt(n, &t->head); /* from here on entries up to its index are skipped */
-            submit_settled(n);
+            applier_adopt(t->replica, &t->head); /* from here on entries up to its index are skipped */
+            submit_settled(t->replica);
             if (aborted != NULL) {
-                submit_fail(n, DUST_UNKNOWN, SNAPSHOT_TRANSFER_TEXT);
+                submit_fail(t->replica, DUST_UNKNOWN, SNAPSHOT_TRANSFER_TEXT);
             }
         }
     }
@@ -498,10 +508,10 @@ static int adopt_version(struct node *n, struct err *e)
 static raft_index oldest_wanted(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;
-    raft_index applied = store_applied(n->db->store);
+    raft_index applied = store_applied(t->replica->db->store);
 
     if (t->repairing) {
-        return fsm_covered(n);
+        return applier_covered(t->replica);
     }
     return t->held.install_snapshot.last_index < applied ? applied : t->held.install_snapshot.last_index;
 }
@@ -514,16 +524,16 @@ static void all_fetched(struct node *n)
     struct err e;
     int rv;
 
-    store_agreed(n->db->store, &own);
+    store_agreed(t->replica->db->store, &own);
     if (own.seq != t->own_seq) {
         begin_session(n); /* entries were applied meanwhile, so a page that was equal may differ now */
         return;
     }
-    fsm_note(n, &self, &t->head.id, t->head.index);
+    applier_note(t->replica, &self, &t->head.id, t->head.index);
     rv = member_save(n->db->dir, &self, &e);
     if (rv == DUST_OK) {
         n->self = self;
-        n->noted = self.file_version;
+        t->replica->noted = self.file_version;
         if (!t->empty) {
             rv = adopt_version(n, &e);
         }
@@ -558,7 +568,7 @@ void receiver_received(struct node *n, const struct note *note)
         return;
     }
     if (note->code == DUST_IO && t->repairing) {
-        n->events->repair_refused(n);
+        n->events->repair_refused(t->replica);
         stop_receiving(n, true);
         return;
     }
@@ -567,7 +577,7 @@ void receiver_received(struct node *n, const struct note *note)
         t->asked_ms = node_now(n) - RETRY_MS / 2; /* repeat the request a little later */
         return;
     }
-    if (!fetch_reply_decode(note, t->next_pgno, n->db->page_size, &r) ||
+    if (!fetch_reply_decode(note, t->next_pgno, t->replica->db->page_size, &r) ||
         (t->known && (!vid_equal(&t->head.id, &r.id) || t->head.n_pages != r.n_pages))) {
         start_over_soon(n);
         return;
@@ -606,7 +616,7 @@ void receiver_tick(struct node *n)
     uint64_t now = node_now(n);
 
     if (t->state == FETCHING && now - t->asked_ms >= RETRY_MS) {
-        bool gone = t->repairing ? !n->events->repair_may_ask(n, t->from)
+        bool gone = t->repairing ? !n->events->repair_may_ask(t->replica, t->from)
                                  : t->held.install_snapshot.term != n->raft.current_term;
 
         if (++t->tries > TRIES_MAX || gone) {

@@ -10,6 +10,7 @@
 #include "raft/net/wire.h"
 
 struct node;
+struct replica;
 
 /* Allocate the state. NULL: out of memory. */
 struct receiver *receiver_new(void);
@@ -19,7 +20,7 @@ struct receiver *receiver_new(void);
 bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, const char *address);
 
 /* Fetch all pages that differ from this member's, because some are corrupt here. False: not possible now. */
-bool receiver_repair(struct node *n, raft_id from, const char *address);
+bool receiver_repair(struct replica *r, raft_id from, const char *address);
 
 /* RPC_FETCH_REPLY has arrived. */
 void receiver_received(struct node *n, const struct note *note);

@@ -22,7 +22,7 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/net/fetch.h"
-#include "raft/replication/fsm.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/throttle.h"
 #include "vfs/format/lockpage.h"
 
@@ -33,6 +33,7 @@
 
 struct session {
     raft_id to; /* 0: unused */
+    struct replica *replica;
     uint64_t number;
     uint64_t used_ms;
     uint32_t slot;
@@ -53,52 +54,53 @@ struct sender *sender_new(void)
     return calloc(1, sizeof(struct sender));
 }
 
-static void end_session(struct node *n, struct session *s)
+static void end_session(struct session *s)
 {
     if (s->to != 0) {
-        store_unpin(n->db->store, &s->snap);
-        store_slot_give(n->db->store, s->slot);
+        store_unpin(s->replica->db->store, &s->snap);
+        store_slot_give(s->replica->db->store, s->slot);
         memset(s, 0, sizeof *s);
     }
 }
 
 /* Find this session or start it. NULL: too many sessions or readers. */
-static struct session *get_session(struct node *n, raft_id to, uint64_t number)
+static struct session *get_session(struct replica *r, raft_id to, uint64_t number)
 {
     struct session *s = NULL;
 
     for (unsigned i = 0; i < SESSIONS_MAX; i++) {
-        struct session *one = &n->sender->sessions[i];
+        struct session *one = &r->node->sender->sessions[i];
 
         if (one->to == to) {
-            if (one->number == number) {
+            if (one->number == number && one->replica == r) {
                 return one;
             }
-            end_session(n, one);
+            end_session(one);
         }
         if (one->to == 0) {
             s = one;
         }
     }
-    if (s == NULL || store_slot_take_own(n->db->store, &s->slot, NULL) != DUST_OK) {
+    if (s == NULL || store_slot_take_own(r->db->store, &s->slot, NULL) != DUST_OK) {
         return NULL;
     }
     s->to = to;
+    s->replica = r;
     s->number = number;
-    store_pin(n->db->store, s->slot, &s->snap);
-    store_agreed(n->db->store, &s->head);
-    s->index = fsm_covered(n);
-    metrics_add(&n->db->metrics, METRIC_TRANSFERS_SENT, 1);
+    store_pin(r->db->store, s->slot, &s->snap);
+    store_agreed(r->db->store, &s->head);
+    s->index = applier_covered(r);
+    metrics_add(&r->db->metrics, METRIC_TRANSFERS_SENT, 1);
     return s;
 }
 
-static int read_page(struct node *n, struct session *s, uint32_t pgno, uint8_t *page, struct err *e)
+static int read_page(struct replica *r, struct session *s, uint32_t pgno, uint8_t *page, struct err *e)
 {
-    int rv = store_read(n->db->store, &s->snap, pgno, 0, n->db->page_size, page, database_read_base, n->db);
+    int rv = store_read(r->db->store, &s->snap, pgno, 0, r->db->page_size, page, database_read_base, r->db);
     const char *corrupt_file = damage_in(rv);
 
     if (corrupt_file != NULL) {
-        database_found_damage(n->db, pgno, corrupt_file);
+        database_found_damage(r->db, pgno, corrupt_file);
     }
     if (rv != DUST_OK) {
         return err_set(e, DUST_IO, "page %u of the leader's database %s", pgno,
@@ -121,24 +123,24 @@ static bool receiver_has(const struct fetch *request, uint32_t pgno, const uint8
 
 /* Describe the session's version in *reply, and encode into `out` the requested pages that the receiver lacks. After an
  * error, the reply covers the pages before the one that failed. */
-static int collect_pages(struct node *n, struct session *s, const struct fetch *request, uint8_t *out,
+static int collect_pages(struct replica *r, struct session *s, const struct fetch *request, uint8_t *out,
     struct fetch_reply *reply, struct err *e)
 {
-    uint32_t size = n->db->page_size, pgno = request->first, len = 0;
+    uint32_t size = r->db->page_size, pgno = request->first, len = 0;
     int rv = DUST_OK;
 
     for (; pgno < request->first + request->n && pgno <= s->head.n_pages && len < FETCH_CHUNK_BYTES; pgno++) {
         uint8_t *page;
 
         page = fetch_page_put(out + len, pgno);
-        rv = read_page(n, s, pgno, page, e);
+        rv = read_page(r, s, pgno, page, e);
         if (rv != DUST_OK) {
             break;
         }
         if (is_unused_lock_page(pgno, page, size) || receiver_has(request, pgno, page, size)) {
             continue;
         }
-        if (database_unverified(n->db)) {
+        if (database_unverified(r->db)) {
             rv = err_set(e, DUST_IO,
                 "page %u of the leader's database has not been compared with another member since its checksums were "
                 "lost. Start the members that are down, or remove them with dust_remove(id)",
@@ -205,8 +207,9 @@ bool sender_busy(const struct node *n)
     return false;
 }
 
-void sender_received(struct node *n, const struct wire_head *from, const struct note *note)
+void sender_received(struct replica *r, const struct wire_head *from, const struct note *note)
 {
+    struct node *n = r->node;
     struct session *s = NULL;
     struct fetch request;
     struct fetch_reply reply;
@@ -215,10 +218,10 @@ void sender_received(struct node *n, const struct wire_head *from, const struct 
     int rv;
 
     if ((node_is_leader(n) || node_leader(n, NULL) == from->from) && fetch_decode(note, &request)) {
-        s = get_session(n, from->from, note->req);
+        s = get_session(r, from->from, note->req);
     }
     if (s != NULL && s->head.n_pages != 0) {
-        out = malloc(FETCH_CHUNK_BYTES + 2 * (size_t)fetch_page_bytes(n->db->page_size));
+        out = malloc(FETCH_CHUNK_BYTES + 2 * (size_t)fetch_page_bytes(r->db->page_size));
     }
     if (out == NULL) {
         rpc_send(n, from->address, from->from, fetch_refusal_encode(note));
@@ -228,13 +231,13 @@ void sender_received(struct node *n, const struct wire_head *from, const struct 
         note_empty(n, from->from);
     }
     s->used_ms = node_now(n);
-    rv = collect_pages(n, s, &request, out, &reply, &e);
+    rv = collect_pages(r, s, &request, out, &reply, &e);
     rpc_send(n, from->address, from->from, fetch_reply_encode(note->req, &reply, rv, rv != DUST_OK ? e.text : NULL));
     if (rv == DUST_OK) {
         throttle_transfer(n, from->from, (uint64_t)(reply.first + reply.n - 1) * reply.page_size,
             (uint64_t)reply.n_pages * reply.page_size);
     }
-    if (reply.first + reply.n > s->head.n_pages || (rv != DUST_OK && database_unverified(n->db))) {
+    if (reply.first + reply.n > s->head.n_pages || (rv != DUST_OK && database_unverified(r->db))) {
         s->used_ms = node_now(n) - SESSION_MS + LAST_REPLY_MS;
     }
     free(out);
@@ -246,7 +249,7 @@ void sender_tick(struct node *n)
         struct session *s = &n->sender->sessions[i];
 
         if (s->to != 0 && node_now(n) - s->used_ms > SESSION_MS) {
-            end_session(n, s);
+            end_session(s);
         }
     }
 }
@@ -254,6 +257,6 @@ void sender_tick(struct node *n)
 void sender_stop(struct node *n)
 {
     for (unsigned i = 0; i < SESSIONS_MAX; i++) {
-        end_session(n, &n->sender->sessions[i]);
+        end_session(&n->sender->sessions[i]);
     }
 }

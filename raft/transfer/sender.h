@@ -7,12 +7,13 @@
 #include "raft/net/wire.h"
 
 struct node;
+struct replica;
 
 /* Allocate the state. NULL: out of memory. */
 struct sender *sender_new(void);
 
 /* RPC_FETCH has arrived: reply with the requested pages that differ. */
-void sender_received(struct node *n, const struct wire_head *from, const struct note *note);
+void sender_received(struct replica *r, const struct wire_head *from, const struct note *note);
 
 /* Has a member asked for pages lately? */
 bool sender_busy(const struct node *n);

@@ -10,7 +10,7 @@
  *   - A clock is a little behind: that member's times advance by one microsecond each, until the clock has caught up.
  *   - A time is further ahead of a member's clock than the tolerance: the member does not follow it, and warns. So a
  *     wrong clock dates only the transactions that are written with it, and the times go back before or after them.
- *   - The member restarts: it finds the newest time in its log (raft/replication/fsm.c).
+ *   - The member restarts: it finds the newest time in its log (raft/replication/log_start.c).
  *   - The member got its pages by a snapshot transfer: the lease messages bring the newest time (raft/lease/).
  *   - A member or the host process is of a release without commit times: none are recorded (membership/features.c).
  *

@@ -10,13 +10,14 @@
 #include "raft/core/group.h"
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/node/parts.h"
-#include "raft/replication/submit_impl.h"
+#include "raft/replication/proposer_impl.h"
 #include "tests/unit/lib/hosted.h"
 
 #define TERM 7u
 
 static struct hosted_test hosted;
 static struct node *n; /* member 1 of three; the others are not there, and the test says what they would */
+static struct replica *r;
 static struct raft_progress progress[3];
 static const struct vid first_id = {{7}};
 
@@ -31,7 +32,8 @@ static int set_up(void **state)
     if (n == NULL || hosted_open(&hosted, &first_id, &options) != 0) {
         return -1;
     }
-    n->db = hosted.db;
+    r = n->replicas;
+    n->db = r->db = hosted.db;
     n->self.id = n->raft.id = 1;
     n->raft.address = (char *)addresses[0];
     uv_loop_init(&n->loop);
@@ -47,9 +49,9 @@ static int set_up(void **state)
     n->raft.current_term = TERM;
     n->raft.election_timeout = 1000;
     n->raft.leader_state.progress = progress;
-    n->running = n->submit->ready = true;
-    n->submit->tail = first_id;
-    lease_leader_ready(n);
+    n->running = n->proposer->ready = true;
+    r->sequence->tail = first_id;
+    lease_leader_ready(r);
     return 0;
 }
 
@@ -73,7 +75,7 @@ static void receive(raft_id from, const struct lease_request *request)
 {
     struct note note = lease_request_encode(request);
 
-    lease_leader_received(n, &(struct wire_head){.from = from}, &note);
+    lease_leader_received(r, &(struct wire_head){.from = from}, &note);
 }
 
 static void say(raft_id from, unsigned active, uint64_t last_held)
@@ -87,11 +89,11 @@ static void say(raft_id from, unsigned active, uint64_t last_held)
 static void test_waits_until_all_have_said_what_they_have(void **state)
 {
     (void)state;
-    assert_int_equal(n->lease_holder, 0);
+    assert_int_equal(r->lease_holder, 0);
     say(3, 0, 0);
-    assert_int_equal(n->lease_holder, 0);
+    assert_int_equal(r->lease_holder, 0);
     say(2, 0, 0);
-    assert_int_equal(n->lease_holder, 3); /* which asked first */
+    assert_int_equal(r->lease_holder, 3); /* which asked first */
 }
 
 /* What the other one has in flight is what that one's transaction stands on. */
@@ -100,7 +102,7 @@ static void test_begins_with_who_had_the_turn_last(void **state)
     (void)state;
     say(2, 1, 5);
     say(3, 1, 6);
-    assert_int_equal(n->lease_holder, 3);
+    assert_int_equal(r->lease_holder, 3);
 }
 
 static void test_begins_with_who_had_the_turn_last_also_if_it_speaks_first(void **state)
@@ -108,7 +110,7 @@ static void test_begins_with_who_had_the_turn_last_also_if_it_speaks_first(void 
     (void)state;
     say(2, 1, 6);
     say(3, 1, 5);
-    assert_int_equal(n->lease_holder, 2);
+    assert_int_equal(r->lease_holder, 2);
 }
 
 static void test_who_has_nothing_in_flight_comes_later(void **state)
@@ -116,7 +118,7 @@ static void test_who_has_nothing_in_flight_comes_later(void **state)
     (void)state;
     say(2, 0, 6);
     say(3, 1, 5);
-    assert_int_equal(n->lease_holder, 3);
+    assert_int_equal(r->lease_holder, 3);
 }
 
 /* It has something of before in flight, which is proposed, and cannot apply anything: what it gives back, again and again, is
@@ -128,13 +130,13 @@ static void test_who_cannot_take_the_turn_keeps_nobody_waiting(void **state)
     (void)state;
     say(2, 1, 5);
     say(3, 0, 0);
-    assert_int_equal(n->lease_holder, 2);
-    back.released_grant = n->lease_leader->grant;
-    for (int i = 0; i < 3 && n->lease_holder == 2; i++) {
+    assert_int_equal(r->lease_holder, 2);
+    back.released_grant = r->lease_leader->grant;
+    for (int i = 0; i < 3 && r->lease_holder == 2; i++) {
         receive(2, &back);
-        n->lease_leader->revoked_ms -= 600; /* so long later */
+        r->lease_leader->revoked_ms -= 600; /* so long later */
     }
-    assert_int_equal(n->lease_holder, 3);
+    assert_int_equal(r->lease_holder, 3);
 }
 
 /* Member 2 has had the turn for so long, and has been idle for so long; member 3 wants it for so many writers. */
@@ -142,13 +144,13 @@ static bool is_recalled(uint64_t held_ms, uint64_t idle_ms, unsigned writers)
 {
     struct lease_request wish = {.term = TERM, .waiting_writers = writers, .head = first_id};
 
-    n->lease_leader->taken = true;
-    n->lease_leader->revoked = false;
-    n->lease_leader->granted_ms = node_now(n) - held_ms;
-    n->submit->taken_ms = node_now(n) - idle_ms;
+    r->lease_leader->taken = true;
+    r->lease_leader->revoked = false;
+    r->lease_leader->granted_ms = node_now(n) - held_ms;
+    r->sequence->taken_ms = node_now(n) - idle_ms;
     receive(3, &wish);
-    assert_int_equal(n->lease_holder, 2);
-    return n->lease_leader->revoked;
+    assert_int_equal(r->lease_holder, 2);
+    return r->lease_leader->revoked;
 }
 
 static void test_only_a_crowd_waits_for_a_longer_slice_of_a_busy_holder(void **state)
@@ -168,18 +170,18 @@ static void report_nothing(void)
 {
     receive(2, &(struct lease_request){.term = TERM});
     receive(3, &(struct lease_request){.term = TERM});
-    assert_int_equal(n->lease_holder, 1);
+    assert_int_equal(r->lease_holder, 1);
 }
 
 /* The holder writes one transaction, which is proposed and not committed, and releases the lease. */
 static void write_and_release(raft_id holder)
 {
-    uint64_t grant = n->lease_leader->grant;
+    uint64_t grant = r->lease_leader->grant;
 
-    assert_int_equal(n->lease_holder, holder);
-    n->submit->tail.b[1]++;
+    assert_int_equal(r->lease_holder, holder);
+    r->sequence->tail.b[1]++;
     receive(holder, &(struct lease_request){
-        .term = TERM, .in_flight = 1, .last_held_grant = grant, .released_grant = grant, .head = n->submit->tail});
+        .term = TERM, .in_flight = 1, .last_held_grant = grant, .released_grant = grant, .head = r->sequence->tail});
 }
 
 static void test_an_idle_leader_grants_at_once(void **state)
@@ -187,8 +189,8 @@ static void test_an_idle_leader_grants_at_once(void **state)
     (void)state;
     report_nothing();
     say(2, 0, 0);
-    assert_int_equal(n->lease_holder, 2);
-    assert_false(n->lease_leader->shared);
+    assert_int_equal(r->lease_holder, 2);
+    assert_false(r->lease_leader->shared);
 }
 
 static void test_a_wanted_lease_is_shared_and_moves_before_the_commit(void **state)
@@ -197,16 +199,16 @@ static void test_a_wanted_lease_is_shared_and_moves_before_the_commit(void **sta
     report_nothing();
     say(2, 0, 0);
     say(3, 0, 0);
-    assert_true(n->lease_leader->shared);
-    assert_false(n->lease_leader->revoked);
+    assert_true(r->lease_leader->shared);
+    assert_false(r->lease_leader->revoked);
     write_and_release(2);
-    assert_true(n->lease_leader->shared);
+    assert_true(r->lease_leader->shared);
     write_and_release(3);
-    assert_int_equal(n->lease_holder, 1);
+    assert_int_equal(r->lease_holder, 1);
     say(2, 0, 0); /* the leader has not even got its start version */
-    assert_int_equal(n->lease_holder, 2);
+    assert_int_equal(r->lease_holder, 2);
     for (raft_id id = 1; id <= 3; id++) {
-        assert_int_equal(applicant_of(n, id)->penalty_ms, 0);
+        assert_int_equal(applicant_of(r, id)->penalty_ms, 0);
     }
 }
 
@@ -218,23 +220,23 @@ static void test_a_member_that_writes_alone_again_keeps_the_lease(void **state)
     write_and_release(3);
     for (unsigned i = 0; i < SOLE_WRITER_GRANTS; i++) {
         say(2, 0, 0);
-        assert_true(n->lease_leader->shared);
+        assert_true(r->lease_leader->shared);
         write_and_release(2);
     }
     say(2, 0, 0);
-    assert_false(n->lease_leader->shared);
+    assert_false(r->lease_leader->shared);
 }
 
 static void test_a_member_that_failed_to_take_a_grant_waits_for_the_slice(void **state)
 {
     (void)state;
     report_nothing();
-    applicant_of(n, 2)->penalty_ms = node_now(n) + 1;
+    applicant_of(r, 2)->penalty_ms = node_now(n) + 1;
     say(2, 0, 0);
-    assert_int_equal(n->lease_holder, 1);
-    n->lease_leader->granted_ms -= SLICE_MS;
-    lease_leader_poll(n);
-    assert_int_equal(n->lease_holder, 2);
+    assert_int_equal(r->lease_holder, 1);
+    r->lease_leader->granted_ms -= SLICE_MS;
+    lease_leader_poll(r);
+    assert_int_equal(r->lease_holder, 2);
 }
 
 int main(void)

@@ -11,6 +11,7 @@
 #include "raft/core/group.h"
 #include "raft/core/jobs.h"
 #include "raft/core/rpc.h"
+#include "raft/core/state.h"
 #include "raft/lease/lease_member.h"
 #include "raft/node/parts.h"
 #include "raft/replication/submit_impl.h"
@@ -73,7 +74,7 @@ static int set_up(void **state)
     if (n == NULL || hosted_open(&hosted, &first_id, &options) != 0) {
         return -1;
     }
-    n->db = hosted.db;
+    n->db = n->replicas->db = hosted.db;
     n->db->turn.notify = on_notify;
     n->self.id = n->raft.id = 2;
     n->raft.state = RAFT_FOLLOWER;
@@ -100,7 +101,7 @@ static void grant(bool shared, struct vid start)
     struct lease_state state = {
         .term = TERM, .holder = 2, .grant = GRANT, .leader_ready = true, .shared = shared, .last_proposed = start};
 
-    lease_member_update(n, &state);
+    lease_member_update(n->replicas, &state);
 }
 
 static void ask(void)
@@ -112,22 +113,22 @@ static void ask(void)
 static void submit(void)
 {
     assert_true(turn_keep(&n->db->turn, &writer));
-    n->submit->count++;
+    n->replicas->submit->count++;
     turn_pass(&n->db->turn, &writer);
 }
 
 static void answer(void)
 {
-    n->submit->count = 0;
+    n->replicas->submit->count = 0;
     turn_answered(&n->db->turn, false, now_us);
 }
 
 static bool holds_after(uint64_t us)
 {
-    lease_member_poll(n);
+    lease_member_poll(n->replicas);
     now_us += us;
-    lease_member_poll(n);
-    return lease_member_holds(n);
+    lease_member_poll(n->replicas);
+    return lease_member_holds(n->replicas);
 }
 
 static void test_a_shared_lease_leaves_right_behind_the_transaction(void **state)
@@ -211,7 +212,7 @@ static void test_many_writers_are_busy(void **state)
 {
     (void)state;
     grant(false, first_id);
-    n->submit->count = GROUP_FULL_MIN;
+    n->replicas->submit->count = GROUP_FULL_MIN;
     grant(true, first_id);
     assert_true(holds_after(LONG_US));
     answer();
@@ -231,11 +232,11 @@ static void test_a_writer_that_could_not_write_gets_time_to_retry(void **state)
 static void test_a_lease_that_nobody_waits_for_leaves_before_its_start_version_arrives(void **state)
 {
     (void)state;
-    n->submit->count = 1;
+    n->replicas->submit->count = 1;
     grant(true, (struct vid){{9}});
     assert_int_equal(releases, 0); /* the leader may not have that transaction yet */
     answer();
-    lease_member_poll(n);
+    lease_member_poll(n->replicas);
     assert_int_equal(releases, 1);
 }
 

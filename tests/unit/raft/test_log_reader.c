@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "raft/core/state.h"
+#include "raft/replication/applier_impl.h"
 #include "raft/replication/fsm_impl.h"
 #include "raft/replication/log_reader.h"
 #include "vfs/format/entry_impl.h"
@@ -18,6 +19,8 @@ static struct {
     struct node node;
     struct database db;
     struct fsm fsm;
+    struct replica replica;
+    struct applier applier;
     struct raft_entry entries[ENTRIES_MAX];
     uint8_t headers[ENTRIES_MAX][HEAD_SIZE];
     raft_index offset;
@@ -50,7 +53,7 @@ static int empty_log(void **state)
 {
     (void)state;
     memset(&world, 0, sizeof world);
-    world.node.db = &world.db;
+    world.replica = (struct replica){.node = &world.node, .db = &world.db, .applier = &world.applier};
     world.node.fsm = &world.fsm;
     return 0;
 }
@@ -85,7 +88,7 @@ static void check_read(struct log_cursor from, int result, const char *expected)
     struct log_record r;
     size_t len, at = 0;
 
-    assert_int_equal(log_reader_read(&world.node, from, world.records, &len), result);
+    assert_int_equal(log_reader_read(&world.replica, from, world.records, &len), result);
     while (log_record_get(world.records, len, &at, &r)) {
         snprintf(found + strlen(found), sizeof found - strlen(found), "%u/%u ", (unsigned)r.index,
             (unsigned)r.transaction_index);
@@ -152,7 +155,7 @@ static void test_another_history_and_a_member_that_is_behind(void **state)
     check_read(after(1, 'x'), DUST_STALE, "");
     check_read(after(2, 'x'), DUST_STALE, "");
     check_read(after(3, 'd'), DUST_VOID, "");
-    world.fsm.skip_until = 9; /* the database is ahead of the log, so nothing can be concluded */
+    world.applier.skip_until = 9; /* the database is ahead of the log, so nothing can be concluded */
     check_read(after(1, 'x'), DUST_OK, "");
     check_read(after(3, 'd'), DUST_OK, "");
 }

@@ -87,12 +87,12 @@ static void test_fresh_before_the_machine_slept(void **state)
     (void)state;
     assert_non_null(n);
     assert_non_null(db);
-    n->db = db;
+    n->db = n->replicas->db = db;
     atomic_store(&db->caught_up, true);
     atomic_store(&n->read_index->fresh_ms, clock_boot_ms());
-    assert_int_equal(read_index_confirm(n, CONSISTENCY_FRESH, 600000, 0, NULL), DUST_OK);
+    assert_int_equal(read_index_confirm(n->replicas, CONSISTENCY_FRESH, 600000, 0, NULL), DUST_OK);
     slept_s = 3600;
-    assert_int_equal(read_index_confirm(n, CONSISTENCY_FRESH, 600000, 0, NULL), DUST_NOLEADER);
+    assert_int_equal(read_index_confirm(n->replicas, CONSISTENCY_FRESH, 600000, 0, NULL), DUST_NOLEADER);
     slept_s = 0;
     free(db);
     parts_destroy(n);

@@ -13,10 +13,12 @@
 
 #include "raft/net/messages.h"
 #include "raft/node/parts.h"
+#include "raft/replication/applier_impl.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/fsm_impl.h"
 #include "raft/replication/io.h"
 #include "raft/replication/outcome.h"
+#include "raft/replication/proposer_impl.h"
 #include "raft/replication/submit_impl.h"
 #include "raft/storage/storage.h"
 #include "tests/unit/lib/hosted.h"
@@ -27,6 +29,7 @@
 static struct hosted_test hosted;
 static struct database *db; /* hosted.db */
 static struct node *n;
+static struct replica *r;
 static struct vid first_id = {{7}};
 
 /* To be applied before the next transaction's job is run. */
@@ -86,14 +89,16 @@ static int set_up(void **state)
     if (n == NULL) {
         return -1;
     }
+    r = n->replicas;
     n->self.id = 3;
     uv_loop_init(&n->loop);
     n->state = NODE_RUNNING;
     n->running = true;
     jobs_halt_locked(n); /* there is no loop: jobs are run by whoever posts them */
     fsm_init(n);
-    heads_begin(&n->fsm->heads, 0, &first_id);
-    db->rep = (struct replicator){.ctx = n, .room = sizeof(struct inflight), .submit = submit, .took_effect = took_effect};
+    heads_begin(&r->applier->heads, 0, &first_id);
+    db->rep =
+        (struct replicator){.ctx = r, .room = sizeof(struct inflight), .submit = submit, .took_effect = took_effect};
     early = NULL;
     atomic_store(&posted, 0);
     return 0;
@@ -110,7 +115,7 @@ static void ignore(uv_handle_t *handle, void *arg)
 static int tear_down(void **state)
 {
     (void)state;
-    submit_fail(n, DUST_CLOSED, "over");
+    submit_fail(r, DUST_CLOSED, "over");
     uv_walk(&n->loop, ignore, NULL);
     uv_run(&n->loop, UV_RUN_DEFAULT);
     uv_loop_close(&n->loop);
@@ -207,13 +212,13 @@ static void test_between_its_parts(void **state)
     apply(s, 0);
     begin(&w, s, true);
     wait_posted(1);
-    assert_int_equal(n->submit->first->applied, 1); /* the first is not sent any more */
+    assert_int_equal(r->submit->first->applied, 1); /* the first is not sent any more */
     for (unsigned i = 1; i < s->n_parts; i++) {
         apply(s, i);
     }
     assert_int_equal(end(&w), DUST_OK);
     assert_true(is_agreed(s));
-    assert_int_equal(atomic_load(&n->submit->count), 0);
+    assert_int_equal(atomic_load(&r->submit->count), 0);
     sealed_free(s);
 }
 
@@ -228,7 +233,7 @@ static void test_before_its_job(void **state)
     begin(&w, s, true);
     assert_int_equal(end(&w), DUST_OK);
     assert_true(is_agreed(s));
-    assert_null(n->submit->first);
+    assert_null(r->submit->first);
     later = transaction(3, 1, ENTRY_PART_MAX);
     begin(&w, later, false);
     wait_posted(2);
@@ -292,20 +297,20 @@ static void test_passed_over(void **state)
     (void)state;
     set_log(&n->raft, (struct raft_log){.entries = entries, .size = 4, .back = 1});
     for (int i = 0; i < 3; i++) {
-        n->fsm->paused = i == 0;
+        r->applier->paused = i == 0;
         n->fsm->stuck = i == 1;
         n->state = i == 2 ? NODE_FAILED : NODE_RUNNING;
         n->raft.last_applied = 0;
         apply(s, 0);
         assert_false(is_agreed(s));
-        assert_int_equal(node_outcome(n, &s->id, 0, 100, &what, &e), DUST_OK);
+        assert_int_equal(outcome_find(r, &s->id, 0, 100, &what, &e), DUST_OK);
         assert_int_equal(what, OUTCOME_PENDING);
     }
-    n->fsm->paused = n->fsm->stuck = false;
+    r->applier->paused = n->fsm->stuck = false;
     n->state = NODE_RUNNING;
     n->raft.last_applied = 0;
     apply(s, 0);
-    assert_int_equal(node_outcome(n, &s->id, 0, 100, &what, &e), DUST_OK);
+    assert_int_equal(outcome_find(r, &s->id, 0, 100, &what, &e), DUST_OK);
     assert_int_equal(what, OUTCOME_AGREED);
     set_log(&n->raft, (struct raft_log){0});
     sealed_free(s);
@@ -315,7 +320,7 @@ static void refuse(const struct submit_refusal *no)
 {
     struct note note = submit_refusal_encode(no);
 
-    submit_refused(n, &note);
+    submit_refused(r, &note);
 }
 
 /* Of three on their way the second was lost. The leader refuses the third, and says what it would take: it has the first. */
@@ -335,7 +340,7 @@ static void test_one_that_was_lost_is_sent_again(void **state)
         f[i].sent = 1;
         f[i].next = i < 2 ? &f[i + 1] : NULL;
     }
-    n->submit->first = f;
+    r->submit->first = f;
     no.id = f[2].id;
     no.last_proposed = f[0].id;
     refuse(&no); /* (there is no leader to send anything to) */
@@ -353,7 +358,7 @@ static void test_one_that_was_lost_is_sent_again(void **state)
         assert_true((f[0].sent == 1) == (i == 2) && (f[1].sent == 1) == (i == 2) && (f[2].sent == 1) == (i == 2));
         f[0].sent = f[1].sent = f[2].sent = 1;
     }
-    n->submit->first = NULL;
+    r->submit->first = NULL;
 }
 
 static void test_proposals_pause_while_a_checkpoint_is_behind(void **state)
@@ -397,7 +402,7 @@ static void test_nobody_builds_on_a_fence(void **state)
     assert_int_equal(pthread_create(&thread, NULL, run_fence, &rv), 0);
     wait_posted(1);
     ahead = store_ahead_of_host(db->store);
-    apply(n->submit->first->sealed, 0);
+    apply(r->submit->first->sealed, 0);
     pthread_join(thread, NULL);
     assert_true(ahead);
     assert_int_equal(rv, DUST_OK);
@@ -436,17 +441,17 @@ static void test_memory_ends_within_a_proposal(void **state)
     (void)state;
     n->raft.state = RAFT_LEADER;
     n->raft.current_term = 1;
-    n->submit->ready = true;
-    n->submit->tail = first_id;
+    n->proposer->ready = true;
+    r->sequence->tail = first_id;
     assert_true(s->n_parts >= 3);
     for (unsigned i = 0; i < s->n_parts; i++) {
         struct note note = {.data = s->parts[i].data, .data_len = (uint32_t)s->parts[i].len};
 
-        submit_received(n, &from, &note);
+        proposer_received(r, &from, &note);
     }
     raft_heap_set(&heap);
     callocs_left = 2;
-    submit_look(n);
+    proposer_poll(n);
     raft_heap_set_default();
     assert_true(n->fsm->stuck); /* the instance is begun anew, before anything else is written */
     assert_int_equal(inside_last_index(&n->raft), 1);
@@ -470,13 +475,13 @@ static void test_a_leader_waits_for_its_disk_in_a_large_transaction(void **state
     (void)state;
     set_log(&n->raft, (struct raft_log){.entries = unstored, .size = 101, .back = 100});
     n->raft.state = RAFT_LEADER;
-    n->submit->ready = true;
-    n->submit->tail = first_id;
+    n->proposer->ready = true;
+    r->sequence->tail = first_id;
     for (unsigned i = 0; i < 10; i++) {
-        submit_received(n, &from, &(struct note){.data = s->parts[i].data, .data_len = (uint32_t)s->parts[i].len});
+        proposer_received(r, &from, &(struct note){.data = s->parts[i].data, .data_len = (uint32_t)s->parts[i].len});
     }
-    submit_look(n);
-    assert_int_equal(n->submit->n_batch, 10);
+    proposer_poll(n);
+    assert_int_equal(n->proposer->n_batch, 10);
     assert_int_equal(inside_last_index(&n->raft), 100);
     set_log(&n->raft, (struct raft_log){0});
     sealed_free(s);

@@ -1,0 +1,290 @@
+/* What a committed entry does to the page store of its database.
+ *
+ * The one rule (docs/architecture.md, "The parent check"): an entry takes effect if its parent is the head, and is void
+ * otherwise, on every member alike. Here `head` is the newest committed version. What takes effect is
+ *   - published, if it is the oldest speculative version: this member's own transaction, whose pages are here; or
+ *   - built from the entry's records on top of the head, after every speculative version has been voided.
+ *
+ * A large transaction comes in chunks. Chunk 0 with the right parent starts an assembly; each chunk is decoded into
+ * private frames as it comes; the last one makes it take effect. Anything out of order drops the assembly: its
+ * transaction is void. The id of what was assembled is recomputed and compared, so that equal heads mean equal pages. */
+#include "raft/replication/applier.h"
+
+#include <stdlib.h>
+
+#include "raft/core/state.h"
+#include "raft/replication/applier_impl.h"
+#include "raft/replication/named_locks.h"
+#include "raft/replication/retention.h"
+#include "vfs/util/bug.h"
+
+static void drop_assembly(struct replica *r)
+{
+    r->applier->assembling = false;
+    assembly_drop(&r->applier->parts);
+}
+
+/* The entry made a new version of the pages assembled. */
+static int effect_foreign(struct replica *r, raft_index index, struct err *e)
+{
+    struct applier *a = r->applier;
+    struct version *voided, *next;
+    uint32_t *nodes, count;
+    int rv = assembly_end(&a->parts, &nodes, &count, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = store_agree(r->db->store, &a->id, &a->parent, a->parts.n_pages, nodes, count, index, &voided, e);
+    free(nodes);
+    if (rv != DUST_OK) {
+        return rv == DUST_EXISTS ? DUST_OK : rv; /* it was staged here while its parts were being put together */
+    }
+    assembly_taken(&a->parts);
+    if (voided != NULL) {
+        r->node->events->aborted(r);
+    }
+    for (; voided != NULL; voided = next) {
+        next = voided->next;
+        version_free(voided);
+    }
+    return DUST_OK;
+}
+
+static int take_effect(struct replica *r, const struct entry *last, raft_index index, struct err *e)
+{
+    struct applier *a = r->applier;
+    int rv = DUST_OK;
+
+    if (a->own) {
+        store_publish(r->db->store, store_oldest_speculative(r->db->store), index);
+        heads_note(&a->heads, index, &a->id);
+    } else {
+        rv = effect_foreign(r, index, e);
+        if (rv == DUST_OK) {
+            heads_note(&a->heads, index, &a->id);
+        }
+    }
+    if (rv == DUST_OK) {
+        metrics_add(&r->db->metrics, METRIC_APPLIED, 1);
+        named_locks_applied(r->node, index, last);
+    }
+    drop_assembly(r);
+    return rv;
+}
+
+static int begin_assembly(struct replica *r, const struct entry *entry, raft_index index, struct err *e)
+{
+    struct applier *a = r->applier;
+    struct version *v = store_oldest_speculative(r->db->store);
+    struct snap snap;
+    int rv;
+
+    a->assembling = true;
+    a->assembling_from = index;
+    a->id = entry->id;
+    a->parent = entry->parent;
+    a->next_part = 0;
+    a->own = v != NULL && vid_equal(&v->id, &entry->id);
+    if (a->own) {
+        return DUST_OK;
+    }
+    store_pin(r->db->store, a->slot, &snap);
+    rv = assembly_begin(&a->parts, r->db, &snap, entry, e);
+    if (rv != DUST_OK) {
+        store_unpin(r->db->store, &snap);
+    }
+    return rv;
+}
+
+/* An entry without effect. */
+static int pass_over(struct replica *r)
+{
+    metrics_add(&r->db->metrics, METRIC_APPLIED_VOID, 1);
+    return DUST_OK;
+}
+
+/* One part of a transaction, agreed at `index`. */
+static int apply_part(struct replica *r, const struct entry *entry, raft_index index, struct err *e)
+{
+    struct applier *a = r->applier;
+    struct head_info head;
+    int rv = DUST_OK;
+
+    store_agreed(r->db->store, &head);
+    if (entry->part == 0) {
+        drop_assembly(r);
+        if (!vid_equal(&entry->parent, &head.id) && !BUG(PARENT)) {
+            return pass_over(r);
+        }
+        if (entry->page_size != r->db->page_size) {
+            return err_set(
+                e, DUST_CORRUPT, "its page size is %u, but the database's is %u", entry->page_size, r->db->page_size);
+        }
+        rv = begin_assembly(r, entry, index, e);
+    } else if (!a->assembling || !vid_equal(&a->id, &entry->id) || a->next_part != entry->part) {
+        if (a->assembling && vid_equal(&a->id, &entry->id) && entry->part < a->next_part) {
+            return DUST_OK; /* sent twice */
+        }
+        drop_assembly(r);
+        return pass_over(r);
+    }
+    if (rv == DUST_OK && !a->own) {
+        rv = assembly_add(&a->parts, entry, e);
+        a->paused = a->paused || rv == DUST_AGAIN; /* until it is repaired */
+    }
+    if (rv != DUST_OK) {
+        drop_assembly(r);
+        return rv;
+    }
+    a->next_part = entry->part + 1;
+    return entry->last ? take_effect(r, entry, index, e) : DUST_OK;
+}
+
+/* ---- applying ---- */
+
+int applier_apply(
+    struct replica *r, raft_index index, const struct raft_buffer *buf, struct entry *entry, struct err *e)
+{
+    struct applier *a = r->applier;
+    raft_index from = a->assembling ? a->assembling_from : index;
+    int rv = entry_decode(buf->base, buf->len, entry, e);
+
+    if (rv == DUST_OK) {
+        rv = apply_part(r, entry, index, e);
+    }
+    if (rv != DUST_OK || a->paused) {
+        a->missed_from = from;
+    }
+    if (a->paused) {
+        e->code = a->parts.unreadable ? DUST_IO : DUST_CORRUPT;
+    }
+    return rv;
+}
+
+bool applier_follow_log(struct replica *r)
+{
+    raft_index applied = r->node->raft.last_applied;
+
+    if (applied == r->applier->seen_applied || r->applier->paused) {
+        return false;
+    }
+    r->applier->seen_applied = applied;
+    store_set_applied(r->db->store, applied);
+    return true;
+}
+
+bool applier_is_at(const struct replica *r, raft_index index, struct head_info *head)
+{
+    store_agreed(r->db->store, head);
+    return head->index <= index && r->applier->skip_until <= index;
+}
+
+bool applier_is_assembling(const struct replica *r)
+{
+    return r->applier->assembling;
+}
+
+void applier_adopt(struct replica *r, const struct head_info *head)
+{
+    drop_assembly(r);
+    store_rewind_applied(r->db->store, head->index); /* if half a transaction was here, it is looked at anew */
+    r->applier->skip_until = head->index;
+    r->applier->missed_from = 0;
+    heads_begin(&r->applier->heads, head->index, &head->id);
+    retention_reset(r->node);
+}
+
+void applier_note(struct replica *r, struct member *m, const struct vid *id, raft_index index)
+{
+    struct head_info base;
+
+    store_base(r->db->store, &base);
+    if (vid_equal(&base.id, &m->file_version)) {
+        m->prior_version = m->file_version;
+        m->prior_index = m->file_index;
+    } else if (!vid_equal(&base.id, &m->prior_version)) {
+        m->prior_version = (struct vid){{0}}; /* the log leads there */
+        m->prior_index = 0;
+    }
+    m->file_version = *id;
+    m->file_index = index;
+}
+
+/* Half a transaction is not in it. Entries that were skipped, since app.db was ahead of the log, are. */
+raft_index applier_covered(const struct replica *r)
+{
+    const struct applier *a = r->applier;
+
+    return a->missed_from != 0 ? a->missed_from - 1
+           : a->assembling     ? a->assembling_from - 1
+                               : store_applied(r->db->store);
+}
+
+bool applier_paused(const struct replica *r)
+{
+    return r->applier->paused;
+}
+
+void applier_set_paused(struct replica *r, bool paused)
+{
+    r->applier->paused = paused;
+}
+
+bool applier_missed_entry(const struct replica *r)
+{
+    return r->applier->missed_from != 0;
+}
+
+raft_index applier_skip_until(const struct replica *r)
+{
+    return r->applier->skip_until;
+}
+
+const struct heads *applier_history(const struct replica *r)
+{
+    return &r->applier->heads;
+}
+
+uint32_t applier_chunks_applied(const struct replica *r, const struct vid *id)
+{
+    return r->applier->assembling && vid_equal(&r->applier->id, id) ? r->applier->next_part : 0;
+}
+
+/* ---- lifecycle ---- */
+
+struct applier *applier_new(void)
+{
+    return calloc(1, sizeof(struct applier));
+}
+
+void applier_init(struct replica *r)
+{
+    struct applier *a = r->applier;
+
+    if (!a->has_slot) {
+        a->has_slot = store_slot_take_own(r->db->store, &a->slot, NULL) == DUST_OK;
+    }
+}
+
+void applier_restart(struct replica *r)
+{
+    struct member *self = &r->node->self;
+    struct head_info head;
+
+    store_agreed(r->db->store, &head);
+    applier_note(r, self, &head.id, applier_covered(r)); /* what is applied stays applied */
+    store_rewind_applied(r->db->store, self->file_index);
+    r->applier->paused = false;
+    r->applier->missed_from = 0;
+    drop_assembly(r);
+}
+
+void applier_deinit(struct replica *r)
+{
+    drop_assembly(r);
+    txn_deinit(&r->applier->parts.txn);
+    if (r->applier->has_slot) {
+        store_slot_give(r->db->store, r->applier->slot);
+    }
+}

@@ -1,0 +1,176 @@
+/* After a restart the database file is at some version, and the entries up to the one that made it are in the file. The
+ * `member` file may name that entry. Otherwise it is found by repeating the parent check from the last snapshot on. */
+#include "raft/replication/log_start.h"
+
+#include "raft/core/state.h"
+#include "raft/replication/applier_impl.h"
+#include "raft/replication/named_locks.h"
+#include "raft/replication/retention.h"
+#include "raft/storage/descriptor.h"
+#include "vfs/store/commit_time.h"
+
+/* Follow the rule through the log from `head` on: the index of the entry that makes version `want`, 0 if none does. */
+static int find_version(struct replica *r, struct vid head, const struct vid *want, raft_index after, raft_index start,
+    const struct raft_entry *entries, size_t n_entries, raft_index *found, struct err *e)
+{
+    struct vid assembling = {{0}};
+    uint32_t part = 0;
+
+    *found = 0;
+    for (size_t i = 0; i < n_entries; i++) {
+        struct entry entry;
+        struct err why;
+
+        if (start + i <= after || entries[i].type != RAFT_COMMAND) {
+            continue;
+        }
+        retention_count(r->node, entries[i].buf.len);
+        if (entry_decode(entries[i].buf.base, entries[i].buf.len, &entry, &why) != DUST_OK) {
+            return err_set(e, why.code, "entry %llu of the log in %s/raft: %s", (unsigned long long)(start + i),
+                r->db->dir, why.text);
+        }
+        if (entry.part == 0) {
+            part = 0;
+            assembling = vid_equal(&entry.parent, &head) ? entry.id : (struct vid){{0}};
+        }
+        if (vid_none(&assembling) || !vid_equal(&assembling, &entry.id) || entry.part != part) {
+            continue;
+        }
+        part++;
+        if (entry.last) {
+            head = entry.id;
+            assembling = (struct vid){{0}};
+            if (vid_equal(&head, want)) {
+                *found = start + i;
+            }
+        }
+    }
+    return DUST_OK;
+}
+
+/* The index that goes with the version that app.db is at, as far as it is noted; 0: it is not. */
+static raft_index noted_index(const struct member *m, const struct vid *id)
+{
+    return vid_equal(id, &m->file_version) ? m->file_index : vid_equal(id, &m->prior_version) ? m->prior_index : 0;
+}
+
+/* At the first start: did the last checkpoint bring app.db to another version than the one that it has? */
+static bool was_elsewhere(const struct replica *r, const struct vid *file)
+{
+    const struct node *n = r->node;
+
+    return !n->accepted && !vid_none(&n->opt.checkpointed) && !vid_equal(&n->opt.checkpointed, file);
+}
+
+/* … and to a later one? Then a backup was copied over it. Replaying the log would silently undo that. */
+static bool is_rolled_back(struct replica *r, const struct vid *file, raft_index after, raft_index start,
+    const struct raft_entry *entries, size_t n_entries)
+{
+    raft_index found = 0;
+
+    if (was_elsewhere(r, file) && !vid_none(file)) {
+        find_version(r, *file, &r->node->opt.checkpointed, after, start, entries, n_entries, &found, NULL);
+        retention_reset(r->node);
+    }
+    return found != 0;
+}
+
+/* Commit times go on from the newest one in the log, and are recorded if the last transaction has one. */
+static void find_newest_time(struct replica *r, const struct raft_entry *entries, size_t n_entries)
+{
+    bool is_last = true;
+    struct entry entry;
+
+    for (const struct raft_entry *e = entries + n_entries; e != entries;) {
+        e--;
+        if (e->type != RAFT_COMMAND || !entry_peek(e->buf.base, e->buf.len, &entry) || entry.part != 0 ||
+            entry_decode(e->buf.base, e->buf.len, &entry, NULL) != DUST_OK) {
+            continue;
+        }
+        if (entry.time_us != 0) {
+            commit_time_note(r->db->store, entry.time_us);
+            commit_time_enable(r->db->store, is_last);
+            return;
+        }
+        is_last = false;
+    }
+}
+
+int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft_index start,
+    const struct raft_entry *entries, size_t n_entries, struct err *e)
+{
+    struct node *n = r->node;
+    struct applier *a = r->applier;
+    char want[VID_HEX_SIZE], have[VID_HEX_SIZE];
+    struct descriptor descriptor;
+    struct head_info file;
+    struct vid head;
+    raft_index after = 0;
+    int rv;
+
+    store_agreed(r->db->store, &file);
+    a->skip_until = 0;
+    retention_reset(n);
+    a->heads.n = 0;
+    if (n_entries != 0) {
+        find_newest_time(r, entries, n_entries);
+    }
+    named_locks_begin(n, &n->self.cluster, NULL, 0);
+    if (n->opt.mode == NODE_JOIN) {
+        return DUST_OK; /* nothing yet: a snapshot will be installed first */
+    }
+    if (snapshot != NULL) {
+        rv = snapshot->n_bufs == 1 ? descriptor_read(snapshot->bufs[0].base, snapshot->bufs[0].len, &descriptor)
+                                   : DUST_CORRUPT;
+        if (rv != DUST_OK) {
+            return err_set(e, rv,
+                "the snapshot in %s/raft is not a dust snapshot, or was written by a newer version of dust",
+                r->db->dir);
+        }
+        if (!vid_equal(&descriptor.cluster, &n->self.cluster)) {
+            return err_set(e, DUST_CORRUPT,
+                "the log in %s/raft and the file %s/member belong to different clusters. Restore the matching files. "
+                "Or, if the rest of the cluster is healthy, run dust_remove(id) on another member, delete this "
+                "database and its data directory, and join again",
+                r->db->dir, r->db->dir);
+        }
+        named_locks_begin(n, &descriptor.id, descriptor.locks, descriptor.locks_len);
+        head = descriptor.id;
+        after = snapshot->index;
+    } else if (n->opt.mode == NODE_BOOTSTRAP || (file.n_pages == 0 && n_entries == 0)) {
+        return DUST_OK; /* nothing here yet */
+    } else {
+        head = n->self.cluster; /* the version of a cluster's first database has the cluster's id */
+    }
+    if (n->opt.refetch && file.n_pages == 0) {
+        a->skip_until = after; /* what is fetched has to be at least as new as the log's start */
+        a->paused = true;
+        atomic_store(&r->db->damaged, 1);
+        return DUST_OK;
+    }
+    if (is_rolled_back(r, &file.id, after, start, entries, n_entries)) {
+        return err_set(e, DUST_REPLACED, "it is an older copy");
+    }
+    a->skip_until = noted_index(&n->self, &file.id);
+    if (a->skip_until != 0 && a->skip_until >= after) {
+        heads_begin(&a->heads, a->skip_until, &file.id);
+        return DUST_OK;
+    }
+    rv = find_version(r, head, &file.id, after, start, entries, n_entries, &a->skip_until, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (a->skip_until != 0 || vid_equal(&file.id, &head)) {
+        heads_begin(&a->heads, a->skip_until != 0 ? a->skip_until : after, &file.id);
+        return DUST_OK;
+    }
+    if (file.n_pages == 0 ? snapshot != NULL : was_elsewhere(r, &file.id)) {
+        return err_set(
+            e, DUST_REPLACED, file.n_pages == 0 ? "it is empty" : "it is an older copy, or from another cluster");
+    }
+    return err_set(e, DUST_CORRUPT,
+        "%s is at version %s, which the log in %s/raft does not lead to (it starts at %s): the database or its data "
+        "directory was replaced. Restore the matching files. Or, if the rest of the cluster is healthy, run "
+        "dust_remove(id) on another member, delete this database and its data directory, and join again",
+        r->db->path, vid_hex(&file.id, want), r->db->dir, vid_hex(&head, have));
+}
