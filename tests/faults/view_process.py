@@ -13,6 +13,7 @@ import static_sqlite
 HERE = os.path.dirname(os.path.abspath(__file__))
 JOURNAL_MODES = ["wal"] * 9 + ["delete", "truncate", "persist"]
 THREADS = 2
+DYING_NS = 10**9
 
 
 class View:
@@ -128,8 +129,15 @@ def count(ops, ages):
 
 
 def unexpected_errors(ops):
-    """A fault may make it busy, fill the disk or fail an I/O. Any other error means that the program saw
-    something wrong."""
-    expected = ("SQLITE_BUSY", "SQLITE_FULL", "SQLITE_IOERR")
+    """A fault may make it busy, fill the disk or fail an I/O. Between the death of `dust run` and its own, the program
+    cannot open its journal either. Any other error means that the program saw something wrong."""
+    ops = [op for op in ops if "sqlite" in op.what]
+
+    def is_expected(op):
+        if op.result["error"] == "SQLITE_CANTOPEN":
+            later = [other for other in ops if other.who == op.who and other.start > op.end]
+            return all(other.outcome != "ok" and other.start - op.end < DYING_NS for other in later)
+        return op.result["error"].startswith(("SQLITE_BUSY", "SQLITE_FULL", "SQLITE_IOERR"))
+
     return ["view: %s (%s) got %s: %s" % (op.id, op.what, op.result["error"], op.result["text"]) for op in ops
-            if "sqlite" in op.what and "error" in op.result and not op.result["error"].startswith(expected)]
+            if "error" in op.result and not is_expected(op)]
