@@ -42,6 +42,13 @@ def test_sighup_reloads_the_users(box, guarded):
     assert guarded.get("/status", login="ann:secret", connection=kept).status == 401
 
 
+def test_a_password_for_everybody_gets_a_warning(box, guarded):
+    assert "is ignored" not in guarded.log()
+    Path(box.path("users.json")).write_text(users("*"))
+    guarded.p.send_signal(signal.SIGHUP)
+    said(guarded, "is ignored, so anybody has its permissions")
+
+
 @pytest.mark.parametrize("harm, cause", [
     (lambda file: file.write_text(users("bob")[:-9]), "not a JSON array"),
     (lambda file: file.write_text(""), "not a JSON array"),

@@ -60,6 +60,16 @@ static bool check_options(const struct http_options *o, char error[HTTP_ERROR_MA
     return true;
 }
 
+static void warn_of_ignored_password(const struct server *s)
+{
+    if (s->users != NULL && users_ignores_password(s->users)) {
+        server_log(s,
+            "warning: the password of the user \"*\" in %s is ignored, so anybody has its permissions without a login. "
+            "Give that user a name",
+            s->options.auth);
+    }
+}
+
 static struct server *start(const struct http_options *options, char error[HTTP_ERROR_MAX])
 {
     struct server *s = calloc(1, sizeof *s);
@@ -79,6 +89,7 @@ static struct server *start(const struct http_options *options, char error[HTTP_
         stop(s);
         return NULL;
     }
+    warn_of_ignored_password(s);
     return s;
 }
 
@@ -147,6 +158,7 @@ static void reload(struct server *s)
 
     if (s->users != NULL && users_reload(s->users, s->options.auth, error)) {
         server_log(s, "reloaded the users from %s", s->options.auth);
+        warn_of_ignored_password(s);
     } else if (s->users != NULL) {
         server_log(s, "error: keeping the old users: %s", error);
     }

@@ -24,10 +24,11 @@ struct user {
 };
 
 struct users {
-    unsigned everyone; /* the permissions of the user "*" */
+    unsigned everyone;     /* the permissions of the user "*" */
+    bool ignores_password; /* that user has one */
     size_t n;
     struct user *list;
-    pthread_mutex_t mutex; /* for the three above */
+    pthread_mutex_t mutex; /* for the fields above */
 };
 
 /* NULL unless it is a string without a NUL, which would cut it short. */
@@ -91,6 +92,7 @@ static bool add_user(struct users *users, struct json_object *entry, char proble
         return false;
     }
     if (strcmp(name, "*") == 0) {
+        users->ignores_password = users->ignores_password || (password != NULL && password[0] != '\0');
         return read_permissions(json_object_object_get(entry, "perms"), &users->everyone, problem);
     }
     if (password == NULL) {
@@ -173,12 +175,18 @@ bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_M
     }
     pthread_mutex_lock(&users->mutex);
     users->everyone = fresh->everyone;
+    users->ignores_password = fresh->ignores_password;
     users->n = fresh->n;
     users->list = fresh->list;
     pthread_mutex_unlock(&users->mutex);
     fresh->list = old;
     users_free(fresh);
     return true;
+}
+
+bool users_ignores_password(const struct users *users)
+{
+    return users->ignores_password;
 }
 
 void users_free(struct users *users)

@@ -28,6 +28,9 @@ void users_free(struct users *users);
 /* If the file is not valid, the users stay as they are, and it returns false with `error` as above. */
 bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_MAX]);
 
+/* Does the file give the user "*" a password, which protects nothing? For the thread that reloads. */
+bool users_ignores_password(const struct users *users);
+
 /* What a request with this Authorization header, or NULL, may do. The time taken tells nothing of names or passwords.
  */
 unsigned users_permissions(struct users *users, const char *authorization);
