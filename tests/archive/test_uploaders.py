@@ -316,14 +316,15 @@ def test_a_standby_takes_the_snapshot_that_the_uploader_did_not_finish(box, fake
     assert restored(box, url, query="SELECT length(x) FROM t") == [(9000000,)]
 
 
-@pytest.mark.parametrize("under_writes", [False, True])
-def test_an_archive_that_is_deleted_is_begun_again(box, fake_s3, under_writes):
+@pytest.mark.parametrize("how", ["idle", "under writes", "just before `latest` is written"])
+def test_an_archive_that_is_deleted_is_begun_again(box, fake_s3, how):
     url, a = "s3://b/p", table_member(box)
     running = archiver(box, a, url, "--snapshot-every", "8s", "--archive-interval", "10ms")
     wait_archived(a, url)
     with fake_s3.lock:
-        fake_s3.objects.clear()
-    if under_writes:
+        for key in [key for key in fake_s3.objects if "latest" not in how or not key.endswith("/latest")]:
+            del fake_s3.objects[key]
+    if how == "under writes":
         a.sql("CREATE TABLE u(x)")
     running.says("is complete", 2)
     insert(a, 1)

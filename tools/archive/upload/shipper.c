@@ -17,7 +17,8 @@
  *   - A request fails, perhaps after the target has stored the object: the tip is looked up again, and the appender
  *     settles that request.
  *   - The member has compacted the entries after the tip: a gap is recorded, and the log goes on from a new snapshot.
- *   - The process was suspended, and what followed its tip has expired meanwhile: it looks at `latest` first. */
+ *   - The process was suspended, and what followed its tip has expired meanwhile: it looks at `latest` first.
+ *   - The archive is deleted, and only a `latest` that was written just afterwards is left: the log begins again. */
 #include "tools/archive/upload/shipper.h"
 
 #include <inttypes.h>
@@ -57,6 +58,7 @@ struct shipper {
     struct situation now;
 
     bool is_attached, is_uploader;
+    bool was_deleted;  /* the generation has vanished since the last attachment */
     bool is_checked;   /* the tip has been compared with the member's log */
     bool has_diverged; /* that has failed, for this tip: */
     struct point diverged;
@@ -91,6 +93,7 @@ static void look_around(struct shipper *s)
         .has_finished = destination_has_reached_goal(d),
         .must_sign_off = destination_has_reached_goal(d) && !d->archiver->is_thorough && !d->has_signed_off};
     s->is_attached = s->is_attached && !d->must_attach;
+    s->was_deleted = s->was_deleted || d->must_attach;
     d->must_attach = false;
     destination_unlock(d);
 }
@@ -158,6 +161,19 @@ static int create_target(struct shipper *s, struct err *e)
     return rv;
 }
 
+static int forget_tip_without_log(struct shipper *s, struct err *e)
+{
+    struct numbers any = {.at = NULL};
+    int rv = archive_list_log(&s->archive, 0, UINT64_MAX, 1, &any, e);
+
+    if (rv == DUST_OK && any.n == 0) {
+        s->tip = (struct tip){.exists = false};
+    }
+    s->was_deleted = rv != DUST_OK;
+    numbers_free(&any);
+    return rv;
+}
+
 static int attach(struct shipper *s, struct err *e)
 {
     struct generation before = s->archive.generation;
@@ -175,6 +191,7 @@ static int attach(struct shipper *s, struct err *e)
     s->tip = (struct tip){.exists = false};
     s->confirmed_ms = s->tip_seen_ms = clock_ms();
     rv = tip_refresh(&s->archive, &s->tip, e);
+    rv = rv == DUST_OK && s->was_deleted ? forget_tip_without_log(s, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
