@@ -31,7 +31,8 @@ def test_plain_readers_while_members_write(box):
                     stop.wait(0.002)
             stop = threading.Event()
             sys.modules['__main__'].names['stop'] = stop
-            threading.Thread(target=move, args=(arg,), daemon=True).start()
+            mover = sys.modules['__main__'].names['mover'] = threading.Thread(target=move, args=(arg,), daemon=True)
+            mover.start()
             """, m.path)
     seen = set()
     end = time.monotonic() + 6
@@ -56,8 +57,7 @@ def test_plain_readers_while_members_write(box):
     c.execute("COMMIT")
     c.close()
     for m in (a, b):
-        m.py("stop.set()")
-    time.sleep(0.1)
+        m.py("stop.set(); mover.join()")
     box.same_files(a, b)
     assert plain(a.path, "SELECT sum(v), (SELECT count(*) FROM acked) FROM account") == a.sql(
         "SELECT sum(v), (SELECT count(*) FROM acked) FROM account")
