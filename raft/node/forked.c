@@ -13,7 +13,8 @@
 static bool is_parents(int fd, void *ctx)
 {
     const struct database *db = ctx;
-    const struct node *node = db->rep.ctx;
+    const struct replica *replica = db->rep.ctx;
+    const struct node *node = replica != NULL ? replica->node : NULL;
     size_t n = strlen(db->dir);
     char link[64], target[4200];
     ssize_t len;
