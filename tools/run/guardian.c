@@ -80,7 +80,8 @@ static pid_t parent_of(int proc, const char *name)
 {
     char text[512];
     const char *after_name;
-    int fd = snprintf(text, sizeof text, "%s/stat", name) > 0 ? openat(proc, text, O_RDONLY | O_CLOEXEC) : -1;
+    bool has_name = proc >= 0 && snprintf(text, sizeof text, "%s/stat", name) > 0;
+    int fd = has_name ? openat(proc, text, O_RDONLY | O_CLOEXEC) : -1;
     ssize_t n = fd >= 0 ? read(fd, text, sizeof text - 1) : 0;
 
     if (fd >= 0) {

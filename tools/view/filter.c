@@ -119,7 +119,7 @@ static int export_program(struct compiler *c, struct sock_fprog *out)
 {
     int fd = memfd_create("dust-filter", MFD_CLOEXEC);
     int error = fd < 0 ? errno : -c->export_bpf(c->ctx, fd);
-    off_t size = error == 0 ? lseek(fd, 0, SEEK_END) : 0;
+    off_t size = fd >= 0 && error == 0 ? lseek(fd, 0, SEEK_END) : 0;
 
     out->len = (unsigned short)((size_t)size / sizeof *out->filter);
     out->filter = size > 0 ? malloc((size_t)size) : NULL;
