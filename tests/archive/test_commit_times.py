@@ -39,6 +39,7 @@ def test_every_writer_records_the_time(box):
 
 def test_times_do_not_go_back_with_the_clock(box, clock_ahead):
     a = table_member(box, env=clock_ahead)
+    wait_until("the first snapshot has compacted the log", lambda: a.status()["snapshot_index"] != 0)
     insert(a, 1)
     ahead = times(a)[-1]
     assert ahead > now()
