@@ -103,7 +103,7 @@ def test_a_renewal_by_symbolic_links_is_noticed_with_its_chain(box):
 
 def test_an_expired_certificate_replaces_none(box):
     server = Secure(box).up()
-    subprocess.run(["openssl", "x509", "-in", server.cert, "-signkey", server.key, "-days", "-1", "-out",
+    subprocess.run(["openssl", "x509", "-in", server.cert, "-signkey", server.key, "-days", "0", "-out",
                     box.path("expired.crt")], check=True, capture_output=True)
     os.replace(box.path("expired.crt"), server.cert)
     said(server, "keeping the old certificate")

@@ -109,7 +109,7 @@ static bool has_expired(const struct pair *p)
         end = gnutls_x509_crt_get_expiration_time(leaf);
         gnutls_x509_crt_deinit(leaf);
     }
-    return end != -1 && end < time(NULL);
+    return end != -1 && end <= time(NULL);
 }
 
 static bool fill(struct pair *p, const struct http_options *o, bool is_renewal, char error[HTTP_ERROR_MAX])
