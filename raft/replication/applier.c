@@ -188,7 +188,7 @@ bool applier_is_assembling(const struct replica *r)
 void applier_adopt(struct replica *r, const struct head_info *head)
 {
     drop_assembly(r);
-    store_rewind_applied(r->db->store, head->index); /* if half a transaction was here, it is looked at anew */
+    store_rewind_applied(r->db->store, head->index); /* a partly applied transaction is applied again */
     r->applier->skip_until = head->index;
     r->applier->missed_from = 0;
     heads_begin(&r->applier->heads, head->index, &head->id);

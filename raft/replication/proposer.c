@@ -49,7 +49,7 @@ static void drop_batch(struct node *n, size_t kept)
     n->proposer->batch_bytes = 0;
 }
 
-/* What the leader has proposed lately, so that a second copy is not mistaken for a misfit. A ring: an old id may be
+/* Has the leader proposed this lately? Then a second copy is not refused for its parent. An old id may have been
  * forgotten, which costs its origin one more message. */
 static bool was_proposed(const struct sequence *s, const struct vid *id)
 {
@@ -94,9 +94,9 @@ static void on_applied(struct raft_apply *req, int status, void *result)
     free(req);
 }
 
-/* Propose the first `count` entries that were collected, `bytes` in all, in one go. If memory ends in the middle of it,
+/* Propose the first `count` entries that were collected, `bytes` in all, in one go. If memory runs out partway,
  * libraft keeps the first entries in its log, and never writes them: all that follow would be on disk at wrong indexes.
- * So the instance is begun anew. */
+ * So the libraft instance is restarted. */
 static void propose(struct node *n, unsigned count, size_t bytes)
 {
     struct proposer *s = n->proposer;
@@ -194,7 +194,7 @@ bool proposer_offer(struct replica *r, const void *data, size_t len, const struc
     } else if (entry->part != 0 || (!vid_equal(&entry->parent, &q->tail) && !BUG(PARENT))) {
         return was_proposed(q, &entry->id);
     } else if (q->stream_next != 0 && node_now(n) - q->taken_ms < n->raft.election_timeout) {
-        return false; /* another one on the same parent is coming: they would throw each other out for ever */
+        return false; /* another with the same parent is arriving, and each would keep displacing the other */
     }
     if (s->batch_bytes + len > BATCH_BYTES) {
         if (n->disputed || n->unconfirmed) {
