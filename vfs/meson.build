@@ -63,6 +63,7 @@ dustvfs_sources = files(
   'ipc/intake.c',
   'ipc/link.c',
   'ipc/service.c',
+  'ipc/single_call.c',
   'ipc/takeover.c',
 
   'file/agreed.c',

@@ -84,6 +84,23 @@ fail:
     return rv;
 }
 
+void database_belong_to(struct database *db, struct database *first, uint64_t id)
+{
+    db->first = first;
+    db->id = id;
+    db->origin = first->origin;
+    db->report.shared = &first->report;
+    db->report.prefix = db->path;
+    metrics_share(&db->metrics, &first->metrics);
+}
+
+const char *database_left_text(const struct database *db)
+{
+    return db->id == 0 ? "this database has left its cluster: close the connection and open it again"
+                       : "this database was dropped, its file was removed, or its member has left the cluster: close the "
+                         "connection and open it again";
+}
+
 static int supersede(struct database *db, struct err *e)
 {
     char pages[PATH_MAX + 16];
@@ -148,6 +165,9 @@ void database_release(struct database *db)
     applock_close(&db->app_lock);
     users_close(&db->users);
     pagecache_deinit(&db->cache);
+    if (db->id != 0) {
+        applock_close_spares(db->path); /* a member may have thousands of these */
+    }
 }
 
 void database_free(struct database *db)
@@ -531,6 +551,21 @@ static int fold_marks(
     return rv;
 }
 
+int database_first_page(struct database *db, uint8_t *page, struct err *e)
+{
+    bool is_marked;
+
+    if (db->file->pMethods->xRead(db->file, page, (int)db->page_size, 0) != SQLITE_OK) {
+        return err_set(e, DUST_IO, "cannot read page 1 of %s", db->path);
+    }
+    is_marked = mark_read(page, NULL) == MARK_DUST;
+    mark_clear(page);
+    if (!(is_marked && db->id != 0) && !header_make_placeholder(page)) { /* a repeated import has the same pages */
+        header_advance(page);
+    }
+    return DUST_OK;
+}
+
 int database_begin(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e)
 {
     struct first_page f = {.db = db, .page = malloc(db->page_size)};
@@ -539,13 +574,8 @@ int database_begin(struct database *db, const struct vid *id, uint32_t n_pages, 
     if (f.page == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    if (db->file->pMethods->xRead(db->file, f.page, (int)db->page_size, 0) != SQLITE_OK) {
-        rv = err_set(e, DUST_IO, "cannot read page 1 of %s", db->path);
-    } else {
-        mark_clear(f.page);
-        if (!header_make_placeholder(f.page)) {
-            header_advance(f.page);
-        }
+    rv = database_first_page(db, f.page, e);
+    if (rv == DUST_OK) {
         rv = fold_marks(db, &f, true, id, n_pages, e);
         db->alone = db->marked_alone = true;
     }

@@ -45,6 +45,9 @@ struct database_options {
 struct database {
     char *path; /* full name of app.db */
     char *dir;  /* app.db-dust */
+    struct database *first; /* the member's first database, which outlives this one; NULL: this is it */
+    uint64_t id;            /* in the cluster; 0 for the first database */
+    void *owner;            /* of an added database: whoever has made this object */
     uint32_t page_size; /* of dust's pages (vfs/file/layout.c); set once: see database_set_page_size */
     struct database_options options;
     struct hostlock lock;
@@ -90,6 +93,12 @@ struct database {
 /* Make a database object for a member that another process may host. `dir` has to exist. */
 int database_prepare(struct database **out, sqlite3_vfs *base, const char *path, const struct database_options *opt,
     struct err *e);
+
+/* Makes it an added database of the member that `first` belongs to. Its errors and metrics count as that one's. */
+void database_belong_to(struct database *db, struct database *first, uint64_t id);
+
+/* Why a connection is refused once `left` is set. */
+const char *database_left_text(const struct database *db);
 
 /* This process is the host: others find its page store, and nobody may begin in that of the one before any more. Before
  * anything is served, and before app.db is written. DUST_IO, DUST_NOMEM. */
@@ -193,6 +202,9 @@ bool database_hold(struct database *db, bool hold);
 /* Make app.db, as it stands, version `id` of a new cluster: both marks, and a change counter advanced by one so that
  * connections that are open on it notice. Before store_format. */
 int database_begin(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e);
+
+/* Reads page 1 as database_begin is going to write it, without the marks. */
+int database_first_page(struct database *db, uint8_t *page, struct err *e);
 
 /* Take both marks off app.db: an ordinary database again. Everything has to be folded. */
 int database_end(struct database *db, struct err *e);

@@ -120,6 +120,19 @@ void applock_close(struct applock *l)
     }
 }
 
+void applock_close_spares(const char *path)
+{
+    for (int fd = spare_for(path); fd >= 0; fd = spare_for(path)) {
+        struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+
+        if (fcntl(fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK) {
+            keep(fd);
+            return;
+        }
+        close(fd);
+    }
+}
+
 void applock_forked(struct applock *l)
 {
     if (l->fd >= 0) {

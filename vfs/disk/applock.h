@@ -22,6 +22,9 @@ bool applock_open(struct applock *l, const sqlite3_vfs *base, const char *path);
 /* Nothing is locked any more. The file itself stays open for the next one of that name. Harmless when called again. */
 void applock_close(struct applock *l);
 
+/* Closes the descriptors that applock_close has kept for this file, unless anybody has a lock on it. */
+void applock_close_spares(const char *path);
+
 /* In a forked child: a lock is the parent's as long as nobody else has the descriptor. Each one, and what others have left. */
 void applock_forked(struct applock *l);
 void applock_forked_all(void);

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "vfs/disk/checkpoint.h"
+#include "vfs/format/new_header.h"
 
 static void close_file(sqlite3_file *file)
 {
@@ -46,12 +47,14 @@ struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path)
                      : mark == MARK_NONE && header_valid(header) ? FILE_PLAIN
                                                                  : FILE_OTHER;
         facts.alone = mark == MARK_DUST && mark_is_alone(header);
+        mark_clear(header);
+        facts.is_blank = facts.kind != FILE_OTHER && st.st_size == header_page_size(header) && header_make_placeholder(header);
         close_file(file);
     }
     return facts;
 }
 
-int unmark_copy(sqlite3_vfs *base, const char *path, struct err *e)
+static int unmark(sqlite3_vfs *base, const char *path, bool may_be_open, struct err *e)
 {
     struct fold_source src = {.marked = false};
     struct applock lock = {.fd = -1};
@@ -69,7 +72,7 @@ int unmark_copy(sqlite3_vfs *base, const char *path, struct err *e)
         return err_set(e, DUST_REFUSED, "cannot open %s for writing: check its permissions", path);
     }
     src.lock = applock_open(&lock, base, path) ? &lock : NULL;
-    if (src.lock != NULL && applock_is_used(&lock)) {
+    if (!may_be_open && src.lock != NULL && applock_is_used(&lock)) {
         rv = err_set(e, DUST_BUSY, "%s is open as a member's database under another name: use that name", path);
     } else if (mark_read(header, NULL) == MARK_DUST) {
         src.page_size = header_page_size(header);
@@ -78,5 +81,18 @@ int unmark_copy(sqlite3_vfs *base, const char *path, struct err *e)
     }
     applock_close(&lock);
     close_file(file);
+    return rv;
+}
+
+int unmark_copy(sqlite3_vfs *base, const char *path, struct err *e)
+{
+    return unmark(base, path, false, e);
+}
+
+int unmark_former(sqlite3_vfs *base, const char *path, struct err *e)
+{
+    int rv = unmark(base, path, true, e);
+
+    applock_close_spares(path);
     return rv;
 }

@@ -21,6 +21,7 @@ struct file_facts {
     enum file_kind kind;
     struct vid id; /* FILE_MARKED: the version that it holds */
     bool alone;    /* FILE_MARKED: it was written by a single-member cluster */
+    bool is_blank; /* it has only a first page, with no table and no setting */
 };
 
 /* What is at this path? It has to end with two NULs, as SQLite's file names do. */
@@ -29,5 +30,8 @@ struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path);
 /* Make a marked file a plain database, by a checkpoint that changes only its header. DUST_BUSY: a member has this very
  * file open under another name, or another connection has locked it. Otherwise the codes of checkpoint_fold. */
 int unmark_copy(sqlite3_vfs *base, const char *path, struct err *e);
+
+/* The same for a database that is replicated no longer. The connections that are still open to it are refused. */
+int unmark_former(sqlite3_vfs *base, const char *path, struct err *e);
 
 #endif

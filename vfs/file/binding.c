@@ -58,7 +58,7 @@ void file_bind(struct dfile *f)
 
 int file_refuse_left(struct dfile *f)
 {
-    return file_refuse(f, DUST_CLOSED, "this database has left its cluster: close the connection and open it again");
+    return file_refuse(f, DUST_CLOSED, database_left_text(f->db));
 }
 
 int file_pin(struct dfile *f)

@@ -517,7 +517,7 @@ static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
     f->remote.link.fd = -1;
     file_set_options(f, &db->options);
     f->freshness_ms = FRESHNESS_DEFAULT_MS;
-    f->token = fencing_token_for(db->path);
+    f->token = fencing_token_for(db->first != NULL ? db->first->path : db->path);
     ticket_init(&f->ticket);
     return f;
 }

@@ -119,6 +119,7 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
         .time_us = commit_time_next(f->store),
         .locks = f->locks,
         .locks_len = f->locks_len,
+        .token = f->db->id != 0 ? f->token : 0,
         .dir = f->db->dir,
     };
     struct seal seal;

@@ -24,7 +24,8 @@
  * The SQL text may end with the commit time: a NUL, the letter T, and 8 bytes of microseconds since 1970. It counts as part
  * of the text, so the id covers it. Version 0.1.0 shows the text only up to the NUL, and so can still read such a log.
  * Before the time there may be a new table of named locks: a NUL, the table (lock_table.h), a NUL, the letter L, and 8
- * bytes with the table's length.
+ * bytes with the table's length. A transaction of an added database has the token of a named lock there instead: a NUL,
+ * the letter F, and 8 bytes.
  *
  * A record:
  *     varint  page number
@@ -197,6 +198,16 @@ static void split_off_time(struct entry *x)
     }
 }
 
+static void split_off_token(struct entry *x)
+{
+    const uint8_t *end = (const uint8_t *)x->sql + x->sql_len;
+
+    if (x->sql_len >= TOKEN_SIZE && end[-TOKEN_SIZE] == '\0' && end[1 - TOKEN_SIZE] == TOKEN_TAG) {
+        x->sql_len -= TOKEN_SIZE;
+        x->token = get64(end - 8);
+    }
+}
+
 static void split_off_locks(struct entry *x)
 {
     const uint8_t *end = (const uint8_t *)x->sql + x->sql_len;
@@ -220,6 +231,15 @@ bool entry_peek(const void *buf, size_t len, struct entry *out)
     memcpy(out->parent.b, p + OFF_PARENT, 16);
     out->part = get32(p + OFF_PART);
     out->last = p[OFF_FLAGS] == FLAG_LAST;
+    out->page_size = (uint32_t)1 << (p[OFF_PAGE_SIZE] & 31);
+    out->n_pages_after = get32(p + OFF_N_PAGES);
+    out->sql = (const char *)p + HEAD_SIZE;
+    out->sql_len = get32(p + OFF_SQL_LEN) <= len - HEAD_SIZE ? get32(p + OFF_SQL_LEN) : 0;
+    out->time_us = out->token = out->locks_len = 0;
+    out->locks = NULL;
+    split_off_time(out);
+    split_off_token(out);
+    split_off_locks(out);
     return true;
 }
 
@@ -284,6 +304,7 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
         return damaged(e, "a page in it is malformed");
     }
     split_off_time(&x);
+    split_off_token(&x);
     split_off_locks(&x);
     *out = x;
     return DUST_OK;

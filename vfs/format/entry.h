@@ -39,6 +39,7 @@ struct entry_meta {
     uint64_t time_us;       /* when it commits, since 1970; 0: not recorded */
     const uint8_t *locks;   /* the new table of named locks (lock_table.h), if locks_len is not 0 */
     size_t locks_len;
+    uint64_t token;         /* of the named lock that it is written under; 0: none, or it is of the first database */
     const char *dir;        /* for the scratch files of a large one, or NULL; has to live until the seal ends */
 };
 
@@ -122,6 +123,7 @@ struct entry {
     uint64_t time_us;  /* only in part 0; 0: not recorded */
     const uint8_t *locks; /* as in entry_meta; only in part 0 */
     uint32_t locks_len;
+    uint64_t token; /* likewise */
     uint32_t n_records;             /* in this part */
     uint32_t first_pgno, last_pgno; /* of this part; 0 if it has no records */
     const uint8_t *records;
@@ -149,8 +151,8 @@ struct entry_record {
  * failure *out is untouched. */
 int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e);
 
-/* Read only id, parent, part and last, without any check of the rest. For an entry that was checked before. False: it
- * is too short to be an entry. */
+/* Read only id, parent, part, last, the two sizes, and the text with what follows it, without any check of the rest. For an
+ * entry that was checked before. False: it is too short to be an entry. */
 bool entry_peek(const void *buf, size_t len, struct entry *out);
 
 /* The records of a decoded part, in ascending order of page numbers:

@@ -14,6 +14,8 @@
 #define ID_HEAD_SIZE 56
 #define TIME_TAG 'T'
 #define TIME_SIZE 10 /* a NUL, the tag and the time */
+#define TOKEN_TAG 'F'
+#define TOKEN_SIZE 10 /* a NUL, the tag and the token */
 #define LOCKS_TAG 'L'
 #define LOCKS_OVERHEAD 11 /* a NUL before the table; after it a NUL, the tag and its length */
 

@@ -58,7 +58,8 @@ static size_t room_for(const struct seal *s, size_t used)
 
 int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, struct err *e)
 {
-    size_t text_len = meta->sql_len + (meta->locks_len != 0 ? meta->locks_len + LOCKS_OVERHEAD : 0);
+    size_t text_len = meta->sql_len + (meta->locks_len != 0 ? meta->locks_len + LOCKS_OVERHEAD : 0) +
+                      (meta->token != 0 ? TOKEN_SIZE : 0);
 
     s->buf = NULL;
     s->parts = NULL;
@@ -98,6 +99,12 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
         s->buf[s->used - 10] = '\0';
         s->buf[s->used - 9] = LOCKS_TAG;
         put64(s->buf + s->used - 8, meta->locks_len);
+    }
+    if (meta->token != 0) {
+        s->buf[s->used] = '\0';
+        s->buf[s->used + 1] = TOKEN_TAG;
+        put64(s->buf + s->used + 2, meta->token);
+        s->used += TOKEN_SIZE;
     }
     if (meta->time_us != 0) {
         s->buf[s->used] = '\0';

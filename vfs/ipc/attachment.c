@@ -169,10 +169,11 @@ static bool still_a_member(const struct database *db)
     struct stat st;
 
     snprintf(path, sizeof path, "%s/host", db->dir);
-    if (place_lost(&db->host_place, path)) {
+    if (place_lost(&db->host_place, path) ||
+        (db->id != 0 && (store_state(db->bound) == STORE_LEFT || place_lost(&db->app_place, db->path)))) {
         return false;
     }
-    snprintf(path, sizeof path, "%s/member", db->dir);
+    snprintf(path, sizeof path, "%s/%s", db->dir, db->id == 0 ? "member" : "database");
     return stat(path, &st) == 0 || errno != ENOENT;
 }
 
@@ -260,6 +261,19 @@ static uint32_t after_failure(struct database *db, const struct attachment *a, u
     return failures < TRIES_SOON ? TRY_SOON_MS : TRY_AGAIN_MS;
 }
 
+/* Nobody listens. DUST_OK: this process is to be the host. DUST_NOTFOUND: the database is gone. */
+static int claim(struct database *db, struct attachment *a)
+{
+    int rv;
+
+    if (a->takeover.wake == NULL) {
+        /* (The lock alone does not tell: a host that lives may have lost it for a moment, see hostlock.h.) */
+        return hostlock_take(&db->lock, db->dir, NULL) == DUST_OK ? DUST_OK : DUST_BUSY;
+    }
+    rv = a->takeover.wake(a->takeover.ctx, NULL);
+    return rv == DUST_EXISTS ? DUST_OK : rv == DUST_NOTFOUND ? rv : DUST_BUSY;
+}
+
 static void *watch(void *arg)
 {
     struct database *db = arg;
@@ -267,7 +281,7 @@ static void *watch(void *arg)
 
     while (wait_for_end(a)) {
         unsigned failures = 0;
-        bool attached = false;
+        bool attached = false, is_gone = false;
         uint64_t take_after_ms = getenv(DEFERS_VARIABLE) != NULL ? clock_ms() + DEFERS_MS : 0;
 
         link_close(&a->primary);
@@ -281,7 +295,7 @@ static void *watch(void *arg)
             uint32_t wait = TRY_MS;
             int rv;
 
-            if (!still_a_member(db)) {
+            if (is_gone || !still_a_member(db)) {
                 atomic_store(&db->left, true); /* also if nobody has said so: it was removed, or another one is there now */
                 set_state(a, OVER);
                 return NULL;
@@ -291,13 +305,13 @@ static void *watch(void *arg)
                 become_attached(db, a, &l, store, &w);
                 attached = true;
                 wait = 0;
-            } else if (rv == DUST_NOTFOUND && clock_ms() >= take_after_ms &&
-                       hostlock_take(&db->lock, db->dir, NULL) == DUST_OK) {
-                /* (The lock alone does not tell: a host that lives may have lost it for a moment, see hostlock.h.) */
-                if (take_over(db, a)) {
+            } else if (rv == DUST_NOTFOUND && clock_ms() >= take_after_ms) {
+                rv = claim(db, a);
+                is_gone = rv == DUST_NOTFOUND;
+                if (rv == DUST_OK && take_over(db, a)) {
                     return NULL;
                 }
-                wait = after_failure(db, a, ++failures);
+                wait = rv == DUST_OK ? after_failure(db, a, ++failures) : wait;
             }
             if (wait != 0 && !pause_ms(a, wait)) {
                 return NULL;
@@ -328,7 +342,7 @@ int attachment_open(struct database *db, const struct takeover *t, uint32_t time
     struct welcome w;
     struct store *store;
     bool unlocked;
-    int rv;
+    int rv = DUST_OK;
 
     if (a == NULL || pipe2(a->wake, O_CLOEXEC) != 0) {
         free(a);
@@ -338,7 +352,10 @@ int attachment_open(struct database *db, const struct takeover *t, uint32_t time
     a->primary.fd = -1;
     pthread_mutex_init(&a->mutex, NULL);
     cond_init_monotonic(&a->changed);
-    for (;;) {
+    if (t->wake != NULL) { /* the caller has just had it woken, and tries again if its host has ended since */
+        rv = connect_once(db, 0, false, &l, &store, &w, e);
+    }
+    while (t->wake == NULL) {
         rv = hostlock_take(&db->lock, db->dir, e);
         unlocked = rv == DUST_OK && has_host(db);
         if (unlocked) {
@@ -479,7 +496,7 @@ int attachment_wait(struct database *db, uint64_t until_ms, uint32_t *generation
         rv = DUST_EXISTS;
         break;
     case OVER:
-        rv = err_set(e, DUST_CLOSED, "this database has left its cluster: close the connection and open it again");
+        rv = err_set(e, DUST_CLOSED, "%s", database_left_text(db));
         break;
     default:
         rv = err_set(e, DUST_BUSY,

@@ -22,6 +22,9 @@ struct takeover {
     /* This process has the lock: bring the member up in it, on this database object. `db->store` is to be its store; the
      * one that was attached is kept until nobody reads in it. On failure all is as it was. The attachment's thread. */
     int (*take_over)(void *ctx, struct database *db, struct err *e);
+    /* For an added database, whose host is that of its member; else NULL. Asks that process to wake the database.
+     * DUST_EXISTS: it is this process. DUST_NOTFOUND: the database was dropped. */
+    int (*wake)(void *ctx, struct err *e);
 };
 
 /* Attach to the host of the member whose database object this is: made by database_new, its lock not to be had. Waits at

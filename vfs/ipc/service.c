@@ -479,10 +479,9 @@ fail:
 
 void service_stop(struct service *s)
 {
-    if (s == NULL) {
+    if (s == NULL || atomic_exchange(&s->closing, true)) {
         return;
     }
-    atomic_store(&s->closing, true);
     service_wake(s);
     pthread_join(s->thread, NULL);
     store_watch(s->db->store, NULL, NULL);
@@ -540,6 +539,34 @@ int service_guests(struct service *s, struct service_guest **list, unsigned *n, 
         (*list)[i].snapshots = store_held_by(s->db->store, (*list)[i].owner, &(*list)[i].oldest);
     }
     return DUST_OK;
+}
+
+bool service_has_guests(struct service *s)
+{
+    bool any;
+
+    pthread_mutex_lock(&s->mutex);
+    any = s->first != NULL;
+    pthread_mutex_unlock(&s->mutex);
+    return any;
+}
+
+void service_free(struct service *s)
+{
+    if (s == NULL) {
+        return;
+    }
+    service_release(s);
+    while (s->first != NULL) {
+        struct guest *g = s->first;
+
+        s->first = g->next;
+        guest_end(g);
+        guest_unref(g);
+    }
+    store_slot_give(s->db->store, s->slot);
+    pthread_mutex_destroy(&s->mutex);
+    free(s);
 }
 
 void service_release(struct service *s)

@@ -42,6 +42,9 @@ void service_stop(struct service *s);
 /* As service_stop, for a process that goes on: also wait for what is under way, and close all descriptors. */
 void service_release(struct service *s);
 
+/* As service_release, and frees it. No transaction of a guest may be in flight. */
+void service_free(struct service *s);
+
 /* In a forked child: close what the parent's thread waits on. (The connections: link_forked.) */
 void service_forked(struct service *s);
 
@@ -55,5 +58,8 @@ struct service_guest {
 
 /* The processes attached; *list is to be freed by the caller. DUST_NOMEM. */
 int service_guests(struct service *s, struct service_guest **list, unsigned *n, struct err *e);
+
+/* Is any process connected? Any thread. */
+bool service_has_guests(struct service *s);
 
 #endif

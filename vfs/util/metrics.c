@@ -59,8 +59,17 @@ static uint64_t bucket_end(unsigned bucket)
     return bucket < 8 ? bucket : ((uint64_t)(8 + bucket % 8 + 1) << shift) - 1;
 }
 
-void times_add(struct times *t, uint64_t us)
+void metrics_share(struct metrics *m, struct metrics *shared)
 {
+    m->shared = shared;
+    for (unsigned i = 0; i < TIMING_COUNT; i++) {
+        m->times[i].shared = &shared->times[i];
+    }
+}
+
+void times_add(struct times *own, uint64_t us)
+{
+    struct times *t = own->shared != NULL ? own->shared : own;
     uint64_t max = atomic_load_explicit(&t->max_us, memory_order_relaxed);
 
     atomic_fetch_add_explicit(&t->count, 1, memory_order_relaxed);

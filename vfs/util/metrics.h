@@ -4,6 +4,7 @@
 #define DUST_VFS_METRICS_H
 
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdint.h>
 
 enum metric {
@@ -42,19 +43,24 @@ enum timing {
 struct times {
     _Atomic uint64_t count, sum_us, max_us;
     _Atomic uint64_t buckets[TIMING_BUCKETS];
+    struct times *shared; /* see metrics_share */
 };
 
 struct metrics { /* zeros to begin with */
     _Atomic uint64_t counts[METRIC_COUNT];
     struct times times[TIMING_COUNT];
+    struct metrics *shared;
 };
+
+/* Whatever is added to `m` from now on is added to `shared` instead. Call it before other threads use `m`. */
+void metrics_share(struct metrics *m, struct metrics *shared);
 
 const char *metric_name(enum metric m);
 const char *timing_name(enum timing t);
 
 static inline void metrics_add(struct metrics *m, enum metric which, uint64_t n)
 {
-    atomic_fetch_add_explicit(&m->counts[which], n, memory_order_relaxed);
+    atomic_fetch_add_explicit(&(m->shared != NULL ? m->shared : m)->counts[which], n, memory_order_relaxed);
 }
 
 static inline uint64_t metrics_get(struct metrics *m, enum metric which)

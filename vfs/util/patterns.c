@@ -216,3 +216,80 @@ bool patterns_add_absolute(const char *list, char *out, size_t size)
     }
     return n < size;
 }
+
+/* Resolves as much of the first n bytes of `text` as exists. */
+static bool resolve(const char *text, size_t n, char out[PATH_MAX])
+{
+    char known[PATH_MAX + 2], real[PATH_MAX];
+
+    for (size_t end = n;; end--) {
+        if (end == 0 || text[end - 1] == '/') {
+            snprintf(known, sizeof known, "%.*s.", (int)end, text);
+            if (realpath(known, real) != NULL) {
+                size_t rest = n - end - (n > end && text[n - 1] == '/');
+
+                return snprintf(out, PATH_MAX, "%s%s%.*s", rest != 0 && real[1] == '\0' ? "" : real, rest != 0 ? "/" : "",
+                           (int)rest, text + end) < PATH_MAX;
+            }
+        }
+        if (end == 0) {
+            return false;
+        }
+    }
+}
+
+/* patterns_add_absolute has added that form, because the current directory may have changed. */
+static bool has_absolute_form(const char *list, const char *pattern)
+{
+    size_t len = strlen(pattern);
+    struct cursor c;
+
+    for (cursor_init(&c, list, SEPARATORS); pattern[0] != '/' && cursor_next(&c);) {
+        size_t n = strlen(c.pattern);
+
+        if (c.pattern[0] == '/' && n > len && c.pattern[n - len - 1] == '/' && strcmp(c.pattern + n - len, pattern) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool patterns_visit_stems(const char *list, bool (*visit)(void *ctx, const char *stem, bool is_file), void *ctx)
+{
+    char stem[PATH_MAX];
+    struct cursor c;
+
+    for (cursor_init(&c, list, SEPARATORS); cursor_next(&c);) {
+        size_t n = strcspn(c.pattern, WILDCARDS);
+        bool is_file = c.pattern[n] == '\0';
+
+        while (!is_file && n > 0 && c.pattern[n - 1] != '/') {
+            n--;
+        }
+        if (c.pattern[0] != '*' && !has_absolute_form(list, c.pattern) && resolve(c.pattern, n, stem) &&
+            visit(ctx, stem, is_file)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool widen_root(void *ctx, const char *stem, bool is_file)
+{
+    size_t n = is_file ? (size_t)(patterns_file_name(stem) - stem) - 1 : strlen(stem), len;
+    char *root = ctx;
+
+    while ((len = strlen(root)) != 0 && (len > n || strncmp(root, stem, len) != 0 || (len < n && stem[len] != '/'))) {
+        *strrchr(root, '/') = '\0';
+    }
+    return false;
+}
+
+void patterns_root(const char *list, const char *path, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%.*s", (int)(patterns_file_name(path) - path) - 1, path);
+    patterns_visit_stems(list, widen_root, out);
+    if (out[0] == '\0') {
+        snprintf(out, PATH_MAX, "/");
+    }
+}

@@ -6,6 +6,7 @@
 #ifndef DUST_VFS_UTIL_PATTERNS_H
 #define DUST_VFS_UTIL_PATTERNS_H
 
+#include <limits.h>
 #include <stdbool.h>
 #include <stddef.h>
 
@@ -25,5 +26,12 @@ bool patterns_have_one_name(const char *list);
 /* Copies the list, and adds an absolute form of each relative pattern, so that it still matches after a change of the
  * current directory. Returns false if `size` is too small. */
 bool patterns_add_absolute(const char *list, char *out, size_t size);
+
+/* Calls `visit` for each pattern that does not begin with a wildcard, until it returns true. `stem` is the pattern with
+ * its links resolved: all of it if it has no wildcard, and otherwise the directory before the first one. */
+bool patterns_visit_stems(const char *list, bool (*visit)(void *ctx, const char *stem, bool is_file), void *ctx);
+
+/* The deepest directory that holds `path` and all those stems. */
+void patterns_root(const char *list, const char *path, char out[PATH_MAX]);
 
 #endif

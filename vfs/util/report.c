@@ -40,6 +40,18 @@ static void add(struct report *r, int code, const char *text)
     }
 }
 
+static void add_or_pass_on(struct report *r, int code, const char *text)
+{
+    struct err e;
+
+    if (r->shared == NULL) {
+        add(r, code, text);
+    } else {
+        err_set(&e, code, "%s: %s", r->prefix, text);
+        add(r->shared, code, e.text);
+    }
+}
+
 void report(struct report *r, int code, const char *fmt, ...)
 {
     struct err e;
@@ -48,12 +60,12 @@ void report(struct report *r, int code, const char *fmt, ...)
     va_start(ap, fmt);
     err_setv(&e, code, fmt, ap);
     va_end(ap);
-    add(r, code, e.text);
+    add_or_pass_on(r, code, e.text);
 }
 
 void report_err(struct report *r, const struct err *e)
 {
-    add(r, e->code, e->text);
+    add_or_pass_on(r, e->code, e->text);
 }
 
 int report_last(struct report *r, struct report_line *out, int max)

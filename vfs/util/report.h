@@ -24,6 +24,8 @@ struct report {
     /* The host's log (sqlite3_log of the SQLite copy in use), or NULL. Any thread. */
     void (*log)(void *ctx, int code, const char *text);
     void *log_ctx;
+    struct report *shared; /* unless NULL, every line goes there instead, with `prefix` before it */
+    const char *prefix;
 };
 
 void report_init(struct report *r);
