@@ -17,6 +17,7 @@
 #include "ext/dust.h"
 #include "ext/member/registry.h"
 #include "ext/sql/call.h"
+#include "ext/sql/database_host.h"
 #include "ext/sql/functions.h"
 #include "ext/sql/tables.h"
 #include "ext/util/api_check.h"
@@ -31,7 +32,8 @@ typedef int (*entry_fn)(sqlite3 *db, char **error, const sqlite3_api_routines *a
 static int on_open(sqlite3 *db, char **error, const sqlite3_api_routines *api);
 
 static const struct registry_hooks registry_hooks = {
-    .serve_call = call_serve, .checkpoint = call_checkpoint, .forked = conns_forked};
+    .serve_call = call_serve, .checkpoint = call_checkpoint, .open_in_host = databases_open_in_host,
+    .forked = conns_forked};
 
 /* A VFS cannot give SQLite an error message, so a failed open leaves a stub file that carries the error
  * (vfs/file/broken.h). If the main database is unusable, returns its SQLite result code and sets *error. */

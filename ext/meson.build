@@ -7,7 +7,9 @@ dustext_sources = files(
   'util/sqlite_api.c',
   'util/target.c',
 
+  'member/added.c',
   'member/begin.c',
+  'member/belonging.c',
   'member/classify.c',
   'member/environment.c',
   'member/founding.c',
@@ -43,6 +45,7 @@ dustext_sources = files(
   'sql/archive_host.c',
   'sql/backup.c',
   'sql/call.c',
+  'sql/database_host.c',
   'sql/caller.c',
   'sql/functions.c',
   'sql/health_host.c',

@@ -13,13 +13,18 @@ dustraft_sources = files(
   'libraft/readdress.c',
 
   'identity/bootstrap_file.c',
+  'identity/database_name.c',
   'identity/key.c',
   'identity/key_text.c',
+  'identity/label.c',
   'identity/member.c',
+  'identity/root.c',
   'identity/starts.c',
 
   'storage/batch.c',
   'storage/descriptor.c',
+  'storage/envelope.c',
+  'storage/listing.c',
   'storage/log.c',
   'storage/log_file.c',
   'storage/log_load.c',
@@ -62,6 +67,7 @@ dustraft_sources = files(
 
   'replication/applier.c',
   'replication/archivers.c',
+  'replication/catalog.c',
   'replication/checkpointer.c',
   'replication/early_commit.c',
   'replication/feed.c',
@@ -82,6 +88,7 @@ dustraft_sources = files(
   'replication/throttle.c',
   'replication/unchanged.c',
 
+  'transfer/installer.c',
   'transfer/receiver.c',
   'transfer/sender.c',
 
@@ -118,8 +125,16 @@ dustraft_sources = files(
   'health/slow_leader.c',
   'health/spares.c',
 
+  'databases/import.c',
+  'databases/placement.c',
+  'databases/replica_parts.c',
+  'databases/requests.c',
+  'databases/task.c',
+  'databases/waking.c',
+
   'node/api.c',
   'node/archive_calls.c',
+  'node/database_calls.c',
   'node/dispatch.c',
   'node/forked.c',
   'node/health_calls.c',

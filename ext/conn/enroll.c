@@ -162,7 +162,7 @@ static int prepare(void *ctx, const struct start_options *o, struct err *e)
         return rv;
     }
     rv = check_connection(c, path, &why);
-    rv = rv == DUST_OK ? begin_check_own(o, &why) : rv;
+    rv = rv == DUST_OK && o->bind != NULL ? begin_check_own(o, &why) : rv;
     rv = rv == DUST_OK ? prepare_file(c, file, o, &why) : rv;
     return rv == DUST_OK ? DUST_OK : err_set(e, rv, "%s cannot become a member: %s", path, why.text);
 }
@@ -171,7 +171,7 @@ int enroll_open(struct conn *c, const char *path, struct hosted **out, struct er
 {
     bool read_only = c->lib->api->db_readonly(c->db, "main") != 0, was_enrolling = enrolling;
     struct plain_connection plain = {.prepare = prepare, .ctx = c};
-    int rv;
+    int has_moved = 0, rv;
 
     *out = NULL;
     if ((read_only || opened_by_dust() || strcmp(vfs_name(c), "memdb") == 0) && !registry_is_member_path(path)) {
@@ -181,5 +181,11 @@ int enroll_open(struct conn *c, const char *path, struct hosted **out, struct er
     enrolling = true;
     rv = open_member(c->lib, path, read_only ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE, &plain, out, e);
     enrolling = was_enrolling;
+    if (*out != NULL && (*out)->first != NULL &&
+        c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_HAS_MOVED, &has_moved) == SQLITE_OK && has_moved) {
+        registry_unpin((*out)->db);
+        *out = NULL;
+        return err_set(e, DUST_MOVED, "%s has just been fetched from the cluster: open it again", path);
+    }
     return rv;
 }

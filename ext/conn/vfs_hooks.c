@@ -4,6 +4,8 @@
 
 #include "ext/conn/conn.h"
 #include "ext/conn/savepoint.h"
+#include "ext/member/added.h"
+#include "ext/member/belonging.h"
 #include "ext/member/environment.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/open.h"
@@ -44,13 +46,14 @@ static void opened(struct dfile *f)
 
 static bool is_member(const char *path, int len)
 {
-    return registry_find(path, len) != NULL;
+    return registry_find(path, len) != NULL || added_is_open(path, len);
 }
 
 static bool expects_member(struct sqlite_lib *lib, const char *path, const char *uri)
 {
     return registry_is_member_path(path) || (uri != NULL && lib->api->uri_parameter(uri, "bind") != NULL) ||
-           environment_makes_member(path);
+           environment_makes_member(path) ||
+           belonging_is_declared(path, uri != NULL ? lib->api->uri_parameter(uri, "member") : NULL);
 }
 
 static void log_failure(struct sqlite_lib *lib, int rc, const struct err *e)

@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/member/added.h"
 #include "ext/member/environment.h"
 #include "ext/member/founding.h"
 #include "ext/member/kept.h"
@@ -26,6 +27,7 @@
 #include "ext/util/pragma.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/identity/bootstrap_file.h"
+#include "raft/identity/root.h"
 #include "raft/membership/superseded.h"
 #include "raft/net/own_name.h"
 #include "raft/util/address_input.h"
@@ -127,23 +129,26 @@ static int prepare_once(struct sqlite_lib *lib, const char *path, bool *locked, 
 
 /* SQLite does not wait for other connections when it leaves WAL mode. Two processes that try at the same time are in
  * each other's way, so each closes its connection and tries again after a pause of its own. */
+int begin_prepare_file(struct sqlite_lib *lib, const char *path, struct err *e)
+{
+    uint64_t until = clock_ms() + PREPARE_RETRY_MS;
+    bool locked;
+    int rv;
+
+    while ((rv = prepare_once(lib, path, &locked, e)) != DUST_OK && locked && clock_ms() < until) {
+        poll(NULL, 0, 5 + (int)(clock_us() % 30));
+    }
+    return rv;
+}
+
 int begin_prepare(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e)
 {
-    uint64_t until;
-    bool locked;
     int rv;
 
     preparing++;
     rv = founding_fill(lib, path, has_directory, e);
     preparing--;
-    until = clock_ms() + PREPARE_RETRY_MS;
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    while ((rv = prepare_once(lib, path, &locked, e)) != DUST_OK && locked && clock_ms() < until) {
-        poll(NULL, 0, 5 + (int)(clock_us() % 30));
-    }
-    return rv;
+    return rv == DUST_OK ? begin_prepare_file(lib, path, e) : rv;
 }
 
 void begin_set_limits(const struct start_options *o, struct node_options *opt)
@@ -245,6 +250,7 @@ static int open_database(struct database *db, const struct start_options *o, boo
         rv = bootstrap_file_remove(db->dir, e);
     }
     rv = rv == DUST_OK ? kept_create(db->path, o, e) : rv;
+    rv = rv == DUST_OK && o->root != NULL ? root_raise(db->path, o->root, e) : rv;
     rv = rv == DUST_OK ? database_host(db, e) : rv;
     return rv == DUST_OK ? database_open_file(db, content, e) : rv;
 }
@@ -334,6 +340,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
         rv = DUST_NOMEM;
     }
     if (rv == DUST_OK) {
+        opt.hooks = added_hooks(h);
         rv = node_start(&node, db, &opt, e);
     }
     if (rv != DUST_OK) {
@@ -463,6 +470,7 @@ int begin_joined(
         .standby = o->standby,
         .vote_later = o->vote_later,
         .join_patterns = o->patterns,
+        .first_name = o->first_name,
         .counted_on = &counted_on,
         .bootstrap_expect = o->standby ? 0 : o->bootstrap_expect,
         .founder = &founder};
@@ -471,6 +479,7 @@ int begin_joined(
     struct database *db = NULL;
     struct node *node;
     struct address bind, advertise;
+    struct root root;
     int rv;
 
     begin_set_limits(o, &opt);
@@ -487,6 +496,7 @@ int begin_joined(
     rv = environment_check_join(path, o, e);
     rv = rv == DUST_OK ? open_database(db, o, opt.bootstrap_expect != 0, &content, e) : rv;
     rv = rv == DUST_OK ? check_content(db, &content, &opt, e) : rv;
+    rv = rv == DUST_OK ? root_load(path, &root, e) : rv;
     if (rv != DUST_OK) {
         goto fail;
     }
@@ -502,12 +512,13 @@ int begin_joined(
     }
     opt.self.role = o->db.is_spare ? MEMBER_SPARE : o->standby ? MEMBER_STANDBY : MEMBER_VOTER;
     opt.self.starts = 1;
+    opt.join_name = root.first;
     h = registry_entry(lib, db, o, e);
+    opt.hooks = added_hooks(h);
     rv = h != NULL ? node_start(&node, db, &opt, e) : DUST_NOMEM;
     if (rv != DUST_OK) {
         goto fail;
     }
-    environment_joined(path, o);
     if (founder.bind[0] != '\0') {
         node_stop(node);
         registry_drop(h);

@@ -20,6 +20,9 @@ int begin_check_own(const struct start_options *o, struct err *e);
  * founding_fill first. */
 int begin_prepare(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e);
 
+/* The same without founding_fill. */
+int begin_prepare_file(struct sqlite_lib *lib, const char *path, struct err *e);
+
 /* Is this thread inside begin_prepare? The connection that it opens has to stay a plain one. */
 bool begin_is_preparing(void);
 

@@ -8,6 +8,8 @@
 #include "ext/member/leftover.h"
 #include "ext/member/registry.h"
 #include "ext/member/restoring.h"
+#include "raft/identity/label.h"
+#include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/place.h"
 
@@ -40,6 +42,9 @@ enum path_state classify_directory(const char *path)
     }
     if (!registry_is_member_path(path)) {
         return PATH_PLAIN;
+    }
+    if (label_exists(path)) {
+        return PATH_ADDED;
     }
     if (leftover_is(path)) {
         return has_member_file(path) ? PATH_ABANDONED : PATH_LEFTOVER;
@@ -76,7 +81,7 @@ enum path_state classify_replaced(const char *path)
     struct member self;
 
     snprintf(dir, sizeof dir, "%s-dust", path);
-    if (member_load(dir, &self, NULL) == DUST_OK && !member_is_alone(&self)) {
+    if (member_load(dir, &self, NULL) == DUST_OK && (!member_is_alone(&self) || root_is_fixed(path))) {
         return PATH_REPLACED;
     }
     return PATH_REPLACED_SINGLE; /* or another process has just set the directory aside, which the action notices */

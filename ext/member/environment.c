@@ -8,18 +8,18 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "ext/member/leftover.h"
 #include "ext/member/misspelled.h"
 #include "ext/member/option_table.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/identity/key.h"
+#include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/util/address_input.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
 
 #define SUFFIX "-dust"
-
-static char joined[PATH_MAX]; /* the file that this process has joined with by a pattern; under the registry's lock */
 
 static const char *variable(const char *name)
 {
@@ -169,7 +169,8 @@ static bool find_other(const char *dirs, const char *list, const char *name, cha
 
             if (n > strlen(SUFFIX) && strcmp(other + n - strlen(SUFFIX), SUFFIX) == 0) {
                 other[n - strlen(SUFFIX)] = '\0';
-                found = strcmp(patterns_file_name(other), name) != 0 && patterns_match(list, other);
+                found = strcmp(patterns_file_name(other), name) != 0 && patterns_match(list, other) &&
+                        !label_exists(other) && !leftover_is(other);
             }
         }
     }
@@ -248,7 +249,8 @@ static bool continues_keys(const char *keyfile, const char *dir, struct err *why
     return false;
 }
 
-int environment_read_for_member(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e)
+int environment_read_for_member(
+    struct sqlite_lib *lib, const char *path, const char *asked, struct start_options *o, struct err *e)
 {
     static atomic_bool no_pattern, several;
     const char *list = variable("DUST_DB"), *uri_keyfile = o->keyfile;
@@ -259,7 +261,7 @@ int environment_read_for_member(struct sqlite_lib *lib, const char *path, struct
     int rv;
 
     warn_of_misspelled_variables(lib);
-    o->keep_variables = list == NULL || patterns_match(list, path);
+    o->keep_variables = list == NULL || patterns_match(list, path) || patterns_match(list, asked);
     if (list == NULL) {
         warn_unused(lib, &no_pattern, path, "DUST_DB is not set");
     }
@@ -288,20 +290,11 @@ int environment_check_join(const char *path, const struct start_options *o, stru
     if (o->patterns == NULL) {
         return DUST_OK;
     }
-    if (joined[0] != '\0' && strcmp(patterns_file_name(joined), patterns_file_name(path)) != 0) {
-        memcpy(other, joined, sizeof other);
-    } else if (!find_other_beside(path, o->patterns, other) && !find_other_by_patterns(path, o->patterns, other)) {
+    if (!find_other_beside(path, o->patterns, other) && !find_other_by_patterns(path, o->patterns, other)) {
         return DUST_OK;
     }
     return err_set(e, DUST_REFUSED,
-        "%s will not join the cluster: DUST_DB also matches the member %s, and two files that join one cluster become "
-        "the same database. Set DUST_DB to the one file that is to be replicated",
+        "%s will not join the cluster: DUST_DB also matches the member %s, which is a cluster of its own. Run `dust "
+        "leave` on that, or set DUST_DB so that it does not match",
         path, other);
-}
-
-void environment_joined(const char *path, const struct start_options *o)
-{
-    if (o->patterns != NULL) {
-        snprintf(joined, sizeof joined, "%s", path);
-    }
 }

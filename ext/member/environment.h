@@ -1,17 +1,10 @@
-/* environment - which databases the DUST_ variables turn into members, and which of them may join.
+/* environment - which databases the DUST_ variables turn into members.
  *
- * DUST_JOIN names one cluster, and a cluster holds one database. If DUST_DB can match files of different names, a
- * second file would become another copy of the first: emptying a test database would empty production. So a file that
- * joins by such a pattern passes two checks:
- *
- *   on this machine   No file of another name that matches the pattern is a member. dust looks in the file's directory
- *                     and at what the pattern expands to, and remembers the name that this process has joined with.
- *   on the leader     If the name of the leader's file matches the pattern, it is the joining file's name. This stops a
- *                     test database that comes first on its machine (raft/membership/join.c).
- *
- * The first check runs after the data directory is created and before the cluster is contacted. Of two processes that
- * join at once, at least one therefore sees the other; both may be refused. A refused join leaves no data directory. A
- * leader of an older release does not make the second check. */
+ * The variables describe one member. The first file that matches DUST_DB becomes its first database, and the others are
+ * added to it (belonging.h). A file must never join as a copy of a database with another name: emptying a test database
+ * would empty production. So the patterns go to the leader with the join. If they match its file too, and the names
+ * differ, it answers with the name to join with (raft/membership/admit.c). A leader of version 0.2.0 refuses instead,
+ * and one of 0.1.0 does not check. */
 #ifndef DUST_EXT_ENVIRONMENT_H
 #define DUST_EXT_ENVIRONMENT_H
 
@@ -23,12 +16,12 @@ int environment_read(struct sqlite_lib *lib, const char *path, struct start_opti
 /* Do the variables make a member of the database at this full path? */
 bool environment_makes_member(const char *path);
 
-/* As environment_read, for an existing member, before this process starts it or attaches to it. It needs no `bind`. */
-int environment_read_for_member(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
+/* As environment_read, for an existing member, before this process starts it or attaches to it. It needs no `bind`.
+ * `asked` is the database that is being opened, which may be an added one of that member. */
+int environment_read_for_member(
+    struct sqlite_lib *lib, const char *path, const char *asked, struct start_options *o, struct err *e);
 
-/* The check on this machine, for o->patterns. Returns DUST_REFUSED if `path` must not join. Call both functions with
- * the registry's lock held, the second one when the join has succeeded. */
+/* Returns DUST_REFUSED if o->patterns also match a member of another name, to which `path` has not been added. */
 int environment_check_join(const char *path, const struct start_options *o, struct err *e);
-void environment_joined(const char *path, const struct start_options *o);
 
 #endif

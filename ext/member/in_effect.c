@@ -216,7 +216,7 @@ int in_effect_for_connection(
             (void)option_parse(opt, FORM_PARAMETER, text, &o, NULL); /* it was checked, or belongs to the program */
         }
     }
-    rv = kept_read(h->db->dir, &o, e);
+    rv = kept_read((h->first != NULL ? h->first : h)->db->dir, &o, e);
     *out = o.db;
     return rv;
 }

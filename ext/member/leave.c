@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "ext/util/leaving.h"
+#include "raft/node/database_calls.h"
 #include "raft/node/node.h"
 #include "vfs/util/clock.h"
 
@@ -71,7 +72,7 @@ static int depart(struct hosted *h, struct err *e)
         if (rv != DUST_OK) {
             return rv;
         }
-        rv = node_checkpoint(h->node, e);
+        rv = node_checkpoint(h->db, e);
         if (rv != DUST_OK) {
             return node_was_removed(h->node) ? half_left(rv, e) : rv;
         }
@@ -131,9 +132,13 @@ static int leave_behind_sign(struct hosted *h, int sign, struct err *e)
     }
     if (!atomic_load(&h->db->left)) {
         rv = check(h, e);
+        node_settle_databases(h->node, h->db->options.timeout_ms);
         rv = rv == DUST_OK ? await_queued_writes(h, sign, e) : rv;
         if (rv == DUST_OK) {
             rv = depart(h, e);
+        }
+        if (rv == DUST_OK && (rv = node_release_databases(h->node, h->db->options.timeout_ms, e)) != DUST_OK) {
+            return half_left(rv, e);
         }
         if (rv != DUST_OK) {
             return rv;
@@ -142,7 +147,7 @@ static int leave_behind_sign(struct hosted *h, int sign, struct err *e)
         node_halt(h->node);
         store_set_durable(h->db->store, UINT64_MAX, &(struct vid){{0}}); /* app.db need not wait for the log any more */
     }
-    rv = node_checkpoint(h->node, e); /* others may have written until it was halted */
+    rv = node_checkpoint(h->db, e); /* others may have written until it was halted */
     if (rv == DUST_OK) {
         note_leaving(h->db);
         rv = database_end(h->db, e);

@@ -30,7 +30,7 @@ bool leftover_is(const char *path)
     if (abandoned_is_marked(dir)) {
         return true;
     }
-    return is_missing(path, "-dust/member") &&
+    return is_missing(path, "-dust/member") && is_missing(path, "-dust/database") &&
            (is_missing(path, "-dust/raft") || is_missing(path, "") || (stat(path, &st) == 0 && st.st_size == 0));
 }
 

@@ -19,21 +19,29 @@
  *   - The state keeps changing: the open fails with DUST_BUSY after ATTEMPTS_MAX attempts, or when a join's time is up. */
 #include "ext/member/open.h"
 
+#include <errno.h>
 #include <poll.h>
 #include <sqlite3ext.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "ext/member/added.h"
 #include "ext/member/begin.h"
+#include "ext/member/belonging.h"
 #include "ext/member/classify.h"
 #include "ext/member/environment.h"
 #include "ext/member/kept.h"
 #include "ext/member/replaced.h"
 #include "ext/member/restoring.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/patterns.h"
 
 #define ADDRESS_WAIT_MS 3000u /* for an idle host process to notice that its data directory was set aside */
 #define CREATOR_WAIT_MS 15000u
@@ -46,15 +54,21 @@ enum request { REQUEST_READ, REQUEST_WRITE, REQUEST_START, REQUEST_JOIN, REQUEST
 /* One call of open_member. */
 struct opening {
     struct sqlite_lib *lib;
-    const char *name;
+    const char *uri;  /* the file name that SQLite has given, with its parameters */
+    const char *name; /* the same; or the first database of the member that it belongs to */
     int flags;
     const struct plain_connection *plain;
     uint64_t begun_ms;
+    bool is_probe; /* `name` is joined with only to learn that of the cluster's first database */
 
     /* Of the present attempt. */
     enum path_state state;
+    enum path_state own_state; /* before it was found to be PATH_ADDED */
+    char first[FIRST_PATH_SIZE], root[PATH_MAX];
+    char first_name[DATABASE_NAME_MAX + 1]; /* with which the leader has told it to join instead */
     struct start_options o;
     struct hosted *h;
+    bool is_pinned;
 };
 
 typedef int action(struct opening *op, struct err *e);
@@ -115,6 +129,177 @@ static int refuse_partial(struct opening *op, struct err *e)
     return restoring_check(op->name, e) == DUST_REFUSED ? DUST_REFUSED : DUST_AGAIN;
 }
 
+/* ---- added databases ---- */
+
+static int run_opening(struct opening *op, struct err *e);
+static bool may_write(const struct opening *op);
+
+/* Opens op->first, with the options of the database that was asked for. */
+static int open_first(struct opening *op, bool is_probe, struct hosted **out, struct err *e)
+{
+    struct opening *inner = malloc(sizeof *inner);
+    int rv;
+
+    *out = NULL;
+    if (inner == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    *inner = (struct opening){.lib = op->lib,
+        .uri = op->uri,
+        .name = op->first,
+        .flags = may_write(op) ? SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE : SQLITE_OPEN_READONLY,
+        .begun_ms = op->begun_ms,
+        .is_probe = is_probe};
+    rv = run_opening(inner, e);
+    *out = rv == DUST_OK ? inner->h : NULL;
+    memcpy(op->first_name, inner->first_name, sizeof op->first_name);
+    free(inner);
+    return rv;
+}
+
+/* The connection has the file open already, so only it can take the file out of WAL mode. */
+static int add_through_connection(struct opening *op, struct hosted *first, struct err *e)
+{
+    struct start_options o = {.join = ""};
+    int rv = op->plain->prepare(op->plain->ctx, &o, e);
+
+    rv = rv == DUST_OK ? added_open(first, op->name, false, &op->h, e) : rv;
+    if (rv != DUST_NOTFOUND) {
+        return rv;
+    }
+    o.join = NULL;
+    rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? op->plain->prepare(op->plain->ctx, &o, e) : DUST_OK;
+    return rv == DUST_OK ? added_open(first, op->name, true, &op->h, e) : rv;
+}
+
+static int lacks_member(struct opening *op, struct err *e)
+{
+    if (op->own_state != PATH_ADDED) {
+        return !may_write(op) ? DUST_OK
+                              : err_set(e, DUST_MISUSE, "%s cannot be added to %s, which is not a member: start that first",
+                                    op->name, op->first);
+    }
+    err_set(e, DUST_REFUSED,
+        "%s belongs to the member %s, which is not there. Put that back, or run `dust recover %s NEW.db` to make a "
+        "plain database from it",
+        op->name, op->first, op->name);
+    return access(op->name, F_OK) == 0 ? read_with_warning(op, e) : DUST_REFUSED;
+}
+
+static int add_to(struct opening *op, struct hosted *first, struct err *e)
+{
+    int rv = op->plain != NULL && op->own_state == PATH_PLAIN && may_write(op)
+                 ? add_through_connection(op, first, e)
+                 : added_open(first, op->name, may_write(op), &op->h, e);
+
+    registry_unpin(first->db);
+    op->is_pinned = true;
+    return rv == DUST_NOTFOUND ? DUST_OK : rv; /* a connection that may create nothing gets what is there */
+}
+
+static int open_added(struct opening *op, struct err *e)
+{
+    struct hosted *first;
+    int rv;
+
+    op->h = added_pin(op->name);
+    op->is_pinned = true;
+    if (op->h != NULL || (!may_write(op) && op->own_state != PATH_ADDED && !placement_is_free(op->lib->base, op->name))) {
+        return DUST_OK;
+    }
+    if (op->first[0] == '\0') {
+        return DUST_AGAIN; /* it has just been dropped */
+    }
+    rv = open_first(op, false, &first, e);
+    if (rv == DUST_MOVED && op->first_name[0] != '\0') {
+        return DUST_AGAIN; /* DIRECTORY_MEMBER is a link now */
+    }
+    return rv != DUST_OK ? rv : first != NULL ? add_to(op, first, e) : lacks_member(op, e);
+}
+
+static bool is_directory_member(const char *path)
+{
+    return strcmp(patterns_file_name(path), DIRECTORY_MEMBER) == 0;
+}
+
+static void choose_first(struct opening *op, const char *name)
+{
+    const char *root = op->o.root != NULL && !is_directory_member(op->name) ? op->o.root : NULL;
+    int len = root != NULL ? (int)strlen(root) - (root[1] == '\0') : (int)(patterns_file_name(op->name) - op->name) - 1;
+
+    memset(op->first, 0, sizeof op->first);
+    snprintf(op->first, PATH_MAX, "%.*s/%s", len, root != NULL ? root : op->name, name);
+}
+
+static int link_to_first(struct opening *op, const char *name, struct err *e)
+{
+    struct stat st;
+
+    if (lstat(op->name, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
+        unlink(op->name);
+    }
+    if (symlink(name, op->name) != 0 && errno != EEXIST) {
+        return err_sys(e, errno, "cannot create the link %s", op->name);
+    }
+    snprintf(op->first_name, sizeof op->first_name, "%s", name);
+    return err_set(e, DUST_MOVED, "the member has joined with the cluster's first database, %s: open %s again", name,
+        op->name);
+}
+
+/* The leader has named the cluster's first database. The member joins with that, and this file is added to it. */
+static int follow_redirect(struct opening *op, struct err *e)
+{
+    char name[DATABASE_NAME_MAX + 1], dir[PATH_MAX];
+    struct hosted *first;
+    int rv;
+
+    memcpy(name, op->first_name, sizeof name);
+    choose_first(op, name);
+    snprintf(dir, sizeof dir, "%.*s", (int)(strlen(op->first) - strlen(name) - 1), op->first);
+    rv = placement_make_room(dir, name, e);
+    rv = rv == DUST_OK ? open_first(op, false, &first, e) : rv;
+    if (rv != DUST_OK || first == NULL) {
+        return rv != DUST_OK ? rv : DUST_AGAIN;
+    }
+    if (is_directory_member(op->name)) {
+        registry_unpin(first->db);
+        return link_to_first(op, name, e);
+    }
+    return add_to(op, first, e);
+}
+
+/* A file with content cannot join, but can be imported once the member has joined with another. DUST_NOTFOUND: it has
+ * the name of the cluster's first database, or the leader does not tell. */
+static int join_beside(struct opening *op, struct err *e)
+{
+    struct hosted *first;
+    struct stat st;
+    int rv;
+
+    choose_first(op, DIRECTORY_MEMBER);
+    rv = open_first(op, true, &first, e);
+    if (rv == DUST_OK && first != NULL) {
+        return add_to(op, first, e);
+    }
+    if (!registry_is_member_path(op->first) && lstat(op->first, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
+        unlink(op->first);
+    }
+    if (rv != DUST_REFUSED || op->first_name[0] == '\0') {
+        return rv == DUST_REFUSED && strstr(e->text, DIRECTORY_MEMBER) != NULL ? DUST_NOTFOUND : rv;
+    }
+    choose_first(op, op->first_name);
+    return strcmp(op->first, op->name) == 0 ? DUST_NOTFOUND : follow_redirect(op, e);
+}
+
+/* Has another file got the address meanwhile, as the first database of a member that this one belongs to? */
+static bool belongs_elsewhere(struct opening *op, int rv)
+{
+    struct err why;
+
+    return (rv == DUST_EXISTS || rv == DUST_REFUSED) && op->name == op->uri &&
+           (belonging_find(op->name, &op->o, op->first, &why) == DUST_BUSY || op->first[0] != '\0');
+}
+
 /* ---- new members ---- */
 
 static bool is_prepared_by_connection(const struct opening *op)
@@ -133,18 +318,32 @@ static int start(struct opening *op, struct err *e)
         rv = rv == DUST_OK ? begin_prepare(op->lib, op->name, false, e) : rv;
     }
     rv = rv == DUST_OK ? registry_start(op->lib, op->name, &op->o, &op->h, e) : rv;
-    return rv == DUST_OK || still_selects(op) ? rv : DUST_AGAIN;
+    return rv == DUST_OK || (still_selects(op) && !belongs_elsewhere(op, rv)) ? rv : DUST_AGAIN;
 }
 
 static int join(struct opening *op, struct err *e)
 {
     int rv = is_prepared_by_connection(op) ? op->plain->prepare(op->plain->ctx, &op->o, e) : DUST_OK;
 
+    if (rv == DUST_OK && op->name == op->uri && op->o.patterns != NULL && op->o.bootstrap_expect == 0 &&
+        op->state == PATH_PLAIN && !placement_is_free(op->lib->base, op->name)) {
+        rv = join_beside(op, e);
+        if (rv != DUST_NOTFOUND) {
+            return belongs_elsewhere(op, rv) && !op->is_pinned ? DUST_AGAIN : rv;
+        }
+        rv = DUST_OK;
+    }
+    op->first_name[0] = '\0';
+    op->o.first_name = op->first_name;
+    op->o.patterns = op->is_probe ? "*" : op->o.patterns;
     rv = rv == DUST_OK ? registry_join(op->lib, op->name, &op->o, &op->h, e) : rv;
+    if (rv == DUST_REFUSED && op->first_name[0] != '\0') {
+        return !op->is_probe && (op->name == op->uri || is_directory_member(op->name)) ? follow_redirect(op, e) : rv;
+    }
     if (rv == DUST_NOLEADER && op->o.bootstrap_expect != 0) {
         return rv; /* its time is up, although it may have become the first member */
     }
-    return rv == DUST_OK || still_selects(op) ? rv : DUST_AGAIN;
+    return rv == DUST_OK || (still_selects(op) && !belongs_elsewhere(op, rv)) ? rv : DUST_AGAIN;
 }
 
 /* A start writes to the file before it takes the host lock. So it waits while another process has that lock, and may be
@@ -220,7 +419,7 @@ static int create_successor(struct opening *op, const struct predecessor *old, s
 {
     uint64_t until = clock_ms() + ADDRESS_WAIT_MS;
     bool was_empty = unmark_inspect(op->lib->base, op->name).kind != FILE_PLAIN, inherits;
-    int rv = options_read_environment(op->lib, op->name, &op->o, e);
+    int rv = options_read_environment(op->lib, op->uri, &op->o, e);
 
     rv = rv == DUST_OK ? kept_read(old->dir, &op->o, e) : rv;
     if (rv != DUST_OK) {
@@ -265,6 +464,7 @@ static action *const actions[PATH_STATE_COUNT][REQUEST_COUNT] = {
     [PATH_PLAIN]               = {open_plain,       open_plain,       start,             join},
     [PATH_COPY_OF_SINGLE]      = {open_plain,       make_plain,       make_plain,        make_plain},
     [PATH_COPY]                = {open_plain,       read_copy,        refuse_copy,       refuse_copy},
+    [PATH_ADDED]               = {open_added,       open_added,       open_added,        open_added},
     [PATH_LEFTOVER]            = {resume,           resume,           start_on_leftover, join},
     [PATH_ABANDONED]           = {resume,           resume,           resume,            join},
     [PATH_MOVED]               = {release_old_name, release_old_name, release_old_name,  release_old_name},
@@ -307,15 +507,18 @@ static int complete_options(struct opening *op, struct err *e)
     case PATH_BEING_RESTORED:
     case PATH_RESTORE_INTERRUPTED:
         return DUST_OK;
+    case PATH_ADDED:
+        return options_check_uri(op->lib, op->uri, e);
     case PATH_PLAIN:
     case PATH_COPY_OF_SINGLE:
     case PATH_COPY:
-        rv = may_write(op) ? options_read_environment(op->lib, op->name, &op->o, e) : DUST_OK;
-        return rv == DUST_OK && request_of(op) >= REQUEST_START ? options_check_uri(op->lib, op->name, e) : rv;
+        rv = may_write(op) ? options_read_environment(op->lib, op->uri, &op->o, e) : DUST_OK;
+        return rv == DUST_OK && request_of(op) >= REQUEST_START ? options_check_uri(op->lib, op->uri, e) : rv;
     default:
-        rv = options_check_uri(op->lib, op->name, e);
-        return rv == DUST_OK && op->state != PATH_RUNNING ? environment_read_for_member(op->lib, op->name, &op->o, e)
-                                                          : rv;
+        rv = options_check_uri(op->lib, op->uri, e);
+        return rv == DUST_OK && op->state != PATH_RUNNING
+                   ? environment_read_for_member(op->lib, op->name, op->uri, &op->o, e)
+                   : rv;
     }
 }
 
@@ -339,7 +542,31 @@ static int act(struct opening *op, struct err *e)
 {
     int rv = actions[op->state][request_of(op)](op, e);
 
-    return rv == DUST_OK && op->h != NULL ? pin(op, e) : rv;
+    return rv == DUST_OK && op->h != NULL && !op->is_pinned ? pin(op, e) : rv;
+}
+
+/* Turns the state into PATH_ADDED if the file belongs to a member. It waits while another process creates that. */
+static int find_member(struct opening *op, struct err *e)
+{
+    int rv;
+
+    op->own_state = op->state;
+    op->first[0] = '\0';
+    if (op->name != op->uri) {
+        return op->state != PATH_ADDED
+                   ? DUST_OK
+                   : err_set(e, DUST_MISUSE, "%s is an added database: name its member's first one instead", op->name);
+    }
+    if (op->state != PATH_ADDED && op->state != PATH_PLAIN && op->state != PATH_COPY &&
+        op->state != PATH_COPY_OF_SINGLE && op->state != PATH_LEFTOVER) {
+        return DUST_OK;
+    }
+    while ((rv = belonging_find(op->name, &op->o, op->first, e)) == DUST_BUSY &&
+           clock_ms() - op->begun_ms < JOIN_DEFAULT_MS + CREATOR_WAIT_MS) {
+        poll(NULL, 0, POLL_MS);
+    }
+    op->state = op->first[0] != '\0' ? PATH_ADDED : op->state;
+    return rv;
 }
 
 static int attempt(struct opening *op, struct err *e)
@@ -348,12 +575,18 @@ static int attempt(struct opening *op, struct err *e)
 
     start_options_init(&op->o);
     op->h = NULL;
-    rv = options_read_uri(op->lib, op->name, &op->o, e);
+    op->is_pinned = false;
+    rv = options_read_uri(op->lib, op->uri, &op->o, e);
     if (rv != DUST_OK) {
         return rv;
     }
     op->state = classify(op->plain == NULL || op->plain->sees_marker ? op->lib->base : NULL, op->name);
-    rv = complete_options(op, e);
+    rv = find_member(op, e);
+    if (op->state != PATH_RUNNING && op->state != PATH_ADDED && !options_in_uri(&op->o, "bind") &&
+        belonging_root(op->uri, op->root)) {
+        op->o.root = op->root;
+    }
+    rv = rv == DUST_OK ? complete_options(op, e) : rv;
     rv = rv == DUST_OK ? act(op, e) : rv;
     if (rv == DUST_REPLACED) {
         op->state = classify_replaced(op->name);
@@ -368,7 +601,7 @@ static bool join_repeats(const struct opening *op, int rv, const struct err *e)
 {
     struct node_options limits = {.mode = NODE_JOIN};
 
-    if (op->o.join == NULL || op->o.bind == NULL || rv == DUST_OK) {
+    if (op->o.join == NULL || op->o.bind == NULL || rv == DUST_OK || op->is_pinned || op->state == PATH_ADDED) {
         return false;
     }
     begin_set_limits(&op->o, &limits);
@@ -382,20 +615,27 @@ static bool join_repeats(const struct opening *op, int rv, const struct err *e)
     return rv == DUST_AGAIN || (rv == DUST_BUSY && registry_is_member_path(op->name));
 }
 
-int open_member(struct sqlite_lib *lib, const char *name, int flags, const struct plain_connection *plain,
-    struct hosted **out, struct err *e)
+static int run_opening(struct opening *op, struct err *e)
 {
-    struct opening op = {.lib = lib, .name = name, .flags = flags, .plain = plain, .begun_ms = clock_ms()};
     int rv = DUST_AGAIN;
 
     for (int i = 0; i < ATTEMPTS_MAX && rv == DUST_AGAIN; i++) {
-        for (rv = attempt(&op, e); join_repeats(&op, rv, e); rv = attempt(&op, e)) {
+        for (rv = attempt(op, e); join_repeats(op, rv, e); rv = attempt(op, e)) {
             nanosleep(&(struct timespec){.tv_nsec = RETRY_NS}, NULL);
         }
     }
     if (rv == DUST_AGAIN) {
-        return err_set(e, DUST_BUSY, "other processes keep changing the files of %s; try again", name);
+        return err_set(e, DUST_BUSY, "other processes keep changing the files of %s; try again", op->name);
     }
+    return rv;
+}
+
+int open_member(struct sqlite_lib *lib, const char *name, int flags, const struct plain_connection *plain,
+    struct hosted **out, struct err *e)
+{
+    struct opening op = {.lib = lib, .uri = name, .name = name, .flags = flags, .plain = plain, .begun_ms = clock_ms()};
+    int rv = run_opening(&op, e);
+
     *out = rv == DUST_OK ? op.h : NULL;
     return rv;
 }

@@ -27,6 +27,9 @@ struct start_options {
     const char *advertise; /* the address at which the other members reach this one */
     const char *keyfile;
     const char *patterns; /* DUST_DB, if the join comes from there and it can match files of different names */
+    const char *member;   /* the first database of the member to add this one to, or its directory */
+    const char *root;     /* the directory that holds all that DUST_DB matches, if that has chosen the file */
+    char *first_name;     /* as in struct node_options */
     struct database_options db;
     uint32_t election_ms;
     uint32_t join_timeout_ms;  /* how long a join waits for the cluster; 0: no limit */

@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/member/added.h"
 #include "ext/member/begin.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/leave.h"
@@ -26,6 +27,8 @@
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/identity/root.h"
+#include "raft/node/database_calls.h"
 #include "raft/node/forked.h"
 #include "raft/util/address_input.h"
 #include "vfs/file/file.h"
@@ -36,6 +39,7 @@
 #include "vfs/util/place.h"
 
 #define HAND_OVER_MS 500u
+#define SETTLE_MS 5000u /* for the last checkpoints of the added databases */
 
 _Thread_local bool registry_in_function;
 
@@ -56,6 +60,13 @@ static struct {
 void registry_set_hooks(const struct registry_hooks *hooks)
 {
     registry.hooks = hooks;
+}
+
+int registry_open_in_host(
+    struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
+{
+    return atomic_load(&first->node) != NULL ? DUST_EXISTS
+                                             : registry.hooks->open_in_host(first, name, may_create, timeout_ms, id, e);
 }
 
 /* Attached to what is there no more: its folder was removed, or another one took its place, while nobody hosted it. */
@@ -111,7 +122,11 @@ struct hosted *registry_find_folder(const char *path)
 
 struct hosted *registry_of(const struct database *db)
 {
-    struct hosted *h;
+    struct hosted *h = db->owner;
+
+    if (h != NULL) { /* an added database, which the caller has pinned */
+        return atomic_load(&h->gone) || registry_of(db->first) == NULL ? NULL : h;
+    }
 
     for (h = atomic_load(&registry.first); h != NULL; h = h->next) {
         if (h->db == db && !atomic_load(&h->gone) && !left_elsewhere(h)) {
@@ -170,6 +185,7 @@ static void after_fork(void)
     applock_forked_all();
     sqlite_api_forked();
     registry.hooks->forked();
+    added_forked();
     registry.copied.known = false;
     for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
         forget(h);
@@ -191,24 +207,34 @@ static void begin_opening(void)
 int registry_rejoin(struct sqlite_lib *lib, const struct database *inherited, struct database **db, struct err *e)
 {
     struct start_options o;
+    const struct database *first = inherited->first != NULL ? inherited->first : inherited;
     struct hosted *h = NULL;
     int rv = DUST_OK;
 
     start_options_init(&o);
     o.db = inherited->options;
     for (struct hosted *parent = atomic_load(&registry.first); parent != NULL; parent = parent->next) {
-        if (parent->db == inherited) {
+        if (parent->db == first) {
             options_inherit(&o, &parent->options);
         }
     }
-    if (registry_is_member_path(inherited->path)) {
-        rv = registry_resume(lib, inherited->path, &o, &h, e);
+    if (registry_is_member_path(first->path)) {
+        rv = registry_resume(lib, first->path, &o, &h, e);
     }
     if (rv == DUST_OK && h == NULL) {
         rv = err_set(e, DUST_CLOSED, "this database has left its cluster: close the connection and open it again");
     }
-    if (rv == DUST_OK) {
+    if (rv == DUST_OK && first != inherited) {
+        rv = added_open(h, inherited->path, false, &h, e);
+        if (rv == DUST_OK && (h->db->id != inherited->id || place_lost(&inherited->app_place, inherited->path))) {
+            added_unpin(h->db);
+            rv = DUST_NOTFOUND;
+        }
+        rv = rv == DUST_NOTFOUND ? err_set(e, DUST_CLOSED, "%s", database_left_text(inherited)) : rv;
+    } else if (rv == DUST_OK) {
         atomic_fetch_add(&h->db->n_files, 1);
+    }
+    if (rv == DUST_OK) {
         *db = h->db;
     }
     return rv;
@@ -236,13 +262,17 @@ __attribute__((destructor)) static void at_exit(void)
         if (atomic_load(&h->gone) || atomic_load(&h->db->left)) {
             continue;
         }
+        added_stop(h);
         attachment_stop(h->db);
         node = atomic_load(&h->node);
         if (node != NULL) {
             service_stop(h->service); /* those attached wait for the next host */
             h->service = NULL;
             node_hand_over(node, HAND_OVER_MS);
-            node_checkpoint(node, &e);
+            node_checkpoint(h->db, &e);
+            if (root_is_fixed(h->db->path)) {
+                node_settle_databases(node, SETTLE_MS);
+            }
             node_halt(node); /* the libraries that it uses are finalized next */
         }
     }
@@ -280,7 +310,9 @@ int registry_serve(struct hosted *h, struct err *e)
 {
     const struct service_calls calls = {.ctx = h, .call = registry.hooks->serve_call};
 
-    in_effect_publish(h);
+    if (h->first == NULL) {
+        in_effect_publish(h);
+    }
     return service_start(&h->service, h->db, &calls, e);
 }
 
@@ -417,7 +449,11 @@ int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h))
 
 void registry_unpin(struct database *db)
 {
-    atomic_fetch_sub(&db->n_files, 1);
+    if (db->id != 0) {
+        added_unpin(db);
+    } else {
+        atomic_fetch_sub(&db->n_files, 1);
+    }
 }
 
 void registry_last_closing(struct dfile *f)
@@ -457,9 +493,9 @@ static void explain_taken_address(const char *path, const struct start_options *
         if (!atomic_load(&h->gone) && member_load(h->db->dir, &other, NULL) == DUST_OK &&
             strcmp(other.bind, a.text) == 0) {
             err_set(e, DUST_EXISTS,
-                "the address %s is in use by the member %s, and two databases cannot share an address: give %s "
-                "another port with its own `bind`, or keep its tables in the first database",
-                a.text, h->db->path, path);
+                "the address %s is in use by the member %s. To add %s to that member, open it with member=%s "
+                "instead of `bind`. For a cluster of its own, give it another port",
+                a.text, h->db->path, path, h->db->path);
         }
     }
     if (o->source[option_named("bind") - option_table] == SOURCE_ENVIRONMENT) {

@@ -15,6 +15,7 @@ enum inherited { INHERITED_NOT, INHERITED_EMPTY, INHERITED_CONTENT };
 
 struct hosted {
     struct hosted *next;
+    struct hosted *first;      /* of an added database (added.h): its member; else NULL */
     struct database *db;
     struct node *_Atomic node; /* NULL: another process hosts it (docs/architecture.md, "Several processes") */
     struct service *service;   /* for those attached; set before `node` */
@@ -37,12 +38,25 @@ struct registry_hooks {
     int (*serve_call)(void *ctx, const uint8_t *body, size_t n, struct service_reply *r, struct err *e);
     /* Asks the host process for a checkpoint, through this connection. */
     void (*checkpoint)(struct hosted *h, struct dfile *f);
+    /* Has the host process call added_serve. DUST_EXISTS: that is this process. */
+    int (*open_in_host)(
+        struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e);
     /* Runs in a forked child, before the registry forgets the parent's members. */
     void (*forked)(void);
 };
 
 /* Call this once, before any member is started. *hooks must stay valid until the process ends. */
 void registry_set_hooks(const struct registry_hooks *hooks);
+
+/* Calls the hook of that name. */
+int registry_open_in_host(
+    struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e);
+
+/* The entry of the member's first database. */
+static inline struct hosted *member_of(struct hosted *h)
+{
+    return h->first != NULL ? h->first : h;
+}
 
 /* The member at this full path, if this process hosts it. Any thread. */
 struct hosted *registry_find(const char *path, int len);

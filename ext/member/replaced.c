@@ -26,6 +26,7 @@
 
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/fd.h"
@@ -103,8 +104,23 @@ bool replaced_since_close(struct hosted *h)
     return !replaced_is_used(db->path) && replaced_under_client(db) && !replaced_is_used(db->path);
 }
 
+static bool is_single_member(const char *path)
+{
+    char dir[PATH_MAX + 8];
+    struct member self;
+
+    snprintf(dir, sizeof dir, "%s-dust", path);
+    return member_load(dir, &self, NULL) == DUST_OK && member_is_alone(&self);
+}
+
 int replaced_error(const char *path, const char *reason, struct err *e)
 {
+    if (root_is_fixed(path) && is_single_member(path)) {
+        return err_set(e, DUST_REPLACED,
+            "%s is not this member's first database (%s), and the member has others, so it does not start over. Put the "
+            "file back. Or save the others with `dust recover`, and delete the directories that end in -dust",
+            path, reason);
+    }
     if (access(path, F_OK) != 0 && errno == ENOENT) {
         return err_set(e, DUST_REPLACED,
             "the database %s is missing. Run `dust refetch %s` to get the cluster's data back", path, path);

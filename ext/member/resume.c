@@ -13,11 +13,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "ext/member/added.h"
 #include "ext/member/begin.h"
 #include "ext/member/relocate.h"
 #include "ext/member/replaced.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/identity/root.h"
 #include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"
 #include "vfs/disk/unmark.h"
@@ -208,7 +210,10 @@ fail:
 static int host_and_serve(struct hosted *h, struct node_options *opt, struct err *e)
 {
     struct node *node;
-    int rv = host(h->db, &h->given, opt, &node, e);
+    int rv;
+
+    opt->hooks = added_hooks(h);
+    rv = host(h->db, &h->given, opt, &node, e);
 
     if (rv != DUST_OK) {
         return rv;
@@ -350,6 +355,7 @@ int resume_member(struct sqlite_lib *lib, const char *path, const struct start_o
         }
     }
     rv = rv == DUST_OK ? options_check_environment(e) : rv;
+    rv = rv == DUST_OK && o->root != NULL ? root_raise(path, o->root, e) : rv;
     if (rv == DUST_OK) {
         rv = database_prepare(&db, lib->base, path, &o->db, e);
     }

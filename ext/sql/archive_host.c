@@ -121,7 +121,7 @@ static int serve_version(struct hosted *h, const struct cell *args, struct rows 
     if (request.bad) {
         return malformed(e);
     }
-    rv = node_version(h->node, seq, &version, e);
+    rv = node_version(h->node, h->db->id, seq, &version, e);
     if (rv == DUST_OK) {
         pack_version(&answer, &version);
         cell_blob(out, row_new(out), bytes, answer.n);
@@ -140,7 +140,7 @@ static int serve_read_log(struct hosted *h, const struct cell *args, struct rows
     if (!unpack_cursor(&request, &from)) {
         return malformed(e);
     }
-    rv = node_read_log(h->node, &from, &records, &len, e);
+    rv = node_read_log(h->node, h->db->id, &from, &records, &len, e);
     if (rv == DUST_OK) {
         cell_blob(out, row_new(out), records, len);
         free(records);

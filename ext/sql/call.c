@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "vfs/file/file.h"
+#include "vfs/ipc/single_call.h"
 
 static int run_here(struct hosted *h, const struct callable *what, const struct cell *args, struct rows *out, struct err *e)
 {
@@ -20,7 +21,7 @@ static bool take_rows(void *ctx, const struct link_msg *m)
     return rows_unpack(ctx, m->body, m->len);
 }
 
-static int ask(struct dfile *f, enum call_kind kind, const struct callable *what, const struct rows *args,
+static int ask(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what, const struct rows *args,
     struct rows *out, struct err *e)
 {
     uint8_t *body = malloc(LINK_BODY_MAX);
@@ -39,7 +40,8 @@ static int ask(struct dfile *f, enum call_kind kind, const struct callable *what
         k.bad = k.n == 0;
     }
     rv = k.bad ? err_set(e, DUST_TOOBIG, "the arguments are too long")
-               : remote_call(f, body, k.n, !what->changes, take_rows, out, e);
+               : f != NULL ? remote_call(f, body, k.n, !what->changes, take_rows, out, e)
+                     : single_call(h->db, body, k.n, !what->changes, take_rows, out, e);
     free(body);
     return rv;
 }
@@ -50,8 +52,8 @@ int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const st
     int rv = DUST_EXISTS;
 
     out->columns = what->columns;
-    if (atomic_load(&h->node) == NULL && f != NULL) {
-        rv = ask(f, kind, what, args, out, e);
+    if (atomic_load(&h->node) == NULL) {
+        rv = ask(h, f, kind, what, args, out, e);
     }
     if (rv == DUST_EXISTS && atomic_load(&h->node) != NULL) {
         rv = run_here(h, what, args->cells, out, e);

@@ -23,7 +23,7 @@ struct callable {
     bool changes; /* something, so that it is not repeated when nobody knows what came of it */
 };
 
-/* Here, if this process hosts the member; else by the one that does. f: an open file of the connection's. */
+/* Here, if this process hosts the member; else by the one that does. f: an open file of the connection's, or NULL. */
 int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what, const struct rows *args,
     struct rows *out, struct err *e);
 

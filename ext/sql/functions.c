@@ -342,12 +342,18 @@ static const struct function functions[] = {
 };
 #define N_FUNCTIONS (sizeof functions / sizeof functions[0])
 
+/* These go to the member's first database, because the host process may stop serving the connection's own. */
+static bool closes_databases(const struct callable *what)
+{
+    return strcmp(what->name, "dust_leave") == 0 || strcmp(what->name, "dust_drop") == 0;
+}
+
 /* What would wait for this very connection is refused at once. */
 static bool may_call(struct args *a, const struct callable *what)
 {
     struct err e;
 
-    if (strcmp(what->name, "dust_leave") == 0) {
+    if (closes_databases(what)) {
         return idle(a);
     }
     for (struct dfile *f = a->c->files; what->columns != 0 && strcmp(what->name, "dust_outcome") == 0 && f != NULL;
@@ -423,7 +429,9 @@ static void call_callable(struct args *a, const struct callable *what, struct ho
     }
     rv = args.nomem             ? err_set(&e, DUST_NOMEM, "out of memory")
          : strcmp(what->name, "dust_wait") == 0 ? call_wait(a, what, h, &args, &out, &e)
-                                : call_member(h, lookup_file(a->c), CALL_FUNCTION, what, &args, &out, &e);
+                                : h->first != NULL && closes_databases(what)
+             ? call_member(h->first, NULL, CALL_FUNCTION, what, &args, &out, &e)
+             : call_member(h, lookup_file(a->c), CALL_FUNCTION, what, &args, &out, &e);
     if (rv != DUST_OK) {
         fail(a, &e);
     } else {

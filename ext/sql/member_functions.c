@@ -5,6 +5,7 @@
 
 #include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
+#include "ext/sql/database_host.h"
 #include "ext/sql/lock_host.h"
 
 #define CHANGE_TIMEOUT_MS 30000u
@@ -116,7 +117,7 @@ static int fn_transfer(struct hosted *h, const struct cell *args, struct rows *o
 
 static int fn_checkpoint(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
-    int rv = node_checkpoint(h->node, e);
+    int rv = node_checkpoint(h->db, e);
 
     return rv == DUST_OK ? fn_head(h, args, out, e) : rv;
 }
@@ -134,7 +135,7 @@ static int outcome(struct hosted *h, const struct cell *id_cell, int64_t after, 
             "dust_outcome(id): expected a transaction id of 32 hex digits, as given in the error message "
             "of the commit");
     }
-    rv = node_outcome(h->node, &id, (uint64_t)after, OUTCOME_TIMEOUT_MS, &what, e);
+    rv = node_outcome(h->db, &id, (uint64_t)after, OUTCOME_TIMEOUT_MS, &what, e);
     return rv == DUST_OK ? give_text(out, names[what]) : rv;
 }
 
@@ -172,6 +173,7 @@ static int fn_leave(struct hosted *h, const struct cell *args, struct rows *out,
 
 const struct callable member_functions[] = {
     {"dust_leave", 0, 1, fn_leave, true},
+    {"dust_drop", 1, 1, databases_drop, true},
     {"dust_id", 0, 1, fn_id, false},
     {"dust_role", 0, 1, fn_role, false},
     {"dust_leader", 0, 1, fn_leader, false},
@@ -206,5 +208,6 @@ const struct callable *function_find(const char *name, unsigned n_args)
             return &lock_calls[i];
         }
     }
-    return NULL;
+    return strcmp(databases_open_call.name, name) == 0 && databases_open_call.n_args == n_args ? &databases_open_call
+                                                                                               : NULL;
 }

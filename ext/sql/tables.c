@@ -1,5 +1,5 @@
 /* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log, dust_archives, dust_locks,
- * dust_health: eponymous, read-only. Each scan takes a copy of the state when it begins (xFilter) and hands out its rows.
+ * dust_health, dust_databases: eponymous, read-only. Each scan takes a copy of the state when it begins (xFilter) and hands out its rows.
  *
  * For SQLite they are in the main database, so that a read transaction of it is begun for them, which may be refused
  * (vfs/file/lock.c). What dust_status says can be had all the same, by a function of that name. */
@@ -16,6 +16,7 @@
 #include "ext/member/option_table.h"
 #include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
+#include "ext/sql/database_host.h"
 #include "ext/sql/health_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/tables.h"
@@ -116,7 +117,7 @@ static void add_kept_options(struct hosted *h, struct rows *r)
     struct start_options o = {.bind = NULL};
     char value[OPTION_VALUE_MAX];
 
-    if (kept_read(h->db->dir, &o, NULL) != DUST_OK) {
+    if (kept_read(member_of(h)->db->dir, &o, NULL) != DUST_OK) {
         return;
     }
     for (size_t i = 0; i < option_count; i++) {
@@ -189,6 +190,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     status_int(r, "bytes_out", v.bytes_out);
     status_int(r, "messages_dropped", v.dropped);
     add_kept_options(h, r);
+    databases_add_status(h, r);
     archive_add_status(h, r);
     lock_add_status(h, r);
     if (v.slow[0] != '\0') {
@@ -197,7 +199,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     if (v.failure.code != DUST_OK) {
         status_text(r, "failure", v.failure.text);
     }
-    n = report_last(&h->db->report, lines, REPORT_KEPT);
+    n = report_last(&member_of(h)->db->report, lines, REPORT_KEPT);
     for (int i = 0; i < n; i++) {
         struct tm tm;
         char when[32];
@@ -221,7 +223,7 @@ static void metric_int(struct rows *r, const char *what, const char *unit, uint6
 
 static int fill_metrics(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
-    struct metrics *m = &h->db->metrics;
+    struct metrics *m = &member_of(h)->db->metrics;
     struct node_view v;
 
     (void)args;
@@ -254,7 +256,7 @@ static int fill_histograms(struct hosted *h, const struct cell *args, struct row
     (void)args;
     (void)e;
     for (enum timing i = 0; i < TIMING_COUNT; i++) {
-        uint64_t below[TIMING_POWERS], all = times_below_powers(&h->db->metrics.times[i], below);
+        uint64_t below[TIMING_POWERS], all = times_below_powers(&member_of(h)->db->metrics.times[i], below);
         struct cell *c;
 
         for (unsigned power = HISTOGRAM_FIRST_POWER; power <= HISTOGRAM_LAST_POWER; power++) {
@@ -311,6 +313,9 @@ static void log_row(struct rows *r, const struct node_entry *entry)
     if (r->columns > 9 && entry->time_us != 0) {
         cell_text(r, &c[9], time_text(entry->time_us, time));
     }
+    if (r->columns > 10 && (!vid_none(&entry->id) || entry->database != 0)) {
+        cell_int(&c[10], entry->database);
+    }
 }
 
 static int fill_log(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
@@ -345,9 +350,10 @@ static const struct table {
     {{"dust_status", 0, 2, fill_status, false}, "CREATE TABLE x(name TEXT, value)"},
     {{"dust_metrics", 0, 2, fill_metrics, false}, "CREATE TABLE x(name TEXT, value INTEGER)"},
     {{"dust_histograms", 0, 3, fill_histograms, false}, "CREATE TABLE x(name TEXT, below_us INTEGER, count INTEGER)"},
-    {{"dust_log", 0, 10, fill_log, false},
+    {{"dust_log", 0, 11, fill_log, false},
         "CREATE TABLE x(idx INTEGER, term INTEGER, kind TEXT, id TEXT, parent TEXT, origin INTEGER, n_pages INTEGER, "
-        "bytes INTEGER, statements TEXT, time TEXT)"},
+        "bytes INTEGER, statements TEXT, time TEXT, database INTEGER)"},
+    {{"dust_databases", 0, DATABASES_COLUMNS, databases_fill_table, false}, DATABASES_SCHEMA},
     {{"dust_archives", 0, ARCHIVES_COLUMNS, archive_fill_table, false}, ARCHIVES_SCHEMA},
     {{"dust_locks", 0, LOCKS_COLUMNS, lock_fill_table, false}, LOCKS_SCHEMA},
     {{"dust_health", 0, HEALTH_COLUMNS, health_fill_table, false}, HEALTH_SCHEMA},
@@ -366,10 +372,12 @@ static const struct table *table_named(const char *name)
 /* Rows travel between processes without a column count, and version 0.1.0 has fewer columns in two tables. So each shape
  * of those has its own name there. */
 static const struct shapes {
-    struct callable first, now;
+    struct callable first, second, now; /* of the versions 0.1.0, 0.2.0 and this one */
 } shapes[] = {
-    {{"dust_members", 0, 9, fill_members, false}, {"dust_members with 11 columns", 0, 11, fill_members, false}},
-    {{"dust_log", 0, 9, fill_log, false}, {"dust_log with 10 columns", 0, 10, fill_log, false}},
+    {{"dust_members", 0, 9, fill_members, false}, {"dust_members with 11 columns", 0, 11, fill_members, false},
+        {"dust_members with 11 columns", 0, 11, fill_members, false}},
+    {{"dust_log", 0, 9, fill_log, false}, {"dust_log with 10 columns", 0, 10, fill_log, false},
+        {"dust_log with 11 columns", 0, 11, fill_log, false}},
 };
 #define N_SHAPES (sizeof shapes / sizeof shapes[0])
 
@@ -378,8 +386,8 @@ const struct callable *table_find(const char *name)
     const struct table *t = table_named(name);
 
     for (const struct shapes *s = shapes; s < shapes + N_SHAPES; s++) {
-        if (strcmp(name, s->first.name) == 0 || strcmp(name, s->now.name) == 0) {
-            return strcmp(name, s->first.name) == 0 ? &s->first : &s->now;
+        if (strcmp(name, s->first.name) == 0 || strcmp(name, s->second.name) == 0 || strcmp(name, s->now.name) == 0) {
+            return strcmp(name, s->first.name) == 0 ? &s->first : strcmp(name, s->now.name) == 0 ? &s->now : &s->second;
         }
     }
     return t != NULL ? &t->fill : NULL;
@@ -393,7 +401,8 @@ static int fetch_in_any_shape(struct conn *c, struct hosted *h, const struct sha
     if (rv != DUST_VERSION) {
         return rv;
     }
-    rv = call_member(h, lookup_file(c), CALL_TABLE, &s->first, &no_args, &old, e);
+    rv = call_member(h, lookup_file(c), CALL_TABLE, &s->second, &no_args, &old, e);
+    rv = rv == DUST_VERSION ? call_member(h, lookup_file(c), CALL_TABLE, &s->first, &no_args, &old, e) : rv;
     for (unsigned i = 0; rv == DUST_OK && i < old.n; i++) {
         struct cell *from = &old.cells[(size_t)i * old.columns], *to = row_new(out);
 

@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -31,13 +32,21 @@ static int useless(const char *path, struct err *e)
     return err_sys(e, errno, "delete %s-dust: it is no longer needed, but dust could not remove it", path);
 }
 
+static int remove_one(const char *path, const struct stat *st, int kind, struct FTW *where)
+{
+    (void)st, (void)kind, (void)where;
+    remove(path);
+    return 0;
+}
+
 /* Only what dust makes is removed. `member` goes first: without it what a crash leaves of the rest is nobody's. `has_been`: there was a
  * member; with its file, and without its log, the folder would be taken for that of a start that was cut short, and the start be
  * finished. */
 static int remove_content(const char *path, bool has_been, struct err *e)
 {
     static const char *const names[] = {"member.new", "bootstrap.new", "abandoned.new", "socket", "pages", "pages.new", "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new",
-        "options", "options.new"};
+        "options", "options.new", "root",
+        "root.new"};
     char name[4096 + 300];
     struct dirent *d;
     struct err why;
@@ -68,6 +77,8 @@ static int remove_content(const char *path, bool has_been, struct err *e)
         folder_flush(name, NULL); /* another member may be made here */
     }
     rmdir(name);
+    snprintf(name, sizeof name, "%s-dust/databases", path); /* the stand-ins of a join that has failed */
+    nftw(name, remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         snprintf(name, sizeof name, "%s-dust/%s", path, names[i]);
         unlink(name);

@@ -45,6 +45,7 @@ struct job_queue {
 
     /* Event loop thread only. */
     struct job *deferred;
+    struct job *parked;
     bool listening; /* the bell has a handle in the event loop */
     uv_timer_t group_timer;
 };
@@ -217,6 +218,23 @@ void jobs_run_deferred(struct node *n)
     }
 }
 
+void call_park(struct node *n, struct call *c)
+{
+    c->job.next = n->jobs->parked;
+    n->jobs->parked = &c->job;
+}
+
+void jobs_run_parked(struct node *n)
+{
+    struct job *job = n->jobs->parked, *next;
+
+    n->jobs->parked = NULL;
+    for (; job != NULL; job = next) {
+        next = job->next;
+        job->run(n, job);
+    }
+}
+
 /* ---- group commit ---- */
 
 /* The timer only wakes the event loop, which calls jobs_check_group before it sleeps again. */
@@ -288,10 +306,10 @@ void jobs_group_answered(struct replica *r, unsigned count, unsigned back_to_bac
 /* ---- calls ---- */
 
 /* COMMIT_PENDING: there is no answer yet. */
-static int call_and_wait(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
-    uint32_t grace_ms, struct call_result *r, struct err *e)
+static int call_and_wait(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], const void *bytes, size_t len,
+    uint32_t timeout_ms, uint32_t grace_ms, struct call_result *r, struct err *e)
 {
-    struct commit *commit = commit_new(sizeof(struct call));
+    struct commit *commit = commit_new(sizeof(struct call) + len + 1);
     struct call *c;
     int rv;
 
@@ -302,6 +320,10 @@ static int call_and_wait(struct node *n, job_fn run, const uint64_t arg[CALL_ARG
     c->job.run = run;
     c->commit = commit;
     memcpy(c->arg, arg, sizeof c->arg);
+    c->len = len;
+    if (len != 0) {
+        memcpy(c->bytes, bytes, len);
+    }
     c->deadline_ms = clock_ms() + timeout_ms;
     jobs_post(n, &c->job);
     rv = commit_wait(commit, timeout_ms + grace_ms, e);
@@ -314,12 +336,18 @@ static int call_and_wait(struct node *n, job_fn run, const uint64_t arg[CALL_ARG
     return rv;
 }
 
+int jobs_call_bytes(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], const void *bytes, size_t len,
+    uint32_t timeout_ms, struct call_result *r, struct err *e)
+{
+    int rv = call_and_wait(n, run, arg, bytes, len, timeout_ms, GRACE_MS, r, e);
+
+    return rv == COMMIT_PENDING ? err_set(e, DUST_BUSY, STALLED_TEXT) : rv;
+}
+
 int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
     struct call_result *r, struct err *e)
 {
-    int rv = call_and_wait(n, run, arg, timeout_ms, GRACE_MS, r, e);
-
-    return rv == COMMIT_PENDING ? err_set(e, DUST_BUSY, STALLED_TEXT) : rv;
+    return jobs_call_bytes(n, run, arg, NULL, 0, timeout_ms, r, e);
 }
 
 int jobs_call(
@@ -337,7 +365,7 @@ int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r,
     while (ticked_ms != n->jobs->stalled_after_ms || ticked_ms == 0) {
         uint64_t now = clock_ms(), stalled_ms = ticked_ms + stall_ms < until ? ticked_ms + stall_ms : until;
         uint64_t wait_ms = stalled_ms > now + MOMENT_MS ? stalled_ms - now : MOMENT_MS;
-        int rv = call_and_wait(n, run, (uint64_t[CALL_ARGS]){a0}, (uint32_t)wait_ms, 0, r, e);
+        int rv = call_and_wait(n, run, (uint64_t[CALL_ARGS]){a0}, NULL, 0, (uint32_t)wait_ms, 0, r, e);
 
         if (rv != COMMIT_PENDING) {
             return rv;

@@ -33,6 +33,8 @@ struct call {
     uint64_t num;         /* the number in the answer */
     struct call *next;    /* for forward.c, while the call waits for the leader's reply */
     uint64_t request;     /* for forward.c: the number of the request sent to the leader */
+    size_t len;           /* of `bytes`, which a NUL follows */
+    uint8_t bytes[];      /* a copy of what jobs_call_bytes was given */
 };
 
 struct call_result {
@@ -86,6 +88,10 @@ int jobs_inspect(struct node *n, job_fn run, uint64_t a0, struct call_result *r,
 int jobs_call_args(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], uint32_t timeout_ms,
     struct call_result *r, struct err *e);
 
+/* The same with a copy of these bytes in the call. */
+int jobs_call_bytes(struct node *n, job_fn run, const uint64_t arg[CALL_ARGS], const void *bytes, size_t len,
+    uint32_t timeout_ms, struct call_result *r, struct err *e);
+
 /* ---- the event loop thread ---- */
 
 /* Answer a call. Takes ownership of `data`; `text` may be NULL. The call may be gone when this returns. */
@@ -93,6 +99,10 @@ void call_answer(struct call *c, int code, const char *text, uint64_t num, void 
 
 /* If the member has failed or its instance is closing, answer the call with the reason and return true. */
 bool call_refuse_if_offline(struct node *n, struct call *c);
+
+/* Have the call's job run again before the event loop sleeps, and at each tick. The job answers it by its deadline. */
+void call_park(struct node *n, struct call *c);
+void jobs_run_parked(struct node *n);
 
 /* Run a job before the event loop sleeps again. */
 void jobs_defer(struct node *n, struct job *job);

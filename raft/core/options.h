@@ -18,8 +18,31 @@ enum node_mode {
     NODE_JOIN,      /* a new member, which gets its identity from the cluster at `join` */
 };
 
+struct database;
+struct node;
+
+/* A member opens its added databases by itself, but their objects belong to whoever hands them to connections. */
+struct database_hooks {
+    void *ctx;
+
+    /* Gives the object for the database at this path, whose data directory exists. In the thread pool. */
+    int (*acquire)(void *ctx, const char *path, uint64_t id, struct database **out, struct err *e);
+
+    /* These three run on the event loop thread. */
+    void (*admit)(struct database *db, struct node *n); /* connections may use it from now on */
+    bool (*is_used)(struct database *db); /* by a connection of any process */
+    bool (*retire)(struct database *db);  /* unless it is used: nobody gets it any more */
+
+    /* In the thread pool. It is over for that database, although it may be used: nobody gets it any more. */
+    void (*revoke)(struct database *db);
+
+    /* The member is done with it. Any thread. */
+    void (*release)(struct database *db);
+};
+
 struct node_options {
     enum node_mode mode;
+    struct database_hooks hooks;
     struct member self;
     struct keys keys; /* the cluster's keys; with none, the member listens on loopback only */
     uint32_t election_ms;
@@ -33,6 +56,8 @@ struct node_options {
     struct address join[16]; /* members to ask */
     unsigned n_join;
     const char *join_patterns; /* NULL, or the patterns that chose the file; borrowed until node_start returns */
+    const char *join_name;     /* NULL, or the file's path below the member's root; likewise */
+    char *first_name; /* unless NULL: gets the name that the joining file has to have instead, in DATABASE_NAME_MAX + 1 bytes */
     uint32_t join_timeout_ms;  /* how long to wait until it is added; in any mode, until its cluster has formed */
     uint32_t join_answered_ms; /* if longer: how long to wait instead, once a member has answered */
     uint32_t join_stall_ms;    /* after that, how long to wait without receiving any data */

@@ -12,6 +12,43 @@ struct replica *replica_find(const struct node *n, uint64_t id)
     return r;
 }
 
+struct file_note replica_note(const struct replica *r)
+{
+    const struct member *m = &r->node->self;
+
+    return r->label != NULL ? r->label->note
+                            : (struct file_note){m->file_version, m->prior_version, m->file_index, m->prior_index};
+}
+
+void replica_set_note(struct replica *r, const struct file_note *note)
+{
+    struct member *m = &r->node->self;
+
+    if (r->label != NULL) {
+        r->label->note = *note;
+        return;
+    }
+    m->file_version = note->version;
+    m->file_index = note->index;
+    m->prior_version = note->prior_version;
+    m->prior_index = note->prior_index;
+}
+
+int replica_save_note(struct replica *r, const struct file_note *note, struct err *e)
+{
+    struct file_note before = replica_note(r);
+    int rv;
+
+    replica_set_note(r, note);
+    rv = r->label != NULL ? label_save(r->db->dir, r->label, e) : member_save(r->db->dir, &r->node->self, e);
+    if (rv == DUST_OK) {
+        r->noted = note->version;
+    } else {
+        replica_set_note(r, &before);
+    }
+    return rv;
+}
+
 bool replicas_leased_to(const struct node *n, raft_id member)
 {
     FOR_EACH_REPLICA (r, n) {
@@ -24,6 +61,7 @@ bool replicas_leased_to(const struct node *n, raft_id member)
 
 void replicas_refuse_writes(struct node *n, int code)
 {
+    n->refusal = code;
     FOR_EACH_REPLICA (r, n) {
         turn_refuse(&r->db->turn, code);
     }
@@ -31,6 +69,7 @@ void replicas_refuse_writes(struct node *n, int code)
 
 void replicas_caught_up(struct node *n)
 {
+    n->is_caught_up = true;
     FOR_EACH_REPLICA (r, n) {
         database_caught_up(r->db);
     }
@@ -38,6 +77,7 @@ void replicas_caught_up(struct node *n)
 
 void replicas_strayed(struct node *n)
 {
+    n->is_caught_up = false;
     FOR_EACH_REPLICA (r, n) {
         database_strayed(r->db);
     }

@@ -52,8 +52,7 @@ struct node_events {
     void (*fail)(struct node *n, const struct err *why);
     /* Close the libraft instance, and start it again once the disk works and the files are in place. */
     void (*restart_later)(struct node *n, const struct err *why);
-    /* Close the libraft instance and start it again at once, so that it applies the entries it skipped. */
-    void (*restart_now)(struct node *n);
+    
     /* A joining member has its identity: start the libraft instance. */
     int (*start_raft)(struct node *n, struct err *e);
 
@@ -80,7 +79,7 @@ struct node_events {
 
 struct node {
     struct database *db;      /* the first database. Its data directory, options, errors and metrics are the member's */
-    struct replica *replicas; /* all databases */
+    struct replica *replicas; /* the databases that are awake */
     const struct node_events *events;
     struct node_options opt;
 
@@ -132,12 +131,22 @@ struct node {
 
     uint64_t waiting_writers; /* on the leader: connections of all members that wait to write; lease_leader.c */
 
+    uint64_t ready_ms;        /* on the leader: since when it accepts transactions; parts.c */
+    uint64_t last_grant;      /* of any write lease; lease_leader.c */
+
+    /* For the databases that wake up later. */
+    int refusal;             /* what writers get at once, or DUST_OK; replica.c */
+    bool is_caught_up;       /* a local read need not ask; replica.c, read_index.c */
+    bool releases_databases; /* the member is leaving, and makes them plain databases; database_calls.c */
+    unsigned n_checkpoints;  /* of added databases, in the thread pool; checkpointer.c */
+
     /* The parts, lowest folder first. They exist for as long as the node does. */
     struct addresses *addresses;
     struct job_queue *jobs;
     struct forward *forward;
     struct health_table *health_table;
     struct archivers *archivers;
+    struct catalog *catalog;
     struct early_commit *early_commit;
     struct fsm *fsm;
     struct io *io;
@@ -147,6 +156,7 @@ struct node {
     struct replicate *replicate;
     struct retention *retention;
     struct throttle *throttle;
+    struct installer *installer;
     struct receiver *receiver;
     struct sender *sender;
     struct admit *admit;
@@ -168,6 +178,7 @@ struct node {
     struct slow_disk *slow_disk;
     struct slow_leader *slow_leader;
     struct spares *spares;
+    struct waking *waking;
     struct event_loop *event_loop;
     struct node_view *last_view; /* under the mutex; api.c */
     struct restart *restart;

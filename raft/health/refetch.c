@@ -37,7 +37,7 @@ void refetch_tick(struct node *n)
         return;
     }
     store_agreed(n->db->store, &head);
-    if (head.n_pages != 0 && n->running && !applier_paused(n->replicas) && !receiver_writing(n)) {
+    if (head.n_pages != 0 && n->running && !applier_lags(n->replicas) && !receiver_writing(n)) {
         n->opt.refetch = false;
         node_set_up(n);
     } else if (receiver_writing(n) || receiver_next_page(n) > r->furthest_page) {

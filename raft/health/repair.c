@@ -10,11 +10,11 @@
  *                                     damaged ──it leads, and a change of the members does not end──▶ likewise
  *                                     damaged ──it leads, and the other voters have not helped──▶ likewise
  *                                     damaged ──tried in vain with all of them, and again──▶ damaged, left for a while
- *                                     repairing ──folded into app.db──▶ well, and the instance is begun anew
+ *                                     repairing ──folded into app.db──▶ well
  *                                     repairing ──no answer, damaged there, too, or the leader changed──▶ damaged
  *
  * While it repairs, nothing is applied (applier.h), so that the version that is fetched is not older than what is
- * here; what was passed over is applied when the instance has been begun anew; also if nobody is left to fetch from.
+ * here; what was passed over is replayed from the log afterwards; also if nobody is left to fetch from.
  * Without another member the page stays as it is: an error for whoever reads it.
  *
  * A member whose checksums were rebuilt is unverified (vfs/disk/sums.h), and goes through the same repair to compare all
@@ -36,6 +36,7 @@
 #include "raft/health/scrub.h"
 #include "raft/membership/change.h"
 #include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 
@@ -81,10 +82,11 @@ void repair_refused(struct replica *r)
 }
 
 /* A leader cannot hand over if there is no other voter; nor while a change of the members is under way. That may last: who is no
- * voter any more has the page, and the voter whose consent is wanted waits for this very page. */
+ * voter any more has the page, and the voter whose consent is wanted waits for this very page. For an added database it
+ * never hands over, because that would disturb all the others. */
 static bool stays_leader(const struct replica *r)
 {
-    return inside_sole_voter(&r->node->raft) || r->repair->held_up > HELD_UP_MAX;
+    return r->id != 0 || inside_sole_voter(&r->node->raft) || r->repair->held_up > HELD_UP_MAX;
 }
 
 /* No other voter has the page, or none can take over because it needs that page to catch up. */
@@ -107,7 +109,7 @@ bool repair_may_ask(const struct replica *r, raft_id id)
 /* Does no entry need the page? Or is nobody there who could have it? fsm.c says so then. */
 static bool can_do_without(const struct replica *r)
 {
-    return !applier_missed_entry(r) || r->node->raft.configuration.n == 1;
+    return r->id != 0 || !applier_missed_entry(r) || r->node->raft.configuration.n == 1;
 }
 
 /* Nobody who is up has got what is missing here: leave it for a while. What was passed over is applied. */
@@ -120,7 +122,7 @@ static void give_up_for_now(struct replica *r)
     p->again_ms = node_now(n) + (AGAIN_MS << p->given_up);
     p->given_up += p->given_up < GIVEN_UP_MAX;
     if (applier_paused(r)) {
-        n->events->restart_now(n);
+        applier_resume(r);
     }
 }
 
@@ -130,12 +132,12 @@ static void verify_tick(struct replica *r)
     struct repair *p = r->repair;
     bool comparing = receiver_next_page(n) != 0 || receiver_writing(n);
 
-    if (node_is_leader(n) && !comparing && sender_others_are_empty(n)) {
+    if (node_is_leader(n) && !comparing && sender_others_are_empty(r)) {
         report(&r->db->report, DUST_OK,
             "the page checksums were lost and have been rebuilt; there is no other copy to compare the pages with");
         database_verified(r->db);
         if (applier_paused(r) && atomic_load(&r->db->damaged) == 0) {
-            n->events->restart_now(n); /* apply what was skipped during an earlier attempt */
+            applier_resume(r); /* apply what was skipped during an earlier attempt */
         }
     } else if (p->patient_until_ms == 0 || comparing || !node_is_led(n)) {
         p->patient_until_ms = node_now(n) + VERIFY_PATIENCE_MS;
@@ -156,11 +158,27 @@ static bool verify_postponed(struct replica *r)
         p->asked = p->refused = false;
         p->again_ms = node_now(n) + (VERIFY_AGAIN_MS << p->given_up);
         p->given_up += p->given_up < GIVEN_UP_MAX;
-        n->events->restart_now(n); /* apply what was skipped meanwhile */
+        applier_resume(r); /* apply what was skipped meanwhile */
         return true;
     }
     return node_is_leader(n) && !stays_leader(r) && !applier_paused(r) &&
            (node_now(n) < p->stay_until_ms || sender_busy(n));
+}
+
+static raft_id next_to_ask(const struct replica *r, const char **address)
+{
+    bool standby_first = r->id == 0 || r->repair->in_vain % 3 == 2;
+    raft_id id = change_next_up(r->node, r->repair->from, standby_first ? RAFT_STANDBY : RAFT_VOTER, address);
+
+    return id != 0 || r->id == 0
+               ? id
+               : change_next_up(r->node, r->repair->from, standby_first ? RAFT_VOTER : RAFT_STANDBY, address);
+}
+
+bool repair_is_due(const struct replica *r)
+{
+    return (atomic_load(&r->db->damaged) != 0 || database_unverified(r->db)) &&
+           node_now(r->node) >= r->repair->again_ms && r->node->raft.configuration.n > 1;
 }
 
 void repair_tick(struct replica *r)
@@ -181,7 +199,9 @@ void repair_tick(struct replica *r)
         p->asked = false;
         p->in_vain = p->given_up = p->tries = 0;
         p->again_ms = 0;
-        scrub_tick(r);
+        if (r->row == NULL || r->row->is_scrubbed) {
+            scrub_tick(r);
+        }
         return;
     }
     if (atomic_load(&r->db->damaged) == 0 && verify_postponed(r)) {
@@ -209,11 +229,11 @@ void repair_tick(struct replica *r)
         p->stay_until_ms = change_running(n, CHANGE_TRANSFER) ? node_now(n) + VERIFY_STAY_MS : 0;
         return;
     }
-    id = node_is_leader(n) ? change_next_up(n, p->from, RAFT_STANDBY, &address) : node_leader(n, &address);
+    id = node_is_leader(n) ? next_to_ask(r, &address) : node_leader(n, &address);
     if (id != 0 && (node_is_leader(n) || n->leader_ready)) {
         p->from = id;
         p->asked = receiver_repair(r, id, address);
     } else if (node_is_leader(n) && applier_paused(r) && can_do_without(r)) {
-        n->events->restart_now(n); /* it was to repair, and is alone now: what was passed over is applied */
+        applier_resume(r); /* it was to repair, and is alone now: what was passed over is applied */
     }
 }

@@ -23,4 +23,7 @@ bool repair_may_ask(const struct replica *r, raft_id id);
 /* The member that was asked cannot read the page either. */
 void repair_refused(struct replica *r);
 
+/* Is there something to repair, and somebody to ask now? */
+bool repair_is_due(const struct replica *r);
+
 #endif

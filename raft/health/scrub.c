@@ -25,6 +25,7 @@
 struct scrub {
     bool running;
     bool loaded; /* `progress` has been read from `sums` */
+    bool has_finished; /* a round, since scrub_round_is_over last said so */
     struct sums_scrub progress;
     uint64_t rest_until_ms; /* by clock_boot_ms() */
     uint64_t credit_bytes;  /* may be read now; less than a page is carried over to the next step */
@@ -79,6 +80,7 @@ static void read_pages(struct scrub *s, struct database *db, const struct head_i
     if (s->progress.pages_done >= base->n_pages) {
         s->progress = (struct sums_scrub){.round_ended_ms = wall_clock_ms()};
         s->rest_until_ms = clock_boot_ms() + db->options.scrub_interval_ms;
+        s->has_finished = true;
     }
     if (s->progress.pages_done != done_before || db->options.scrub_interval_ms != 0) {
         sums_save_scrub(db->sums, &s->progress);
@@ -121,4 +123,20 @@ void scrub_tick(struct replica *r)
     s->running = true;
     s->work.data = r;
     work_queue(&r->node->loop, &s->work, step_run, step_done);
+}
+
+bool scrub_is_running(const struct replica *r)
+{
+    return r->scrub->running;
+}
+
+bool scrub_round_is_over(struct replica *r)
+{
+    struct scrub *s = r->scrub;
+    bool is_over = !s->running && (s->has_finished || clock_boot_ms() < s->rest_until_ms);
+
+    if (is_over) {
+        s->has_finished = false;
+    }
+    return is_over;
 }

@@ -39,6 +39,8 @@
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/lease/lease_member.h"
 #include "raft/membership/features.h"
+#include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/proposer.h"
 #include "vfs/store/commit_time.h"
@@ -48,6 +50,8 @@
 #define IN_FLIGHT_TIMEOUTS 10u /* election timeouts to wait for a released holder that has something in flight */
 #define PENALTY_TIMEOUTS 4u    /* election timeouts for which a member that could not take up a grant comes last */
 #define IDLE_MS 10u            /* without a transaction, after which the holder counts as idle */
+#define UNUSED_MS 200u
+#define REMIND_MS 100u
 #define STEPS_MAX 4u           /* of the lease in one poll; enough to pass through the leader itself */
 #define STALL_MS ((uint64_t)4 * TICK_MS)
 
@@ -70,12 +74,15 @@ static void send_state(struct replica *r, raft_id id, const char *address, const
     };
     uint8_t releases[FEATURES_TABLE_SIZE];
 
-    (void)applicant_of(r, id); /* so that the records are in the order of the configuration */
-    cluster_status_fill_state(n, id, &state, releases);
+    if (r->id == 0) {
+        cluster_status_fill_state(n, id, &state, releases);
+    } else {
+        state.term = n->raft.current_term;
+    }
     if (id == n->self.id) {
         lease_member_update(r, &state);
     } else {
-        rpc_send(n, address, id, lease_state_encode(&state));
+        rpc_send(n, address, id, note_about(r->id, lease_state_encode(&state)));
     }
 }
 
@@ -92,7 +99,7 @@ static void send_heartbeat(struct replica *r)
 {
     struct node *n = r->node;
     uint8_t roster[ROSTER_BYTES_MAX];
-    size_t len = cluster_status_begin_heartbeat(n, roster);
+    size_t len = r->id == 0 ? cluster_status_begin_heartbeat(n, roster) : 0;
 
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         const struct raft_server *s = &n->raft.configuration.servers[i];
@@ -104,9 +111,11 @@ static void send_heartbeat(struct replica *r)
 }
 
 /* Record that this follower gets the lease. True: no other member has written lately. */
-static bool is_sole_writer(struct lease_leader *l, raft_id id)
+static bool is_sole_writer(const struct replica *r, raft_id id)
 {
-    if (l->last_writer == 0) {
+    struct lease_leader *l = r->lease_leader;
+
+    if (l->last_writer == 0 && r->id == 0) {
         l->repeats = SOLE_WRITER_GRANTS;
     } else if (l->last_writer != id) {
         l->repeats = 0;
@@ -139,11 +148,11 @@ static void grant_to(struct replica *r, raft_id id)
     struct applicant *a = applicant_of(r, id);
 
     r->lease_holder = id;
-    l->grant++;
+    l->grant = ++r->node->last_grant;
     l->granted_ms = node_now(r->node);
     l->granted_tail = *proposer_tail(r);
     l->revoked = l->taken = l->released = false;
-    l->shared = (id != r->node->self.id && !is_sole_writer(l, id)) || applicants_contend(r);
+    l->shared = (id != r->node->self.id && !is_sole_writer(r, id)) || applicants_contend(r);
     if (a != NULL) {
         a->held = 0;
         a->wants = false; /* its next request goes to the end of the queue */
@@ -263,6 +272,15 @@ static void tell_holder(struct replica *r)
     }
 }
 
+/* An added database can sleep only when its lease is back at the leader. */
+static bool keeps_awake(const struct replica *r)
+{
+    uint64_t now = node_now(r->node);
+
+    return r->id != 0 && r->lease_holder != r->node->self.id && now - proposer_taken_ms(r) >= UNUSED_MS &&
+           now - r->lease_leader->granted_ms >= UNUSED_MS;
+}
+
 /* Take the next step, if one is due. True: it may have made another one due, because the leader itself answers at once.
  */
 static bool advance(struct replica *r)
@@ -287,7 +305,7 @@ static bool advance(struct replica *r)
         l->revoked = true;
         l->revoked_ms = now;
         tell_holder(r);
-    } else if (!l->revoked && !l->shared && applicants_contend(r)) {
+    } else if (!l->revoked && !l->shared && (applicants_contend(r) || keeps_awake(r))) {
         l->shared = true;
         tell_holder(r);
     } else {
@@ -335,7 +353,9 @@ void lease_leader_update(struct replica *r, raft_id from, const struct lease_req
     if (a == NULL) {
         return;
     }
-    cluster_status_read_request(n, from, request);
+    if (r->id == 0) {
+        cluster_status_read_request(n, from, request);
+    }
     a->reported = true;
     a->heard_ms = node_now(n);
     a->in_flight = (unsigned)request->in_flight;
@@ -370,16 +390,24 @@ void lease_leader_update(struct replica *r, raft_id from, const struct lease_req
     }
 }
 
-void lease_leader_received(struct replica *r, const struct wire_head *from, const struct note *note)
+void lease_leader_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
-    struct node *n = r->node;
     struct lease_request request = lease_request_decode(note);
+    struct catalog_row *row = catalog_find(n, note->database);
+    struct replica *r = note->database == 0 ? n->replicas : row != NULL ? row->replica : NULL;
 
-    if (node_is_leader(n) && request.term == n->raft.current_term) {
+    if (!node_is_leader(n) || request.term != n->raft.current_term) {
+        return;
+    }
+    if (note->database == 0) {
         features_merge(n, request.releases, request.releases_len);
         features_reported(n, from->from, from->boot, request.release);
         features_update(n);
-        commit_time_note(r->db->store, request.newest_time_us);
+        commit_time_note(n->db->store, request.newest_time_us);
+    } else if (row != NULL && (request.waiting_writers != 0 || request.in_flight != 0 || request.held_grant != 0)) {
+        catalog_want(n, row); /* once it is awake, it asks every member */
+    }
+    if (r != NULL) {
         lease_leader_update(r, from->from, &request);
         lease_leader_poll(r);
     }
@@ -393,11 +421,12 @@ void lease_leader_ready(struct replica *r)
     r->lease_holder = 0;
     l->revoked = l->released = l->shared = false;
     l->last_writer = 0;
-    l->recovery_until_ms = node_now(n) + RECOVERY_MS;
+    l->recovery_until_ms = n->ready_ms + RECOVERY_MS; /* long over, as a rule, for a database that wakes up */
     memset(l->applicants, 0, sizeof l->applicants);
-    if (l->grant < ((uint64_t)n->raft.current_term << 32)) {
-        l->grant = (uint64_t)n->raft.current_term << 32;
+    if (n->last_grant < ((uint64_t)n->raft.current_term << 32)) {
+        n->last_grant = (uint64_t)n->raft.current_term << 32;
     }
+    l->grant = n->last_grant;
     send_heartbeat(r);
     lease_member_report(r);
     lease_leader_poll(r);
@@ -445,6 +474,44 @@ static void count_waiting_writers(struct replica *r)
     n->waiting_writers += l->waiting_writers;
 }
 
+static bool is_involved(const struct replica *r, const struct applicant *a)
+{
+    return a->id != 0 && a->id != r->node->self.id &&
+           (a->id == r->lease_holder || (applicant_alive(r->node, a) && (a->wants || a->in_flight != 0 || a->held != 0)));
+}
+
+/* An added database has no heartbeat. Its state is repeated only to the members that have a part in it. */
+static void remind(struct replica *r)
+{
+    struct lease_leader *l = r->lease_leader;
+
+    l->reminded_ms = node_now(r->node);
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        if (is_involved(r, &l->applicants[i])) {
+            send_state_to(r, l->applicants[i].id);
+        }
+    }
+}
+
+bool lease_leader_is_idle(const struct replica *r)
+{
+    if (!node_is_leader(r->node) || !proposer_ready(r->node)) {
+        return true;
+    }
+    for (unsigned i = 0; i < MAX_MEMBERS; i++) {
+        if (is_involved(r, &r->lease_leader->applicants[i])) {
+            return false;
+        }
+    }
+    return vid_equal(proposer_tail(r), &r->row->listing.head);
+}
+
+void lease_leader_close(struct replica *r)
+{
+    r->node->waiting_writers -= r->lease_leader->waiting_writers;
+    r->lease_leader->waiting_writers = 0;
+}
+
 void lease_leader_tick(struct replica *r)
 {
     struct node *n = r->node;
@@ -460,6 +527,8 @@ void lease_leader_tick(struct replica *r)
             send_heartbeat(r);
         } else if (proposer_ready(n) && l->recovery_until_ms != 0) {
             ask_for_reports(r);
+        } else if (r->id != 0 && proposer_ready(n) && node_now(n) - l->reminded_ms >= REMIND_MS) {
+            remind(r);
         }
         lease_leader_poll(r);
     }

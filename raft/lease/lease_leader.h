@@ -8,12 +8,13 @@
 
 #include "raft/net/messages.h"
 
+struct node;
 struct replica;
 
 /* Allocate the state. NULL: out of memory. */
 struct lease_leader *lease_leader_new(void);
 
-/* This member leads and accepts transactions now: begin lease recovery. */
+/* This member leads and accepts transactions now, or the database has woken up since: begin lease recovery. */
 void lease_leader_ready(struct replica *r);
 
 /* The term has changed, or this member no longer leads: nobody holds a lease from it. */
@@ -26,8 +27,12 @@ void lease_leader_poll(struct replica *r);
 /* Keep the queue up to date. The first database's lease state also serves as the status heartbeat. */
 void lease_leader_tick(struct replica *r);
 
+/* May an added database sleep, as far as the other members' writers go? And it is about to. */
+bool lease_leader_is_idle(const struct replica *r);
+void lease_leader_close(struct replica *r);
+
 /* RPC_LEASE_REQUEST has arrived. */
-void lease_leader_received(struct replica *r, const struct wire_head *from, const struct note *note);
+void lease_leader_received(struct node *n, const struct wire_head *from, const struct note *note);
 
 /* Record a member's request, without acting on it yet. lease_member.c calls this for the leader's own. */
 void lease_leader_update(struct replica *r, raft_id from, const struct lease_request *request);

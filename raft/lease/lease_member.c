@@ -30,6 +30,8 @@
  *
  * Failure cases
  *   - A message is lost: the next status heartbeat, and the answer to it, repeat its content.
+ *     An added database has no heartbeat, so both sides repeat their messages while a member holds or wants its lease.
+ *   - The database is asleep here: the member answers that it has nothing in flight, and releases any grant.
  *   - A lease state crosses the release, and still names this member: the member repeats the release.
  *   - The start version does not arrive, because this member is behind: the leader revokes the lease, and the member
  *     releases it without having held it.
@@ -46,6 +48,7 @@
 #include "raft/lease/lease_leader.h"
 #include "raft/libraft/inside.h"
 #include "raft/membership/features.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
 #include "vfs/db/slow_writer.h"
@@ -53,6 +56,7 @@
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 
+#define REPEAT_MS 200u
 #define BUSY_LINGER_US 2000u
 #define RETRY_LINGER_US 1000u /* doubles with each grant in a row under which nothing could be written */
 #define RETRY_DOUBLINGS 5u    /* then it starts over, in case the writers never meant to write */
@@ -77,6 +81,7 @@ struct lease_member {
     unsigned unused; /* grants in a row under which its waiting writers wrote nothing */
     bool shared;     /* the lease is to be released whenever this member is idle */
     bool revoked;
+    uint64_t sent_ms; /* the last lease request */
     bool requested; /* the last lease request said that writers are waiting */
 };
 
@@ -102,7 +107,7 @@ static void send_request(struct replica *r, uint64_t released)
 {
     struct node *n = r->node;
     struct lease_member *m = r->lease_member;
-    struct history_point own = divergence_own(n);
+    
     uint8_t releases[FEATURES_TABLE_SIZE];
     struct lease_request request;
     struct head_info head;
@@ -116,7 +121,8 @@ static void send_request(struct replica *r, uint64_t released)
     }
     turn_state(&r->db->turn, &waiting, &locked);
     store_head(r->db->store, &head);
-    request = cluster_status_request(n, own, releases);
+    request = r->id == 0 ? cluster_status_request(n, divergence_own(n), releases)
+                         : (struct lease_request){.term = n->raft.current_term};
     request.waiting_writers = atomic_load(&r->db->verifying) ? 0 : waiting;
     request.in_flight = submit_count(r) + locked;
     request.held_grant = m->held;
@@ -124,10 +130,11 @@ static void send_request(struct replica *r, uint64_t released)
     request.last_held_grant = m->last_held;
     request.head = head.id;
     m->requested = waiting != 0;
+    m->sent_ms = node_now(n);
     if (leader == n->self.id) {
         lease_leader_update(r, leader, &request);
     } else {
-        rpc_send(n, address, leader, lease_request_encode(&request));
+        rpc_send(n, address, leader, note_about(r->id, lease_request_encode(&request)));
     }
 }
 
@@ -268,7 +275,7 @@ void lease_member_update(struct replica *r, const struct lease_state *state)
     struct lease_member *m = r->lease_member;
     bool was_ready = n->leader_ready;
 
-    if (!cluster_status_read_state(n, state)) {
+    if (r->id == 0 && !cluster_status_read_state(n, state)) {
         return;
     }
     publish_holder(r, state->holder);
@@ -277,30 +284,59 @@ void lease_member_update(struct replica *r, const struct lease_state *state)
     } else if (m->held != 0 || m->offered != 0) {
         lose(r);
     }
-    if (state->leader_ready && !was_ready) {
-        submit_again(r);
+    if (n->leader_ready && !was_ready) {
+        FOR_EACH_REPLICA (each, n) {
+            submit_again(each);
+        }
     }
     try_take(r);
     try_release(r);
 }
 
-void lease_member_received(struct replica *r, const struct wire_head *from, const struct note *note)
+static void answer_asleep(struct node *n, const struct wire_head *from, uint64_t database, const struct lease_state *state)
 {
-    struct node *n = r->node;
+    const struct catalog_row *row = catalog_find(n, database);
+    struct lease_request request = {.term = state->term,
+        .released_grant = state->holder == n->self.id ? state->grant : 0,
+        .head = row != NULL ? row->listing.head : (struct vid){{0}}};
+
+    rpc_send(n, from->address, from->from, note_about(database, lease_request_encode(&request)));
+}
+
+void lease_member_received(struct node *n, const struct wire_head *from, const struct note *note)
+{
     struct lease_state state = lease_state_decode(note);
+    struct replica *r = replica_find(n, note->database);
 
     if (!n->running || from->from != node_leader(n, NULL) || state.term != n->raft.current_term) {
         return;
     }
-    store_set_any_page_size(r->db->store, state.any_page_size);
-    commit_time_note(r->db->store, state.newest_time_us);
-    commit_time_enable(r->db->store, state.commit_times);
+    if (r == NULL) {
+        answer_asleep(n, from, note->database, &state);
+        return;
+    }
+    if (r->id == 0) {
+        store_set_any_page_size(r->db->store, state.any_page_size);
+        commit_time_note(r->db->store, state.newest_time_us);
+        commit_time_enable(r->db->store, state.commit_times);
+    }
     lease_member_update(r, &state);
-    if (state.roster_len != 0) {
+    if (r->id == 0 && state.roster_len != 0) {
         features_heartbeat(n, from, &state);
         read_index_note_leader(n, from->from, features_member_has(n, from->from, FEATURE_OVERLAPPING_READS));
     }
     send_request(r, 0);
+}
+
+void lease_member_close(struct replica *r)
+{
+    struct lease_member *m = r->lease_member;
+    uint64_t grant = m->held != 0 ? m->held : m->offered;
+
+    lose(r);
+    if (grant != 0 && !node_is_leader(r->node)) {
+        send_request(r, grant);
+    }
 }
 
 void lease_member_reset(struct replica *r)
@@ -327,5 +363,15 @@ void lease_member_poll(struct replica *r)
 
 void lease_member_tick(struct replica *r)
 {
-    slow_writer_tick(r->db, r->lease_member->revoked);
+    struct lease_member *m = r->lease_member;
+    unsigned waiting;
+    bool locked;
+
+    slow_writer_tick(r->db, m->revoked);
+    if (r->id != 0 && r->node->leader_ready && node_now(r->node) - m->sent_ms >= REPEAT_MS) {
+        turn_state(&r->db->turn, &waiting, &locked);
+        if (waiting != 0 || m->held != 0 || m->offered != 0 || submit_count(r) != 0) {
+            send_request(r, 0);
+        }
+    }
 }

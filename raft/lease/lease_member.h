@@ -8,6 +8,7 @@
 
 #include "raft/net/messages.h"
 
+struct node;
 struct replica;
 
 /* Allocate the state. NULL: out of memory. */
@@ -25,11 +26,14 @@ void lease_member_poll(struct replica *r);
 /* Enforce the time limits on the write lock, and name a holder that keeps others waiting. */
 void lease_member_tick(struct replica *r);
 
+/* An added database is about to sleep: give its lease back. */
+void lease_member_close(struct replica *r);
+
 /* The leader that granted the lease is gone. */
 void lease_member_reset(struct replica *r);
 
 /* RPC_LEASE_STATE has arrived. */
-void lease_member_received(struct replica *r, const struct wire_head *from, const struct note *note);
+void lease_member_received(struct node *n, const struct wire_head *from, const struct note *note);
 
 /* ---- for lease_leader.c: the leader is a member too, and needs no messages to reach itself ---- */
 

@@ -26,9 +26,11 @@
 
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
+#include "raft/identity/root.h"
 #include "raft/membership/change.h"
 #include "raft/membership/features.h"
 #include "raft/membership/join.h"
+#include "raft/replication/catalog.h"
 #include "raft/util/codes.h"
 #include "vfs/util/patterns.h"
 
@@ -207,15 +209,61 @@ static void leader_join(struct node *n, struct requester *a, uint64_t boot)
     take_in(n, a, boot, raft_last_index(&n->raft) + 1, NULL);
 }
 
-/* Refuses a file that was chosen by a pattern which also matches the different name of the leader's file. It is a
- * second database of the same program, not a copy of this one (ext/member/environment.h). */
+/* The texts of join_request.names, each "" if it is missing. */
+struct joiner_names {
+    const char *file, *patterns, *below_root;
+};
+
+static struct joiner_names names_of(const struct join_request *request)
+{
+    const char *texts[3] = {"", "", ""}, *at = (const char *)request->names;
+    size_t left = request->names_len != 0 && at[request->names_len - 1] == '\0' ? request->names_len : 0;
+
+    for (unsigned i = 0; i < 3 && left != 0; i++) {
+        texts[i] = at;
+        left -= strlen(at) + 1;
+        at += strlen(at) + 1;
+    }
+    return (struct joiner_names){texts[0], texts[1], texts[2]};
+}
+
+/* Do the patterns that chose the joining file also match the different name of the leader's? */
+static bool is_chosen_beside(const struct joiner_names *names, const char *own)
+{
+    return strcmp(names->file, own) != 0 && patterns_match_name(names->patterns, own);
+}
+
+/* Members may give their first database any name. But a file that is another database of the same program must not
+ * become a copy of it. The process is told the name to join with instead. */
+static bool redirect(struct node *n, struct requester *a, const struct joiner_names *names)
+{
+    const char *own = patterns_file_name(n->db->path);
+    struct root root;
+
+    if (names->below_root[0] == '\0' || root_load(n->db->path, &root, NULL) != DUST_OK ||
+        strcmp(names->below_root, root.first) == 0) {
+        return false;
+    }
+    if (!is_chosen_beside(names, own) && strcmp(own, DIRECTORY_MEMBER) != 0 &&
+        strcmp(names->file, DIRECTORY_MEMBER) != 0 && catalog_named(n, names->below_root) == NULL &&
+        !(catalog_in_use(n) && strchr(root.first, '/') != NULL && strchr(names->below_root, '/') != NULL)) {
+        return false;
+    }
+    requester_answer(n, a, RPC_JOIN_REPLY, DUST_MOVED, root.first);
+    return true;
+}
+
+/* The same for a process of an older release, which can only be refused (ext/member/environment.h). */
 static bool refuse_other_name(struct node *n, struct requester *a, const struct join_request *request)
 {
-    const char *name = (const char *)request->names, *own = patterns_file_name(n->db->path);
+    const struct joiner_names names = names_of(request);
+    const char *name = names.file, *own = patterns_file_name(n->db->path);
     char text[ERR_TEXT_MAX];
 
-    if (request->names_len == 0 || name[request->names_len - 1] != '\0' || strlen(name) + 1 == request->names_len ||
-        strcmp(name, own) == 0 || !patterns_match_name(name + strlen(name) + 1, own)) {
+    if (redirect(n, a, &names)) {
+        return true;
+    }
+    if (!is_chosen_beside(&names, own)) {
         return false;
     }
     snprintf(text, sizeof text,

@@ -512,6 +512,9 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
     if (fsm_stuck(n) != NULL || n->state == NODE_FAILED) {
         return; /* begun anew, it is told anew; or it has said what is wrong */
     }
+    if (!applier_paused(n->replicas) && !fsm_has_replayed(n)) {
+        return; /* its databases still need the log; it is told anew */
+    }
     if (applier_paused(n->replicas)) {
         err_set(&e, DUST_CORRUPT,
             "this member was removed from its cluster, and its last log entries need a corrupt page that it can no "

@@ -31,6 +31,7 @@
 
 #include "raft/core/state.h"
 #include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/proposer.h"
 
 struct witness {
@@ -60,29 +61,34 @@ void divergence_reset(struct node *n)
     n->unconfirmed = !n->divergence->is_sound; /* a candidate that wins is not reset again */
 }
 
-/* NULL: the entry has not been applied yet, or too long ago. */
-static const struct vid *own_version(const struct node *n, raft_index index)
-{
-    return index != 0 && index <= applier_covered(n->replicas) ? heads_at(applier_history(n->replicas), index) : NULL;
-}
-
+/* The heads of all databases as of this index, mixed into one. Index 0 if that is not applied yet, or too long ago. */
 static struct history_point own_point(const struct node *n, raft_index index)
 {
-    const struct vid *version = own_version(n, index);
+    const struct vid *first =
+        index != 0 && index <= applier_covered(n->replicas) ? heads_at(applier_history(n->replicas), index) : NULL;
+    struct history_point point = {.index = index, .version = first != NULL ? *first : (struct vid){{0}}};
 
-    return version != NULL ? (struct history_point){.index = index, .version = *version} : (struct history_point){0};
+    return first != NULL && catalog_mix_heads(n, index, &point.version) ? point : (struct history_point){0};
+}
+
+static raft_index own_index(const struct node *n)
+{
+    raft_index covered = applier_covered(n->replicas);
+
+    return covered < catalog_position(n) ? covered : catalog_position(n);
 }
 
 struct history_point divergence_own(const struct node *n)
 {
-    return own_point(n, applier_covered(n->replicas));
+    return own_point(n, own_index(n));
 }
 
 static void confirm(struct node *n);
 
 void divergence_check(struct node *n, const struct history_point *confirmed)
 {
-    const struct vid *ours = own_version(n, confirmed->index);
+    const struct history_point own = own_point(n, confirmed->index);
+    const struct vid *ours = own.index != 0 ? &own.version : NULL;
     char ours_hex[VID_HEX_SIZE];
     char theirs_hex[VID_HEX_SIZE];
     struct err e;
@@ -144,7 +150,7 @@ static unsigned list_voters(const struct node *n, struct witness voters[MAX_MEMB
         w = id != n->self.id ? find_witness(n, id) : NULL;
         voters[count++] =
             w != NULL ? *w
-                      : (struct witness){.id = id, .equal_until = id == n->self.id ? applier_covered(n->replicas) : 0};
+                      : (struct witness){.id = id, .equal_until = id == n->self.id ? own_index(n) : 0};
     }
     return count;
 }
@@ -186,6 +192,7 @@ static void confirm(struct node *n)
     }
     count = list_voters(n, voters);
     store_agreed(n->db->store, &head);
+    (void)catalog_mix_heads(n, catalog_position(n), &head.id);
     for (unsigned i = 0; i < count; i++) {
         const struct witness *w = &voters[i];
 
@@ -246,7 +253,8 @@ static void judge(struct node *n)
 
 void divergence_reported(struct node *n, raft_id from, const struct history_point *theirs)
 {
-    const struct vid *ours = from != n->self.id ? own_version(n, theirs->index) : NULL;
+    const struct history_point own = own_point(n, from != n->self.id ? theirs->index : 0);
+    const struct vid *ours = own.index != 0 ? &own.version : NULL;
     struct witness *w = ours != NULL || (n->unconfirmed && from != n->self.id) ? add_witness(n, from) : NULL;
     bool differs = w != NULL && ours != NULL && !vid_equal(ours, &theirs->version);
 

@@ -24,6 +24,7 @@
 
 #include "raft/core/rpc.h"
 #include "raft/replication/named_locks.h"
+#include "raft/replication/proposer.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/commit_time.h"
 
@@ -82,6 +83,18 @@ bool features_all(const struct node *n, enum feature feature)
         }
     }
     return true;
+}
+
+bool features_known_to_lack(const struct node *n, enum feature feature)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        if (!supports(n, conf->servers[i].id, feature) && find(n, conf->servers[i].id) != NULL) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool features_member_has(const struct node *n, raft_id id, enum feature feature)
@@ -156,6 +169,11 @@ bool features_allow_joiner(struct node *n, struct release joiner, const char **w
     if ((joiner.features & FEATURE_HOST_NAMES) == 0 && uses_host_names(n)) {
         *why = "this cluster's members have host names, which this version of dust does not support: upgrade dust and "
                "join again";
+        return false;
+    }
+    if ((joiner.features & FEATURE_DATABASES) == 0 && proposer_uses_catalog(n)) {
+        *why = "this cluster has several databases, which this version of dust does not support: upgrade dust and join "
+               "again";
         return false;
     }
     if ((joiner.features & FEATURE_NAMED_LOCKS) == 0 && named_locks_in_use(n)) {

@@ -51,6 +51,24 @@ struct join *join_new(void)
 
 /* ---- the joiner ---- */
 
+/* The leader says that this file is not the cluster's first database (admit.c). */
+static void follow_redirect(struct node *n, const struct note *note)
+{
+    char name[DATABASE_NAME_MAX + 1];
+    struct err e;
+    bool is_valid;
+
+    note_text(note, name, sizeof name);
+    is_valid = strcmp(name, DIRECTORY_MEMBER) == 0 || database_name_check(note->text, note->text_len, NULL) == DUST_OK;
+    if (is_valid && n->opt.first_name != NULL) {
+        memcpy(n->opt.first_name, name, sizeof name);
+    }
+    err_set(&e, DUST_REFUSED,
+        "%s will not join the cluster, because it is not the cluster's first database. Join with a file named %s",
+        patterns_file_name(n->db->path), is_valid ? name : "as the leader's is");
+    n->events->fail(n, &e);
+}
+
 void join_reply_received(struct node *n, const struct note *note)
 {
     struct join *j = n->join;
@@ -61,6 +79,10 @@ void join_reply_received(struct node *n, const struct note *note)
 
     if (!j->joining || n->self.id != 0 || n->state == NODE_FAILED || reply.request != n->boot) {
         return; /* (an answer to an earlier try may have been under way: the member it names may be gone) */
+    }
+    if (note->code == DUST_MOVED) {
+        follow_redirect(n, note);
+        return;
     }
     if (note->code != DUST_OK) {
         note_text(note, text, sizeof text);
@@ -124,15 +146,12 @@ static bool stalled(struct node *n)
 /* Fills in request->names. Patterns that are too long for the buffer are sent as "*", which is stricter. */
 static void add_names(const struct node *n, struct join_request *request, char *buffer, size_t size)
 {
-    const char *patterns = n->opt.join_patterns;
+    const char *patterns = n->opt.join_patterns != NULL ? n->opt.join_patterns : "";
+    int len = snprintf(buffer, size, "%.255s%c%s%c%.255s", patterns_file_name(n->db->path), '\0',
+        strlen(patterns) + 513 <= size ? patterns : "*", '\0', n->opt.join_name != NULL ? n->opt.join_name : "");
 
-    if (patterns != NULL) {
-        int len = snprintf(buffer, size, "%.255s%c%s", patterns_file_name(n->db->path), '\0',
-            strlen(patterns) + 257 <= size ? patterns : "*");
-
-        request->names = (const uint8_t *)buffer;
-        request->names_len = (uint32_t)len + 1;
-    }
+    request->names = (const uint8_t *)buffer;
+    request->names_len = (uint32_t)len + 1;
 }
 
 static uint64_t time_limit_ms(const struct node *n)

@@ -36,6 +36,7 @@ struct note submit_refusal_encode(const struct submit_refusal *m)
         .term = m->term,
         .num[0] = m->leader_ready,
         .num[1] = m->next_chunk,
+        .num[2] = m->fenced_index,
         .id[0] = m->id,
         .id[1] = m->last_proposed,
     };
@@ -47,6 +48,7 @@ struct submit_refusal submit_refusal_decode(const struct note *note)
         .term = note->term,
         .leader_ready = note->num[0] != 0,
         .next_chunk = note->num[1],
+        .fenced_index = note->num[2],
         .id = note->id[0],
         .last_proposed = note->id[1],
     };

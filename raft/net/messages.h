@@ -43,6 +43,7 @@ enum rpc_kind {
     RPC_HTTP_URL,         /* http_url.h */
     RPC_LOCK_ROUND,       /* struct lock_round */
     RPC_HEALTH,           /* health_line.h */
+    RPC_CATALOG,          /* member to leader: note.data is an entry that creates or drops; gets RPC_CHANGE_REPLY */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -50,6 +51,13 @@ enum rpc_kind {
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text);
 
 /* ---- transactions (replication/submit.c) ---- */
+
+/* The same message about this database. */
+static inline struct note note_about(uint64_t database, struct note note)
+{
+    note.database = database;
+    return note;
+}
 
 struct note submit_encode(const uint8_t *entry, uint32_t entry_len);
 
@@ -60,6 +68,7 @@ struct submit_refusal {
     struct vid last_proposed; /* the transaction that the leader would accept as a parent */
     bool leader_ready;        /* false: the sender accepts no transactions at all for now */
     uint64_t next_chunk;      /* the chunk of this transaction that the leader is waiting for; 0: none */
+    uint64_t fenced_index;    /* the named lock that it was written under was lost by this index; 0: not so */
 };
 struct note submit_refusal_encode(const struct submit_refusal *m);
 struct submit_refusal submit_refusal_decode(const struct note *note);
@@ -149,8 +158,8 @@ struct join_request {
     uint64_t hops;       /* how often members have passed it on */
     const char *address; /* where the joining process listens; not NUL-terminated */
     uint32_t address_len;
-    /* Optional: the name of the joining file and the DUST_DB patterns that chose it, each followed by a NUL. A release
-     * that does not know this field passes it on or ignores it. */
+    /* Optional: the name of the joining file, the DUST_DB patterns that chose it, and its path below the member's root,
+     * each followed by a NUL. A release that does not know this field passes it on or ignores it. */
     const uint8_t *names;
     uint32_t names_len;
     struct release release; /* of the joining process (membership/features.c) */

@@ -15,6 +15,7 @@ enum feature {
     FEATURE_OVERLAPPING_READS = 1 << 5, /* as the leader, it starts a round at once (replication/read_index.c) */
     FEATURE_NAMED_LOCKS = 1 << 6,       /* in entries and snapshots, and RPC_LOCK_ROUND (replication/named_locks.h) */
     FEATURE_HEALTH = 1 << 7,            /* RPC_HEALTH (health/reports.h) */
+    FEATURE_DATABASES = 1 << 8,         /* more than one database (replication/catalog.h) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

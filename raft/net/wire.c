@@ -21,7 +21,7 @@
  *   TimeoutNow            term 8, last index 8, last term 8
  *   note                  kind 2, mask 2, then the fields whose bit is set, in this order: code 4 (bit 0), term 8 (1),
  *                         req 8 (2), num[i] 8 (3 to 10), id[i] 16 (11 to 13), text length 4 and text (14),
- *                         data length 4 and data (15)
+ *                         data length 4 and data (15). If bit 15 of the kind is set, a database id 8 follows the mask
  *
  * An address length of 255 is followed by one more byte, which is added to it. Version 0.1 accepts at most 63.
  *
@@ -36,6 +36,7 @@
 #define MAGIC "dust"
 #define HEAD_FIXED 46
 #define SERVERS_MAX 1024u
+#define KIND_HAS_DATABASE 0x8000u
 
 /* ---- writing ---- */
 
@@ -220,7 +221,7 @@ static unsigned mask_of(const struct note *note)
 static size_t note_size(const struct note *note)
 {
     unsigned mask = mask_of(note);
-    size_t size = 4 + (mask & 1 ? 4 : 0) + (mask & 2 ? 8 : 0) + (mask & 4 ? 8 : 0);
+    size_t size = 4 + (note->database != 0 ? 8 : 0) + (mask & 1 ? 4 : 0) + (mask & 2 ? 8 : 0) + (mask & 4 ? 8 : 0);
 
     for (unsigned i = 0; i < 8; i++) {
         size += mask & (8u << i) ? 8 : 0;
@@ -243,8 +244,11 @@ void wire_note_put(const struct wire_head *h, const struct note *note, void *out
     struct out o = {.p = out};
 
     put_head(&o, h, WIRE_NOTE, note_size(note));
-    put(&o, note->kind, 2);
+    put(&o, note->kind | (note->database != 0 ? KIND_HAS_DATABASE : 0), 2);
     put(&o, mask, 2);
+    if (note->database != 0) {
+        put(&o, note->database, 8);
+    }
     if (mask & 1) {
         put(&o, (uint32_t)note->code, 4);
     }
@@ -440,6 +444,8 @@ static void get_note(struct in *i, struct note *note)
     memset(note, 0, sizeof *note);
     note->kind = (uint16_t)get(i, 2);
     mask = (unsigned)get(i, 2);
+    note->database = note->kind & KIND_HAS_DATABASE ? get(i, 8) : 0;
+    note->kind &= (uint16_t)~KIND_HAS_DATABASE;
     note->code = mask & 1 ? (int32_t)get(i, 4) : 0;
     note->term = mask & 2 ? get(i, 8) : 0;
     note->req = mask & 4 ? get(i, 8) : 0;

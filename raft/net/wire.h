@@ -28,7 +28,8 @@ struct wire_head {
 
 /* dust's own messages: one shape for all, zero fields cost nothing. */
 struct note {
-    uint16_t kind;
+    uint16_t kind;     /* below 0x8000 */
+    uint64_t database; /* the one that it is about; 0: the first, or none */
     int32_t code;
     uint64_t term;
     uint64_t req;

@@ -22,6 +22,7 @@
 #include "raft/replication/read_index.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
+#include "raft/storage/envelope.h"
 #include "vfs/format/entry.h"
 #include "vfs/util/clock.h"
 
@@ -317,6 +318,7 @@ int node_advertise_http(struct node *n, const char *url, struct err *e)
 
 static void describe_entry(struct node_entry *out, raft_index index, const struct raft_entry *le)
 {
+    struct envelope v;
     struct entry entry;
     struct err e;
 
@@ -331,8 +333,15 @@ static void describe_entry(struct node_entry *out, raft_index index, const struc
     default:
         break;
     }
-    if (entry_decode(le->buf.base, le->buf.len, &entry, &e) != DUST_OK) {
+    if (envelope_read(le->buf.base, le->buf.len, &v, &e) != DUST_OK ||
+        (v.kind == ENVELOPE_CHUNK && entry_decode(v.body, v.len, &entry, &e) != DUST_OK)) {
         out->kind = "unreadable";
+        return;
+    }
+    out->database = v.kind == ENVELOPE_CREATE ? index : v.database;
+    if (v.kind != ENVELOPE_CHUNK) {
+        out->kind = v.kind == ENVELOPE_CREATE ? "create" : v.kind == ENVELOPE_CANCEL ? "cancel" : "drop";
+        out->sql = v.kind == ENVELOPE_CREATE ? strndup((const char *)v.body, v.len) : NULL;
         return;
     }
     out->kind = entry.part == 0 && entry.last ? "transaction" : "part";
@@ -453,19 +462,19 @@ int node_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
 }
 
 int node_outcome(
-    struct node *n, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out, struct err *e)
+    struct database *db, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out, struct err *e)
 {
-    return outcome_find(n->replicas, id, after, timeout_ms, out, e);
+    return outcome_find(db->rep.ctx, id, after, timeout_ms, out, e);
 }
 
-int node_checkpoint(struct node *n, struct err *e)
+int node_checkpoint(struct database *db, struct err *e)
 {
     uint64_t until = clock_ms() + CHECKPOINT_WAIT_MS;
     struct timespec pause = {.tv_nsec = 2000000};
     int rv;
 
     for (;;) {
-        rv = database_checkpoint(n->db, NULL, e);
+        rv = database_checkpoint(db, NULL, e);
         if (rv != DUST_BUSY || clock_ms() >= until) {
             return rv;
         }

@@ -7,6 +7,7 @@
 #include "raft/node/node.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/log_reader.h"
+#include "raft/storage/envelope.h"
 #include "vfs/format/entry.h"
 
 #define CALL_TIMEOUT_MS 2000u
@@ -16,29 +17,46 @@
 static uint64_t commit_time_of(const struct node *n, const struct node_version *version)
 {
     const struct raft_entry *found = inside_entry(&n->raft, version->index);
+    struct envelope v;
     struct entry entry;
 
     return found != NULL && found->type == RAFT_COMMAND &&
-                   entry_decode(found->buf.base, found->buf.len, &entry, NULL) == DUST_OK &&
+                   envelope_read(found->buf.base, found->buf.len, &v, NULL) == DUST_OK && v.kind == ENVELOPE_CHUNK &&
+                   entry_decode(v.body, v.len, &entry, NULL) == DUST_OK &&
                    vid_equal(&entry.id, &version->id)
                ? entry.time_us
                : 0;
 }
 
+/* NULL: the call has been answered. */
+static struct replica *replica_of(struct node *n, struct call *call)
+{
+    struct replica *r = replica_find(n, call->arg[4]);
+
+    if (call_refuse_if_offline(n, call)) {
+        return NULL;
+    }
+    if (r == NULL) {
+        call_answer(call, DUST_CLOSED, "the database was dropped", 0, NULL);
+    }
+    return r;
+}
+
 static void version_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
+    struct replica *r = replica_of(n, call);
     struct node_version found = {.cluster = n->self.cluster, .member = n->self.id}, *copy;
     struct head_info head;
 
-    if (call_refuse_if_offline(n, call)) {
+    if (r == NULL) {
         return;
     }
-    store_agreed(n->db->store, &head);
+    store_agreed(r->db->store, &head);
     found.id = head.id;
     if (vid_none(&head.id) || call->arg[0] > head.seq ||
-        (call->arg[0] != 0 && !store_id_of(n->db->store, call->arg[0], &found.id)) ||
-        (!heads_index_of(applier_history(n->replicas), &found.id, &found.index) &&
+        (call->arg[0] != 0 && !store_id_of(r->db->store, call->arg[0], &found.id)) ||
+        (!heads_index_of(applier_history(r), &found.id, &found.index) &&
             !vid_equal(&found.id, &n->self.cluster))) {
         call_answer(call, DUST_AGAIN, "the member does not know that version", 0, NULL);
         return;
@@ -51,10 +69,10 @@ static void version_run(struct node *n, struct job *job)
     call_answer(call, copy != NULL ? DUST_OK : DUST_NOMEM, NULL, 0, copy);
 }
 
-int node_version(struct node *n, uint64_t seq, struct node_version *out, struct err *e)
+int node_version(struct node *n, uint64_t database, uint64_t seq, struct node_version *out, struct err *e)
 {
     struct call_result r;
-    int rv = jobs_call(n, version_run, seq, 0, CALL_TIMEOUT_MS, &r, e);
+    int rv = jobs_call_args(n, version_run, (uint64_t[CALL_ARGS]){seq, 0, 0, 0, database}, CALL_TIMEOUT_MS, &r, e);
 
     if (rv == DUST_OK) {
         memcpy(out, r.data, sizeof *out);
@@ -69,17 +87,18 @@ static void read_run(struct node *n, struct job *job)
     struct log_cursor from = {.index = call->arg[0],
         .chunk = (uint32_t)(call->arg[1] & ((1U << CHUNK_BITS) - 1)),
         .pending = call->arg[0] + (call->arg[1] >> CHUNK_BITS)};
+    struct replica *r = replica_of(n, call);
     uint8_t *records;
     size_t len = 0;
     int rv;
 
-    if (call_refuse_if_offline(n, call)) {
+    if (r == NULL) {
         return;
     }
     put64(from.head.b, call->arg[2]);
     put64(from.head.b + 8, call->arg[3]);
     records = n->running ? malloc(LOG_RECORDS_MAX) : NULL;
-    rv = !n->running ? DUST_CLOSED : records != NULL ? log_reader_read(n->replicas, from, records, &len) : DUST_NOMEM;
+    rv = !n->running ? DUST_CLOSED : records != NULL ? log_reader_read(r, from, records, &len) : DUST_NOMEM;
     if (rv != DUST_OK) {
         free(records);
         records = NULL;
@@ -87,10 +106,11 @@ static void read_run(struct node *n, struct job *job)
     call_answer(call, rv, NULL, len, records);
 }
 
-int node_read_log(struct node *n, const struct log_cursor *from, uint8_t **records, size_t *len, struct err *e)
+int node_read_log(
+    struct node *n, uint64_t database, const struct log_cursor *from, uint8_t **records, size_t *len, struct err *e)
 {
     uint64_t chunk = from->chunk != 0 ? (from->pending - from->index) << CHUNK_BITS | from->chunk : 0;
-    const uint64_t args[CALL_ARGS] = {from->index, chunk, get64(from->head.b), get64(from->head.b + 8)};
+    const uint64_t args[CALL_ARGS] = {from->index, chunk, get64(from->head.b), get64(from->head.b + 8), database};
     struct call_result r;
     int rv = jobs_call_args(n, read_run, args, CALL_TIMEOUT_MS, &r, e);
 

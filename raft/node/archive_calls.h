@@ -17,10 +17,11 @@ struct node_version {
 
 /* Describes the committed version that has this number in the page store, or the head for 0. DUST_AGAIN: the version is
  * too old to be known. */
-int node_version(struct node *n, uint64_t seq, struct node_version *out, struct err *e);
+int node_version(struct node *n, uint64_t database, uint64_t seq, struct node_version *out, struct err *e);
 
 /* As log_reader_read. *records is from malloc. If the member has not come as far as `from`, the leader is asked:
  * the result is DUST_STALE if the cluster has not either, and no records if the leader does not answer. */
-int node_read_log(struct node *n, const struct log_cursor *from, uint8_t **records, size_t *len, struct err *e);
+int node_read_log(
+    struct node *n, uint64_t database, const struct log_cursor *from, uint8_t **records, size_t *len, struct err *e);
 
 #endif

@@ -12,6 +12,7 @@
 #include "raft/core/forward.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
+#include "raft/databases/requests.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/reports.h"
 #include "raft/lease/cluster_status.h"
@@ -32,6 +33,7 @@
 #include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
+#include "raft/transfer/installer.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 
@@ -39,23 +41,25 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
 {
     switch (note->kind) {
     case RPC_SUBMIT:
-        proposer_received(n->replicas, h, note);
+        proposer_received(n, h, note);
         break;
     case RPC_SUBMIT_REFUSED:
-        submit_refused(n->replicas, note);
+        if (replica_find(n, note->database) != NULL) {
+            submit_refused(replica_find(n, note->database), note);
+        }
         break;
     case RPC_LEADER_STORED:
         early_commit_received(n, h, note);
         break;
     case RPC_LEASE_STATE:
-        lease_member_received(n->replicas, h, note);
+        lease_member_received(n, h, note);
         break;
     case RPC_LEASE_REQUEST:
-        lease_leader_received(n->replicas, h, note);
+        lease_leader_received(n, h, note);
         break;
     case RPC_FETCH:
         if (n->running && !features_probe_received(n, h, note)) {
-            sender_received(n->replicas, h, note);
+            sender_received(n, h, note);
         }
         break;
     case RPC_FETCH_REPLY:
@@ -77,6 +81,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     case RPC_CHANGE:
         change_received(n, h, note);
+        break;
+    case RPC_CATALOG:
+        requests_received(n, h, note);
         break;
     case RPC_CHANGE_REPLY:
         if (note->req == 0) {
@@ -265,7 +272,9 @@ static void dispatch_raft(struct node *n, const struct wire_head *h, struct raft
 {
     m->server_id = h->from;
     m->server_address = h->address;
-    if (m->type != RAFT_IO_INSTALL_SNAPSHOT || !receiver_intercept(n, m, h->from, h->address)) {
+    if (m->type == RAFT_IO_INSTALL_SNAPSHOT) {
+        installer_take(n, m, h->from, h->address);
+    } else {
         io_deliver(n, m);
     }
 }

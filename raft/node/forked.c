@@ -22,7 +22,7 @@ static bool is_parents(int fd, void *ctx)
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     len = readlink(link, target, sizeof target);
     return (len > 0 && (size_t)len > n && memcmp(target, db->dir, n) == 0 && target[n] == '/') ||
-           (len > 7 && memcmp(target, "socket:", 7) == 0 && node != NULL && node->peers != NULL &&
+           (len > 7 && memcmp(target, "socket:", 7) == 0 && node != NULL && db->id == 0 && node->peers != NULL &&
                peers_has_socket(node->peers, fd));
 }
 

@@ -11,6 +11,7 @@
 #include "raft/core/forward.h"
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/clocks.h"
 #include "raft/health/fast_election.h"
@@ -43,6 +44,7 @@
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
 #include "raft/replication/throttle.h"
+#include "raft/transfer/installer.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "vfs/util/clock.h"
@@ -135,6 +137,7 @@ void loop_before_sleep(struct node *n)
         jobs_check_group(n, early);
         loop_check_raft(n);
         if (n->running && !n->stopping) {
+            fsm_poll(n);
             proposer_poll(n);
             loop_check_raft(n);
             read_index_poll(n); /* first, because it may pass the write lock on */
@@ -145,7 +148,11 @@ void loop_before_sleep(struct node *n)
             replicate_commit(n);
             alone_poll(n);
             slow_leader_poll(n);
+            installer_poll(n);
+            sender_poll(n);
         }
+        jobs_run_parked(n);
+        waking_poll(n);
         jobs_run_deferred(n);
     } while (io_write(n) || (early && jobs_await_writer(n))); /* this is the only place that writes the log */
     replicate_ack(n);
@@ -223,6 +230,8 @@ static void on_tick(uv_timer_t *timer)
     join_promote_tick(n);
     sender_tick(n);
     receiver_tick(n);
+    jobs_run_parked(n);
+    waking_tick(n);
 }
 
 /* ---- lifecycle ---- */

@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 
 #include "raft/core/jobs.h"
+#include "raft/databases/replica_parts.h"
 #include "raft/health/moved_files.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/join.h"
@@ -28,7 +29,7 @@
 #include "raft/replication/read_index.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/submit.h"
-#include "raft/replication/unchanged.h"
+#include "raft/transfer/installer.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "raft/util/codes.h"
@@ -216,6 +217,7 @@ static void shut_down(struct node *n)
     parts_fail_waiters(n,
         "this member was stopped before the cluster responded", DUST_CLOSED, "this member is shutting down");
     sender_stop(n);
+    installer_stop(n);
     receiver_stop(n);
     if (!closing) {
         node_close_all(n);
@@ -358,6 +360,7 @@ static void *loop_thread(void *arg)
     pthread_mutex_lock(&n->mutex);
     jobs_halt_locked(n);
     n->stopping = true;
+    n->restarting = false;
     if (n->state != NODE_FAILED) {
         n->state = NODE_STOPPED;
     }
@@ -365,12 +368,8 @@ static void *loop_thread(void *arg)
     pthread_cond_broadcast(&n->cond);
     pthread_mutex_unlock(&n->mutex);
     jobs_run_queued(n);
+    jobs_run_parked(n);
     return NULL;
-}
-
-static void wake(void *replica)
-{
-    jobs_wake(((struct replica *)replica)->node);
 }
 
 static int wait_for_own_name(struct node *n, struct err *e)
@@ -422,9 +421,7 @@ int node_start(struct node **out, struct database *db, const struct node_options
     if (rv != DUST_OK) {
         goto fail;
     }
-    db->rep = (struct replicator){.ctx = n->replicas, .room = submit_request_size(), .submit = submit_from_sql,
-        .hurry = jobs_hurry, .confirm_read = read_index_confirm, .confirm_unchanged = unchanged_confirm,
-        .took_effect = outcome_took_effect, .found_damage = wake, .turn_changed = wake};
+    replica_connect(n->replicas);
     if (thread_begin(&n->thread->id, loop_thread, n) != 0) {
         work_loop_close(&n->loop);
         rv = err_set(e, DUST_NOMEM, "cannot start a thread");

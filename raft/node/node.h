@@ -1,4 +1,4 @@
-/* node - this process's part in a cluster: one loop thread per database, on which everything of Raft happens.
+/* node - this process's part in a cluster: one loop thread per member, on which everything of Raft happens.
  *
  * SQL threads reach it in three ways only: the calls below, which queue a job under a mutex and wake the loop
  * (uv_async_send); `database.rep`, which it fills in; and the page store and the turn, which it changes. Nothing of
@@ -66,7 +66,7 @@ int node_committed_members(struct node *n, struct node_member **list, unsigned *
 int node_advertise_http(struct node *n, const char *url, struct err *e);
 
 struct node_entry {
-    uint64_t index, term, origin;
+    uint64_t index, term, origin, database;
     const char *kind;
     struct vid id, parent;
     uint32_t n_pages;
@@ -91,11 +91,11 @@ void node_hand_over(struct node *n, uint32_t timeout_ms);
 /* Wait until this member has applied everything committed before the call (as the leader knows it). */
 int node_catch_up(struct node *n, uint32_t timeout_ms, struct err *e);
 
-/* outcome_find, for a transaction on the first database. */
-int node_outcome(struct node *n, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
+/* outcome_find, for a database that is awake in this process. */
+int node_outcome(struct database *db, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
     struct err *e);
 
 /* Bring app.db to the newest agreed version (see database_checkpoint); waits until that is safe in the log. */
-int node_checkpoint(struct node *n, struct err *e);
+int node_checkpoint(struct database *db, struct err *e);
 
 #endif

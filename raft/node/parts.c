@@ -5,6 +5,8 @@
 #include "raft/core/forward.h"
 #include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
+#include "raft/databases/replica_parts.h"
+#include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/key_reload.h"
@@ -12,7 +14,6 @@
 #include "raft/health/refetch.h"
 #include "raft/health/repair.h"
 #include "raft/health/reports.h"
-#include "raft/health/scrub.h"
 #include "raft/health/slow_disk.h"
 #include "raft/health/slow_leader.h"
 #include "raft/health/spares.h"
@@ -31,20 +32,19 @@
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
 #include "raft/node/restart.h"
-#include "raft/replication/applier.h"
 #include "raft/replication/archivers.h"
-#include "raft/replication/checkpointer.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/named_locks.h"
-#include "raft/replication/outcome_ring.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
 #include "raft/replication/throttle.h"
+#include "raft/transfer/installer.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "vfs/util/clock.h"
@@ -58,6 +58,7 @@ static void on_transactions_queued(struct node *n)
 
 static void on_leader_ready(struct node *n)
 {
+    n->ready_ms = node_now(n);
     cluster_status_leader_ready(n);
     FOR_EACH_REPLICA (r, n) {
         lease_leader_ready(r);
@@ -68,7 +69,6 @@ static void on_leader_ready(struct node *n)
 static const struct node_events events = {
     .fail = node_fail,
     .restart_later = restart_later,
-    .restart_now = restart_now,
     .start_raft = node_begin_raft,
     .transactions_queued = on_transactions_queued,
     .before_rpc = replicate_flush,
@@ -88,6 +88,7 @@ static const struct node_events events = {
     X(forward, forward_new)                                                                                            \
     X(health_table, health_table_new)                                                                                  \
     X(archivers, archivers_new)                                                                                        \
+    X(catalog, catalog_new)                                                                                            \
     X(early_commit, early_commit_new)                                                                                  \
     X(fsm, fsm_new)                                                                                                    \
     X(io, io_new)                                                                                                      \
@@ -97,6 +98,7 @@ static const struct node_events events = {
     X(replicate, replicate_new)                                                                                        \
     X(retention, retention_new)                                                                                        \
     X(throttle, throttle_new)                                                                                          \
+    X(installer, installer_new)                                                                                        \
     X(receiver, receiver_new)                                                                                          \
     X(sender, sender_new)                                                                                              \
     X(admit, admit_new)                                                                                                \
@@ -118,52 +120,11 @@ static const struct node_events events = {
     X(slow_disk, slow_disk_new)                                                                                        \
     X(slow_leader, slow_leader_new)                                                                                    \
     X(spares, spares_new)                                                                                              \
+    X(waking, waking_new)                                                                                              \
     X(event_loop, loop_new)                                                                                            \
     X(last_view, node_view_new)                                                                                        \
     X(restart, restart_new)                                                                                            \
     X(thread, node_thread_new)
-
-/* The same for `struct replica`. */
-#define REPLICA_PARTS(X)                                                                                               \
-    X(applier, applier_new)                                                                                            \
-    X(checkpointer, checkpointer_new)                                                                                  \
-    X(outcomes, outcome_ring_new)                                                                                      \
-    X(sequence, proposer_sequence_new)                                                                                 \
-    X(submit, submit_new)                                                                                              \
-    X(lease_leader, lease_leader_new)                                                                                  \
-    X(lease_member, lease_member_new)                                                                                  \
-    X(repair, repair_new)                                                                                              \
-    X(scrub, scrub_new)
-
-static void free_replica(struct replica *r)
-{
-#define FREE_PART(field, constructor) free(r->field);
-    REPLICA_PARTS(FREE_PART)
-#undef FREE_PART
-    free(r);
-}
-
-static struct replica *create_replica(struct node *n, struct database *db)
-{
-    struct replica *r = calloc(1, sizeof *r);
-    bool complete = true;
-
-    if (r == NULL) {
-        return NULL;
-    }
-#define NEW_PART(field, constructor)                                                                                   \
-    r->field = (constructor)();                                                                                        \
-    complete = complete && r->field != NULL;
-    REPLICA_PARTS(NEW_PART)
-#undef NEW_PART
-    if (!complete) {
-        free_replica(r);
-        return NULL;
-    }
-    r->node = n;
-    r->db = db;
-    return r;
-}
 
 static void free_parts(struct node *n)
 {
@@ -186,7 +147,7 @@ struct node *parts_create(struct database *db)
     complete = complete && n->field != NULL;
     PARTS(NEW_PART)
 #undef NEW_PART
-    n->replicas = complete ? create_replica(n, db) : NULL;
+    n->replicas = complete ? replica_create(n, db, 0) : NULL;
     if (n->replicas == NULL) {
         free_parts(n);
         return NULL;
@@ -204,12 +165,10 @@ void parts_destroy(struct node *n)
         return;
     }
     read_index_deinit(n);
+    waking_deinit(n);
+    replica_destroy(n->replicas);
     proposer_deinit(n);
-    for (struct replica *r = n->replicas, *next; r != NULL; r = next) {
-        next = r->next;
-        applier_deinit(r);
-        free_replica(r);
-    }
+    catalog_deinit(n);
     promise_close(&n->promise);
     jobs_deinit(n);
     pthread_cond_destroy(&n->cond);
@@ -242,4 +201,8 @@ void parts_fail_waiters(struct node *n, const char *transaction_text, int code, 
     change_fail(n, code, text);
     forward_fail(n, code, text);
     read_index_fail(n, code, text);
+    if (n->stopping) {
+        jobs_run_parked(n);
+        catalog_end_snapshot(n);
+    }
 }

@@ -38,6 +38,7 @@
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/replication/replicate.h"
+#include "raft/transfer/installer.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "raft/util/work.h"
@@ -68,13 +69,14 @@ bool restart_recovering(const struct node *n)
 
 /* ---- closing ---- */
 
-void restart_now(struct node *n)
+static void restart_now(struct node *n)
 {
     n->restarting = true;
     n->stopping = true;
     parts_leader_changed(n);
     parts_fail_waiters(n, NULL, DUST_AGAIN, NULL);
     sender_stop(n);
+    installer_stop(n);
     receiver_stop(n);
     node_close_all(n);
 }

@@ -12,9 +12,6 @@ struct node;
 /* Allocate the state. NULL: out of memory. */
 struct restart *restart_new(void);
 
-/* Restart at once, so that skipped entries are applied. */
-void restart_now(struct node *n);
-
 /* Restart at once, without the end of the log that the guard wants truncated. */
 void restart_truncated(struct node *n);
 

@@ -14,7 +14,6 @@
 
 #include "raft/core/state.h"
 #include "raft/replication/applier_impl.h"
-#include "raft/replication/named_locks.h"
 #include "raft/replication/retention.h"
 #include "vfs/util/bug.h"
 
@@ -51,7 +50,7 @@ static int effect_foreign(struct replica *r, raft_index index, struct err *e)
     return DUST_OK;
 }
 
-static int take_effect(struct replica *r, const struct entry *last, raft_index index, struct err *e)
+static int take_effect(struct replica *r, raft_index index, struct err *e)
 {
     struct applier *a = r->applier;
     int rv = DUST_OK;
@@ -67,7 +66,7 @@ static int take_effect(struct replica *r, const struct entry *last, raft_index i
     }
     if (rv == DUST_OK) {
         metrics_add(&r->db->metrics, METRIC_APPLIED, 1);
-        named_locks_applied(r->node, index, last);
+        
     }
     drop_assembly(r);
     return rv;
@@ -138,17 +137,17 @@ static int apply_part(struct replica *r, const struct entry *entry, raft_index i
         return rv;
     }
     a->next_part = entry->part + 1;
-    return entry->last ? take_effect(r, entry, index, e) : DUST_OK;
+    return entry->last ? take_effect(r, index, e) : DUST_OK;
 }
 
 /* ---- applying ---- */
 
 int applier_apply(
-    struct replica *r, raft_index index, const struct raft_buffer *buf, struct entry *entry, struct err *e)
+    struct replica *r, raft_index index, const struct envelope *chunk, struct entry *entry, struct err *e)
 {
     struct applier *a = r->applier;
     raft_index from = a->assembling ? a->assembling_from : index;
-    int rv = entry_decode(buf->base, buf->len, entry, e);
+    int rv = entry_decode(chunk->body, chunk->len, entry, e);
 
     if (rv == DUST_OK) {
         rv = apply_part(r, entry, index, e);
@@ -166,7 +165,7 @@ bool applier_follow_log(struct replica *r)
 {
     raft_index applied = r->node->raft.last_applied;
 
-    if (applied == r->applier->seen_applied || r->applier->paused) {
+    if (applied == r->applier->seen_applied || applier_lags(r)) {
         return false;
     }
     r->applier->seen_applied = applied;
@@ -191,24 +190,29 @@ void applier_adopt(struct replica *r, const struct head_info *head)
     store_rewind_applied(r->db->store, head->index); /* a partly applied transaction is applied again */
     r->applier->skip_until = head->index;
     r->applier->missed_from = 0;
+    r->applier->is_lost = false;
     heads_begin(&r->applier->heads, head->index, &head->id);
-    retention_reset(r->node);
+    if (r->id == 0) {
+        retention_reset(r->node);
+    }
 }
 
-void applier_note(struct replica *r, struct member *m, const struct vid *id, raft_index index)
+struct file_note applier_note(struct replica *r, const struct vid *id, raft_index index)
 {
+    struct file_note note = replica_note(r);
     struct head_info base;
 
     store_base(r->db->store, &base);
-    if (vid_equal(&base.id, &m->file_version)) {
-        m->prior_version = m->file_version;
-        m->prior_index = m->file_index;
-    } else if (!vid_equal(&base.id, &m->prior_version)) {
-        m->prior_version = (struct vid){{0}}; /* the log leads there */
-        m->prior_index = 0;
+    if (vid_equal(&base.id, &note.version)) {
+        note.prior_version = note.version;
+        note.prior_index = note.index;
+    } else if (!vid_equal(&base.id, &note.prior_version)) {
+        note.prior_version = (struct vid){{0}}; /* the log leads there */
+        note.prior_index = 0;
     }
-    m->file_version = *id;
-    m->file_index = index;
+    note.version = *id;
+    note.index = index;
+    return note;
 }
 
 /* Half a transaction is not in it. Entries that were skipped, since app.db was ahead of the log, are. */
@@ -226,9 +230,67 @@ bool applier_paused(const struct replica *r)
     return r->applier->paused;
 }
 
-void applier_set_paused(struct replica *r, bool paused)
+void applier_pause(struct replica *r)
 {
-    r->applier->paused = paused;
+    r->applier->paused = true;
+}
+
+/* Forgets a transaction that is half applied, and returns the index up to which the log is applied then. */
+static raft_index step_back(struct replica *r)
+{
+    raft_index covered = applier_covered(r);
+
+    drop_assembly(r);
+    store_rewind_applied(r->db->store, covered);
+    r->applier->missed_from = 0;
+    r->applier->paused = r->applier->is_lost;
+    return covered;
+}
+
+void applier_resume(struct replica *r)
+{
+    if (r->applier->paused) {
+        r->applier->replay_from = step_back(r) + 1;
+    }
+}
+
+void applier_set_lost(struct replica *r)
+{
+    r->applier->is_lost = r->applier->paused = true;
+    atomic_store(&r->db->damaged, 1);
+}
+
+bool applier_is_lost(const struct replica *r)
+{
+    return r->applier->is_lost;
+}
+
+bool applier_lags(const struct replica *r)
+{
+    return r->applier->paused || r->applier->replay_from != 0;
+}
+
+raft_index applier_replay_from(const struct replica *r)
+{
+    return r->applier->paused ? 0 : r->applier->replay_from;
+}
+
+void applier_replay_to(struct replica *r, raft_index next)
+{
+    r->applier->replay_from = next;
+    r->applier->seen_applied = 0;
+}
+
+void applier_cancel(struct replica *r)
+{
+    drop_assembly(r);
+}
+
+void applier_begin(struct replica *r, const struct head_info *head, raft_index made_at)
+{
+    r->applier->skip_until = head->index;
+    r->applier->replay_from = head->index + 1;
+    heads_begin(&r->applier->heads, made_at, &head->id);
 }
 
 bool applier_missed_entry(const struct replica *r)
@@ -269,15 +331,20 @@ void applier_init(struct replica *r)
 
 void applier_restart(struct replica *r)
 {
-    struct member *self = &r->node->self;
+    raft_index covered = step_back(r);
     struct head_info head;
+    struct file_note note;
 
+    /* What is applied stays applied. libraft hands over everything after its snapshot once more. */
+    r->applier->replay_from = 0;
+    if (r->id != 0) {
+        r->applier->skip_until = covered;
+        return;
+    }
+    r->applier->paused = r->applier->is_lost = false; /* log_start_find decides anew */
     store_agreed(r->db->store, &head);
-    applier_note(r, self, &head.id, applier_covered(r)); /* what is applied stays applied */
-    store_rewind_applied(r->db->store, self->file_index);
-    r->applier->paused = false;
-    r->applier->missed_from = 0;
-    drop_assembly(r);
+    note = applier_note(r, &head.id, covered);
+    replica_set_note(r, &note);
 }
 
 void applier_deinit(struct replica *r)

@@ -1,8 +1,10 @@
 /* applier - applies the committed entries of one database to its page store. The parent check is described at the top
  * of applier.c. Event loop thread only.
  *
- * While a corrupt page is being repaired, the applier is paused: fsm.c skips its entries, and a restart of the libraft
- * instance applies them later. */
+ *   following ──a page is corrupt, or pages are being fetched──▶ paused ──applier_resume──▶ replaying ──▶ following
+ *   a database wakes up ──▶ replaying; or paused, if its file is lost
+ *
+ * Unless it is following, fsm.c skips its entries. They stay in the log, from where it replays them. */
 #ifndef DUST_RAFT_REPLICATION_APPLIER_H
 #define DUST_RAFT_REPLICATION_APPLIER_H
 
@@ -10,8 +12,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/replication/heads.h"
+#include "raft/storage/envelope.h"
 #include "vfs/format/entry.h"
 #include "vfs/store/store.h"
 #include "vfs/util/err.h"
@@ -37,13 +41,33 @@ void applier_deinit(struct replica *r);
 /* Decodes one chunk of a transaction into *entry, and applies or rejects it. If it needs a corrupt page, the applier is
  * paused afterwards, and *e says which. */
 int applier_apply(
-    struct replica *r, raft_index index, const struct raft_buffer *buf, struct entry *entry, struct err *e);
+    struct replica *r, raft_index index, const struct envelope *chunk, struct entry *entry, struct err *e);
 
-/* Tells the page store how far libraft has applied the log, unless the applier is paused. True: that has changed. */
+/* Tells the page store how far libraft has applied the log, unless the applier lags. True: that has changed. */
 bool applier_follow_log(struct replica *r);
 
 bool applier_paused(const struct replica *r);
-void applier_set_paused(struct replica *r, bool paused);
+void applier_pause(struct replica *r);
+
+/* Goes on from the last whole transaction. It stays paused if it is lost. */
+void applier_resume(struct replica *r);
+
+/* The log does not lead on from the database's file. It is paused until applier_adopt, and the repair is asked for. */
+void applier_set_lost(struct replica *r);
+bool applier_is_lost(const struct replica *r);
+
+/* Is it paused or replaying? */
+bool applier_lags(const struct replica *r);
+
+/* The next index to replay; 0 unless it is replaying. With 0, the replay is over. */
+raft_index applier_replay_from(const struct replica *r);
+void applier_replay_to(struct replica *r, raft_index next);
+
+/* The transaction that is being reassembled will not be completed. */
+void applier_cancel(struct replica *r);
+
+/* An added database has woken up with this version, which was made at `made_at` and holds the log up to head->index. */
+void applier_begin(struct replica *r, const struct head_info *head, raft_index made_at);
 
 /* ---- what is applied ---- */
 
@@ -68,9 +92,9 @@ uint32_t applier_chunks_applied(const struct replica *r, const struct vid *id);
 
 /* ---- snapshot transfer ---- */
 
-/* Records in *m that the database file is being brought to this version. The previous record is kept, because the file
- * may stay at that version for a while. */
-void applier_note(struct replica *r, struct member *m, const struct vid *id, raft_index index);
+/* The note which says that the database file is being brought to this version. The previous one is kept in it, because
+ * the file may stay at that version for a while. */
+struct file_note applier_note(struct replica *r, const struct vid *id, raft_index index);
 
 /* A snapshot transfer has made this version the head. */
 void applier_adopt(struct replica *r, const struct head_info *head);

@@ -21,7 +21,9 @@ struct applier {
     struct assembly parts; /* unused if `own` */
 
     raft_index missed_from; /* the first chunk of a transaction that failed to apply; 0: none did */
+    raft_index replay_from; /* it has yet to read the log from here on; 0: it follows the log */
     bool paused;
+    bool is_lost; /* the log does not lead on from its file, so it stays paused until its pages are fetched */
 };
 
 #endif

@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "raft/core/state.h"
+#include "raft/storage/envelope.h"
 #include "raft/storage/spill.h"
 #include "vfs/format/entry.h"
 #include "vfs/util/clock.h"
@@ -165,6 +166,7 @@ static struct needs needs_of(struct node *n)
 
 static void add_older_entry(struct size *size, const struct raft_entry *entry)
 {
+    struct envelope v;
     struct entry chunk;
 
     size->bytes += entry->buf.len + ENTRY_HEAP_BYTES;
@@ -175,7 +177,7 @@ static void add_older_entry(struct size *size, const struct raft_entry *entry)
     }
     size->transaction += entry->buf.len;
     size->largest = size->transaction > size->largest ? size->transaction : size->largest;
-    if (entry_peek(entry->buf.base, entry->buf.len, &chunk) && chunk.part == 0) {
+    if (envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK && entry_peek(v.body, v.len, &chunk) && chunk.part == 0) {
         size->transaction = 0;
     }
 }

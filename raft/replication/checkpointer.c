@@ -1,7 +1,8 @@
 /* Dirty pages are those that have changed since the last checkpoint began. They are in the page store, and so in
  * memory.
  *
- * Every Raft snapshot includes a checkpoint (fsm.c). This file starts one in the thread pool in three more cases:
+ * Every Raft snapshot includes a checkpoint of the first database (fsm.c), and has this file start those of the others.
+ * It starts one in the thread pool in three more cases:
  *   - Shortly after writes stop, so that app.db is soon up to date for plain readers. A member that has failed or was
  *     removed still gets this last checkpoint.
  *   - Early enough that app.db lags behind by no more than `checkpoint_age`, if writes do not stop.
@@ -19,10 +20,13 @@
 #include <stdlib.h>
 
 #include "raft/core/state.h"
+#include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
 #include "raft/util/work.h"
 
 #define IDLE_MS 1000u
 #define CHECK_TICKS 16u
+#define RUNNING_MAX 3u /* of added databases */
 #define MANY_DIRTY_BYTES ((uint64_t)24 << 20)
 #define PAUSE_BYTES ((uint64_t)8 << 20) /* each this many dirty bytes beyond that add one tick of pause */
 #define PAUSE_TICKS_MAX 8u              /* well below the time after which submit.c resends */
@@ -30,6 +34,7 @@
 struct checkpointer {
     bool running;
     bool failed;            /* the last checkpoint did; written in the thread pool while `running` */
+    int code;               /* with which; likewise */
     uint64_t ended_ms;      /* when the last checkpoint ended */
     uint64_t seen_seq;      /* the head at the last check */
     uint64_t idle_since_ms; /* since when the head has not moved */
@@ -49,7 +54,8 @@ static void checkpoint_run(struct work *work)
     struct replica *r = work->data;
     struct err e;
 
-    r->checkpointer->failed = database_checkpoint(r->db, NULL, &e) != DUST_OK;
+    r->checkpointer->code = database_checkpoint(r->db, NULL, &e);
+    r->checkpointer->failed = r->checkpointer->code != DUST_OK;
     if (r->checkpointer->failed && e.code != DUST_BUSY) {
         report_err(&r->db->report, &e);
     }
@@ -61,9 +67,13 @@ static void checkpoint_done(struct work *work)
     struct checkpointer *c = r->checkpointer;
 
     c->running = false;
+    r->node->n_checkpoints -= r->id != 0;
     c->idle_since_ms = c->ended_ms = node_now(r->node);
     if (!c->failed) {
         c->complete_ms = c->begun_ms;
+    }
+    if (c->code == DUST_MOVED && r->misplaced_ms == 0) {
+        r->misplaced_ms = node_now(r->node);
     }
 }
 
@@ -119,17 +129,63 @@ static bool marker_is_outdated(const struct replica *r)
            (!r->checkpointer->failed || node_now(r->node) - r->checkpointer->ended_ms >= IDLE_MS);
 }
 
-void checkpointer_tick(struct replica *r)
+/* An added database has no file yet, or the log cannot be compacted without this checkpoint. */
+static bool is_awaited(const struct replica *r)
 {
-    struct node *n = r->node;
+    struct head_info head, base;
+
+    if (r->row == NULL || (r->checkpointer->failed && node_now(r->node) - r->checkpointer->ended_ms < IDLE_MS)) {
+        return false;
+    }
+    store_agreed(r->db->store, &head);
+    store_base(r->db->store, &base);
+    return head.seq != base.seq && (base.n_pages == 0 || r->row->owed_until > base.index) && !applier_replay_from(r);
+}
+
+static void start(struct replica *r)
+{
     struct checkpointer *c = r->checkpointer;
 
-    if (!c->running && !n->stopping &&
-        (writes_have_stopped(r) || many_pages_are_dirty(r) || app_db_is_old(r) || marker_is_outdated(r))) {
-        c->begun_ms = node_now(n);
-        c->work.data = r;
-        c->running = true;
-        work_queue(&n->loop, &c->work, checkpoint_run, checkpoint_done);
+    c->begun_ms = node_now(r->node);
+    c->work.data = r;
+    c->running = true;
+    r->node->n_checkpoints += r->id != 0;
+    work_queue(&r->node->loop, &c->work, checkpoint_run, checkpoint_done);
+}
+
+/* Some workers stay free to wake databases. */
+static bool may_start(const struct replica *r)
+{
+    return !r->checkpointer->running && !r->node->stopping && (r->id == 0 || r->node->n_checkpoints < RUNNING_MAX);
+}
+
+void checkpointer_poll(struct replica *r)
+{
+    if (may_start(r) && is_awaited(r)) {
+        start(r);
+    }
+}
+
+bool checkpointer_hurry(struct replica *r)
+{
+    struct head_info head, base;
+
+    store_agreed(r->db->store, &head);
+    store_base(r->db->store, &base);
+    if (!r->checkpointer->running && (head.seq == base.seq || r->checkpointer->failed)) {
+        return false;
+    }
+    if (may_start(r)) {
+        start(r);
+    }
+    return true;
+}
+
+void checkpointer_tick(struct replica *r)
+{
+    if (may_start(r) &&
+        (writes_have_stopped(r) || many_pages_are_dirty(r) || app_db_is_old(r) || marker_is_outdated(r) || is_awaited(r))) {
+        start(r);
     }
 }
 
@@ -150,4 +206,16 @@ unsigned checkpointer_pause_ticks(const struct node *n)
         }
     }
     return ticks < PAUSE_TICKS_MAX ? (unsigned)ticks : PAUSE_TICKS_MAX;
+}
+
+void checkpointer_note_saved(struct replica *r)
+{
+    struct head_info head, base;
+
+    if (r->row == NULL || applier_is_lost(r)) {
+        return;
+    }
+    store_base(r->db->store, &base);
+    store_agreed(r->db->store, &head);
+    catalog_note_saved(r->node, r->row, &base.id, head.seq == base.seq ? applier_covered(r) : base.index);
 }

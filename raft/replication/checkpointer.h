@@ -14,6 +14,15 @@ struct checkpointer *checkpointer_new(void);
 /* Start a checkpoint if one is due. */
 void checkpointer_tick(struct replica *r);
 
+/* Start one at once if an added database's is waited for. */
+void checkpointer_poll(struct replica *r);
+
+/* Start one at once if the file is behind. Returns whether it is, unless the last one has failed. */
+bool checkpointer_hurry(struct replica *r);
+
+/* Tell the catalog how much of the log is in an added database's file. */
+void checkpointer_note_saved(struct replica *r);
+
 /* Is a checkpoint that this part started still running? */
 bool checkpointer_busy(const struct replica *r);
 

@@ -36,6 +36,15 @@ void fsm_set_out_of_memory(struct node *n, const char *text);
 
 /* ---- applying entries without libraft ---- */
 
+/* Lets the databases that are replaying read more of the log. Call before the event loop sleeps. */
+void fsm_poll(struct node *n);
+
+/* Has every database that can be opened got all entries that are applied? */
+bool fsm_has_replayed(const struct node *n);
+
+/* The index up to which the log is applied, by libraft or by fsm_apply_rest. */
+raft_index fsm_applied(const struct node *n);
+
 /* The last transaction entry in the log that is not applied yet; 0: there is none. */
 raft_index fsm_rest(const struct node *n);
 

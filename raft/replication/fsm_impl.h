@@ -6,6 +6,7 @@
 
 struct fsm {
     struct raft_fsm raft_fsm;
+    raft_index rest_until; /* fsm_apply_rest has applied the log up to here */
     bool stuck;
     struct err stuck_on; /* why */
 };

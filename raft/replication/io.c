@@ -14,6 +14,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/log_start.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/replicate.h"
@@ -323,7 +324,8 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
     }
     cut_entries(n, *start, entries, n_entries);
     e->code = DUST_OK;
-    if (log_start_find(n->replicas, *snapshot, *start, *entries, *n_entries, e) != DUST_OK ||
+    if (catalog_load(n, *snapshot, *start, *entries, *n_entries, n->promise.agreed, e) != DUST_OK ||
+        log_start_find(n->replicas, *snapshot, *start, *entries, *n_entries, e) != DUST_OK ||
         node_accept(n, e) != DUST_OK) {
         return RAFT_CORRUPT; /* as above */
     }
@@ -443,6 +445,16 @@ static void on_put(struct raft_io_snapshot_put *req, int status)
     guard_release(&n->guard, deliver, n);
 }
 
+/* The files have what the snapshot lists, whether or not it gets to the disk (transfer/installer.c). */
+static void note_installed(struct node *n, const struct raft_snapshot *snapshot)
+{
+    struct descriptor d;
+
+    if (descriptor_read(snapshot->bufs[0].base, snapshot->bufs[0].len, &d) == DUST_OK) {
+        catalog_installed(n, snapshot->index, &d);
+    }
+}
+
 static int io_snapshot_put(struct raft_io *raft_io, unsigned trailing, struct raft_io_snapshot_put *req,
     const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb)
 {
@@ -455,6 +467,9 @@ static int io_snapshot_put(struct raft_io *raft_io, unsigned trailing, struct ra
     p->installs = trailing == 0 ? snapshot->index : 0;
     if (p->installs != 0 && !promise_lower(&n->promise, p->installs)) {
         guard_metadata_failed(&n->guard);
+    }
+    if (p->installs != 0) {
+        note_installed(n, snapshot);
     }
     if (!guard_put_begin(&n->guard)) {
         n->io->kept_put = p;

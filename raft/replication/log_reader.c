@@ -7,27 +7,28 @@
 #include "raft/replication/fsm.h"
 #include "vfs/format/entry.h"
 
-/* NULL: the entry is not part of a transaction. */
-static const struct raft_buffer *chunk_at(const struct node *n, raft_index index, struct entry *chunk)
+/* False: the entry is not part of a transaction of this database. */
+static bool chunk_at(const struct replica *r, raft_index index, struct envelope *v, struct entry *chunk)
 {
-    const struct raft_entry *entry = inside_entry(&n->raft, index);
+    const struct raft_entry *entry = inside_entry(&r->node->raft, index);
 
-    return entry != NULL && entry->type == RAFT_COMMAND && entry_peek(entry->buf.base, entry->buf.len, chunk)
-               ? &entry->buf
-               : NULL;
+    return entry != NULL && entry->type == RAFT_COMMAND &&
+           envelope_is_chunk_of(entry->buf.base, entry->buf.len, r->id, v) && entry_peek(v->body, v->len, chunk);
 }
 
 /* The index at which the transaction that begins at `index` commits; 0 if it is given up, or is not complete yet. */
-static raft_index find_last_chunk(const struct node *n, raft_index index, const struct entry *first)
+static raft_index find_last_chunk(const struct replica *r, raft_index index, const struct entry *first)
 {
+    const struct node *n = r->node;
     struct entry chunk = *first;
+    struct envelope v;
     uint32_t next = 1;
 
     for (bool complete = first->last; !complete;) {
         if (++index > n->raft.last_applied) {
             return 0;
         }
-        if (chunk_at(n, index, &chunk) == NULL) {
+        if (!chunk_at(r, index, &v, &chunk)) {
             continue;
         }
         if (chunk.part == 0 || chunk.part > next || !vid_equal(&chunk.id, &first->id)) {
@@ -42,19 +43,19 @@ static raft_index find_last_chunk(const struct node *n, raft_index index, const 
 }
 
 /* Finds the record after *at, and moves *at past it. */
-static bool next_record(const struct node *n, struct log_cursor *at, struct log_record *record)
+static bool next_record(const struct replica *r, struct log_cursor *at, struct log_record *record)
 {
-    for (raft_index index = at->index + 1; index <= n->raft.last_applied; index++) {
+    for (raft_index index = at->index + 1; index <= r->node->raft.last_applied; index++) {
         struct entry chunk;
-        const struct raft_buffer *buf = chunk_at(n, index, &chunk);
+        struct envelope v;
         raft_index last;
 
-        if (buf == NULL || chunk.part != at->chunk || !vid_equal(&chunk.parent, &at->head)) {
+        if (!chunk_at(r, index, &v, &chunk) || chunk.part != at->chunk || !vid_equal(&chunk.parent, &at->head)) {
             continue;
         }
-        last = chunk.part == 0 ? find_last_chunk(n, index, &chunk) : at->pending;
+        last = chunk.part == 0 ? find_last_chunk(r, index, &chunk) : at->pending;
         if (last != 0) {
-            *record = (struct log_record){index, last, buf->base, (uint32_t)buf->len};
+            *record = (struct log_record){index, last, v.body, (uint32_t)v.len};
             *at = chunk.last ? (struct log_cursor){index, chunk.id, 0, 0}
                              : (struct log_cursor){index, at->head, chunk.part + 1, last};
             return true;
@@ -63,11 +64,11 @@ static bool next_record(const struct node *n, struct log_cursor *at, struct log_
     return false;
 }
 
-static bool leads_to(const struct node *n, struct log_cursor at, const struct vid *head)
+static bool leads_to(const struct replica *r, struct log_cursor at, const struct vid *head)
 {
     struct log_record record;
 
-    while (next_record(n, &at, &record)) {
+    while (next_record(r, &at, &record)) {
     }
     return vid_equal(&at.head, head);
 }
@@ -75,7 +76,7 @@ static bool leads_to(const struct node *n, struct log_cursor at, const struct vi
 /* Is the head the result of exactly the entries up to last_applied? */
 static bool head_matches_log(const struct replica *r)
 {
-    return r->node->raft.last_applied >= applier_skip_until(r) && !applier_paused(r) && fsm_stuck(r->node) == NULL &&
+    return r->node->raft.last_applied >= applier_skip_until(r) && !applier_lags(r) && fsm_stuck(r->node) == NULL &&
            !applier_missed_entry(r);
 }
 
@@ -98,11 +99,11 @@ int log_reader_read(struct replica *r, struct log_cursor from, uint8_t *out, siz
         if (!head_matches_log(r)) {
             return DUST_OK;
         }
-        if (from.chunk != 0 || !leads_to(n, from, &head.id)) {
+        if (from.chunk != 0 || !leads_to(r, from, &head.id)) {
             return DUST_NOTFOUND;
         }
     }
-    while (next_record(n, &from, &record) && *len + LOG_RECORD_HEADER + record.len <= LOG_RECORDS_MAX) {
+    while (next_record(r, &from, &record) && *len + LOG_RECORD_HEADER + record.len <= LOG_RECORDS_MAX) {
         log_record_put(&record, out + *len);
         *len += LOG_RECORD_HEADER + record.len;
     }

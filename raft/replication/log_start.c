@@ -4,6 +4,7 @@
 
 #include "raft/core/state.h"
 #include "raft/replication/applier_impl.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/retention.h"
 #include "raft/storage/descriptor.h"
@@ -13,11 +14,11 @@
 static int find_version(struct replica *r, struct vid head, const struct vid *want, raft_index after, raft_index start,
     const struct raft_entry *entries, size_t n_entries, raft_index *found, struct err *e)
 {
-    struct vid assembling = {{0}};
-    uint32_t part = 0;
+    struct stream stream = {.next_chunk = 0};
 
     *found = 0;
     for (size_t i = 0; i < n_entries; i++) {
+        struct envelope v;
         struct entry entry;
         struct err why;
 
@@ -25,33 +26,23 @@ static int find_version(struct replica *r, struct vid head, const struct vid *wa
             continue;
         }
         retention_count(r->node, entries[i].buf.len);
-        if (entry_decode(entries[i].buf.base, entries[i].buf.len, &entry, &why) != DUST_OK) {
+        if (envelope_read(entries[i].buf.base, entries[i].buf.len, &v, &why) != DUST_OK ||
+            (v.kind == ENVELOPE_CHUNK && entry_decode(v.body, v.len, &entry, &why) != DUST_OK)) {
             return err_set(e, why.code, "entry %llu of the log in %s/raft: %s", (unsigned long long)(start + i),
                 r->db->dir, why.text);
         }
-        if (entry.part == 0) {
-            part = 0;
-            assembling = vid_equal(&entry.parent, &head) ? entry.id : (struct vid){{0}};
-        }
-        if (vid_none(&assembling) || !vid_equal(&assembling, &entry.id) || entry.part != part) {
-            continue;
-        }
-        part++;
-        if (entry.last) {
-            head = entry.id;
-            assembling = (struct vid){{0}};
-            if (vid_equal(&head, want)) {
-                *found = start + i;
-            }
+        if (v.kind == ENVELOPE_CHUNK && v.database == r->id && chain_step(&head, &stream, &entry) &&
+            vid_equal(&head, want)) {
+            *found = start + i;
         }
     }
     return DUST_OK;
 }
 
 /* The index that goes with the version that app.db is at, as far as it is noted; 0: it is not. */
-static raft_index noted_index(const struct member *m, const struct vid *id)
+static raft_index noted_index(struct file_note note, const struct vid *id)
 {
-    return vid_equal(id, &m->file_version) ? m->file_index : vid_equal(id, &m->prior_version) ? m->prior_index : 0;
+    return vid_equal(id, &note.version) ? note.index : vid_equal(id, &note.prior_version) ? note.prior_index : 0;
 }
 
 /* At the first start: did the last checkpoint bring app.db to another version than the one that it has? */
@@ -79,12 +70,14 @@ static bool is_rolled_back(struct replica *r, const struct vid *file, raft_index
 static void find_newest_time(struct replica *r, const struct raft_entry *entries, size_t n_entries)
 {
     bool is_last = true;
+    struct envelope v;
     struct entry entry;
 
     for (const struct raft_entry *e = entries + n_entries; e != entries;) {
         e--;
-        if (e->type != RAFT_COMMAND || !entry_peek(e->buf.base, e->buf.len, &entry) || entry.part != 0 ||
-            entry_decode(e->buf.base, e->buf.len, &entry, NULL) != DUST_OK) {
+        if (e->type != RAFT_COMMAND || envelope_read(e->buf.base, e->buf.len, &v, NULL) != DUST_OK ||
+            v.kind != ENVELOPE_CHUNK || !entry_peek(v.body, v.len, &entry) || entry.part != 0 ||
+            (v.database != 0 && entry.time_us == 0)) { /* an import has no time */
             continue;
         }
         if (entry.time_us != 0) {
@@ -112,6 +105,7 @@ int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft
     a->skip_until = 0;
     retention_reset(n);
     a->heads.n = 0;
+    r->row = catalog_find(n, r->id);
     if (n_entries != 0) {
         find_newest_time(r, entries, n_entries);
     }
@@ -142,16 +136,20 @@ int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft
     } else {
         head = n->self.cluster; /* the version of a cluster's first database has the cluster's id */
     }
+    if (r->row != NULL) { /* node/salvage.c reads an added database as if it were the first */
+        head = r->row->saved;
+        after = r->row->saved_until;
+        file.id = file.n_pages != 0 ? file.id : catalog_seed(&n->self.cluster, r->id);
+    }
     if (n->opt.refetch && file.n_pages == 0) {
         a->skip_until = after; /* what is fetched has to be at least as new as the log's start */
-        a->paused = true;
-        atomic_store(&r->db->damaged, 1);
+        applier_set_lost(r);
         return DUST_OK;
     }
     if (is_rolled_back(r, &file.id, after, start, entries, n_entries)) {
         return err_set(e, DUST_REPLACED, "it is an older copy");
     }
-    a->skip_until = noted_index(&n->self, &file.id);
+    a->skip_until = noted_index(replica_note(r), &file.id);
     if (a->skip_until != 0 && a->skip_until >= after) {
         heads_begin(&a->heads, a->skip_until, &file.id);
         return DUST_OK;
@@ -173,4 +171,41 @@ int log_start_find(struct replica *r, const struct raft_snapshot *snapshot, raft
         "directory was replaced. Restore the matching files. Or, if the rest of the cluster is healthy, run "
         "dust_remove(id) on another member, delete this database and its data directory, and join again",
         r->db->path, vid_hex(&file.id, want), r->db->dir, vid_hex(&head, have));
+}
+
+static raft_index search_log(const struct node *n, const struct catalog_row *row, const struct vid *file)
+{
+    raft_index offset = inside_offset(&n->raft), last = inside_last_index(&n->raft);
+    struct stream stream = {.next_chunk = 0};
+    struct vid head = row->saved;
+
+    for (raft_index i = (row->saved_until > offset ? row->saved_until : offset) + 1; i <= last; i++) {
+        const struct raft_entry *entry = inside_entry(&n->raft, i);
+        struct envelope v;
+        struct entry chunk;
+
+        if (entry != NULL && entry->type == RAFT_COMMAND &&
+            envelope_is_chunk_of(entry->buf.base, entry->buf.len, row->listing.id, &v) &&
+            entry_peek(v.body, v.len, &chunk) && chain_step(&head, &stream, &chunk) && vid_equal(&head, file)) {
+            return i;
+        }
+    }
+    return 0;
+}
+
+raft_index log_start_locate(
+    const struct node *n, const struct catalog_row *row, struct file_note note, const struct vid *file)
+{
+    const struct listing *l = &row->listing;
+    raft_index noted = noted_index(note, file);
+    raft_index known = vid_equal(file, &l->head) ? l->index : vid_equal(file, &l->born) ? l->born_index : 0;
+
+    known = noted > known ? noted : known;
+    if (known > row->saved_until) {
+        return known;
+    }
+    if (vid_equal(file, &row->saved)) {
+        return row->saved_until;
+    }
+    return n->running && !n->stopping ? search_log(n, row, file) : 0;
 }

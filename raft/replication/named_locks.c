@@ -2,16 +2,20 @@
 
 #include <stdlib.h>
 
+#include "raft/replication/chain.h"
 #include "vfs/store/lock_tokens.h"
 
 struct named_locks {
     struct lock_table table;
     struct vid version; /* that it belongs to */
     raft_index index;   /* of the last entry that was looked at */
-    bool is_in_use, is_published;
+    bool is_in_use;
+    uint64_t changes; /* counts the tables, for replica.locks_shown */
 
-    struct vid pending; /* a skipped transaction on `version` whose last chunk is still to come */
-    uint32_t next_chunk;
+    struct stream stream;
+
+    struct lock_table proposed; /* on the leader: the newest one that it has proposed */
+    bool has_proposed;
 };
 
 struct named_locks *named_locks_new(void)
@@ -33,65 +37,86 @@ void named_locks_publish(struct node *n)
     if (!l->is_in_use || !is_current(n, &head)) {
         return;
     }
-    if (!l->is_published) {
-        lock_tokens_set(n->db->store, &l->table);
-        l->is_published = true;
+    FOR_EACH_REPLICA (r, n) {
+        if (r->id != 0 && !n->is_caught_up) {
+            return; /* a grant may be missing */
+        }
+        if (r->locks_shown != l->changes) {
+            lock_tokens_set(r->db->store, &l->table);
+            r->locks_shown = l->changes;
+        }
+        lock_tokens_confirm(r->db->store, r->id == 0 ? head.seq : UINT64_MAX);
     }
-    lock_tokens_confirm(n->db->store, head.seq);
 }
 
-static void move_to(struct node *n, const struct vid *version, const uint8_t *table, size_t len)
+static void take_table(struct named_locks *l, const uint8_t *table, size_t len)
 {
-    struct named_locks *l = n->named_locks;
-
-    l->version = *version;
-    l->pending = (struct vid){{0}};
     if (len != 0) {
         (void)lock_table_decode(table, len, &l->table);
         l->is_in_use = true;
-        l->is_published = false;
+        l->changes++;
     }
-    named_locks_publish(n);
 }
 
 void named_locks_begin(struct node *n, const struct vid *version, const uint8_t *table, size_t len)
 {
-    n->named_locks->table.n = 0;
-    n->named_locks->index = 0;
-    n->named_locks->is_published = false;
-    move_to(n, version, table, len);
+    struct named_locks *l = n->named_locks;
+
+    l->table.n = 0;
+    l->index = 0;
+    l->changes++;
+    l->version = *version;
+    l->stream = (struct stream){.next_chunk = 0};
+    take_table(l, table, len);
+    named_locks_publish(n);
 }
 
-void named_locks_applied(struct node *n, raft_index index, const struct entry *last)
-{
-    n->named_locks->index = index;
-    move_to(n, &last->id, last->locks, last->locks_len);
-}
 
-/* The same rules as apply_part in applier.c. */
-void named_locks_skipped(struct node *n, raft_index index, const void *bytes, size_t len)
+void named_locks_follow(struct node *n, raft_index index, const void *bytes, size_t len)
 {
     struct named_locks *l = n->named_locks;
-    struct entry entry = {.locks_len = 0};
+    struct entry entry;
 
     if (index <= l->index || !entry_peek(bytes, len, &entry)) {
         return;
     }
     l->index = index;
-    if (entry.part == 0) {
-        l->pending = vid_equal(&entry.parent, &l->version) ? entry.id : (struct vid){{0}};
-        l->next_chunk = 0;
+    if (chain_step(&l->version, &l->stream, &entry)) {
+        take_table(l, entry.locks, entry.locks_len); /* only a transaction of one chunk has a table */
+        named_locks_publish(n);
     }
-    if (!vid_equal(&entry.id, &l->pending) || entry.part > l->next_chunk) {
-        l->pending = (struct vid){{0}};
-    } else if (entry.part == l->next_chunk && entry.last) {
-        if (entry.part == 0) { /* only a transaction of one chunk has a table */
-            (void)entry_decode(bytes, len, &entry, NULL);
+}
+
+void named_locks_proposed(struct node *n, const struct entry *entry)
+{
+    struct named_locks *l = n->named_locks;
+
+    if (entry == NULL) {
+        l->has_proposed = false;
+    } else if (entry->locks_len != 0) {
+        (void)lock_table_decode(entry->locks, entry->locks_len, &l->proposed);
+        l->has_proposed = true;
+    }
+}
+
+static bool holds(const struct lock_table *t, uint64_t token)
+{
+    for (unsigned i = 0; i < t->n; i++) {
+        if (t->rows[i].token == token && t->rows[i].state != LOCK_RESERVED) {
+            return true;
         }
-        move_to(n, &entry.id, entry.locks, entry.locks_len);
-    } else if (entry.part == l->next_chunk) {
-        l->next_chunk++;
     }
+    return false;
+}
+
+enum token_state named_locks_judge(const struct node *n, uint64_t token)
+{
+    const struct named_locks *l = n->named_locks;
+
+    if (holds(l->has_proposed ? &l->proposed : &l->table, token)) {
+        return TOKEN_HELD;
+    }
+    return holds(&l->table, token) ? TOKEN_IN_DOUBT : TOKEN_LOST;
 }
 
 bool named_locks_in_use(const struct node *n)

@@ -1,8 +1,11 @@
 /* named_locks - the table of named locks, as a part of the state machine (vfs/format/lock_table.h).
  *
  * A transaction may carry a new table, which counts if the transaction commits. A Raft snapshot has the table of its
- * version. The database can be ahead of the log, after a start or a snapshot transfer. The state machine skips those
- * entries, so this part repeats the parent check on them.
+ * version. The database can be ahead of the log, after a start or a snapshot transfer. So this part repeats the
+ * parent check on the entries of the first database, which alone carry tables.
+ *
+ * That check also fences off a former holder there. In an added database the leader does it: a transaction names its
+ * token, and is not proposed after an entry that takes the lock away.
  *
  *   behind ──the log has led to the database's version──▶ current ──a snapshot transfer, a restart──▶ behind
  *
@@ -26,9 +29,15 @@ struct named_locks *named_locks_new(void);
 /* The log goes on from this version, which has this encoded table; `len` is 0 if it has none. */
 void named_locks_begin(struct node *n, const struct vid *version, const uint8_t *table, size_t len);
 
-/* The state machine has skipped this entry; has applied the transaction that this chunk completes. */
-void named_locks_skipped(struct node *n, raft_index index, const void *bytes, size_t len);
-void named_locks_applied(struct node *n, raft_index index, const struct entry *last);
+/* This chunk of the first database is committed. Call it after the chunk has been applied or skipped. */
+void named_locks_follow(struct node *n, raft_index index, const void *bytes, size_t len);
+
+/* On the leader: this chunk of the first database goes into the log. NULL: all that was proposed is applied or lost. */
+void named_locks_proposed(struct node *n, const struct entry *entry);
+
+/* On a ready leader. A token is in doubt while the entry that ends it is not committed. */
+enum token_state { TOKEN_HELD, TOKEN_IN_DOUBT, TOKEN_LOST };
+enum token_state named_locks_judge(const struct node *n, uint64_t token);
 
 /* Publishes the table if it is current. For the tick, because a repair makes a version without an entry. */
 void named_locks_publish(struct node *n);

@@ -29,14 +29,15 @@ static enum outcome in_log(struct replica *r, const struct vid *id, const struct
     store_agreed(r->db->store, &agreed);
     /* The head is not beyond the log applied, and what was applied has been put into effect. */
     anchored = agreed.index <= applied && applier_skip_until(r) <= applied && !applier_missed_entry(r) &&
-               !applier_paused(r) && fsm_stuck(n) == NULL && n->state != NODE_FAILED;
+               !applier_lags(r) && fsm_stuck(n) == NULL && n->state != NODE_FAILED;
     for (raft_index i = inside_last_index(&n->raft); i >= first; i--) {
         const struct raft_entry *le = inside_entry(&n->raft, i);
+        struct envelope v;
         struct entry entry;
         struct err e;
 
-        if (le == NULL || le->type != RAFT_COMMAND ||
-            entry_decode(le->buf.base, le->buf.len, &entry, &e) != DUST_OK || !entry.last) {
+        if (le == NULL || le->type != RAFT_COMMAND || !envelope_is_chunk_of(le->buf.base, le->buf.len, r->id, &v) ||
+            entry_decode(v.body, v.len, &entry, &e) != DUST_OK || !entry.last) {
             continue;
         }
         if (i <= applied && vid_equal(&entry.id, &agreed.id)) {
@@ -61,8 +62,9 @@ static void outcome_run(struct node *n, struct job *job)
     struct outcome_record *record = calloc(1, sizeof *record);
     struct vid parent;
 
-    if (record == NULL) {
-        call_answer(call, DUST_NOMEM, NULL, 0, NULL);
+    if (record == NULL || r == NULL) {
+        free(record);
+        call_answer(call, r == NULL ? DUST_CLOSED : DUST_NOMEM, NULL, 0, NULL);
         return;
     }
     memcpy(record->id.b, call->arg, sizeof record->id.b);

@@ -10,6 +10,8 @@
  * Failure cases
  *   - A chunk arrives twice: it is recognised, and neither proposed nor refused.
  *   - Two large transactions have the same parent: the second is refused until the first has stalled.
+ *   - The chunks of a transaction stop coming. No Raft snapshot can be taken in the middle of one, and the other
+ *     databases go on filling the log. So the leader cancels it, and its origin has to begin again if it is still there.
  *   - Memory runs out inside libraft: the instance is restarted. */
 #include "raft/replication/proposer.h"
 
@@ -20,13 +22,18 @@
 #include "raft/core/state.h"
 #include "raft/net/messages.h"
 #include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/fsm.h"
+#include "raft/replication/named_locks.h"
 #include "raft/replication/proposer_impl.h"
 #include "raft/replication/throttle.h"
 #include "vfs/util/bug.h"
 
 #define BATCH_BYTES ((size_t)4 << 20)
+#define STALLED_TIMEOUTS 10u /* election timeouts without a chunk, after which a transaction is cancelled */
+#define CANCEL_TICKS 50u
+#define FOR_EACH_SEQUENCE(q, n) for (struct sequence * (q) = (n)->proposer->sequences; (q) != NULL; (q) = (q)->next)
 #define UNSTORED_MAX 32u /* entries that the leader's own disk may be behind when it proposes more chunks */
 
 struct proposer *proposer_new(void)
@@ -34,10 +41,88 @@ struct proposer *proposer_new(void)
     return calloc(1, sizeof(struct proposer));
 }
 
-struct sequence *proposer_sequence_new(void)
+/* ---- sequences ---- */
+
+/* If entries were skipped, nothing fits until they have been replayed. */
+static void begin_sequence(struct node *n, struct sequence *q)
 {
-    return calloc(1, sizeof(struct sequence));
+    const struct catalog_row *row = catalog_find(n, q->database);
+    struct head_info head = {.id = row != NULL ? row->listing.head : (struct vid){{0}}};
+
+    if (q->database == 0 && !applier_lags(n->replicas)) {
+        store_agreed(n->db->store, &head);
+    }
+    q->tail = head.id;
+    q->stream_next = 0;
+    q->n_proposed = 0;
 }
+
+/* A database needs no replica for its transactions to be proposed. NULL: there is no such database, or no memory. */
+static struct sequence *sequence_of(struct node *n, uint64_t database)
+{
+    struct catalog_row *row = catalog_find(n, database);
+    struct sequence *q = row != NULL ? row->sequence : NULL;
+
+    if (database == 0 && n->replicas != NULL) {
+        return n->replicas->sequence;
+    }
+    if (q == NULL && (row != NULL || database == 0) && (q = calloc(1, sizeof *q)) != NULL) {
+        q->database = database;
+        q->next = n->proposer->sequences;
+        n->proposer->sequences = q;
+        if (row != NULL) {
+            row->sequence = q;
+            begin_sequence(n, q);
+        }
+    }
+    return q;
+}
+
+struct sequence *proposer_hold(struct node *n, uint64_t database)
+{
+    struct sequence *q = sequence_of(n, database);
+
+    if (q != NULL) {
+        q->is_held = true;
+    }
+    return q;
+}
+
+void proposer_let_go(struct sequence *q)
+{
+    if (q != NULL) {
+        q->is_held = false;
+    }
+}
+
+/* Frees those that say no more than the catalog does. */
+static void free_idle_sequences(struct node *n)
+{
+    for (struct sequence **at = &n->proposer->sequences; *at != NULL;) {
+        struct sequence *q = *at;
+        struct catalog_row *row = q->is_held ? NULL : catalog_find(n, q->database);
+
+        if (q->is_held ||
+            (row != NULL && n->proposer->ready && (q->stream_next != 0 || !vid_equal(&q->tail, &row->listing.head)))) {
+            at = &q->next;
+            continue;
+        }
+        if (row != NULL) {
+            row->sequence = NULL;
+        }
+        *at = q->next;
+        free(q);
+    }
+}
+
+void proposer_replayed(struct replica *r)
+{
+    if (r->node->proposer->ready && vid_none(&r->sequence->tail)) {
+        begin_sequence(r->node, r->sequence);
+    }
+}
+
+/* ---- proposing ---- */
 
 /* All but the first `kept`, which are libraft's. */
 static void drop_batch(struct node *n, size_t kept)
@@ -63,9 +148,10 @@ static bool was_proposed(const struct sequence *s, const struct vid *id)
     return false;
 }
 
-static int add_to_batch(struct node *n, const void *data, size_t len)
+static int add_to_batch(struct node *n, const struct envelope *v)
 {
     struct proposer *s = n->proposer;
+    size_t len = envelope_size(v);
     void *copy;
 
     if (s->n_batch == s->room) {
@@ -82,7 +168,8 @@ static int add_to_batch(struct node *n, const void *data, size_t len)
     if (copy == NULL) {
         return DUST_NOMEM;
     }
-    memcpy(copy, data, len);
+    envelope_write(v, copy);
+    s->batch_bytes += len;
     s->batch[s->n_batch++] = (struct raft_buffer){.base = copy, .len = len};
     return DUST_OK;
 }
@@ -125,8 +212,8 @@ static void propose(struct node *n, unsigned count, size_t bytes)
 /* The followers can commit a large transaction without the leader's disk. Its chunks would pile up in memory here. */
 static bool waits_for_own_disk(const struct node *n)
 {
-    FOR_EACH_REPLICA (r, n) {
-        if (r->sequence->stream_next > PARTS_AHEAD) {
+    FOR_EACH_SEQUENCE (q, n) {
+        if (q->stream_next > PARTS_AHEAD) {
             return inside_last_index(&n->raft) > n->raft.last_stored + UNSTORED_MAX;
         }
     }
@@ -138,9 +225,9 @@ static uint64_t longest_stream_ms(const struct node *n)
 {
     uint64_t longest = 0;
 
-    FOR_EACH_REPLICA (r, n) {
-        if (r->sequence->stream_next != 0 && node_now(n) - r->sequence->stream_ms > longest) {
-            longest = node_now(n) - r->sequence->stream_ms;
+    FOR_EACH_SEQUENCE (q, n) {
+        if (q->stream_next != 0 && node_now(n) - q->stream_ms > longest) {
+            longest = node_now(n) - q->stream_ms;
         }
     }
     return longest;
@@ -175,15 +262,21 @@ void proposer_poll(struct node *n)
     }
 }
 
-bool proposer_offer(struct replica *r, const void *data, size_t len, const struct entry *entry)
+static bool is_fenced_off(struct node *n, struct sequence *q, const struct entry *entry)
 {
-    struct node *n = r->node;
-    struct proposer *s = n->proposer;
-    struct sequence *q = r->sequence;
+    uint64_t token = entry->part == 0 ? entry->token : q->stream_token;
+    enum token_state state = token != 0 && !BUG(FENCE) ? named_locks_judge(n, token) : TOKEN_HELD;
 
-    if (!s->ready) {
-        return false;
+    if (state == TOKEN_LOST) {
+        q->fenced = entry->id;
     }
+    return state != TOKEN_HELD;
+}
+
+static bool offer(struct node *n, struct sequence *q, const struct envelope *chunk, const struct entry *entry)
+{
+    struct proposer *s = n->proposer;
+
     if (q->stream_next != 0 && vid_equal(&q->stream, &entry->id)) {
         if (entry->part < q->stream_next) {
             return true; /* it is proposed already */
@@ -196,7 +289,10 @@ bool proposer_offer(struct replica *r, const void *data, size_t len, const struc
     } else if (q->stream_next != 0 && node_now(n) - q->taken_ms < n->raft.election_timeout) {
         return false; /* another with the same parent is arriving, and each would keep displacing the other */
     }
-    if (s->batch_bytes + len > BATCH_BYTES) {
+    if (is_fenced_off(n, q, entry)) {
+        return false;
+    }
+    if (s->batch_bytes + chunk->len > BATCH_BYTES) {
         if (n->disputed || n->unconfirmed) {
             return false;
         }
@@ -205,10 +301,13 @@ bool proposer_offer(struct replica *r, const void *data, size_t len, const struc
             return false;
         }
     }
-    if (add_to_batch(n, data, len) != DUST_OK) {
+    if (add_to_batch(n, chunk) != DUST_OK) {
         return false;
     }
-    s->batch_bytes += len;
+    if (q->database == 0) {
+        named_locks_proposed(n, entry);
+    }
+    q->stream_token = entry->part == 0 ? entry->token : q->stream_token;
     q->taken_ms = node_now(n);
     q->stream_next = entry->last ? 0 : entry->part + 1;
     q->stream = entry->id;
@@ -220,44 +319,69 @@ bool proposer_offer(struct replica *r, const void *data, size_t len, const struc
     return true;
 }
 
+bool proposer_offer(struct node *n, uint64_t database, const void *data, size_t len)
+{
+    const struct envelope chunk = {.kind = ENVELOPE_CHUNK, .database = database, .body = data, .len = len};
+    const struct catalog_row *row = catalog_find(n, database);
+    struct sequence *q = n->proposer->ready ? sequence_of(n, database) : NULL;
+    struct entry entry;
+
+    return q != NULL && (row == NULL || row->dropped_at == 0) && entry_peek(data, len, &entry) &&
+           offer(n, q, &chunk, &entry);
+}
+
+raft_index proposer_fenced_index(const struct replica *r, const struct vid *id)
+{
+    return r->node->proposer->ready && vid_equal(&r->sequence->fenced, id) ? r->node->raft.last_applied : 0;
+}
+
+bool proposer_offer_change(struct node *n, const struct envelope *v)
+{
+    struct proposer *s = n->proposer;
+
+    if (!s->ready || s->batch_bytes > BATCH_BYTES || add_to_batch(n, v) != DUST_OK) {
+        return false;
+    }
+    s->has_proposed_create = true;
+    return true;
+}
+
+bool proposer_uses_catalog(const struct node *n)
+{
+    return catalog_in_use(n) || n->proposer->has_proposed_create;
+}
+
 bool proposer_is_receiving(const struct replica *r, const struct vid *id)
 {
     return vid_equal(&r->sequence->stream, id);
 }
 
-void proposer_received(struct replica *r, const struct wire_head *from, const struct note *note)
+void proposer_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
-    struct node *n = r->node;
+    struct submit_refusal no = {.term = n->raft.current_term, .leader_ready = n->proposer->ready};
+    const struct sequence *q;
     struct entry entry;
     struct err e;
 
     if (entry_decode(note->data, note->data_len, &entry, &e) != DUST_OK) {
-        report(&r->db->report, e.code, "ignored a transaction from member %llu: %s", (unsigned long long)from->from,
+        report(&n->db->report, e.code, "ignored a transaction from member %llu: %s", (unsigned long long)from->from,
             e.text);
         return;
     }
-    if (!node_is_leader(n) || !proposer_offer(r, note->data, note->data_len, &entry)) {
-        struct submit_refusal no = {.term = n->raft.current_term,
-            .id = entry.id,
-            .last_proposed = r->sequence->tail,
-            .leader_ready = n->proposer->ready,
-            .next_chunk = proposer_is_receiving(r, &entry.id) ? r->sequence->stream_next : 0};
-
-        rpc_send(n, from->address, from->from, submit_refusal_encode(&no));
+    if (node_is_leader(n) && proposer_offer(n, note->database, note->data, note->data_len)) {
+        return;
+    }
+    q = sequence_of(n, note->database);
+    if (q != NULL) {
+        no.id = entry.id;
+        no.last_proposed = q->tail;
+        no.next_chunk = vid_equal(&q->stream, &entry.id) ? q->stream_next : 0;
+        no.fenced_index = no.leader_ready && vid_equal(&q->fenced, &entry.id) ? n->raft.last_applied : 0;
+        rpc_send(n, from->address, from->from, note_about(note->database, submit_refusal_encode(&no)));
     }
 }
 
-/* If entries were skipped, nothing fits until the instance has been restarted. */
-static void begin_sequence(struct replica *r)
-{
-    struct sequence *q = r->sequence;
-    struct head_info head;
 
-    store_agreed(r->db->store, &head);
-    q->tail = applier_paused(r) ? (struct vid){{0}} : head.id;
-    q->stream_next = 0;
-    q->n_proposed = 0;
-}
 
 static void on_barrier(struct raft_barrier *req, int status)
 {
@@ -268,9 +392,10 @@ static void on_barrier(struct raft_barrier *req, int status)
     if (status != 0 || !node_is_leader(n) || s->barrier_term != n->raft.current_term) {
         return;
     }
-    FOR_EACH_REPLICA (r, n) {
-        begin_sequence(r);
+    FOR_EACH_SEQUENCE (q, n) {
+        begin_sequence(n, q);
     }
+    named_locks_proposed(n, NULL);
     s->ready = true;
     n->events->leader_ready(n);
 }
@@ -306,17 +431,59 @@ void proposer_leader_changed(struct node *n)
     }
 }
 
+/* A transaction of this database is half applied, on top of `head`. */
+static void cancel_if_stalled(struct node *n, uint64_t database, const struct vid *head)
+{
+    struct sequence *q = sequence_of(n, database);
+
+    if (q == NULL || !vid_equal(&q->tail, head) ||
+        (q->stream_next != 0 && node_now(n) - q->taken_ms < (uint64_t)STALLED_TIMEOUTS * n->raft.election_timeout)) {
+        return;
+    }
+    if (add_to_batch(n, &(struct envelope){.kind = ENVELOPE_CANCEL, .database = database}) == DUST_OK) {
+        q->stream_next = 0;
+        q->stream = (struct vid){{0}};
+    }
+}
+
+static void cancel_stalled(struct node *n)
+{
+    struct head_info head;
+
+    if (applier_is_assembling(n->replicas)) {
+        store_agreed(n->db->store, &head);
+        cancel_if_stalled(n, 0, &head.id);
+    }
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        const struct catalog_row *row = catalog_at(n, i);
+
+        if (!vid_none(&row->stream.id)) {
+            cancel_if_stalled(n, row->listing.id, &row->listing.head);
+        }
+    }
+}
+
 void proposer_tick(struct node *n)
 {
     if (node_is_leader(n) && n->proposer->barrier_term != n->raft.current_term) {
         proposer_leader_changed(n);
     }
+    if (n->proposer->ready && catalog_in_use(n) && n->ticks % CANCEL_TICKS == 0 && n->proposer->n_batch == 0) {
+        cancel_stalled(n);
+    }
+    free_idle_sequences(n);
 }
 
 void proposer_deinit(struct node *n)
 {
     drop_batch(n, 0);
     free(n->proposer->batch);
+    while (n->proposer->sequences != NULL) {
+        struct sequence *q = n->proposer->sequences;
+
+        n->proposer->sequences = q->next;
+        free(q);
+    }
 }
 
 /* ---- what other parts may see ---- */

@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "raft/net/wire.h"
+#include "raft/storage/envelope.h"
 #include "vfs/format/entry.h"
 
 #define PARTS_AHEAD 8 /* chunks of a large transaction in flight at a time */
@@ -27,7 +28,7 @@ void proposer_deinit(struct node *n);
 /* The Raft state, the term or the leader has changed. */
 void proposer_leader_changed(struct node *n);
 
-/* Retries a new leader's barrier. */
+/* Retries a new leader's barrier, and cancels large transactions whose chunks have stopped coming. */
 void proposer_tick(struct node *n);
 
 /* Proposes the collected entries in one batch. Call before the event loop sleeps. */
@@ -43,16 +44,30 @@ struct log_position {
 };
 struct log_position proposer_elected_after(const struct node *n);
 
+/* On a ready leader: takes an entry that creates or drops a database for the log. False: try again. */
+bool proposer_offer_change(struct node *n, const struct envelope *v);
+
+/* Might the log have an entry that only a release with FEATURE_DATABASES can read? */
+bool proposer_uses_catalog(const struct node *n);
+
 /* ---- one database ---- */
 
-/* Allocates the state. NULL: out of memory. */
-struct sequence *proposer_sequence_new(void);
+/* The state for a replica of this database, which is the first or in the catalog, until it is let go. NULL: out of
+ * memory. */
+struct sequence *proposer_hold(struct node *n, uint64_t database);
+void proposer_let_go(struct sequence *q);
 
-/* Takes a copy of one chunk for the log. Of *entry only the id, parent, part and last count. False: it is refused. */
-bool proposer_offer(struct replica *r, const void *data, size_t len, const struct entry *entry);
+/* Takes a copy of one chunk for the log. False: it is refused. */
+bool proposer_offer(struct node *n, uint64_t database, const void *data, size_t len);
+
+/* If that was the last refusal's reason: an applied index by which the transaction had lost its named lock. Else 0. */
+raft_index proposer_fenced_index(const struct replica *r, const struct vid *id);
+
+/* The replica has caught up with the log. */
+void proposer_replayed(struct replica *r);
 
 /* RPC_SUBMIT has arrived. */
-void proposer_received(struct replica *r, const struct wire_head *from, const struct note *note);
+void proposer_received(struct node *n, const struct wire_head *from, const struct note *note);
 
 /* Was the last chunk that was accepted one of this transaction? */
 bool proposer_is_receiving(const struct replica *r, const struct vid *id);

@@ -499,11 +499,7 @@ void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms
 /* libraft's last_applied alone is not enough: it also advances while the state machine skips entries. */
 static bool has_applied(const struct node *n, raft_index index)
 {
-    FOR_EACH_REPLICA (r, n) {
-        if (applier_paused(r) || atomic_load(&r->db->verifying)) {
-            return false;
-        }
-    }
+    
     return n->raft.last_applied >= index && n->state != NODE_FAILED && fsm_stuck(n) == NULL && !n->disputed &&
            !(n->unconfirmed && node_is_leader(n));
 }
@@ -515,11 +511,16 @@ void read_index_applied(struct node *n)
     if (r->reported_ms == 0 || !has_applied(n, r->reported_commit)) {
         return;
     }
+    FOR_EACH_REPLICA (replica, n) { /* before the new time is seen */
+        atomic_store(&replica->is_stale, applier_lags(replica) || atomic_load(&replica->db->verifying));
+    }
+    n->is_caught_up = n->is_caught_up || r->reported_ms >= n->started_ms;
     if (r->reported_ms > atomic_load(&r->fresh_ms)) {
         atomic_store(&r->fresh_ms, r->reported_ms);
     }
     FOR_EACH_REPLICA (replica, n) {
-        if (r->reported_ms >= n->started_ms && !atomic_load(&replica->db->caught_up)) {
+        if (r->reported_ms >= n->started_ms && !atomic_load(&replica->is_stale) &&
+            !atomic_load(&replica->db->caught_up)) {
             database_caught_up(replica->db);
             store_wake(replica->db->store, false);
         }
@@ -583,7 +584,7 @@ int read_index_confirm(void *ctx, int consistency, uint32_t freshness_ms, uint32
                 "increase PRAGMA dust_freshness",
                 freshness_ms);
         }
-        if (atomic_load(&r->db->caught_up)) {
+        if (atomic_load(&r->db->caught_up) && !atomic_load(&r->is_stale)) {
             return DUST_OK;
         }
     }

@@ -49,10 +49,11 @@ struct submit *submit_new(void)
 
 /* ---- sending ---- */
 
-static void send_part(struct node *n, const struct inflight *f, const char *leader, raft_id id)
+static void send_part(struct replica *r, const struct inflight *f, const char *leader, raft_id id)
 {
+    struct node *n = r->node;
     const struct entry_part *part = &f->sealed->parts[f->sent];
-    struct note note = submit_encode(part->data, (uint32_t)part->len);
+    struct note note = note_about(r->id, submit_encode(part->data, (uint32_t)part->len));
 
     if (f->next != NULL && f->sealed->n_parts == 1) { /* it leaves with that one */
         rpc_send_soon(n, leader, id, note);
@@ -61,13 +62,24 @@ static void send_part(struct node *n, const struct inflight *f, const char *lead
     }
 }
 
+static void note_fenced(struct submit *s, const struct vid *id, raft_index index)
+{
+    if (index != 0 && !vid_equal(&s->fenced, id)) {
+        s->fenced = *id;
+        s->fenced_index = index;
+    }
+}
+
 /* Offer one's own part to oneself, the leader. */
 static bool offer_part(struct replica *r, const struct inflight *f)
 {
     const struct entry_part *part = &f->sealed->parts[f->sent];
-    struct entry entry = {.id = f->id, .parent = f->parent, .part = f->sent, .last = f->sent + 1 == f->sealed->n_parts};
 
-    return proposer_offer(r, part->data, part->len, &entry);
+    if (proposer_offer(r->node, r->id, part->data, part->len)) {
+        return true;
+    }
+    note_fenced(r->submit, &f->id, proposer_fenced_index(r, &f->id));
+    return false;
 }
 
 /* Send what has not been sent, as far as the window allows. */
@@ -93,7 +105,7 @@ void submit_pump(struct replica *r)
                     return;
                 }
             } else {
-                send_part(n, f, address, leader);
+                send_part(r, f, address, leader);
             }
             f->sent++;
             s->sent_at_ms = node_now(n);
@@ -157,6 +169,10 @@ void submit_refused(struct replica *r, const struct note *note)
     struct submit_refusal no = submit_refusal_decode(note);
 
     if (f == NULL || !no.leader_ready || no.term != n->raft.current_term) {
+        return;
+    }
+    if (no.fenced_index != 0) {
+        note_fenced(s, &no.id, no.fenced_index);
         return;
     }
     if (f->sealed->n_parts > 1) {
@@ -302,9 +318,36 @@ void submit_leader_changed(struct replica *r)
     }
 }
 
+/* No leader proposes it after that index. So if it is not in the log before, it is aborted. */
+static void abort_if_fenced(struct replica *r)
+{
+    struct submit *s = r->submit;
+    struct version *v, *next;
+
+    if (s->first == NULL || !vid_equal(&s->first->id, &s->fenced) || applier_lags(r) ||
+        store_applied(r->db->store) < s->fenced_index) {
+        return;
+    }
+    v = store_oldest_speculative(r->db->store);
+    if (v == NULL || !vid_equal(&v->id, &s->fenced)) {
+        return;
+    }
+    applier_cancel(r);
+    v = store_void(r->db->store, v);
+    submit_fail(r, DUST_VOID,
+        "the transaction was aborted because this program has lost its lock (dust run --lock), and another copy may be "
+        "running. Nothing was written");
+    for (; v != NULL; v = next) {
+        next = v->next;
+        version_free(v);
+    }
+}
+
 void submit_tick(struct replica *r)
 {
     struct submit *s = r->submit;
+
+    abort_if_fenced(r);
 
     if (s->repeated != 0) {
         s->repeated = 0;
@@ -325,7 +368,7 @@ static void overtaken(struct replica *r, struct inflight *f)
 {
     if (heads_has(applier_history(r), &f->id)) {
         finish(r, f, DUST_OK, NULL);
-    } else if (heads_at(applier_history(r), f->after) != NULL && !applier_paused(r)) {
+    } else if (heads_at(applier_history(r), f->after) != NULL && !applier_lags(r)) {
         finish(r, f, DUST_VOID, NULL);
     } else { /* pages were fetched meanwhile, and nobody knows what made them; or are, and what is agreed on waits */
         finish(r, f, DUST_UNKNOWN, SNAPSHOT_TRANSFER_TEXT);
@@ -344,6 +387,10 @@ static void submit_run(struct node *n, struct job *job)
     if (node_is_ending(n) || n->state == NODE_FAILED) {
         finish(
             r, f, DUST_CLOSED, n->failure.code != DUST_OK ? n->failure.text : "this member was stopped"); /* unsent */
+        return;
+    }
+    if (r->is_revoked) {
+        finish(r, f, DUST_CLOSED, database_left_text(r->db));
         return;
     }
     store_agreed(r->db->store, &agreed);

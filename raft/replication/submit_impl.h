@@ -28,6 +28,8 @@ struct submit {
     uint32_t resend_ms;                    /* resend this long after that; doubles until something is applied */
     uint64_t lost_seq, lost_ms;            /* the last transaction that was resent because it was lost, and when */
     uint64_t again_ms;                     /* when a large transaction was last resent because a chunk was refused */
+    struct vid fenced;                     /* the leader has refused it for good, because its named lock was lost */
+    uint64_t fenced_index;                 /* by this index; 0: none was refused so */
     unsigned repeated;                     /* chunks sent in this tick that had been applied before */
 };
 

@@ -42,6 +42,10 @@ static void compare_with_history(struct node *n, struct job *job)
     if (call_refuse_if_offline(n, call)) {
         return;
     }
+    if (r == NULL) {
+        call_answer(call, DUST_CLOSED, NULL, 0, NULL);
+        return;
+    }
     memcpy(&id, &call->arg[1], sizeof id);
     at_index = heads_at(applier_history(r), call->arg[0]);
     call_answer(call, DUST_OK, NULL,

@@ -5,6 +5,7 @@
 #ifndef DUST_RAFT_DESCRIPTOR_H
 #define DUST_RAFT_DESCRIPTOR_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -19,9 +20,12 @@ struct descriptor {
     struct vid cluster;
     const uint8_t *locks; /* the encoded table of named locks; in what was read, it points into the data */
     size_t locks_len;     /* 0: the cluster has never had one */
+    bool has_catalog;     /* the cluster has, or has had, an added database */
+    const uint8_t *listings; /* one for each of those (listing.h); like `locks` */
+    size_t listings_len;
 };
 
-/* DESCRIPTOR_SIZE, unless it has locks. */
+/* DESCRIPTOR_SIZE, unless it has locks or a catalog. */
 size_t descriptor_size(const struct descriptor *d);
 
 /* Write it into that many bytes. */

@@ -13,7 +13,7 @@
 #include "raft/storage/batch.h"
 #include "vfs/util/err.h"
 
-#define SNAPSHOT_FILE_MAX ((size_t)64 << 10)
+#define SNAPSHOT_FILE_MAX ((size_t)3 << 20) /* enough for DATABASES_MAX listings */
 
 /* Write it, durably. DUST_OK; DUST_IO, DUST_FULL, DUST_NOMEM: the one before is there, or this one; DUST_TOOBIG. Blocking;
  * any thread, one at a time. */

@@ -2,7 +2,8 @@
  *
  * libraft sends such a member an InstallSnapshot. In dust that holds only a descriptor, because app.db itself is the
  * snapshot. The receiver holds the message back, fetches the pages, and passes it to libraft once app.db is up to date.
- * A repair (health/repair.c) fetches pages in the same way, without such a message.
+ * A repair (health/repair.c) fetches pages in the same way, without such a message. So does installer.c, for the added
+ * databases.
  *
  *   state      receiver                                          sender (sender.c)
  *   IDLE       hold the InstallSnapshot back
@@ -45,7 +46,9 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/net/fetch.h"
+#include "raft/net/messages.h"
 #include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/io.h"
 #include "raft/replication/submit.h"
@@ -61,7 +64,7 @@ struct transfer {
     enum { IDLE, FETCHING, WRITING } state;
     struct replica *replica;  /* whose pages are fetched */
     bool repairing;           /* some pages are corrupt here; no message is held */
-    struct raft_message held; /* the InstallSnapshot */
+    struct raft_message held; /* the InstallSnapshot; for an added database, only its term and index */
     raft_id from;
     char address[ADDRESS_TEXT_MAX];
     uint8_t *page; /* a buffer for one page */
@@ -160,6 +163,9 @@ static void stop_receiving(struct node *n, bool drop_message)
         database_hold(t->replica->db, false);
     }
     t->state = IDLE;
+    if (t->replica->id != 0 && !t->repairing) {
+        applier_resume(t->replica);
+    }
 }
 
 static void request_pages(struct node *n)
@@ -189,7 +195,7 @@ static void request_pages(struct node *n)
     }
     request.hashes = hashes;
     request.n_hashes = own;
-    rpc_send(n, t->address, t->from, fetch_encode(t->session, &request));
+    rpc_send(n, t->address, t->from, note_about(t->replica->id, fetch_encode(t->session, &request)));
     free(hashes);
 }
 
@@ -222,8 +228,11 @@ static bool begin_receiving(struct replica *r, raft_id from, const char *address
     if (r->db->page_size == 0 || checkpointer_busy(r) || !database_hold(r->db, true)) {
         return false; /* a checkpoint is running */
     }
-    r->db->repairing = t->repairing = repairing;
-    applier_set_paused(r, applier_paused(r) || repairing);
+    t->repairing = repairing;
+    r->db->repairing = repairing || applier_is_lost(r);
+    if (repairing || r->id != 0) {
+        applier_pause(r);
+    }
     t->from = from;
     snprintf(t->address, sizeof t->address, "%s", address);
     t->empty = base.n_pages == 0 && st.versions == 0;
@@ -247,6 +256,22 @@ static bool begin_receiving(struct replica *r, raft_id from, const char *address
 bool receiver_repair(struct replica *r, raft_id from, const char *address)
 {
     return r->node->receiver->transfer.state == IDLE && begin_receiving(r, from, address, true);
+}
+
+bool receiver_fetch(struct replica *r, const struct raft_install_snapshot *snapshot, raft_id from, const char *address)
+{
+    struct transfer *t = &r->node->receiver->transfer;
+
+    if (t->state != IDLE || !begin_receiving(r, from, address, false)) {
+        return false;
+    }
+    t->held.install_snapshot = (struct raft_install_snapshot){.term = snapshot->term, .last_index = snapshot->last_index};
+    return true;
+}
+
+struct replica *receiver_replica(const struct node *n)
+{
+    return n->receiver->transfer.state != IDLE ? n->receiver->transfer.replica : NULL;
 }
 
 /* Does app.db hold the log up to this entry? A received version is in the page store before it is in app.db. If its
@@ -415,7 +440,9 @@ static void write_done(struct work *work)
         forget_transfer(n->receiver);
         return;
     }
-    if (t->result.code == DUST_EXISTS && t->empty) {
+    if ((t->result.code == DUST_EXISTS || t->result.code == DUST_MOVED) && t->replica->id != 0) {
+        t->replica->misplaced_ms = node_now(n);
+    } else if (t->result.code == DUST_EXISTS && t->empty) {
         stop_receiving(n, true);
         t->result.code = DUST_REFUSED;
         n->events->fail(n, &t->result);
@@ -429,25 +456,20 @@ static void write_done(struct work *work)
     n->receiver->pages_done += t->head.n_pages;
     compared_only = atomic_exchange(&db->damaged, 0) == 0 && database_unverified(db);
     if (database_unverified(db)) {
-        report(&n->db->report, DUST_OK,
-            "compared this member's database with that of %s, because its page checksums had been rebuilt", t->address);
+        report(&db->report, DUST_OK, "compared this member's database with that of %s, because its page checksums had been rebuilt", t->address);
         database_verified(db); /* every page was either equal to the sender's or replaced */
     }
     if (t->repairing) {
         if (!compared_only) {
             metrics_add(&n->db->metrics, METRIC_DAMAGE_REPAIRED, 1);
-            report(&n->db->report, DUST_OK, "repaired this member's database with pages from %s", t->address);
+            report(&db->report, DUST_OK, "repaired this member's database with pages from %s", t->address);
         }
+        }
+    applier_resume(t->replica);
+    if (t->repairing || t->replica->id != 0) {
         stop_receiving(n, true);
-        n->events->restart_now(n); /* apply the entries that were skipped during the repair */
         return;
     }
-    if (applier_paused(t->replica) && n->raft.last_applied > t->head.index) {
-        stop_receiving(n, true);
-        n->events->restart_now(n); /* apply the entries that were skipped while the pages were written */
-        return;
-    }
-    applier_set_paused(t->replica, false); /* the new version includes every entry that was skipped */
     stop_receiving(n, false);
     m.server_id = t->from;
     m.server_address = t->address;
@@ -519,7 +541,7 @@ static raft_index oldest_wanted(struct node *n)
 static void all_fetched(struct node *n)
 {
     struct transfer *t = &n->receiver->transfer;
-    struct member self = n->self;
+    struct file_note note;
     struct head_info own;
     struct err e;
     int rv;
@@ -529,14 +551,10 @@ static void all_fetched(struct node *n)
         begin_session(n); /* entries were applied meanwhile, so a page that was equal may differ now */
         return;
     }
-    applier_note(t->replica, &self, &t->head.id, t->head.index);
-    rv = member_save(n->db->dir, &self, &e);
-    if (rv == DUST_OK) {
-        n->self = self;
-        t->replica->noted = self.file_version;
-        if (!t->empty) {
-            rv = adopt_version(n, &e);
-        }
+    note = applier_note(t->replica, &t->head.id, t->head.index);
+    rv = replica_save_note(t->replica, &note, &e);
+    if (rv == DUST_OK && !t->empty) {
+        rv = adopt_version(n, &e);
     }
     if (rv == DUST_OK) {
         t->work.data = n;
@@ -565,6 +583,11 @@ void receiver_received(struct node *n, const struct note *note)
     struct err e;
 
     if (t->state != FETCHING || t->start_over || !fetch_reply_answers(note, t->session, t->next_pgno)) {
+        return;
+    }
+    if (note->code == DUST_NOTFOUND && t->replica->row != NULL) {
+        t->replica->row->is_doomed = true;
+        stop_receiving(n, true);
         return;
     }
     if (note->code == DUST_IO && t->repairing) {

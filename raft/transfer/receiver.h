@@ -22,6 +22,12 @@ bool receiver_intercept(struct node *n, struct raft_message *m, raft_id from, co
 /* Fetch all pages that differ from this member's, because some are corrupt here. False: not possible now. */
 bool receiver_repair(struct replica *r, raft_id from, const char *address);
 
+/* Bring an added database up to this snapshot, for installer.c. False: not possible now. */
+bool receiver_fetch(struct replica *r, const struct raft_install_snapshot *snapshot, raft_id from, const char *address);
+
+/* The database whose pages are being fetched or written; NULL: none. */
+struct replica *receiver_replica(const struct node *n);
+
 /* RPC_FETCH_REPLY has arrived. */
 void receiver_received(struct node *n, const struct note *note);
 
@@ -34,7 +40,7 @@ bool receiver_writing(const struct node *n);
 /* Repeat an unanswered request, or give up. */
 void receiver_tick(struct node *n);
 
-/* Abandon the transfer, because the libraft instance is closing. A write to app.db that has begun is finished. */
+/* Abandon the transfer, because the libraft instance or the database is closing. A write to app.db that has begun is finished. */
 void receiver_stop(struct node *n);
 
 #endif

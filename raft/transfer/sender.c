@@ -9,6 +9,7 @@
  * Failure cases
  *   - A request arrives for a session that has ended: it starts a new one. The receiver sees another version in the
  *     reply and starts over.
+ *   - The database is asleep: the request waits until it has woken up. If it was dropped, the reply is DUST_NOTFOUND.
  *   - No session, reader slot or memory is free, or neither of the two members leads: the reply is DUST_AGAIN.
  *   - A page is corrupt or unreadable: the reply is DUST_IO, and a corrupt page is reported for repair here.
  *   - This member's checksums are unverified (health/repair.c): it confirms pages that are equal, but sends none. The
@@ -23,12 +24,15 @@
 #include "raft/core/state.h"
 #include "raft/net/fetch.h"
 #include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
+#include "raft/replication/proposer.h"
 #include "raft/replication/throttle.h"
 #include "vfs/format/lockpage.h"
 
 #define SESSIONS_MAX 8
 #define SESSION_MS 15000u
 #define BUSY_MS 500u
+#define PARKED_MS 900u
 #define LAST_REPLY_MS 3000u /* after its last reply, a session is kept this long in case the reply is lost */
 
 struct session {
@@ -40,13 +44,24 @@ struct session {
     struct snap snap;
     struct head_info head;
     raft_index index; /* the pinned version holds the log up to here */
+    uint64_t bytes_before, bytes_all; /* of the databases that are fetched before this one, and of all */
+};
+
+/* A request that waits for its database to wake up. */
+struct parked {
+    struct wire_head from; /* its id is 0 if this is unused */
+    struct note note;      /* it owns its data */
+    uint64_t since_ms;
 };
 
 struct sender {
     struct session sessions[SESSIONS_MAX];
+    struct parked parked[SESSIONS_MAX];
+    unsigned n_parked;
     raft_id empty[MAX_MEMBERS]; /* members that have asked for the pages of an empty database, in `empty_term` */
     unsigned n_empty;
     raft_term empty_term;
+    uint64_t empty_database;
 };
 
 struct sender *sender_new(void)
@@ -67,6 +82,7 @@ static void end_session(struct session *s)
 static struct session *get_session(struct replica *r, raft_id to, uint64_t number)
 {
     struct session *s = NULL;
+    struct head_info first;
 
     for (unsigned i = 0; i < SESSIONS_MAX; i++) {
         struct session *one = &r->node->sender->sessions[i];
@@ -90,6 +106,10 @@ static struct session *get_session(struct replica *r, raft_id to, uint64_t numbe
     store_pin(r->db->store, s->slot, &s->snap);
     store_agreed(r->db->store, &s->head);
     s->index = applier_covered(r);
+    s->bytes_all = catalog_bytes_below(r->node, UINT64_MAX);
+    s->bytes_before = r->id != 0 ? catalog_bytes_below(r->node, r->id) : s->bytes_all;
+    store_agreed(r->node->db->store, &first);
+    s->bytes_all += (uint64_t)first.n_pages * r->node->db->page_size;
     metrics_add(&r->db->metrics, METRIC_TRANSFERS_SENT, 1);
     return s;
 }
@@ -172,11 +192,13 @@ static bool is_empty(const struct node *n, raft_id id)
     return false;
 }
 
-static void note_empty(struct node *n, raft_id id)
+static void note_empty(const struct replica *r, raft_id id)
 {
+    struct node *n = r->node;
     struct sender *s = n->sender;
 
-    if (s->empty_term != n->raft.current_term || s->n_empty == MAX_MEMBERS) {
+    if (s->empty_term != n->raft.current_term || s->empty_database != r->id || s->n_empty == MAX_MEMBERS) {
+        s->empty_database = r->id;
         s->empty_term = n->raft.current_term;
         s->n_empty = 0;
     }
@@ -185,12 +207,14 @@ static void note_empty(struct node *n, raft_id id)
     }
 }
 
-bool sender_others_are_empty(const struct node *n)
+bool sender_others_are_empty(const struct replica *r)
 {
+    const struct node *n = r->node;
+
     for (unsigned i = 0; i < n->raft.configuration.n; i++) {
         raft_id id = n->raft.configuration.servers[i].id;
 
-        if (id != n->self.id && !is_empty(n, id)) {
+        if (id != n->self.id && (n->sender->empty_database != r->id || !is_empty(n, id))) {
             return false;
         }
     }
@@ -207,7 +231,12 @@ bool sender_busy(const struct node *n)
     return false;
 }
 
-void sender_received(struct replica *r, const struct wire_head *from, const struct note *note)
+static bool may_ask(struct node *n, raft_id id)
+{
+    return node_is_leader(n) || node_leader(n, NULL) == id;
+}
+
+static void serve(struct replica *r, const struct wire_head *from, const struct note *note)
 {
     struct node *n = r->node;
     struct session *s = NULL;
@@ -217,7 +246,7 @@ void sender_received(struct replica *r, const struct wire_head *from, const stru
     struct err e;
     int rv;
 
-    if ((node_is_leader(n) || node_leader(n, NULL) == from->from) && fetch_decode(note, &request)) {
+    if (may_ask(n, from->from) && fetch_decode(note, &request)) {
         s = get_session(r, from->from, note->req);
     }
     if (s != NULL && s->head.n_pages != 0) {
@@ -228,19 +257,124 @@ void sender_received(struct replica *r, const struct wire_head *from, const stru
         return;
     }
     if (request.first == 1 && request.n_hashes == 0) {
-        note_empty(n, from->from);
+        note_empty(r, from->from);
     }
     s->used_ms = node_now(n);
     rv = collect_pages(r, s, &request, out, &reply, &e);
     rpc_send(n, from->address, from->from, fetch_reply_encode(note->req, &reply, rv, rv != DUST_OK ? e.text : NULL));
     if (rv == DUST_OK) {
-        throttle_transfer(n, from->from, (uint64_t)(reply.first + reply.n - 1) * reply.page_size,
-            (uint64_t)reply.n_pages * reply.page_size);
+        throttle_transfer(
+            n, from->from, s->bytes_before + (uint64_t)(reply.first + reply.n - 1) * reply.page_size, s->bytes_all);
     }
     if (reply.first + reply.n > s->head.n_pages || (rv != DUST_OK && database_unverified(r->db))) {
         s->used_ms = node_now(n) - SESSION_MS + LAST_REPLY_MS;
     }
     free(out);
+}
+
+static void refuse(struct node *n, const struct wire_head *from, const struct note *note, int code, const char *text)
+{
+    struct note reply = fetch_refusal_encode(note);
+
+    reply.code = code;
+    reply.text = text;
+    reply.text_len = text != NULL ? (uint32_t)strlen(text) : 0;
+    rpc_send(n, from->address, from->from, reply);
+}
+
+/* False: the database is not awake yet. */
+static bool answer(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    struct catalog_row *row = catalog_find(n, note->database);
+    bool is_gone = (row == NULL || row->dropped_at != 0) && note->database <= catalog_position(n);
+    struct err e;
+
+    if (note->database == 0) {
+        serve(n->replicas, from, note);
+    } else if (is_gone || row == NULL || !row_has_content(row) || !may_ask(n, from->from)) {
+        refuse(n, from, note, is_gone && !n->releases_databases ? DUST_NOTFOUND : DUST_AGAIN, NULL);
+    } else {
+        catalog_want(n, row);
+        if (row->replica != NULL ? applier_is_lost(row->replica) : row->failure != NULL) {
+            err_set(&e, DUST_IO,
+                "member %llu has no usable file of the database %s. Put the file back there, or remove the database "
+                "with `dust drop`",
+                (unsigned long long)n->self.id, row->listing.name);
+            refuse(n, from, note, e.code, e.text);
+        } else if (row->replica != NULL && applier_replay_from(row->replica) == 0) {
+            serve(row->replica, from, note);
+        } else {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void unpark(struct sender *s, struct parked *p)
+{
+    if (p->from.from != 0) {
+        free((void *)p->note.data);
+        p->from.from = 0;
+        s->n_parked--;
+    }
+}
+
+/* Without room it is dropped, and its sender repeats it. */
+static void park(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    struct sender *s = n->sender;
+    struct parked *place = NULL;
+    uint8_t *data;
+
+    for (struct parked *p = s->parked; p < s->parked + SESSIONS_MAX; p++) {
+        if (p->from.from == from->from) {
+            unpark(s, p);
+        }
+        place = p->from.from == 0 ? p : place;
+    }
+    data = place != NULL ? malloc(note->data_len + 1) : NULL;
+    if (data != NULL) {
+        *place = (struct parked){.from = *from, .note = *note, .since_ms = node_now(n)};
+        place->note.data = note->data_len != 0 ? memcpy(data, note->data, note->data_len) : data;
+        s->n_parked++;
+    }
+}
+
+void sender_received(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    if (!answer(n, from, note)) {
+        park(n, from, note);
+    }
+}
+
+void sender_poll(struct node *n)
+{
+    struct sender *s = n->sender;
+
+    for (struct parked *p = s->parked; s->n_parked != 0 && p < s->parked + SESSIONS_MAX; p++) {
+        if (p->from.from != 0 && (node_now(n) - p->since_ms > PARKED_MS || answer(n, &p->from, &p->note))) {
+            unpark(s, p);
+        }
+    }
+}
+
+bool sender_uses(const struct replica *r)
+{
+    for (unsigned i = 0; i < SESSIONS_MAX; i++) {
+        if (r->node->sender->sessions[i].replica == r) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void sender_forget(const struct replica *r)
+{
+    for (unsigned i = 0; i < SESSIONS_MAX; i++) {
+        if (r->node->sender->sessions[i].replica == r) {
+            end_session(&r->node->sender->sessions[i]);
+        }
+    }
 }
 
 void sender_tick(struct node *n)
@@ -258,5 +392,6 @@ void sender_stop(struct node *n)
 {
     for (unsigned i = 0; i < SESSIONS_MAX; i++) {
         end_session(&n->sender->sessions[i]);
+        unpark(n->sender, &n->sender->parked[i]);
     }
 }

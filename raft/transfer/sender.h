@@ -13,13 +13,20 @@ struct replica;
 struct sender *sender_new(void);
 
 /* RPC_FETCH has arrived: reply with the requested pages that differ. */
-void sender_received(struct replica *r, const struct wire_head *from, const struct note *note);
+void sender_received(struct node *n, const struct wire_head *from, const struct note *note);
+
+/* Answer the requests whose databases have woken up. Call before the event loop sleeps. */
+void sender_poll(struct node *n);
+
+/* Does a session read from this database? End those that do. */
+bool sender_uses(const struct replica *r);
+void sender_forget(const struct replica *r);
 
 /* Has a member asked for pages lately? */
 bool sender_busy(const struct node *n);
 
 /* Has every other member asked, in this term, for the pages of an empty database? True if there is no other member. */
-bool sender_others_are_empty(const struct node *n);
+bool sender_others_are_empty(const struct replica *r);
 
 /* End the sessions whose receivers have gone silent. */
 void sender_tick(struct node *n);

@@ -149,7 +149,7 @@ int work_loop_init(uv_loop_t *loop, struct err *e)
     pthread_cond_init(&w->changed, NULL);
     list_clear(&w->queued);
     list_clear(&w->finished);
-    while (w->n_threads < WORKERS_MAX && start_worker(w)) {
+    while (w->n_threads < WORKERS_AT_START && start_worker(w)) {
     }
     if (w->n_threads == 0) {
         work_loop_close(loop);

@@ -23,7 +23,8 @@
 
 #include "vfs/util/err.h"
 
-#define WORKERS_MAX 4u /* per event loop */
+#define WORKERS_AT_START 4u /* per event loop */
+#define WORKERS_MAX 8u      /* the others are started when all are busy */
 
 struct work;
 typedef void (*work_fn)(struct work *work);

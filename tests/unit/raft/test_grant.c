@@ -75,7 +75,7 @@ static void receive(raft_id from, const struct lease_request *request)
 {
     struct note note = lease_request_encode(request);
 
-    lease_leader_received(r, &(struct wire_head){.from = from}, &note);
+    lease_leader_received(r->node, &(struct wire_head){.from = from}, &note);
 }
 
 static void say(raft_id from, unsigned active, uint64_t last_held)

@@ -447,7 +447,7 @@ static void test_memory_ends_within_a_proposal(void **state)
     for (unsigned i = 0; i < s->n_parts; i++) {
         struct note note = {.data = s->parts[i].data, .data_len = (uint32_t)s->parts[i].len};
 
-        proposer_received(r, &from, &note);
+        proposer_received(r->node, &from, &note);
     }
     raft_heap_set(&heap);
     callocs_left = 2;
@@ -478,7 +478,7 @@ static void test_a_leader_waits_for_its_disk_in_a_large_transaction(void **state
     n->proposer->ready = true;
     r->sequence->tail = first_id;
     for (unsigned i = 0; i < 10; i++) {
-        proposer_received(r, &from, &(struct note){.data = s->parts[i].data, .data_len = (uint32_t)s->parts[i].len});
+        proposer_received(r->node, &from, &(struct note){.data = s->parts[i].data, .data_len = (uint32_t)s->parts[i].len});
     }
     proposer_poll(n);
     assert_int_equal(n->proposer->n_batch, 10);

@@ -1,0 +1,498 @@
+/* An entry lives while the node holds its database or a connection has pinned it, and keeps the first database pinned.
+ *
+ *   host:    held ──usable──▶ admitted ──the node retires or revokes it──▶ withdrawn ──released, unpinned──▶ freed
+ *   client:  attached ──its last connection closes──▶ freed
+ *            attached ──this process becomes the host, and the node wakes the database──▶ held, as above
+ *
+ * A client asks the member's host process to wake a database, and then attaches to that database's own socket. The host
+ * process starts the thread behind it only then.
+ *
+ * Invariants
+ *   - At most one entry that is not withdrawn has a path.
+ *   - Pins are counted under the mutex, so the node never retires a database that a connection is about to use.
+ *
+ * Failure cases
+ *   - The database goes back to sleep before the connection has it: the open asks again.
+ *   - The host process ends: each attachment asks the next one to wake its database (vfs/ipc/attachment.h).
+ *   - The database was dropped, or its file removed: the entry is withdrawn, and its connections get an error.
+ *   - The process forks: the child withdraws all entries, and never frees them.
+ */
+#include "ext/member/added.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "ext/member/begin.h"
+#include "ext/member/resume.h"
+#include "raft/identity/root.h"
+#include "raft/node/database_calls.h"
+#include "vfs/disk/unmark.h"
+#include "vfs/ipc/attachment.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
+
+#define WAKE_MS 2000U  /* for one attempt of an attachment */
+#define LISTEN_MS 200U /* for the host's new thread to listen */
+#define LISTEN_NS 200000
+
+struct added {
+    struct hosted h;
+    struct added *next;
+    bool is_held, is_admitted, is_withdrawn;
+    pthread_mutex_t serving; /* while h.service is started or stopped */
+    bool is_stopped;         /* under `serving` */
+    struct service *_Atomic service;
+    char name[DATABASE_NAME_MAX + 1];
+};
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static struct added *entries;
+
+static struct added *entry_of(const struct database *db)
+{
+    return db->owner;
+}
+
+/* ---- entries ---- */
+
+static int new_entry(struct hosted *first, const char *path, uint64_t id, struct added **out, struct err *e)
+{
+    struct added *a = calloc(1, sizeof *a);
+    int rv = a != NULL ? database_prepare(&a->h.db, first->lib->base, path, &first->db->options, e) : DUST_NOMEM;
+
+    if (rv != DUST_OK) {
+        free(a);
+        return rv == DUST_NOMEM ? err_set(e, rv, "out of memory") : rv;
+    }
+    database_belong_to(a->h.db, first->db, id);
+    a->h.db->owner = a;
+    a->h.first = first;
+    a->h.lib = first->lib;
+    a->h.options = first->options;
+    a->h.election_ms = first->election_ms;
+    pthread_mutex_init(&a->serving, NULL);
+    atomic_fetch_add(&first->db->n_files, 1);
+    *out = a;
+    return DUST_OK;
+}
+
+static void free_entry(struct added *a)
+{
+    if (a != NULL) {
+        attachment_stop(a->h.db);
+        service_free(a->service);
+        database_free(a->h.db);
+        registry_unpin(a->h.first->db);
+        pthread_mutex_destroy(&a->serving);
+        free(a);
+    }
+}
+
+/* Releases the mutex, and frees the entry if nobody has it. */
+static void unlock_and_free(struct added *a)
+{
+    bool is_unused = !a->is_held && atomic_load(&a->h.db->n_files) == 0 && !atomic_load(&a->h.gone);
+    struct added **at = &entries;
+
+    while (is_unused && *at != a) {
+        at = &(*at)->next;
+    }
+    if (is_unused) {
+        *at = a->next;
+    }
+    pthread_mutex_unlock(&mutex);
+    free_entry(is_unused ? a : NULL);
+}
+
+static bool is_over(struct added *a)
+{
+    struct store *store = a->is_held ? NULL : database_bound(a->h.db);
+    bool has_left = atomic_load(&a->h.db->left) || (store != NULL && store_state(store) == STORE_LEFT);
+
+    store_close(store);
+    return has_left;
+}
+
+/* With the mutex. */
+static struct added *find(const char *path, size_t len)
+{
+    for (struct added *a = entries; a != NULL; a = a->next) {
+        if (!a->is_withdrawn && strncmp(a->h.db->path, path, len) == 0 && a->h.db->path[len] == '\0') {
+            a->is_withdrawn = is_over(a);
+            if (!a->is_withdrawn) {
+                return a;
+            }
+        }
+    }
+    return NULL;
+}
+
+static void insert(struct added *a)
+{
+    a->next = entries;
+    entries = a;
+}
+
+static struct added *pin(const char *path)
+{
+    struct added *a;
+
+    pthread_mutex_lock(&mutex);
+    a = find(path, strlen(path));
+    a = a != NULL && (a->is_admitted || a->h.db->attachment != NULL) ? a : NULL;
+    if (a != NULL) {
+        atomic_fetch_add(&a->h.db->n_files, 1);
+    }
+    pthread_mutex_unlock(&mutex);
+    return a;
+}
+
+void added_unpin(struct database *db)
+{
+    pthread_mutex_lock(&mutex);
+    atomic_fetch_sub(&db->n_files, 1);
+    unlock_and_free(entry_of(db));
+}
+
+struct hosted *added_pin(const char *path)
+{
+    struct added *a = pin(path);
+
+    if (a != NULL && database_file_in_place(a->h.db, NULL) != DUST_OK) {
+        added_unpin(a->h.db);
+        return NULL;
+    }
+    return a != NULL ? &a->h : NULL;
+}
+
+bool added_is_open(const char *path, int len)
+{
+    bool is_open;
+
+    pthread_mutex_lock(&mutex);
+    is_open = find(path, (size_t)len) != NULL;
+    pthread_mutex_unlock(&mutex);
+    return is_open;
+}
+
+/* ---- serving client processes ---- */
+
+static int serve(struct added *a, struct err *e)
+{
+    int rv = DUST_OK;
+
+    pthread_mutex_lock(&a->serving);
+    if (a->is_stopped) {
+        rv = err_set(e, DUST_AGAIN, "the database is being closed; try again");
+    } else if (a->service == NULL) {
+        rv = registry_serve(&a->h, e);
+        a->service = a->h.service;
+    }
+    pthread_mutex_unlock(&a->serving);
+    return rv;
+}
+
+static void stop_serving(struct added *a, void (*stop)(struct service *s))
+{
+    pthread_mutex_lock(&a->serving);
+    a->is_stopped = true;
+    stop(a->service);
+    pthread_mutex_unlock(&a->serving);
+}
+
+/* ---- the node's hooks ---- */
+
+static int acquire(void *ctx, const char *path, uint64_t id, struct database **out, struct err *e)
+{
+    struct added *fresh, *a;
+    int rv = new_entry(ctx, path, id, &fresh, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    pthread_mutex_lock(&mutex);
+    a = find(path, strlen(path));
+    if (a != NULL && (a->is_held || a->h.db->id != id || database_in_place(a->h.db, NULL) != DUST_OK)) {
+        a->is_withdrawn = true;
+        a = NULL;
+    }
+    if (a == NULL) {
+        a = fresh;
+        fresh = NULL;
+        insert(a);
+    }
+    a->is_held = true;
+    pthread_mutex_unlock(&mutex);
+    if (fresh != NULL) {
+        free_entry(fresh);
+    }
+    *out = a->h.db;
+    return DUST_OK;
+}
+
+static void admit(struct database *db, struct node *n)
+{
+    struct added *a = entry_of(db);
+    struct err e;
+
+    if (atomic_exchange(&a->h.node, n) != NULL) {
+        return;
+    }
+    if (atomic_load(&db->reserved_for) != 0 && serve(a, &e) != DUST_OK) { /* the service ends the reservation */
+        report_err(&db->report, &e);
+    }
+    pthread_mutex_lock(&mutex);
+    a->is_admitted = true;
+    pthread_mutex_unlock(&mutex);
+}
+
+static bool is_used(struct database *db)
+{
+    struct service *service = entry_of(db)->service;
+
+    return atomic_load(&db->n_files) != 0 ||
+           (service != NULL && !atomic_load(&db->left) && service_has_guests(service));
+}
+
+static bool retire(struct database *db)
+{
+    bool is_unused;
+
+    pthread_mutex_lock(&mutex);
+    is_unused = !is_used(db);
+    entry_of(db)->is_withdrawn = entry_of(db)->is_withdrawn || is_unused;
+    pthread_mutex_unlock(&mutex);
+    return is_unused;
+}
+
+static void revoke_entry(struct database *db)
+{
+    pthread_mutex_lock(&mutex);
+    entry_of(db)->is_withdrawn = true;
+    pthread_mutex_unlock(&mutex);
+    stop_serving(entry_of(db), service_release);
+}
+
+static void release(struct database *db)
+{
+    struct added *a = entry_of(db);
+
+    pthread_mutex_lock(&mutex);
+    a->is_held = false;
+    a->is_withdrawn = a->is_withdrawn || db->attachment == NULL;
+    unlock_and_free(a);
+}
+
+struct database_hooks added_hooks(struct hosted *first)
+{
+    return (struct database_hooks){.ctx = first,
+        .acquire = acquire,
+        .admit = admit,
+        .is_used = is_used,
+        .retire = retire,
+        .revoke = revoke_entry,
+        .release = release};
+}
+
+/* ---- in the host process ---- */
+
+static int prepare(void *lib, const char *path, struct err *e)
+{
+    return begin_prepare_file(lib, path, e);
+}
+
+/* DUST_AGAIN: it has gone back to sleep already. */
+static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint32_t timeout_ms,
+    struct added **out, struct err *e)
+{
+    const struct import_hook hook = {.prepare = prepare, .ctx = first->lib};
+    bool is_database = !may_create || unmark_inspect(first->db->base, path).kind != FILE_OTHER;
+    int rv = node_open_database(first->node, name, path, may_create && is_database ? &hook : NULL, timeout_ms, e);
+
+    if (rv == DUST_NOTFOUND && !is_database) {
+        return err_set(
+            e, DUST_REFUSED, "%s cannot be added to the member: it is not a SQLite database, or cannot be read", path);
+    }
+    if (rv != DUST_OK) {
+        return rv == DUST_EXISTS || rv == DUST_REPLACED ? e->code = DUST_REFUSED : rv;
+    }
+    *out = pin(path);
+    return *out != NULL ? DUST_OK : err_set(e, DUST_AGAIN, "%s keeps being closed; try again", path);
+}
+
+int added_serve(
+    struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
+{
+    char path[PATH_MAX + DATABASE_NAME_MAX + 8] = "";
+    struct added *a = NULL;
+    struct root root;
+    int rv = database_name_check(name, strlen(name), e);
+
+    rv = rv == DUST_OK ? root_load(first->db->path, &root, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    snprintf(path, sizeof path, "%s/%s", root.dir, name);
+    rv = wake_and_pin(first, name, path, may_create, timeout_ms, &a, e);
+    if (rv == DUST_OK) {
+        *id = a->h.db->id;
+        rv = serve(a, e);
+        added_unpin(a->h.db);
+    }
+    return rv;
+}
+
+/* ---- in a client process ---- */
+
+static int wake_again(void *ctx, struct err *e)
+{
+    struct added *a = ctx;
+    struct err why;
+    uint64_t id = 0;
+    int rv = registry_open_in_host(a->h.first, a->name, false, WAKE_MS, &id, &why);
+
+    if (e != NULL && rv != DUST_OK) {
+        *e = why;
+    }
+    return (rv == DUST_OK && id != a->h.db->id) || rv == DUST_CLOSED ? DUST_NOTFOUND : rv;
+}
+
+static int take_over(void *ctx, struct database *db, struct err *e)
+{
+    struct added *a = ctx;
+    int rv = node_open_database(a->h.first->node, a->name, db->path, NULL, WAKE_MS, e);
+
+    if (rv == DUST_NOTFOUND || (rv == DUST_OK && atomic_load(&a->h.node) == NULL)) {
+        store_set_state(db->bound, STORE_LEFT); /* its name is another database's now, or none's */
+        return err_set(e, DUST_CLOSED, "%s", database_left_text(db));
+    }
+    return rv;
+}
+
+static int attach(
+    struct hosted *first, const char *name, const char *path, uint64_t id, struct added **out, struct err *e)
+{
+    uint64_t until = clock_ms() + LISTEN_MS;
+    struct added *a;
+    int rv = new_entry(first, path, id, &a, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    snprintf(a->name, sizeof a->name, "%s", name);
+    place_note(&a->h.db->app_place, path);
+    while ((rv = attachment_open(a->h.db, &(struct takeover){a, take_over, wake_again}, 0, e)) == DUST_NOTFOUND &&
+           clock_ms() < until) {
+        nanosleep(&(struct timespec){.tv_nsec = LISTEN_NS}, NULL);
+    }
+    pthread_mutex_lock(&mutex);
+    if (rv == DUST_OK && find(path, strlen(path)) == NULL) {
+        atomic_fetch_add(&a->h.db->n_files, 1);
+        insert(a);
+        *out = a;
+        a = NULL;
+    }
+    pthread_mutex_unlock(&mutex);
+    if (a == NULL) {
+        return DUST_OK;
+    }
+    free_entry(a);
+    *out = pin(path);
+    if (*out != NULL || rv == DUST_VERSION || rv == DUST_NOMEM || rv == DUST_IO) {
+        return *out != NULL ? DUST_OK : rv;
+    }
+    return err_set(e, DUST_AGAIN, "the member's host process does not serve %s; try again", path);
+}
+
+int added_open(struct hosted *first, const char *path, bool may_create, struct hosted **out, struct err *e)
+{
+    uint32_t timeout_ms = first->db->options.timeout_ms;
+    uint64_t until = clock_ms() + timeout_ms, id = 0;
+    struct added *a = NULL;
+    struct root root;
+    int rv = root_load(first->db->path, &root, e);
+    const char *name = root_name_of(&root, path);
+
+    if (rv == DUST_OK && name == NULL) {
+        rv = err_set(e, DUST_REFUSED,
+            "%s cannot be added to the member %s, whose databases are below %s/. Move it there, or give it its own "
+            "`bind`",
+            path, first->db->path, root.dir);
+    }
+    for (rv = rv == DUST_OK ? DUST_AGAIN : rv; rv == DUST_AGAIN && clock_ms() < until;) {
+        rv = registry_open_in_host(first, name, may_create, timeout_ms, &id, e);
+        rv = rv == DUST_EXISTS ? wake_and_pin(first, name, path, may_create, timeout_ms, &a, e)
+             : rv == DUST_OK   ? attach(first, name, path, id, &a, e)
+                               : rv;
+    }
+    *out = rv == DUST_OK ? &a->h : NULL;
+    return rv == DUST_AGAIN ? e->code = DUST_BUSY : rv;
+}
+
+/* ---- the end of the process, and fork ---- */
+
+/* Pins the member's next entry after `a`, and unpins that. */
+static struct added *next_of(const struct hosted *first, struct added *a)
+{
+    struct added *next;
+
+    pthread_mutex_lock(&mutex);
+    next = a != NULL ? a->next : entries;
+    while (next != NULL && (next->h.first != first || next->is_withdrawn || (next->is_held && !next->is_admitted))) {
+        next = next->next;
+    }
+    if (next != NULL) {
+        atomic_fetch_add(&next->h.db->n_files, 1);
+    }
+    pthread_mutex_unlock(&mutex);
+    if (a != NULL) {
+        added_unpin(a->h.db);
+    }
+    return next;
+}
+
+void added_stop(struct hosted *first)
+{
+    for (struct added *a = next_of(first, NULL); a != NULL; a = next_of(first, a)) {
+        attachment_stop(a->h.db);
+        stop_serving(a, service_stop);
+    }
+}
+
+static bool is_parents(int fd, void *ctx)
+{
+    char link[64], target[PATH_MAX + 64];
+    ssize_t len;
+
+    (void)ctx;
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    len = readlink(link, target, sizeof target);
+    for (const struct added *a = entries; a != NULL && len > 0; a = a->next) {
+        size_t n = strlen(a->h.db->dir);
+
+        if (!atomic_load(&a->h.gone) && (size_t)len > n && memcmp(target, a->h.db->dir, n) == 0 && target[n] == '/') {
+            return true;
+        }
+    }
+    return false;
+}
+
+void added_forked(void)
+{
+    pthread_mutex_init(&mutex, NULL);
+    if (entries != NULL) {
+        fd_close_those(is_parents, NULL);
+    }
+    for (struct added *a = entries; a != NULL; a = a->next) {
+        a->is_withdrawn = true;
+        if (!atomic_exchange(&a->h.gone, true)) {
+            service_forked(a->is_stopped ? NULL : a->service);
+            applock_forked(&a->h.db->app_lock);
+            users_forked(&a->h.db->users);
+        }
+    }
+}

@@ -1,0 +1,147 @@
+#include "ext/sql/database_host.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "ext/member/added.h"
+#include "raft/identity/root.h"
+#include "raft/node/database_calls.h"
+#include "vfs/util/patterns.h"
+
+static bool is_hidden(const struct root *root, const struct node_database *d)
+{
+    return d->listing.id == 0 && strcmp(patterns_file_name(root->first), DIRECTORY_MEMBER) == 0;
+}
+
+static void add_row(struct rows *r, const struct root *root, const struct node_database *d)
+{
+    const struct listing *l = &d->listing;
+    const char *name = l->id == 0 ? root->first : l->name;
+    char path[2 * PATH_MAX], hex[VID_HEX_SIZE];
+    struct cell *c = row_new(r);
+
+    snprintf(path, sizeof path, "%s/%s", root->dir, name);
+    cell_int(&c[0], l->id);
+    cell_text(r, &c[1], name);
+    cell_text(r, &c[2], path);
+    cell_text(r, &c[3], d->state);
+    cell_int(&c[4], (uint64_t)l->page_size * l->n_pages);
+    if (!vid_none(&l->born)) {
+        cell_text(r, &c[5], vid_hex(&l->head, hex));
+    }
+    cell_int(&c[6], l->index);
+    if (d->error != NULL) {
+        cell_text(r, &c[7], d->error);
+    }
+}
+
+int databases_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
+{
+    struct node_database *list = NULL;
+    struct root root;
+    unsigned n = 0;
+    int rv = root_load(member_of(h)->db->path, &root, e);
+
+    (void)args;
+    rv = rv == DUST_OK ? node_databases(h->node, &list, &n, e) : rv;
+    for (unsigned i = 0; i < n; i++) {
+        if (!is_hidden(&root, &list[i])) {
+            add_row(r, &root, &list[i]);
+        }
+    }
+    node_databases_free(list, n);
+    return rv;
+}
+
+static struct cell *status_value(struct rows *r, const char *name)
+{
+    struct cell *c = row_new(r);
+
+    cell_text(r, &c[0], name);
+    return &c[1];
+}
+
+void databases_add_status(struct hosted *h, struct rows *r)
+{
+    const char *first = member_of(h)->db->path;
+    unsigned n, n_shown = 0, n_awake = 0;
+    struct node_database *list;
+    struct root root;
+
+    if ((!root_is_fixed(first) && strcmp(patterns_file_name(first), DIRECTORY_MEMBER) != 0) ||
+        root_load(first, &root, NULL) != DUST_OK) {
+        return;
+    }
+    if (h->first != NULL && root_name_of(&root, h->db->path) != NULL) {
+        cell_text(r, status_value(r, "database"), root_name_of(&root, h->db->path));
+    }
+    cell_int(status_value(r, "database_id"), h->db->id);
+    cell_text(r, status_value(r, "first_database"), first);
+    cell_text(r, status_value(r, "root"), root.dir[0] != '\0' ? root.dir : "/");
+    if (node_databases(h->node, &list, &n, NULL) != DUST_OK) {
+        return;
+    }
+    for (unsigned i = 0; i < n; i++) {
+        n_shown += !is_hidden(&root, &list[i]);
+        n_awake += !is_hidden(&root, &list[i]) && strcmp(list[i].state, "awake") == 0;
+    }
+    cell_int(status_value(r, "databases"), n_shown);
+    cell_int(status_value(r, "databases_awake"), n_awake);
+    node_databases_free(list, n);
+}
+
+int databases_drop(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    struct root root;
+    uint64_t id = 0;
+    int rv = root_load(h->db->path, &root, e);
+
+    if (args[0].type != CELL_TEXT) {
+        return err_set(e, DUST_MISUSE, "dust_drop(name): expected the name of a database (see dust_databases)");
+    }
+    if (rv == DUST_OK && strcmp(args[0].text, root.first) == 0) {
+        return err_set(e, DUST_REFUSED,
+            "%s is the member's first database, which holds its log and cannot be dropped. Drop its tables instead, "
+            "or run dust_leave() on every member",
+            root.first);
+    }
+    rv = rv == DUST_OK ? node_drop_database(h->node, args[0].text, h->db->options.timeout_ms, &id, e) : rv;
+    if (rv == DUST_OK) {
+        cell_int(row_new(out), id);
+    }
+    return rv;
+}
+
+static int serve_open(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    int64_t timeout_ms = cell_get_int(&args[2]);
+    uint64_t id = 0;
+    int rv = args[0].type == CELL_TEXT && h->first == NULL && timeout_ms > 0 && timeout_ms <= CALL_WAIT_MAX_MS
+                 ? added_serve(h, args[0].text, cell_get_int(&args[1]) != 0, (uint32_t)timeout_ms, &id, e)
+                 : err_set(e, DUST_MISUSE, "malformed request from a client process");
+
+    if (rv == DUST_OK) {
+        cell_int(row_new(out), id);
+    }
+    return rv;
+}
+
+const struct callable databases_open_call = {"added databases", 3, 1, serve_open, false};
+
+int databases_open_in_host(
+    struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
+{
+    struct rows args = {.columns = 3}, out = {.n = 0};
+    struct cell *c = row_new(&args);
+    int rv;
+
+    cell_text(&args, &c[0], name);
+    cell_int(&c[1], may_create);
+    cell_int(&c[2], timeout_ms);
+    rv = args.nomem ? err_set(e, DUST_NOMEM, "out of memory")
+                    : call_member(first, NULL, CALL_FUNCTION, &databases_open_call, &args, &out, e);
+    *id = rv == DUST_OK && out.n != 0 ? (uint64_t)out.cells[0].i : 0;
+    rows_free(&args);
+    rows_free(&out);
+    return rv == DUST_OK && atomic_load(&first->node) != NULL ? DUST_EXISTS : rv;
+}

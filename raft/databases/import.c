@@ -1,0 +1,204 @@
+/* The first version is one transaction with all pages, whose parent is the database's seed. A new database is the import
+ * of a file with only a first page. The transaction has no origin and no time, so equal files give the same version.
+ *
+ *   reserved: no task touches the files ──▶ labelled ──▶ locked and sealed ──▶ marked as that version ──▶ sent
+ *
+ * Invariant: the file is marked before the first chunk is sent. So no plain program can write to it afterwards, and if
+ * the transaction commits, the file is the database.
+ *
+ * Failure cases
+ *   - Two members import one name: the parent check lets the first win. The other's file becomes a plain one again when
+ *     the database wakes (placement.c), and is then in the way.
+ *   - A chunk is lost, or the leader changes: the chunks are sent again.
+ *   - No chunk commits for the timeout, or the file cannot be read: the name is withdrawn, unless it has content by
+ *     then, and the file becomes a plain one again.
+ *   - The process ends, or the withdrawal is lost: the next open of the file imports it again.
+ */
+#include "raft/databases/import.h"
+
+#include <stdlib.h>
+
+#include "raft/core/jobs.h"
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/databases/placement.h"
+#include "raft/net/messages.h"
+#include "raft/replication/catalog.h"
+#include "raft/replication/proposer.h"
+#include "vfs/disk/unmark.h"
+#include "vfs/file/cksumvfs.h"
+#include "vfs/util/clock.h"
+
+#define RESEND_MS 500U
+#define CALL_MS 2000U
+
+/* arg[0]: the id. */
+static void reserve_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct catalog_row *row = catalog_find(n, call->arg[0]);
+
+    if (call_refuse_if_offline(n, call)) {
+        return;
+    }
+    if (row == NULL || row->dropped_at != 0 || row_has_content(row) || clock_ms() >= call->deadline_ms) {
+        call_answer(call, DUST_AGAIN, "another connection is creating the database; try again", 0, NULL);
+    } else if (row->state != ROW_ASLEEP || catalog_name_is_taken(n, row)) {
+        call_park(n, call);
+    } else {
+        row->state = ROW_IMPORTING;
+        row->import_token = call->arg[1];
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    }
+}
+
+static void unreserve_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct catalog_row *row = catalog_find(n, call->arg[0]);
+
+    if (row != NULL && row->state == ROW_IMPORTING && row->import_token == call->arg[1]) {
+        row->state = ROW_ASLEEP;
+        catalog_enqueue(n, row, QUEUE_BACKGROUND);
+    }
+    call_answer(call, DUST_OK, NULL, 0, NULL);
+}
+
+/* ---- the file ---- */
+
+static int seal_pages(struct database *db, const struct vid *seed, uint32_t n_pages, struct sealed **out, struct err *e)
+{
+    struct entry_meta meta = {.parent = *seed, .page_size = db->page_size, .n_pages_after = n_pages, .dir = db->dir};
+    uint8_t *page = malloc(db->page_size);
+    struct seal seal;
+    int rv;
+
+    if (page == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    rv = seal_begin(&seal, &meta, ENTRY_PART_MAX, e);
+    for (uint32_t pgno = 1; rv == DUST_OK && pgno <= n_pages; pgno++) {
+        if (pgno == 1) {
+            rv = database_first_page(db, page, e);
+        } else if (database_read_raw(db, page, db->page_size, (uint64_t)(pgno - 1) * db->page_size) != SQLITE_OK) {
+            rv = err_set(e, DUST_IO, "cannot read page %u of %s", pgno, db->path);
+        }
+        rv = rv == DUST_OK ? seal_page(&seal, pgno, page, NULL, NULL, e) : rv;
+    }
+    rv = rv == DUST_OK ? seal_finish(&seal, out, e) : rv;
+    seal_abort(&seal);
+    free(page);
+    return rv;
+}
+
+static int seal_and_mark(struct database *db, struct placement *p, struct sealed **out, struct err *e)
+{
+    struct vid seed = catalog_seed(&p->cluster, p->listing.id);
+    struct database_content content;
+    int rv = database_open_file(db, &content, e);
+
+    rv = rv == DUST_OK ? database_reserve(db, &content, e) : rv;
+    rv = rv == DUST_OK ? cksumvfs_check_file(db->file, db->path, e) : rv;
+    if (rv == DUST_OK && (content.n_pages == 0 || content.wal)) {
+        return err_set(
+            e, DUST_BUSY, "%s cannot be imported while another program uses it: close that, and try again", db->path);
+    }
+    rv = rv == DUST_OK ? seal_pages(db, &seed, content.n_pages, out, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    p->label.imported = (*out)->id;
+    rv = label_save(db->dir, &p->label, e);
+    rv = rv == DUST_OK ? database_sums_open(db, &(*out)->id, 0, e) : rv;
+    return rv == DUST_OK ? database_begin(db, &(*out)->id, content.n_pages, e) : rv;
+}
+
+static int take_file(
+    struct node *n, const struct import_hook *hook, const struct listing *listing, struct sealed **out, struct err *e)
+{
+    struct placement p = {.first = n->db, .cluster = n->self.cluster, .listing = *listing};
+    struct database *db = NULL;
+    int rv = placement_import(&p, e);
+
+    if (rv == DUST_OK && unmark_inspect(n->db->base, p.path).kind != FILE_MARKED) {
+        rv = hook->prepare(hook->ctx, p.path, e);
+    }
+    rv = rv == DUST_OK ? database_prepare(&db, n->db->base, p.path, &n->db->options, e) : rv;
+    if (rv == DUST_OK) {
+        database_belong_to(db, n->db, listing->id);
+        rv = seal_and_mark(db, &p, out, e);
+    }
+    database_free(db);
+    return rv;
+}
+
+/* ---- the chunks ---- */
+
+/* arg[0]: the id. The bytes are the chunk. */
+static void send_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    const char *address;
+    raft_id leader = node_leader(n, &address);
+
+    if (node_is_leader(n)) {
+        (void)proposer_offer(n, call->arg[0], call->bytes, call->len);
+    } else if (leader != 0) {
+        rpc_send(n, address, leader, note_about(call->arg[0], submit_encode(call->bytes, (uint32_t)call->len)));
+    }
+    call_answer(call, DUST_OK, NULL, 0, NULL);
+}
+
+static int send_chunks(
+    struct node *n, const struct sealed *sealed, uint32_t timeout_ms, struct row_status *status, struct err *e)
+{
+    const uint64_t arg[CALL_ARGS] = {status->listing.id};
+    uint64_t until = clock_ms() + timeout_ms;
+    uint32_t sent = 0, applied = 0, stalls = 0;
+    int rv = DUST_OK;
+
+    while (rv == DUST_OK && !status->is_dropped && vid_none(&status->listing.born)) {
+        uint32_t before = status->stream.next_chunk;
+
+        for (; rv == DUST_OK && sent < sealed->n_parts && sent < applied + PARTS_AHEAD; sent++) {
+            rv = jobs_call_bytes(n, send_run, arg, sealed->parts[sent].data, sealed->parts[sent].len, CALL_MS, NULL, e);
+        }
+        rv = rv == DUST_OK ? requests_watch(n, RESEND_MS << (stalls < 2 ? stalls : 2), status, e) : rv;
+        if (status->stream.next_chunk != before) {
+            applied = vid_equal(&status->stream.id, &sealed->id) ? status->stream.next_chunk : 0;
+            sent = sent > applied ? sent : applied;
+            until = clock_ms() + timeout_ms;
+            stalls = 0;
+        } else if (rv == DUST_OK && !status->is_dropped && vid_none(&status->listing.born)) {
+            /* The same leader wants the rest, and a new one wants all of them. */
+            sent = applied = ++stalls % 2 == 1 && vid_equal(&status->stream.id, &sealed->id) ? before : 0;
+            if (clock_ms() >= until) {
+                rv = err_set(e, DUST_NOLEADER,
+                    "the database %s has not reached a majority of the members in %u ms. Check dust_members, and open "
+                    "it again",
+                    status->listing.name, timeout_ms);
+            }
+        }
+    }
+    return rv;
+}
+
+int import_run(
+    struct node *n, const struct import_hook *hook, uint32_t timeout_ms, struct row_status *status, struct err *e)
+{
+    static _Atomic uint64_t n_imports;
+    uint64_t id = status->listing.id, token = ++n_imports;
+    struct sealed *sealed = NULL;
+    struct err ignored;
+    int rv = jobs_call(n, reserve_run, id, token, CALL_MS, NULL, e);
+    bool is_reserved = rv == DUST_OK;
+
+    rv = rv == DUST_OK ? take_file(n, hook, &status->listing, &sealed, e) : rv;
+    rv = rv == DUST_OK ? send_chunks(n, sealed, timeout_ms, status, e) : rv;
+    sealed_free(sealed);
+    if (rv != DUST_OK && is_reserved) {
+        (void)requests_propose(n, &(struct envelope){.kind = ENVELOPE_WITHDRAW, .database = id}, RESEND_MS, &ignored);
+    }
+    (void)jobs_call(n, unreserve_run, id, token, CALL_MS, NULL, NULL); /* also if the reservation was only late */
+    return rv;
+}

@@ -1,0 +1,20 @@
+/* import - gives a database of the catalog its first version, from the file at its path. See import.c. SQL threads. */
+#ifndef DUST_RAFT_DATABASES_IMPORT_H
+#define DUST_RAFT_DATABASES_IMPORT_H
+
+#include "raft/databases/requests.h"
+
+struct node;
+
+/* Makes the plain file at this path fit to be imported: it gets a first page, and leaves WAL mode. */
+struct import_hook {
+    int (*prepare)(void *ctx, const char *path, struct err *e);
+    void *ctx;
+};
+
+/* Returns DUST_OK when the row has content, which may be another member's, or is dropped. *status says which.
+ * DUST_AGAIN: another thread is importing it. */
+int import_run(
+    struct node *n, const struct import_hook *hook, uint32_t timeout_ms, struct row_status *status, struct err *e);
+
+#endif

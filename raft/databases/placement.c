@@ -1,0 +1,438 @@
+/* Invariants
+ *   - A file is overwritten or renamed only if it has this database's label and a header marker, or holds nothing.
+ *   - No symbolic link below the root is followed.
+ *   - The label is written first and removed last, so an interrupted step is found and repeated.
+ *
+ * Failure cases
+ *   - A stand-in's data directory has moved into place, and its file has not: the next open moves that too.
+ *   - The label is of an earlier database of this name, which was dropped while the member was away: it is set aside.
+ *   - The label is of a later one, because the log is being applied again: the open fails until the drop has come.
+ *   - Another member's import has won: the file that was marked for this one's becomes a plain one again.
+ */
+#include "raft/databases/placement.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "raft/identity/root.h"
+#include "raft/util/smallfile.h"
+#include "vfs/disk/checkpoint.h"
+#include "vfs/disk/unmark.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/patterns.h"
+
+#define PATH_SIZE (PATH_MAX + 32)
+#define LONG_PATH_SIZE (PATH_SIZE + 64)
+
+struct paths {
+    struct root root;
+    char own[PATH_SIZE], stand_in[PATH_SIZE];
+};
+
+enum owner {
+    OWNER_NONE,    /* there is no data directory, or only the rest of one */
+    OWNER_THIS,    /* this database */
+    OWNER_EARLIER, /* another one of this name and cluster */
+    OWNER_LATER,
+    OWNER_GONE,  /* a cluster that this member's first database does not belong to any more */
+    OWNER_OTHER, /* a member of its own, or something unknown */
+};
+
+/* The result ends with two NULs. */
+static const char *suffixed(const char *path, const char *suffix, char out[LONG_PATH_SIZE])
+{
+    int len = snprintf(out, LONG_PATH_SIZE - 1, "%s%s", path, suffix);
+
+    out[len < LONG_PATH_SIZE - 2 ? len + 1 : LONG_PATH_SIZE - 1] = '\0';
+    return out;
+}
+
+static bool exists(const char *path, const char *suffix)
+{
+    char name[LONG_PATH_SIZE];
+    struct stat st;
+
+    return lstat(suffixed(path, suffix, name), &st) == 0 || (errno != ENOENT && errno != ENOTDIR);
+}
+
+static int flush_parent(const char *path, struct err *e)
+{
+    char dir[LONG_PATH_SIZE];
+
+    snprintf(dir, sizeof dir, "%.*s", (int)(patterns_file_name(path) - path), path);
+    dir[strlen(dir) > 1 ? strlen(dir) - 1 : 1] = '\0';
+    return folder_flush(dir, e);
+}
+
+static int find_paths(const struct placement *p, struct paths *out, struct err *e)
+{
+    int rv = root_load(p->first->path, &out->root, e);
+
+    memset(out->own, 0, sizeof out->own);
+    memset(out->stand_in, 0, sizeof out->stand_in);
+    if (snprintf(out->own, sizeof out->own, "%s/%s", out->root.dir, p->listing.name) >= PATH_MAX - 64 ||
+        snprintf(out->stand_in, sizeof out->stand_in, "%s/databases/%llu", p->first->dir,
+            (unsigned long long)p->listing.id) >= PATH_MAX - 64 ||
+        strlen(out->root.first) > DATABASE_NAME_MAX) {
+        return err_set(e, DUST_TOOBIG, "the path of the database %s is too long: move the member to a shorter one",
+            p->listing.name);
+    }
+    return rv;
+}
+
+/* ---- looking ---- */
+
+/* Is every directory between the root and the file a real one, or missing? */
+static bool has_no_links(const struct paths *paths)
+{
+    char part[PATH_SIZE];
+    struct stat st;
+
+    for (const char *at = paths->own + strlen(paths->root.dir) + 1; (at = strchr(at, '/')) != NULL; at++) {
+        snprintf(part, sizeof part, "%.*s", (int)(at - paths->own), paths->own);
+        if (lstat(part, &st) == 0 && !S_ISDIR(st.st_mode)) {
+            return false;
+        }
+    }
+    return lstat(paths->own, &st) != 0 || S_ISREG(st.st_mode);
+}
+
+static int find_owner(const struct placement *p, const char *path, struct label *label, enum owner *out, struct err *e)
+{
+    char dir[LONG_PATH_SIZE];
+    struct stat st;
+    int rv;
+
+    *out = OWNER_OTHER;
+    if (lstat(suffixed(path, "-dust", dir), &st) == 0 && !S_ISDIR(st.st_mode)) {
+        return DUST_OK;
+    }
+    rv = label_load(dir, label, e);
+    if (rv == DUST_NOTFOUND || rv == DUST_CORRUPT) { /* the file's own version then tells whose it is */
+        bool is_member = exists(dir, "/member") || exists(dir, "/raft") || exists(dir, "/bootstrap");
+
+        *out = is_member ? OWNER_OTHER : OWNER_NONE;
+        return DUST_OK;
+    }
+    if (rv == DUST_OK && strcmp(label->name, p->listing.name) == 0) {
+        *out = !vid_equal(&label->cluster, &p->cluster) ? OWNER_GONE
+               : label->id == p->listing.id             ? OWNER_THIS
+               : label->id < p->listing.id              ? OWNER_EARLIER
+                                                        : OWNER_LATER;
+    }
+    return rv;
+}
+
+static bool has_wal(const char *path)
+{
+    char wal[LONG_PATH_SIZE];
+    struct stat st;
+
+    return stat(suffixed(path, "-wal", wal), &st) == 0 && st.st_size != 0;
+}
+
+bool placement_is_free(sqlite3_vfs *base, const char *path)
+{
+    struct file_facts file = unmark_inspect(base, path);
+
+    return (file.kind == FILE_MISSING || file.kind == FILE_EMPTY || (file.kind == FILE_PLAIN && file.is_blank)) &&
+           !has_wal(path);
+}
+
+/* ---- removing ---- */
+
+static int remove_directory(const char *path, struct err *e)
+{
+    static const char *const names[] = {
+        "/socket", "/pages", "/pages.new", "/incoming", "/sums", "/sums-next", "/host", "/database.new", "/database"};
+    char dir[LONG_PATH_SIZE], name[LONG_PATH_SIZE];
+
+    if (!exists(path, "-dust")) {
+        return DUST_OK;
+    }
+    suffixed(path, "-dust", dir);
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (unlink(suffixed(dir, names[i], name)) != 0 && errno != ENOENT) {
+            return err_sys(e, errno, "cannot remove %s", name);
+        }
+    }
+    return rmdir(dir) == 0 ? flush_parent(path, e) : folder_flush(dir, e); /* somebody else's files stay */
+}
+
+static int empty_file(const char *path, struct err *e)
+{
+    struct stat st;
+
+    return stat(path, &st) != 0 || st.st_size == 0 || truncate(path, 0) == 0
+               ? DUST_OK
+               : err_sys(e, errno, "cannot empty %s", path);
+}
+
+/* Undoes an import that has not become the database's first version. */
+static int give_back(const struct placement *p, const char *path, struct err *e)
+{
+    int rv = exists(path, "") ? checkpoint_recover(p->first->base, path, e) : DUST_OK;
+    struct file_facts file = unmark_inspect(p->first->base, path);
+
+    if (rv == DUST_OK && file.kind == FILE_MARKED) {
+        rv = file.is_blank ? empty_file(path, e) : unmark_former(p->first->base, path, e);
+    }
+    return rv == DUST_OK ? remove_directory(path, e) : rv;
+}
+
+static bool has_lost_import(const struct placement *p, const struct label *label)
+{
+    return !vid_none(&label->imported) && !vid_equal(&label->imported, &p->listing.born);
+}
+
+/* Renames the file at `path` to one that begins with `stem`. */
+static int set_aside(const struct placement *p, const char *path, const char *stem, uint64_t id, struct err *e)
+{
+    char aside[LONG_PATH_SIZE], suffix[64];
+    int rv = exists(path, "") ? checkpoint_recover(p->first->base, path, e) : DUST_OK;
+    enum file_kind kind = unmark_inspect(p->first->base, path).kind;
+
+    snprintf(suffix, sizeof suffix, DROPPED_SUFFIX "%llu", (unsigned long long)id);
+    if (rv == DUST_OK && (kind == FILE_MARKED || kind == FILE_OTHER)) {
+        for (unsigned i = 2; exists(stem, suffix) && i < 100; i++) {
+            snprintf(suffix, sizeof suffix, DROPPED_SUFFIX "%llu.%u", (unsigned long long)id, i);
+        }
+        rv = rename(path, suffixed(stem, suffix, aside)) == 0 ? flush_parent(aside, e)
+                                                              : err_sys(e, errno, "cannot rename %s", path);
+    } else if (rv == DUST_OK && kind == FILE_EMPTY) {
+        unlink(path);
+    }
+    if (rv == DUST_OK && unmark_inspect(p->first->base, suffixed(stem, suffix, aside)).kind == FILE_MARKED) {
+        (void)unmark_former(p->first->base, aside, NULL); /* on a full disk it stays a read-only copy */
+    }
+    return rv == DUST_OK ? remove_directory(path, e) : rv;
+}
+
+static int make_plain(const struct placement *p, const char *path, struct err *e)
+{
+    int rv =
+        unmark_inspect(p->first->base, path).kind == FILE_MARKED ? unmark_former(p->first->base, path, e) : DUST_OK;
+
+    return rv == DUST_OK ? remove_directory(path, e) : rv;
+}
+
+int placement_remove(struct placement *p, bool keeps_name, struct err *e)
+{
+    enum owner owner = OWNER_OTHER;
+    struct paths paths;
+    int rv = find_paths(p, &paths, e);
+
+    rv = rv == DUST_OK && has_no_links(&paths) ? find_owner(p, paths.own, &p->label, &owner, e) : rv;
+    if (rv == DUST_OK && (exists(paths.stand_in, "") || exists(paths.stand_in, "-dust"))) {
+        rv = owner == OWNER_THIS ? remove_directory(paths.own, e) : DUST_OK; /* the file there is another one */
+        return rv == DUST_OK ? set_aside(p, paths.stand_in, p->first->path, p->listing.id, e) : rv;
+    }
+    if (rv != DUST_OK || owner != OWNER_THIS) {
+        return rv;
+    }
+    if (has_lost_import(p, &p->label) || vid_none(&p->listing.born)) {
+        return give_back(p, paths.own, e);
+    }
+    return keeps_name ? make_plain(p, paths.own, e) : set_aside(p, paths.own, paths.own, p->listing.id, e);
+}
+
+/* ---- creating ---- */
+
+/* They get the owner and the mode of the root. */
+static int make_parents(const struct paths *paths, struct err *e)
+{
+    char part[PATH_SIZE];
+    struct stat root;
+    int rv = DUST_OK;
+
+    for (const char *at = paths->own + strlen(paths->root.dir) + 1; rv == DUST_OK && (at = strchr(at, '/')) != NULL;
+         at++) {
+        snprintf(part, sizeof part, "%.*s", (int)(at - paths->own), paths->own);
+        if (mkdir(part, 0700) != 0) {
+            rv = errno == EEXIST ? DUST_OK : err_sys(e, errno, "cannot create %s", part);
+            continue;
+        }
+        if (stat(paths->root.dir[0] != '\0' ? paths->root.dir : "/", &root) == 0) {
+            (void)!lchown(part, root.st_uid, root.st_gid);
+            (void)fchmodat(AT_FDCWD, part, root.st_mode & 07777, AT_SYMLINK_NOFOLLOW);
+        }
+        rv = flush_parent(part, e);
+    }
+    return rv;
+}
+
+int placement_make_room(const char *root, const char *name, struct err *e)
+{
+    struct paths paths;
+
+    snprintf(paths.root.dir, sizeof paths.root.dir, "%s", root);
+    snprintf(paths.own, sizeof paths.own, "%s/%s", root, name);
+    return has_no_links(&paths)
+               ? make_parents(&paths, e)
+               : err_set(e, DUST_REFUSED,
+                     "the cluster's first database belongs at %s, but that path has a symbolic link", paths.own);
+}
+
+static int make_file(const struct placement *p, struct err *e)
+{
+    char journal[LONG_PATH_SIZE];
+    int fd = open(p->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
+
+    if (fd < 0) {
+        return errno == EEXIST ? DUST_OK : err_sys(e, errno, "cannot create %s", p->path);
+    }
+    ownership_copy(p->first->path, fd);
+    close(fd);
+    unlink(suffixed(p->path, "-journal", journal)); /* of a file that was deleted */
+    return DUST_OK;
+}
+
+static int make_label(struct placement *p, const struct paths *paths, struct err *e)
+{
+    char dir[LONG_PATH_SIZE];
+
+    if (mkdir(suffixed(p->path, "-dust", dir), 0700) != 0 && errno != EEXIST) {
+        return err_sys(e, errno, "cannot create %s", dir);
+    }
+    p->label = (struct label){.cluster = p->cluster, .id = p->listing.id};
+    snprintf(p->label.name, sizeof p->label.name, "%s", p->listing.name);
+    snprintf(p->label.first, sizeof p->label.first, "%.*s", DATABASE_NAME_MAX, paths->root.first);
+    return label_save(dir, &p->label, e);
+}
+
+/* Creates what is missing at p->path. */
+static int complete(struct placement *p, const struct paths *paths, bool has_label, struct err *e)
+{
+    int rv;
+
+    if (has_label && exists(p->path, "")) {
+        return DUST_OK;
+    }
+    rv = p->is_stand_in ? DUST_OK : make_parents(paths, e);
+    rv = rv == DUST_OK && !has_label ? make_label(p, paths, e) : rv;
+    rv = rv == DUST_OK ? make_file(p, e) : rv;
+    return rv == DUST_OK ? flush_parent(p->path, e) : rv;
+}
+
+/* ---- opening ---- */
+
+/* Finds out whose the database's own path is, after removing what earlier databases of that name have left there. */
+static int clear_own_path(struct placement *p, struct paths *paths, enum owner *owner, struct err *e)
+{
+    int rv = root_fix(p->first->path, e);
+
+    *owner = OWNER_OTHER;
+    rv = rv == DUST_OK ? find_paths(p, paths, e) : rv;
+    rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths->own, &p->label, owner, e) : rv;
+    memcpy(p->path, paths->own, sizeof p->path);
+    p->is_stand_in = false;
+    if (rv == DUST_OK && *owner == OWNER_LATER) {
+        return err_set(
+            e, DUST_AGAIN, "%s has been dropped and created again, and this member is still catching up", paths->own);
+    }
+    if (rv == DUST_OK && *owner == OWNER_EARLIER) {
+        rv = set_aside(p, paths->own, paths->own, p->label.id, e);
+        *owner = OWNER_NONE;
+    }
+    return rv;
+}
+
+static int move_in(struct placement *p, const struct paths *paths, struct err *e)
+{
+    char from[LONG_PATH_SIZE], to[LONG_PATH_SIZE];
+    int rv = make_parents(paths, e);
+
+    if (rv == DUST_OK && exists(paths->stand_in, "")) {
+        rv = checkpoint_recover(p->first->base, paths->stand_in, e);
+    }
+    if (rv == DUST_OK && exists(paths->stand_in, "-dust")) {
+        rv = remove_directory(paths->own, e);
+        if (rv == DUST_OK && rename(suffixed(paths->stand_in, "-dust", from), suffixed(paths->own, "-dust", to)) != 0) {
+            rv = err_sys(e, errno, "cannot move %s to %s", from, to);
+        }
+        rv = rv == DUST_OK ? flush_parent(paths->own, e) : rv;
+    }
+    unlink(suffixed(paths->own, "-journal", to));
+    if (rv == DUST_OK && rename(paths->stand_in, paths->own) != 0 && errno != ENOENT) {
+        rv = err_sys(e, errno, "cannot move %s to %s", paths->stand_in, paths->own);
+    }
+    rv = rv == DUST_OK ? flush_parent(paths->own, e) : rv;
+    return rv == DUST_OK ? flush_parent(paths->stand_in, e) : rv;
+}
+
+/* Is the file at its own path this database's, as far as its header tells? */
+static bool is_own_file(const struct placement *p, enum owner owner)
+{
+    struct file_facts file = unmark_inspect(p->first->base, p->path);
+
+    if (owner == OWNER_THIS) {
+        return file.kind == FILE_MARKED || exists(p->path, "-journal");
+    }
+    return owner == OWNER_NONE && file.kind == FILE_MARKED &&
+           (vid_equal(&file.id, &p->saved) || vid_equal(&file.id, &p->listing.head));
+}
+
+static int not_there(const struct placement *p, const struct paths *paths, struct err *e)
+{
+    return err_set(e, DUST_NOTFOUND,
+        "%s %s, and no other member has a copy. Put it back, or give the database up with `dust drop %s`", paths->own,
+        placement_is_free(p->first->base, paths->own) ? "was deleted or emptied" : "was replaced by another file",
+        paths->own);
+}
+
+int placement_open(struct placement *p, struct err *e)
+{
+    bool has_stand_in, is_free;
+    struct paths paths;
+    enum owner owner;
+    int rv = clear_own_path(p, &paths, &owner, e);
+
+    if (rv == DUST_OK && owner == OWNER_THIS && has_lost_import(p, &p->label)) {
+        rv = give_back(p, paths.own, e);
+        owner = OWNER_NONE;
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    has_stand_in = exists(paths.stand_in, "");
+    if (!has_stand_in && !p->avoids_own_path && is_own_file(p, owner)) {
+        return complete(p, &paths, owner == OWNER_THIS, e);
+    }
+    if (!has_stand_in && p->must_exist) {
+        return not_there(p, &paths, e);
+    }
+    is_free = owner != OWNER_OTHER && placement_is_free(p->first->base, paths.own);
+    if (is_free && has_stand_in) {
+        rv = move_in(p, &paths, e);
+        is_free = rv == DUST_OK || !exists(paths.stand_in, "-dust"); /* else it stays where it is */
+        rv = is_free ? rv : DUST_OK;
+    } else if (is_free) {
+        rv = empty_file(paths.own, e);
+    }
+    if (!is_free) {
+        memcpy(p->path, paths.stand_in, sizeof p->path);
+        p->is_stand_in = true;
+    }
+    rv = rv == DUST_OK ? find_owner(p, p->path, &p->label, &owner, e) : rv;
+    return rv == DUST_OK ? complete(p, &paths, owner == OWNER_THIS, e) : rv;
+}
+
+int placement_import(struct placement *p, struct err *e)
+{
+    struct paths paths;
+    enum owner owner;
+    int rv = clear_own_path(p, &paths, &owner, e);
+
+    if (rv == DUST_OK && owner == OWNER_OTHER) {
+        return err_set(e, DUST_EXISTS,
+            "%s cannot be added to the member: it is a member of its own, or its path has a symbolic link", paths.own);
+    }
+    if (rv == DUST_OK && owner != OWNER_THIS) { /* a copy of another database is imported as a plain one */
+        rv = make_plain(p, paths.own, e);
+    }
+    return rv == DUST_OK ? complete(p, &paths, owner == OWNER_THIS, e) : rv;
+}

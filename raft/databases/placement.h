@@ -1,0 +1,49 @@
+/* placement - the files of an added database on this machine: where they are, and how they come and go.
+ *
+ * The database NAME is the file ROOT/NAME, with a label in its data directory. If something else has that path, it is
+ * left alone. The member then keeps a stand-in in its own data directory, so that it still has a copy of everything, and
+ * moves that into place when the path is free.
+ *
+ * The functions block. Any thread, but only one at a time for one name. */
+#ifndef DUST_RAFT_DATABASES_PLACEMENT_H
+#define DUST_RAFT_DATABASES_PLACEMENT_H
+
+#include <limits.h>
+#include <stdbool.h>
+
+#include "raft/identity/label.h"
+#include "raft/storage/listing.h"
+#include "vfs/db/database.h"
+
+struct placement {
+    /* Given. */
+    const struct database *first;
+    struct vid cluster;
+    struct listing listing;
+    struct vid saved;     /* the version that the file is known to have reached */
+    bool must_exist;      /* create nothing: the pages could come from nowhere */
+    bool avoids_own_path; /* the file there has turned out to be another one, although it has the label */
+
+    /* Found. */
+    char path[PATH_MAX + 32]; /* it ends with two NULs */
+    struct label label;
+    bool is_stand_in;
+};
+
+/* Finds or creates the file and the data directory. DUST_NOTFOUND: only with `must_exist`. */
+int placement_open(struct placement *p, struct err *e);
+
+/* The same for an import, which takes the file that is there. DUST_EXISTS: that belongs to something else. */
+int placement_import(struct placement *p, struct err *e);
+
+/* Makes the file a plain database, and removes its data directory. Unless it keeps its name, it gets DROPPED_SUFFIX. A
+ * file that is not this database's stays as it is. */
+int placement_remove(struct placement *p, bool keeps_name, struct err *e);
+
+/* Creates the directories for a first database that the leader has named. DUST_REFUSED: a link is in the way. */
+int placement_make_room(const char *root, const char *name, struct err *e);
+
+/* Could a stand-in move to this path, as far as the file there goes? */
+bool placement_is_free(sqlite3_vfs *base, const char *path);
+
+#endif

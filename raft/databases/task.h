@@ -1,0 +1,48 @@
+/* task - opens, closes or removes the files of one added database. It is the part of waking.c that blocks. */
+#ifndef DUST_RAFT_DATABASES_TASK_H
+#define DUST_RAFT_DATABASES_TASK_H
+
+#include <raft.h>
+
+#include "raft/databases/placement.h"
+#include "raft/util/work.h"
+
+struct catalog_row;
+struct node;
+struct replica;
+
+struct task {
+    struct work work;
+    struct node *node;
+    struct catalog_row *row; /* only the event loop thread looks at it */
+    struct placement place;
+    int rv;
+    struct err e;
+
+    /* task_open */
+    struct database *db;
+    struct database_content content;
+    bool has_own_sums; /* the page checksums on disk were of the file's version, so this member has written it */
+
+    /* task_close */
+    struct replica *replica; /* NULL: the database is asleep */
+    bool removes, keeps_name;
+    struct head_info base; /* what the file has afterwards */
+    raft_index covered;    /* the log that its head holds */
+    bool is_complete;      /* the file has that head */
+};
+
+/* Gives `db` with an empty page store, and the file's `content`. */
+void task_open(struct task *t);
+
+/* Undoes that. Any thread. */
+void task_abandon(struct task *t);
+
+/* Ends the replica's service and runs its last checkpoint. Removes the files if `removes` is set. Frees the replica and
+ * its database, unless it is revoked. */
+void task_close(struct task *t);
+
+/* Frees a replica that nobody uses, and hands its database back. */
+void task_release(struct replica *r);
+
+#endif

@@ -1,0 +1,685 @@
+/* A sleeping database is a row in the catalog, and files that nobody has open. An awake one has a replica.
+ *
+ *   asleep ──a connection, a fetch, a lease request, an entry, the scrub──▶ opening ──▶ awake
+ *   awake ──idle for IDLE_MS, or least recently used when room is needed──▶ closing ──a last checkpoint──▶ asleep
+ *   awake ──dropped, its file is gone, or the member leaves──▶ closing, and its connections are refused from now on
+ *   asleep or closing ──dropped, or the member leaves──▶ its files are made plain ──▶ no row
+ *
+ * Opening and closing run in the thread pool (task.c). Entries that arrive meanwhile wait in the log.
+ *
+ * Invariants
+ *   - A row has at most one task, and stays in the catalog while it has one.
+ *   - A name is opened only when the files of the dropped databases of that name are out of the way.
+ *   - A database that is in use is never closed to make room. So the limits are on those that nobody uses, and a
+ *     database that is waited for is opened as soon as no unused one is left to close.
+ *
+ * Failure cases
+ *   - A database cannot be opened or checkpointed: the row keeps the reason, and it is tried again after RETRY_MS.
+ *   - The log does not lead on from its file: if this member has written the file, or it is empty, the pages are fetched
+ *     (health/repair.c). Any other file is left alone, and a stand-in is fetched (placement.h).
+ *   - Its file is deleted or replaced while it is awake: it is opened again. In a cluster of one it stays awake, because
+ *     its pages are nowhere else, and refuses writes until the file is back.
+ *   - Its head differs from the catalog's: its pages are fetched.
+ */
+#include "raft/databases/waking.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/state.h"
+#include "raft/databases/replica_parts.h"
+#include "raft/databases/task.h"
+#include "raft/health/repair.h"
+#include "raft/health/scrub.h"
+#include "raft/lease/lease_leader.h"
+#include "raft/lease/lease_member.h"
+#include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
+#include "raft/replication/checkpointer.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/log_start.h"
+#include "raft/replication/named_locks.h"
+#include "raft/replication/proposer.h"
+#include "raft/replication/submit.h"
+#include "raft/transfer/receiver.h"
+#include "raft/transfer/sender.h"
+#include "vfs/store/commit_time.h"
+#include "vfs/util/clock.h"
+
+#define IDLE_MS 5000U
+#define GRACE_MS 100U /* from the last use until it may be closed to make room */
+#define RETRY_MS 1000U
+#define MISPLACED_MS 1000U /* for the transactions in flight to end */
+#define START_MS 2000U     /* for the log to be applied, before a dropped database is set aside without its end */
+#define SWEEP_TICKS 50U
+#define PATROL_MS 5000U /* between two databases that the scrub visits, at least */
+
+#define OPEN_SPARE 32U      /* beyond this many, unused ones are closed */
+#define OPEN_BACKGROUND 48U /* … no more are opened to apply entries, while others can be closed */
+#define OPEN_MAX 56U        /* … nor for anybody else */
+#define OPENING_MAX 3U
+#define CLOSING_MAX 3U
+
+struct waking {
+    unsigned n_awake, n_opening, n_closing;
+    struct replica *revoked;       /* their connections are still open */
+    uint64_t patrolled, patrol_ms; /* the database that the scrub is or was last at, and when it may go on */
+
+    /* Which awake files are in place. */
+    struct work check;
+    bool is_checking;
+    unsigned n_checked;
+    struct replica *checked[OPEN_MAX];
+    bool is_lost[OPEN_MAX];
+    uint64_t checked_until; /* the highest id of the last check */
+};
+
+struct waking *waking_new(void)
+{
+    return calloc(1, sizeof(struct waking));
+}
+
+static bool is_running(const struct node *n)
+{
+    return n->running && !n->stopping;
+}
+
+static bool is_alone(const struct node *n)
+{
+    return is_running(n) ? n->raft.configuration.n == 1 : member_is_alone(&n->self);
+}
+
+static bool is_going(const struct node *n, const struct catalog_row *row)
+{
+    return row->dropped_at != 0 || n->releases_databases;
+}
+
+bool waking_is_usable(const struct catalog_row *row)
+{
+    const struct replica *r = row->replica;
+    struct head_info base;
+
+    if (r == NULL || r->is_stand_in || r->misplaced_ms != 0 || applier_is_lost(r) || is_going(r->node, row)) {
+        return r != NULL && !r->is_stand_in && r->misplaced_ms != 0 && is_alone(r->node) && !is_going(r->node, row);
+    }
+    store_base(r->db->store, &base);
+    return base.n_pages != 0 && (applier_replay_from(r) == 0 || !is_running(r->node));
+}
+
+static void clear_failure(struct catalog_row *row)
+{
+    free(row->failure);
+    row->failure = NULL;
+}
+
+static void note_failure(struct node *n, struct catalog_row *row, const struct err *e)
+{
+    if (e->code != DUST_AGAIN && row->dropped_at == 0 &&
+        (row->failure == NULL || strcmp(row->failure->text, e->text) != 0)) {
+        report_err(&n->db->report, e);
+    }
+    row->failure = row->failure != NULL ? row->failure : malloc(sizeof *row->failure);
+    if (row->failure != NULL) {
+        *row->failure = *e;
+    }
+    row->failed_ms = node_now(n);
+}
+
+static struct task *new_task(struct node *n, struct catalog_row *row)
+{
+    struct task *t = calloc(1, sizeof *t);
+
+    if (t != NULL) {
+        t->work.data = t;
+        t->node = n;
+        t->row = row;
+        t->place.first = n->db;
+        t->place.cluster = n->self.cluster;
+        t->place.listing = row->listing;
+        t->place.saved = row->saved;
+    }
+    return t;
+}
+
+/* ---- opening ---- */
+
+static void open_run(struct work *work)
+{
+    task_open(work->data);
+}
+
+/* What the member knows is true of each of its databases. */
+static void inherit(struct replica *r)
+{
+    struct node *n = r->node;
+    struct database *db = r->db;
+
+    db->origin = n->self.id;
+    db->alone = atomic_load(&n->db->alone);
+    commit_time_enable(db->store, commit_time_enabled(n->db->store));
+    commit_time_note(db->store, commit_time_newest(n->db->store));
+    store_set_any_page_size(db->store, true);
+    turn_refuse(&db->turn, n->refusal);
+    r->is_stale = true;
+    db->caught_up = false;
+}
+
+static int attach(struct task *t, raft_index holds_until)
+{
+    struct node *n = t->node;
+    struct catalog_row *row = t->row;
+    const struct listing *l = &row->listing;
+    struct head_info head = {
+        .id = t->content.id, .n_pages = t->content.n_pages, .index = holds_until != 0 ? holds_until : row->saved_until};
+    struct replica *r;
+
+    if (store_format(t->db->store, l->page_size, &head.id, head.index, head.n_pages, &t->e) != DUST_OK) {
+        return t->e.code;
+    }
+    r = replica_create(n, t->db, l->id);
+    if (r == NULL) {
+        return err_set(&t->e, DUST_NOMEM, "out of memory");
+    }
+    *r->label = t->place.label;
+    r->noted = r->label->note.version;
+    r->is_stand_in = row->has_stand_in = t->place.is_stand_in;
+    r->row = row;
+    r->next = n->replicas->next;
+    n->replicas->next = row->replica = r;
+    store_set_applied(r->db->store, head.index);
+    store_set_durable(r->db->store, is_running(n) ? n->raft.last_stored : 0, &r->noted);
+    applier_init(r);
+    applier_begin(r, &head,
+        vid_equal(&head.id, &l->head)   ? l->index
+        : vid_equal(&head.id, &l->born) ? l->born_index
+                                        : head.index);
+    if (holds_until == 0) {
+        row->saved = catalog_seed(&n->self.cluster, l->id);
+        applier_set_lost(r);
+    }
+    inherit(r);
+    replica_connect(r);
+    checkpointer_note_saved(r);
+    if (is_running(n)) {
+        named_locks_publish(n);
+    }
+    if (node_is_leader(n) && proposer_ready(n)) {
+        lease_leader_ready(r);
+    }
+    return DUST_OK;
+}
+
+static void open_done(struct work *work);
+
+/* Returns true if the task has begun again. */
+static bool finish_opening(struct task *t)
+{
+    struct node *n = t->node;
+    raft_index holds_until = log_start_locate(n, t->row, t->place.label.note, &t->content.id);
+
+    if (node_is_ending(n) || (holds_until == 0 && !is_running(n))) {
+        t->rv = err_set(&t->e, DUST_AGAIN, "%s cannot be opened while this member is offline", t->place.path);
+    } else if (holds_until == 0 && is_alone(n)) {
+        t->rv = err_set(&t->e, DUST_CORRUPT,
+            "%s is an older copy, or another database, and no other member has a copy. Put the right file back. To "
+            "use this one instead, move it away, run `dust drop %s`, and move it back",
+            t->place.path, t->place.path);
+    } else if (holds_until == 0 && t->content.n_pages != 0 && !t->has_own_sums && !t->place.is_stand_in) {
+        task_abandon(t);
+        t->place.avoids_own_path = true;
+        work_queue(&n->loop, &t->work, open_run, open_done);
+        return true;
+    } else {
+        t->rv = attach(t, holds_until);
+    }
+    return false;
+}
+
+static void open_done(struct work *work)
+{
+    struct task *t = work->data;
+    struct node *n = t->node;
+    struct catalog_row *row = t->row;
+    bool had_stand_in = row->has_stand_in;
+
+    if (t->rv == DUST_OK && finish_opening(t)) {
+        return;
+    }
+    n->waking->n_opening--;
+    if (t->rv == DUST_OK) {
+        n->waking->n_awake++;
+        row->state = ROW_AWAKE;
+        row->has_been_awake = true;
+        row->used_ms = node_now(n);
+        clear_failure(row);
+    } else {
+        task_abandon(t);
+        row->state = ROW_ASLEEP;
+        note_failure(n, row, &t->e);
+    }
+    if (t->rv == DUST_OK && row->has_stand_in && !had_stand_in) {
+        report_warning(&n->db->report,
+            "another file is where the cluster's database %s belongs. Move it away to use that database here",
+            row->listing.name);
+    }
+    free(t);
+}
+
+static void begin_opening(struct node *n, struct catalog_row *row)
+{
+    struct vid seed = catalog_seed(&n->self.cluster, row->listing.id);
+    struct task *t = new_task(n, row);
+
+    if (t != NULL) {
+        t->place.must_exist = row->dropped_at != 0 || (is_alone(n) && !vid_equal(&row->saved, &seed));
+        row->state = ROW_OPENING;
+        n->waking->n_opening++;
+        work_queue(&n->loop, &t->work, open_run, open_done);
+    }
+}
+
+/* ---- closing ---- */
+
+static void close_run(struct work *work)
+{
+    task_close(work->data);
+}
+
+static void close_done(struct work *work)
+{
+    struct task *t = work->data;
+    struct node *n = t->node;
+    struct catalog_row *row = t->row;
+
+    n->waking->n_closing--;
+    row->state = ROW_ASLEEP;
+    if (t->replica != NULL) {
+        t->replica->next = n->waking->revoked;
+        n->waking->revoked = t->replica;
+    }
+    if (t->covered != 0) {
+        catalog_note_saved(n, row, &t->base.id, t->is_complete ? t->covered : t->base.index);
+    }
+    if (t->removes && t->rv == DUST_OK) {
+        catalog_remove(n, row);
+    } else if (t->rv != DUST_OK && t->rv != DUST_MOVED && (t->removes || !t->is_complete)) {
+        note_failure(n, row, &t->e);
+    } else if (row_is_dirty(row) || t->rv == DUST_MOVED) {
+        catalog_enqueue(n, row, QUEUE_BACKGROUND);
+    }
+    free(t);
+}
+
+static void take_out(struct replica *r)
+{
+    struct node *n = r->node;
+    struct replica **at = &n->replicas;
+
+    lease_member_close(r);
+    lease_leader_close(r);
+    proposer_let_go(r->sequence);
+    while (*at != r) {
+        at = &(*at)->next;
+    }
+    *at = r->next;
+    r->row->replica = NULL;
+    r->row = NULL;
+    n->waking->n_awake--;
+}
+
+static void begin_closing(struct task *t)
+{
+    struct node *n = t->node;
+    struct replica *r = t->row->replica;
+
+    t->replica = r;
+    t->removes =
+        t->row->dropped_at != 0 || (n->releases_databases && (r == NULL || applier_covered(r) >= t->row->last_entry));
+    t->keeps_name = t->row->dropped_at == 0;
+    if (r != NULL) {
+        t->covered = applier_is_lost(r) ? 0 : applier_covered(r);
+        if (n->releases_databases) { /* the file need not wait for the log any more */
+            store_set_durable(r->db->store, UINT64_MAX, &r->noted);
+        }
+        take_out(r);
+    }
+    t->row->state = ROW_CLOSING;
+    n->waking->n_closing++;
+    work_queue(&n->loop, &t->work, close_run, close_done);
+}
+
+/* Does the thread pool work on it? */
+static bool is_at_work(const struct replica *r)
+{
+    const struct waking *w = r->node->waking;
+
+    return checkpointer_busy(r) || scrub_is_running(r) || receiver_replica(r->node) == r || w->is_checking;
+}
+
+static bool log_leads_to_head(const struct replica *r)
+{
+    struct head_info head, base;
+
+    store_agreed(r->db->store, &head);
+    store_base(r->db->store, &base);
+    return head.seq == base.seq || (is_running(r->node) && r->node->raft.last_stored >= head.index);
+}
+
+static bool is_needed(const struct replica *r)
+{
+    struct node *n = r->node;
+
+    return n->opt.hooks.is_used(r->db) || submit_count(r) != 0 || sender_uses(r) || !lease_leader_is_idle(r) ||
+           applier_is_assembling(r) || r->row->is_scrubbed || (r->misplaced_ms != 0 && is_alone(n)) ||
+           (is_running(n) && repair_is_due(r));
+}
+
+static bool is_unused(const struct replica *r)
+{
+    return !is_needed(r) && !is_going(r->node, r->row);
+}
+
+static void close_if_possible(struct replica *r)
+{
+    struct node *n = r->node;
+    struct task *t;
+
+    if (n->waking->n_closing >= CLOSING_MAX || is_at_work(r) || !log_leads_to_head(r) ||
+        (applier_replay_from(r) != 0 && is_running(n)) || (t = new_task(n, r->row)) == NULL) {
+        return;
+    }
+    if (n->opt.hooks.retire(r->db)) {
+        begin_closing(t);
+    } else {
+        free(t);
+    }
+}
+
+/* Closes it although it may have connections. */
+static void revoke_if_possible(struct replica *r)
+{
+    struct node *n = r->node;
+    bool is_dropped = r->row->dropped_at != 0;
+    struct task *t;
+
+    if (receiver_replica(n) == r) {
+        receiver_stop(n);
+    }
+    if (!is_dropped) {
+        turn_refuse(&r->db->turn, DUST_CLOSED);
+    }
+    if (n->waking->n_closing >= CLOSING_MAX || is_at_work(r) || (applier_replay_from(r) != 0 && is_running(n)) ||
+        (!is_dropped && submit_count(r) != 0 && node_now(n) - r->row->wanted_ms < MISPLACED_MS) ||
+        (is_dropped && is_running(n) && !log_leads_to_head(r)) || (t = new_task(n, r->row)) == NULL) {
+        return;
+    }
+    r->is_revoked = true;
+    atomic_store(&r->db->left, true);
+    store_set_state(r->db->store, STORE_LEFT);
+    turn_close(&r->db->turn);
+    submit_answer(r);
+    submit_fail(r, is_dropped && !applier_lags(r) ? DUST_CLOSED : DUST_UNKNOWN, database_left_text(r->db));
+    store_wake(r->db->store, true);
+    sender_forget(r);
+    begin_closing(t);
+}
+
+bool waking_admit(struct catalog_row *row)
+{
+    if (!waking_is_usable(row)) {
+        return false;
+    }
+    row->replica->node->opt.hooks.admit(row->replica->db, row->replica->node);
+    return true;
+}
+
+void waking_reopen(struct node *n, struct catalog_row *row)
+{
+    if (row->replica != NULL && row->replica->misplaced_ms == 0) {
+        row->replica->misplaced_ms = row->wanted_ms = node_now(n);
+    }
+}
+
+/* Closes the least recently used one. Returns whether there is any that nobody uses. */
+static bool make_room(struct node *n)
+{
+    struct replica *oldest = NULL;
+
+    for (struct replica *r = n->replicas->next; r != NULL; r = r->next) {
+        if ((oldest == NULL || r->row->used_ms < oldest->row->used_ms) && is_unused(r)) {
+            oldest = r;
+        }
+    }
+    if (oldest != NULL &&
+        node_now(n) - oldest->row->used_ms >= (node_now(n) - oldest->row->wanted_ms < GRACE_MS ? GRACE_MS : 0)) {
+        close_if_possible(oldest);
+    }
+    return oldest != NULL;
+}
+
+/* ---- the queues ---- */
+
+static bool awaits_log(const struct node *n, const struct catalog_row *row)
+{
+    return row->dropped_at > fsm_applied(n) && clock_boot_ms() - n->started_ms < START_MS;
+}
+
+static void serve_row(struct node *n, struct catalog_row *row)
+{
+    bool has_failed = row->failure != NULL, lacks_entries = row_is_dirty(row) && row_has_content(row);
+    struct task *t;
+
+    if (row->state != ROW_ASLEEP || catalog_name_is_taken(n, row) || awaits_log(n, row) ||
+        (has_failed && row->dropped_at == 0 && row->wanted_ms <= row->failed_ms &&
+            node_now(n) - row->failed_ms < RETRY_MS)) {
+        return; /* the sweep comes back to it */
+    }
+    if (is_going(n, row) && (!lacks_entries || (row->dropped_at != 0 && (has_failed || !is_running(n))))) {
+        if ((t = new_task(n, row)) != NULL) {
+            begin_closing(t);
+        }
+    } else if (row_has_content(row)) {
+        begin_opening(n, row);
+    }
+}
+
+static void serve_queue(struct node *n, enum row_queue queue, unsigned limit, bool has_unused)
+{
+    const struct waking *w = n->waking;
+
+    while (catalog_has_queued(n, queue) && w->n_opening < OPENING_MAX - (queue == QUEUE_BACKGROUND) &&
+           (queue == QUEUE_WANTED || w->n_closing < CLOSING_MAX) &&
+           (w->n_awake + w->n_opening + w->n_closing < limit || (!has_unused && w->n_opening + w->n_closing == 0))) {
+        serve_row(n, catalog_dequeue(n, queue));
+    }
+}
+
+void waking_poll(struct node *n)
+{
+    bool has_unused = true;
+
+    if (!catalog_in_use(n) || n->stopping || n->opt.hooks.acquire == NULL) {
+        return;
+    }
+    for (struct replica *r = n->replicas->next, *next; r != NULL; r = next) {
+        next = r->next;
+        if (is_going(n, r->row) || (r->misplaced_ms != 0 && (r->is_stand_in || !is_alone(n)))) {
+            revoke_if_possible(r);
+        } else {
+            checkpointer_poll(r);
+            checkpointer_note_saved(r);
+        }
+    }
+    if (n->waking->n_awake > OPEN_SPARE &&
+        (catalog_has_queued(n, QUEUE_WANTED) || catalog_has_queued(n, QUEUE_BACKGROUND) || n->waking->n_opening != 0)) {
+        has_unused = make_room(n);
+    } else if (n->waking->n_awake <= OPEN_SPARE) {
+        has_unused = n->waking->n_closing != 0;
+    }
+    serve_queue(n, QUEUE_WANTED, OPEN_MAX, has_unused);
+    serve_queue(n, QUEUE_BACKGROUND, OPEN_BACKGROUND, has_unused);
+}
+
+/* ---- ticks ---- */
+
+static void release_revoked(struct node *n)
+{
+    for (struct replica **at = &n->waking->revoked; *at != NULL;) {
+        struct replica *r = *at;
+
+        if (submit_count(r) == 0 && n->opt.hooks.retire(r->db)) {
+            *at = r->next;
+            task_release(r);
+        } else {
+            at = &r->next;
+        }
+    }
+}
+
+static void check_head(struct replica *r)
+{
+    struct node *n = r->node;
+    struct head_info head;
+
+    if (is_running(n) && r->row->dropped_at == 0 && !applier_lags(r) && fsm_stuck(n) == NULL &&
+        n->state != NODE_FAILED && catalog_position(n) == n->raft.last_applied &&
+        applier_is_at(r, n->raft.last_applied, &head) && !vid_equal(&head.id, &r->row->listing.head)) {
+        report(&r->db->report, DUST_CORRUPT, "its version differs from the cluster's, so it is fetched again");
+        applier_set_lost(r);
+    }
+}
+
+static void check_run(struct work *work)
+{
+    struct waking *w = work->data;
+
+    for (unsigned i = 0; i < w->n_checked; i++) {
+        w->is_lost[i] = database_in_place(w->checked[i]->db, NULL) != DUST_OK;
+    }
+}
+
+static void check_done(struct work *work)
+{
+    struct waking *w = work->data;
+
+    w->is_checking = false;
+    for (unsigned i = 0; i < w->n_checked; i++) {
+        struct replica *r = w->checked[i];
+
+        if (w->is_lost[i]) {
+            waking_reopen(r->node, r->row);
+            turn_refuse(&r->db->turn, DUST_MOVED);
+        } else if (r->misplaced_ms != 0 && !r->is_stand_in && is_alone(r->node)) {
+            r->misplaced_ms = 0;
+            turn_refuse(&r->db->turn, r->node->refusal);
+        }
+    }
+}
+
+/* Otherwise a member could go on acknowledging writes to a file that no restart would find. */
+static void check_places(struct node *n)
+{
+    struct waking *w = n->waking;
+    uint64_t after = w->checked_until;
+
+    w->n_checked = 0;
+    w->checked_until = 0;
+    for (unsigned i = 0; i < catalog_size(n) && w->checked_until == 0; i++) {
+        const struct catalog_row *row = catalog_at(n, i);
+
+        if (row->replica != NULL && row->listing.id > after) {
+            w->checked[w->n_checked++] = row->replica;
+            w->checked_until = w->n_checked == OPEN_MAX ? row->listing.id : 0;
+        }
+    }
+    if (w->n_checked != 0) {
+        w->is_checking = true;
+        w->check.data = w;
+        work_queue(&n->loop, &w->check, check_run, check_done);
+    }
+}
+
+static void sweep(struct node *n)
+{
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        struct catalog_row *row = catalog_at(n, i);
+
+        if (row->state == ROW_ASLEEP && (is_going(n, row) || (row_is_dirty(row) && row_has_content(row)))) {
+            catalog_enqueue(n, row, QUEUE_BACKGROUND);
+        }
+    }
+}
+
+/* The scrub visits one database after the other, spread over its interval. That also finds a file that was deleted. */
+static void patrol(struct node *n)
+{
+    struct waking *w = n->waking;
+    struct catalog_row *row = catalog_find(n, w->patrolled);
+    uint64_t pause_ms = n->db->options.scrub_interval_ms / (catalog_count(n) + 1);
+    unsigned i = 0;
+
+    if (row != NULL && row->is_scrubbed) {
+        row->is_scrubbed =
+            row->failure == NULL && row->dropped_at == 0 &&
+            (row->replica == NULL || (!applier_lags(row->replica) && !scrub_round_is_over(row->replica)));
+        if (row->is_scrubbed) {
+            catalog_enqueue(n, row, QUEUE_BACKGROUND);
+        }
+        return;
+    }
+    if (w->patrol_ms == 0 || node_now(n) >= w->patrol_ms) {
+        while (i < catalog_size(n) && catalog_at(n, i)->listing.id <= w->patrolled) {
+            i++;
+        }
+        if (w->patrol_ms != 0 && catalog_size(n) != 0) {
+            /* A member that is restarted often begins somewhere else each time. */
+            row = catalog_at(n, (w->patrolled != 0 ? i : (unsigned)n->boot) % catalog_size(n));
+            w->patrolled = row->listing.id;
+            row->is_scrubbed = row_has_content(row);
+        }
+        w->patrol_ms = node_now(n) + (pause_ms > PATROL_MS ? pause_ms : PATROL_MS);
+    }
+}
+
+void waking_tick(struct node *n)
+{
+    struct waking *w = n->waking;
+
+    if (!catalog_in_use(n) || n->stopping || n->opt.hooks.acquire == NULL) {
+        return;
+    }
+    release_revoked(n);
+    for (struct replica *r = n->replicas->next, *next; r != NULL; r = next) {
+        next = r->next;
+        check_head(r);
+        if (!is_unused(r)) {
+            r->row->used_ms = node_now(n);
+        } else if (node_now(n) - r->row->used_ms >= IDLE_MS) {
+            close_if_possible(r);
+        }
+    }
+    if (n->ticks % SWEEP_TICKS == 0 || n->releases_databases) {
+        sweep(n);
+    }
+    if (n->ticks % SWEEP_TICKS == 0 && !w->is_checking) {
+        check_places(n);
+    }
+    if (n->ticks % SWEEP_TICKS == 0 && is_running(n) && n->db->options.scrub_kib_per_s != 0) {
+        patrol(n);
+    }
+    waking_poll(n);
+}
+
+void waking_deinit(struct node *n)
+{
+    struct replica *lists[] = {n->replicas->next, n->waking->revoked};
+
+    n->replicas->next = NULL;
+    for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
+        for (struct replica *r = lists[i], *next; r != NULL; r = next) {
+            next = r->next;
+            n->opt.hooks.revoke(r->db);
+            task_release(r);
+        }
+    }
+}

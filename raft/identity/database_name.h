@@ -1,0 +1,27 @@
+/* database_name - the name of an added database: its path below the member's root directory.
+ *
+ * Names arrive over the network and become paths, so each is checked before it is used. Pure functions; any thread. */
+#ifndef DUST_RAFT_IDENTITY_DATABASE_NAME_H
+#define DUST_RAFT_IDENTITY_DATABASE_NAME_H
+
+#include <stddef.h>
+
+#include "vfs/util/err.h"
+
+#define DATABASE_NAME_MAX 200 /* bytes, without the NUL */
+#define DATABASE_DEPTH_MAX 8  /* parts of a name, the file's own included */
+#define DATABASES_MAX 10000   /* in one cluster */
+
+/* The first database of a member that was started on a directory. It holds no tables, and is not listed. */
+#define DIRECTORY_MEMBER ".member"
+
+/* What a file is renamed to when its database is dropped: this, and the database's id. */
+#define DROPPED_SUFFIX "-dropped-"
+
+/* May a file have this path below the root? DUST_MISUSE or DUST_TOOBIG, with the reason. `e` may be NULL. */
+int database_name_check_path(const char *name, size_t len, struct err *e);
+
+/* The same, and it is none that dust or SQLite uses for files of its own. */
+int database_name_check(const char *name, size_t len, struct err *e);
+
+#endif

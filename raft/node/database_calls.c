@@ -1,0 +1,356 @@
+#include "raft/node/database_calls.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/jobs.h"
+#include "raft/core/state.h"
+#include "raft/databases/placement.h"
+#include "raft/databases/waking.h"
+#include "raft/node/node.h"
+#include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
+#include "raft/replication/checkpointer.h"
+#include "raft/replication/fsm.h"
+#include "raft/transfer/receiver.h"
+#include "vfs/util/clock.h"
+
+#define ATTEMPT_MS 1000U
+#define IMPORTER_MS 3000U /* without a chunk from the member that has created a name, until this one imports instead */
+
+/* ---- listing ---- */
+
+static const char *state_of(const struct catalog_row *row)
+{
+    const struct replica *r = row->replica;
+
+    if (!row_has_content(row)) {
+        return "importing";
+    }
+    if (row->failure != NULL) {
+        return "failed";
+    }
+    if (row->has_stand_in) {
+        return "blocked";
+    }
+    if (r != NULL) {
+        return waking_is_usable(row) && !applier_lags(r) ? "awake" : "catching up";
+    }
+    return row->state == ROW_CLOSING || vid_equal(&row->saved, &row->listing.head) ? "asleep" : "catching up";
+}
+
+static void list_run(struct node *n, struct job *job)
+{
+    struct node_database *list = calloc(catalog_count(n) + 1, sizeof *list);
+    struct head_info head;
+    unsigned count = 1;
+
+    if (list == NULL) {
+        call_answer((struct call *)job, DUST_NOMEM, NULL, 0, NULL);
+        return;
+    }
+    store_agreed(n->db->store, &head);
+    list[0].listing = (struct listing){
+        .head = head.id, .born = head.id, .index = head.index, .page_size = n->db->page_size, .n_pages = head.n_pages};
+    (void)heads_index_of(applier_history(n->replicas), &head.id, &list[0].listing.index);
+    list[0].state = applier_lags(n->replicas) ? "catching up" : "awake";
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        const struct catalog_row *row = catalog_at(n, i);
+
+        if (row->dropped_at == 0) {
+            list[count++] = (struct node_database){.listing = row->listing,
+                .state = state_of(row),
+                .error = row->failure != NULL ? strdup(row->failure->text)
+                         : row->has_stand_in  ? strdup("another file has its path on this machine: move that away")
+                                              : NULL};
+        }
+    }
+    call_answer((struct call *)job, DUST_OK, NULL, count, list);
+}
+
+int node_databases(struct node *n, struct node_database **list, unsigned *count, struct err *e)
+{
+    struct call_result r = {.data = NULL};
+    int rv = jobs_inspect(n, list_run, 0, &r, e);
+
+    *list = r.data;
+    *count = (unsigned)r.num;
+    return rv;
+}
+
+void node_databases_free(struct node_database *list, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++) {
+        free(list[i].error);
+    }
+    free(list);
+}
+
+/* ---- opening ---- */
+
+enum { WAKE_ID, WAKE_REOPENS, WAKE_BEGUN_MS, WAKE_PROGRESS };
+
+/* Pages that arrive for it extend the wait. */
+static bool is_being_fetched(struct node *n, const struct catalog_row *row, struct call *call)
+{
+    uint64_t page = row->replica != NULL && receiver_replica(n) == row->replica ? receiver_next_page(n) + 1 : 0;
+    bool has_moved = page != 0 && (page != call->arg[WAKE_PROGRESS] || receiver_writing(n));
+
+    call->arg[WAKE_PROGRESS] = page;
+    return has_moved;
+}
+
+/* The answer's number is 0 if the database is usable, and 1 if it is worth waiting longer. */
+static void wake_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct catalog_row *row = catalog_find(n, call->arg[WAKE_ID]);
+
+    if (node_is_ending(n) || n->releases_databases) {
+        call_answer(call, DUST_CLOSED, "this member is shutting down, or leaving its cluster", 0, NULL);
+        return;
+    }
+    if (row == NULL || row->dropped_at != 0) {
+        call_answer(call, DUST_AGAIN, "the database has just been dropped; try again", 0, NULL);
+        return;
+    }
+    if (call->arg[WAKE_REOPENS] != 0) {
+        call->arg[WAKE_REOPENS] = 0;
+        waking_reopen(n, row);
+    }
+    if (call->arg[WAKE_BEGUN_MS] == 0) {
+        call->arg[WAKE_BEGUN_MS] = node_now(n);
+        row->failed_ms = 0;
+    }
+    if (row->failure != NULL && row->state == ROW_ASLEEP && row->failed_ms != 0 && row->failure->code != DUST_AGAIN) {
+        call_answer(call, row->failure->code == DUST_NOTFOUND ? DUST_REPLACED : row->failure->code, row->failure->text,
+            0, NULL);
+        return;
+    }
+    if (row->failure == NULL || row->failed_ms == 0) {
+        catalog_want(n, row);
+    }
+    call->num |= is_being_fetched(n, row, call);
+    if (waking_admit(row)) {
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    } else if (row->replica != NULL && row->replica->is_stand_in && row->replica->misplaced_ms == 0) {
+        call_answer(call, DUST_EXISTS, NULL, 0, NULL);
+    } else if (clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+    } else {
+        call_answer(call, call->num != 0 ? DUST_OK : DUST_BUSY, NULL, call->num, NULL);
+    }
+}
+
+/* A file that is missing or empty here is not the one that is open, if any is. */
+static int wake(struct node *n, const struct listing *l, const char *path, uint32_t timeout_ms, struct err *e)
+{
+    uint64_t until = clock_ms() + timeout_ms;
+    struct call_result r = {.num = 0};
+    int rv = jobs_call(n, wake_run, l->id, false, ATTEMPT_MS, &r, e);
+
+    if ((rv == DUST_EXISTS || (rv == DUST_OK && r.num == 0)) && placement_is_free(n->db->base, path)) {
+        rv = jobs_call(n, wake_run, l->id, true, ATTEMPT_MS, &r, e);
+    }
+    while ((rv == DUST_OK && r.num != 0) || (rv == DUST_BUSY && clock_ms() < until)) {
+        until = rv == DUST_OK ? clock_ms() + timeout_ms : until;
+        rv = jobs_call(n, wake_run, l->id, false, ATTEMPT_MS, &r, e);
+    }
+    if (rv == DUST_EXISTS) {
+        return err_set(e, rv,
+            "%s is not the cluster's database of that name, and nothing was changed. To use the cluster's, move this "
+            "file away. To keep both, give this one another name",
+            path);
+    }
+    return rv != DUST_BUSY ? rv
+                           : err_set(e, rv,
+                                 "%s has not arrived from the other members within %u ms. Check dust_members, then try "
+                                 "again",
+                                 path, timeout_ms);
+}
+
+/* A name that is unknown here may have been created a moment ago. */
+static int find_in_cluster(struct node *n, const char *name, uint32_t timeout_ms, struct row_status *out, struct err *e)
+{
+    int rv = requests_find(n, name, 0, out, e);
+
+    if (rv == DUST_NOTFOUND) {
+        rv = node_catch_up(n, timeout_ms, e);
+        rv = rv == DUST_OK ? requests_find(n, name, 0, out, e) : rv;
+    }
+    return rv;
+}
+
+/* Waits for the first version, as long as chunks of it arrive. */
+static int await_importer(struct node *n, struct row_status *status, struct err *e)
+{
+    uint32_t before;
+    int rv;
+
+    do {
+        before = status->stream.next_chunk;
+        rv = requests_watch(n, IMPORTER_MS, status, e);
+    } while (
+        rv == DUST_OK && !status->is_dropped && vid_none(&status->listing.born) && status->stream.next_chunk != before);
+    return rv;
+}
+
+static int open_once(struct node *n, const char *name, const char *path, const struct import_hook *hook,
+    uint32_t timeout_ms, struct err *e)
+{
+    const struct envelope create = {
+        .kind = ENVELOPE_CREATE, .database = n->db->origin, .body = (const uint8_t *)name, .len = strlen(name)};
+    struct row_status status;
+    int rv = hook != NULL ? requests_find(n, name, 0, &status, e) : find_in_cluster(n, name, timeout_ms, &status, e);
+
+    if (rv == DUST_NOTFOUND && hook != NULL) {
+        rv = requests_propose(n, &create, timeout_ms, e);
+        rv = rv == DUST_OK ? requests_find(n, name, ATTEMPT_MS, &status, e) : rv;
+        if (rv == DUST_NOTFOUND) {
+            return err_set(
+                e, DUST_AGAIN, "the cluster has not created %s in time. Check dust_members, then try again", path);
+        }
+    }
+    if (rv == DUST_OK && vid_none(&status.listing.born) && (status.listing.importer != n->db->origin || hook == NULL)) {
+        rv = await_importer(n, &status, e);
+    }
+    if (rv == DUST_OK && vid_none(&status.listing.born) && !status.is_dropped) {
+        rv = hook != NULL ? import_run(n, hook, timeout_ms, &status, e)
+                          : err_set(e, DUST_NOTFOUND, "the database %s has no content yet", name);
+    }
+    if (rv == DUST_OK && status.is_dropped) {
+        return err_set(e, DUST_AGAIN, "the database %s has just been dropped; try again", name);
+    }
+    return rv == DUST_OK ? wake(n, &status.listing, path, timeout_ms, e) : rv;
+}
+
+int node_open_database(struct node *n, const char *name, const char *path, const struct import_hook *hook,
+    uint32_t timeout_ms, struct err *e)
+{
+    uint64_t until = clock_ms() + timeout_ms;
+    int rv = database_name_check(name, strlen(name), e);
+
+    if (rv == DUST_OK) {
+        do {
+            rv = open_once(n, name, path, hook, timeout_ms, e);
+        } while (rv == DUST_AGAIN && clock_ms() < until);
+    }
+    return rv == DUST_AGAIN ? e->code = DUST_BUSY : rv;
+}
+
+/* ---- dropping ---- */
+
+/* arg[0]: the id. DUST_AGAIN: it is not dropped. */
+static void gone_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    const struct catalog_row *row = catalog_find(n, call->arg[0]);
+
+    if (row != NULL && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+    } else if (row != NULL && row->dropped_at != 0) {
+        call_answer(call, DUST_BUSY, row->failure != NULL ? row->failure->text : "its file is still in use", 0, NULL);
+    } else {
+        call_answer(call, row == NULL ? DUST_OK : DUST_AGAIN, NULL, 0, NULL);
+    }
+}
+
+int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, uint64_t *id, struct err *e)
+{
+    uint64_t until = clock_ms() + timeout_ms;
+    struct row_status status;
+    struct err why;
+    int rv = node_catch_up(n, timeout_ms, e);
+
+    rv = rv == DUST_OK ? requests_find(n, name, 0, &status, e) : rv;
+    if (rv != DUST_OK) {
+        return rv != DUST_NOTFOUND ? rv : err_set(e, rv, "the cluster has no database %s: see dust_databases", name);
+    }
+    *id = status.listing.id;
+    for (rv = DUST_AGAIN; (rv == DUST_AGAIN || rv == DUST_BUSY) && clock_ms() < until;) {
+        if (rv == DUST_AGAIN) {
+            rv = requests_propose(n, &(struct envelope){.kind = ENVELOPE_DROP, .database = *id}, timeout_ms, e);
+            if (rv != DUST_OK) {
+                return rv;
+            }
+        }
+        rv = jobs_call(n, gone_run, *id, 0, ATTEMPT_MS, NULL, &why);
+    }
+    if (rv == DUST_BUSY) {
+        return err_set(e, rv, "%s is dropped, but this member has not set its file aside yet: %.400s", name, why.text);
+    }
+    return rv == DUST_OK ? rv
+                         : err_set(e, DUST_UNKNOWN,
+                               "the cluster has not confirmed in time that %s is dropped: see dust_databases", name);
+}
+
+/* ---- the end ---- */
+
+static bool has_unsaved(struct node *n)
+{
+    bool has_any = false;
+
+    for (struct replica *r = n->replicas->next; r != NULL; r = r->next) {
+        has_any = checkpointer_hurry(r) || has_any;
+    }
+    return has_any;
+}
+
+static void settle_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+
+    if (n->running && !n->stopping && clock_ms() < call->deadline_ms &&
+        (!fsm_has_replayed(n) || catalog_size(n) != catalog_count(n) || has_unsaved(n))) {
+        call_park(n, call);
+    } else {
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    }
+}
+
+void node_settle_databases(struct node *n, uint32_t timeout_ms)
+{
+    (void)jobs_call(n, settle_run, 0, 0, timeout_ms, NULL, NULL);
+}
+
+/* The answer's number is how many are left. */
+static void release_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    const struct catalog_row *stuck = NULL;
+
+    for (unsigned i = 0; i < catalog_size(n) && !n->releases_databases; i++) {
+        catalog_at(n, i)->wanted_ms = node_now(n);
+    }
+    n->releases_databases = true;
+    if (catalog_size(n) != 0 && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+        return;
+    }
+    for (unsigned i = 0; i < catalog_size(n) && (stuck == NULL || stuck->failure == NULL); i++) {
+        stuck = catalog_at(n, i);
+    }
+    call_answer(call, DUST_OK, NULL, catalog_size(n),
+        stuck != NULL ? strdup(stuck->failure != NULL ? stuck->failure->text : stuck->listing.name) : NULL);
+}
+
+int node_release_databases(struct node *n, uint32_t timeout_ms, struct err *e)
+{
+    uint64_t until = clock_ms() + timeout_ms, before = UINT64_MAX;
+
+    for (;;) {
+        struct call_result r = {.data = NULL};
+        int rv = jobs_call(n, release_run, 0, 0, ATTEMPT_MS, &r, e);
+
+        until = r.num < before ? clock_ms() + timeout_ms : until;
+        before = r.num;
+        if (rv == DUST_OK && r.num != 0 && clock_ms() >= until) {
+            rv = err_set(e, DUST_BUSY, "%llu databases could not be made plain ones (%.400s)",
+                (unsigned long long)r.num, r.data != NULL ? (const char *)r.data : "");
+        }
+        free(r.data);
+        if (rv != DUST_OK || r.num == 0) {
+            return rv;
+        }
+    }
+}

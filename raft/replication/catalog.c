@@ -1,0 +1,591 @@
+/* The catalog is a part of the state machine. It repeats the parent check on the headers of entries (chain.h), so it
+ * knows the head of every database without opening any. A database's own pages follow later, when it is awake
+ * (databases/waking.c). Until then its entries wait in the log.
+ *
+ *   absent ──create──▶ without content ──its first transaction──▶ with content ──drop──▶ dropped ──its file is set
+ *                           └──drop, or withdraw────────────────────────────────────────────▲        aside──▶ absent
+ *
+ *   clean ──an entry──▶ dirty ──a Raft snapshot begins──▶ owed ──a checkpoint──▶ clean, or dirty
+ *
+ * Invariants
+ *   - The first create of a name wins. Its index is the database's id, so an id is never reused.
+ *   - An entry about a database that is absent or dropped has no effect.
+ *   - The log is compacted up to an index only when every file holds its entries up to there.
+ *   - The catalog never goes back. When libraft is restarted, the entries that it has seen are only counted.
+ *
+ * Failure cases
+ *   - A database cannot be opened or checkpointed: the snapshot is given up, and the log grows. The others go on.
+ *   - The leader sends a snapshot: the catalog takes it over at once, and the files follow (transfer/installer.c). If
+ *     that is abandoned, the catalog stays ahead of the log, which is harmless because all of it is committed.
+ *   - The process crashes: the catalog is built again from the last snapshot and the log. */
+#include "raft/replication/catalog.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/state.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/heads.h"
+#include "vfs/util/bytes.h"
+#include "vfs/util/clock.h"
+
+#define OWED_PATIENCE_MS 10000U /* without a row being saved */
+#define SNAPSHOT_PAUSE_MS 2000U /* after a snapshot was given up */
+
+struct catalog {
+    struct catalog_row **rows;
+    unsigned n, room;
+    unsigned n_dropped, n_streams;
+    raft_index index; /* of the last entry that it has seen */
+    bool is_in_use;
+
+    struct vid digest;     /* of the heads of the rows that are not dropped; all zeros if there is none */
+    struct heads *digests; /* the recent ones; NULL while it is not in use */
+
+    struct catalog_row *first[ROW_QUEUES], *last[ROW_QUEUES];
+
+    unsigned n_owed; /* under the node's mutex */
+    bool gives_up;   /* likewise */
+    uint64_t paused_until_ms;
+};
+
+struct catalog *catalog_new(void)
+{
+    return calloc(1, sizeof(struct catalog));
+}
+
+void catalog_deinit(struct node *n)
+{
+    struct catalog *c = n->catalog;
+
+    for (unsigned i = 0; i < c->n; i++) {
+        free(c->rows[i]->failure);
+        free(c->rows[i]);
+    }
+    free((void *)c->rows);
+    free(c->digests);
+}
+
+/* ---- looking ---- */
+
+bool catalog_in_use(const struct node *n)
+{
+    return n->catalog->is_in_use;
+}
+
+unsigned catalog_size(const struct node *n)
+{
+    return n->catalog->n;
+}
+
+unsigned catalog_count(const struct node *n)
+{
+    return n->catalog->n - n->catalog->n_dropped;
+}
+
+struct catalog_row *catalog_at(const struct node *n, unsigned i)
+{
+    return n->catalog->rows[i];
+}
+
+/* Of the first row whose id is not lower. */
+static unsigned place_of(const struct catalog *c, uint64_t id)
+{
+    unsigned low = 0, high = c->n;
+
+    while (low < high) {
+        unsigned middle = low + (high - low) / 2;
+
+        if (c->rows[middle]->listing.id < id) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+struct catalog_row *catalog_find(const struct node *n, uint64_t id)
+{
+    const struct catalog *c = n->catalog;
+    unsigned i = place_of(c, id);
+
+    return i < c->n && c->rows[i]->listing.id == id ? c->rows[i] : NULL;
+}
+
+static struct catalog_row *find_name(const struct catalog *c, const char *name, bool is_dropped)
+{
+    for (unsigned i = 0; i < c->n; i++) {
+        if ((c->rows[i]->dropped_at != 0) == is_dropped && strcmp(c->rows[i]->listing.name, name) == 0) {
+            return c->rows[i];
+        }
+    }
+    return NULL;
+}
+
+struct catalog_row *catalog_named(const struct node *n, const char *name)
+{
+    return find_name(n->catalog, name, false);
+}
+
+bool catalog_name_is_taken(const struct node *n, const struct catalog_row *row)
+{
+    const struct catalog_row *oldest =
+        n->catalog->n_dropped != 0 ? find_name(n->catalog, row->listing.name, true) : NULL;
+
+    return oldest != NULL && oldest != row;
+}
+
+uint64_t catalog_bytes_below(const struct node *n, uint64_t id)
+{
+    const struct catalog *c = n->catalog;
+    uint64_t bytes = 0;
+
+    for (unsigned i = 0; i < c->n && c->rows[i]->listing.id < id; i++) {
+        const struct listing *l = &c->rows[i]->listing;
+
+        bytes += c->rows[i]->dropped_at == 0 ? (uint64_t)l->page_size * l->n_pages : 0;
+    }
+    return bytes;
+}
+
+static void mix(struct vid *into, const struct vid *other)
+{
+    for (size_t i = 0; i < sizeof into->b; i++) {
+        into->b[i] ^= other->b[i];
+    }
+}
+
+struct vid catalog_seed(const struct vid *cluster, uint64_t id)
+{
+    struct vid seed = {{0}};
+
+    put64(seed.b + 8, id);
+    mix(&seed, cluster);
+    return seed;
+}
+
+raft_index catalog_position(const struct node *n)
+{
+    raft_index applied = fsm_stuck(n) == NULL && n->state != NODE_FAILED ? n->raft.last_applied : 0;
+
+    return applied > n->catalog->index ? applied : n->catalog->index;
+}
+
+bool catalog_mix_heads(const struct node *n, raft_index index, struct vid *version)
+{
+    const struct catalog *c = n->catalog;
+    const struct vid *digest = c->is_in_use ? heads_at(c->digests, index) : &c->digest;
+
+    if (digest == NULL || index > catalog_position(n)) {
+        return false;
+    }
+    mix(version, digest);
+    return true;
+}
+
+/* ---- waking ---- */
+
+void catalog_enqueue(struct node *n, struct catalog_row *row, enum row_queue queue)
+{
+    struct catalog *c = n->catalog;
+
+    if (!row->is_queued[queue]) {
+        row->is_queued[queue] = true;
+        row->next[queue] = NULL;
+        *(c->first[queue] != NULL ? &c->last[queue]->next[queue] : &c->first[queue]) = row;
+        c->last[queue] = row;
+    }
+}
+
+struct catalog_row *catalog_dequeue(struct node *n, enum row_queue queue)
+{
+    struct catalog_row *row = n->catalog->first[queue];
+
+    if (row != NULL) {
+        n->catalog->first[queue] = row->next[queue];
+        row->is_queued[queue] = false;
+    }
+    return row;
+}
+
+bool catalog_has_queued(const struct node *n, enum row_queue queue)
+{
+    return n->catalog->first[queue] != NULL;
+}
+
+void catalog_want(struct node *n, struct catalog_row *row)
+{
+    row->wanted_ms = row->used_ms = node_now(n);
+    if (row->state == ROW_ASLEEP) {
+        catalog_enqueue(n, row, QUEUE_WANTED);
+    }
+}
+
+/* ---- compaction ---- */
+
+static void settle_debt(struct node *n, struct catalog_row *row)
+{
+    if (row->owed_until != 0) {
+        row->owed_until = 0;
+        pthread_mutex_lock(&n->mutex);
+        n->catalog->n_owed--;
+        pthread_cond_broadcast(&n->cond);
+        pthread_mutex_unlock(&n->mutex);
+    }
+}
+
+void catalog_note_saved(struct node *n, struct catalog_row *row, const struct vid *version, raft_index index)
+{
+    if (index >= row->saved_until) {
+        row->saved = *version;
+        row->saved_until = index;
+    }
+    if (row->saved_until >= row->owed_until) {
+        settle_debt(n, row);
+    }
+}
+
+bool catalog_may_snapshot(const struct node *n)
+{
+    const struct catalog *c = n->catalog;
+
+    return c->n_streams == 0 && c->index <= n->raft.last_applied && node_now(n) >= c->paused_until_ms &&
+           !n->releases_databases;
+}
+
+bool catalog_begin_snapshot(struct node *n, struct descriptor *d)
+{
+    struct catalog *c = n->catalog;
+    unsigned n_owed = 0;
+    size_t len = 0;
+    uint8_t *bytes;
+
+    if (!c->is_in_use) {
+        return true;
+    }
+    for (unsigned i = 0; i < c->n; i++) {
+        len += listing_size(&c->rows[i]->listing);
+    }
+    bytes = malloc(len + 1);
+    if (bytes == NULL) {
+        return false;
+    }
+    d->has_catalog = true;
+    d->listings = bytes;
+    for (unsigned i = 0; i < c->n; i++) {
+        struct catalog_row *row = c->rows[i];
+
+        if (row->dropped_at == 0) {
+            listing_write(&row->listing, bytes + d->listings_len);
+            d->listings_len += listing_size(&row->listing);
+        }
+        row->owed_until = row->dropped_at != 0 ? UINT64_MAX : row_is_dirty(row) ? row->last_entry : 0;
+        n_owed += row->owed_until != 0;
+    }
+    pthread_mutex_lock(&n->mutex);
+    c->n_owed = n_owed;
+    c->gives_up = false;
+    pthread_mutex_unlock(&n->mutex);
+    return true;
+}
+
+bool catalog_await_saved(struct node *n)
+{
+    struct catalog *c = n->catalog;
+    struct timespec until = deadline_in_ms(OWED_PATIENCE_MS);
+    bool is_saved;
+
+    pthread_mutex_lock(&n->mutex);
+    for (unsigned before = c->n_owed; c->n_owed != 0 && !c->gives_up; before = c->n_owed) {
+        int rv = pthread_cond_timedwait(&n->cond, &n->mutex, &until);
+
+        if (c->n_owed != before) {
+            until = deadline_in_ms(OWED_PATIENCE_MS);
+        } else if (rv != 0) {
+            break;
+        }
+    }
+    is_saved = c->n_owed == 0 && !c->gives_up;
+    pthread_mutex_unlock(&n->mutex);
+    return is_saved;
+}
+
+void catalog_end_snapshot(struct node *n)
+{
+    struct catalog *c = n->catalog;
+
+    if (c->n_owed == 0) { /* only this thread changes it */
+        return;
+    }
+    pthread_mutex_lock(&n->mutex);
+    c->gives_up = true;
+    c->n_owed = 0;
+    pthread_cond_broadcast(&n->cond);
+    pthread_mutex_unlock(&n->mutex);
+    for (unsigned i = 0; i < c->n; i++) {
+        c->rows[i]->owed_until = 0;
+    }
+    c->paused_until_ms = node_now(n) + SNAPSHOT_PAUSE_MS;
+}
+
+/* ---- rows ---- */
+
+static void set_stream(struct catalog *c, struct catalog_row *row, struct stream stream)
+{
+    c->n_streams += (unsigned)!vid_none(&stream.id) - (unsigned)!vid_none(&row->stream.id);
+    row->stream = stream;
+}
+
+void catalog_remove(struct node *n, struct catalog_row *row)
+{
+    struct catalog *c = n->catalog;
+    unsigned i = place_of(c, row->listing.id);
+
+    for (enum row_queue queue = 0; queue < ROW_QUEUES; queue++) {
+        while (row->is_queued[queue]) { /* the others keep their order among themselves */
+            struct catalog_row *other = catalog_dequeue(n, queue);
+
+            if (other != row) {
+                catalog_enqueue(n, other, queue);
+            }
+        }
+    }
+    settle_debt(n, row);
+    set_stream(c, row, (struct stream){.next_chunk = 0});
+    c->n_dropped -= row->dropped_at != 0;
+    memmove((void *)&c->rows[i], (void *)&c->rows[i + 1], (--c->n - i) * sizeof(struct catalog_row *));
+    free(row->failure);
+    free(row);
+}
+
+static bool begin_use(struct catalog *c)
+{
+    if (c->digests == NULL && (c->digests = calloc(1, sizeof *c->digests)) != NULL) {
+        heads_begin(c->digests, 0, &c->digest);
+    }
+    c->is_in_use = c->digests != NULL;
+    return c->is_in_use;
+}
+
+/* A new row has no file, which is right for its seed. NULL: out of memory. */
+static struct catalog_row *add_row(struct node *n, const struct listing *listing)
+{
+    struct catalog *c = n->catalog;
+    unsigned i = place_of(c, listing->id);
+    struct catalog_row *row;
+
+    if (c->n == c->room) {
+        unsigned room = c->room == 0 ? 16 : 2 * c->room;
+        struct catalog_row **rows =
+            (struct catalog_row **)realloc((void *)c->rows, room * sizeof(struct catalog_row *));
+
+        if (rows == NULL) {
+            return NULL;
+        }
+        c->rows = rows;
+        c->room = room;
+    }
+    row = calloc(1, sizeof *row);
+    if (row != NULL) {
+        row->listing = *listing;
+        row->saved = catalog_seed(&n->self.cluster, listing->id);
+        row->saved_until = listing->id;
+        memmove((void *)&c->rows[i + 1], (void *)&c->rows[i], (c->n++ - i) * sizeof(struct catalog_row *));
+        c->rows[i] = row;
+    }
+    return row;
+}
+
+static void drop_row(struct node *n, struct catalog_row *row, raft_index index)
+{
+    row->dropped_at = index;
+    n->catalog->n_dropped++;
+    set_stream(n->catalog, row, (struct stream){.next_chunk = 0});
+    catalog_enqueue(n, row, QUEUE_BACKGROUND);
+}
+
+/* ---- entries ---- */
+
+static bool create(struct node *n, raft_index index, const struct envelope *v)
+{
+    struct catalog *c = n->catalog;
+    struct listing l = {
+        .id = index, .importer = v->database, .head = catalog_seed(&n->self.cluster, index), .index = index};
+
+    memcpy(l.name, v->body, v->len);
+    if (!begin_use(c)) {
+        return false;
+    }
+    if (catalog_named(n, l.name) != NULL || catalog_count(n) == DATABASES_MAX) {
+        return true;
+    }
+    if (add_row(n, &l) == NULL) {
+        return false;
+    }
+    mix(&c->digest, &l.head);
+    heads_note(c->digests, index, &c->digest);
+    return true;
+}
+
+static void follow_chunk(struct catalog *c, struct catalog_row *row, raft_index index, const struct envelope *v)
+{
+    struct listing *l = &row->listing;
+    struct stream stream = row->stream;
+    struct vid before = l->head;
+    struct entry chunk;
+
+    if (entry_peek(v->body, v->len, &chunk) && chain_step(&l->head, &stream, &chunk)) {
+        if (!row_has_content(row)) {
+            l->born = l->head;
+            l->born_index = index;
+            l->page_size = chunk.page_size;
+        }
+        l->index = index;
+        l->n_pages = chunk.n_pages_after;
+        mix(&c->digest, &before);
+        mix(&c->digest, &l->head);
+        heads_note(c->digests, index, &c->digest);
+    }
+    set_stream(c, row, stream);
+}
+
+/* What the entry does on every member. False: out of memory. */
+static bool take_entry(struct node *n, raft_index index, const struct envelope *v)
+{
+    struct catalog *c = n->catalog;
+    struct catalog_row *row = v->kind != ENVELOPE_CREATE ? catalog_find(n, v->database) : NULL;
+
+    if (index <= c->index) {
+        return true;
+    }
+    if (v->kind == ENVELOPE_CREATE && !create(n, index, v)) {
+        return false;
+    }
+    c->index = index;
+    if (row == NULL || row->dropped_at != 0) {
+        return true;
+    }
+    if (v->kind == ENVELOPE_CHUNK) {
+        follow_chunk(c, row, index, v);
+    } else if (v->kind == ENVELOPE_CANCEL) {
+        set_stream(c, row, (struct stream){.next_chunk = 0});
+    } else if (v->kind == ENVELOPE_DROP || !row_has_content(row)) {
+        drop_row(n, row, index);
+        mix(&c->digest, &row->listing.head);
+        heads_note(c->digests, index, &c->digest);
+    }
+    return true;
+}
+
+int catalog_apply(struct node *n, raft_index index, const struct envelope *v, struct catalog_row **out, struct err *e)
+{
+    bool is_transaction = v->kind == ENVELOPE_CHUNK || v->kind == ENVELOPE_CANCEL;
+    struct catalog_row *row;
+
+    *out = NULL;
+    if (!take_entry(n, index, v)) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    row = is_transaction ? catalog_find(n, v->database) : NULL;
+    if (row == NULL || (row->dropped_at != 0 && index > row->dropped_at)) {
+        return DUST_OK;
+    }
+    if (!row_is_dirty(row) && row->state != ROW_AWAKE && row->saved_until < index) {
+        row->saved_until = index - 1; /* where its replay begins */
+    }
+    row->last_entry = index > row->last_entry ? index : row->last_entry;
+    row->used_ms = node_now(n);
+    if (!row_has_content(row) && vid_none(&row->stream.id) && index >= n->catalog->index) {
+        catalog_note_saved(n, row, &row->saved, index); /* nothing has come of its chunks */
+    } else if (row->state == ROW_ASLEEP && row_is_dirty(row)) {
+        catalog_enqueue(n, row, QUEUE_BACKGROUND);
+    }
+    *out = row;
+    return DUST_OK;
+}
+
+/* ---- Raft snapshots ---- */
+
+int catalog_adopt(struct node *n, raft_index index, const struct descriptor *d)
+{
+    struct catalog *c = n->catalog;
+    unsigned i = 0;
+    struct listing l;
+    size_t at = 0;
+
+    if (index <= c->index) {
+        return DUST_OK;
+    }
+    if (d->has_catalog && !begin_use(c)) {
+        return DUST_NOMEM;
+    }
+    while (listing_read(d->listings, d->listings_len, &at, &l)) { /* first all that can fail */
+        if (catalog_find(n, l.id) == NULL && add_row(n, &l) == NULL) {
+            while (c->n != 0 && c->rows[c->n - 1]->listing.id > c->index) {
+                catalog_remove(n, c->rows[c->n - 1]);
+            }
+            return DUST_NOMEM;
+        }
+    }
+    c->digest = (struct vid){{0}};
+    for (at = 0; i < c->n; i++) {
+        struct catalog_row *row = c->rows[i];
+        size_t next = at;
+
+        if (listing_read(d->listings, d->listings_len, &next, &l) && l.id == row->listing.id) {
+            at = next;
+            row->listing = l;
+            set_stream(c, row, (struct stream){.next_chunk = 0});
+            mix(&c->digest, &l.head);
+        } else if (row->dropped_at == 0) {
+            drop_row(n, row, index);
+        }
+    }
+    c->index = index;
+    if (c->is_in_use) {
+        heads_begin(c->digests, index, &c->digest);
+    }
+    return DUST_OK;
+}
+
+void catalog_installed(struct node *n, raft_index index, const struct descriptor *d)
+{
+    struct listing l;
+    size_t at = 0;
+
+    while (listing_read(d->listings, d->listings_len, &at, &l)) {
+        struct catalog_row *row = catalog_find(n, l.id);
+
+        if (row != NULL && row->saved_until < index) {
+            catalog_note_saved(n, row, &l.head, index);
+        }
+    }
+}
+
+int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_index start,
+    const struct raft_entry *entries, size_t n_entries, raft_index committed, struct err *e)
+{
+    struct descriptor d;
+    struct envelope v;
+
+    if (snapshot != NULL && snapshot->n_bufs == 1 &&
+        descriptor_read(snapshot->bufs[0].base, snapshot->bufs[0].len, &d) == DUST_OK) {
+        if (catalog_adopt(n, snapshot->index, &d) != DUST_OK) {
+            return err_set(e, DUST_NOMEM, "out of memory");
+        }
+        catalog_installed(n, snapshot->index, &d);
+    }
+    for (size_t i = 0; i < n_entries && start + i <= committed; i++) {
+        if (entries[i].type != RAFT_COMMAND) {
+            continue;
+        }
+        if (envelope_read(entries[i].buf.base, entries[i].buf.len, &v, NULL) != DUST_OK) {
+            break; /* fsm.c says so when it comes to that entry */
+        }
+        if (!take_entry(n, start + i, &v)) {
+            return err_set(e, DUST_NOMEM, "out of memory");
+        }
+    }
+    return DUST_OK;
+}

@@ -1,0 +1,82 @@
+/* A chunk of the first database has no envelope, so a cluster with one database has the log that it has always had.
+ * Every other entry begins with 16 bytes, little-endian:
+ *     0   3  magic "dle"
+ *     3   1  format 3, which an older release refuses
+ *     4   1  kind
+ *     5   1  how many zeros follow the body, to make the entry a multiple of 8 bytes
+ *     6   2  zeros
+ *     8   8  database id */
+#include "raft/storage/envelope.h"
+
+#include <string.h>
+
+#include "raft/identity/database_name.h"
+#include "vfs/util/bytes.h"
+
+#define MAGIC "dle"
+#define FORMAT 3
+
+static bool is_bare(const struct envelope *v)
+{
+    return v->kind == ENVELOPE_CHUNK && v->database == 0;
+}
+
+size_t envelope_size(const struct envelope *v)
+{
+    return is_bare(v) ? v->len : ENVELOPE_HEAD_SIZE + (v->len + 7) / 8 * 8;
+}
+
+void envelope_write(const struct envelope *v, uint8_t *out)
+{
+    if (!is_bare(v)) {
+        size_t zeros = envelope_size(v) - ENVELOPE_HEAD_SIZE - v->len;
+
+        memcpy(out, (const uint8_t[8]){'d', 'l', 'e', FORMAT, (uint8_t)v->kind, (uint8_t)zeros}, 8);
+        put64(out + 8, v->database);
+        out += ENVELOPE_HEAD_SIZE;
+        memset(out + v->len, 0, zeros);
+    }
+    if (v->len != 0) {
+        memcpy(out, v->body, v->len);
+    }
+}
+
+static bool has_fitting_body(const struct envelope *v)
+{
+    switch (v->kind) {
+    case ENVELOPE_CHUNK:
+        return v->database != 0 && v->len != 0 && v->len % 8 == 0;
+    case ENVELOPE_CREATE:
+        return database_name_check((const char *)v->body, v->len, NULL) == DUST_OK;
+    default:
+        return v->len == 0 && (v->database != 0 || v->kind == ENVELOPE_CANCEL);
+    }
+}
+
+int envelope_read(const void *bytes, size_t len, struct envelope *out, struct err *e)
+{
+    const uint8_t *p = bytes;
+
+    if (len < 4 || memcmp(p, MAGIC, 3) != 0 || p[3] != FORMAT) {
+        *out = (struct envelope){.kind = ENVELOPE_CHUNK, .body = p, .len = len};
+        return DUST_OK;
+    }
+    if (len < ENVELOPE_HEAD_SIZE || len % 8 != 0 || p[5] > 7 || p[5] > len - ENVELOPE_HEAD_SIZE) {
+        return err_set(e, DUST_CORRUPT, "the log entry is corrupt: its length does not match its header");
+    }
+    if (p[4] < ENVELOPE_CHUNK || p[4] > ENVELOPE_CANCEL || p[6] != 0 || p[7] != 0) {
+        return err_set(e, DUST_VERSION,
+            "the log entry has an unknown kind (%u): a newer version of dust wrote it; upgrade dust", p[4]);
+    }
+    *out = (struct envelope){.kind = (enum envelope_kind)p[4],
+        .database = get64(p + 8),
+        .body = p + ENVELOPE_HEAD_SIZE,
+        .len = len - ENVELOPE_HEAD_SIZE - p[5]};
+    return has_fitting_body(out) ? DUST_OK
+                                 : err_set(e, DUST_CORRUPT, "the log entry is corrupt: it names no valid database");
+}
+
+bool envelope_is_chunk_of(const void *bytes, size_t len, uint64_t database, struct envelope *out)
+{
+    return envelope_read(bytes, len, out, NULL) == DUST_OK && out->kind == ENVELOPE_CHUNK && out->database == database;
+}

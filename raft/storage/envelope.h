@@ -1,0 +1,42 @@
+/* envelope - says which database a log entry is about, and what it does there. The format is described in envelope.c.
+ *
+ * Pure functions; any thread. */
+#ifndef DUST_RAFT_STORAGE_ENVELOPE_H
+#define DUST_RAFT_STORAGE_ENVELOPE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "vfs/util/err.h"
+
+#define ENVELOPE_HEAD_SIZE 16U
+
+/* The values are part of the format. */
+enum envelope_kind {
+    ENVELOPE_CHUNK = 2, /* the body is one chunk of a transaction (vfs/format/entry.h) */
+    ENVELOPE_CREATE,    /* the body is a name. The index of this entry becomes the database's id */
+    ENVELOPE_DROP,
+    ENVELOPE_WITHDRAW, /* a drop that counts only if the database has no content yet */
+    ENVELOPE_CANCEL,   /* the transaction whose chunks were arriving will not be completed */
+};
+
+struct envelope {
+    enum envelope_kind kind;
+    uint64_t database; /* 0: the first. In ENVELOPE_CREATE: the member that imports a file, or 0 */
+    const uint8_t *body;
+    size_t len;
+};
+
+/* The bytes that it takes in the log. */
+size_t envelope_size(const struct envelope *v);
+void envelope_write(const struct envelope *v, uint8_t *out);
+
+/* Takes bytes of any origin, and points into them. A chunk itself is not checked. DUST_CORRUPT, DUST_VERSION; `e` may
+ * be NULL. */
+int envelope_read(const void *bytes, size_t len, struct envelope *out, struct err *e);
+
+/* Is this entry a chunk of that database? */
+bool envelope_is_chunk_of(const void *bytes, size_t len, uint64_t database, struct envelope *out);
+
+#endif

@@ -1,0 +1,427 @@
+"""Several databases in one member: creating, importing, dropping, sleeping, and what happens when things go wrong."""
+import glob
+import os
+import shutil
+import sqlite3
+
+import pytest
+
+from cluster import SqlError, plain, wait_until
+from sites import Site, agree, sites
+
+
+def make(path, rows=3, mode="delete", size=10):
+    c = sqlite3.connect(path, isolation_level=None)
+    c.execute("PRAGMA journal_mode=%s" % mode)
+    c.execute("CREATE TABLE t(x)")
+    c.execute("WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < ?) "
+              "INSERT INTO t SELECT randomblob(?) FROM r", (rows, size))
+    c.close()
+
+
+def fill(site, name, *values):
+    site.once(name, "CREATE TABLE IF NOT EXISTS t(x)")
+    for value in values:
+        site.once(name, "INSERT INTO t VALUES (?)", value)
+
+
+def values(site, name):
+    return [x for x, in site.once(name, "SELECT x FROM t ORDER BY rowid")]
+
+
+def content(path):
+    with open(path, "rb") as f:
+        return f.read()
+
+
+def test_a_new_database_appears_on_all_members_and_keeps_its_own_data(box):
+    a, b, c = sites(box)
+    fill(b, "queue.db", "q")
+    fill(c, "cache.db", "c")
+    fill(a, "queue.db", "again")
+    assert set(agree(a, b, c)) == {"first.db", "queue.db", "cache.db"}
+    for m in a, b, c:
+        assert values(m, "queue.db") == ["q", "again"]
+        assert values(m, "cache.db") == ["c"]
+        assert m.sql("SELECT * FROM sqlite_master") == []
+    assert a.sql("SELECT count(*) FROM dust_members") == [(3,)]
+
+
+def test_nothing_is_added_on_disk_until_there_is_a_second_database(box):
+    a, = sites(box, 1)
+    fill(a, "first.db", 1)
+    assert not {"databases", "root"} & set(os.listdir(a.file("first.db-dust")))
+    assert a.sql("SELECT id, name, state FROM dust_databases") == [(0, "first.db", "awake")]
+
+
+def test_each_database_has_its_own_write_lock(box):
+    a, b = sites(box, 2)
+    fill(a, "x.db")
+    fill(a, "y.db")
+    a.use("x.db", "x").sql("BEGIN IMMEDIATE", conn="x")
+    a.sql("INSERT INTO t VALUES (1)", conn="x")
+    fill(a, "y.db", 2)
+    fill(b, "y.db", 3)
+    a.sql("COMMIT", conn="x")
+    assert (values(b, "x.db"), values(b, "y.db")) == ([1], [2, 3])
+
+
+def test_a_transaction_writes_to_one_database(box):
+    a, = sites(box, 1)
+    fill(a, "x.db")
+    fill(a, "first.db")
+    a.sql("ATTACH ? AS x", a.file("x.db"))
+    a.script("BEGIN; INSERT INTO main.t VALUES (1)")
+    a.error("INSERT INTO x.t VALUES (1)")
+    a.script("INSERT INTO main.t VALUES (1); INSERT INTO x.t SELECT x + 1 FROM main.t")
+    assert values(a, "x.db") == [2]
+
+
+def test_a_new_database_can_choose_its_page_size(box):
+    a, b = sites(box, 2)
+    b.use("x.db", "x").script("PRAGMA page_size=16384; PRAGMA journal_mode=WAL; CREATE TABLE t(x)", conn="x")
+    assert a.once("x.db", "PRAGMA page_size") == [(16384,)]
+
+
+@pytest.mark.parametrize("mode,rows", [("delete", 3), ("wal", 3), ("delete", 2000)])
+def test_an_existing_file_is_imported(box, mode, rows):
+    a, b, c = sites(box)
+    make(b.file("old.db"), rows, mode, size=10000)
+    wanted = plain(b.file("old.db"), "SELECT count(*), hex(max(x)) FROM t")
+    for m in b, a, c:
+        assert m.once("old.db", "SELECT count(*), hex(max(x)) FROM t") == wanted
+    assert c.once("old.db", "PRAGMA integrity_check") == [("ok",)]
+
+
+def test_a_copy_of_a_database_is_imported_as_another(box):
+    a, b = sites(box, 2)
+    fill(a, "template.db", 1)
+    shutil.copy(a.file("template.db"), a.file("tenant.db"))
+    fill(a, "tenant.db", 2)
+    assert (values(b, "template.db"), values(b, "tenant.db")) == ([1], [1, 2])
+
+
+def test_a_file_that_is_no_database_is_refused_and_leaves_no_name(box):
+    a, = sites(box, 1)
+    with open(a.file("notes.db"), "w") as f:
+        f.write("not a database\n" * 100)
+    assert "not a SQLite database" in str(a.open_error(a.file("notes.db")))
+    assert list(a.states()) == ["first.db"]
+    assert not os.path.exists(a.file("notes.db-dust"))
+
+
+@pytest.mark.parametrize("mode", ["delete", "wal"])
+def test_a_conflict_is_refused_and_overwrites_nothing(box, mode):
+    a, b = sites(box, 2)
+    make(b.file("x.db"), mode=mode)
+    before = content(b.file("x.db"))
+    fill(a, "x.db", "cluster")
+    assert "move this file away" in str(b.open_error(b.file("x.db")))
+    assert b.states()["x.db"] == "blocked"
+    fill(a, "x.db", "later")
+    a.compact()
+    assert content(b.file("x.db")) == before
+    os.rename(b.file("x.db"), b.file("mine"))
+    assert values(b, "x.db") == ["cluster", "later"]
+    assert os.listdir(b.file("first.db-dust/databases")) == []
+
+
+def test_members_that_create_one_name_at_once_get_one_database(box):
+    members = sites(box)
+    for i in range(5):
+        code = "c = connect(arg); c.execute('CREATE TABLE IF NOT EXISTS t(x)'); c.execute('INSERT INTO t VALUES (1)')"
+        started = [m.start("py", conn="main", code=code, arg=m.file("%d.db" % i)) for m in members]
+        for m, future in zip(members, started):
+            m.get(future)
+        assert values(members[0], "%d.db" % i) == [1, 1, 1]
+
+
+def test_of_two_imports_of_one_name_one_wins_and_the_other_file_stays(box):
+    members = sites(box)[1:]
+    for rows, m in enumerate(members, 100):
+        make(m.file("x.db"), rows, size=10000)
+    code = "result = connect(arg).execute('SELECT count(*) FROM t').fetchone()[0]"
+    started = [m.start("py", conn="main", code=code, arg=m.file("x.db")) for m in members]
+    losers = []
+    for rows, (m, future) in enumerate(zip(members, started), 100):
+        try:
+            assert m.get(future) == rows
+        except SqlError:
+            losers.append(m)
+            assert plain(m.file("x.db"), "SELECT count(*) FROM t") == [(rows,)]
+            plain(m.file("x.db"), "DELETE FROM t")
+    assert len(losers) == 1
+
+
+def test_a_dropped_database_is_set_aside_everywhere_and_its_name_is_free(box):
+    a, b, c = sites(box)
+    fill(a, "x.db", "old")
+    agree(a, b, c)
+    c.use("x.db", "x")
+    old_id = b.one("SELECT dust_drop('x.db')")
+    assert not os.path.exists(b.file("x.db"))
+    for m in a, b, c:
+        wait_until("the drop", lambda: not os.path.exists(m.file("x.db-dust")))  # noqa: B023
+        assert plain(m.file("x.db-dropped-%d" % old_id), "SELECT x FROM t") == [("old",)]
+        plain(m.file("x.db-dropped-%d" % old_id), "DELETE FROM t")
+    assert "dropped" in str(c.error("INSERT INTO t VALUES (1)", conn="x")) + str(c.status("last_error")) + str(
+        c.one("SELECT dust_status('connection_error')", conn="x"))
+    fill(c, "x.db", "new")
+    assert values(a, "x.db") == ["new"]
+    assert "first database" in str(a.error("SELECT dust_drop('first.db')"))
+    assert "no database" in str(a.error("SELECT dust_drop('nothing.db')"))
+
+
+@pytest.mark.parametrize("compacted", [False, True])
+def test_a_member_that_was_away_follows_drops_and_creates(box, compacted):
+    a, b, c = sites(box)
+    for name in "same", "changed", "gone", "reborn":
+        fill(a, name + ".db", "old")
+    agree(a, b, c)
+    c.kill9()
+    fill(a, "changed.db", "new")
+    a.sql("SELECT dust_drop('gone.db'), dust_drop('reborn.db')")
+    fill(a, "reborn.db", "new")
+    fill(a, "fresh.db", "new")
+    if compacted:
+        a.compact()
+    c.restart()
+    agree(a, b, c)
+    assert {n: values(c, n + ".db") for n in ("same", "changed", "reborn", "fresh")} == {
+        "same": ["old"], "changed": ["old", "new"], "reborn": ["new"], "fresh": ["new"]}
+    assert not os.path.exists(c.file("gone.db"))
+    assert len(glob.glob(c.file("*-dropped-*"))) == 2
+
+
+def test_a_member_that_joins_later_gets_every_database(box):
+    a, = sites(box, 1)
+    for i in range(70):
+        fill(a, "%d.db" % i, i)
+    a.compact()
+    b = Site(box, "b", join=a).use("first.db")
+    agree(a, b)
+    assert [plain(b.file("%d.db" % i), "SELECT x FROM t") for i in range(70)] == [[(i,)] for i in range(70)]
+
+
+@pytest.mark.parametrize("has_content", [False, True])
+def test_a_member_that_opens_another_file_first_joins_with_the_right_one(box, has_content):
+    a, = sites(box, 1)
+    fill(a, "first.db", "production")
+    b = Site(box, "b", join=a)
+    if has_content:
+        make(b.file("test.db"))
+    b.use("test.db").script("DROP TABLE IF EXISTS t; CREATE TABLE t(x); INSERT INTO t VALUES ('test')")
+    assert (values(b, "first.db"), values(a, "test.db")) == (["production"], ["test"])
+    assert not glob.glob(b.file(".member*"))
+
+
+def test_patterns_may_span_directories(box):
+    a = Site(box, "a", pattern="db/*.db:storage/*.db")
+    b = Site(box, "b", join=a, pattern="db/*.db:storage/*.db")
+    for path in a.file("db"), a.file("storage/tenants"), b.file("storage"):
+        os.makedirs(path)
+    a.use("db/first.db")
+    fill(a, "storage/tenants/1.db", 1)
+    b.use("storage/queue.db")
+    assert set(agree(a, b)) == {"db/first.db", "storage/tenants/1.db", "storage/queue.db"}
+    assert values(b, "storage/tenants/1.db") == [1]
+
+
+def test_a_link_below_the_root_is_not_followed(box):
+    a, b = sites(box, 2)
+    os.mkdir(box.path("elsewhere"))
+    os.symlink(box.path("elsewhere"), b.file("sub"))
+    os.symlink(box.path("elsewhere/y"), b.file("y.db"))
+    os.mkdir(a.file("sub"))
+    fill(a, "sub/x.db", 1)
+    fill(a, "y.db", 1)
+    b.await_state("sub/x.db", "blocked")
+    b.await_state("y.db", "blocked")
+    assert os.listdir(box.path("elsewhere")) == []
+
+
+def test_a_name_that_is_too_long_is_refused(box):
+    a, = sites(box, 1)
+    assert "200" in str(a.open_error(a.file("x" * 200 + ".db")))
+
+
+def test_a_uri_can_name_the_member(box):
+    first = box.member("first").create()
+    first.open("file:%s?member=%s" % (box.path("other.sqlite"), first.path), conn="other", uri=True)
+    first.sql("CREATE TABLE t(x)", conn="other")
+    other = box.worker("other")
+    other.open(box.path("other.sqlite"))
+    other.sql("INSERT INTO t VALUES (1)")
+    assert first.sql("SELECT x FROM t", conn="other") == [(1,)]
+    assert other.sql("SELECT name FROM dust_databases") == [("first.db",), ("other.sqlite",)]
+    assert "not a member" in str(other.open_error("file:%s?member=%s" % (box.path("z"), box.path("no.db")), uri=True))
+
+
+def test_an_idle_database_sleeps_and_wakes_again(box):
+    a, b = sites(box, 2)
+    before = [(m.threads(), len(os.listdir("/proc/%d/fd" % m.pid))) for m in (a, b)]
+    for i in range(80):
+        fill(a, "%d.db" % i, i)
+    for m, (threads, descriptors) in zip((a, b), before):
+        wait_until("all asleep", lambda: list(m.states().values()).count("asleep") == 80)  # noqa: B023
+        wait_until("closed files", lambda: len(os.listdir("/proc/%d/fd" % m.pid)) <= descriptors + 6)  # noqa: B023
+        assert m.threads() <= threads + 4
+        assert plain(m.file("7.db"), "SELECT x FROM t") == [(7,)]
+        assert "pages" not in os.listdir(m.file("7.db-dust"))
+    fill(b, "7.db", 8)
+    assert values(a, "7.db") == [7, 8]
+
+
+def test_more_databases_can_be_in_use_than_stay_awake_unused(box):
+    a, b = sites(box, 2)
+    for i in range(70):
+        b.use("%d.db" % i, str(i)).sql("CREATE TABLE t(x)", conn=str(i))
+    for i in range(70):
+        b.sql("INSERT INTO t VALUES (?)", i, conn=str(i))
+    assert [values(a, "%d.db" % i) for i in range(70)] == [[i] for i in range(70)]
+
+
+@pytest.mark.parametrize("state", ["awake", "asleep"])
+@pytest.mark.parametrize("what", ["x.db", "x.db-dust", "x.db*"])
+def test_deleted_files_are_fetched_again(box, state, what):
+    a, b, c = sites(box)
+    fill(a, "x.db", 1)
+    a.compact()
+    assert values(b, "x.db") == [1]
+    b.await_state("x.db", state)
+    for path in glob.glob(b.file(what)):
+        (shutil.rmtree if os.path.isdir(path) else os.remove)(path)
+    fill(b, "x.db", 2)
+    assert values(b, "x.db") == values(c, "x.db") == [1, 2]
+    wait_until("the file", lambda: b.once("x.db", "SELECT dust_checkpoint()") and
+               plain(b.file("x.db"), "SELECT count(*) FROM t") == [(2,)])
+
+
+def test_an_old_copy_in_place_of_a_database_is_left_alone(box):
+    a, b = sites(box, 2)
+    fill(b, "x.db", 1)
+    old = content(b.file("x.db"))
+    fill(b, "x.db", 2)
+    a.compact()
+    b.await_state("x.db", "asleep")
+    with open(b.file("x.db"), "wb") as f:
+        f.write(old)
+    assert "move this file away" in str(b.open_error(b.file("x.db")))
+    assert content(b.file("x.db")) == old
+
+
+def test_a_single_member_says_what_to_do_about_a_deleted_file(box):
+    a, = sites(box, 1)
+    fill(a, "x.db", 1)
+    fill(a, "y.db", 2)
+    a.await_state("x.db", "asleep")
+    os.rename(a.file("x.db"), a.file("away"))
+    assert "dust drop" in str(a.open_error(a.file("x.db")))
+    assert values(a, "y.db") == [2]
+    os.rename(a.file("away"), a.file("x.db"))
+    assert values(a, "x.db") == [1]
+    a.await_state("x.db", "asleep")
+    os.remove(a.file("x.db"))
+    a.sql("SELECT dust_drop('x.db')")
+    fill(a, "x.db", 3)
+    assert values(a, "x.db") == [3]
+
+
+def test_a_single_member_does_not_start_over_without_its_first_database(box):
+    a, = sites(box, 1)
+    fill(a, "x.db", 1)
+    a.end()
+    os.remove(a.file("first.db"))
+    other = box.worker("again", env=a.env)
+    assert "dust recover" in str(other.open_error(a.file("first.db")))
+    assert not os.path.exists(a.file("first.db-dust.old"))
+
+
+def test_a_corrupt_page_is_repaired_and_stops_no_other_database(box):
+    a, b, c = sites(box)
+    make(a.file("x.db"), 50, size=1000)
+    wanted = values(a, "x.db")
+    fill(a, "y.db")
+    a.await_state("x.db", "asleep")
+    with open(a.file("x.db"), "r+b") as f:
+        f.seek(4096 * 3 + 2000)
+        f.write(b"damage")
+    b.once("x.db", "UPDATE t SET x = x || ''")
+    fill(a, "y.db", 1)
+
+    def is_repaired():
+        try:
+            return a.once("x.db", "SELECT count(*), sum(length(CAST(x AS BLOB))) FROM t") == [(50, 50000)]
+        except SqlError:
+            return False
+    wait_until("the repair", is_repaired)
+    assert a.once("x.db", "SELECT hex(x) FROM t") == [(x.hex().upper(),) for x in wanted]
+    assert a.one("SELECT dust_role()") == "leader"
+
+
+def test_a_client_process_takes_over_with_its_open_databases(box):
+    a, b, c = sites(box)
+    clients = [box.worker("client%d" % i, env=a.env) for i in range(2)]
+    for client in clients:
+        for name in "xy":
+            client.open(a.file(name + ".db"), conn=name)
+            client.sql("CREATE TABLE IF NOT EXISTS t(x)", conn=name)
+    clients[0].script("BEGIN IMMEDIATE; INSERT INTO t VALUES (1)", conn="x")
+    a.kill9()
+    clients[0].sql("COMMIT", conn="x")
+    for client in clients:
+        client.sql("INSERT INTO t VALUES (2)", conn="x")
+        client.sql("INSERT INTO t VALUES (3)", conn="y")
+    assert (values(b, "x.db"), values(c, "y.db")) == ([1, 2, 2], [3, 3])
+
+
+def test_a_forked_child_goes_on_with_an_inherited_connection(box):
+    a, b = sites(box, 2)
+    fill(a, "x.db")
+    a.use("x.db", "x").py("""
+        import os
+        pid = os.fork()
+        if pid == 0:
+            try:
+                conn.execute("INSERT INTO t VALUES ('child')")
+                connect(arg).execute("CREATE TABLE t(x)")
+            finally:
+                os._exit(0)
+        os.waitpid(pid, 0)
+        conn.execute("INSERT INTO t VALUES ('parent')")
+        """, a.file("y.db"), conn="x")
+    assert (values(b, "x.db"), values(b, "y.db")) == (["child", "parent"], [])
+
+
+def test_all_members_are_killed_and_nothing_is_lost(box):
+    members = sites(box)
+    for i in range(10):
+        members[i % 3].use("%d.db" % i, str(i)).script("CREATE TABLE t(x); INSERT INTO t VALUES (%d)" % i, conn=str(i))
+    for m in members:
+        m.kill9()
+    for i, m in enumerate(members):
+        m.restart("%d.db" % i) if i else m.restart()
+    for m in members:
+        assert [values(m, "%d.db" % i) for i in range(10)] == [[i] for i in range(10)]
+
+
+def test_the_files_are_complete_when_the_program_ends(box):
+    a, b = sites(box, 2)
+    a.use("x.db", "x").script("CREATE TABLE t(x); INSERT INTO t VALUES (1)", conn="x")
+    b.sql("SELECT dust_wait(?, 10000)", a.one("SELECT dust_index()"))
+    b.end()
+    assert plain(b.file("x.db"), "SELECT x FROM t") == [(1,)]
+
+
+@pytest.mark.parametrize("n", [1, 3])
+def test_leaving_makes_every_file_a_plain_database(box, n):
+    members = sites(box, n)
+    leaver = members[-1]
+    for i in range(40):
+        fill(members[0], "%d.db" % i, i)
+    leaver.use("3.db", "x").sql("INSERT INTO t VALUES ('last')", conn="x")
+    leaver.sql("SELECT dust_leave()", conn="x")
+    leaver.end()
+    assert not glob.glob(leaver.file("*-dust"))
+    for i in range(40):
+        assert plain(leaver.file("%d.db" % i), "DELETE FROM t RETURNING x") == [(i,)] + [("last",)] * (i == 3)
