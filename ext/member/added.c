@@ -162,7 +162,7 @@ struct hosted *added_pin(const char *path)
 {
     struct added *a = pin(path);
 
-    if (a != NULL && database_file_in_place(a->h.db, NULL) != DUST_OK) {
+    if (a != NULL && database_in_place(a->h.db, NULL) != DUST_OK) {
         added_unpin(a->h.db);
         return NULL;
     }

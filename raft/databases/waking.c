@@ -250,7 +250,7 @@ static void open_done(struct work *work)
         n->waking->n_awake++;
         row->state = ROW_AWAKE;
         row->has_been_awake = true;
-        row->used_ms = node_now(n);
+        row->used_ms = row->is_scrubbed && !row_is_dirty(row) && row->wanted_ms + IDLE_MS < node_now(n) ? row->used_ms : node_now(n);
         clear_failure(row);
     } else {
         task_abandon(t);
@@ -370,7 +370,7 @@ static bool is_needed(const struct replica *r)
     struct node *n = r->node;
 
     return n->opt.hooks.is_used(r->db) || submit_count(r) != 0 || sender_uses(r) || !lease_leader_is_idle(r) ||
-           applier_is_assembling(r) || r->row->is_scrubbed || (r->misplaced_ms != 0 && is_alone(n)) ||
+           applier_is_assembling(r) || (r->misplaced_ms != 0 && is_alone(n)) ||
            (is_running(n) && repair_is_due(r));
 }
 
@@ -446,7 +446,7 @@ static bool make_room(struct node *n)
     struct replica *oldest = NULL;
 
     for (struct replica *r = n->replicas->next; r != NULL; r = r->next) {
-        if ((oldest == NULL || r->row->used_ms < oldest->row->used_ms) && is_unused(r)) {
+        if ((oldest == NULL || r->row->used_ms < oldest->row->used_ms) && is_unused(r) && !r->row->is_scrubbed) {
             oldest = r;
         }
     }
@@ -654,7 +654,7 @@ void waking_tick(struct node *n)
         check_head(r);
         if (!is_unused(r)) {
             r->row->used_ms = node_now(n);
-        } else if (node_now(n) - r->row->used_ms >= IDLE_MS) {
+        } else if (node_now(n) - r->row->used_ms >= IDLE_MS && !r->row->is_scrubbed) {
             close_if_possible(r);
         }
     }

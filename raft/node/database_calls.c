@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
@@ -142,14 +143,15 @@ static void wake_run(struct node *n, struct job *job)
     }
 }
 
-/* A file that is missing or empty here is not the one that is open, if any is. */
+/* It is opened again if its stand-in can move into place, or if it has lost a file while it was awake. */
 static int wake(struct node *n, const struct listing *l, const char *path, uint32_t timeout_ms, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms;
     struct call_result r = {.num = 0};
     int rv = jobs_call(n, wake_run, l->id, false, ATTEMPT_MS, &r, e);
 
-    if ((rv == DUST_EXISTS || (rv == DUST_OK && r.num == 0)) && placement_is_free(n->db->base, path)) {
+    if ((rv == DUST_EXISTS && placement_is_free(n->db->base, path)) ||
+        (rv == DUST_OK && r.num == 0 && (!label_exists(path) || access(path, F_OK) != 0))) {
         rv = jobs_call(n, wake_run, l->id, true, ATTEMPT_MS, &r, e);
     }
     while ((rv == DUST_OK && r.num != 0) || (rv == DUST_BUSY && clock_ms() < until)) {
