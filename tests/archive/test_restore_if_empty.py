@@ -338,7 +338,7 @@ def test_dust_run_is_stopped_during_a_restore(box, fake_s3):
 
 def test_dust_run_needs_one_database_for_an_archive(box, url):
     for flags in ([], ["--db", "*.db"], ["--db", "a.db:b.db"]):
-        assert "exactly one file" in refused("run", *flags, "--archive", url, "--", "true", status=2)
+        assert "the files of one member" in refused("run", *flags, "--archive", url, "--", "true", status=2)
         done = attempt("run", *flags, "--", "true", env={"DUST_ARCHIVE": url})
         assert done.returncode == 0 and "DUST_ARCHIVE has no effect" in done.stderr
     assert "needs --bind" in refused("run", "--db", box.path("a.db"), "--archive", url, "--restore-if-empty", "true",

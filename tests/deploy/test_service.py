@@ -100,7 +100,7 @@ def test_run_finds_members_by_pattern_and_ends_them_when_the_program_is_killed(b
     wait_ready(path)
     p.kill()
     wait_until("all have exited", lambda: not processes_in(box), 30)
-    assert list(Path(box.dir).rglob("*-dust")) == [Path(path + "-dust")]
+    assert list(Path(box.dir).rglob("*-dust/member")) == [Path(path + "-dust/member")]
 
 
 def test_run_leaves_the_program_its_pid_input_status_and_no_children(box, spawn):

@@ -229,8 +229,8 @@ def test_a_lock_does_not_fill_a_new_database(box):
 
 @pytest.mark.parametrize("arguments, code, text", [
     (["--lock", "a b", "--db", "x.db"], 2, "invalid name"),
-    (["--lock", "a", "--db", "*.db"], 2, "exactly one file"),
-    (["--lock", "a"], 2, "exactly one file"),
+    (["--lock", "a", "--db", "*.db"], 2, "needs --bind"),
+    (["--lock", "a"], 2, "has to name one file"),
     (["--no-wait"], 2, "needs --lock"),
     (["--lock", "a", "--db", "x.db"], 5, "needs --bind"),
 ])

@@ -172,6 +172,30 @@ static void check_leader(struct exam *x)
     }
 }
 
+static void check_databases(struct exam *x)
+{
+    for (size_t i = 0; text(x, FACTS_DATABASES, i, "name") != NULL; i++) {
+        const char *name = text(x, FACTS_DATABASES, i, "name"), *state = text(x, FACTS_DATABASES, i, "state");
+        const char *path = text(x, FACTS_DATABASES, i, "path"), *error = text(x, FACTS_DATABASES, i, "error");
+        struct finding f = {.level = FINDING_CRITICAL, .member = number(x, FACTS_STATUS, 0, "id")};
+
+        if (is(state, "blocked")) {
+            f.check = "database_blocked";
+            f.problem = say("The database %s is blocked on this member", name);
+            f.advice = say("Another file has its path. To set that file aside, and fetch the cluster's database:");
+        } else if (is(state, "failed")) {
+            f.check = "database_failed";
+            f.problem = say("The database %s has failed on this member", name);
+            f.advice = say("The cause: %s. To set its file aside, and fetch it from the other members:",
+                error != NULL ? error : "unknown");
+        } else {
+            continue;
+        }
+        f.command = say("dust refetch %z", shell_word(path != NULL ? path : name));
+        add(x, f);
+    }
+}
+
 /* ---- the cluster ---- */
 
 static void check_voters(struct exam *x)
@@ -425,6 +449,7 @@ void findings_examine(const struct facts *facts, struct findings *out)
     }
     if (check_online(&x)) {
         check_leader(&x);
+        check_databases(&x);
         for (size_t i = 0; i < x.n_members; i++) {
             struct member m = member_at(&x, i);
 

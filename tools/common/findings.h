@@ -7,13 +7,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum fact_table { FACTS_STATUS, FACTS_MEMBERS, FACTS_HEALTH, FACTS_ARCHIVES, FACT_TABLES };
+enum fact_table { FACTS_STATUS, FACTS_MEMBERS, FACTS_HEALTH, FACTS_ARCHIVES, FACTS_DATABASES, FACT_TABLES };
 
 struct facts {
     const char *path; /* of the database, for the commands */
 
-    /* A value of dust_members, dust_health or dust_archives, as text; or of dust_status, which counts as one row. NULL
-     * if it is NULL, or there is no such table, row or column. It must stay valid. */
+    /* A value of dust_members, dust_health, dust_archives or dust_databases, as text; or of dust_status, which counts
+     * as one row. NULL if it is NULL, or there is no such table, row or column. It must stay valid. Databases that are
+     * neither blocked nor failed may be left out. */
     const char *(*value)(void *tables, enum fact_table table, size_t row, const char *column);
     void *tables;
 };

@@ -7,10 +7,13 @@
 #include "raft/identity/key.h"
 #include "raft/util/smallfile.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
+#include "tools/dust/directory.h"
+#include "tools/dust/import.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
@@ -22,12 +25,30 @@
 #define NOT_CONFIRMED "the cluster has not confirmed the change, which may still take effect"
 
 /* If the database was deleted or replaced, the library decides whether a new member may take the old one's place. */
-static int refuse_member(const char *path)
+static int prepare_new(const struct request *r, char path[REAL_PATH_SIZE])
 {
-    return is_member(path) && has_marks(path, false)
+    const char *name = r->args[0];
+    int rv = directory_prepare(r, path);
+
+    return rv == EXIT_OK && is_member(path) && (has_marks(path, false) || strcmp(path, name) != 0)
                ? complain(EXIT_FAILED, "%s is already a member of a cluster (%s-dust exists). To run it, use `dust serve %s`",
-                     path, path, path)
-               : EXIT_OK;
+                     name, path, name)
+               : rv;
+}
+
+static void print_import(const char *line)
+{
+    complain(EXIT_OK, "%s", line);
+}
+
+static int import_all(sqlite3 *db, const char *dir)
+{
+    struct import im = {.first = sqlite3_db_filename(db, "main"), .log = print_import};
+
+    import_directory(&im, dir);
+    return im.n_refused == 0 && !im.is_postponed
+               ? EXIT_OK
+               : complain(EXIT_FAILED, "not every file in %s was imported. `dust serve %s` tries again", dir, dir);
 }
 
 static int made(sqlite3 *db, const char *path)
@@ -38,19 +59,20 @@ static int made(sqlite3 *db, const char *path)
     if (rv == EXIT_OK) {
         print_stays(path);
     }
-    return rv;
+    return rv == EXIT_OK && names_directory(path) ? import_all(db, path) : rv;
 }
 
 int run_start(struct request *r)
 {
+    char path[REAL_PATH_SIZE];
     sqlite3 *db;
-    int rv = refuse_member(r->args[0]);
+    int rv = prepare_new(r, path);
 
     if (rv == EXIT_OK && r->bind == NULL) {
         rv = complain(EXIT_USAGE, "`dust start` needs the address to listen on, for example --bind 127.0.0.1:4001");
     }
     if (rv == EXIT_OK) {
-        rv = open_new(r, r->args[0], &db);
+        rv = open_new(r, path, &db);
     }
     if (rv == EXIT_OK) {
         rv = made(db, r->args[0]);
@@ -62,8 +84,9 @@ int run_start(struct request *r)
 int run_join(struct request *r)
 {
     struct progress *p;
+    char path[REAL_PATH_SIZE];
     sqlite3 *db;
-    int rv = refuse_member(r->args[0]);
+    int rv = prepare_new(r, path);
 
     if (rv == EXIT_OK && (r->bind == NULL || r->join == NULL)) {
         rv = complain(EXIT_USAGE, "`dust join` needs --bind HOST:PORT (the address to listen on) and --join HOST:PORT "
@@ -75,8 +98,8 @@ int run_join(struct request *r)
     if (r->role == NULL || strcmp(r->role, "voter") == 0) {
         r->role = "later"; /* this process ends, and a cluster of one would wait for the vote of a member that is down */
     }
-    p = progress_begin("joining", r->args[0], 0);
-    rv = open_new(r, r->args[0], &db);
+    p = progress_begin("joining", path, 0);
+    rv = open_new(r, path, &db);
     progress_end(p);
     if (rv == EXIT_OK) {
         rv = made(db, r->args[0]);

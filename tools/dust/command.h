@@ -20,6 +20,7 @@ struct request {
     bool join_is_empty; /* DUST_JOIN is set, but empty */
     const char *db, *clients, *lock, *log_format;
     bool json, follow, force, stale, refetch, builtin_sqlite, no_wait;
+    const char *member; /* the first database of the member that a new file is to be added to, or NULL */
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
     bool timeout_given;
@@ -33,7 +34,7 @@ enum command_id {
     COMMAND_SERVE, COMMAND_START, COMMAND_JOIN, COMMAND_STATUS, COMMAND_READY, COMMAND_MEMBERS, COMMAND_REMOVE,
     COMMAND_PROMOTE, COMMAND_DEMOTE, COMMAND_TRANSFER, COMMAND_LEAVE, COMMAND_BACKUP, COMMAND_ARCHIVE, COMMAND_HISTORY,
     COMMAND_VERIFY, COMMAND_RESTORE, COMMAND_RECOVER, COMMAND_REFETCH, COMMAND_LOG, COMMAND_KEY, COMMAND_SQL, COMMAND_RUN,
-    COMMAND_BENCH, COMMAND_DOCTOR, COMMANDS
+    COMMAND_BENCH, COMMAND_DOCTOR, COMMAND_DATABASES, COMMAND_DROP, COMMANDS
 };
 
 struct command {

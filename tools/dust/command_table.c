@@ -4,22 +4,26 @@
 
 /* clang-format off */
 const struct command command_table[COMMANDS] = {
-    {COMMAND_SERVE, "serve", "app.db [--bind HOST:PORT [--join HOST:PORT,...]]", 1, 1, "Run a member",
+    {COMMAND_SERVE, "serve", "app.db|DIR [--bind HOST:PORT [--join HOST:PORT,...]]", 1, 1, "Run a member",
         "run a member in the foreground until it is stopped",
         "If app.db is not a member yet, --bind starts a new cluster, and --bind with\n"
         "--join joins an existing one. After that the path is enough. Events are logged\n"
         "to stderr. Stop it with Ctrl-C or SIGTERM. SIGHUP reloads its keys, its users\n"
-        "and its certificate."},
+        "and its certificate.\n"
+        "\n"
+        "A directory's member holds every database below it. SQLite files that are there\n"
+        "at the start are imported. End the name of a new directory with a slash."},
     {COMMAND_RUN, "run", "-- PROGRAM [ARGUMENT ...]", 1, -1, NULL,
         "run an unmodified program on a replicated database",
         "The program may use the system's SQLite or a copy of its own. Databases that are\n"
         "already members need no options. Options go before the program's name. On a new\n"
         "member, and with --archive, the program starts when the member is running."},
-    {COMMAND_START, "start", "app.db --bind HOST:PORT", 1, 1, NULL,
+    {COMMAND_START, "start", "app.db|DIR --bind HOST:PORT", 1, 1, NULL,
         "start a new cluster with this database as its first member",
         "The database keeps its contents, and is created if it does not exist. The\n"
-        "command then exits: use `dust serve` or your program to keep the member running."},
-    {COMMAND_JOIN, "join", "app.db --bind HOST:PORT --join HOST:PORT,...", 1, 1, NULL,
+        "command then exits: use `dust serve` or your program to keep the member running.\n"
+        "With a directory, all SQLite files below it are imported."},
+    {COMMAND_JOIN, "join", "app.db|DIR --bind HOST:PORT --join HOST:PORT,...", 1, 1, NULL,
         "join an existing cluster with a new, empty database",
         "The command exits when the new member has received the data. Use `dust serve` or\n"
         "your program to keep it running; it becomes a voter only then."},
@@ -38,12 +42,16 @@ const struct command command_table[COMMANDS] = {
     {COMMAND_MEMBERS, "members", "app.db", 1, 1, NULL,
         "list the members of the cluster",
         "Prints the table dust_members. It works even when the cluster has no leader."},
+    {COMMAND_DATABASES, "databases", "app.db|DIR", 1, 1, NULL,
+        "list the databases of the member",
+        "Prints the table dust_databases. It works even when the cluster has no leader."},
     {COMMAND_LOG, "log", "app.db", 1, 1, NULL,
         "list the entries of the Raft log",
         "Prints the table dust_log. It works even when the cluster has no leader."},
     {COMMAND_SQL, "sql", "\"SQL\" app.db", 2, 2, NULL,
         "run SQL statements and print their rows",
-        "Separate statements with semicolons. The command stops at the first error."},
+        "Separate statements with semicolons. The command stops at the first error.\n"
+        "Below a directory that is a member, a database that does not exist is created."},
     {COMMAND_BENCH, "bench", "app.db", 1, 1, NULL,
         "measure this cluster against plain SQLite on the same disk",
         "Inserts and reads rows in a table dust_bench, which it creates and then drops.\n"
@@ -63,18 +71,25 @@ const struct command command_table[COMMANDS] = {
         "transfer the leadership, or a named lock, to another member",
         "ID is the voter that should become the leader, as `dust members` lists it. With\n"
         "--lock, the holder's program is stopped, and that member's is started."},
+    {COMMAND_DROP, "drop", "FILE|DIR [NAME]", 1, 2, NULL,
+        "remove a database from all members",
+        "Each member renames its copy to FILE-dropped-ID, a plain database. With NAME,\n"
+        "as `dust databases` lists it, the first argument only says which member is meant.\n"
+        "The member's first database cannot be dropped."},
     {COMMAND_LEAVE, "leave", "app.db", 1, 1, NULL,
         "leave the cluster and make the database a plain one again",
         "app.db keeps its data. The data directory app.db-dust is deleted, and the\n"
-        "member's `dust serve` exits."},
+        "member's `dust serve` exits. All other databases of the member become plain too."},
     {COMMAND_KEY, "key", "[FILE]", 0, 1, NULL,
         "generate a key for a cluster or an archive",
         "Writes the key to FILE, which must not exist, or prints it. Members need a key\n"
         "to use addresses other than loopback. Give each the same key with --keyfile.\n"
         "To encrypt an archive, pass a key with --archive-key."},
-    {COMMAND_BACKUP, "backup", "DEST app.db", 2, 2, "Back up and restore",
+    {COMMAND_BACKUP, "backup", "DEST app.db|DIR", 2, 2, "Back up and restore",
         "copy a consistent snapshot to a plain SQLite file",
-        "DEST must not exist. Reads and writes continue during the backup."},
+        "DEST must not exist. Reads and writes continue during the backup. With a\n"
+        "directory, DEST becomes a directory with a copy of each of the member's\n"
+        "databases. They are copied one after the other."},
     {COMMAND_ARCHIVE, "archive", "app.db --to URL", 1, 1, NULL,
         "back up continuously to a directory or to S3",
         "Uploads a snapshot, and then each second's transactions, until it is stopped. It\n"

@@ -3,11 +3,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "ext/dust.h"
 #include "ext/member/option_table.h"
+#include "raft/identity/label.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/checkpoint_status.h"
@@ -23,13 +26,36 @@
 #define COMMIT_WAIT_MIN_MS 1000 /* --timeout 0 means not to wait for a lock, but every commit takes some time */
 #define NO_ANSWER "no leader is known, or the leader or the member's host process does not answer"
 
+static bool stands_for_member(const char *argument)
+{
+    char named[REAL_PATH_SIZE];
+
+    return is_member(database_named(argument, named));
+}
+
+static bool looks_like_path(const char *argument)
+{
+    return strpbrk(argument, " \t\n;(") == NULL && strpbrk(argument, "./") != NULL;
+}
+
 int database_argument(const struct request *r)
 {
-    return r->n == 2 && is_member(r->args[0]) && !is_member(r->args[1]) ? 0 : r->n - 1;
+    if (r->n != 2 || stands_for_member(r->args[1])) {
+        return r->n - 1;
+    }
+    return stands_for_member(r->args[0]) ||
+                   (r->command->id == COMMAND_SQL && looks_like_path(r->args[0]) && !looks_like_path(r->args[1]))
+               ? 0
+               : 1;
 }
 
 void print_stays(const char *path)
 {
+    if (names_directory(path)) {
+        print_line("The member runs only while a program has one of its databases open. To keep it running, run `dust "
+                   "serve %s`.", path);
+        return;
+    }
     print_line("The member runs only while a program has the database open. Open %s in your program, or run `dust serve %s`.", path, path);
 }
 
@@ -89,16 +115,34 @@ static void append_parameter(sqlite3_str *s, const char *name, const char *value
     }
 }
 
-static int open_by_uri(const struct request *r, const char *path, const char *role, const char *level, sqlite3 **db)
+static bool is_link(const char *path)
 {
+    struct stat st;
+
+    return lstat(path, &st) == 0 && S_ISLNK(st.st_mode);
+}
+
+/* If DIR/.member joins a cluster whose first database has another name, it becomes a link, and has to be opened again. */
+static int open_following(const char *path, const char *name, int flags, sqlite3 **db)
+{
+    bool may_become_link = is_directory_member(path) && !is_link(path);
+    int rc = sqlite3_open_v2(name, db, flags, "dust");
+
+    if (rc != SQLITE_OK && may_become_link && is_link(path)) {
+        sqlite3_close(*db);
+        rc = sqlite3_open_v2(name, db, flags, "dust");
+    }
+    return rc;
+}
+
+/* Returns SQLite's code. */
+static int open_with_parameters(const struct request *r, const char *path, const char *role, sqlite3 **db)
+{
+    int create = r->bind != NULL || r->member != NULL ? SQLITE_OPEN_CREATE : 0, rc = SQLITE_NOMEM;
     sqlite3_str *s = sqlite3_str_new(NULL);
     char *uri;
-    int rv;
 
     *db = NULL;
-    if (dust_register() != SQLITE_OK) {
-        return complain(EXIT_FAILED, CANNOT_REGISTER);
-    }
     sqlite3_str_appendall(s, "file:");
     append_escaped(s, path);
     sqlite3_str_appendall(s, "?vfs=dust");
@@ -106,18 +150,41 @@ static int open_by_uri(const struct request *r, const char *path, const char *ro
         append_parameter(s, option_table[i].name, strcmp(option_table[i].name, "role") == 0 ? role : r->values[i]);
     }
     append_parameter(s, "refetch", r->refetch ? "1" : NULL);
+    append_parameter(s, "member", r->member);
     uri = sqlite3_str_finish(s);
-    if (uri == NULL) {
-        return complain(EXIT_FAILED, "out of memory");
+    if (uri != NULL) {
+        rc = open_following(path, uri, SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI | create, db);
     }
-    rv = opened(r, path, level,
-        sqlite3_open_v2(uri, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI | (r->bind != NULL ? SQLITE_OPEN_CREATE : 0), NULL), db);
     sqlite3_free(uri);
-    return rv;
+    return rc;
+}
+
+static int open_by_uri(const struct request *r, const char *path, const char *role, const char *level, sqlite3 **db)
+{
+    *db = NULL;
+    if (dust_register() != SQLITE_OK) {
+        return complain(EXIT_FAILED, CANNOT_REGISTER);
+    }
+    return opened(r, path, level, open_with_parameters(r, path, role, db), db);
 }
 
 static int complain_no_member(const struct request *r, const char *path)
 {
+    char first[REAL_PATH_SIZE];
+
+    if (names_directory(path)) {
+        return complain(EXIT_NO_MEMBER,
+            members_in_directory(path, first) > 1
+                ? "'%s' has members of several clusters. Name one of their databases"
+                : "'%s' is not a member of a cluster. Check the path, or create a member with `dust serve` and --bind",
+            path);
+    }
+    if (directory_member_above(path, first)) {
+        return complain(EXIT_NO_MEMBER,
+            "'%s' is not a database of the member that holds its directory. `dust databases` lists those, and `dust "
+            "sql` creates or imports one",
+            path);
+    }
     if (access(path, F_OK) != 0) {
         return complain(EXIT_NO_MEMBER,
             "'%s' is not a member of a cluster: %s. Check the path%s, or create a member with `dust start` or `dust join`",
@@ -150,13 +217,15 @@ static void limit_commits(const struct request *r)
 
 /* One that is a member's. Its role is "later": this process ends soon, and others are not to wait for the vote of a member that is
  * gone then. */
-static int open_at(const struct request *r, const char *path, const char *level, sqlite3 **db)
+static int open_at(const struct request *r, const char *argument, const char *level, sqlite3 **db)
 {
+    char named[REAL_PATH_SIZE];
+    const char *path = database_named(argument, named);
     int rv;
 
     *db = NULL;
-    if (!is_member(path)) {
-        return complain_no_member(r, path);
+    if (r->member == NULL && !is_member(path)) {
+        return complain_no_member(r, argument);
     }
     limit_commits(r);
     deadline_begin(r, path, NO_ANSWER);
@@ -165,9 +234,16 @@ static int open_at(const struct request *r, const char *path, const char *level,
     return rv;
 }
 
+const char *member_argument(const char *argument, char *out)
+{
+    return label_exists(real_path(argument, out)) ? first_database(argument, out) : argument;
+}
+
 int open_member(const struct request *r, const char *path, sqlite3 **db)
 {
-    return open_at(r, path, LOCAL, db);
+    char first[REAL_PATH_SIZE];
+
+    return open_at(r, r->member != NULL ? path : member_argument(path, first), LOCAL, db);
 }
 
 /* A member that has just been started, by us perhaps, hears of its leader soon, or of none. */
@@ -258,5 +334,10 @@ int open_to_serve(const struct request *r, const char *path, sqlite3 **db)
 
 int open_to_hold(const char *path, bool may_create, sqlite3 **db)
 {
-    return sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0), "dust");
+    return open_following(path, path, SQLITE_OPEN_READWRITE | (may_create ? SQLITE_OPEN_CREATE : 0), db);
+}
+
+int open_in_member(const char *first, const char *path, sqlite3 **db)
+{
+    return open_with_parameters(&(struct request){.member = first}, path, NULL, db);
 }

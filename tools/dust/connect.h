@@ -1,4 +1,4 @@
-/* connect - opens the database that a subcommand names. */
+/* connect - opens the database that a subcommand names. A directory stands for its member's first database. */
 #ifndef DUST_TOOLS_DUST_CONNECT_H
 #define DUST_TOOLS_DUST_CONNECT_H
 
@@ -9,13 +9,19 @@
 
 #define CANNOT_REGISTER "cannot load dust into SQLite. Check that libdust.so and libsqlite3 are installed correctly"
 
-/* Which argument is the database: that beside which a member's folder is; if none is, or both are, the last one. */
+/* Which argument is the database: that beside which a member's folder is; if both are, the last one. If none is, it is
+ * also the last one, unless that is the SQL of `dust sql`. */
 int database_argument(const struct request *r);
 
-/* Open a database that is a member's, or complain: EXIT_NO_MEMBER, EXIT_BUSY, EXIT_FAILED. */
+/* Where the member is meant: its first database if the argument is an added one, and otherwise the argument. `out` has
+ * REAL_PATH_SIZE bytes. */
+const char *member_argument(const char *argument, char *out);
+
+/* Open the first database of the member that has this one, or complain: EXIT_NO_MEMBER, EXIT_BUSY, EXIT_FAILED. With
+ * r->member, open the file itself, as a database of that member. */
 int open_member(const struct request *r, const char *path, sqlite3 **db);
 
-/* As open_member, to read from it or run SQL: it does not fail for want of a leader, because the statements may need
+/* Open the database itself, to read from it or run SQL: it does not fail for want of a leader, because the statements may need
  * none. With `may_be_stale` it does not fail if a leader is known but does not answer, either. */
 int open_to_read(const struct request *r, const char *path, bool may_be_stale, sqlite3 **db);
 
@@ -34,6 +40,9 @@ int open_to_serve(const struct request *r, const char *path, sqlite3 **db);
 
 /* Open it as a program under `dust run` would, with the options in the environment. Returns SQLite's code. */
 int open_to_hold(const char *path, bool may_create, sqlite3 **db);
+
+/* Open a file as a database of this member, which adds it if need be. Returns SQLite's code. */
+int open_in_member(const char *first, const char *path, sqlite3 **db);
 
 /* Say that a member which has just been made goes down with this program. */
 void print_stays(const char *path);

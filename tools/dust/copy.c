@@ -1,4 +1,4 @@
-/* backup, restore, recover. */
+/* restore, recover. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,15 +11,13 @@
 #include "tools/common/text.h"
 #include "tools/dust/archive_readers.h"
 #include "tools/dust/connect.h"
-#include "tools/dust/deadline.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/format/mark.h"
 
-/* The database of this connection to a new file. */
-static int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
+int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
 {
     struct progress *p = progress_begin(
         what, dest, one_int(db, "SELECT page_count * page_size FROM temp.pragma_page_count, temp.pragma_page_size", 0));
@@ -33,26 +31,6 @@ static int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
         print_line("%s: %s", dest, text);
     }
     sqlite3_free(text);
-    return rv;
-}
-
-int run_backup(struct request *r)
-{
-    int at = database_argument(r);
-    const char *dest = r->args[1 - at];
-    sqlite3 *db;
-    int rv = open_to_read(r, r->args[at], r->stale, &db);
-
-    if (rv == EXIT_OK) {
-        deadline_begin(r, r->args[at], "no leader is known. To copy the data that this member has, add --stale");
-        rv = sqlite3_exec(db, "PRAGMA user_version", NULL, NULL, NULL);
-        deadline_end();
-        rv = rv == SQLITE_OK ? copy_to(db, "backing up", dest, true) : complain_sql(db, r->args[at]);
-        if (rv == EXIT_BUSY && !r->stale) {
-            complain(EXIT_OK, "to copy the data that this member has, which may be out of date, add --stale");
-        }
-        sqlite3_close(db);
-    }
     return rv;
 }
 

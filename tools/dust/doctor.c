@@ -4,6 +4,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/findings.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
@@ -55,10 +56,12 @@ static int examine(const struct request *r, const char *path, struct findings *f
     static const char *const queries[FACT_TABLES] = {[FACTS_STATUS] = "SELECT name, value FROM temp.dust_status",
         [FACTS_MEMBERS] = "SELECT * FROM temp.dust_members ORDER BY id",
         [FACTS_HEALTH] = "SELECT * FROM temp.dust_health",
-        [FACTS_ARCHIVES] = "SELECT * FROM temp.dust_archives"};
+        [FACTS_ARCHIVES] = "SELECT * FROM temp.dust_archives",
+        [FACTS_DATABASES] = TROUBLED_DATABASES};
     struct table tables[FACT_TABLES] = {{.cells = NULL}};
+    char first[REAL_PATH_SIZE];
     sqlite3 *db;
-    int rv = open_running(r, path, &db);
+    int rv = open_running(r, member_argument(path, first), &db);
 
     if (rv != EXIT_OK) {
         findings_of_silent_member(path, SILENCE_CANNOT_OPEN, found);
@@ -87,22 +90,23 @@ static int examine(const struct request *r, const char *path, struct findings *f
 static int look(const struct request *r, const char *path, struct findings *found)
 {
     uint64_t until = clock_ms() + (uint64_t)(r->timeout_ms > HELLO_MIN_MS ? r->timeout_ms : HELLO_MIN_MS);
-    char dir[REAL_PATH_SIZE + 8], real[REAL_PATH_SIZE];
+    char dir[REAL_PATH_SIZE + 8], first[REAL_PATH_SIZE];
     struct link link = {.fd = -1};
     struct welcome welcome;
     struct err e;
     int rv;
 
-    if (!is_member(path)) {
+    if (!is_member(first_database_named(path, first))) {
         return complain(
-            EXIT_NO_MEMBER, "'%s' is not a member of a cluster. Give the path of a member's database", path);
+            EXIT_NO_MEMBER, "'%s' is not a member of a cluster. Give a member's database or directory", path);
     }
-    snprintf(dir, sizeof dir, "%s-dust", real_path(path, real));
+    snprintf(dir, sizeof dir, "%s-dust", first);
     rv = link_connect(&link.fd, dir, &e);
     rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
     link_close(&link);
     if (rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_BUSY) {
-        findings_of_silent_member(path, rv == DUST_NOTFOUND ? SILENCE_NOT_RUNNING : SILENCE_STALLED, found);
+        findings_of_silent_member(rv == DUST_NOTFOUND || strcmp(first, real_path(path, dir)) == 0 ? path : first,
+            rv == DUST_NOTFOUND ? SILENCE_NOT_RUNNING : SILENCE_STALLED, found);
         return EXIT_OK;
     }
     return rv == DUST_OK ? examine(r, path, found) : complain(EXIT_FAILED, "cannot examine %s: %s", path, e.text);

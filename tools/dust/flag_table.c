@@ -9,7 +9,7 @@
 #include "vfs/util/quantity.h"
 
 #define ARCHIVE(kind, field) GROUP_ARCHIVE, FLAG_##kind, offsetof(struct archive_settings, field)
-#define HTTP(kind, field) "serve", GROUP_HTTP, FLAG_##kind, offsetof(struct http_options, field)
+#define HTTP(kind, field) "serve run", GROUP_HTTP, FLAG_##kind, offsetof(struct http_options, field)
 #define COMMAND(kind, field) GROUP_COMMAND, FLAG_##kind, offsetof(struct request, field)
 #define ARCHIVERS "serve run archive"
 
@@ -54,7 +54,8 @@ static const struct flag own_flags[] = {
 
     {"--http", "HOST:PORT", HTTP(TEXT, listen), .variable = "DUST_HTTP",
         .help = "serve rqlite's HTTP API, /metrics and the console here",
-        .more = "Any address but loopback needs `--auth`."},
+        .more = "Any address but loopback needs `--auth`. `run` needs the flag, because the variable may be meant for a "
+                "`dust serve` beside it."},
     {"--http-advertise", "HOST:PORT", HTTP(TEXT, advertise), .variable = "DUST_HTTP_ADVERTISE", .unset = "--http",
         .help = "address or URL that HTTP clients use",
         .more = "The URL may end in a proxy's path prefix. If `--http` is `0.0.0.0` or `[::]`, the default is the "
@@ -89,8 +90,9 @@ static const struct flag own_flags[] = {
         .initial = "5m", .variable = "DUST_HTTP_IDLE_TIMEOUT", .help = "longest silence of a client",
         .more = "A connection on which the client sends or reads nothing for that long is closed."},
 
-    {"--db", "PATTERN", "run", COMMAND(TEXT, db), .help = "databases to make members: glob patterns separated by ':'",
-        .more = "This sets `DUST_DB`. Without it, `run` creates no new members, and warns if `--bind` is given. `run` "
+    {"--db", "PATTERN", "run", COMMAND(TEXT, db), .help = "databases to replicate: glob patterns separated by ':'",
+        .more = "This sets `DUST_DB`. [One member](applications.md#several-databases) holds all files that match. "
+                "Without it, `run` creates no new members, and warns if `--bind` is given. `run` "
                 "also reports on stderr when the program writes to a matching file without dust."},
     {"--builtin-sqlite", NULL, "run", COMMAND(SWITCH, builtin_sqlite),
         .help = "the program has a copy of SQLite of its own",
@@ -106,7 +108,7 @@ static const struct flag own_flags[] = {
         .help = "numbers of concurrent clients to measure", .more = "Give up to 16 numbers from 1 to 512."},
     {"--seconds", "DURATION", "bench", COMMAND(DURATION, bench_ms), .min = 1, .max = 86400000, .bare_ms = 1000,
         .initial = "3s", .help = "length of each measurement"},
-    {"--json", NULL, "status doctor members log sql bench history", COMMAND(SWITCH, json), .help = "print JSON",
+    {"--json", NULL, "status doctor members databases log sql bench history", COMMAND(SWITCH, json), .help = "print JSON",
         .more = "The output is one array of objects, with the column names as keys. It holds the rows of all "
                 "statements, and is complete even after an error. BLOBs are hex strings, infinity is `1e999`, and "
                 "bytes that are not UTF-8 become U+FFFD."},
@@ -122,8 +124,8 @@ static const struct flag own_flags[] = {
     {"--stale", NULL, "sql backup", COMMAND(SWITCH, stale), .help = "read what this member has, even without a leader",
         .more = "The data may be out of date."},
     {"--timeout", "DURATION", "serve start join status ready doctor members remove promote demote transfer leave "
-        "backup archive history verify restore refetch log sql bench", COMMAND(DURATION, given_timeout_ms), .max = INT_MAX,
-        .bare_ms = 1, .unset = "30s", .help = "wait for a lock, a leader or an archive",
+        "databases drop backup archive history verify restore refetch log sql bench", COMMAND(DURATION, given_timeout_ms),
+        .max = INT_MAX, .bare_ms = 1, .unset = "30s", .help = "wait for a lock, a leader or an archive",
         .more = "It also limits the wait for the host process and for a membership change. It sets the option "
                 "`timeout`, and so limits commits and joins. It does not limit work that makes progress, such as a "
                 "long query."},

@@ -17,7 +17,8 @@ void help_all(FILE *out)
         }
         fprintf(out, "  %-9s %s\n", c->name, c->summary);
     }
-    fputs("\nRun `dust SUBCOMMAND --help` for details, or `man dust` for the manual.\n", out);
+    fputs("\nWhere a member is meant, any of its databases or its directory will do.\n", out);
+    fputs("Run `dust SUBCOMMAND --help` for details, or `man dust` for the manual.\n", out);
     fputs("`dust --version` prints the version.\n", out);
 }
 

@@ -12,15 +12,20 @@
 
 #include "ext/dust.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/json_log.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/dust/archiving.h"
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/http.h"
+#include "tools/dust/import.h"
 #include "tools/dust/query.h"
+#include "tools/dust/run_import.h"
 #include "tools/dust/stop.h"
 #include "tools/run/keeper.h"
+#include "tools/run/shared_member.h"
 #include "vfs/util/log_pieces.h"
 #include "vfs/util/patterns.h"
 
@@ -49,7 +54,7 @@ static void on_log(void *ctx, int code, const char *text)
 
     (void)ctx;
     text = log_join_pieces(text, &line);
-    if (text == NULL || strncmp(text, "dust: ", strlen("dust: ")) != 0) {
+    if (text == NULL || strncmp(text, "dust: ", strlen("dust: ")) != 0 || import_is_opening()) {
         return;
     }
     text += strlen("dust: ");
@@ -119,7 +124,7 @@ bool holder_keeps_hiding(const char *path)
 
 bool holder_open(const char *path, bool may_create, bool tries_again)
 {
-    bool was_missing = may_create && access(path, F_OK) != 0;
+    bool was_missing = may_create && !is_directory_member(path) && access(path, F_OK) != 0;
     static char reported[1024];
     char why[sizeof reported];
     struct stat parent;
@@ -178,10 +183,22 @@ void holder_reload_keys(const char *path)
 }
 
 static const char *held_path;
+static const struct request *http_request; /* NULL: no server */
+
+void holder_serve_http(const struct request *r)
+{
+    http_request = r;
+}
+
+bool holder_serves(void)
+{
+    return archiving_is_on() || http_request != NULL;
+}
 
 static void reload(void)
 {
     holder_reload_keys(held_path);
+    http_reload();
     archiving_reload();
 }
 
@@ -192,7 +209,7 @@ static void set_up(pid_t keeper)
     signal(SIGTERM, SIG_DFL);
     signal(SIGINT, SIG_DFL);
     prctl(PR_SET_PDEATHSIG, SIGTERM);
-    stop_only_from(archiving_is_on() ? keeper : 0);
+    stop_only_from(holder_serves() ? keeper : 0);
     if (getppid() != keeper || !stop_init(STOP_SIGHUP_RELOADS) || !holder_load_dust()) {
         _exit(EXIT_FAILED);
     }
@@ -226,31 +243,42 @@ static void open_until_done(const char *path, bool may_create, int *report_fd)
 
 void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, int report_fd)
 {
-    bool is_archiving = true;
+    static char first[REAL_PATH_SIZE];
+    bool is_archiving = true, has_imported = !shared_member_is(path), is_new = !is_member(path);
     ino_t directory;
     int rv;
 
     set_up(keeper);
     rv = archiving_prepare(path, log_to_stderr);
+    rv = rv == EXIT_OK && http_request != NULL ? http_start(http_request, log_to_stderr) : rv;
     if (rv != EXIT_OK) {
         report(&report_fd, rv);
     }
     open_until_done(path, may_create, &report_fd);
-    directory = data_directory(path);
-    held_path = path;
+    has_imported = has_imported || run_import();
+    if (is_new && report_fd >= 0) {
+        run_import_await_others();
+    }
+    held_path = first_database(path, first);
+    directory = data_directory(first);
     stop_on_sighup(reload);
-    stop_orderly(path);
-    report(&report_fd, archiving_tick(path));
+    stop_orderly(first);
+    rv = archiving_tick(first);
+    report(&report_fd, rv == EXIT_OK ? http_attach(first) : rv);
     while (stop_wait(holder_keeps_hiding(path) ? HIDING_LOOK_MS : LOOK_MS) == 0 && directory != 0 &&
-           data_directory(path) == directory) {
-        if (is_archiving && archiving_tick(path) != EXIT_OK) { /* the program would serve the wrong data */
+           data_directory(first) == directory) {
+        has_imported = has_imported || run_import();
+        http_tick();
+        if (is_archiving && archiving_tick(first) != EXIT_OK) { /* the program would serve the wrong data */
             is_archiving = false;
             if (program != 0) {
                 kill(program, SIGTERM);
             }
         }
     }
+    http_stop();
     archiving_stop();
+    http_report_lost_queue();
     stop_finishing();
     exit(EXIT_OK); /* libdust hands over the leadership and makes a checkpoint */
 }

@@ -1,11 +1,12 @@
 /* holder - a process that keeps one member running for `dust run` (tools/run/keeper.h).
  *
  * It opens the database as the program would, and closes the connection again. The member then runs on in this process,
- * or this process stands by to take it over. Unless it archives, it holds no connection, so the program's last
- * close still makes a checkpoint, and the program may still delete or replace the file.
+ * or this process stands by to take it over. Unless it archives or serves HTTP, it holds no connection, so the
+ * program's last close still makes a checkpoint, and the program may still delete or replace the file.
  *
  *   opening   Tries until it succeeds, and logs each new reason for waiting. SIGTERM ends it at once. With
- *             --restore-if-empty, the first holder tries only once.
+ *             --restore-if-empty, the first holder tries only once. The holder of a member that several files share
+ *             then imports those that exist (run_import.h).
  *   holding   Ends on SIGTERM, with a last upload, a hand-over and a checkpoint, or when the data directory is gone or
  *             replaced. SIGHUP reloads the keys. */
 #ifndef DUST_TOOLS_HOLDER_H
@@ -13,6 +14,14 @@
 
 #include <stdbool.h>
 #include <sys/types.h>
+
+#include "tools/dust/command.h"
+
+/* Before the keeper starts: have the holder run the HTTP server with these flags. `r` must stay valid. */
+void holder_serve_http(const struct request *r);
+
+/* Will it run an archiver or an HTTP server? */
+bool holder_serves(void);
 
 /* A holder_fn. */
 _Noreturn void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, int report_fd);

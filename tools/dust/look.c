@@ -1,9 +1,11 @@
-/* What only looks: status, members, log, sql. */
+/* What only looks: status, members, databases, log, sql. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
@@ -30,13 +32,26 @@ static int print_sql(sqlite3 *db, const char *sql, bool json)
     return rc;
 }
 
-static int print_table(const struct request *r, const char *sql)
+static int name_troubled(void *unused, int n, char **values, char **columns)
+{
+    (void)unused;
+    (void)n;
+    (void)columns;
+    return complain(EXIT_OK, "warning: the database %s is %s%s%s", values[0], values[1], values[2] != NULL ? ": " : "",
+        values[2] != NULL ? values[2] : "");
+}
+
+static int print_table(const struct request *r, const char *path, const char *sql)
 {
     sqlite3 *db;
-    int rv = open_to_look(r, r->args[0], &db);
+    int rv = open_to_look(r, path, &db);
 
     if (rv == EXIT_OK) {
         rv = is_checkpoint_only(db) ? print_checkpoint_status(db, r->json) : print_sql(db, sql, r->json);
+        if (rv == EXIT_OK && r->command->id == COMMAND_STATUS) {
+            fflush(stdout);
+            sqlite3_exec(db, TROUBLED_DATABASES, name_troubled, NULL, NULL); /* an older host process lacks the table */
+        }
         sqlite3_close(db);
     }
     return rv;
@@ -45,12 +60,21 @@ static int print_table(const struct request *r, const char *sql)
 int run_status(struct request *r)
 {
     r->only_reads = true;
-    return print_table(r, "SELECT * FROM temp.dust_status");
+    return print_table(r, r->args[0], "SELECT * FROM temp.dust_status");
 }
 
 int run_members(struct request *r)
 {
-    return print_table(r, "SELECT * FROM temp.dust_members");
+    char first[REAL_PATH_SIZE];
+
+    return print_table(r, member_argument(r->args[0], first), "SELECT * FROM temp.dust_members");
+}
+
+int run_databases(struct request *r)
+{
+    char first[REAL_PATH_SIZE];
+
+    return print_table(r, member_argument(r->args[0], first), "SELECT * FROM temp.dust_databases ORDER BY name");
 }
 
 /* ---- log ---- */
@@ -97,8 +121,9 @@ static int follow(sqlite3 *db, bool json)
 
 int run_log(struct request *r)
 {
+    static char first[REAL_PATH_SIZE];
     sqlite3 *db;
-    int rv = open_to_look(r, r->args[0], &db);
+    int rv = open_to_look(r, member_argument(r->args[0], first), &db);
 
     if (rv != EXIT_OK) {
         return rv;
@@ -118,9 +143,15 @@ int run_sql(struct request *r)
 {
     int at = database_argument(r);
     const char *sql = r->args[1 - at];
+    const char *path = r->args[at];
+    static char first[REAL_PATH_SIZE];
     sqlite3 *db;
-    int rv = open_to_read(r, r->args[at], r->stale || strcasestr(sql, "dust_consistency") != NULL, &db);
+    int rv;
 
+    if (!is_member(path) && !names_directory(path) && directory_member_above(path, first)) {
+        r->member = first;
+    }
+    rv = open_to_read(r, path, r->stale || strcasestr(sql, "dust_consistency") != NULL, &db);
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -2,6 +2,7 @@
 #include <poll.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/subcommands.h"
@@ -59,9 +60,9 @@ int move_lock(const struct request *r, const char *path, uint64_t member)
 {
     static struct holding h;
     uint64_t until = clock_ms() + (uint64_t)r->timeout_ms;
-    char real[REAL_PATH_SIZE];
+    char first[REAL_PATH_SIZE];
     struct err e;
-    int rv = member_file_open(&h.file, real_path(path, real), &e);
+    int rv = member_file_open(&h.file, first_database_named(path, first), &e);
 
     h.name = r->lock;
     rv = rv == DUST_OK ? offer(&h, member, false, until, &e) : rv;

@@ -10,6 +10,7 @@
 
 #include "ext/sql/lock_host.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/ipc/attachment.h"
@@ -153,13 +154,13 @@ static int confirm_read(struct link *link, uint64_t until, struct err *e)
 static bool probe(const char *path, const char *lock, int timeout_ms, char why[READY_TEXT_MAX])
 {
     uint64_t until = clock_ms() + (uint64_t)timeout_ms;
-    char dir[REAL_PATH_SIZE + 8], real[REAL_PATH_SIZE];
+    char dir[REAL_PATH_SIZE + 8], first[REAL_PATH_SIZE];
     struct link link = {.fd = -1};
     struct welcome welcome;
     struct err e;
     int rv;
 
-    snprintf(dir, sizeof dir, "%s-dust", real_path(path, real));
+    snprintf(dir, sizeof dir, "%s-dust", first_database_named(path, first));
     rv = link_connect(&link.fd, dir, &e);
     if (rv == DUST_NOTFOUND) {
         err_set(&e, rv, "it is not running, or is still starting or joining");
@@ -185,10 +186,10 @@ int run_ready(struct request *r)
 {
     const char *path = r->args[0];
     int timeout_ms = r->timeout_given ? r->timeout_ms : READY_TIMEOUT_MS;
-    char why[READY_TEXT_MAX];
+    char why[READY_TEXT_MAX], named[REAL_PATH_SIZE];
 
     /* Always status 1: Docker reserves others in a health check. */
-    if (!is_member(path)) {
+    if (!is_member(database_named(path, named))) {
         return complain(EXIT_FAILED, "%s is not ready: it is not a member of a cluster", path);
     }
     if (!probe(path, r->lock, timeout_ms > 2 * REPLY_MS ? timeout_ms : 2 * REPLY_MS, why)) {

@@ -1,26 +1,94 @@
-/* dust refetch: fetch a member's lost or replaced database from the other members. The library does the work when the
- * database is opened with refetch=1. */
+/* dust refetch: fetch a member's lost or replaced database from the other members.
+ *
+ * For the first database, the library does the work when that is opened with refetch=1. It fetches an added database
+ * whenever its path is free, so only a file that is in the way has to be set aside here. */
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
 
+#include "ext/util/folder.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/common/text.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
 
+static int set_aside(const char *path)
+{
+    static const char *const suffixes[] = {"", "-journal", "-wal", "-shm"};
+    char from[REAL_PATH_SIZE + 32], to[REAL_PATH_SIZE + 32];
+    struct err e;
+
+    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
+        snprintf(from, sizeof from, "%s%s", path, suffixes[i]);
+        snprintf(to, sizeof to, "%s-replaced%s", path, suffixes[i]);
+        if (access(to, F_OK) == 0) {
+            return complain(EXIT_FAILED, "%s already exists and will not be overwritten. Move it away first", to);
+        }
+        if (rename(from, to) != 0 && errno != ENOENT) {
+            return complain(EXIT_FAILED, "cannot rename %s to %s: %s", from, to, strerror(errno));
+        }
+    }
+    print_line("Renamed %s to %s-replaced.", path, path);
+    return folder_flush_parent(path, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+}
+
+static bool has_state(sqlite3 *member, const char *name, const char *wanted)
+{
+    char *state = one_text(member, "SELECT state FROM temp.dust_databases WHERE name = ?", name);
+    bool is_so = state != NULL && (wanted == NULL || strcmp(state, wanted) == 0);
+
+    sqlite3_free(state);
+    return is_so;
+}
+
+static int make_room(sqlite3 *member, const char *first, const char *path)
+{
+    char name[REAL_PATH_SIZE];
+    sqlite3 *db = NULL;
+
+    if (!name_in_member(first, path, name) || !has_state(member, name, NULL)) {
+        return complain(EXIT_NO_MEMBER, "the cluster has no database at %s. `dust databases %s` lists them", path, first);
+    }
+    open_in_member(first, path, &db); /* the member looks at the file only when it wakes the database */
+    sqlite3_close(db);
+    if (has_state(member, name, "failed") && one_int(member, "SELECT count(*) FROM temp.dust_members", 0) < 2) {
+        return complain(EXIT_FAILED, "there is no other member to fetch %s from. Drop it, and restore a backup", path);
+    }
+    return (has_state(member, name, "blocked") || has_state(member, name, "failed")) && access(path, F_OK) == 0
+               ? set_aside(path)
+               : EXIT_OK;
+}
+
 int run_refetch(struct request *r)
 {
-    const char *path = r->args[0];
-    struct progress *progress = progress_begin("fetching", path, 0);
-    sqlite3 *db;
-    int rv;
+    static char first[REAL_PATH_SIZE];
+    char named[REAL_PATH_SIZE], real[REAL_PATH_SIZE];
+    const char *path = r->args[0], *file = real_path(database_named(path, named), real);
+    sqlite3 *member = NULL, *db = NULL;
+    struct progress *progress;
+    int rv = EXIT_OK;
 
-    r->refetch = true;
-    rv = open_member(r, path, &db);
-    progress_end(progress);
+    if (!names_directory(path) && member_responsible_for(file, first) && strcmp(first, file) != 0) {
+        rv = open_member(r, first, &member);
+        rv = rv == EXIT_OK ? make_room(member, first, file) : rv;
+        r->member = first;
+    }
+    if (rv == EXIT_OK) {
+        r->refetch = r->member == NULL;
+        progress = progress_begin("fetching", file, 0);
+        rv = open_member(r, path, &db);
+        progress_end(progress);
+    }
     if (rv == EXIT_OK) {
         rv = print_answer(db, "SELECT printf('%s has the data of its cluster, as member %d.', ?, dust_id())", path);
-        sqlite3_close(db);
     }
+    sqlite3_close(db);
+    sqlite3_close(member);
     return rv;
 }

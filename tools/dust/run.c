@@ -16,17 +16,21 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/dust/archiving.h"
+#include "tools/dust/flags.h"
 #include "tools/dust/holder.h"
 #include "tools/dust/run_archive.h"
+#include "tools/dust/run_import.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/supervisor.h"
 #include "tools/run/databases.h"
 #include "tools/run/keeper.h"
 #include "tools/run/own_sqlite.h"
 #include "tools/run/preload_path.h"
+#include "tools/run/shared_member.h"
 #include "vfs/format/lock_table.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
@@ -132,7 +136,35 @@ static void anchor_patterns(void)
     }
 }
 
-static int check_lock(const struct request *r, char path[REAL_PATH_SIZE])
+/* For a flag that needs the member to run from the start. */
+static int check_member(const struct request *r, const char *flag)
+{
+    const char *path = shared_member();
+    char first[REAL_PATH_SIZE];
+
+    if (path == NULL) {
+        return complain(EXIT_USAGE, "%s: " NEEDS_ONE_MEMBER, flag);
+    }
+    return r->bind != NULL || is_member(path) || directory_member_above(path, first)
+               ? EXIT_OK
+               : complain(EXIT_NO_MEMBER, "%s needs --bind HOST:PORT, because %s is not a member yet", flag, path);
+}
+
+static int configure_http(const struct request *r)
+{
+    const char *flag = flags_any_given(r, GROUP_HTTP);
+
+    if (flag == NULL) {
+        return EXIT_OK;
+    }
+    if (flags_given(r, "--http") == NULL) {
+        return complain(EXIT_USAGE, "%s has no effect without --http. Add --http HOST:PORT", flag);
+    }
+    holder_serve_http(r);
+    return check_member(r, "--http");
+}
+
+static int check_lock(const struct request *r)
 {
     if (r->lock == NULL) {
         return r->no_wait ? complain(EXIT_USAGE, "--no-wait needs --lock NAME") : EXIT_OK;
@@ -140,14 +172,7 @@ static int check_lock(const struct request *r, char path[REAL_PATH_SIZE])
     if (!lock_name_is_valid(r->lock)) {
         return complain(EXIT_USAGE, "invalid name '%s' for --lock: use 1 to 63 letters, digits, '.', '_' and '-'", r->lock);
     }
-    if (!databases_single(getenv("DUST_DB"), path)) {
-        return complain(EXIT_USAGE,
-            "--lock: a lock belongs to one database's cluster, so --db (DUST_DB) has to name exactly one file, without "
-            "wildcards");
-    }
-    return r->bind != NULL || is_member(path)
-               ? EXIT_OK
-               : complain(EXIT_NO_MEMBER, "--lock needs --bind HOST:PORT, because %s is not a member yet", path);
+    return check_member(r, "--lock");
 }
 
 struct launch {
@@ -162,7 +187,7 @@ static void note_if_new(void *ctx, const char *path, bool may_create)
 
     if ((may_create && access(path, F_OK) != 0) || unused_is_marked(path)) {
         snprintf(l->new_database, sizeof l->new_database, "%s", path);
-        if (l->joins) {
+        if (l->joins || is_directory_member(path)) {
             holder_make_directory(path);
         }
     }
@@ -171,22 +196,23 @@ static void note_if_new(void *ctx, const char *path, bool may_create)
 static int start_keeper(const struct request *r, bool stays)
 {
     struct launch l = {.joins = r->join != NULL || stays};
-    struct keeper_options options = {holder_run, archiving_is_on(), archiving_restores(), NULL};
+    struct keeper_options options = {holder_run, holder_serves(), archiving_restores(), NULL};
 
     if (!typed_is_blank(getenv("DUST_DB"))) {
         databases_find(getenv("DUST_DB"), false, note_if_new, &l);
     }
-    options.new_database = l.new_database[0] != '\0' ? l.new_database : NULL;
-    if (options.new_database != NULL && setenv(UNUSED_VARIABLE, l.new_database, 1) != 0) {
+    options.awaited = l.new_database[0] != '\0' ? l.new_database : !stays && run_import_is_due() ? shared_member() : NULL;
+    if (l.new_database[0] != '\0' && !is_directory_member(l.new_database) &&
+        setenv(UNUSED_VARIABLE, l.new_database, 1) != 0) {
         return complain(EXIT_FAILED, "out of memory");
     }
-    return stays && !options.archives ? EXIT_OK : keeper_start(options);
+    return stays && !options.serves ? EXIT_OK : keeper_start(options);
 }
 
 int run_run(struct request *r)
 {
-    static char path[PATH_MAX], locked_path[REAL_PATH_SIZE];
-    struct guarded_program program = {.path = path, .args = r->args, .locked_path = r->lock != NULL ? locked_path : NULL};
+    static char path[PATH_MAX];
+    struct guarded_program program = {.path = path, .args = r->args};
     int rv;
 
     if (r->join_is_flag && r->bind == NULL) {
@@ -195,7 +221,11 @@ int run_run(struct request *r)
     if (r->db != NULL && setenv("DUST_DB", r->db, 1) != 0) {
         return complain(EXIT_FAILED, "out of memory");
     }
-    rv = check_lock(r, locked_path);
+    rv = shared_member_choose(
+        r->lock != NULL || flags_any_given(r, GROUP_ARCHIVE) != NULL || flags_any_given(r, GROUP_HTTP) != NULL);
+    program.locked_path = r->lock != NULL ? shared_member() : NULL;
+    rv = rv == EXIT_OK ? check_lock(r) : rv;
+    rv = rv == EXIT_OK ? configure_http(r) : rv;
     rv = rv == EXIT_OK ? find_program(r->args[0], path) : rv;
     rv = rv == EXIT_OK ? choose_way(r, &program) : rv;
     rv = rv == EXIT_OK ? run_archive_configure(r) : rv;

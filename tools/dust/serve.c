@@ -16,11 +16,14 @@
 
 #include "ext/util/leaving.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/archiving.h"
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/directory.h"
 #include "tools/dust/http.h"
+#include "tools/dust/import.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/stop.h"
@@ -35,6 +38,7 @@
 #define LEADERLESS_LOOKS 10 /* without a leader, until nobody is to wait for this member */
 
 static const struct request *request;
+static char first[REAL_PATH_SIZE]; /* the member's first database */
 static char data_directory[REAL_PATH_SIZE + 8];
 static atomic_bool is_open;      /* data_directory is set before */
 static atomic_bool has_departed; /* the library has said that the member is out of its cluster by its own wish */
@@ -83,7 +87,7 @@ static void on_log(void *ctx, int code, const char *text)
     (void)ctx;
     text = log_join_pieces(text, &line);
     if (text != NULL && (code & 0xff) != SQLITE_SCHEMA && !is_about_sql(code, text) && /* SQLite retries after SQLITE_SCHEMA */
-        !is_about_leaving(text)) {
+        !is_about_leaving(text) && !import_is_opening()) {
         log_event("%s%s", (code & 0xff) == SQLITE_NOTICE ? "" : (code & 0xff) == SQLITE_WARNING ? "warning: " : "error: ", text);
     }
 }
@@ -275,15 +279,30 @@ static int end_after_leave(sqlite3 *db, const char *path)
     http_stop();
     sqlite3_close(db);
     stop_wait(LOOK_S * 1000); /* another thread may still have to answer the process that asked for it */
-    log_event("stopping, because the member has left its cluster. %s is a plain database again", path);
+    log_event("stopping, because the member has left its cluster. %s %s again", path,
+        names_directory(path) ? "holds plain databases" : "is a plain database");
     return http_report_lost_queue();
+}
+
+static bool is_stopped(void)
+{
+    return stop_requested() != 0;
+}
+
+/* Returns false if it has to be tried again. */
+static bool import_all(sqlite3 *db, const char *dir)
+{
+    struct import im = {.first = sqlite3_db_filename(db, "main"), .log = log_line, .is_stopped = is_stopped};
+
+    import_directory(&im, dir);
+    return !im.is_postponed;
 }
 
 static void reload(void)
 {
     log_event("received SIGHUP, reloading");
     http_reload();
-    cluster_keys_reload(request->args[0], request->keyfile, log_line);
+    cluster_keys_reload(first, request->keyfile, log_line);
     archiving_reload();
 }
 
@@ -292,7 +311,7 @@ int run_serve(struct request *r)
     struct seen was = {.host_pid = -1}, now = {0};
     char self[320], real[REAL_PATH_SIZE];
     pthread_t thread;
-    bool ready = false;
+    bool ready = false, has_imported = !names_directory(r->args[0]);
     int looks = 0;
     sqlite3 *db;
     int rv, number;
@@ -300,26 +319,29 @@ int run_serve(struct request *r)
     signal(SIGPIPE, SIG_IGN);
     setvbuf(stderr, NULL, _IOLBF, 1 << 12);
     sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
-    if (r->bind != NULL && r->join_is_empty && !is_member(r->args[0])) {
+    if ((rv = directory_prepare(r, first)) != EXIT_OK) {
+        return rv;
+    }
+    if (r->bind != NULL && r->join_is_empty && !is_member(first)) {
         log_event("DUST_JOIN is empty, so a new cluster is started for %s", r->args[0]);
     }
-    if (!is_member(r->args[0]) && r->bind == NULL) {
+    if (!is_member(first) && r->bind == NULL) {
         return complain(EXIT_USAGE,
             "%s is not a member of a cluster yet. Add --bind HOST:PORT to start a new cluster, or --bind HOST:PORT and "
             "--join HOST:PORT to join an existing one",
             r->args[0]);
     }
     rv = archiving_configure(r);
-    rv = rv == EXIT_OK ? archiving_prepare(r->args[0], log_of_module) : rv;
+    rv = rv == EXIT_OK ? archiving_prepare(first, log_of_module) : rv;
     rv = rv == EXIT_OK ? http_start(r, log_of_module) : rv;
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (!is_member(r->args[0]) && pthread_create(&thread, NULL, report_long_wait, NULL) == 0) {
+    if (!is_member(first) && pthread_create(&thread, NULL, report_long_wait, NULL) == 0) {
         pthread_detach(thread);
     }
-    rv = open_to_serve(r, r->args[0], &db);
-    snprintf(data_directory, sizeof data_directory, "%s-dust", real_path(r->args[0], real));
+    rv = open_to_serve(r, first, &db);
+    snprintf(data_directory, sizeof data_directory, "%s-dust", real_path(first, real));
     atomic_store(&is_open, true);
     if (rv != EXIT_OK) {
         http_stop();
@@ -333,7 +355,7 @@ int run_serve(struct request *r)
     request = r;
     stop_on_sighup(reload);
     stop_exit_with(http_report_lost_queue);
-    stop_orderly(r->args[0]);
+    stop_orderly(first);
     copy_text(self, sizeof self, db, "SELECT printf('member %d, at %s', id, address) FROM temp.dust_members WHERE is_self");
     if (self[0] != '\0') { /* a member that has failed lists no members */
         log_event("%s: %s", r->args[0], self);
@@ -361,11 +383,14 @@ int run_serve(struct request *r)
         if (now.has_left) {
             return end_after_leave(db, r->args[0]);
         }
+        tell(&was, &now);
+        if (!has_imported && now.leader[0] != '\0' && is_ready(db, &now, 0)) {
+            has_imported = import_all(db, r->args[0]);
+        }
         if (!ready && is_ready(db, &now, ++looks)) {
             ready = true;
             notify("READY=1\n");
         }
-        tell(&was, &now);
         if (has_failed(&was, &now)) {
             return give_up(db);
         }
@@ -380,7 +405,7 @@ int run_serve(struct request *r)
     if (now.host_pid == getpid()) {
         stop_finishing();
     }
-    if (hand_over(db, r->args[0], &now)) {
+    if (hand_over(db, first, &now)) {
         sqlite3_close(db);
     }
     return http_report_lost_queue(); /* leaving main() takes the member down */

@@ -2,6 +2,8 @@
 #ifndef DUST_TOOLS_DUST_SUBCOMMANDS_H
 #define DUST_TOOLS_DUST_SUBCOMMANDS_H
 
+#include <sqlite3.h>
+
 #include "tools/dust/command.h"
 
 int run_serve(struct request *r);
@@ -11,6 +13,8 @@ int run_status(struct request *r);
 int run_ready(struct request *r);
 int run_doctor(struct request *r);
 int run_members(struct request *r);
+int run_databases(struct request *r);
+int run_drop(struct request *r);
 int run_remove(struct request *r);
 int run_promote(struct request *r);
 int run_demote(struct request *r);
@@ -28,6 +32,9 @@ int run_key(struct request *r);
 int run_sql(struct request *r);
 int run_run(struct request *r);
 int run_bench(struct request *r);
+
+/* Copies the database of this connection to a new file. `what` is for the progress line. */
+int copy_to(sqlite3 *db, const char *what, const char *dest, bool say);
 
 /* `dust transfer --lock`, once the member is open. */
 int move_lock(const struct request *r, const char *path, uint64_t member);

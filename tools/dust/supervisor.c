@@ -9,13 +9,16 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/dust/holder.h"
 #include "tools/dust/relay.h"
+#include "tools/dust/run_import.h"
 #include "tools/run/databases.h"
 #include "tools/run/holding.h"
 #include "tools/run/keeper.h"
+#include "tools/run/shared_member.h"
 #include "tools/view/server.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/thread.h"
@@ -24,6 +27,7 @@
 #define LOST_GRACE_MS 250U
 #define LEAD_AFTER_MS 2000U /* a short job is not worth an election */
 #define NO_WAIT_MS 15000U   /* for a leader, or for a dead holder's lease */
+#define IMPORT_AGAIN_MS 1000
 #define QUIET_MS 3000U      /* a reason for waiting that passes sooner is not logged */
 
 struct supervisor {
@@ -32,6 +36,7 @@ struct supervisor {
     struct guardian guardian;
     struct holding holding;
     char unused[REAL_PATH_SIZE]; /* a member that was marked so at the start; empty if none was */
+    char locked[REAL_PATH_SIZE]; /* the first database of the member that has the lock, once that is open */
     bool has_failed;
 };
 
@@ -43,15 +48,42 @@ static void open_at_start(void *ctx, const char *path, bool may_create)
     struct supervisor *s = ctx;
     bool is_needed = s->program.locked_path != NULL && strcmp(path, s->program.locked_path) == 0;
 
-    if (!may_create && !is_member(path)) {
+    if (s->has_failed || (!may_create && !is_needed && !is_member(path))) {
         return;
     }
-    if (!holder_open(path, may_create, false) && (is_needed || may_create)) {
+    if (!holder_open(path, may_create || (is_needed && !is_member(path)), false) && (is_needed || may_create)) {
         s->has_failed = true;
     }
     if (unused_is_marked(path)) {
         snprintf(s->unused, sizeof s->unused, "%s", path);
     }
+}
+
+static void *import_later(void *unused)
+{
+    do {
+        poll(NULL, 0, IMPORT_AGAIN_MS);
+    } while (!run_import());
+    return unused;
+}
+
+/* With a keeper, its holder has done all that but the opening. */
+static bool open_members(struct supervisor *s, const char *patterns)
+{
+    bool is_new = shared_member() != NULL && !is_member(shared_member());
+    pthread_t thread;
+
+    databases_find(patterns, true, open_at_start, s);
+    if (s->has_failed || keeper_pid() > 0) {
+        return !s->has_failed;
+    }
+    if (!run_import() && thread_begin(&thread, import_later, NULL) == 0) {
+        pthread_detach(thread);
+    }
+    if (is_new) {
+        run_import_await_others();
+    }
+    return true;
 }
 
 static bool open_for_view(const char *path, bool may_create)
@@ -118,7 +150,7 @@ static void lead_if_cheap(struct supervisor *s)
             return;
         }
     }
-    if (s->holding.waits && thread_begin(&thread, take_leadership, (void *)s->program.locked_path) == 0) {
+    if (s->holding.waits && thread_begin(&thread, take_leadership, s->locked) == 0) {
         pthread_detach(thread);
     }
 }
@@ -209,7 +241,7 @@ static struct server *launch(struct supervisor *s)
     const struct view_settings settings = {.filter = s->program.filter,
         .patterns = getenv("DUST_DB"),
         .open_member = open_for_view,
-        .locked_path = s->program.locked_path,
+        .locked_path = s->program.locked_path != NULL ? s->locked : NULL,
         .token = s->holding.token};
     struct deadline deadline = s->holding.token != 0 ? holding_deadline(&s->holding) : (struct deadline){0, 0};
     int listener = guardian_launch(&s->guardian, s->holding.token, deadline, is_hiding(s));
@@ -290,13 +322,11 @@ int supervise(const struct request *r, struct guarded_program program)
     if (!holder_load_dust()) {
         return EXIT_FAILED;
     }
-    if (patterns != NULL) {
-        databases_find(patterns, true, open_at_start, &s);
-    }
-    if (s.has_failed) {
+    if (patterns != NULL && !open_members(&s, patterns)) {
         return EXIT_FAILED;
     }
-    if (r->lock != NULL && member_file_open(&s.holding.file, program.locked_path, &e) != DUST_OK) {
+    if (r->lock != NULL &&
+        member_file_open(&s.holding.file, first_database(program.locked_path, s.locked), &e) != DUST_OK) {
         return complain(EXIT_NO_MEMBER, "%s", e.text);
     }
     relay_opened();

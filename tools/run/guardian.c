@@ -16,6 +16,8 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
@@ -162,9 +164,9 @@ struct watch {
 
 static void pass_token(const char *locked_path, uint64_t token)
 {
-    char value[PATH_MAX + 32];
+    char first[REAL_PATH_SIZE], value[REAL_PATH_SIZE + 32];
 
-    snprintf(value, sizeof value, "%llu:%s", (unsigned long long)token, locked_path);
+    snprintf(value, sizeof value, "%llu:%s", (unsigned long long)token, first_database(locked_path, first));
     if (setenv(FENCING_VARIABLE, value, 1) != 0 ||
         (value[strcspn(value, ":")] = '\0', setenv("DUST_LOCK_TOKEN", value, 1)) != 0) {
         _exit(complain(EXIT_FAILED, "out of memory"));

@@ -18,9 +18,11 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/run/databases.h"
+#include "tools/run/shared_member.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
@@ -29,6 +31,8 @@
 #define START_DELAY_MS 250
 #define LOOK_MS 50
 #define SEARCH_MS 1000
+#define SEARCH_MAX_MS 10000
+#define SEARCH_PAUSE 500 /* times as long as a search took, so that thousands of files cost little */
 #define EXEC_MS 250 /* a process that calls exec() has no attachment for a moment */
 #define RESEND_MS 10
 #define HOLDERS_MAX 64
@@ -36,6 +40,7 @@
 struct holder {
     char *path;
     pid_t pid;       /* 0: none is running */
+    bool may_create;
     bool was_member; /* then the database is not made a member again, for example after dust_leave() */
 };
 
@@ -110,15 +115,19 @@ static void hold(void *ctx, const char *path, bool may_create)
     struct keeper *k = ctx;
     struct holder *h = k->holders;
     pid_t keeper = getpid();
+    char first[REAL_PATH_SIZE];
     int status = -1;
 
-    while (h < k->holders + k->n_holders && strcmp(h->path, path) != 0) {
+    /* A path turns into a link or an added database if the cluster that it joins has another first database. */
+    while (h < k->holders + k->n_holders && strcmp(h->path, path) != 0 &&
+           strcmp(first_database(h->path, first), path) != 0) {
         h++;
     }
     if (h == k->holders + k->n_holders) {
-        if (k->n_holders == HOLDERS_MAX || (h->path = strdup(path)) == NULL) {
+        if (k->n_holders == (k->options.serves ? 1 : HOLDERS_MAX) || (h->path = strdup(path)) == NULL) {
             return;
         }
+        h->may_create = may_create;
         k->n_holders++;
     }
     if (h->pid != 0 && waitpid(h->pid, &status, WNOHANG) == 0) {
@@ -134,6 +143,32 @@ static void hold(void *ctx, const char *path, bool may_create)
         k->options.holder(path, may_create, keeper, program, k->report_fd);
     }
     h->pid = h->pid > 0 ? h->pid : 0;
+    if (k->report_fd >= 0 && shared_member_has_several()) { /* it is found first, and the program waits for it alone */
+        close(k->report_fd);
+        k->report_fd = -1;
+    }
+}
+
+static void restart_holders(struct keeper *k)
+{
+    for (unsigned i = 0; i < k->n_holders; i++) {
+        hold(k, k->holders[i].path, k->holders[i].may_create);
+    }
+}
+
+/* Returns the time for the next one. */
+static uint64_t search(struct keeper *k, const char *list, bool deep)
+{
+    uint64_t began_ms = clock_ms(), took_ms;
+    unsigned n_before = k->n_holders;
+
+    databases_find(list, deep, hold, k);
+    if (k->report_fd >= 0) {
+        close(k->report_fd);
+        k->report_fd = -1;
+    }
+    took_ms = k->n_holders != n_before || deep ? 0 : clock_ms() - began_ms;
+    return clock_ms() + (took_ms * SEARCH_PAUSE < SEARCH_MAX_MS ? took_ms * SEARCH_PAUSE : SEARCH_MAX_MS);
 }
 
 static bool first_process_runs(const struct keeper *k)
@@ -175,23 +210,22 @@ static void name_other_databases(struct keeper_shared *shared)
 static void keep(struct keeper *k, const char *list)
 {
     const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
-    uint64_t search_ms = clock_ms() + (k->report_fd >= 0 ? 0 : START_DELAY_MS);
+    uint64_t check_ms = clock_ms() + (k->report_fd >= 0 ? 0 : START_DELAY_MS), search_ms = 0;
     bool first_search = true;
 
     k->last_seen_ms = clock_ms();
-    while ((!terminated || k->options.archives) && atomic_load(&k->shared->state) == KEEPER_RUNNING) {
+    while ((!terminated || k->options.serves) && atomic_load(&k->shared->state) == KEEPER_RUNNING) {
         if (!program_runs(k)) {
             if (clock_ms() - k->last_seen_ms > EXEC_MS) {
                 break;
             }
-        } else if (clock_ms() >= search_ms) {
-            databases_find(list, first_search, hold, k);
-            first_search = false;
-            if (k->report_fd >= 0) {
-                close(k->report_fd);
-                k->report_fd = -1;
+        } else if (clock_ms() >= check_ms) {
+            restart_holders(k);
+            if (first_search || (clock_ms() >= search_ms && !shared_member_has_several())) {
+                search_ms = search(k, list, first_search);
             }
-            search_ms = clock_ms() + SEARCH_MS;
+            first_search = false;
+            check_ms = clock_ms() + SEARCH_MS;
         }
         if (hung_up) {
             hung_up = 0;
@@ -203,7 +237,7 @@ static void keep(struct keeper *k, const char *list)
     name_other_databases(k->shared);
     signal_holders(k, SIGTERM);
     /* Two signals that arrive together count as one, and a holder that archives drops any but the keeper's. */
-    while (k->options.archives && k->holders[0].pid != 0 && waitpid(k->holders[0].pid, NULL, WNOHANG) == 0) {
+    while (k->options.serves && k->holders[0].pid != 0 && waitpid(k->holders[0].pid, NULL, WNOHANG) == 0) {
         poll(NULL, 0, RESEND_MS);
         signal_holders(k, SIGTERM);
     }
@@ -265,9 +299,9 @@ static void on_hang_up_while_waiting(int number, siginfo_t *info, void *context)
 
 static bool has_data_file(const char *path, const char *name)
 {
-    char file[REAL_PATH_SIZE + 32];
+    char first[REAL_PATH_SIZE], file[REAL_PATH_SIZE + 32];
 
-    snprintf(file, sizeof file, "%s-dust/%s", path, name);
+    snprintf(file, sizeof file, "%s-dust/%s", first_database(path, first), name);
     return access(file, F_OK) == 0;
 }
 
@@ -284,7 +318,7 @@ static bool starts_unjoined(int report_fd, const char *path)
     if (!is_member(path) || has_data_file(path, "member")) {
         return false;
     }
-    if (has_data_file(path, "bootstrap")) { /* a cluster that has yet to form has no data */
+    if (has_data_file(path, "bootstrap") && !is_directory_member(path)) { /* a cluster that has yet to form has no data */
         unused_mark(path);
     }
     complain(
@@ -306,7 +340,7 @@ static int await_report(int fd, const struct keeper_options *options)
     if (sigaction(SIGHUP, NULL, &hang_up) == 0 && hang_up.sa_handler != SIG_IGN) {
         sigaction(SIGHUP, &go_on, NULL);
     }
-    if (options->archives || !starts_unjoined(fd, options->new_database)) {
+    if (options->serves || !starts_unjoined(fd, options->awaited)) {
         while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
         }
     }
@@ -345,7 +379,7 @@ int keeper_start(struct keeper_options options)
     if (typed_is_blank(list)) {
         return EXIT_OK;
     }
-    if ((options.archives || options.new_database != NULL) && pipe2(report, O_CLOEXEC) != 0) {
+    if ((options.serves || options.awaited != NULL) && pipe2(report, O_CLOEXEC) != 0) {
         return complain(EXIT_FAILED, "cannot create a pipe: %s", strerror(errno));
     }
     k.options = options;
@@ -361,12 +395,13 @@ int keeper_start(struct keeper_options options)
         k.program_fd = fd_high((int)syscall(SYS_pidfd_open, getpid(), 0));
         snprintf(id, sizeof id, "%d", k.segment);
         started = fork_keeper(&k, list) && setenv(KEEPER_VARIABLE, id, 1) == 0 &&
-                  (!options.archives || setenv(DEFERS_VARIABLE, "1", 1) == 0);
+                  (!options.serves || setenv(DEFERS_VARIABLE, "1", 1) == 0);
     }
     started_with = started ? k.shared : NULL;
-    if (!started && options.archives) {
+    if (!started && options.serves) {
         return complain(EXIT_FAILED,
-            "cannot start the process that archives the database (%s). Run `dust serve --archive` beside the program",
+            "cannot start the process for the archive or the HTTP server (%s). Run `dust serve` with those flags beside "
+            "the program",
             strerror(errno));
     }
     if (!started) {

@@ -2,12 +2,12 @@
  *
  * `dust run` replaces itself with the program, which so keeps its pid, signals, terminal and exit status. Before that
  * it starts the keeper, a process in a session of its own that is not a child of the program. The keeper starts one
- * holder process for each database (tools/dust/holder.h). Keeper and program share a System V shared memory segment.
+ * holder process for each member (tools/dust/holder.h). Keeper and program share a System V shared memory segment.
  * libdust-run attaches it in each process of the program (keeper_client.c); fork() inherits it, and closing descriptors
  * does not lose it. The number of attachments thus tells the keeper whether a daemon has outlived the first process.
  *
  *   RUNNING    Holders are started after a short delay, so that a short command runs without any. With an
- *              archive or a new member, the program starts only when the holder has reported through a pipe. So it
+ *              archive, a new member or an import, the program starts only when the holder has reported through a pipe. So it
  *              finds its database, and the holder can upload the last transactions while the program exits.
  *   STOPPING   Set by the first process when it exits and leaves no other behind. It then waits for STOPPED, so that
  *              the database is complete and no member runs when its parent sees it exit.
@@ -69,9 +69,9 @@ typedef void (*holder_fn)(const char *path, bool may_create, pid_t keeper, pid_t
 
 struct keeper_options {
     holder_fn holder;
-    bool archives;
-    bool restores;            /* with --restore-if-empty */
-    const char *new_database; /* the path of a missing or empty database, or NULL */
+    bool serves;         /* one holder runs an archiver or an HTTP server. What is said of an archive above holds for both */
+    bool restores;       /* with --restore-if-empty */
+    const char *awaited; /* the path of a member that is new or has files to import, or NULL */
 };
 
 /* Start the keeper for the databases in DUST_DB, if that is set. The calling process must have one thread. Returns an

@@ -3,4 +3,4 @@
 preload_sources = files('hide.c', 'keeper_client.c', 'keeper_stop.c', 'preload.c', 'watch.c',
   '../common/unused.c', '../../vfs/util/patterns.c', '../../vfs/util/typed.c')
 keeper_sources = files('databases.c', 'guardian.c', 'holding.c', 'keeper.c', 'keeper_stop.c',
-  'own_sqlite.c', 'preload_path.c')
+  'own_sqlite.c', 'preload_path.c', 'shared_member.c')

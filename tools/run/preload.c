@@ -14,7 +14,6 @@
  * No lock is held over a call of the real one. A thread that comes while another is registering waits for it: until
  * then a database would be opened without dust. */
 #include <dlfcn.h>
-#include <limits.h>
 #include <pthread.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
@@ -57,20 +56,28 @@ static int_fn dust_register_fn(void)
     return lib != NULL ? (int_fn)dlsym(lib, "dust_register") : NULL;
 }
 
-/* Some servers, such as PHP-FPM, empty the environment of their workers. A commit must not escape its lock by that. */
-static char fence[PATH_MAX + 32];
+/* Some servers, such as PHP-FPM, empty the environment of their workers. A commit must not escape its lock by that,
+ * nor may other files be replicated than those that were meant. */
+static struct {
+    const char *name;
+    char *value;
+} remembered[] = {{FENCING_VARIABLE, NULL}, {"DUST_DB", NULL}, {"DUST_MEMBER", NULL}};
 
-__attribute__((constructor)) static void remember_fence(void)
+__attribute__((constructor)) static void remember_variables(void)
 {
-    const char *value = getenv(FENCING_VARIABLE);
+    for (size_t i = 0; i < sizeof remembered / sizeof remembered[0]; i++) {
+        const char *value = getenv(remembered[i].name);
 
-    snprintf(fence, sizeof fence, "%s", value != NULL ? value : "");
+        remembered[i].value = value != NULL ? strdup(value) : NULL;
+    }
 }
 
-static void restore_fence(void)
+static void restore_variables(void)
 {
-    if (fence[0] != '\0' && getenv(FENCING_VARIABLE) == NULL) {
-        setenv(FENCING_VARIABLE, fence, 0);
+    for (size_t i = 0; i < sizeof remembered / sizeof remembered[0]; i++) {
+        if (remembered[i].value != NULL) {
+            setenv(remembered[i].name, remembered[i].value, 0);
+        }
     }
 }
 
@@ -81,7 +88,7 @@ static int register_once(void)
 
     pthread_mutex_lock(&mutex);
     if (!atomic_load(&registered)) {
-        restore_fence();
+        restore_variables();
         fn = fn != NULL ? fn : dust_register_fn();
         rc = fn != NULL ? fn() : SQLITE_CANTOPEN;
         if (rc == SQLITE_OK) {

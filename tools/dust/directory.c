@@ -1,0 +1,78 @@
+#include "tools/dust/directory.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/folder.h"
+#include "raft/identity/database_name.h"
+#include "raft/identity/label.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/holder.h"
+#include "vfs/util/patterns.h"
+
+static int refuse_part(const char *dir, const char *first)
+{
+    return complain(EXIT_FAILED, "%s is part of a member further up. Use %.*s instead", dir,
+        (int)(patterns_file_name(first) - first), first);
+}
+
+/* `path` is DIR/.member, and `first` is the first database of the only member in DIR. */
+static int adopt(const char *dir, const char *path, const char *first)
+{
+    char real[REAL_PATH_SIZE];
+    const char *link = real_path(path, real);
+    size_t n = (size_t)(patterns_file_name(link) - link);
+    struct err e;
+
+    if (strncmp(first, link, n) != 0) {
+        return refuse_part(dir, first);
+    }
+    if (symlink(first + n, path) != 0 && !is_member(path)) {
+        return complain(EXIT_FAILED,
+            "cannot create the link %s: %s. Check the directory's permissions, and what has "
+            "that name",
+            path, strerror(errno));
+    }
+    return folder_flush_parent(path, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+}
+
+int directory_prepare(const struct request *r, char *path)
+{
+    const char *dir = r->args[0];
+    char first[REAL_PATH_SIZE];
+    unsigned n;
+
+    if (!names_directory(dir)) {
+        snprintf(path, REAL_PATH_SIZE, "%s", label_exists(real_path(dir, first)) ? first_database(dir, first) : dir);
+        return EXIT_OK;
+    }
+    snprintf(path, REAL_PATH_SIZE, "%s%s" DIRECTORY_MEMBER, dir, dir[strlen(dir) - 1] == '/' ? "" : "/");
+    if (is_member(path)) {
+        return EXIT_OK;
+    }
+    n = members_in_directory(dir, first);
+    if (n == 1 && r->command->id == COMMAND_SERVE) {
+        return adopt(dir, path, first);
+    }
+    if (n == 1) {
+        return complain(EXIT_FAILED, "%s already has a member, %s. To run it, use `dust serve %s`", dir, first, dir);
+    }
+    if (n == 0 && directory_member_above(path, first)) {
+        return refuse_part(dir, first);
+    }
+    if (n > 1 && r->bind == NULL) {
+        return complain(EXIT_FAILED,
+            "%s has members of several clusters. To merge them, run `dust leave` on all but one, on each machine. Keep "
+            "those files on only one machine, and serve the directory again",
+            dir);
+    }
+    if (r->bind != NULL) {
+        holder_make_directory(path);
+    }
+    return EXIT_OK;
+}

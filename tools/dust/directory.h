@@ -1,0 +1,12 @@
+/* directory - makes a directory ready to be opened as a member, for `dust serve`, `dust start` and `dust join`. */
+#ifndef DUST_TOOLS_DUST_DIRECTORY_H
+#define DUST_TOOLS_DUST_DIRECTORY_H
+
+#include "tools/dust/command.h"
+
+/* Puts the database that is to be opened for r->args[0] into `path`, which has REAL_PATH_SIZE bytes. For an added
+ * database that is the member's first one, and for a directory it is DIR/.member. With --bind, a missing directory is
+ * created. The only member in a directory becomes that directory's member. Returns an exit code. */
+int directory_prepare(const struct request *r, char *path);
+
+#endif

@@ -1,0 +1,31 @@
+/* import - adds the SQLite files that are already there to a running member. The library does the work when a file is
+ * opened. A file that cannot be added stays as it is, and is reported once.
+ *
+ * One thread at a time. */
+#ifndef DUST_TOOLS_DUST_IMPORT_H
+#define DUST_TOOLS_DUST_IMPORT_H
+
+#include <stdbool.h>
+
+struct import {
+    const char *first; /* the real path of the member's first database */
+    void (*log)(const char *line);
+    bool (*is_stopped)(void); /* may be NULL */
+    unsigned n_imported, n_refused;
+    bool is_postponed; /* the cluster has not answered, so the remaining files were left for another try */
+};
+
+/* Is this a plain SQLite file with a name that a database may have, and no link? An empty file counts if its name
+ * ends in .db, .sqlite or .sqlite3. */
+bool import_is_candidate(const char *path);
+
+/* `path` is absolute, without symbolic links. Files that are no candidates are skipped. */
+void import_file(struct import *im, const char *path);
+
+/* Every file below the directory. Members of other clusters are reported, and count as refused. */
+void import_directory(struct import *im, const char *dir);
+
+/* Is this thread inside an open whose error import_file will report? */
+bool import_is_opening(void);
+
+#endif
