@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/view/real_file.h"
 #include "tools/view/wal_index.h"
 
 #define TRANSFER_MAX 65536U /* SQLite's largest page */
@@ -15,6 +16,7 @@ struct target {
     enum view_file file;
 };
 
+/* On success, t->shown is to be given back. */
 static bool identify(struct shown_list *list, const struct caller *c, int fd, struct target *t)
 {
     struct stat st;
@@ -25,32 +27,29 @@ static bool identify(struct shown_list *list, const struct caller *c, int fd, st
 
 /* ---- locks ---- */
 
-/* Readers make two of these calls for each transaction, so theirs pass without a look at the descriptor. */
+/* Readers make two of these calls for each transaction, so theirs pass without a look at the descriptor, unless there
+ * are several views. */
 static bool is_readers_lock(struct shown_list *list, const struct caller *c, const struct flock *lock)
 {
+    struct target t;
+
     if (filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_INDEX || lock->l_start == WAL_LOCK_IN_USE ||
         lock->l_start < (lock->l_type == F_WRLCK ? WAL_LOCK_READ_1 : WAL_LOCK_READ_0)) {
         return false;
     }
-    for (const struct shown *s = list->first; s != NULL && lock->l_type == F_RDLCK; s = s->next) {
-        if (s->view != NULL) {
-            view_catch_up(s->view, c->thread);
+    if (lock->l_type == F_RDLCK && ((t.shown = shown_only(list)) != NULL || identify(list, c, (int)c->args[0], &t))) {
+        if (t.shown->view != NULL) {
+            view_catch_up(t.shown->view, c->thread);
         }
+        shown_put(t.shown);
     }
     return true;
 }
 
-static int64_t on_fcntl(struct shown_list *list, const struct caller *c)
+static int64_t on_lock(const struct caller *c, struct target t, struct flock lock)
 {
     int command = (int)c->args[1], error;
-    struct flock lock;
-    struct target t;
 
-    if ((command != F_SETLK && command != F_SETLKW && command != F_GETLK) ||
-        !caller_read(c, c->args[2], &lock, sizeof lock) || is_readers_lock(list, c, &lock) ||
-        !identify(list, c, (int)c->args[0], &t)) {
-        return ANSWER_PASS;
-    }
     /* Recent SQLite versions leave WAL mode only if no other process uses the WAL index, so the view hides its own lock
      * from them. A connection that is opening the index makes the same call, but holds no lock yet, and gets the true
      * answer. The lock on the database file keeps other connections out. */
@@ -67,31 +66,42 @@ static int64_t on_fcntl(struct shown_list *list, const struct caller *c)
     return error == 0 ? ANSWER_PASS : -error;
 }
 
+static int64_t on_fcntl(struct shown_list *list, const struct caller *c)
+{
+    int command = (int)c->args[1];
+    struct flock lock;
+    struct target t;
+    int64_t answer;
+
+    if ((command != F_SETLK && command != F_SETLKW && command != F_GETLK) ||
+        !caller_read(c, c->args[2], &lock, sizeof lock) || is_readers_lock(list, c, &lock) ||
+        !identify(list, c, (int)c->args[0], &t)) {
+        return ANSWER_PASS;
+    }
+    answer = on_lock(c, t, lock);
+    shown_put(t.shown);
+    return answer;
+}
+
 /* ---- data ---- */
 
 static bool has_wal_open(struct shown_list *list, const struct caller *c, const struct shown *s)
 {
     int end = filter_range_start(list->settings.filter, RANGE_LOG + 1);
+    bool is_open = false;
     struct target t;
 
-    for (int fd = end - 1; fd >= end - SIBLINGS_MAX; fd--) {
-        if (identify(list, c, fd, &t) && t.shown == s) {
-            return true;
-        }
+    for (int fd = end - 1; fd >= end - SIBLINGS_MAX && !is_open; fd--) {
+        is_open = identify(list, c, fd, &t) && t.shown == s;
+        shown_put(t.shown);
     }
-    return false;
+    return is_open;
 }
 
 /* A program may load dust after it has opened the database. dust then reads the header, and needs the real file. */
 static bool hand_back(struct shown_list *list, const struct caller *c, const struct shown *s)
 {
-    int real;
-
-    if (!caller_has_dust(c) || has_wal_open(list, c, s)) {
-        return false;
-    }
-    real = shown_real_file(s->path);
-    return real >= 0 && caller_replace(c, real, (int)c->args[0]);
+    return caller_has_dust(c) && !has_wal_open(list, c, s) && real_file_give(c, s->path, (int)c->args[0], true) >= 0;
 }
 
 static int64_t transfer(struct shown_list *list, const struct caller *c, struct target t)
@@ -136,16 +146,8 @@ static int64_t describe(const struct caller *c, const struct shown *s)
     return caller_write(c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st) ? 0 : -EFAULT;
 }
 
-int64_t file_call(struct shown_list *list, const struct caller *c)
+static int64_t on_data(struct shown_list *list, const struct caller *c, struct target t)
 {
-    struct target t;
-
-    if (c->call == SYS_fcntl) {
-        return on_fcntl(list, c);
-    }
-    if (!identify(list, c, (int)c->args[c->call == SYS_mmap ? 4 : 0], &t)) {
-        return ANSWER_PASS;
-    }
     switch (c->call) {
     case SYS_mmap:
         return -ENODEV; /* SQLite then reads instead */
@@ -161,4 +163,20 @@ int64_t file_call(struct shown_list *list, const struct caller *c)
     default:
         return transfer(list, c, t);
     }
+}
+
+int64_t file_call(struct shown_list *list, const struct caller *c)
+{
+    struct target t;
+    int64_t answer;
+
+    if (c->call == SYS_fcntl) {
+        return on_fcntl(list, c);
+    }
+    if (!identify(list, c, (int)c->args[c->call == SYS_mmap ? 4 : 0], &t)) {
+        return ANSWER_PASS;
+    }
+    answer = on_data(list, c, t);
+    shown_put(t.shown);
+    return answer;
 }

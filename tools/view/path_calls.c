@@ -8,6 +8,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
+#include "tools/view/real_file.h"
 #include "tools/view/rights.h"
 #include "vfs/util/patterns.h"
 
@@ -49,12 +50,8 @@ static bool has_known_name(struct shown_list *list, const char *path)
 {
     const char *name = patterns_file_name(path);
 
-    for (const struct shown *s = list->first; s != NULL; s = s->next) {
-        if (strcmp(patterns_file_name(s->path), name) == 0) {
-            return true;
-        }
-    }
-    return list->settings.patterns != NULL && patterns_match_name(list->settings.patterns, name);
+    return shown_has_name(list, name) ||
+           (list->settings.patterns != NULL && patterns_match_name(list->settings.patterns, name));
 }
 
 static bool is_wanted(struct shown_list *list, const char *path)
@@ -97,7 +94,9 @@ static int64_t give(
         return -errno;
     }
     pthread_mutex_lock(&list->giving);
-    answer = caller_give(c, fd, filter_range_start(filter, range), filter->count, true);
+    answer = file != VIEW_DATABASE || view_lend(fd)
+                 ? caller_give(c, fd, filter_range_start(filter, range), filter->count, true)
+                 : -errno;
     pthread_mutex_unlock(&list->giving);
     close(fd);
     return answer;
@@ -110,10 +109,11 @@ static void name_other_database(struct shown_list *list, const char *path)
     }
 }
 
-static int64_t open_for_sqlite(struct shown_list *list, const struct caller *c, char *path, int flags)
+/* *found is the database's entry, or NULL. It may be added here. */
+static int64_t open_part(struct shown_list *list, const struct caller *c, const char *path, enum view_file file,
+    int flags, struct shown **found)
 {
-    enum view_file file = split_suffix(path);
-    struct shown *s = shown_at(list, path);
+    struct shown *s = *found;
 
     if (file != VIEW_DATABASE && s == NULL && file != VIEW_INDEX && (flags & O_CREAT) != 0 && !is_wanted(list, path)) {
         name_other_database(list, path);
@@ -124,7 +124,7 @@ static int64_t open_for_sqlite(struct shown_list *list, const struct caller *c, 
     if (file == VIEW_DATABASE && (flags & O_CREAT) == 0 && (access(path, F_OK) != 0 || unused_is_marked(path))) {
         return -ENOENT;
     }
-    s = s != NULL ? s : shown_add(list, path, (flags & O_CREAT) != 0);
+    s = *found = s != NULL ? s : shown_add(list, path, (flags & O_CREAT) != 0);
     if (s == NULL) {
         return -EISDIR; /* after any other error SQLite tries again for reading only, which may then succeed */
     }
@@ -134,11 +134,25 @@ static int64_t open_for_sqlite(struct shown_list *list, const struct caller *c, 
     return s->view != NULL ? give(list, c, s, file, flags) : ANSWER_PASS;
 }
 
+static int64_t open_for_sqlite(struct shown_list *list, const struct caller *c, char *path, int flags)
+{
+    enum view_file file = split_suffix(path);
+    struct shown *s;
+    int64_t answer;
+
+    if (file == VIEW_DATABASE) {
+        shown_forget_if_gone(list, path);
+    }
+    s = shown_at(list, path);
+    answer = open_part(list, c, path, file, flags, &s);
+    shown_put(s);
+    return answer;
+}
+
 /* Such as `touch`, or a program that makes sure that it can create the file. */
 static int64_t open_for_others(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
     bool is_hidden = unused_is_marked(path);
-    int fd;
 
     if (!is_member(path) || is_left_to_kernel(list, c, path)) {
         return ANSWER_PASS;
@@ -162,8 +176,7 @@ static int64_t open_for_others(struct shown_list *list, const struct caller *c, 
             "it will fail",
             path);
     }
-    fd = shown_real_file(path);
-    return fd >= 0 ? caller_give(c, fd, 0, 0, (flags & O_CLOEXEC) != 0) : -errno;
+    return real_file_give(c, path, -1, (flags & O_CLOEXEC) != 0);
 }
 
 int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags)
@@ -188,13 +201,16 @@ int64_t path_call_unlink(struct shown_list *list, const struct caller *c, int di
     char text[PATH_MAX];
     enum view_file file = read_path(list, c, path, text) ? split_suffix(text) : VIEW_DATABASE;
     struct shown *s;
+    int error;
 
     if (file == VIEW_DATABASE || !has_known_name(list, text) || !caller_resolve(c, dirfd, text) || !is_member(text) ||
         is_left_to_kernel(list, c, text)) {
         return ANSWER_PASS;
     }
     s = shown_at(list, text);
-    return s != NULL && s->view != NULL ? -view_remove(s->view, file) : 0;
+    error = s != NULL && s->view != NULL ? view_remove(s->view, file) : 0;
+    shown_put(s);
+    return -error;
 }
 
 static bool refuses_to_move(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)

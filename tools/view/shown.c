@@ -1,16 +1,18 @@
 #include "tools/view/shown.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "vfs/util/patterns.h"
 
 #define WARNINGS_MAX 64U
+#define UNUSED_MAX 16U
 
 struct named {
     struct named *next;
-    int fd;
     char path[];
 };
 
@@ -19,50 +21,149 @@ void shown_init(struct shown_list *list, struct view_settings settings)
     *list = (struct shown_list){.settings = settings};
     pthread_mutex_init(&list->adding, NULL);
     pthread_mutex_init(&list->giving, NULL);
+    pthread_mutex_init(&list->finding, NULL);
 }
 
-void shown_free(struct shown_list *list)
+/* They are linked by `next`, and in no list. */
+static void close_all(struct shown *first)
 {
-    for (struct shown *s = list->first, *next; s != NULL; s = next) {
+    for (struct shown *s = first; s != NULL; s = s->next) {
+        if (s->view != NULL) {
+            view_begin_closing(s->view);
+        }
+    }
+    for (struct shown *s = first, *next; s != NULL; s = next) {
         next = s->next;
         if (s->view != NULL) {
             view_close(s->view);
         }
         free(s);
     }
+}
+
+void shown_free(struct shown_list *list)
+{
+    close_all(list->first);
     for (struct named *n = list->named, *next; n != NULL; n = next) {
         next = n->next;
         free(n);
     }
     pthread_mutex_destroy(&list->adding);
     pthread_mutex_destroy(&list->giving);
+    pthread_mutex_destroy(&list->finding);
+}
+
+/* ---- finding ---- */
+
+/* Ends a search that began by locking `finding`. */
+static struct shown *take(struct shown_list *list, struct shown *s)
+{
+    if (s != NULL) {
+        s->users++;
+    }
+    pthread_mutex_unlock(&list->finding);
+    return s;
+}
+
+void shown_put(struct shown *s)
+{
+    if (s != NULL) {
+        s->users--;
+    }
 }
 
 struct shown *shown_at(struct shown_list *list, const char *path)
 {
-    struct shown *s = list->first;
+    struct shown *s;
 
-    while (s != NULL && strcmp(s->path, path) != 0) {
-        s = s->next;
+    pthread_mutex_lock(&list->finding);
+    for (s = list->first; s != NULL && strcmp(s->path, path) != 0; s = s->next) {
     }
-    return s;
+    return take(list, s);
+}
+
+struct shown *shown_only(struct shown_list *list)
+{
+    pthread_mutex_lock(&list->finding);
+    return take(list, list->first != NULL && list->first->next == NULL ? list->first : NULL);
 }
 
 struct shown *shown_with(struct shown_list *list, const struct stat *st, enum view_file *file)
 {
+    pthread_mutex_lock(&list->finding);
     for (struct shown *s = list->first; s != NULL; s = s->next) {
         for (*file = 0; s->view != NULL && *file < VIEW_FILES; ++*file) {
             if (s->files[*file].st_ino == st->st_ino && s->files[*file].st_dev == st->st_dev) {
-                return s;
+                return take(list, s);
             }
         }
     }
-    return NULL;
+    return take(list, NULL);
+}
+
+bool shown_has_name(struct shown_list *list, const char *name)
+{
+    const struct shown *s;
+
+    pthread_mutex_lock(&list->finding);
+    for (s = list->first; s != NULL && strcmp(patterns_file_name(s->path), name) != 0; s = s->next) {
+    }
+    pthread_mutex_unlock(&list->finding);
+    return s != NULL;
+}
+
+/* ---- adding and closing ---- */
+
+static bool is_unused(const struct shown *s)
+{
+    return s->users == 0 && (s->view == NULL || !view_is_lent(s->view));
+}
+
+/* Closes the unused one at `path`. If that is NULL, it closes all unused ones, provided that there are too many. */
+static void close_unused(struct shown_list *list, const char *path)
+{
+    struct shown *closing = NULL;
+    unsigned n_unused = 0;
+
+    pthread_mutex_lock(&list->finding);
+    for (const struct shown *s = list->first; path == NULL && s != NULL; s = s->next) {
+        n_unused += is_unused(s);
+    }
+    for (struct shown **at = &list->first, *s; (s = *at) != NULL;) {
+        if ((path != NULL ? strcmp(s->path, path) == 0 : n_unused >= UNUSED_MAX) && is_unused(s)) {
+            *at = s->next;
+            s->next = closing;
+            closing = s;
+        } else {
+            at = &s->next;
+        }
+    }
+    pthread_mutex_unlock(&list->finding);
+    close_all(closing);
+}
+
+static ino_t inode_of(const char *path)
+{
+    struct stat st;
+
+    return stat(path, &st) == 0 ? st.st_ino : 0;
+}
+
+void shown_forget_if_gone(struct shown_list *list, const char *path)
+{
+    struct shown *s = shown_at(list, path);
+    bool is_gone = s != NULL && s->real_inode != inode_of(path);
+
+    shown_put(s);
+    if (is_gone) {
+        close_unused(list, path);
+    }
 }
 
 static struct shown *make(const struct view_settings *settings, const char *path)
 {
-    bool is_locked = settings->locked_path != NULL && strcmp(settings->locked_path, path) == 0;
+    char first[REAL_PATH_SIZE];
+    bool is_locked = settings->locked_path != NULL && strcmp(settings->locked_path, first_database(path, first)) == 0;
     struct shown *s = calloc(1, sizeof *s + strlen(path) + 1);
     struct err e;
     int rv = s != NULL ? view_open(&s->view, path, is_locked ? settings->token : 0, &e)
@@ -76,6 +177,7 @@ static struct shown *make(const struct view_settings *settings, const char *path
         return NULL;
     }
     memcpy(s->path, path, strlen(path) + 1);
+    s->real_inode = inode_of(path);
     for (enum view_file file = 0; s->view != NULL && file < VIEW_FILES; file++) {
         fstat(view_descriptor(s->view, file), &s->files[file]);
     }
@@ -88,57 +190,35 @@ struct shown *shown_add(struct shown_list *list, const char *path, bool may_crea
 
     pthread_mutex_lock(&list->adding);
     s = shown_at(list, path);
+    if (s == NULL) {
+        close_unused(list, NULL);
+    }
     if (s == NULL && list->settings.open_member(path, may_create) && (s = make(&list->settings, path)) != NULL) {
+        pthread_mutex_lock(&list->finding);
         s->next = list->first;
         list->first = s;
+        take(list, s);
     }
     pthread_mutex_unlock(&list->adding);
     return s;
 }
 
-/* Returns the entry of the path, which has no descriptor if it is new. NULL: the list is full. */
-static struct named *find_or_add(struct named **first, const char *path, unsigned most)
-{
-    unsigned count = 0;
-    struct named *n;
-
-    for (n = *first; n != NULL && strcmp(n->path, path) != 0; n = n->next) {
-        count++;
-    }
-    if (n == NULL && count < most && (n = malloc(sizeof *n + strlen(path) + 1)) != NULL) {
-        *n = (struct named){.next = *first, .fd = -1};
-        memcpy(n->path, path, strlen(path) + 1);
-        *first = n;
-    }
-    return n;
-}
-
-int shown_real_file(const char *path)
-{
-    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-    static struct named *opened;
-    struct named *n;
-    int fd = -1;
-
-    pthread_mutex_lock(&mutex);
-    n = find_or_add(&opened, path, UINT32_MAX);
-    errno = ENOMEM;
-    if (n != NULL) {
-        fd = n->fd = n->fd >= 0 ? n->fd : open(path, O_RDONLY | O_CLOEXEC);
-    }
-    pthread_mutex_unlock(&mutex);
-    return fd;
-}
-
 bool shown_is_new_warning(struct shown_list *list, const char *path)
 {
-    const struct named *before;
-    bool is_new;
+    unsigned count = 0;
+    bool is_new = false;
+    struct named *n;
 
     pthread_mutex_lock(&list->giving);
-    before = list->named;
-    find_or_add(&list->named, path, WARNINGS_MAX);
-    is_new = list->named != before;
+    for (n = list->named; n != NULL && strcmp(n->path, path) != 0; n = n->next) {
+        count++;
+    }
+    if (n == NULL && count < WARNINGS_MAX && (n = malloc(sizeof *n + strlen(path) + 1)) != NULL) {
+        n->next = list->named;
+        memcpy(n->path, path, strlen(path) + 1);
+        list->named = n;
+        is_new = true;
+    }
     pthread_mutex_unlock(&list->giving);
     return is_new;
 }

@@ -1,6 +1,10 @@
-/* shown - the databases that one run of a program has opened, each with its view. They stay until the run ends.
+/* shown - the databases that one run of a program has opened, each with its view.
  *
- * Any thread. Finding one takes no lock. */
+ * A view costs a thread and some twenty descriptors, and keeps its database awake. So when one is added, those that are
+ * unused are closed, if there are more than a few. One is unused if no call has it and the program has closed the file. It
+ * then holds nothing that the member lacks.
+ *
+ * Any thread. What a function returns has to be given back with shown_put. */
 #ifndef DUST_TOOLS_VIEW_SHOWN_H
 #define DUST_TOOLS_VIEW_SHOWN_H
 
@@ -15,6 +19,8 @@ struct shown {
     struct shown *next;
     struct view *view; /* NULL: this member cannot be shown, and the program gets the real file */
     struct stat files[VIEW_FILES];
+    ino_t real_inode;  /* another one means that the database was dropped or fetched again */
+    atomic_uint users; /* calls that have it. It grows only under the list's `finding` */
     char path[];
 };
 
@@ -23,14 +29,14 @@ struct view_settings {
     const struct filter *filter;
     const char *patterns;                                   /* DUST_DB; may be NULL */
     bool (*open_member)(const char *path, bool may_create); /* it prints why it fails */
-    const char *locked_path;                                /* the member whose commits need `token`; may be NULL */
+    const char *locked_path;                                /* commits of its member need `token`; may be NULL */
     uint64_t token;
 };
 
 struct shown_list {
     struct view_settings settings;
-    struct shown *_Atomic first;
-    pthread_mutex_t adding, giving;
+    struct shown *first; /* under `finding` */
+    pthread_mutex_t adding, giving, finding;
     struct named *named; /* under `giving`: the files that a warning was printed for */
 };
 
@@ -39,17 +45,25 @@ void shown_init(struct shown_list *list, struct view_settings settings);
 /* No other call may be under way. */
 void shown_free(struct shown_list *list);
 
+/* NULL is fine. */
+void shown_put(struct shown *s);
+
 struct shown *shown_at(struct shown_list *list, const char *path);
+
+/* NULL unless there is exactly one. */
+struct shown *shown_only(struct shown_list *list);
+
+/* Does one have this file name, in any directory? */
+bool shown_has_name(struct shown_list *list, const char *name);
+
+/* Closes the view at this path if it is unused and shows a file that is no longer there. */
+void shown_forget_if_gone(struct shown_list *list, const char *path);
 
 /* The one whose private file this is, or NULL. */
 struct shown *shown_with(struct shown_list *list, const struct stat *st, enum view_file *file);
 
 /* Starts the member if need be. NULL: that failed, and the reason is printed. */
 struct shown *shown_add(struct shown_list *list, const char *path, bool may_create);
-
-/* A descriptor of a member's real file, for reading. It is never closed, because that would release the locks of a
- * checkpoint in this process. -1, with errno. */
-int shown_real_file(const char *path);
 
 /* Is this the first time that it is asked for this path? */
 bool shown_is_new_warning(struct shown_list *list, const char *path);

@@ -10,10 +10,12 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/thread.h"
 
+#define LOCK_BYTE_LENT (LOCK_BYTE_SHARED + LOCK_BYTES_SHARED) /* the first byte after SQLite's locks */
 #define TICK_MS 40U
 #define GATHER_MS 2 /* after a commit, so that a busy cluster's commits are shown many at a time */
 
@@ -140,9 +142,25 @@ int view_open(struct view **out, const char *path, uint64_t token, struct err *e
     return rv;
 }
 
-void view_close(struct view *v)
+/* The lock belongs to the open file, so the kernel releases it with the program's last copy of the descriptor. */
+bool view_lend(int fd)
+{
+    return byte_lock(fd, F_RDLCK, LOCK_BYTE_LENT, 1);
+}
+
+bool view_is_lent(const struct view *v)
+{
+    return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_LENT, 1);
+}
+
+void view_begin_closing(struct view *v)
 {
     v->is_closing = true;
+}
+
+void view_close(struct view *v)
+{
+    view_begin_closing(v);
     if (v->has_follower) {
         pthread_join(v->follower, NULL);
         rollback_mode_abandon(v);

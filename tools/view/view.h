@@ -45,6 +45,16 @@ enum view_file { VIEW_DATABASE, VIEW_WAL, VIEW_INDEX, VIEW_JOURNAL, VIEW_FILES }
  * codes: DUST_REFUSED if the member's reads need a confirmation, which a view cannot give. */
 int view_open(struct view **out, const char *path, uint64_t token, struct err *e);
 
+/* Notes that the program gets this descriptor of the database file, which has an offset of its own. Returns false, with
+ * errno, if it cannot. */
+bool view_lend(int fd);
+
+/* Does a process of the program still have such a descriptor open? */
+bool view_is_lent(const struct view *v);
+
+/* Lets a view's thread end, so that several views can be closed without waiting for each. Only view_close may follow. */
+void view_begin_closing(struct view *v);
+
 /* No other call may be under way. */
 void view_close(struct view *v);
 

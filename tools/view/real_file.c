@@ -1,0 +1,46 @@
+#include "tools/view/real_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/close_range.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "vfs/util/thread.h"
+
+struct gift {
+    const struct caller *caller;
+    const char *path;
+    int fd;
+    bool closes_on_exec;
+    int64_t answer;
+};
+
+/* Containers that forbid unshare(2) allow close_range(2). The thread's end closes its whole table. */
+static void *give(void *arg)
+{
+    struct gift *g = arg;
+    int own = syscall(SYS_close_range, ~0U, ~0U, CLOSE_RANGE_UNSHARE) == 0
+                  ? (int)syscall(SYS_openat, AT_FDCWD, g->path, O_RDONLY | O_CLOEXEC)
+                  : -1;
+
+    if (own < 0) {
+        g->answer = -errno;
+    } else if (g->fd < 0) {
+        g->answer = caller_give(g->caller, own, 0, 0, g->closes_on_exec);
+    } else {
+        g->answer = caller_replace(g->caller, own, g->fd) ? g->fd : -EBADF;
+    }
+    return NULL;
+}
+
+int64_t real_file_give(const struct caller *c, const char *path, int fd, bool closes_on_exec)
+{
+    struct gift gift = {c, path, fd, closes_on_exec, -ENOMEM};
+    pthread_t thread;
+
+    if (thread_begin(&thread, give, &gift) == 0) {
+        pthread_join(thread, NULL);
+    }
+    return gift.answer;
+}

@@ -1,0 +1,13 @@
+/* real_file - gives a program a member's real file, for reading.
+ *
+ * Closing a descriptor of that file would release the locks of a checkpoint in this process. Such locks belong to a table
+ * of descriptors, so the file is opened by a short-lived thread that has a table of its own. Any thread. */
+#ifndef DUST_TOOLS_VIEW_REAL_FILE_H
+#define DUST_TOOLS_VIEW_REAL_FILE_H
+
+#include "tools/view/caller.h"
+
+/* It takes the place of the caller's descriptor `fd`, or is a new one if that is -1. Returns an answer. */
+int64_t real_file_give(const struct caller *c, const char *path, int fd, bool closes_on_exec);
+
+#endif
