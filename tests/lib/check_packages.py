@@ -28,6 +28,9 @@ LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "pyt
 # For the tests of the console in the suite "http", which are not in the smoke list.
 BROWSER = ["chromium", "chromium-driver", "python3-selenium"]
 
+# For tests/run/test_applications.py.
+RAILS = ["puma", "ruby-activerecord", "ruby-railties", "ruby-sqlite3"]
+
 # Only on a machine without Node.js, because these packages conflict with other builds of it.
 NODE = ["nodejs", "npm", "libnode-dev"]
 
@@ -59,7 +62,7 @@ def needed(plan: Plan) -> list[str]:
     if not plan.short and "archive" in suites:
         packages += ["libfaketime", "openssl"]
     if not plan.short and "run" in suites:
-        packages += ["git", "iproute2"]
+        packages += ["git", "iproute2", *RAILS]
     if not plan.short and "http" in suites:
         packages += BROWSER
     if "packages" in suites:
@@ -77,6 +80,8 @@ def fetch(plan: Plan) -> None:
     """If a program cannot be fetched, its tests are skipped, and check_skips.py decides whether that is a failure."""
     if _needs_static_sqlite(plan):  # its tests fail without it
         subprocess.run(["tools/dev/fetch-sqlite", "old", "current"], cwd=ROOT, stdin=subprocess.DEVNULL)
+    if not plan.short and "run" in _suites(plan):
+        subprocess.run(["tools/dev/install-mediawiki"], cwd=ROOT, stdin=subprocess.DEVNULL)
     for suite in _suites(plan):
         if suite in FETCHED and not plan.short:
             subprocess.run(FETCHED[suite], cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)

@@ -1,9 +1,12 @@
-"""Real servers with a SQLite of their own: how to start each, send it a write, and find that write in its database.
+"""Real servers: how to start each, send it a write, and find that write in its database.
 
 The settings are those of docs/applications.md, with update checks switched off. A server runs in the folder of its
-machine, on the database DATABASE."""
+machine, on the files that `databases` matches. `stored` is a query on the file `main`."""
 import json
 import re
+import shutil
+import subprocess
+import urllib.parse
 import urllib.request
 from pathlib import Path
 
@@ -29,10 +32,22 @@ ENABLED = false
 LEVEL = Warn
 """
 
+MEDIAWIKI = "/usr/share/mediawiki"
+MEDIAWIKI_SETTINGS = """
+$wgCacheDirectory = false;
+$wgLocalisationCacheConf["store"] = "db";
+$wgMainCacheType = CACHE_DB;
+$wgJobRunRate = 0;
+$wgRateLimits = [];
+$wgPingback = false;
+$wgEnableEmail = false;
+"""
+
 
 def call(port, path, body=None, headers=()):
     """Sends a POST if there is a body. Anything but success raises OSError or HTTPException."""
-    request = urllib.request.Request("http://127.0.0.1:%d%s" % (port, path), body and json.dumps(body).encode(),
+    data = body if isinstance(body, bytes) else body and json.dumps(body).encode()
+    request = urllib.request.Request("http://127.0.0.1:%d%s" % (port, path), data,
                                      {"Content-Type": "application/json", **dict(headers)})
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10 * SLOW) as answer:
         return json.load(answer)
@@ -45,7 +60,18 @@ def answers(port, path):
         return None
 
 
-class Gitea:
+class Application:
+    databases = main = DATABASE
+    tables = {}  # of each further file, a table that requests write to
+
+    def is_installed(self):
+        return True
+
+    def install(self, folders):
+        """Once, before the first start."""
+
+
+class Gitea(Application):
     """SQLite through cgo. A write opens an issue."""
 
     program = "gitea"
@@ -69,7 +95,7 @@ class Gitea:
         call(port, "/api/v1/repos/ann/notes/issues", {"title": name}, self.headers)
 
 
-class Temporal:
+class Temporal(Application):
     """SQLite translated to Go, which makes its system calls without libc. A write starts a workflow."""
 
     program = "temporal"
@@ -89,3 +115,69 @@ class Temporal:
     def write(self, port, name):
         call(port, "/api/v1/namespaces/default/workflows/" + name,
              {"workflowType": {"name": "note"}, "taskQueue": {"name": "notes"}, "requestId": name})
+
+
+class MediaWiki(Application):
+    """PHP with the system's SQLite. The four files are there before the first start, on one machine. A write creates a
+    page."""
+
+    program = "php"
+    databases = "data/*.sqlite"
+    main = "data/wiki.sqlite"
+    tables = {"wikicache.sqlite": "objectcache", "wiki_l10n_cache.sqlite": "l10n_cache", "wiki_jobqueue.sqlite": "job"}
+    stored = "SELECT lower(page_title) FROM page WHERE page_title LIKE 'request-%' ORDER BY page_id"
+
+    def is_installed(self):
+        return Path(MEDIAWIKI).is_dir()
+
+    def configure(self, folder):
+        pass
+
+    def install(self, folders):
+        last = folders[-1]
+        subprocess.run(["php", MEDIAWIKI + "/maintenance/install.php", "--dbtype", "sqlite", "--dbname", "wiki",
+                        "--dbpath", last + "/data", "--confpath", last, "--server", "http://127.0.0.1", "--scriptpath",
+                        "", "--pass", "for-this-test-only", "Notes", "Ann"], check=True, stdout=subprocess.DEVNULL)
+        settings = Path(last, "LocalSettings.php").read_text() + MEDIAWIKI_SETTINGS
+        for folder in folders:
+            Path(folder, "LocalSettings.php").write_text(settings.replace(last, folder))
+
+    def command(self, folder, port):
+        return ["env", "MW_CONFIG_FILE=%s/LocalSettings.php" % folder, "php", "-q", "-S", "127.0.0.1:%d" % port, "-t",
+                MEDIAWIKI]
+
+    def prepare(self, machine):
+        wait_until("MediaWiki answers", lambda: answers(machine.port, "/api.php?action=query&format=json"), 120, 0.2)
+
+    def write(self, port, name):
+        form = {"action": "edit", "title": name, "text": "See [[Main Page]].", "token": "+\\", "format": "json"}
+        answer = call(port, "/api.php", urllib.parse.urlencode(form).encode(),
+                      {"Content-Type": "application/x-www-form-urlencoded"})
+        if answer.get("edit", {}).get("result") != "Success":
+            raise OSError(answer)
+
+
+class Rails(Application):
+    """Three databases, which `db:prepare` creates at the first start. A write adds a row to each."""
+
+    program = "ruby"
+    databases = "storage/*.sqlite3"
+    main = "storage/primary.sqlite3"
+    tables = {"queue.sqlite3": "jobs", "cache.sqlite3": "entries"}
+    stored = "SELECT name FROM notes ORDER BY id"
+
+    def is_installed(self):
+        return shutil.which("puma") and subprocess.run(["ruby", "-rrails", "-ractive_record", "-rsqlite3", "-e", ""],
+                                                       stderr=subprocess.DEVNULL).returncode == 0
+
+    def configure(self, folder):
+        shutil.copytree(Path(__file__).with_name("rails"), folder, dirs_exist_ok=True)
+
+    def command(self, folder, port):
+        return ["puma", "--environment", "production", "--bind", "tcp://127.0.0.1:%d" % port]
+
+    def prepare(self, machine):
+        wait_until("Rails answers", lambda: answers(machine.port, "/notes"), 120, 0.2)
+
+    def write(self, port, name):
+        call(port, "/notes", {"name": name})

@@ -1,4 +1,4 @@
-"""Gitea and Temporal, unchanged, survive a machine that is killed, one that is paused and one that is cut off.
+"""Gitea, Temporal, MediaWiki and Rails survive a machine that is killed, one that is paused and one that is cut off.
 
 They run as an unprivileged user, in a network namespace that has only loopback. Every copy that exists gets requests,
 whether it still holds the lock or not. `pytest -s` shows the counts, and how long each next copy took."""
@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 import tool
-from applications import DATABASE, Gitea, Temporal
+from applications import Gitea, MediaWiki, Rails, Temporal
 from cluster import LIB, ROOT, SLOW, Process, child_env, free_port, wait_until
 from programs import is_running, signal_all, tree
 
@@ -57,12 +57,12 @@ class Machine:
         self.box, self.name, self.application = box, name, application
         self.front, self.back, self.port = free_port(), free_port(), free_port(2)
         self.folder = box.path(name)
-        self.path = os.path.join(self.folder, DATABASE)
+        self.path = os.path.join(self.folder, application.main)
         self.run = None
         os.makedirs(os.path.dirname(self.path))
         application.configure(self.folder)
         self.dust_run = ["setpriv", "--reuid", str(NOBODY), "--regid", str(NOBODY), "--clear-groups",
-                         "env", "--chdir", self.folder, "dust", "run", "--db", DATABASE]
+                         "env", "--chdir", self.folder, "dust", "run", "--db", application.databases]
         self.env = {"PATH": box.path("bin") + ":/usr/bin:/bin", "LD_LIBRARY_PATH": box.path("bin"),
                     "HOME": self.folder, "USER": "nobody", "TMPDIR": self.folder, "DUST_SCRUB_INTERVAL": "6h"}
 
@@ -89,7 +89,7 @@ class Machine:
     def copy(self):
         for pid in self.processes():
             with contextlib.suppress(OSError):
-                if Path("/proc/%d/exe" % pid).readlink().name == self.application.program:
+                if Path("/proc/%d/exe" % pid).readlink().name.startswith(self.application.program):
                     token = Path("/proc/%d/environ" % pid).read_bytes().partition(b"DUST_LOCK_TOKEN=")[2]
                     return Copy(self, pid, int(token.partition(b"\0")[0])) if token else None
         return None
@@ -107,6 +107,7 @@ class Site:
         self.clients = [threading.Thread(target=self._send, args=[machine]) for machine in self.machines]
         for machine in self.machines:
             net.listen(machine.front, machine.back, machine.name)
+        application.install([machine.folder for machine in self.machines])
         subprocess.run(["chown", "-R", "%d:%d" % (NOBODY, NOBODY), box.dir], check=True)
 
     def start(self):
@@ -191,6 +192,12 @@ class Site:
             assert tokens == sorted(tokens), "a commit follows one of a later copy"
             assert set(tokens) == {copy.token for copy in self.started}
             assert tool.sql(machine.path, "PRAGMA integrity_check") == [["ok"]]
+            for name, table in self.application.tables.items():
+                path = os.path.join(os.path.dirname(machine.path), name)
+                assert tool.sql(path, "SELECT count(*) > 0, dust_id() > 0 FROM " + table) == [[1, 1]]
+                assert tool.sql(path, "PRAGMA integrity_check") == [["ok"]]
+        wait_until("all members have the same databases", lambda: len({tuple(
+            (row["name"], row["head"]) for row in tool.as_json("databases", each.path)) for each in self.machines}) == 1)
         print("%s: %d requests, %d acknowledged, %d stored, none lost; %d went to a former copy, which stored none" % (
             self.application.program, len(self.requests), len(acknowledged), len(stored), len(late)))
 
@@ -209,15 +216,18 @@ def only_loopback():
             assert libc.setns(former.fileno(), CLONE_NEWNET) == 0
 
 
-@pytest.fixture(params=[Gitea, Temporal], ids=lambda application: application.program)
+@pytest.fixture(params=[Gitea, Temporal, MediaWiki, Rails], ids=lambda application: application.__name__.lower())
 def site(box, only_loopback, request):
     name = request.param.program
     program = shutil.which(name) or shutil.which(name, path=os.path.join(ROOT, "build", name, "bin"))
+    if not request.param().is_installed():
+        pytest.skip(f"Debian's packages of {request.param.__name__} are not installed")
     if program is None:
         pytest.skip(f"{name} is not installed (tools/dev/fetch-conda)")
     os.mkdir(box.path("bin"))  # the user may be unable to reach the build
     for file in [program, tool.DUST, *Path(LIB).parent.glob("libdust*.so")]:
-        shutil.copy(file, box.path("bin"))
+        if not str(file).startswith("/usr/bin/"):
+            shutil.copy(file, box.path("bin"))
     with contextlib.closing(Network(1, None)) as net, contextlib.closing(Site(box, net, request.param())) as site:
         yield site
 
