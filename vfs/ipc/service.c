@@ -571,10 +571,11 @@ void service_free(struct service *s)
 
 void service_release(struct service *s)
 {
-    if (s != NULL) {
+    if (s != NULL && s->epoll_fd >= 0) {
         service_stop(s);
         crew_close(&s->crew);
         close(s->epoll_fd);
         close(s->wake_fd);
+        s->epoll_fd = s->wake_fd = -1;
     }
 }
