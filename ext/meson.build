@@ -23,6 +23,7 @@ dustext_sources = files(
   'member/options.c',
   'member/permission.c',
   'member/recover.c',
+  'member/recover_several.c',
   'member/registry.c',
   'member/relocate.c',
   'member/replaced.c',

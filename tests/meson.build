@@ -156,7 +156,7 @@ if get_option('b_sanitize') == 'none'
     # sim/posix.c
     'open64', 'close', 'read', 'write', 'pread64', 'pwrite64', 'fstat64', 'stat64', 'ftruncate64', 'truncate64',
     'fallocate64', 'posix_fallocate64', 'fsync', 'fdatasync', 'fchmod', 'fcntl64', 'unlink', 'rename', 'mkdir',
-    'rmdir', 'access', 'opendir', 'dirfd', 'openat64', 'readdir64', 'rewinddir', 'closedir', 'mmap64',
+    'lstat64', 'realpath', 'rmdir', 'access', 'opendir', 'dirfd', 'openat64', 'readdir64', 'rewinddir', 'closedir', 'mmap64',
     # sim/faults.c
     'raft_set_snapshot_threshold', 'raft_set_snapshot_trailing',
     # sim/alone.c
@@ -164,6 +164,8 @@ if get_option('b_sanitize') == 'none'
     # sim/history.c, which only looks on
     'store_stage', 'store_publish', 'store_agree', 'store_fold_begin', 'seal_begin', 'seal_finish',
     cowsql ? 'cowsql_barrier' : 'raft_barrier', 'node_start', 'storage_put',
+    # sim/tenants_history.c
+    'store_open',
   ]
   wraps = []
   foreach name : wrapped
@@ -175,12 +177,14 @@ if get_option('b_sanitize') == 'none'
     'sim/alone.c', 'sim/bootstrap.c', 'sim/cells.c', 'sim/coverage.c', 'sim/statements.c', 'sim/thread_locals.c',
     'sim/churn.c', 'sim/client.c', 'sim/faults.c', 'sim/files.c', 'sim/filevfs.c', 'sim/history.c', 'sim/jobs.c', 'sim/loop.c',
     'sim/locks.c', 'sim/machine.c', 'sim/net.c', 'sim/node_sim.c', 'sim/ondisk.c', 'sim/points.c', 'sim/posix.c', 'sim/sched.c', 'sim/world.c',
-    'sim/waiting.c',
+    'sim/tenants.c', 'sim/tenants_history.c', 'sim/waiting.c',
     include_directories: root,
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
     # commits are a row.
     c_args: ['-DLOG_FILE_BYTES=((size_t)256<<10)', '-DLOG_FREE_MAX=2u', '-DLOG_FILES_MIN=2u', '-DPACE_EAGER=INT32_MIN+1',
       '-DROW_LONG=2u', '-DDISTANT_MS=0u', '-DPOINTER_LISTS=1u',
+      # Added databases sleep soon, and few stay awake.
+      '-DASLEEP_AFTER_MS=200u', '-DOPEN_SPARE=2u',
       # Small transactions count as large, and are moved off the heap.
       '-DSCRATCH_AFTER_BYTES=((size_t)8<<10)', '-DSCRATCH_EXTENT_BYTES=((size_t)64<<10)', '-DSPILL_ENTRY_BYTES=((size_t)2<<10)'],
     link_args: wraps,

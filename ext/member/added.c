@@ -110,8 +110,10 @@ static void unlock_and_free(struct added *a)
 
 static bool is_over(struct added *a)
 {
-    struct store *store = a->is_held ? NULL : database_bound(a->h.db);
-    bool has_left = atomic_load(&a->h.db->left) || (store != NULL && store_state(store) == STORE_LEFT);
+    bool has_left = atomic_load(&a->h.db->left) || atomic_load(&a->h.first->gone);
+    struct store *store = a->is_held || has_left ? NULL : database_bound(a->h.db);
+
+    has_left = has_left || (store != NULL && store_state(store) == STORE_LEFT);
 
     store_close(store);
     return has_left;

@@ -22,34 +22,22 @@
 #include <unistd.h>
 
 #include "ext/member/founding.h"
+#include "ext/member/recover_impl.h"
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
 #include "raft/net/lookup.h"
 #include "raft/node/salvage.h"
+#include "raft/replication/catalog.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
-#define PATH_SIZE 4096
 #define CHUNK 65536
 #define SECTOR 512
 #define LOOKUP_MS 3000u
 #define CALL_MS 700 /* for a voter to answer */
 #define LOCKED_MS 5000
 #define LOCKED_TRY_MS 20
-
-struct recovery {
-    struct sqlite_lib *lib;
-    char src[PATH_SIZE], dest[PATH_SIZE];
-    bool has_folder, force;
-    mode_t mode;                 /* for dest: nobody may read it who may not read src */
-    bool made_file, made_folder; /* dest's */
-    bool log_lost;               /* it could not be read, not all of it */
-    unsigned unread;             /* sectors of src that the disk does not give back */
-    struct database *db;         /* dest */
-    struct member self;
-    struct salvage found;
-};
 
 /* ---- copying ---- */
 
@@ -188,7 +176,7 @@ static int copy_database(struct recovery *r, struct err *e)
     return rv;
 }
 
-static int copy_folder(struct recovery *r, struct err *e)
+int recovery_copy_log(struct recovery *r, struct err *e)
 {
     /* Without the checksums all pages are taken as they are, and without the promise whatever of the log can be read.
      */
@@ -228,6 +216,20 @@ static int copy_folder(struct recovery *r, struct err *e)
     return rv;
 }
 
+static int copy_sums(struct recovery *r, struct err *e)
+{
+    static const char *const files[] = {"sums", "sums-next"};
+    char from[PATH_SIZE + 32], to[PATH_SIZE + 32];
+    int rv = DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < sizeof files / sizeof files[0]; i++) {
+        snprintf(from, sizeof from, "%s-dust/%s", r->src, files[i]);
+        snprintf(to, sizeof to, "%s-dust/%s", r->dest, files[i]);
+        rv = copy_plain(r, from, to, false, e);
+    }
+    return rv;
+}
+
 static int copy_all(struct recovery *r, struct err *e)
 {
     int rv = folder_make(r->dest, e);
@@ -236,8 +238,15 @@ static int copy_all(struct recovery *r, struct err *e)
         return rv;
     }
     r->made_folder = true;
+    if (r->is_missing) {
+        r->made_file = true;
+        return DUST_OK;
+    }
     rv = copy_database(r, e);
-    return rv == DUST_OK && r->has_folder ? copy_folder(r, e) : rv;
+    if (rv == DUST_OK && r->log != NULL) {
+        return r->force ? DUST_OK : copy_sums(r, e);
+    }
+    return rv == DUST_OK && r->has_folder ? recovery_copy_log(r, e) : rv;
 }
 
 /* Copy while nobody can have the member open. */
@@ -317,6 +326,36 @@ static int use_log(struct recovery *r, struct err *e)
         r->src, why);
 }
 
+/* The same for one of several databases. The log is not read again for a file that has all of it. */
+static int use_shared_log(struct recovery *r, const struct database_content *content, struct err *e)
+{
+    char dir[PATH_SIZE + 16];
+    struct label label = {.id = 0};
+    int rv = database_sums_open(r->db, &content->id, content->n_pages, e);
+
+    if (rv != DUST_OK || r->log->found.unreadable || (r->listing != NULL && vid_equal(&content->id, &r->listing->head))) {
+        return rv;
+    }
+    if (r->listing != NULL) {
+        snprintf(dir, sizeof dir, "%s-dust", r->src);
+        (void)label_load(dir, &label, NULL);
+        label.id = r->listing->id;
+    }
+    rv = salvage_database(r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->force, &r->found, e);
+    if (rv == DUST_OK && r->listing != NULL && !vid_equal(&r->found.head.id, &r->listing->head)) {
+        rv = err_set(e, DUST_REPLACED, "it lacks transactions");
+    }
+    if (rv == DUST_REPLACED || (rv == DUST_CORRUPT && !r->found.unreadable)) {
+        r->log_lost = true;
+        return r->force && content->n_pages != 0
+                   ? DUST_OK
+                   : err_set(e, DUST_CORRUPT,
+                         "%s is missing, or is not the file that the log goes on from. Recover it from another member%s",
+                         r->src, content->n_pages != 0 ? ", or use 'force' to copy it as it is" : "");
+    }
+    return rv;
+}
+
 static int open_copy(struct recovery *r, struct err *e)
 {
     struct database_options opt = {.timeout_ms = 1000, .turn_timeout_ms = 1000};
@@ -325,7 +364,7 @@ static int open_copy(struct recovery *r, struct err *e)
     int rv = DUST_OK;
 
     snprintf(dir, sizeof dir, "%s-dust", r->dest);
-    if (r->has_folder) {
+    if (r->has_folder && r->log == NULL) {
         rv = member_load(dir, &r->self, e);
     }
     if (rv == DUST_OK) {
@@ -348,7 +387,13 @@ static int open_copy(struct recovery *r, struct err *e)
             r->src);
     }
     database_set_page_size(r->db, content.n_pages != 0 ? content.page_size : r->self.page_size);
+    if (r->listing != NULL && content.n_pages == 0) {
+        content.id = catalog_seed(&r->self.cluster, r->listing->id);
+    }
     rv = store_format(r->db->store, r->db->page_size, &content.id, 0, content.n_pages, e);
+    if (rv == DUST_OK && r->log != NULL) {
+        return use_shared_log(r, &content, e);
+    }
     return rv == DUST_OK && r->has_folder ? use_log(r, e) : rv;
 }
 
@@ -392,7 +437,7 @@ static bool answers(const char *text)
     return found;
 }
 
-static int check_majority(const struct recovery *r, struct err *e)
+int recovery_check_majority(const struct recovery *r, struct err *e)
 {
     unsigned up = r->found.is_voter;
     char who[320] = "";
@@ -417,11 +462,12 @@ static int check_majority(const struct recovery *r, struct err *e)
 
 /* ---- all of it ---- */
 
-static void undo(struct recovery *r, struct err *e)
+void recovery_undo(struct recovery *r, struct err *e)
 {
     char journal[PATH_SIZE + 16];
 
     database_free(r->db);
+    r->db = NULL;
     if (r->made_file) {
         unlink(r->dest);
         snprintf(journal, sizeof journal, "%s-journal", r->dest);
@@ -450,8 +496,49 @@ static int check_names(struct recovery *r, struct err *e)
         return err_set(e, DUST_NOTFOUND, "%s does not exist", r->src);
     }
     r->mode = (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
-    r->has_folder = registry_is_member_path(r->src);
+    r->has_folder = registry_is_member_path(r->src) && !label_exists(r->src);
     return folder_check_new(r->dest, e);
+}
+
+int recovery_run_one(struct recovery *r, struct err *e)
+{
+    int rv = r->log != NULL ? copy_all(r, e) : copy_locked(r, e);
+
+    if (rv == DUST_OK) {
+        rv = open_copy(r, e);
+    }
+    if (rv == DUST_OK && r->has_folder && !r->force && r->log == NULL) {
+        rv = recovery_check_majority(r, e);
+    }
+    if (rv == DUST_OK) {
+        rv = database_checkpoint(r->db, NULL, e);
+    }
+    if (rv == DUST_OK) {
+        rv = check_pages(r, e);
+    }
+    if (rv == DUST_OK) {
+        store_agreed(r->db->store, &r->found.head);
+        rv = database_end(r->db, e);
+    }
+    if (rv == DUST_OK && r->has_folder && r->listing == NULL) {
+        rv = founding_record_origin(r->lib->base, r->dest, &r->self.cluster, e);
+    }
+    if (rv == DUST_OK) {
+        r->made_file = false;
+        database_free(r->db);
+        r->db = NULL;
+        rv = r->made_folder ? folder_remove(r->dest, e) : DUST_OK;
+        r->made_folder = false;
+    }
+    recovery_undo(r, e);
+    return rv;
+}
+
+static bool is_directory(const char *path)
+{
+    struct stat st;
+
+    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 }
 
 int recover_run(
@@ -470,38 +557,18 @@ int recover_run(
     if (rv == DUST_OK) {
         rv = full_name(lib, dest, r->dest, e);
     }
+    if (rv == DUST_OK && (is_directory(r->src) || label_exists(r->src))) {
+        rv = recover_several(r, said, e);
+        if (rv != DUST_NOTFOUND || is_directory(r->src)) {
+            free(r);
+            return rv;
+        }
+        rv = DUST_OK; /* without its member it is a copy */
+    }
     if (rv == DUST_OK) {
         rv = check_names(r, e);
     }
-    if (rv == DUST_OK) {
-        rv = copy_locked(r, e);
-    }
-    if (rv == DUST_OK) {
-        rv = open_copy(r, e);
-    }
-    if (rv == DUST_OK && r->has_folder && !force) {
-        rv = check_majority(r, e);
-    }
-    if (rv == DUST_OK) {
-        rv = database_checkpoint(r->db, NULL, e);
-    }
-    if (rv == DUST_OK) {
-        rv = check_pages(r, e);
-    }
-    if (rv == DUST_OK) {
-        store_agreed(r->db->store, &r->found.head);
-        rv = database_end(r->db, e);
-    }
-    if (rv == DUST_OK && r->has_folder) {
-        rv = founding_record_origin(r->lib->base, r->dest, &r->self.cluster, e);
-    }
-    if (rv == DUST_OK) {
-        r->made_file = false;
-        database_free(r->db);
-        r->db = NULL;
-        rv = r->made_folder ? folder_remove(r->dest, e) : DUST_OK;
-        r->made_folder = false;
-    }
+    rv = rv == DUST_OK ? recovery_run_one(r, e) : rv;
     if (rv == DUST_OK) {
         if (r->unread != 0) {
             snprintf(unread, sizeof unread, ", with zeros in place of %u unreadable sectors", r->unread);
@@ -513,9 +580,14 @@ int recover_run(
             r->log_lost ? "could not be read completely; the readable part ended at" : "ended at",
             (unsigned long long)r->found.last_index, (unsigned long long)r->found.last_term,
             (unsigned long long)r->found.entries);
+        if (r->found.n_added != 0) {
+            snprintf(said, ERR_TEXT_MAX,
+                "%.150s is a plain database, at version %s. The member has %u more databases, which were NOT recovered: "
+                "give its directory as the source to get all of them",
+                r->dest, hex, r->found.n_added);
+        }
         text_mend(said);
     }
-    undo(r, e);
     if (rv == DUST_OK) {
         rv = folder_flush_parent(r->dest, e);
     }

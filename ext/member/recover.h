@@ -15,6 +15,8 @@
  * answer (`force`: neither is asked). If it is a copy without a folder, it is as of the checkpoint that the copy was
  * made after.
  *
+ * src may be an added database. If it is a directory, dest becomes one with all databases of the member there.
+ *
  * A cluster started on dest (dust_start) is a new one: members of the old one that come back are refused.
  *
  * said: what was done, for people. DUST_BUSY: a process has the member open. DUST_REFUSED: its cluster has a majority.

@@ -52,6 +52,8 @@ struct node_options {
     bool refetch;            /* app.db is empty: fetch its pages (health/refetch.c). Needs join_stall_ms */
     bool taking_over;        /* from another process, in the background: do not wait for a host name in `bind` */
 
+    enum { SALVAGE_NOT, SALVAGE_LISTS, SALVAGE_REPLAYS } salvage; /* for node/salvage.c: all of the log counts */
+
     /* NODE_JOIN only. */
     struct address join[16]; /* members to ask */
     unsigned n_join;

@@ -1,7 +1,7 @@
 /* A sleeping database is a row in the catalog, and files that nobody has open. An awake one has a replica.
  *
  *   asleep ──a connection, a fetch, a lease request, an entry, the scrub──▶ opening ──▶ awake
- *   awake ──idle for IDLE_MS, or least recently used when room is needed──▶ closing ──a last checkpoint──▶ asleep
+ *   awake ──idle for ASLEEP_AFTER_MS, or least recently used when room is needed──▶ closing ──a last checkpoint──▶ asleep
  *   awake ──dropped, its file is gone, or the member leaves──▶ closing, and its connections are refused from now on
  *   asleep or closing ──dropped, or the member leaves──▶ its files are made plain ──▶ no row
  *
@@ -46,7 +46,10 @@
 #include "vfs/store/commit_time.h"
 #include "vfs/util/clock.h"
 
-#define IDLE_MS 5000U
+#ifndef ASLEEP_AFTER_MS /* the simulation has smaller ones */
+#define ASLEEP_AFTER_MS 5000U
+#define OPEN_SPARE 32U /* beyond this many, unused ones are closed */
+#endif
 #define GRACE_MS 100U /* from the last use until it may be closed to make room */
 #define RETRY_MS 1000U
 #define MISPLACED_MS 1000U /* for the transactions in flight to end */
@@ -54,9 +57,9 @@
 #define SWEEP_TICKS 50U
 #define PATROL_MS 5000U /* between two databases that the scrub visits, at least */
 
-#define OPEN_SPARE 32U      /* beyond this many, unused ones are closed */
-#define OPEN_BACKGROUND 48U /* … no more are opened to apply entries, while others can be closed */
-#define OPEN_MAX 56U        /* … nor for anybody else */
+#define OPEN_BACKGROUND                                                                                                \
+    (OPEN_SPARE * 3 / 2) /* beyond this many, none is opened to apply entries, while others can be closed */
+#define OPEN_MAX (OPEN_SPARE * 7 / 4) /* … nor for anybody else */
 #define OPENING_MAX 3U
 #define CLOSING_MAX 3U
 
@@ -250,7 +253,9 @@ static void open_done(struct work *work)
         n->waking->n_awake++;
         row->state = ROW_AWAKE;
         row->has_been_awake = true;
-        row->used_ms = row->is_scrubbed && !row_is_dirty(row) && row->wanted_ms + IDLE_MS < node_now(n) ? row->used_ms : node_now(n);
+        row->used_ms = row->is_scrubbed && !row_is_dirty(row) && row->wanted_ms + ASLEEP_AFTER_MS < node_now(n)
+                           ? row->used_ms
+                           : node_now(n);
         clear_failure(row);
     } else {
         task_abandon(t);
@@ -370,8 +375,7 @@ static bool is_needed(const struct replica *r)
     struct node *n = r->node;
 
     return n->opt.hooks.is_used(r->db) || submit_count(r) != 0 || sender_uses(r) || !lease_leader_is_idle(r) ||
-           applier_is_assembling(r) || (r->misplaced_ms != 0 && is_alone(n)) ||
-           (is_running(n) && repair_is_due(r));
+           applier_is_assembling(r) || (r->misplaced_ms != 0 && is_alone(n)) || (is_running(n) && repair_is_due(r));
 }
 
 static bool is_unused(const struct replica *r)
@@ -654,7 +658,7 @@ void waking_tick(struct node *n)
         check_head(r);
         if (!is_unused(r)) {
             r->row->used_ms = node_now(n);
-        } else if (node_now(n) - r->row->used_ms >= IDLE_MS && !r->row->is_scrubbed) {
+        } else if (node_now(n) - r->row->used_ms >= ASLEEP_AFTER_MS && !r->row->is_scrubbed) {
             close_if_possible(r);
         }
     }

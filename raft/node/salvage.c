@@ -2,9 +2,11 @@
 
 #include <sodium.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "raft/node/parts.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
 #include "raft/storage/log.h"
@@ -83,8 +85,11 @@ static int replay(struct node *n, struct salvage *out, struct err *e)
     out->last_index = count != 0 ? start + count - 1 : snapshot != NULL ? snapshot->index : 0;
     out->last_term = count != 0 ? entries[count - 1].term : snapshot != NULL ? snapshot->term : 0;
     note_configuration(out, n->self.id, snapshot, entries, count);
-    rv = fsm_replay(n, start, entries, count, &out->entries, e);
-    store_agreed(n->db->store, &out->head);
+    out->n_added = catalog_count(n);
+    if (n->opt.salvage == SALVAGE_REPLAYS) {
+        rv = fsm_replay(n, start, entries, count, &out->entries, e);
+        store_agreed(n->replicas->db->store, &out->head);
+    }
     log_content_free(&(struct log_content){.entries = entries, .n = count});
     snapshot_free(snapshot);
     return rv;
@@ -95,15 +100,18 @@ static void closed(struct raft *r)
     (void)r;
 }
 
-int salvage_run(struct database *db, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
+static struct node *new_node(struct database *db)
 {
-    struct node *n = sodium_init() >= 0 ? parts_create(db) : NULL;
+    return sodium_init() >= 0 ? parts_create(db) : NULL;
+}
+
+static int read_log(struct node *n, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
+{
     int rv;
 
     memset(out, 0, sizeof *out);
     rv = n != NULL ? work_loop_init(&n->loop, e) : err_set(e, DUST_NOMEM, "out of memory");
     if (rv != DUST_OK) {
-        parts_destroy(n);
         return rv;
     }
     n->self = *self;
@@ -117,7 +125,7 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
         rv = raft_init(&n->raft, io_raft_io(n), fsm_init(n), self->id, self->address);
         if (rv != 0) {
             out->unreadable = rv != RAFT_NOMEM; /* nobody has looked at what is in it */
-            rv = err_set(e, rv == RAFT_NOMEM ? DUST_NOMEM : DUST_IO, "the log in %s/raft cannot be opened: %s", db->dir,
+            rv = err_set(e, rv == RAFT_NOMEM ? DUST_NOMEM : DUST_IO, "the log in %s/raft cannot be opened: %s", n->db->dir,
                 raft_errmsg(&n->raft));
         } else {
             rv = replay(n, out, e);
@@ -128,6 +136,55 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
     }
     uv_run(&n->loop, UV_RUN_DEFAULT);
     work_loop_close(&n->loop);
+    return rv;
+}
+
+int salvage_database(struct database *holder, struct database *target, const struct label *label,
+    const struct member *self, bool forgiving, struct salvage *out, struct err *e)
+{
+    struct node *n = new_node(holder);
+    struct label copy;
+    int rv;
+
+    if (n != NULL) {
+        copy = label != NULL ? *label : (struct label){.id = 0};
+        n->opt.salvage = SALVAGE_REPLAYS;
+        n->accepted = holder != target; /* there are no page checksums to open beside the log */
+        n->replicas->db = target;
+        n->replicas->id = copy.id;
+        n->replicas->label = label != NULL ? &copy : NULL;
+    }
+    rv = read_log(n, self, forgiving, out, e);
+    if (n != NULL) {
+        n->replicas->label = NULL;
+    }
     parts_destroy(n);
     return rv;
+}
+
+int salvage_run(struct database *db, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
+{
+    return salvage_database(db, db, NULL, self, forgiving, out, e);
+}
+
+int salvage_list(struct database *holder, const struct member *self, bool forgiving, struct salvage *out,
+    struct listing **listings, struct err *e)
+{
+    struct node *n = new_node(holder);
+    unsigned count = 0;
+    int rv;
+
+    if (n != NULL) {
+        n->opt.salvage = SALVAGE_LISTS;
+        n->accepted = true;
+    }
+    rv = read_log(n, self, forgiving, out, e);
+    *listings = rv == DUST_OK ? calloc(out->n_added + 1, sizeof **listings) : NULL;
+    for (unsigned i = 0; *listings != NULL && i < catalog_size(n); i++) {
+        if (catalog_at(n, i)->dropped_at == 0) {
+            (*listings)[count++] = catalog_at(n, i)->listing;
+        }
+    }
+    parts_destroy(n);
+    return rv == DUST_OK && *listings == NULL ? err_set(e, DUST_NOMEM, "out of memory") : rv;
 }

@@ -5,7 +5,9 @@
 #ifndef DUST_RAFT_SALVAGE_H
 #define DUST_RAFT_SALVAGE_H
 
+#include "raft/identity/label.h"
 #include "raft/identity/member.h"
+#include "raft/storage/listing.h"
 #include "vfs/db/database.h"
 
 #define SALVAGE_OTHERS_MAX 32
@@ -17,6 +19,7 @@ struct salvage {
     unsigned voters;       /* in the configuration that the log ends with */
     bool is_voter;         /* this member is one */
     bool unreadable;       /* the log, or a part of it */
+    unsigned n_added;      /* databases that the log ends with, besides the first */
     unsigned n_others;
     char others[SALVAGE_OTHERS_MAX][ADDRESS_TEXT_MAX]; /* the addresses of the other voters */
 };
@@ -25,5 +28,14 @@ struct salvage {
  * is changed as by a start. forgiving: of a log that is damaged, what is before the damage will do. Blocking. DUST_CORRUPT,
  * DUST_IO, DUST_NOMEM, …: with what is wrong; if out->unreadable is set, nothing has been put into effect. */
 int salvage_run(struct database *db, const struct member *self, bool forgiving, struct salvage *out, struct err *e);
+
+/* The same for any database of the member. `holder` has the log in its data directory, and needs no file. `target` gets
+ * the transactions, and is the first database if `label` is NULL. */
+int salvage_database(struct database *holder, struct database *target, const struct label *label,
+    const struct member *self, bool forgiving, struct salvage *out, struct err *e);
+
+/* Only reads the log. *listings gets out->n_added of them, and is the caller's to free. */
+int salvage_list(struct database *holder, const struct member *self, bool forgiving, struct salvage *out,
+    struct listing **listings, struct err *e);
 
 #endif

@@ -324,8 +324,10 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
     }
     cut_entries(n, *start, entries, n_entries);
     e->code = DUST_OK;
-    if (catalog_load(n, *snapshot, *start, *entries, *n_entries, n->promise.agreed, e) != DUST_OK ||
-        log_start_find(n->replicas, *snapshot, *start, *entries, *n_entries, e) != DUST_OK ||
+    if (catalog_load(n, *snapshot, *start, *entries, *n_entries,
+            n->opt.salvage != SALVAGE_NOT ? UINT64_MAX : n->promise.agreed, e) != DUST_OK ||
+        (n->opt.salvage != SALVAGE_LISTS &&
+            log_start_find(n->replicas, *snapshot, *start, *entries, *n_entries, e) != DUST_OK) ||
         node_accept(n, e) != DUST_OK) {
         return RAFT_CORRUPT; /* as above */
     }

@@ -426,3 +426,49 @@ def test_leaving_makes_every_file_a_plain_database(box, n):
     assert not glob.glob(leaver.file("*-dust"))
     for i in range(40):
         assert plain(leaver.file("%d.db" % i), "DELETE FROM t RETURNING x") == [(i,)] + [("last",)] * (i == 3)
+
+
+@pytest.fixture
+def survivor(box):
+    """A member of a lost cluster. Its databases are in their files, partly in the log, and only in the log."""
+    a, b, c = sites(box, env={"DUST_CHECKPOINT_AGE": "0"})
+    fill(a, "first.db", "first")
+    fill(a, "old.db", "old")
+    fill(a, "dropped.db", "dropped")
+    a.compact()
+    a.sql("SELECT dust_drop('dropped.db')")
+    os.mkdir(a.file("sub"))
+    for name in "sub/new.db", "deleted.db":
+        a.use(name, name).script("CREATE TABLE t(x); INSERT INTO t VALUES ('new')", conn=name)
+    a.use("old.db", "old").sql("INSERT INTO t VALUES ('last')", conn="old")
+    for m in a, b, c:
+        m.kill9()
+    os.remove(a.file("deleted.db"))
+    return a
+
+
+def recover(box, src, dest):
+    rescuer = box.worker("rescuer")
+    rescuer.open(":memory:")
+    return rescuer.one("SELECT dust_recover(?, ?)", src, dest)
+
+
+def test_recovering_a_directory_gives_every_database(box, survivor):
+    assert "4 plain databases" in recover(box, survivor.dir, box.path("new"))
+    assert sorted(os.listdir(box.path("new"))) == ["deleted.db", "first.db", "old.db", "sub"]
+    for name, wanted in ("first", ["first"]), ("old", ["old", "last"]), ("sub/new", ["new"]), ("deleted", ["new"]):
+        assert [x for x, in plain(box.path("new/%s.db" % name), "DELETE FROM t RETURNING x")] == wanted
+
+
+def test_recovering_one_database_uses_the_members_log(box, survivor):
+    recover(box, survivor.file("old.db"), box.path("one.db"))
+    assert plain(box.path("one.db"), "SELECT x FROM t") == [("old",), ("last",)]
+    assert "3 more databases" in recover(box, survivor.file("first.db"), box.path("two.db"))
+    assert not glob.glob(box.path("*-dust"))
+
+
+def test_recovering_goes_on_without_a_database_that_is_lost(box, survivor):
+    os.remove(survivor.file("old.db"))
+    with pytest.raises(SqlError, match="3 databases are recovered.*1 are NOT.*old.db is missing"):
+        recover(box, survivor.dir, box.path("new"))
+    assert plain(box.path("new/sub/new.db"), "SELECT x FROM t") == [("new",)]

@@ -34,6 +34,12 @@ static const char *const names[COVERED_KINDS] = {
     [COVERED_GRANT] = "grants of the named lock",
     [COVERED_HOLDERS_WRITE] = "commits of its holder",
     [COVERED_FENCED] = "commits of a former holder that were refused",
+    [COVERED_ADDED_WRITE] = "commits to an added database",
+    [COVERED_WAKE] = "times that one woke up",
+    [COVERED_IMPORT] = "files to import",
+    [COVERED_CONFLICT] = "files that were in the way",
+    [COVERED_DROP] = "drops",
+    [COVERED_NAME_REUSED] = "names that were used again",
 };
 
 void cover(enum covered kind, bool happened)

@@ -13,6 +13,7 @@
 #include "tests/sim/churn.h"
 #include "tests/sim/client.h"
 #include "tests/sim/history.h"
+#include "tests/sim/tenants.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/net.h"
 #include "tests/sim/sched.h"
@@ -411,7 +412,11 @@ static void do_fault(enum fault f)
         heal_later();
         break;
     case FAULT_DAMAGE:
-        files_decay(&machines[faults.decaying], machines[faults.decaying].path);
+        if (tenants_are_used && chance(7000)) {
+            tenants_damage(&machines[faults.decaying]);
+        } else {
+            files_decay(&machines[faults.decaying], machines[faults.decaying].path);
+        }
         break;
     default:
         break;
@@ -712,6 +717,10 @@ void faults_run(void *arg)
         task_sleep(20 * MS_NS);
     }
     churn_check_spares();
+    if (tenants_are_used) {
+        tenants_check_end();
+        until = world.now_ns + AGREE_NS;
+    }
     for (unsigned i = 1; i <= n_machines; i++) {
         task_spawn(&machines[i], "final", final_run, &machines[i]);
     }

@@ -7,8 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define FILES_PATH_MAX 64
-#define FILES_NAMES_MAX 160
+#define FILES_PATH_MAX 80
+#define FILES_NAMES_MAX 256
 
 struct machine;
 struct file;

@@ -21,6 +21,7 @@
 #include "raft/storage/storage.h"
 #include "tests/sim/faults.h"
 #include "tests/sim/locks.h"
+#include "tests/sim/tenants_history.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/ondisk.h"
 #include "tests/sim/sched.h"
@@ -511,7 +512,7 @@ int __wrap_store_stage(struct store *s, const struct vid *id, const struct vid *
     struct op *op = task_note();
     struct made *made;
 
-    if (rv != DUST_OK || world.forming) {
+    if (rv != DUST_OK || world.forming || tenants_own(s)) {
         return rv;
     }
     made = made_slot(id);
@@ -537,6 +538,11 @@ int __wrap_store_stage(struct store *s, const struct vid *id, const struct vid *
 
 void __wrap_store_publish(struct store *s, struct version *v, uint64_t index)
 {
+    if (tenants_own(s)) {
+        tenants_published(&v->id, index, &v->parent);
+        __real_store_publish(s, v, index);
+        return;
+    }
     published(s, &v->id, &v->parent, index, true);
     __real_store_publish(s, v, index);
     compare_pages(s, &v->id);
@@ -547,6 +553,10 @@ int __wrap_store_agree(struct store *s, const struct vid *id, const struct vid *
 {
     int rv;
 
+    if (tenants_own(s)) {
+        tenants_published(id, index, parent);
+        return __real_store_agree(s, id, parent, n_pages, nodes, n, index, voided, e);
+    }
     published(s, id, parent, index, false);
     rv = __real_store_agree(s, id, parent, n_pages, nodes, n, index, voided, e);
     if (rv == DUST_OK || rv == DUST_EXISTS) {

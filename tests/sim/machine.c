@@ -3,6 +3,7 @@
  *
  * The program has one registry of members for all machines; a member whose machine has crashed is put out of the way
  * there as one that has left. */
+#include "tests/sim/tenants.h"
 #include "tests/sim/machine.h"
 
 #include <stdio.h>
@@ -116,6 +117,7 @@ static void boot(void *arg)
     for (unsigned i = 0; i < machine_habits.clients; i++) {
         client_spawn(m, i);
     }
+    tenants_spawn(m);
     sqlite3_close(db);
 }
 

@@ -34,6 +34,7 @@
 #include "tests/sim/history.h"
 #include "tests/sim/jobs.h"
 #include "tests/sim/locks.h"
+#include "tests/sim/tenants.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/points.h"
 #include "tests/sim/sched.h"
@@ -145,6 +146,7 @@ static void spawn_clients(void)
         for (unsigned k = 0; k < machine_habits.clients; k++) {
             client_spawn(&machines[i], k);
         }
+        tenants_spawn(&machines[i]);
     }
 }
 
@@ -188,6 +190,9 @@ static void run_seed(const struct options *opt, uint64_t seed, struct result *re
     }
     if (has_spares) {
         faults_leave_roles_to_spares();
+    }
+    if (tenants_are_used) {
+        tenants_vary();
     }
     spawn_clients();
     sched_run(task_spawn(NULL, "faults", waiting_is_measured ? waiting_run : faults_run, NULL), NEVER);
@@ -257,6 +262,7 @@ static const char *mode_flag(const struct options *opt)
 {
     return opt->bootstrap        ? " --bootstrap"
            : locks_are_used      ? " --locks"
+           : tenants_are_used    ? " --databases"
            : has_spares          ? " --spares"
            : waiting_is_measured ? " --waiting"
                                  : "";
@@ -413,6 +419,7 @@ static int run_ci(const struct options *base)
         bool *mode;
     } plan[] = {{3, false, false, 3000, NULL}, {3, false, false, 1500, &locks_are_used}, {3, true, false, 2400, NULL},
         {5, false, false, 700, NULL}, {5, true, false, 700, &locks_are_used}, {5, false, false, 700, &has_spares},
+        {3, false, false, 1500, &tenants_are_used}, {5, true, false, 300, &tenants_are_used},
         {3, false, false, 400, &waiting_is_measured}, {5, true, false, 100, &waiting_is_measured},
         {3, false, true, 1000, NULL}, {3, true, true, 500, NULL}, {5, false, true, 250, NULL}, {5, true, true, 250, NULL}};
     uint64_t *hashes =
@@ -433,7 +440,7 @@ static int run_ci(const struct options *base)
         opt.n_members = plan[i].n_members;
         opt.keyed = plan[i].keyed;
         opt.bootstrap = plan[i].bootstrap;
-        locks_are_used = has_spares = waiting_is_measured = false;
+        locks_are_used = tenants_are_used = has_spares = waiting_is_measured = false;
         if (plan[i].mode != NULL) {
             *plan[i].mode = true;
         }
@@ -479,7 +486,7 @@ static int usage(FILE *to, int status)
 {
     fprintf(to,
         "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--keyed] [--jobs J] [--stop-after N]\n"
-        "                [--bootstrap | --locks | --spares | --waiting] [--verbose] [--verbose]\n"
+        "                [--bootstrap | --locks | --databases | --spares | --waiting] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
         "       node_sim --ci [--jobs J]\n"
         "\n"
@@ -487,6 +494,7 @@ static int usage(FILE *to, int status)
         "change of a disk (points.h), or after one. --keyed: the cluster has a key. --stop-after: that many have failed.\n"
         "--bootstrap: each cluster forms by bootstrap_expect, under faults.\n"
         "--locks: the clients take a named lock from each other, and write under it.\n"
+        "--databases: other clients create, import, use and drop added databases.\n"
         "--spares: five members, of which two are spares.\n"
         "--waiting: one fault in each seed, and a bound on the time without a commit.\n"
         "--verbose: what happens in each; twice: every transaction, and what dust logs. Exit status 0: none\n"
@@ -554,6 +562,8 @@ int main(int argc, char **argv)
             i++;
         } else if (strcmp(arg, "--locks") == 0) {
             locks_are_used = true;
+        } else if (strcmp(arg, "--databases") == 0) {
+            tenants_are_used = true;
         } else if (strcmp(arg, "--spares") == 0) {
             has_spares = true;
         } else if (strcmp(arg, "--waiting") == 0) {

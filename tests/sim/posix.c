@@ -65,6 +65,8 @@ ssize_t __wrap_pread64(int fd, void *buf, size_t n, off64_t offset);
 ssize_t __wrap_pwrite64(int fd, const void *buf, size_t n, off64_t offset);
 int __wrap_fstat64(int fd, struct stat64 *st);
 int __wrap_stat64(const char *path, struct stat64 *st);
+int __wrap_lstat64(const char *path, struct stat64 *st);
+char *__wrap_realpath(const char *path, char *out);
 int __wrap_ftruncate64(int fd, off64_t size);
 int __wrap_truncate64(const char *path, off64_t size);
 int __wrap_fallocate64(int fd, int mode, off64_t offset, off64_t n);
@@ -312,6 +314,24 @@ int __wrap_stat64(const char *path, struct stat64 *st)
     return f != NULL ? stat_of(f, false, st) : fail(ENOENT);
 }
 
+/* There are no links. */
+int __wrap_lstat64(const char *path, struct stat64 *st)
+{
+    return __wrap_stat64(path, st);
+}
+
+char *__wrap_realpath(const char *path, char *out)
+{
+    size_t n = strlen(path);
+
+    if (machine_of_path(path) == NULL || out == NULL) {
+        errno = ENOENT;
+        return NULL;
+    }
+    snprintf(out, FILES_PATH_MAX, "%.*s", (int)(strcmp(path + n - 2, "/.") == 0 ? n - 2 : n), path);
+    return out;
+}
+
 int __wrap_access(const char *path, int mode)
 {
     struct machine *m = machine_of_path(path);
@@ -444,6 +464,25 @@ int __wrap_unlink(const char *path)
     return 0;
 }
 
+/* A directory moves at once with all that is in it, so this counts as flushed. */
+static void move_content(struct machine *m, const char *from, const char *to)
+{
+    char old[FILES_PATH_MAX], new[2 * FILES_PATH_MAX];
+    size_t n = strlen(from);
+
+    for (unsigned i = m->files.n_now; i-- > 0;) {
+        if (strncmp(m->files.now[i].path, from, n) == 0 && m->files.now[i].path[n] == '/') {
+            struct file *f = m->files.now[i].file;
+
+            memcpy(old, m->files.now[i].path, sizeof old);
+            snprintf(new, sizeof new, "%s%s", to, old + n);
+            name_change(m, old, NULL);
+            name_change(m, new, f);
+        }
+    }
+    names_flush(&m->files, m->files.n_changes);
+}
+
 int __wrap_rename(const char *from, const char *to)
 {
     struct machine *m = machine_of_path(from);
@@ -455,6 +494,9 @@ int __wrap_rename(const char *from, const char *to)
     }
     name_change(m, to, f);
     name_change(m, from, NULL);
+    if (f->folder) {
+        move_content(m, from, to);
+    }
     return 0;
 }
 

@@ -1,0 +1,246 @@
+/* Recovers an added database, or all databases of a member into a new directory. The steps are those of recover.c, but the
+ * log is copied once, to a scratch directory beside the destination, and the member stays locked until the end.
+ *
+ * Failure case: one of several databases cannot be recovered. The others are kept, and the error names the first that
+ * has failed and says how many have. */
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/member/belonging.h"
+#include "ext/member/leftover.h"
+#include "ext/member/recover_impl.h"
+#include "ext/member/registry.h"
+#include "ext/util/folder.h"
+#include "raft/databases/placement.h"
+#include "raft/identity/root.h"
+#include "vfs/disk/unmark.h"
+#include "vfs/ipc/takeover.h"
+
+struct several {
+    struct recovery *request;
+    struct recovery log, one;
+    struct root root;
+    struct listing *listings;
+    unsigned n_done, n_failed;
+    struct err failure; /* the first */
+};
+
+static int first_of(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    static const struct start_options none;
+    int rv = DUST_OK;
+
+    snprintf(first, FIRST_PATH_SIZE, "%s", path);
+    if (label_exists(path)) {
+        rv = belonging_find(path, &none, first, e);
+    }
+    return rv == DUST_OK && (first[0] == '\0' || !registry_is_member_path(first) || leftover_is(first)) ? DUST_NOTFOUND
+                                                                                                        : rv;
+}
+
+/* The one member that has databases directly in this directory. */
+static int first_in(const char *dir, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    char path[PATH_SIZE + 300], found[FIRST_PATH_SIZE];
+    const struct dirent *d;
+    DIR *stream = opendir(dir);
+    int rv = stream != NULL ? DUST_OK : err_sys(e, errno, "cannot read %s", dir);
+
+    first[0] = '\0';
+    while (rv == DUST_OK && (d = readdir(stream)) != NULL) {
+        size_t len = strlen(d->d_name);
+
+        snprintf(path, sizeof path, "%s/%.*s", dir, (int)(len > 5 ? len - 5 : 0), d->d_name);
+        if (len <= 5 || strcmp(d->d_name + len - 5, "-dust") != 0 || first_of(path, found, NULL) != DUST_OK) {
+            continue;
+        }
+        if (first[0] != '\0' && strcmp(first, found) != 0) {
+            rv = err_set(
+                e, DUST_MISUSE, "%s has the databases of more than one member: recover each file by itself", dir);
+        }
+        memcpy(first, found, FIRST_PATH_SIZE);
+    }
+    if (stream != NULL) {
+        closedir(stream);
+    }
+    return rv == DUST_OK && first[0] == '\0' ? err_set(e, DUST_NOTFOUND, "%s has no member's database", dir) : rv;
+}
+
+static int read_log(struct several *s, struct err *e)
+{
+    const struct database_options options = {.timeout_ms = 1000, .turn_timeout_ms = 1000};
+    struct recovery *log = &s->log;
+    int rv = folder_make(log->dest, e);
+
+    log->made_folder = rv == DUST_OK;
+    rv = rv == DUST_OK ? recovery_copy_log(log, e) : rv;
+    rv = rv == DUST_OK ? database_new(&log->db, log->lib->base, log->dest, &options, e) : rv;
+    rv = rv == DUST_OK ? member_load(log->db->dir, &log->self, e) : rv;
+    rv = rv == DUST_OK ? store_format(log->db->store, log->self.page_size, &log->self.cluster, 0, 0, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = salvage_list(log->db, &log->self, log->force, &log->found, &s->listings, e);
+    if (rv != DUST_OK && rv != DUST_NOMEM) {
+        err_add(e, ". With 'force' the readable part of the log is used. Without a log, move each file away from its "
+                   "-dust directory and recover it by itself");
+    }
+    return rv == DUST_OK && !log->force ? recovery_check_majority(log, e) : rv;
+}
+
+/* A stand-in has the database while another file has its path. */
+static void choose_source(struct several *s, const struct listing *l)
+{
+    struct recovery *one = &s->one;
+    struct file_facts file;
+    struct label label;
+    char dir[PATH_SIZE + 16];
+
+    snprintf(one->src, PATH_SIZE - 1, "%.4000s-dust/databases/%llu", s->log.src, (unsigned long long)l->id);
+    if (access(one->src, F_OK) != 0) {
+        memset(one->src, 0, sizeof one->src);
+        snprintf(one->src, PATH_SIZE - 1, "%.3800s/%s", s->root.dir, l->name);
+    }
+    snprintf(dir, sizeof dir, "%s-dust", one->src);
+    file = unmark_inspect(one->lib->base, one->src);
+    one->is_missing = file.kind == FILE_MISSING || file.kind == FILE_PLAIN ||
+                      (label_load(dir, &label, NULL) == DUST_OK &&
+                          (label.id != l->id || (!vid_none(&label.imported) && !vid_equal(&label.imported, &l->born))));
+    one->self.page_size = l->page_size;
+}
+
+/* `l` is NULL for the first database. */
+static int recover_one(struct several *s, const struct listing *l, const char *dest, struct err *e)
+{
+    struct recovery *one = &s->one;
+    struct stat st;
+    int rv = folder_check_new(dest, e);
+
+    *one = (struct recovery){.lib = s->log.lib,
+        .has_folder = true,
+        .force = s->log.force,
+        .self = s->log.self,
+        .log = &s->log,
+        .listing = l};
+    snprintf(one->dest, PATH_SIZE - 1, "%.4090s", dest);
+    if (l != NULL) {
+        choose_source(s, l);
+    } else {
+        memcpy(one->src, s->log.src, sizeof one->src);
+    }
+    one->mode = stat(one->src, &st) == 0 && (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
+    rv = rv == DUST_OK ? recovery_run_one(one, e) : rv;
+    return rv == DUST_OK ? folder_flush_parent(dest, e) : rv;
+}
+
+static void recover_into(struct several *s, const struct listing *l)
+{
+    const char *name = l != NULL ? l->name : s->root.first;
+    char dest[2 * PATH_SIZE];
+    struct err why;
+    int rv = placement_make_room(s->request->dest, name, &why);
+
+    snprintf(dest, sizeof dest, "%s/%s", s->request->dest, name);
+    rv = rv == DUST_OK ? recover_one(s, l, dest, &why) : rv;
+    s->n_done += rv == DUST_OK && strcmp(name, DIRECTORY_MEMBER) != 0;
+    if (rv != DUST_OK && s->n_failed++ == 0) {
+        s->failure = why;
+    }
+}
+
+static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e)
+{
+    const char *dest = s->request->dest;
+    struct stat st;
+
+    if (mkdir(dest, stat(s->request->src, &st) == 0 ? st.st_mode & 0777 : 0700) != 0) {
+        return err_sys(e, errno, "cannot create %s", dest);
+    }
+    recover_into(s, NULL);
+    for (unsigned i = 0; i < s->log.found.n_added; i++) {
+        if (!vid_none(&s->listings[i].born)) {
+            recover_into(s, &s->listings[i]);
+        }
+    }
+    if (s->n_failed != 0) {
+        return err_set(e, s->failure.code,
+            "%u databases are recovered in %.100s, and %u are NOT. The first of those: %.400s", s->n_done, dest,
+            s->n_failed, s->failure.text);
+    }
+    snprintf(said, ERR_TEXT_MAX,
+        "%.150s has %u plain databases; the log ended at entry %llu of term %llu. Run `dust serve` on it to create a "
+        "new "
+        "cluster",
+        dest, s->n_done, (unsigned long long)s->log.found.last_index, (unsigned long long)s->log.found.last_term);
+    return folder_flush_parent(dest, e);
+}
+
+static int recover_added(struct several *s, char said[ERR_TEXT_MAX], struct err *e)
+{
+    const char *name = root_name_of(&s->root, s->request->src);
+
+    for (unsigned i = 0; name != NULL && i < s->log.found.n_added; i++) {
+        if (strcmp(s->listings[i].name, name) == 0 && !vid_none(&s->listings[i].born)) {
+            int rv = recover_one(s, &s->listings[i], s->request->dest, e);
+
+            snprintf(said, ERR_TEXT_MAX, "%.150s is a plain database of %u pages; the log %s entry %llu of term %llu",
+                s->request->dest, s->one.found.head.n_pages,
+                s->one.log_lost ? "does not lead on from it, and ended at" : "ended at",
+                (unsigned long long)s->log.found.last_index, (unsigned long long)s->log.found.last_term);
+            return rv;
+        }
+    }
+    return DUST_NOTFOUND; /* it was dropped, so the file is all there is */
+}
+
+static int recover_locked(struct several *s, bool is_directory, char said[ERR_TEXT_MAX], struct err *e)
+{
+    char dir[PATH_SIZE + 16];
+    struct hostlock lock;
+    int rv = registry_begin_copy(s->log.src, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    snprintf(dir, sizeof dir, "%s-dust", s->log.src);
+    rv = hostlock_take_to_read(&lock, dir, e);
+    rv = rv == DUST_OK ? read_log(s, e) : rv;
+    rv = rv != DUST_OK ? rv : is_directory ? recover_all(s, said, e) : recover_added(s, said, e);
+    recovery_undo(&s->log, e);
+    hostlock_close(&lock);
+    registry_end_copy();
+    return rv;
+}
+
+int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
+{
+    bool is_directory = !label_exists(r->src);
+    char first[FIRST_PATH_SIZE];
+    struct several *s = calloc(1, sizeof *s);
+    int rv;
+
+    if (s == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    rv = is_directory ? first_in(r->src, first, e) : first_of(r->src, first, e);
+    rv = rv == DUST_OK ? folder_check_new(r->dest, e) : rv;
+    rv = rv == DUST_OK ? root_load(first, &s->root, e) : rv;
+    if (rv == DUST_OK) {
+        s->request = r;
+        s->log.lib = r->lib;
+        s->log.force = r->force;
+        snprintf(s->log.src, PATH_SIZE - 1, "%.4090s", first);
+        snprintf(s->log.dest, PATH_SIZE - 1, "%.4000s-recovering", r->dest);
+        said[0] = '\0';
+        rv = recover_locked(s, is_directory, said, e);
+        text_mend(said);
+    }
+    free(s->listings);
+    free(s);
+    return rv;
+}

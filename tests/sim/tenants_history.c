@@ -1,0 +1,203 @@
+#include "tests/sim/tenants_history.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "tests/sim/coverage.h"
+#include "tests/sim/machine.h"
+#include "tests/sim/sched.h"
+#include "tests/sim/world.h"
+#include "vfs/store/store.h"
+#include "vfs/util/bytes.h"
+
+#define STORES_MAX 4096
+#define VERSIONS_MAX 65536
+#define TENANTS_MAX 512
+#define WRITES_MAX 65536
+#define N(x) (unsigned long long)(x)
+
+struct tenant {
+    uint64_t id;
+    unsigned name;
+    uint64_t opened_at, dropped_at; /* when that was first known; 0: never */
+    uint64_t *rows, n_rows, n_acknowledged;
+};
+
+static struct {
+    uint64_t now;
+    struct {
+        const struct store *store;
+        bool is_added;
+    } stores[STORES_MAX];
+    struct {
+        struct vid id, parent;
+    } versions[VERSIONS_MAX];
+    struct tenant tenants[TENANTS_MAX];
+    unsigned n_stores, n_tenants;
+    bool has_drop[TENANT_NAMES];
+    struct {
+        uint64_t database;
+        bool is_refused, is_read;
+    } writes[WRITES_MAX];
+    uint64_t n_writes;
+} seen;
+
+int __wrap_store_open(struct store **out, const char *path, struct err *e);
+int __real_store_open(struct store **out, const char *path, struct err *e);
+
+int __wrap_store_open(struct store **out, const char *path, struct err *e)
+{
+    int rv = __real_store_open(out, path, e);
+    unsigned i = 0;
+
+    while (rv == DUST_OK && i < seen.n_stores && seen.stores[i].store != *out) {
+        i++;
+    }
+    if (i == STORES_MAX) {
+        stuck("more than %d page stores", STORES_MAX);
+    }
+    if (rv == DUST_OK) {
+        seen.stores[i].store = *out;
+        seen.stores[i].is_added = strstr(path, "/app.db-dust/pages") == NULL;
+        seen.n_stores += i == seen.n_stores;
+        cover(COVERED_WAKE, seen.stores[i].is_added);
+    }
+    return rv;
+}
+
+bool tenants_own(const struct store *s)
+{
+    for (unsigned i = 0; i < seen.n_stores; i++) {
+        if (seen.stores[i].store == s) {
+            return seen.stores[i].is_added;
+        }
+    }
+    return false;
+}
+
+/* A version that is known already may have been fetched, on top of any earlier one. */
+void tenants_published(const struct vid *id, uint64_t index, const struct vid *parent)
+{
+    unsigned i = (unsigned)(get64(id->b) % VERSIONS_MAX);
+
+    while (!vid_none(&seen.versions[i].id) && !vid_equal(&seen.versions[i].id, id)) {
+        i = (i + 1) % VERSIONS_MAX;
+    }
+    if (vid_none(&seen.versions[i].id)) {
+        seen.versions[i].id = *id;
+        seen.versions[i].parent = *parent;
+        ondisk_check_majority(task_machine(), index);
+    }
+    trace('P', task_machine()->number, get64(id->b));
+}
+
+uint64_t tenants_now(void)
+{
+    return ++seen.now;
+}
+
+static struct tenant *tenant_of(uint64_t id)
+{
+    for (unsigned i = 0; i < seen.n_tenants; i++) {
+        if (seen.tenants[i].id == id) {
+            return &seen.tenants[i];
+        }
+    }
+    if (seen.n_tenants == TENANTS_MAX) {
+        stuck("more than %d databases", TENANTS_MAX);
+    }
+    seen.tenants[seen.n_tenants].id = id;
+    return &seen.tenants[seen.n_tenants++];
+}
+
+void tenants_opened(unsigned name, uint64_t id, uint64_t begun)
+{
+    struct tenant *t = tenant_of(id);
+
+    if (t->opened_at != 0 && t->name != name) {
+        violation("database %llu has the names %u and %u", N(id), t->name, name);
+    }
+    if (t->dropped_at != 0 && t->dropped_at < begun) {
+        violation("database %llu is read after its drop was acknowledged", N(id));
+    }
+    for (const struct tenant *other = seen.tenants; other < seen.tenants + seen.n_tenants; other++) {
+        if (other == t || other->opened_at == 0 || other->name != name) {
+            continue;
+        }
+        if (!seen.has_drop[name] || (other->id > id && other->opened_at < begun)) {
+            violation("the name %u has the databases %llu and %llu", name, N(id), N(other->id));
+        }
+        cover(COVERED_NAME_REUSED, t->opened_at == 0);
+    }
+    t->name = name;
+    t->opened_at = t->opened_at != 0 ? t->opened_at : tenants_now();
+}
+
+void tenants_drop_begins(unsigned name)
+{
+    seen.has_drop[name] = true;
+}
+
+void tenants_dropped(uint64_t id)
+{
+    struct tenant *t = tenant_of(id);
+
+    t->dropped_at = t->dropped_at != 0 ? t->dropped_at : tenants_now();
+}
+
+uint64_t tenants_acknowledged(uint64_t id)
+{
+    return tenant_of(id)->n_acknowledged;
+}
+
+uint64_t tenants_begin_write(uint64_t id)
+{
+    if (++seen.n_writes == WRITES_MAX) {
+        stuck("more than %d transactions", WRITES_MAX);
+    }
+    seen.writes[seen.n_writes].database = id;
+    return seen.n_writes;
+}
+
+void tenants_write_refused(uint64_t tx)
+{
+    if (seen.writes[tx].is_read) {
+        violation("tx %llu of database %llu is refused, but was read", N(tx), N(seen.writes[tx].database));
+    }
+    seen.writes[tx].is_refused = true;
+}
+
+void tenants_row_read(uint64_t id, uint64_t place, uint64_t tx)
+{
+    struct tenant *t = tenant_of(id);
+
+    if (tx == 0 || tx > seen.n_writes || seen.writes[tx].database != id || seen.writes[tx].is_refused) {
+        violation("database %llu has tx %llu, which was refused or is another's", N(id), N(tx));
+    }
+    if (place == t->n_rows + 1) {
+        t->rows = must(realloc(t->rows, place * sizeof *t->rows));
+        t->rows[t->n_rows++] = tx;
+    }
+    if (place == 0 || place > t->n_rows || t->rows[place - 1] != tx) {
+        violation(
+            "database %llu has tx %llu at place %llu, and others have seen something else", N(id), N(tx), N(place));
+    }
+    seen.writes[tx].is_read = true;
+}
+
+void tenants_write_acknowledged(uint64_t id, uint64_t place, uint64_t tx)
+{
+    struct tenant *t = tenant_of(id);
+
+    tenants_row_read(id, place, tx);
+    t->n_acknowledged = place > t->n_acknowledged ? place : t->n_acknowledged;
+}
+
+void tenants_check_last(unsigned name, uint64_t id)
+{
+    for (const struct tenant *t = seen.tenants; t < seen.tenants + seen.n_tenants; t++) {
+        if (t->opened_at != 0 && t->name == name && t->id != id && !seen.has_drop[name]) {
+            violation("database %llu is gone, and nobody has dropped it", N(t->id));
+        }
+    }
+}

@@ -1,0 +1,47 @@
+/* tenants_history - what the clients of added databases (tenants.h) have been told, and the checks on it.
+ *
+ * Each database is a list of transactions, and is known by its id, which outlasts the reuse of its name.
+ *
+ *   - A version is made by an entry that is on the disks of a majority, and has the same parent on every member.
+ *   - Of any two reads of a list, one is the beginning of the other. A row is only in the database it was written to.
+ *   - An acknowledged row stays at its place, a refused one never appears, and a linearizable read has all rows that were
+ *     acknowledged before it began.
+ *   - A name has one database at a time. That goes only by a drop, and is never opened once the drop is acknowledged. */
+#ifndef DUST_TESTS_SIM_TENANTS_HISTORY_H
+#define DUST_TESTS_SIM_TENANTS_HISTORY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "vfs/format/vid.h"
+
+#define TENANT_NAMES 5
+
+struct store;
+
+/* Is this the page store of an added database? */
+bool tenants_own(const struct store *s);
+void tenants_published(const struct vid *id, uint64_t index, const struct vid *parent);
+
+/* A counter that orders the clients' steps. */
+uint64_t tenants_now(void);
+
+/* A connection whose open began at `begun` has found this database under that name. */
+void tenants_opened(unsigned name, uint64_t id, uint64_t begun);
+
+void tenants_drop_begins(unsigned name);
+void tenants_dropped(uint64_t id);
+
+/* How many of its rows are acknowledged. */
+uint64_t tenants_acknowledged(uint64_t id);
+
+/* A new transaction's number, and what has come of it. A row's place counts from 1. */
+uint64_t tenants_begin_write(uint64_t id);
+void tenants_write_refused(uint64_t tx);
+void tenants_write_acknowledged(uint64_t id, uint64_t place, uint64_t tx);
+void tenants_row_read(uint64_t id, uint64_t place, uint64_t tx);
+
+/* At the end: this is the name's database, or there is none for 0. */
+void tenants_check_last(unsigned name, uint64_t id);
+
+#endif
