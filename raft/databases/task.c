@@ -47,7 +47,8 @@ static int open_file(struct task *t)
     if (t->content.n_pages == 0) {
         t->content.id = catalog_seed(&t->place.cluster, t->place.listing.id);
     }
-    t->has_own_sums = sums_stored_version(db->dir, &summed) && vid_equal(&summed, &t->content.id);
+    t->is_own = vid_equal(&t->place.label.imported, &t->content.id) ||
+                (sums_stored_version(db->dir, &summed) && vid_equal(&summed, &t->content.id));
     return database_sums_open(db, &t->content.id, t->content.n_pages, &t->e);
 }
 

@@ -22,7 +22,7 @@ struct task {
     /* task_open */
     struct database *db;
     struct database_content content;
-    bool has_own_sums; /* the page checksums on disk were of the file's version, so this member has written it */
+    bool is_own; /* this member has written that version: its label or its page checksums say so */
 
     /* task_close */
     struct replica *replica; /* NULL: the database is asleep */

@@ -227,7 +227,7 @@ static bool finish_opening(struct task *t)
             "%s is an older copy, or another database, and no other member has a copy. Put the right file back. To "
             "use this one instead, move it away, run `dust drop %s`, and move it back",
             t->place.path, t->place.path);
-    } else if (holds_until == 0 && t->content.n_pages != 0 && !t->has_own_sums && !t->place.is_stand_in) {
+    } else if (holds_until == 0 && t->content.n_pages != 0 && !t->is_own && !t->place.is_stand_in) {
         task_abandon(t);
         t->place.avoids_own_path = true;
         work_queue(&n->loop, &t->work, open_run, open_done);

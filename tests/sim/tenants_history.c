@@ -174,14 +174,15 @@ void tenants_row_read(uint64_t id, uint64_t place, uint64_t tx)
     if (tx == 0 || tx > seen.n_writes || seen.writes[tx].database != id || seen.writes[tx].is_refused) {
         violation("database %llu has tx %llu, which was refused or is another's", N(id), N(tx));
     }
-    if (place == t->n_rows + 1) {
-        t->rows = must(realloc(t->rows, place * sizeof *t->rows));
-        t->rows[t->n_rows++] = tx;
+    while (t->n_rows < place) { /* commits may be acknowledged in another order */
+        t->rows = must(realloc(t->rows, (t->n_rows + 1) * sizeof *t->rows));
+        t->rows[t->n_rows++] = 0;
     }
-    if (place == 0 || place > t->n_rows || t->rows[place - 1] != tx) {
+    if (place == 0 || (t->rows[place - 1] != 0 && t->rows[place - 1] != tx)) {
         violation(
             "database %llu has tx %llu at place %llu, and others have seen something else", N(id), N(tx), N(place));
     }
+    t->rows[place - 1] = tx;
     seen.writes[tx].is_read = true;
 }
 
