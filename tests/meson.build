@@ -8,7 +8,8 @@ python = find_program('/usr/bin/python3')
 unit = {
   'vfs': [
     'checkpoint', 'commit', 'database', 'delta', 'entry', 'file', 'hostlock', 'intake', 'lobby', 'locals', 'mark',
-    'memjournal', 'metrics', 'pace', 'pagecache', 'report', 'scratch', 'sqltext', 'store', 'sums', 'turn', 'txn', 'wakeup',
+    'memjournal', 'metrics', 'pace', 'pagecache', 'patterns', 'report', 'scratch', 'sqltext', 'store', 'sums', 'turn', 'txn',
+    'wakeup',
   ],
   'raft': [
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
@@ -63,7 +64,7 @@ test('findings',
 # Each is fuzz/fuzz_NAME.c, run over its corpus and random changes of it; fuzz/run fuzzes with libFuzzer.
 fuzz = [
   'address', 'batch', 'bundle', 'channel', 'delta', 'descriptor', 'entry', 'fetch', 'http_url', 'journal', 'key', 'link', 'mark', 'member', 'roster',
-  'health_line', 'lock_table', 'snapshot', 'sums', 'termfile', 'wire',
+  'health_line', 'lock_table', 'snapshot', 'sums', 'termfile', 'wire', 'database_name', 'envelope', 'label', 'listing',
 ]
 foreach name : fuzz
   test(name,

@@ -108,6 +108,16 @@ static void check_entry(const struct entry *x, const struct part *p)
     check_records(x);
 }
 
+/* The leader only peeks at an entry, and has to find the same as the members that decode it. */
+static void check_peek(const struct part *p, const struct entry *x)
+{
+    struct entry y;
+
+    check(entry_peek(p->data, p->len, &y));
+    check(y.page_size == x->page_size && y.n_pages_after == x->n_pages_after && y.sql_len == x->sql_len);
+    check(y.time_us == x->time_us && y.token == x->token && y.locks_len == x->locks_len);
+}
+
 static int decode(const struct part *p, struct entry *x)
 {
     struct err e;
@@ -120,8 +130,12 @@ static int decode(const struct part *p, struct entry *x)
     check(rv == DUST_OK || rv == DUST_CORRUPT || rv == DUST_VERSION);
     if (rv == DUST_OK) {
         check_entry(x, p);
+        check_peek(p, x);
     } else {
+        struct entry y;
+
         check(all_are(x, 0x5a, sizeof *x));
+        check(!entry_peek(p->data, p->len, &y) || HEAD + y.sql_len + y.locks_len <= p->len);
     }
     return rv;
 }
@@ -281,6 +295,7 @@ static struct sealed *seal(const struct pages *p, struct input *in)
     char sql[64];
     struct entry_meta meta = {.page_size = p->size, .n_pages_after = p->n_new, .sql = sql};
     struct sealed *out;
+    struct entry first;
     size_t part_max;
     struct seal s;
     bool kept;
@@ -293,6 +308,7 @@ static struct sealed *seal(const struct pages *p, struct input *in)
     meta.time_us = meta.origin_seq % 2 * meta.origin;
     meta.locks = meta.parent.b;
     meta.locks_len = meta.origin_seq / 2 % sizeof meta.parent.b;
+    meta.token = meta.origin_seq / 32 % 2 * ~meta.origin;
     part_max = ENTRY_OVERHEAD + ENTRY_RECORD_OVERHEAD + p->size + sizeof sql + input_number(in, 2) % 4096;
     check(seal_begin(&s, &meta, part_max, NULL) == DUST_OK);
     for (uint32_t i = 0; i < p->n_new; i++) {
@@ -302,6 +318,11 @@ static struct sealed *seal(const struct pages *p, struct input *in)
     check(seal_finish(&s, &out, NULL) == DUST_OK);
     for (uint32_t i = 0; i < out->n_parts; i++) {
         check(out->parts[i].len <= part_max);
+    }
+    check(entry_decode(out->parts[0].data, out->parts[0].len, &first, NULL) == DUST_OK);
+    if (memchr(sql, '\0', meta.sql_len) == NULL) { /* as in all real SQL; otherwise it could pass for a trailer */
+        check(first.sql_len == meta.sql_len && first.locks_len == meta.locks_len);
+        check(first.token == meta.token && first.time_us == meta.time_us);
     }
     return out;
 }

@@ -91,7 +91,7 @@ static void check_message(const struct wire_head *h, const struct wire_body *b, 
     if (h->type == WIRE_NOTE) {
         check(within(note->text, note->text_len, buf, len) && within(note->data, note->data_len, buf, len));
         note_text(note, text, sizeof text);
-        check(strlen(text) <= note->text_len);
+        check(strlen(text) <= note->text_len && note->kind < 0x8000);
         check_lease_messages(note);
         return;
     }
@@ -168,8 +168,8 @@ static bool same_message(const struct raft_message *a, const struct raft_message
 
 static bool same_note(const struct note *a, const struct note *b)
 {
-    return a->kind == b->kind && a->code == b->code && a->term == b->term && a->req == b->req &&
-           memcmp(a->num, b->num, sizeof a->num) == 0 && memcmp(a->id, b->id, sizeof a->id) == 0 &&
+    return a->kind == b->kind && a->database == b->database && a->code == b->code && a->term == b->term &&
+           a->req == b->req && memcmp(a->num, b->num, sizeof a->num) == 0 && memcmp(a->id, b->id, sizeof a->id) == 0 &&
            same_bytes(a->text, a->text_len, b->text, b->text_len) &&
            same_bytes(a->data, a->data_len, b->data, b->data_len);
 }

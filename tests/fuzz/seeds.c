@@ -3,6 +3,7 @@
  *     seeds FOLDER
  *
  * The folders must exist. How each target reads its input stands at the top of its file. */
+#include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/net/bundle.h"
 #include "raft/net/channel.h"
@@ -12,6 +13,8 @@
 #include "raft/net/wire.h"
 #include "raft/storage/batch.h"
 #include "raft/storage/descriptor.h"
+#include "raft/storage/envelope.h"
+#include "raft/storage/listing.h"
 #include "raft/storage/snapshot.h"
 #include "raft/storage/termfile.h"
 #include "tests/fuzz/fuzz.h"
@@ -145,6 +148,9 @@ static void wire_seeds(void)
         .data_len = sizeof payload};
     memset(note.id, 0x11, sizeof note.id);
     save_note(&note);
+    note.database = 42;
+    save_note(&note);
+    save_note(&(struct note){.kind = 3, .database = 1});
 }
 
 /* ---- entry ---- */
@@ -204,6 +210,16 @@ static void entry_seeds(void)
         for (unsigned k = 0; k < 150; k++) {
             add_number(k * (i + 5) >> 2, 1);
         }
+        save("entry");
+    }
+    for (unsigned seq = 32; seq < 36; seq++) { /* with a token, and with or without a time and a table of locks */
+        begin(3);
+        for (unsigned k = 0; k < 3 + 2 * 8 + 16; k++) { /* unchanged pages, and the parent */
+            add_number(0, 1);
+        }
+        add_number(2, 8);
+        add_number(seq, 8);
+        add("\6VACUUM", 7);
         save("entry");
     }
 }
@@ -426,10 +442,92 @@ static void mark_seeds(void)
     }
 }
 
+/* ---- added databases ---- */
+
+static void database_name_seeds(void)
+{
+    static const char *const names[] = {"app.db", "tenants/\xc3\xa9 1.db", "a/b/c/d/e/f/g/h", "a/b/c/d/e/f/g/h/i", "/x",
+        "a/../../x", "./x", "a//b", "a/", "...", ".member", "a/.member/b", "x-dust/member", "x-dust.old", "x-journal",
+        "x-wal", "x-shm", "x-replaced", "x-restoring", "x-restoring.partial", "x-dropped-12", "x-dropped-", NULL};
+
+    text_seeds("database_name", names);
+    for (len = 0; len < DATABASE_NAME_MAX;) {
+        add("x", 1);
+    }
+    save("database_name");
+}
+
+static void envelope_seeds(void)
+{
+    static const uint8_t chunk[16] = {'d', 'l', 'e', 2};
+    static const struct envelope all[] = {{ENVELOPE_CHUNK, 0, chunk, 16}, {ENVELOPE_CHUNK, 7, chunk, 16},
+        {ENVELOPE_CREATE, 0, (const uint8_t *)"a/b.db", 6}, {ENVELOPE_CREATE, 3, (const uint8_t *)"queue.db", 8},
+        {ENVELOPE_DROP, 7, NULL, 0}, {ENVELOPE_DROP, 7, (const uint8_t *)"\1\0\0\0\0\0\0\0a.db", 12},
+        {ENVELOPE_WITHDRAW, 7, NULL, 0}, {ENVELOPE_CANCEL, 0, NULL, 0}};
+
+    for (unsigned i = 0; i < 2 * sizeof all / sizeof all[0]; i++) {
+        begin(i % 2);
+        envelope_write(&all[i / 2], buf + len);
+        len += envelope_size(&all[i / 2]);
+        save("envelope");
+    }
+}
+
+/* The first n of three. Returns their bytes. */
+static size_t write_listings(unsigned n, uint8_t *out)
+{
+    static const struct listing all[] = {
+        {.id = 5, .head = {{2}}, .born = {{1}}, .index = 9, .page_size = 4096, .n_pages = 2, .name = "a.db"},
+        {.id = 6, .importer = 3, .name = "tenants/b.db"},
+        {.id = 7, .head = {{3}}, .born = {{3}}, .born_index = 8, .page_size = 65536, .n_pages = 1, .name = "c"}};
+    size_t size = 0;
+
+    for (unsigned i = 0; i < n; i++) {
+        listing_write(&all[i], out + size);
+        size += listing_size(&all[i]);
+    }
+    return size;
+}
+
+static void listing_seeds(void)
+{
+    for (unsigned n = 1; n <= 3; n++) {
+        len = write_listings(n, buf);
+        save("listing");
+    }
+}
+
+static void label_seeds(void)
+{
+    struct label l = {.cluster = {{1}}, .id = 7, .note = {{{2}}, {{3}}, 9, 8}, .name = "a/b.db", .first = ".member"};
+    char dir[] = "/tmp/dust-seeds-XXXXXX", path[64];
+
+    check(mkdtemp(dir) != NULL);
+    snprintf(path, sizeof path, "%s/database", dir);
+    for (unsigned i = 0; i < 3; i++) {
+        FILE *f;
+
+        if (i == 2) {
+            memset(l.name, 'x', DATABASE_NAME_MAX);
+            memset(l.first, 'y', DATABASE_NAME_MAX);
+        }
+        check(label_save(dir, &l, NULL) == DUST_OK);
+        f = fopen(path, "rb");
+        check(f != NULL);
+        begin(i != 0);
+        len += fread(buf + 1, 1, sizeof buf - 1, f);
+        fclose(f);
+        save("label");
+    }
+    remove(path);
+    remove(dir);
+}
+
 /* ---- snapshots and state transfer ---- */
 
 static void descriptor_seeds(void)
 {
+    uint8_t listings[2 * sizeof(struct listing)];
     struct descriptor d = {.index = 1000, .page_size = 4096, .n_pages = 77, .id = {{1}}, .cluster = {{2}}};
 
     len = DESCRIPTOR_SIZE;
@@ -442,6 +540,15 @@ static void descriptor_seeds(void)
     len = descriptor_size(&d);
     descriptor_write(&d, buf);
     save("descriptor");
+    d.has_catalog = true;
+    d.listings = listings;
+    for (unsigned i = 0; i < 6; i++) {
+        d.locks_len = i % 2 * 5;
+        d.listings_len = write_listings(i / 2, listings);
+        len = descriptor_size(&d);
+        descriptor_write(&d, buf);
+        save("descriptor");
+    }
 }
 
 static void health_line_seeds(void)
@@ -879,6 +986,10 @@ int main(int argc, char **argv)
     http_request_seeds();
     bundle_seeds();
     mark_seeds();
+    database_name_seeds();
+    envelope_seeds();
+    listing_seeds();
+    label_seeds();
     descriptor_seeds();
     health_line_seeds();
     lock_table_seeds();
