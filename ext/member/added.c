@@ -323,6 +323,11 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
         return rv == DUST_EXISTS || rv == DUST_REPLACED ? e->code = DUST_REFUSED : rv;
     }
     *out = pin(path);
+    if (*out != NULL && database_in_place((*out)->h.db, NULL) != DUST_OK) {
+        node_reopen_database(first->node, (*out)->h.db->id);
+        added_unpin((*out)->h.db);
+        *out = NULL;
+    }
     return *out != NULL ? DUST_OK : err_set(e, DUST_AGAIN, "%s keeps being closed; try again", path);
 }
 

@@ -4,11 +4,17 @@
  *   3. folder removed     an ordinary database */
 #include "ext/member/leave.h"
 
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "ext/util/leaving.h"
+#include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
 #include "raft/node/node.h"
+#include "vfs/format/new_header.h"
 #include "vfs/util/clock.h"
 
 #define QUEUE_LOOK_NS 10000000
@@ -123,8 +129,22 @@ static int await_queued_writes(struct hosted *h, int sign, struct err *e)
     return DUST_OK;
 }
 
+/* It is a link to the first database, or that database itself, which is kept if somebody has put a table into it. */
+static void remove_directory_member(const struct root *root, const char *first)
+{
+    char path[PATH_MAX + 16], target[PATH_MAX];
+    struct stat st;
+
+    snprintf(path, sizeof path, "%s/" DIRECTORY_MEMBER, root->dir);
+    if (realpath(path, target) != NULL && strcmp(target, first) == 0 && lstat(path, &st) == 0 &&
+        (S_ISLNK(st.st_mode) || st.st_size <= DEFAULT_PAGE_SIZE)) {
+        unlink(path);
+    }
+}
+
 static int leave_behind_sign(struct hosted *h, int sign, struct err *e)
 {
+    struct root root;
     int rv = DUST_OK;
 
     if (atomic_load(&h->gone)) {
@@ -155,7 +175,10 @@ static int leave_behind_sign(struct hosted *h, int sign, struct err *e)
     if (rv != DUST_OK) {
         return half_left(rv, e);
     }
-    return registry_part(h, e);
+    (void)root_load(h->db->path, &root, NULL);
+    rv = registry_part(h, e);
+    remove_directory_member(&root, h->db->path);
+    return rv;
 }
 
 int leave_cluster(struct hosted *h, struct err *e)

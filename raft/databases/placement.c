@@ -7,6 +7,7 @@
  *   - A stand-in's data directory has moved into place, and its file has not: the next open moves that too.
  *   - The label is of an earlier database of this name, which was dropped while the member was away: it is set aside.
  *   - The label is of a later one, because the log is being applied again: the open fails until the drop has come.
+ *   - Another member with the same root has taken the path: this one keeps a stand-in.
  *   - Another member's import has won: the file that was marked for this one's becomes a plain one again.
  */
 #include "raft/databases/placement.h"
@@ -15,6 +16,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -101,7 +103,17 @@ static bool has_no_links(const struct paths *paths)
     return lstat(paths->own, &st) != 0 || S_ISREG(st.st_mode);
 }
 
-static int find_owner(const struct placement *p, const char *path, struct label *label, enum owner *out, struct err *e)
+/* Several members may have their first databases in one directory. */
+static bool is_neighbours(const struct paths *paths, const struct label *label)
+{
+    char first[PATH_SIZE + DATABASE_NAME_MAX];
+
+    snprintf(first, sizeof first, "%s/%s", paths->root.dir, label->first);
+    return strcmp(label->first, paths->root.first) != 0 && strlen(first) < PATH_SIZE && exists(first, "-dust/member");
+}
+
+static int find_owner(const struct placement *p, const struct paths *paths, const char *path, struct label *label,
+    enum owner *out, struct err *e)
 {
     char dir[LONG_PATH_SIZE];
     struct stat st;
@@ -118,7 +130,7 @@ static int find_owner(const struct placement *p, const char *path, struct label 
         *out = is_member ? OWNER_OTHER : OWNER_NONE;
         return DUST_OK;
     }
-    if (rv == DUST_OK && strcmp(label->name, p->listing.name) == 0) {
+    if (rv == DUST_OK && strcmp(label->name, p->listing.name) == 0 && !is_neighbours(paths, label)) {
         *out = !vid_equal(&label->cluster, &p->cluster) ? OWNER_GONE
                : label->id == p->listing.id             ? OWNER_THIS
                : label->id < p->listing.id              ? OWNER_EARLIER
@@ -226,7 +238,7 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     struct paths paths;
     int rv = find_paths(p, &paths, e);
 
-    rv = rv == DUST_OK && has_no_links(&paths) ? find_owner(p, paths.own, &p->label, &owner, e) : rv;
+    rv = rv == DUST_OK && has_no_links(&paths) ? find_owner(p, &paths, paths.own, &p->label, &owner, e) : rv;
     if (rv == DUST_OK && (exists(paths.stand_in, "") || exists(paths.stand_in, "-dust"))) {
         rv = owner == OWNER_THIS ? remove_directory(paths.own, e) : DUST_OK; /* the file there is another one */
         return rv == DUST_OK ? set_aside(p, paths.stand_in, p->first->path, p->listing.id, e) : rv;
@@ -291,29 +303,41 @@ static int make_file(const struct placement *p, struct err *e)
     return DUST_OK;
 }
 
-static int make_label(struct placement *p, const struct paths *paths, struct err *e)
+static int make_label(struct placement *p, const struct paths *paths, bool is_new, struct err *e)
 {
     char dir[LONG_PATH_SIZE];
+    struct label found;
+    int fd, rv;
 
     if (mkdir(suffixed(p->path, "-dust", dir), 0700) != 0 && errno != EEXIST) {
         return err_sys(e, errno, "cannot create %s", dir);
     }
-    p->label = (struct label){.cluster = p->cluster, .id = p->listing.id};
-    snprintf(p->label.name, sizeof p->label.name, "%s", p->listing.name);
+    if (is_new) {
+        p->label = (struct label){.cluster = p->cluster, .id = p->listing.id};
+        snprintf(p->label.name, sizeof p->label.name, "%s", p->listing.name);
+    }
     snprintf(p->label.first, sizeof p->label.first, "%.*s", DATABASE_NAME_MAX, paths->root.first);
-    return label_save(dir, &p->label, e);
+    fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    (void)flock(fd, LOCK_EX);
+    rv = label_load(dir, &found, NULL) == DUST_OK && is_neighbours(paths, &found)
+             ? err_set(e, DUST_AGAIN, "another member has just taken %s", p->path)
+             : label_save(dir, &p->label, e);
+    (void)flock(fd, LOCK_UN); /* a child that was forked meanwhile has the descriptor too */
+    close(fd);
+    return rv;
 }
 
 /* Creates what is missing at p->path. */
 static int complete(struct placement *p, const struct paths *paths, bool has_label, struct err *e)
 {
+    bool is_current = has_label && strcmp(p->label.first, paths->root.first) == 0; /* that may have been renamed */
     int rv;
 
-    if (has_label && exists(p->path, "")) {
+    if (is_current && exists(p->path, "")) {
         return DUST_OK;
     }
     rv = p->is_stand_in ? DUST_OK : make_parents(paths, e);
-    rv = rv == DUST_OK && !has_label ? make_label(p, paths, e) : rv;
+    rv = rv == DUST_OK && !is_current ? make_label(p, paths, !has_label, e) : rv;
     rv = rv == DUST_OK ? make_file(p, e) : rv;
     return rv == DUST_OK ? flush_parent(p->path, e) : rv;
 }
@@ -327,7 +351,7 @@ static int clear_own_path(struct placement *p, struct paths *paths, enum owner *
 
     *owner = OWNER_OTHER;
     rv = rv == DUST_OK ? find_paths(p, paths, e) : rv;
-    rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths->own, &p->label, owner, e) : rv;
+    rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths, paths->own, &p->label, owner, e) : rv;
     memcpy(p->path, paths->own, sizeof p->path);
     p->is_stand_in = false;
     if (rv == DUST_OK && *owner == OWNER_LATER) {
@@ -417,7 +441,7 @@ int placement_open(struct placement *p, struct err *e)
         memcpy(p->path, paths.stand_in, sizeof p->path);
         p->is_stand_in = true;
     }
-    rv = rv == DUST_OK ? find_owner(p, p->path, &p->label, &owner, e) : rv;
+    rv = rv == DUST_OK ? find_owner(p, &paths, p->path, &p->label, &owner, e) : rv;
     return rv == DUST_OK ? complete(p, &paths, owner == OWNER_THIS, e) : rv;
 }
 

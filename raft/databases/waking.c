@@ -103,7 +103,7 @@ bool waking_is_usable(const struct catalog_row *row)
     struct head_info base;
 
     if (r == NULL || r->is_stand_in || r->misplaced_ms != 0 || applier_is_lost(r) || is_going(r->node, row)) {
-        return r != NULL && !r->is_stand_in && r->misplaced_ms != 0 && is_alone(r->node) && !is_going(r->node, row);
+        return false;
     }
     store_base(r->db->store, &base);
     return base.n_pages != 0 && (applier_replay_from(r) == 0 || !is_running(r->node));
@@ -199,6 +199,9 @@ static int attach(struct task *t, raft_index holds_until)
     if (holds_until == 0) {
         row->saved = catalog_seed(&n->self.cluster, l->id);
         applier_set_lost(r);
+    } else if (holds_until >= row->last_entry) {
+        applier_replay_to(r, 0);
+        (void)applier_follow_log(r);
     }
     inherit(r);
     replica_connect(r);
@@ -404,6 +407,7 @@ static void revoke_if_possible(struct replica *r)
 {
     struct node *n = r->node;
     bool is_dropped = r->row->dropped_at != 0;
+    uint64_t since_ms = r->misplaced_ms != 0 ? r->misplaced_ms : r->row->wanted_ms;
     struct task *t;
 
     if (receiver_replica(n) == r) {
@@ -413,7 +417,7 @@ static void revoke_if_possible(struct replica *r)
         turn_refuse(&r->db->turn, DUST_CLOSED);
     }
     if (n->waking->n_closing >= CLOSING_MAX || is_at_work(r) || (applier_replay_from(r) != 0 && is_running(n)) ||
-        (!is_dropped && submit_count(r) != 0 && node_now(n) - r->row->wanted_ms < MISPLACED_MS) ||
+        (!is_dropped && submit_count(r) != 0 && node_now(n) - since_ms < MISPLACED_MS) ||
         (is_dropped && is_running(n) && !log_leads_to_head(r)) || (t = new_task(n, r->row)) == NULL) {
         return;
     }
@@ -430,17 +434,23 @@ static void revoke_if_possible(struct replica *r)
 
 bool waking_admit(struct catalog_row *row)
 {
+    struct replica *r = row->replica;
+
     if (!waking_is_usable(row)) {
         return false;
     }
-    row->replica->node->opt.hooks.admit(row->replica->db, row->replica->node);
+    if (r->node->is_caught_up && !applier_lags(r) && !atomic_load(&r->db->verifying)) {
+        r->is_stale = false; /* a local read needs no leader, as if it had never slept */
+        database_caught_up(r->db);
+    }
+    r->node->opt.hooks.admit(r->db, r->node);
     return true;
 }
 
 void waking_reopen(struct node *n, struct catalog_row *row)
 {
     if (row->replica != NULL && row->replica->misplaced_ms == 0) {
-        row->replica->misplaced_ms = row->wanted_ms = node_now(n);
+        row->replica->misplaced_ms = node_now(n);
     }
 }
 
@@ -474,8 +484,7 @@ static void serve_row(struct node *n, struct catalog_row *row)
     struct task *t;
 
     if (row->state != ROW_ASLEEP || catalog_name_is_taken(n, row) || awaits_log(n, row) ||
-        (has_failed && row->dropped_at == 0 && row->wanted_ms <= row->failed_ms &&
-            node_now(n) - row->failed_ms < RETRY_MS)) {
+        (has_failed && row->dropped_at == 0 && row->failed_ms != 0 && node_now(n) - row->failed_ms < RETRY_MS)) {
         return; /* the sweep comes back to it */
     }
     if (is_going(n, row) && (!lacks_entries || (row->dropped_at != 0 && (has_failed || !is_running(n))))) {
@@ -668,7 +677,7 @@ void waking_tick(struct node *n)
     if (n->ticks % SWEEP_TICKS == 0 && !w->is_checking) {
         check_places(n);
     }
-    if (n->ticks % SWEEP_TICKS == 0 && is_running(n) && n->db->options.scrub_kib_per_s != 0) {
+    if (is_running(n) && n->db->options.scrub_kib_per_s != 0) {
         patrol(n);
     }
     waking_poll(n);

@@ -2,7 +2,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
@@ -16,7 +15,7 @@
 #include "raft/transfer/receiver.h"
 #include "vfs/util/clock.h"
 
-#define ATTEMPT_MS 1000U
+#define ATTEMPT_MS 1200U  /* longer than it takes to notice that a file is back */
 #define IMPORTER_MS 3000U /* without a chunk from the member that has created a name, until this one imports instead */
 
 /* ---- listing ---- */
@@ -138,25 +137,33 @@ static void wake_run(struct node *n, struct job *job)
         call_answer(call, DUST_EXISTS, NULL, 0, NULL);
     } else if (clock_ms() < call->deadline_ms) {
         call_park(n, call);
+    } else if (row->replica != NULL && row->replica->misplaced_ms != 0 && atomic_load(&n->db->alone)) {
+        call_answer(call, DUST_MOVED, NULL, 0, NULL);
     } else {
         call_answer(call, call->num != 0 ? DUST_OK : DUST_BUSY, NULL, call->num, NULL);
     }
 }
 
-/* It is opened again if its stand-in can move into place, or if it has lost a file while it was awake. */
+/* It is opened again if its stand-in can move into place. */
 static int wake(struct node *n, const struct listing *l, const char *path, uint32_t timeout_ms, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms;
     struct call_result r = {.num = 0};
     int rv = jobs_call(n, wake_run, l->id, false, ATTEMPT_MS, &r, e);
 
-    if ((rv == DUST_EXISTS && placement_is_free(n->db->base, path)) ||
-        (rv == DUST_OK && r.num == 0 && (!label_exists(path) || access(path, F_OK) != 0))) {
+    if (rv == DUST_EXISTS && placement_is_free(n->db->base, path)) {
         rv = jobs_call(n, wake_run, l->id, true, ATTEMPT_MS, &r, e);
     }
     while ((rv == DUST_OK && r.num != 0) || (rv == DUST_BUSY && clock_ms() < until)) {
         until = rv == DUST_OK ? clock_ms() + timeout_ms : until;
         rv = jobs_call(n, wake_run, l->id, false, ATTEMPT_MS, &r, e);
+    }
+    if (rv == DUST_MOVED) {
+        return err_set(e, DUST_REPLACED,
+            "%s or its data directory was deleted or replaced, and no other member has a copy. Put it back, or give "
+            "the "
+            "database up with `dust drop %s`",
+            path, path);
     }
     if (rv == DUST_EXISTS) {
         return err_set(e, rv,
@@ -238,6 +245,21 @@ int node_open_database(struct node *n, const char *name, const char *path, const
         } while (rv == DUST_AGAIN && clock_ms() < until);
     }
     return rv == DUST_AGAIN ? e->code = DUST_BUSY : rv;
+}
+
+static void reopen_run(struct node *n, struct job *job)
+{
+    struct catalog_row *row = catalog_find(n, ((struct call *)job)->arg[0]);
+
+    if (row != NULL) {
+        waking_reopen(n, row);
+    }
+    call_answer((struct call *)job, DUST_OK, NULL, 0, NULL);
+}
+
+void node_reopen_database(struct node *n, uint64_t id)
+{
+    (void)jobs_call(n, reopen_run, id, 0, ATTEMPT_MS, NULL, NULL);
 }
 
 /* ---- dropping ---- */

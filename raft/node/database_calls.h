@@ -25,6 +25,9 @@ void node_databases_free(struct node_database *list, unsigned count);
 int node_open_database(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e);
 
+/* The files that this database has open are no longer those at its path. */
+void node_reopen_database(struct node *n, uint64_t id);
+
 /* Drops it on all members, and waits until its file here is set aside. DUST_NOTFOUND. */
 int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, uint64_t *id, struct err *e);
 

@@ -472,3 +472,33 @@ def test_recovering_goes_on_without_a_database_that_is_lost(box, survivor):
     with pytest.raises(SqlError, match="3 databases are recovered.*1 are NOT.*old.db is missing"):
         recover(box, survivor.dir, box.path("new"))
     assert plain(box.path("new/sub/new.db"), "SELECT x FROM t") == [("new",)]
+
+
+def test_a_sleeping_database_can_be_read_without_a_leader(box):
+    a, b, c = sites(box)
+    fill(b, "x.db", 1)
+    b.await_state("x.db", "asleep")
+    a.kill9()
+    c.kill9()
+    assert b.use("x.db", "x").sql("SELECT x FROM t", conn="x") == [(1,)]
+
+
+def test_members_in_one_directory_do_not_share_a_file(box):
+    a, b, c = box.cluster()
+    a.open("file:%s?member=%s" % (box.path("x.db"), a.path), conn="x", uri=True)
+    a.script("CREATE TABLE t(x); INSERT INTO t VALUES (1)", conn="x")
+    for m in b, c:
+        wait_until("its content", lambda: [plain(f, "SELECT count(*) FROM sqlite_master")  # noqa: B023
+                                           for f in glob.glob(m.path + "-dust/databases/*[0-9]")] == [[(1,)]])  # noqa: B023
+    b.open(box.path("x.db"), conn="x")
+    assert b.one("SELECT dust_id()", conn="x") == a.id()
+
+
+def test_a_single_member_refuses_a_database_that_was_replaced_while_awake(box):
+    a, = sites(box, 1)
+    fill(a, "x.db", 1)
+    os.rename(a.file("x.db"), a.file("away"))
+    make(a.file("x.db"))
+    assert "dust drop" in str(a.open_error(a.file("x.db")))
+    os.rename(a.file("away"), a.file("x.db"))
+    assert values(a, "x.db") == [1]
