@@ -83,6 +83,7 @@ dustraft_sources = files(
   'replication/read_index.c',
   'replication/replicate.c',
   'replication/retention.c',
+  'replication/shared_log.c',
   'replication/span.c',
   'replication/submit.c',
   'replication/throttle.c',

@@ -110,7 +110,7 @@ if archive_found
 endif
 
 # The archive's decoders, and the command's reader of times.
-foreach name : archive_found ? ['archive_log', 'archive_object', 'archive_text'] : []
+foreach name : archive_found ? ['archive_log', 'archive_manifest', 'archive_object', 'archive_text'] : []
   test(name,
     executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c',
       include_directories: root,

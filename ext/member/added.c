@@ -313,8 +313,15 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
 {
     const struct import_hook hook = {.prepare = prepare, .ctx = first->lib};
     bool is_database = !may_create || unmark_inspect(first->db->base, path).kind != FILE_OTHER;
-    int rv = node_open_database(first->node, name, path, may_create && is_database ? &hook : NULL, timeout_ms, e);
+    bool may_be_restored = may_create && root_awaits_restored(first->db->path) && access(path, F_OK) != 0;
+    int rv = node_open_database(
+        first->node, name, path, may_create && is_database && !may_be_restored ? &hook : NULL, timeout_ms, e);
 
+    if (rv == DUST_NOTFOUND && may_be_restored) {
+        return err_set(e, DUST_BUSY,
+            "%s cannot be created until the member has all of its restored databases. `dust serve %s` adds them", path,
+            first->db->path);
+    }
     if (rv == DUST_NOTFOUND && !is_database) {
         return err_set(
             e, DUST_REFUSED, "%s cannot be added to the member: it is not a SQLite database, or cannot be read", path);

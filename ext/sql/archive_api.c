@@ -45,15 +45,16 @@ static int ask(sqlite3 *db, enum archive_call which, const struct pack *request,
     return rv;
 }
 
-static int ask_version(sqlite3 *db, uint64_t seq, struct node_version *out, struct err *e)
+static int ask_version(sqlite3 *db, enum node_question question, uint64_t seq, struct node_version *out, struct err *e)
 {
-    uint8_t bytes[8];
+    uint8_t bytes[9];
     struct pack request = {.p = bytes, .room = sizeof bytes};
     struct rows rows = {.n = 0};
     struct unpack answer;
     int rv;
 
     pack_uint(&request, seq, 8);
+    pack_uint(&request, question, 1);
     rv = ask(db, ARCHIVE_CALL_VERSION, &request, &rows, &answer, e);
     if (rv == DUST_OK && !archive_unpack_version(&answer, out)) {
         rv = err_set(e, DUST_CORRUPT, "the member's host process sent a malformed answer");
@@ -64,7 +65,17 @@ static int ask_version(sqlite3 *db, uint64_t seq, struct node_version *out, stru
 
 static int head(sqlite3 *db, struct node_version *out, struct err *e)
 {
-    return ask_version(db, 0, out, e);
+    return ask_version(db, NODE_LOG_END, 0, out, e);
+}
+
+static int database_head(sqlite3 *db, struct node_version *out, struct err *e)
+{
+    return ask_version(db, NODE_OWN_VERSION, 0, out, e);
+}
+
+static int shared_start(sqlite3 *db, struct node_version *out, struct err *e)
+{
+    return ask_version(db, NODE_SHARED_START, 0, out, e);
 }
 
 static int read_log(sqlite3 *db, const struct log_cursor *from, uint8_t *out, size_t *len, struct err *e)
@@ -96,7 +107,7 @@ static int describe_snapshot(sqlite3 *db, struct pinned *out, struct err *e)
     if (f == NULL || f->snap.seq == 0) {
         return no_member(e);
     }
-    rv = ask_version(db, f->snap.seq, &out->version, e);
+    rv = ask_version(db, NODE_OWN_VERSION, f->snap.seq, &out->version, e);
     if (rv == DUST_OK && store_state(f->store) != STORE_LIVE) { /* the number means another version to a new host */
         rv = err_set(e, DUST_AGAIN, "another process has become the member's host");
     }
@@ -143,6 +154,9 @@ static int send_report(sqlite3 *db, const struct archiver_report *report, struct
 const struct archive_api archive_api = {
     .version = DUST_VERSION_TEXT,
     .head = head,
+    .database_head = database_head,
+    .shared_start = shared_start,
+    .load_root = root_load,
     .read_log = read_log,
     .describe_snapshot = describe_snapshot,
     .read_pages = read_pages,

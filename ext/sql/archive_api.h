@@ -9,6 +9,7 @@
 #include <sqlite3.h>
 
 #include "ext/member/founding.h"
+#include "raft/identity/root.h"
 #include "raft/node/archive_calls.h"
 #include "raft/replication/archivers.h"
 
@@ -25,7 +26,12 @@ struct pinned {
 struct archive_api {
     const char *version; /* of dust */
 
+    /* As node_version with NODE_LOG_END, NODE_OWN_VERSION and NODE_SHARED_START. */
     int (*head)(sqlite3 *db, struct node_version *out, struct err *e);
+    int (*database_head)(sqlite3 *db, struct node_version *out, struct err *e);
+    int (*shared_start)(sqlite3 *db, struct node_version *out, struct err *e);
+
+    int (*load_root)(const char *first_path, struct root *out, struct err *e);
 
     /* As node_read_log, into `out`, which has LOG_RECORDS_MAX bytes. */
     int (*read_log)(sqlite3 *db, const struct log_cursor *from, uint8_t *out, size_t *len, struct err *e);

@@ -40,14 +40,18 @@ void archive_pack_cursor(struct pack *k, const struct log_cursor *cursor)
     pack_bytes(k, cursor->head.b, sizeof cursor->head.b);
     pack_uint(k, cursor->chunk, 4);
     pack_uint(k, cursor->pending, 8);
+    pack_uint(k, cursor->is_shared, 1);
 }
 
-static bool unpack_cursor(struct unpack *k, struct log_cursor *cursor)
+/* An archiver that knows only of one database sends less. */
+static bool unpack_cursor(struct unpack *k, struct log_cursor *cursor, bool *is_old)
 {
     cursor->index = unpack_uint(k, 8);
     unpack_id(k, &cursor->head);
     cursor->chunk = (uint32_t)unpack_uint(k, 4);
     cursor->pending = unpack_uint(k, 8);
+    *is_old = k->left == 0;
+    cursor->is_shared = !*is_old && unpack_uint(k, 1) != 0;
     return !k->bad;
 }
 
@@ -58,6 +62,8 @@ static void pack_version(struct pack *k, const struct node_version *version)
     pack_bytes(k, version->id.b, sizeof version->id.b);
     pack_uint(k, version->index, 8);
     pack_uint(k, version->time_us, 8);
+    pack_uint(k, version->database, 8);
+    pack_uint(k, version->is_shared, 1);
 }
 
 bool archive_unpack_version(struct unpack *k, struct node_version *version)
@@ -67,6 +73,8 @@ bool archive_unpack_version(struct unpack *k, struct node_version *version)
     unpack_id(k, &version->id);
     version->index = unpack_uint(k, 8);
     version->time_us = unpack_uint(k, 8);
+    version->database = k->left != 0 ? unpack_uint(k, 8) : 0;
+    version->is_shared = k->left != 0 && unpack_uint(k, 1) != 0;
     return !k->bad;
 }
 
@@ -109,19 +117,29 @@ static int malformed(struct err *e)
     return err_set(e, DUST_MISUSE, "malformed request from an archiver");
 }
 
+static int too_old(struct err *e)
+{
+    return err_set(e, DUST_REFUSED,
+        "the member has several databases, and this archiver is of a version of dust that knows only of one. Upgrade "
+        "and restart it");
+}
+
 static int serve_version(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     struct unpack request = cell_get_blob(&args[0]);
     uint64_t seq = unpack_uint(&request, 8);
+    bool is_old = request.left == 0;
+    uint64_t question = is_old ? NODE_OWN_VERSION : unpack_uint(&request, 1);
     struct node_version version;
-    uint8_t bytes[64];
+    uint8_t bytes[96];
     struct pack answer = {.p = bytes, .room = sizeof bytes};
     int rv;
 
-    if (request.bad) {
+    if (request.bad || question > NODE_SHARED_START) {
         return malformed(e);
     }
-    rv = node_version(h->node, h->db->id, seq, &version, e);
+    rv = node_version(h->node, (enum node_question)question, h->db->id, seq, &version, e);
+    rv = rv == DUST_OK && is_old && version.is_shared ? too_old(e) : rv;
     if (rv == DUST_OK) {
         pack_version(&answer, &version);
         cell_blob(out, row_new(out), bytes, answer.n);
@@ -135,16 +153,22 @@ static int serve_read_log(struct hosted *h, const struct cell *args, struct rows
     struct log_cursor from;
     uint8_t *records;
     size_t len;
+    bool is_old;
     int rv;
 
-    if (!unpack_cursor(&request, &from)) {
+    if (!unpack_cursor(&request, &from, &is_old)) {
         return malformed(e);
     }
-    rv = node_read_log(h->node, h->db->id, &from, &records, &len, e);
-    if (rv == DUST_OK) {
-        cell_blob(out, row_new(out), records, len);
-        free(records);
+    rv = node_read_log(h->node, &from, &records, &len, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
+    if (is_old && len != 0 && get64(records + 8) == 0) { /* a shared record */
+        rv = too_old(e);
+    } else {
+        cell_blob(out, row_new(out), records, len);
+    }
+    free(records);
     return rv;
 }
 

@@ -10,7 +10,7 @@
 #include "raft/replication/archivers.h"
 
 enum archive_call {
-    ARCHIVE_CALL_VERSION,  /* a number in the page store, 8 bytes ▶ a version */
+    ARCHIVE_CALL_VERSION,  /* a number in the page store, 8 bytes, and a node_question, 1 byte ▶ a version */
     ARCHIVE_CALL_READ_LOG, /* a cursor ▶ records */
     ARCHIVE_CALL_REPORT,   /* a report ▶ nothing */
     ARCHIVE_CALLS

@@ -84,7 +84,7 @@ static void propose_run(struct node *n, struct job *job)
 
 int requests_propose(struct node *n, const struct envelope *v, uint32_t timeout_ms, struct err *e)
 {
-    uint8_t bytes[ENVELOPE_HEAD_SIZE + DATABASE_NAME_MAX + 8];
+    uint8_t bytes[ENVELOPE_HEAD_SIZE + DATABASE_NAME_MAX + ENVELOPE_TIME_SIZE + 8];
     uint64_t until = clock_ms() + timeout_ms;
 
     envelope_write(v, bytes);

@@ -18,6 +18,9 @@
 /* What a file is renamed to when its database is dropped: this, and the database's id. */
 #define DROPPED_SUFFIX "-dropped-"
 
+/* The directory FIRST + this exists while databases that were restored with the first one wait to be added. */
+#define RESTORED_SUFFIX "-databases-restoring"
+
 /* May a file have this path below the root? DUST_MISUSE or DUST_TOOBIG, with the reason. `e` may be NULL. */
 int database_name_check_path(const char *name, size_t len, struct err *e);
 

@@ -101,6 +101,14 @@ bool root_is_fixed(const char *first_path)
     return access(path, F_OK) == 0;
 }
 
+bool root_awaits_restored(const char *first_path)
+{
+    char path[PATH_MAX + 32];
+
+    snprintf(path, sizeof path, "%s" RESTORED_SUFFIX, first_path);
+    return access(path, F_OK) == 0;
+}
+
 const char *root_name_of(const struct root *root, const char *path)
 {
     size_t len = strlen(root->dir);

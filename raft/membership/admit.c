@@ -202,6 +202,11 @@ static void leader_join(struct node *n, struct requester *a, uint64_t boot)
         requester_answer(n, a, RPC_JOIN_REPLY, DUST_TOOBIG, "this cluster has 32 members, which is the limit");
         return;
     }
+    if (root_awaits_restored(n->db->path)) { /* a program there would take a missing database for a new one */
+        requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN,
+            "the cluster's first member has not added all of its restored databases yet. `dust serve` there does that");
+        return;
+    }
     if (inside_snapshot_index(&n->raft) == 0) {
         requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, "the cluster is still starting");
         return;

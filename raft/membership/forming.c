@@ -5,6 +5,7 @@
  *
  *   forming ──as the leader: enough voters have stored a configuration with that many──▶ formed
  *      ├──the leader says that it is ready, or there is a transaction──────────────────▶ formed
+ *      ├──the founder has restored databases to add, before anybody may join───────────▶ formed
  *      ├──so many voters have lost their disks that no majority is left──▶ abandoned: it is a new member again
  *      └──another cluster has formed─────────────────────────────────────▶ abandoned
  *
@@ -23,6 +24,7 @@
 #include <stdio.h>
 
 #include "raft/core/state.h"
+#include "raft/identity/root.h"
 #include "raft/membership/bootstrap_impl.h"
 #include "raft/membership/join.h"
 
@@ -162,7 +164,8 @@ void forming_tick(struct node *n)
 {
     const char *why;
 
-    if (n->running && (n->leader_ready || has_enough_voters(n) || has_transaction(n))) {
+    if (n->running && (n->leader_ready || has_enough_voters(n) || has_transaction(n) ||
+                          (n->self.id == FOUNDER_ID && root_awaits_restored(n->db->path)))) {
         finish(n);
     } else if (n->running && (why = why_hopeless(n)) != NULL) {
         abandon(n, why);

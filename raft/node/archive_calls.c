@@ -4,9 +4,11 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/identity/root.h"
 #include "raft/node/node.h"
 #include "raft/replication/applier.h"
-#include "raft/replication/log_reader.h"
+#include "raft/replication/catalog.h"
+#include "raft/replication/shared_log.h"
 #include "raft/storage/envelope.h"
 #include "vfs/format/entry.h"
 
@@ -22,46 +24,56 @@ static uint64_t commit_time_of(const struct node *n, const struct node_version *
 
     return found != NULL && found->type == RAFT_COMMAND &&
                    envelope_read(found->buf.base, found->buf.len, &v, NULL) == DUST_OK && v.kind == ENVELOPE_CHUNK &&
-                   entry_decode(v.body, v.len, &entry, NULL) == DUST_OK &&
-                   vid_equal(&entry.id, &version->id)
+                   entry_decode(v.body, v.len, &entry, NULL) == DUST_OK && vid_equal(&entry.id, &version->id)
                ? entry.time_us
                : 0;
 }
 
-/* NULL: the call has been answered. */
-static struct replica *replica_of(struct node *n, struct call *call)
+static bool find_version(const struct replica *r, uint64_t seq, struct node_version *found)
 {
-    struct replica *r = replica_find(n, call->arg[4]);
+    struct node *n = r->node;
+    struct head_info head;
 
-    if (call_refuse_if_offline(n, call)) {
-        return NULL;
+    store_agreed(r->db->store, &head);
+    found->id = head.id;
+    if (vid_none(&head.id) || seq > head.seq || (seq != 0 && !store_id_of(r->db->store, seq, &found->id)) ||
+        (!heads_index_of(applier_history(r), &found->id, &found->index) && !vid_equal(&found->id, &n->self.cluster))) {
+        return false;
     }
-    if (r == NULL) {
-        call_answer(call, DUST_CLOSED, "the database was dropped", 0, NULL);
+    found->time_us = n->running ? commit_time_of(n, found) : 0;
+    return true;
+}
+
+static bool answer_question(const struct replica *r, uint64_t question, uint64_t seq, struct node_version *found)
+{
+    if (question == NODE_SHARED_START) {
+        return r->node->running && shared_log_start(r->node, &found->index);
     }
-    return r;
+    if (question == NODE_LOG_END && found->is_shared) {
+        found->index = shared_log_end(r->node);
+        return true;
+    }
+    return find_version(r, seq, found);
 }
 
 static void version_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
-    struct replica *r = replica_of(n, call);
-    struct node_version found = {.cluster = n->self.cluster, .member = n->self.id}, *copy;
-    struct head_info head;
+    struct replica *r = replica_find(n, call->arg[1]);
+    struct node_version found = {.cluster = n->self.cluster, .member = n->self.id, .database = call->arg[1]}, *copy;
 
-    if (r == NULL) {
+    if (call_refuse_if_offline(n, call)) {
         return;
     }
-    store_agreed(r->db->store, &head);
-    found.id = head.id;
-    if (vid_none(&head.id) || call->arg[0] > head.seq ||
-        (call->arg[0] != 0 && !store_id_of(r->db->store, call->arg[0], &found.id)) ||
-        (!heads_index_of(applier_history(r), &found.id, &found.index) &&
-            !vid_equal(&found.id, &n->self.cluster))) {
+    if (r == NULL) {
+        call_answer(call, DUST_CLOSED, "the database was dropped", 0, NULL);
+        return;
+    }
+    found.is_shared = catalog_in_use(n);
+    if (!answer_question(r, call->arg[0], call->arg[2], &found)) {
         call_answer(call, DUST_AGAIN, "the member does not know that version", 0, NULL);
         return;
     }
-    found.time_us = n->running ? commit_time_of(n, &found) : 0;
     copy = malloc(sizeof *copy);
     if (copy != NULL) {
         *copy = found;
@@ -69,10 +81,11 @@ static void version_run(struct node *n, struct job *job)
     call_answer(call, copy != NULL ? DUST_OK : DUST_NOMEM, NULL, 0, copy);
 }
 
-int node_version(struct node *n, uint64_t database, uint64_t seq, struct node_version *out, struct err *e)
+int node_version(struct node *n, enum node_question question, uint64_t database, uint64_t seq, struct node_version *out,
+    struct err *e)
 {
     struct call_result r;
-    int rv = jobs_call_args(n, version_run, (uint64_t[CALL_ARGS]){seq, 0, 0, 0, database}, CALL_TIMEOUT_MS, &r, e);
+    int rv = jobs_call_args(n, version_run, (uint64_t[CALL_ARGS]){question, database, seq}, CALL_TIMEOUT_MS, &r, e);
 
     if (rv == DUST_OK) {
         memcpy(out, r.data, sizeof *out);
@@ -86,19 +99,21 @@ static void read_run(struct node *n, struct job *job)
     struct call *call = (struct call *)job;
     struct log_cursor from = {.index = call->arg[0],
         .chunk = (uint32_t)(call->arg[1] & ((1U << CHUNK_BITS) - 1)),
-        .pending = call->arg[0] + (call->arg[1] >> CHUNK_BITS)};
-    struct replica *r = replica_of(n, call);
+        .pending = call->arg[0] + (call->arg[1] >> CHUNK_BITS),
+        .is_shared = call->arg[4] != 0};
     uint8_t *records;
     size_t len = 0;
     int rv;
 
-    if (r == NULL) {
+    if (call_refuse_if_offline(n, call)) {
         return;
     }
     put64(from.head.b, call->arg[2]);
     put64(from.head.b + 8, call->arg[3]);
     records = n->running ? malloc(LOG_RECORDS_MAX) : NULL;
-    rv = !n->running ? DUST_CLOSED : records != NULL ? log_reader_read(r, from, records, &len) : DUST_NOMEM;
+    rv = !n->running       ? DUST_CLOSED
+         : records != NULL ? shared_log_read(n, from, (const char *)call->bytes, records, &len)
+                           : DUST_NOMEM;
     if (rv != DUST_OK) {
         free(records);
         records = NULL;
@@ -106,21 +121,28 @@ static void read_run(struct node *n, struct job *job)
     call_answer(call, rv, NULL, len, records);
 }
 
-int node_read_log(
-    struct node *n, uint64_t database, const struct log_cursor *from, uint8_t **records, size_t *len, struct err *e)
+int node_read_log(struct node *n, const struct log_cursor *from, uint8_t **records, size_t *len, struct err *e)
 {
     uint64_t chunk = from->chunk != 0 ? (from->pending - from->index) << CHUNK_BITS | from->chunk : 0;
-    const uint64_t args[CALL_ARGS] = {from->index, chunk, get64(from->head.b), get64(from->head.b + 8), database};
+    const uint64_t args[CALL_ARGS] = {
+        from->index, chunk, get64(from->head.b), get64(from->head.b + 8), from->is_shared};
     struct call_result r;
-    int rv = jobs_call_args(n, read_run, args, CALL_TIMEOUT_MS, &r, e);
+    struct root root;
+    int rv = root_load(n->db->path, &root, e);
+    size_t name_len =
+        database_name_check_path(root.first, strlen(root.first), NULL) == DUST_OK ? strlen(root.first) : 0;
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = jobs_call_bytes(n, read_run, args, root.first, name_len, CALL_TIMEOUT_MS, &r, e);
     if (rv == DUST_VOID && node_catch_up(n, CATCH_UP_MS, NULL) != DUST_OK) {
         *records = NULL;
         *len = 0;
         return DUST_OK;
     }
     if (rv == DUST_VOID) {
-        rv = jobs_call_args(n, read_run, args, CALL_TIMEOUT_MS, &r, e);
+        rv = jobs_call_bytes(n, read_run, args, root.first, name_len, CALL_TIMEOUT_MS, &r, e);
     }
     if (rv == DUST_VOID) {
         return err_set(e, DUST_STALE, "the cluster has not committed that index");

@@ -14,6 +14,7 @@
 #include "raft/replication/fsm.h"
 #include "raft/transfer/receiver.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
 
 #define ATTEMPT_MS 1200U  /* longer than it takes to notice that a file is back */
 #define IMPORTER_MS 3000U /* without a chunk from the member that has created a name, until this one imports instead */
@@ -279,6 +280,16 @@ static void gone_run(struct node *n, struct job *job)
     }
 }
 
+static int propose_drop(struct node *n, const struct listing *l, uint32_t timeout_ms, struct err *e)
+{
+    uint8_t body[ENVELOPE_TIME_SIZE + sizeof l->name];
+
+    put64(body, wall_clock_us());
+    memcpy(body + ENVELOPE_TIME_SIZE, l->name, sizeof l->name);
+    return requests_propose(
+        n, &(struct envelope){ENVELOPE_DROP, l->id, body, ENVELOPE_TIME_SIZE + strlen(l->name)}, timeout_ms, e);
+}
+
 int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, uint64_t *id, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms;
@@ -293,7 +304,7 @@ int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, ui
     *id = status.listing.id;
     for (rv = DUST_AGAIN; (rv == DUST_AGAIN || rv == DUST_BUSY) && clock_ms() < until;) {
         if (rv == DUST_AGAIN) {
-            rv = requests_propose(n, &(struct envelope){.kind = ENVELOPE_DROP, .database = *id}, timeout_ms, e);
+            rv = propose_drop(n, &status.listing, timeout_ms, e);
             if (rv != DUST_OK) {
                 return rv;
             }

@@ -158,11 +158,7 @@ static void mix(struct vid *into, const struct vid *other)
 
 struct vid catalog_seed(const struct vid *cluster, uint64_t id)
 {
-    struct vid seed = {{0}};
-
-    put64(seed.b + 8, id);
-    mix(&seed, cluster);
-    return seed;
+    return chain_seed(cluster, id);
 }
 
 raft_index catalog_position(const struct node *n)

@@ -7,12 +7,22 @@
 #include <stdint.h>
 
 #include "vfs/format/entry.h"
+#include "vfs/util/bytes.h"
 
 /* The transaction whose chunks are arriving. All zeros: there is none. */
 struct stream {
     struct vid id;
     uint32_t next_chunk;
 };
+
+/* The version of an added database before its first transaction. */
+static inline struct vid chain_seed(const struct vid *cluster, uint64_t id)
+{
+    struct vid seed = *cluster;
+
+    put64(seed.b + 8, get64(seed.b + 8) ^ id);
+    return seed;
+}
 
 /* Follows one chunk of a database whose newest version is *head. True: it has made a new one. */
 static inline bool chain_step(struct vid *head, struct stream *s, const struct entry *chunk)

@@ -56,8 +56,8 @@ static bool next_record(const struct replica *r, struct log_cursor *at, struct l
         last = chunk.part == 0 ? find_last_chunk(r, index, &chunk) : at->pending;
         if (last != 0) {
             *record = (struct log_record){index, last, v.body, (uint32_t)v.len};
-            *at = chunk.last ? (struct log_cursor){index, chunk.id, 0, 0}
-                             : (struct log_cursor){index, at->head, chunk.part + 1, last};
+            *at = chunk.last ? (struct log_cursor){index, chunk.id, 0, 0, false}
+                             : (struct log_cursor){index, at->head, chunk.part + 1, last, false};
             return true;
         }
     }

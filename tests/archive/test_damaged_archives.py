@@ -176,8 +176,8 @@ def test_the_header_is_as_the_manual_says_and_a_newer_format_is_refused(box, url
     assert struct.unpack_from("<Q", data, 144) == (history(url)[-1]["index"],)
     assert data[208:304].rstrip(b"\0") == name.encode()
     assert data[336:368] == hashlib.blake2b(data[416:], digest_size=32).digest()
-    rewrite_header(folder_of(url) / name, 8, b"\2")
-    assert "format 2" in refused("verify", url) and "Upgrade dust" in not_restored(box, url)
+    rewrite_header(folder_of(url) / name, 8, b"\3")
+    assert "format 3" in refused("verify", url) and "Upgrade dust" in not_restored(box, url)
 
 
 def test_archives_of_format_1_stay_readable(box):

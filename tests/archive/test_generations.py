@@ -7,7 +7,7 @@ import pytest
 from backups import (DUST, archive_once, attempt, clock, dust, history, insert, not_restored, now, objects, refused,
                      table_member, values)
 from cluster import SHELL, address, plain, wait_until
-from sites import Site, remove_member, site_with_data
+from restoring_sites import Site, remove_member, site_with_data
 
 
 def go_on(box, url, path, value):

@@ -9,7 +9,7 @@ import pytest
 
 from backups import Daemon, attempt, dust, folder_of, history, now, objects, refused, snapshot_of, values
 from cluster import PYTHON, SHELL, address, plain, wait_until
-from sites import Application, Site, remove_member, site_with_data
+from restoring_sites import Application, Site, remove_member, site_with_data
 
 S3 = "s3://b/p"
 START_UP = "CREATE TABLE IF NOT EXISTS t(x); SELECT count(*) FROM t"

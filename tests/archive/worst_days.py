@@ -28,7 +28,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 from backups import Daemon, MovableClock, attempt  # noqa: E402
 from cluster import Box, address, plain, wait_until  # noqa: E402
 from fake_s3 import FakeS3  # noqa: E402
-from sites import Application, remove_member  # noqa: E402
+from restoring_sites import Application, remove_member  # noqa: E402
 
 URL = "s3://b/p"
 KEEP_DAYS = 3

@@ -1,4 +1,4 @@
-/* tools/archive/core/walk, point and image: the body of a log object is checked and applied. The input is a byte of
+/* tools/archive/core/walk, point, ledger and image: the body of a log object is checked and applied. The input is a byte of
  * flags and the records.
  *
  *     1  each entry's checksum is put right first
@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "tests/fuzz/fuzz.h"
+#include "tools/archive/core/ledger.h"
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/image.h"
 #include "vfs/format/entry_impl.h"
@@ -47,7 +48,8 @@ static struct point describe(struct fetched *object)
         struct point before;
 
         if (n == 0) {
-            h->from.at = (struct log_cursor){0, step.entry.parent, step.entry.part, step.record.transaction_index};
+            h->from.at = (struct log_cursor){0, step.entry.parent, step.entry.part, step.record.transaction_index, false};
+            h->from.at = step.is_shared ? (struct log_cursor){.index = 0} : h->from.at;
             second = h->to = h->from;
         }
         before = h->to;
@@ -61,9 +63,29 @@ static struct point describe(struct fetched *object)
     return second;
 }
 
+static struct ledger ledger;
+
+static int follow(const struct step *step, struct err *e)
+{
+    struct account *a;
+    enum effect effect;
+    int rv = ledger_follow(&ledger, step, &effect, &a, e);
+
+    if (rv == DUST_OK && effect != EFFECT_NONE) {
+        check(a == ledger_find(&ledger, step->database));
+        check(a->name[0] == '\0' || step_name_is_valid(a->id, a->name, strlen(a->name)));
+        check(effect != EFFECT_COMMIT || vid_equal(&a->head, &step->entry.id));
+    }
+    return rv;
+}
+
 static int apply(struct walk *w, const struct step *step, struct err *e)
 {
-    check(step->record.index > w->point.at.index && vid_equal(&step->entry.parent, &w->point.at.head));
+    check(step->record.index > w->point.at.index);
+    if (step->is_shared) {
+        return follow(step, e);
+    }
+    check(vid_equal(&step->entry.parent, &w->point.at.head));
     return step->entry.n_pages_after <= PAGES_MAX ? image_apply(w->ctx, &step->entry, e) : DUST_OK;
 }
 
@@ -95,6 +117,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     rv = image_finish(&image, &e);
     check((rv == DUST_OK || rv == DUST_CORRUPT) && ftruncate(file.fd, 0) == 0);
     image.n_pages = 0;
+    ledger_free(&ledger);
     free(object.body.data);
     return 0;
 }

@@ -18,6 +18,7 @@
 #include "raft/storage/snapshot.h"
 #include "raft/storage/termfile.h"
 #include "tests/fuzz/fuzz.h"
+#include "tools/archive/format/manifest.h"
 #include "vfs/disk/pair.h"
 #include "vfs/format/delta.h"
 #include "vfs/format/entry.h"
@@ -937,6 +938,51 @@ static void channel_seeds(void)
     save("key");
 }
 
+/* ---- archives of several databases ---- */
+
+static void add_shared_record(uint64_t index, const char *name, const struct envelope *v)
+{
+    static uint8_t entry[2048], record[sizeof entry + 512];
+    struct shared_record r = {name, strlen(name), entry, v != NULL ? envelope_size(v) : 0};
+
+    check(r.len <= sizeof entry);
+    if (v != NULL) {
+        envelope_write(v, entry);
+    }
+    shared_record_put(index, &r, record);
+    add(record, shared_record_size(&r));
+}
+
+static void archive_seeds(void)
+{
+    struct copy copies[] = {{0, "app.db", {{1}}, 5, 4096, 2, {7, 8, 1}, 0}, {3, "a/b.db", {{2}}, 6, 512, 9, {4, 2, 1}, 1},
+        {9, "importing.db", {{3}}, 0, 0, 0, {0, 0, 0}, 0}};
+    struct entry_meta meta = {.parent = {.b[8] = 1}, .page_size = 512, .n_pages_after = 1, .time_us = 5};
+    uint8_t page[512] = {1};
+    struct buffer body = {.data = NULL};
+    struct sealed *sealed;
+    struct seal seal;
+
+    for (size_t n = 1; n <= sizeof copies / sizeof copies[0]; n++) {
+        check(manifest_encode(&(struct manifest){.copies = copies, .n = n}, &body));
+        len = 0;
+        add(body.data, body.len);
+        save("archive_manifest");
+    }
+    buffer_free(&body);
+
+    check(seal_begin(&seal, &meta, ENTRY_PART_MAX, NULL) == DUST_OK &&
+          seal_page(&seal, 1, page, NULL, NULL, NULL) == DUST_OK && seal_finish(&seal, &sealed, NULL) == DUST_OK);
+    begin(0);
+    add_shared_record(1, "app.db", &(struct envelope){ENVELOPE_CREATE, 0, (const uint8_t *)"x.db", 4});
+    add_shared_record(2, "x.db", &(struct envelope){ENVELOPE_CHUNK, 1, sealed->parts[0].data, sealed->parts[0].len});
+    add_shared_record(3, "app.db", NULL);
+    add_shared_record(4, "x.db", &(struct envelope){ENVELOPE_CANCEL, 1, NULL, 0});
+    add_shared_record(5, "", &(struct envelope){ENVELOPE_DROP, 1, (const uint8_t *)"12345678x.db", 12});
+    save("archive_log");
+    sealed_free(sealed);
+}
+
 /* Keys and nonces that are the same each time. */
 static const char *no_name(void)
 {
@@ -997,5 +1043,6 @@ int main(int argc, char **argv)
     journal_seeds();
     link_seeds();
     channel_seeds();
+    archive_seeds();
     return 0;
 }

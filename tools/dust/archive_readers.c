@@ -1,5 +1,6 @@
 /* `dust restore` from an archive, `dust history` and `dust verify`. */
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -12,8 +13,12 @@
 #include "tools/dust/archive_readers.h"
 #include "tools/dust/archive_settings.h"
 #include "tools/dust/placeholder.h"
+#include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+
+static const struct archive_module *restoring; /* for abandon() */
+static char work[RESTORED_PATH_SIZE];
 
 static void say(const char *line)
 {
@@ -92,34 +97,73 @@ static int check_new_cluster(const struct request *r)
     return EXIT_OK;
 }
 
-int restore_from_archive(const struct request *r, const char *path)
+static void abandon(void)
 {
-    struct restore_request request = {.force = r->force, .path = path, .mode = 0600, .say = say, .warn = warn};
-    const struct archive_module *module;
-    struct archive_settings *settings;
+    restoring->abandon_restore();
+    restored_discard(work);
+}
+
+static int place(const struct request *r, const struct restore_request *request, const struct restored *restored,
+    const char *path, struct restore_outcome *out)
+{
     struct err e;
-    int rv = prepare(r, &module, &settings);
+    int rv = request->database != NULL ? restored_to_file(restored, work, path, &e)
+                                       : restored_to_directory(restored, work, path, r->bind != NULL, &e);
+
+    restored_discard(work);
+    if (rv == DUST_OK && request->database == NULL) {
+        out->is_directory = true;
+        out->databases = restored->n - (strcmp(restored->files[0].name, DIRECTORY_MEMBER) == 0);
+        snprintf(out->first, sizeof out->first, "%s/%s", path, restored->files[0].name);
+    }
+    return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+}
+
+int restore_from_archive(const struct request *r, const char *path, const char *beside, struct restore_outcome *out)
+{
+    struct restore_request request = {.force = r->force, .work = work, .mode = 0600, .say = say, .warn = warn};
+    struct archive_settings *settings;
+    struct restored restored;
+    struct err e;
+    int rv = prepare(r, &restoring, &settings);
 
     rv = rv == EXIT_OK ? check_new_cluster(r) : rv;
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (folder_check_new(path, &e) != DUST_OK) {
+    request.path = strcmp(path, beside) == 0 ? path : NULL;
+    if ((request.path != NULL || settings->database != NULL) && folder_check_new(path, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
     request.from = reader_for(r, settings);
     request.wanted = settings->wanted;
     request.value = settings->value;
     request.text = settings->before;
+    request.database = settings->database;
     request.generation = (unsigned)settings->generation;
     request.progress = archive_show_progress;
+    restored_choose_work(beside, work);
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
-    stop_before_ending(module->abandon_restore);
+    stop_before_ending(abandon);
     placeholder_start(r->bind);
-    rv = module->restore(&request, &e);
+    rv = restoring->restore(&request, &restored, &e);
     placeholder_stop();
     archive_clear_progress();
-    return rv == DUST_OK ? EXIT_OK : archive_complain(r->args[0], &e);
+    if (rv != DUST_OK) {
+        return archive_complain(r->args[0], &e);
+    }
+    rv = restored.n != 0 ? place(r, &request, &restored, path, out) : EXIT_OK;
+    free(restored.files);
+    return rv;
+}
+
+int restore_add_databases(const char *first)
+{
+    struct err e;
+
+    return restored_import(first, say, &e) == DUST_OK
+               ? EXIT_OK
+               : complain(EXIT_FAILED, "%s. `dust serve %s` adds the rest of the databases", e.text, first);
 }
 
 int run_history(struct request *r)
@@ -136,6 +180,7 @@ int run_history(struct request *r)
     r->json = false; /* the library prints the whole array */
     request.from = reader_for(r, settings);
     request.grep = settings->grep;
+    request.database = settings->database;
     request.since_us = settings->since_us;
     return module->history(&request, &e) == DUST_OK ? EXIT_OK : archive_complain(r->args[0], &e);
 }

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 
 #include "tools/dust/command.h"
+#include "tools/dust/restored.h"
 
 /* Is this argument a URL, and not the name of a file? */
 bool is_archive_url(const char *text);
@@ -12,7 +13,17 @@ bool is_archive_url(const char *text);
 /* Make other programs wait for the database that this process restores, or let them go on. An exit code. */
 int restore_keep_programs_away(const char *path, bool is_restoring);
 
-/* Make the plain database `path` from the archive that is the first argument. An exit code. */
-int restore_from_archive(const struct request *r, const char *path);
+struct restore_outcome {
+    bool is_directory; /* the archive has several databases. Only then is the rest set */
+    size_t databases;
+    char first[RESTORED_PATH_SIZE];
+};
+
+/* Make the plain database `path` from the archive that is the first argument, or a directory of them. Unfinished files
+ * are named after `beside`, which is `path` unless that is an existing directory. An exit code. */
+int restore_from_archive(const struct request *r, const char *path, const char *beside, struct restore_outcome *out);
+
+/* The first database of such a directory has become a member: add the others. An exit code. */
+int restore_add_databases(const char *first);
 
 #endif

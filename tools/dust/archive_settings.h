@@ -12,7 +12,7 @@ struct archive_settings {
 
     enum wanted wanted;
     uint64_t value; /* for --index and --at */
-    const char *before, *grep;
+    const char *before, *grep, *database;
     uint64_t since_us;
     uint64_t generation;
 };

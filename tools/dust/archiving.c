@@ -13,6 +13,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/restore_if_empty.h"
+#include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
@@ -24,6 +25,7 @@ static const struct request *request;
 static const struct archive_module *module;
 static struct archive_settings *settings;
 static struct archiver *archiver;
+static void (*say)(const char *line);
 
 int archiving_configure(const struct request *r)
 {
@@ -46,8 +48,11 @@ bool archiving_restores(void)
 
 int archiving_prepare(const char *path, void (*log)(const char *line))
 {
+    char real[REAL_PATH_SIZE];
     int rv;
 
+    say = log;
+    restored_drop_if_stale(real_path(path, real));
     if (module == NULL) {
         return EXIT_OK;
     }
@@ -69,7 +74,24 @@ static void log_error(const char *what, const struct err *e)
     char line[ERR_TEXT_MAX + 64];
 
     snprintf(line, sizeof line, "error: %s: %s", what, e->text);
-    settings->archiver.log(line);
+    say(line);
+}
+
+/* Also without an archive, because a start that was interrupted may be repeated with other flags. */
+static bool complete_restore(const char *path)
+{
+    static bool is_tried, is_complete;
+    char real[REAL_PATH_SIZE];
+    struct err e;
+
+    if (!is_tried) {
+        is_tried = true;
+        is_complete = restored_import(real_path(path, real), say, &e) == DUST_OK;
+        if (!is_complete) {
+            log_error("stopping, because the restore is not complete", &e);
+        }
+    }
+    return is_complete;
 }
 
 int archiving_tick(const char *path)
@@ -77,6 +99,9 @@ int archiving_tick(const char *path)
     static struct err logged;
     struct err e;
 
+    if (!complete_restore(path)) {
+        return EXIT_FAILED;
+    }
     if (archiver != NULL && archiving_restores() && module->is_foreign(archiver)) {
         restore_if_empty_refusal(settings->archiver.urls[0], &e);
         log_error("stopping", &e);
@@ -230,6 +255,8 @@ static int archive_until_stopped(sqlite3 *db, const char *path)
 
 int run_archive(struct request *r)
 {
+    static char *first; /* the archiver's threads may outlast this function */
+    const char *path;
     sqlite3 *db;
     int rv;
 
@@ -249,7 +276,9 @@ int run_archive(struct request *r)
     }
     sqlite3_exec(db, "PRAGMA dust_consistency = stale", NULL, NULL, NULL);
     stop_orderly(r->args[0]);
-    rv = start_when_possible(r, sqlite3_db_filename(db, "main"));
+    first = one_text(db, "SELECT value FROM temp.dust_status WHERE name = 'first_database'", NULL);
+    path = first != NULL ? first : sqlite3_db_filename(db, "main");
+    rv = complete_restore(path) ? start_when_possible(r, path) : EXIT_FAILED;
     if (rv == EXIT_OK) {
         rv = settings->once ? archive_once() : archive_until_stopped(db, r->args[0]);
     }

@@ -105,7 +105,8 @@ const struct command command_table[COMMANDS] = {
         "restore from an archive, a backup or any SQLite database",
         "SRC is an archive's URL or a file. app.db must not exist. With --bind it becomes\n"
         "the first member of a new cluster; a file needs that. Without --bind it is a\n"
-        "plain database. An archive is restored to its end, unless you choose a point."},
+        "plain database. An archive is restored to its end, unless you choose a point.\n"
+        "If it has several databases, app.db is a directory that gets all of them."},
     {COMMAND_RECOVER, "recover", "SRC DEST", 2, 2, NULL,
         "salvage a member's data after the majority is lost for good",
         "Writes the data of the stopped member SRC, including its log, to the new plain\n"

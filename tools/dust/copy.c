@@ -100,47 +100,67 @@ static int check_file_to_restore(const struct request *r, const char *from)
     return EXIT_OK;
 }
 
+/* `first` is the database that begins the cluster, and `path` what the user has named. */
+static int begin_cluster(struct request *r, const char *path, const char *first, bool has_others)
+{
+    char real[REAL_PATH_SIZE];
+    sqlite3 *db;
+    int rv = open_new(r, first, &db);
+
+    if (rv != EXIT_OK) {
+        if (!is_member(first) && !has_others) {
+            unlink(real_path(first, real));
+        }
+        return rv;
+    }
+    rv = has_others ? restore_add_databases(first) : EXIT_OK;
+    if (rv == EXIT_OK) {
+        print_line("%s is the first member of a new cluster, with the contents of %s.", path, r->args[0]);
+        print_stays(has_others && strcmp(strrchr(first, '/') + 1, DIRECTORY_MEMBER) == 0 ? path : first);
+    }
+    sqlite3_close(db);
+    return rv;
+}
+
 int run_restore(struct request *r)
 {
     const char *from = r->args[0], *path = r->args[1];
-    char real[REAL_PATH_SIZE];
-    sqlite3 *db;
+    struct restore_outcome outcome = {.is_directory = false};
+    char real[REAL_PATH_SIZE], beside[RESTORED_PATH_SIZE];
+    struct stat st;
+    bool is_into_directory = is_archive_url(from) && stat(path, &st) == 0 && S_ISDIR(st.st_mode);
     int rv = is_archive_url(from) ? EXIT_OK : check_file_to_restore(r, from);
 
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (access(path, F_OK) == 0 || is_member(path)) {
+    snprintf(beside, sizeof beside, "%s%s", real_path(path, real), is_into_directory ? "/" DIRECTORY_MEMBER : "");
+    if (is_into_directory ? is_member(beside) : access(path, F_OK) == 0 || is_member(path)) {
         return complain(EXIT_FAILED, "%s%s already exists and will not be overwritten. Restore to another name", path,
             access(path, F_OK) == 0 ? "" : "-dust");
     }
     if (dust_register() != SQLITE_OK) {
         return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
-    if ((rv = restore_keep_programs_away(path, true)) != EXIT_OK) {
+    if ((rv = restore_keep_programs_away(beside, true)) != EXIT_OK) {
         return rv;
     }
-    rv = is_archive_url(from)                           ? restore_from_archive(r, real_path(path, real))
+    rv = is_archive_url(from)                           ? restore_from_archive(r, real_path(path, real), beside, &outcome)
          : has_marks(from, false) && !is_member(from) ? recovered(from, path, false)
                                                         : copied(r, from, path);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
     }
-    restore_keep_programs_away(path, false);
-    if (r->bind == NULL) {
+    restore_keep_programs_away(beside, false);
+    if (r->bind != NULL) {
+        return begin_cluster(r, path, outcome.is_directory ? outcome.first : path, outcome.is_directory);
+    }
+    if (outcome.is_directory) {
+        print_line("%s is a directory with the %zu database%s of that point, as plain SQLite files.", path,
+            outcome.databases, outcome.databases == 1 ? "" : "s");
+    } else {
         print_line("%s is a plain SQLite database with the contents at that point.", path);
-        return EXIT_OK;
     }
-    rv = open_new(r, path, &db);
-    if (rv != EXIT_OK) {
-        if (!is_member(path)) {
-            unlink(real_path(path, real));
-        }
-        return rv;
-    }
-    print_line("%s is the first member of a new cluster, with the contents of %s.", path, from);
-    print_stays(path);
-    sqlite3_close(db);
     return EXIT_OK;
 }
 

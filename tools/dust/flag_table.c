@@ -44,6 +44,8 @@ static const struct flag own_flags[] = {
     {"--index", "N", "restore", ARCHIVE(NUMBER, value), .max = INT64_MAX, .help = "restore to this log index"},
     {"--before", "TEXT", "restore", ARCHIVE(TEXT, before), .help = "stop before the newest transaction with this SQL",
         .more = "The text may be any part of the SQL, in any letter case."},
+    {"--database", "NAME", "restore history", ARCHIVE(TEXT, database), .help = "only this one of several databases",
+        .more = "Without it, [all of them](backup.md#several-databases) are restored into a directory."},
     {"--generation", "N", "restore", ARCHIVE(NUMBER, generation), .min = 1, .max = 9999,
         .help = "use this generation of the archive only",
         .more = "Each cluster that is restored from the archive, or recovered from its cluster, is a new "

@@ -5,7 +5,8 @@ dust_command_sources = keeper_sources + view_sources + tables + files(
   'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'doctor.c', 'flags.c', 'help.c',
   'backup.c', 'directory.c', 'drop.c', 'holder.c', 'http.c', 'import.c', 'look.c',
   'main.c', 'member_options.c', 'move_lock.c', 'output.c', 'placeholder.c', 'progress.c', 'query.c', 'ready.c',
-  'refetch.c', 'relay.c', 'restore_if_empty.c', 'run.c', 'run_archive.c', 'run_import.c', 'schema.c', 'serve.c',
+  'refetch.c', 'relay.c', 'restore_if_empty.c', 'restored.c',
+  'run.c', 'run_archive.c', 'run_import.c', 'schema.c', 'serve.c',
   'stop.c', 'supervisor.c',
   '../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c', '../../ext/util/rows.c',
 )

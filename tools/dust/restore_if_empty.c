@@ -10,7 +10,8 @@
  * The library asks for the restore only when the member is about to begin a new cluster (ext/member/founding.h). With
  * --join that is after the new members have chosen this one (raft/membership/bootstrap.c). So a member that can join a
  * cluster never restores, and of several new members exactly one does. From the start of the command until the member
- * is open, other programs are kept away (ext/member/restoring.h).
+ * is open, other programs are kept away (ext/member/restoring.h). If the archive has several databases, all of this is
+ * about the first one, and restored.c adds the others.
  *
  * Failure cases
  *   - No target that answers has an archive: a new cluster fails to start. An existing member starts, and is stopped
@@ -36,6 +37,7 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/command.h"
 #include "tools/dust/placeholder.h"
+#include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "vfs/format/lineage.h"
 #include "vfs/format/mark.h"
@@ -48,7 +50,7 @@
 static const struct request *request;
 static const struct archive_module *module;
 static const struct archiver_options *options;
-static char database[REAL_PATH_SIZE];
+static char database[REAL_PATH_SIZE], work[RESTORED_PATH_SIZE];
 
 static void say(const char *line)
 {
@@ -217,9 +219,19 @@ static int check_member(const struct member *self, const char *directory, struct
 
 /* ---- a database without data ---- */
 
+static int place(struct restored *restored, const char *to, struct err *e)
+{
+    int rv = restored->n != 0 ? restored_to_member(restored, work, database, to, e) : DUST_OK;
+
+    restored_discard(work);
+    free(restored->files);
+    return rv == DUST_OK ? DUST_OK : DUST_REFUSED;
+}
+
 static int restore(const char *to, struct err *e)
 {
     struct restore_request r = {.path = to,
+        .work = work,
         .mode = 0644, /* as SQLite creates a database */
         .say = say,
         .warn = warn,
@@ -234,6 +246,7 @@ static int restore(const char *to, struct err *e)
         return DUST_NOTFOUND;
     }
     for (const struct candidate *c = found; c < found + n && c->summary.time_us >= least_us; c++) {
+        struct restored restored;
         struct err why;
 
         if (c != found) {
@@ -244,10 +257,11 @@ static int restore(const char *to, struct err *e)
                 ? "warning: the cluster begins from this archive, which lacks the other one's last transactions"
                 : "there is no local data and no cluster to join, so the cluster begins from this archive");
         r.from = patient_reader(c->url);
-        rv = module->restore(&r, &why);
+        restored_choose_work(database, work);
+        rv = module->restore(&r, &restored, &why);
         archive_clear_progress();
         if (rv == DUST_OK) {
-            return DUST_OK;
+            return place(&restored, to, e);
         }
         if (rv != DUST_CORRUPT && c->summary.time_us > least_us + ABOUT_AS_NEW_US) {
             least_us = c->summary.time_us - ABOUT_AS_NEW_US;

@@ -127,7 +127,7 @@ static void test_only_complete_transactions_are_read(void **state)
     add('b', 'c', 0, false); /* not complete yet */
     world.head = 'b';
     check_read(after(0, 'a'), DUST_OK, "5/8 6/8 8/8 ");
-    check_read((struct log_cursor){6, {{'a'}}, 2, 8}, DUST_OK, "8/8 ");
+    check_read((struct log_cursor){6, {{'a'}}, 2, 8, false}, DUST_OK, "8/8 ");
 }
 
 static void test_a_compacted_log(void **state)

@@ -10,6 +10,7 @@
 #include <sys/types.h>
 
 #include "ext/sql/archive_api.h"
+#include "raft/identity/database_name.h"
 #include "raft/identity/key.h"
 #include "tools/archive/target/target.h"
 
@@ -60,16 +61,31 @@ struct restore_request {
     const char *text;    /* for WANTED_BEFORE */
     unsigned generation; /* 0: choose it */
     bool force;          /* do without damaged objects that hold no data */
-    const char *path;
     mode_t mode;
     say_fn say, warn;
     progress_fn progress;
+
+    /* If the member had never had an added database at the point, the result is the new file `path`; if that is NULL,
+     * the restore fails. Otherwise it creates the directory `work`, with a file for each database, named by its id. */
+    const char *path, *work;
+    const char *database; /* unless NULL: only the one of this name is restored, to `work` */
+};
+
+/* What a restore has left in its work directory. Zeros if it has written `path` instead. */
+struct restored {
+    struct vid cluster;
+    struct restored_file {
+        uint64_t id;
+        char name[DATABASE_NAME_MAX + 1]; /* checked, as in database_name.h */
+    } * files;                            /* by ascending id, so the first database is first; from malloc */
+    size_t n;
 };
 
 struct history_request {
     struct reader from;
-    const char *grep;  /* NULL: all transactions */
-    uint64_t since_us; /* 0: from the beginning */
+    const char *grep;     /* NULL: all transactions */
+    const char *database; /* NULL: of all databases */
+    uint64_t since_us;    /* 0: from the beginning */
     bool json;
     say_fn warn;
 };
@@ -100,7 +116,7 @@ struct archive_module {
     /* `cluster` may be zeros. DUST_NOTFOUND: there is certainly no archive. */
     int (*summarize)(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e);
 
-    int (*restore)(const struct restore_request *r, struct err *e);
+    int (*restore)(const struct restore_request *r, struct restored *out, struct err *e);
 
     /* The process is about to end: removes the file that a restore is writing, if that has a name. Any thread. */
     void (*abandon_restore)(void);

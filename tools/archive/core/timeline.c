@@ -14,7 +14,7 @@
 
 void timeline_note_step(struct header *h, const struct step *step)
 {
-    if (step->entry.part != 0 || step->time_us + JUMP_LEAST_US >= h->to.newest_time_us) {
+    if (!step->is_dated || step->time_us + JUMP_LEAST_US >= h->to.newest_time_us) {
         return;
     }
     h->last_jump = h->from.at.index + 1;
@@ -131,7 +131,7 @@ static void pass(struct scan *s, uint64_t time_us, struct crossing crossing)
 static int pass_step(struct walk *w, const struct step *step, struct err *e)
 {
     (void)e;
-    if (step->entry.part == 0) {
+    if (step->is_dated) {
         pass(w->ctx, step->time_us, (struct crossing){CROSSING_TRANSACTION, w->point.head_index});
     }
     return DUST_OK;

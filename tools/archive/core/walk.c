@@ -18,7 +18,8 @@ static int in_object(const struct fetched *object, int rv, struct err *e)
     return err_set(e, rv, "%s is %s: %s", object->name.text, rv == DUST_VERSION ? "too new" : "corrupt", why.text);
 }
 
-/* Only a transaction whose first chunk was seen can be hashed. */
+/* Only a transaction whose first chunk was seen can be hashed. In a shared log the chunks of several are interleaved, so
+ * large ones are hashed only by a restore (replay.c). */
 static int check_id(struct walk *w, const struct entry *chunk, struct err *e)
 {
     int rv = chunk->part == 0 ? entry_check_begin(&w->check, chunk, e) : DUST_OK;
@@ -38,7 +39,7 @@ static int take_step(struct walk *w, const struct fetched *object, const struct 
     if (!point_advance(&next, step)) {
         return fork_at(object, w->point.at.index, e);
     }
-    rv = check_id(w, &step->entry, e);
+    rv = !step->is_shared || (step->entry.part == 0 && step->entry.last) ? check_id(w, &step->entry, e) : DUST_OK;
     if (rv != DUST_OK) {
         return in_object(object, DUST_CORRUPT, e);
     }
@@ -77,7 +78,7 @@ static int walk_records(struct walk *w, const struct fetched *object, struct err
 
 static bool contradicts(const struct point *a, const struct point *b)
 {
-    return a->at.index == b->at.index && !vid_equal(&a->at.head, &b->at.head);
+    return a->at.index == b->at.index && !point_agrees(a, b);
 }
 
 int walk_object(struct walk *w, const struct fetched *object, struct err *e)

@@ -42,10 +42,4 @@ static inline bool snapshot_id_equal(const struct snapshot_id *a, const struct s
     return a->index == b->index && a->time_us == b->time_us && a->member == b->member;
 }
 
-/* Every piece but the last has OBJECT_BODY_MAX bytes. */
-static inline uint64_t snapshot_pieces(const struct header *snapshot)
-{
-    return ((uint64_t)snapshot->n_pages * snapshot->page_size + OBJECT_BODY_MAX - 1) / OBJECT_BODY_MAX;
-}
-
 #endif

@@ -75,6 +75,7 @@ static void put_point(uint8_t *p, const struct point *point)
     put64(p, point->at.index);
     memcpy(p + 8, point->at.head.b, 16);
     put32(p + 24, point->at.chunk);
+    p[28] = point->at.is_shared;
     put64(p + 32, point->at.pending);
     put64(p + 40, point->head_index);
     put64(p + 48, point->head_time_us);
@@ -85,7 +86,7 @@ static void put_fields(uint8_t *p, const char *name, const struct header *h)
 {
     memset(p, 0, OBJECT_HEADER_SIZE);
     memcpy(p, MAGIC, AT_FORMAT); /* NOLINT(bugprone-not-null-terminated-result): the format has no NUL here */
-    p[AT_FORMAT] = OBJECT_FORMAT;
+    p[AT_FORMAT] = h->to.at.is_shared ? OBJECT_FORMAT_SHARED : OBJECT_FORMAT;
     p[AT_KIND] = (uint8_t)h->kind;
     if (h->page_size != 0) {
         put32(p + AT_PAGE_SIZE, h->page_size);
@@ -173,7 +174,8 @@ static int truncated(const char *name, size_t len, size_t expected, struct err *
 
 static struct point get_point(const uint8_t *p)
 {
-    struct point point = {.at = {.index = get64(p), .chunk = get32(p + 24), .pending = get64(p + 32)},
+    struct point point = {
+        .at = {.index = get64(p), .chunk = get32(p + 24), .pending = get64(p + 32), .is_shared = p[28] != 0},
         .head_index = get64(p + 40),
         .head_time_us = get64(p + 48),
         .newest_time_us = get64(p + 56)};
@@ -214,7 +216,7 @@ static bool is_plausible(const struct header *h, const uint8_t *p)
 {
     bool has_pages = h->kind == OBJECT_PAGES || h->kind == OBJECT_SNAPSHOT;
 
-    return h->kind >= OBJECT_CLUSTER && h->kind <= OBJECT_RETENTION && get32(p + AT_BODY_LEN) <= OBJECT_BODY_MAX &&
+    return h->kind >= OBJECT_CLUSTER && h->kind <= OBJECT_MANIFEST && get32(p + AT_BODY_LEN) <= OBJECT_BODY_MAX &&
            get32(p + AT_STORED_LEN) <= OBJECT_SIZE_MAX - OBJECT_HEADER_SIZE &&
            (get32(p + AT_BODY_LEN) == 0) == (get32(p + AT_STORED_LEN) == 0) && h->to.at.index < UINT64_MAX &&
            ((h->kind != OBJECT_LOG && h->kind != OBJECT_GAP) || h->from.at.index < h->to.at.index) &&
@@ -238,9 +240,10 @@ int object_decode_header(
         return corrupt(name, "its header has changed", e);
     }
     format = p[AT_FORMAT] | (unsigned)p[AT_FORMAT + 1] << 8;
-    if (format != OBJECT_FORMAT) {
-        err_set(e, DUST_VERSION, "%s has archive format %u, but this version of dust reads format %u. Upgrade dust",
-            name, format, OBJECT_FORMAT);
+    if (format != OBJECT_FORMAT && format != OBJECT_FORMAT_SHARED) {
+        err_set(e, DUST_VERSION,
+            "%s has archive format %u, but this version of dust reads formats up to %u. Upgrade dust", name, format,
+            OBJECT_FORMAT_SHARED);
         return DUST_VERSION;
     }
     rv = check_key(c, name, p, &key, e);

@@ -10,6 +10,7 @@
 #include "tools/archive/util/buffer.h"
 
 #define OBJECT_FORMAT 1u
+#define OBJECT_FORMAT_SHARED 2u /* of an object that ends in a log of several databases */
 #define OBJECT_HEADER_SIZE 416u
 #define OBJECT_NAME_SIZE 96u
 #define OBJECT_BODY_MAX ((size_t)8 << 20)                       /* before compression */
@@ -26,6 +27,7 @@ enum object_kind {
     OBJECT_LATEST,    /* a copy of the header of a recent object of the log */
     OBJECT_OLDEST,    /* what comes before the snapshot at `to` has expired */
     OBJECT_RETENTION, /* how far back the generation can be restored */
+    OBJECT_MANIFEST,  /* as OBJECT_SNAPSHOT, for several databases; the body lists them */
 };
 
 struct header {

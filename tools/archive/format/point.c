@@ -1,5 +1,71 @@
 #include "tools/archive/format/point.h"
 
+#include <stdio.h>
+
+bool step_name_is_valid(uint64_t database, const char *name, size_t len)
+{
+    return (database == 0 ? database_name_check_path : database_name_check)(name, len, NULL) == DUST_OK;
+}
+
+bool step_may_concern(const struct step *step, const char *name)
+{
+    return step->name_len == 0 || (step->name_len == strlen(name) && memcmp(step->name, name, step->name_len) == 0);
+}
+
+static void describe(struct step *out, const char *verb, const uint8_t *name, size_t len)
+{
+    out->name = (const char *)name;
+    out->name_len = len;
+    out->entry.sql_len = (uint32_t)snprintf(out->text, sizeof out->text, "%s DATABASE %.*s", verb, (int)len, out->name);
+}
+
+static int read_envelope(struct step *out, struct err *e)
+{
+    struct envelope v;
+    int rv = envelope_read(out->shared.entry, out->shared.len, &v, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    out->kind = v.kind;
+    out->database = v.kind == ENVELOPE_CREATE ? out->record.index : v.database;
+    out->record.entry = v.body;
+    out->record.len = (uint32_t)v.len;
+    if (v.kind == ENVELOPE_CREATE) {
+        describe(out, "CREATE", v.body, v.len);
+    } else if (v.kind == ENVELOPE_DROP && v.len != 0) {
+        out->entry.time_us = get64(v.body);
+        describe(out, "DROP", v.body + ENVELOPE_TIME_SIZE, v.len - ENVELOPE_TIME_SIZE);
+    }
+    return v.kind == ENVELOPE_CHUNK ? entry_decode(v.body, v.len, &out->entry, e) : DUST_OK;
+}
+
+static int read_shared(struct step *out, struct err *e)
+{
+    const struct shared_record *r = &out->shared;
+    bool names_first;
+    int rv;
+
+    if (!shared_record_get(&out->record, &out->shared)) {
+        return err_set(e, DUST_CORRUPT, "a record is cut short");
+    }
+    out->kind = 0;
+    out->record.transaction_index = out->record.index;
+    out->entry = (struct entry){.sql = out->text};
+    out->text[0] = '\0';
+    out->name = r->name;
+    out->name_len = r->name_len;
+    rv = r->len != 0 ? read_envelope(out, e) : DUST_OK;
+    names_first = out->database == 0 || out->kind == ENVELOPE_CREATE;
+    out->first_name = r->name;
+    out->first_name_len = names_first ? r->name_len : 0;
+    if (rv == DUST_OK && r->name_len != 0 &&
+        !step_name_is_valid(names_first ? 0 : out->database, r->name, r->name_len)) {
+        return err_set(e, DUST_CORRUPT, "a record has a name that no database can have");
+    }
+    return rv;
+}
+
 int step_read(const uint8_t *body, size_t len, size_t *offset, uint64_t archived_us, struct step *out, struct err *e)
 {
     int rv;
@@ -8,11 +74,33 @@ int step_read(const uint8_t *body, size_t len, size_t *offset, uint64_t archived
         err_set(e, DUST_CORRUPT, "a record is cut short");
         return DUST_CORRUPT;
     }
-    rv = entry_decode(out->record.entry, out->record.len, &out->entry, e);
+    out->kind = ENVELOPE_CHUNK;
+    out->database = out->name_len = out->first_name_len = 0;
+    out->is_shared = log_record_is_shared(&out->record);
+    rv = out->is_shared ? read_shared(out, e) : entry_decode(out->record.entry, out->record.len, &out->entry, e);
     if (rv == DUST_OK) {
         out->time_us = out->entry.time_us != 0 ? out->entry.time_us : archived_us;
+        out->is_dated = out->entry.part == 0 && (out->entry.time_us != 0 || !out->is_shared);
     }
     return rv;
+}
+
+/* The first shared record may come after entries of Raft's own that were compacted. */
+static bool advance_shared(struct point *p, const struct step *step)
+{
+    uint64_t index = step->record.index;
+
+    if (index <= p->at.index || index == UINT64_MAX ||
+        (p->at.is_shared ? index != p->at.index + 1 : p->at.chunk != 0)) {
+        return false;
+    }
+    if (step->is_dated && step->time_us > p->newest_time_us) {
+        p->newest_time_us = step->time_us;
+    }
+    shared_record_pass(&p->at, index, &step->shared);
+    p->head_index = index;
+    p->head_time_us = p->newest_time_us;
+    return true;
 }
 
 bool point_advance(struct point *p, const struct step *step)
@@ -20,7 +108,10 @@ bool point_advance(struct point *p, const struct step *step)
     const struct log_record *r = &step->record;
     const struct entry *chunk = &step->entry;
 
-    if (r->index <= p->at.index || r->index > r->transaction_index || r->index == UINT64_MAX ||
+    if (step->is_shared) {
+        return advance_shared(p, step);
+    }
+    if (p->at.is_shared || r->index <= p->at.index || r->index > r->transaction_index || r->index == UINT64_MAX ||
         chunk->last != (r->index == r->transaction_index) || chunk->part != p->at.chunk ||
         (chunk->part != 0 && r->transaction_index != p->at.pending) || !vid_equal(&chunk->parent, &p->at.head)) {
         return false;
@@ -33,14 +124,24 @@ bool point_advance(struct point *p, const struct step *step)
         p->head_index = r->index;
         p->head_time_us = p->newest_time_us;
     } else {
-        p->at = (struct log_cursor){r->index, chunk->parent, chunk->part + 1, r->transaction_index};
+        p->at = (struct log_cursor){r->index, chunk->parent, chunk->part + 1, r->transaction_index, false};
     }
     return true;
+}
+
+static bool is_unmarked(const struct point *p)
+{
+    return p->at.is_shared && vid_none(&p->at.head);
+}
+
+bool point_agrees(const struct point *a, const struct point *b)
+{
+    return vid_equal(&a->at.head, &b->at.head) || is_unmarked(a) || is_unmarked(b);
 }
 
 bool point_equal(const struct point *a, const struct point *b)
 {
     return a->at.index == b->at.index && vid_equal(&a->at.head, &b->at.head) && a->at.chunk == b->at.chunk &&
            a->at.pending == b->at.pending && a->head_index == b->head_index && a->head_time_us == b->head_time_us &&
-           a->newest_time_us == b->newest_time_us;
+           a->newest_time_us == b->newest_time_us && a->at.is_shared == b->at.is_shared;
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "tools/archive/core/generations.h"
+#include "tools/archive/core/ledger.h"
 #include "tools/archive/core/timeline.h"
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/readers.h"
@@ -14,6 +15,7 @@ struct history {
     const struct history_request *request;
     struct archive archive;
     struct match match;
+    struct ledger ledger; /* an account's data is the record that began its last large transaction */
     uint64_t rows, damaged;
     unsigned shown_generation; /* that of the last row */
     bool has_generations;      /* more than one */
@@ -35,22 +37,29 @@ static void begin_row(struct history *h, const char *kind)
     h->rows++;
 }
 
-static int on_step(struct walk *w, const struct step *step, struct err *e)
+/* `first` is the transaction's first record, and `name` its database's, or NULL if the archive has only one. */
+static int print_transaction(
+    struct history *h, const struct step *first, uint64_t index, const char *name, struct err *e)
 {
-    struct history *h = w->ctx;
-    const struct entry *entry = &step->entry;
+    const struct entry *entry = &first->entry;
+    const char *wanted = h->request->database;
     char time[TIME_TEXT_SIZE], *sql;
 
-    if (entry->part != 0 || step->time_us < h->request->since_us ||
+    if (first->time_us < h->request->since_us || (wanted != NULL && (name == NULL || strcmp(name, wanted) != 0)) ||
         (h->request->grep != NULL && !match_contains(&h->match, entry->sql, entry->sql_len))) {
         return DUST_OK;
     }
-    begin_row(h, "transaction");
-    time_text(step->time_us, time);
+    begin_row(h, first->kind == ENVELOPE_CREATE ? "create" : first->kind == ENVELOPE_DROP ? "drop" : "transaction");
+    time_text(first->time_us, time);
     if (h->request->json) {
+        if (name != NULL) {
+            fputs("\"database\": ", stdout);
+            print_json_text(name, (int)strlen(name));
+            fputs(", ", stdout);
+        }
         printf("\"index\": %" PRIu64 ", \"time\": \"%s\", \"time_is_exact\": %s, \"member\": %" PRIu64
                ", \"statements\": ",
-            step->record.transaction_index, time, entry->time_us != 0 ? "true" : "false", entry->origin);
+            index, time, entry->time_us != 0 ? "true" : "false", entry->origin);
         print_json_text(entry->sql, (int)entry->sql_len);
         putchar('}');
         return DUST_OK;
@@ -59,10 +68,59 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     if (sql == NULL) {
         return out_of_memory(e);
     }
-    printf("%-10" PRIu64 "  %s%c  %-6" PRIu64 "  %s\n", step->record.transaction_index, time,
-        entry->time_us != 0 ? ' ' : '~', entry->origin, sql);
+    name = first->kind == ENVELOPE_CHUNK ? name : NULL;
+    print_line("%-10" PRIu64 "  %s%c  %-6" PRIu64 "  %s%s%s", index, time, entry->time_us != 0 ? ' ' : '~',
+        entry->origin, name != NULL ? name : "", name != NULL ? ": " : "", sql);
     free(sql);
     return DUST_OK;
+}
+
+static void clear_ledger(struct history *h)
+{
+    for (size_t i = 0; i < h->ledger.n; i++) {
+        free(h->ledger.at[i].data);
+    }
+    ledger_free(&h->ledger);
+}
+
+/* The copy has its SQL behind it. */
+static int keep_beginning(struct account *a, const struct step *step, struct err *e)
+{
+    struct step *copy = realloc(a->data, sizeof *copy + step->entry.sql_len);
+
+    if (copy == NULL) {
+        return out_of_memory(e);
+    }
+    *copy = *step;
+    copy->entry.sql = memcpy(copy + 1, step->entry.sql, step->entry.sql_len);
+    a->data = copy;
+    return DUST_OK;
+}
+
+/* In a shared log a transaction is listed at its last chunk, when it is known to commit. */
+static int on_step(struct walk *w, const struct step *step, struct err *e)
+{
+    struct history *h = w->ctx;
+    char number[32];
+    struct account *a;
+    enum effect effect;
+    int rv;
+
+    if (!step->is_shared) {
+        return step->entry.part == 0 ? print_transaction(h, step, step->record.transaction_index, NULL, e) : DUST_OK;
+    }
+    rv = ledger_follow(&h->ledger, step, &effect, &a, e);
+    if (rv != DUST_OK || effect == EFFECT_NONE || step->kind == ENVELOPE_WITHDRAW) {
+        return rv;
+    }
+    if (effect == EFFECT_CHUNK) {
+        return step->entry.part == 0 ? keep_beginning(a, step, e) : DUST_OK;
+    }
+    if (a->name[0] == '\0') {
+        snprintf(number, sizeof number, "database %" PRIu64, a->id);
+    }
+    return print_transaction(
+        h, step->entry.part == 0 ? step : a->data, step->record.index, a->name[0] != '\0' ? a->name : number, e);
 }
 
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)
@@ -73,6 +131,9 @@ static int on_object(struct walk *w, const struct fetched *object, struct err *e
 
     (void)e;
     w->is_done = ferror(stdout) != 0;
+    if (object->header.kind != OBJECT_LOG) {
+        clear_ledger(h);
+    }
     if (object->header.kind != OBJECT_GAP || to->head_time_us < h->request->since_us) {
         return DUST_OK;
     }
@@ -91,6 +152,7 @@ static void on_damage(struct walk *w, const struct err *damage)
 {
     struct history *h = w->ctx;
 
+    clear_ledger(h);
     h->damaged++;
     h->request->warn(damage->text);
 }
@@ -108,6 +170,7 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     } else if (rv != DUST_OK) {
         return rv;
     }
+    h->ledger.cluster = h->archive.generation.cluster;
     rv = catalog_load(&h->archive, &c, e);
     if (rv == DUST_OK && h->request->since_us != 0) {
         struct timeline t;
@@ -121,6 +184,7 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         catalog_check_end(&h->archive, &c, &w.point, e) != DUST_OK) {
         on_damage(&w, e);
     }
+    clear_ledger(h);
     catalog_free(&c);
     return rv;
 }

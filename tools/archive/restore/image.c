@@ -126,3 +126,15 @@ int image_finish(struct image *image, struct err *e)
     used = (uint64_t)header_n_pages(header) * header_page_size(header);
     return set_size(image, used < bytes && bytes - used < image->page_size ? used : bytes, e);
 }
+
+int image_make_plain(struct new_file *file, struct err *e)
+{
+    uint8_t header[HEADER_SIZE];
+    int rv = read_bytes(&(struct image){.file = file}, header, sizeof header, 0, e);
+
+    if (rv != DUST_OK || header_change_counter(header) != 0) {
+        return rv;
+    }
+    header_advance(header);
+    return new_file_write(file, header, sizeof header, 0, e);
+}

@@ -24,4 +24,8 @@ int image_apply(struct image *image, const struct entry *chunk, struct err *e);
 /* Writes what is cached, and gives the file its final size. */
 int image_finish(struct image *image, struct err *e);
 
+/* After the last image_finish of a file. If nothing was ever written to the database, its header is a placeholder
+ * (vfs/format/new_header.h), which only a member's file can have. This makes it an ordinary one. */
+int image_make_plain(struct new_file *file, struct err *e);
+
 #endif

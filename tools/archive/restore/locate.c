@@ -107,7 +107,7 @@ static int stop_after_wanted(struct walk *w, const struct step *step, struct err
 
     (void)e;
     w->is_done = r->wanted == WANTED_INDEX ? step->record.transaction_index > r->value
-                                           : step->entry.part == 0 && step->time_us > r->value;
+                                           : step->is_dated && step->time_us > r->value;
     return DUST_OK;
 }
 
@@ -302,10 +302,15 @@ static int find_time(struct search *s, struct fetched *object, struct err *e)
 
 /* ---- by statement ---- */
 
-static bool is_incomplete(const struct entry *entry)
+/* The first transaction of an added database has neither a time nor SQL. */
+static bool is_incomplete(const struct step *step)
 {
+    const struct entry *entry = &step->entry;
     size_t n = strlen(CUT_MARK);
 
+    if (step->kind != ENVELOPE_CHUNK || !step->is_dated) {
+        return false;
+    }
     return entry->sql_len == 0 || (entry->sql_len >= n && memcmp(entry->sql + entry->sql_len - n, CUT_MARK, n) == 0);
 }
 
@@ -316,11 +321,11 @@ static int note_match(struct walk *w, const struct step *step, struct err *e)
     bool is_long = entry->sql_len > SQL_SHOWN_MAX - sizeof "...";
 
     (void)e;
-    if (entry->part != 0) {
+    if (entry->part != 0 || (s->request->database != NULL && !step_may_concern(step, s->request->database))) {
         return DUST_OK;
     }
     if (!match_contains(&s->match, entry->sql, entry->sql_len)) {
-        s->incomplete_texts += is_incomplete(entry);
+        s->incomplete_texts += is_incomplete(step);
         return DUST_OK;
     }
     s->has_match = true;
@@ -329,6 +334,10 @@ static int note_match(struct walk *w, const struct step *step, struct err *e)
     s->out->index = step->record.transaction_index;
     s->out->time_us = step->time_us;
     s->out->member = entry->origin;
+    s->out->database = step->database;
+    s->out->parent = entry->parent;
+    snprintf(s->out->name, sizeof s->out->name, "%.*s", (int)step->name_len,
+        step->name_len != 0 && step->kind == ENVELOPE_CHUNK ? step->name : "");
     snprintf(s->out->sql, sizeof s->out->sql, "%.*s%s", (int)(is_long ? SQL_SHOWN_MAX - sizeof "..." : entry->sql_len),
         entry->sql, is_long ? "..." : "");
     text_mend(s->out->sql);

@@ -15,6 +15,9 @@ struct located {
     /* For WANTED_BEFORE: the transaction that matches. */
     uint64_t index, time_us, member;
     char sql[SQL_SHOWN_MAX];
+    uint64_t database;
+    char name[DATABASE_NAME_MAX + 1]; /* of that, or "" */
+    struct vid parent;                /* none if it is a create or a drop */
 
     /* … and what the search could not see, after it. */
     uint64_t gaps, incomplete_texts;

@@ -6,7 +6,7 @@
 
 int summary_read(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e);
 
-int restore_run(const struct restore_request *r, struct err *e);
+int restore_run(const struct restore_request *r, struct restored *out, struct err *e);
 void restore_abandon(void);
 
 int history_run(const struct history_request *r, struct err *e);

@@ -1,4 +1,5 @@
 /* A restore finds its point, writes the newest snapshot before it to a new file, and applies the log up to the point.
+ * If the member has several databases at that point, replay.c writes the files.
  *
  * Invariants
  *   - The file gets its name only when its version id equals the point's, and it never replaces a database.
@@ -19,6 +20,7 @@
 #include "tools/archive/restore/image.h"
 #include "tools/archive/restore/locate.h"
 #include "tools/archive/restore/readers.h"
+#include "tools/archive/restore/replay.h"
 #include "vfs/format/lineage.h"
 #include "vfs/util/wall_clock.h"
 
@@ -28,8 +30,10 @@ struct restore {
     struct catalog catalog;
     struct located located;
     struct new_file file;
-    struct header snapshot;
+    struct manifest snapshot;
     struct image image;
+    struct replay replay;
+    struct restored *result;
 };
 
 static struct {
@@ -56,7 +60,7 @@ void restore_abandon(void)
 static void tell(say_fn say, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 static void tell(say_fn say, const char *fmt, ...)
 {
-    char line[ERR_TEXT_MAX + SQL_SHOWN_MAX];
+    char line[ERR_TEXT_MAX + SQL_SHOWN_MAX + DATABASE_NAME_MAX];
     va_list ap;
 
     va_start(ap, fmt);
@@ -177,8 +181,8 @@ static void tell_point(const struct restore *s)
         : r->wanted == WANTED_BEFORE ? ", just before this transaction:"
                                      : ".");
     if (r->wanted == WANTED_BEFORE) {
-        tell(r->say, "  %" PRIu64 "  %s  member %" PRIu64 "  %s", l->index, time_text(l->time_us, time), l->member,
-            l->sql);
+        tell(r->say, "  %" PRIu64 "  %s  member %" PRIu64 "  %s%s%s", l->index, time_text(l->time_us, time), l->member,
+            l->name, l->name[0] != '\0' ? ": " : "", l->sql);
     }
     if (l->gaps != 0) {
         tell(r->warn, "the archive has a gap after that transaction, which could hide a newer match");
@@ -215,54 +219,6 @@ static int no_snapshot(struct restore *s, struct err *e)
     return DUST_CORRUPT;
 }
 
-static int write_piece(void *ctx, uint64_t offset, const struct buffer *pages, struct err *e)
-{
-    struct restore *s = ctx;
-
-    if (pages == NULL) {
-        return e->code;
-    }
-    s->request->progress("restoring the snapshot", offset, (uint64_t)s->snapshot.n_pages * s->snapshot.page_size);
-    return new_file_write(&s->file, pages->data, pages->len, offset, e);
-}
-
-static int write_snapshot(struct restore *s, const struct snapshot_id *id, struct err *e)
-{
-    int rv = snapshot_get(&s->archive, id, &s->snapshot, e);
-
-    if (rv == DUST_OK && ftruncate(s->file.fd, 0) != 0) {
-        rv = err_sys(e, errno, "cannot write %s", s->file.path);
-    }
-    return rv == DUST_OK ? pieces_read(&s->archive, id, &s->snapshot, write_piece, s, e) : rv;
-}
-
-static int write_newest_sound_snapshot(struct restore *s, struct err *e)
-{
-    const struct snapshot_list *all = &s->catalog.snapshots;
-    bool has_tried = false;
-
-    for (size_t i = all->n; i-- > 0;) {
-        int rv;
-
-        if (!leads_to_point(s, &all->at[i].id)) {
-            continue;
-        }
-        if (has_tried) {
-            tell(s->request->warn, "%s. Using an older snapshot, which gives the same result", e->text);
-        }
-        has_tried = true;
-        rv = write_snapshot(s, &all->at[i].id, e);
-        if (!is_damage(rv)) {
-            return rv;
-        }
-    }
-    if (!has_tried) {
-        return no_snapshot(s, e);
-    }
-    err_add(e, ", and no other snapshot leads to this point. Put the object back from a copy, or use another archive");
-    return DUST_CORRUPT;
-}
-
 /* ---- the log ---- */
 
 static int apply_step(struct walk *w, const struct step *step, struct err *e)
@@ -270,13 +226,16 @@ static int apply_step(struct walk *w, const struct step *step, struct err *e)
     struct restore *s = w->ctx;
 
     w->is_done = step->record.transaction_index > s->located.point.head_index;
-    return w->is_done ? DUST_OK : image_apply(&s->image, &step->entry, e);
+    if (w->is_done) {
+        return DUST_OK;
+    }
+    return s->located.point.at.is_shared ? replay_step(&s->replay, step, e) : image_apply(&s->image, &step->entry, e);
 }
 
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)
 {
     const struct restore *s = w->ctx;
-    uint64_t first = s->snapshot.to.at.index;
+    uint64_t first = s->snapshot.header.to.at.index;
 
     s->request->progress("applying the log", w->point.at.index - first, s->located.point.head_index - first);
     return object->header.kind == OBJECT_LOG || object->header.to.at.index <= w->point.at.index
@@ -288,7 +247,7 @@ static int on_object(struct walk *w, const struct fetched *object, struct err *e
  * there, it has no data that is needed. */
 static int check_snapshot_is_in_log(struct restore *s, struct walk *w, size_t place, struct err *e)
 {
-    uint64_t index = s->snapshot.to.at.index;
+    uint64_t index = s->snapshot.header.to.at.index;
     struct name name = name_of_log(s->archive.generation.number, 0);
     int rv = place != 0 ? walk_log(w, &s->catalog.log, place - 1, place, e)
                         : err_set(e, DUST_CORRUPT, "the log's first object, such as %s, is missing", name.text);
@@ -309,65 +268,175 @@ static int apply_log(struct restore *s, struct err *e)
         .on_object = on_object,
         .on_step = apply_step,
         .has_point = true,
-        .point = s->snapshot.to};
+        .point = s->snapshot.header.to};
     size_t first = numbers_up_to(log, w.point.at.index), end = numbers_up_to(log, goal->head_index);
     int rv = check_snapshot_is_in_log(s, &w, first, e);
 
     rv = rv == DUST_OK && !w.is_done ? walk_log(&w, log, first, end, e) : rv;
     if (rv == DUST_OK && w.point.at.index < goal->head_index) {
         rv = missing_log_after(&s->archive, w.point.at.index, goal->head_index, e);
-    } else if (rv == DUST_OK && (w.point.at.chunk != 0 || !vid_equal(&w.point.at.head, &goal->at.head))) {
+    } else if (rv == DUST_OK && (w.point.at.chunk != 0 || !point_agrees(&w.point, goal))) {
         rv = err_set(e, DUST_CORRUPT, "the log forks before index %" PRIu64, goal->head_index);
     }
-    if (rv == DUST_CORRUPT && w.point.head_index < goal->head_index) {
+    if (rv == DUST_CORRUPT && !s->replay.is_snapshot_damaged && w.point.head_index < goal->head_index) {
         err_add(e, ". To restore what comes before it, use --index %" PRIu64, w.point.head_index);
     }
     return rv;
 }
 
-/* ---- the file ---- */
+/* ---- one database ---- */
+
+static int write_piece(void *ctx, uint64_t offset, const struct buffer *pages, struct err *e)
+{
+    struct restore *s = ctx;
+    const struct copy *copy = s->snapshot.copies;
+
+    if (pages == NULL) {
+        return e->code;
+    }
+    s->request->progress("restoring the snapshot", offset, (uint64_t)copy->n_pages * copy->page_size);
+    return new_file_write(&s->file, pages->data, pages->len, offset, e);
+}
 
 static int publish(struct restore *s, struct err *e)
 {
     uint8_t origin[ORIGIN_SIZE];
     int rv;
 
-    origin_encode(origin, &s->snapshot.cluster);
+    origin_encode(origin, &s->snapshot.header.cluster);
     rv = new_file_write(&s->file, origin, sizeof origin, ORIGIN_OFFSET, e);
     return rv == DUST_OK ? new_file_publish(&s->file, false, e) : rv;
 }
 
-static int build_file(struct restore *s, struct err *e)
+static int build_file(struct restore *s, bool *is_snapshot_damaged, struct err *e)
 {
+    const struct copy *copy = s->snapshot.copies;
+    int rv = ftruncate(s->file.fd, 0) == 0 ? DUST_OK : err_sys(e, errno, "cannot write %s", s->file.path);
+
+    rv = rv == DUST_OK ? pieces_read(&s->archive, copy, write_piece, s, e) : rv;
+    *is_snapshot_damaged = is_damage(rv);
+    rv = rv == DUST_OK ? image_init(&s->image, &s->file, copy->page_size, copy->n_pages, e) : rv;
+    rv = rv == DUST_OK ? apply_log(s, e) : rv;
+    rv = rv == DUST_OK ? image_finish(&s->image, e) : rv;
+    rv = rv == DUST_OK ? image_make_plain(&s->file, e) : rv;
+    return rv == DUST_OK ? publish(s, e) : rv;
+}
+
+/* ---- several ---- */
+
+/* A shared log also has the entries that were rejected, such as one that was sent twice. The point before such an entry
+ * may be after the transaction that is meant. */
+static int check_match(const struct restore *s, struct err *e)
+{
+    const struct located *l = &s->located;
+    const struct account *a = ledger_find(&s->replay.ledger, l->database);
+
+    if (s->request->wanted != WANTED_BEFORE ||
+        (a != NULL ? a->dropped_at == 0 && (vid_none(&l->parent) || vid_equal(&a->head, &l->parent))
+                   : l->database == l->index)) {
+        return DUST_OK;
+    }
+    return err_set(e, DUST_REFUSED,
+        "the newest match, at index %" PRIu64 ", did not take effect. Find the transaction with `dust history`, and "
+        "give the index before it with --index",
+        l->index);
+}
+
+static int build_files(struct restore *s, bool *is_snapshot_damaged, struct err *e)
+{
+    int rv;
+
+    s->replay = (struct replay){.archive = &s->archive, .request = s->request, .snapshot = &s->snapshot};
+    rv = replay_begin(&s->replay, e);
+    rv = rv == DUST_OK ? apply_log(s, e) : rv;
+    rv = rv == DUST_OK ? check_match(s, e) : rv;
+    rv = rv == DUST_OK ? replay_finish(&s->replay, s->result, e) : rv;
+    *is_snapshot_damaged = s->replay.is_snapshot_damaged;
+    replay_free(&s->replay, rv == DUST_OK);
+    return rv;
+}
+
+/* ---- the whole ---- */
+
+static int build_from_newest_sound_snapshot(struct restore *s, struct err *e)
+{
+    const struct snapshot_list *all = &s->catalog.snapshots;
+    struct err damage = {.code = DUST_OK};
+    uint64_t later_point = 0;
+
+    for (size_t i = all->n; i-- > 0;) {
+        bool is_damaged;
+        int rv;
+
+        if (!leads_to_point(s, &all->at[i].id)) {
+            continue;
+        }
+        rv = snapshot_get(&s->archive, &all->at[i].id, &s->snapshot, e);
+        is_damaged = is_damage(rv);
+        if (rv == DUST_OK && manifest_first_point(&s->snapshot.header) > s->located.point.head_index) {
+            later_point = manifest_first_point(&s->snapshot.header);
+            continue;
+        }
+        if (damage.code != DUST_OK) {
+            tell(s->request->warn, "%s. Using an older snapshot, which gives the same result", damage.text);
+        }
+        if (rv == DUST_OK) {
+            rv = s->located.point.at.is_shared ? build_files(s, &is_damaged, e) : build_file(s, &is_damaged, e);
+        }
+        if (!is_damaged) {
+            return rv;
+        }
+        damage = *e;
+    }
+    if (damage.code != DUST_OK) {
+        return err_set(e, DUST_CORRUPT,
+            "%s, and no other snapshot leads to this point. Put the object back from a copy, or use another archive",
+            damage.text);
+    }
+    if (later_point != 0) {
+        return err_set(e, DUST_REFUSED,
+            "the only snapshot before that point was still being taken then. Use --index %" PRIu64
+            " for the first point that it leads to",
+            later_point);
+    }
+    return no_snapshot(s, e);
+}
+
+static int build(struct restore *s, struct err *e)
+{
+    const struct restore_request *r = s->request;
     int rv = choose_point(s, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
+    if (!s->located.point.at.is_shared && (r->database != NULL || r->path == NULL)) {
+        return err_set(e, DUST_REFUSED, "at that point the archive has only one database, and not its name. %s",
+            r->database != NULL ? "Leave out --database" : "Restore it to a new file instead of a directory");
+    }
     tell_point(s);
-    rv = write_newest_sound_snapshot(s, e);
-    rv = rv == DUST_OK ? image_init(&s->image, &s->file, s->snapshot.page_size, s->snapshot.n_pages, e) : rv;
-    rv = rv == DUST_OK ? apply_log(s, e) : rv;
-    rv = rv == DUST_OK ? image_finish(&s->image, e) : rv;
-    return rv == DUST_OK ? publish(s, e) : rv;
+    return build_from_newest_sound_snapshot(s, e);
 }
 
-int restore_run(const struct restore_request *r, struct err *e)
+int restore_run(const struct restore_request *r, struct restored *out, struct err *e)
 {
-    struct restore s = {.request = r};
+    struct restore s = {.request = r, .result = out};
     int rv = archive_open(&s.archive, r->from.url, r->from.keys, NULL, r->from.retries, e);
 
+    *out = (struct restored){.files = NULL};
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = new_file_open(&s.file, r->path, r->mode, e);
-    if (rv == DUST_OK) {
+    if (r->path == NULL) {
+        rv = build(&s, e);
+    } else if ((rv = new_file_open(&s.file, r->path, r->mode, e)) == DUST_OK) {
         set_unfinished(s.file.temporary);
-        rv = build_file(&s, e);
+        rv = build(&s, e);
         set_unfinished(NULL);
         new_file_close(&s.file);
     }
     image_free(&s.image);
+    manifest_free(&s.snapshot);
     catalog_free(&s.catalog);
     archive_close(&s.archive);
     return rv;

@@ -19,13 +19,14 @@ struct verification {
 
     /* About the generation that is being checked. */
     struct catalog catalog;
-    struct header *heads; /* for each listed snapshot; the kind is 0 if it is damaged */
-    size_t next_snapshot; /* the first one that the walk has not passed */
-    uint64_t referred;    /* the last value of header.snapshot that was checked */
-    uint64_t walked;      /* log objects */
-    uint64_t chain_start; /* of the last one */
-    bool has_base;        /* the walk has passed a snapshot since the last gap or damage, */
-    struct point base;    /* the first of them at this point */
+    struct header *heads;  /* for each listed snapshot; the kind is 0 if it is damaged */
+    struct manifest sound; /* the last snapshot without damage */
+    size_t next_snapshot;  /* the first one that the walk has not passed */
+    uint64_t referred;     /* the last value of header.snapshot that was checked */
+    uint64_t walked;       /* log objects */
+    uint64_t chain_start;  /* of the last one */
+    bool has_base;         /* the walk has passed a snapshot since the last gap or damage, */
+    struct point base;     /* the first of them at this point */
 };
 
 static void problem(struct verification *v, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
@@ -43,7 +44,7 @@ static void problem(struct verification *v, const char *fmt, ...)
 
 struct checked_snapshot {
     struct verification *v;
-    struct header *head;
+    const struct copy *copy;
     uint64_t index;
     bool is_sound;
 };
@@ -61,28 +62,46 @@ static int on_piece(void *ctx, uint64_t offset, const struct buffer *pages, stru
     struct checked_snapshot *s = ctx;
 
     s->v->objects++;
-    s->v->progress("checking a snapshot", offset, (uint64_t)s->head->n_pages * s->head->page_size);
+    s->v->progress("checking a snapshot", offset, (uint64_t)s->copy->n_pages * s->copy->page_size);
     if (pages == NULL) {
         note_damage(s, e);
     }
     return DUST_OK;
 }
 
+static bool is_checked(const struct verification *v, const struct copy *copy)
+{
+    const struct copy *before = manifest_find(&v->sound, copy->database);
+
+    return before != NULL && snapshot_id_equal(&before->home, &copy->home) &&
+           before->first_piece == copy->first_piece && vid_equal(&before->head, &copy->head);
+}
+
 static int check_snapshot(struct verification *v, size_t i, struct err *e)
 {
     const struct snapshot_id *id = &v->catalog.snapshots.at[i].id;
-    struct checked_snapshot s = {v, &v->heads[i], id->index, true};
-    int rv = snapshot_get(&v->archive, id, s.head, e);
+    struct checked_snapshot s = {v, NULL, id->index, true};
+    struct manifest m = {.copies = NULL};
+    int rv = snapshot_get(&v->archive, id, &m, e);
 
     v->objects++;
     v->snapshots++;
     if (is_damage(rv)) {
         note_damage(&s, e);
+        manifest_free(&m);
         rv = DUST_OK;
-    } else if (rv == DUST_OK) {
-        rv = pieces_read(&v->archive, id, s.head, on_piece, &s, e);
     }
-    s.head->kind = s.is_sound ? OBJECT_SNAPSHOT : OBJECT_NONE;
+    for (size_t k = 0; rv == DUST_OK && k < m.n; k++) {
+        s.copy = &m.copies[k];
+        rv = is_checked(v, s.copy) ? DUST_OK : pieces_read(&v->archive, s.copy, on_piece, &s, e);
+    }
+    if (rv == DUST_OK && s.is_sound) {
+        v->heads[i] = m.header;
+        manifest_free(&v->sound);
+        v->sound = m;
+    } else {
+        manifest_free(&m);
+    }
     return rv;
 }
 
@@ -129,11 +148,12 @@ static void pass_snapshots(struct verification *v, const struct point *point, ui
         if (h->kind == OBJECT_NONE || h->to.at.index < point->head_index) {
             continue;
         }
-        if (!vid_equal(&h->to.at.head, &point->at.head)) {
+        if (!point_agrees(&h->to, point)) {
             problem(v, "%s is a fork: it has another history than the log", name.text);
         } else if (!v->has_base) {
             v->has_base = true;
             v->base = *point;
+            v->base.head_index = h->kind == OBJECT_MANIFEST ? manifest_first_point(h) : point->head_index;
         }
     }
 }
@@ -176,8 +196,8 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     struct verification *v = w->ctx;
 
     (void)e;
-    if (step->entry.part == 0) {
-        v->transactions++;
+    v->transactions += step->kind == ENVELOPE_CHUNK && step->entry.part == 0;
+    if (step->is_shared || step->entry.part == 0) {
         pass_snapshots(v, &w->point, step->record.index);
     }
     return DUST_OK;
@@ -227,6 +247,16 @@ static int check_ending(struct verification *v, const struct walk *w, struct err
     return rv;
 }
 
+static void list_databases(const struct verification *v)
+{
+    for (const struct copy *c = v->sound.copies; c < v->sound.copies + v->sound.n; c++) {
+        if (c->n_pages != 0 && strcmp(c->name, DIRECTORY_MEMBER) != 0) {
+            print_line("generation %u has the database %s in its snapshot at index %" PRIu64,
+                v->archive.generation.number, c->name, v->sound.header.to.at.index);
+        }
+    }
+}
+
 static int check_objects(struct verification *v, struct err *e)
 {
     struct walk w = {
@@ -249,6 +279,10 @@ static int check_objects(struct verification *v, struct err *e)
     }
     rv = rv == DUST_OK ? walk_log(&w, &c->log, 0, c->log.n, e) : rv;
     rv = rv == DUST_OK ? check_ending(v, &w, e) : rv;
+    if (rv == DUST_OK && v->sound.header.kind == OBJECT_MANIFEST) {
+        list_databases(v);
+    }
+    manifest_free(&v->sound);
     free(v->heads);
     return rv;
 }

@@ -18,7 +18,8 @@ bool destination_covers(const struct destination *d, const struct sample *sample
     const struct point *end = &d->progress.tip.to;
 
     return d->progress.has_tip && !d->is_refused &&
-           (sample->index < end->head_index || vid_equal(&sample->id, &end->at.head));
+           (sample->index < end->head_index ||
+               (end->at.is_shared ? sample->index == end->head_index : vid_equal(&sample->id, &end->at.head)));
 }
 
 bool destination_is_restorable(const struct destination *d)

@@ -4,6 +4,7 @@
  *
  * Invariants
  *   - Nothing is deleted unless the base has all of its pieces.
+ *   - A piece stays while a kept snapshot uses it, however old it is.
  *   - `oldest` names the base before the first deletion, so readers can tell what has expired from what is missing.
  *   - The objects in snapshots/ go first. So every point after a remaining snapshot can be restored.
  *   - Generations go oldest first, because a restore by time finds each through the one after it.
@@ -20,6 +21,7 @@
 #include <stdlib.h>
 
 #include "tools/archive/core/generations.h"
+#include "tools/archive/core/inventory.h"
 #include "tools/archive/core/pieces.h"
 #include "tools/archive/core/retention.h"
 #include "vfs/util/clock.h"
@@ -31,7 +33,8 @@ struct removal {
     struct archive *archive;
     char what[256];
     bool is_logged;
-    struct snapshot_list snapshots, pieces;
+    struct snapshot_list snapshots;
+    struct inventory pieces;
 };
 
 static void log_once(struct removal *r)
@@ -73,13 +76,13 @@ static int list_snapshots(struct removal *r, struct err *e)
 {
     int rv = archive_list_snapshots(r->archive, &r->snapshots, e);
 
-    return rv == DUST_OK ? archive_list_pieces(r->archive, 0, &r->pieces, e) : rv;
+    return rv == DUST_OK ? inventory_load(r->archive, &r->pieces, e) : rv;
 }
 
 static void removal_free(struct removal *r)
 {
     snapshot_list_free(&r->snapshots);
-    snapshot_list_free(&r->pieces);
+    inventory_free(&r->pieces);
 }
 
 /* Deletes the snapshots before `index`, and the log objects up to it, except the last `spared` of those. */
@@ -92,10 +95,8 @@ static int remove_before(struct removal *r, uint64_t index, size_t spared, struc
     for (size_t i = 0; rv == DUST_OK && i < r->snapshots.n && r->snapshots.at[i].id.index < index; i++) {
         rv = remove_one(r, name_of_snapshot(number, &r->snapshots.at[i].id), e);
     }
-    for (size_t i = 0; rv == DUST_OK && i < r->pieces.n && r->pieces.at[i].id.index < index; i++) {
-        for (uint64_t piece = r->pieces.at[i].end; rv == DUST_OK && piece-- > 0;) {
-            rv = remove_one(r, name_of_piece(number, &r->pieces.at[i].id, piece), e);
-        }
+    for (size_t i = 0; rv == DUST_OK && i < r->pieces.n && r->pieces.at[i].index < index; i++) {
+        rv = r->pieces.at[i].is_needed ? DUST_OK : remove_one(r, r->pieces.at[i].name, e);
     }
     rv = rv == DUST_OK ? archive_list_log(r->archive, 0, index, SIZE_MAX, &log, e) : rv;
     for (size_t i = 0; rv == DUST_OK && i + spared < log.n; i++) {
@@ -107,19 +108,39 @@ static int remove_before(struct removal *r, uint64_t index, size_t spared, struc
 
 /* ---- within a generation ---- */
 
-static int get_whole_snapshot(struct archive *a, const struct snapshot_id *id, const struct snapshot_list *all_pieces,
-    struct header *h, struct err *e)
+/* Its pieces are marked as needed. */
+static int get_whole_snapshot(
+    struct archive *a, const struct snapshot_id *id, struct inventory *pieces, struct header *h, struct err *e)
 {
-    const struct listed_snapshot *pieces = snapshot_list_find(all_pieces, id);
     struct name name = name_of_snapshot(a->generation.number, id);
-    int rv = snapshot_get(a, id, h, e);
+    struct manifest m = {.copies = NULL};
+    int rv = snapshot_get(a, id, &m, e);
 
-    if (rv == DUST_OK && (pieces == NULL || pieces->pieces != snapshot_pieces(h))) {
+    if (rv == DUST_OK && !inventory_claim_all(pieces, &m)) {
         rv = err_set(e, DUST_CORRUPT, "pieces of %s are missing", name.text);
     }
+    *h = m.header;
+    manifest_free(&m);
     if (is_damage(rv)) {
         err_add(e, ", so nothing older is deleted for now. Run `dust verify`");
         return DUST_CORRUPT;
+    }
+    return rv;
+}
+
+/* If two members took snapshots at once, a later one can use old pieces that the base does not. */
+static int claim_for_later_snapshots(struct removal *r, const struct snapshot_id *base, struct err *e)
+{
+    struct header unused;
+    int rv = DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < r->snapshots.n; i++) {
+        const struct snapshot_id *id = &r->snapshots.at[i].id;
+
+        if (id->index >= base->index && !snapshot_id_equal(id, base)) {
+            rv = get_whole_snapshot(r->archive, id, &r->pieces, &unused, e);
+            rv = rv == DUST_CORRUPT ? DUST_OK : rv;
+        }
     }
     return rv;
 }
@@ -151,8 +172,9 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
     snprintf(r.what, sizeof r.what,
         "deleting the snapshots and transactions before index %" PRIu64 " (%s), because the retention is %s",
         base->index, time_text(base->time_us, time), retention_text(limits->keep_ms, keep));
-    if (rv == DUST_OK && (log.n > 1 || (r.pieces.n != 0 && r.pieces.at[0].id.index < base->index)) &&
-        (rv = get_whole_snapshot(a, base, &r.pieces, &h, e)) == DUST_OK) {
+    if (rv == DUST_OK && (log.n > 1 || (r.pieces.n != 0 && r.pieces.at[0].index < base->index)) &&
+        (rv = get_whole_snapshot(a, base, &r.pieces, &h, e)) == DUST_OK &&
+        (rv = claim_for_later_snapshots(&r, base, e)) == DUST_OK) {
         int marked = mark_oldest(a, &h, e);
 
         rv = marked == DUST_FULL ? DUST_OK : marked;
@@ -329,9 +351,9 @@ static int expire_predecessors(struct expiry *x, struct archive *a, const struct
 {
     const struct snapshot_id *newest = &limits->snapshots->at[limits->snapshots->n - 1].id;
     struct ancestry y = {.limits = limits, .own = a->generation};
-    struct snapshot_list pieces = {.at = NULL};
+    struct inventory pieces = {.at = NULL};
     struct header h;
-    int rv = archive_list_pieces(a, newest->index, &pieces, e);
+    int rv = inventory_load(a, &pieces, e);
 
     rv = rv == DUST_OK ? get_whole_snapshot(a, newest, &pieces, &h, e) : rv;
     rv = rv == DUST_OK ? read_ancestry(a, &y, e) : rv;
@@ -341,7 +363,7 @@ static int expire_predecessors(struct expiry *x, struct archive *a, const struct
         x->generations_after_ms =
             y.n_earlier != 0 || limits->base.id == NULL ? clock_ms() + limits->pause_ms : UINT64_MAX;
     }
-    snapshot_list_free(&pieces);
+    inventory_free(&pieces);
     snapshot_list_free(&y.times);
     numbers_free(&y.follows);
     return rv;

@@ -79,6 +79,11 @@ struct shipper {
 
 /* ---- the shared state ---- */
 
+static bool has_finished(const struct destination *d)
+{
+    return destination_has_reached_goal(d) && d->progress.tip.to.head_index >= d->awaited;
+}
+
 static void look_around(struct shipper *s)
 {
     struct destination *d = s->d;
@@ -90,7 +95,7 @@ static void look_around(struct shipper *s)
         .keep_ms = d->keep_ms,
         .snapshot = d->has_snapshot ? d->snapshot.index + 1 : 0,
         .is_finishing = d->archiver->has_goal,
-        .has_finished = destination_has_reached_goal(d),
+        .has_finished = has_finished(d),
         .must_sign_off = destination_has_reached_goal(d) && !d->archiver->is_thorough && !d->has_signed_off};
     s->is_attached = s->is_attached && !d->must_attach;
     s->was_deleted = s->was_deleted || d->must_attach;
@@ -116,7 +121,7 @@ static void publish(struct shipper *s)
         (!s->is_uploader || (s->tip.is_marked && (!d->has_snapshot || s->tip.header.snapshot > d->snapshot.index)));
     destination_measure(d);
     s->now.shipped_ms = d->shipped_ms;
-    s->now.has_finished = destination_has_reached_goal(d);
+    s->now.has_finished = has_finished(d);
     destination_unlock(d);
 }
 
@@ -348,7 +353,8 @@ static int record_new_beginning(struct shipper *s, const struct node_version *at
     if (s->tip.exists && at->index <= h.from.at.index) {
         return refuse_history(s, e);
     }
-    h.to = (struct point){{.index = at->index, .head = at->id}, at->index, time_us, time_us};
+    h.to =
+        (struct point){{.index = at->index, .head = at->id, .is_shared = at->is_shared}, at->index, time_us, time_us};
     h.member = s->now.head.member;
     h.snapshot = s->tip.exists ? s->now.snapshot : 0;
     rv = appender_put(&s->appender, &h, e);
@@ -411,11 +417,17 @@ static int go_on_after_gap(struct shipper *s, struct err *e)
 static void advance_cursor(struct log_cursor *cursor, const uint8_t *records, size_t len)
 {
     struct log_record r;
+    struct shared_record shared;
     struct entry chunk;
 
-    for (size_t offset = 0; log_record_get(records, len, &offset, &r) && entry_peek(r.entry, r.len, &chunk);) {
-        *cursor = chunk.last ? (struct log_cursor){.index = r.index, .head = chunk.id}
-                             : (struct log_cursor){r.index, chunk.parent, chunk.part + 1, r.transaction_index};
+    for (size_t offset = 0; log_record_get(records, len, &offset, &r);) {
+        if (log_record_is_shared(&r) && shared_record_get(&r, &shared)) {
+            shared_record_pass(cursor, r.index, &shared);
+        } else if (entry_peek(r.entry, r.len, &chunk)) {
+            *cursor = chunk.last
+                          ? (struct log_cursor){.index = r.index, .head = chunk.id}
+                          : (struct log_cursor){r.index, chunk.parent, chunk.part + 1, r.transaction_index, false};
+        }
     }
 }
 
@@ -425,7 +437,8 @@ static int read_records(struct shipper *s, struct err *e)
     size_t len = LOG_RECORDS_MAX;
 
     /* A shorter answer had room for any further entry, so there was none. */
-    while (s->records.len < LOG_OBJECT_BYTES && len + ENTRY_PART_MAX + LOG_RECORD_HEADER > LOG_RECORDS_MAX) {
+    while (s->records.len < LOG_OBJECT_BYTES &&
+           len + ENTRY_PART_MAX + LOG_RECORD_HEADER + SHARED_RECORD_OVERHEAD > LOG_RECORDS_MAX) {
         int rv = buffer_reserve(&s->records, LOG_RECORDS_MAX)
                      ? s->options->api->read_log(s->db, &s->read, s->records.data + s->records.len, &len, e)
                      : out_of_memory(e);
@@ -444,7 +457,8 @@ static int check_history(struct shipper *s, struct err *e)
 {
     int rv = read_records(s, e);
 
-    s->is_checked = rv == DUST_NOTFOUND || s->records.len != 0;
+    s->is_checked = rv == DUST_NOTFOUND || s->records.len != 0 ||
+                    (rv == DUST_OK && s->read.is_shared && s->now.head.index >= s->read.index);
     drop_records(s);
     return rv == DUST_NOTFOUND ? DUST_OK : rv;
 }
@@ -505,11 +519,13 @@ static int tidy_up(struct shipper *s, struct err *e)
     return rv == DUST_OK && s->is_uploader ? mark_tip(s, e) : rv;
 }
 
+/* A shared log has no version to compare, so its history has to be checked first. */
 static bool is_at_head(const struct shipper *s)
 {
     const struct log_cursor *end = &s->tip.header.to.at;
 
-    return end->chunk == 0 && vid_equal(&end->head, &s->now.head.id);
+    return end->is_shared ? s->is_checked && end->index >= s->now.head.index
+                          : end->chunk == 0 && vid_equal(&end->head, &s->now.head.id);
 }
 
 static int step(struct shipper *s, bool *has_more, struct err *e)

@@ -1,5 +1,5 @@
 /* A snapshot is uploaded in pieces, straight from a read snapshot of the member, while the shipper goes on with the
- * log.
+ * log. If the member has several databases, the shipper hands none over, and copier.c takes them one by one.
  *
  *   waiting ──the shipper hands one over──────────────────────────────▶ uploading ──▶ complete ──▶ waiting
  *      └──one is due, nobody else is uploading one, and this member ───────┘  └──a failure: its pieces are deleted
@@ -21,6 +21,8 @@
 
 #include <inttypes.h>
 
+#include "tools/archive/core/inventory.h"
+#include "tools/archive/upload/copier.h"
 #include "tools/archive/upload/source.h"
 #include "tools/archive/upload/upkeep.h"
 #include "vfs/util/clock.h"
@@ -83,99 +85,12 @@ static void note_snapshot(struct snapshotter *s, const struct snapshot_id *id)
 
 /* ---- uploading ---- */
 
-static int upload_pieces(
-    struct snapshotter *s, sqlite3 *db, const struct snapshot_id *id, struct header h, struct err *e)
-{
-    uint32_t per_piece = (uint32_t)(OBJECT_BODY_MAX / h.page_size);
-    struct buffer pages = {.data = NULL};
-    int rv = buffer_reserve(&pages, OBJECT_BODY_MAX) ? DUST_OK : out_of_memory(e);
-
-    h.kind = OBJECT_PAGES;
-    for (uint64_t piece = 0; rv == DUST_OK && piece < snapshot_pieces(&h); piece++) {
-        uint32_t done = (uint32_t)piece * per_piece,
-                 count = h.n_pages - done < per_piece ? h.n_pages - done : per_piece;
-
-        pages.len = (size_t)count * h.page_size;
-        rv = atomic_load(&s->d->archiver->stopping) ? err_set(e, DUST_INTERRUPTED, "interrupted")
-                                                    : s->options->api->read_pages(db, done + 1, count, pages.data, e);
-        if (rv == DUST_OK) {
-            rv = archive_put(
-                &s->archive, name_of_piece(s->archive.generation.number, id, piece), &h, &pages, PUT_REPLACE, e);
-        }
-        if (rv == DUST_OK) {
-            destination_lock(s->d);
-            s->d->moved_ms = clock_ms();
-            destination_unlock(s->d);
-        }
-    }
-    buffer_free(&pages);
-    buffer_free(&s->archive.stored);
-    return rv;
-}
-
-/* Sets *end to the number after the last piece that is there. */
-static int count_pieces(
-    struct snapshotter *s, const struct snapshot_id *id, uint64_t *pieces, uint64_t *end, struct err *e)
-{
-    struct snapshot_list all = {.at = NULL};
-    int rv = archive_list_pieces(&s->archive, id->index, &all, e);
-    const struct listed_snapshot *found = snapshot_list_find(&all, id);
-
-    *pieces = found != NULL ? found->pieces : 0;
-    *end = found != NULL ? found->end : 0;
-    snapshot_list_free(&all);
-    return rv;
-}
-
 /* A failure is not reported here. The pieces expire with the snapshots around them. */
 static void remove_unfinished(struct snapshotter *s, const struct snapshot_id *id, uint64_t end)
 {
     if (remove_pieces(&s->archive, id, end, NULL) == DUST_OK) {
         destination_log(s->d, "deleted the pieces of the unfinished snapshot at index %" PRIu64, id->index);
     }
-}
-
-/* Closes `db`. */
-static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, struct err *e)
-{
-    const struct node_version *v = &pinned->version;
-    struct snapshot_id id = {v->index, wall_clock_us(), s->member};
-    struct header h = {.kind = OBJECT_SNAPSHOT,
-        .member = s->member,
-        .written_us = id.time_us,
-        .to = {{.index = v->index, .head = v->id}, v->index, v->time_us, v->time_us},
-        .page_size = pinned->page_size,
-        .n_pages = pinned->n_pages};
-    uint64_t pieces, end;
-    int rv;
-
-    if (!s->is_upload_failing) {
-        destination_log(s->d, "uploading a snapshot at index %" PRIu64 ", of %" PRIu64 " bytes", id.index,
-            (uint64_t)h.n_pages * h.page_size);
-    }
-    s->failed = id;
-    s->is_upload_failing = true;
-    s->next_survey_ms = s->idle_until_ms = s->due_since_ms = 0;
-    rv = upload_pieces(s, db, &id, h, e);
-    sqlite3_close(db);
-    rv = rv == DUST_OK ? count_pieces(s, &id, &pieces, &end, e) : rv;
-    if (rv == DUST_OK && pieces != snapshot_pieces(&h)) {
-        rv = err_set(e, DUST_IO, "pieces of the snapshot were deleted while it was being uploaded");
-    }
-    if (rv != DUST_OK) {
-        if (rv == DUST_FULL && count_pieces(s, &id, &pieces, &end, NULL) == DUST_OK && end != 0) {
-            remove_unfinished(s, &id, end); /* the log needs the room */
-        }
-        return rv;
-    }
-    rv = archive_put(&s->archive, name_of_snapshot(s->archive.generation.number, &id), &h, NULL, PUT_REPLACE, e);
-    if (rv == DUST_OK) {
-        s->is_upload_failing = false;
-        ages_note_newest(&s->upkeep.ages, &id, true);
-        note_snapshot(s, &id);
-        destination_log(s->d, "the snapshot at index %" PRIu64 " is complete", id.index);
-    }
-    return rv;
 }
 
 /* Returns false if the log does not get there, or has a gap there. */
@@ -187,22 +102,89 @@ static bool await_log(struct snapshotter *s, struct node_version *v)
     do {
         destination_lock(s->d);
         tip = s->d->progress.tip;
+        s->d->awaited = v->is_shared ? v->index : 0;
         destination_unlock(s->d);
-        if (vid_equal(&tip.to.at.head, &v->id)) {
+        if (!v->is_shared && vid_equal(&tip.to.at.head, &v->id)) {
             v->index = tip.to.head_index; /* members can give different indexes for one version */
         }
     } while (tip.to.head_index < v->index && clock_ms() < until && destination_await_tick(s->d, &s->tick));
     return tip.to.head_index >= v->index && tip.chain_start <= v->index;
 }
 
-static int take_snapshot(struct snapshotter *s, struct err *e)
+static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err *e)
+{
+    struct manifest *m = &c->manifest;
+    struct node_version first = {.index = manifest_first_point(&m->header), .is_shared = true};
+    struct inventory pieces = {.at = NULL};
+    struct buffer body = {.data = NULL};
+    int rv = DUST_OK;
+
+    if (m->header.kind == OBJECT_MANIFEST && !await_log(s, &first)) {
+        rv = err_set(e, DUST_AGAIN, "the archive's log has not reached the end of the snapshot");
+    } else if (m->header.kind == OBJECT_MANIFEST && !manifest_encode(m, &body)) {
+        rv = out_of_memory(e);
+    }
+    rv = rv == DUST_OK ? inventory_load(&s->archive, &pieces, e) : rv;
+    if (rv == DUST_OK && !inventory_claim_all(&pieces, m)) {
+        rv = err_set(e, DUST_IO, "pieces of the snapshot were deleted while it was being uploaded");
+    }
+    if (rv == DUST_OK) {
+        rv = archive_put(
+            &s->archive, name_of_snapshot(s->archive.generation.number, &c->id), &m->header, &body, PUT_REPLACE, e);
+    }
+    inventory_free(&pieces);
+    buffer_free(&body);
+    return rv;
+}
+
+/* Takes what source_open_pinned has given, and closes `db`. */
+static int upload(
+    struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, const struct snapshot_id *previous, struct err *e)
+{
+    const struct node_version *v = &pinned->version;
+    struct copier c = {.d = s->d, .archive = &s->archive, .id = {v->index, wall_clock_us(), s->member}};
+    int rv;
+
+    c.manifest.header = (struct header){.kind = v->is_shared ? OBJECT_MANIFEST : OBJECT_SNAPSHOT,
+        .member = s->member,
+        .written_us = c.id.time_us,
+        .to = {{.index = v->index, .head = v->id, .is_shared = v->is_shared}, v->index, v->time_us, v->time_us},
+        .page_size = pinned->page_size,
+        .n_pages = pinned->n_pages};
+    if (!s->is_upload_failing && v->is_shared) {
+        destination_log(
+            s->d, "uploading a snapshot at index %" PRIu64 ", of the databases that have changed", v->index);
+    } else if (!s->is_upload_failing) {
+        destination_log(s->d, "uploading a snapshot at index %" PRIu64 ", of %" PRIu64 " bytes", v->index,
+            (uint64_t)pinned->n_pages * pinned->page_size);
+    }
+    s->failed = c.id;
+    s->is_upload_failing = true;
+    s->next_survey_ms = s->idle_until_ms = s->due_since_ms = 0;
+    rv = v->is_shared ? copier_add_all(&c, v, previous, e) : copier_add_pinned(&c, db, pinned, "", e);
+    sqlite3_close(db);
+    if (rv == DUST_FULL && c.pieces > 1) {
+        remove_unfinished(s, &c.id, c.pieces); /* the log needs the room */
+    }
+    rv = rv == DUST_OK ? complete_snapshot(s, &c, e) : rv;
+    if (rv == DUST_OK) {
+        s->is_upload_failing = false;
+        ages_note_newest(&s->upkeep.ages, &c.id, true);
+        note_snapshot(s, &c.id);
+        destination_log(s->d, "the snapshot at index %" PRIu64 " is complete", c.id.index);
+    }
+    manifest_free(&c.manifest);
+    return rv;
+}
+
+static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previous, struct err *e)
 {
     struct pinned pinned;
     sqlite3 *db;
     int rv = source_open_pinned(s->options, &db, &pinned, e);
 
     if (rv == DUST_OK && await_log(s, &pinned.version)) {
-        return upload(s, db, &pinned, e);
+        return upload(s, db, &pinned, previous, e);
     }
     sqlite3_close(db);
     return rv;
@@ -244,11 +226,15 @@ static bool another_is_uploading(
     return count != 0 && clock_ms() - s->pieces_seen_ms < patience_ms;
 }
 
+/* With several databases, the pieces of an expired snapshot may still be in use. */
 static void remove_abandoned(
     struct snapshotter *s, const struct snapshot_list *complete, const struct snapshot_list *pieces)
 {
+    uint64_t least_index =
+        s->progress.tip.to.at.is_shared && complete->n != 0 ? complete->at[complete->n - 1].id.index + 1 : 0;
+
     for (const struct listed_snapshot *p = pieces->at; p < pieces->at + pieces->n; p++) {
-        if (snapshot_list_find(complete, &p->id) == NULL &&
+        if (snapshot_list_find(complete, &p->id) == NULL && p->id.index >= least_index &&
             (p->id.member == s->member || p->id.time_us + ABANDONED_US < wall_clock_us())) {
             remove_unfinished(s, &p->id, p->end);
         }
@@ -265,7 +251,7 @@ static int take_snapshot_unless_another_does(struct snapshotter *s, size_t n_com
     rv = rv == DUST_OK ? archive_list_snapshots(&s->archive, &complete, e) : rv;
     if (rv == DUST_OK && !another_is_uploading(s, &complete, &pieces) && is_ours && complete.n <= n_complete) {
         remove_abandoned(s, &complete, &pieces);
-        rv = take_snapshot(s, e);
+        rv = take_snapshot(s, complete.n != 0 ? &complete.at[complete.n - 1].id : NULL, e);
     }
     snapshot_list_free(&pieces);
     snapshot_list_free(&complete);
@@ -391,7 +377,7 @@ void *snapshotter_run(void *destination)
         sqlite3 *handed;
 
         if (look_around(&s, &handed, &pinned) && (handed != NULL || clock_ms() >= retry_ms)) {
-            rv = handed != NULL ? upload(&s, handed, &pinned, &e) : survey(&s, &e);
+            rv = handed != NULL ? upload(&s, handed, &pinned, NULL, &e) : survey(&s, &e);
             /* A survey that only waits does not show that snapshots work again. */
             retry_ms = rv != DUST_OK || !s.is_upload_failing ? destination_note_result(d, JOB_SNAPSHOTS, rv, &e) : 0;
         }

@@ -1,5 +1,11 @@
 #include "tools/archive/upload/source.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "vfs/util/wall_clock.h"
+
 #define PIN_ATTEMPTS 50 /* a checkpoint can make the member forget a version before it is asked about it */
 
 static int failed(sqlite3 **db, struct err *e)
@@ -10,20 +16,25 @@ static int failed(sqlite3 **db, struct err *e)
     return DUST_IO;
 }
 
-int source_open(const struct archiver_options *o, sqlite3 **db, struct err *e)
+static int open_path(const char *path, sqlite3 **db, struct err *e)
 {
     static const char settings[] = "PRAGMA dust_consistency = stale; PRAGMA dust_transactions = deferred";
 
-    if (sqlite3_open_v2(o->path, db, SQLITE_OPEN_READWRITE, "dust") != SQLITE_OK ||
+    if (sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE, "dust") != SQLITE_OK ||
         sqlite3_exec(*db, settings, NULL, NULL, NULL) != SQLITE_OK) {
         return failed(db, e);
     }
     return DUST_OK;
 }
 
-int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pinned *pinned, struct err *e)
+int source_open(const struct archiver_options *o, sqlite3 **db, struct err *e)
 {
-    int rv = source_open(o, db, e);
+    return open_path(o->path, db, e);
+}
+
+static int pin(const struct archiver_options *o, const char *path, sqlite3 **db, struct pinned *pinned, struct err *e)
+{
+    int rv = open_path(path, db, e);
 
     if (rv != DUST_OK) {
         return rv;
@@ -41,6 +52,117 @@ int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pi
         *db = NULL;
     }
     return rv;
+}
+
+int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pinned *pinned, struct err *e)
+{
+    int rv = pin(o, o->path, db, pinned, e);
+
+    if (rv == DUST_OK && pinned->version.is_shared) {
+        *pinned = (struct pinned){.n_pages = 0};
+        rv = o->api->shared_start(*db, &pinned->version, e);
+        rv = rv == DUST_AGAIN ? err_set(e, rv, "the member has not caught up with its log yet") : rv;
+        pinned->version.time_us = wall_clock_us();
+        sqlite3_close(*db);
+        *db = NULL;
+    }
+    return rv;
+}
+
+/* ---- several databases ---- */
+
+void source_list_free(struct source_list *list)
+{
+    free(list->at);
+    *list = (struct source_list){.at = NULL};
+}
+
+static int cannot_list(sqlite3 *member, struct err *e)
+{
+    return err_set(e, DUST_IO, "cannot list the member's databases: %s", sqlite3_errmsg(member));
+}
+
+/* The first database is not in dust_databases if it only stands for a directory. */
+static int list_first(const struct archiver_options *o, sqlite3 *member, struct source_list *out, struct err *e)
+{
+    struct source_database *first = &out->at[out->n++];
+    const char *name = out->root.first;
+    struct node_version head;
+    int rv = o->api->database_head(member, &head, e);
+
+    rv = rv == DUST_OK ? o->api->load_root(o->path, &out->root, e) : rv;
+    rv = rv == DUST_OK ? database_name_check_path(name, strlen(name), e) : rv;
+    if (rv == DUST_OK) {
+        *first = (struct source_database){.index = head.index, .head = head.id};
+        memcpy(first->name, name, strlen(name) + 1);
+    }
+    return rv;
+}
+
+static bool read_row(sqlite3_stmt *stmt, struct source_database *out)
+{
+    const char *name = (const char *)sqlite3_column_text(stmt, 1), *head = (const char *)sqlite3_column_text(stmt, 3);
+
+    *out = (struct source_database){.id = (uint64_t)sqlite3_column_int64(stmt, 0),
+        .index = (uint64_t)sqlite3_column_int64(stmt, 2),
+        .is_unreadable = sqlite3_column_int(stmt, 4) != 0};
+    snprintf(out->name, sizeof out->name, "%s", name != NULL ? name : "");
+    return name != NULL && (head != NULL ? vid_parse(&out->head, head) : sqlite3_column_type(stmt, 3) == SQLITE_NULL);
+}
+
+int source_list_load(const struct archiver_options *o, sqlite3 *member, struct source_list *out, struct err *e)
+{
+    static const char sql[] = "SELECT id, name, idx, head, state IN ('blocked', 'failed') FROM temp.dust_databases "
+                              "WHERE id != 0 ORDER BY id";
+    sqlite3_stmt *stmt = NULL;
+    int rc, rv;
+
+    out->at = calloc(DATABASES_MAX + 1, sizeof *out->at);
+    rv = out->at != NULL ? list_first(o, member, out, e) : out_of_memory(e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rc = sqlite3_prepare_v2(member, sql, -1, &stmt, NULL);
+    while (rc == SQLITE_OK && (rc = sqlite3_step(stmt)) == SQLITE_ROW) {
+        rc = out->n <= DATABASES_MAX && read_row(stmt, &out->at[out->n++]) ? SQLITE_OK : SQLITE_ERROR;
+    }
+    rv = rc == SQLITE_DONE ? DUST_OK : cannot_list(member, e);
+    sqlite3_finalize(stmt);
+    return rv;
+}
+
+/* A file without a label is not opened, because that could add it to the member. */
+int source_open_listed(const struct archiver_options *o, const struct source_list *list,
+    const struct source_database *wanted, sqlite3 **db, struct pinned *pinned, struct err *e)
+{
+    const struct node_version *v = &pinned->version;
+    char path[PATH_MAX + sizeof wanted->name], label[sizeof path + 16];
+    int rv;
+
+    snprintf(path, sizeof path, "%s/%s", list->root.dir, wanted->name);
+    snprintf(label, sizeof label, "%s-dust/database", path);
+    if (wanted->id != 0 && access(label, F_OK) != 0) {
+        return err_set(e, DUST_AGAIN, "this member does not have the file yet");
+    }
+    rv = pin(o, wanted->id != 0 ? path : o->path, db, pinned, e);
+    if (rv == DUST_OK &&
+        (v->database != wanted->id || (v->index < wanted->index && !vid_equal(&v->id, &wanted->head)))) {
+        sqlite3_close(*db);
+        return err_set(e, DUST_AGAIN, "this member's file is not up to date yet");
+    }
+    return rv;
+}
+
+bool source_is_dropped(sqlite3 *member, uint64_t id)
+{
+    sqlite3_stmt *stmt = NULL;
+    bool yes =
+        id != 0 &&
+        sqlite3_prepare_v2(member, "SELECT 1 FROM temp.dust_databases WHERE id = ?", -1, &stmt, NULL) == SQLITE_OK &&
+        sqlite3_bind_int64(stmt, 1, (sqlite3_int64)id) == SQLITE_OK && sqlite3_step(stmt) == SQLITE_DONE;
+
+    sqlite3_finalize(stmt);
+    return yes;
 }
 
 bool source_has_leader(const struct archiver_options *o)

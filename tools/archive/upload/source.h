@@ -7,8 +7,33 @@
 /* It reads what the member has, and never waits for a leader. */
 int source_open(const struct archiver_options *o, sqlite3 **db, struct err *e);
 
-/* Opens a connection that holds a read snapshot until it is closed. */
+/* Opens a connection that holds a read snapshot until it is closed. If the member has several databases, *db is NULL
+ * instead, and the version is where a snapshot of all of them can begin. */
 int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pinned *pinned, struct err *e);
+
+struct source_database {
+    uint64_t id, index; /* the second: of the entry that made the head */
+    struct vid head;    /* none: it has no content yet */
+    bool is_unreadable; /* on this member */
+    char name[DATABASE_NAME_MAX + 1];
+};
+
+struct source_list {
+    struct root root;
+    struct source_database *at; /* by ascending id, beginning with the first database */
+    size_t n;
+};
+
+/* Lists the databases, without waking any. The list begins as zeros, and is to be freed in any case. */
+int source_list_load(const struct archiver_options *o, sqlite3 *member, struct source_list *out, struct err *e);
+void source_list_free(struct source_list *list);
+
+/* As source_open_pinned, for a database of the list, at the version listed or a later one. DUST_AGAIN: not yet. */
+int source_open_listed(const struct archiver_options *o, const struct source_list *list,
+    const struct source_database *wanted, sqlite3 **db, struct pinned *pinned, struct err *e);
+
+/* Is it certain that the member has no database with this id? */
+bool source_is_dropped(sqlite3 *member, uint64_t id);
 
 /* Does the member know a leader? Then its cluster has a majority. */
 bool source_has_leader(const struct archiver_options *o);

@@ -1,0 +1,31 @@
+/* inventory - the pieces that a generation has. A snapshot of several databases uses the pieces of earlier ones for the
+ * databases that have not changed, so a piece's name does not tell whether it is still needed. */
+#ifndef DUST_TOOLS_ARCHIVE_INVENTORY_H
+#define DUST_TOOLS_ARCHIVE_INVENTORY_H
+
+#include "tools/archive/core/archive.h"
+#include "tools/archive/format/manifest.h"
+
+struct stored_piece {
+    struct name name;
+    uint64_t index; /* of the snapshot that uploaded it */
+    bool is_needed;
+};
+
+/* Begins as zeros. */
+struct inventory {
+    struct stored_piece *at; /* in the order of their names */
+    size_t n, room;
+    unsigned generation;
+    bool is_incomplete; /* memory has run out */
+};
+
+/* Replaces the contents. It is to be freed in any case. */
+int inventory_load(struct archive *a, struct inventory *v, struct err *e);
+void inventory_free(struct inventory *v);
+
+/* These mark the pieces as needed, and return whether all of them are there. */
+bool inventory_claim(struct inventory *v, const struct copy *copy);
+bool inventory_claim_all(struct inventory *v, const struct manifest *m);
+
+#endif

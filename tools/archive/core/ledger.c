@@ -1,0 +1,133 @@
+/* A create whose name was taken has no effect in the cluster. Here it opens an account all the same, which is harmless:
+ * no transaction follows, and a database without content is not restored. */
+#include "tools/archive/core/ledger.h"
+
+#include <stdlib.h>
+
+void ledger_free(struct ledger *l)
+{
+    free(l->at);
+    *l = (struct ledger){.cluster = l->cluster};
+}
+
+/* Of the first account whose id is not lower. */
+static size_t place_of(const struct ledger *l, uint64_t id)
+{
+    size_t low = 0, high = l->n;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (l->at[middle].id < id) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+struct account *ledger_find(const struct ledger *l, uint64_t id)
+{
+    size_t i = place_of(l, id);
+
+    return i < l->n && l->at[i].id == id ? &l->at[i] : NULL;
+}
+
+/* NULL: out of memory. */
+static struct account *open_account(struct ledger *l, uint64_t id)
+{
+    size_t i = place_of(l, id);
+
+    if (l->n == l->room) {
+        size_t room = 2 * l->room + 4;
+        struct account *longer = realloc(l->at, room * sizeof *longer);
+
+        if (longer == NULL) {
+            return NULL;
+        }
+        l->at = longer;
+        l->room = room;
+    }
+    memmove(&l->at[i + 1], &l->at[i], (l->n++ - i) * sizeof *l->at);
+    l->at[i] = (struct account){.id = id};
+    return &l->at[i];
+}
+
+int ledger_begin(struct ledger *l, const struct manifest *m, struct err *e)
+{
+    *l = (struct ledger){.cluster = m->header.cluster, .is_complete = true};
+    for (const struct copy *c = m->copies; c < m->copies + m->n; c++) {
+        struct account *a = open_account(l, c->database);
+
+        if (a == NULL) {
+            return out_of_memory(e);
+        }
+        memcpy(a->name, c->name, sizeof a->name);
+        a->head = c->head;
+        a->known_until = c->index;
+        a->has_content = c->n_pages != 0;
+    }
+    return DUST_OK;
+}
+
+static void learn_name(struct account *a, const char *name, size_t len)
+{
+    if (a != NULL && a->name[0] == '\0' && len != 0) {
+        memcpy(a->name, name, len);
+        a->name[len] = '\0';
+    }
+}
+
+static enum effect follow_chunk(struct account *a, const struct entry *chunk)
+{
+    uint32_t expected = a->stream.next_chunk;
+
+    if (a->is_guessed && chunk->part == 0 && !vid_equal(&chunk->id, &a->head)) {
+        a->is_guessed = !vid_equal(&chunk->parent, &a->head);
+        a->head = chunk->parent;
+    }
+    if (chain_step(&a->head, &a->stream, chunk)) {
+        a->has_content = true;
+        return EFFECT_COMMIT;
+    }
+    return !vid_none(&a->stream.id) && (chunk->part == 0 || chunk->part == expected) ? EFFECT_CHUNK : EFFECT_NONE;
+}
+
+static enum effect follow(struct account *a, const struct step *step)
+{
+    if (a->dropped_at != 0 || step->record.index <= a->known_until) {
+        return EFFECT_NONE;
+    }
+    if (step->kind == ENVELOPE_CHUNK) {
+        return follow_chunk(a, &step->entry);
+    }
+    if (step->kind == ENVELOPE_CANCEL) {
+        a->stream = (struct stream){.next_chunk = 0};
+    } else if (step->kind == ENVELOPE_DROP || (step->kind == ENVELOPE_WITHDRAW && !a->has_content)) {
+        a->dropped_at = step->record.index;
+        return EFFECT_DROP;
+    }
+    return EFFECT_NONE;
+}
+
+int ledger_follow(
+    struct ledger *l, const struct step *step, enum effect *effect, struct account **account, struct err *e)
+{
+    struct account *a = ledger_find(l, step->database);
+    bool is_new = a == NULL && (step->kind == ENVELOPE_CREATE || !l->is_complete);
+
+    if (is_new) {
+        a = open_account(l, step->database);
+        if (a == NULL) {
+            return out_of_memory(e);
+        }
+        a->head = chain_seed(&l->cluster, a->id);
+        a->has_content = a->is_guessed = step->kind != ENVELOPE_CREATE;
+    }
+    learn_name(a, step->name, step->name_len);
+    learn_name(ledger_find(l, 0), step->first_name, step->first_name_len);
+    *account = a;
+    *effect = a == NULL ? EFFECT_NONE : is_new && step->kind == ENVELOPE_CREATE ? EFFECT_CREATE : follow(a, step);
+    return DUST_OK;
+}

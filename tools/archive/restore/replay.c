@@ -1,0 +1,305 @@
+/* The log is read once, whatever the number of databases. Their chunks are interleaved, and a transaction can be given
+ * up after some of them, so each chunk first goes to a spool file. When that has grown large, and at the end, the
+ * committed transactions are applied one database at a time. So only one database is open at any moment.
+ *
+ *   no file ──its copy from the snapshot is written, or it was created in the log──▶ a file ──it is dropped──▶ no file
+ *
+ * Invariants
+ *   - A file has only whole transactions, each checked against its id and applied to its parent.
+ *   - The files are named after the databases' ids. No name from the archive becomes a path here.
+ *
+ * Failure cases: after any error the files are deleted. */
+#include "tools/archive/restore/replay.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/archive/restore/image.h"
+
+#define SPOOL_BYTES ((uint64_t)256 << 20)
+
+/* The data of an account. */
+struct backlog {
+    struct numbers chunks; /* for each, its offset in the spool and its size */
+    size_t committed;      /* so many of those numbers are of whole transactions */
+    bool has_file;
+    uint32_t page_size, n_pages; /* of the file */
+};
+
+static const char *path_of(const struct replay *p, const struct account *a, char out[PATH_MAX])
+{
+    snprintf(out, PATH_MAX, "%s/%" PRIu64, p->request->work, a->id);
+    return out;
+}
+
+/* The first database's name may not be known yet. */
+static bool is_wanted(const struct replay *p, const struct account *a)
+{
+    const char *name = p->request->database;
+
+    return a->dropped_at == 0 && (name == NULL || a->name[0] == '\0' || strcmp(a->name, name) == 0);
+}
+
+/* NULL: out of memory. */
+static struct backlog *backlog_of(struct account *a)
+{
+    a->data = a->data != NULL ? a->data : calloc(1, sizeof(struct backlog));
+    return a->data;
+}
+
+static void forget(const struct replay *p, struct account *a, bool keeps_file)
+{
+    struct backlog *b = a->data;
+    char path[PATH_MAX];
+
+    if (b == NULL) {
+        return;
+    }
+    if (b->has_file && !keeps_file) {
+        unlink(path_of(p, a, path));
+    }
+    numbers_free(&b->chunks);
+    free(b);
+    a->data = NULL;
+}
+
+int replay_begin(struct replay *p, struct err *e)
+{
+    int rv = ledger_begin(&p->ledger, p->snapshot, e);
+
+    if (rv == DUST_OK && mkdir(p->request->work, 0700) != 0) {
+        return err_sys(e, errno, "cannot create %s", p->request->work);
+    }
+    snprintf(p->spool_path, sizeof p->spool_path, "%s/spool", p->request->work);
+    rv = rv == DUST_OK ? new_file_open(&p->spool, p->spool_path, 0600, e) : rv;
+    p->spool.path = rv == DUST_OK ? p->spool.path : NULL;
+    return rv;
+}
+
+void replay_free(struct replay *p, bool is_complete)
+{
+    for (size_t i = 0; i < p->ledger.n; i++) {
+        forget(p, &p->ledger.at[i], is_complete);
+    }
+    if (p->spool.path != NULL) {
+        new_file_close(&p->spool);
+    }
+    if (p->spool_path[0] != '\0') {
+        rmdir(p->request->work);
+    }
+    ledger_free(&p->ledger);
+    buffer_free(&p->chunk);
+}
+
+/* ---- one database ---- */
+
+static int write_piece(void *file, uint64_t offset, const struct buffer *pages, struct err *e)
+{
+    return pages != NULL ? new_file_write(file, pages->data, pages->len, offset, e) : e->code;
+}
+
+static int write_copy(struct replay *p, const struct account *a, struct new_file *file, struct err *e)
+{
+    const struct copy *copy = manifest_find(p->snapshot, a->id);
+    struct backlog *b = a->data;
+    int rv;
+
+    if (copy == NULL || copy->n_pages == 0) {
+        return DUST_OK;
+    }
+    b->page_size = copy->page_size;
+    b->n_pages = copy->n_pages;
+    rv = pieces_read(p->archive, copy, write_piece, file, e);
+    p->is_snapshot_damaged = is_damage(rv);
+    if (is_damage(rv) && a->name[0] != '\0') {
+        err_add(e, " (it holds pages of %s)", a->name);
+    }
+    return rv;
+}
+
+static int read_chunk(struct replay *p, const uint64_t place[2], struct entry *chunk, struct err *e)
+{
+    if (!buffer_reserve(&p->chunk, place[1])) {
+        return out_of_memory(e);
+    }
+    errno = EIO;
+    if (pread(p->spool.fd, p->chunk.data, place[1], (off_t)place[0]) != (ssize_t)place[1]) {
+        return err_sys(e, errno, "cannot read %s", p->spool_path);
+    }
+    return entry_decode(p->chunk.data, place[1], chunk, e);
+}
+
+static int apply_backlog(struct replay *p, struct backlog *b, struct new_file *file, struct err *e)
+{
+    struct image image = {.file = NULL};
+    struct entry_check check = {.begun = false};
+    struct entry chunk = {.page_size = 0};
+    int rv = b->page_size == 0 && b->committed != 0 ? read_chunk(p, b->chunks.at, &chunk, e) : DUST_OK;
+
+    b->page_size = b->page_size != 0 ? b->page_size : chunk.page_size;
+    if (b->page_size == 0) {
+        return rv != DUST_OK ? rv : err_set(e, DUST_CORRUPT, "the archive has no pages for one of its databases");
+    }
+    rv = rv == DUST_OK ? image_init(&image, file, b->page_size, b->n_pages, e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i < b->committed; i += 2) {
+        rv = read_chunk(p, b->chunks.at + i, &chunk, e);
+        rv = rv == DUST_OK && chunk.part == 0 ? entry_check_begin(&check, &chunk, e) : rv;
+        rv = rv == DUST_OK ? entry_check_add(&check, &chunk, e) : rv;
+        rv = rv == DUST_OK && chunk.last ? entry_check_end(&check, e) : rv;
+        rv = rv == DUST_OK ? image_apply(&image, &chunk, e) : rv;
+    }
+    rv = rv == DUST_OK ? image_finish(&image, e) : rv;
+    b->n_pages = image.n_pages;
+    image_free(&image);
+    if (b->committed != 0) {
+        b->chunks.n -= b->committed;
+        memmove(b->chunks.at, b->chunks.at + b->committed, b->chunks.n * sizeof *b->chunks.at);
+        b->committed = 0;
+    }
+    return rv;
+}
+
+/* For a database with content. With `is_last` the file is completed and flushed. */
+static int catch_up(struct replay *p, struct account *a, bool is_last, struct err *e)
+{
+    struct backlog *b = backlog_of(a);
+    char path[PATH_MAX];
+    struct new_file file = {.path = path_of(p, a, path)};
+    bool is_new;
+    int rv;
+
+    if (b == NULL) {
+        return out_of_memory(e);
+    }
+    is_new = !b->has_file;
+    file.fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW | (is_new ? O_CREAT | O_EXCL : 0), p->request->mode);
+    if (file.fd < 0) {
+        return err_sys(e, errno, "cannot write %s", path);
+    }
+    b->has_file = true;
+    rv = is_new ? write_copy(p, a, &file, e) : DUST_OK;
+    rv = rv == DUST_OK ? apply_backlog(p, b, &file, e) : rv;
+    rv = rv == DUST_OK && is_last ? image_make_plain(&file, e) : rv;
+    if (rv == DUST_OK && is_last && fsync(file.fd) != 0) {
+        rv = err_sys(e, errno, "cannot write %s", path);
+    }
+    close(file.fd);
+    return rv;
+}
+
+/* ---- the log ---- */
+
+static int empty_spool(struct replay *p, struct err *e)
+{
+    bool is_needed = false;
+    int rv = DUST_OK;
+
+    for (struct account *a = p->ledger.at; rv == DUST_OK && a < p->ledger.at + p->ledger.n; a++) {
+        struct backlog *b = a->data;
+
+        if (b != NULL && vid_none(&a->stream.id)) {
+            b->chunks.n = b->committed;
+        }
+        rv = b != NULL && b->committed != 0 ? catch_up(p, a, false, e) : DUST_OK;
+        is_needed = is_needed || (b != NULL && b->chunks.n != 0);
+    }
+    p->applied_bytes = p->spool_bytes = is_needed ? p->spool_bytes : 0;
+    return rv;
+}
+
+static int spool_chunk(struct replay *p, struct account *a, const struct step *step, struct err *e)
+{
+    struct backlog *b = backlog_of(a);
+    uint64_t offset = p->spool_bytes;
+
+    if (b == NULL) {
+        return out_of_memory(e);
+    }
+    if (step->entry.part == 0) { /* whatever came before it and is not whole has been given up */
+        b->chunks.n = b->committed;
+    }
+    if (!numbers_add(&b->chunks, offset) || !numbers_add(&b->chunks, step->record.len)) {
+        return out_of_memory(e);
+    }
+    b->committed = step->entry.last ? b->chunks.n : b->committed;
+    p->spool_bytes += step->record.len;
+    return new_file_write(&p->spool, step->record.entry, step->record.len, offset, e);
+}
+
+int replay_step(struct replay *p, const struct step *step, struct err *e)
+{
+    struct account *a;
+    enum effect effect;
+    int rv = ledger_follow(&p->ledger, step, &effect, &a, e);
+
+    if (rv != DUST_OK || effect == EFFECT_NONE || effect == EFFECT_CREATE) {
+        return rv;
+    }
+    if (!is_wanted(p, a)) {
+        forget(p, a, false);
+        return DUST_OK;
+    }
+    rv = spool_chunk(p, a, step, e);
+    return rv == DUST_OK && p->spool_bytes - p->applied_bytes >= SPOOL_BYTES ? empty_spool(p, e) : rv;
+}
+
+/* ---- the result ---- */
+
+static int no_such_database(const struct replay *p, struct err *e)
+{
+    const char *name = p->request->database;
+    uint64_t dropped_at = 0;
+
+    for (const struct account *a = p->ledger.at; a < p->ledger.at + p->ledger.n; a++) {
+        dropped_at = a->has_content && strcmp(a->name, name) == 0 ? a->dropped_at : dropped_at;
+    }
+    if (dropped_at != 0) {
+        return err_set(e, DUST_REFUSED,
+            "%.200s was dropped at index %" PRIu64 ". To restore it as it was just before, use --index %" PRIu64, name,
+            dropped_at, dropped_at - 1);
+    }
+    return err_set(e, DUST_REFUSED,
+        "there is no database named %.200s at that point. `dust history` and `dust verify` show the names. If it was "
+        "dropped, add --before 'drop database'",
+        name);
+}
+
+static int add_to_result(const struct account *a, struct restored *out, struct err *e)
+{
+    struct restored_file *file = &out->files[out->n++];
+
+    file->id = a->id;
+    memcpy(file->name, a->name, sizeof file->name);
+    return a->name[0] != '\0' ? DUST_OK : err_set(e, DUST_CORRUPT, "the archive does not name its first database");
+}
+
+int replay_finish(struct replay *p, struct restored *out, struct err *e)
+{
+    struct restored found = {.cluster = p->ledger.cluster, .files = calloc(p->ledger.n, sizeof *found.files)};
+    int rv = found.files != NULL ? DUST_OK : out_of_memory(e);
+
+    for (size_t i = 0; rv == DUST_OK && i < p->ledger.n; i++) {
+        struct account *a = &p->ledger.at[i];
+
+        p->request->progress("restoring the databases", i, p->ledger.n);
+        if (is_wanted(p, a) && a->has_content) {
+            rv = catch_up(p, a, true, e);
+            rv = rv == DUST_OK ? add_to_result(a, &found, e) : rv;
+        } else {
+            forget(p, a, false);
+        }
+    }
+    rv = rv == DUST_OK && found.n == 0 ? no_such_database(p, e) : rv;
+    rv = rv == DUST_OK ? flush_directory_of(p->spool_path, e) : rv;
+    if (rv != DUST_OK) {
+        free(found.files);
+        return rv;
+    }
+    *out = found;
+    return DUST_OK;
+}

@@ -1,0 +1,38 @@
+/* replay - builds the databases of a member from a snapshot and the log that they share. See replay.c. */
+#ifndef DUST_TOOLS_ARCHIVE_REPLAY_H
+#define DUST_TOOLS_ARCHIVE_REPLAY_H
+
+#include "tools/archive/core/ledger.h"
+#include "tools/archive/core/module.h"
+#include "tools/archive/core/pieces.h"
+#include "tools/archive/util/new_file.h"
+
+/* Set the first three fields, and leave the rest zero. */
+struct replay {
+    struct archive *archive;
+    const struct restore_request *request;
+    const struct manifest *snapshot;
+
+    struct ledger ledger;
+    bool is_snapshot_damaged; /* that is why a function has failed */
+
+    char spool_path[PATH_MAX];
+    struct new_file spool;
+    uint64_t spool_bytes, applied_bytes; /* its size now, and when it was last applied */
+    struct buffer chunk;
+};
+
+/* Creates the request's work directory. The replay is to be freed in any case. */
+int replay_begin(struct replay *p, struct err *e);
+
+/* Takes the next record after the snapshot's point. */
+int replay_step(struct replay *p, const struct step *step, struct err *e);
+
+/* Completes the files, as struct restore_request describes. DUST_REFUSED: the database that was asked for does not
+ * exist at this point. */
+int replay_finish(struct replay *p, struct restored *out, struct err *e);
+
+/* Deletes the files too, unless they are complete. */
+void replay_free(struct replay *p, bool is_complete);
+
+#endif

@@ -1,0 +1,203 @@
+/* A member can have thousands of databases, which cannot all be held at one version. So they are copied one after
+ * another while they are written to, and a restore brings each of them to its point with the log from the snapshot's
+ * index on. A database that has not changed is not opened: the manifest names the pieces that an earlier snapshot
+ * uploaded.
+ *
+ * Invariants
+ *   - A copy has every transaction of its database that began up to the snapshot's index.
+ *   - No copy has a transaction after the manifest's first point, and a database that existed at the snapshot's index
+ *     is left out only if it was dropped by then.
+ *   - One database is open at a time.
+ *
+ * Failure cases
+ *   - A database is dropped meanwhile: it is left out. One that has taken its name comes from the log.
+ *   - This member cannot read a database that has changed: the snapshot fails, and another member takes it.
+ *   - A piece of the earlier snapshot is missing: that database is uploaded again. */
+#include "tools/archive/upload/copier.h"
+
+#include <poll.h>
+#include <stdio.h>
+
+#include "raft/replication/chain.h"
+#include "tools/archive/core/inventory.h"
+#include "tools/archive/core/pieces.h"
+#include "tools/archive/upload/source.h"
+#include "vfs/util/clock.h"
+
+#define CATCH_UP_MS 10000u /* for a database that has just woken up */
+#define LOOK_MS 10
+
+static int check_is_running(const struct copier *c, struct err *e)
+{
+    return atomic_load(&c->d->archiver->stopping) ? err_set(e, DUST_INTERRUPTED, "interrupted") : DUST_OK;
+}
+
+static void note_progress(const struct copier *c)
+{
+    destination_lock(c->d);
+    c->d->moved_ms = clock_ms();
+    destination_unlock(c->d);
+}
+
+int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned, const char *name, struct err *e)
+{
+    const struct node_version *v = &pinned->version;
+    struct copy copy = {v->database, "", v->id, v->index, pinned->page_size, pinned->n_pages, c->id, c->pieces};
+    struct header h = {.kind = OBJECT_PAGES,
+        .member = c->id.member,
+        .written_us = c->id.time_us,
+        .to = {{.index = v->index, .head = v->id}, v->index, v->time_us, v->time_us},
+        .page_size = copy.page_size,
+        .n_pages = copy.n_pages};
+    uint32_t per_piece = (uint32_t)(OBJECT_BODY_MAX / h.page_size);
+    struct buffer pages = {.data = NULL};
+    int rv = buffer_reserve(&pages, OBJECT_BODY_MAX) ? DUST_OK : out_of_memory(e);
+
+    for (uint64_t done = 0; rv == DUST_OK && done < h.n_pages; done += per_piece) {
+        uint32_t count = h.n_pages - done < per_piece ? (uint32_t)(h.n_pages - done) : per_piece;
+        struct name piece = name_of_piece(c->archive->generation.number, &c->id, c->pieces++);
+
+        pages.len = (size_t)count * h.page_size;
+        rv = check_is_running(c, e);
+        rv =
+            rv == DUST_OK ? c->d->archiver->options->api->read_pages(db, (uint32_t)done + 1, count, pages.data, e) : rv;
+        rv = rv == DUST_OK ? archive_put(c->archive, piece, &h, &pages, PUT_REPLACE, e) : rv;
+        if (rv == DUST_OK) {
+            note_progress(c);
+        }
+    }
+    buffer_free(&pages);
+    buffer_free(&c->archive->stored);
+    snprintf(copy.name, sizeof copy.name, "%s", name);
+    return rv == DUST_OK && !manifest_add(&c->manifest, &copy) ? out_of_memory(e) : rv;
+}
+
+/* ---- all databases ---- */
+
+struct round {
+    struct copier *copier;
+    const struct archiver_options *options;
+    sqlite3 *member;
+    struct source_list list;
+    struct manifest previous;
+    struct inventory inventory;
+};
+
+static void raise_first_point(struct copier *c, uint64_t index)
+{
+    uint64_t *first = &c->manifest.header.from.at.index;
+
+    *first = index > *first ? index : *first;
+}
+
+/* What has been seen of the member's databases so far may be as new as its present index. */
+static int note_present(struct round *r, struct err *e)
+{
+    struct node_version head;
+    int rv = r->options->api->head(r->member, &head, e);
+
+    if (rv == DUST_OK) {
+        raise_first_point(r->copier, head.index);
+    }
+    return rv;
+}
+
+/* Gives the entry for a database that needs no upload. */
+static bool find_unchanged(struct round *r, const struct source_database *db, struct copy *out)
+{
+    const struct copy *before = manifest_find(&r->previous, db->id);
+
+    if (vid_none(&db->head)) {
+        *out = (struct copy){.database = db->id, .head = chain_seed(&r->copier->archive->generation.cluster, db->id)};
+    } else if (before != NULL && vid_equal(&before->head, &db->head) && inventory_claim(&r->inventory, before)) {
+        *out = *before;
+    } else {
+        return false;
+    }
+    memcpy(out->name, db->name, sizeof out->name);
+    return true;
+}
+
+static int pin(struct round *r, const struct source_database *wanted, sqlite3 **db, struct pinned *p, struct err *e)
+{
+    uint64_t until = clock_ms() + CATCH_UP_MS;
+    int rv;
+
+    do {
+        rv = source_open_listed(r->options, &r->list, wanted, db, p, e);
+    } while (rv == DUST_AGAIN && clock_ms() < until && check_is_running(r->copier, NULL) == DUST_OK &&
+             !source_is_dropped(r->member, wanted->id) && poll(NULL, 0, LOOK_MS) <= 0);
+    return rv;
+}
+
+static int upload_database(struct round *r, const struct source_database *wanted, struct err *e)
+{
+    struct pinned pinned;
+    sqlite3 *db;
+    int rv = pin(r, wanted, &db, &pinned, e);
+
+    if (rv == DUST_OK) {
+        raise_first_point(r->copier, pinned.version.index);
+        rv = copier_add_pinned(r->copier, db, &pinned, wanted->name, e);
+        sqlite3_close(db);
+    }
+    if (rv != DUST_OK && source_is_dropped(r->member, wanted->id)) {
+        return note_present(r, e);
+    }
+    if (rv != DUST_OK && e != NULL) {
+        err_add(e, " (in the snapshot of %s)", wanted->name);
+    }
+    return rv;
+}
+
+/* Before anything is uploaded, so that the other members do not wait for this one. */
+static int check_are_readable(struct round *r, struct err *e)
+{
+    struct copy unused;
+
+    for (const struct source_database *db = r->list.at; db < r->list.at + r->list.n; db++) {
+        if (db->is_unreadable && !find_unchanged(r, db, &unused)) {
+            return err_set(e, DUST_IO,
+                "this member cannot take a snapshot, because it cannot read %s. `dust databases` says why", db->name);
+        }
+    }
+    return DUST_OK;
+}
+
+static int read_previous(struct round *r, const struct snapshot_id *id, struct err *e)
+{
+    int rv = snapshot_get(r->copier->archive, id, &r->previous, e);
+
+    if (is_damage(rv)) {
+        manifest_free(&r->previous);
+        return DUST_OK;
+    }
+    return rv == DUST_OK ? inventory_load(r->copier->archive, &r->inventory, e) : rv;
+}
+
+int copier_add_all(
+    struct copier *c, const struct node_version *start, const struct snapshot_id *previous, struct err *e)
+{
+    struct round r = {.copier = c, .options = c->d->archiver->options};
+    int rv = source_open(r.options, &r.member, e);
+
+    raise_first_point(c, start->index);
+    rv = rv == DUST_OK ? source_list_load(r.options, r.member, &r.list, e) : rv;
+    rv = rv == DUST_OK ? note_present(&r, e) : rv;
+    rv = rv == DUST_OK && previous != NULL ? read_previous(&r, previous, e) : rv;
+    rv = rv == DUST_OK ? check_are_readable(&r, e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i < r.list.n; i++) {
+        struct copy copy;
+
+        if (find_unchanged(&r, &r.list.at[i], &copy)) {
+            rv = manifest_add(&c->manifest, &copy) ? DUST_OK : out_of_memory(e);
+        } else {
+            rv = upload_database(&r, &r.list.at[i], e);
+        }
+    }
+    inventory_free(&r.inventory);
+    manifest_free(&r.previous);
+    source_list_free(&r.list);
+    sqlite3_close(r.member);
+    return rv;
+}

@@ -1,0 +1,27 @@
+/* copier - uploads the pages of a snapshot. See copier.c. For the snapshotter's thread. */
+#ifndef DUST_TOOLS_ARCHIVE_COPIER_H
+#define DUST_TOOLS_ARCHIVE_COPIER_H
+
+#include "tools/archive/format/manifest.h"
+#include "tools/archive/upload/destination.h"
+
+/* For one snapshot. Set the first three fields and the manifest's header, and leave the rest zero. The caller frees the
+ * manifest. */
+struct copier {
+    struct destination *d;
+    struct archive *archive;
+    struct snapshot_id id;
+
+    struct manifest manifest;
+    uint64_t pieces; /* that it has uploaded */
+};
+
+/* Uploads the read snapshot of this connection, and adds it to the manifest. */
+int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned, const char *name, struct err *e);
+
+/* Adds all databases of the member, as they are at `start` or later, and sets the manifest's first point. It uploads
+ * those that differ from the snapshot `previous`, which may be NULL. */
+int copier_add_all(
+    struct copier *c, const struct node_version *start, const struct snapshot_id *previous, struct err *e);
+
+#endif

@@ -1,0 +1,469 @@
+/* A new cluster begins with one database, and the others can only be added afterwards. Until they all are, they are
+ * listed in a directory beside the first one (RESTORED_SUFFIX), which also holds those that are not in place yet.
+ *
+ *   downloading ──all are complete──▶ waiting ──the first is in place, and a member──▶ importing ──▶ done
+ *
+ * Invariants
+ *   - The directory is complete and on disk before the first database is in place.
+ *   - While it exists, the member admits no other (raft/membership/admit.c) and creates no database
+ *     (ext/member/added.c), and the command starts neither the archiver nor the program. So nobody takes a missing database for a new one.
+ *   - No file is replaced, and no link below the root is followed.
+ *
+ * Failure cases
+ *   - The process ends before the first database is in place: the next start deletes the directory, and restores again.
+ *   - It ends later: the next `dust serve` or `dust run` imports the rest.
+ *   - A file is in the way: the start fails, and says which file to move.
+ *
+ * The list is the file `names`. Its first line says how many directories the root is above that of the first database,
+ * and each other line has the name of a file in the directory, a space, and the name of its database. */
+#include "tools/dust/restored.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/folder.h"
+#include "raft/identity/label.h"
+#include "raft/identity/root.h"
+#include "tools/common/member_path.h"
+#include "vfs/format/lineage.h"
+
+#define SIZE RESTORED_PATH_SIZE
+#define IMPORT_BUSY_MS 30000
+
+static int waiting_fd = -1; /* locks the directory while this process uses it */
+
+/* ---- files ---- */
+
+static char *join(const char *dir, const char *name, char out[SIZE])
+{
+    snprintf(out, SIZE, "%.4095s/%s", dir, name);
+    return out;
+}
+
+static char *file_of(const char *work, uint64_t id, char out[SIZE])
+{
+    snprintf(out, SIZE, "%.4200s/%" PRIu64, work, id);
+    return out;
+}
+
+static char *waiting_of(const char *path, char out[SIZE])
+{
+    snprintf(out, SIZE, "%.4200s" RESTORED_SUFFIX, path);
+    return out;
+}
+
+static int remove_entry(const char *path, const struct stat *st, int kind, struct FTW *where)
+{
+    (void)st;
+    (void)kind;
+    (void)where;
+    remove(path);
+    return 0;
+}
+
+void restored_discard(const char *work)
+{
+    nftw(work, remove_entry, DATABASE_DEPTH_MAX + 2, FTW_DEPTH | FTW_PHYS);
+}
+
+void restored_choose_work(const char *path, char work[SIZE])
+{
+    snprintf(work, SIZE, "%.4200s" RESTORED_SUFFIX ".partial", path);
+    restored_discard(work);
+}
+
+/* Goes through the directories between the root and the file, and creates the missing ones if it is asked to. */
+static int check_parents(const char *root, const char *name, bool creates, struct err *e)
+{
+    char path[SIZE], *slash = join(root, name, path) + strlen(root);
+    struct stat st;
+    int rv = DUST_OK;
+
+    while (rv == DUST_OK && (slash = strchr(slash + 1, '/')) != NULL) {
+        *slash = '\0';
+        if (lstat(path, &st) == 0) {
+            rv = S_ISDIR(st.st_mode)
+                     ? DUST_OK
+                     : err_set(e, DUST_EXISTS, "cannot restore %s: %s is a link or a file. Move it away", name, path);
+        } else if (creates) {
+            rv = mkdir(path, 0777) == 0 ? folder_flush_parent(path, e) : err_sys(e, errno, "cannot create %s", path);
+        }
+        *slash = '/';
+    }
+    return rv;
+}
+
+static int check_is_free(const char *root, const char *name, struct err *e)
+{
+    char path[SIZE];
+    struct stat st;
+    int rv = check_parents(root, name, false, e);
+
+    if (rv == DUST_OK && lstat(join(root, name, path), &st) == 0) {
+        return err_set(e, DUST_EXISTS, "%s already exists and will not be overwritten. Move it away", path);
+    }
+    return rv == DUST_OK ? folder_check_new(path, e) : rv;
+}
+
+/* Some file systems have no rename that replaces nothing. */
+static int move(const char *from, const char *to, struct err *e)
+{
+    if (renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE) != 0 &&
+        (errno == EEXIST || link(from, to) != 0 || unlink(from) != 0)) {
+        return err_sys(e, errno, "cannot create %s", to);
+    }
+    return folder_flush_parent(to, e);
+}
+
+static int put_in_place(const char *from, const char *root, const char *name, struct err *e)
+{
+    char path[SIZE];
+    int rv = check_is_free(root, name, e);
+
+    rv = rv == DUST_OK ? check_parents(root, name, true, e) : rv;
+    return rv == DUST_OK ? move(from, join(root, name, path), e) : rv;
+}
+
+static int record_origin(const char *path, const struct vid *cluster, struct err *e)
+{
+    uint8_t origin[ORIGIN_SIZE];
+    int fd = open(path, O_WRONLY | O_CLOEXEC), rv = DUST_OK;
+
+    origin_encode(origin, cluster);
+    if (fd < 0 || pwrite(fd, origin, sizeof origin, ORIGIN_OFFSET) != sizeof origin || fsync(fd) != 0) {
+        rv = err_sys(e, errno, "cannot write %s", path);
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return rv;
+}
+
+/* ---- the list ---- */
+
+static unsigned levels_of(const char *name)
+{
+    unsigned levels = 0;
+
+    for (; *name != '\0'; name++) {
+        levels += *name == '/';
+    }
+    return levels;
+}
+
+/* The root of the member whose first database is at `path`. */
+static char *root_above(const char *path, unsigned levels, char out[SIZE])
+{
+    char *slash;
+
+    snprintf(out, SIZE, "%s", path);
+    for (unsigned i = 0; i <= levels && (slash = strrchr(out, '/')) != NULL; i++) {
+        *slash = '\0';
+    }
+    return out;
+}
+
+static bool is_added(const struct restored_file *file, const struct restored_file *first)
+{
+    return file != first && strcmp(file->name, DIRECTORY_MEMBER) != 0;
+}
+
+static int write_list(
+    const struct restored *r, const struct restored_file *first, unsigned levels, const char *dir, struct err *e)
+{
+    char path[SIZE];
+    FILE *list = fopen(join(dir, "names", path), "wxe");
+    bool is_written;
+
+    if (list == NULL) {
+        return err_sys(e, errno, "cannot create %s", path);
+    }
+    fprintf(list, "%u\n", levels);
+    for (const struct restored_file *f = r->files; f < r->files + r->n; f++) {
+        if (is_added(f, first)) {
+            fprintf(list, "%" PRIu64 " %s\n", f->id, f->name);
+        }
+    }
+    is_written = fflush(list) == 0 && !ferror(list) && fsync(fileno(list)) == 0;
+    return fclose(list) == 0 && is_written ? folder_flush_parent(path, e) : err_sys(e, errno, "cannot write %s", path);
+}
+
+/* Returns false if there is no such directory, or another process uses it and `flags` has LOCK_NB. */
+static bool lock_directory(const char *dir, int flags)
+{
+    if (waiting_fd < 0) {
+        waiting_fd = open(dir, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    }
+    return waiting_fd >= 0 && (flock(waiting_fd, LOCK_EX | flags) == 0 || errno != EWOULDBLOCK);
+}
+
+static void unlock_directory(void)
+{
+    if (waiting_fd >= 0) {
+        close(waiting_fd);
+    }
+    waiting_fd = -1;
+}
+
+/* The directory loses its name at once, so that no part of it is ever taken for the whole. */
+static int remove_waiting(const char *path, struct err *e)
+{
+    char waiting[SIZE], work[SIZE];
+
+    restored_choose_work(path, work);
+    if (rename(waiting_of(path, waiting), work) != 0) {
+        return err_sys(e, errno, "cannot delete %s", waiting);
+    }
+    restored_discard(work);
+    return folder_flush_parent(path, e);
+}
+
+/* ---- dust restore ---- */
+
+int restored_to_file(const struct restored *r, const char *work, const char *path, struct err *e)
+{
+    char from[SIZE];
+
+    return move(file_of(work, r->files[0].id, from), path, e);
+}
+
+static int fill_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
+{
+    char from[SIZE], first[SIZE], waiting[SIZE];
+    int rv = record_origin(file_of(work, r->files[0].id, from), &r->cluster, e);
+
+    for (size_t i = 0; rv == DUST_OK && i < r->n; i++) {
+        rv = check_is_free(dir, r->files[i].name, e);
+    }
+    for (size_t i = r->n; rv == DUST_OK && i-- > 1;) {
+        rv = put_in_place(file_of(work, r->files[i].id, from), dir, r->files[i].name, e);
+    }
+    if (rv == DUST_OK && for_member) {
+        waiting_of(join(dir, r->files[0].name, first), waiting);
+        rv = check_parents(dir, r->files[0].name, true, e);
+        rv = rv == DUST_OK ? write_list(r, r->files, levels_of(r->files[0].name), work, e) : rv;
+        rv = rv == DUST_OK && mkdir(waiting, 0700) != 0 ? err_sys(e, errno, "cannot create %s", waiting) : rv;
+        rv = rv == DUST_OK ? move(join(work, "names", from), join(waiting, "names", first), e) : rv;
+    }
+    return rv == DUST_OK ? put_in_place(file_of(work, r->files[0].id, from), dir, r->files[0].name, e) : rv;
+}
+
+int restored_to_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
+{
+    char tree[SIZE];
+    int rv;
+
+    if (access(dir, F_OK) == 0) {
+        return fill_directory(r, work, dir, for_member, e);
+    }
+    rv = mkdir(join(work, "root", tree), 0700) == 0 ? DUST_OK : err_sys(e, errno, "cannot create %s", tree);
+    rv = rv == DUST_OK ? fill_directory(r, work, tree, for_member, e) : rv;
+    if (rv == DUST_OK && rename(tree, dir) != 0) { /* it could only replace an empty directory */
+        return err_sys(e, errno, "cannot create %s", dir);
+    }
+    return rv == DUST_OK ? folder_flush_parent(dir, e) : rv;
+}
+
+/* ---- --restore-if-empty ---- */
+
+static bool has_name(const char *path, const char *name)
+{
+    size_t len = strlen(path), n = strlen(name);
+
+    return len > n && path[len - n - 1] == '/' && strcmp(path + len - n, name) == 0;
+}
+
+/* The database that belongs at `path`, or NULL for an empty one. A program may begin with another file than it did in
+ * the lost cluster, and members may call their first database differently. */
+static const struct restored_file *choose_first(const struct restored *r, const char *path)
+{
+    const struct restored_file *found = NULL;
+
+    if (has_name(path, r->files[0].name)) {
+        return r->files;
+    }
+    for (const struct restored_file *f = r->files; f < r->files + r->n; f++) {
+        found = has_name(path, f->name) && (found == NULL || strlen(f->name) > strlen(found->name)) ? f : found;
+    }
+    if (found != NULL || has_name(path, DIRECTORY_MEMBER) || strcmp(r->files[0].name, DIRECTORY_MEMBER) == 0) {
+        return found;
+    }
+    return r->files;
+}
+
+static int create_empty(const char *path, struct err *e)
+{
+    sqlite3 *db = NULL;
+    int rv = DUST_OK;
+
+    if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, "unix") != SQLITE_OK ||
+        sqlite3_exec(db, "PRAGMA user_version = 0", NULL, NULL, NULL) != SQLITE_OK) {
+        rv = err_set(e, DUST_IO, "cannot create %s: %s", path, sqlite3_errmsg(db));
+    }
+    sqlite3_close(db);
+    return rv;
+}
+
+int restored_to_member(const struct restored *r, const char *work, const char *path, const char *to, struct err *e)
+{
+    const struct restored_file *first = choose_first(r, path);
+    unsigned levels = first != NULL ? levels_of(first->name) : 0;
+    char root[SIZE], file[SIZE], waiting[SIZE];
+    int rv = DUST_OK;
+
+    if (levels != 0 && !has_name(path, first->name)) {
+        return err_set(e, DUST_REFUSED,
+            "the archive's first database is %s, so it is not clear where the others belong beside %s. Start the "
+            "member "
+            "with a path that ends with that name",
+            first->name, path);
+    }
+    root_above(path, levels, root);
+    for (const struct restored_file *f = r->files; rv == DUST_OK && f < r->files + r->n; f++) {
+        rv = is_added(f, first) ? check_is_free(root, f->name, e) : DUST_OK;
+    }
+    file_of(work, first != NULL ? first->id : UINT64_MAX, file);
+    rv = rv == DUST_OK && first == NULL ? create_empty(file, e) : rv;
+    rv = rv == DUST_OK ? record_origin(file, &r->cluster, e) : rv;
+    rv = rv == DUST_OK ? write_list(r, first, levels, work, e) : rv;
+    rv = rv == DUST_OK ? move(file, to, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    unlock_directory();
+    lock_directory(work, 0);
+    restored_discard(waiting_of(path, waiting));
+    return rename(work, waiting) == 0 ? folder_flush_parent(path, e) : err_sys(e, errno, "cannot create %s", waiting);
+}
+
+static bool has_origin(const char *path)
+{
+    uint8_t bytes[ORIGIN_SIZE] = {0};
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    struct vid origin;
+
+    if (fd >= 0) {
+        (void)!pread(fd, bytes, sizeof bytes, ORIGIN_OFFSET);
+        close(fd);
+    }
+    origin = origin_decode(bytes);
+    return !vid_none(&origin);
+}
+
+void restored_drop_if_stale(const char *path)
+{
+    char waiting[SIZE];
+
+    if (lock_directory(waiting_of(path, waiting), LOCK_NB) && !has_origin(path) &&
+        !(is_member(path) && access(path, F_OK) == 0)) {
+        remove_waiting(path, NULL);
+    }
+    unlock_directory();
+}
+
+/* ---- importing ---- */
+
+static void append_escaped(sqlite3_str *uri, const char *path)
+{
+    for (; *path != '\0'; path++) {
+        sqlite3_str_appendf(uri, strchr("%?#&=", *path) != NULL ? "%%%02x" : "%c", *path);
+    }
+}
+
+static int import_file(const char *path, const char *first, struct err *e)
+{
+    sqlite3_str *text = sqlite3_str_new(NULL);
+    sqlite3 *db = NULL;
+    char *uri;
+    int rv = DUST_OK;
+
+    sqlite3_str_appendall(text, "file:");
+    append_escaped(text, path);
+    sqlite3_str_appendall(text, "?member=");
+    append_escaped(text, first);
+    uri = sqlite3_str_finish(text);
+    if (uri == NULL) {
+        return out_of_memory(e);
+    }
+    if (sqlite3_open_v2(uri, &db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI, "dust") != SQLITE_OK ||
+        sqlite3_busy_timeout(db, IMPORT_BUSY_MS) != SQLITE_OK ||
+        sqlite3_exec(db, "PRAGMA user_version", NULL, NULL, NULL) != SQLITE_OK) {
+        rv = err_set(e, DUST_IO, "cannot add %s to the member: %s", path, sqlite3_errmsg(db));
+    } else if (!label_exists(path)) {
+        rv = err_set(e, DUST_REFUSED, "%s belongs to another member. Move it away", path);
+    }
+    sqlite3_close(db);
+    sqlite3_free(uri);
+    return rv;
+}
+
+/* Reads a line of the list. The name points into it. */
+static bool read_line(FILE *list, char line[SIZE], uint64_t *id, const char **name)
+{
+    char *end;
+
+    if (fgets(line, SIZE, list) == NULL) {
+        return false;
+    }
+    line[strcspn(line, "\n")] = '\0';
+    *id = strtoull(line, &end, 10);
+    *name = *end == ' ' ? end + 1 : end;
+    return true;
+}
+
+/* One pass over the list. All files are put in place first, because that is quick, and a program that finds a file
+ * does not create one. */
+static int go_through(FILE *list, const char *first, bool imports, struct err *e)
+{
+    char line[SIZE], root[SIZE], waiting[SIZE], path[SIZE];
+    const char *name;
+    uint64_t number = 0;
+    int rv;
+
+    rewind(list);
+    if (!read_line(list, line, &number, &name) || number >= DATABASE_DEPTH_MAX) {
+        return err_set(e, DUST_CORRUPT, "%s/names is corrupt. Delete the member, and restore it again",
+            waiting_of(first, waiting));
+    }
+    root_above(first, (unsigned)number, root);
+    rv = root_raise(first, root, e);
+    while (rv == DUST_OK && read_line(list, line, &number, &name)) {
+        rv = database_name_check(name, strlen(name), e);
+        if (rv == DUST_OK && imports) {
+            rv = import_file(join(root, name, path), first, e);
+        } else if (rv == DUST_OK && access(file_of(waiting_of(first, waiting), number, path), F_OK) == 0) {
+            rv = put_in_place(path, root, name, e);
+        }
+    }
+    return rv == DUST_OK && ferror(list) ? err_sys(e, errno, "cannot read %s/names", waiting_of(first, waiting)) : rv;
+}
+
+int restored_import(const char *path, say_fn say, struct err *e)
+{
+    char waiting[SIZE], names[SIZE];
+    FILE *list;
+    int rv;
+
+    if (!lock_directory(waiting_of(path, waiting), 0) || access(waiting, F_OK) != 0) {
+        unlock_directory();
+        return DUST_OK;
+    }
+    list = fopen(join(waiting, "names", names), "re");
+    if (list == NULL) {
+        return err_sys(e, errno, "cannot read %s", names);
+    }
+    say("adding the restored databases to the member");
+    rv = go_through(list, path, false, e);
+    rv = rv == DUST_OK ? go_through(list, path, true, e) : rv;
+    fclose(list);
+    rv = rv == DUST_OK ? remove_waiting(path, e) : rv;
+    unlock_directory();
+    return rv;
+}

@@ -1,0 +1,34 @@
+/* restored - puts the databases of a restore in place, and adds them to a new member. See restored.c. All paths are full
+ * ones. `work` is the work directory of the restore (tools/archive/core/module.h). */
+#ifndef DUST_TOOLS_DUST_RESTORED_H
+#define DUST_TOOLS_DUST_RESTORED_H
+
+#include "tools/archive/core/module.h"
+
+#define RESTORED_PATH_SIZE (PATH_MAX + DATABASE_NAME_MAX + 64)
+
+/* Chooses the work directory for a restore to this path, and deletes what an earlier one has left there. */
+void restored_choose_work(const char *path, char work[RESTORED_PATH_SIZE]);
+
+/* Deletes a work directory. Any thread. */
+void restored_discard(const char *work);
+
+/* Gives the only database the name `path`. */
+int restored_to_file(const struct restored *r, const char *work, const char *path, struct err *e);
+
+/* Puts all of them below `dir`, which is created if it is missing. With `for_member`, restored_import can follow once the
+ * first one is a member. */
+int restored_to_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e);
+
+/* For a member that is about to begin a cluster with the first database `path`: its contents go to the new file `to`,
+ * and the other databases wait for restored_import. */
+int restored_to_member(const struct restored *r, const char *work, const char *path, const char *to, struct err *e);
+
+/* Before a member is opened: deletes waiting databases if the first one was never put in place. */
+void restored_drop_if_stale(const char *path);
+
+/* Adds the databases that wait, if there are any, to the open member with this first database. After a failure it can
+ * be called again. */
+int restored_import(const char *path, say_fn say, struct err *e);
+
+#endif
