@@ -39,6 +39,8 @@ CREATE TABLE element(value TEXT NOT NULL, pad BLOB);
 CREATE INDEX element_value ON element(value);
 CREATE TABLE register(k TEXT PRIMARY KEY, v TEXT);
 """ + cells.SCHEMA
+FIRST_ROWS = "INSERT INTO account VALUES %s; INSERT INTO counter VALUES(1, 0), (2, 0);" % ", ".join(
+    "(%d, %d)" % (i + 1, START) for i in range(ACCOUNTS))
 
 
 class Stop(Exception):
@@ -100,6 +102,7 @@ class Client(threading.Thread):
         self.conns = {}
         self.stop = threading.Event()
         self.pause = 0.0
+        self.options = ""  # more of its URI
         self.ops = 0
         self.crash = None
         self.hookless = 0.3
@@ -112,7 +115,7 @@ class Client(threading.Thread):
         if c is None:
             speculative, mode = self.settings(level)
             c = sqlite3.connect(
-                "file:%s?speculative_reads=%d&transactions=%s" % (self.path, speculative, mode), uri=True,
+                "file:%s?speculative_reads=%d&transactions=%s%s" % (self.path, speculative, mode, self.options), uri=True,
                 timeout=self.busy, isolation_level=None, check_same_thread=False, factory=Connection)
             c.speculative, c.mode = speculative, mode
             if level != "local":
@@ -457,11 +460,11 @@ MIX = {"bank": 3, "list": 4, "counter": 2, "peek": 4, "read": 5, "add": 3, "bump
        "cells": 12, "cell": 2, "settings": 1}
 
 
-def start(path, history_path, who, seed, threads, busy=8.0, pause=0.0):
+def start(path, history_path, who, seed, threads, busy=8.0, pause=0.0, options=""):
     history = History(history_path, who)
     for i in range(threads):
         c = Client(path, history, "%s/%d" % (who, i), "%s/%s/%d" % (seed, who, i), MIX, busy)
-        c.pause = pause
+        c.pause, c.options = pause, options
         clients.append(c)
         c.start()
 
@@ -508,6 +511,14 @@ def resume():
         elif isinstance(c, Witness):
             c.stop.set()
     running.set()
+
+
+def checkpoint(uri):
+    c = sqlite3.connect(uri, uri=True)
+    try:
+        c.execute("SELECT dust_checkpoint()").fetchall()
+    finally:
+        c.close()
 
 
 def hold_snapshot(path):

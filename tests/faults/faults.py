@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """A cluster under faults: real processes, recorded operations, a checker.
 
-    faults.py [--seed N] [--seconds S] [--members 3|5] [--threads N] [--faults a,b,...] [--keep DIR] [--quiet]
+    faults.py [--seed N] [--seconds S] [--members 3|5] [--databases N] [--threads N] [--faults a,b,...] [--keep DIR] [--quiet]
 
 Runs one cluster for S seconds of faults, then heals everything, waits until all members are equal, and checks the whole
 history (history.py). Prints what was done and what was found; the exit status is 0 if nothing was. The same seed makes
@@ -31,6 +31,7 @@ sys.dont_write_bytecode = True
 import cells  # noqa: E402
 import cluster  # noqa: E402
 import client  # noqa: E402
+import databases  # noqa: E402
 import history  # noqa: E402
 import power  # noqa: E402
 import static_sqlite  # noqa: E402
@@ -105,7 +106,7 @@ class Member(cluster.Worker):
         self.control[0:4] = struct.pack("<i", mode)
 
     def strike(self, writes):
-        """Its process is killed after so many more writes to app.db."""
+        """Its process is killed after so many more writes to a database file."""
         self.kill_client_process()
         self.control[4:8] = struct.pack("<i", writes)
 
@@ -188,6 +189,7 @@ class Member(cluster.Worker):
                 "path": self.path, "history_path": os.path.join(self.box_.dir, "history-" + process.name),
                 "who": "%s#%d%s" % (self.name, self.start_number, suffix), "seed": self.run.seed, "threads": threads,
                 "pause": self.run.pause})
+            self.run.databases.start(self, process, "%s#%d" % (self.name, self.start_number), suffix)
 
         start(self, "", (self.run.threads + 1) // 2)
         if self.run.threads > 1:
@@ -223,6 +225,7 @@ class Member(cluster.Worker):
             self.sql("PRAGMA integrity_check", timeout=60.0)
         except SqlError:
             pass  # it is counted, if it was that; disks may be bad
+        self.run.databases.verify_pages(self)
         try:
             found = dict(self.sql("SELECT name, value FROM dust_metrics"))["damage_found"]
         except SqlError:
@@ -284,6 +287,7 @@ class Run:
         self.leaving = set()  # members that may have been removed
         self.violations = []
         self.waiting = waiting.Waiting()
+        self.databases = databases.Databases(self, args.databases)
         self.members = [Member(self, "abcde"[i]) for i in range(args.members)]
         self.faults = [f for f in FAULTS if f.__name__ in args.faults or (not args.faults and f not in BY_NAME_ONLY)]
 
@@ -342,9 +346,8 @@ class Run:
             self.bootstrap()
         else:
             first.open_db(join=None)
-        first.script(client.SCHEMA)
-        first.many("INSERT INTO account VALUES(?, ?)", [[i + 1, client.START] for i in range(client.ACCOUNTS)])
-        first.sql("INSERT INTO counter VALUES(1, 0), (2, 0)")
+        first.script(client.SCHEMA + client.FIRST_ROWS)
+        self.databases.create(first)
         for m in self.members[1:]:
             if not together:
                 m.open_db(join=[first])
@@ -458,7 +461,7 @@ class Run:
             ok = m.sql("PRAGMA integrity_check")
             if ok != [("ok",)]:
                 self.violations.append("integrity: %s: %s" % (m.name, ok[:5]))
-            got = self.state_of(m)
+            got = self.state_of(m.sql)
             if final is None:
                 final = got
             elif got != final:
@@ -471,6 +474,7 @@ class Run:
             cluster.different(self.members[0].path, *[m.path for m in self.members[1:]])
         except AssertionError as e:
             self.violations.append("equal: files: %s" % e)
+        self.databases.finish()
         return final
 
     def wait_for_all(self):
@@ -503,14 +507,14 @@ class Run:
         return wait_until("equal heads", equal, 90, every=0.1)
 
     @staticmethod
-    def state_of(m):
+    def state_of(sql):
         return {
-            "hist": m.sql("SELECT n, op, effect FROM hist ORDER BY n", timeout=120),
-            "elements": [r[0] for r in m.sql("SELECT value FROM element ORDER BY rowid", timeout=120)],
-            "accounts": [r[0] for r in m.sql("SELECT balance FROM account ORDER BY id")],
-            "counters": dict(m.sql("SELECT id, v FROM counter")),
-            "register": dict(m.sql("SELECT k, v FROM register")),
-            "cells": cells.read_slots(m.sql),
+            "hist": sql("SELECT n, op, effect FROM hist ORDER BY n", timeout=120),
+            "elements": [r[0] for r in sql("SELECT value FROM element ORDER BY rowid", timeout=120)],
+            "accounts": [r[0] for r in sql("SELECT balance FROM account ORDER BY id")],
+            "counters": dict(sql("SELECT id, v FROM counter")),
+            "register": dict(sql("SELECT k, v FROM register")),
+            "cells": cells.read_slots(sql),
         }
 
     def check(self, final):
@@ -522,10 +526,11 @@ class Run:
         c.notes["view"] = view_process.count(ops.values(), self.ages)
         c.notes["longest wait"] = self.waiting.longest(ops.values())
         self.violations += waiting.violations(c.notes["longest wait"])
+        added, c.notes["databases"] = self.databases.check()
         outcomes = {}
-        for op in ops.values():
+        for op in [*ops.values(), *added]:
             outcomes[op.outcome] = outcomes.get(op.outcome, 0) + 1
-        return len(ops), outcomes, c.notes
+        return len(ops) + len(added), outcomes, c.notes
 
     def post_mortem(self):
         for m in self.members:
@@ -626,7 +631,7 @@ def power_lost_everywhere(run):
 
 def wait_for_moment(run, m):
     """A third of the time, strike in the middle of a checkpoint: one is asked for, and the process ends after some of its
-    writes to app.db; a third of the time in a write to its log."""
+    writes to a database file; a third of the time in a write to its log."""
     dice = run.random.random()
     if dice < 0.33:
         return
@@ -635,6 +640,7 @@ def wait_for_moment(run, m):
     else:
         m.strike(run.random.choice([1, 2, 3, 5, 8]))
         threading.Thread(target=m.ask, args=("SELECT dust_checkpoint()",), daemon=True).start()
+        run.databases.checkpoint(m)
     end = time.monotonic() + 2.0
     while time.monotonic() < end and m.alive():
         time.sleep(0.001)
@@ -749,6 +755,7 @@ def checkpoint(run):
     for m in run.up():
         if run.random.random() < 0.7:
             m.start("sql", conn="main", sql="SELECT dust_checkpoint()", params=[])
+            run.databases.checkpoint(m)
     yield "on some"
 
 
@@ -947,6 +954,7 @@ def main():
     p.add_argument("--seed", type=int, default=None)
     p.add_argument("--seconds", type=float, default=60)
     p.add_argument("--members", type=int, default=3, choices=[3, 5])
+    p.add_argument("--databases", type=int, default=1, help="that last; with more than one, others also come and go")
     p.add_argument("--threads", type=int, default=4, help="of each member; half run in a client process")
     p.add_argument("--pause", type=float, default=0.025, help="of each client between operations, seconds at most")
     p.add_argument("--faults", default="", help="comma list of " + " ".join(f.__name__ for f in FAULTS))

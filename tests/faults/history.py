@@ -113,6 +113,8 @@ class Checker:
         for n, op, _ in self.final["hist"]:
             if op in places:
                 self.wrong("order", "%s is in hist twice: %d and %d" % (op, places[op], n))
+            if op not in self.ops:
+                self.wrong("order", "%s is at place %d, and was not an operation on this database" % (op, n))
             places[op] = n
         ns = [n for n, _, _ in self.final["hist"]]
         if ns != list(range(1, len(ns) + 1)):

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Many runs of the fault harness, seed after seed, three and five members in turn, for so many minutes of faults.
 
-    long.py [--minutes M] [--seconds S] [--seed N]
+    long.py [--minutes M] [--seconds S] [--seed N] [--databases N]
 
 Prints a line for each run, and at the end the sums: seconds of faults, operations, faults of each kind, violations. The
 exit status is 0 if there were none and every kind of read occurred, and both SQLites committed through the view; the folder of
@@ -17,10 +17,10 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-def run(seed, seconds, members):
+def run(seed, seconds, members, databases):
     """Its result, and what it found."""
     p = subprocess.run([sys.executable, "-B", os.path.join(HERE, "faults.py"), "--quiet", "--seed", str(seed),
-                        "--seconds", str(seconds), "--members", str(members)],
+                        "--seconds", str(seconds), "--members", str(members), "--databases", str(databases)],
                        capture_output=True, text=True, stdin=subprocess.DEVNULL)
     lines = p.stdout.splitlines()
     result = next((json.loads(x) for x in lines if x.startswith("{")), None)
@@ -35,15 +35,16 @@ def main():
     p.add_argument("--minutes", type=float, default=60)
     p.add_argument("--seconds", type=float, default=120, help="of faults in each run")
     p.add_argument("--seed", type=int, default=1)
+    p.add_argument("--databases", type=int, default=1, help="as for faults.py")
     args = p.parse_args()
     seed, done, violations = args.seed, 0, 0
-    sums, reads = collections.Counter(), collections.Counter()
+    sums, reads, added = collections.Counter(), collections.Counter(), collections.Counter()
     longest = {}
     view = collections.defaultdict(collections.Counter)
     kinds, outcomes, network = collections.Counter(), collections.Counter(), collections.Counter()
     while done < args.minutes * 60:
         members = 3 if (seed - args.seed) % 2 == 0 else 5
-        result, found, last = run(seed, args.seconds, members)
+        result, found, last = run(seed, args.seconds, members, args.databases)
         print("%d members: %s" % (members, last))
         for line in found[:20]:
             print("    " + line[:1000])
@@ -54,6 +55,7 @@ def main():
         outcomes.update(result.get("outcomes", {}))
         network.update(result.get("network", {}))
         reads.update(result.get("notes", {}).get("reads", {}))
+        added.update(result.get("notes", {}).get("databases", {}))
         for sqlite, counts in result.get("notes", {}).get("view", {}).items():
             view[sqlite].update(counts)
         for kind, seconds in result.get("notes", {}).get("longest wait", {}).items():
@@ -73,9 +75,14 @@ def main():
     idle = [sqlite for sqlite, counts in view.items() if counts["commits"] == 0]
     if idle:
         print("nothing was committed through the view on this SQLite: " + " or ".join(idle))
+    if added:
+        print("databases: " + ", ".join("%s %d" % i for i in added.items()))
+    undone = [kind for kind, n in added.items() if n == 0]
+    if undone:
+        print("these never occurred: " + ", ".join(undone))
     print("%d runs, %d minutes of faults, %d operations, %d faults, %d violations" % (
         seed - args.seed, done / 60, sums["operations"], sums["faults"], violations))
-    return 1 if violations or missing or idle else 0
+    return 1 if violations or missing or idle or undone else 0
 
 
 if __name__ == "__main__":

@@ -59,6 +59,9 @@ def lose(undo, rng, keep=0.5):
                 begin, end = r[3], r[3] + r[4]
                 pending = [p for p in pending if not (p[0] in (WRITE, WRITTEN) and p[1] == path and
                                                       begin <= p[3] and p[3] + max(size_of(p), 1) <= end)]
+            elif kind in (UNLINK, RENAME):  # these records must not be applied to a later file at that path
+                pending = [p for p in pending if not (p[0] in (WRITE, WRITTEN) and p[1] == path) and
+                           not p[1].startswith(path + "/")]
             pending.append(r)
     writes = [p for p in pending if p[0] in (WRITE, WRITTEN)]
     for path in sorted({p[1] for p in writes}):

@@ -22,7 +22,7 @@
  * Bad sector. With `bad_at` the byte there, in app.db or in FAULTS_DIR itself, if that is a file, cannot be read (EIO)
  * until it is written: then the disk has put another sector in its place, and bad_at is 0.
  *
- * With `strike` the process kills itself after a write to app.db: in the middle of a checkpoint; with `strike_log` in the
+ * With `strike` the process kills itself after a write to a *.db: in the middle of a checkpoint; with `strike_log` in the
  * middle of a write to a file of the log.
  *
  * With `slow_ms` each removal of a file takes so much longer, or fails if that is negative, and with `slow_log_ms` each write to a file of the log, before
@@ -57,7 +57,7 @@
 
 struct control {
     volatile int32_t disk;
-    int32_t strike; /* the process is killed after so many more writes to app.db; 0: it is not */
+    int32_t strike; /* the process is killed after so many more writes to a *.db; 0: it is not */
     volatile int64_t clock_ms;
     int32_t strike_log; /* … to a file of the log */
     int32_t slow_ms;
@@ -233,7 +233,7 @@ static ssize_t after_write(int fd, uint64_t offset, ssize_t done)
     if (done > 0 && on_bad_sector(fd, offset, (uint64_t)done)) {
         control->bad_at = 0;
     }
-    if (strcmp(name, "/app.db") == 0) {
+    if (strlen(name) > 3 && strcmp(name + strlen(name) - 3, ".db") == 0) {
         strike(&control->strike);
     } else if (strncmp(name, "/log-", 5) == 0) {
         strike(&control->strike_log);
@@ -542,6 +542,17 @@ int unlink(const char *path)
         usleep((useconds_t)control->slow_ms * 1000u);
     }
     return (int)syscall(SYS_unlinkat, AT_FDCWD, path, 0);
+}
+
+/* A directory is gone for good, and so are the changes to its names. A later one may have the same path. */
+int rmdir(const char *path)
+{
+    int rv = (int)syscall(SYS_unlinkat, AT_FDCWD, path, AT_REMOVEDIR);
+
+    if (rv == 0 && ours(path)) {
+        note(UNDO_SYNCDIR, path, NULL, 0, 0, NULL, 0);
+    }
+    return rv;
 }
 
 int rename(const char *from, const char *to)

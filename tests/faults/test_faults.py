@@ -1,4 +1,4 @@
-"""A short run of the fault harness: all faults mixed, three members and five. By hand: faults.py."""
+"""A short run of the fault harness: all faults mixed, three members and five, one database and several. By hand: faults.py."""
 import json
 import os
 import random
@@ -12,17 +12,28 @@ from cluster import SLOW, scaled
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-@pytest.mark.sanitize
-@pytest.mark.parametrize("members", [3, 5])
-def test_mixed(members):
+def run(seconds, members, sqlite, *flags):
+    """The notes of a run that has found nothing."""
     seed = int(os.environ.get("FAULTS_SEED", random.SystemRandom().randrange(1 << 30)))
-    seconds = scaled(60, 60) if members == 3 else scaled(30, 20)
-    sqlite = "old,current" if members == 3 else "debian"  # the short tier runs five members, and fetches nothing
     p = subprocess.run([sys.executable, "-B", os.path.join(HERE, "faults.py"), "--seed", str(seed), "--seconds", str(seconds),
-                        "--members", str(members), "--pause", str(0.02 * SLOW), "--sqlite", sqlite],
+                        "--members", str(members), "--pause", str(0.02 * SLOW), "--sqlite", sqlite, *flags],
                        capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=500)
     print(p.stdout[-12000:])
     print(p.stderr[-4000:])
     assert p.returncode == 0, p.stdout.splitlines()[-1:]
-    view = json.loads(p.stdout.splitlines()[-2])["notes"]["view"]
+    return json.loads(p.stdout.splitlines()[-2])["notes"]
+
+
+@pytest.mark.sanitize
+@pytest.mark.parametrize("members", [3, 5])
+def test_mixed(members):
+    seconds = scaled(60, 60) if members == 3 else scaled(30, 20)
+    sqlite = "old,current" if members == 3 else "debian"  # the short tier runs five members, and fetches nothing
+    view = run(seconds, members, sqlite)["view"]
     assert all(counts["operations"] > 0 for counts in view.values()), view
+
+
+@pytest.mark.sanitize
+def test_several_databases():
+    done = run(scaled(40, 30), 3, "debian", "--databases", "3")["databases"]
+    assert all(done[kind] > 0 for kind in ("commits in d1.db", "commits in steady/d2.db", "dropped", "created again")), done
