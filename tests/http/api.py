@@ -37,13 +37,13 @@ class Response:
 class Server(Process):
     """One member. `flags` are added to its command line. `login` and `tls` apply to every request to it."""
 
-    def __init__(self, box, name="a", flags=(), join=None, env=None, login=None, tls=None):
-        self.path = box.path(name + ".db")
+    def __init__(self, box, name="a", flags=(), join=None, env=None, login=None, tls=None, path=None, prefix=()):
+        self.path = path or box.path(name + ".db")
         self.address, self.http = address(), address()
         self.port = int(self.http.rpartition(":")[2])
         self.url = ("https://" if tls else "http://") + self.http
         self.env, self.login, self.tls = env, login, tls
-        argv = [DUST, "serve", self.path, "--bind", self.address, "--http", self.http, *map(str, flags)]
+        argv = [*prefix, DUST, "serve", self.path, "--bind", self.address, "--http", self.http, *map(str, flags)]
         super().__init__(box, argv + (["--join", join.address] if join else []), env, name)
 
     def log(self):

@@ -4,6 +4,7 @@ import os
 import re
 from datetime import datetime, timedelta
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
@@ -420,3 +421,30 @@ def test_the_schema_counts_rows_and_folds_shadow_tables(page, server):
     assert page.texts(".objects .clip") == ["f_config", "f_content"]
     page.find("[data-name=f_content] button").click()
     page.wait_for(".object-name", "f_contenttable2 rows")
+
+
+def test_choosing_a_database(box, page, tmp_path):
+    os.mkdir(box.path("data"))
+    server = Server(box, path=box.path("data/.member")).up()
+    names = ["a.db", "x/<img src=x onerror=window.ran=1> #?.db"]
+    for i, name in enumerate(names):
+        assert server.request("PUT", "/%s/db" % quote(name)).status == 201
+        server.post("/%s/db/execute" % quote(name), ["CREATE TABLE t%d AS SELECT %d AS x" % (i, i)])
+    page.open(server, "sql")
+    wait_until("the first one is chosen", lambda: "?database=a.db" in page.chromium.current_url)
+    page.wait_for("#database", names[1])
+    assert page.run("SELECT name FROM sqlite_master") == [["t0"]]
+
+    page.find("#database option:last-child").click()
+    wait_until("the other one is chosen", lambda: "?database=x" in page.chromium.current_url)
+    page.wait_for("#database", names[1])
+    assert page.run("SELECT name FROM sqlite_master") == [["t1"]]
+    page.go("Schema")
+    page.wait_for("#objects", "t1")
+    page.go("Log")
+    page.wait_for("#log", "CREATE TABLE t1")
+    assert "CREATE TABLE t0" not in page.texts("#log")[0]
+    page.go("Overview")
+    page.wait_for("#tile-pages", "2 databases")
+    assert plain(str(page.download(tmp_path, "Download backup", "x-*.db")), "SELECT x FROM t1") == [(1,)]
+    assert page.script("return window.ran") is None

@@ -61,6 +61,7 @@ void *exchange_begin(void *server, const char *target, struct MHD_Connection *co
         return NULL;
     }
     x->request = (struct http_request){.server = s, .connection = connection, .target = copy, .started_us = clock_us()};
+    x->request.served = &s->first;
     x->request.socket = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
     spool_init(&x->request.body, s->dir);
     return x;

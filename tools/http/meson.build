@@ -13,8 +13,8 @@ endforeach
 http_sources = files(
   'util/dates.c', 'util/duration.c', 'util/endpoint.c', 'util/fdvfs.c', 'util/json_input.c', 'util/keywords.c',
   'util/output.c', 'util/spool.c', 'util/stats.c', 'util/watchdog.c',
-  'core/access.c', 'core/gzip.c', 'core/params.c', 'core/reply.c', 'core/request.c', 'core/server.c', 'core/textfile.c',
-  'core/users.c',
+  'core/access.c', 'core/gzip.c', 'core/params.c', 'core/reply.c', 'core/request.c', 'core/served.c', 'core/server.c',
+  'core/textfile.c', 'core/users.c',
   'sql/body.c', 'sql/functions.c', 'sql/member.c', 'sql/patience.c', 'sql/results.c', 'sql/rows.c', 'sql/sandbox.c',
   'sql/script.c', 'sql/session.c',
   'data/combine.c', 'data/data.c', 'data/pragmas.c', 'data/queue.c', 'data/reader.c', 'data/writer.c',
@@ -23,9 +23,10 @@ http_sources = files(
   'backup/load_unistr.c', 'backup/load_warnings.c',
   'cluster/cluster.c', 'cluster/cluster_change.c', 'cluster/cluster_view.c', 'cluster/metrics.c', 'cluster/status.c',
   'cluster/view_findings.c',
+  'databases/databases.c', 'databases/lookup.c', 'databases/serving.c',
   'console/console.c',
   'certificate.c', 'exchange.c', 'listener.c', 'module.c', 'routes.c',
-  '../../ext/util/leaving.c', '../../vfs/util/fd.c',
+  '../../ext/util/leaving.c',
 )
 
 subdir('console')

@@ -10,6 +10,7 @@
 #include "tools/http/cluster/cluster.h"
 #include "tools/http/core/users.h"
 #include "tools/http/data/queue.h"
+#include "tools/http/databases/serving.h"
 #include "tools/http/listener.h"
 #include "tools/http/sql/session.h"
 #include "tools/http/util/endpoint.h"
@@ -21,6 +22,7 @@
 
 #define FINISH_MS 500u /* for the requests under way at a stop */
 #define FINISH_POLL_MS 2
+#define NS_PER_SECOND 1000000000u
 
 static void stop(struct server *s)
 {
@@ -30,13 +32,17 @@ static void stop(struct server *s)
     if (atomic_load(&s->attached)) {
         cluster_announce(s);
     }
-    queue_stop(s->queue);
+    serving_stop(s->serving);
     while (atomic_load(&s->stats.in_flight) != 0 && clock_ms() < until) {
         poll(NULL, 0, FINISH_POLL_MS);
     }
     listener_stop(s->listener);
-    queue_free(s->queue);
-    sessions_free(s->sessions);
+    serving_free(s->serving);
+    queue_free(s->first.queue);
+    sessions_free(s->first.sessions);
+    if (s->watchdog != NULL) {
+        watchdog_stop(s->watchdog);
+    }
     users_free(s->users);
     free(s);
 }
@@ -80,8 +86,11 @@ static struct server *start(const struct http_options *options, char error[HTTP_
     }
     s->options = *options;
     clock_gettime(CLOCK_REALTIME, &s->started);
-    s->sessions = sessions_new(s);
-    if (s->sessions != NULL && check_options(options, error)) {
+    s->data.sequence_number = (uint64_t)s->started.tv_sec * NS_PER_SECOND + (uint64_t)s->started.tv_nsec;
+    s->first = (struct served){.server = s, .path = s->path};
+    s->watchdog = watchdog_start(&s->stopping);
+    s->first.sessions = s->watchdog != NULL ? sessions_new(&s->first) : NULL;
+    if (s->first.sessions != NULL && check_options(options, error)) {
         s->users = options->auth != NULL ? users_load(options->auth, error) : NULL;
         s->listener = options->auth == NULL || s->users != NULL ? listener_start(s, error) : NULL;
     }
@@ -129,14 +138,15 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
 
     snprintf(s->path, sizeof s->path, "%s", path);
     snprintf(s->dir, sizeof s->dir, "%s-dust", s->path);
-    session = session_take_for_server(s, SESSION_OWN, LEVEL_STALE, error);
+    session = session_take_for_server(&s->first, SESSION_OWN, LEVEL_STALE, error);
     if (session == NULL) {
         return false;
     }
     choose_url(s, session);
     session_give(session);
-    s->queue = queue_new(s);
-    if (s->queue == NULL) {
+    s->serving = serving_new(s); /* the listener has raised the limit on descriptors by now */
+    s->first.queue = s->serving != NULL ? queue_new(&s->first) : NULL;
+    if (s->first.queue == NULL) {
         snprintf(error, HTTP_ERROR_MAX, "cannot start the HTTP server: memory or threads have run out");
         return false;
     }
@@ -150,6 +160,7 @@ static void tick(struct server *s)
 {
     cluster_announce(s);
     certificate_watch(s);
+    serving_close_idle(s->serving);
 }
 
 static void reload(struct server *s)

@@ -17,14 +17,20 @@
 #include "tools/http/core/reply.h"
 #include "tools/http/core/users.h"
 #include "tools/http/data/data.h"
+#include "tools/http/databases/databases.h"
+#include "tools/http/databases/serving.h"
 
-enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8 };
+enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8, PUT = 16 };
 
 enum {
     PREFIX = 1,    /* anything may follow the path */
     REDIRECTS = 2, /* with the parameter `redirect`, a follower sends the client to the leader */
     LOADS = 4,     /* the body may be a whole database */
-    EARLY = 8      /* the handler also answers before the member is open */
+    EARLY = 8,     /* the handler also answers before the member is open, unless the path names a database */
+    NAMED = 16,    /* a database's name may come before the path, and the handler gets that database */
+    TABLES = 32,   /* it uses the database's content */
+    MANAGES = 64,  /* a name must come before the path, and the handler looks for that database itself */
+    DATA = NAMED | TABLES
 };
 
 struct route {
@@ -46,19 +52,22 @@ static void to_console(struct http_request *r)
 }
 
 static const struct route routes[] = {
-    {"/db/execute", POST, MAY_EXECUTE, PREFIX | REDIRECTS, data_execute},
-    {"/db/query", GET | POST, MAY_QUERY, PREFIX | REDIRECTS, data_query},
-    {"/db/request", POST, MAY_QUERY | MAY_EXECUTE, PREFIX | REDIRECTS, data_request},
-    {"/db/sql", GET | POST, MAY_QUERY, PREFIX, data_sql},
+    {"/db/execute", POST, MAY_EXECUTE, DATA | PREFIX | REDIRECTS, data_execute},
+    {"/db/query", GET | POST, MAY_QUERY, DATA | PREFIX | REDIRECTS, data_query},
+    {"/db/request", POST, MAY_QUERY | MAY_EXECUTE, DATA | PREFIX | REDIRECTS, data_request},
+    {"/db/sql", GET | POST, MAY_QUERY, DATA | PREFIX, data_sql},
 
-    {"/db/backup", GET, MAY_BACKUP, PREFIX | REDIRECTS, backup_get},
-    {"/db/load", POST, MAY_LOAD, PREFIX | REDIRECTS | LOADS, load_post},
-    {"/boot", POST, MAY_LOAD, LOADS, load_boot},
+    {"/db/backup", GET, MAY_BACKUP, DATA | PREFIX | REDIRECTS, backup_get},
+    {"/db/load", POST, MAY_LOAD, DATA | PREFIX | REDIRECTS | LOADS, load_post},
+    {"/boot", POST, MAY_LOAD, DATA | LOADS, load_boot},
 
-    {"/status", GET, MAY_STATUS, PREFIX | EARLY, status_get},
-    {"/nodes", GET, MAY_STATUS, PREFIX, cluster_nodes},
+    {"/databases", GET, MAY_QUERY, 0, databases_list},
+    {"/db", PUT | DELETE, MAY_LOAD, MANAGES | REDIRECTS, databases_change},
+
+    {"/status", GET, MAY_STATUS, NAMED | PREFIX | EARLY, status_get},
+    {"/nodes", GET, MAY_STATUS, NAMED | PREFIX, cluster_nodes},
     {"/metrics", GET, MAY_STATUS, 0, metrics_get_page},
-    {"/readyz", GET, MAY_READY, PREFIX | EARLY, cluster_readyz},
+    {"/readyz", GET, MAY_READY, NAMED | PREFIX | EARLY, cluster_readyz},
     {"/leader", GET | POST, MAY_LEADER_OPS, REDIRECTS, cluster_leader},
     {"/remove", DELETE, MAY_REMOVE, PREFIX | REDIRECTS, cluster_remove},
     {"/snapshot", POST, MAY_SNAPSHOT, 0, cluster_snapshot},
@@ -73,13 +82,34 @@ static const struct route routes[] = {
 
 _Static_assert(N_ROUTES < STATS_ROUTES, "raise STATS_ROUTES");
 
+/* A name may contain slashes and the words of any route, so the route is what the path ends with. No route in question
+ * ends with another. */
+static const struct route *find_named(const struct http_request *r, size_t *name_size)
+{
+    size_t size = strlen(r->path);
+
+    /* The decoded path ends at a NUL, so it is not what the client has asked for. */
+    if (r->path[0] != '/' || memmem(r->target, strcspn(r->target, "?"), "%00", 3) != NULL) {
+        return NULL;
+    }
+    for (const struct route *route = routes; route < routes + N_ROUTES; route++) {
+        size_t n = strlen(route->path);
+
+        if ((route->flags & (NAMED | MANAGES)) != 0 && size > n + 1 && strcmp(r->path + size - n, route->path) == 0) {
+            *name_size = size - n - 1;
+            return route;
+        }
+    }
+    return NULL;
+}
+
 static const struct route *find(const char *path)
 {
     for (const struct route *route = routes; route < routes + N_ROUTES; route++) {
         size_t n = strlen(route->path);
 
         if (strncmp(path, route->path, n) == 0 && (path[n] == '\0' || (route->flags & PREFIX) != 0)) {
-            return route->handler != NULL ? route : NULL;
+            return (route->flags & MANAGES) == 0 ? route : NULL;
         }
     }
     return NULL;
@@ -87,7 +117,7 @@ static const struct route *find(const char *path)
 
 static unsigned method_of(const struct http_request *r)
 {
-    static const char *const names[] = {"GET", "POST", "DELETE", "HEAD"};
+    static const char *const names[] = {"GET", "POST", "DELETE", "HEAD", "PUT"};
 
     for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (strcmp(r->method, names[i]) == 0) {
@@ -97,10 +127,27 @@ static unsigned method_of(const struct http_request *r)
     return 0;
 }
 
+static void admit_database(const struct route *route, struct http_request *r, size_t name_size)
+{
+    struct err e;
+
+    if (name_size != 0 && database_name_check(r->path + 1, name_size, &e) != DUST_OK) {
+        reply_error(r, MHD_HTTP_BAD_REQUEST, "%s", e.text);
+    } else if (name_size != 0) {
+        memcpy(r->database, r->path + 1, name_size);
+    } else if ((route->flags & TABLES) != 0 && served_is_directory(&r->server->first)) {
+        reply_error(r, MHD_HTTP_NOT_FOUND,
+            "this member serves a directory, so the URL must name a database: /NAME%s. GET /databases lists them, and "
+            "PUT /NAME/db creates one",
+            route->path);
+    }
+}
+
 const struct route *routes_admit(struct http_request *r)
 {
-    const struct route *route = find(r->path);
-    bool early = route != NULL && (route->flags & EARLY) != 0;
+    size_t name_size = 0;
+    const struct route *named = find_named(r, &name_size), *route = named != NULL ? named : find(r->path);
+    bool early = route != NULL && named == NULL && (route->flags & EARLY) != 0;
 
     if (route != NULL && route->handler == ping && !atomic_load(&r->server->attached)) {
         return route;
@@ -122,6 +169,8 @@ const struct route *routes_admit(struct http_request *r)
         reply_empty(r, MHD_HTTP_NOT_FOUND);
     } else if (access_check_permissions(r, route->permissions) && (method_of(r) & route->methods) == 0) {
         reply_empty(r, MHD_HTTP_METHOD_NOT_ALLOWED);
+    } else if (r->status == 0) {
+        admit_database(route, r, name_size);
     }
     return route;
 }
@@ -164,8 +213,14 @@ static bool redirect_to_leader(struct http_request *r)
 
 void route_run(const struct route *route, struct http_request *r)
 {
-    if (!wants_leader(route, r) || !redirect_to_leader(r)) {
+    if (wants_leader(route, r) && redirect_to_leader(r)) {
+        return;
+    }
+    if (r->database[0] == '\0' || (route->flags & MANAGES) != 0) {
         route->handler(r);
+    } else if (serving_take(r)) {
+        route->handler(r);
+        serving_give(r);
     }
 }
 

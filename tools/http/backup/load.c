@@ -48,7 +48,7 @@ static void reply_results(struct http_request *r, const struct load_outcome *out
     struct load_warnings warnings = {0};
 
     if (outcome == NULL || outcome->changed_schema) {
-        load_warnings_init(&warnings, r->server);
+        load_warnings_init(&warnings, r->served);
     }
     results_begin(&out);
     if (outcome != NULL && outcome->error[0] != '\0') {
@@ -94,7 +94,7 @@ void load_boot(struct http_request *r)
     if (!body_begins_with(r, SQLITE_MAGIC)) {
         reply_error(r, 400, "invalid SQLite data");
     } else if (load_file(r, 503)) {
-        load_warnings_init(&warnings, r->server); /* for the log, since the answer has no body */
+        load_warnings_init(&warnings, r->served); /* for the log, since the answer has no body */
         load_warnings_deinit(&warnings);
         reply_empty(r, 200);
     }

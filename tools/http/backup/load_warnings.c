@@ -117,10 +117,11 @@ static void for_each_row(struct survey *s, const char *sql, void (*look)(struct 
     sqlite3_finalize(rows);
 }
 
-void load_warnings_init(struct load_warnings *w, struct server *server)
+void load_warnings_init(struct load_warnings *w, struct served *d)
 {
+    struct server *server = d->server;
     char error[HTTP_ERROR_MAX];
-    struct survey s = {.warnings = w, .session = session_take_for_server(server, SESSION_WRITE, LEVEL_LOCAL, error)};
+    struct survey s = {.warnings = w, .session = session_take_for_server(d, SESSION_WRITE, LEVEL_LOCAL, error)};
 
     w->n = 0;
     if (s.session == NULL) {

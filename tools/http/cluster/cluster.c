@@ -1,6 +1,7 @@
 /* /nodes, GET /leader and /readyz, and the members' URLs. */
 #include "tools/http/cluster/cluster.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -25,7 +26,7 @@ void cluster_announce(struct server *server)
 {
     static bool complained;
     char error[HTTP_ERROR_MAX];
-    struct session *s = session_take_for_server(server, SESSION_ADMIN, LEVEL_STALE, error);
+    struct session *s = session_take_for_server(&server->first, SESSION_ADMIN, LEVEL_STALE, error);
     sqlite3_stmt *stmt = NULL;
     bool done;
 
@@ -47,7 +48,7 @@ bool cluster_leader_url(struct server *server, char out[SERVER_URL_MAX])
 {
     static const char sql[] = "SELECT http FROM temp.dust_members WHERE is_leader AND NOT is_self";
     char error[HTTP_ERROR_MAX];
-    struct session *s = session_take_for_server(server, SESSION_OWN, LEVEL_STALE, error);
+    struct session *s = session_take_for_server(&server->first, SESSION_OWN, LEVEL_STALE, error);
     sqlite3_stmt *stmt = NULL;
     const unsigned char *url = NULL;
 
@@ -99,16 +100,30 @@ static void put_seconds(json_object *object, const char *key, int64_t ms)
     put(object, key, json_object_new_double_s((double)ms / 1000, text));
 }
 
-/* Clients send requests to every node that is `reachable`, so a member without a URL is not. */
-static json_object *node_of(const struct server *server, const json_object *member)
+/* A client that asked under a database's name must stay with that database when it uses these URLs. */
+static void put_url(json_object *node, const char *url, const char *database)
 {
-    const char *url = field_int(member, "is_self") != 0 ? server->url : field_text(member, "http");
+    char text[SERVER_URL_MAX + 3 * DATABASE_NAME_MAX + 2];
+    int n = snprintf(text, sizeof text, "%.*s%s", SERVER_URL_MAX, url, *database != '\0' ? "/" : "");
+
+    for (const unsigned char *p = (const unsigned char *)database; *p != '\0'; p++) {
+        bool plain = *p < 0x80 && (isalnum(*p) || strchr("/-._~", *p) != NULL);
+
+        n += snprintf(text + n, sizeof text - (size_t)n, plain ? "%c" : "%%%02X", *p);
+    }
+    put_text(node, "api_addr", text);
+}
+
+/* Clients send requests to every node that is `reachable`, so a member without a URL is not. */
+static json_object *node_of(const struct http_request *r, const json_object *member)
+{
+    const char *url = field_int(member, "is_self") != 0 ? r->server->url : field_text(member, "http");
     bool up = field_is(member, "state", "up"), reachable = up && url[0] != '\0';
     json_object *node = json_object_new_object();
 
     put_text(node, "id", field_text(member, "id"));
     if (reachable) {
-        put_text(node, "api_addr", url);
+        put_url(node, url, r->database);
     }
     put_text(node, "addr", field_text(member, "address"));
     if (reachable) {
@@ -153,9 +168,9 @@ void cluster_nodes(struct http_request *r)
             continue;
         }
         if (as_list) {
-            append(list, node_of(r->server, member));
+            append(list, node_of(r, member));
         } else {
-            put(result, field_text(member, "id"), node_of(r->server, member));
+            put(result, field_text(member, "id"), node_of(r, member));
         }
     }
     view_free(&v);
@@ -176,7 +191,7 @@ void cluster_leader(struct http_request *r)
     }
     leader = view_leader(&v);
     if (leader != NULL) {
-        reply_json(r, 200, node_of(r->server, leader));
+        reply_json(r, 200, node_of(r, leader));
     } else {
         reply_error(r, 503, "leader not found");
     }

@@ -1,10 +1,13 @@
 #include "tools/http/cluster/cluster_view.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/utf8.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/session.h"
+#include "vfs/util/err.h"
 
 /* ---- JSON objects ---- */
 
@@ -82,13 +85,24 @@ enum shape { SHAPE_PAIRS, SHAPE_ROWS };
 
 static json_object *column_value(sqlite3_stmt *stmt, int column)
 {
+    json_object *value = NULL;
     const char *text;
+    char *mended;
 
     if (sqlite3_column_type(stmt, column) == SQLITE_INTEGER) {
         return json_object_new_int64(sqlite3_column_int64(stmt, column));
     }
     text = (const char *)sqlite3_column_text(stmt, column);
-    return text != NULL ? json_object_new_string(text) : NULL;
+    if (text == NULL || is_utf8(text, strlen(text))) {
+        return text != NULL ? json_object_new_string(text) : NULL;
+    }
+    mended = strdup(text); /* a file's name can be in any encoding, but JSON cannot */
+    if (mended != NULL) {
+        text_mend(mended);
+        value = json_object_new_string(mended);
+    }
+    free(mended);
+    return value;
 }
 
 static void add_row(json_object *table, enum shape shape, sqlite3_stmt *stmt)
@@ -168,6 +182,16 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
             SHAPE_ROWS, &v->locks, error);
         ok = v->locks != NULL;
     }
+    if (ok && (parts & VIEW_DATABASES) != 0) {
+        ok = read_table(s, "SELECT * FROM temp.dust_databases ORDER BY name", SHAPE_ROWS, &v->databases, error);
+    }
+    if (ok && (parts & VIEW_DATABASE_SUMS) != 0) { /* an older host process does not have this table */
+        read_table(s,
+            "SELECT count(*) AS n, sum(state = 'awake') AS awake, sum(state = 'failed') AS failed, "
+            "sum(state = 'blocked') AS blocked, sum(bytes) AS bytes FROM temp.dust_databases",
+            SHAPE_ROWS, &v->database_sums, error);
+        ok = v->database_sums != NULL;
+    }
     session_give(s);
     if (!ok) {
         view_free(v);
@@ -185,6 +209,8 @@ void view_free(struct view *v)
     json_object_put(v->archives);
     json_object_put(v->locks);
     json_object_put(v->health);
+    json_object_put(v->databases);
+    json_object_put(v->database_sums);
     *v = (struct view){0};
 }
 

@@ -14,7 +14,9 @@ enum view_part {
     VIEW_HISTOGRAMS = 4,
     VIEW_ARCHIVES = 8,
     VIEW_LOCKS = 16,
-    VIEW_HEALTH = 32
+    VIEW_HEALTH = 32,
+    VIEW_DATABASES = 64,
+    VIEW_DATABASE_SUMS = 128
 };
 
 /* A part that was not asked for is NULL. A member that is offline lists no members. */
@@ -22,7 +24,8 @@ struct view {
     json_object *status, *metrics;     /* objects, with a key for each row */
     json_object *members, *histograms; /* arrays of objects, with a key for each column */
     json_object *archives, *locks;     /* likewise */
-    json_object *health;               /* likewise */
+    json_object *health, *databases;   /* likewise */
+    json_object *database_sums;        /* likewise, with at most one row */
 };
 
 /* If the tables cannot be read, it replies with 503 and returns false. */

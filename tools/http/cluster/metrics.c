@@ -7,7 +7,6 @@
 
 #include "tools/http/cluster/cluster_view.h"
 #include "tools/http/core/reply.h"
-#include "tools/http/data/queue.h"
 
 #define TYPE_METRICS "text/plain; version=0.0.4; charset=utf-8"
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -32,7 +31,7 @@ static const struct metric status_gauges[] = {
     {"snapshot_index", UNIT_BASE, "dust_raft_snapshot_index", "The log index of the latest Raft snapshot."},
     {"checkpointed_index", UNIT_BASE, "dust_checkpoint_index", "The log index of the version in the database file."},
     {"log_bytes", UNIT_BASE, "dust_log_size_bytes", "The size of the entries applied since the latest Raft snapshot."},
-    {"pages", UNIT_PAGES, "dust_database_size_bytes", "The size of the database."},
+    {"pages", UNIT_PAGES, "dust_database_size_bytes", "The size of the first database."},
     {"frames_used", UNIT_PAGES, "dust_page_store_used_bytes", "The page buffers in use in the page store."},
     {"frames", UNIT_PAGES, "dust_page_store_allocated_bytes", "The page buffers allocated in the page store."},
     {"versions", UNIT_BASE, "dust_page_store_versions", "The versions that the page store holds."},
@@ -40,6 +39,14 @@ static const struct metric status_gauges[] = {
     {"in_flight", UNIT_BASE, "dust_commits_in_flight", "This member's transactions that have no outcome yet."},
     {"turn_waiting", UNIT_BASE, "dust_write_lock_waiters", "Connections that are waiting for the write lock."},
     {"turn_held", UNIT_BASE, "dust_write_lock_held", "1 if a connection holds this member's write lock."},
+};
+
+static const struct metric database_gauges[] = {
+    {"n", UNIT_BASE, "dust_databases", "The databases of this member."},
+    {"awake", UNIT_BASE, "dust_databases_awake", "The databases that are open on this member."},
+    {"failed", UNIT_BASE, "dust_databases_failed", "The databases that have failed on this member."},
+    {"blocked", UNIT_BASE, "dust_databases_blocked", "The databases whose path is taken by another file here."},
+    {"bytes", UNIT_BASE, "dust_databases_size_bytes", "The size of all databases together."},
 };
 
 static const struct metric counters[] = {
@@ -356,7 +363,7 @@ static void write_server(FILE *f, const struct server *server)
     single(f, "dust_http_connections_refused_total", "counter", "HTTP connections refused for being over the limit.",
         (int64_t)stats->connections_refused, UNIT_BASE);
     single(f, "dust_http_queued_writes", "gauge", "Write requests that are waiting in the queue.",
-        queue_length(server->queue), UNIT_BASE);
+        atomic_load(server->options.unwritten), UNIT_BASE);
     single(f, "dust_http_start_time_seconds", "gauge", "When the HTTP server started, since the Unix epoch.",
         server->started.tv_sec, UNIT_BASE);
 }
@@ -367,6 +374,10 @@ static void write_page(FILE *f, const struct server *server, const struct view *
 {
     write_identity(f, v->status);
     write_pairs(f, v->status, "gauge", status_gauges, COUNT(status_gauges));
+    if (json_object_array_length(v->database_sums) != 0) {
+        write_pairs(
+            f, json_object_array_get_idx(v->database_sums, 0), "gauge", database_gauges, COUNT(database_gauges));
+    }
     write_members(f, v->members);
     write_pairs(f, v->metrics, "counter", counters, COUNT(counters));
     for (size_t i = 0; i < COUNT(timings) && json_object_array_length(v->histograms) != 0; i++) {
@@ -385,7 +396,8 @@ void metrics_get_page(struct http_request *r)
     bool ok = false;
     FILE *f;
 
-    if (!view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES | VIEW_LOCKS, &v)) {
+    if (!view_read(
+            r, VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_DATABASE_SUMS, &v)) {
         return;
     }
     f = open_memstream(&text, &size);

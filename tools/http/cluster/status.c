@@ -118,8 +118,9 @@ static void add_nodes(json_object *nodes, const struct view *v)
     }
 }
 
-static void add_store(json_object *store, struct server *server, const struct view *v)
+static void add_store(json_object *store, const struct served *d, const struct view *v)
 {
+    struct server *server = d->server;
     bool led = field_int(v->status, "leader_id") != 0;
     json_object *part;
 
@@ -139,7 +140,7 @@ static void add_store(json_object *store, struct server *server, const struct vi
     put_bool(store, "ready", led && field_int(v->status, "caught_up") != 0 && field_is(v->status, "slow", ""));
     part = section(store, "sqlite3");
     put_size(part, "db_size", field_int(v->status, "pages") * field_int(v->status, "page_size"));
-    put_text(part, "path", server->path);
+    put_text(part, "path", d->path);
     put_text(part, "version", sqlite3_libversion());
 }
 
@@ -183,8 +184,9 @@ static void add_process(json_object *root)
     put_text(part, "os", system.sysname);
 }
 
-static void add_rqlite(json_object *root, struct server *server, const struct view *v)
+static void add_rqlite(json_object *root, const struct served *d, const struct view *v)
 {
+    const struct server *server = d->server;
     json_object *part;
 
     put_text(section(root, "build"), "version", RQLITE_VERSION);
@@ -198,10 +200,10 @@ static void add_rqlite(json_object *root, struct server *server, const struct vi
     put_text(part, "bind_addr", server->bound);
     part = section(section(part, "queue"), "_default");
     put_int(part, "max_size", QUEUE_REQUESTS_MAX);
-    put_int(part, "sequence_number", (int64_t)queue_last_written(server->queue));
+    put_int(part, "sequence_number", (int64_t)queue_last_written(d->queue));
     add_node(section(root, "node"), &server->started);
     add_process(root);
-    add_store(section(root, "store"), server, v);
+    add_store(section(root, "store"), d, v);
 }
 
 /* What can be said before the member is open. */
@@ -258,7 +260,7 @@ void status_get(struct http_request *r)
     if (atomic_load(&r->server->attached)) {
         if (view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_HEALTH, &v)) {
             if (!only_dust) {
-                add_rqlite(root, r->server, &v);
+                add_rqlite(root, r->served, &v);
                 status = field_is(v.status, "slow", "") ? 200 : 503;
             }
             add_dust(section(root, "dust"), r->server, &v);

@@ -22,6 +22,9 @@ export const GIVE_UP_MS = 60000;
 // Not location.href: fetch refuses a URL with a user name, which the page's own URL may have.
 const ROOT = new URL('..', location.origin + location.pathname);
 
+/** @type {?string} The database that the page's URL names. Without one, it is the member's first. */
+export const DATABASE = new URLSearchParams(location.search).get('database') || null;
+
 // An escape, a quote, or a long integer. A pattern for a whole string would overflow the stack on a long one.
 const JSON_LANDMARK = /\\.|"|([[,:])(-?\d{16,})(?=[,\]}])/g;
 
@@ -33,6 +36,7 @@ export class ApiError extends Error {
     constructor(kind, message) {
         super(message);
         this.kind = kind;
+        this.isForbidden = false; // denied, although the login is good
     }
 }
 
@@ -94,10 +98,15 @@ async function readBody(response) {
 
 /**
  * @param {string} path A route and its parameters.
- * @returns {string} Its URL, under the same prefix as the console.
+ * @returns {string} Its URL, under the same prefix as the console. A route under db/ is for the chosen database.
  */
 export function routeUrl(path) {
-    return new URL(path, ROOT).href;
+    if (DATABASE === null || !path.startsWith('db/')) {
+        return new URL(path, ROOT).href;
+    }
+    // The browser would resolve "." and "..". With a second slash they reach the server, which refuses the name.
+    const parts = DATABASE.split('/').map((part) => (/^\.\.?$/.test(part) ? `${part}%2F` : encodeURIComponent(part)));
+    return `${ROOT.href}${parts.join('/')}/${path}`;
 }
 
 /**
@@ -126,7 +135,8 @@ async function send(path, permission, options) {
         throw new ApiError('denied', `Log in as a user who has the “${permission}” permission.`);
     }
     if (response.status === 403 && text.includes('lacks a permission')) {
-        throw new ApiError('denied', `Your user does not have the “${permission}” permission.`);
+        throw Object.assign(new ApiError('denied', `Your user does not have the “${permission}” permission.`),
+            {isForbidden: true});
     }
     const isPage = (response.headers.get('Content-Type') || '').startsWith('text/html'); // from a proxy
     throw new ApiError('failed', (!isPage && text.trim().slice(0, 1000)) ||

@@ -1,5 +1,5 @@
 // Downloads a copy of the database.
-import {GIVE_UP_MS, checkRoute, failureNotice, routeUrl} from './api.js';
+import {DATABASE, GIVE_UP_MS, checkRoute, failureNotice, routeUrl} from './api.js';
 import {button, byId, element, notice, setEnabled} from './dom.js';
 
 /**
@@ -14,7 +14,8 @@ export async function downloadBackup(route = 'db/backup') {
     byId('backup-error').replaceChildren();
     try {
         await checkRoute(route, 'backup', AbortSignal.timeout(GIVE_UP_MS));
-        element('a', {href: routeUrl(route), download: `dust-${time}.db`}).click();
+        const name = DATABASE === null ? 'dust' : DATABASE.replaceAll('/', '-');
+        element('a', {href: routeUrl(route), download: `${name}-${time}.db`}).click();
     } catch (error) {
         const hasOwnCopy = error.kind === 'failed' && /leader/.test(error.message) && route === 'db/backup';
         byId('backup-error').replaceChildren(hasOwnCopy

@@ -1,4 +1,4 @@
-// The Raft log, newest first.
+// The Raft log, newest first, without the entries of other databases.
 //
 // Every query of dust_log makes the member copy its log. So the view asks only while it is visible and the applied
 // index has moved, and it waits at least ten times as long as the last query took. It pauses while the table has the
@@ -17,6 +17,7 @@ const SQL_SHOWN = 240;
 // With "temp.", a table of the same name in the database does not hide it.
 const QUERY = `SELECT idx, term, time, kind, origin, n_pages, bytes, statements FROM temp.dust_log
     WHERE idx > :after AND idx < :before AND (kind LIKE :pattern ESCAPE '\\' OR statements LIKE :pattern ESCAPE '\\')
+        AND (database IS NULL OR database = coalesce(dust_status('database_id'), 0))
     ORDER BY idx DESC LIMIT ${PAGE_SIZE}`;
 
 const body = byId('log');

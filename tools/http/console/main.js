@@ -1,5 +1,6 @@
 // Starts the console, and shows the view that the URL's fragment names.
 import {downloadBackup} from './backup.js';
+import {showDatabases} from './databases.js';
 import {byId, onPress} from './dom.js';
 import {runInEditor} from './editor.js';
 import {showHealth} from './health.js';
@@ -33,6 +34,7 @@ byId('schema').addEventListener('query', (event) => {
 });
 window.addEventListener('hashchange', showView);
 showView();
+onStatus(showDatabases);
 onStatus(showHealth);
 onStatus(showOverview);
 pollStatus();

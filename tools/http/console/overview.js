@@ -2,6 +2,7 @@
 import {failureNotice} from './api.js';
 import {showArchives} from './archives.js';
 import {Chart} from './chart.js';
+import {chosen} from './databases.js';
 import {byId, element, update, updateRows} from './dom.js';
 import {count, duration, measure, moment, plural, size} from './format.js';
 import {countVoters, showMembers} from './members.js';
@@ -47,6 +48,10 @@ function showFigures({status, members}) {
         size: size(status.pages * status.page_size),
         pages: `${plural(status.pages, 'page')} of ${size(status.page_size)}`,
     };
+    if ('databases' in status) {
+        figures.size = chosen.row ? size(chosen.row.bytes || 0) : '–';
+        figures.pages = `${plural(status.databases, 'database')}, ${count(status.databases_awake)} awake`;
+    }
     Object.entries(figures).forEach(([name, text]) => update(byId(`tile-${name}`), text));
     byId('tile-leader').className = status.leader ? '' : 'bad';
     byId('tile-voters').classList.toggle('warn', voters.up < voters.all);

@@ -7,8 +7,8 @@
 
 /* All zeros to begin with. */
 struct data_state {
-    /* rqlite has one write connection, so a statement that sets neither value reports those of an earlier request. */
-    _Atomic int64_t last_insert_id, rows_affected;
+    /* Of the last request that was queued, for any database. It begins at the time of the start, in ns. */
+    _Atomic uint64_t sequence_number;
 
     /* By clock_ms(): when a request last found a leader, and when one last gave up for lack of one. */
     _Atomic uint64_t leader_seen_ms, leader_missed_ms;

@@ -5,6 +5,7 @@
 #ifndef DUST_TOOLS_HTTP_REQUEST_H
 #define DUST_TOOLS_HTTP_REQUEST_H
 
+#include "raft/identity/database_name.h"
 #include "tools/http/core/server.h"
 #include "tools/http/util/spool.h"
 
@@ -19,6 +20,8 @@ struct http_request {
     const char *path; /* decoded, without the query */
     char *target;     /* the path and the query, as they were sent */
     struct spool body;
+    char database[DATABASE_NAME_MAX + 1]; /* the name before the route in the path, or "" */
+    struct served *served;                /* that database while the handler runs; otherwise the first one */
     uint64_t started_us; /* by clock_us(), when the body was complete */
 
     /* Set by reply.h. */

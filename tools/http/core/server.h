@@ -11,6 +11,7 @@
 
 #include "tools/http/core/data_state.h"
 #include "tools/http/core/module.h"
+#include "tools/http/core/served.h"
 #include "tools/http/util/stats.h"
 
 /* The release of rqlite whose API this follows. Clients read it from X-Rqlite-Version. */
@@ -19,7 +20,7 @@
 
 struct server {
     struct http_options options;
-    char path[PATH_MAX];        /* of the database */
+    char path[PATH_MAX];        /* of the first database */
     char dir[PATH_MAX + 8];     /* its data directory, where temporary files go */
     char bound[SERVER_URL_MAX]; /* HOST:PORT, with the real port */
     char url[SERVER_URL_MAX];   /* at which others reach this server: http://HOST:PORT */
@@ -29,8 +30,9 @@ struct server {
     struct stats stats;
     struct data_state data;
     struct users *users; /* NULL without --auth */
-    struct sessions *sessions;
-    struct queue *queue;
+    struct watchdog *watchdog;
+    struct served first;
+    struct serving *serving; /* the other databases */
     struct listener *listener;
 };
 

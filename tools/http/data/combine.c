@@ -14,18 +14,16 @@
 
 enum state { WAITING, LEADING, TAKEN, DONE };
 
-struct waiter {
+struct waiting_insert {
     struct insert *insert;
     enum state state;
     enum combined result;
     pthread_cond_t changed;
-    struct waiter *next;
+    struct waiting_insert *next;
 };
 
-/* A process has one server. While there are waiters, `running` is at its maximum. */
+/* For the `struct combining` of every database. While one has waiters, its `running` is at the maximum. */
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static struct waiter *first, **last = &first;
-static unsigned running;
 
 /* ---- the transaction ---- */
 
@@ -69,10 +67,11 @@ static enum combined commit(struct server *server, struct session *session)
                                         : COMBINED_LOST;
 }
 
-static enum combined insert_all(struct server *server, struct waiter *all)
+static enum combined insert_all(struct served *d, struct waiting_insert *all)
 {
+    struct server *server = d->server;
     char error[HTTP_ERROR_MAX];
-    struct session *session = session_take_for_server(server, SESSION_WRITE, LEVEL_LOCAL, error);
+    struct session *session = session_take_for_server(d, SESSION_WRITE, LEVEL_LOCAL, error);
     enum combined result = COMBINED_ALONE;
     sqlite3 *db;
     bool good;
@@ -81,11 +80,11 @@ static enum combined insert_all(struct server *server, struct waiter *all)
         return COMBINED_ALONE;
     }
     db = session_db(session);
-    sqlite3_set_last_insert_rowid(db, atomic_load(&server->data.last_insert_id));
+    sqlite3_set_last_insert_rowid(db, atomic_load(&d->last_insert_id));
     sqlite3_busy_timeout(db, LOCK_MS);
     good = !member_lost_leader(server, session) && sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL) == SQLITE_OK;
     session_limit(session, server->options.statement_ms < STATEMENTS_MS ? server->options.statement_ms : STATEMENTS_MS);
-    for (struct waiter *w = all; good && w != NULL; w = w->next) {
+    for (struct waiting_insert *w = all; good && w != NULL; w = w->next) {
         good = insert_row(session, w->insert);
     }
     session_limit(session, 0);
@@ -93,8 +92,8 @@ static enum combined insert_all(struct server *server, struct waiter *all)
         result = commit(server, session);
     }
     if (result == COMBINED_COMMITTED) {
-        atomic_store(&server->data.last_insert_id, sqlite3_last_insert_rowid(db));
-        atomic_store(&server->data.rows_affected, 1);
+        atomic_store(&d->last_insert_id, sqlite3_last_insert_rowid(db));
+        atomic_store(&d->rows_affected, 1);
     }
     sqlite3_busy_timeout(db, (int)server->options.statement_ms);
     session_give(session);
@@ -103,42 +102,42 @@ static enum combined insert_all(struct server *server, struct waiter *all)
 
 /* ---- the waiters; all under the mutex ---- */
 
-static void leave_list(const struct waiter *w)
+static void leave_list(struct combining *c, const struct waiting_insert *w)
 {
-    struct waiter **link = &first;
+    struct waiting_insert **link = &c->first, *previous = NULL;
 
     while (*link != NULL && *link != w) {
-        link = &(*link)->next;
+        previous = *link;
+        link = &previous->next;
     }
     *link = w->next;
-    last = *link == NULL ? link : last;
+    c->last = *link == NULL ? previous : c->last;
 }
 
 /* The first waiter gets the room, and takes all the others along. */
-static void pass_room_on(void)
+static void pass_room_on(struct combining *c)
 {
-    if (first == NULL) {
-        running--;
+    if (c->first == NULL) {
+        c->running--;
         return;
     }
-    for (struct waiter *w = first; w != NULL; w = w->next) {
-        w->state = w == first ? LEADING : TAKEN;
+    for (struct waiting_insert *w = c->first; w != NULL; w = w->next) {
+        w->state = w == c->first ? LEADING : TAKEN;
     }
-    pthread_cond_signal(&first->changed);
-    first = NULL;
-    last = &first;
+    pthread_cond_signal(&c->first->changed);
+    c->first = NULL;
 }
 
-static void wait_in_list(struct waiter *w)
+static void wait_in_list(struct combining *c, struct waiting_insert *w)
 {
     struct timespec until = deadline_in_ms(WAIT_MS);
 
-    *last = w;
-    last = &w->next;
+    *(c->first != NULL ? &c->last->next : &c->first) = w;
+    c->last = w;
     while (w->state == WAITING && pthread_cond_timedwait(&w->changed, &mutex, &until) == 0) {
     }
     if (w->state == WAITING) {
-        leave_list(w);
+        leave_list(c, w);
     }
     while (w->state == TAKEN) {
         pthread_cond_wait(&w->changed, &mutex);
@@ -146,37 +145,37 @@ static void wait_in_list(struct waiter *w)
 }
 
 /* Releases the mutex while it inserts. */
-static void lead(struct server *server, struct waiter *leader)
+static void lead(struct served *d, struct waiting_insert *leader)
 {
     if (leader->next == NULL) {
         leader->insert->has_room = true;
         return;
     }
     pthread_mutex_unlock(&mutex);
-    leader->result = insert_all(server, leader);
+    leader->result = insert_all(d, leader);
     pthread_mutex_lock(&mutex);
-    pass_room_on();
-    for (struct waiter *w = leader->next; w != NULL; w = w->next) {
+    pass_room_on(&d->combining);
+    for (struct waiting_insert *w = leader->next; w != NULL; w = w->next) {
         w->result = leader->result;
         w->state = DONE;
         pthread_cond_signal(&w->changed);
     }
 }
 
-enum combined combine_begin(struct server *server, struct insert *insert)
+enum combined combine_begin(struct served *d, struct insert *insert)
 {
-    struct waiter w = {.insert = insert, .state = WAITING, .result = COMBINED_ALONE};
+    struct waiting_insert w = {.insert = insert, .state = WAITING, .result = COMBINED_ALONE};
 
     cond_init_monotonic(&w.changed);
     pthread_mutex_lock(&mutex);
-    insert->has_room = running < RUNNING_MAX;
+    insert->has_room = d->combining.running < RUNNING_MAX;
     if (insert->has_room) {
-        running++;
+        d->combining.running++;
     } else {
-        wait_in_list(&w);
+        wait_in_list(&d->combining, &w);
     }
     if (w.state == LEADING) {
-        lead(server, &w);
+        lead(d, &w);
     }
     pthread_mutex_unlock(&mutex);
     pthread_cond_destroy(&w.changed);
@@ -184,11 +183,11 @@ enum combined combine_begin(struct server *server, struct insert *insert)
     return w.result;
 }
 
-void combine_end(const struct insert *insert)
+void combine_end(struct served *d, const struct insert *insert)
 {
     if (insert->has_room) {
         pthread_mutex_lock(&mutex);
-        pass_room_on();
+        pass_room_on(&d->combining);
         pthread_mutex_unlock(&mutex);
     }
 }

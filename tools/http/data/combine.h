@@ -1,7 +1,7 @@
 /* combine - commits the one-row inserts of concurrent requests in one transaction.
  *
  * Much of a small transaction's cost is the hand-over of the write lock and its own log entry. So at most two threads
- * insert at a time. Requests that arrive meanwhile wait, and the first of them then inserts for all.
+ * insert into a database at a time. Requests that arrive meanwhile wait, and the first of them then inserts for all.
  *
  *   arrives ──there is room──▶ alone
  *      └──▶ waiting ──an insert ends, and it is the first──▶ leading ──▶ committed, alone or lost
@@ -31,9 +31,9 @@ struct insert {
     bool has_room;           /* for combine_end */
 };
 
-enum combined combine_begin(struct server *server, struct insert *insert);
+enum combined combine_begin(struct served *d, struct insert *insert);
 
 /* Call it once the insert is over, also after it has run alone. */
-void combine_end(const struct insert *insert);
+void combine_end(struct served *d, const struct insert *insert);
 
 #endif

@@ -198,7 +198,7 @@ static bool may_combine(const struct http_request *r, const struct body *body)
 static void answer_writes(struct http_request *r, const struct body *body, bool shows_reads)
 {
     struct insert insert = {.item = body->items};
-    enum combined result = may_combine(r, body) ? combine_begin(r->server, &insert) : COMBINED_ALONE;
+    enum combined result = may_combine(r, body) ? combine_begin(r->served, &insert) : COMBINED_ALONE;
 
     if (result == COMBINED_ALONE) {
         write_alone(r, body, shows_reads);
@@ -214,7 +214,7 @@ static void answer_writes(struct http_request *r, const struct body *body, bool 
         results_reply(r, &out);
         output_free(&out);
     }
-    combine_end(&insert);
+    combine_end(r->served, &insert);
 }
 
 static void answer_queued(struct http_request *r, struct body *body)
@@ -230,7 +230,7 @@ static void answer_queued(struct http_request *r, struct body *body)
         reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE, NO_LEADER);
         return;
     }
-    switch (queue_add(r->server->queue, body, options, &receipt)) {
+    switch (queue_add(r->served->queue, body, options, &receipt)) {
     case QUEUE_ACCEPTED:
     case QUEUE_FAILED:
         results_reply_none(r, (struct summary){.error = receipt.error, .sequence_number = receipt.sequence_number});

@@ -16,7 +16,6 @@
 #define ROOM_WAIT_MS 250u /* a full queue is usually one commit away from having room */
 #define STOP_MS 5000u     /* after which a stopping server no longer retries */
 #define SESSION_RETRY_MS 100
-#define NS_PER_SECOND 1000000000u
 
 /* On the stack of a request that waits. */
 struct waiter {
@@ -34,14 +33,15 @@ struct entry {
 
 struct queue {
     struct server *server;
+    struct served *served;
     pthread_t thread;
+    bool joined;
     _Atomic uint64_t deadline_ms, last_written;
     pthread_mutex_t mutex; /* for all below, and for the entries' `next` and `waiter` */
     pthread_cond_t added, written;
     struct entry *first, *last; /* a batch stays in the list until it is written */
     unsigned length, waiters;
     size_t bytes;
-    uint64_t last_added;
     bool stopped;
     int sign; /* postpones a leave while there are entries; otherwise -1 */
 };
@@ -80,8 +80,8 @@ static void write_batch(struct queue *q, struct write_job *job)
     struct output dropped = {0};
     struct session *session;
 
-    while ((session = session_take_for_server(q->server, SESSION_WRITE, LEVEL_LOCAL, job->error)) == NULL) {
-        if (clock_ms() >= atomic_load(&q->deadline_ms)) {
+    while ((session = session_take_for_server(q->served, SESSION_WRITE, LEVEL_LOCAL, job->error)) == NULL) {
+        if (clock_ms() >= atomic_load(&q->deadline_ms) || served_is_gone(q->served->path, q->served->id)) {
             return;
         }
         poll(NULL, 0, SESSION_RETRY_MS);
@@ -178,17 +178,18 @@ static void *run(void *arg)
 
 /* ---- for the server ---- */
 
-struct queue *queue_new(struct server *server)
+struct queue *queue_new(struct served *d)
 {
     struct queue *q = calloc(1, sizeof *q);
 
     if (q == NULL) {
         return NULL;
     }
-    q->server = server;
+    q->server = d->server;
+    q->served = d;
     q->sign = -1;
     q->deadline_ms = UINT64_MAX;
-    q->last_added = (uint64_t)server->started.tv_sec * NS_PER_SECOND + (uint64_t)server->started.tv_nsec;
+    q->last_written = d->id != 0 ? atomic_load(&d->server->data.sequence_number) : 0;
     pthread_mutex_init(&q->mutex, NULL);
     cond_init_monotonic(&q->added);
     cond_init_monotonic(&q->written);
@@ -199,9 +200,9 @@ struct queue *queue_new(struct server *server)
     return q;
 }
 
-void queue_stop(struct queue *q)
+void queue_begin_stop(struct queue *q)
 {
-    if (q != NULL) {
+    if (q != NULL && atomic_load(&q->deadline_ms) == UINT64_MAX) {
         atomic_store(&q->deadline_ms, clock_ms() + STOP_MS);
         pthread_mutex_lock(&q->mutex);
         q->stopped = true;
@@ -210,7 +211,15 @@ void queue_stop(struct queue *q)
         }
         pthread_cond_signal(&q->added);
         pthread_mutex_unlock(&q->mutex);
+    }
+}
+
+void queue_stop(struct queue *q)
+{
+    queue_begin_stop(q);
+    if (q != NULL && !q->joined) {
         pthread_join(q->thread, NULL);
+        q->joined = true;
     }
 }
 
@@ -281,7 +290,7 @@ static bool has_several_statements(const struct body *body)
 
 static void append(struct queue *q, struct entry *e)
 {
-    e->sequence_number = ++q->last_added;
+    e->sequence_number = atomic_fetch_add(&q->server->data.sequence_number, 1) + 1;
     e->added_ms = clock_ms();
     *(q->first != NULL ? &q->last->next : &q->first) = e;
     q->last = e;

@@ -1,4 +1,5 @@
 /* queue - writes that are acknowledged before they are committed, and are then committed in batches by one thread.
+ * Each database has its own queue.
  *
  *   waiting ──the thread takes it──▶ being written ──▶ written, or failed
  *
@@ -11,6 +12,7 @@
  * Failure cases:
  * - There is no leader, or the member cannot write: the thread keeps trying (patience.h).
  * - The member is told to leave: it waits until the queue is empty, and new requests are refused meanwhile.
+ * - The database is dropped: its requests fail, and the log says how many.
  * - A statement fails: as in rqlite, nobody is told.
  * - A commit's outcome cannot be told, or the server stops and the write lock stays taken: the log says how many
  *   requests may be lost, and clients that wait get the error.
@@ -45,9 +47,12 @@ struct queue_receipt {
 };
 
 /* NULL if there is no memory or no thread. */
-struct queue *queue_new(struct server *server);
+struct queue *queue_new(struct served *d);
 
-/* Writes what is queued, and refuses anything further. NULL is fine, here and below. */
+/* Refuses anything further, and starts the time limit for writing what is queued. NULL is fine, here and below. */
+void queue_begin_stop(struct queue *q);
+
+/* The same, if it has not been done, and waits until the queue is empty. */
 void queue_stop(struct queue *q);
 
 /* It must have been stopped, and no request may be using it. */
@@ -57,7 +62,9 @@ void queue_free(struct queue *q);
 enum queue_answer queue_add(
     struct queue *q, struct body *body, struct queue_options options, struct queue_receipt *receipt);
 
-/* The sequence number of the last request that was written, or 0. */
+/* The sequence number of the last request that was written. Until there is one, it is 0 for the first database. For
+ * another it is the last number given out before this queue was made, because that database may have had a queue before.
+ */
 uint64_t queue_last_written(struct queue *q);
 
 unsigned queue_length(struct queue *q);

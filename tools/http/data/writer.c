@@ -511,8 +511,9 @@ static int lock_wait_ms(const struct write_job *job)
 void writer_run(struct write_job *job)
 {
     struct server *server = job->patience.server;
+    struct served *d = session_served(job->patience.session);
     struct writer w = {.job = job, .session = job->patience.session, .db = session_db(job->patience.session)};
-    int64_t earlier_id = atomic_load(&server->data.last_insert_id);
+    int64_t earlier_id = atomic_load(&d->last_insert_id);
 
     if (!job->patience.queued && member_lost_leader(server, w.session)) {
         snprintf(job->error, sizeof job->error, NO_LEADER);
@@ -521,7 +522,7 @@ void writer_run(struct write_job *job)
     w.bare = job->n_items == 1 && !job->transaction && sql_inserts_one_row(job->items[0].sql);
     w.at.out = job->out->at;
     w.at.last_insert_id = earlier_id;
-    w.at.rows_affected = atomic_load(&server->data.rows_affected);
+    w.at.rows_affected = atomic_load(&d->rows_affected);
     sqlite3_set_last_insert_rowid(w.db, earlier_id);
     sqlite3_busy_timeout(w.db, lock_wait_ms(job));
     while (!w.done) {
@@ -529,9 +530,9 @@ void writer_run(struct write_job *job)
     }
     sqlite3_busy_timeout(w.db, (int)server->options.statement_ms);
     if (w.at.last_insert_id != earlier_id) {
-        atomic_store(&server->data.last_insert_id, w.at.last_insert_id);
+        atomic_store(&d->last_insert_id, w.at.last_insert_id);
     }
     if (w.counted_rows) {
-        atomic_store(&server->data.rows_affected, w.at.rows_affected);
+        atomic_store(&d->rows_affected, w.at.rows_affected);
     }
 }

@@ -67,7 +67,7 @@ bool member_await_leader(struct server *server)
     if (is_recent(&server->data.leader_seen_ms, SEEN_LASTS_MS)) {
         return true;
     }
-    s = session_take_for_server(server, SESSION_OWN, LEVEL_STALE, error);
+    s = session_take_for_server(&server->first, SESSION_OWN, LEVEL_STALE, error);
     if (s != NULL && !member_lost_leader(server, s)) {
         while (!(found = sees_leader(server, s)) && clock_ms() < until && !atomic_load(&server->stopping)) {
             poll(NULL, 0, POLL_MS);

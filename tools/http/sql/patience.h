@@ -6,6 +6,7 @@
  *   it aborted, or the lock is busy  runs again until `timeout`             runs again
  *   there is no leader               gives up after one election's time     runs again
  *   the member cannot write          gives up                               runs again each second
+ *   the database was dropped         gives up                               gives up
  *   the outcome is pending           asks again until `timeout`             asks again
  *   the outcome cannot be told       gives up                               gives up
  *

@@ -35,9 +35,10 @@ struct pool {
 };
 
 struct sessions {
-    struct server *server;
-    struct watchdog *watchdog;
+    struct served *served;
+    struct watchdog *watchdog; /* the server's */
     pthread_mutex_t mutex;
+    unsigned in_use;
     struct pool pools[SESSION_KINDS];
 };
 
@@ -54,7 +55,7 @@ static int run_own(struct session *s, const char *sql)
 /* Whatever options the member keeps, a client's reads are never speculative. */
 static int configure(struct session *s)
 {
-    const struct http_options *o = &s->all->server->options;
+    const struct http_options *o = &s->all->served->server->options;
     char sql[256];
     int rc;
 
@@ -88,6 +89,35 @@ static void close_session(struct session *s)
     free(s);
 }
 
+/* Opening a file without a label could import it, and a link could lead to any file. */
+static bool may_open(const struct served *d, char error[HTTP_ERROR_MAX])
+{
+    char real[PATH_MAX];
+
+    if (served_is_gone(d->path, d->id)) {
+        snprintf(error, HTTP_ERROR_MAX, SERVED_DROPPED);
+        return false;
+    }
+    if (d->id != 0 && realpath(d->path, real) != NULL && strcmp(real, d->path) != 0) {
+        snprintf(error, HTTP_ERROR_MAX, "cannot open the database: its path has a symbolic link. Remove the link");
+        return false;
+    }
+    return true;
+}
+
+/* The name may have been dropped and created again while it was being opened. */
+static bool has_right_id(struct session *s)
+{
+    sqlite3_stmt *stmt = NULL;
+    bool right = s->all->served->id == 0;
+
+    if (!right && sqlite3_prepare_v2(s->db, "SELECT dust_status('database_id')", -1, &stmt, NULL) == SQLITE_OK) {
+        right = sqlite3_step(stmt) == SQLITE_ROW && (uint64_t)sqlite3_column_int64(stmt, 0) == s->all->served->id;
+    }
+    sqlite3_finalize(stmt);
+    return right;
+}
+
 static struct session *open_session(struct sessions *all, enum session_kind kind, char error[HTTP_ERROR_MAX])
 {
     struct session *s = calloc(1, sizeof *s);
@@ -99,9 +129,14 @@ static struct session *open_session(struct sessions *all, enum session_kind kind
     }
     s->all = all;
     s->kind = kind;
-    if (sqlite3_open_v2(all->server->path, &s->db, flags | SQLITE_OPEN_URI, "dust") != SQLITE_OK ||
+    if (sqlite3_open_v2(all->served->path, &s->db, flags | SQLITE_OPEN_URI, "dust") != SQLITE_OK ||
         configure(s) != SQLITE_OK) {
         snprintf(error, HTTP_ERROR_MAX, "cannot open the database: %s", sqlite3_errmsg(s->db));
+        close_session(s);
+        return NULL;
+    }
+    if (!has_right_id(s)) {
+        snprintf(error, HTTP_ERROR_MAX, SERVED_DROPPED);
         close_session(s);
         return NULL;
     }
@@ -121,18 +156,19 @@ static void return_to_pool(struct sessions *all, enum session_kind kind, struct 
     } else {
         pool->open--;
     }
+    all->in_use--;
     pthread_cond_signal(&pool->given);
     pthread_mutex_unlock(&all->mutex);
 }
 
 struct session *session_take_for_server(
-    struct server *server, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
+    struct served *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
 {
     struct timespec until = deadline_in_ms(WAIT_MS);
-    struct sessions *all = server->sessions;
+    struct sessions *all = d->sessions;
     struct pool *pool = &all->pools[kind];
     struct session *s;
-    bool may_open;
+    bool has_room;
 
     pthread_mutex_lock(&all->mutex);
     while (pool->idle == NULL && pool->open == SESSIONS_MAX &&
@@ -140,11 +176,12 @@ struct session *session_take_for_server(
     }
     s = pool->idle;
     pool->idle = s != NULL ? s->next : NULL;
-    may_open = s == NULL && pool->open < SESSIONS_MAX;
-    pool->open += may_open;
+    has_room = s == NULL && pool->open < SESSIONS_MAX;
+    pool->open += has_room;
+    all->in_use += s != NULL || has_room;
     pthread_mutex_unlock(&all->mutex);
-    if (may_open) {
-        s = open_session(all, kind, error);
+    if (has_room) {
+        s = may_open(d, error) ? open_session(all, kind, error) : NULL;
         if (s == NULL) {
             return_to_pool(all, kind, NULL);
         }
@@ -162,8 +199,13 @@ struct session *session_take_for_server(
 
 struct session *session_take(struct http_request *r, enum session_kind kind, enum level level)
 {
+    return session_take_of(r, r->served, kind, level);
+}
+
+struct session *session_take_of(struct http_request *r, struct served *d, enum session_kind kind, enum level level)
+{
     char error[HTTP_ERROR_MAX];
-    struct session *s = session_take_for_server(r->server, kind, level, error);
+    struct session *s = session_take_for_server(d, kind, level, error);
 
     if (s == NULL) {
         reply_error(r, SERVICE_UNAVAILABLE, "%s", error);
@@ -201,6 +243,11 @@ void session_discard(struct session *s)
 sqlite3 *session_db(const struct session *s)
 {
     return s->db;
+}
+
+struct served *session_served(const struct session *s)
+{
+    return s->all->served;
 }
 
 static void set_or_discard(struct session *s, const char *pragma)
@@ -327,19 +374,15 @@ const char *session_error(struct session *s)
     return s->error;
 }
 
-struct sessions *sessions_new(struct server *server)
+struct sessions *sessions_new(struct served *d)
 {
     struct sessions *all = calloc(1, sizeof *all);
 
     if (all == NULL) {
         return NULL;
     }
-    all->server = server;
-    all->watchdog = watchdog_start(&server->stopping);
-    if (all->watchdog == NULL) {
-        free(all);
-        return NULL;
-    }
+    all->served = d;
+    all->watchdog = d->server->watchdog;
     pthread_mutex_init(&all->mutex, NULL);
     for (int kind = 0; kind < SESSION_KINDS; kind++) {
         cond_init_monotonic(&all->pools[kind].given);
@@ -347,12 +390,21 @@ struct sessions *sessions_new(struct server *server)
     return all;
 }
 
+bool sessions_are_in_use(struct sessions *all)
+{
+    bool in_use;
+
+    pthread_mutex_lock(&all->mutex);
+    in_use = all->in_use != 0;
+    pthread_mutex_unlock(&all->mutex);
+    return in_use;
+}
+
 void sessions_free(struct sessions *all)
 {
     if (all == NULL) {
         return;
     }
-    watchdog_stop(all->watchdog);
     for (struct pool *pool = all->pools; pool < all->pools + SESSION_KINDS; pool++) {
         while (pool->idle != NULL) {
             struct session *s = pool->idle;

@@ -1,11 +1,13 @@
-/* session - a SQLite connection to the member, lent to one request at a time.
+/* session - a SQLite connection to one database, lent to one request at a time.
  *
  *   idle ──session_take──▶ in use ──session_give──▶ idle, or closed if the request has left anything in it
  *
  * Invariants:
  * - An idle session has no transaction, no temporary object and no changed PRAGMA, so nothing leaks between requests.
  * - A client's SQL runs only in a session that sandbox.h guards.
- * - There are at most SESSIONS_MAX of each kind, so a flood of queries cannot keep a probe from being answered.
+ * - There are at most SESSIONS_MAX of each kind for each database, so a flood of queries cannot keep a probe from
+ *   being answered.
+ * - A session is connected to the database with the id that it was asked for, and never to a later one of that name.
  *
  * Failure cases. A watchdog thread interrupts a statement, and session_interruption says why, if:
  * - the time given to session_limit is up;
@@ -39,12 +41,15 @@ enum level { LEVEL_STALE, LEVEL_LOCAL, LEVEL_FRESH, LEVEL_LINEARIZABLE };
 
 struct session;
 
-/* Takes a session at this level. If there is none to be had, it replies with 503 and returns NULL. */
+/* Takes a session of the request's database at this level. If there is none to be had, it replies with 503 and returns NULL. */
 struct session *session_take(struct http_request *r, enum session_kind kind, enum level level);
+
+/* The same for another database. */
+struct session *session_take_of(struct http_request *r, struct served *d, enum session_kind kind, enum level level);
 
 /* The same without a request, so no client is watched. Returns NULL with the reason in `error`. */
 struct session *session_take_for_server(
-    struct server *server, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX]);
+    struct served *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX]);
 
 /* Rolls back what is open. All statements must have been finalized. NULL is fine. */
 void session_give(struct session *s);
@@ -53,6 +58,7 @@ void session_give(struct session *s);
 void session_discard(struct session *s);
 
 sqlite3 *session_db(const struct session *s);
+struct served *session_served(const struct session *s);
 
 /* For read transactions that begin afterwards. `freshness_ms` counts only with LEVEL_FRESH. */
 void session_set_level(struct session *s, enum level level, uint64_t freshness_ms);
@@ -83,7 +89,9 @@ const char *session_error(struct session *s);
 
 /* ---- for the server ---- */
 
-struct sessions *sessions_new(struct server *server);
+struct sessions *sessions_new(struct served *d);
+
+bool sessions_are_in_use(struct sessions *all);
 
 /* Every session must have been given back. */
 void sessions_free(struct sessions *all);

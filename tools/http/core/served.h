@@ -1,0 +1,39 @@
+/* served - a database that the server has open: the member's first one, or an added one that was asked for lately.
+ *
+ * It stands for one id. A name that is dropped and created again gets a new `struct served`. Any thread. */
+#ifndef DUST_TOOLS_HTTP_SERVED_H
+#define DUST_TOOLS_HTTP_SERVED_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#define SERVED_DROPPED "the database was dropped. GET /databases lists those that exist"
+
+/* The inserts that run or wait (combine.c), under that file's mutex. */
+struct combining {
+    struct waiting_insert *first, *last;
+    unsigned running;
+};
+
+/* All zeros, except for the first five, which do not change while requests use it. */
+struct served {
+    struct server *server;
+    uint64_t id;      /* 0 for the first database */
+    const char *path; /* absolute, and without links */
+    struct sessions *sessions;
+    struct queue *queue;
+
+    struct combining combining;
+
+    /* rqlite has one write connection, so a statement that sets neither value reports those of an earlier request. */
+    _Atomic int64_t last_insert_id, rows_affected;
+};
+
+/* Is it the first database of a directory member, which must hold no tables? */
+bool served_is_directory(const struct served *d);
+
+/* Has the file at this path stopped being the database with this id? It reads the file's label. */
+bool served_is_gone(const char *path, uint64_t id);
+
+#endif

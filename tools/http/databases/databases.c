@@ -1,0 +1,168 @@
+#include "tools/http/databases/databases.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "raft/identity/root.h"
+#include "tools/common/utf8.h"
+#include "tools/http/cluster/cluster_view.h"
+#include "tools/http/core/access.h"
+#include "tools/http/core/reply.h"
+#include "tools/http/core/users.h"
+#include "tools/http/databases/lookup.h"
+#include "tools/http/databases/serving.h"
+#include "tools/http/sql/session.h"
+
+void databases_list(struct http_request *r)
+{
+    json_object *result;
+    struct view v;
+
+    if (!view_read(r, VIEW_DATABASES, &v)) {
+        return;
+    }
+    result = json_object_new_object();
+    put(result, "databases", json_object_get(v.databases));
+    view_free(&v);
+    reply_json(r, 200, result);
+}
+
+/* ---- PUT ---- */
+
+/* Is there anything at `path` with this suffix, even a broken link? */
+static bool is_taken(const char *path, const char *suffix)
+{
+    char whole[PATH_MAX + 16];
+    struct stat st;
+
+    snprintf(whole, sizeof whole, "%s%s", path, suffix);
+    return lstat(whole, &st) == 0;
+}
+
+/* A client chooses the name and much of the content. That is safe only in a directory that was given over to dust, and
+ * not in, say, a home directory that happens to hold the first database. Replies if it returns false. */
+static bool choose_path(struct http_request *r, char path[PATH_MAX])
+{
+    struct root root;
+    struct err e;
+
+    if (root_load(r->server->path, &root, &e) != DUST_OK) {
+        reply_error(r, 500, "%s", e.text);
+    } else if (!is_taken(root.dir, "/" DIRECTORY_MEMBER)) {
+        reply_error(r, 403,
+            "this member was started on a file, so HTTP cannot create files beside it. Start it on its directory: "
+            "dust serve DIR");
+    } else if (snprintf(path, PATH_MAX, "%s/%s", root.dir, r->database) >= PATH_MAX) {
+        reply_error(r, 400, "the database's path would be too long. Choose a shorter name");
+    }
+    return r->status == 0;
+}
+
+/* Creates the directories in the name. Replies if it returns false. */
+static bool make_directories(struct http_request *r, char *path)
+{
+    char *name = path + strlen(path) - strlen(r->database);
+    struct stat st;
+
+    for (char *slash = strchr(name, '/'); slash != NULL && r->status == 0; slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        if ((mkdir(path, 0777) != 0 && errno != EEXIST) || lstat(path, &st) != 0) {
+            reply_error(r, 500, "cannot create the directory \"%s\": %s", name, strerror(errno));
+        } else if (!S_ISDIR(st.st_mode)) {
+            reply_error(r, 409, "\"%s\" is a file or a link, and not a directory. Choose another name", name);
+        } else if (is_taken(path, "/" DIRECTORY_MEMBER)) {
+            reply_error(r, 409, "the directory \"%s\" belongs to another member. Choose another name", name);
+        }
+        *slash = '/';
+    }
+    return r->status == 0;
+}
+
+/* A file that is there already would be imported. One with a label is a database that another request has just made. */
+static bool check_free(struct http_request *r, const char *path)
+{
+    struct found found;
+
+    if ((!is_taken(path, "") && !is_taken(path, "-dust")) || (lookup_confirmed(r, &found) && found.exists)) {
+        return true;
+    }
+    if (r->status == 0) {
+        reply_error(r, 409,
+            "this member has another file or directory called \"%s\" or \"%s-dust\". Move it away, or choose another "
+            "name",
+            r->database, r->database);
+    }
+    return false;
+}
+
+/* Opening a file below a directory member creates it on all members. */
+static void open_new(struct http_request *r, const char *path)
+{
+    sqlite3 *db = NULL;
+    int rc = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOFOLLOW, "dust");
+
+    if (rc == SQLITE_OK) {
+        reply_empty(r, 201);
+    } else {
+        reply_error(r, (rc & 0xff) == SQLITE_BUSY ? 503 : 500, "cannot create the database: %s", sqlite3_errmsg(db));
+    }
+    sqlite3_close(db);
+}
+
+static void create(struct http_request *r)
+{
+    char path[PATH_MAX];
+
+    if (!is_utf8(r->database, strlen(r->database))) {
+        reply_error(r, 400, "the name is not UTF-8. Encode it as UTF-8, and then with percent signs");
+    } else if (choose_path(r, path) && make_directories(r, path) && check_free(r, path)) {
+        open_new(r, path);
+    }
+}
+
+/* ---- DELETE ---- */
+
+static void drop(struct http_request *r, uint64_t id)
+{
+    struct session *s = session_take(r, SESSION_ADMIN, LEVEL_STALE);
+    sqlite3_stmt *stmt = NULL;
+    int rc;
+
+    if (s == NULL) {
+        return;
+    }
+    rc = sqlite3_prepare_v2(session_db(s), "SELECT dust_drop(?)", -1, &stmt, NULL);
+    rc = rc == SQLITE_OK ? sqlite3_bind_text(stmt, 1, r->database, -1, SQLITE_STATIC) : rc;
+    rc = rc == SQLITE_OK ? sqlite3_step(stmt) : rc;
+    if (rc == SQLITE_ROW) {
+        reply_empty(r, 200);
+    } else {
+        reply_error(r, (rc & 0xff) == SQLITE_BUSY ? 503 : 500, "%s", sqlite3_errmsg(session_db(s)));
+    }
+    sqlite3_finalize(stmt);
+    session_give(s);
+    serving_forget(r->server->serving, id);
+}
+
+void databases_change(struct http_request *r)
+{
+    bool drops = strcmp(r->method, "DELETE") == 0;
+    struct found found;
+
+    if ((drops && !access_check_permissions(r, MAY_LOAD | MAY_REMOVE)) || !lookup_confirmed(r, &found)) {
+        return;
+    }
+    if (!drops && found.exists) {
+        reply_empty(r, 200);
+    } else if (!drops) {
+        create(r);
+    } else if (!found.exists) {
+        lookup_reply_unknown(r);
+    } else if (found.id == 0) {
+        reply_error(r, 409, "the member's first database cannot be dropped. To empty it, load an empty database");
+    } else {
+        drop(r, found.id);
+    }
+}

@@ -1,0 +1,74 @@
+#include "tools/http/databases/lookup.h"
+
+#include <stdio.h>
+
+#include "tools/http/core/reply.h"
+#include "tools/http/sql/member.h"
+
+static void copy_column(char *out, size_t size, sqlite3_stmt *stmt, int column)
+{
+    const unsigned char *text = sqlite3_column_text(stmt, column);
+
+    snprintf(out, size, "%s", text != NULL ? (const char *)text : "");
+}
+
+bool lookup_here(struct http_request *r, struct found *out)
+{
+    static const char sql[] = "SELECT id, path, state, error FROM temp.dust_databases WHERE name = ?";
+    struct session *s = session_take_of(r, &r->server->first, SESSION_OWN, LEVEL_STALE);
+    sqlite3_stmt *stmt = NULL;
+    int rc;
+
+    if (s == NULL) {
+        return false;
+    }
+    rc = sqlite3_prepare_v2(session_db(s), sql, -1, &stmt, NULL);
+    rc = rc == SQLITE_OK ? sqlite3_bind_text(stmt, 1, r->database, -1, SQLITE_STATIC) : rc;
+    rc = rc == SQLITE_OK ? sqlite3_step(stmt) : rc;
+    out->exists = rc == SQLITE_ROW;
+    if (out->exists) {
+        out->id = (uint64_t)sqlite3_column_int64(stmt, 0);
+        copy_column(out->path, sizeof out->path, stmt, 1);
+        copy_column(out->state, sizeof out->state, stmt, 2);
+        copy_column(out->error, sizeof out->error, stmt, 3);
+    } else if (rc != SQLITE_DONE) {
+        reply_error(r, 503, "cannot read the list of databases: %s", session_error(s));
+    }
+    sqlite3_finalize(stmt);
+    session_give(s);
+    return rc == SQLITE_ROW || rc == SQLITE_DONE;
+}
+
+/* All databases share one log, so a linearizable read of the first one does it. */
+static bool catch_up(struct http_request *r)
+{
+    struct session *s = session_take_of(r, &r->server->first, SESSION_OWN, LEVEL_LINEARIZABLE);
+    int rc = SQLITE_BUSY;
+
+    if (s == NULL) {
+        return false;
+    }
+    if (!member_lost_leader(r->server, s)) {
+        sqlite3_busy_timeout(session_db(s), ELECTION_WAIT_MS);
+        rc = sqlite3_exec(session_db(s), "PRAGMA schema_version", NULL, NULL, NULL) & 0xff;
+        sqlite3_busy_timeout(session_db(s), (int)r->server->options.statement_ms);
+    }
+    if (rc == SQLITE_BUSY && !member_has_leader(r->server, s)) {
+        reply_error(r, 503, NO_LEADER);
+    } else if (rc != SQLITE_OK) {
+        reply_error(r, 503, "cannot confirm the list of databases: %s. Retry later", sqlite3_errstr(rc));
+    }
+    session_give(s);
+    return rc == SQLITE_OK;
+}
+
+bool lookup_confirmed(struct http_request *r, struct found *out)
+{
+    return catch_up(r) && lookup_here(r, out);
+}
+
+void lookup_reply_unknown(struct http_request *r)
+{
+    reply_error(
+        r, 404, "there is no database \"%s\". GET /databases lists them, and PUT /NAME/db creates one", r->database);
+}
