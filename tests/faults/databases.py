@@ -1,8 +1,8 @@
 """The harness with several databases: what is added to a run, and checked at its end.
 
-The *steady* databases exist for the whole run. Each has all the workloads of client.py, a history of its own, and all the
-checks of history.py. The others come and go (tenants.py). The clients run inside the members' processes, so a fault
-meets them at any point of a create or a drop.
+The *steady* databases exist for the whole run. Each has all the workloads of client.py, a history of its own, and
+all the checks of history.py. The others come and go (tenants.py). The clients run inside the members' processes,
+so a fault meets them at any point of a create or a drop.
 """
 from __future__ import annotations
 
@@ -114,7 +114,8 @@ class Databases:
             content = self.run.state_of(sql)
         else:
             content = m.py("import tenants; result = tenants.rows_of(conn)", conn=CONN)
-        at = wait_until("a checkpoint of %s on %s" % (name, m.name), lambda: m.ask("SELECT dust_checkpoint()", 30, CONN), 60)
+        at = wait_until("a checkpoint of %s on %s" % (name, m.name),
+                        lambda: m.ask("SELECT dust_checkpoint()", 30, CONN), 60)
         if at != head:
             self.wrong("dust_checkpoint() of %s on %s gave %s, not %s" % (name, m.name, at, head))
         m.close(CONN)
@@ -173,6 +174,7 @@ class Databases:
         for i, name in enumerate(self.steady):
             ops = history.load(glob.glob(self.history_path(str(i), "*")))
             self.check_steady(name, ops)
-            counts["commits in " + name] = sum(op.outcome == "ok" and op.what["op"] in waiting.WRITES for op in ops.values())
+            counts["commits in " + name] = sum(op.outcome == "ok" and op.what["op"] in waiting.WRITES
+                                               for op in ops.values())
             everything += ops.values()
         return everything, counts

@@ -1,6 +1,6 @@
 """The workload `tenants`: databases that are created, written, dropped and created again, and the check of that.
 
-Each visit opens a name, which creates it if need be, and inserts one row that says which name and id the connection had.
+Each visit opens a name, which creates it if need be, and inserts one row that says which name and id it found.
 Most visits go to a few names, so the others fall asleep in between. The rules are:
 
     an id has one name, and a database holds only rows that were written under its own name and id;
@@ -55,7 +55,8 @@ class Tenant(client.Client):
                 c.execute("BEGIN IMMEDIATE")
                 id_ = c.execute("SELECT dust_status('database_id')").fetchone()[0]
                 c.execute(SCHEMA)
-                self.history.seen(op, {"id": id_, "owners": c.execute("SELECT DISTINCT name, id FROM visit").fetchall()})
+                owners = c.execute("SELECT DISTINCT name, id FROM visit").fetchall()
+                self.history.seen(op, {"id": id_, "owners": owners})
                 n = c.execute("INSERT INTO visit VALUES(NULL, ?, ?, ?, randomblob(?))", (op, name, id_, pad)).lastrowid
                 c.execute("COMMIT")
                 return {"id": id_, "n": n or 0}
@@ -64,12 +65,14 @@ class Tenant(client.Client):
 
     def op_drop(self) -> None:
         name = self.pick()
-        self.do({"op": "drop", "name": name}, lambda c, _: c.execute("SELECT dust_drop(?)", (name,)).fetchall() and None)
+        self.do({"op": "drop", "name": name},
+                lambda c, _: c.execute("SELECT dust_drop(?)", (name,)).fetchall() and None)
 
 
 def start(first: str, history_path: str, who: str, seed: int) -> None:
     """Runs in a member's process. client.stop() ends it."""
-    tenant = Tenant(first, client.History(history_path, who), who + "/0", "%s/%s" % (seed, who), {"visit": 7, "drop": 1}, 8.0)
+    tenant = Tenant(first, client.History(history_path, who), who + "/0", "%s/%s" % (seed, who),
+                    {"visit": 7, "drop": 1}, 8.0)
     tenant.pause = PAUSE_S
     client.clients.append(tenant)
     tenant.start()

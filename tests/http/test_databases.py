@@ -76,7 +76,8 @@ def test_each_name_has_its_own_data(server):
     for name in names:
         db = Database(server, name)
         assert db.rows("SELECT x FROM t") == [[name]]
-        assert db.post("/db/request", ["INSERT INTO t VALUES(2)", "SELECT count(*) FROM t"]).results[1]["values"] == [[2]]
+        results = db.post("/db/request", ["INSERT INTO t VALUES(2)", "SELECT count(*) FROM t"]).results
+        assert results[1]["values"] == [[2]]
         assert os.path.isfile(os.path.join(server.dir, name))
     assert list(listed(server)) == sorted(names)
     assert server.get("/tenants%2Fa.db/db/query?q=SELECT+x+FROM+t").results[0]["values"][0] == ["tenants/a.db"]
@@ -116,7 +117,8 @@ def test_an_unknown_name_creates_and_imports_nothing(server):
     sqlite3.connect(plain).execute("CREATE TABLE secret(x)").connection.close()
     before = open(plain, "rb").read()
     for db in (Database(server, "typo.db"), Database(server, "new/typo.db"), Database(server, "plain.db")):
-        responses = [db.post(route, ["SELECT 1"]) for route in ("/db/execute", "/db/execute?queue", "/db/query", "/db/load")]
+        responses = [db.post(route, ["SELECT 1"])
+                     for route in ("/db/execute", "/db/execute?queue", "/db/query", "/db/load")]
         responses += [db.get(route) for route in ("/db/backup", "/status", "/nodes", "/readyz", "/db/query?level=none")]
         responses.append(db.request("DELETE", "/db"))
         assert {(r.status, "there is no database" in r.text) for r in responses} == {(404, True)}
@@ -162,14 +164,16 @@ def test_permissions(box):
         assert allowed("GET", "/%s/db/query?q=SELECT+1" % name) == ["reader"]
         assert allowed("POST", "/%s/db/load" % name) == ["loader"]
         assert allowed("POST", "/%s/db/execute" % name) == allowed("GET", "/%s/status" % name) == []
-    assert (allowed("GET", "/databases"), allowed("PUT", "/a.db/db"), allowed("DELETE", "/a.db/db")) == (["reader"], ["loader"], [])
+    assert allowed("GET", "/databases") == ["reader"]
+    assert (allowed("PUT", "/a.db/db"), allowed("DELETE", "/a.db/db")) == (["loader"], [])
     assert db.request("DELETE", "/db", headers={"Origin": "http://elsewhere.example"}).status == 403
     assert "cannot administer" in db.post("/db/execute", ["SELECT dust_drop('a.db')"]).results[0]["error"]
     assert list(listed(server)) == ["a.db"]
 
 
 def test_backup_and_load(server):
-    source, by_file, by_sql = with_table(server, "a.db"), Database(server, "b.db").create(), Database(server, "c.db").create()
+    source = with_table(server, "a.db")
+    by_file, by_sql = Database(server, "b.db").create(), Database(server, "c.db").create()
     source.execute("INSERT INTO t VALUES('a')")
     assert by_file.post("/db/load", gzip.decompress(source.get("/db/backup?compress").body)).results == []
     assert "error" not in by_sql.post("/db/load", source.get("/db/backup?fmt=sql").body).results[0]
@@ -186,7 +190,8 @@ def test_a_base_url_with_a_name(servers):
     assert db.get("/readyz").status == 200
     assert db.get("/status").json["store"]["sqlite3"]["path"] == os.path.join(servers[1].dir, "x/a b.db")
     urls = {server.url + "/x/a%20b.db" for server in servers}
-    wait_until("all URLs have the name", lambda: {node.get("api_addr") for node in db.get("/nodes").json.values()} == urls)
+    wait_until("all URLs have the name",
+               lambda: {node.get("api_addr") for node in db.get("/nodes").json.values()} == urls)
     moved = db.post("/db/execute?redirect", ["INSERT INTO t VALUES(2)"])
     assert (moved.status, moved.headers["Location"]) == (301, servers[0].url + "/x/a%20b.db/db/execute?redirect")
     assert Database(servers[2], "x/a b.db").rows("SELECT x FROM t") == [[1]]
@@ -288,7 +293,8 @@ def test_many_databases_stay_within_the_descriptors_and_fall_asleep(box):
     assert len(os.listdir("/proc/%d/fd" % server.pid)) <= 100 + 2 * 48  # those of the first database's sessions stay
     found = gauges(server)
     assert found.pop("dust_databases_size_bytes") >= n * 8192
-    assert found == {"dust_databases": n, "dust_databases_awake": 0, "dust_databases_failed": 0, "dust_databases_blocked": 0}
+    assert found == {"dust_databases": n, "dust_databases_awake": 0, "dust_databases_failed": 0,
+                     "dust_databases_blocked": 0}
     assert "t/1.db" not in server.get("/metrics").text
 
 

@@ -30,7 +30,8 @@ function showChoices(rows) {
         return;
     }
     const current = chosen.row ? chosen.row.name : DATABASE;
-    const choices = rows.map(({name, state}) => [name, ['awake', 'asleep'].includes(state) ? name : `${name} (${state})`]);
+    const choices = rows.map(({name, state}) =>
+        [name, ['awake', 'asleep'].includes(state) ? name : `${name} (${state})`]);
     if (!chosen.row && DATABASE !== null) {
         choices.unshift([DATABASE, `${DATABASE} (not found)`]);
     }
@@ -42,8 +43,8 @@ function showChoices(rows) {
 }
 
 /**
- * Reads the list when the number of databases has changed, and otherwise now and then. A user who may not see the status
- * gets it once.
+ * Reads the list when the number of databases has changed, and otherwise now and then. A user who may not see the
+ * status gets it once.
  * @param {Poll} poll The outcome of the last request for the status.
  * @returns {Promise<void>} Settles when the list is shown.
  */

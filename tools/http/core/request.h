@@ -22,7 +22,7 @@ struct http_request {
     struct spool body;
     char database[DATABASE_NAME_MAX + 1]; /* the name before the route in the path, or "" */
     struct served *served;                /* that database while the handler runs; otherwise the first one */
-    uint64_t started_us; /* by clock_us(), when the body was complete */
+    uint64_t started_us;                  /* by clock_us(), when the body was complete */
 
     /* Set by reply.h. */
     unsigned status;
