@@ -31,8 +31,9 @@ typedef int (*entry_fn)(sqlite3 *db, char **error, const sqlite3_api_routines *a
 
 static int on_open(sqlite3 *db, char **error, const sqlite3_api_routines *api);
 
-static const struct registry_hooks registry_hooks = {
-    .serve_call = call_serve, .checkpoint = call_checkpoint, .open_in_host = databases_open_in_host,
+static const struct registry_hooks registry_hooks = {.serve_call = call_serve,
+    .checkpoint = call_checkpoint,
+    .open_in_host = databases_open_in_host,
     .forked = conns_forked};
 
 /* A VFS cannot give SQLite an error message, so a failed open leaves a stub file that carries the error

@@ -16,8 +16,8 @@ bool start_over_possible(struct conn *c, struct hosted *h, bool join)
     struct head_info head;
 
     if (inherited == INHERITED_NOT || (join && inherited != INHERITED_EMPTY) || f == NULL ||
-        f->lock != SQLITE_LOCK_NONE || atomic_load(&h->db->n_files) != 1 || atomic_load(&h->node) == NULL || !atomic_load(&h->db->alone) ||
-        root_is_fixed(h->db->path)) {
+        f->lock != SQLITE_LOCK_NONE || atomic_load(&h->db->n_files) != 1 || atomic_load(&h->node) == NULL ||
+        !atomic_load(&h->db->alone) || root_is_fixed(h->db->path)) {
         return false;
     }
     store_agreed(h->db->store, &head);

@@ -60,9 +60,8 @@ static int take_out(struct hosted *h, bool *alone, struct err *e)
 
 static int half_left(int code, struct err *e)
 {
-    err_add(e,
-        "; the member is no longer in its cluster: run SELECT dust_leave() again to turn the file into a "
-        "plain database");
+    err_add(e, "; the member is no longer in its cluster: run SELECT dust_leave() again to turn the file into a "
+               "plain database");
     return code;
 }
 

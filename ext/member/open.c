@@ -168,16 +168,18 @@ static int add_through_connection(struct opening *op, struct hosted *first, stru
         return rv;
     }
     o.join = NULL;
-    rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? op->plain->prepare(op->plain->ctx, &o, e) : DUST_OK;
+    rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? op->plain->prepare(op->plain->ctx, &o, e)
+                                                                    : DUST_OK;
     return rv == DUST_OK ? added_open(first, op->name, true, &op->h, e) : rv;
 }
 
 static int lacks_member(struct opening *op, struct err *e)
 {
     if (op->own_state != PATH_ADDED) {
-        return !may_write(op) ? DUST_OK
-                              : err_set(e, DUST_MISUSE, "%s cannot be added to %s, which is not a member: start that first",
-                                    op->name, op->first);
+        return !may_write(op)
+                   ? DUST_OK
+                   : err_set(e, DUST_MISUSE, "%s cannot be added to %s, which is not a member: start that first",
+                         op->name, op->first);
     }
     err_set(e, DUST_REFUSED,
         "%s belongs to the member %s, which is not there. Put that back, or run `dust recover %s NEW.db` to make a "
@@ -204,7 +206,8 @@ static int open_added(struct opening *op, struct err *e)
 
     op->h = added_pin(op->name);
     op->is_pinned = true;
-    if (op->h != NULL || (!may_write(op) && op->own_state != PATH_ADDED && !placement_is_free(op->lib->base, op->name))) {
+    if (op->h != NULL ||
+        (!may_write(op) && op->own_state != PATH_ADDED && !placement_is_free(op->lib->base, op->name))) {
         return DUST_OK;
     }
     if (op->first[0] == '\0') {
@@ -242,8 +245,8 @@ static int link_to_first(struct opening *op, const char *name, struct err *e)
         return err_sys(e, errno, "cannot create the link %s", op->name);
     }
     snprintf(op->first_name, sizeof op->first_name, "%s", name);
-    return err_set(e, DUST_MOVED, "the member has joined with the cluster's first database, %s: open %s again", name,
-        op->name);
+    return err_set(
+        e, DUST_MOVED, "the member has joined with the cluster's first database, %s: open %s again", name, op->name);
 }
 
 /* The leader has named the cluster's first database. The member joins with that, and this file is added to it. */

@@ -100,7 +100,8 @@ int options_read_uri(struct sqlite_lib *lib, const char *name, struct start_opti
             first = one;
         }
     }
-    if (first.code != DUST_OK && (o->bind != NULL || o->join != NULL || o->member != NULL || (vfs != NULL && strcmp(vfs, "dust") == 0))) {
+    if (first.code != DUST_OK &&
+        (o->bind != NULL || o->join != NULL || o->member != NULL || (vfs != NULL && strcmp(vfs, "dust") == 0))) {
         *e = first;
         return first.code;
     }

@@ -333,7 +333,8 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
     struct label label = {.id = 0};
     int rv = database_sums_open(r->db, &content->id, content->n_pages, e);
 
-    if (rv != DUST_OK || r->log->found.unreadable || (r->listing != NULL && vid_equal(&content->id, &r->listing->head))) {
+    if (rv != DUST_OK || r->log->found.unreadable ||
+        (r->listing != NULL && vid_equal(&content->id, &r->listing->head))) {
         return rv;
     }
     if (r->listing != NULL) {
@@ -350,7 +351,8 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
         return r->force && content->n_pages != 0
                    ? DUST_OK
                    : err_set(e, DUST_CORRUPT,
-                         "%s is missing, or is not the file that the log goes on from. Recover it from another member%s",
+                         "%s is missing, or is not the file that the log goes on from. Recover it from another "
+                         "member%s",
                          r->src, content->n_pages != 0 ? ", or use 'force' to copy it as it is" : "");
     }
     return rv;
@@ -582,7 +584,8 @@ int recover_run(
             (unsigned long long)r->found.entries);
         if (r->found.n_added != 0) {
             snprintf(said, ERR_TEXT_MAX,
-                "%.150s is a plain database, at version %s. The member has %u more databases, which were NOT recovered: "
+                "%.150s is a plain database, at version %s. The member has %u more databases, which were NOT "
+                "recovered: "
                 "give its directory as the source to get all of them",
                 r->dest, hex, r->found.n_added);
         }

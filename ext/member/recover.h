@@ -21,7 +21,7 @@
  *
  * said: what was done, for people. DUST_BUSY: a process has the member open. DUST_REFUSED: its cluster has a majority.
  * DUST_EXISTS, DUST_NOTFOUND, DUST_CORRUPT, DUST_IO, DUST_FULL. On failure nothing is left of dest. SQL threads. */
-int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, bool force, char said[ERR_TEXT_MAX],
-    struct err *e);
+int recover_run(
+    struct sqlite_lib *lib, const char *src, const char *dest, bool force, char said[ERR_TEXT_MAX], struct err *e);
 
 #endif

@@ -48,14 +48,16 @@ static struct {
     pthread_mutex_t opening;
     pthread_mutex_t leaving;
     pthread_mutex_t pinning;
-    struct hosted *_Atomic first; /* entries are put in front and never taken out: readers take no lock */
+    struct hosted *_Atomic first;  /* entries are put in front and never taken out: readers take no lock */
     struct hosted *_Atomic coming; /* the one that is being brought up; under `opening` */
     struct file_place copied;      /* the folder that dust_recover copies; under `opening` */
     const struct registry_hooks *hooks;
     bool at_fork, at_exit;
     bool ending;
-} registry = {.list = PTHREAD_MUTEX_INITIALIZER, .opening = PTHREAD_MUTEX_INITIALIZER,
-    .leaving = PTHREAD_MUTEX_INITIALIZER, .pinning = PTHREAD_MUTEX_INITIALIZER};
+} registry = {.list = PTHREAD_MUTEX_INITIALIZER,
+    .opening = PTHREAD_MUTEX_INITIALIZER,
+    .leaving = PTHREAD_MUTEX_INITIALIZER,
+    .pinning = PTHREAD_MUTEX_INITIALIZER};
 
 void registry_set_hooks(const struct registry_hooks *hooks)
 {
@@ -348,7 +350,8 @@ int registry_begin_copy(const char *path, struct err *e)
     if (registry_find(path, (int)strlen(path)) != NULL || registry_find_folder(path) != NULL) {
         rv = err_set(e, DUST_BUSY,
             "cannot recover %s: it is open in this process. A member keeps running until the program that opened it "
-            "exits, so exit this program and recover from another one", path);
+            "exits, so exit this program and recover from another one",
+            path);
     } else if (registry.copied.known) {
         rv = err_set(e, DUST_BUSY, "this process is already recovering another member; try again");
     } else {
@@ -365,8 +368,8 @@ void registry_end_copy(void)
     pthread_mutex_unlock(&registry.opening);
 }
 
-int registry_resume(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e)
+int registry_resume(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
     int rv = DUST_OK;
 
@@ -381,8 +384,8 @@ int registry_resume(struct sqlite_lib *lib, const char *path, const struct start
         const struct hosted *same = registry_find_folder(path);
 
         if (same != NULL) {
-            rv = err_set(e, DUST_EXISTS,
-                "%s is already open in this process as %s: open it by that name", path, same->db->path);
+            rv = err_set(
+                e, DUST_EXISTS, "%s is already open in this process as %s: open it by that name", path, same->db->path);
         } else if (is_copied(path)) {
             rv = err_set(e, DUST_BUSY, "%s is being copied by dust_recover in this process", path);
         } else {
@@ -503,8 +506,8 @@ static void explain_taken_address(const char *path, const struct start_options *
     }
 }
 
-int registry_start(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e)
+int registry_start(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
     int rv;
 
@@ -521,8 +524,8 @@ int registry_start(struct sqlite_lib *lib, const char *path, const struct start_
     return rv;
 }
 
-int registry_join(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e)
+int registry_join(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
     int rv;
 

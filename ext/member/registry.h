@@ -7,28 +7,28 @@
 
 #include "ext/member/options.h"
 #include "raft/node/node.h"
-#include "vfs/ipc/service.h"
 #include "vfs/file/lib.h"
+#include "vfs/ipc/service.h"
 
 /* Did a new member get its address from the one whose database was deleted or replaced, rather than from its options? */
 enum inherited { INHERITED_NOT, INHERITED_EMPTY, INHERITED_CONTENT };
 
 struct hosted {
     struct hosted *next;
-    struct hosted *first;      /* of an added database (added.h): its member; else NULL */
+    struct hosted *first; /* of an added database (added.h): its member; else NULL */
     struct database *db;
     struct node *_Atomic node; /* NULL: another process hosts it (docs/architecture.md, "Several processes") */
     struct service *service;   /* for those attached; set before `node` */
     struct sqlite_lib *lib;    /* by whose means it is hosted */
     uint32_t election_ms;
-    bool vote_later; /* as struct start_options has it */
-    struct start_options options; /* of the first open in this process; do not use its strings */
+    bool vote_later;                  /* as struct start_options has it */
+    struct start_options options;     /* of the first open in this process; do not use its strings */
     _Atomic uint64_t options_checked; /* a hash of the options that in_effect.c checked last */
-    struct keys given; /* with keyfile=, for when this process hosts it; none: the member has its own */
-    char *keyfile;     /* their full path; NULL: none, or it is not known */
-    char *join;        /* as struct start_options has it, for when this process hosts it */
-    _Atomic int inherited; /* enum inherited; says too whether the file was empty */
-    _Atomic bool gone; /* it has left its cluster; or this is a forked child, and it is its parent's */
+    struct keys given;                /* with keyfile=, for when this process hosts it; none: the member has its own */
+    char *keyfile;                    /* their full path; NULL: none, or it is not known */
+    char *join;                       /* as struct start_options has it, for when this process hosts it */
+    _Atomic int inherited;            /* enum inherited; says too whether the file was empty */
+    _Atomic bool gone;                /* it has left its cluster; or this is a forked child, and it is its parent's */
     char address[ADDRESS_TEXT_MAX];
 };
 
@@ -71,8 +71,8 @@ bool registry_is_member_path(const char *path);
 
 /* Bring up the member at `path` that exists on disk already, or attach to the process that hosts it. Finds it if it is up.
  * *out is NULL if it has left its cluster meanwhile: an ordinary database. DUST_BUSY: that process does not answer. */
-int registry_resume(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e);
+int registry_resume(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e);
 
 /* Is a process at work in the data directory of this path? Waits while another thread brings a member up. */
 bool registry_is_claimed(const char *path);
@@ -94,12 +94,12 @@ void registry_end_copy(void);
 int registry_rejoin(struct sqlite_lib *lib, const struct database *inherited, struct database **db, struct err *e);
 
 /* Make the database at `path`, which has at least one page and is not in WAL mode, the first member of a new cluster. */
-int registry_start(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e);
+int registry_start(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e);
 
 /* Make the empty database at `path` a member of an existing cluster. Returns when it is one and has caught up. */
-int registry_join(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e);
+int registry_join(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e);
 
 /* Take the member out of its cluster, and make its file an ordinary database again. */
 int registry_leave(struct hosted *h, struct err *e);

@@ -85,8 +85,8 @@ static int load(const char *path, const char *dir, const struct start_options *o
     int rv = member_load(dir, self, e);
 
     if (rv == DUST_NOTFOUND && stat(dir, &st) != 0) { /* taken for a member's since nobody could tell (registry.c) */
-        return err_sys(e, errno == ENOENT ? EIO : errno,
-            "cannot check whether the data directory %s exists (try again)", dir);
+        return err_sys(
+            e, errno == ENOENT ? EIO : errno, "cannot check whether the data directory %s exists (try again)", dir);
     }
     if (rv == DUST_NOTFOUND && folder_in_use(dir)) {
         return err_set(e, DUST_BUSY, "another process is making %s a member; try again", path);
@@ -143,7 +143,8 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
 
 /* The lock is this process's, if it is on the folder that is there now. On failure nothing is left but the database
  * object. */
-static int host(struct database *db, const struct keys *given, struct node_options *opt, struct node **node, struct err *e)
+static int host(
+    struct database *db, const struct keys *given, struct node_options *opt, struct node **node, struct err *e)
 {
     struct database_content content;
     bool unfinished, fits;
@@ -301,8 +302,8 @@ static int check_same_place(struct hosted *h, const struct start_options *o, str
 }
 
 /* Whoever is the host by then. */
-static int attach_or_host(struct hosted *h, const char *path, const struct start_options *o, struct node_options *opt,
-    struct err *e)
+static int attach_or_host(
+    struct hosted *h, const char *path, const struct start_options *o, struct node_options *opt, struct err *e)
 {
     uint64_t until = clock_ms() + FREED_MS;
     bool moved;
@@ -332,8 +333,8 @@ static int attach_or_host(struct hosted *h, const char *path, const struct start
     }
 }
 
-int resume_member(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out,
-    struct err *e)
+int resume_member(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
     struct node_options opt = {.mode = NODE_RESUME, .election_ms = o->election_ms, .vote_later = o->vote_later};
     struct keys given = {.n = 0}, own;

@@ -7,7 +7,8 @@
 #include "vfs/file/file.h"
 #include "vfs/ipc/single_call.h"
 
-static int run_here(struct hosted *h, const struct callable *what, const struct cell *args, struct rows *out, struct err *e)
+static int run_here(
+    struct hosted *h, const struct callable *what, const struct cell *args, struct rows *out, struct err *e)
 {
     int rv = what->run(h, args, out, e);
 
@@ -21,8 +22,8 @@ static bool take_rows(void *ctx, const struct link_msg *m)
     return rows_unpack(ctx, m->body, m->len);
 }
 
-static int ask(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what, const struct rows *args,
-    struct rows *out, struct err *e)
+static int ask(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what,
+    const struct rows *args, struct rows *out, struct err *e)
 {
     uint8_t *body = malloc(LINK_BODY_MAX);
     struct pack k = {.p = body, .room = LINK_BODY_MAX};
@@ -39,15 +40,15 @@ static int ask(struct hosted *h, struct dfile *f, enum call_kind kind, const str
         k.n = row_pack(args, 0, body, k.n, k.room);
         k.bad = k.n == 0;
     }
-    rv = k.bad ? err_set(e, DUST_TOOBIG, "the arguments are too long")
-               : f != NULL ? remote_call(f, body, k.n, !what->changes, take_rows, out, e)
+    rv = k.bad       ? err_set(e, DUST_TOOBIG, "the arguments are too long")
+         : f != NULL ? remote_call(f, body, k.n, !what->changes, take_rows, out, e)
                      : single_call(h->db, body, k.n, !what->changes, take_rows, out, e);
     free(body);
     return rv;
 }
 
-int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what, const struct rows *args,
-    struct rows *out, struct err *e)
+int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what,
+    const struct rows *args, struct rows *out, struct err *e)
 {
     int rv = DUST_EXISTS;
 

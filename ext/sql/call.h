@@ -24,8 +24,8 @@ struct callable {
 };
 
 /* Here, if this process hosts the member; else by the one that does. f: an open file of the connection's, or NULL. */
-int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what, const struct rows *args,
-    struct rows *out, struct err *e);
+int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what,
+    const struct rows *args, struct rows *out, struct err *e);
 
 /* service_calls.call; ctx: struct hosted. */
 int call_serve(void *ctx, const uint8_t *body, size_t n, struct service_reply *r, struct err *e);

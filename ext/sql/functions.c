@@ -119,7 +119,7 @@ static int unmarked(struct args *a, const char *path, struct err *e)
         return err_set(e, DUST_MISUSE, "the connection has no file for its main database");
     }
     file->pMethods->xRead(file, header, sizeof header, 0); /* zeros beyond its end */
-    return mark_read(header, NULL) == MARK_NONE ? DUST_OK
+    return mark_read(header, NULL) == MARK_NONE                ? DUST_OK
            : permission_of(path) == PERMISSION_READ_CHECKPOINT ? permission_refuse(path, e)
            : registry_is_member_path(path)
                ? err_set(e, DUST_MISUSE,
@@ -127,7 +127,8 @@ static int unmarked(struct args *a, const char *path, struct err *e)
                      "became a member: close the connection and open it again",
                      path)
                : err_set(e, DUST_REFUSED,
-                     "%s is a copy of a cluster member's database, without its data directory. Run `dust recover %s NEW.db` to "
+                     "%s is a copy of a cluster member's database, without its data directory. Run `dust recover %s "
+                     "NEW.db` to "
                      "make a plain database from it, and start the cluster on that",
                      path, path);
 }
@@ -167,8 +168,8 @@ static const char *main_path(struct args *a, struct err *e)
     const char *path = private_cache_main_path(a->c->lib, a->c->db);
 
     if (path == NULL || *path == '\0') {
-        err_set(e, DUST_MISUSE,
-            "this connection's main database is in memory or temporary: open a database file first");
+        err_set(
+            e, DUST_MISUSE, "this connection's main database is in memory or temporary: open a database file first");
         return NULL;
     }
     return options_check_uri(a->c->lib, path, e) == DUST_OK && private_cache_check(a->c->lib, a->c->db, e) == DUST_OK
@@ -190,8 +191,8 @@ static bool refuse_member(struct args *a, const struct hosted *h)
     if (h == NULL || path == NULL || strcmp(path, h->db->path) != 0) {
         return false;
     }
-    err_set(&e, DUST_EXISTS,
-        "this database is already a member of a cluster (id %llu)", (unsigned long long)h->db->origin);
+    err_set(
+        &e, DUST_EXISTS, "this database is already a member of a cluster (id %llu)", (unsigned long long)h->db->origin);
     fail(a, &e);
     return true;
 }
@@ -327,7 +328,8 @@ static void fn_archive_api(struct args *a, struct hosted *h)
 }
 
 static const struct function functions[] = {
-    {"dust connection", 0, fn_version}, /* for its destructor; no program has one of this name, which would replace it */
+    {"dust connection", 0,
+        fn_version}, /* for its destructor; no program has one of this name, which would replace it */
     {"dust_version", 0, fn_version},
     {"dust_start", 1, fn_start},
     {"dust_start", 2, fn_start},
@@ -427,9 +429,9 @@ static void call_callable(struct args *a, const struct callable *what, struct ho
             cell_text(&args, &row[i], arg_text(a, (int)i) != NULL ? arg_text(a, (int)i) : "");
         }
     }
-    rv = args.nomem             ? err_set(&e, DUST_NOMEM, "out of memory")
+    rv = args.nomem                             ? err_set(&e, DUST_NOMEM, "out of memory")
          : strcmp(what->name, "dust_wait") == 0 ? call_wait(a, what, h, &args, &out, &e)
-                                : h->first != NULL && closes_databases(what)
+         : h->first != NULL && closes_databases(what)
              ? call_member(h->first, NULL, CALL_FUNCTION, what, &args, &out, &e)
              : call_member(h, lookup_file(a->c), CALL_FUNCTION, what, &args, &out, &e);
     if (rv != DUST_OK) {
@@ -458,7 +460,8 @@ static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v
     } else if (h == NULL) {
         const char *path = private_cache_main_path(lib, r->c->db);
 
-        if (r->c->files != NULL || path == NULL || !registry_is_member_path(path) || unmarked(&a, path, &e) == DUST_OK) {
+        if (r->c->files != NULL || path == NULL || !registry_is_member_path(path) ||
+            unmarked(&a, path, &e) == DUST_OK) {
             err_set(&e, DUST_MISUSE,
                 "%s(): this connection's database is not a member of a cluster. To create a cluster, run SELECT "
                 "dust_start('127.0.0.1:4001')",
@@ -472,10 +475,10 @@ static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v
 }
 
 #define TRAMPOLINES(X) X(0) X(1) X(2) X(3) X(4) X(5) X(6) X(7)
-#define X(i)                                                                                                 \
-    static void call_##i(sqlite3_context *ctx, int n, sqlite3_value **v)                                     \
-    {                                                                                                        \
-        call(i, ctx, n, v);                                                                                  \
+#define X(i)                                                                                                           \
+    static void call_##i(sqlite3_context *ctx, int n, sqlite3_value **v)                                               \
+    {                                                                                                                  \
+        call(i, ctx, n, v);                                                                                            \
     }
 TRAMPOLINES(X)
 #undef X

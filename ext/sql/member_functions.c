@@ -77,8 +77,8 @@ static int fn_wait(struct hosted *h, const struct cell *args, struct rows *out, 
     int64_t index = cell_get_int(&args[0]), ms = cell_get_int(&args[1]);
 
     if (index < 0 || ms < 0 || ms > CALL_WAIT_MAX_MS) {
-        return err_set(e, DUST_MISUSE,
-            "dust_wait(index, ms): expected a log index and a timeout from 0 to 86400000 ms");
+        return err_set(
+            e, DUST_MISUSE, "dust_wait(index, ms): expected a log index and a timeout from 0 to 86400000 ms");
     }
     return give_int(out, store_wait_applied(h->db->store, (uint64_t)index, (uint32_t)ms) == DUST_OK);
 }
@@ -124,8 +124,10 @@ static int fn_checkpoint(struct hosted *h, const struct cell *args, struct rows 
 
 static int outcome(struct hosted *h, const struct cell *id_cell, int64_t after, struct rows *out, struct err *e)
 {
-    static const char *const names[] = {[OUTCOME_UNKNOWN] = "unknown", [OUTCOME_PENDING] = "pending",
-        [OUTCOME_AGREED] = "agreed", [OUTCOME_VOID] = "void"};
+    static const char *const names[] = {[OUTCOME_UNKNOWN] = "unknown",
+        [OUTCOME_PENDING] = "pending",
+        [OUTCOME_AGREED] = "agreed",
+        [OUTCOME_VOID] = "void"};
     enum outcome what;
     struct vid id;
     int rv;

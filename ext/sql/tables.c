@@ -24,7 +24,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
-#define LOG_SLICE 512u /* entries at a time: the member has other things to do */
+#define LOG_SLICE 512u           /* entries at a time: the member has other things to do */
 #define HISTOGRAM_FIRST_POWER 6u /* 64 us */
 #define HISTOGRAM_LAST_POWER 24u /* 17 s */
 

@@ -44,8 +44,8 @@ static int remove_one(const char *path, const struct stat *st, int kind, struct 
  * finished. */
 static int remove_content(const char *path, bool has_been, struct err *e)
 {
-    static const char *const names[] = {"member.new", "bootstrap.new", "abandoned.new", "socket", "pages", "pages.new", "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new",
-        "options", "options.new", "root",
+    static const char *const names[] = {"member.new", "bootstrap.new", "abandoned.new", "socket", "pages", "pages.new",
+        "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new", "options", "options.new", "root",
         "root.new"};
     char name[4096 + 300];
     struct dirent *d;
@@ -58,8 +58,8 @@ static int remove_content(const char *path, bool has_been, struct err *e)
     }
     snprintf(name, sizeof name, "%s-dust", path);
     if (folder_flush(name, &why) != DUST_OK && has_been && access(name, F_OK) == 0) {
-        return err_set(e, why.code,
-            "delete %s-dust: it is no longer needed, but dust could not remove it: %s", path, why.text);
+        return err_set(
+            e, why.code, "delete %s-dust: it is no longer needed, but dust could not remove it: %s", path, why.text);
     }
     snprintf(name, sizeof name, "%s-dust/raft", path);
     dir = opendir(name);
@@ -152,8 +152,8 @@ int folder_check_new(const char *path, struct err *e)
 void folder_undo(const char *path, struct err *e)
 {
     if (remove_all(path, false, NULL) != DUST_OK) {
-        err_add(e,
-            "; the partly created data directory could not be removed: delete %s-dust before you try again", path);
+        err_add(
+            e, "; the partly created data directory could not be removed: delete %s-dust before you try again", path);
     }
 }
 

@@ -30,8 +30,8 @@ struct database_hooks {
 
     /* These three run on the event loop thread. */
     void (*admit)(struct database *db, struct node *n); /* connections may use it from now on */
-    bool (*is_used)(struct database *db); /* by a connection of any process */
-    bool (*retire)(struct database *db);  /* unless it is used: nobody gets it any more */
+    bool (*is_used)(struct database *db);               /* by a connection of any process */
+    bool (*retire)(struct database *db);                /* unless it is used: nobody gets it any more */
 
     /* In the thread pool. It is over for that database, although it may be used: nobody gets it any more. */
     void (*revoke)(struct database *db);
@@ -59,7 +59,8 @@ struct node_options {
     unsigned n_join;
     const char *join_patterns; /* NULL, or the patterns that chose the file; borrowed until node_start returns */
     const char *join_name;     /* NULL, or the file's path below the member's root; likewise */
-    char *first_name; /* unless NULL: gets the name that the joining file has to have instead, in DATABASE_NAME_MAX + 1 bytes */
+    char *
+        first_name; /* unless NULL: gets the name that the joining file has to have instead, in DATABASE_NAME_MAX + 1 bytes */
     uint32_t join_timeout_ms;  /* how long to wait until it is added; in any mode, until its cluster has formed */
     uint32_t join_answered_ms; /* if longer: how long to wait instead, once a member has answered */
     uint32_t join_stall_ms;    /* after that, how long to wait without receiving any data */

@@ -52,7 +52,7 @@ struct node_events {
     void (*fail)(struct node *n, const struct err *why);
     /* Close the libraft instance, and start it again once the disk works and the files are in place. */
     void (*restart_later)(struct node *n, const struct err *why);
-    
+
     /* A joining member has its identity: start the libraft instance. */
     int (*start_raft)(struct node *n, struct err *e);
 
@@ -131,8 +131,8 @@ struct node {
 
     uint64_t waiting_writers; /* on the leader: connections of all members that wait to write; lease_leader.c */
 
-    uint64_t ready_ms;        /* on the leader: since when it accepts transactions; parts.c */
-    uint64_t last_grant;      /* of any write lease; lease_leader.c */
+    uint64_t ready_ms;   /* on the leader: since when it accepts transactions; parts.c */
+    uint64_t last_grant; /* of any write lease; lease_leader.c */
 
     /* For the databases that wake up later. */
     int refusal;             /* what writers get at once, or DUST_OK; replica.c */

@@ -24,7 +24,7 @@
 
 struct scrub {
     bool running;
-    bool loaded; /* `progress` has been read from `sums` */
+    bool loaded;       /* `progress` has been read from `sums` */
     bool has_finished; /* a round, since scrub_round_is_over last said so */
     struct sums_scrub progress;
     uint64_t rest_until_ms; /* by clock_boot_ms() */

@@ -52,7 +52,7 @@
 #define IDLE_MS 10u            /* without a transaction, after which the holder counts as idle */
 #define UNUSED_MS 200u
 #define REMIND_MS 100u
-#define STEPS_MAX 4u           /* of the lease in one poll; enough to pass through the leader itself */
+#define STEPS_MAX 4u /* of the lease in one poll; enough to pass through the leader itself */
 #define STALL_MS ((uint64_t)4 * TICK_MS)
 
 struct lease_leader *lease_leader_new(void)
@@ -477,7 +477,8 @@ static void count_waiting_writers(struct replica *r)
 static bool is_involved(const struct replica *r, const struct applicant *a)
 {
     return a->id != 0 && a->id != r->node->self.id &&
-           (a->id == r->lease_holder || (applicant_alive(r->node, a) && (a->wants || a->in_flight != 0 || a->held != 0)));
+           (a->id == r->lease_holder ||
+               (applicant_alive(r->node, a) && (a->wants || a->in_flight != 0 || a->held != 0)));
 }
 
 /* An added database has no heartbeat. Its state is repeated only to the members that have a part in it. */

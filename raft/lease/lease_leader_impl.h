@@ -23,7 +23,7 @@ struct lease_leader {
     uint64_t recovery_until_ms; /* the deadline of lease recovery; 0: recovery is over */
     uint64_t waiting_writers;   /* this database's share of node.waiting_writers */
     uint64_t ticked_ms;
-    uint64_t reminded_ms; /* when an added database's state was last repeated */
+    uint64_t reminded_ms;     /* when an added database's state was last repeated */
     uint64_t quick_writer_ms; /* when a member with a quick disk last wrote or asked to */
     uint64_t last_position;
     struct vid granted_tail; /* the last transaction proposed before the last grant */

@@ -82,7 +82,7 @@ struct lease_member {
     bool shared;     /* the lease is to be released whenever this member is idle */
     bool revoked;
     uint64_t sent_ms; /* the last lease request */
-    bool requested; /* the last lease request said that writers are waiting */
+    bool requested;   /* the last lease request said that writers are waiting */
 };
 
 struct lease_member *lease_member_new(void)
@@ -107,7 +107,7 @@ static void send_request(struct replica *r, uint64_t released)
 {
     struct node *n = r->node;
     struct lease_member *m = r->lease_member;
-    
+
     uint8_t releases[FEATURES_TABLE_SIZE];
     struct lease_request request;
     struct head_info head;
@@ -293,7 +293,8 @@ void lease_member_update(struct replica *r, const struct lease_state *state)
     try_release(r);
 }
 
-static void answer_asleep(struct node *n, const struct wire_head *from, uint64_t database, const struct lease_state *state)
+static void answer_asleep(
+    struct node *n, const struct wire_head *from, uint64_t database, const struct lease_state *state)
 {
     const struct catalog_row *row = catalog_find(n, database);
     struct lease_request request = {.term = state->term,

@@ -114,8 +114,8 @@ static void on_transfer(struct raft_transfer *req)
     } else if (node_leader(n, NULL) == n->change->subject || (n->change->subject == 0 && !node_is_leader(n))) {
         change_over(n, DUST_OK, NULL);
     } else {
-        change_over(n, DUST_BUSY,
-            "the member did not become leader within the election timeout; it may be down or lagging");
+        change_over(
+            n, DUST_BUSY, "the member did not become leader within the election timeout; it may be down or lagging");
     }
 }
 
@@ -367,8 +367,8 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
         return;
     }
     if (s == NULL && (n->raft.configuration_uncommitted_index != 0 || !proposer_ready(n))) {
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN,
-            "another membership change is in progress"); /* its removal? */
+        requester_answer(
+            n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "another membership change is in progress"); /* its removal? */
         return;
     }
     if (s == NULL) {
@@ -397,13 +397,13 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
         return;
     }
     if (what == CHANGE_TRANSFER && s->role != RAFT_VOTER) {
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED,
-            "only a voter can become leader: promote the member first");
+        requester_answer(
+            n, a, RPC_CHANGE_REPLY, DUST_REFUSED, "only a voter can become leader: promote the member first");
         return;
     }
     if (what == CHANGE_PROMOTE && is_silent(n, s)) {
-        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_BUSY,
-            "the member is down: start it before promoting it to voter");
+        requester_answer(
+            n, a, RPC_CHANGE_REPLY, DUST_BUSY, "the member is down: start it before promoting it to voter");
         return;
     }
     if (what != CHANGE_TRANSFER && !keeps_majority(n, id, what == CHANGE_PROMOTE, answers_now)) {
@@ -453,7 +453,8 @@ void change_received(struct node *n, const struct wire_head *from, const struct 
     struct requester a = requester_of(from, note);
     struct change_request request = change_request_decode(note);
 
-    if (node_is_leader(n) && request.what == CHANGE_PROMOTE && request.by_join && change_was_demoted(n, request.member_id)) {
+    if (node_is_leader(n) && request.what == CHANGE_PROMOTE && request.by_join &&
+        change_was_demoted(n, request.member_id)) {
         requester_answer(n, &a, RPC_CHANGE_REPLY, DUST_REFUSED,
             "the member was explicitly demoted, so it is not promoted automatically");
     } else if (node_is_leader(n)) {

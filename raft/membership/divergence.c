@@ -149,8 +149,7 @@ static unsigned list_voters(const struct node *n, struct witness voters[MAX_MEMB
         }
         w = id != n->self.id ? find_witness(n, id) : NULL;
         voters[count++] =
-            w != NULL ? *w
-                      : (struct witness){.id = id, .equal_until = id == n->self.id ? own_index(n) : 0};
+            w != NULL ? *w : (struct witness){.id = id, .equal_until = id == n->self.id ? own_index(n) : 0};
     }
     return count;
 }

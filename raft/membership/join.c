@@ -170,8 +170,8 @@ void join_wait(struct node *n, uint64_t waited_ms, const char *reason)
     struct err e;
 
     if (waited_ms > time_limit_ms(n)) {
-        err_set(&e, DUST_NOLEADER, "could not %s cluster within %llu ms: %s", verb, (unsigned long long)time_limit_ms(n),
-            reason);
+        err_set(&e, DUST_NOLEADER, "could not %s cluster within %llu ms: %s", verb,
+            (unsigned long long)time_limit_ms(n), reason);
         n->events->fail(n, &e);
     } else if (j->logged_ms == 0) {
         j->logged_ms = node_now(n) - LOG_CHANGED_MS / 2;
@@ -196,9 +196,10 @@ static void describe_wait(const struct node *n, struct err *why)
         err_set(why, DUST_NOLEADER, "no member responded at the given addresses. Check the addresses%s%s",
             n->opt.keys.n != 0 ? ", and that all members have the same key (dust_status shows its fingerprint)"
                                : ". If the cluster has a key, pass it with keyfile=FILE (or --keyfile FILE)",
-            n->opt.bootstrap_expect == 0 ? ""
-                                         : ". This member has seen a cluster there before, so it does not form a new "
-                                           "one. If that cluster is gone for good, delete this member's data directory");
+            n->opt.bootstrap_expect == 0
+                ? ""
+                : ". This member has seen a cluster there before, so it does not form a new "
+                  "one. If that cluster is gone for good, delete this member's data directory");
     }
     for (unsigned i = 0; i < n->opt.n_join; i++) {
         if (peers_unresolved(n->peers, n->opt.join[i].text, &name)) {
@@ -207,16 +208,21 @@ static void describe_wait(const struct node *n, struct err *why)
         }
     }
     if (bootstrap_may_join(n) && address_is_name(n->address)) {
-        err_add(why, ". The members have to be able to resolve %.100s, and version 0.1.0 ignores a host name", n->address);
+        err_add(
+            why, ". The members have to be able to resolve %.100s, and version 0.1.0 ignores a host name", n->address);
     }
 }
 
 /* Ask every member that `join` stands for, except this one. */
 static void ask(struct node *n)
 {
-    struct join_request request = {.request = n->boot, .incarnation = n->boot, .standby = n->opt.standby,
-        .bootstrapping = n->opt.bootstrap_expect != 0, .release = release_own(),
-        .address = n->address, .address_len = (uint32_t)strlen(n->address)};
+    struct join_request request = {.request = n->boot,
+        .incarnation = n->boot,
+        .standby = n->opt.standby,
+        .bootstrapping = n->opt.bootstrap_expect != 0,
+        .release = release_own(),
+        .address = n->address,
+        .address_len = (uint32_t)strlen(n->address)};
     struct address found[CONTACTS_MAX];
     char names[2048];
 
@@ -269,9 +275,9 @@ void join_tick(struct node *n)
             "join stalled: added as member %llu, but received no data for %u ms. Join again from the same address. Run "
             "dust_remove(%llu) on another member if this one is not to come back (%s)",
             (unsigned long long)n->self.id, n->opt.join_stall_ms, (unsigned long long)n->self.id,
-            n->restart_pending                ? n->failure.text
+            n->restart_pending            ? n->failure.text
             : j->join_err.text[0] != '\0' ? j->join_err.text
-                                            : "check that the leader is healthy and that a majority is up");
+                                          : "check that the leader is healthy and that a majority is up");
         j->joining = false;
         n->events->fail(n, &e);
     }

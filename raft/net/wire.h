@@ -8,8 +8,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/libraft/api.h"
 #include "raft/identity/member.h"
+#include "raft/libraft/api.h"
 #include "vfs/format/vid.h"
 #include "vfs/util/err.h"
 
@@ -20,9 +20,9 @@
 struct wire_head {
     uint8_t type;
     uint8_t cluster[16];
-    uint64_t from; /* member id; 0: not a member yet */
-    uint64_t to;   /* member id; 0: whoever is at that address */
-    uint64_t boot; /* random number of the sender's start */
+    uint64_t from;                  /* member id; 0: not a member yet */
+    uint64_t to;                    /* member id; 0: whoever is at that address */
+    uint64_t boot;                  /* random number of the sender's start */
     char address[ADDRESS_TEXT_MAX]; /* of the sender */
 };
 

@@ -125,8 +125,8 @@ int node_begin_raft(struct node *n, struct err *e)
         }
         raft_configuration_close(&conf);
         if (rv != 0) {
-            return err_set(e, code_of_raft(rv), "cannot create a log in %s/raft: %s",
-                n->db->dir, io_raft_io(n)->errmsg[0] != '\0' ? io_raft_io(n)->errmsg : raft_strerror(rv));
+            return err_set(e, code_of_raft(rv), "cannot create a log in %s/raft: %s", n->db->dir,
+                io_raft_io(n)->errmsg[0] != '\0' ? io_raft_io(n)->errmsg : raft_strerror(rv));
         }
     }
     rv = raft_start(&n->raft);
@@ -214,8 +214,8 @@ static void shut_down(struct node *n)
     FOR_EACH_REPLICA (r, n) {
         turn_close(&r->db->turn);
     }
-    parts_fail_waiters(n,
-        "this member was stopped before the cluster responded", DUST_CLOSED, "this member is shutting down");
+    parts_fail_waiters(
+        n, "this member was stopped before the cluster responded", DUST_CLOSED, "this member is shutting down");
     sender_stop(n);
     installer_stop(n);
     receiver_stop(n);
@@ -226,9 +226,15 @@ static void shut_down(struct node *n)
 
 static int start_on_loop(struct node *n, struct err *e)
 {
-    struct peers_options po = {.bind = n->self.bind, .address = n->address, .keys = &n->opt.keys, .recv = dispatch_message,
-        .stale = dispatch_stale, .refused = dispatch_refused, .ctx = n,
-        .bind_addresses = &n->thread->bind_addresses, .report = &n->db->report};
+    struct peers_options po = {.bind = n->self.bind,
+        .address = n->address,
+        .keys = &n->opt.keys,
+        .recv = dispatch_message,
+        .stale = dispatch_stale,
+        .refused = dispatch_refused,
+        .ctx = n,
+        .bind_addresses = &n->thread->bind_addresses,
+        .report = &n->db->report};
     int rv;
 
     loop_open(n);
@@ -248,8 +254,8 @@ static int start_on_loop(struct node *n, struct err *e)
         return DUST_MOVED;
     }
     if (n->up && !fd_left(DESCRIPTORS)) { /* nanomsg begins anew, too, if this was its only socket */
-        return err_set(e, DUST_IO,
-            "this program has too many files open: the member resumes by itself when some are closed");
+        return err_set(
+            e, DUST_IO, "this program has too many files open: the member resumes by itself when some are closed");
     }
     rv = bootstrap_start(n, e);
     if (rv != DUST_OK) {
@@ -264,7 +270,8 @@ static int start_on_loop(struct node *n, struct err *e)
             (unsigned long long)n->self.id, n->self.bind, n->db->dir);
     }
     if (rv == DUST_MISUSE && n->opt.mode == NODE_RESUME) {
-        err_add(e, ". If this machine has a new address, give it with bind=HOST:PORT (or --bind), and the member moves there");
+        err_add(e,
+            ". If this machine has a new address, give it with bind=HOST:PORT (or --bind), and the member moves there");
     }
     if (rv != DUST_OK) {
         return rv;
@@ -292,7 +299,8 @@ static int start_on_loop(struct node *n, struct err *e)
         }
     }
     rv = node_begin_raft(n, e);
-    if (rv == DUST_OK && !join_active(n) && !n->opt.refetch && !n->forming) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
+    if (rv == DUST_OK && !join_active(n) && !n->opt.refetch &&
+        !n->forming) { /* else it is up when it has arrived: whoever waits has lent us opt.counted_on */
         node_set_up(n);
     }
     return rv;
@@ -374,7 +382,9 @@ static void *loop_thread(void *arg)
 
 static int wait_for_own_name(struct node *n, struct err *e)
 {
-    struct own_name_wait wait = {.bind = n->self.bind, .advertise = n->self.address, .keyed = n->opt.keys.n != 0,
+    struct own_name_wait wait = {.bind = n->self.bind,
+        .advertise = n->self.address,
+        .keyed = n->opt.keys.n != 0,
         .timeout_ms = n->opt.mode == NODE_JOIN ? n->opt.join_timeout_ms : n->db->options.timeout_ms,
         .report = &n->db->report};
     int rv = n->opt.taking_over ? DUST_OK : own_name_wait(&wait, &n->thread->bind_addresses, e);

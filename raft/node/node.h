@@ -33,8 +33,8 @@ void node_halt(struct node *n);
 struct node_view {
     uint64_t id, leader_id, term, applied, stored, commit;
     char address[ADDRESS_TEXT_MAX], leader[ADDRESS_TEXT_MAX];
-    const char *role; /* leader, follower, candidate, standby, spare, joining, recovering, stopped, failed */
-    bool ready;       /* a leader is known and takes transactions */
+    const char *role;   /* leader, follower, candidate, standby, spare, joining, recovering, stopped, failed */
+    bool ready;         /* a leader is known and takes transactions */
     bool promotion_due; /* a standby as yet, that asks to be made the voter that it joined as */
     uint64_t turn_holder;
     unsigned in_flight;
@@ -72,7 +72,7 @@ struct node_entry {
     uint32_t n_pages;
     uint64_t bytes;
     uint64_t time_us; /* 0: not recorded */
-    char *sql; /* may be NULL */
+    char *sql;        /* may be NULL */
 };
 /* Entries that this member's log holds, from `from` on, at most `max`. To be freed with node_log_free. */
 int node_log(struct node *n, uint64_t from, unsigned max, struct node_entry **list, unsigned *count, struct err *e);
@@ -92,8 +92,8 @@ void node_hand_over(struct node *n, uint32_t timeout_ms);
 int node_catch_up(struct node *n, uint32_t timeout_ms, struct err *e);
 
 /* outcome_find, for a database that is awake in this process. */
-int node_outcome(struct database *db, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
-    struct err *e);
+int node_outcome(
+    struct database *db, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out, struct err *e);
 
 /* Bring app.db to the newest agreed version (see database_checkpoint); waits until that is safe in the log. */
 int node_checkpoint(struct database *db, struct err *e);

@@ -50,8 +50,8 @@ static void note_change(struct salvage *s, uint64_t self, const struct raft_buff
     }
 }
 
-static void note_configuration(struct salvage *s, uint64_t self, const struct raft_snapshot *snapshot,
-    const struct raft_entry *entries, size_t n)
+static void note_configuration(
+    struct salvage *s, uint64_t self, const struct raft_snapshot *snapshot, const struct raft_entry *entries, size_t n)
 {
     if (snapshot != NULL) {
         note_members(s, self, &snapshot->configuration);
@@ -125,8 +125,8 @@ static int read_log(struct node *n, const struct member *self, bool forgiving, s
         rv = raft_init(&n->raft, io_raft_io(n), fsm_init(n), self->id, self->address);
         if (rv != 0) {
             out->unreadable = rv != RAFT_NOMEM; /* nobody has looked at what is in it */
-            rv = err_set(e, rv == RAFT_NOMEM ? DUST_NOMEM : DUST_IO, "the log in %s/raft cannot be opened: %s", n->db->dir,
-                raft_errmsg(&n->raft));
+            rv = err_set(e, rv == RAFT_NOMEM ? DUST_NOMEM : DUST_IO, "the log in %s/raft cannot be opened: %s",
+                n->db->dir, raft_errmsg(&n->raft));
         } else {
             rv = replay(n, out, e);
             raft_close(&n->raft, closed);

@@ -15,11 +15,12 @@
 struct salvage {
     uint64_t entries;      /* of the log that were put into effect beyond app.db */
     struct head_info head; /* what the page store is at now */
-    uint64_t last_index, last_term; /* of the log: of several members, the one with the highest term, then index, has most */
-    unsigned voters;       /* in the configuration that the log ends with */
-    bool is_voter;         /* this member is one */
-    bool unreadable;       /* the log, or a part of it */
-    unsigned n_added;      /* databases that the log ends with, besides the first */
+    uint64_t last_index,
+        last_term;    /* of the log: of several members, the one with the highest term, then index, has most */
+    unsigned voters;  /* in the configuration that the log ends with */
+    bool is_voter;    /* this member is one */
+    bool unreadable;  /* the log, or a part of it */
+    unsigned n_added; /* databases that the log ends with, besides the first */
     unsigned n_others;
     char others[SALVAGE_OTHERS_MAX][ADDRESS_TEXT_MAX]; /* the addresses of the other voters */
 };

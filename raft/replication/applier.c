@@ -66,7 +66,6 @@ static int take_effect(struct replica *r, raft_index index, struct err *e)
     }
     if (rv == DUST_OK) {
         metrics_add(&r->db->metrics, METRIC_APPLIED, 1);
-        
     }
     drop_assembly(r);
     return rv;
@@ -142,8 +141,7 @@ static int apply_part(struct replica *r, const struct entry *entry, raft_index i
 
 /* ---- applying ---- */
 
-int applier_apply(
-    struct replica *r, raft_index index, const struct envelope *chunk, struct entry *entry, struct err *e)
+int applier_apply(struct replica *r, raft_index index, const struct envelope *chunk, struct entry *entry, struct err *e)
 {
     struct applier *a = r->applier;
     raft_index from = a->assembling ? a->assembling_from : index;

@@ -177,7 +177,8 @@ static void add_older_entry(struct size *size, const struct raft_entry *entry)
     }
     size->transaction += entry->buf.len;
     size->largest = size->transaction > size->largest ? size->transaction : size->largest;
-    if (envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK && entry_peek(v.body, v.len, &chunk) && chunk.part == 0) {
+    if (envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK && entry_peek(v.body, v.len, &chunk) &&
+        chunk.part == 0) {
         size->transaction = 0;
     }
 }

@@ -397,6 +397,9 @@ static void drop_row(struct node *n, struct catalog_row *row, raft_index index)
 {
     row->dropped_at = index;
     n->catalog->n_dropped++;
+    if (row->replica != NULL) { /* before a reader that waits for this index goes on */
+        store_set_state(row->replica->db->store, STORE_LEFT);
+    }
     set_stream(n->catalog, row, (struct stream){.next_chunk = 0});
     catalog_enqueue(n, row, QUEUE_BACKGROUND);
 }

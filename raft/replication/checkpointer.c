@@ -183,8 +183,8 @@ bool checkpointer_hurry(struct replica *r)
 
 void checkpointer_tick(struct replica *r)
 {
-    if (may_start(r) &&
-        (writes_have_stopped(r) || many_pages_are_dirty(r) || app_db_is_old(r) || marker_is_outdated(r) || is_awaited(r))) {
+    if (may_start(r) && (writes_have_stopped(r) || many_pages_are_dirty(r) || app_db_is_old(r) ||
+                            marker_is_outdated(r) || is_awaited(r))) {
         start(r);
     }
 }

@@ -220,7 +220,6 @@ void fsm_apply_rest(struct node *n, raft_index last)
 
 /* ---- snapshots ---- */
 
-
 /* libraft puts down the index that it has applied; app.db will be at or beyond the version of that index. */
 static int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsigned *n_bufs)
 {
@@ -229,8 +228,8 @@ static int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsign
     struct head_info head;
     struct descriptor d;
 
-    if (applier_is_assembling(n->replicas) || applier_lags(n->replicas) || !catalog_may_snapshot(n) || is_halted(n) || !guard_snapshot_ok(&n->guard) ||
-        n->raft.last_stored < n->raft.last_applied) {
+    if (applier_is_assembling(n->replicas) || applier_lags(n->replicas) || !catalog_may_snapshot(n) || is_halted(n) ||
+        !guard_snapshot_ok(&n->guard) || n->raft.last_stored < n->raft.last_applied) {
         return RAFT_BUSY;
     }
     if (!applier_is_at(n->replicas, n->raft.last_applied, &head)) {
@@ -240,8 +239,13 @@ static int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsign
     if (*bufs == NULL) {
         return RAFT_NOMEM;
     }
-    d = (struct descriptor){.index = head.index, .page_size = n->db->page_size, .n_pages = head.n_pages, .id = head.id,
-        .cluster = n->self.cluster, .locks = locks, .locks_len = named_locks_encode(n, locks)};
+    d = (struct descriptor){.index = head.index,
+        .page_size = n->db->page_size,
+        .n_pages = head.n_pages,
+        .id = head.id,
+        .cluster = n->self.cluster,
+        .locks = locks,
+        .locks_len = named_locks_encode(n, locks)};
     (*bufs)[0].base = catalog_begin_snapshot(n, &d) ? raft_malloc(descriptor_size(&d)) : NULL;
     if ((*bufs)[0].base != NULL) {
         (*bufs)[0].len = descriptor_size(&d);

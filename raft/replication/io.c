@@ -39,7 +39,7 @@ struct append_req {
     unsigned n_entries;
     raft_index last_index; /* of these */
     raft_term last_term;
-    uint64_t begun;        /* n->ticks */
+    uint64_t begun; /* n->ticks */
     uint64_t begun_us, bytes;
     struct append_req *older;   /* the next one not given back */
     struct append_req *delayed; /* the next one to be written */
@@ -225,8 +225,8 @@ static void on_append(struct storage_append *storage, int status)
     count_append(n, a, status, took_us);
     if (status == 0) {
         jobs_group_written(n, took_us);
-        promise_stored(&n->promise, a->last_index, a->last_term,
-            agreed_with(n, a->last_index)); /* before anybody is told */
+        promise_stored(
+            &n->promise, a->last_index, a->last_term, agreed_with(n, a->last_index)); /* before anybody is told */
     } else if (!n->stopping) {
         n->io->write_code = code_of_raft(status) == DUST_FULL ? DUST_FULL : DUST_IO;
     }
@@ -494,7 +494,8 @@ static void allow_for_slow_votes(struct node *n, uint64_t begun_ms)
         !inside_sole_voter(&n->raft)) {
         uv_update_time(&n->loop);
         n->io->allowance_ms = 2 * (before_ms + n->io->term_write_ms);
-        n->io->campaign_after_ms = node_now(n) + (uint64_t)n->io->raft_io.random(&n->io->raft_io, 0, 3 * (int)n->io->allowance_ms) +
+        n->io->campaign_after_ms = node_now(n) +
+                                   (uint64_t)n->io->raft_io.random(&n->io->raft_io, 0, 3 * (int)n->io->allowance_ms) +
                                    n->io->allowance_ms;
     }
 }
@@ -541,7 +542,8 @@ static void io_close(struct raft_io *raft_io, raft_io_close_cb cb)
     storage_close(n->storage);
 }
 
-static int io_send(struct raft_io *raft_io, struct raft_io_send *req, const struct raft_message *message, raft_io_send_cb cb)
+static int io_send(
+    struct raft_io *raft_io, struct raft_io_send *req, const struct raft_message *message, raft_io_send_cb cb)
 {
     replicate_send(io_node(raft_io), req, message, cb);
     return 0;

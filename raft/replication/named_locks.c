@@ -71,7 +71,6 @@ void named_locks_begin(struct node *n, const struct vid *version, const uint8_t 
     named_locks_publish(n);
 }
 
-
 void named_locks_follow(struct node *n, raft_index index, const void *bytes, size_t len)
 {
     struct named_locks *l = n->named_locks;

@@ -124,8 +124,8 @@ int outcome_took_effect(
     return rv;
 }
 
-int outcome_find(struct replica *r, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out,
-    struct err *e)
+int outcome_find(
+    struct replica *r, const struct vid *id, uint64_t after, uint32_t timeout_ms, enum outcome *out, struct err *e)
 {
     uint64_t log_from;
     int rv = look(r, id, NULL, &after, &log_from, out, e);

@@ -381,8 +381,6 @@ void proposer_received(struct node *n, const struct wire_head *from, const struc
     }
 }
 
-
-
 static void on_barrier(struct raft_barrier *req, int status)
 {
     struct node *n = req->data;

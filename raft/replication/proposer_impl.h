@@ -15,18 +15,18 @@ struct sequence {
     struct vid tail;                   /* the last transaction proposed */
     struct vid proposed[PROPOSED_MAX]; /* a ring of the most recent ones */
     unsigned n_proposed;
-    struct vid stream;    /* the transaction whose chunks are being proposed */
-    uint32_t stream_next; /* its next chunk; 0: there is no such transaction */
-    uint64_t stream_ms;   /* when its first chunk was accepted */
+    struct vid stream;     /* the transaction whose chunks are being proposed */
+    uint32_t stream_next;  /* its next chunk; 0: there is no such transaction */
+    uint64_t stream_ms;    /* when its first chunk was accepted */
     uint64_t stream_token; /* of the named lock that it was written under */
-    uint64_t taken_ms;    /* when a chunk was last accepted */
+    uint64_t taken_ms;     /* when a chunk was last accepted */
 
     struct vid fenced; /* the last transaction that was refused because its named lock is lost */
 };
 
 struct proposer {
     struct sequence *sequences;
-    bool has_proposed_create; /* in this process */
+    bool has_proposed_create;          /* in this process */
     bool ready;                        /* every entry of earlier terms is applied */
     raft_term barrier_term;            /* the term in which the barrier was proposed; 0: none was */
     struct log_position elected_after; /* see proposer_elected_after */

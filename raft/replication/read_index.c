@@ -499,7 +499,7 @@ void read_index_leader_heard(struct node *n, raft_index commit, uint64_t echo_ms
 /* libraft's last_applied alone is not enough: it also advances while the state machine skips entries. */
 static bool has_applied(const struct node *n, raft_index index)
 {
-    
+
     return n->raft.last_applied >= index && n->state != NODE_FAILED && fsm_stuck(n) == NULL && !n->disputed &&
            !(n->unconfirmed && node_is_leader(n));
 }

@@ -203,7 +203,9 @@ static void answer(struct replica *r, struct inflight *list, int code, const cha
         eager += pace_is_eager(&f->commit->pace);
     }
     metrics_add(&r->db->metrics,
-        what == OUTCOME_AGREED ? METRIC_COMMITS : what == OUTCOME_VOID ? METRIC_COMMITS_VOID : METRIC_COMMITS_UNKNOWN,
+        what == OUTCOME_AGREED ? METRIC_COMMITS
+        : what == OUTCOME_VOID ? METRIC_COMMITS_VOID
+                               : METRIC_COMMITS_UNKNOWN,
         count - counted);
     atomic_fetch_sub(&r->submit->count, count);
     jobs_group_answered(r, count, eager, now_us);

@@ -49,10 +49,9 @@ static bool has_fitting_body(const struct envelope *v)
     case ENVELOPE_CREATE:
         return database_name_check((const char *)v->body, v->len, NULL) == DUST_OK;
     case ENVELOPE_DROP:
-        return v->database != 0 &&
-               (v->len == 0 || (v->len > ENVELOPE_TIME_SIZE &&
-                                   database_name_check((const char *)v->body + ENVELOPE_TIME_SIZE,
-                                       v->len - ENVELOPE_TIME_SIZE, NULL) == DUST_OK));
+        return v->database != 0 && (v->len == 0 || (v->len > ENVELOPE_TIME_SIZE &&
+                                                       database_name_check((const char *)v->body + ENVELOPE_TIME_SIZE,
+                                                           v->len - ENVELOPE_TIME_SIZE, NULL) == DUST_OK));
     default:
         return v->len == 0 && (v->database != 0 || v->kind == ENVELOPE_CANCEL);
     }

@@ -18,8 +18,8 @@ enum envelope_kind {
     ENVELOPE_CHUNK = 2, /* the body is one chunk of a transaction (vfs/format/entry.h) */
     ENVELOPE_CREATE,    /* the body is a name. The index of this entry becomes the database's id */
     ENVELOPE_DROP,      /* for archives only, the body may be the time in microseconds and the name */
-    ENVELOPE_WITHDRAW, /* a drop that counts only if the database has no content yet */
-    ENVELOPE_CANCEL,   /* the transaction whose chunks were arriving will not be completed */
+    ENVELOPE_WITHDRAW,  /* a drop that counts only if the database has no content yet */
+    ENVELOPE_CANCEL,    /* the transaction whose chunks were arriving will not be completed */
 };
 
 struct envelope {

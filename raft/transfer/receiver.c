@@ -265,7 +265,8 @@ bool receiver_fetch(struct replica *r, const struct raft_install_snapshot *snaps
     if (t->state != IDLE || !begin_receiving(r, from, address, false)) {
         return false;
     }
-    t->held.install_snapshot = (struct raft_install_snapshot){.term = snapshot->term, .last_index = snapshot->last_index};
+    t->held.install_snapshot =
+        (struct raft_install_snapshot){.term = snapshot->term, .last_index = snapshot->last_index};
     return true;
 }
 
@@ -456,7 +457,8 @@ static void write_done(struct work *work)
     n->receiver->pages_done += t->head.n_pages;
     compared_only = atomic_exchange(&db->damaged, 0) == 0 && database_unverified(db);
     if (database_unverified(db)) {
-        report(&db->report, DUST_OK, "compared this member's database with that of %s, because its page checksums had been rebuilt", t->address);
+        report(&db->report, DUST_OK,
+            "compared this member's database with that of %s, because its page checksums had been rebuilt", t->address);
         database_verified(db); /* every page was either equal to the sender's or replaced */
     }
     if (t->repairing) {
@@ -464,7 +466,7 @@ static void write_done(struct work *work)
             metrics_add(&n->db->metrics, METRIC_DAMAGE_REPAIRED, 1);
             report(&db->report, DUST_OK, "repaired this member's database with pages from %s", t->address);
         }
-        }
+    }
     applier_resume(t->replica);
     if (t->repairing || t->replica->id != 0) {
         stop_receiving(n, true);

@@ -43,7 +43,7 @@ struct session {
     uint32_t slot;
     struct snap snap;
     struct head_info head;
-    raft_index index; /* the pinned version holds the log up to here */
+    raft_index index;                 /* the pinned version holds the log up to here */
     uint64_t bytes_before, bytes_all; /* of the databases that are fetched before this one, and of all */
 };
 

@@ -1,11 +1,15 @@
 """Members with several databases. Each is a program with a directory of its own, set up by the DUST_ variables."""
+# mypy: allow-untyped-calls, no-warn-return-any
 import os
+from collections.abc import Sequence
+from typing import Any
 
-from cluster import Worker, address, wait_until
+from cluster import Box, Worker, address, wait_until
 
 
 class Site(Worker):
-    def __init__(self, box, name, join=None, pattern="*.db", env=None, prefix=()):
+    def __init__(self, box: Box, name: str, join: "Site | None" = None, pattern: str = "*.db",
+                 env: dict[str, str] | None = None, prefix: Sequence[str] = ()) -> None:
         self.dir = os.path.realpath(box.path(name))
         self.address = address()
         os.makedirs(self.dir, exist_ok=True)
@@ -16,14 +20,14 @@ class Site(Worker):
         self.prefix = prefix
         super().__init__(box, name, env=self.env, prefix=prefix)
 
-    def file(self, name):
+    def file(self, name: str) -> str:
         return os.path.join(self.dir, name)
 
-    def use(self, name, conn="main", **args):
+    def use(self, name: str, conn: str = "main", **args: Any) -> "Site":
         self.open(self.file(name), conn=conn, **args)
         return self
 
-    def once(self, name, sql, *params):
+    def once(self, name: str, sql: str, *params: Any) -> list[tuple[Any, ...]]:
         """One statement on a connection of its own, which sees everything that was committed before."""
         self.open("file:%s?consistency=linearizable" % self.file(name), conn="once", uri=True)
         try:
@@ -31,43 +35,43 @@ class Site(Worker):
         finally:
             self.close("once")
 
-    def restart(self, name="first.db"):
+    def restart(self, name: str = "first.db") -> "Site":
         assert not self.alive()
         Worker.__init__(self, self.box, self.name, env=self.env, prefix=self.prefix)
         return self.use(name)
 
-    def states(self):
+    def states(self) -> dict[str, str]:
         return dict(self.sql("SELECT name, state FROM dust_databases"))
 
-    def heads(self):
+    def heads(self) -> dict[str, str]:
         return dict(self.sql("SELECT name, head FROM dust_databases"))
 
-    def status(self, name):
+    def status(self, name: str) -> Any:
         return self.one("SELECT dust_status(?)", name)
 
-    def await_state(self, name, *states):
+    def await_state(self, name: str, *states: str) -> None:
         wait_until("%s is %s on %s" % (name, states, self.name), lambda: self.states().get(name) in states)
 
-    def compact(self):
+    def compact(self) -> None:
         """Writes to the first database until the log no longer has its present entries."""
         index = self.one("SELECT dust_index()")
         self.sql("CREATE TABLE IF NOT EXISTS filler(x)")
 
-        def is_compacted():
+        def is_compacted() -> bool:
             self.script("DELETE FROM filler; INSERT INTO filler VALUES (randomblob(400000));" * 20)
             return self.one("SELECT min(idx) FROM dust_log") > index
         wait_until("a compacted log", is_compacted, timeout=120)
 
 
-def sites(box, n=3, **args):
+def sites(box: Box, n: int = 3, **args: Any) -> list[Site]:
     """n members whose first database is first.db."""
     first = Site(box, "a", **args).use("first.db")
     return [first] + [Site(box, name, join=first, **args).use("first.db") for name in "bcde"[:n - 1]]
 
 
-def agree(*members):
+def agree(*members: Site) -> dict[str, str]:
     """Waits until all list the same databases with the same heads, and have their pages."""
-    def is_settled():
+    def is_settled() -> bool:
         heads = [m.heads() for m in members]
         return all(h == heads[0] for h in heads) and all(
             set(m.states().values()) <= {"awake", "asleep"} for m in members)

@@ -96,9 +96,10 @@ void database_belong_to(struct database *db, struct database *first, uint64_t id
 
 const char *database_left_text(const struct database *db)
 {
-    return db->id == 0 ? "this database has left its cluster: close the connection and open it again"
-                       : "this database was dropped, its file was removed, or its member has left the cluster: close the "
-                         "connection and open it again";
+    return db->id == 0
+               ? "this database has left its cluster: close the connection and open it again"
+               : "this database was dropped, its file was removed, or its member has left the cluster: close the "
+                 "connection and open it again";
 }
 
 static int supersede(struct database *db, struct err *e)
@@ -366,8 +367,8 @@ static int begin_sums(struct database *db, const struct fold *fold, struct err *
         changes[i].sum = page_sum(store_frame(db->store, fold->pages[i].node), db->page_size);
         if (!store_frame_sound(db->store, fold->pages[i].node, changes[i].sum)) {
             database_found_damage(db, changes[i].pgno, "pages");
-            rv = err_set(e, DUST_CORRUPT, "checkpoint postponed: page %u is corrupt in %s/pages", changes[i].pgno,
-                db->dir);
+            rv = err_set(
+                e, DUST_CORRUPT, "checkpoint postponed: page %u is corrupt in %s/pages", changes[i].pgno, db->dir);
         }
     }
     if (rv == DUST_OK) {
@@ -412,21 +413,28 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
     struct err why;
     struct folding f = {.db = db, .fold = &fold};
     uint64_t begun_us = clock_us();
-    struct fold_source src = {.ctx = &f, .marked = true, .lost_ok = true, .next = next_page, .rewind = rewind_pages,
-        .in_place = pages_in_place, .busy = wait_for_readers};
+    struct fold_source src = {.ctx = &f,
+        .marked = true,
+        .lost_ok = true,
+        .next = next_page,
+        .rewind = rewind_pages,
+        .in_place = pages_in_place,
+        .busy = wait_for_readers};
     int rv;
 
     pthread_mutex_lock(&db->fold_mutex);
     if (db->held || db->held_for_old) {
-        rv = err_set(e, DUST_BUSY, db->held ? "checkpoint postponed: this member is receiving the database from "
-                                              "another member"
-                                            : "checkpoint postponed: readers are still using the previous host "
-                                              "process's page store");
+        rv = err_set(e, DUST_BUSY,
+            db->held ? "checkpoint postponed: this member is receiving the database from "
+                       "another member"
+                     : "checkpoint postponed: readers are still using the previous host "
+                       "process's page store");
         goto unlock;
     }
     rv = database_in_place(db, e); /* before anything is done; and by checkpoint_fold, before it is declared done */
     if (rv == DUST_OK) {
-        rv = hostlock_take(&db->lock, db->dir, e); /* lost for a moment (hostlock.h), it may be another process's by now */
+        rv = hostlock_take(
+            &db->lock, db->dir, e); /* lost for a moment (hostlock.h), it may be another process's by now */
     }
     if (rv != DUST_OK) {
         metrics_add(&db->metrics, METRIC_CHECKPOINT_FAILURES, 1);
@@ -531,9 +539,17 @@ static int first_in_place(void *ctx, struct err *e)
 static int fold_marks(
     struct database *db, struct first_page *f, bool marked, const struct vid *id, uint32_t n_pages, struct err *e)
 {
-    struct fold_source src = {.ctx = f, .page_size = db->page_size, .n_pages_after = n_pages, .id = *id,
+    struct fold_source src = {.ctx = f,
+        .page_size = db->page_size,
+        .n_pages_after = n_pages,
+        .id = *id,
         .any_page_size = true,
-        .marked = marked, .alone = true, .next = next_first, .rewind = rewind_first, .in_place = first_in_place, .busy = wait_for_readers};
+        .marked = marked,
+        .alone = true,
+        .next = next_first,
+        .rewind = rewind_first,
+        .in_place = first_in_place,
+        .busy = wait_for_readers};
     int rv;
 
     pthread_mutex_lock(&db->fold_mutex);
@@ -597,7 +613,8 @@ static int settle(struct database *db, struct err *e)
         rv = checkpoint_settle(
             db->base, db->file, db->path, applock_open(&db->app_lock, db->base, db->path) ? &db->app_lock : NULL, e);
     } while (rv == DUST_BUSY && wait_for_readers(NULL, ++tries));
-    if (rv == DUST_BUSY && db->app_lock.fd >= 0 && applock_reserved(&db->app_lock, &reserved) == SQLITE_OK && reserved) {
+    if (rv == DUST_BUSY && db->app_lock.fd >= 0 && applock_reserved(&db->app_lock, &reserved) == SQLITE_OK &&
+        reserved) {
         rv = DUST_OK; /* a plain writer: it has played back what there was */
     }
     pthread_mutex_unlock(&db->fold_mutex);

@@ -10,16 +10,16 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "vfs/disk/checkpoint.h"
-#include "vfs/disk/hostlock.h"
-#include "vfs/util/metrics.h"
-#include "vfs/disk/pagecache.h"
-#include "vfs/util/place.h"
-#include "vfs/util/report.h"
 #include "vfs/db/replicator.h"
 #include "vfs/db/users.h"
-#include "vfs/store/store.h"
+#include "vfs/disk/checkpoint.h"
+#include "vfs/disk/hostlock.h"
+#include "vfs/disk/pagecache.h"
 #include "vfs/disk/sums.h"
+#include "vfs/store/store.h"
+#include "vfs/util/metrics.h"
+#include "vfs/util/place.h"
+#include "vfs/util/report.h"
 #include "vfs/write/turn.h"
 
 enum statements { STATEMENTS_OFF, STATEMENTS_TEXT, STATEMENTS_EXPANDED };
@@ -28,9 +28,9 @@ enum transactions { TRANSACTIONS_DEFERRED, TRANSACTIONS_IMMEDIATE, TRANSACTIONS_
 #define REPLACE_AFTER_DEFAULT_MS 20000u
 
 struct database_options {
-    uint32_t timeout_ms; /* how long a commit waits for a majority that was lost */
-    uint32_t turn_timeout_ms; /* the option idle_timeout */
-    uint32_t lock_timeout_ms; /* 0: no limit */
+    uint32_t timeout_ms;          /* how long a commit waits for a majority that was lost */
+    uint32_t turn_timeout_ms;     /* the option idle_timeout */
+    uint32_t lock_timeout_ms;     /* 0: no limit */
     enum consistency consistency; /* of a connection that does not say */
     enum statements statements;
     enum transactions transactions;
@@ -43,45 +43,46 @@ struct database_options {
 };
 
 struct database {
-    char *path; /* full name of app.db */
-    char *dir;  /* app.db-dust */
+    char *path;             /* full name of app.db */
+    char *dir;              /* app.db-dust */
     struct database *first; /* the member's first database, which outlives this one; NULL: this is it */
     uint64_t id;            /* in the cluster; 0 for the first database */
     void *owner;            /* of an added database: whoever has made this object */
-    uint32_t page_size; /* of dust's pages (vfs/file/layout.c); set once: see database_set_page_size */
+    uint32_t page_size;     /* of dust's pages (vfs/file/layout.c); set once: see database_set_page_size */
     struct database_options options;
     struct hostlock lock;
-    struct store *store; /* NULL while another process hosts the member */
-    bool named; /* `store` has the name by which others find it */
-    struct store *bound; /* in which snapshots are taken: by database_bound (attachment.h) only */
+    struct store *store;           /* NULL while another process hosts the member */
+    bool named;                    /* `store` has the name by which others find it */
+    struct store *bound;           /* in which snapshots are taken: by database_bound (attachment.h) only */
     struct attachment *attachment; /* NULL: this process has been the host from the beginning */
     void (*close_attachment)(struct attachment *a); /* set together with `attachment`; called by database_free */
     struct turn turn;
     uint64_t logged_holder, logged_loss; /* the last grants that slow_writer.c has logged */
     _Atomic unsigned contenders;         /* files of this process that have the turn or want it (vfs/file/waiting.h) */
     _Atomic uint32_t writer_thread;      /* of the one that has it; 0: none has */
-    struct ticket reserved; /* holds the turn for an attached process that had it from the host before */
-    _Atomic uint32_t reserved_for; /* that process's number then; 0: none; RESERVED_FOR_SENT: whoever has sent `awaited` */
-    struct vid awaited;            /* the head of the host before, which was not agreed; set before this one serves */
-    _Atomic int taking_in;         /* how many transactions of this process, sealed for that one, are being taken in here */
+    struct ticket reserved;              /* holds the turn for an attached process that had it from the host before */
+    _Atomic uint32_t
+        reserved_for;      /* that process's number then; 0: none; RESERVED_FOR_SENT: whoever has sent `awaited` */
+    struct vid awaited;    /* the head of the host before, which was not agreed; set before this one serves */
+    _Atomic int taking_in; /* how many transactions of this process, sealed for that one, are being taken in here */
     struct replicator rep;
     struct report report;
     struct metrics metrics;
-    sqlite3_vfs *base;  /* the VFS underneath, of the SQLite copy that opened the member first */
-    sqlite3_file *file; /* our own handle, for checkpoints and for reading pages of app.db */
+    sqlite3_vfs *base;       /* the VFS underneath, of the SQLite copy that opened the member first */
+    sqlite3_file *file;      /* our own handle, for checkpoints and for reading pages of app.db */
     struct applock app_lock; /* its lock, during a checkpoint */
     struct file_place app_place, host_place, raft_place; /* of app.db, and of two things in the folder */
-    pthread_mutex_t fold_mutex; /* one fold at a time */
-    struct sums *sums;          /* of the pages of app.db; NULL: not checked */
-    struct pagecache cache;     /* of some of them */
-    _Atomic uint32_t damaged;   /* a page that was found damaged, 0: none since the last repair */
-    _Atomic bool verifying;     /* reads and writes wait for app.db to be compared with another member's */
-    _Atomic uint64_t origin;    /* this member's id */
+    pthread_mutex_t fold_mutex;                          /* one fold at a time */
+    struct sums *sums;                                   /* of the pages of app.db; NULL: not checked */
+    struct pagecache cache;                              /* of some of them */
+    _Atomic uint32_t damaged; /* a page that was found damaged, 0: none since the last repair */
+    _Atomic bool verifying;   /* reads and writes wait for app.db to be compared with another member's */
+    _Atomic uint64_t origin;  /* this member's id */
     _Atomic uint64_t origin_seq;
-    bool held; /* under fold_mutex: no checkpoint for now */
-    bool held_for_old; /* likewise: what a former host had is still being read */
-    bool half_folded;  /* likewise: a checkpoint failed, and some of its pages may be in app.db */
-    bool repairing; /* a checkpoint may change pages without a new version: they were damaged */
+    bool held;              /* under fold_mutex: no checkpoint for now */
+    bool held_for_old;      /* likewise: what a former host had is still being read */
+    bool half_folded;       /* likewise: a checkpoint failed, and some of its pages may be in app.db */
+    bool repairing;         /* a checkpoint may change pages without a new version: they were damaged */
     _Atomic bool caught_up; /* a local read need not ask: the commit index known at start has been reached */
     _Atomic bool left;      /* no member any more: connections that are open are refused */
     _Atomic int n_files;    /* open files on it, and those being opened: while there are any, it is not released */
@@ -91,8 +92,8 @@ struct database {
 };
 
 /* Make a database object for a member that another process may host. `dir` has to exist. */
-int database_prepare(struct database **out, sqlite3_vfs *base, const char *path, const struct database_options *opt,
-    struct err *e);
+int database_prepare(
+    struct database **out, sqlite3_vfs *base, const char *path, const struct database_options *opt, struct err *e);
 
 /* Makes it an added database of the member that `first` belongs to. Its errors and metrics count as that one's. */
 void database_belong_to(struct database *db, struct database *first, uint64_t id);

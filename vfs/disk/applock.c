@@ -41,7 +41,8 @@ static bool same_file(int fd, const char *path)
 {
     struct stat open, named;
 
-    return fstat(fd, &open) == 0 && stat(path, &named) == 0 && open.st_dev == named.st_dev && open.st_ino == named.st_ino;
+    return fstat(fd, &open) == 0 && stat(path, &named) == 0 && open.st_dev == named.st_dev &&
+           open.st_ino == named.st_ino;
 }
 
 static void keep(int fd)

@@ -48,7 +48,8 @@ struct file_facts unmark_inspect(sqlite3_vfs *base, const char *path)
                                                                  : FILE_OTHER;
         facts.alone = mark == MARK_DUST && mark_is_alone(header);
         mark_clear(header);
-        facts.is_blank = facts.kind != FILE_OTHER && st.st_size == header_page_size(header) && header_make_placeholder(header);
+        facts.is_blank =
+            facts.kind != FILE_OTHER && st.st_size == header_page_size(header) && header_make_placeholder(header);
         close_file(file);
     }
     return facts;

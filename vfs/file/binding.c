@@ -93,8 +93,8 @@ int file_pin(struct dfile *f)
             return file_refuse(f, DUST_CLOSED, "another process now hosts this member: restart this program");
         }
         if (rv == DUST_OK && clock_ms() >= until) {
-            return file_refuse(f, DUST_BUSY,
-                "this member's host process has exited, and no other process has taken over yet");
+            return file_refuse(
+                f, DUST_BUSY, "this member's host process has exited, and no other process has taken over yet");
         }
         if (rv == DUST_OK) {
             attachment_lost(f->db, generation);

@@ -289,7 +289,8 @@ static int f_sync(sqlite3_file *file, int flags)
     struct dfile *f = file_of(file);
 
     (void)flags;
-    return told(f, layered_sync(f)); /* otherwise FCNTL_SYNC has done it: durability does not hang on PRAGMA synchronous */
+    return told(
+        f, layered_sync(f)); /* otherwise FCNTL_SYNC has done it: durability does not hang on PRAGMA synchronous */
 }
 
 /* ---- locks, control ---- */
@@ -348,7 +349,8 @@ static int agreed_too(struct dfile *f)
     }
     file_set_unknown(f, NULL, 0);
     return file_refuse(f, DUST_UNKNOWN,
-        "the transaction changed nothing, but what it read is based on an earlier one that has not committed yet. It is "
+        "the transaction changed nothing, but what it read is based on an earlier one that has not committed yet. It "
+        "is "
         "safe to retry when a majority is up");
 }
 

@@ -56,9 +56,8 @@ static int is_commit(struct dfile *f, uint8_t before[HEADER_SIZE], bool *yes)
         rc = file_read_page(f, 1, 0, HEADER_SIZE, before);
         f->writing = true;
     }
-    *yes = rc == SQLITE_OK &&
-           (header_change_counter(before) != header_change_counter(after) || header_is_placeholder(before) ||
-               f->locks != NULL);
+    *yes = rc == SQLITE_OK && (header_change_counter(before) != header_change_counter(after) ||
+                                  header_is_placeholder(before) || f->locks != NULL);
     return rc;
 }
 
@@ -258,10 +257,10 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
         int disk = store_attached(f->store) ? DUST_OK : turn_refuses(&f->db->turn);
 
         err_set(e, DUST_UNKNOWN,
-            disk == DUST_FULL ? "this member's disk is full, and the commit timed out after %u ms"
+            disk == DUST_FULL    ? "this member's disk is full, and the commit timed out after %u ms"
             : disk == DUST_MOVED ? "this member's files were moved, and the commit timed out after %u ms"
-            : disk == DUST_IO ? "this member's disk is failing, and the commit timed out after %u ms"
-                              : "a majority of the cluster did not respond within %u ms",
+            : disk == DUST_IO    ? "this member's disk is failing, and the commit timed out after %u ms"
+                                 : "a majority of the cluster did not respond within %u ms",
             f->db->options.timeout_ms);
     }
     if (e->code == DUST_UNKNOWN) {
@@ -274,8 +273,8 @@ static int failed(struct dfile *f, int rv, const struct vid *id, uint64_t after,
             why.text, vid_hex(id, hex), hex, hex, (unsigned long long)after);
     }
     if (wal != NULL) {
-        err_add(e,
-            ". The transaction's changes to \"%.60s\" were committed, because that database is in WAL mode", wal);
+        err_add(
+            e, ". The transaction's changes to \"%.60s\" were committed, because that database is in WAL mode", wal);
     }
     return file_fail(f, e, true);
 }
@@ -314,9 +313,10 @@ int file_commit(struct dfile *f)
     if (!yes) {
         return SQLITE_OK;
     }
-    if (store_attached(f->store) && store_state(f->store) >= STORE_CLOSED) { /* what it was made on was not there to read */
-        return file_refuse(f, DUST_VOID,
-            "the host process that this transaction started under has exited: roll back and retry");
+    if (store_attached(f->store) &&
+        store_state(f->store) >= STORE_CLOSED) { /* what it was made on was not there to read */
+        return file_refuse(
+            f, DUST_VOID, "the host process that this transaction started under has exited: roll back and retry");
     }
     if (waiting_has_lost(f, &e)) { /* it would take the place of whoever has the lock now */
         return file_fail(f, &e, true);

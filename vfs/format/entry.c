@@ -86,8 +86,8 @@ static crypto_generichash_state *hash_state(uint8_t room[ENTRY_HASH_SIZE])
     return (crypto_generichash_state *)(void *)(room + (-(uintptr_t)room & 63));
 }
 
-void entry_id_begin(uint8_t room[ENTRY_HASH_SIZE], const struct vid *parent, uint64_t origin,
-    uint64_t origin_seq, uint32_t page_size, uint32_t n_pages_after, uint32_t sql_len)
+void entry_id_begin(uint8_t room[ENTRY_HASH_SIZE], const struct vid *parent, uint64_t origin, uint64_t origin_seq,
+    uint32_t page_size, uint32_t n_pages_after, uint32_t sql_len)
 {
     uint8_t head[ID_HEAD_SIZE];
 
@@ -358,12 +358,11 @@ int entry_check_add(struct entry_check *c, const struct entry *entry, struct err
     char hex[VID_HEX_SIZE];
 
     if (!c->begun || c->last || entry->part != c->next_part || !vid_equal(&entry->id, &c->id) ||
-        !vid_equal(&entry->parent, &c->parent) || entry->origin != c->origin ||
-        entry->origin_seq != c->origin_seq || entry->page_size != c->page_size ||
-        entry->n_pages_after != c->n_pages_after ||
+        !vid_equal(&entry->parent, &c->parent) || entry->origin != c->origin || entry->origin_seq != c->origin_seq ||
+        entry->page_size != c->page_size || entry->n_pages_after != c->n_pages_after ||
         (entry->n_records != 0 && entry->first_pgno <= c->last_pgno)) {
-        return err_set(e, DUST_CORRUPT, "chunk %u of transaction %s does not match the previous chunks",
-            entry->part, vid_hex(&entry->id, hex));
+        return err_set(e, DUST_CORRUPT, "chunk %u of transaction %s does not match the previous chunks", entry->part,
+            vid_hex(&entry->id, hex));
     }
     entry_id_add(c->hash, entry->records, entry->records_len);
     if (entry->n_records != 0) {
@@ -385,8 +384,7 @@ int entry_check_end(struct entry_check *c, struct err *e)
     c->begun = false;
     entry_id_end(c->hash, &id);
     if (!vid_equal(&id, &c->id)) {
-        return err_set(e, DUST_CORRUPT, "the pages of transaction %s do not match its id",
-            vid_hex(&c->id, hex));
+        return err_set(e, DUST_CORRUPT, "the pages of transaction %s do not match its id", vid_hex(&c->id, hex));
     }
     return DUST_OK;
 }

@@ -39,8 +39,8 @@ struct entry_meta {
     uint64_t time_us;       /* when it commits, since 1970; 0: not recorded */
     const uint8_t *locks;   /* the new table of named locks (lock_table.h), if locks_len is not 0 */
     size_t locks_len;
-    uint64_t token;         /* of the named lock that it is written under; 0: none, or it is of the first database */
-    const char *dir;        /* for the scratch files of a large one, or NULL; has to live until the seal ends */
+    uint64_t token;  /* of the named lock that it is written under; 0: none, or it is of the first database */
+    const char *dir; /* for the scratch files of a large one, or NULL; has to live until the seal ends */
 };
 
 /* ---- making one ---- */
@@ -88,8 +88,7 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
  * the content in the parent version, or NULL if the page lies beyond the end of that (it then counts as
  * zeros). A page that did not change is left out. *kept (may be NULL) says whether it was taken in. DUST_OK,
  * DUST_NOMEM, DUST_FULL, DUST_MISUSE (number out of range or out of order). After a failure, abort. */
-int seal_page(
-    struct seal *s, uint32_t pgno, const uint8_t *page, const uint8_t *old, bool *kept, struct err *e);
+int seal_page(struct seal *s, uint32_t pgno, const uint8_t *page, const uint8_t *old, bool *kept, struct err *e);
 
 /* Complete it: *out is the caller's. DUST_OK or DUST_NOMEM. Either way the seal is used up. */
 int seal_finish(struct seal *s, struct sealed **out, struct err *e);
@@ -119,11 +118,11 @@ struct entry {
     bool last;       /* no part follows this one */
     const char *sql; /* not NUL-terminated; only in part 0; never NULL */
     uint32_t sql_len;
-    uint32_t text_len; /* of the SQL and what follows it */
-    uint64_t time_us;  /* only in part 0; 0: not recorded */
+    uint32_t text_len;    /* of the SQL and what follows it */
+    uint64_t time_us;     /* only in part 0; 0: not recorded */
     const uint8_t *locks; /* as in entry_meta; only in part 0 */
     uint32_t locks_len;
-    uint64_t token; /* likewise */
+    uint64_t token;                 /* likewise */
     uint32_t n_records;             /* in this part */
     uint32_t first_pgno, last_pgno; /* of this part; 0 if it has no records */
     const uint8_t *records;

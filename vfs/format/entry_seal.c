@@ -67,17 +67,15 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
     s->bytes = 0;
     s->scratch = (struct scratch){0};
     if (!page_size_valid(meta->page_size)) {
-        return err_set(
-            e, DUST_MISUSE, "cannot encode the transaction: %u is not a valid page size", meta->page_size);
+        return err_set(e, DUST_MISUSE, "cannot encode the transaction: %u is not a valid page size", meta->page_size);
     }
     if (meta->n_pages_after == 0) {
         return err_set(e, DUST_MISUSE, "cannot encode a transaction that leaves the database with no pages");
     }
     if (part_max > INT32_MAX || part_max < ENTRY_OVERHEAD + ENTRY_RECORD_OVERHEAD + (size_t)meta->page_size ||
         text_len > part_max - ENTRY_OVERHEAD) {
-        return err_set(e, DUST_MISUSE,
-            "cannot encode a transaction with %zu bytes of SQL text in chunks of %zu bytes", meta->sql_len,
-            part_max);
+        return err_set(e, DUST_MISUSE, "cannot encode a transaction with %zu bytes of SQL text in chunks of %zu bytes",
+            meta->sql_len, part_max);
     }
     s->meta = *meta;
     s->part_max = part_max;
@@ -193,8 +191,7 @@ static int make_room(struct seal *s)
     return DUST_OK;
 }
 
-int seal_page(
-    struct seal *s, uint32_t pgno, const uint8_t *page, const uint8_t *old, bool *kept, struct err *e)
+int seal_page(struct seal *s, uint32_t pgno, const uint8_t *page, const uint8_t *old, bool *kept, struct err *e)
 {
     uint8_t head[ENTRY_RECORD_OVERHEAD + 2], *p, *space;
     uint32_t size = s->meta.page_size, tag;
@@ -203,8 +200,8 @@ int seal_page(
     int rv = DUST_OK;
 
     if (s->buf == NULL || pgno <= s->last_pgno || pgno > s->meta.n_pages_after) {
-        return err_set(e, DUST_MISUSE,
-            "cannot encode page %u after page %u in a database of %u pages", pgno, s->last_pgno, s->meta.n_pages_after);
+        return err_set(e, DUST_MISUSE, "cannot encode page %u after page %u in a database of %u pages", pgno,
+            s->last_pgno, s->meta.n_pages_after);
     }
     if (make_room(s) != DUST_OK) {
         return err_set(e, DUST_NOMEM, "out of memory");
@@ -219,8 +216,7 @@ int seal_page(
         return DUST_OK;
     }
     tag = (uint32_t)len << 1 | (old == NULL);
-    if (old != NULL &&
-        len > size / 4) { /* a page put to another use: what was there before may be of no help */
+    if (old != NULL && len > size / 4) { /* a page put to another use: what was there before may be of no help */
         size_t fresh = delta_encode(NULL, page, size, space + size);
 
         if (fresh < len + size / 16) { /* (little more, and what it replaces may be damaged) */

@@ -26,7 +26,7 @@ struct log_cursor {
     struct vid head;  /* the newest complete transaction before it */
     uint32_t chunk;   /* the next chunk of the transaction that it is in the middle of; 0: it is between two */
     uint64_t pending; /* that transaction's index */
-    bool is_shared;   /* shared records lead here (shared_record.h). Then `head` is a mark, or none if it is not known */
+    bool is_shared; /* shared records lead here (shared_record.h). Then `head` is a mark, or none if it is not known */
 };
 
 struct log_record {

@@ -15,12 +15,12 @@
 #include "vfs/util/thread.h"
 
 #define HELLO_MS 2000u
-#define TRY_MS 20u          /* between two tries to find a host */
-#define TRY_SOON_MS 100u    /* after a takeover that failed, for the first TRIES_SOON times */
+#define TRY_MS 20u       /* between two tries to find a host */
+#define TRY_SOON_MS 100u /* after a takeover that failed, for the first TRIES_SOON times */
 #define TRIES_SOON 10u
-#define TRY_AGAIN_MS 1000u  /* … and then */
+#define TRY_AGAIN_MS 1000u /* … and then */
 #define OLD_READERS_MS 10000u
-#define LEAVING_MS 1000u    /* … if this process ends meanwhile */
+#define LEAVING_MS 1000u /* … if this process ends meanwhile */
 
 struct attachment {
     pthread_mutex_t mutex;
@@ -31,7 +31,7 @@ struct attachment {
     long host; /* the process at its other end; 0: it cannot be told */
     struct takeover takeover;
     _Atomic bool claims[STORE_MAX_SLOTS]; /* see attachment_claims */
-    struct err why; /* the last takeover that failed */
+    struct err why;                       /* the last takeover that failed */
     pthread_t thread;
     bool closing;
     int wake[2]; /* a pipe: written to, the thread looks */
@@ -98,7 +98,8 @@ static int connect_once(struct database *db, uint32_t owner_before, bool holds, 
             store_close(*store);
             rv = err_set(e, DUST_CORRUPT,
                 "%s was replaced by another database while this process had it open: close the connection and open it "
-                "again", db->path);
+                "again",
+                db->path);
         } else if (rv == DUST_OK && store_state(*store) == STORE_LEFT) {
             store_close(*store);
             rv = err_set(e, DUST_STALE, "the database has left its cluster");
@@ -110,8 +111,8 @@ static int connect_once(struct database *db, uint32_t owner_before, bool holds, 
     return rv;
 }
 
-static void become_attached(struct database *db, struct attachment *a, struct link *l, struct store *store,
-    const struct welcome *w)
+static void become_attached(
+    struct database *db, struct attachment *a, struct link *l, struct store *store, const struct welcome *w)
 {
     struct store *before;
     unsigned uid;
@@ -296,7 +297,8 @@ static void *watch(void *arg)
             int rv;
 
             if (is_gone || !still_a_member(db)) {
-                atomic_store(&db->left, true); /* also if nobody has said so: it was removed, or another one is there now */
+                atomic_store(
+                    &db->left, true); /* also if nobody has said so: it was removed, or another one is there now */
                 set_state(a, OVER);
                 return NULL;
             }
@@ -372,10 +374,10 @@ int attachment_open(struct database *db, const struct takeover *t, uint32_t time
             rv = connect_once(db, 0, false, &l, &store, &w, &why);
             if (rv == DUST_STALE && unlocked && still_a_member(db)) {
                 rv = err_set(e, DUST_REFUSED,
-                    "%s has left its cluster, but its data directory could not be removed: delete %s",
-                    db->path, db->dir);
-            } else if (rv != DUST_OK && rv != DUST_NOTFOUND && rv != DUST_AGAIN && rv != DUST_CLOSED && rv != DUST_BUSY &&
-                       rv != DUST_STALE) {
+                    "%s has left its cluster, but its data directory could not be removed: delete %s", db->path,
+                    db->dir);
+            } else if (rv != DUST_OK && rv != DUST_NOTFOUND && rv != DUST_AGAIN && rv != DUST_CLOSED &&
+                       rv != DUST_BUSY && rv != DUST_STALE) {
                 *e = why;
             } else if (rv != DUST_OK && clock_ms() >= until) {
                 char name[128];

@@ -62,7 +62,6 @@ struct welcome {
 int attachment_hello(struct link *l, uint32_t owner, uint32_t owner_before, bool holds, struct welcome *w,
     uint64_t until_ms, struct err *e);
 
-
 /* The reader of this slot has asked for the write turn, and may have it; or has given it up. If it is found to have had it
  * when the host ended, it is kept for this process. */
 void attachment_claims(struct database *db, uint32_t slot, bool claims);

@@ -18,8 +18,8 @@
 
 #define LISTEN_AGAIN_MS 1000u
 #define READ_SIZE 65536u
-#define RESERVE_MS 1000u /* for whoever had the turn to be attached again */
-#define OWN_MS 100u      /* between two looks whether this process still keeps it */
+#define RESERVE_MS 1000u           /* for whoever had the turn to be attached again */
+#define OWN_MS 100u                /* between two looks whether this process still keeps it */
 #define OUT_MAX ((size_t)64 << 20) /* bytes that a guest may leave unread */
 
 void service_wake(struct service *s)

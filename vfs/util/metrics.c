@@ -75,8 +75,8 @@ void times_add(struct times *own, uint64_t us)
     atomic_fetch_add_explicit(&t->count, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&t->sum_us, us, memory_order_relaxed);
     atomic_fetch_add_explicit(&t->buckets[bucket_of(us)], 1, memory_order_relaxed);
-    while (us > max && !atomic_compare_exchange_weak_explicit(&t->max_us, &max, us, memory_order_relaxed,
-                           memory_order_relaxed)) {
+    while (us > max &&
+           !atomic_compare_exchange_weak_explicit(&t->max_us, &max, us, memory_order_relaxed, memory_order_relaxed)) {
     }
 }
 

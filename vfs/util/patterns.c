@@ -228,8 +228,8 @@ static bool resolve(const char *text, size_t n, char out[PATH_MAX])
             if (realpath(known, real) != NULL) {
                 size_t rest = n - end - (n > end && text[n - 1] == '/');
 
-                return snprintf(out, PATH_MAX, "%s%s%.*s", rest != 0 && real[1] == '\0' ? "" : real, rest != 0 ? "/" : "",
-                           (int)rest, text + end) < PATH_MAX;
+                return snprintf(out, PATH_MAX, "%s%s%.*s", rest != 0 && real[1] == '\0' ? "" : real,
+                           rest != 0 ? "/" : "", (int)rest, text + end) < PATH_MAX;
             }
         }
         if (end == 0) {
@@ -247,7 +247,8 @@ static bool has_absolute_form(const char *list, const char *pattern)
     for (cursor_init(&c, list, SEPARATORS); pattern[0] != '/' && cursor_next(&c);) {
         size_t n = strlen(c.pattern);
 
-        if (c.pattern[0] == '/' && n > len && c.pattern[n - len - 1] == '/' && strcmp(c.pattern + n - len, pattern) == 0) {
+        if (c.pattern[0] == '/' && n > len && c.pattern[n - len - 1] == '/' &&
+            strcmp(c.pattern + n - len, pattern) == 0) {
             return true;
         }
     }

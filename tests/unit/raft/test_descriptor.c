@@ -41,6 +41,8 @@ static void test_what_is_none(void **state)
     bytes[4] = 2;
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_CORRUPT); /* its locks are missing */
     bytes[4] = 3;
+    assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_CORRUPT); /* its catalog is missing */
+    bytes[4] = 4;
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_VERSION);
     bytes[0] = 'x';
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_CORRUPT);

@@ -51,6 +51,7 @@ static int set_up(void **state)
     n->raft.leader_state.progress = progress;
     n->running = n->proposer->ready = true;
     r->sequence->tail = first_id;
+    n->ready_ms = node_now(n);
     lease_leader_ready(r);
     return 0;
 }
