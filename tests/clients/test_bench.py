@@ -94,9 +94,10 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
     (["reads"], 4),
     (["failover"], 1),
     (["vacuum", "--megabytes", 4], 4),
+    (["databases", "--databases", 20], 6 + 3),
     (["--against", LIB], 8),
     pytest.param(["http"], 6, marks=needs_etcd),
-], ids=["placement", "lock", "reads", "failover", "vacuum", "against", "http"])
+], ids=["placement", "lock", "reads", "failover", "vacuum", "databases", "against", "http"])
 def test_group_reports_its_figures(tmp_path, arguments, measurements):
     assert len(measure(tmp_path, *arguments)["measurements"]) == measurements
 

@@ -16,6 +16,7 @@ groups (default: transactions and reads):
   vacuum        the time and memory of VACUUM of 1 GiB
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 1 GiB
   builtin       a program under `dust run --builtin-sqlite`: commits, point reads, idle time and memory
+  databases     the cost of 100 and 1,000 databases in a member; 16 writers on 16 databases and on one
   all           all of the above, in about 30 minutes
   against       blind inserts and point reads, compared with the build that --against names
 """
@@ -35,6 +36,7 @@ from typing import Any
 import archiving
 import bars
 import builtin
+import databases
 import over_http
 import recovery
 import transactions
@@ -84,6 +86,7 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "vacuum": vacuum.measure,
     "archive": archiving.measure,
     "builtin": builtin.measure,
+    "databases": databases.measure,
     "against": transactions.against,
 }
 
@@ -142,6 +145,8 @@ def make_parser() -> argparse.ArgumentParser:
         help="for transactions, placement, archive and against: the number of writers (default %(default)s)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=1024, metavar="N",
         help="for vacuum, archive and builtin: the size of the database in MiB (default %(default)s)")
+    add("--databases", type=between(int, 20, 10000), default=1000, metavar="N",
+        help="for databases: their number; a tenth of it is measured too (default %(default)s)")
     return parser
 
 

@@ -7,6 +7,10 @@
  *
  *     sql STATEMENTS
  *         Prints the rows, with '|' between columns. Its connection stays open, which keeps a member running.
+ *     on PATH <tab> STATEMENTS
+ *         The same for another database, on a connection that it opens and closes.
+ *     use PATH [<tab> PATH ...]
+ *         The connections of the next `open` take these databases in turn, instead of DATABASE.
  *     open THREADS THINK_US KEYS SEED TIMED <tab> SETUP <tab> STATEMENT [<tab> STATEMENT ...]
  *         Opens a connection for each thread, runs SETUP on it, and prepares the statements of the transaction. In
  *         them, ?1 is a random key from 1 to KEYS, and ?2 is the last value that the transaction has read. One
@@ -47,6 +51,8 @@ struct client {
 };
 
 static const char *database;
+static char *used[THREADS_MAX]; /* the paths of `use` */
+static int64_t used_count;
 static struct client clients[THREADS_MAX];
 static int64_t client_count, think_ns, keys, from_ns, until_ns;
 static int64_t sleep_before, sleep_ns; /* the index of the statement that follows `\sleep`, or -1; and its time */
@@ -79,12 +85,12 @@ static void load_dust(const char *library)
     sqlite3_close(db);
 }
 
-static sqlite3 *open_connection(const char *setup)
+static sqlite3 *open_connection(const char *path, const char *setup)
 {
     sqlite3 *db = NULL;
     int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX;
 
-    if (sqlite3_open_v2(database, &db, flags, NULL) != SQLITE_OK ||
+    if (sqlite3_open_v2(path, &db, flags, NULL) != SQLITE_OK ||
         sqlite3_busy_timeout(db, BUSY_TIMEOUT_MS) != SQLITE_OK ||
         sqlite3_exec(db, setup, NULL, NULL, NULL) != SQLITE_OK) {
         die("cannot open a connection", sqlite3_errmsg(db));
@@ -181,6 +187,19 @@ static int64_t next_number(char **text)
     return strtoll(*text, text, 10);
 }
 
+static void command_use(char *paths)
+{
+    while (used_count > 0) {
+        free(used[--used_count]);
+    }
+    while (paths != NULL && used_count < THREADS_MAX) {
+        used[used_count] = strdup(strsep(&paths, "\t"));
+        if (used[used_count++] == NULL) {
+            die("use", "out of memory");
+        }
+    }
+}
+
 static void command_open(char *arguments)
 {
     char *numbers = strsep(&arguments, "\t");
@@ -196,9 +215,10 @@ static void command_open(char *arguments)
         die("open", "expected 1 to 1024 threads, at least one key, and a statement");
     }
     for (int64_t i = 0; i < client_count; i++) {
-        clients[i] = (struct client){.db = open_connection(setup),
+        clients[i] = (struct client){.db = open_connection(used_count != 0 ? used[i % used_count] : database, setup),
             .random = {(unsigned short)seed, (unsigned short)(i * 40503), (unsigned short)(seed * 25033 + i)}};
     }
+    command_use(NULL);
     sleep_before = optional = -1;
     for (int n = 0; arguments != NULL; n++) {
         const char *sql = strsep(&arguments, "\t");
@@ -281,6 +301,17 @@ static int print_row(void *unused, int count, char **values, char **names)
     return 0;
 }
 
+static void command_on(char *arguments)
+{
+    const char *path = strsep(&arguments, "\t");
+    sqlite3 *db = open_connection(path, "");
+
+    if (sqlite3_exec(db, arguments, print_row, NULL, NULL) != SQLITE_OK) {
+        die(path, sqlite3_errmsg(db));
+    }
+    sqlite3_close(db);
+}
+
 /* Returns NULL, or the message of the error. */
 static const char *run_command(char *line)
 {
@@ -291,8 +322,16 @@ static const char *run_command(char *line)
         return "expected a command and its arguments";
     }
     if (strcmp(name, "sql") == 0) {
-        db = db != NULL ? db : open_connection("");
+        db = db != NULL ? db : open_connection(database, "");
         return sqlite3_exec(db, line, print_row, NULL, NULL) == SQLITE_OK ? NULL : sqlite3_errmsg(db);
+    }
+    if (strcmp(name, "on") == 0) {
+        command_on(line);
+        return NULL;
+    }
+    if (strcmp(name, "use") == 0) {
+        command_use(line);
+        return NULL;
     }
     if (strcmp(name, "open") == 0 && client_count == 0) {
         command_open(line);
@@ -302,7 +341,7 @@ static const char *run_command(char *line)
         command_run(line);
         return NULL;
     }
-    return "expected sql, or open and then run";
+    return "expected sql, on, use, or open and then run";
 }
 
 int main(int argc, char **argv)

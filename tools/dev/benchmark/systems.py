@@ -158,6 +158,7 @@ class Plain(System):
 class Dust(System):
     """Members in a process each, in which its clients are threads. With `rtt_ms`, they reach each other through relays.
     `seed` is a database file, which is moved to the first member."""
+    prefix: tuple[str, ...] = ()  # a command that runs each member
 
     def __init__(self, folder: str, members: int, lib: str = LIB, rtt_ms: float = 0, tables: tuple[str, ...] = (),
                  seed: str | None = None):
@@ -168,10 +169,11 @@ class Dust(System):
         release()
         self.relays = [Relay(BUILD, a, b, rtt_ms) for a, b in zip(self.addresses, self.binds) if a != b]
         if seed:
-            os.rename(seed, os.path.join(self.dir, "0.db"))
+            os.rename(seed, self.path(0))
         for i in range(members):
             w = self.member(i)
-            w.sql("SELECT dust_role()" if self.relays else "SELECT dust_start('%s')" % self.addresses[0] if i == 0 else
+            w.sql("SELECT dust_role()" if self.variables(i) else
+                  "SELECT dust_start('%s')" % self.addresses[0] if i == 0 else
                   "SELECT dust_join('%s', '%s')" % (self.addresses[i], self.addresses[0]))
             for sql in tables if i == 0 else ():
                 w.sql(sql)
@@ -179,12 +181,16 @@ class Dust(System):
             "SELECT count(*) FROM dust_members WHERE role = 'voter'") == str(members))
         self.settle()
 
+    def path(self, i: int) -> str:
+        return os.path.join(self.dir, "%d.db" % i)
+
+    def variables(self, i: int) -> dict[str, str]:
+        """Without any, the member is started with dust_start or dust_join, which take no address to advertise."""
+        return dict(DUST_DB=self.path(i), DUST_BIND=self.binds[i], DUST_ADVERTISE=self.addresses[i],
+                    DUST_JOIN=self.addresses[0] if i else "") if self.relays else {}
+
     def member(self, i: int) -> Worker:
-        path, env = os.path.join(self.dir, "%d.db" % i), {}
-        if self.relays:  # dust_start and dust_join take no address to advertise
-            env = dict(DUST_DB=path, DUST_BIND=self.binds[i], DUST_ADVERTISE=self.addresses[i],
-                       DUST_JOIN=self.addresses[0] if i else "")
-        w = Worker("bench-script", path, BENCH_LOAD=self.lib, **env)
+        w = Worker("bench-script", self.path(i), self.prefix, BENCH_LOAD=self.lib, **self.variables(i))
         self.workers.insert(i, w)
         return w
 

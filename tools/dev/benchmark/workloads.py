@@ -26,6 +26,8 @@ TABLES = (
     "INSERT INTO accounts SELECT id, 0, printf('%80s', '') FROM history",
     "INSERT INTO tills SELECT id - 1, 0 FROM history WHERE id <= 11",
 )
+TOTALS = ("SELECT (SELECT count(*) FROM history), (SELECT sum(balance) FROM accounts), "
+          "(SELECT sum(balance) FROM tills WHERE id < 10), (SELECT balance FROM tills WHERE id = 10)")
 WARM_UP_S = 0.25  # of each sample
 FIRST_SAMPLE_S = 2
 SEEDS = itertools.count(1)
@@ -130,21 +132,26 @@ def start_cluster(stack: contextlib.ExitStack, folder: str, rtt_ms: float, lib: 
     return system
 
 
+def totals_in(row: str) -> Totals:
+    return Totals(*map(int, row.split("|")))
+
+
 def totals(system: System) -> list[Totals]:
     """On each member, once all of them have everything."""
     system.settle()
-    rows = system.on_each("SELECT (SELECT count(*) FROM history), (SELECT sum(balance) FROM accounts), "
-                          "(SELECT sum(balance) FROM tills WHERE id < 10), (SELECT balance FROM tills WHERE id = 10)")
-    return [Totals(*map(int, row.split("|"))) for row in rows]
+    return [totals_in(row) for row in system.on_each(TOTALS)]
 
 
 def check(system: System, what: str, before: Totals, adds: Totals, commits: int, in_doubt: int = 0) -> None:
     """Raises Failed unless all members show `commits` whole transactions, and at most `in_doubt` more."""
-    found = set(totals(system))
+    check_totals(set(totals(system)), f"{system.name}, {what}", before, adds, commits, in_doubt)
+
+
+def check_totals(found: set[Totals], what: str, before: Totals, adds: Totals, commits: int, in_doubt: int) -> None:
     allowed = [Totals(*(old + count * add for old, add in zip(before, adds)))
                for count in range(commits, commits + in_doubt + 1)]
     if len(found) != 1 or not found.issubset(allowed):
-        raise Failed(f"{system.name}, {what}: wrong data after {commits} commits: expected {allowed[0]}, "
+        raise Failed(f"{what}: wrong data after {commits} commits: expected {allowed[0]}, "
                      f"but the members have {sorted(found)}")
 
 
