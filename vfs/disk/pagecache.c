@@ -1,13 +1,16 @@
 #include "vfs/disk/pagecache.h"
 
 #include <stdlib.h>
+#include <sys/mman.h>
 
 #include "vfs/format/page_sum.h"
 #include "vfs/util/racy.h"
 
 #define LINE 64u /* pages begin with a line of the processor's cache */
 
+/* It has a mapping of its own. calloc would soon take it from the heap, and make all of it resident to clear it. */
 struct pagecache_places {
+    size_t size_bytes;                       /* of the mapping */
     _Atomic uint64_t sums[PAGECACHE_PLACES]; /* of what was last put there: spares a copy in vain, and proves nothing */
     uint8_t room[];                          /* for the pages, and LINE bytes more */
 };
@@ -56,15 +59,20 @@ bool pagecache_read(struct pagecache *c, const struct pagecache_user *u, const s
 static struct pagecache_places *places_made(struct pagecache *c, const struct pagecache_key *key)
 {
     struct pagecache_places *p = atomic_load_explicit(&c->places, memory_order_acquire), *fresh;
+    size_t size_bytes = sizeof *fresh + (size_t)n_places(key) * key->size_bytes + LINE;
 
     if (p != NULL) {
         return p;
     }
-    fresh = calloc(1, sizeof *fresh + (size_t)n_places(key) * key->size_bytes + LINE);
+    fresh = mmap(NULL, size_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (fresh == MAP_FAILED) {
+        return NULL;
+    }
+    fresh->size_bytes = size_bytes;
     if (atomic_compare_exchange_strong(&c->places, &p, fresh)) {
         return fresh;
     }
-    free(fresh);
+    munmap(fresh, size_bytes);
     return p;
 }
 
@@ -87,7 +95,11 @@ void pagecache_note(struct pagecache *c, struct pagecache_user *u, const struct 
 
 void pagecache_deinit(struct pagecache *c)
 {
-    free(atomic_exchange(&c->places, NULL));
+    struct pagecache_places *p = atomic_exchange(&c->places, NULL);
+
+    if (p != NULL) {
+        munmap(p, p->size_bytes);
+    }
 }
 
 void pagecache_user_deinit(struct pagecache_user *u)
