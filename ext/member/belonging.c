@@ -223,6 +223,9 @@ static int by_patterns(const char *path, const char *list, char first[FIRST_PATH
     bool found = search_directory(&s, path, directory_length(path), 1) || patterns_visit_stems(list, search_stem, &s);
     size_t end = directory_length(path);
 
+    for (struct hosted *h = registry_next(NULL); !found && h != NULL; h = registry_next(h)) {
+        found = consider(&s, h->db->path);
+    }
     for (unsigned depth = 1; !found && strchr(list, '*') != NULL && depth < DATABASE_DEPTH_MAX && end > 0; depth++) {
         while (end > 0 && path[--end] != '/') {
         }

@@ -24,7 +24,7 @@ const struct member_option option_table[] = {
         "role to join with"},
     {"keyfile", OPTION_FILE, SCOPE_MEMBER, AT(keyfile), "FILE", 0, 0, 0, "serve run start join restore",
         "cluster key from `dust key`; required except on loopback"},
-    {"member", OPTION_FILE, SCOPE_MEMBER, AT(member), "PATH", 0, 0, 0, "",
+    {"member", OPTION_FILE, SCOPE_MEMBER, AT(member), "PATH", 0, 0, 0, "serve run",
         "first database or directory of the member to add the file to"},
     {"refetch", OPTION_SWITCH, SCOPE_MEMBER, AT(refetch), "", 0, 0, 1, "serve run",
         "fetch a deleted or replaced database from the other members"},

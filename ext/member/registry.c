@@ -108,6 +108,13 @@ struct hosted *registry_find(const char *path, int len)
     return h;
 }
 
+struct hosted *registry_next(struct hosted *h)
+{
+    for (h = h != NULL ? h->next : atomic_load(&registry.first); h != NULL && atomic_load(&h->gone); h = h->next) {
+    }
+    return h;
+}
+
 struct hosted *registry_find_folder(const char *path)
 {
     char name[4096 + 16];

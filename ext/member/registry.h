@@ -62,6 +62,9 @@ static inline struct hosted *member_of(struct hosted *h)
 struct hosted *registry_find(const char *path, int len);
 struct hosted *registry_of(const struct database *db);
 
+/* The member after this one in this process, or the first for NULL. */
+struct hosted *registry_next(struct hosted *h);
+
 /* The member whose folder is beside this path, under whatever name this process has it. No file of such a folder may be
  * opened once more: with its descriptor, the lock that says who hosts the member would be lost (vfs/disk/hostlock.h). */
 struct hosted *registry_find_folder(const char *path);

@@ -104,12 +104,14 @@ int requests_propose(struct node *n, const struct envelope *v, uint32_t timeout_
 
 /* ---- watching ---- */
 
-static void answer_status(struct call *call, const struct catalog_row *row)
+static void answer_status(struct node *n, struct call *call, const struct catalog_row *row)
 {
     struct row_status *copy = malloc(sizeof *copy);
 
     if (copy != NULL) {
         *copy = (struct row_status){.listing = row->listing, .is_dropped = row->dropped_at != 0, .stream = row->stream};
+        copy->awaits_other = row->listing.importer != 0 && row->listing.importer != n->self.id &&
+                             (!n->running || node_knows(n, row->listing.importer));
     }
     call_answer(call, copy != NULL ? DUST_OK : DUST_NOMEM, NULL, 0, copy);
 }
@@ -125,7 +127,7 @@ static void find_run(struct node *n, struct job *job)
     const struct catalog_row *row = catalog_named(n, (const char *)call->bytes);
 
     if (row != NULL) {
-        answer_status(call, row);
+        answer_status(n, call, row);
     } else if (may_wait(n, call)) {
         call_park(n, call);
     } else {
@@ -165,7 +167,7 @@ static void watch_run(struct node *n, struct job *job)
                may_wait(n, call)) {
         call_park(n, call);
     } else {
-        answer_status(call, row);
+        answer_status(n, call, row);
     }
 }
 

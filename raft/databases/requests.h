@@ -20,6 +20,7 @@ struct node;
 struct row_status {
     struct listing listing;
     bool is_dropped;
+    bool awaits_other; /* another member of the cluster has said that it imports a file under this name */
     struct stream stream;
 };
 

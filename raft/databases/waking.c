@@ -144,6 +144,17 @@ static struct task *new_task(struct node *n, struct catalog_row *row)
     return t;
 }
 
+static void sweep(struct node *n)
+{
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        struct catalog_row *row = catalog_at(n, i);
+
+        if (row->state == ROW_ASLEEP && (is_going(n, row) || (row_is_dirty(row) && row_has_content(row)))) {
+            catalog_enqueue(n, row, QUEUE_BACKGROUND);
+        }
+    }
+}
+
 /* ---- opening ---- */
 
 static void open_run(struct work *work)
@@ -265,6 +276,9 @@ static void open_done(struct work *work)
         row->state = ROW_ASLEEP;
         note_failure(n, row, &t->e);
     }
+    if (t->rv != DUST_OK && row->dropped_at != 0) {
+        catalog_enqueue(n, row, QUEUE_BACKGROUND); /* it is set aside as it is */
+    }
     if (t->rv == DUST_OK && row->has_stand_in && !had_stand_in) {
         report_warning(&n->db->report,
             "another file is where the cluster's database %s belongs. Move it away to use that database here",
@@ -310,6 +324,7 @@ static void close_done(struct work *work)
     }
     if (t->removes && t->rv == DUST_OK) {
         catalog_remove(n, row);
+        sweep(n); /* the next database of that name waits for this */
     } else if (t->rv != DUST_OK && t->rv != DUST_MOVED && (t->removes || !t->is_complete)) {
         note_failure(n, row, &t->e);
     } else if (row_is_dirty(row) || t->rv == DUST_MOVED) {
@@ -609,17 +624,6 @@ static void check_places(struct node *n)
         w->is_checking = true;
         w->check.data = w;
         work_queue(&n->loop, &w->check, check_run, check_done);
-    }
-}
-
-static void sweep(struct node *n)
-{
-    for (unsigned i = 0; i < catalog_size(n); i++) {
-        struct catalog_row *row = catalog_at(n, i);
-
-        if (row->state == ROW_ASLEEP && (is_going(n, row) || (row_is_dirty(row) && row_has_content(row)))) {
-            catalog_enqueue(n, row, QUEUE_BACKGROUND);
-        }
     }
 }
 

@@ -16,8 +16,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
-#define ATTEMPT_MS 1200U  /* longer than it takes to notice that a file is back */
-#define IMPORTER_MS 3000U /* without a chunk from the member that has created a name, until this one imports instead */
+#define ATTEMPT_MS 1200U /* longer than it takes to notice that a file is back */
 
 /* ---- listing ---- */
 
@@ -191,29 +190,35 @@ static int find_in_cluster(struct node *n, const char *name, uint32_t timeout_ms
     return rv;
 }
 
-/* Waits for the first version, as long as chunks of it arrive. */
-static int await_importer(struct node *n, struct row_status *status, struct err *e)
+/* An empty database must not take the place of the one that another member is importing, however long that takes. */
+static int await_importer(struct node *n, uint32_t timeout_ms, struct row_status *status, struct err *e)
 {
     uint32_t before;
     int rv;
 
     do {
         before = status->stream.next_chunk;
-        rv = requests_watch(n, IMPORTER_MS, status, e);
-    } while (
-        rv == DUST_OK && !status->is_dropped && vid_none(&status->listing.born) && status->stream.next_chunk != before);
-    return rv;
+        rv = requests_watch(n, timeout_ms, status, e);
+        if (rv != DUST_OK || status->is_dropped || !vid_none(&status->listing.born) || !status->awaits_other) {
+            return rv;
+        }
+    } while (status->stream.next_chunk != before);
+    return err_set(e, DUST_BUSY,
+        "member %llu is importing the database %s, and has not finished. Try again later, or open the file there if "
+        "that "
+        "was interrupted. To begin without its data, drop the database",
+        (unsigned long long)status->listing.importer, status->listing.name);
 }
 
 static int open_once(struct node *n, const char *name, const char *path, const struct import_hook *hook,
     uint32_t timeout_ms, struct err *e)
 {
-    const struct envelope create = {
-        .kind = ENVELOPE_CREATE, .database = n->db->origin, .body = (const uint8_t *)name, .len = strlen(name)};
+    struct envelope create = {.kind = ENVELOPE_CREATE, .body = (const uint8_t *)name, .len = strlen(name)};
     struct row_status status;
     int rv = hook != NULL ? requests_find(n, name, 0, &status, e) : find_in_cluster(n, name, timeout_ms, &status, e);
 
     if (rv == DUST_NOTFOUND && hook != NULL) {
+        create.database = placement_is_free(n->db->base, path) ? 0 : n->db->origin;
         rv = requests_propose(n, &create, timeout_ms, e);
         rv = rv == DUST_OK ? requests_find(n, name, ATTEMPT_MS, &status, e) : rv;
         if (rv == DUST_NOTFOUND) {
@@ -221,8 +226,8 @@ static int open_once(struct node *n, const char *name, const char *path, const s
                 e, DUST_AGAIN, "the cluster has not created %s in time. Check dust_members, then try again", path);
         }
     }
-    if (rv == DUST_OK && vid_none(&status.listing.born) && (status.listing.importer != n->db->origin || hook == NULL)) {
-        rv = await_importer(n, &status, e);
+    if (rv == DUST_OK && vid_none(&status.listing.born) && status.awaits_other) {
+        rv = await_importer(n, timeout_ms, &status, e);
     }
     if (rv == DUST_OK && vid_none(&status.listing.born) && !status.is_dropped) {
         rv = hook != NULL ? import_run(n, hook, timeout_ms, &status, e)

@@ -502,3 +502,26 @@ def test_a_single_member_refuses_a_database_that_was_replaced_while_awake(box):
     assert "dust drop" in str(a.open_error(a.file("x.db")))
     os.rename(a.file("away"), a.file("x.db"))
     assert values(a, "x.db") == [1]
+
+
+def test_an_empty_database_does_not_displace_an_import_that_is_held_up(box):
+    a, b, c = sites(box, env={"DUST_TIMEOUT": "1000"})
+    make(c.file("x.db"), 3000, size=10000)
+    c.start("py", conn="main", code="connect(arg).execute('SELECT 1 FROM t')", arg=c.file("x.db"))
+    wait_until("the import", lambda: os.path.exists(c.file("x.db-dust")), every=0.001)
+    c.kill9()
+    assert "is importing the database x.db" in str(b.open_error(b.file("x.db")))
+    c.restart()
+    for m in c, b:
+        assert m.once("x.db", "SELECT count(*) FROM t") == [(3000,)]
+
+
+def test_a_name_that_was_dropped_often_is_free_soon_after_a_restart(box):
+    a, = sites(box, 1, env={"DUST_TIMEOUT": "5000"})
+    for i in range(12):
+        fill(a, "x.db", i)
+        a.sql("SELECT dust_drop('x.db')")
+    a.kill9()
+    fill(a.restart(), "x.db", "new")
+    assert values(a, "x.db") == ["new"]
+    assert len(glob.glob(a.file("x.db-dropped-*"))) == 12

@@ -90,19 +90,21 @@ def joining(leader, pattern):
 
 
 @pytest.mark.parametrize("pattern", ["*.sqlite3", "db.sqlite3:test_db.sqlite3"])
-def test_a_test_database_that_comes_first_does_not_join(box, pattern):
+def test_a_test_database_that_comes_first_is_a_database_of_its_own(box, pattern):
     leader = cluster_of(box, "db.sqlite3")
-    assert "will not join" in shell(box, "test_db.sqlite3", joining(leader, pattern), "DELETE FROM t")
-    assert not os.path.exists(box.path("test_db.sqlite3-dust"))
-    assert leader.one("SELECT count(*) FROM dust_members") == 1
+    w = box.worker(env=joining(leader, pattern.replace("db.", box.path("db."), 1).replace(":", ":%s/" % box.dir)))
+    w.open(box.path("test_db.sqlite3"))
+    assert "no such table" in w.error("DELETE FROM t").text
+    assert leader.sql("SELECT name FROM dust_databases") == [("db.sqlite3",), ("test_db.sqlite3",)]
+    assert leader.one("SELECT count(*) FROM dust_members") == 2
     assert shell(box, "db.sqlite3", joining(leader, pattern), "SELECT 'rows', count(*) FROM t").count("rows|1") == 1
 
 
-def test_a_second_name_does_not_join_from_another_process(box):
+def test_a_second_name_in_another_process_is_a_database_of_its_own(box):
     leader = cluster_of(box, "main.db")
     box.worker(env=joining(leader, "*.sqlite3")).open(box.path("db.sqlite3"))
-    assert "also matches the member" in shell(box, "test.sqlite3", joining(leader, "*.sqlite3"), "DELETE FROM t")
-    assert leader.one("SELECT count(*) FROM t") == 1 and not os.path.exists(box.path("test.sqlite3-dust"))
+    assert "no such table" in shell(box, "test.sqlite3", joining(leader, "*.sqlite3"), "DELETE FROM t")
+    assert leader.one("SELECT count(*) FROM t") == 1 and leader.one("SELECT count(*) FROM dust_members") == 2
 
 
 def test_a_second_name_does_not_join_from_another_directory(box):
@@ -111,7 +113,7 @@ def test_a_second_name_does_not_join_from_another_directory(box):
     os.makedirs(box.path("c/d"))
     w = box.worker(env=joining(leader, "*.sqlite3"))
     w.open(box.path("a/b/db.sqlite3"))
-    assert "also matches the member" in w.open_error(box.path("c/d/test.sqlite3")).text
+    assert "whose databases are below" in w.open_error(box.path("c/d/test.sqlite3")).text
 
 
 @pytest.mark.parametrize("pattern", ["*/app.db", "*.db"])

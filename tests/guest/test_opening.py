@@ -147,6 +147,15 @@ def being_restored(s):
     s.finish = lambda: os.unlink(s.path + "-restoring")
 
 
+def added(s):
+    s.opener.open("file:%s?bind=%s" % (s.box.path("live/first.db"), address()), conn="first", uri=True)
+    s.opener.open("file:%s?member=%s" % (s.path, s.box.path("live/first.db")), conn="earlier", uri=True)
+    s.opener.sql("CREATE TABLE t(x)", conn="earlier")
+    s.opener.close("earlier")
+    s.directory = s.box.path("live/first.db-dust")
+    s.tables, s.cluster = ["t"], cluster_in(s.directory)
+
+
 def leftover(s):
     s.make_file()
     os.mkdir(s.directory)
@@ -188,6 +197,7 @@ STATES = {
     "Plain": (Scene.make_file, None),
     "Copy of a single member": (lambda s: s.copy("single", directory=False), None),
     "Copy": (lambda s: s.copy("larger", directory=False), "`dust recover "),
+    "Added": (added, None),
     "Leftover": (leftover, "has no `member` file"),
     "Abandoned": (abandoned, "was given up"),
     "Moved": (moved, None),
@@ -263,7 +273,8 @@ def check_wait(s, opening):
 
 
 ACTIONS = {"plain": check_plain, "read only": check_read_only, "start": check_start, "join": check_join,
-           "resume": check_resume, "refuse": check_refuse, "make plain": check_make_plain,
+           "wake": check_resume, "add": check_resume, "resume": check_resume,
+           "refuse": check_refuse, "make plain": check_make_plain,
            "start over": check_start_over, "wait": check_wait}
 
 
