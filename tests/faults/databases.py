@@ -87,6 +87,15 @@ class Databases:
 
     # ---- the end ----
 
+    def complete_creates(self) -> None:
+        """A process that is killed while it creates a database leaves the name without content. The next open, on any
+        member, must create it."""
+        for name, in self.run.members[0].sql("SELECT name FROM dust_databases WHERE head IS NULL"):
+            m = self.run.random.choice(self.run.members)
+            self.run.say("%s has no content; %s opens it" % (name, m.name))
+            m.open(tenants.uri(m.path, name, "rwc"), conn=CONN, uri=True)
+            m.close(CONN)
+
     def settle(self) -> list[tuple[Any, ...]]:
         """Waits until all members list the same databases at the same versions, and none is in trouble."""
         seen: dict[str, list[tuple[Any, ...]]] = {}
@@ -140,6 +149,7 @@ class Databases:
         """Once the work is over."""
         if not self.steady:
             return
+        self.complete_creates()
         members, listed = self.run.members, self.settle()
         for name, id_, head, _, _ in listed:
             content = [self.read(m, name, head) for m in members]
