@@ -1,6 +1,7 @@
 #include "tools/http/databases/databases.h"
 
 #include <errno.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -13,7 +14,7 @@
 #include "tools/http/core/users.h"
 #include "tools/http/databases/lookup.h"
 #include "tools/http/databases/serving.h"
-#include "tools/http/sql/session.h"
+#include "tools/http/sql/member.h"
 
 void databases_list(struct http_request *r)
 {
@@ -30,6 +31,12 @@ void databases_list(struct http_request *r)
 }
 
 /* ---- PUT ---- */
+
+/* A create that was interrupted leaves the name without content, and the next one completes it. */
+static bool has_content(const struct found *found)
+{
+    return found->exists && strcmp(found->state, "importing") != 0;
+}
 
 /* Is there anything at `path` with this suffix, even a broken link? */
 static bool is_taken(const char *path, const char *suffix)
@@ -80,12 +87,13 @@ static bool make_directories(struct http_request *r, char *path)
     return r->status == 0;
 }
 
-/* A file that is there already would be imported. One with a label is a database that another request has just made. */
+/* A file that is there already would be imported, unless it has become this database meanwhile. */
 static bool check_free(struct http_request *r, const char *path)
 {
     struct found found;
 
-    if ((!is_taken(path, "") && !is_taken(path, "-dust")) || (lookup_confirmed(r, &found) && found.exists)) {
+    if ((!is_taken(path, "") && !is_taken(path, "-dust")) ||
+        (lookup_confirmed(r, &found) && found.exists && (has_content(&found) || !served_is_gone(path, found.id)))) {
         return true;
     }
     if (r->status == 0) {
@@ -111,14 +119,22 @@ static void open_new(struct http_request *r, const char *path)
     sqlite3_close(db);
 }
 
+/* Requests create one at a time, or one would take another's half-made file for a foreign one. */
 static void create(struct http_request *r)
 {
+    static pthread_mutex_t creating = PTHREAD_MUTEX_INITIALIZER;
     char path[PATH_MAX];
 
     if (!is_utf8(r->database, strlen(r->database))) {
         reply_error(r, 400, "the name is not UTF-8. Encode it as UTF-8, and then with percent signs");
-    } else if (choose_path(r, path) && make_directories(r, path) && check_free(r, path)) {
-        open_new(r, path);
+    } else if (choose_path(r, path) && make_directories(r, path)) {
+        pthread_mutex_lock(&creating);
+        if (atomic_load(&r->server->stopping)) {
+            reply_error(r, 503, NOT_READY);
+        } else if (check_free(r, path)) {
+            open_new(r, path);
+        }
+        pthread_mutex_unlock(&creating);
     }
 }
 
@@ -154,7 +170,7 @@ void databases_change(struct http_request *r)
     if ((drops && !access_check_permissions(r, MAY_LOAD | MAY_REMOVE)) || !lookup_confirmed(r, &found)) {
         return;
     }
-    if (!drops && found.exists) {
+    if (!drops && has_content(&found)) {
         reply_empty(r, 200);
     } else if (!drops) {
         create(r);

@@ -233,7 +233,10 @@ static bool look_up(struct http_request *r, struct found *found)
     while (found->exists && !is_broken(found) &&
            (strcmp(found->state, "importing") == 0 || served_is_gone(found->path, found->id))) {
         if (clock_ms() >= until || atomic_load(&r->server->stopping)) {
-            reply_error(r, 503, "the database \"%s\" has not arrived on this member yet. Retry later", r->database);
+            reply_error(r, 503,
+                "the database \"%s\" has no content on this member yet. Retry later. If its creation was interrupted, "
+                "repeat that",
+                r->database);
             return false;
         }
         poll(NULL, 0, POLL_MS);
