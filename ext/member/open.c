@@ -199,6 +199,16 @@ static int add_to(struct opening *op, struct hosted *first, struct err *e)
     return rv == DUST_NOTFOUND ? DUST_OK : rv; /* a connection that may create nothing gets what is there */
 }
 
+/* A file that dust has set aside stays plain, although it lies among the member's databases. */
+static bool was_set_aside(const struct opening *op)
+{
+    const char *name = patterns_file_name(op->name);
+
+    return op->own_state == PATH_PLAIN && op->o.member == NULL && access(op->name, F_OK) == 0 &&
+           (strstr(name, DROPPED_SUFFIX) != NULL || strstr(name, "-replaced") != NULL) &&
+           database_name_check(name, strlen(name), NULL) == DUST_REFUSED;
+}
+
 static int open_added(struct opening *op, struct err *e)
 {
     struct hosted *first;
@@ -206,7 +216,7 @@ static int open_added(struct opening *op, struct err *e)
 
     op->h = added_pin(op->name);
     op->is_pinned = true;
-    if (op->h != NULL ||
+    if (op->h != NULL || was_set_aside(op) ||
         (!may_write(op) && op->own_state != PATH_ADDED && !placement_is_free(op->lib->base, op->name))) {
         return DUST_OK;
     }

@@ -525,3 +525,10 @@ def test_a_name_that_was_dropped_often_is_free_soon_after_a_restart(box):
     fill(a.restart(), "x.db", "new")
     assert values(a, "x.db") == ["new"]
     assert len(glob.glob(a.file("x.db-dropped-*"))) == 12
+
+
+def test_a_dropped_file_stays_plain_although_the_pattern_matches_it(box):
+    a, = sites(box, 1, pattern="*")
+    fill(a, "x.db", 1)
+    assert values(a, "x.db-dropped-%d" % a.one("SELECT dust_drop('x.db')")) == [1]
+    assert list(a.states()) == ["first.db"]
