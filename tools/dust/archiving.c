@@ -275,12 +275,12 @@ int run_archive(struct request *r)
         return complain(EXIT_FAILED, "cannot archive %s: run this as a user who may write to it", r->args[0]);
     }
     sqlite3_exec(db, "PRAGMA dust_consistency = stale", NULL, NULL, NULL);
-    stop_orderly(r->args[0]);
     first = one_text(db, "SELECT value FROM temp.dust_status WHERE name = 'first_database'", NULL);
     path = first != NULL ? first : sqlite3_db_filename(db, "main");
+    stop_orderly(path);
     rv = complete_restore(path) ? start_when_possible(r, path) : EXIT_FAILED;
     if (rv == EXIT_OK) {
-        rv = settings->once ? archive_once() : archive_until_stopped(db, r->args[0]);
+        rv = settings->once ? archive_once() : archive_until_stopped(db, path);
     }
     stop_finishing();
     sqlite3_close(db);
