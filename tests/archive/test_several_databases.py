@@ -125,8 +125,8 @@ for thread in threads:
 
 
 def test_all_are_restored_to_one_moment_under_concurrent_writers(box, url):
-    """Each writer goes round its databases in order, so at any moment their counts differ by at most one. Two more write
-    transactions of several chunks, which are interleaved with everything else."""
+    """Each writer goes round its databases in order, so at any moment their counts differ by at most one. Two more
+    write transactions of several chunks, which are interleaved with everything else."""
     a, b, c = members = sites(box)
     rounds = [["first.db", "p.db", "q.db"], ["r.db", "s.db", "t.db"]]
     for name in rounds[0] + rounds[1] + ["large1.db", "large2.db"]:
@@ -261,6 +261,48 @@ def test_an_older_snapshot_stands_in_for_a_damaged_one(box, url, a):
     next_snapshot(a, url)
     os.remove(folder_of(url) / objects(url, "/pages/")[-1])
     assert restore_all(box, url) == {"first.db": [1], "x.db": [2, 3]}
+
+
+def test_databases_may_change_and_be_dropped_while_a_snapshot_is_taken(box, fake_s3, a):
+    url = "s3://b/p"
+    for name in "x.db", "y.db", "z.db":
+        fill(a, name, 1)
+    begun = index(a)
+    first_piece = fake_s3.hold("/pages/", "PUT")
+    running = archiver(box, a, url)
+    first_piece.wait()
+    fill(a, "first.db", 2)
+    fill(a, "x.db", 2)
+    a.sql("SELECT dust_drop('y.db'), dust_drop('z.db')")
+    fill(a, "y.db", 3)
+    first_piece.release()
+    running.says("is complete")
+    fill(a, "x.db", 4)
+    running.stop()
+    assert "error" not in running.log()
+    assert restore_all(box, url) == {"first.db": [1, 2], "x.db": [1, 2, 4], "y.db": [3]}
+    assert "was still being taken" in not_restored(box, url, "--index", begun + 1)
+    assert "ok: " in dust("verify", url)
+
+
+def test_transactions_that_are_cut_short_by_a_crash_are_left_out(box, url):
+    members = sites(box)
+    fill(members[0], "x.db", 0)
+    archive_once(members[0], url)
+    for victim in members:
+        other = members[members.index(victim) - 1]
+        agree(*members)
+        before = index(other)
+        victim.use("x.db", conn="large")
+        victim.start("sql", sql="INSERT INTO t VALUES(randomblob(6000000))", params=[], conn="large")
+        wait_until("its first chunks", lambda: other.one("SELECT max(idx) FROM dust_log") > before + 1, every=0.001)
+        victim.kill9()
+        victim.restart()
+        fill(other, "x.db", 1)
+        archive_once(other, url)
+        expected = [x for x, in other.once("x.db", "SELECT iif(typeof(x) = 'blob', length(x), x) FROM t")]
+        assert restore_one(box, url, "x.db") == expected
+    assert len(history(url, "--grep", "randomblob")) == expected.count(6000000)
 
 
 def test_a_log_that_is_larger_than_the_spool_is_restored(box, url, a):
@@ -449,7 +491,8 @@ def test_a_start_that_is_killed_while_it_adds_the_databases_is_completed_by_the_
 
     program = box.worker()  # it opens the member before the command does
     program.open(a.file("first.db"))
-    assert "restored databases" in str(program.open_error(f"file:{a.file('new.db')}?member={a.file('first.db')}", uri=True))
+    new = f"file:{a.file('new.db')}?member={a.file('first.db')}"
+    assert "restored databases" in str(program.open_error(new, uri=True))
     b = box.member("b")
     assert "restored databases" in str(b.open_error(f"file:{b.path}?bind={address()}&join={a.address}&join_timeout=2s",
                                                     uri=True))
@@ -468,8 +511,9 @@ def test_restore_if_empty_leaves_a_file_that_is_in_the_way(box, url, lost):
     assert names_at(lost / "first.db") == ALL
 
 
-SHELL_SCRIPT = """for name in "$@"; do sqlite3 "$name" "CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t SELECT count(*) FROM t" \\
-    || exit; done"""
+SHELL_SCRIPT = """for name in "$@"; do
+    sqlite3 "$name" "CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t SELECT count(*) FROM t" || exit
+done"""
 
 
 @pytest.mark.parametrize("patterns", ["*.db", "a.db:b.db:c.db"])
@@ -503,6 +547,22 @@ def test_a_served_directory_is_restored_and_goes_on_in_its_archive(box, url):
         serving.stop()
         assert restore_all(box, url) == {".member": [], "a.db": list(range(run + 1)), "b.db": list(range(run + 1))}
         shutil.rmtree(folder)
+
+
+@pytest.mark.parametrize("named", ["", "a.db"])
+def test_dust_archive_covers_the_member_of_a_directory_or_of_any_database(box, url, named):
+    folder = Path(box.path("data"))
+    folder.mkdir()
+    for name in "a.db", "b.db":
+        plain(str(folder / name), "CREATE TABLE t(x)")
+    Daemon(box, "serve", folder, "--bind", address()).says("imported", 2)
+    running = Daemon(box, "archive", folder / named, "--to", url).says("is complete")
+    for n in range(3):  # longer than the command takes to notice that its member is gone
+        count = len(objects(url, "/log/"))
+        dust("sql", f"INSERT INTO t VALUES({n})", folder / "b.db")
+        wait_until("the upload", lambda: len(objects(url, "/log/")) > count)  # noqa: B023
+    running.stop()
+    assert restore_all(box, url) == {".member": [], "a.db": [], "b.db": [0, 1, 2]}
 
 
 # ---- version 0.2.0 ----

@@ -48,7 +48,8 @@ static struct point describe(struct fetched *object)
         struct point before;
 
         if (n == 0) {
-            h->from.at = (struct log_cursor){0, step.entry.parent, step.entry.part, step.record.transaction_index, false};
+            h->from.at =
+                (struct log_cursor){0, step.entry.parent, step.entry.part, step.record.transaction_index, false};
             h->from.at = step.is_shared ? (struct log_cursor){.index = 0} : h->from.at;
             second = h->to = h->from;
         }
