@@ -90,14 +90,16 @@ void node_databases_free(struct node_database *list, unsigned count)
 
 enum { WAKE_ID, WAKE_REOPENS, WAKE_BEGUN_MS, WAKE_PROGRESS };
 
-/* Pages that arrive for it extend the wait. */
-static bool is_being_fetched(struct node *n, const struct catalog_row *row, struct call *call)
+/* Pages that arrive for it, or are being written, extend the wait. */
+static bool is_arriving(struct node *n, const struct replica *r, struct call *call)
 {
-    uint64_t page = row->replica != NULL && receiver_replica(n) == row->replica ? receiver_next_page(n) + 1 : 0;
-    bool has_moved = page != 0 && (page != call->arg[WAKE_PROGRESS] || receiver_writing(n));
+    bool is_fetched = r != NULL && receiver_replica(n) == r;
+    uint64_t progress = r == NULL ? 0 : is_fetched ? receiver_next_page(n) : applier_replay_from(r);
+    bool has_moved = progress != 0 && progress != call->arg[WAKE_PROGRESS] && call->arg[WAKE_PROGRESS] != 0;
 
-    call->arg[WAKE_PROGRESS] = page;
-    return has_moved;
+    call->arg[WAKE_PROGRESS] = progress;
+    return has_moved || (is_fetched && receiver_writing(n)) ||
+           (r != NULL && checkpointer_busy(r) && !checkpointer_has_failed(r));
 }
 
 /* The answer's number is 0 if the database is usable, and 1 if it is worth waiting longer. */
@@ -130,7 +132,7 @@ static void wake_run(struct node *n, struct job *job)
     if (row->failure == NULL || row->failed_ms == 0) {
         catalog_want(n, row);
     }
-    call->num |= is_being_fetched(n, row, call);
+    call->num |= is_arriving(n, row->replica, call);
     if (waking_admit(row)) {
         call_answer(call, DUST_OK, NULL, 0, NULL);
     } else if (row->replica != NULL && row->replica->is_stand_in && row->replica->misplaced_ms == 0) {

@@ -35,6 +35,7 @@ struct checkpointer {
     bool running;
     bool failed;            /* the last checkpoint did; written in the thread pool while `running` */
     int code;               /* with which; likewise */
+    bool has_failed;        /* a copy for the event loop */
     uint64_t ended_ms;      /* when the last checkpoint ended */
     uint64_t seen_seq;      /* the head at the last check */
     uint64_t idle_since_ms; /* since when the head has not moved */
@@ -67,6 +68,7 @@ static void checkpoint_done(struct work *work)
     struct checkpointer *c = r->checkpointer;
 
     c->running = false;
+    c->has_failed = c->failed;
     r->node->n_checkpoints -= r->id != 0;
     c->idle_since_ms = c->ended_ms = node_now(r->node);
     if (!c->failed) {
@@ -164,6 +166,11 @@ void checkpointer_poll(struct replica *r)
     if (may_start(r) && is_awaited(r)) {
         start(r);
     }
+}
+
+bool checkpointer_has_failed(const struct replica *r)
+{
+    return r->checkpointer->has_failed;
 }
 
 bool checkpointer_hurry(struct replica *r)

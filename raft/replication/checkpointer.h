@@ -23,6 +23,9 @@ bool checkpointer_hurry(struct replica *r);
 /* Tell the catalog how much of the log is in an added database's file. */
 void checkpointer_note_saved(struct replica *r);
 
+/* Has the last one that ended failed? */
+bool checkpointer_has_failed(const struct replica *r);
+
 /* Is a checkpoint that this part started still running? */
 bool checkpointer_busy(const struct replica *r);
 
