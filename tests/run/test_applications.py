@@ -79,6 +79,9 @@ class Machine:
         assert done.returncode == 0, done
         return done.stdout
 
+    def heads(self):
+        return tuple((row["name"], row["head"]) for row in tool.as_json("databases", self.path))
+
     def processes(self):
         """`dust run`, its guardian, the application and its children."""
         while self.run is not None and self.run.alive():
@@ -196,8 +199,7 @@ class Site:
                 path = os.path.join(os.path.dirname(machine.path), name)
                 assert tool.sql(path, "SELECT count(*) > 0, dust_id() > 0 FROM " + table) == [[1, 1]]
                 assert tool.sql(path, "PRAGMA integrity_check") == [["ok"]]
-        wait_until("all members have the same databases", lambda: len({tuple(
-            (row["name"], row["head"]) for row in tool.as_json("databases", each.path)) for each in self.machines}) == 1)
+        wait_until("all members have the same databases", lambda: len({each.heads() for each in self.machines}) == 1)
         print("%s: %d requests, %d acknowledged, %d stored, none lost; %d went to a former copy, which stored none" % (
             self.application.program, len(self.requests), len(acknowledged), len(stored), len(late)))
 

@@ -142,8 +142,8 @@ def test_a_migration_over_many_files_needs_few_descriptors(box, way):
     paths = ["storage/tenant-%d.db" % i for i in range(scaled(300, 150))]
     program = "import os\nfor p in %r: os.close(os.open(p, os.O_RDWR))" % paths
     command = ["prlimit", "--nofile=1024:1024", tool.DUST, "run", "--db", PATTERN, "--bind", address(), *way, "--"]
-    run = Process(box, [*command, PYTHON, "-c", WRITER + program * bool(way) + "\nprint('done', file=sys.stderr); input()",
-                        *paths])
+    program = WRITER + program * bool(way) + "\nprint('done', file=sys.stderr); input()"
+    run = Process(box, [*command, PYTHON, "-c", program, *paths])
     wait_until("it is done", lambda: "done\n" in run.stderr or not run.alive(), 240)
     assert run.alive(), run.stderr
     for pid in {run.pid, tool.status(box.path("storage"))["host_pid"]}:

@@ -53,7 +53,8 @@ static int make_room(sqlite3 *member, const char *first, const char *path)
     sqlite3 *db = NULL;
 
     if (!name_in_member(first, path, name) || !has_state(member, name, NULL)) {
-        return complain(EXIT_NO_MEMBER, "the cluster has no database at %s. `dust databases %s` lists them", path, first);
+        return complain(
+            EXIT_NO_MEMBER, "the cluster has no database at %s. `dust databases %s` lists them", path, first);
     }
     open_in_member(first, path, &db); /* the member looks at the file only when it wakes the database */
     sqlite3_close(db);

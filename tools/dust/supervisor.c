@@ -28,7 +28,7 @@
 #define LEAD_AFTER_MS 2000U /* a short job is not worth an election */
 #define NO_WAIT_MS 15000U   /* for a leader, or for a dead holder's lease */
 #define IMPORT_AGAIN_MS 1000
-#define QUIET_MS 3000U      /* a reason for waiting that passes sooner is not logged */
+#define QUIET_MS 3000U /* a reason for waiting that passes sooner is not logged */
 
 struct supervisor {
     const struct request *r;

@@ -33,13 +33,13 @@
 #define SEARCH_MS 1000
 #define SEARCH_MAX_MS 10000
 #define SEARCH_PAUSE 500 /* times as long as a search took, so that thousands of files cost little */
-#define EXEC_MS 250 /* a process that calls exec() has no attachment for a moment */
+#define EXEC_MS 250      /* a process that calls exec() has no attachment for a moment */
 #define RESEND_MS 10
 #define HOLDERS_MAX 64
 
 struct holder {
     char *path;
-    pid_t pid;       /* 0: none is running */
+    pid_t pid; /* 0: none is running */
     bool may_create;
     bool was_member; /* then the database is not made a member again, for example after dust_leave() */
 };
@@ -318,7 +318,8 @@ static bool starts_unjoined(int report_fd, const char *path)
     if (!is_member(path) || has_data_file(path, "member")) {
         return false;
     }
-    if (has_data_file(path, "bootstrap") && !is_directory_member(path)) { /* a cluster that has yet to form has no data */
+    /* A cluster that has yet to form has no data. */
+    if (has_data_file(path, "bootstrap") && !is_directory_member(path)) {
         unused_mark(path);
     }
     complain(
@@ -400,8 +401,8 @@ int keeper_start(struct keeper_options options)
     started_with = started ? k.shared : NULL;
     if (!started && options.serves) {
         return complain(EXIT_FAILED,
-            "cannot start the process for the archive or the HTTP server (%s). Run `dust serve` with those flags beside "
-            "the program",
+            "cannot start the process for the archive or the HTTP server (%s). Run `dust serve` with those flags "
+            "beside the program",
             strerror(errno));
     }
     if (!started) {

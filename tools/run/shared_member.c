@@ -96,7 +96,12 @@ static void choose_for_several(const char *list, bool is_needed)
     struct census found = {.are_several = false};
 
     snprintf(path, sizeof path, "%s/" DIRECTORY_MEMBER, root);
-    if (directory_member_above(path, chosen) || !shares) {
+    if (directory_member_above(path, chosen) &&
+        (is_member(path) || !databases_share_address() || listens_at_bind(chosen))) {
+        return;
+    }
+    chosen[0] = '\0';
+    if (!shares) {
         return;
     }
     databases_find(list, true, count, &found);
@@ -112,7 +117,7 @@ int shared_member_choose(bool is_needed)
     const char *list = getenv("DUST_DB"), *named = getenv("DUST_MEMBER");
     bool is_told;
 
-    if (typed_is_blank(list)) {
+    if (list == NULL || typed_is_blank(list)) {
         return EXIT_OK;
     }
     if (!typed_is_blank(named)) {

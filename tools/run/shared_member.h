@@ -3,7 +3,7 @@
  * In this order, it is:
  *   - the member that DUST_MEMBER names
  *   - the file itself, if the list names exactly one
- *   - the directory member at or above the patterns' root
+ *   - the directory member at the patterns' root, or one above it unless DUST_BIND is another address
  *   - the member that a matching file already has. Of several, it is the one that listens at DUST_BIND
  *   - a new directory member at the patterns' root, which is the deepest directory that all patterns begin with
  *
