@@ -25,6 +25,11 @@ for path in sys.argv[1:]:
 """
 
 
+@pytest.fixture(autouse=True)
+def storage(box):
+    os.mkdir(box.path("storage"))
+
+
 def write(box, flags, *paths, pattern=PATTERN):
     return tool.run("run", "--db", pattern, *flags, "--", PYTHON, "-c", WRITER, *paths, cwd=box.dir)
 
@@ -39,7 +44,6 @@ def count(path):
 
 @WAYS
 def test_matching_files_share_a_member_and_others_stay_plain(box, way):
-    os.mkdir(box.path("storage"))
     for name in ["old.db", "old.other"]:
         plain(box.path("storage/" + name), "CREATE TABLE t(x)")
     flags = ["--bind", address(), *way]
@@ -53,14 +57,32 @@ def test_matching_files_share_a_member_and_others_stay_plain(box, way):
 @pytest.mark.parametrize("pattern, root", [("a/x.db:a/b/y.db", "a"), ("a/*.db:a/b/*.db", "a"), ("./*.db", ".")])
 def test_the_root_is_what_the_patterns_begin_with(box, pattern, root):
     os.makedirs(box.path("a/b"))
-    write(box, ["--bind", address()], "a/x.db", "a/b/y.db", pattern=pattern)
+    write(box, ["--bind", address(), "--lock", "app"], "a/x.db", "a/b/y.db", pattern=pattern)
     assert os.path.isdir(box.path(root + "/.member-dust"))
     assert names(box.path(root)) == [os.path.relpath(name, root) for name in ["a/b/y.db", "a/x.db"]]
 
 
+@LIBRARIES
+def test_without_files_the_first_that_is_opened_has_the_log(box, way):
+    write(box, ["--bind", address(), *way], "storage/main.db", "storage/cache.db")
+    assert list(Path(box.dir).rglob("*-dust/member")) == [Path(box.path("storage/main.db-dust/member"))]
+    assert names(box.path("storage")) == ["cache.db", "main.db"]
+
+
+@LIBRARIES
+def test_a_joining_machine_brings_its_own_files(box, way):
+    os.mkdir(box.path("first"))
+    first = box.member("first", path=box.path("first/main.db")).create()
+    first.sql("CREATE TABLE t(x)")
+    for name in ["own.db", "unopened.db"]:
+        plain(box.path("storage/" + name), "CREATE TABLE t AS SELECT 1 AS x")
+    write(box, ["--bind", address(), "--join", first.address, "--role", "standby", *way], "storage/main.db")
+    assert names(first.path) == ["main.db", "own.db", "unopened.db"]
+    assert count(first.path) == count(box.path("first/unopened.db")) == 1
+
+
 @WAYS
 def test_a_wider_pattern_adds_to_the_member(box, way):
-    os.mkdir(box.path("storage"))
     flags = ["--bind", address(), *way]
     write(box, flags, "storage/main.db", "storage/queue.db", pattern="storage/main.db")
     write(box, flags, "storage/cache.db")
@@ -81,14 +103,13 @@ def test_a_pattern_joins_a_cluster_of_one_file(box, way):
 
 @LIBRARIES
 def test_port_0_makes_a_cluster_for_each_file(box, way):
-    os.mkdir(box.path("storage"))
     write(box, ["--bind", "127.0.0.1:0", *way], "storage/a.db", "storage/b.db")
     assert len(list(Path(box.dir).rglob("*-dust/member"))) == 2 and not os.path.exists(box.path("storage/.member"))
 
 
 def test_a_worker_without_variables_replicates_the_same_files(box):
-    tool.run("run", "--db", PATTERN, "--bind", address(), "--", PYTHON, "-c", "import os; os.environ.clear()" + WRITER,
-             "storage/main.db", "storage/local.other", cwd=box.dir)
+    tool.run("run", "--db", PATTERN, "--bind", address(), "--lock", "app", "--", PYTHON, "-c",
+             "import os; os.environ.clear()" + WRITER, "storage/main.db", "storage/local.other", cwd=box.dir)
     assert names(box.path("storage")) == ["main.db"]
 
 
@@ -164,7 +185,8 @@ def test_an_open_database_keeps_its_view_while_others_are_closed(box):
 
 def test_a_dropped_database_is_created_anew_behind_a_view(box):
     path = box.path("storage/main.db")
-    program = through_view(box, path, "--db", PATTERN, "--bind", address())
+    tool.run("start", box.path("storage"), "--bind", address())
+    program = through_view(box, path, "--db", PATTERN)
     program.sql("CREATE TABLE old(x)")
     program.close()
     tool.run("drop", path)

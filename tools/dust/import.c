@@ -2,7 +2,6 @@
 
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,12 +12,11 @@
 #include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "vfs/util/patterns.h"
-
-#define SQLITE_MAGIC "SQLite format 3"
 
 static __thread bool is_opening;
 
@@ -36,38 +34,6 @@ __attribute__((format(printf, 2, 3))) static void say(const struct import *im, c
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
     im->log(line);
-}
-
-static bool is_reserved(const char *path)
-{
-    const char *name = patterns_file_name(path);
-
-    return database_name_check(name, strlen(name), NULL) == DUST_REFUSED;
-}
-
-/* An installer may leave a database empty, and its program then insists that the file exists. */
-static bool has_usual_suffix(const char *path)
-{
-    const char *dot = strrchr(path, '.');
-
-    return dot != NULL && (strcmp(dot, ".db") == 0 || strcmp(dot, ".sqlite") == 0 || strcmp(dot, ".sqlite3") == 0);
-}
-
-/* A member's file is not opened here, because closing it would release this process's locks on it. */
-bool import_is_candidate(const char *path)
-{
-    char magic[sizeof SQLITE_MAGIC];
-    struct stat st;
-    bool is_sqlite;
-    int fd;
-
-    if (is_reserved(path) || strstr(path, "-dust/") != NULL || lstat(path, &st) != 0 || !S_ISREG(st.st_mode) ||
-        is_member(path) || (fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)) < 0) {
-        return false;
-    }
-    is_sqlite = read(fd, magic, sizeof magic) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;
-    close(fd);
-    return is_sqlite || (st.st_size == 0 && has_usual_suffix(path));
 }
 
 static bool has_ended(struct import *im)
@@ -93,7 +59,7 @@ void import_file(struct import *im, const char *path)
     sqlite3 *db = NULL;
     int rc;
 
-    if (has_ended(im) || !import_is_candidate(path)) {
+    if (has_ended(im) || !is_importable(path)) {
         return;
     }
     is_opening = true;
@@ -129,7 +95,7 @@ static void visit(struct import *im, const char *path, int depth)
     char first[REAL_PATH_SIZE], inside[REAL_PATH_SIZE + 16];
     struct stat st;
 
-    if (is_reserved(path) || lstat(path, &st) != 0) {
+    if (has_reserved_name(path) || lstat(path, &st) != 0) {
         return;
     }
     snprintf(inside, sizeof inside, "%s/" DIRECTORY_MEMBER, path);

@@ -15,11 +15,7 @@ struct import {
     bool is_postponed; /* the cluster has not answered, so the remaining files were left for another try */
 };
 
-/* Is this a plain SQLite file with a name that a database may have, and no link? An empty file counts if its name
- * ends in .db, .sqlite or .sqlite3. */
-bool import_is_candidate(const char *path);
-
-/* `path` is absolute, without symbolic links. Files that are no candidates are skipped. */
+/* `path` is absolute, without symbolic links. Files that are not importable are skipped. */
 void import_file(struct import *im, const char *path);
 
 /* Every file below the directory. Members of other clusters are reported, and count as refused. */

@@ -5,6 +5,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/import.h"
@@ -21,7 +22,7 @@
 static void note_candidate(void *is_due, const char *path, bool may_create)
 {
     (void)may_create;
-    *(bool *)is_due = *(bool *)is_due || import_is_candidate(path);
+    *(bool *)is_due = *(bool *)is_due || is_importable(path);
 }
 
 bool run_import_is_due(void)

@@ -69,8 +69,8 @@ typedef void (*holder_fn)(const char *path, bool may_create, pid_t keeper, pid_t
 
 struct keeper_options {
     holder_fn holder;
-    bool serves;         /* one holder runs an archiver or an HTTP server. What is said of an archive above holds for both */
-    bool restores;       /* with --restore-if-empty */
+    bool serves;   /* one holder runs an archiver or an HTTP server. What is said of an archive above holds for both */
+    bool restores; /* with --restore-if-empty */
     const char *awaited; /* the path of a member that is new or has files to import, or NULL */
 };
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "raft/identity/database_name.h"
@@ -10,6 +11,7 @@
 #include "raft/util/address_input.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/run/databases.h"
 #include "vfs/util/patterns.h"
@@ -82,10 +84,21 @@ static bool add_to_list(const char *list, const char *path)
     return is_set;
 }
 
-static bool may_begin_at(const char *root, bool is_needed)
+static bool may_begin_at(const char *root)
 {
-    return !typed_is_blank(getenv("DUST_BIND")) && root[1] != '\0' && strpbrk(root, "*?[\\:,;\n") == NULL &&
-           (is_needed || access(root, F_OK) != 0 || access(root, W_OK) == 0);
+    return !typed_is_blank(getenv("DUST_BIND")) && root[1] != '\0' && strpbrk(root, "*?[\\:,;\n") == NULL;
+}
+
+/* The first database cannot be dropped, and the largest is the most likely to stay. */
+static void choose_largest(void *size, const char *path, bool may_create)
+{
+    struct stat st;
+
+    (void)may_create;
+    if (stat(path, &st) == 0 && st.st_size > *(off_t *)size && is_importable(path)) {
+        *(off_t *)size = st.st_size;
+        snprintf(chosen, sizeof chosen, "%s", path);
+    }
 }
 
 static void choose_for_several(const char *list, bool is_needed)
@@ -107,8 +120,10 @@ static void choose_for_several(const char *list, bool is_needed)
     databases_find(list, true, count, &found);
     if (found.any[0] != '\0') {
         memcpy(chosen, found.are_several ? found.at_address : found.any, sizeof chosen);
-    } else if ((is_anchored || is_needed) && may_begin_at(root, is_needed)) {
+    } else if (is_needed && may_begin_at(root)) {
         memcpy(chosen, path, sizeof chosen);
+    } else if (!is_needed && is_anchored) {
+        databases_find_files(list, choose_largest, &(off_t){0});
     }
 }
 
@@ -133,7 +148,7 @@ int shared_member_choose(bool is_needed)
         return EXIT_OK;
     }
     is_told = patterns_match(list, chosen) || add_to_list(list, chosen);
-    if (is_told && !is_directory_member(chosen)) {
+    if (is_told && is_member(chosen) && !is_directory_member(chosen)) {
         is_told = setenv("DUST_MEMBER", chosen, 1) == 0;
     }
     return is_told ? EXIT_OK : complain(EXIT_FAILED, "out of memory");

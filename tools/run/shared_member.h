@@ -5,11 +5,11 @@
  *   - the file itself, if the list names exactly one
  *   - the directory member at the patterns' root, or one above it unless DUST_BIND is another address
  *   - the member that a matching file already has. Of several, it is the one that listens at DUST_BIND
- *   - a new directory member at the patterns' root, which is the deepest directory that all patterns begin with
+ *   - with `is_needed`, a new directory member at the patterns' root: the deepest directory that they all begin with
+ *   - the largest SQLite file that matches, unless a pattern begins with `*` and so matches in any directory
  *
- * The last two need a reason to share: a fixed port, a cluster to join, or `is_needed`. Otherwise each file stays a cluster
- * of its own. A pattern that begins with `*` matches in any directory, and so has no root. Then the library makes the first
- * file that is opened the member, unless `is_needed`, which takes the current directory for the root.
+ * The last three need a reason to share: a fixed port, a cluster to join, or `is_needed`. Otherwise each file stays a
+ * cluster of its own. If none is chosen, the library makes the first file that the program opens the member.
  *
  * The process must have one thread. */
 #ifndef DUST_TOOLS_RUN_SHARED_MEMBER_H

@@ -1,0 +1,44 @@
+#include "tools/common/importable.h"
+
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "raft/identity/database_name.h"
+#include "tools/common/member_path.h"
+#include "vfs/util/patterns.h"
+
+#define SQLITE_MAGIC "SQLite format 3"
+
+bool has_reserved_name(const char *path)
+{
+    const char *name = patterns_file_name(path);
+
+    return database_name_check(name, strlen(name), NULL) == DUST_REFUSED;
+}
+
+/* An installer may leave a database empty, and its program then insists that the file exists. */
+static bool has_usual_suffix(const char *path)
+{
+    const char *dot = strrchr(path, '.');
+
+    return dot != NULL && (strcmp(dot, ".db") == 0 || strcmp(dot, ".sqlite") == 0 || strcmp(dot, ".sqlite3") == 0);
+}
+
+/* A member's file is not opened here, because closing it would release this process's locks on it. */
+bool is_importable(const char *path)
+{
+    char magic[sizeof SQLITE_MAGIC];
+    struct stat st;
+    bool is_sqlite;
+    int fd;
+
+    if (has_reserved_name(path) || strstr(path, "-dust/") != NULL || lstat(path, &st) != 0 || !S_ISREG(st.st_mode) ||
+        is_member(path) || (fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)) < 0) {
+        return false;
+    }
+    is_sqlite = read(fd, magic, sizeof magic) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;
+    close(fd);
+    return is_sqlite || (st.st_size == 0 && has_usual_suffix(path));
+}
