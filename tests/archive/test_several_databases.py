@@ -3,6 +3,7 @@ import itertools
 import json
 import os
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -581,6 +582,5 @@ def test_an_archive_of_version_0_2_0_goes_on_with_several_databases_which_that_v
     dust("restore", url, box.path("single.db"), "--index", single)
     assert values_in(box.path("single.db")) == [1, 2]
 
-    restoring = Daemon(box, "restore", url, box.path("old.db"), program=old)
-    assert restoring.end() == 1 and not os.path.exists(box.path("old.db"))
-    restoring.says("Upgrade dust")
+    done = subprocess.run([old, "restore", url, box.path("old.db")], capture_output=True, text=True)
+    assert done.returncode == 1 and "Upgrade dust" in done.stderr and not os.path.exists(box.path("old.db"))
