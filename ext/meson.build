@@ -8,6 +8,7 @@ dustext_sources = files(
   'util/target.c',
 
   'member/added.c',
+  'member/adding.c',
   'member/begin.c',
   'member/belonging.c',
   'member/classify.c',

@@ -66,7 +66,10 @@ static int new_entry(struct hosted *first, const char *path, uint64_t id, struct
 
     if (rv != DUST_OK) {
         free(a);
-        return rv == DUST_NOMEM ? err_set(e, rv, "out of memory") : rv;
+        if (rv == DUST_NOMEM) {
+            err_set(e, rv, "out of memory");
+        }
+        return rv;
     }
     database_belong_to(a->h.db, first->db, id);
     a->h.db->owner = a;
@@ -352,7 +355,7 @@ int added_serve(
     }
     snprintf(path, sizeof path, "%s/%s", root.dir, name);
     rv = wake_and_pin(first, name, path, may_create, timeout_ms, &a, e);
-    if (rv == DUST_OK) {
+    if (a != NULL) {
         *id = a->h.db->id;
         rv = serve(a, e);
         added_unpin(a->h.db);

@@ -19,29 +19,25 @@
  *   - The state keeps changing: the open fails with DUST_BUSY after ATTEMPTS_MAX attempts, or when a join's time is up. */
 #include "ext/member/open.h"
 
-#include <errno.h>
 #include <poll.h>
 #include <sqlite3ext.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
-#include "ext/member/added.h"
 #include "ext/member/begin.h"
 #include "ext/member/belonging.h"
 #include "ext/member/classify.h"
 #include "ext/member/environment.h"
 #include "ext/member/kept.h"
+#include "ext/member/open_impl.h"
 #include "ext/member/replaced.h"
 #include "ext/member/restoring.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/patterns.h"
 
 #define ADDRESS_WAIT_MS 3000u /* for an idle host process to notice that its data directory was set aside */
 #define CREATOR_WAIT_MS 15000u
@@ -50,26 +46,6 @@
 #define ATTEMPTS_MAX 10
 
 enum request { REQUEST_READ, REQUEST_WRITE, REQUEST_START, REQUEST_JOIN, REQUEST_COUNT };
-
-/* One call of open_member. */
-struct opening {
-    struct sqlite_lib *lib;
-    const char *uri;  /* the file name that SQLite has given, with its parameters */
-    const char *name; /* the same; or the first database of the member that it belongs to */
-    int flags;
-    const struct plain_connection *plain;
-    uint64_t begun_ms;
-    bool is_probe; /* `name` is joined with only to learn that of the cluster's first database */
-
-    /* Of the present attempt. */
-    enum path_state state;
-    enum path_state own_state; /* before it was found to be PATH_ADDED */
-    char first[FIRST_PATH_SIZE], root[PATH_MAX];
-    char first_name[DATABASE_NAME_MAX + 1]; /* with which the leader has told it to join instead */
-    struct start_options o;
-    struct hosted *h;
-    bool is_pinned;
-};
 
 typedef int action(struct opening *op, struct err *e);
 
@@ -94,7 +70,7 @@ static int refuse_copy(struct opening *op, struct err *e)
 }
 
 /* It can still be read, and SQLite reports a write as an error. */
-static int read_with_warning(struct opening *op, const struct err *why)
+int opening_read_with_warning(struct opening *op, const struct err *why)
 {
     sqlite_api_logf(op->lib, SQLITE_WARNING, "%s", why->text);
     return DUST_OK;
@@ -103,7 +79,7 @@ static int read_with_warning(struct opening *op, const struct err *why)
 static int read_copy(struct opening *op, struct err *e)
 {
     refuse_copy(op, e);
-    return read_with_warning(op, e);
+    return opening_read_with_warning(op, e);
 }
 
 static int make_plain(struct opening *op, struct err *e)
@@ -111,7 +87,7 @@ static int make_plain(struct opening *op, struct err *e)
     int rv = unmark_copy(op->lib->base, op->name, e);
 
     if (rv != DUST_OK) {
-        return op->o.bind == NULL ? read_with_warning(op, e) : rv;
+        return op->o.bind == NULL ? opening_read_with_warning(op, e) : rv;
     }
     sqlite_api_logf(op->lib, SQLITE_NOTICE, "%s has no data directory, so it is now a plain database", op->name);
     return DUST_AGAIN;
@@ -127,190 +103,6 @@ static int await_restore(struct opening *op, struct err *e)
 static int refuse_partial(struct opening *op, struct err *e)
 {
     return restoring_check(op->name, e) == DUST_REFUSED ? DUST_REFUSED : DUST_AGAIN;
-}
-
-/* ---- added databases ---- */
-
-static int run_opening(struct opening *op, struct err *e);
-static bool may_write(const struct opening *op);
-
-/* Opens op->first, with the options of the database that was asked for. */
-static int open_first(struct opening *op, bool is_probe, struct hosted **out, struct err *e)
-{
-    struct opening *inner = malloc(sizeof *inner);
-    int rv;
-
-    *out = NULL;
-    if (inner == NULL) {
-        return err_set(e, DUST_NOMEM, "out of memory");
-    }
-    *inner = (struct opening){.lib = op->lib,
-        .uri = op->uri,
-        .name = op->first,
-        .flags = may_write(op) ? SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE : SQLITE_OPEN_READONLY,
-        .begun_ms = op->begun_ms,
-        .is_probe = is_probe};
-    rv = run_opening(inner, e);
-    *out = rv == DUST_OK ? inner->h : NULL;
-    memcpy(op->first_name, inner->first_name, sizeof op->first_name);
-    free(inner);
-    return rv;
-}
-
-/* The connection has the file open already, so only it can take the file out of WAL mode. */
-static int add_through_connection(struct opening *op, struct hosted *first, struct err *e)
-{
-    struct start_options o = {.join = ""};
-    int rv = op->plain->prepare(op->plain->ctx, &o, e);
-
-    rv = rv == DUST_OK ? added_open(first, op->name, false, &op->h, e) : rv;
-    if (rv != DUST_NOTFOUND) {
-        return rv;
-    }
-    o.join = NULL;
-    rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? op->plain->prepare(op->plain->ctx, &o, e)
-                                                                    : DUST_OK;
-    return rv == DUST_OK ? added_open(first, op->name, true, &op->h, e) : rv;
-}
-
-static int lacks_member(struct opening *op, struct err *e)
-{
-    if (op->own_state != PATH_ADDED) {
-        return !may_write(op)
-                   ? DUST_OK
-                   : err_set(e, DUST_MISUSE, "%s cannot be added to %s, which is not a member: start that first",
-                         op->name, op->first);
-    }
-    err_set(e, DUST_REFUSED,
-        "%s belongs to the member %s, which is not there. Put that back, or run `dust recover %s NEW.db` to make a "
-        "plain database from it",
-        op->name, op->first, op->name);
-    return access(op->name, F_OK) == 0 ? read_with_warning(op, e) : DUST_REFUSED;
-}
-
-static int add_to(struct opening *op, struct hosted *first, struct err *e)
-{
-    int rv = op->plain != NULL && op->own_state == PATH_PLAIN && may_write(op)
-                 ? add_through_connection(op, first, e)
-                 : added_open(first, op->name, may_write(op), &op->h, e);
-
-    registry_unpin(first->db);
-    op->is_pinned = true;
-    return rv == DUST_NOTFOUND ? DUST_OK : rv; /* a connection that may create nothing gets what is there */
-}
-
-/* A file that dust has set aside stays plain, although it lies among the member's databases. */
-static bool was_set_aside(const struct opening *op)
-{
-    const char *name = patterns_file_name(op->name);
-
-    return op->own_state == PATH_PLAIN && op->o.member == NULL && access(op->name, F_OK) == 0 &&
-           (strstr(name, DROPPED_SUFFIX) != NULL || strstr(name, "-replaced") != NULL) &&
-           database_name_check(name, strlen(name), NULL) == DUST_REFUSED;
-}
-
-static int open_added(struct opening *op, struct err *e)
-{
-    struct hosted *first;
-    int rv;
-
-    op->h = added_pin(op->name);
-    op->is_pinned = true;
-    if (op->h != NULL || was_set_aside(op) ||
-        (!may_write(op) && op->own_state != PATH_ADDED && !placement_is_free(op->lib->base, op->name))) {
-        return DUST_OK;
-    }
-    if (op->first[0] == '\0') {
-        return DUST_AGAIN; /* it has just been dropped */
-    }
-    rv = open_first(op, false, &first, e);
-    if (rv == DUST_MOVED && op->first_name[0] != '\0') {
-        return DUST_AGAIN; /* DIRECTORY_MEMBER is a link now */
-    }
-    return rv != DUST_OK ? rv : first != NULL ? add_to(op, first, e) : lacks_member(op, e);
-}
-
-static bool is_directory_member(const char *path)
-{
-    return strcmp(patterns_file_name(path), DIRECTORY_MEMBER) == 0;
-}
-
-static void choose_first(struct opening *op, const char *name)
-{
-    const char *root = op->o.root != NULL && !is_directory_member(op->name) ? op->o.root : NULL;
-    int len = root != NULL ? (int)strlen(root) - (root[1] == '\0') : (int)(patterns_file_name(op->name) - op->name) - 1;
-
-    memset(op->first, 0, sizeof op->first);
-    snprintf(op->first, PATH_MAX, "%.*s/%s", len, root != NULL ? root : op->name, name);
-}
-
-static int link_to_first(struct opening *op, const char *name, struct err *e)
-{
-    struct stat st;
-
-    if (lstat(op->name, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
-        unlink(op->name);
-    }
-    if (symlink(name, op->name) != 0 && errno != EEXIST) {
-        return err_sys(e, errno, "cannot create the link %s", op->name);
-    }
-    snprintf(op->first_name, sizeof op->first_name, "%s", name);
-    return err_set(
-        e, DUST_MOVED, "the member has joined with the cluster's first database, %s: open %s again", name, op->name);
-}
-
-/* The leader has named the cluster's first database. The member joins with that, and this file is added to it. */
-static int follow_redirect(struct opening *op, struct err *e)
-{
-    char name[DATABASE_NAME_MAX + 1], dir[PATH_MAX];
-    struct hosted *first;
-    int rv;
-
-    memcpy(name, op->first_name, sizeof name);
-    choose_first(op, name);
-    snprintf(dir, sizeof dir, "%.*s", (int)(strlen(op->first) - strlen(name) - 1), op->first);
-    rv = placement_make_room(dir, name, e);
-    rv = rv == DUST_OK ? open_first(op, false, &first, e) : rv;
-    if (rv != DUST_OK || first == NULL) {
-        return rv != DUST_OK ? rv : DUST_AGAIN;
-    }
-    if (is_directory_member(op->name)) {
-        registry_unpin(first->db);
-        return link_to_first(op, name, e);
-    }
-    return add_to(op, first, e);
-}
-
-/* A file with content cannot join, but can be imported once the member has joined with another. DUST_NOTFOUND: it has
- * the name of the cluster's first database, or the leader does not tell. */
-static int join_beside(struct opening *op, struct err *e)
-{
-    struct hosted *first;
-    struct stat st;
-    int rv;
-
-    choose_first(op, DIRECTORY_MEMBER);
-    rv = open_first(op, true, &first, e);
-    if (rv == DUST_OK && first != NULL) {
-        return add_to(op, first, e);
-    }
-    if (!registry_is_member_path(op->first) && lstat(op->first, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
-        unlink(op->first);
-    }
-    if (rv != DUST_REFUSED || op->first_name[0] == '\0') {
-        return rv == DUST_REFUSED && strstr(e->text, DIRECTORY_MEMBER) != NULL ? DUST_NOTFOUND : rv;
-    }
-    choose_first(op, op->first_name);
-    return strcmp(op->first, op->name) == 0 ? DUST_NOTFOUND : follow_redirect(op, e);
-}
-
-/* Has another file got the address meanwhile, as the first database of a member that this one belongs to? */
-static bool belongs_elsewhere(struct opening *op, int rv)
-{
-    struct err why;
-
-    return (rv == DUST_EXISTS || rv == DUST_REFUSED) && op->name == op->uri &&
-           (belonging_find(op->name, &op->o, op->first, &why) == DUST_BUSY || op->first[0] != '\0');
 }
 
 /* ---- new members ---- */
@@ -331,7 +123,7 @@ static int start(struct opening *op, struct err *e)
         rv = rv == DUST_OK ? begin_prepare(op->lib, op->name, false, e) : rv;
     }
     rv = rv == DUST_OK ? registry_start(op->lib, op->name, &op->o, &op->h, e) : rv;
-    return rv == DUST_OK || (still_selects(op) && !belongs_elsewhere(op, rv)) ? rv : DUST_AGAIN;
+    return rv == DUST_OK || (still_selects(op) && !adding_is_due(op, rv)) ? rv : DUST_AGAIN;
 }
 
 static int join(struct opening *op, struct err *e)
@@ -340,9 +132,9 @@ static int join(struct opening *op, struct err *e)
 
     if (rv == DUST_OK && op->name == op->uri && op->o.patterns != NULL && op->o.bootstrap_expect == 0 &&
         op->state == PATH_PLAIN && !placement_is_free(op->lib->base, op->name)) {
-        rv = join_beside(op, e);
+        rv = adding_join_beside(op, e);
         if (rv != DUST_NOTFOUND) {
-            return belongs_elsewhere(op, rv) && !op->is_pinned ? DUST_AGAIN : rv;
+            return adding_is_due(op, rv) && !op->is_pinned ? DUST_AGAIN : rv;
         }
         rv = DUST_OK;
     }
@@ -351,12 +143,13 @@ static int join(struct opening *op, struct err *e)
     op->o.patterns = op->is_probe ? "*" : op->o.patterns;
     rv = rv == DUST_OK ? registry_join(op->lib, op->name, &op->o, &op->h, e) : rv;
     if (rv == DUST_REFUSED && op->first_name[0] != '\0') {
-        return !op->is_probe && (op->name == op->uri || is_directory_member(op->name)) ? follow_redirect(op, e) : rv;
+        return !op->is_probe && (op->name == op->uri || is_directory_member(op->name)) ? adding_follow_redirect(op, e)
+                                                                                       : rv;
     }
     if (rv == DUST_NOLEADER && op->o.bootstrap_expect != 0) {
         return rv; /* its time is up, although it may have become the first member */
     }
-    return rv == DUST_OK || (still_selects(op) && !belongs_elsewhere(op, rv)) ? rv : DUST_AGAIN;
+    return rv == DUST_OK || (still_selects(op) && !adding_is_due(op, rv)) ? rv : DUST_AGAIN;
 }
 
 /* A start writes to the file before it takes the host lock. So it waits while another process has that lock, and may be
@@ -477,7 +270,7 @@ static action *const actions[PATH_STATE_COUNT][REQUEST_COUNT] = {
     [PATH_PLAIN]               = {open_plain,       open_plain,       start,             join},
     [PATH_COPY_OF_SINGLE]      = {open_plain,       make_plain,       make_plain,        make_plain},
     [PATH_COPY]                = {open_plain,       read_copy,        refuse_copy,       refuse_copy},
-    [PATH_ADDED]               = {open_added,       open_added,       open_added,        open_added},
+    [PATH_ADDED]               = {adding_open,       adding_open,       adding_open,        adding_open},
     [PATH_LEFTOVER]            = {resume,           resume,           start_on_leftover, join},
     [PATH_ABANDONED]           = {resume,           resume,           resume,            join},
     [PATH_MOVED]               = {release_old_name, release_old_name, release_old_name,  release_old_name},
@@ -487,7 +280,7 @@ static action *const actions[PATH_STATE_COUNT][REQUEST_COUNT] = {
 };
 // clang-format on
 
-static bool may_write(const struct opening *op)
+bool opening_may_write(const struct opening *op)
 {
     return (op->flags & SQLITE_OPEN_READWRITE) != 0 &&
            ((op->flags & SQLITE_OPEN_CREATE) != 0 || access(op->name, F_OK) == 0);
@@ -495,7 +288,7 @@ static bool may_write(const struct opening *op)
 
 static enum request request_of(const struct opening *op)
 {
-    if (!may_write(op)) {
+    if (!opening_may_write(op)) {
         return REQUEST_READ;
     }
     if (op->o.bind == NULL) {
@@ -525,7 +318,7 @@ static int complete_options(struct opening *op, struct err *e)
     case PATH_PLAIN:
     case PATH_COPY_OF_SINGLE:
     case PATH_COPY:
-        rv = may_write(op) ? options_read_environment(op->lib, op->uri, &op->o, e) : DUST_OK;
+        rv = opening_may_write(op) ? options_read_environment(op->lib, op->uri, &op->o, e) : DUST_OK;
         return rv == DUST_OK && request_of(op) >= REQUEST_START ? options_check_uri(op->lib, op->uri, e) : rv;
     default:
         rv = options_check_uri(op->lib, op->uri, e);
@@ -628,7 +421,7 @@ static bool join_repeats(const struct opening *op, int rv, const struct err *e)
     return rv == DUST_AGAIN || (rv == DUST_BUSY && registry_is_member_path(op->name));
 }
 
-static int run_opening(struct opening *op, struct err *e)
+int opening_run(struct opening *op, struct err *e)
 {
     int rv = DUST_AGAIN;
 
@@ -647,7 +440,7 @@ int open_member(struct sqlite_lib *lib, const char *name, int flags, const struc
     struct hosted **out, struct err *e)
 {
     struct opening op = {.lib = lib, .uri = name, .name = name, .flags = flags, .plain = plain, .begun_ms = clock_ms()};
-    int rv = run_opening(&op, e);
+    int rv = opening_run(&op, e);
 
     *out = rv == DUST_OK ? op.h : NULL;
     return rv;

@@ -52,7 +52,7 @@ static int first_in(const char *dir, char first[FIRST_PATH_SIZE], struct err *e)
     int rv = stream != NULL ? DUST_OK : err_sys(e, errno, "cannot read %s", dir);
 
     first[0] = '\0';
-    while (rv == DUST_OK && (d = readdir(stream)) != NULL) {
+    while (stream != NULL && rv == DUST_OK && (d = readdir(stream)) != NULL) {
         size_t len = strlen(d->d_name);
 
         snprintf(path, sizeof path, "%s/%.*s", dir, (int)(len > 5 ? len - 5 : 0), d->d_name);

@@ -104,7 +104,7 @@ static int seal_and_mark(struct database *db, struct placement *p, struct sealed
             e, DUST_BUSY, "%s cannot be imported while another program uses it: close that, and try again", db->path);
     }
     rv = rv == DUST_OK ? seal_pages(db, &seed, content.n_pages, out, e) : rv;
-    if (rv != DUST_OK) {
+    if (*out == NULL) {
         return rv;
     }
     p->label.imported = (*out)->id;
@@ -194,7 +194,7 @@ int import_run(
     bool is_reserved = rv == DUST_OK;
 
     rv = rv == DUST_OK ? take_file(n, hook, &status->listing, &sealed, e) : rv;
-    rv = rv == DUST_OK ? send_chunks(n, sealed, timeout_ms, status, e) : rv;
+    rv = rv == DUST_OK && sealed != NULL ? send_chunks(n, sealed, timeout_ms, status, e) : rv;
     sealed_free(sealed);
     if (rv != DUST_OK && is_reserved) {
         (void)requests_propose(n, &(struct envelope){.kind = ENVELOPE_WITHDRAW, .database = id}, RESEND_MS, &ignored);

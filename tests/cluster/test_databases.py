@@ -488,8 +488,8 @@ def test_members_in_one_directory_do_not_share_a_file(box):
     a.open("file:%s?member=%s" % (box.path("x.db"), a.path), conn="x", uri=True)
     a.script("CREATE TABLE t(x); INSERT INTO t VALUES (1)", conn="x")
     for m in b, c:
-        wait_until("its content", lambda: [plain(f, "SELECT count(*) FROM sqlite_master")  # noqa: B023
-                                           for f in glob.glob(m.path + "-dust/databases/*[0-9]")] == [[(1,)]])  # noqa: B023
+        wait_until("a stand-in", lambda path=m.path: [plain(f, "SELECT count(*) FROM sqlite_master")
+                                                      for f in glob.glob(path + "-dust/databases/*[0-9]")] == [[(1,)]])
     b.open(box.path("x.db"), conn="x")
     assert b.one("SELECT dust_id()", conn="x") == a.id()
 

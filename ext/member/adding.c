@@ -1,0 +1,185 @@
+/* Opening a file that belongs to a member, or turns out to: the member's first database is opened as any other (open.c),
+ * which may start or join the cluster, and the file is then added to it (added.h).
+ *
+ * Invariant: a file joins as the first database only if the leader accepts its name. Otherwise the leader names the
+ * right one, and this file becomes a database of its own. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/member/added.h"
+#include "ext/member/open_impl.h"
+#include "raft/databases/placement.h"
+#include "vfs/disk/unmark.h"
+
+/* Opens op->first, with the options of the database that was asked for. */
+static int open_first(struct opening *op, bool is_probe, struct hosted **out, struct err *e)
+{
+    struct opening *inner = malloc(sizeof *inner);
+    int rv;
+
+    *out = NULL;
+    if (inner == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    *inner = (struct opening){.lib = op->lib,
+        .uri = op->uri,
+        .name = op->first,
+        .flags = opening_may_write(op) ? SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE : SQLITE_OPEN_READONLY,
+        .begun_ms = op->begun_ms,
+        .is_probe = is_probe};
+    rv = opening_run(inner, e);
+    *out = rv == DUST_OK ? inner->h : NULL;
+    memcpy(op->first_name, inner->first_name, sizeof op->first_name);
+    free(inner);
+    return rv;
+}
+
+/* The connection has the file open already, so only it can take the file out of WAL mode. */
+static int add_through_connection(struct opening *op, struct hosted *first, struct err *e)
+{
+    struct start_options o = {.join = ""};
+    int rv = op->plain->prepare(op->plain->ctx, &o, e);
+
+    rv = rv == DUST_OK ? added_open(first, op->name, false, &op->h, e) : rv;
+    if (rv != DUST_NOTFOUND) {
+        return rv;
+    }
+    o.join = NULL;
+    rv = unmark_inspect(op->lib->base, op->name).kind == FILE_PLAIN ? op->plain->prepare(op->plain->ctx, &o, e)
+                                                                    : DUST_OK;
+    return rv == DUST_OK ? added_open(first, op->name, true, &op->h, e) : rv;
+}
+
+static int lacks_member(struct opening *op, struct err *e)
+{
+    if (op->own_state != PATH_ADDED) {
+        return !opening_may_write(op)
+                   ? DUST_OK
+                   : err_set(e, DUST_MISUSE, "%s cannot be added to %s, which is not a member: start that first",
+                         op->name, op->first);
+    }
+    err_set(e, DUST_REFUSED,
+        "%s belongs to the member %s, which is not there. Put that back, or run `dust recover %s NEW.db` to make a "
+        "plain database from it",
+        op->name, op->first, op->name);
+    return access(op->name, F_OK) == 0 ? opening_read_with_warning(op, e) : DUST_REFUSED;
+}
+
+static int add_to(struct opening *op, struct hosted *first, struct err *e)
+{
+    int rv = op->plain != NULL && op->own_state == PATH_PLAIN && opening_may_write(op)
+                 ? add_through_connection(op, first, e)
+                 : added_open(first, op->name, opening_may_write(op), &op->h, e);
+
+    registry_unpin(first->db);
+    op->is_pinned = true;
+    return rv == DUST_NOTFOUND ? DUST_OK : rv; /* a connection that may create nothing gets what is there */
+}
+
+/* A file that dust has set aside stays plain, although it lies among the member's databases. */
+static bool was_set_aside(const struct opening *op)
+{
+    const char *name = patterns_file_name(op->name);
+
+    return op->own_state == PATH_PLAIN && op->o.member == NULL && access(op->name, F_OK) == 0 &&
+           (strstr(name, DROPPED_SUFFIX) != NULL || strstr(name, "-replaced") != NULL) &&
+           database_name_check(name, strlen(name), NULL) == DUST_REFUSED;
+}
+
+int adding_open(struct opening *op, struct err *e)
+{
+    struct hosted *first;
+    int rv;
+
+    op->h = added_pin(op->name);
+    op->is_pinned = true;
+    if (op->h != NULL || was_set_aside(op) ||
+        (!opening_may_write(op) && op->own_state != PATH_ADDED && !placement_is_free(op->lib->base, op->name))) {
+        return DUST_OK;
+    }
+    if (op->first[0] == '\0') {
+        return DUST_AGAIN; /* it has just been dropped */
+    }
+    rv = open_first(op, false, &first, e);
+    if (rv == DUST_MOVED && op->first_name[0] != '\0') {
+        return DUST_AGAIN; /* DIRECTORY_MEMBER is a link now */
+    }
+    return rv != DUST_OK ? rv : first != NULL ? add_to(op, first, e) : lacks_member(op, e);
+}
+
+static void choose_first(struct opening *op, const char *name)
+{
+    const char *root = op->o.root != NULL && !is_directory_member(op->name) ? op->o.root : NULL;
+    int len = root != NULL ? (int)strlen(root) - (root[1] == '\0') : (int)(patterns_file_name(op->name) - op->name) - 1;
+
+    memset(op->first, 0, sizeof op->first);
+    snprintf(op->first, PATH_MAX, "%.*s/%s", len, root != NULL ? root : op->name, name);
+}
+
+static int link_to_first(struct opening *op, const char *name, struct err *e)
+{
+    struct stat st;
+
+    if (lstat(op->name, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
+        unlink(op->name);
+    }
+    if (symlink(name, op->name) != 0 && errno != EEXIST) {
+        return err_sys(e, errno, "cannot create the link %s", op->name);
+    }
+    snprintf(op->first_name, sizeof op->first_name, "%s", name);
+    return err_set(
+        e, DUST_MOVED, "the member has joined with the cluster's first database, %s: open %s again", name, op->name);
+}
+
+int adding_follow_redirect(struct opening *op, struct err *e)
+{
+    char name[DATABASE_NAME_MAX + 1], dir[PATH_MAX];
+    struct hosted *first;
+    int rv;
+
+    memcpy(name, op->first_name, sizeof name);
+    choose_first(op, name);
+    snprintf(dir, sizeof dir, "%.*s", (int)(strlen(op->first) - strlen(name) - 1), op->first);
+    rv = placement_make_room(dir, name, e);
+    rv = rv == DUST_OK ? open_first(op, false, &first, e) : rv;
+    if (rv != DUST_OK || first == NULL) {
+        return rv != DUST_OK ? rv : DUST_AGAIN;
+    }
+    if (is_directory_member(op->name)) {
+        registry_unpin(first->db);
+        return link_to_first(op, name, e);
+    }
+    return add_to(op, first, e);
+}
+
+int adding_join_beside(struct opening *op, struct err *e)
+{
+    struct hosted *first;
+    struct stat st;
+    int rv;
+
+    choose_first(op, DIRECTORY_MEMBER);
+    rv = open_first(op, true, &first, e);
+    if (rv == DUST_OK && first != NULL) {
+        return add_to(op, first, e);
+    }
+    if (!registry_is_member_path(op->first) && lstat(op->first, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
+        unlink(op->first);
+    }
+    if (rv != DUST_REFUSED || op->first_name[0] == '\0') {
+        return rv == DUST_REFUSED && strstr(e->text, DIRECTORY_MEMBER) != NULL ? DUST_NOTFOUND : rv;
+    }
+    choose_first(op, op->first_name);
+    return strcmp(op->first, op->name) == 0 ? DUST_NOTFOUND : adding_follow_redirect(op, e);
+}
+
+bool adding_is_due(struct opening *op, int rv)
+{
+    struct err why;
+
+    return (rv == DUST_EXISTS || rv == DUST_REFUSED) && op->name == op->uri &&
+           (belonging_find(op->name, &op->o, op->first, &why) == DUST_BUSY || op->first[0] != '\0');
+}
