@@ -454,7 +454,7 @@ static void follow_chunk(struct catalog *c, struct catalog_row *row, raft_index 
     set_stream(c, row, stream);
 }
 
-/* What the entry does on every member. False: out of memory. */
+/* What the entry does on every member. A restore repeats it (tools/archive/core/ledger.c). False: out of memory. */
 static bool take_entry(struct node *n, raft_index index, const struct envelope *v)
 {
     struct catalog *c = n->catalog;
