@@ -1,6 +1,7 @@
 """`dust serve DIR`, and the other subcommands on a member with several databases."""
 import os
 import shutil
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -76,13 +77,16 @@ def test_a_later_file_is_imported_at_the_next_start_or_open(box, a):
 def test_a_conflict_overwrites_nothing_and_refetch_resolves_it(box, a):
     make(box.path("b/one.db"), "mine")
     make(box.path("b/three.db"), "three")
-    b = Directory(box, "b", "--join", a.address).says("imported " + box.path("b/three.db"))
+    http = address()
+    b = Directory(box, "b", "--join", a.address, "--http", http).says("imported " + box.path("b/three.db"))
     assert "one.db was not imported" in b.log()
     assert plain(b.file("one.db"), "SELECT x FROM t") == [("mine",)] and value(a.file("one.db")) == "one"
     await_value(a.file("three.db"), "three")
     assert states(b.path)["one.db"] == "blocked"
     assert "the database one.db is blocked" in run("status", b.path, code=None)
     assert "dust refetch " + b.file("one.db") in run("doctor", b.path, code=2)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open("http://%s/status" % http) as answer:
+        assert b"database_blocked" in answer.read()
     assert "2 of 3 databases" in run("backup", b.path, box.path("copy"), code=1)
     assert not os.path.exists(box.path("copy"))
 

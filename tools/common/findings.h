@@ -9,12 +9,15 @@
 
 enum fact_table { FACTS_STATUS, FACTS_MEMBERS, FACTS_HEALTH, FACTS_ARCHIVES, FACTS_DATABASES, FACT_TABLES };
 
+/* The rows of FACTS_DATABASES. */
+#define TROUBLED_DATABASES                                                                                             \
+    "SELECT name, state, error, path FROM temp.dust_databases WHERE state IN ('blocked', 'failed') ORDER BY name"
+
 struct facts {
     const char *path; /* of the database, for the commands */
 
     /* A value of dust_members, dust_health, dust_archives or dust_databases, as text; or of dust_status, which counts
-     * as one row. NULL if it is NULL, or there is no such table, row or column. It must stay valid. Databases that are
-     * neither blocked nor failed may be left out. */
+     * as one row. NULL if it is NULL, or there is no such table, row or column. It must stay valid. */
     const char *(*value)(void *tables, enum fact_table table, size_t row, const char *column);
     void *tables;
 };

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/findings.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/checkpoint_status.h"

@@ -6,8 +6,6 @@
 #include <stdint.h>
 
 #define STALE "PRAGMA dust_consistency = stale"
-#define TROUBLED_DATABASES                                                                                             \
-    "SELECT name, state, error, path FROM temp.dust_databases WHERE state IN ('blocked', 'failed') ORDER BY name"
 
 /* Complain about what this connection was last told. */
 int complain_sql(sqlite3 *db, const char *what);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/findings.h"
 #include "tools/common/utf8.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/session.h"
@@ -184,6 +185,10 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
     }
     if (ok && (parts & VIEW_DATABASES) != 0) {
         ok = read_table(s, "SELECT * FROM temp.dust_databases ORDER BY name", SHAPE_ROWS, &v->databases, error);
+    }
+    if (ok && (parts & VIEW_TROUBLED_DATABASES) != 0) { /* an older host process does not have this table */
+        read_table(s, TROUBLED_DATABASES, SHAPE_ROWS, &v->databases, error);
+        ok = v->databases != NULL;
     }
     if (ok && (parts & VIEW_DATABASE_SUMS) != 0) { /* an older host process does not have this table */
         read_table(s,

@@ -16,7 +16,8 @@ enum view_part {
     VIEW_LOCKS = 16,
     VIEW_HEALTH = 32,
     VIEW_DATABASES = 64,
-    VIEW_DATABASE_SUMS = 128
+    VIEW_DATABASE_SUMS = 128,
+    VIEW_TROUBLED_DATABASES = 256 /* instead of VIEW_DATABASES: only those that are blocked or have failed */
 };
 
 /* A part that was not asked for is NULL. A member that is offline lists no members. */

@@ -258,7 +258,8 @@ void status_get(struct http_request *r)
     struct view v;
 
     if (atomic_load(&r->server->attached)) {
-        if (view_read(r, VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_HEALTH, &v)) {
+        if (view_read(r,
+                VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_HEALTH | VIEW_TROUBLED_DATABASES, &v)) {
             if (!only_dust) {
                 add_rqlite(root, r->served, &v);
                 status = field_is(v.status, "slow", "") ? 200 : 503;
