@@ -337,7 +337,6 @@ void catalog_remove(struct node *n, struct catalog_row *row)
 {
     struct catalog *c = n->catalog;
     unsigned i = place_of(c, row->listing.id);
-    struct catalog_row *heir;
 
     for (enum row_queue queue = 0; queue < ROW_QUEUES; queue++) {
         while (row->is_queued[queue]) { /* the others keep their order among themselves */
@@ -352,10 +351,6 @@ void catalog_remove(struct node *n, struct catalog_row *row)
     set_stream(c, row, (struct stream){.next_chunk = 0});
     c->n_dropped -= row->dropped_at != 0;
     memmove((void *)&c->rows[i], (void *)&c->rows[i + 1], (--c->n - i) * sizeof(struct catalog_row *));
-    heir = row->dropped_at != 0 && c->n_dropped != 0 ? find_name(c, row->listing.name, true) : NULL;
-    if (heir != NULL) { /* it was passed over while this row had the name */
-        catalog_enqueue(n, heir, QUEUE_BACKGROUND);
-    }
     free(row->failure);
     free(row);
 }
