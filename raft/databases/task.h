@@ -29,6 +29,7 @@ struct task {
     bool removes, keeps_name;
     struct head_info base; /* what the file has afterwards */
     raft_index covered;    /* the log that its head holds */
+    raft_index last_entry; /* the newest about it when the task began */
     bool is_complete;      /* the file has that head */
 };
 

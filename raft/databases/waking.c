@@ -327,7 +327,7 @@ static void close_done(struct work *work)
         sweep(n); /* the next database of that name waits for this */
     } else if (t->rv != DUST_OK && t->rv != DUST_MOVED && (t->removes || !t->is_complete)) {
         note_failure(n, row, &t->e);
-    } else if (row_is_dirty(row) || t->rv == DUST_MOVED) {
+    } else if (row->last_entry != t->last_entry || t->rv == DUST_MOVED) {
         catalog_enqueue(n, row, QUEUE_BACKGROUND);
     }
     free(t);
@@ -356,6 +356,7 @@ static void begin_closing(struct task *t)
     struct replica *r = t->row->replica;
 
     t->replica = r;
+    t->last_entry = t->row->last_entry;
     t->removes =
         t->row->dropped_at != 0 || (n->releases_databases && (r == NULL || applier_covered(r) >= t->row->last_entry));
     t->keeps_name = t->row->dropped_at == 0;
@@ -506,8 +507,8 @@ static void serve_row(struct node *n, struct catalog_row *row)
         if ((t = new_task(n, row)) != NULL) {
             begin_closing(t);
         }
-    } else if (row_has_content(row)) {
-        begin_opening(n, row);
+    } else if (row_has_content(row) && (is_running(n) || node_now(n) - row->wanted_ms < GRACE_MS)) {
+        begin_opening(n, row); /* without the log, only a connection has a use for it */
     }
 }
 
