@@ -88,7 +88,7 @@ int root_fix(const char *first_path, struct err *e)
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
         return err_sys(e, errno, "cannot create %s", path);
     }
-    ownership_inherit(path);
+    ownership_follow(first_path);
     data_directory(first_path, "", path);
     return folder_flush(path, e);
 }

@@ -16,27 +16,35 @@
 
 #define SUFFIX "-dust"
 #define LOG_DIRECTORY "/raft"
+#define OTHERS_DIRECTORY "databases"
 
 /* The database file, which everything is modelled on. */
 struct model {
     struct stat st;
     struct acl acl;
+    bool has_others; /* the log also has the transactions of added databases */
 };
 
-enum kind { KIND_DATA, KIND_DIRECTORY, KIND_KEY, KIND_SOCKET };
+enum kind { KIND_DATA, KIND_DIRECTORY, KIND_SHARED_DIRECTORY, KIND_KEY, KIND_SOCKET };
 
 static bool read_model(const char *db_path, struct model *m)
 {
+    char others[PATH_MAX + 32];
+
+    snprintf(others, sizeof others, "%s" SUFFIX "/" OTHERS_DIRECTORY, db_path);
+    m->has_others = access(others, F_OK) == 0;
     if (lstat(db_path, &m->st) != 0 || !S_ISREG(m->st.st_mode)) {
         return false;
     }
     return acl_read(db_path, m->st.st_mode, &m->acl);
 }
 
-static enum kind kind_of(const char *name, mode_t mode)
+static enum kind kind_of(const struct model *m, const char *name, mode_t mode)
 {
     if (S_ISDIR(mode)) {
-        return KIND_DIRECTORY;
+        return m->has_others && (strcmp(name, &LOG_DIRECTORY[1]) == 0 || strcmp(name, OTHERS_DIRECTORY) == 0)
+                   ? KIND_SHARED_DIRECTORY
+                   : KIND_DIRECTORY;
     }
     if (S_ISSOCK(mode)) {
         return KIND_SOCKET;
@@ -54,7 +62,9 @@ static unsigned rights(enum kind kind, unsigned on_database)
         return !reads ? 0 : kind == KIND_DIRECTORY ? R_OK | X_OK : kind == KIND_DATA ? R_OK : 0;
     }
     /* The key is replaced by a rename, so reading it is enough. */
-    return kind == KIND_DIRECTORY ? R_OK | W_OK | X_OK : kind == KIND_KEY ? R_OK : R_OK | W_OK;
+    return kind == KIND_DIRECTORY || kind == KIND_SHARED_DIRECTORY ? R_OK | W_OK | X_OK
+           : kind == KIND_KEY                                      ? R_OK
+                                                                   : R_OK | W_OK;
 }
 
 static void wanted_acl(const struct model *m, enum kind kind, struct acl *out)
@@ -71,7 +81,7 @@ static bool is_up_to_date(const struct model *m, const char *name, const struct 
 {
     struct acl wanted;
 
-    wanted_acl(m, kind_of(name, st->st_mode), &wanted);
+    wanted_acl(m, kind_of(m, name, st->st_mode), &wanted);
     return st->st_uid == m->st.st_uid && st->st_gid == m->st.st_gid && acl_is_mode(&wanted) &&
            (st->st_mode & ACCESSPERMS) == acl_narrowest_mode(&wanted);
 }
@@ -93,7 +103,7 @@ static void update_open_file(const struct model *m, const char *name, int fd)
     if (st.st_gid != m->st.st_gid && fchownat(fd, "", (uid_t)-1, m->st.st_gid, AT_EMPTY_PATH) == 0) {
         st.st_gid = m->st.st_gid;
     }
-    wanted_acl(m, kind_of(name, st.st_mode), &wanted);
+    wanted_acl(m, kind_of(m, name, st.st_mode), &wanted);
     if (st.st_uid != m->st.st_uid) {
         acl_name_owner(&wanted, m->st.st_uid);
     }

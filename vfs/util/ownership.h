@@ -1,7 +1,8 @@
 /* ownership - the data directory and its files take their owner, group and mode from the database file.
  *
  * Whoever may read app.db may read the data directory, and whoever may write app.db may write it. The cluster key and
- * the socket are only for those who may write app.db. The owner always keeps access, so that a running member survives
+ * the socket are only for those who may write app.db. So is the log once it has other databases, which may be
+ * more private. The owner always keeps access, so that a running member survives
  * `chmod a-w app.db`.
  *
  * Everything is created private (0600 or 0700) and opened up afterwards, so a failure or a crash in between gives too
