@@ -109,7 +109,7 @@ static bool by_directory(const char *path, char first[FIRST_PATH_SIZE])
     size_t end = strlen(path);
     struct stat st;
 
-    for (unsigned depth = 0; depth < DATABASE_DEPTH_MAX && end > 0; depth++) {
+    while (end > 0) { /* a file that is too deep is refused, and does not silently stay plain */
         while (end > 0 && path[--end] != '/') {
         }
         if (set_first(first, path, end, DIRECTORY_MEMBER) && lstat(first, &st) == 0 && is_trusted(&st, path, end)) {

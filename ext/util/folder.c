@@ -29,6 +29,9 @@ int folder_flush_parent(const char *path, struct err *e)
 
 static int useless(const char *path, struct err *e)
 {
+    if (errno == ENOTEMPTY) {
+        return err_sys(e, errno, "%s-dust has files that dust did not make: save what you need, and delete %s-dust", path, path);
+    }
     return err_sys(e, errno, "delete %s-dust: it is no longer needed, but dust could not remove it", path);
 }
 

@@ -12,6 +12,7 @@
  */
 #include "raft/databases/placement.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -29,6 +30,11 @@
 
 #define PATH_SIZE (PATH_MAX + 32)
 #define LONG_PATH_SIZE (PATH_SIZE + 64)
+
+/* What the data directory of an added database can have. The label is last. */
+static const char *const own_names[] = {"/socket", "/pages", "/pages.new", "/incoming", "/scratch", "/sums",
+    "/sums-next", "/host", "/database.new", "/database"};
+#define N_OWN_NAMES (sizeof own_names / sizeof own_names[0])
 
 struct paths {
     struct root root;
@@ -103,6 +109,25 @@ static bool has_no_links(const struct paths *paths)
     return lstat(paths->own, &st) != 0 || S_ISREG(st.st_mode);
 }
 
+/* It is a member's own data directory then, or a directory of the user's. */
+static bool has_other_files(const char *dir)
+{
+    DIR *stream = opendir(dir);
+    const struct dirent *d;
+    bool has_any = false;
+
+    while (stream != NULL && !has_any && (d = readdir(stream)) != NULL) {
+        has_any = strcmp(d->d_name, ".") != 0 && strcmp(d->d_name, "..") != 0;
+        for (size_t i = 0; i < N_OWN_NAMES; i++) {
+            has_any = has_any && strcmp(d->d_name, own_names[i] + 1) != 0;
+        }
+    }
+    if (stream != NULL) {
+        closedir(stream);
+    }
+    return has_any;
+}
+
 /* Several members may have their first databases in one directory. */
 static bool is_neighbours(const struct paths *paths, const struct label *label)
 {
@@ -125,9 +150,7 @@ static int find_owner(const struct placement *p, const struct paths *paths, cons
     }
     rv = label_load(dir, label, e);
     if (rv == DUST_NOTFOUND || rv == DUST_CORRUPT) { /* the file's own version then tells whose it is */
-        bool is_member = exists(dir, "/member") || exists(dir, "/raft") || exists(dir, "/bootstrap");
-
-        *out = is_member ? OWNER_OTHER : OWNER_NONE;
+        *out = has_other_files(dir) ? OWNER_OTHER : OWNER_NONE;
         return DUST_OK;
     }
     if (rv == DUST_OK && strcmp(label->name, p->listing.name) == 0 && !is_neighbours(paths, label)) {
@@ -159,16 +182,14 @@ bool placement_is_free(sqlite3_vfs *base, const char *path)
 
 static int remove_directory(const char *path, struct err *e)
 {
-    static const char *const names[] = {
-        "/socket", "/pages", "/pages.new", "/incoming", "/sums", "/sums-next", "/host", "/database.new", "/database"};
     char dir[LONG_PATH_SIZE], name[LONG_PATH_SIZE];
 
     if (!exists(path, "-dust")) {
         return DUST_OK;
     }
     suffixed(path, "-dust", dir);
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        if (unlink(suffixed(dir, names[i], name)) != 0 && errno != ENOENT) {
+    for (size_t i = 0; i < N_OWN_NAMES; i++) {
+        if (unlink(suffixed(dir, own_names[i], name)) != 0 && errno != ENOENT) {
             return err_sys(e, errno, "cannot remove %s", name);
         }
     }
@@ -453,7 +474,8 @@ int placement_import(struct placement *p, struct err *e)
 
     if (rv == DUST_OK && owner == OWNER_OTHER) {
         return err_set(e, DUST_EXISTS,
-            "%s cannot be added to the member: it is a member of its own, or its path has a symbolic link", paths.own);
+            "%s cannot be added to the member: its path has a symbolic link, or %s-dust belongs to something else",
+            paths.own, paths.own);
     }
     if (rv == DUST_OK && owner != OWNER_THIS) { /* a copy of another database is imported as a plain one */
         rv = make_plain(p, paths.own, e);

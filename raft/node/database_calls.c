@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
@@ -167,10 +168,16 @@ static int wake(struct node *n, const struct listing *l, const char *path, uint3
             "database up with `dust drop %s`",
             path, path);
     }
+    if (rv == DUST_EXISTS && access(path, F_OK) != 0) {
+        return err_set(e, rv,
+            "the cluster's database cannot be put at %s: a -wal file or a -dust directory of that name is left from "
+            "something else, or the path has a symbolic link. Move that away",
+            path);
+    }
     if (rv == DUST_EXISTS) {
         return err_set(e, rv,
             "%s is not the cluster's database of that name, and nothing was changed. To use the cluster's, move this "
-            "file away. To keep both, give this one another name",
+            "file away. To keep both, give this one another name. Move its -wal file with it, if it has one",
             path);
     }
     return rv != DUST_BUSY ? rv

@@ -532,3 +532,26 @@ def test_a_dropped_file_stays_plain_although_the_pattern_matches_it(box):
     fill(a, "x.db", 1)
     assert values(a, "x.db-dropped-%d" % a.one("SELECT dust_drop('x.db')")) == [1]
     assert list(a.states()) == ["first.db"]
+
+
+def test_those_who_may_only_read_the_first_database_cannot_read_the_log_of_the_others(box):
+    a, b = sites(box, 2)
+    for m in a, b:
+        os.chmod(m.file("first.db"), 0o644)
+    fill(a, "private.db", 1)
+    agree(a, b)
+    for m in a, b:
+        assert [os.stat(m.file("first.db-dust/" + name)).st_mode & 0o77 for name in ("raft", "databases")] == [0, 0]
+
+
+@pytest.mark.parametrize("leftover", ["x.db-wal", "x.db-dust/photo.jpg"])
+def test_other_files_of_that_name_are_named_and_left_alone(box, leftover):
+    a, b = sites(box, 2)
+    os.makedirs(os.path.dirname(b.file(leftover)), exist_ok=True)
+    with open(b.file(leftover), "w") as f:
+        f.write("mine")
+    fill(a, "x.db", 1)
+    assert "a -wal file or a -dust directory" in str(b.open_error(b.file("x.db")))
+    assert content(b.file(leftover)) == b"mine"
+    os.remove(b.file(leftover))
+    assert values(b, "x.db") == [1]

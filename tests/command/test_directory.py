@@ -213,3 +213,15 @@ def test_drop_of_a_missing_file(box, a):
     shutil.rmtree(a.file("deep"))
     run("drop", a.file("deep/two.db"))
     assert set(states(a.path)) == {"one.db"}
+
+
+def test_databases_that_cannot_be_replicated_are_reported(box):
+    make(box.path("a/gold-dust/app.db"), "mine")
+    make(box.path("a/1/2/3/4/5/6/7/8/deep.db"), "deep")
+    os.mkdir(box.path("elsewhere"))
+    os.symlink(box.path("elsewhere"), box.path("a/link"))
+    served = Directory(box, "a")
+    for text in "deep.db was not imported", "gold-dust are not replicated", "link are not replicated":
+        served.says(text)
+    assert states(served.path) == {}
+    assert os.listdir(box.path("a/gold-dust")) == ["app.db"]

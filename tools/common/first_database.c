@@ -1,6 +1,7 @@
 #include "tools/common/first_database.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -53,6 +54,19 @@ bool names_directory(const char *argument)
            (argument[strlen(argument) - 1] == '/' || (stat(argument, &st) == 0 && S_ISDIR(st.st_mode)));
 }
 
+bool is_data_directory(const char *path)
+{
+    static const char *const signs[] = {"member", "database", "host"};
+    char copy[REAL_PATH_SIZE], sign[REAL_PATH_SIZE];
+    bool has_sign = false;
+
+    snprintf(copy, sizeof copy, "%s", path);
+    for (size_t i = 0; i < sizeof signs / sizeof signs[0]; i++) {
+        has_sign = has_sign || (join(sign, path, signs[i]) && (access(sign, F_OK) == 0 || errno == EACCES));
+    }
+    return cut_suffix(copy, SUFFIX) && has_sign;
+}
+
 unsigned members_in_directory(const char *dir, char *out)
 {
     char path[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
@@ -61,7 +75,7 @@ unsigned members_in_directory(const char *dir, char *out)
     unsigned n = 0;
 
     while (entries != NULL && n < 2 && (entry = readdir(entries)) != NULL) {
-        if (join(path, dir, entry->d_name) && cut_suffix(path, SUFFIX) && is_member(path)) {
+        if (join(path, dir, entry->d_name) && is_data_directory(path) && cut_suffix(path, SUFFIX)) {
             first_database(path, first);
             n += n == 0 || strcmp(first, out) != 0;
             memcpy(out, first, sizeof first);

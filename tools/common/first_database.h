@@ -34,4 +34,7 @@ bool member_responsible_for(const char *path, char *out);
 /* The file's path below the root of that member. False: it is not below it. */
 bool name_in_member(const char *first, const char *path, char *out);
 
+/* Is this a data directory, and not a directory of the user's whose name happens to end in -dust? */
+bool is_data_directory(const char *path);
+
 #endif

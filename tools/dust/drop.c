@@ -27,8 +27,8 @@ static int drop(const struct request *r, const char *member, const char *name)
     if (exit_code(sqlite3_errcode(db)) != EXIT_OK) {
         rv = complain_sql(db, NULL);
     } else {
-        print_line("Dropped %s. Each member keeps its copy as the plain file %s" DROPPED_SUFFIX "%s.", name, name,
-            id != NULL ? id : "ID");
+        print_line("Dropped %s. Each member that had the file keeps it as %s" DROPPED_SUFFIX "%s, a plain database.",
+            name, name, id != NULL ? id : "ID");
     }
     sqlite3_free(id);
     sqlite3_close(db);

@@ -88,6 +88,16 @@ static void report_foreign(struct import *im, const char *path, const char *firs
         path, first);
 }
 
+static bool is_skipped_directory(const char *path, const struct stat *st)
+{
+    size_t len = strlen(path);
+    struct stat target;
+
+    return S_ISLNK(st->st_mode)
+               ? stat(path, &target) == 0 && S_ISDIR(target.st_mode)
+               : S_ISDIR(st->st_mode) && len > 5 && strcmp(path + len - 5, "-dust") == 0 && !is_data_directory(path);
+}
+
 static void walk(struct import *im, const char *dir, int depth);
 
 static void visit(struct import *im, const char *path, int depth)
@@ -95,13 +105,20 @@ static void visit(struct import *im, const char *path, int depth)
     char first[REAL_PATH_SIZE], inside[REAL_PATH_SIZE + 16];
     struct stat st;
 
-    if (has_reserved_name(path) || lstat(path, &st) != 0) {
+    if (lstat(path, &st) != 0) {
+        return;
+    }
+    if (is_skipped_directory(path, &st)) {
+        say(im, "warning: databases below %s are not replicated, because %s", path,
+            S_ISLNK(st.st_mode) ? "it is a symbolic link" : "names that end in -dust are for data directories");
+    }
+    if (has_reserved_name(path)) {
         return;
     }
     snprintf(inside, sizeof inside, "%s/" DIRECTORY_MEMBER, path);
     if (S_ISDIR(st.st_mode) && is_member(inside) && strcmp(first_database(inside, first), im->first) != 0) {
         report_foreign(im, path, path);
-    } else if (S_ISDIR(st.st_mode) && depth < DATABASE_DEPTH_MAX) {
+    } else if (S_ISDIR(st.st_mode) && depth < 2 * DATABASE_DEPTH_MAX) { /* to report a file that is too deep */
         walk(im, path, depth + 1);
     } else if (S_ISREG(st.st_mode) && !is_member(path)) {
         import_file(im, path);

@@ -49,8 +49,10 @@ static bool has_state(sqlite3 *member, const char *name, const char *wanted)
 
 static int make_room(sqlite3 *member, const char *first, const char *path)
 {
-    char name[REAL_PATH_SIZE];
+    char name[REAL_PATH_SIZE], wal[REAL_PATH_SIZE + 8];
     sqlite3 *db = NULL;
+
+    snprintf(wal, sizeof wal, "%s-wal", path);
 
     if (!name_in_member(first, path, name) || !has_state(member, name, NULL)) {
         return complain(
@@ -61,7 +63,8 @@ static int make_room(sqlite3 *member, const char *first, const char *path)
     if (has_state(member, name, "failed") && one_int(member, "SELECT count(*) FROM temp.dust_members", 0) < 2) {
         return complain(EXIT_FAILED, "there is no other member to fetch %s from. Drop it, and restore a backup", path);
     }
-    return (has_state(member, name, "blocked") || has_state(member, name, "failed")) && access(path, F_OK) == 0
+    return (has_state(member, name, "blocked") || has_state(member, name, "failed")) &&
+                   (access(path, F_OK) == 0 || access(wal, F_OK) == 0)
                ? set_aside(path)
                : EXIT_OK;
 }
