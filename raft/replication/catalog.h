@@ -74,8 +74,8 @@ int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_inde
 
 /* ---- the state machine ---- */
 
-/* Applies a committed entry. *row is the database that it is about, or NULL. DUST_NOMEM. */
-int catalog_apply(struct node *n, raft_index index, const struct envelope *v, struct catalog_row **row, struct err *e);
+/* Applies a committed entry. *out is the database that it is about, or NULL. DUST_NOMEM. */
+int catalog_apply(struct node *n, raft_index index, const struct envelope *v, struct catalog_row **out, struct err *e);
 
 /* Takes over what a Raft snapshot at this index lists, unless the catalog is further. DUST_NOMEM. */
 int catalog_adopt(struct node *n, raft_index index, const struct descriptor *d);

@@ -19,7 +19,7 @@
 
 #define HEAD 40u
 #define HASH 16u
-#define FILE_MAX ((size_t)65536)
+#define FILE_MAX ((size_t)3 << 20)
 
 static const uint8_t key[32] = FUZZ_KEY, other_key[32] = {1};
 
@@ -193,10 +193,10 @@ static void check_whole(uint8_t *p, size_t len, size_t at, uint8_t by)
     free(less);
 }
 
-/* How many zeros fill it up, to one of three lengths. */
+/* How many zeros fill it up, to one of three lengths. Those are seldom at the limit, which takes long to hash. */
 static size_t filling(unsigned choices, size_t length, size_t n)
 {
-    size_t all = FILE_MAX - 1 + length % 3 - HASH;
+    size_t all = (length % 61 == 0 ? FILE_MAX : 65536) - 1 + length % 3 - HASH;
 
     return choices >> 5 != 7 || n > all ? 0 : all - n;
 }
