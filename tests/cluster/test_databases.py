@@ -555,3 +555,40 @@ def test_other_files_of_that_name_are_named_and_left_alone(box, leftover):
     assert content(b.file(leftover)) == b"mine"
     os.remove(b.file(leftover))
     assert values(b, "x.db") == [1]
+
+
+def test_a_plain_reader_of_one_database_stops_no_other(box):
+    a, b, c = sites(box)
+    fill(a, "x.db", 1)
+    reader = sqlite3.connect(a.file("x.db"), isolation_level=None)
+    reader.execute("BEGIN")
+    assert reader.execute("SELECT x FROM t").fetchall() == [(1,)]
+    fill(b, "x.db", 2)
+    fill(a, "y.db")
+    for _ in range(30):  # more than the log holds without a snapshot, which has to wait for the reader
+        a.once("y.db", "INSERT INTO t VALUES (randomblob(400000))")
+    assert c.once("y.db", "SELECT count(*) FROM t") == [(30,)]
+    assert values(a, "x.db") == [1, 2]
+    reader.close()
+    a.compact()
+    assert plain(a.file("x.db"), "SELECT x FROM t") == [(1,), (2,)]
+
+
+def test_other_databases_commit_between_the_chunks_of_a_large_transaction(box):
+    a, b, c = sites(box)
+    fill(a, "large.db")
+    fill(b, "small.db")
+    b.use("small.db", "small")
+    large = a.start("py", conn="main", arg=a.file("large.db"), code=(
+        "connect(arg).execute('WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < 400) "
+        "INSERT INTO t SELECT randomblob(100000) FROM r')"))
+    is_interleaved = ("SELECT count(*) FROM dust_log WHERE kind = 'transaction' "
+                      "AND idx > (SELECT min(idx) FROM dust_log WHERE kind = 'part') "
+                      "AND idx < (SELECT max(idx) FROM dust_log WHERE kind = 'part')")
+    between = 0
+    while not large.done():
+        b.sql("INSERT INTO t VALUES (1)", conn="small")
+        between = max(between, b.one(is_interleaved))
+    a.get(large)
+    assert between > 0
+    assert c.once("large.db", "SELECT count(*) FROM t") == [(400,)]
