@@ -492,6 +492,9 @@ static void remind(struct replica *r)
             send_state_to(r, l->applicants[i].id);
         }
     }
+    if (r->lease_holder == r->node->self.id && l->revoked && !l->released) {
+        send_state_to(r, r->node->self.id); /* the leader's own release can be lost too */
+    }
 }
 
 bool lease_leader_is_idle(const struct replica *r)

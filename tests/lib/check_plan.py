@@ -41,6 +41,7 @@ SHORT_SIMULATIONS = {
     "node-3": "node_sim --seeds 1 110 --members 3",
     "node-locks": "node_sim --seeds 1 40 --members 3 --locks",
     "node-databases": "node_sim --seeds 1 30 --members 3 --databases",
+    "node-databases-stalls": "node_sim --seeds 2445 2 --members 3 --databases",
     "node-5-keyed": "node_sim --seeds 1 40 --members 5 --keyed",
     "node-spares": "node_sim --seeds 1 15 --spares",
     "node-waiting": "node_sim --seeds 0 18 --waiting",
