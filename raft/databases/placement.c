@@ -421,6 +421,12 @@ static bool is_own_file(const struct placement *p, enum owner owner)
            (vid_equal(&file.id, &p->saved) || vid_equal(&file.id, &p->listing.head));
 }
 
+/* A power loss can leave the database's own file with an empty first page, in a version that the log does not have. */
+static bool is_own_blank(const struct placement *p, enum owner owner)
+{
+    return owner == OWNER_THIS && unmark_inspect(p->first->base, p->path).is_blank && !has_wal(p->path);
+}
+
 static int not_there(const struct placement *p, const struct paths *paths, struct err *e)
 {
     return err_set(e, DUST_NOTFOUND,
@@ -450,7 +456,7 @@ int placement_open(struct placement *p, struct err *e)
     if (!has_stand_in && p->must_exist) {
         return not_there(p, &paths, e);
     }
-    is_free = owner != OWNER_OTHER && placement_is_free(p->first->base, paths.own);
+    is_free = owner != OWNER_OTHER && (placement_is_free(p->first->base, paths.own) || is_own_blank(p, owner));
     if (is_free && has_stand_in) {
         rv = move_in(p, &paths, e);
         is_free = rv == DUST_OK || !exists(paths.stand_in, "-dust"); /* else it stays where it is */
