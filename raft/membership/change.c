@@ -511,10 +511,10 @@ void change_removed(struct node *n, const struct wire_head *from, const struct n
     }
     fsm_apply_rest(n, agreed);
     if (fsm_stuck(n) != NULL || n->state == NODE_FAILED) {
-        return; /* begun anew, it is told anew; or it has said what is wrong */
+        return; /* it has reported the failure, or it restarts and is told of its removal again */
     }
     if (!applier_paused(n->replicas) && !fsm_has_replayed(n)) {
-        return; /* its databases still need the log; it is told anew */
+        return; /* its databases still need the log; it will be told of its removal again */
     }
     if (applier_paused(n->replicas)) {
         err_set(&e, DUST_CORRUPT,

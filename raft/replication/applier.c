@@ -339,7 +339,7 @@ void applier_restart(struct replica *r)
         r->applier->skip_until = covered;
         return;
     }
-    r->applier->paused = r->applier->is_lost = false; /* log_start_find decides anew */
+    r->applier->paused = r->applier->is_lost = false; /* log_start_find decides again */
     store_agreed(r->db->store, &head);
     note = applier_note(r, &head.id, covered);
     replica_set_note(r, &note);

@@ -42,7 +42,7 @@ static void stop_member(struct node *n, raft_index index, const struct err *why)
 static void stick_or_stop(struct node *n, raft_index index, const struct err *e)
 {
     if (e->code == DUST_FULL || e->code == DUST_IO || e->code == DUST_NOMEM) {
-        n->fsm->stuck = true; /* it is applied when the instance has been begun anew */
+        n->fsm->stuck = true; /* the entry is applied after the Raft instance has restarted */
         n->fsm->stuck_on = *e;
     } else {
         stop_member(n, index, e);

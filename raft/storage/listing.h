@@ -1,4 +1,4 @@
-/* listing - what the cluster has agreed on about one added database, and its form in a Raft snapshot.
+/* listing - the replicated state of one added database, and its encoding in a Raft snapshot.
  *
  * Pure functions; any thread. */
 #ifndef DUST_RAFT_STORAGE_LISTING_H

@@ -7,7 +7,7 @@
  * would vouch for entries that it does not have.
  *
  * Failure cases
- *   - A newer snapshot arrives: it takes the place of the one that is held. What has not changed since is skipped.
+ *   - A newer snapshot arrives: it replaces the pending one. Databases that have not changed since are skipped.
  *   - The leader changes, or this process ends: the files keep what they have got, and the next snapshot skips them.
  *   - The leader has dropped a database since: it is skipped. The log brings the drop.
  *   - A database cannot be opened here, or read there: it is tried again, and the member stays behind meanwhile. */
