@@ -93,26 +93,14 @@ static int by_option(const char *member, char first[FIRST_PATH_SIZE], struct err
     return DUST_OK;
 }
 
-/* Otherwise any user could capture the databases below /tmp. */
-static bool is_trusted(const struct stat *st, const char *path, size_t dir_len)
-{
-    char dir[PATH_MAX + 2];
-    struct stat above;
-
-    snprintf(dir, sizeof dir, "%.*s/", (int)dir_len, path);
-    return st->st_uid == geteuid() || st->st_uid == 0 ||
-           (stat(dir, &above) == 0 && (above.st_uid == st->st_uid || (above.st_mode & S_IWOTH) == 0));
-}
-
 static bool by_directory(const char *path, char first[FIRST_PATH_SIZE])
 {
     size_t end = strlen(path);
-    struct stat st;
 
     while (end > 0) { /* a file that is too deep is refused, and does not silently stay plain */
         while (end > 0 && path[--end] != '/') {
         }
-        if (set_first(first, path, end, DIRECTORY_MEMBER) && lstat(first, &st) == 0 && is_trusted(&st, path, end)) {
+        if (set_first(first, path, end, DIRECTORY_MEMBER) && root_owner_is_trusted(first)) {
             follow_link(first);
             if (registry_is_member_path(first)) {
                 return true;

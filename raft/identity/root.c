@@ -10,6 +10,7 @@
 #include "raft/identity/database_name.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/patterns.h"
 
 #define FILE_NAME "root"
 
@@ -114,4 +115,16 @@ const char *root_name_of(const struct root *root, const char *path)
     size_t len = strlen(root->dir);
 
     return strncmp(path, root->dir, len) == 0 && path[len] == '/' ? path + len + 1 : NULL;
+}
+
+bool root_owner_is_trusted(const char *directory_member)
+{
+    char dir[PATH_MAX + 2];
+    struct stat st, above;
+
+    snprintf(
+        dir, sizeof dir, "%.*s.", (int)(patterns_file_name(directory_member) - directory_member), directory_member);
+    return lstat(directory_member, &st) == 0 &&
+           (st.st_uid == geteuid() || st.st_uid == 0 ||
+               (stat(dir, &above) == 0 && (above.st_uid == st.st_uid || (above.st_mode & S_IWOTH) == 0)));
 }

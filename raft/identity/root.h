@@ -35,4 +35,8 @@ bool root_awaits_restored(const char *first_path);
 /* The part of `path` below the root, or NULL. */
 const char *root_name_of(const struct root *root, const char *path);
 
+/* Does this file exist, and may it make its directory a member? In a directory that everybody can write to, only a file of
+ * this user, of root or of the directory's owner may. Otherwise any user could capture the databases below /tmp. */
+bool root_owner_is_trusted(const char *directory_member);
+
 #endif

@@ -17,6 +17,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
+#define HOW_TO_LIST "see `dust databases` or the table dust_databases"
 #define ATTEMPT_MS 1200U /* longer than it takes to notice that a file is back */
 
 /* ---- listing ---- */
@@ -313,7 +314,7 @@ int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, ui
 
     rv = rv == DUST_OK ? requests_find(n, name, 0, &status, e) : rv;
     if (rv != DUST_OK) {
-        return rv != DUST_NOTFOUND ? rv : err_set(e, rv, "the cluster has no database %s: see dust_databases", name);
+        return rv != DUST_NOTFOUND ? rv : err_set(e, rv, "the cluster has no database %s: " HOW_TO_LIST, name);
     }
     *id = status.listing.id;
     for (rv = DUST_AGAIN; (rv == DUST_AGAIN || rv == DUST_BUSY) && clock_ms() < until;) {
@@ -330,7 +331,7 @@ int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, ui
     }
     return rv == DUST_OK ? rv
                          : err_set(e, DUST_UNKNOWN,
-                               "the cluster has not confirmed in time that %s is dropped: see dust_databases", name);
+                               "the cluster has not confirmed in time that %s is dropped: " HOW_TO_LIST, name);
 }
 
 /* ---- the end ---- */

@@ -201,7 +201,7 @@ def test_drop(box, a):
     wait_until("a has set it aside", lambda: os.path.exists(a.file("one.db-dropped-%d" % ids["one.db"])))
     assert plain(b.file("one.db"), "SELECT x FROM t") == [("mine",)]
 
-    assert "nosuch.db" in run("drop", a.path, "nosuch.db", code=1)
+    assert "nosuch.db: see `dust databases`" in run("drop", a.path, "nosuch.db", code=1)
     assert "name of a database" in run("drop", a.path, code=2)
     run("drop", box.path("outside.db"), code=5)
     run("drop", a.path, "deep/two.db")

@@ -119,16 +119,6 @@ bool name_in_member(const char *first, const char *path, char *out)
     return name != NULL && snprintf(out, REAL_PATH_SIZE, "%s", name) > 0;
 }
 
-/* As in ext/member/belonging.c. Otherwise any user could capture the databases below /tmp. */
-static bool is_trusted(const char *dir, const char *member)
-{
-    struct stat st, above;
-
-    return lstat(member, &st) == 0 &&
-           (st.st_uid == geteuid() || st.st_uid == 0 ||
-               (stat(dir, &above) == 0 && (above.st_uid == st.st_uid || (above.st_mode & S_IWOTH) == 0)));
-}
-
 /* With `any_kind`, a directory's only member counts too. */
 static bool search_upwards(const char *path, bool any_kind, char *out)
 {
@@ -138,7 +128,7 @@ static bool search_upwards(const char *path, bool any_kind, char *out)
     snprintf(dir, sizeof dir, "%s", real_path(path, real));
     for (int depth = 0; depth < DATABASE_DEPTH_MAX && (slash = strrchr(dir, '/')) != NULL; depth++) {
         slash[1] = '\0';
-        if (join(found, dir, DIRECTORY_MEMBER) && is_trusted(dir, found) && is_member(found)) {
+        if (join(found, dir, DIRECTORY_MEMBER) && root_owner_is_trusted(found) && is_member(found)) {
             first_database(found, out);
             return true;
         }
