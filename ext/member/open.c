@@ -38,6 +38,7 @@
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/feed_files.h"
 
 #define ADDRESS_WAIT_MS 3000u /* for an idle host process to notice that its data directory was set aside */
 #define CREATOR_WAIT_MS 15000u
@@ -440,7 +441,7 @@ int open_member(struct sqlite_lib *lib, const char *name, int flags, const struc
     struct hosted **out, struct err *e)
 {
     struct opening op = {.lib = lib, .uri = name, .name = name, .flags = flags, .plain = plain, .begun_ms = clock_ms()};
-    int rv = opening_run(&op, e);
+    int rv = is_feed_database(name) ? DUST_OK : opening_run(&op, e);
 
     *out = rv == DUST_OK ? op.h : NULL;
     return rv;

@@ -12,6 +12,7 @@
 #include "raft/util/smallfile.h"
 #include "vfs/disk/hostlock.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/feed_files.h"
 #include "vfs/util/ownership.h"
 
 /* Make the folder in which a file lies know durably what is in it. */
@@ -49,7 +50,7 @@ static int remove_content(const char *path, bool has_been, struct err *e)
 {
     static const char *const names[] = {"member.new", "bootstrap.new", "abandoned.new", "socket", "pages", "pages.new",
         "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new", "options", "options.new", "root",
-        "root.new"};
+        "root.new", FEED_DATABASE_FILES, FEED_STATE_FILE};
     char name[4096 + 300];
     struct dirent *d;
     struct err why;

@@ -13,6 +13,7 @@
 
 #include "vfs/util/acl.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/feed_files.h"
 
 #define SUFFIX "-dust"
 #define LOG_DIRECTORY "/raft"
@@ -25,7 +26,7 @@ struct model {
     bool has_others; /* the log also has the transactions of added databases */
 };
 
-enum kind { KIND_DATA, KIND_DIRECTORY, KIND_SHARED_DIRECTORY, KIND_KEY, KIND_SOCKET };
+enum kind { KIND_DATA, KIND_DIRECTORY, KIND_SHARED_DIRECTORY, KIND_KEY, KIND_FOR_WRITERS };
 
 static bool read_model(const char *db_path, struct model *m)
 {
@@ -46,8 +47,8 @@ static enum kind kind_of(const struct model *m, const char *name, mode_t mode)
                    ? KIND_SHARED_DIRECTORY
                    : KIND_DIRECTORY;
     }
-    if (S_ISSOCK(mode)) {
-        return KIND_SOCKET;
+    if (S_ISSOCK(mode) || strncmp(name, FEED_FILE, strlen(FEED_FILE)) == 0) {
+        return KIND_FOR_WRITERS;
     }
     return strncmp(name, "key", 3) == 0 ? KIND_KEY : KIND_DATA;
 }

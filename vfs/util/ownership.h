@@ -1,7 +1,7 @@
 /* ownership - the data directory and its files take their owner, group and mode from the database file.
  *
- * Whoever may read app.db may read the data directory, and whoever may write app.db may write it. The cluster key and
- * the socket are only for those who may write app.db. So is the log once it has other databases, which may be
+ * Whoever may read app.db may read the data directory, and whoever may write app.db may write it. The cluster key, the
+ * socket and the change feed are only for those who may write app.db. So is the log once it has other databases, which may be
  * more private. The owner always keeps access, so that a running member survives
  * `chmod a-w app.db`.
  *
