@@ -40,9 +40,19 @@ static int send_round(struct hosted *h, const struct cell *args, struct rows *ou
     return rv;
 }
 
+static int share_progress(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    uint64_t progress = (uint64_t)cell_get_int(&args[1]);
+    int rv = node_lock_progress(h->node, (uint64_t)cell_get_int(&args[0]), &progress, e);
+
+    cell_int(row_new(out), progress);
+    return rv;
+}
+
 const struct callable lock_calls[LOCK_CALLS] = {
     [LOCK_CALL_READ] = {"dust read locks", 1, 4, read_locks, false},
     [LOCK_CALL_ROUND] = {"dust lock round", 2, 1, send_round, false},
+    [LOCK_CALL_PROGRESS] = {"dust lock progress", 2, 1, share_progress, false},
 };
 
 /* ---- for users ---- */

@@ -94,6 +94,17 @@ static uint64_t probe(struct dfile *f, uint64_t token)
     return ms > 0 ? (uint64_t)ms : 0;
 }
 
+static uint64_t share_progress(struct dfile *f, uint64_t token, uint64_t progress)
+{
+    struct rows answer = {.n = 0};
+    struct err e;
+    int rv = ask(f, &lock_calls[LOCK_CALL_PROGRESS], token, progress, &answer, &e);
+    uint64_t known = rv == DUST_OK ? (uint64_t)cell_get_int(&answer.cells[0]) : 0;
+
+    rows_free(&answer);
+    return known > progress ? known : progress;
+}
+
 const struct run_api run_api = {
     .version = DUST_VERSION_TEXT,
     .file_of = file_of,
@@ -113,4 +124,5 @@ const struct run_api run_api = {
     .commit_locks = commit_locks,
     .renew = renew,
     .probe = probe,
+    .share_progress = share_progress,
 };

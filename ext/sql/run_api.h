@@ -54,6 +54,9 @@ struct run_api {
 
     /* Starts a round of probes, and returns for how long a majority is known to have heard no renewal. */
     uint64_t (*probe)(struct dfile *f, uint64_t token);
+
+    /* Adds a number to the next rounds of this token. Returns the highest that this member has been given or has heard. */
+    uint64_t (*share_progress)(struct dfile *f, uint64_t token, uint64_t progress);
 };
 
 extern const struct run_api run_api;

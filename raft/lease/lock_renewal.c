@@ -19,6 +19,7 @@ struct reply {
 struct token {
     uint64_t token;
     uint64_t heard_ms, used_ms;
+    uint64_t progress;
     struct reply answers[MAX_MEMBERS];
 };
 
@@ -56,6 +57,17 @@ static struct token *find_or_add(struct node *n, uint64_t token, uint64_t now)
     return t;
 }
 
+static uint64_t raise_progress(struct token *t, uint64_t progress)
+{
+    t->progress = progress > t->progress ? progress : t->progress;
+    return t->progress;
+}
+
+uint64_t lock_renewal_progress(struct node *n, uint64_t token, uint64_t progress)
+{
+    return raise_progress(find_or_add(n, token, clock_boot_ms()), progress);
+}
+
 /* ---- messages ---- */
 
 static struct lock_round answer_to(struct node *n, struct lock_round round)
@@ -66,6 +78,7 @@ static struct lock_round answer_to(struct node *n, struct lock_round round)
     t->heard_ms = round.is_probe ? t->heard_ms : now;
     round.is_answer = true;
     round.silence_ms = now - t->heard_ms;
+    round.progress = raise_progress(t, round.progress);
     return round;
 }
 
@@ -83,6 +96,7 @@ static void take_answer(struct node *n, raft_id from, struct lock_round round)
     if (a == NULL || round.sent_ms > now || round.incarnation != n->boot || round.silence_ms > INT64_MAX) {
         return;
     }
+    raise_progress(t, round.progress);
     *a = a->id == from ? *a : (struct reply){.id = from};
     if (!round.is_probe) {
         a->renewed_ms = round.sent_ms > a->renewed_ms ? round.sent_ms : a->renewed_ms;
@@ -95,8 +109,11 @@ static void take_answer(struct node *n, raft_id from, struct lock_round round)
 void lock_renewal_send(struct node *n, uint64_t token, bool is_probe)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
-    struct lock_round round = {
-        .token = token, .is_probe = is_probe, .sent_ms = clock_boot_ms(), .incarnation = n->boot};
+    struct lock_round round = {.token = token,
+        .is_probe = is_probe,
+        .sent_ms = clock_boot_ms(),
+        .incarnation = n->boot,
+        .progress = lock_renewal_progress(n, token, 0)};
 
     take_answer(n, n->self.id, answer_to(n, round));
     for (unsigned i = 0; i < conf->n; i++) {

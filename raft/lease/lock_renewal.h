@@ -11,6 +11,9 @@
  * (tools/run/holding.h). This needs clocks that run at about the same speed; they need not agree. It only keeps two
  * copies of a program from running at once. The data is protected by vfs/file/fencing.h.
  *
+ * A token also has a number that says how far its holder has come with its work. Each message carries it, and each member
+ * keeps the highest that it has heard. So the next holder repeats little, and no transaction is needed for that.
+ *
  * Failure cases
  *   - A message is lost: the next round replaces it.
  *   - A member restarts, or forgets a token for lack of room: it counts the silence from the next message on.
@@ -34,6 +37,9 @@ uint64_t lock_renewal_confirmed_ms(const struct node *n, uint64_t token);
 
 /* The length of the last period in which a majority is known to have heard no renewal. */
 uint64_t lock_renewal_silence_ms(const struct node *n, uint64_t token);
+
+/* Raises the token's progress to this number, and returns what it is then. */
+uint64_t lock_renewal_progress(struct node *n, uint64_t token, uint64_t progress);
 
 void lock_renewal_received(struct node *n, const struct wire_head *from, const struct note *note);
 

@@ -392,6 +392,7 @@ struct note lock_round_encode(const struct lock_round *m)
         .num[3] = m->incarnation,
         .num[4] = m->sent_ms,
         .num[5] = m->silence_ms,
+        .num[6] = m->progress,
     };
 }
 
@@ -404,5 +405,6 @@ struct lock_round lock_round_decode(const struct note *note)
         .incarnation = note->num[3],
         .sent_ms = note->num[4],
         .silence_ms = note->num[5],
+        .progress = note->num[6],
     };
 }

@@ -143,6 +143,7 @@ struct lock_round {
     uint64_t incarnation; /* of the member that asks */
     uint64_t sent_ms;     /* by its clock_boot_ms() */
     uint64_t silence_ms;  /* in an answer: for so long no renewal has come */
+    uint64_t progress;    /* the highest that the sender knows */
 };
 struct note lock_round_encode(const struct lock_round *m);
 struct lock_round lock_round_decode(const struct note *note);

@@ -92,3 +92,22 @@ int node_lock_round(struct node *n, uint64_t token, bool is_probe, uint64_t *ms,
     *ms = r.num;
     return rv;
 }
+
+static void progress_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+
+    if (!call_refuse_if_offline(n, call)) {
+        call_answer(
+            call, DUST_OK, NULL, call->arg[0] != 0 ? lock_renewal_progress(n, call->arg[0], call->arg[1]) : 0, NULL);
+    }
+}
+
+int node_lock_progress(struct node *n, uint64_t token, uint64_t *progress, struct err *e)
+{
+    struct call_result r = {.num = 0};
+    int rv = jobs_call(n, progress_run, token, *progress, CALL_TIMEOUT_MS, &r, e);
+
+    *progress = r.num;
+    return rv;
+}

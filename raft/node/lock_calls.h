@@ -25,4 +25,7 @@ int node_locks(struct node *n, bool to_change, struct node_locks **out, struct e
  * lock_renewal_confirmed_ms. */
 int node_lock_round(struct node *n, uint64_t token, bool is_probe, uint64_t *ms, struct err *e);
 
+/* As lock_renewal_progress, with *progress as its argument and its result. */
+int node_lock_progress(struct node *n, uint64_t token, uint64_t *progress, struct err *e);
+
 #endif
