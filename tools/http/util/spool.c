@@ -9,6 +9,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "tools/common/unnamed_file.h"
+
 #define FIRST_ROOM ((size_t)1024)
 
 void spool_init(struct spool *s, const char *dir)
@@ -32,25 +34,6 @@ static bool fail(struct spool *s, int error)
 {
     s->error = s->error != 0 ? s->error : error;
     return false;
-}
-
-static int open_unnamed(const char *dir)
-{
-    char path[PATH_MAX];
-    int fd = open(dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
-
-    if (fd >= 0 || (errno != EOPNOTSUPP && errno != EISDIR)) {
-        return fd;
-    }
-    if (snprintf(path, sizeof path, "%s/http-XXXXXX", dir) >= (int)sizeof path) {
-        errno = ENAMETOOLONG;
-        return -1;
-    }
-    fd = mkostemp(path, O_CLOEXEC);
-    if (fd >= 0) {
-        unlink(path);
-    }
-    return fd;
 }
 
 static bool write_all(struct spool *s, const char *data, size_t n)
