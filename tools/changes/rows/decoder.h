@@ -1,0 +1,51 @@
+/* decoder - finds the rows that differ between two versions of a database. README.md in the folder above explains how.
+ *
+ * The pages are not trusted: whatever they hold, a call ends, with DUST_CORRUPT at worst. One thread at a time. */
+#ifndef DUST_TOOLS_CHANGES_ROWS_DECODER_H
+#define DUST_TOOLS_CHANGES_ROWS_DECODER_H
+
+#include "tools/changes/rows/change.h"
+#include "tools/changes/rows/version.h"
+
+/* Working memory, which serves any number of databases. */
+struct decoder;
+
+/* What is kept about one database from one transaction to the next. It begins as zeros but for the first two fields. */
+struct tracked_db {
+    struct page_parents parents;
+    bool shows_internal; /* report the rows of internal tables too */
+
+    bool has_parents;         /* `parents` describes the latest version. A caller that stores them stores this too */
+    struct db_schema *schema; /* of the latest version, or NULL */
+};
+
+/* The blocks of VERSION_BLOCK_SIZE bytes, counted from 0, in which two versions may differ, apart from their sizes. */
+struct written_blocks {
+    const uint64_t *at;
+    size_t n;
+};
+
+/* Large transactions may need a temporary file in `temp_dir`, which must outlive the decoder. NULL: out of memory. */
+struct decoder *decoder_new(const char *temp_dir);
+void decoder_free(struct decoder *d);
+
+/* Frees the schema. The database can still be used afterwards. */
+void tracked_db_release(struct tracked_db *db);
+
+/* Reads every table of the latest version, to set the parents. decoder_compare does this if it has to. */
+int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_version *latest, struct err *e);
+
+/* Reports what has changed from `before`, which is the latest version so far, to `after`, which then is. `written` may be
+ * NULL, and then every page is compared. The work is otherwise in proportion to what was written.
+ *
+ * The order depends on nothing but the two versions. Changes of the schema come first: what was dropped, and then the
+ * rest in the order of sqlite_schema. Rows follow, by the name of their table. Within a table the deletes come first,
+ * and both they and the rest are in the order of the key. A dropped table has a delete for every row. ALTER TABLE by
+ * itself changes no row.
+ *
+ * After a failure, the next call has to scan. */
+int decoder_compare(struct decoder *d, struct tracked_db *db, const struct db_version *before,
+    const struct db_version *after, const struct written_blocks *written, const struct change_sink *sink,
+    struct err *e);
+
+#endif

@@ -1,0 +1,11 @@
+/* files - runs the decoder on two database files that nobody is writing to. */
+#ifndef DUST_TOOLS_CHANGES_ROWS_FILES_H
+#define DUST_TOOLS_CHANGES_ROWS_FILES_H
+
+#include "tools/changes/rows/change.h"
+
+/* As decoder_compare. `before` may be NULL for an empty database. Memory grows by 4 bytes for each page. */
+int compare_files(const char *before, const char *after, bool shows_internal, const char *temp_dir,
+    const struct change_sink *sink, struct err *e);
+
+#endif

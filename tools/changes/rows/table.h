@@ -1,0 +1,36 @@
+/* table - the columns and the key of a table, from the text of its CREATE TABLE statement, which is not trusted. */
+#ifndef DUST_TOOLS_CHANGES_ROWS_TABLE_H
+#define DUST_TOOLS_CHANGES_ROWS_TABLE_H
+
+#include "tools/changes/rows/value.h"
+
+struct db_column {
+    char *name;
+    bool is_generated; /* and stored */
+    bool is_real;      /* it has REAL affinity, so an integer in its record stands for a real number */
+    unsigned field;    /* its place in the record */
+
+    /* What a record that was written before ALTER TABLE ADD COLUMN stands for. */
+    struct sql_value missing;
+};
+
+struct db_table {
+    char *name;
+    unsigned n_columns;
+    struct db_column *columns; /* in the order of SELECT *, without virtual generated columns, which are not stored */
+    bool has_rowid;
+
+    /* The INTEGER PRIMARY KEY, or the primary key of a table WITHOUT ROWID, as indexes into `columns`. Any other table
+     * has none, and its rows are told apart by their rowid. */
+    unsigned n_key;
+    unsigned *key;
+};
+
+/* DUST_CORRUPT: SQLite does not accept the statement. */
+int db_table_define(const char *name, const char *sql, struct db_table **out, struct err *e);
+void db_table_free(struct db_table *t);
+
+/* "rowid", or another name for it if a column has taken that one. NULL: columns have taken all three. */
+const char *db_table_rowid_name(const struct db_table *t);
+
+#endif
