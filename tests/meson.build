@@ -15,7 +15,7 @@ unit = {
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
     'log_damage', 'member', 'messages', 'peer', 'promise', 'read', 'roster', 'row', 'send', 'snapshot', 'span', 'spill', 'starts',
     'submit', 'termfile', 'watch', 'wire', 'work',
-    'addresses', 'archivers', 'early_commit', 'holder', 'log_reader',
+    'addresses', 'archivers', 'early_commit', 'holder', 'lock_progress', 'log_reader',
   ],
   'ext': [
     'adopt', 'call', 'target',
@@ -28,6 +28,7 @@ unit_wrapped = {
   'scratch': '-Wl,--wrap=open64,--wrap=posix_fallocate64,--wrap=madvise', 'spill': '-Wl,--wrap=statvfs64',
   'archivers': '-Wl,--wrap=inside_entry,--wrap=inside_offset,--wrap=clock_gettime',
   'log_reader': '-Wl,--wrap=inside_entry,--wrap=inside_offset,--wrap=store_agreed',
+  'lock_progress': '-Wl,--wrap=rpc_send',
   'work': '-Wl,--wrap=pthread_create,--wrap=uv_loop_size',
   'send': '-Wl,--wrap=peers_connected,--wrap=peers_last_heard_ms,--wrap=peers_alloc,--wrap=peers_send,--wrap=storage_disk_bytes',
 }
