@@ -166,13 +166,12 @@ static void set_request_options(CURL *curl, struct transfer *t)
     }
 }
 
-static bool is_set(const atomic_bool *flag)
+static bool is_set(const void *flag)
 {
-    return flag != NULL && atomic_load(flag);
+    return flag != NULL && atomic_load((const atomic_bool *)flag);
 }
 
-/* Like curl_easy_perform, but it notices at once when the request is cancelled. */
-static CURLcode perform(struct web_client *c, const atomic_bool *cancelled)
+CURLcode web_client_perform(struct web_client *c, bool (*is_cancelled)(const void *user), const void *user)
 {
     CURLcode result = CURLE_ABORTED_BY_CALLBACK;
     const CURLMsg *done;
@@ -181,7 +180,7 @@ static CURLcode perform(struct web_client *c, const atomic_bool *cancelled)
     if (curl_multi_add_handle(c->multi, c->curl) != CURLM_OK) {
         return CURLE_OUT_OF_MEMORY;
     }
-    while (!is_set(cancelled) && curl_multi_perform(c->multi, &running) == CURLM_OK && running != 0 &&
+    while (!is_cancelled(user) && curl_multi_perform(c->multi, &running) == CURLM_OK && running != 0 &&
            curl_multi_poll(c->multi, NULL, 0, POLL_MS, NULL) == CURLM_OK) {
     }
     done = curl_multi_info_read(c->multi, &left);
@@ -210,20 +209,25 @@ static void start_libcurl(void)
     curl_global_init(CURL_GLOBAL_DEFAULT);
 }
 
-int exchange_run(struct web_client *c, struct exchange *x, struct err *e)
+bool web_client_open(struct web_client *c)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    pthread_once(&once, start_libcurl);
+    c->multi = c->multi != NULL ? c->multi : curl_multi_init();
+    c->curl = c->curl != NULL ? c->curl : curl_easy_init();
+    return c->multi != NULL && c->curl != NULL;
+}
+
+int exchange_run(struct web_client *c, struct exchange *x, struct err *e)
+{
     struct transfer t = {.client = c, .request = x};
     struct buffer url = {.data = NULL};
     struct curl_slist *headers = NULL;
     int rv = DUST_OK;
 
-    pthread_once(&once, start_libcurl);
-    c->multi = c->multi != NULL ? c->multi : curl_multi_init();
-    c->curl = c->curl != NULL ? c->curl : curl_easy_init();
     c->reply.len = 0;
-    if (c->multi == NULL || c->curl == NULL || !buffer_reserve(&c->reply, 0) || !make_url(x, &url) ||
-        !make_headers(x, &headers)) {
+    if (!web_client_open(c) || !buffer_reserve(&c->reply, 0) || !make_url(x, &url) || !make_headers(x, &headers)) {
         rv = out_of_memory(e);
     } else {
         CURLcode result;
@@ -232,7 +236,7 @@ int exchange_run(struct web_client *c, struct exchange *x, struct err *e)
         set_request_options(c->curl, &t);
         curl_easy_setopt(c->curl, CURLOPT_URL, (const char *)url.data);
         curl_easy_setopt(c->curl, CURLOPT_HTTPHEADER, headers);
-        result = perform(c, x->cancelled);
+        result = web_client_perform(c, is_set, x->cancelled);
         curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &x->status);
         /* A server may hang up after it has refused a body. */
         if (result != CURLE_OK && !t.is_cut && (x->body == NULL || x->status < 400)) {

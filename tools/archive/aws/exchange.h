@@ -47,6 +47,12 @@ static inline bool status_may_pass(long status)
     return status >= 500 || status == 408 || status == 429;
 }
 
+/* For a caller that sets libcurl's options itself. It does nothing to an open client. False: out of memory. */
+bool web_client_open(struct web_client *c);
+
+/* Like curl_easy_perform, but it notices at once when the request is cancelled. */
+CURLcode web_client_perform(struct web_client *c, bool (*is_cancelled)(const void *user), const void *user);
+
 void web_client_close(struct web_client *c);
 
 /* These two build a string: they leave a NUL after the buffer's length. They return false if memory runs out. */

@@ -12,6 +12,7 @@
 #include "ext/sql/archive_api.h"
 #include "raft/identity/database_name.h"
 #include "raft/identity/key.h"
+#include "tools/archive/aws/post.h"
 #include "tools/archive/target/target.h"
 
 #define ARCHIVE_MODULE_FILE "libdust-archive.so"
@@ -124,6 +125,8 @@ struct archive_module {
     /* These two print to stdout. DUST_CORRUPT: they have reported damage. */
     int (*history)(const struct history_request *r, struct err *e);
     int (*verify)(const struct reader *r, progress_fn progress, struct err *e);
+
+    struct post_functions post; /* for the webhook, because only this library has libcurl */
 };
 
 #endif

@@ -1,0 +1,196 @@
+#include "tools/archive/aws/post.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/archive/aws/exchange.h"
+
+#define CONNECT_MS 5000L
+
+struct post_client {
+    struct web_client web;
+    struct aws_endpoint server;
+    struct curl_slist *headers;
+    const char *url;
+};
+
+struct upload {
+    const struct post_request *request;
+    uint64_t sent;
+    struct err read_error;
+    char error[CURL_ERROR_SIZE];
+};
+
+/* ---- the URL ---- */
+
+/* libcurl decides which part is the host, so that the server that is named is the one that is asked. */
+static bool find_server(CURLU *parts, const char *url, struct aws_endpoint *server)
+{
+    char *origin = NULL;
+    bool ok = strpbrk(url, " \t\r\n#") == NULL && strstr(url, "://") != NULL && strstr(url, ":///") == NULL &&
+              curl_url_set(parts, CURLUPART_URL, url, 0) == CURLUE_OK;
+    static const CURLUPart secrets[] = {CURLUPART_USER, CURLUPART_PASSWORD, CURLUPART_PATH, CURLUPART_QUERY};
+
+    for (size_t i = 0; ok && i < sizeof secrets / sizeof secrets[0]; i++) {
+        ok = curl_url_set(parts, secrets[i], NULL, 0) == CURLUE_OK;
+    }
+    ok = ok && curl_url_get(parts, CURLUPART_URL, &origin, 0) == CURLUE_OK && aws_endpoint_parse(server, origin);
+    curl_free(origin);
+    return ok;
+}
+
+static int parse_url(const char *url, struct aws_endpoint *server, struct err *e)
+{
+    CURLU *parts = curl_url();
+    int rv = parts != NULL ? DUST_OK : out_of_memory(e);
+
+    if (rv == DUST_OK && !find_server(parts, url, server)) {
+        rv = err_set(e, DUST_MISUSE,
+            "the URL must be http[s]://[USER:PASSWORD@]HOST[:PORT][/PATH]. Write special characters as in %%40 for @");
+    }
+    curl_url_cleanup(parts);
+    return rv;
+}
+
+int post_check_url(const char *url, char origin[POST_ORIGIN_SIZE], struct err *e)
+{
+    struct aws_endpoint server;
+    int rv = parse_url(url, &server, e);
+
+    if (rv == DUST_OK) {
+        snprintf(origin, POST_ORIGIN_SIZE, "%s", server.origin);
+    }
+    return rv;
+}
+
+/* ---- the client ---- */
+
+int post_open(const char *url, struct post_client **out, struct err *e)
+{
+    struct post_client *c = calloc(1, sizeof *c);
+    int rv = c != NULL && web_client_open(&c->web) ? parse_url(url, &c->server, e) : out_of_memory(e);
+
+    if (rv == DUST_OK) {
+        c->url = url;
+        c->headers = curl_slist_append(NULL, "Content-Type: application/json");
+        /* Without the second, libcurl waits for a "100 Continue" that many servers never send. */
+        rv = c->headers != NULL && curl_slist_append(c->headers, "Expect:") != NULL ? DUST_OK : out_of_memory(e);
+    }
+    if (rv != DUST_OK) {
+        post_close(c);
+        return rv;
+    }
+    *out = c;
+    return DUST_OK;
+}
+
+void post_close(struct post_client *c)
+{
+    if (c != NULL) {
+        web_client_close(&c->web);
+        curl_slist_free_all(c->headers);
+        free(c);
+    }
+}
+
+/* ---- a request ---- */
+
+static size_t on_upload(char *out, size_t one, size_t room, void *ctx)
+{
+    struct upload *u = ctx;
+    size_t len = u->request->size - u->sent < room ? (size_t)(u->request->size - u->sent) : room;
+
+    (void)one;
+    if (u->request->read(u->request->user, u->sent, out, len, &u->read_error) != DUST_OK) {
+        return CURL_READFUNC_ABORT;
+    }
+    u->sent += len;
+    return len;
+}
+
+/* libcurl sends the body again if the server had closed the idle connection. */
+static int on_rewind(void *ctx, curl_off_t offset, int origin)
+{
+    struct upload *u = ctx;
+
+    if (origin != SEEK_SET || offset != 0) {
+        return CURL_SEEKFUNC_CANTSEEK;
+    }
+    u->sent = 0;
+    return CURL_SEEKFUNC_OK;
+}
+
+static size_t ignore_reply(const char *data, size_t one, size_t len, void *ctx)
+{
+    (void)data;
+    (void)ctx;
+    return one * len;
+}
+
+static void set_options(const struct post_client *c, struct upload *u)
+{
+    const char *certificates = getenv("SSL_CERT_FILE");
+    CURL *curl = c->web.curl;
+
+    curl_easy_setopt(curl, CURLOPT_URL, c->url);
+    curl_easy_setopt(curl, CURLOPT_USERAGENT, "dust");
+    curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+    curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS);
+    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)u->request->timeout_ms);
+    curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, u->error);
+    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, c->headers);
+    curl_easy_setopt(curl, CURLOPT_POST, 1L);
+    curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)u->request->size);
+    curl_easy_setopt(curl, CURLOPT_READFUNCTION, on_upload);
+    curl_easy_setopt(curl, CURLOPT_READDATA, u);
+    curl_easy_setopt(curl, CURLOPT_SEEKFUNCTION, on_rewind);
+    curl_easy_setopt(curl, CURLOPT_SEEKDATA, u);
+    curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, ignore_reply);
+    if (c->server.avoids_proxy) {
+        curl_easy_setopt(curl, CURLOPT_PROXY, "");
+    }
+    if (certificates != NULL && certificates[0] != '\0') {
+        curl_easy_setopt(curl, CURLOPT_CAINFO, certificates);
+    }
+}
+
+static int refused(long status, struct err *e)
+{
+    return err_set(e, DUST_AGAIN, "it answers with status %ld%s", status,
+        status / 100 == 3                ? ". Redirections are not followed: give the final URL"
+        : status == 401 || status == 403 ? ". Check the user and the password in the URL"
+        : status == 413                  ? ". Raise its limit on the size of a request: a transaction is never split"
+                                         : "");
+}
+
+static int no_answer(const struct upload *u, CURLcode result, struct err *e)
+{
+    bool is_certificate = result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE;
+
+    if (u->read_error.code != DUST_OK) {
+        return err_set(e, DUST_AGAIN, "%s", u->read_error.text);
+    }
+    if (u->request->is_cancelled(u->request->user)) {
+        return err_set(e, DUST_INTERRUPTED, "interrupted");
+    }
+    return err_set(e, result == CURLE_OPERATION_TIMEDOUT && u->sent != 0 ? DUST_BUSY : DUST_AGAIN, "%s%s",
+        u->error[0] != '\0' ? u->error : curl_easy_strerror(result),
+        is_certificate ? ". For a private certificate authority, name its certificate in SSL_CERT_FILE" : "");
+}
+
+int post_send(struct post_client *c, const struct post_request *r, struct err *e)
+{
+    struct upload u = {.request = r};
+    long status = 0;
+    CURLcode result;
+
+    set_options(c, &u);
+    result = web_client_perform(&c->web, r->is_cancelled, r->user);
+    curl_easy_getinfo(c->web.curl, CURLINFO_RESPONSE_CODE, &status);
+    curl_easy_reset(c->web.curl);
+    if (status >= 300) { /* a server may hang up after it has refused a body */
+        return refused(status, e);
+    }
+    return result == CURLE_OK && status >= 200 ? DUST_OK : no_answer(&u, result, e);
+}

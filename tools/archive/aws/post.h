@@ -1,0 +1,50 @@
+/* post - sends JSON to a URL that a user has given, for the webhook.
+ *
+ * Only http and https are spoken, certificates are checked, and redirections are not followed. A user and a password in
+ * the URL are sent as Basic authentication. They and the path may be secret, so no error repeats them. */
+#ifndef DUST_TOOLS_ARCHIVE_AWS_POST_H
+#define DUST_TOOLS_ARCHIVE_AWS_POST_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "vfs/util/err.h"
+
+#define POST_ORIGIN_SIZE 400
+
+struct post_request {
+    uint64_t size; /* of the body */
+    uint64_t timeout_ms;
+
+    /* Copies a range of the body. */
+    int (*read)(const void *user, uint64_t offset, void *out, size_t len, struct err *e);
+
+    /* Asked before anything is sent, and then many times a second. */
+    bool (*is_cancelled)(const void *user);
+    const void *user;
+};
+
+/* It keeps its connection open, and is for one thread at a time. */
+struct post_client;
+
+/* Gives the part of the URL that may be shown: the scheme, the host and the port. DUST_MISUSE. */
+int post_check_url(const char *url, char origin[POST_ORIGIN_SIZE], struct err *e);
+
+/* The URL must outlive the client. */
+int post_open(const char *url, struct post_client **out, struct err *e);
+
+/* DUST_OK for a status of 2xx. DUST_BUSY: the time is up. DUST_INTERRUPTED. DUST_AGAIN for any other failure. */
+int post_send(struct post_client *c, const struct post_request *r, struct err *e);
+
+void post_close(struct post_client *c);
+
+/* The same, for the command, which has to load them. */
+struct post_functions {
+    int (*check_url)(const char *url, char origin[POST_ORIGIN_SIZE], struct err *e);
+    int (*open)(const char *url, struct post_client **out, struct err *e);
+    int (*send)(struct post_client *c, const struct post_request *r, struct err *e);
+    void (*close)(struct post_client *c);
+};
+
+#endif
