@@ -99,7 +99,7 @@ subdir('tools')
 # the configured folder.
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,
-  link_with: [dustcommon, dustraft, dustvfs], # the last two for what keys and marks look like
+  link_with: [dustchanges, dustcommon, dustraft, dustvfs], # the last two for what keys and marks look like
   dependencies: [dust, sqlite3, libsodium, seccomp_headers, threads, cc.find_library('dl', required: false)],
   install_rpath: standalone ? '' : ':'.join('$ORIGIN', '$ORIGIN' / bindir_to_libdir, libdir),
   install: true,
@@ -108,7 +108,7 @@ if standalone
   # For the packages that cannot depend on the system's SQLite: all but the deb.
   executable('dust-with-sqlite',
     objects: dust_command.extract_all_objects(recursive: false),
-    link_with: [dustcommon, dustraft, dustvfs],
+    link_with: [dustchanges, dustcommon, dustraft, dustvfs],
     link_args: '-Wl,--export-dynamic-symbol=sqlite3_*', # for libdust-http.so and libdust-archive.so
     dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, threads],
     install_rpath: '$ORIGIN:$ORIGIN/../lib',

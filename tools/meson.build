@@ -1,6 +1,7 @@
 # Lowest first, as in dev/lint/folders.txt.
 subdir('common')
 subdir('archive')
+subdir('changes')
 subdir('http')
 subdir('view')
 subdir('run')

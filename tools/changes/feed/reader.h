@@ -31,6 +31,7 @@ struct feed_piece {
     size_t len;
     bool is_first, is_last;    /* of its event */
     struct feed_cursor cursor; /* after its event */
+    const char *database;      /* its name; "" for the first one */
     uint64_t time_us;          /* of the commit; 0: not known */
 };
 

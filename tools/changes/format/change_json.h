@@ -11,6 +11,7 @@
 enum json_mark {
     MARK_ROW = 1,  /* a change of a row begins, with the name of its table as in a JSON string */
     MARK_SCHEMA,   /* likewise, of the schema */
+    MARK_OLD_NAME, /* the name that the table had follows */
     MARK_NAME_END, /* its object follows */
     MARK_OWN,      /* what follows is only for the feed's own form */
     MARK_RQLITE,   /* only for rqlite's */
@@ -35,8 +36,9 @@ struct json_writer {
 int json_write_row(struct json_writer *w, const struct row_change *change, struct err *e);
 int json_write_schema(struct json_writer *w, const struct schema_change *change, struct err *e);
 
-/* With its quotes. Returns false if memory runs out. */
+/* With its quotes, and without. These return false if memory runs out. */
 bool json_append_string(struct buffer *out, const char *text);
+bool json_append_name(struct buffer *out, const char *text);
 
 /* As RFC 3339 in UTC, with its quotes; or null for 0. */
 bool json_append_time(struct buffer *out, uint64_t time_us);

@@ -19,12 +19,6 @@ struct tracked_db {
     struct db_schema *schema; /* of the latest version, or NULL */
 };
 
-/* The blocks of VERSION_BLOCK_SIZE bytes, counted from 0, in which two versions may differ, apart from their sizes. */
-struct written_blocks {
-    const uint64_t *at;
-    size_t n;
-};
-
 /* Large transactions may need a temporary file in `temp_dir`, which must outlive the decoder. NULL: out of memory. */
 struct decoder *decoder_new(const char *temp_dir);
 void decoder_free(struct decoder *d);

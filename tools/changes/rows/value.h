@@ -2,6 +2,7 @@
 #ifndef DUST_TOOLS_CHANGES_ROWS_VALUE_H
 #define DUST_TOOLS_CHANGES_ROWS_VALUE_H
 
+#include <sodium.h>
 #include <sqlite3.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -28,10 +29,13 @@ typedef int (*take_bytes_fn)(void *user, const uint8_t *bytes, size_t len, struc
 
 /* Gives a text or blob to `take`, in pieces that are not empty. Text comes as UTF-8, which may be invalid and may contain
  * NUL; no valid character is split between pieces. Half a surrogate pair comes as three bytes that are not valid. The
- * pieces are cut at the same places wherever the value is stored. */
+ * pieces are cut at the same places wherever the value is stored, and those of a blob at multiples of 3 bytes. */
 int sql_value_read(const struct sql_value *v, take_bytes_fn take, void *user, struct err *e);
 
 /* Do they have the same type and the same content? */
 int sql_value_compare(const struct sql_value *a, const struct sql_value *b, bool *is_equal, struct err *e);
+
+/* Adds the type and the content to a hash. */
+int sql_value_hash(const struct sql_value *v, crypto_generichash_state *hash, struct err *e);
 
 #endif

@@ -24,4 +24,10 @@ struct page_parents {
     void *user;
 };
 
+/* The blocks of VERSION_BLOCK_SIZE bytes, counted from 0, in which two versions may differ, apart from their sizes. */
+struct written_blocks {
+    const uint64_t *at;
+    size_t n;
+};
+
 #endif

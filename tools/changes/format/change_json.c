@@ -1,0 +1,326 @@
+/* The functions here note a failure in `out` and go on, so that only the outermost one has to check. */
+#include "tools/changes/format/change_json.h"
+
+#include <float.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "tools/common/utf8.h"
+
+struct out {
+    struct json_writer *w;
+    int rv;
+    struct err *e;
+};
+
+static bool append_escaped(struct buffer *out, const uint8_t *text, size_t len)
+{
+    char *to;
+
+    if (!buffer_reserve(out, JSON_ESCAPE_MAX * len + UTF8_CHARACTER_MAX)) {
+        return false;
+    }
+    to = (char *)out->data + out->len;
+    for (size_t i = 0, size; i < len; i += size) {
+        uint8_t c = text[i];
+
+        size = c < 0x80 ? 1 : utf8_character_size(text + i, len - i);
+        if (c >= 0x20 && c < 0x7f && c != '"' && c != '\\') {
+            *to++ = (char)c;
+        } else if (size == 0) {
+            to += utf8_encode(UTF8_REPLACEMENT, to);
+            size = 1;
+        } else if (size == 1 || (c == 0xc2 && text[i + 1] < 0xa0)) { /* the second: a control character of C1 */
+            to += json_escape(text[i + size - 1], to);
+        } else {
+            to = mempcpy(to, text + i, size);
+        }
+    }
+    out->len = (size_t)((uint8_t *)to - out->data);
+    return true;
+}
+
+bool json_append_name(struct buffer *out, const char *text)
+{
+    return append_escaped(out, (const uint8_t *)text, strlen(text));
+}
+
+bool json_append_string(struct buffer *out, const char *text)
+{
+    return buffer_append(out, "\"", 1) && json_append_name(out, text) && buffer_append(out, "\"", 1);
+}
+
+bool json_append_time(struct buffer *out, uint64_t time_us)
+{
+    time_t seconds = (time_t)(time_us / 1000000);
+    struct tm parts;
+    char text[64];
+    size_t n;
+
+    if (time_us == 0 || gmtime_r(&seconds, &parts) == NULL) {
+        return buffer_append(out, "null", 4);
+    }
+    n = strftime(text, sizeof text, "\"%Y-%m-%dT%H:%M:%S", &parts);
+    n += (size_t)snprintf(text + n, sizeof text - n, ".%03uZ\"", (unsigned)(time_us / 1000 % 1000));
+    return buffer_append(out, text, n);
+}
+
+static void check(struct out *o, bool has_memory)
+{
+    if (o->rv == DUST_OK && !has_memory) {
+        o->rv = out_of_memory(o->e);
+    }
+}
+
+static void flush_if_full(struct out *o)
+{
+    if (o->rv == DUST_OK && o->w->text.len >= JSON_WRITER_FULL) {
+        o->rv = o->w->flush(o->w, o->e);
+    }
+}
+
+static void put(struct out *o, const char *text)
+{
+    check(o, buffer_append(&o->w->text, text, strlen(text)));
+}
+
+static void put_string(struct out *o, const char *text)
+{
+    check(o, text != NULL ? json_append_string(&o->w->text, text) : buffer_append(&o->w->text, "null", 4));
+}
+
+static void put_mark(struct out *o, enum json_mark mark)
+{
+    uint8_t byte = (uint8_t)mark;
+
+    check(o, !o->w->has_marks || buffer_append(&o->w->text, &byte, 1));
+}
+
+/* `rqlite` stands for `own` in rqlite's form. */
+static void put_either(struct out *o, const char *own, const char *rqlite)
+{
+    put_mark(o, MARK_OWN);
+    put(o, own);
+    if (o->w->has_marks && *rqlite != '\0') {
+        put_mark(o, MARK_RQLITE);
+        put(o, rqlite);
+    }
+    put_mark(o, MARK_BOTH);
+}
+
+static void put_integer(struct out *o, int64_t value)
+{
+    char text[24], *at = text + sizeof text;
+    uint64_t rest = value < 0 ? -(uint64_t)value : (uint64_t)value;
+
+    *--at = '\0';
+    do {
+        *--at = (char)('0' + rest % 10);
+    } while ((rest /= 10) != 0);
+    if (value < 0) {
+        *--at = '-';
+    }
+    put(o, at);
+}
+
+/* With the fewest digits that give the same number back, and never like an integer. */
+static void put_real(struct out *o, double value)
+{
+    char text[32];
+
+    if (isinf(value)) {
+        put_either(o, value > 0 ? "1e999" : "-1e999", value > 0 ? "\"+Inf\"" : "\"-Inf\"");
+        return;
+    }
+    for (int digits = DBL_DIG; digits <= DBL_DECIMAL_DIG; digits++) {
+        double back;
+
+        snprintf(text, sizeof text, "%.*g", digits, value);
+        back = strtod(text, NULL);
+        if (back <= value && back >= value) {
+            break;
+        }
+    }
+    put(o, text);
+    put(o, strpbrk(text, ".e") == NULL ? ".0" : "");
+}
+
+static int take_text(void *user, const uint8_t *bytes, size_t len, struct err *e)
+{
+    struct out *o = user;
+
+    (void)e;
+    check(o, append_escaped(&o->w->text, bytes, len));
+    flush_if_full(o);
+    return o->rv;
+}
+
+static int take_blob(void *user, const uint8_t *bytes, size_t len, struct err *e)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    struct out *o = user;
+    struct buffer *text = &o->w->text;
+    uint8_t *to;
+
+    if (!buffer_reserve(text, len / 3 * 4 + 4)) {
+        return out_of_memory(e);
+    }
+    to = text->data + text->len;
+    for (size_t i = 0; i < len; i += 3) {
+        uint32_t bits = (uint32_t)bytes[i] << 16 | (i + 1 < len ? (uint32_t)bytes[i + 1] << 8 : 0) |
+                        (i + 2 < len ? bytes[i + 2] : 0);
+
+        *to++ = (uint8_t)digits[bits >> 18];
+        *to++ = (uint8_t)digits[bits >> 12 & 63];
+        *to++ = (uint8_t)(i + 1 < len ? digits[bits >> 6 & 63] : '=');
+        *to++ = (uint8_t)(i + 2 < len ? digits[bits & 63] : '=');
+    }
+    text->len = (size_t)(to - text->data);
+    flush_if_full(o);
+    return o->rv;
+}
+
+static void put_quoted(struct out *o, const struct sql_value *v, take_bytes_fn take)
+{
+    put(o, "\"");
+    o->rv = o->rv == DUST_OK ? sql_value_read(v, take, o, o->e) : o->rv;
+    put(o, "\"");
+}
+
+static void put_value(struct out *o, const struct sql_value *v)
+{
+    if (v->type == SQLITE_INTEGER) {
+        put_integer(o, v->integer);
+    } else if (v->type == SQLITE_FLOAT) {
+        put_real(o, v->real);
+    } else if (v->type == SQLITE_TEXT) {
+        put_quoted(o, v, take_text);
+    } else if (v->type == SQLITE_BLOB) {
+        put_either(o, "{\"base64\":", "");
+        put_quoted(o, v, take_blob);
+        put_either(o, "}", "");
+    } else {
+        put(o, "null");
+    }
+}
+
+/* `which` lists `n` columns, or is NULL for the first `n`. */
+static void put_columns(struct out *o, const struct row *row, const unsigned *which, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++) {
+        unsigned column = which != NULL ? which[i] : i;
+
+        put(o, i == 0 ? "{" : ",");
+        put_string(o, row->table->columns[column].name);
+        put(o, ":");
+        put_value(o, &row->values[column]);
+    }
+    put(o, "}");
+}
+
+/* It is all within a part that is only for the feed's own form, so it has no marks of its own. */
+static void put_key(struct out *o, const struct row *row)
+{
+    bool has_marks = o->w->has_marks;
+
+    o->w->has_marks = false;
+    if (row->table->n_key != 0) {
+        put_columns(o, row, row->table->key, row->table->n_key);
+    } else {
+        const char *name = db_table_rowid_name(row->table);
+
+        put(o, "{");
+        put_string(o, name != NULL ? name : "rowid");
+        put(o, ":");
+        put_integer(o, row->rowid);
+        put(o, "}");
+    }
+    o->w->has_marks = has_marks;
+}
+
+static void put_rowid(struct out *o, const char *field, const struct row *row)
+{
+    if (row != NULL && row->table->has_rowid && row->rowid != 0) {
+        put(o, field);
+        put_integer(o, row->rowid);
+    }
+}
+
+static void put_image(struct out *o, const char *field, const struct row *row)
+{
+    if (row != NULL) {
+        put(o, field);
+        put_columns(o, row, NULL, row->table->n_columns);
+    } else {
+        put_mark(o, MARK_OWN);
+        put(o, field);
+        put(o, "null");
+        put_mark(o, MARK_BOTH);
+    }
+}
+
+/* Whoever follows a table under its old name has to hear that it was renamed. */
+static void put_start(struct out *o, enum json_mark kind, const char *table, const char *old_name)
+{
+    put_mark(o, kind);
+    check(o, !o->w->has_marks || json_append_name(&o->w->text, table));
+    if (o->w->has_marks && old_name != NULL) {
+        put_mark(o, MARK_OLD_NAME);
+        check(o, json_append_name(&o->w->text, old_name));
+    }
+    put_mark(o, MARK_NAME_END);
+}
+
+int json_write_row(struct json_writer *w, const struct row_change *change, struct err *e)
+{
+    struct out o = {w, DUST_OK, e};
+
+    put_start(&o, MARK_ROW, change->table, NULL);
+    put(&o, "{\"table\":");
+    put_string(&o, change->table);
+    put(&o, ",\"op\":\"");
+    put_mark(&o, MARK_OWN);
+    put(&o, row_change_op(change));
+    put(&o, "\",\"key\":");
+    put_key(&o, change->after != NULL ? change->after : change->before);
+    if (w->has_marks) {
+        put_mark(&o, MARK_RQLITE);
+        put(&o, change->before == NULL ? "INSERT\"" : change->after == NULL ? "DELETE\"" : "UPDATE\"");
+        put_rowid(&o, ",\"new_row_id\":", change->after);
+        put_rowid(&o, ",\"old_row_id\":", change->before);
+        put_mark(&o, MARK_BOTH);
+    }
+    put_image(&o, ",\"before\":", change->before);
+    put_image(&o, ",\"after\":", change->after);
+    put(&o, "}");
+    flush_if_full(&o);
+    return o.rv;
+}
+
+static void put_field(struct out *o, const char *field, const char *text)
+{
+    put(o, field);
+    put_string(o, text);
+}
+
+int json_write_schema(struct json_writer *w, const struct schema_change *change, struct err *e)
+{
+    struct out o = {w, DUST_OK, e};
+
+    put_start(&o, MARK_SCHEMA, change->table, change->old_name);
+    put_field(&o, "{\"op\":", schema_change_op(change));
+    put_field(&o, ",\"type\":", change->type);
+    put_field(&o, ",\"name\":", change->name);
+    put_field(&o, ",\"table\":", change->table[0] != '\0' ? change->table : NULL);
+    if (change->old_name != NULL) {
+        put_field(&o, ",\"old_name\":", change->old_name);
+    }
+    put_field(&o, ",\"before\":", change->before);
+    put_field(&o, ",\"after\":", change->after);
+    put(&o, "}");
+    flush_if_full(&o);
+    return o.rv;
+}

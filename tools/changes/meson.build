@@ -1,0 +1,12 @@
+# Row changes: the decoder and the feed. The command and the HTTP server use them.
+dustchanges = static_library('dustchanges',
+  'rows/btree.c', 'rows/columns.c', 'rows/decoder.c', 'rows/files.c', 'rows/marks.c', 'rows/memory_parents.c',
+  'rows/record.c', 'rows/schema.c', 'rows/sorter.c', 'rows/subtrees.c', 'rows/table.c', 'rows/table_diff.c',
+  'rows/tree_walk.c', 'rows/value.c',
+  'format/change_json.c', 'format/cursor.c',
+  include_directories: root,
+  link_with: [dustlog, dustcommon, dustvfs],
+  dependencies: [libsodium, sqlite3_headers, raft.partial_dependency(includes: true), threads],
+  gnu_symbol_visibility: 'hidden',
+  pic: true,
+)

@@ -1,0 +1,82 @@
+#include "tools/changes/rows/columns.h"
+
+static uint64_t find_column(const struct db_table *t, const char *name, unsigned likely)
+{
+    for (unsigned n = 0; n < t->n_columns; n++) {
+        unsigned i = (likely + n) % t->n_columns;
+
+        if (sqlite3_stricmp(t->columns[i].name, name) == 0) {
+            return i;
+        }
+    }
+    return NO_COLUMN;
+}
+
+/* A column was renamed if the one that was in its place is gone. */
+static uint64_t find_old(const struct db_table *before, const struct db_table *after, unsigned i)
+{
+    uint64_t old = before == after ? i : find_column(before, after->columns[i].name, i);
+
+    if (old == NO_COLUMN && i < before->n_columns && find_column(after, before->columns[i].name, i) == NO_COLUMN) {
+        return i;
+    }
+    return old;
+}
+
+static bool is_same_key(const struct column_map *m, const struct db_table *before, const struct db_table *after)
+{
+    bool yes = before->has_rowid == after->has_rowid && before->n_key == after->n_key;
+
+    for (unsigned i = 0; yes && i < after->n_key; i++) {
+        yes = m->old.at[after->key[i]] == before->key[i];
+    }
+    return yes;
+}
+
+static int check_layout(
+    struct column_map *m, const struct db_table *before, const struct db_table *after, struct err *e)
+{
+    int rv = DUST_OK;
+
+    m->is_same_layout = m->has_same_key;
+    for (unsigned i = 0; rv == DUST_OK && before != after && m->is_same_layout && i < after->n_columns; i++) {
+        const struct db_column *new = &after->columns[i],
+                               *old = m->old.at[i] != NO_COLUMN ? &before->columns[m->old.at[i]] : NULL;
+
+        if (old == NULL) {
+            m->is_same_layout = new->field >= before->n_columns;
+        } else if (old->field != new->field || old->is_real != new->is_real) {
+            m->is_same_layout = false;
+        } else {
+            rv = sql_value_compare(&old->missing, &new->missing, &m->is_same_layout, e);
+        }
+    }
+    return rv;
+}
+
+int column_map_set(struct column_map *m, const struct db_table *before, const struct db_table *after, struct err *e)
+{
+    m->old.n = 0;
+    for (unsigned i = 0; i < after->n_columns; i++) {
+        if (!numbers_add(&m->old, find_old(before, after, i))) {
+            return out_of_memory(e);
+        }
+    }
+    m->has_same_key = is_same_key(m, before, after);
+    return check_layout(m, before, after, e);
+}
+
+int column_map_compare(
+    const struct column_map *m, const struct row *before, const struct row *after, bool *is_equal, struct err *e)
+{
+    int rv = DUST_OK;
+
+    *is_equal = true;
+    for (size_t i = 0; rv == DUST_OK && *is_equal && i < m->old.n; i++) {
+        const struct sql_value *old =
+            m->old.at[i] != NO_COLUMN ? &before->values[m->old.at[i]] : &after->table->columns[i].missing;
+
+        rv = sql_value_compare(old, &after->values[i], is_equal, e);
+    }
+    return rv;
+}

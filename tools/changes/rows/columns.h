@@ -1,0 +1,23 @@
+/* columns - relates the columns of a table before a transaction to those after it. */
+#ifndef DUST_TOOLS_CHANGES_ROWS_COLUMNS_H
+#define DUST_TOOLS_CHANGES_ROWS_COLUMNS_H
+
+#include "tools/archive/util/buffer.h"
+#include "tools/changes/rows/change.h"
+
+#define NO_COLUMN UINT64_MAX
+
+/* Begins as zeros. */
+struct column_map {
+    struct numbers old; /* for each new column: the old one that it was, or NO_COLUMN */
+    bool has_same_key;
+    bool is_same_layout; /* no record stands for different values in the two */
+};
+
+int column_map_set(struct column_map *m, const struct db_table *before, const struct db_table *after, struct err *e);
+
+/* A column that was added counts as changed unless it has its default. One that was dropped does not count. */
+int column_map_compare(
+    const struct column_map *m, const struct row *before, const struct row *after, bool *is_equal, struct err *e);
+
+#endif

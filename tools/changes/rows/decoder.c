@@ -1,0 +1,202 @@
+#include "tools/changes/rows/decoder.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/changes/rows/schema.h"
+#include "tools/changes/rows/table_diff.h"
+
+struct decoder {
+    struct marks marks;
+    struct table_diff tables;
+    struct tree_walk walk;
+};
+
+/* One call of decoder_compare. */
+struct comparison {
+    struct decoder *decoder;
+    struct tracked_db *db;
+    struct db_file before, after;
+    const struct change_sink *sink;
+};
+
+struct decoder *decoder_new(const char *temp_dir)
+{
+    struct decoder *d = sodium_init() >= 0 ? calloc(1, sizeof *d) : NULL;
+
+    if (d != NULL) {
+        d->tables.by_key.dir = d->tables.in_order.dir = temp_dir;
+    }
+    return d;
+}
+
+void decoder_free(struct decoder *d)
+{
+    if (d != NULL) {
+        marks_free(&d->marks);
+        table_diff_free(&d->tables);
+        tree_walk_free(&d->walk);
+        free(d);
+    }
+}
+
+void tracked_db_release(struct tracked_db *db)
+{
+    db_schema_free(db->schema);
+    db->schema = NULL;
+}
+
+/* Only these tables are compared, and only their pages have parents. */
+static bool is_tracked(const struct tracked_db *db, const struct schema_object *o)
+{
+    return o != NULL && o->root != 0 && (db->shows_internal || !o->has_internal_rows);
+}
+
+/* ---- scanning ---- */
+
+/* The type of its root tells what kind of tree it is, so the definition is not needed. */
+static int scan_table(struct tree_walk *w, uint32_t root, struct err *e)
+{
+    uint64_t top = root;
+    const struct numbers tops = {&top, 1, 1};
+    uint8_t type = 0;
+    int rv = db_file_read(w->file, root, 0, &type, 1, e);
+
+    w->has_rowids = (type & 1) != 0;
+    w->tops = &tops;
+    rv = rv == DUST_OK ? w->parents->set(w->parents->user, root, 0, e) : rv;
+    rv = rv == DUST_OK ? tree_walk_begin(w, e) : rv;
+    while (rv == DUST_OK && w->has_cell) {
+        rv = tree_walk_adopt_overflow(w, false, e);
+        rv = rv == DUST_OK ? tree_walk_next(w, e) : rv;
+    }
+    w->tops = NULL;
+    return rv;
+}
+
+int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_version *latest, struct err *e)
+{
+    struct db_file file;
+    int rv = db_file_open(&file, latest, e);
+
+    tracked_db_release(db);
+    rv = rv == DUST_OK ? db_schema_load(&file, &d->walk, &db->parents, &db->schema, e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i < db->schema->n; i++) {
+        rv = is_tracked(db, &db->schema->objects[i]) ? scan_table(&d->walk, db->schema->objects[i].root, e) : DUST_OK;
+    }
+    db->has_parents = rv == DUST_OK;
+    return rv;
+}
+
+/* ---- comparing ---- */
+
+static int compare_table(
+    const struct comparison *c, struct schema_object *old, struct schema_object *new, struct err *e)
+{
+    struct table_pair pair = {
+        {&c->before, NULL, 0}, {&c->after, NULL, 0}, NULL, false, &c->decoder->marks, &c->db->parents, c->sink};
+    const struct schema_object *named;
+    int rv;
+
+    old = is_tracked(c->db, old) ? old : NULL;
+    new = is_tracked(c->db, new) ? new : NULL;
+    named = new != NULL ? new : old;
+    if (named == NULL || (old != NULL && new != NULL && old->root == new->root && !is_dirty(pair.marks, old->root) &&
+                             (old == new || strcmp(old->sql, new->sql) == 0))) {
+        return DUST_OK;
+    }
+    pair.name = named->name;
+    pair.is_internal = named->has_internal_rows;
+    pair.before.root = old != NULL ? old->root : 0;
+    pair.after.root = new != NULL ? new->root : 0;
+    rv = old != NULL ? schema_object_table(old, &pair.before.table, e) : DUST_OK;
+    rv = rv == DUST_OK && new != NULL ? schema_object_table(new, &pair.after.table, e) : rv;
+    return rv == DUST_OK ? table_diff_run(&c->decoder->tables, &pair, e) : rv;
+}
+
+static int compare_tables(
+    const struct comparison *c, const struct db_schema *before, const struct db_schema *after, struct err *e)
+{
+    size_t i = 0, k = 0;
+    int rv = DUST_OK;
+
+    while (rv == DUST_OK && (i < before->n || k < after->n)) {
+        if (i < before->n && (k == after->n || strcmp(before->by_name[i]->name, after->by_name[k]->name) <= 0)) {
+            rv = before->by_name[i]->other == NULL ? compare_table(c, before->by_name[i], NULL, e) : DUST_OK;
+            i++;
+        } else {
+            rv = compare_table(c, after->by_name[k]->other, after->by_name[k], e);
+            k++;
+        }
+    }
+    return rv;
+}
+
+static int report_pragma(const struct comparison *c, const char *name, int32_t old, int32_t new, struct err *e)
+{
+    char before[64], after[64];
+    const struct schema_change change = {"pragma", name, "", NULL, before, after};
+
+    if (old == new) {
+        return DUST_OK;
+    }
+    snprintf(before, sizeof before, "PRAGMA %s = %d", name, (int)old);
+    snprintf(after, sizeof after, "PRAGMA %s = %d", name, (int)new);
+    return c->sink->schema(c->sink->user, &change, e);
+}
+
+static int report_pragmas(const struct comparison *c, struct err *e)
+{
+    int rv = report_pragma(c, "application_id", c->before.application_id, c->after.application_id, e);
+
+    return rv == DUST_OK ? report_pragma(c, "user_version", c->before.user_version, c->after.user_version, e) : rv;
+}
+
+static int compare_in_same_schema(const struct comparison *c, struct err *e)
+{
+    const struct db_schema *schema = c->db->schema;
+    int rv = report_pragmas(c, e);
+
+    for (size_t i = 0; rv == DUST_OK && i < schema->n; i++) {
+        rv = compare_table(c, schema->by_name[i], schema->by_name[i], e);
+    }
+    return rv;
+}
+
+static int compare_in_new_schema(const struct comparison *c, struct err *e)
+{
+    struct db_schema *old = c->db->schema, *new;
+    int rv = db_schema_load(&c->after, &c->decoder->walk, &c->db->parents, &new, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    db_schema_match(old, new);
+    rv = db_schema_report(old, new, c->db->shows_internal, c->sink, e);
+    rv = rv == DUST_OK ? report_pragmas(c, e) : rv;
+    rv = rv == DUST_OK ? compare_tables(c, old, new, e) : rv;
+    db_schema_free(old);
+    c->db->schema = new;
+    return rv;
+}
+
+int decoder_compare(struct decoder *d, struct tracked_db *db, const struct db_version *before,
+    const struct db_version *after, const struct written_blocks *written, const struct change_sink *sink, struct err *e)
+{
+    struct comparison c = {.decoder = d, .db = db, .sink = sink};
+    int rv = db->has_parents ? DUST_OK : decoder_scan(d, db, before, e);
+
+    rv = rv == DUST_OK ? db_file_open(&c.before, before, e) : rv;
+    rv = rv == DUST_OK ? db_file_open(&c.after, after, e) : rv;
+    rv = rv == DUST_OK && db->schema == NULL ? db_schema_load(&c.before, &d->walk, NULL, &db->schema, e) : rv;
+    rv = rv == DUST_OK ? marks_set(&d->marks, &c.before, &c.after, written, &db->parents, e) : rv;
+    if (rv == DUST_OK) {
+        rv = is_dirty(&d->marks, 1) ? compare_in_new_schema(&c, e) : compare_in_same_schema(&c, e);
+    }
+    db->has_parents = rv == DUST_OK;
+    if (rv != DUST_OK) {
+        tracked_db_release(db);
+    }
+    return rv;
+}

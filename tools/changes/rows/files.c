@@ -1,0 +1,65 @@
+#include "tools/changes/rows/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/changes/rows/decoder.h"
+#include "tools/changes/rows/memory_parents.h"
+
+struct open_file {
+    const char *path;
+    int fd;
+    struct db_version version;
+};
+
+static int read_file(void *user, uint64_t offset, void *out, size_t len, struct err *e)
+{
+    const struct open_file *f = user;
+    ssize_t n = pread(f->fd, out, len, (off_t)offset);
+
+    return n == (ssize_t)len ? DUST_OK : err_sys(e, n < 0 ? errno : EIO, "cannot read %s", f->path);
+}
+
+static int open_file(struct open_file *f, struct err *e)
+{
+    struct stat st;
+
+    f->version = (struct db_version){0, read_file, f};
+    if (f->path == NULL) {
+        return DUST_OK;
+    }
+    f->fd = open(f->path, O_RDONLY | O_CLOEXEC);
+    if (f->fd < 0 || fstat(f->fd, &st) != 0) {
+        return err_sys(e, errno, "cannot open %s", f->path);
+    }
+    f->version.size = (uint64_t)st.st_size;
+    return DUST_OK;
+}
+
+static void close_file(const struct open_file *f)
+{
+    if (f->fd >= 0) {
+        close(f->fd);
+    }
+}
+
+int compare_files(const char *before, const char *after, bool shows_internal, const char *temp_dir,
+    const struct change_sink *sink, struct err *e)
+{
+    struct open_file old = {.path = before, .fd = -1}, new = {.path = after, .fd = -1};
+    struct buffer parents = {.data = NULL};
+    struct tracked_db db = {.parents = memory_parents(&parents), .shows_internal = shows_internal};
+    struct decoder *decoder = decoder_new(temp_dir);
+    int rv = decoder != NULL ? open_file(&old, e) : out_of_memory(e);
+
+    rv = rv == DUST_OK ? open_file(&new, e) : rv;
+    rv = rv == DUST_OK ? decoder_compare(decoder, &db, &old.version, &new.version, NULL, sink, e) : rv;
+    close_file(&old);
+    close_file(&new);
+    tracked_db_release(&db);
+    buffer_free(&parents);
+    decoder_free(decoder);
+    return rv;
+}

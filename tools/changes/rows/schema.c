@@ -1,0 +1,287 @@
+#include "tools/changes/rows/schema.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/changes/rows/record.h"
+
+enum { FIELD_TYPE, FIELD_NAME, FIELD_TABLE, FIELD_ROOT, FIELD_SQL, FIELDS };
+
+void db_schema_free(struct db_schema *s)
+{
+    if (s == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < s->n; i++) {
+        free(s->objects[i].type);
+        free(s->objects[i].name);
+        free(s->objects[i].table_name);
+        free(s->objects[i].sql);
+        db_table_free(s->objects[i].table);
+    }
+    free(s->objects);
+    free((void *)s->by_name);
+    free(s);
+}
+
+int schema_object_table(struct schema_object *o, const struct db_table **out, struct err *e)
+{
+    int rv = o->table == NULL ? db_table_define(o->name, o->sql, &o->table, e) : DUST_OK;
+
+    *out = o->table;
+    return rv;
+}
+
+/* ---- loading ---- */
+
+static int take_text(void *user, const uint8_t *bytes, size_t len, struct err *e)
+{
+    return buffer_append(user, bytes, len) ? DUST_OK : out_of_memory(e);
+}
+
+static int copy_text(const struct sql_value *v, char **out, struct err *e)
+{
+    struct buffer text = {.data = NULL};
+    int rv = sql_value_read(v, take_text, &text, e);
+
+    rv = rv == DUST_OK ? take_text(&text, (const uint8_t *)"", 1, e) : rv;
+    *out = (char *)text.data;
+    return rv;
+}
+
+static bool is_table(const struct schema_object *o)
+{
+    return strcmp(o->type, "table") == 0;
+}
+
+static int add_object(struct db_schema *s, const struct sql_value fields[FIELDS], struct err *e)
+{
+    struct schema_object *o = (s->n & (s->n - 1)) == 0 ? realloc(s->objects, (2 * s->n + 1) * sizeof *o) : s->objects;
+    int64_t root = fields[FIELD_ROOT].integer;
+    int rv;
+
+    if (o == NULL) {
+        return out_of_memory(e);
+    }
+    s->objects = o;
+    o += s->n++;
+    *o = (struct schema_object){.root = 0};
+    rv = copy_text(&fields[FIELD_TYPE], &o->type, e);
+    rv = rv == DUST_OK ? copy_text(&fields[FIELD_NAME], &o->name, e) : rv;
+    rv = rv == DUST_OK ? copy_text(&fields[FIELD_TABLE], &o->table_name, e) : rv;
+    rv = rv == DUST_OK ? copy_text(&fields[FIELD_SQL], &o->sql, e) : rv;
+    if (rv == DUST_OK && is_table(o) && root != 0) {
+        o->root = (uint32_t)root;
+        return root > 1 && root <= UINT32_MAX && sqlite3_strnicmp(o->sql, "CREATE TABLE", 12) == 0 ? DUST_OK
+                                                                                                   : damaged_page(1, e);
+    }
+    return rv;
+}
+
+static int read_objects(struct db_schema *s, struct tree_walk *walk, struct err *e)
+{
+    struct db_column columns[FIELDS];
+    const struct db_table table = {.n_columns = FIELDS, .columns = columns, .has_rowid = true};
+    struct record record = {.row = {NULL}};
+    int rv = tree_walk_begin(walk, e);
+
+    for (unsigned i = 0; i < FIELDS; i++) {
+        columns[i] = (struct db_column){.field = i, .missing = {.type = SQLITE_NULL}};
+    }
+    while (rv == DUST_OK && walk->has_cell) {
+        rv = tree_walk_adopt_overflow(walk, false, e);
+        rv = rv == DUST_OK ? record_decode(&record, &table, &walk->cell, e) : rv;
+        rv = rv == DUST_OK && record.row.values[FIELD_SQL].size != 0 ? add_object(s, record.row.values, e) : rv;
+        rv = rv == DUST_OK ? tree_walk_next(walk, e) : rv;
+    }
+    record_free(&record);
+    return rv;
+}
+
+static int compare_names(const void *left, const void *right)
+{
+    const struct schema_object *a = *(const struct schema_object *const *)left,
+                               *b = *(const struct schema_object *const *)right;
+    int order = strcmp(a->name, b->name);
+
+    return order != 0 ? order : strcmp(a->type, b->type);
+}
+
+static struct schema_object *find(const struct db_schema *s, const struct schema_object *like)
+{
+    struct schema_object **found = (struct schema_object **)bsearch(
+        (const void *)&like, (const void *)s->by_name, s->n, sizeof(struct schema_object *), compare_names);
+
+    return found != NULL ? *found : NULL;
+}
+
+static bool uses_module(const struct schema_object *o, const char *module)
+{
+    for (const char *at = o->sql; (at = strcasestr(at, "USING")) != NULL; at++) {
+        if (sqlite3_strnicmp(at + 5 + strspn(at + 5, " \t\r\n\"'`["), module, (int)strlen(module)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The tables that SQLite's own modules keep beside a virtual table. The text of a full-text table is the user's data. */
+static int mark_shadow_tables(const struct db_schema *s, const struct schema_object *virtual, struct err *e)
+{
+    static const struct {
+        const char *module, *suffix;
+    } shadows[] = {{"fts", "content"}, {"fts", "docsize"}, {"fts5", "data"}, {"fts5", "idx"}, {"fts5", "config"},
+        {"fts3", "segments"}, {"fts3", "segdir"}, {"fts3", "stat"}, {"fts4", "segments"}, {"fts4", "segdir"},
+        {"fts4", "stat"}, {"rtree", "node"}, {"rtree", "parent"}, {"rtree", "rowid"}, {"geopoly", "node"},
+        {"geopoly", "parent"}, {"geopoly", "rowid"}};
+
+    for (size_t i = 0; i < sizeof shadows / sizeof *shadows; i++) {
+        struct schema_object like = {.type = virtual->type}, *shadow;
+
+        if (!uses_module(virtual, shadows[i].module)) {
+            continue;
+        }
+        like.name = sqlite3_mprintf("%s_%s", virtual->name, shadows[i].suffix);
+        if (like.name == NULL) {
+            return out_of_memory(e);
+        }
+        shadow = find(s, &like);
+        sqlite3_free(like.name);
+        if (shadow != NULL) {
+            shadow->is_implied = true;
+            shadow->has_internal_rows = strcmp(shadows[i].suffix, "content") != 0;
+        }
+    }
+    return DUST_OK;
+}
+
+static int index_objects(struct db_schema *s, struct err *e)
+{
+    int rv = DUST_OK;
+
+    s->by_name = (struct schema_object **)calloc(s->n + 1, sizeof(struct schema_object *));
+    if (s->by_name == NULL) {
+        return out_of_memory(e);
+    }
+    for (size_t i = 0; i < s->n; i++) {
+        s->by_name[i] = &s->objects[i];
+        s->objects[i].is_implied = s->objects[i].has_internal_rows =
+            sqlite3_strnicmp(s->objects[i].name, "sqlite_", 7) == 0;
+    }
+    qsort((void *)s->by_name, s->n, sizeof(struct schema_object *), compare_names);
+    for (size_t i = 0; rv == DUST_OK && i < s->n; i++) {
+        rv = is_table(&s->objects[i]) && s->objects[i].root == 0 ? mark_shadow_tables(s, &s->objects[i], e) : DUST_OK;
+    }
+    return rv;
+}
+
+int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct page_parents *parents,
+    struct db_schema **out, struct err *e)
+{
+    uint64_t root = 1;
+    const struct numbers tops = {&root, f->n_pages != 0, 1};
+    struct db_schema *s = calloc(1, sizeof *s);
+    int rv;
+
+    *out = NULL;
+    if (s == NULL) {
+        return out_of_memory(e);
+    }
+    walk->file = f;
+    walk->has_rowids = true;
+    walk->tops = &tops;
+    walk->marks = NULL;
+    walk->parents = parents;
+    rv = read_objects(s, walk, e);
+    walk->tops = NULL;
+    rv = rv == DUST_OK ? index_objects(s, e) : rv;
+    if (rv != DUST_OK) {
+        db_schema_free(s);
+        return rv;
+    }
+    *out = s;
+    return DUST_OK;
+}
+
+/* ---- comparing ---- */
+
+/* What follows the name in CREATE TABLE, as SQLite stores it. */
+static const char *after_name(const char *sql)
+{
+    const char *at = sql + strlen("CREATE TABLE");
+    char quote;
+
+    at += strspn(at, " ");
+    quote = (char)(*at == '[' ? ']' : *at);
+    if (quote == '\0' || strchr("\"'`]", quote) == NULL) {
+        return at + strcspn(at, " \t\r\n(");
+    }
+    for (at++; *at != '\0' && (*at != quote || at[1] == quote); at++) {
+        at += *at == quote;
+    }
+    return *at != '\0' ? at + 1 : at;
+}
+
+static void pair(struct schema_object *old, struct schema_object *new)
+{
+    if (old != NULL && old->other == NULL) {
+        old->other = new;
+        new->other = old;
+    }
+}
+
+static struct schema_object *find_renamed(const struct db_schema *before, const struct schema_object *new)
+{
+    for (struct schema_object *old = before->objects; old < before->objects + before->n; old++) {
+        if (old->root == new->root && strcmp(after_name(old->sql), after_name(new->sql)) == 0) {
+            return old;
+        }
+    }
+    return NULL;
+}
+
+void db_schema_match(struct db_schema *before, struct db_schema *after)
+{
+    for (size_t i = 0; i < before->n; i++) {
+        before->objects[i].other = NULL;
+    }
+    for (size_t i = 0; i < after->n; i++) {
+        pair(find(before, &after->objects[i]), &after->objects[i]);
+    }
+    for (size_t i = 0; before->n != 0 && i < after->n; i++) {
+        if (after->objects[i].other == NULL && after->objects[i].root != 0) {
+            pair(find_renamed(before, &after->objects[i]), &after->objects[i]);
+        }
+    }
+}
+
+static int report(
+    const struct schema_object *old, const struct schema_object *new, const struct change_sink *sink, struct err *e)
+{
+    const struct schema_object *o = new != NULL ? new : old;
+    const struct schema_change change = {o->type, o->name, o->table_name,
+        old != NULL && strcmp(old->name, o->name) != 0 ? old->name : NULL, old != NULL ? old->sql : NULL,
+        new != NULL ? new->sql : NULL};
+
+    return sink->schema(sink->user, &change, e);
+}
+
+/* An index or a trigger is dropped before its table. */
+int db_schema_report(const struct db_schema *before, const struct db_schema *after, bool shows_internal,
+    const struct change_sink *sink, struct err *e)
+{
+    int rv = DUST_OK;
+
+    for (size_t i = before->n; rv == DUST_OK && i-- > 0;) {
+        const struct schema_object *old = &before->objects[i];
+
+        rv = old->other == NULL && (shows_internal || !old->is_implied) ? report(old, NULL, sink, e) : DUST_OK;
+    }
+    for (size_t i = 0; rv == DUST_OK && i < after->n; i++) {
+        const struct schema_object *new = &after->objects[i];
+        bool is_same = new->other != NULL &&strcmp(new->sql, new->other->sql) == 0;
+
+        rv = !is_same && (shows_internal || !new->is_implied) ? report(new->other, new, sink, e) : DUST_OK;
+    }
+    return rv;
+}

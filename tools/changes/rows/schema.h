@@ -1,0 +1,37 @@
+/* schema - the objects that sqlite_schema lists, and how they differ between two versions. */
+#ifndef DUST_TOOLS_CHANGES_ROWS_SCHEMA_H
+#define DUST_TOOLS_CHANGES_ROWS_SCHEMA_H
+
+#include "tools/changes/rows/change.h"
+#include "tools/changes/rows/tree_walk.h"
+
+struct schema_object {
+    char *type, *name, *table_name, *sql;
+    uint32_t root;               /* 0 unless it is a table that has pages */
+    bool is_implied;             /* SQLite or a virtual table has made it */
+    bool has_internal_rows;      /* and they are not the user's data */
+    struct db_table *table;      /* NULL until schema_object_table is called */
+    struct schema_object *other; /* the same object in the other version, or NULL; set by db_schema_match */
+};
+
+struct db_schema {
+    struct schema_object *objects; /* in the order of sqlite_schema, without the indexes of constraints */
+    struct schema_object **by_name;
+    size_t n;
+};
+
+/* It uses `walk`, and sets the parents of the pages unless `parents` is NULL. */
+int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct page_parents *parents,
+    struct db_schema **out, struct err *e);
+void db_schema_free(struct db_schema *s);
+
+int schema_object_table(struct schema_object *o, const struct db_table **out, struct err *e);
+
+/* Pairs the objects by name, and recognizes a table that was renamed. */
+void db_schema_match(struct db_schema *before, struct db_schema *after);
+
+/* After db_schema_match. */
+int db_schema_report(const struct db_schema *before, const struct db_schema *after, bool shows_internal,
+    const struct change_sink *sink, struct err *e);
+
+#endif

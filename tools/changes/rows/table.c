@@ -1,0 +1,273 @@
+/* SQLite itself parses the statement. It is put into the schema of an empty database in memory, because SQLite then accepts
+ * functions and collations that only the application has, and runs nothing of it. The table's pages there hold one record
+ * of one field, so selecting from it gives what the missing fields stand for. */
+#include "tools/changes/rows/table.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/archive/util/buffer.h"
+
+#define ROOT_WITH_ROWID 2
+#define ROOT_WITHOUT_ROWID 3
+#define COLUMNS_MAX 32767
+
+enum { XINFO_NAME = 1, XINFO_TYPE = 2, XINFO_DEFAULT = 4, XINFO_KEY = 5, XINFO_HIDDEN = 6 };
+enum { HIDDEN_VIRTUAL = 2, HIDDEN_STORED = 3 };
+
+struct definer {
+    sqlite3 *db;
+    struct db_table *table;
+    const char *sql;
+    struct numbers ids; /* of the table's columns, as SQLite counts them */
+    struct numbers with_default;
+    unsigned n_declared_key, declared_key;
+    char *key_index; /* the name of the primary key's index, if it has one */
+};
+
+typedef int (*take_row_fn)(struct definer *d, sqlite3_stmt *stmt);
+
+/* It frees `sql`. This and the functions below return SQLite's result codes. */
+static int for_each_row(struct definer *d, char *sql, take_row_fn take)
+{
+    sqlite3_stmt *stmt = NULL;
+    int rc = sql != NULL ? sqlite3_prepare_v2(d->db, sql, -1, &stmt, NULL) : SQLITE_NOMEM;
+
+    while (rc == SQLITE_OK && (rc = sqlite3_step(stmt)) == SQLITE_ROW) {
+        rc = take(d, stmt);
+    }
+    sqlite3_finalize(stmt);
+    sqlite3_free(sql);
+    return rc == SQLITE_DONE ? SQLITE_OK : rc;
+}
+
+static int compare_nothing(void *user, int len_a, const void *a, int len_b, const void *b)
+{
+    (void)user, (void)len_a, (void)a, (void)len_b, (void)b;
+    return 0;
+}
+
+static void add_collation(void *user, sqlite3 *db, int encoding, const char *name)
+{
+    sqlite3_create_collation(db, name, encoding, user, compare_nothing);
+}
+
+static int open_with_root(struct definer *d, int root)
+{
+    const char *name = d->table->name;
+    char *sql =
+        sqlite3_mprintf("PRAGMA page_size = 512; CREATE TABLE a(x); CREATE TABLE b(x PRIMARY KEY) WITHOUT ROWID;"
+                        "INSERT INTO a VALUES (0); INSERT INTO b VALUES (0); PRAGMA writable_schema = ON;"
+                        "DELETE FROM sqlite_master; INSERT INTO sqlite_master VALUES ('table', %Q, %Q, %d, %Q);"
+                        "PRAGMA writable_schema = RESET",
+            name, name, root, d->sql);
+    int rc;
+
+    sqlite3_close(d->db);
+    rc = sqlite3_open_v2(":memory:", &d->db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, "unix");
+    rc = rc == SQLITE_OK ? sqlite3_db_config(d->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL) : rc;
+    rc = rc == SQLITE_OK ? sqlite3_collation_needed(d->db, NULL, add_collation) : rc;
+    rc = rc != SQLITE_OK ? rc : sql != NULL ? sqlite3_exec(d->db, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
+    sqlite3_free(sql);
+    return rc;
+}
+
+static bool has_real_affinity(const char *type)
+{
+    static const char *const others[] = {"INT", "CHAR", "CLOB", "TEXT", "BLOB"};
+
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+        if (strcasestr(type, others[i]) != NULL) {
+            return false;
+        }
+    }
+    return strcasestr(type, "REAL") != NULL || strcasestr(type, "FLOA") != NULL || strcasestr(type, "DOUB") != NULL;
+}
+
+static int take_column(struct definer *d, sqlite3_stmt *stmt)
+{
+    const char *name = (const char *)sqlite3_column_text(stmt, XINFO_NAME),
+               *type = (const char *)sqlite3_column_text(stmt, XINFO_TYPE);
+    int hidden = sqlite3_column_int(stmt, XINFO_HIDDEN);
+    struct db_table *t = d->table;
+    unsigned i = t->n_columns;
+    struct db_column *longer;
+
+    if (hidden == HIDDEN_VIRTUAL) {
+        return SQLITE_OK;
+    }
+    longer = name != NULL && type != NULL ? realloc(t->columns, (i + 1) * sizeof *longer) : NULL;
+    if (longer == NULL) {
+        return SQLITE_NOMEM;
+    }
+    t->columns = longer;
+    t->columns[t->n_columns++] =
+        (struct db_column){strdup(name), hidden == HIDDEN_STORED, has_real_affinity(type), i, {.type = SQLITE_NULL}};
+    if (sqlite3_column_int(stmt, XINFO_KEY) != 0) {
+        d->n_declared_key++;
+        d->declared_key = i;
+    }
+    return longer[i].name != NULL && numbers_add(&d->ids, (uint64_t)sqlite3_column_int(stmt, 0)) &&
+                   (sqlite3_column_type(stmt, XINFO_DEFAULT) == SQLITE_NULL || numbers_add(&d->with_default, i))
+               ? SQLITE_OK
+               : SQLITE_NOMEM;
+}
+
+/* Only a table WITHOUT ROWID is an index too. A column can be in its key twice, with two collations. */
+static int take_field(struct definer *d, sqlite3_stmt *stmt)
+{
+    uint64_t id = (uint64_t)sqlite3_column_int(stmt, 1);
+    struct db_table *t = d->table;
+    unsigned column = (unsigned)numbers_up_to(&d->ids, id) - 1;
+
+    t->has_rowid = false;
+    if (!numbers_contain(&d->ids, id)) {
+        return SQLITE_CORRUPT;
+    }
+    for (unsigned i = 0; i < t->n_key; i++) {
+        if (t->key[i] == column) {
+            return SQLITE_OK;
+        }
+    }
+    t->columns[column].field = (unsigned)sqlite3_column_int(stmt, 0);
+    if (sqlite3_column_int(stmt, 5) != 0) {
+        t->key[t->n_key++] = column;
+    }
+    return SQLITE_OK;
+}
+
+static int take_index(struct definer *d, sqlite3_stmt *stmt)
+{
+    const char *origin = (const char *)sqlite3_column_text(stmt, 3);
+    const char *name = (const char *)sqlite3_column_text(stmt, 1);
+
+    if (origin == NULL || name == NULL || strcmp(origin, "pk") != 0 || d->key_index != NULL) {
+        return SQLITE_OK;
+    }
+    d->key_index = strdup(name);
+    return d->key_index != NULL ? SQLITE_OK : SQLITE_NOMEM;
+}
+
+static int find_key(struct definer *d)
+{
+    struct db_table *t = d->table;
+    int rc;
+
+    if (t->n_columns == 0 || t->n_columns > COLUMNS_MAX) {
+        return SQLITE_CORRUPT;
+    }
+    t->key = calloc(t->n_columns, sizeof *t->key);
+    rc =
+        t->key != NULL ? for_each_row(d, sqlite3_mprintf("PRAGMA index_xinfo(%Q)", t->name), take_field) : SQLITE_NOMEM;
+    rc = rc == SQLITE_OK ? for_each_row(d, sqlite3_mprintf("PRAGMA index_list(%Q)", t->name), take_index) : rc;
+    if (rc == SQLITE_OK && t->has_rowid && d->n_declared_key == 1 && d->key_index == NULL) {
+        t->key[t->n_key++] = d->declared_key;
+    }
+    return rc;
+}
+
+static int take_defaults(struct definer *d, sqlite3_stmt *stmt)
+{
+    for (int i = 0; i < (int)d->with_default.n; i++) {
+        struct sql_value *v = &d->table->columns[d->with_default.at[i]].missing;
+
+        *v = (struct sql_value){.type = sqlite3_column_type(stmt, i), .encoding = SQLITE_UTF8};
+        if (v->type == SQLITE_TEXT || v->type == SQLITE_BLOB) {
+            const void *bytes = sqlite3_column_blob(stmt, i);
+            uint8_t *copy;
+
+            v->size = (uint32_t)sqlite3_column_bytes(stmt, i);
+            v->bytes = copy = malloc((size_t)v->size + 1);
+            if (copy == NULL) {
+                return SQLITE_NOMEM;
+            }
+            memcpy(copy, bytes != NULL ? bytes : "", v->size);
+        } else {
+            v->integer = v->type == SQLITE_INTEGER ? sqlite3_column_int64(stmt, i) : 0;
+            v->real = sqlite3_column_double(stmt, i);
+        }
+    }
+    return SQLITE_OK;
+}
+
+static int find_defaults(struct definer *d)
+{
+    int rc = d->table->has_rowid ? SQLITE_OK : open_with_root(d, ROOT_WITHOUT_ROWID);
+    sqlite3_str *sql;
+
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    sql = sqlite3_str_new(d->db);
+    for (size_t i = 0; i < d->with_default.n; i++) {
+        sqlite3_str_appendf(sql, "%s \"%w\"", i == 0 ? "SELECT" : ",", d->table->columns[d->with_default.at[i]].name);
+    }
+    /* The indexes of UNIQUE constraints have no pages here. NOT INDEXED does not hold for a table WITHOUT ROWID. */
+    if (d->table->has_rowid) {
+        sqlite3_str_appendf(sql, " FROM \"%w\" NOT INDEXED", d->table->name);
+    } else {
+        sqlite3_str_appendf(sql, " FROM \"%w\" INDEXED BY \"%w\"", d->table->name, d->key_index);
+    }
+    return for_each_row(d, sqlite3_str_finish(sql), take_defaults);
+}
+
+int db_table_define(const char *name, const char *sql, struct db_table **out, struct err *e)
+{
+    struct definer d = {.table = calloc(1, sizeof *d.table), .sql = sql};
+    int rc, rv = DUST_OK;
+
+    if (d.table == NULL) {
+        return out_of_memory(e);
+    }
+    d.table->name = strdup(name);
+    d.table->has_rowid = true;
+    rc = d.table->name != NULL ? open_with_root(&d, ROOT_WITH_ROWID) : SQLITE_NOMEM;
+    rc = rc == SQLITE_OK ? for_each_row(&d, sqlite3_mprintf("PRAGMA table_xinfo(%Q)", name), take_column) : rc;
+    rc = rc == SQLITE_OK ? find_key(&d) : rc;
+    rc = rc == SQLITE_OK && d.with_default.n != 0 ? find_defaults(&d) : rc;
+    if (rc != SQLITE_OK) {
+        rv = rc == SQLITE_NOMEM ? out_of_memory(e)
+                                : err_set(e, DUST_CORRUPT, "SQLite %s cannot read the definition of the table %s: %s",
+                                      sqlite3_libversion(), name,
+                                      sqlite3_errcode(d.db) != SQLITE_OK ? sqlite3_errmsg(d.db) : sqlite3_errstr(rc));
+        db_table_free(d.table);
+    }
+    *out = rc == SQLITE_OK ? d.table : NULL;
+    numbers_free(&d.ids);
+    numbers_free(&d.with_default);
+    free(d.key_index);
+    sqlite3_close(d.db);
+    return rv;
+}
+
+void db_table_free(struct db_table *t)
+{
+    if (t == NULL) {
+        return;
+    }
+    for (unsigned i = 0; i < t->n_columns; i++) {
+        free(t->columns[i].name);
+        free((void *)t->columns[i].missing.bytes);
+    }
+    free(t->columns);
+    free(t->key);
+    free(t->name);
+    free(t);
+}
+
+const char *db_table_rowid_name(const struct db_table *t)
+{
+    static const char *const names[] = {"rowid", "_rowid_", "oid"};
+
+    for (size_t n = 0; n < sizeof names / sizeof *names; n++) {
+        unsigned i = 0;
+
+        while (i < t->n_columns && sqlite3_stricmp(t->columns[i].name, names[n]) != 0) {
+            i++;
+        }
+        if (i == t->n_columns) {
+            return names[n];
+        }
+    }
+    return NULL;
+}

@@ -1,0 +1,274 @@
+/* Rows with a rowid are merged in its order. The order of a table WITHOUT ROWID depends on collations that only the
+ * application may have, so its rows are paired by a hash of the key, and then put back into the order in which they were found. */
+#include "tools/changes/rows/table_diff.h"
+
+#include <string.h>
+
+#define LOOK_AHEAD 8u
+#define NEW_SIDE ((uint64_t)1 << 63)
+
+enum { KEY_HASH = 0, KEY_NUMBER = 2, KEY_PLACE };           /* the words of an item in `by_key` */
+enum { ORDER_IS_KEPT, ORDER_NUMBER, ORDER_OLD, ORDER_NEW }; /* and in `in_order` */
+
+void table_diff_free(struct table_diff *d)
+{
+    numbers_free(&d->columns.old);
+    subtrees_free(&d->subtrees);
+    tree_walk_free(&d->old);
+    tree_walk_free(&d->new);
+    record_free(&d->old_record);
+    record_free(&d->new_record);
+    btree_page_free(&d->old_page);
+    btree_page_free(&d->new_page);
+}
+
+/* Is it certain, without reading more, that they are the same row with the same values? */
+static bool is_stored_alike(const struct table_diff *d, const struct btree_cell *old, const struct btree_cell *new)
+{
+    return d->is_same_layout && old->size == new->size && old->local_size == new->local_size &&
+           old->overflow == new->overflow && (old->overflow == 0 || !is_dirty(d->pair->marks, old->overflow)) &&
+           memcmp(old->local, new->local, old->local_size) == 0;
+}
+
+/* The cells have the same key, or one is NULL. */
+static int report(struct table_diff *d, const struct btree_cell *old, const struct btree_cell *new, struct err *e)
+{
+    const struct table_pair *p = d->pair;
+    struct row_change change = {
+        p->name, old != NULL ? &d->old_record.row : NULL, new != NULL ? &d->new_record.row : NULL, p->is_internal};
+    bool is_equal = false;
+    int rv = old != NULL ? record_decode(&d->old_record, p->before.table, old, e) : DUST_OK;
+
+    rv = rv == DUST_OK && new != NULL ? record_decode(&d->new_record, p->after.table, new, e) : rv;
+    rv = rv == DUST_OK && old != NULL && new != NULL
+             ? column_map_compare(&d->columns, change.before, change.after, &is_equal, e)
+             : rv;
+    return rv == DUST_OK && !is_equal ? p->sink->row(p->sink->user, &change, e) : rv;
+}
+
+static int begin_walks(struct table_diff *d, const struct page_parents *parents, struct err *e)
+{
+    int rv = tree_walk_begin(&d->old, e);
+
+    d->new.parents = parents;
+    return rv == DUST_OK ? tree_walk_begin(&d->new, e) : rv;
+}
+
+/* ---- by rowid ---- */
+
+/* Moves the walk to this rowid, or past it. */
+static int seek(struct tree_walk *w, int64_t rowid, bool *is_found, struct err *e)
+{
+    int rv = DUST_OK;
+
+    while (rv == DUST_OK && w->has_cell && w->cell.rowid < rowid) {
+        rv = tree_walk_next(w, e);
+    }
+    *is_found = rv == DUST_OK && w->has_cell && w->cell.rowid == rowid;
+    return rv;
+}
+
+static int report_deleted_rowids(struct table_diff *d, struct err *e)
+{
+    int rv = begin_walks(d, NULL, e);
+
+    while (rv == DUST_OK && d->old.has_cell) {
+        bool is_kept;
+
+        rv = seek(&d->new, d->old.cell.rowid, &is_kept, e);
+        rv = rv == DUST_OK && !is_kept ? report(d, &d->old.cell, NULL, e) : rv;
+        rv = rv == DUST_OK ? tree_walk_next(&d->old, e) : rv;
+    }
+    return rv;
+}
+
+static int report_other_rowids(struct table_diff *d, struct err *e)
+{
+    int rv = begin_walks(d, d->pair->parents, e);
+
+    while (rv == DUST_OK && d->new.has_cell) {
+        bool existed, is_alike;
+
+        rv = seek(&d->old, d->new.cell.rowid, &existed, e);
+        is_alike = existed && is_stored_alike(d, &d->old.cell, &d->new.cell);
+        rv = rv == DUST_OK ? tree_walk_adopt_overflow(&d->new, is_alike, e) : rv;
+        rv = rv == DUST_OK && !is_alike ? report(d, existed ? &d->old.cell : NULL, &d->new.cell, e) : rv;
+        rv = rv == DUST_OK ? tree_walk_next(&d->new, e) : rv;
+    }
+    return rv;
+}
+
+/* ---- by primary key ---- */
+
+/* Notes the walk's row as one that may have changed, and moves on. */
+static int set_aside(struct table_diff *d, struct tree_walk *w, uint64_t number, struct err *e)
+{
+    const struct db_table *table = w == &d->old ? d->pair->before.table : d->pair->after.table;
+    struct sort_item item = {{[KEY_NUMBER] = number | (w == &d->new ? NEW_SIDE : 0),
+        [KEY_PLACE] = (uint64_t)w->cell.page << 16 | w->cell.index}};
+    crypto_generichash_state hash;
+    int rv = record_decode(&d->old_record, table, &w->cell, e);
+
+    crypto_generichash_init(&hash, NULL, 0, 2 * sizeof *item.words);
+    for (unsigned i = 0; rv == DUST_OK && i < table->n_key; i++) {
+        rv = sql_value_hash(&d->old_record.row.values[table->key[i]], &hash, e);
+    }
+    crypto_generichash_final(&hash, (uint8_t *)&item.words[KEY_HASH], 2 * sizeof *item.words);
+    rv = rv == DUST_OK ? sorter_add(&d->by_key, &item, e) : rv;
+    rv = rv == DUST_OK ? tree_walk_adopt_overflow(w, false, e) : rv;
+    return rv == DUST_OK ? tree_walk_next(w, e) : rv;
+}
+
+/* Is the present row of `other` among the next few in the page of `w`? The answer only saves work. */
+static bool comes_soon(const struct table_diff *d, const struct tree_walk *w, const struct tree_walk *other)
+{
+    struct btree_cell cell;
+
+    for (unsigned i = 1;
+         i <= LOOK_AHEAD && btree_page_cell(tree_walk_page(w), w->cell.index + i, &cell, NULL) == DUST_OK; i++) {
+        if (is_stored_alike(d, &cell, &other->cell)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int skip_both(struct table_diff *d, struct err *e)
+{
+    int rv = tree_walk_adopt_overflow(&d->new, true, e);
+
+    rv = rv == DUST_OK ? tree_walk_next(&d->old, e) : rv;
+    return rv == DUST_OK ? tree_walk_next(&d->new, e) : rv;
+}
+
+static int collect_keys(struct table_diff *d, struct err *e)
+{
+    int rv = begin_walks(d, d->pair->parents, e);
+
+    for (uint64_t number = 0; rv == DUST_OK && (d->old.has_cell || d->new.has_cell); number++) {
+        bool has_both = d->old.has_cell && d->new.has_cell, takes_old = d->old.has_cell, takes_new = d->new.has_cell;
+
+        if (has_both && is_stored_alike(d, &d->old.cell, &d->new.cell)) {
+            rv = skip_both(d, e);
+            continue;
+        }
+        if (has_both) {
+            takes_old = !comes_soon(d, &d->new, &d->old);
+            takes_new = !takes_old || !comes_soon(d, &d->old, &d->new);
+        }
+        rv = takes_old ? set_aside(d, &d->old, number, e) : DUST_OK;
+        rv = rv == DUST_OK && takes_new ? set_aside(d, &d->new, number, e) : rv;
+    }
+    return rv == DUST_OK ? sorter_sort(&d->by_key, e) : rv;
+}
+
+static int add_in_order(struct table_diff *d, const struct sort_item *old, const struct sort_item *new, struct err *e)
+{
+    const struct sort_item item = {{[ORDER_IS_KEPT] = new != NULL,
+        [ORDER_NUMBER] = (new != NULL ? new : old)->words[KEY_NUMBER],
+        [ORDER_OLD] = old != NULL ? old->words[KEY_PLACE] : 0,
+        [ORDER_NEW] = new != NULL ? new->words[KEY_PLACE] : 0}};
+
+    return sorter_add(&d->in_order, &item, e);
+}
+
+/* Of two items with one key, the old one comes first. */
+static int pair_keys(struct table_diff *d, struct err *e)
+{
+    struct sort_item old = {{0}}, item;
+    bool has_old = false;
+    int rv = DUST_OK;
+
+    while (rv == DUST_OK && (rv = sorter_next(&d->by_key, &item, e)) == DUST_OK) {
+        bool is_new = (item.words[KEY_NUMBER] & NEW_SIDE) != 0;
+        bool is_pair = has_old && is_new && memcmp(old.words, item.words, 2 * sizeof *item.words) == 0;
+
+        rv = has_old && !is_pair ? add_in_order(d, &old, NULL, e) : DUST_OK;
+        rv = rv == DUST_OK && is_new ? add_in_order(d, is_pair ? &old : NULL, &item, e) : rv;
+        has_old = !is_new;
+        old = item;
+    }
+    if (rv == DUST_NOTFOUND) {
+        rv = has_old ? add_in_order(d, &old, NULL, e) : DUST_OK;
+    }
+    sorter_clear(&d->by_key);
+    return rv == DUST_OK ? sorter_sort(&d->in_order, e) : rv;
+}
+
+static int load_cell(
+    struct btree_page *page, const struct db_file *f, uint64_t place, struct btree_cell *out, struct err *e)
+{
+    uint32_t number = (uint32_t)(place >> 16);
+    int rv = page->number != number ? btree_page_load(page, f, number, false, e) : DUST_OK;
+
+    return rv == DUST_OK ? btree_page_cell(page, place & 0xffff, out, e) : rv;
+}
+
+static int report_item(struct table_diff *d, const struct sort_item *item, struct err *e)
+{
+    uint64_t old_place = item->words[ORDER_OLD], new_place = item->words[ORDER_NEW];
+    struct btree_cell old, new;
+    int rv = old_place != 0 ? load_cell(&d->old_page, d->pair->before.file, old_place, &old, e) : DUST_OK;
+
+    rv = rv == DUST_OK && new_place != 0 ? load_cell(&d->new_page, d->pair->after.file, new_place, &new, e) : rv;
+    return rv == DUST_OK ? report(d, old_place != 0 ? &old : NULL, new_place != 0 ? &new : NULL, e) : rv;
+}
+
+static int report_keys(struct table_diff *d, struct err *e)
+{
+    struct sort_item item;
+    int rv = collect_keys(d, e), found = DUST_OK;
+
+    rv = rv == DUST_OK ? pair_keys(d, e) : rv;
+    d->old_page.number = d->new_page.number = 0;
+    while (rv == DUST_OK && (found = sorter_next(&d->in_order, &item, e)) == DUST_OK) {
+        rv = report_item(d, &item, e);
+    }
+    sorter_clear(&d->by_key);
+    sorter_clear(&d->in_order);
+    return rv == DUST_OK && found != DUST_NOTFOUND ? found : rv;
+}
+
+/* ---- the table ---- */
+
+static void aim(struct tree_walk *w, const struct db_file *f, const struct numbers *tops, const struct table_diff *d,
+    bool has_rowids)
+{
+    w->file = f;
+    w->has_rowids = has_rowids;
+    w->tops = tops;
+    w->marks = d->is_same_layout ? d->pair->marks : NULL;
+}
+
+/* Either root may be 0. */
+static int compare_trees(struct table_diff *d, uint32_t old_root, uint32_t new_root, struct err *e)
+{
+    const struct table_pair *p = d->pair;
+    bool has_rowids = (new_root != 0 ? p->after.table : p->before.table)->has_rowid;
+    const struct tree_pair trees = {p->before.file, p->after.file, old_root, new_root, has_rowids, d->is_same_layout};
+    int rv = subtrees_find(&d->subtrees, &trees, p->marks, e);
+
+    aim(&d->old, p->before.file, &d->subtrees.old_tops, d, has_rowids);
+    aim(&d->new, p->after.file, &d->subtrees.new_tops, d, has_rowids);
+    rv = rv == DUST_OK && new_root != 0 ? p->parents->set(p->parents->user, new_root, 0, e) : rv;
+    if (rv != DUST_OK || !has_rowids) {
+        return rv == DUST_OK ? report_keys(d, e) : rv;
+    }
+    rv = report_deleted_rowids(d, e);
+    return rv == DUST_OK ? report_other_rowids(d, e) : rv;
+}
+
+int table_diff_run(struct table_diff *d, const struct table_pair *pair, struct err *e)
+{
+    const struct table_side *before = &pair->before, *after = &pair->after;
+    bool has_both = before->table != NULL && after->table != NULL;
+    int rv = has_both ? column_map_set(&d->columns, before->table, after->table, e) : DUST_OK;
+
+    d->pair = pair;
+    d->is_same_layout = has_both && d->columns.is_same_layout && before->file->encoding == after->file->encoding;
+    if (rv == DUST_OK && has_both && d->columns.has_same_key) {
+        return compare_trees(d, before->root, after->root, e);
+    }
+    rv = rv == DUST_OK && before->table != NULL ? compare_trees(d, before->root, 0, e) : rv;
+    return rv == DUST_OK && after->table != NULL ? compare_trees(d, 0, after->root, e) : rv;
+}
