@@ -34,8 +34,7 @@ struct account *ledger_find(const struct ledger *l, uint64_t id)
     return i < l->n && l->at[i].id == id ? &l->at[i] : NULL;
 }
 
-/* NULL: out of memory. */
-static struct account *open_account(struct ledger *l, uint64_t id)
+struct account *ledger_open_account(struct ledger *l, uint64_t id)
 {
     size_t i = place_of(l, id);
 
@@ -58,7 +57,7 @@ int ledger_begin(struct ledger *l, const struct manifest *m, struct err *e)
 {
     *l = (struct ledger){.cluster = m->header.cluster, .is_complete = true};
     for (const struct copy *c = m->copies; c < m->copies + m->n; c++) {
-        struct account *a = open_account(l, c->database);
+        struct account *a = ledger_open_account(l, c->database);
 
         if (a == NULL) {
             return out_of_memory(e);
@@ -118,7 +117,7 @@ int ledger_follow(
     bool is_new = a == NULL && (step->kind == ENVELOPE_CREATE || !l->is_complete);
 
     if (is_new) {
-        a = open_account(l, step->database);
+        a = ledger_open_account(l, step->database);
         if (a == NULL) {
             return out_of_memory(e);
         }

@@ -41,6 +41,9 @@ void ledger_free(struct ledger *l);
 /* An account stays where it is until the next ledger_follow. NULL: there is none. */
 struct account *ledger_find(const struct ledger *l, uint64_t id);
 
+/* For an id that has none yet. NULL: out of memory. */
+struct account *ledger_open_account(struct ledger *l, uint64_t id);
+
 /* Takes the next record. *account is set unless the effect is EFFECT_NONE. DUST_NOMEM. */
 int ledger_follow(
     struct ledger *l, const struct step *step, enum effect *effect, struct account **account, struct err *e);

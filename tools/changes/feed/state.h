@@ -7,6 +7,8 @@
 
 #include "vfs/util/err.h"
 
+#define NO_FEED "this member has no change feed. Start it with `dust serve --changes` or `dust run --changes`"
+
 struct feed_state;
 
 /* For a reader. DUST_NOTFOUND: this member has never had a feed. */

@@ -1,0 +1,240 @@
+/* Several databases cannot be held at one version. They are copied one after another, and the log then brings each of them to the
+ * index of the last, as in a restore (tools/archive/upload/copier.c).
+ *
+ * Invariant: when it commits, every copy is as its database was at one index, and nothing up to that index has been reported twice.
+ *
+ * Failure cases
+ *   - A database is dropped meanwhile: it is left out, and the end moves to after the drop.
+ *   - The log is compacted meanwhile, or this member cannot read a database: it fails, and is tried again.
+ *   - The process ends: a first start begins again. Otherwise the store is as it was, because all is one transaction of it. */
+#include "tools/changes/feed/catch_up.h"
+
+#include <poll.h>
+
+#include "tools/archive/upload/source.h"
+#include "vfs/util/clock.h"
+
+#define READ_SIZE ((size_t)512 << 10)
+#define COMMIT_EVERY 32u /* reads, in a first start */
+#define WAIT_MS 10000u   /* for a database that has just woken up, or for the log */
+#define LOOK_MS 10
+
+_Static_assert(READ_SIZE <= LOG_RECORDS_MAX, "the pages are read into the buffer for records");
+
+struct round {
+    struct follower *f;
+    const struct archiver_options *options;
+    struct source_list list;
+    uint64_t end; /* no copy is newer than this index */
+};
+
+static int check_is_running(const struct round *r, struct err *e)
+{
+    return atomic_load(r->f->options->is_stopping) ? err_set(e, DUST_INTERRUPTED, "interrupted") : DUST_OK;
+}
+
+static int open_account(struct round *r, uint64_t id, struct account **a, struct shadow **s, struct err *e)
+{
+    *a = ledger_find(&r->f->ledger, id);
+    *a = *a != NULL ? *a : ledger_open_account(&r->f->ledger, id);
+    return *a != NULL ? follower_shadow(r->f, *a, s, e) : out_of_memory(e);
+}
+
+static void keep_account(struct round *r, struct account *a, const struct vid *head, uint64_t index)
+{
+    a->head = *head;
+    a->known_until = index;
+    a->dropped_at = 0;
+    a->has_content = ((const struct shadow *)a->data)->size != 0;
+    r->end = index > r->end ? index : r->end;
+}
+
+static int copy_pages(struct round *r, struct shadow *s, sqlite3 *db, const struct pinned *p, struct err *e)
+{
+    struct follower *f = r->f;
+    uint32_t per_read = p->n_pages != 0 ? (uint32_t)(READ_SIZE / p->page_size) : 1;
+    int rv = shadow_resize(s, (uint64_t)p->n_pages * p->page_size, e);
+
+    for (uint64_t done = 0; rv == DUST_OK && done < p->n_pages; done += per_read) {
+        uint32_t count = p->n_pages - done < per_read ? (uint32_t)(p->n_pages - done) : per_read;
+
+        rv = check_is_running(r, e);
+        rv = rv == DUST_OK ? r->options->api->read_pages(db, (uint32_t)done + 1, count, f->records.data, e) : rv;
+        rv =
+            rv == DUST_OK ? shadow_write(s, done * p->page_size, f->records.data, (size_t)count * p->page_size, e) : rv;
+        if (rv == DUST_OK && !follower_has_started(f) && done / per_read % COMMIT_EVERY == COMMIT_EVERY - 1) {
+            rv = follower_commit(f, e);
+            rv = rv == DUST_OK ? follower_begin(f, e) : rv;
+        }
+    }
+    return rv;
+}
+
+/* It closes the connection. */
+static int copy_pinned(struct round *r, sqlite3 *db, const struct pinned *p, struct err *e)
+{
+    struct account *a;
+    struct shadow *s;
+    int rv = open_account(r, p->version.database, &a, &s, e);
+
+    rv = rv == DUST_OK ? copy_pages(r, s, db, p, e) : rv;
+    if (rv == DUST_OK) {
+        keep_account(r, a, &p->version.id, p->version.index);
+    }
+    sqlite3_close(db);
+    return rv;
+}
+
+static int note_present(struct round *r, struct err *e)
+{
+    struct node_version head;
+    int rv = r->options->api->head(r->f->member, &head, e);
+
+    r->end = rv == DUST_OK && head.index > r->end ? head.index : r->end;
+    return rv;
+}
+
+static int copy_listed(struct round *r, const struct source_database *wanted, struct err *e)
+{
+    uint64_t until = clock_ms() + WAIT_MS;
+    struct pinned pinned;
+    struct account *a;
+    struct shadow *s;
+    sqlite3 *db;
+    int rv = open_account(r, wanted->id, &a, &s, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    memcpy(a->name, wanted->name, sizeof a->name);
+    if (vid_none(&wanted->head) || vid_equal(&wanted->head, &a->head)) {
+        const struct vid head = vid_none(&wanted->head) ? chain_seed(&r->f->ledger.cluster, a->id) : wanted->head;
+
+        keep_account(r, a, &head, vid_none(&wanted->head) ? 0 : wanted->index);
+        return DUST_OK;
+    }
+    do {
+        rv = source_open_listed(r->options, &r->list, wanted, &db, &pinned, e);
+    } while (rv == DUST_AGAIN && clock_ms() < until && check_is_running(r, NULL) == DUST_OK &&
+             !source_is_dropped(r->f->member, wanted->id) && poll(NULL, 0, LOOK_MS) <= 0);
+    rv = rv == DUST_OK ? copy_pinned(r, db, &pinned, e) : rv;
+    if (rv != DUST_OK && !r->f->store.has_failed && source_is_dropped(r->f->member, wanted->id)) {
+        return note_present(r, e);
+    }
+    if (rv != DUST_OK) {
+        err_add(e, " (while copying %s)", wanted->name);
+    }
+    return rv;
+}
+
+static int replay(struct round *r, struct err *e)
+{
+    uint64_t until = clock_ms() + WAIT_MS;
+    int rv = DUST_OK;
+
+    while (rv == DUST_OK && r->f->progress.log.index < r->end) {
+        size_t len = 0;
+
+        rv = check_is_running(r, e);
+        rv = rv == DUST_OK ? follower_read(r->f, r->end, &len, e) : rv;
+        if (len != 0) {
+            until = clock_ms() + WAIT_MS;
+        } else if (rv == DUST_OK && (clock_ms() > until || poll(NULL, 0, LOOK_MS) > 0)) {
+            rv = err_set(e, DUST_AGAIN, "the member has not caught up with its log yet");
+        }
+    }
+    return rv;
+}
+
+static int copy_all(struct round *r, struct err *e)
+{
+    int rv = source_list_load(r->options, r->f->member, &r->list, e);
+
+    rv = rv == DUST_OK ? note_present(r, e) : rv;
+    for (size_t i = 0; rv == DUST_OK && i < r->list.n; i++) {
+        rv = copy_listed(r, &r->list.at[i], e);
+    }
+    source_list_free(&r->list);
+    return rv == DUST_OK ? replay(r, e) : rv;
+}
+
+/* Every account counts as dropped until its database has been found. */
+static int copy(struct round *r, struct err *e)
+{
+    struct follower *f = r->f;
+    struct pinned pinned;
+    sqlite3 *db;
+    int rv = DUST_OK;
+
+    for (struct account *a = f->ledger.at; rv == DUST_OK && a < f->ledger.at + f->ledger.n; a++) {
+        a->dropped_at = UINT64_MAX;
+        a->stream = (struct stream){.next_chunk = 0};
+        rv = shadow_drop_chunks(a->data, e);
+    }
+    rv = rv == DUST_OK ? source_open_pinned(r->options, &db, &pinned, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    r->end = pinned.version.index;
+    atomic_store(f->options->needs_after, r->end);
+    f->progress.log = db != NULL ? (struct log_cursor){.index = r->end, .head = pinned.version.id}
+                                 : (struct log_cursor){.index = r->end, .is_shared = true};
+    return db != NULL ? copy_pinned(r, db, &pinned, e) : copy_all(r, e);
+}
+
+/* A database that cannot be decoded is left for its first transaction to report. */
+static int start(struct follower *f, struct err *e)
+{
+    int rv = DUST_OK;
+
+    for (struct account *a = f->ledger.at; rv == DUST_OK && a < f->ledger.at + f->ledger.n; a++) {
+        if (a->dropped_at != 0) {
+            rv = follower_report_drop(f, a, e);
+        } else if ((rv = shadow_settle(a->data, e)) == DUST_OK) {
+            rv = shadow_scan(a->data, f->decoder, e);
+            rv = rv == DUST_CORRUPT && !f->store.has_failed ? DUST_OK : rv;
+            tracked_db_release(&((struct shadow *)a->data)->tracked);
+        }
+    }
+    f->progress.cluster = f->ledger.cluster;
+    f->progress.floor = f->progress.last =
+        (struct feed_cursor){f->progress.index, cursor_check(&f->ledger.cluster), 0, 0};
+    return rv;
+}
+
+/* A name is free before it is used again. The version tells the parts of this event from those of another member's. */
+static int merge(struct follower *f, uint64_t since, struct err *e)
+{
+    struct account *end = f->ledger.at + f->ledger.n;
+    int rv;
+
+    events_begin(&f->events, &(struct event_head){f->progress.index, randombytes_random() | 1, 0, 0, true, since});
+    rv = events_choose_database(&f->events, f->root.first, true, e);
+    for (struct account *a = f->ledger.at; rv == DUST_OK && a < end; a++) {
+        rv = a->dropped_at != 0 ? follower_report_drop(f, a, e) : DUST_OK;
+    }
+    for (struct account *a = f->ledger.at; rv == DUST_OK && a < end; a++) {
+        rv = a->dropped_at == 0 ? follower_report_changes(f, a, e) : DUST_OK;
+    }
+    return rv == DUST_OK ? events_end(&f->events, e) : rv;
+}
+
+int catch_up(struct follower *f, struct err *e)
+{
+    struct round r = {.f = f, .options = &f->options->member};
+    uint64_t since = f->progress.index;
+    int rv = follower_begin(f, e);
+
+    f->is_catching_up = true;
+    rv = rv == DUST_OK ? copy(&r, e) : rv;
+    f->is_catching_up = false;
+    f->progress.index = r.end;
+    if (rv == DUST_OK && follower_has_started(f) && r.end <= since) {
+        rv = err_set(e, DUST_AGAIN, "the member has not caught up with its log yet");
+    }
+    if (rv == DUST_OK) {
+        rv = follower_has_started(f) ? merge(f, since, e) : start(f, e);
+    }
+    follower_forget_dropped(f);
+    return rv == DUST_OK ? follower_commit(f, e) : rv;
+}

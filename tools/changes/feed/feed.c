@@ -1,0 +1,366 @@
+/* The feed is a client of its member, like an archiver. One thread follows the log. Another has the member keep the log that the
+ * first still needs, however long that is busy, and tells the readers if the member has no leader.
+ *
+ *   waiting ──no other process runs the feed──▶ starting ──the databases are copied──▶ following ◀──▶ merging
+ *                                                  ▲                                       │
+ *                                                  └──the member has another history───────┘
+ *
+ * Invariants
+ *   - Every transaction after the floor is in exactly one event, and the events are in the order of the log.
+ *   - The member never waits for the feed, and the feed never for a reader.
+ *
+ * Failure cases
+ *   - The process is killed, or the power fails: the store has an earlier commit, and the log leads on from there.
+ *   - The member has compacted the log that the feed needs: the feed compares its copies with the databases (merging).
+ *   - The store is damaged, or the member was restored or joined again: the feed starts again, and the old cursors are refused.
+ *   - The disk is full, or the member does not answer: readers are told, and the feed tries again every second.
+ *   - A transaction cannot be decoded: its event has an error, and the feed goes on.
+ *   - The member has no leader: readers are told after some seconds, so that they can move to another member. */
+#include "tools/changes/feed/feed.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+
+#include "tools/archive/upload/source.h"
+#include "tools/changes/feed/catch_up.h"
+#include "tools/changes/feed/state.h"
+#include "tools/common/member_file.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/thread.h"
+
+#define START_WAIT_MS 2000u
+#define DRAIN_MS 1000u
+#define RETRY_MS 1000u
+#define LOOK_MS 200u
+#define REPORT_MS 500u
+#define NO_LEADER_MS 5000u
+#define TRIM_MS 60000u
+
+/* A commit of the store costs as much as many small transactions, and a read of the log interrupts the member. */
+#define PACE_US 2000
+
+struct feed {
+    struct follower_options options;
+    struct feed_state *state;
+    pthread_t following, reporting;
+    _Atomic uint64_t needs_after;
+    atomic_bool is_stopping, is_ending; /* the second: stop when there is nothing more to read */
+
+    pthread_mutex_t mutex;
+    pthread_cond_t changed;
+    bool has_tried, has_ended, is_running, has_no_leader;
+    struct err failure; /* of the last attempt; its code is DUST_OK while the feed follows */
+};
+
+/* The mutex is held. */
+static bool wait_until(struct feed *f, uint64_t until_ms)
+{
+    const struct timespec until = {(time_t)(until_ms / 1000), (long)(until_ms % 1000) * 1000000};
+
+    return pthread_cond_timedwait(&f->changed, &f->mutex, &until) == 0;
+}
+
+/* Returns false if the feed is to end. */
+static bool pause_for(struct feed *f, unsigned ms)
+{
+    uint64_t until = clock_ms() + ms;
+
+    pthread_mutex_lock(&f->mutex);
+    while (!f->is_ending && wait_until(f, until)) {
+    }
+    pthread_mutex_unlock(&f->mutex);
+    return !f->is_ending;
+}
+
+/* The mutex is held. */
+static void publish(struct feed *f)
+{
+    if (f->is_running) {
+        feed_state_set_trouble(f->state, f->failure.code != DUST_OK ? f->failure.text
+                                         : f->has_no_leader ? "this member cannot reach a majority of its cluster"
+                                                            : NULL);
+    }
+    pthread_cond_broadcast(&f->changed);
+}
+
+static void say(const struct feed *f, const char *what, const char *why)
+{
+    char line[ERR_TEXT_MAX + 160];
+
+    snprintf(line, sizeof line, "%s%s", what, why);
+    f->options.member.log(line);
+}
+
+/* NULL: the feed follows. A failure is logged when it repeats, because a member that changes its host fails for a moment. */
+static void note_outcome(struct feed *f, const struct err *failure, struct err *logged)
+{
+    bool repeats;
+
+    pthread_mutex_lock(&f->mutex);
+    repeats = failure != NULL && f->failure.code != DUST_OK;
+    f->failure = failure != NULL ? *failure : (struct err){DUST_OK, ""};
+    f->has_tried = true;
+    publish(f);
+    pthread_mutex_unlock(&f->mutex);
+    if (repeats && strcmp(logged->text, failure->text) != 0) {
+        *logged = *failure;
+        say(f, "error: the change feed cannot go on for now: ", failure->text);
+    } else if (failure == NULL && logged->code != DUST_OK) {
+        *logged = (struct err){DUST_OK, ""};
+        say(f, "the change feed goes on", "");
+    }
+}
+
+/* ---- following ---- */
+
+/* Reads once, and commits. */
+static int step(struct feed *feed, struct follower *f, size_t *len, struct err *e)
+{
+    int rv = follower_read(f, UINT64_MAX, len, e);
+
+    if (rv == DUST_NOTFOUND) {
+        say(feed,
+            "warning: the log that the change feed needs is gone, so one merged event stands for those transactions",
+            "");
+        *len = LOG_RECORDS_MAX;
+        rv = catch_up(f, e);
+    } else if (rv == DUST_OK) {
+        rv = *len == 0 ? follower_note_head(f, e) : DUST_OK;
+        if (rv != DUST_OK || !f->is_writing) {
+            return rv;
+        }
+        rv = follower_commit(f, e);
+    }
+    feed_state_signal(feed->state);
+    return rv;
+}
+
+static int tidy(struct follower *f, uint64_t *trimmed_ms, struct err *e)
+{
+    if (clock_ms() - *trimmed_ms < TRIM_MS) {
+        return feed_store_shrink(&f->store, e);
+    }
+    *trimmed_ms = clock_ms();
+    return follower_commit(f, e);
+}
+
+/* A wait that fails at once must not make this spin. */
+static void await_entry(struct feed *feed, struct member_file *file, uint64_t *applied)
+{
+    uint64_t before = *applied, began_ms = clock_ms();
+
+    if (member_api->wait(file->f, applied, LOOK_MS, NULL) != DUST_OK && *applied == before &&
+        clock_ms() - began_ms < LOOK_MS / 2) {
+        pause_for(feed, LOOK_MS / 2);
+    }
+}
+
+static int follow(struct feed *feed, struct follower *f, struct member_file *file, struct err *logged, struct err *e)
+{
+    uint64_t applied = 0, tidied_ms = 0, trimmed_ms = clock_ms();
+    int rv = DUST_OK;
+
+    for (bool is_first = true; rv == DUST_OK && !feed->is_stopping; is_first = false) {
+        bool is_last = feed->is_ending;
+        struct timespec next;
+        size_t len = 0;
+
+        clock_gettime(CLOCK_MONOTONIC, &next);
+        rv = step(feed, f, &len, e);
+        if (rv == DUST_OK && is_first) {
+            note_outcome(feed, NULL, logged);
+        }
+        if (rv == DUST_OK && clock_ms() - tidied_ms >= LOOK_MS) {
+            tidied_ms = clock_ms();
+            rv = tidy(f, &trimmed_ms, e);
+        }
+        if (rv != DUST_OK || len + ENTRY_PART_MAX + LOG_RECORD_HEADER + SHARED_RECORD_OVERHEAD > LOG_RECORDS_MAX) {
+            continue; /* the answer may have had no room for the next entry */
+        }
+        if (is_last && len == 0) {
+            break;
+        }
+        if (len != 0) {
+            next.tv_nsec += PACE_US * 1000L;
+            next = (struct timespec){next.tv_sec + next.tv_nsec / 1000000000, next.tv_nsec % 1000000000};
+            clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &next, NULL);
+        } else {
+            await_entry(feed, file, &applied);
+        }
+    }
+    return rv;
+}
+
+/* Returns true if the store was emptied, so that the feed can start again at once. */
+static bool attempt(struct feed *feed, struct err *logged, struct err *e)
+{
+    struct member_file file = {.f = NULL};
+    struct follower *f;
+    bool is_emptied = false;
+    int rv = follower_open(&feed->options, &f, e);
+
+    rv = rv == DUST_OK ? member_file_open(&file, feed->options.member.path, e) : rv;
+    if (rv == DUST_OK && !follower_has_started(f)) {
+        atomic_store(&feed->needs_after, 0);
+        rv = catch_up(f, e);
+        feed_state_signal(feed->state);
+    }
+    rv = rv == DUST_OK ? follow(feed, f, &file, logged, e) : rv;
+    if (f != NULL && f->store.db != NULL && (rv == DUST_STALE || (rv == DUST_CORRUPT && f->store.has_failed))) {
+        say(feed,
+            "warning: the change feed starts again, and its consumers cannot go on from their cursors: ", e->text);
+        is_emptied = feed_store_empty(&f->store, e) == DUST_OK;
+    }
+    member_file_close(&file);
+    follower_close(f);
+    return is_emptied;
+}
+
+static bool claim(struct feed *f)
+{
+    bool is_running = feed_state_claim(f->state);
+
+    pthread_mutex_lock(&f->mutex);
+    f->is_running = is_running;
+    f->has_tried = f->has_tried || !is_running;
+    publish(f);
+    pthread_mutex_unlock(&f->mutex);
+    return is_running;
+}
+
+static void *run_following(void *user)
+{
+    struct feed *f = user;
+    struct err logged = {DUST_OK, ""}, e;
+    bool was_emptied = false;
+
+    prctl(PR_SET_NAME, "dust-changes");
+    while (!claim(f) && pause_for(f, LOOK_MS)) {
+    }
+    while (!f->is_ending) {
+        bool is_emptied = attempt(f, &logged, &e), hurries = is_emptied && !was_emptied;
+
+        was_emptied = is_emptied;
+        if (!f->is_ending && !hurries) {
+            note_outcome(f, &e, &logged);
+            pause_for(f, RETRY_MS);
+        }
+    }
+    pthread_mutex_lock(&f->mutex);
+    f->has_ended = true;
+    publish(f);
+    pthread_mutex_unlock(&f->mutex);
+    return NULL;
+}
+
+/* ---- reporting ---- */
+
+/* A report that says it is closed keeps the log like any other, but is not listed as an archive. */
+static void report(struct feed *f, sqlite3 **db)
+{
+    const struct archiver_options *o = &f->options.member;
+    const struct archiver_report r = {
+        .url = "change feed", .state = ARCHIVER_CLOSED, .needs_after = f->needs_after, .is_moving = true};
+
+    if ((*db != NULL || source_open(o, db, NULL) == DUST_OK) && o->api->report(*db, &r, NULL) != DUST_OK) {
+        sqlite3_close(*db);
+        *db = NULL;
+    }
+}
+
+static void *run_reporting(void *user)
+{
+    struct feed *f = user;
+    uint64_t leader_ms = clock_ms();
+    sqlite3 *db = NULL;
+
+    prctl(PR_SET_NAME, "dust-changes");
+    do {
+        bool is_working;
+
+        leader_ms = source_has_leader(&f->options.member) ? clock_ms() : leader_ms;
+        pthread_mutex_lock(&f->mutex);
+        is_working = f->is_running && f->failure.code != DUST_FULL;
+        f->has_no_leader = clock_ms() - leader_ms >= NO_LEADER_MS;
+        publish(f);
+        pthread_mutex_unlock(&f->mutex);
+        if (is_working) {
+            report(f, &db);
+        }
+    } while (pause_for(f, REPORT_MS));
+    sqlite3_close(db);
+    return NULL;
+}
+
+/* ---- starting and stopping ---- */
+
+static void free_feed(struct feed *f)
+{
+    feed_state_close(f->state);
+    pthread_cond_destroy(&f->changed);
+    pthread_mutex_destroy(&f->mutex);
+    free(f);
+}
+
+static void end_following(struct feed *f)
+{
+    uint64_t until = clock_ms() + DRAIN_MS;
+
+    pthread_mutex_lock(&f->mutex);
+    f->is_ending = true;
+    pthread_cond_broadcast(&f->changed);
+    while (!f->has_ended && wait_until(f, until)) {
+    }
+    pthread_mutex_unlock(&f->mutex);
+    f->is_stopping = true;
+    pthread_join(f->following, NULL);
+}
+
+static int start_threads(struct feed *f, struct err *e)
+{
+    uint64_t until = clock_ms() + START_WAIT_MS;
+    int errnum = thread_begin(&f->following, run_following, f);
+
+    if (errnum == 0 && (errnum = thread_begin(&f->reporting, run_reporting, f)) != 0) {
+        end_following(f);
+    }
+    pthread_mutex_lock(&f->mutex);
+    while (errnum == 0 && !f->has_tried && wait_until(f, until)) {
+    }
+    pthread_mutex_unlock(&f->mutex);
+    return errnum == 0 ? DUST_OK : err_sys(e, errnum, "cannot start a thread");
+}
+
+int feed_start(const struct feed_options *options, struct feed **out, struct err *e)
+{
+    struct feed *f = calloc(1, sizeof *f);
+    pthread_condattr_t monotonic;
+    int rv;
+
+    if (f == NULL) {
+        return out_of_memory(e);
+    }
+    f->options = (struct follower_options){{.api = options->api, .path = options->path, .log = options->log},
+        options->keep_bytes, &f->is_stopping, &f->needs_after};
+    pthread_mutex_init(&f->mutex, NULL);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    pthread_cond_init(&f->changed, &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    rv = feed_state_create(options->path, &f->state, e);
+    rv = rv == DUST_OK ? start_threads(f, e) : rv;
+    if (rv != DUST_OK) {
+        free_feed(f);
+        return rv;
+    }
+    *out = f;
+    return DUST_OK;
+}
+
+void feed_stop(struct feed *f)
+{
+    end_following(f);
+    pthread_join(f->reporting, NULL);
+    free_feed(f);
+}

@@ -1,0 +1,291 @@
+/* A reader takes a batch of pieces in one short transaction of the store. It checks its cursor every time, because the feed may
+ * have removed old events, or started again, in between.
+ *
+ * Invariant: a reader gives the events after its cursor without a gap, or fails. */
+#include "tools/changes/feed/reader.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "tools/changes/feed/render.h"
+#include "tools/changes/feed/state.h"
+#include "tools/changes/feed/store.h"
+
+#define BATCH_PIECES 512u
+#define BATCH_SIZE ((size_t)256 << 10)
+
+struct feed_reader {
+    struct feed_state *state;
+    struct feed_store store;
+    struct renderer renderer;
+    uint32_t count; /* of the state, before the last batch */
+    bool has_more;  /* the last batch did not reach the end */
+
+    bool has_cursor;
+    struct feed_cursor read; /* after the last complete part that was taken from the store */
+    uint64_t next_key;       /* 0: it has not been found yet */
+    uint64_t index;
+    struct feed_cursor given;
+
+    struct buffer text;
+    unsigned n, next;
+    struct batched {
+        struct feed_piece piece; /* without its pointers */
+        size_t text, database;   /* offsets */
+    } batch[BATCH_PIECES];
+};
+
+static int too_old(const struct feed_cursor *c, const char *why, uint64_t index, struct err *e)
+{
+    return err_set(e, DUST_STALE,
+        "the cursor at index %" PRIu64 " is too old: %s %" PRIu64
+        ". Try another member, or read the tables again and follow from then on",
+        c->index, why, index);
+}
+
+static int is_foreign(const char *what, struct err *e)
+{
+    return err_set(e, DUST_MISUSE, "the cursor is from %s. Read the tables again, and follow from then on", what);
+}
+
+static int other_history(struct err *e)
+{
+    return is_foreign("a transaction that this cluster does not have", e);
+}
+
+static int starting(struct err *e)
+{
+    return err_set(e, DUST_AGAIN, "the change feed is starting, and copies the member's databases first");
+}
+
+/* The statement is at the first piece from the cursor's transaction on, if there is one. */
+static int check_cursor(const struct feed_cursor *c, sqlite3_stmt *stmt, bool has_row, struct err *e)
+{
+    uint64_t index = has_row ? column_number(stmt, EVENT_KEY) >> PIECE_BITS : 0;
+    bool is_merged = has_row && (column_number(stmt, EVENT_FLAGS) & PIECE_IS_MERGED) != 0;
+    bool has_version = has_row && c->version == column_number(stmt, EVENT_VERSION);
+
+    if (is_merged && (index == c->index ? c->part != 0 && !has_version : column_number(stmt, EVENT_SINCE) < c->index)) {
+        return too_old(c, "this member has only the sum of the transactions from there up to index", index, e);
+    }
+    if (index == c->index) {
+        return is_merged || has_version || (c->version == 0 && c->part == 0) ? DUST_OK : other_history(e);
+    }
+    return c->version == 0 && c->part == 0 ? DUST_OK : other_history(e);
+}
+
+/* Sets next_key, unless the feed has not come as far as the cursor. */
+static int locate(struct feed_reader *r, const struct feed_progress *p, struct err *e)
+{
+    struct feed_cursor *c = &r->read;
+    sqlite3_stmt *stmt;
+    bool has_row;
+    int rv;
+
+    if (r->has_cursor && c->cluster != 0 && c->cluster != p->floor.cluster) {
+        return is_foreign("another cluster, or from before this one was restored", e);
+    }
+    if (!r->has_cursor || (c->index == 0 && c->cluster == 0)) {
+        *c = r->has_cursor ? p->floor : p->last;
+    }
+    r->has_cursor = true;
+    c->cluster = p->floor.cluster;
+    if (c->index < p->floor.index || (c->index == p->floor.index && c->part != 0)) {
+        return too_old(c, "this member keeps the changes after index", p->floor.index, e);
+    }
+    if (c->index > p->index) {
+        r->next_key = 0;
+        return DUST_OK;
+    }
+    if (c->index == p->floor.index) {
+        r->next_key = r->next_key != 0 ? r->next_key : (c->index + 1) << PIECE_BITS;
+        return c->version == 0 || p->floor.version == 0 || c->version == p->floor.version ? DUST_OK : other_history(e);
+    }
+    stmt = feed_store_bind(&r->store, SQL_EVENTS_GET, (uint64_t[]){c->index << PIECE_BITS}, 1);
+    rv = feed_store_step(&r->store, stmt, &has_row, e);
+    rv = rv == DUST_OK ? check_cursor(c, stmt, has_row, e) : rv;
+    while (rv == DUST_OK && r->next_key == 0 && c->part != 0 && column_number(stmt, EVENT_PART) < c->part) {
+        rv = feed_store_step(&r->store, stmt, &has_row, e);
+        rv = rv == DUST_OK && (!has_row || column_number(stmt, EVENT_KEY) >> PIECE_BITS != c->index) ? other_history(e)
+                                                                                                     : rv;
+    }
+    if (rv == DUST_OK && r->next_key == 0) {
+        r->next_key = c->part != 0 ? column_number(stmt, EVENT_KEY) : (c->index + 1) << PIECE_BITS;
+    }
+    sqlite3_reset(stmt);
+    return rv;
+}
+
+static struct stored_piece read_piece(sqlite3_stmt *stmt, uint32_t cluster)
+{
+    const char *database = (const char *)sqlite3_column_text(stmt, EVENT_DATABASE);
+    struct stored_piece p = {column_number(stmt, EVENT_KEY) >> PIECE_BITS, column_number(stmt, EVENT_TIME),
+        column_number(stmt, EVENT_MEMBER), (unsigned)column_number(stmt, EVENT_FLAGS), database != NULL ? database : "",
+        sqlite3_column_blob(stmt, EVENT_TEXT), 0, {0}};
+
+    p.len = (size_t)sqlite3_column_bytes(stmt, EVENT_TEXT);
+    p.cursor = (struct feed_cursor){
+        p.index, cluster, (uint32_t)column_number(stmt, EVENT_VERSION), (uint32_t)column_number(stmt, EVENT_PART) + 1};
+    if ((p.flags & PIECE_ENDS_TRANSACTION) != 0) {
+        p.cursor.part = 0;
+        p.cursor.version = (p.flags & PIECE_IS_MERGED) != 0 ? 0 : p.cursor.version;
+    }
+    return p;
+}
+
+static int take_piece(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
+{
+    const struct stored_piece p = read_piece(stmt, r->read.cluster);
+    const char *database = (p.flags & (PIECE_OF_FIRST_DATABASE | PIECE_IS_MERGED)) != 0 ? "" : p.database;
+    struct batched b = {{.is_first = !r->renderer.is_open, .cursor = p.cursor, .time_us = p.time_us}, r->text.len, 0};
+
+    if (!render(&r->renderer, &p, &r->text, &b.piece.is_last)) {
+        return out_of_memory(e);
+    }
+    r->next_key = column_number(stmt, EVENT_KEY) + 1;
+    r->read = (p.flags & PIECE_ENDS_PART) != 0 ? p.cursor : r->read;
+    b.piece.len = r->text.len - b.text;
+    b.database = r->text.len;
+    if (b.piece.len == 0 && !b.piece.is_last) {
+        return DUST_OK;
+    }
+    r->batch[r->n++] = b;
+    return buffer_append(&r->text, database, strlen(database) + 1) ? DUST_OK : out_of_memory(e);
+}
+
+static int take_pieces(struct feed_reader *r, struct err *e)
+{
+    sqlite3_stmt *stmt = feed_store_bind(&r->store, SQL_EVENTS_GET, &r->next_key, 1);
+    size_t size = 0;
+    int rv = DUST_OK;
+
+    for (unsigned i = 0; rv == DUST_OK && i < BATCH_PIECES && size < BATCH_SIZE; i++) {
+        rv = feed_store_step(&r->store, stmt, &r->has_more, e);
+        if (!r->has_more) {
+            break;
+        }
+        size += (size_t)sqlite3_column_bytes(stmt, EVENT_TEXT);
+        rv = take_piece(r, stmt, e);
+    }
+    sqlite3_reset(stmt);
+    return rv;
+}
+
+/* The store has no tables for a moment while the feed empties it. */
+static int fetch(struct feed_reader *r, bool only_checks, struct err *e)
+{
+    struct feed_progress p;
+    int rv = feed_store_run(&r->store, SQL_BEGIN_READ, 0, 0, e);
+
+    r->n = r->next = 0;
+    r->text.len = 0;
+    r->has_more = false;
+    rv = rv == DUST_OK ? feed_progress_load(&r->store, &p, e) : rv;
+    if (rv == DUST_OK ? vid_none(&p.cluster) : rv == DUST_CORRUPT || rv == DUST_BUSY) {
+        rv = starting(e);
+    }
+    rv = rv == DUST_OK ? locate(r, &p, e) : rv;
+    rv = rv == DUST_OK && r->next_key != 0 && !only_checks ? take_pieces(r, e) : rv;
+    r->index = rv == DUST_OK && !r->has_more && !only_checks ? p.index : r->index;
+    if (!sqlite3_get_autocommit(r->store.db)) {
+        feed_store_run(&r->store, SQL_COMMIT, 0, 0, NULL);
+    }
+    return rv;
+}
+
+int feed_reader_open(const struct feed_query *q, struct feed_reader **out, struct err *e)
+{
+    struct feed_reader *r = calloc(1, sizeof *r);
+    char trouble[ERR_TEXT_MAX];
+    int rv = r != NULL ? renderer_init(&r->renderer, q, e) : out_of_memory(e);
+
+    *out = NULL;
+    rv = rv == DUST_OK ? feed_state_open(q->path, &r->state, e) : rv;
+    rv = rv == DUST_OK && !feed_state_is_running(r->state) ? err_set(e, DUST_NOTFOUND, NO_FEED) : rv;
+    if (rv == DUST_OK) {
+        r->has_cursor = q->after != NULL;
+        r->read = q->after != NULL ? *q->after : r->read;
+        rv = feed_store_open(&r->store, q->path, NULL) == DUST_OK ? fetch(r, true, e) : starting(e);
+    }
+    if (rv == DUST_AGAIN && feed_state_trouble(r->state, trouble)) {
+        err_set(e, rv, "the change feed cannot start for now: %s", trouble);
+    }
+    if (rv != DUST_OK) {
+        feed_reader_close(r);
+        return rv;
+    }
+    r->given = r->read;
+    r->has_more = true;
+    *out = r;
+    return DUST_OK;
+}
+
+void feed_reader_close(struct feed_reader *r)
+{
+    if (r != NULL) {
+        feed_store_close(&r->store);
+        feed_state_close(r->state);
+        renderer_free(&r->renderer);
+        buffer_free(&r->text);
+        free(r);
+    }
+}
+
+/* Whatever the feed stored before it stopped or got into trouble is read first. */
+static int fetch_or_explain(struct feed_reader *r, struct err *e)
+{
+    uint32_t count = feed_state_count(r->state);
+    bool is_running = feed_state_is_running(r->state), has_trouble;
+    char trouble[ERR_TEXT_MAX];
+    int rv;
+
+    has_trouble = feed_state_trouble(r->state, trouble);
+    r->count = count;
+    rv = fetch(r, false, e);
+    if (rv != DUST_OK && rv != DUST_AGAIN) {
+        r->n = 0;
+        return rv;
+    }
+    if (r->n != 0) {
+        return DUST_OK;
+    }
+    r->given = rv == DUST_OK && !r->renderer.is_open && !r->renderer.owes_end ? r->read : r->given;
+    if (r->has_more || (is_running && !has_trouble)) {
+        return DUST_AGAIN;
+    }
+    return is_running ? err_set(e, DUST_NOLEADER, "the change feed cannot go on for now: %s", trouble)
+                      : err_set(e, DUST_NOTFOUND, "the member's change feed has stopped");
+}
+
+int feed_reader_next(struct feed_reader *r, struct feed_piece *out, struct err *e)
+{
+    int rv = r->next == r->n ? fetch_or_explain(r, e) : DUST_OK;
+    const struct batched *b = &r->batch[r->next];
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    r->next++;
+    *out = b->piece;
+    out->text = (const char *)r->text.data + b->text;
+    out->database = (const char *)r->text.data + b->database;
+    r->given = out->is_last ? out->cursor : r->given;
+    return DUST_OK;
+}
+
+void feed_reader_wait(struct feed_reader *r, unsigned ms)
+{
+    if (!r->has_more) {
+        feed_state_wait(r->state, r->count, ms);
+    }
+}
+
+struct feed_cursor feed_reader_cursor(const struct feed_reader *r)
+{
+    return r->given;
+}
+
+uint64_t feed_reader_index(const struct feed_reader *r)
+{
+    return r->index;
+}

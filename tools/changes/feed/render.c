@@ -1,0 +1,218 @@
+#include "tools/changes/feed/render.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tools/changes/feed/store.h"
+
+/* One call of render. */
+struct job {
+    struct renderer *r;
+    const struct stored_piece *p;
+    struct buffer *out;
+    bool has_memory;
+};
+
+int renderer_init(struct renderer *r, const struct feed_query *q, struct err *e)
+{
+    bool has_memory = q->database == NULL || (r->database = strdup(q->database)) != NULL;
+
+    r->form = q->form;
+    r->owes_end = q->after != NULL && q->after->part != 0;
+    for (size_t i = 0; has_memory && i < q->n_tables; i++) {
+        has_memory = json_append_name(&r->tables, q->tables[i]) && buffer_append(&r->tables, "", 1);
+    }
+    return has_memory ? DUST_OK : out_of_memory(e);
+}
+
+void renderer_free(struct renderer *r)
+{
+    free(r->database);
+    buffer_free(&r->tables);
+}
+
+static bool is_of_first(const struct stored_piece *p)
+{
+    return (p->flags & PIECE_OF_FIRST_DATABASE) != 0;
+}
+
+static bool wants_database(const struct renderer *r, const struct stored_piece *p)
+{
+    return r->database == NULL || (r->database[0] == '\0' ? is_of_first(p) : strcmp(r->database, p->database) == 0);
+}
+
+/* What belongs to no table, such as the end of its database, concerns every table. */
+static bool wants_table(const struct renderer *r, const uint8_t *name, size_t len)
+{
+    for (size_t at = 0, n; at < r->tables.len; at += n + 1) {
+        n = strlen((const char *)r->tables.data + at);
+        if (n == len && sqlite3_strnicmp((const char *)r->tables.data + at, (const char *)name, (int)len) == 0) {
+            return true;
+        }
+    }
+    return r->tables.len == 0 || len == 0;
+}
+
+static void put(struct job *j, const char *text)
+{
+    j->has_memory = j->has_memory && buffer_append(j->out, text, strlen(text));
+}
+
+static void put_stored(struct job *j, const uint8_t *text, size_t len)
+{
+    j->has_memory = j->has_memory && (len == 0 || buffer_append(j->out, text, len));
+}
+
+static void put_database(struct job *j, const char *name)
+{
+    put(j, "\"database\":");
+    j->has_memory = j->has_memory && json_append_string(j->out, name);
+    put(j, ",");
+}
+
+static void open_event(struct job *j)
+{
+    struct renderer *r = j->r;
+    char text[64];
+
+    r->is_open = true;
+    r->has_items = false;
+    r->list = r->form == FORM_OWN ? MARK_SCHEMA : MARK_ROW;
+    if (r->form != FORM_OWN) {
+        return;
+    }
+    snprintf(text, sizeof text, "{\"index\":%" PRIu64 ",\"time\":", j->p->index);
+    put(j, text);
+    j->has_memory = j->has_memory && json_append_time(j->out, j->p->time_us);
+    snprintf(text, sizeof text, ",\"member\":%" PRIu64 ",", j->p->member);
+    put(j, j->p->member != 0 ? text : ",\"member\":null,");
+    put_database(j, wants_database(r, j->p) || r->database[0] == '\0' ? j->p->database : r->database);
+    put(j, (j->p->flags & PIECE_IS_MERGED) != 0 ? "\"merged\":true,\"schema\":[" : "\"schema\":[");
+}
+
+static void open_list(struct job *j, enum json_mark list)
+{
+    if (!j->r->is_open) {
+        open_event(j);
+    }
+    if (j->r->list != list) {
+        put(j, "],\"changes\":[");
+        j->r->list = list;
+        j->r->has_items = false;
+    }
+}
+
+static void begin_item(struct job *j, enum json_mark list)
+{
+    open_list(j, list);
+    put(j, j->r->has_items ? "," : "");
+    j->r->has_items = true;
+}
+
+static const uint8_t *next_mark(const uint8_t *at, const uint8_t *end)
+{
+    while (at < end && *at >= MARK_LIMIT) {
+        at++;
+    }
+    return at;
+}
+
+/* In rqlite's form, a merged event is one message, whatever databases it has. */
+static void begin_object(struct job *j)
+{
+    put(j, "{");
+    if (j->r->form == FORM_RQLITE && (j->p->flags & PIECE_IS_MERGED) != 0 && !is_of_first(j->p)) {
+        put_database(j, j->p->database);
+    }
+}
+
+/* `at` is at the mark with which a change begins. Returns where the inside of its object begins. */
+static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8_t *end)
+{
+    struct renderer *r = j->r;
+    enum json_mark list = *at;
+
+    r->is_wanted = r->is_hidden = false;
+    do {
+        const uint8_t *name = at + 1;
+
+        at = next_mark(name, end);
+        r->is_wanted = r->is_wanted || wants_table(r, name, (size_t)(at - name));
+    } while (at < end && *at == MARK_OLD_NAME);
+    r->is_wanted = r->is_wanted && (r->form == FORM_OWN || list == MARK_ROW);
+    if (r->is_wanted) {
+        begin_item(j, list);
+        begin_object(j);
+    }
+    return end - at >= 2 ? at + 2 : end;
+}
+
+static void put_changes(struct job *j)
+{
+    const uint8_t *at = j->p->text, *end = at + j->p->len;
+    struct renderer *r = j->r;
+
+    while (at < end) {
+        const uint8_t *mark = next_mark(at, end);
+
+        put_stored(j, at, r->is_wanted && !r->is_hidden ? (size_t)(mark - at) : 0);
+        if (mark < end && (*mark == MARK_ROW || *mark == MARK_SCHEMA)) {
+            at = begin_change(j, mark, end);
+        } else {
+            r->is_hidden = mark < end ? *mark == (r->form == FORM_OWN ? MARK_RQLITE : MARK_OWN) : r->is_hidden;
+            at = mark < end ? mark + 1 : end;
+        }
+    }
+}
+
+static void put_error(struct job *j)
+{
+    if (j->r->form == FORM_OWN) {
+        open_list(j, MARK_ROW);
+        return;
+    }
+    begin_item(j, MARK_ROW);
+    begin_object(j);
+    put(j, "\"op\":\"UNKNOWN\",\"error\":");
+    put_stored(j, j->p->text, j->p->len);
+    put(j, "}");
+}
+
+static void close_own_event(struct job *j, bool has_error, bool is_last)
+{
+    char cursor[FEED_CURSOR_SIZE];
+
+    open_list(j, MARK_ROW);
+    put(j, has_error ? "],\"error\":" : "]");
+    put_stored(j, j->p->text, has_error ? j->p->len : 0);
+    feed_cursor_format(&j->p->cursor, cursor);
+    put(j, ",\"cursor\":\"");
+    put(j, cursor);
+    put(j, is_last ? "\",\"more\":false}" : "\",\"more\":true}");
+}
+
+bool render(struct renderer *r, const struct stored_piece *p, struct buffer *out, bool *ends_event)
+{
+    bool is_wanted = wants_database(r, p), is_last = (p->flags & PIECE_ENDS_TRANSACTION) != 0;
+    bool has_error = is_wanted && (p->flags & PIECE_IS_ERROR) != 0;
+    struct job j = {r, p, out, true};
+
+    if (has_error) {
+        put_error(&j);
+    } else if (is_wanted && p->len != 0) {
+        put_changes(&j);
+    }
+    if (r->form != FORM_OWN) {
+        *ends_event = r->is_open && is_last;
+    } else {
+        *ends_event = (p->flags & PIECE_ENDS_PART) != 0 &&
+                      (r->is_open || (is_last && (r->owes_end || (is_wanted && r->tables.len == 0))));
+    }
+    if (*ends_event && r->form == FORM_OWN) {
+        close_own_event(&j, has_error, is_last);
+    }
+    r->owes_end = *ends_event ? !is_last : r->owes_end && !is_last;
+    r->is_open = r->is_open && !*ends_event;
+    return j.has_memory;
+}
