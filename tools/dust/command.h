@@ -5,8 +5,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define FLAGS_MAX 88
+#define FLAGS_MAX 120
 #define URLS_MAX 8
+#define TABLES_MAX 64
 
 struct request {
     const struct command *command;
@@ -23,6 +24,11 @@ struct request {
     const char *member; /* the first database of the member that a new file is to be added to, or NULL */
     bool only_reads; /* a connection that reads only the last checkpoint will do */
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
+    bool changes;
+    uint64_t changes_keep;
+    const char *after;
+    const char *tables[TABLES_MAX];
+    unsigned n_tables;
     bool timeout_given;
     int timeout_ms;
     uint64_t given_timeout_ms, bench_ms;
@@ -34,7 +40,7 @@ enum command_id {
     COMMAND_SERVE, COMMAND_START, COMMAND_JOIN, COMMAND_STATUS, COMMAND_READY, COMMAND_MEMBERS, COMMAND_REMOVE,
     COMMAND_PROMOTE, COMMAND_DEMOTE, COMMAND_TRANSFER, COMMAND_LEAVE, COMMAND_BACKUP, COMMAND_ARCHIVE, COMMAND_HISTORY,
     COMMAND_VERIFY, COMMAND_RESTORE, COMMAND_RECOVER, COMMAND_REFETCH, COMMAND_LOG, COMMAND_KEY, COMMAND_SQL, COMMAND_RUN,
-    COMMAND_BENCH, COMMAND_DOCTOR, COMMAND_DATABASES, COMMAND_DROP, COMMANDS
+    COMMAND_BENCH, COMMAND_DOCTOR, COMMAND_DATABASES, COMMAND_DROP, COMMAND_CHANGES, COMMANDS
 };
 
 struct command {

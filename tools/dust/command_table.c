@@ -48,6 +48,12 @@ const struct command command_table[COMMANDS] = {
     {COMMAND_LOG, "log", "app.db", 1, 1, NULL,
         "list the entries of the Raft log",
         "Prints the table dust_log. It works even when the cluster has no leader."},
+    {COMMAND_CHANGES, "changes", "app.db|DIR [--follow]", 1, 1, NULL,
+        "print the rows that transactions have changed",
+        "Prints one line of JSON for each transaction, in the order of the commits. The\n"
+        "member has to run with --changes. Without --after, it begins with the oldest\n"
+        "transaction that is kept, or with --follow, with the next one. With a directory,\n"
+        "it prints the changes of all databases."},
     {COMMAND_SQL, "sql", "\"SQL\" app.db", 2, 2, NULL,
         "run SQL statements and print their rows",
         "Separate statements with semicolons. The command stops at the first error.\n"

@@ -106,6 +106,15 @@ static const struct flag own_flags[] = {
     {"--no-wait", NULL, "run", COMMAND(SWITCH, no_wait), .help = "exit with 3 if another process holds the lock"},
     {"--lock", "NAME", "ready", COMMAND(TEXT, lock), .help = "ask instead whether this member holds the lock"},
     {"--lock", "NAME", "transfer", COMMAND(TEXT, lock), .help = "move this lock instead of the leadership"},
+    {"--changes", NULL, "serve run", COMMAND(SWITCH, changes), .variable = "DUST_CHANGES",
+        .help = "keep a feed of the rows that change",
+        .more = "The [feed](changes.md#follow-the-changes) keeps a copy of the databases in the data directory."},
+    {"--changes-keep", "SIZE", "serve run", COMMAND(SIZE, changes_keep), .min = 4096, .max = (uint64_t)1 << 50,
+        .initial = "256M", .variable = "DUST_CHANGES_KEEP", .help = "how much of the feed is kept",
+        .more = "Events are also removed after 7 days."},
+    {"--after", "CURSOR", "changes", COMMAND(TEXT, after), .help = "go on after this event; 0 for all that are kept"},
+    {"--table", "NAME", "changes", COMMAND(TABLE, tables), .help = "only this table; may be repeated"},
+    {"--follow", NULL, "changes", COMMAND(SWITCH, follow), .help = "keep printing new events until interrupted"},
     {"--clients", "N,...", "bench", COMMAND(TEXT, clients), .initial = "1,8,64",
         .help = "numbers of concurrent clients to measure", .more = "Give up to 16 numbers from 1 to 512."},
     {"--seconds", "DURATION", "bench", COMMAND(DURATION, bench_ms), .min = 1, .max = 86400000, .bare_ms = 1000,
@@ -126,7 +135,7 @@ static const struct flag own_flags[] = {
     {"--stale", NULL, "sql backup", COMMAND(SWITCH, stale), .help = "read what this member has, even without a leader",
         .more = "The data may be out of date."},
     {"--timeout", "DURATION", "serve start join status ready doctor members remove promote demote transfer leave "
-        "databases drop backup archive history verify restore refetch log sql bench", COMMAND(DURATION, given_timeout_ms),
+        "databases drop backup archive history verify restore refetch log changes sql bench", COMMAND(DURATION, given_timeout_ms),
         .max = INT_MAX, .bare_ms = 1, .unset = "30s", .help = "wait for a lock, a leader or an archive",
         .more = "It also limits the wait for the host process and for a membership change. It sets the option "
                 "`timeout`, and so limits commits and joins. It does not limit work that makes progress, such as a "

@@ -146,6 +146,15 @@ const char *flags_any_given(const struct request *r, enum flag_group group)
     return NULL;
 }
 
+static int add_table(struct request *r, const char *name)
+{
+    if (r->n_tables == TABLES_MAX) {
+        return complain(EXIT_USAGE, "too many tables: at most %d can be given", TABLES_MAX);
+    }
+    r->tables[r->n_tables++] = name;
+    return EXIT_OK;
+}
+
 int flags_add_url(const char **urls, unsigned *n, const char *url)
 {
     for (unsigned i = 0; i < *n; i++) {
@@ -186,6 +195,9 @@ static int take_flag(struct request *r, int argc, char **argv, int *i)
     r->given[flag_number(flag)] = value;
     if (flag->kind == FLAG_OPTION) {
         return member_options_set(r, flag->option, value);
+    }
+    if (flag->kind == FLAG_TABLE) {
+        return add_table(r, value);
     }
     return flag->kind == FLAG_URL ? flags_add_url(r->urls, &r->n_urls, value) : EXIT_OK;
 }

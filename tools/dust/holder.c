@@ -19,6 +19,7 @@
 #include "tools/dust/archiving.h"
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/feeding.h"
 #include "tools/dust/http.h"
 #include "tools/dust/import.h"
 #include "tools/dust/query.h"
@@ -192,7 +193,7 @@ void holder_serve_http(const struct request *r)
 
 bool holder_serves(void)
 {
-    return archiving_is_on() || http_request != NULL;
+    return archiving_is_on() || feeding_is_on() || http_request != NULL;
 }
 
 static void reload(void)
@@ -264,11 +265,13 @@ void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, 
     stop_on_sighup(reload);
     stop_orderly(first);
     rv = archiving_tick(first);
+    feeding_tick(first, log_to_stderr);
     report(&report_fd, rv == EXIT_OK ? http_attach(first) : rv);
     while (stop_wait(holder_keeps_hiding(path) ? HIDING_LOOK_MS : LOOK_MS) == 0 && directory != 0 &&
            data_directory(first) == directory) {
         has_imported = has_imported || run_import();
         http_tick();
+        feeding_tick(first, log_to_stderr);
         if (is_archiving && archiving_tick(first) != EXIT_OK) { /* the program would serve the wrong data */
             is_archiving = false;
             if (program != 0) {
@@ -278,6 +281,7 @@ void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, 
     }
     http_stop();
     archiving_stop();
+    feeding_stop();
     http_report_lost_queue();
     stop_finishing();
     exit(EXIT_OK); /* libdust hands over the leadership and makes a checkpoint */

@@ -24,6 +24,7 @@ static int (*const runs[COMMANDS])(struct request *r) = {
     [COMMAND_ARCHIVE] = run_archive, [COMMAND_HISTORY] = run_history, [COMMAND_VERIFY] = run_verify,
     [COMMAND_RESTORE] = run_restore, [COMMAND_RECOVER] = run_recover, [COMMAND_REFETCH] = run_refetch,
     [COMMAND_DOCTOR] = run_doctor, [COMMAND_DATABASES] = run_databases, [COMMAND_DROP] = run_drop,
+    [COMMAND_CHANGES] = run_changes,
 };
 
 static unsigned manner_of_stopping(const struct request *r)
@@ -31,7 +32,7 @@ static unsigned manner_of_stopping(const struct request *r)
     if (r->command->id == COMMAND_SERVE || r->command->id == COMMAND_ARCHIVE) {
         return STOP_SIGHUP_RELOADS | (flags_given(r, "--once") == NULL ? STOP_SERVICE : 0);
     }
-    return r->command->id == COMMAND_LOG || r->command->id == COMMAND_BENCH ? STOP_ALWAYS_SIGINT : 0;
+    return r->follow || r->command->id == COMMAND_LOG || r->command->id == COMMAND_BENCH ? STOP_ALWAYS_SIGINT : 0;
 }
 
 int main(int argc, char **argv)

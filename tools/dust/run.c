@@ -20,6 +20,7 @@
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/dust/archiving.h"
+#include "tools/dust/feeding.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/holder.h"
 #include "tools/dust/run_archive.h"
@@ -221,11 +222,13 @@ int run_run(struct request *r)
     if (r->db != NULL && setenv("DUST_DB", r->db, 1) != 0) {
         return complain(EXIT_FAILED, "out of memory");
     }
-    rv = shared_member_choose(
-        r->lock != NULL || flags_any_given(r, GROUP_ARCHIVE) != NULL || flags_any_given(r, GROUP_HTTP) != NULL);
+    rv = shared_member_choose(r->lock != NULL || r->changes || flags_any_given(r, GROUP_ARCHIVE) != NULL ||
+                              flags_any_given(r, GROUP_HTTP) != NULL);
     program.locked_path = r->lock != NULL ? shared_member() : NULL;
     rv = rv == EXIT_OK ? check_lock(r) : rv;
     rv = rv == EXIT_OK ? configure_http(r) : rv;
+    rv = rv == EXIT_OK ? feeding_configure(r) : rv;
+    rv = rv == EXIT_OK && feeding_is_on() ? check_member(r, "--changes") : rv;
     rv = rv == EXIT_OK ? find_program(r->args[0], path) : rv;
     rv = rv == EXIT_OK ? choose_way(r, &program) : rv;
     rv = rv == EXIT_OK ? run_archive_configure(r) : rv;

@@ -22,6 +22,7 @@
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/directory.h"
+#include "tools/dust/feeding.h"
 #include "tools/dust/http.h"
 #include "tools/dust/import.h"
 #include "tools/dust/query.h"
@@ -264,6 +265,7 @@ static int give_up(sqlite3 *db)
     copy_text(why, sizeof why, db, "SELECT value FROM temp.dust_status WHERE name = 'failure'");
     http_stop();
     archiving_stop();
+    feeding_stop();
     sqlite3_close(db);
     notify("STOPPING=1\n");
     http_report_lost_queue();
@@ -276,6 +278,7 @@ static int end_after_leave(sqlite3 *db, const char *path)
     stop_finishing();
     notify("STOPPING=1\n");
     archiving_abandon();
+    feeding_stop();
     http_stop();
     sqlite3_close(db);
     stop_wait(LOOK_S * 1000); /* another thread may still have to answer the process that asked for it */
@@ -331,7 +334,8 @@ int run_serve(struct request *r)
             "--join HOST:PORT to join an existing one",
             r->args[0]);
     }
-    rv = archiving_configure(r);
+    rv = feeding_configure(r);
+    rv = rv == EXIT_OK ? archiving_configure(r) : rv;
     rv = rv == EXIT_OK ? archiving_prepare(first, log_of_module) : rv;
     rv = rv == EXIT_OK ? http_start(r, log_of_module) : rv;
     if (rv != EXIT_OK) {
@@ -361,20 +365,24 @@ int run_serve(struct request *r)
         log_event("%s: %s", r->args[0], self);
     }
     archiving_tick(sqlite3_db_filename(db, "main"));
+    feeding_tick(sqlite3_db_filename(db, "main"), log_of_module);
     rv = http_attach(sqlite3_db_filename(db, "main"));
     if (rv != EXIT_OK) {
         http_stop();
         archiving_stop();
+        feeding_stop();
         sqlite3_close(db);
         return rv;
     }
     sqlite3_busy_timeout(db, 0);
     do {
         http_tick();
+        feeding_tick(sqlite3_db_filename(db, "main"), log_of_module);
         rv = archiving_tick(sqlite3_db_filename(db, "main"));
         if (rv != EXIT_OK) {
             http_stop();
             archiving_stop();
+            feeding_stop();
             sqlite3_close(db);
             http_report_lost_queue();
             return rv;
@@ -401,6 +409,7 @@ int run_serve(struct request *r)
     notify("STOPPING=1\n");
     http_stop();
     archiving_stop();
+    feeding_stop();
     look(db, &now);
     if (now.host_pid == getpid()) {
         stop_finishing();

@@ -24,6 +24,7 @@ int run_backup(struct request *r);
 int run_restore(struct request *r);
 int run_archive(struct request *r);
 int run_history(struct request *r);
+int run_changes(struct request *r);
 int run_verify(struct request *r);
 int run_recover(struct request *r);
 int run_refetch(struct request *r);

@@ -4,7 +4,7 @@
 
 #include "ext/sql/archive_api.h"
 
-#define FEED_KEEP_DEFAULT ((uint64_t)256 << 20)
+
 
 /* Everything that it points to must stay valid until the feed has stopped. */
 struct feed_options {

@@ -1,0 +1,193 @@
+/* `dust changes`. It reads the files of a running feed, and never starts a member. */
+#include <inttypes.h>
+#include <poll.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "tools/archive/upload/source.h"
+#include "tools/changes/feed/reader.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/archive_library.h"
+#include "tools/dust/subcommands.h"
+#include "vfs/util/clock.h"
+
+#define PATIENCE_MS 3000u /* for a feed that does not run, unless --timeout is given */
+#define LOOK_MS 100u
+#define FLUSH_SIZE ((size_t)64 << 10)
+
+struct printer {
+    const struct request *request;
+    struct archiver_options member;
+    struct feed_query query;
+    struct feed_cursor after;
+    struct feed_reader *reader;
+    uint64_t end;      /* without --follow: the index up to which it prints */
+    uint64_t since_ms; /* when it last got on */
+    bool has_warned;
+    size_t unflushed;
+};
+
+static int complain_of(const struct err *e)
+{
+    bool may_pass = e->code == DUST_NOTFOUND || e->code == DUST_AGAIN || e->code == DUST_NOLEADER;
+
+    fflush(stdout);
+    return complain(may_pass ? EXIT_BUSY : EXIT_FAILED, "%s", e->text);
+}
+
+/* Has it waited long enough for what `e` says? With --follow it gives up only on a feed that does not run. */
+static bool gives_up(struct printer *p, const struct err *e)
+{
+    const struct request *r = p->request;
+    uint64_t waited_ms = clock_ms() - p->since_ms;
+
+    if (e->code == DUST_NOTFOUND || !r->follow) {
+        return waited_ms >= (r->timeout_given || e->code == DUST_AGAIN ? (uint64_t)r->timeout_ms : PATIENCE_MS);
+    }
+    if (waited_ms >= PATIENCE_MS && !p->has_warned) {
+        p->has_warned = true;
+        complain(EXIT_OK, "waiting: %s", e->text);
+    }
+    return false;
+}
+
+static int open_reader(struct printer *p, struct err *e)
+{
+    int rv;
+
+    p->since_ms = clock_ms();
+    while (
+        ((rv = feed_reader_open(&p->query, &p->reader, e)) == DUST_NOTFOUND || rv == DUST_AGAIN) && !gives_up(p, e)) {
+        poll(NULL, 0, LOOK_MS);
+    }
+    return rv;
+}
+
+static int find_end(struct printer *p, struct err *e)
+{
+    struct node_version head;
+    sqlite3 *db;
+    int rv = source_open(&p->member, &db, e);
+
+    rv = rv == DUST_OK ? p->member.api->head(db, &head, e) : rv;
+    sqlite3_close(db);
+    p->end = rv == DUST_OK && head.index > p->after.index ? head.index : p->after.index;
+    return rv;
+}
+
+/* Output is flushed between events, so that a signal does not cut a line short. Returns true at the end. */
+static bool print_piece(struct printer *p, const struct feed_piece *piece)
+{
+    fwrite(piece->text, 1, piece->len, stdout);
+    p->unflushed += piece->len;
+    if (!piece->is_last) {
+        return false;
+    }
+    putchar('\n');
+    if (p->unflushed >= FLUSH_SIZE) {
+        p->unflushed = 0;
+        fflush(stdout);
+    }
+    return ferror(stdout) || (piece->cursor.index >= p->end && piece->cursor.part == 0);
+}
+
+static bool is_output_closed(void)
+{
+    struct pollfd out = {.fd = STDOUT_FILENO};
+
+    return fflush(stdout) != 0 || (poll(&out, 1, 0) == 1 && (out.revents & POLLERR) != 0);
+}
+
+/* There is nothing to print. Returns DUST_AGAIN to go on. */
+static int await_more(struct printer *p, int reason, struct err *e)
+{
+    uint64_t index = feed_reader_index(p->reader);
+
+    p->unflushed = 0;
+    if (is_output_closed() || index >= p->end) {
+        return DUST_OK;
+    }
+    if (reason == DUST_AGAIN && index < p->after.index) {
+        err_set(e, DUST_NOLEADER,
+            "this member has not reached the cursor's index, %" PRIu64 ". Check the cursor, and `dust status`",
+            p->after.index);
+    } else if (reason == DUST_AGAIN && !p->request->follow) {
+        err_set(e, reason, "the change feed is behind its member. Try again, or give a longer --timeout");
+    } else if (reason == DUST_AGAIN) {
+        p->since_ms = clock_ms();
+        p->has_warned = false;
+        err_set(e, reason, "nothing has changed");
+    }
+    if (gives_up(p, e)) {
+        return DUST_CLOSED;
+    }
+    feed_reader_wait(p->reader, LOOK_MS);
+    return DUST_AGAIN;
+}
+
+static int print_events(struct printer *p, struct err *e)
+{
+    int rv = DUST_AGAIN;
+
+    p->since_ms = clock_ms();
+    while (rv == DUST_AGAIN) {
+        struct feed_piece piece;
+
+        rv = feed_reader_next(p->reader, &piece, e);
+        if (rv == DUST_OK) {
+            p->since_ms = clock_ms();
+            rv = print_piece(p, &piece) ? DUST_OK : DUST_AGAIN;
+        } else if (rv == DUST_AGAIN || rv == DUST_NOTFOUND || rv == DUST_NOLEADER) {
+            rv = await_more(p, rv, e);
+        }
+    }
+    return rv;
+}
+
+/* A directory stands for all databases of its member. */
+static int choose_database(struct printer *p, const char *argument, struct err *e)
+{
+    static char real[REAL_PATH_SIZE];
+    static struct root root;
+    int rv;
+
+    if (names_directory(argument) || strcmp(real_path(argument, real), p->query.path) == 0) {
+        p->query.database = names_directory(argument) ? NULL : "";
+        return DUST_OK;
+    }
+    rv = p->member.api->load_root(p->query.path, &root, e);
+    p->query.database = rv == DUST_OK ? root_name_of(&root, real) : NULL;
+    return rv == DUST_OK && p->query.database == NULL
+               ? err_set(e, DUST_MISUSE, "%s is not a database of its member", argument)
+               : rv;
+}
+
+int run_changes(struct request *r)
+{
+    static char first[REAL_PATH_SIZE], buffer[1 << 20];
+    struct printer p = {r, {.path = first}, {first, FORM_OWN, NULL, r->tables, r->n_tables, NULL}, .end = UINT64_MAX};
+    struct err e;
+    int rv;
+
+    if (r->after != NULL && feed_cursor_parse(r->after, &p.after, &e) != DUST_OK) {
+        return complain(EXIT_USAGE, "--after: %s", e.text);
+    }
+    if (!is_member(first_database_named(r->args[0], first))) {
+        return complain(EXIT_NO_MEMBER,
+            "%s is not a member of a cluster. Make it one with `dust serve --bind HOST:PORT --changes`", r->args[0]);
+    }
+    rv = archive_library_api(&p.member.api);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    setvbuf(stdout, buffer, _IOFBF, sizeof buffer);
+    p.query.after = r->after != NULL || !r->follow ? &p.after : NULL;
+    rv = choose_database(&p, r->args[0], &e);
+    rv = rv == DUST_OK ? open_reader(&p, &e) : rv;
+    rv = rv == DUST_OK && !r->follow ? find_end(&p, &e) : rv;
+    rv = rv == DUST_OK ? print_events(&p, &e) : rv;
+    feed_reader_close(p.reader);
+    return rv == DUST_OK ? EXIT_OK : complain_of(&e);
+}
