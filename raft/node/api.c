@@ -18,6 +18,7 @@
 #include "raft/membership/features.h"
 #include "raft/membership/http_urls.h"
 #include "raft/node/node_impl.h"
+#include "raft/replication/catalog.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/retention.h"
@@ -456,9 +457,30 @@ bool node_was_removed(struct node *n)
 
 /* ---- the database ---- */
 
+/* arg[0]: the index. */
+static void catch_up_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+
+    if (catalog_position(n) >= call->arg[0]) {
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    } else if (!node_is_ending(n) && clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+    } else {
+        call_answer(call, DUST_BUSY,
+            "this member has not caught up with the cluster in time. Try again, or use another member", 0, NULL);
+    }
+}
+
+/* After a snapshot transfer or a start, the first database can be ahead of the log, and so of the catalog. */
 int node_catch_up(struct node *n, uint32_t timeout_ms, struct err *e)
 {
-    return read_index_catch_up(n->replicas, timeout_ms, e);
+    uint64_t until = clock_ms() + timeout_ms, index, now;
+    int rv = read_index_catch_up_passing(n->replicas, 0, &index, timeout_ms, e);
+
+    now = clock_ms();
+    return rv == DUST_OK ? jobs_call(n, catch_up_run, index, 0, now < until ? (uint32_t)(until - now) : 1, NULL, e)
+                         : rv;
 }
 
 int node_outcome(
