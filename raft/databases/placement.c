@@ -222,6 +222,15 @@ static bool has_lost_import(const struct placement *p, const struct label *label
     return !vid_none(&label->imported) && !vid_equal(&label->imported, &p->listing.born);
 }
 
+/* Has the file never been the database? A member that gets the drop by a snapshot may not know that it had content. */
+static bool is_unborn(const struct placement *p, const char *path)
+{
+    struct file_facts file = unmark_inspect(p->first->base, path);
+
+    return vid_none(&p->listing.born) ? file.kind != FILE_MARKED || vid_equal(&file.id, &p->label.imported)
+                                      : has_lost_import(p, &p->label);
+}
+
 /* Renames the file at `path` to one that begins with `stem`. */
 static int set_aside(const struct placement *p, const char *path, const char *stem, uint64_t id, struct err *e)
 {
@@ -267,7 +276,11 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     if (rv != DUST_OK || owner != OWNER_THIS) {
         return rv;
     }
-    if (has_lost_import(p, &p->label) || vid_none(&p->listing.born)) {
+    if (vid_none(&p->listing.born) && exists(paths.own, "") &&
+        (rv = checkpoint_recover(p->first->base, paths.own, e)) != DUST_OK) {
+        return rv;
+    }
+    if (is_unborn(p, paths.own)) {
         return give_back(p, paths.own, e);
     }
     return keeps_name ? make_plain(p, paths.own, e) : set_aside(p, paths.own, paths.own, p->listing.id, e);

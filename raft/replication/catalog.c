@@ -406,13 +406,20 @@ static void drop_row(struct node *n, struct catalog_row *row, raft_index index)
 
 /* ---- entries ---- */
 
-static bool create(struct node *n, raft_index index, const struct envelope *v)
+static struct listing new_listing(const struct node *n, raft_index index, const struct envelope *v)
 {
-    struct catalog *c = n->catalog;
     struct listing l = {
         .id = index, .importer = v->database, .head = catalog_seed(&n->self.cluster, index), .index = index};
 
     memcpy(l.name, v->body, v->len);
+    return l;
+}
+
+static bool create(struct node *n, raft_index index, const struct envelope *v)
+{
+    struct catalog *c = n->catalog;
+    struct listing l = new_listing(n, index, v);
+
     if (!begin_use(c)) {
         return false;
     }
@@ -506,7 +513,7 @@ int catalog_apply(struct node *n, raft_index index, const struct envelope *v, st
 
 /* ---- Raft snapshots ---- */
 
-int catalog_adopt(struct node *n, raft_index index, const struct descriptor *d)
+static int adopt(struct node *n, raft_index index, const struct descriptor *d)
 {
     struct catalog *c = n->catalog;
     unsigned i = 0;
@@ -548,6 +555,42 @@ int catalog_adopt(struct node *n, raft_index index, const struct descriptor *d)
     return DUST_OK;
 }
 
+/* After a power loss, the member may have files of databases whose creation it does not know to be committed. Those
+ * that the snapshot does not list get a dropped row. It touches only a file that has this id in its label. */
+static void drop_forgotten(struct node *n, raft_index after, raft_index index)
+{
+    raft_index offset = inside_offset(&n->raft), last = inside_last_index(&n->raft);
+
+    for (raft_index i = (after > offset ? after : offset) + 1; i <= index && i <= last; i++) {
+        const struct raft_entry *entry = inside_entry(&n->raft, i);
+        struct catalog_row *row;
+        struct listing l;
+        struct envelope v;
+
+        if (entry == NULL || entry->type != RAFT_COMMAND ||
+            envelope_read(entry->buf.base, entry->buf.len, &v, NULL) != DUST_OK || v.kind != ENVELOPE_CREATE ||
+            catalog_find(n, i) != NULL) {
+            continue;
+        }
+        l = new_listing(n, i, &v);
+        row = catalog_named(n, l.name);
+        if ((row == NULL || row->listing.id > i) && (row = add_row(n, &l)) != NULL) {
+            drop_row(n, row, index);
+        }
+    }
+}
+
+int catalog_adopt(struct node *n, raft_index index, const struct descriptor *d)
+{
+    raft_index before = n->catalog->index;
+    int rv = adopt(n, index, d);
+
+    if (rv == DUST_OK && d->has_catalog) {
+        drop_forgotten(n, before, index);
+    }
+    return rv;
+}
+
 void catalog_installed(struct node *n, raft_index index, const struct descriptor *d)
 {
     struct listing l;
@@ -570,7 +613,7 @@ int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_inde
 
     if (snapshot != NULL && snapshot->n_bufs == 1 &&
         descriptor_read(snapshot->bufs[0].base, snapshot->bufs[0].len, &d) == DUST_OK) {
-        if (catalog_adopt(n, snapshot->index, &d) != DUST_OK) {
+        if (adopt(n, snapshot->index, &d) != DUST_OK) {
             return err_set(e, DUST_NOMEM, "out of memory");
         }
         catalog_installed(n, snapshot->index, &d);

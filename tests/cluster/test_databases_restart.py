@@ -46,3 +46,25 @@ def test_a_drop_on_a_member_that_is_catching_up_drops_the_newest_database_of_tha
         m.thaw()
     assert c.get(drop)[0][0] == newest
     assert list(agree(a, b, c)) == ["first.db"]
+
+
+@pytest.mark.parametrize("creator", ["a", "c"])
+@pytest.mark.parametrize("forgotten", ["the content", "the name"])
+def test_a_dropped_database_is_set_aside_by_a_member_that_has_forgotten_it(
+        box: Box, forgotten: str, creator: str) -> None:
+    a, b, c = sites(box)
+    fill(a, "other.db", "other")
+    id_ = fill(a if creator == "a" else c, "x.db", "old")
+    c.once("x.db", "SELECT dust_checkpoint() FROM t")
+    c.kill9()
+    forget_commits_after(c, id_ if forgotten == "the content" else id_ - 1)
+    a.sql("SELECT dust_drop('x.db')")
+    for m in a, b:
+        m.compact()
+    for m in a, b:  # messages that wait to be sent to c would remind it
+        m.kill9()
+        restart_without_waiting(m)
+    agree(a, b, c.restart())
+    wait_until("the drop", lambda: not os.path.exists(c.file("x.db-dust")))
+    assert glob.glob(c.file("x.db*")) == [c.file("x.db-dropped-%d" % id_)]
+    assert plain(c.file("x.db-dropped-%d" % id_), "SELECT x FROM t") == [("old",)]
