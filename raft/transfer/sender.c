@@ -10,6 +10,8 @@
  *   - A request arrives for a session that has ended: it starts a new one. The receiver sees another version in the
  *     reply and starts over.
  *   - The database is asleep: the request waits until it has woken up. If it was dropped, the reply is DUST_NOTFOUND.
+ *   - The leader has set a dropped file aside, and forgotten in a power loss that the drop is committed: the reply is
+ *     DUST_NOTFOUND too. It may be unable to commit anything until the receiver has its snapshot.
  *   - No session, reader slot or memory is free, or neither of the two members leads: the reply is DUST_AGAIN.
  *   - A page is corrupt or unreadable: the reply is DUST_IO, and a corrupt page is reported for repair here.
  *   - This member's checksums are unverified (health/repair.c): it confirms pages that are equal, but sends none. The
@@ -282,12 +284,43 @@ static void refuse(struct node *n, const struct wire_head *from, const struct no
     rpc_send(n, from->address, from->from, reply);
 }
 
+/* Has the leader a drop of this database in the part of its log that it has not applied? */
+static bool is_being_dropped(struct node *n, uint64_t id)
+{
+    for (raft_index i = catalog_position(n) + 1; node_is_leader(n) && i <= inside_last_index(&n->raft); i++) {
+        const struct raft_entry *entry = inside_entry(&n->raft, i);
+        struct envelope v;
+
+        if (entry != NULL && entry->type == RAFT_COMMAND &&
+            envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK && v.kind == ENVELOPE_DROP &&
+            v.database == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void refuse_without_file(
+    struct node *n, const struct wire_head *from, const struct note *note, const struct catalog_row *row)
+{
+    struct err e;
+
+    if (is_being_dropped(n, row->listing.id)) {
+        refuse(n, from, note, DUST_NOTFOUND, NULL);
+        return;
+    }
+    err_set(&e, DUST_IO,
+        "member %llu has no usable file of the database %s. Put the file back there, or remove the database with "
+        "`dust drop`",
+        (unsigned long long)n->self.id, row->listing.name);
+    refuse(n, from, note, e.code, e.text);
+}
+
 /* False: the database is not awake yet. */
 static bool answer(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct catalog_row *row = catalog_find(n, note->database);
     bool is_gone = (row == NULL || row->dropped_at != 0) && note->database <= catalog_position(n);
-    struct err e;
 
     if (note->database == 0) {
         serve(n->replicas, from, note);
@@ -296,11 +329,7 @@ static bool answer(struct node *n, const struct wire_head *from, const struct no
     } else {
         catalog_want(n, row);
         if (row->replica != NULL ? applier_is_lost(row->replica) : row->failure != NULL) {
-            err_set(&e, DUST_IO,
-                "member %llu has no usable file of the database %s. Put the file back there, or remove the database "
-                "with `dust drop`",
-                (unsigned long long)n->self.id, row->listing.name);
-            refuse(n, from, note, e.code, e.text);
+            refuse_without_file(n, from, note, row);
         } else if (row->replica != NULL && applier_replay_from(row->replica) == 0) {
             serve(row->replica, from, note);
         } else {

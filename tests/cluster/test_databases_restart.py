@@ -68,3 +68,24 @@ def test_a_dropped_database_is_set_aside_by_a_member_that_has_forgotten_it(
     wait_until("the drop", lambda: not os.path.exists(c.file("x.db-dust")))
     assert glob.glob(c.file("x.db*")) == [c.file("x.db-dropped-%d" % id_)]
     assert plain(c.file("x.db-dropped-%d" % id_), "SELECT x FROM t") == [("old",)]
+
+
+@pytest.mark.parametrize("is_created_again", [False, True])
+def test_a_leader_that_has_forgotten_a_drop_brings_a_follower_up_to_date(box: Box, is_created_again: bool) -> None:
+    """It cannot commit anything until the follower has its snapshot, which lists the database."""
+    a, b, c = sites(box)
+    c.kill9()
+    fill(a, "x.db", "old")
+    a.compact()
+    before = a.one("SELECT dust_index()")
+    a.sql("SELECT dust_drop('x.db')")
+    if is_created_again:
+        fill(a, "x.db", "new")
+    for m in a, b:
+        m.kill9()
+    forget_commits_after(a, before)
+    for m in a, c:
+        restart_without_waiting(m)
+    wait_until("a commit", lambda: a.one("SELECT dust_index()") > before and a.status("caught_up"))
+    fill(c, "x.db", "last")
+    assert a.once("x.db", "SELECT x FROM t") == [("new",)] * is_created_again + [("last",)]
