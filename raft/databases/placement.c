@@ -5,6 +5,7 @@
  *
  * Failure cases
  *   - A stand-in's data directory has moved into place, and its file has not: the next open moves that too.
+ *   - A power loss leaves the file that has moved with both names: the stand-in's is removed.
  *   - The label is of an earlier database of this name, which was dropped while the member was away: it is set aside.
  *   - The label is of a later one, because the log is being applied again: the open fails until the drop has come.
  *   - Another member with the same root has taken the path: this one keeps a stand-in.
@@ -180,6 +181,19 @@ bool placement_is_free(sqlite3_vfs *base, const char *path)
 
 /* ---- removing ---- */
 
+/* Ends a move into place that has left the file with both names. */
+static int end_move(const struct paths *paths, struct err *e)
+{
+    struct stat own, stand_in;
+
+    if (lstat(paths->stand_in, &stand_in) != 0 || lstat(paths->own, &own) != 0 || own.st_dev != stand_in.st_dev ||
+        own.st_ino != stand_in.st_ino) {
+        return DUST_OK;
+    }
+    return unlink(paths->stand_in) == 0 ? flush_parent(paths->stand_in, e)
+                                        : err_sys(e, errno, "cannot remove %s", paths->stand_in);
+}
+
 static int remove_directory(const char *path, struct err *e)
 {
     char dir[LONG_PATH_SIZE], name[LONG_PATH_SIZE];
@@ -269,6 +283,7 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
     int rv = find_paths(p, &paths, e);
 
     rv = rv == DUST_OK && has_no_links(&paths) ? find_owner(p, &paths, paths.own, &p->label, &owner, e) : rv;
+    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(&paths, e) : rv;
     if (rv == DUST_OK && (exists(paths.stand_in, "") || exists(paths.stand_in, "-dust"))) {
         rv = owner == OWNER_THIS ? remove_directory(paths.own, e) : DUST_OK; /* the file there is another one */
         return rv == DUST_OK ? set_aside(p, paths.stand_in, p->first->path, p->listing.id, e) : rv;
@@ -455,6 +470,7 @@ int placement_open(struct placement *p, struct err *e)
     enum owner owner;
     int rv = clear_own_path(p, &paths, &owner, e);
 
+    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(&paths, e) : rv;
     if (rv == DUST_OK && owner == OWNER_THIS && has_lost_import(p, &p->label)) {
         rv = give_back(p, paths.own, e);
         owner = OWNER_NONE;

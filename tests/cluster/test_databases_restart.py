@@ -89,3 +89,22 @@ def test_a_leader_that_has_forgotten_a_drop_brings_a_follower_up_to_date(box: Bo
     wait_until("a commit", lambda: a.one("SELECT dust_index()") > before and a.status("caught_up"))
     fill(c, "x.db", "last")
     assert a.once("x.db", "SELECT x FROM t") == [("new",)] * is_created_again + [("last",)]
+
+
+@pytest.mark.parametrize("is_dropped", [False, True])
+def test_a_file_that_has_moved_into_place_and_kept_its_old_name_too(box: Box, is_dropped: bool) -> None:
+    a, b, c = sites(box)
+    id_ = fill(a, "x.db", "old")
+    c.once("x.db", "SELECT dust_checkpoint() FROM t")
+    assert c.end() == 0
+    os.link(c.file("x.db"), c.file("first.db-dust/databases/%d" % id_))
+    if is_dropped:
+        a.sql("SELECT dust_drop('x.db')")
+        a.compact()
+    agree(a, b, c.restart())
+    if is_dropped:
+        wait_until("the drop", lambda: not os.path.exists(c.file("x.db-dust")))
+        assert glob.glob(c.file("x.db*")) == [c.file("x.db-dropped-%d" % id_)]
+    else:
+        assert c.once("x.db", "SELECT x FROM t") == [("old",)]
+    assert os.listdir(c.file("first.db-dust/databases")) == []
