@@ -225,8 +225,10 @@ static int give_back(const struct placement *p, const char *path, struct err *e)
     int rv = exists(path, "") ? checkpoint_recover(p->first->base, path, e) : DUST_OK;
     struct file_facts file = unmark_inspect(p->first->base, path);
 
-    if (rv == DUST_OK && file.kind == FILE_MARKED) {
-        rv = file.is_blank ? empty_file(path, e) : unmark_former(p->first->base, path, e);
+    if (rv == DUST_OK && (file.kind == FILE_EMPTY || (file.kind == FILE_MARKED && file.is_blank))) {
+        rv = unmark_empty(p->first->base, path, e); /* else a power loss brings the marker back, without its label */
+    } else if (rv == DUST_OK && file.kind == FILE_MARKED) {
+        rv = unmark_former(p->first->base, path, e);
     }
     return rv == DUST_OK ? remove_directory(path, e) : rv;
 }

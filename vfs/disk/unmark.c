@@ -97,3 +97,16 @@ int unmark_former(sqlite3_vfs *base, const char *path, struct err *e)
     applock_close_spares(path);
     return rv;
 }
+
+int unmark_empty(sqlite3_vfs *base, const char *path, struct err *e)
+{
+    sqlite3_file *file = calloc(1, (size_t)base->szOsFile);
+    int got = 0;
+    bool is_empty =
+        file != NULL && base->xOpen(base, path, file, SQLITE_OPEN_READWRITE | SQLITE_OPEN_MAIN_DB, &got) == SQLITE_OK;
+
+    is_empty = is_empty && file->pMethods->xTruncate(file, 0) == SQLITE_OK;
+    is_empty = is_empty && file->pMethods->xSync(file, SQLITE_SYNC_NORMAL) == SQLITE_OK;
+    close_file(file);
+    return is_empty ? DUST_OK : err_set(e, DUST_IO, "cannot empty %s: check its permissions, and the disk", path);
+}

@@ -34,4 +34,7 @@ int unmark_copy(sqlite3_vfs *base, const char *path, struct err *e);
 /* The same for a database that is replicated no longer. The connections that are still open to it are refused. */
 int unmark_former(sqlite3_vfs *base, const char *path, struct err *e);
 
+/* Make the file empty, durably. DUST_IO. */
+int unmark_empty(sqlite3_vfs *base, const char *path, struct err *e);
+
 #endif
