@@ -45,7 +45,6 @@ struct added {
     bool is_held, is_admitted, is_withdrawn;
     pthread_mutex_t serving; /* while h.service is started or stopped */
     bool is_stopped;         /* under `serving` */
-    struct service *_Atomic service;
     char name[DATABASE_NAME_MAX + 1];
 };
 
@@ -87,7 +86,7 @@ static void free_entry(struct added *a)
 {
     if (a != NULL) {
         attachment_stop(a->h.db);
-        service_free(a->service);
+        service_free(a->h.service);
         database_free(a->h.db);
         registry_unpin(a->h.first->db);
         pthread_mutex_destroy(&a->serving);
@@ -193,9 +192,8 @@ static int serve(struct added *a, struct err *e)
     pthread_mutex_lock(&a->serving);
     if (a->is_stopped) {
         rv = err_set(e, DUST_AGAIN, "the database is being closed; try again");
-    } else if (a->service == NULL) {
+    } else if (a->h.service == NULL) {
         rv = registry_serve(&a->h, e);
-        a->service = a->h.service;
     }
     pthread_mutex_unlock(&a->serving);
     return rv;
@@ -205,7 +203,7 @@ static void stop_serving(struct added *a, void (*stop)(struct service *s))
 {
     pthread_mutex_lock(&a->serving);
     a->is_stopped = true;
-    stop(a->service);
+    stop(a->h.service);
     pthread_mutex_unlock(&a->serving);
 }
 
@@ -257,7 +255,7 @@ static void admit(struct database *db, struct node *n)
 
 static bool is_used(struct database *db)
 {
-    struct service *service = entry_of(db)->service;
+    struct service *service = entry_of(db)->h.service;
 
     return atomic_load(&db->n_files) != 0 ||
            (service != NULL && !atomic_load(&db->left) && service_has_guests(service));
@@ -507,7 +505,7 @@ void added_forked(void)
     for (struct added *a = entries; a != NULL; a = a->next) {
         a->is_withdrawn = true;
         if (!atomic_exchange(&a->h.gone, true)) {
-            service_forked(a->is_stopped ? NULL : a->service);
+            service_forked(a->is_stopped ? NULL : a->h.service);
             applock_forked(&a->h.db->app_lock);
             users_forked(&a->h.db->users);
         }

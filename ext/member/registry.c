@@ -318,11 +318,17 @@ void registry_drop(struct hosted *h)
 int registry_serve(struct hosted *h, struct err *e)
 {
     const struct service_calls calls = {.ctx = h, .call = registry.hooks->serve_call};
+    struct service *service;
+    int rv;
 
     if (h->first == NULL) {
         in_effect_publish(h);
     }
-    return service_start(&h->service, h->db, &calls, e);
+    rv = service_start(&service, h->db, &calls, e);
+    if (rv == DUST_OK) {
+        h->service = service;
+    }
+    return rv;
 }
 
 void registry_add(struct hosted *h, const char *address)

@@ -17,9 +17,9 @@ struct hosted {
     struct hosted *next;
     struct hosted *first; /* of an added database (added.h): its member; else NULL */
     struct database *db;
-    struct node *_Atomic node; /* NULL: another process hosts it (docs/architecture.md, "Several processes") */
-    struct service *service;   /* for those attached; set before `node` */
-    struct sqlite_lib *lib;    /* by whose means it is hosted */
+    struct node *_Atomic node;       /* NULL: another process hosts it (docs/architecture.md, "Several processes") */
+    struct service *_Atomic service; /* for those attached; set before `node`, but in an added database on demand */
+    struct sqlite_lib *lib;          /* by whose means it is hosted */
     uint32_t election_ms;
     bool vote_later;                  /* as struct start_options has it */
     struct start_options options;     /* of the first open in this process; do not use its strings */

@@ -87,15 +87,16 @@ static void status_text(struct rows *r, const char *name, const char *v)
 /* The processes that are attached, and what they hold. */
 static int fill_guests(struct hosted *h, struct rows *r, struct err *e)
 {
+    struct service *service = h->service;
     struct service_guest *list;
     unsigned n;
     int rv;
 
     status_int(r, "host_pid", (uint64_t)getpid());
-    if (h->service == NULL) {
+    if (service == NULL) {
         return DUST_OK;
     }
-    rv = service_guests(h->service, &list, &n, e);
+    rv = service_guests(service, &list, &n, e);
     if (rv != DUST_OK) {
         return rv;
     }
