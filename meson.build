@@ -135,7 +135,8 @@ if http_found
   dust_http_lib = shared_module('dust-http', http_sources,
     include_directories: root,
     link_with: [dustcommon, dustraft, dustvfs], # the last two for the names and labels of databases
-    link_args: '-Wl,-soname,libdust-http.so', # Debian requires one in its library folder
+    # Debian requires a soname in its library folder.
+    link_args: ['-Wl,-soname,libdust-http.so', '-Wl,--exclude-libs,ALL'],
     dependencies: [http_dependencies, sqlite3_headers, threads, cc.find_library('m')],
     gnu_symbol_visibility: 'hidden',
     install: true,
