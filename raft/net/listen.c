@@ -82,7 +82,7 @@ int listen_bind(int socket, const char *address, char bound[ADDRESS_TEXT_MAX], i
     if (rv == EADDRINUSE) {
         return err_set(e, DUST_EXISTS,
             "the address %s is in use by another program or member: choose another address, or stop that program. "
-            "Each replicated database needs a port of its own",
+            "Each member needs a port of its own",
             address);
     }
     return rv == 0 ? DUST_OK : err_set(e, DUST_MISUSE, "cannot listen on %s: %s", address, nn_strerror(rv));

@@ -289,11 +289,14 @@ def test_a_misspelled_variable_gets_one_warning(box, name, advice):
 
 
 def test_a_second_database_on_one_address_is_told_what_to_do(box):
+    """Unless one DUST_DB matches both files: then they share the member."""
     env = {"DUST_DB": box.path("*.db"), "DUST_BIND": address()}
     first = box.worker(env=env)
     first.open(box.path("a.db"))
-    same = first.open_error(box.path("b.db")).text
-    other = box.worker(env=env).open_error(box.path("b.db")).text
+    same = first.open_error("file:%s?vfs=dust&bind=%s" % (box.path("b.sqlite"), env["DUST_BIND"]), uri=True).text
+    other = box.worker(env={**env, "DUST_DB": box.path("*.sqlite")}).open_error(box.path("b.sqlite")).text
     assert "the member " + box.path("a.db") in same and "another port" in same and "a port of its own" in other
-    assert "set DUST_DB" in same and "set DUST_DB" in other
-    assert "a port of its own" in run("start", box.path("b.db"), "--bind", env["DUST_BIND"], code=1)
+    assert "member=" + box.path("a.db") in same and "set DUST_DB" in other
+    assert "a port of its own" in run("start", box.path("b.sqlite"), "--bind", env["DUST_BIND"], code=1)
+    first.open(box.path("b.db"), conn="b")
+    assert first.sql("SELECT name FROM dust_databases", conn="b") == [("a.db",), ("b.db",)]
