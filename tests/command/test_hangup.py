@@ -10,6 +10,16 @@ from services import Served, Service, voters
 from tool import run, sql, status
 
 
+@pytest.fixture(autouse=True)
+def default_hangup():
+    """Under nohup the children would inherit an ignored SIGHUP, which a command for a terminal leaves ignored."""
+    inherited = signal.getsignal(signal.SIGHUP)
+    if inherited == signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)  # exec resets a handler to the default
+    yield
+    signal.signal(signal.SIGHUP, inherited)
+
+
 def write_keys(path, *keys):
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
         file.write("".join(keys))
