@@ -5,8 +5,8 @@
 #include "ext/sql/call.h"
 
 enum lock_call {
-    LOCK_CALL_READ,  /* to change them? ▶ this member, the applied index, the election timeout, the encoded table */
-    LOCK_CALL_ROUND, /* a token, is it a probe? ▶ as node_lock_round, but a renewal gives its age, or NULL */
+    LOCK_CALL_READ,     /* to change them? ▶ this member, the applied index, the election timeout, encoded table */
+    LOCK_CALL_ROUND,    /* a token, is it a probe? ▶ as node_lock_round, but a renewal gives its age, or NULL */
     LOCK_CALL_PROGRESS, /* a token, a number ▶ as node_lock_progress */
     LOCK_CALLS
 };

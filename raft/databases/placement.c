@@ -308,12 +308,12 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 /* They get the owner and the mode of the root. */
 static int make_parents(const struct paths *paths, struct err *e)
 {
+    const char *name = paths->own + strlen(paths->root.dir) + 1;
     char part[PATH_SIZE];
     struct stat root;
     int rv = DUST_OK;
 
-    for (const char *at = paths->own + strlen(paths->root.dir) + 1; rv == DUST_OK && (at = strchr(at, '/')) != NULL;
-         at++) {
+    for (const char *at = name; rv == DUST_OK && (at = strchr(at, '/')) != NULL; at++) {
         snprintf(part, sizeof part, "%.*s", (int)(at - paths->own), paths->own);
         if (mkdir(part, 0700) != 0) {
             rv = errno == EEXIST ? DUST_OK : err_sys(e, errno, "cannot create %s", part);

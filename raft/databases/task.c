@@ -92,7 +92,7 @@ void task_open(struct task *t)
 
 void task_release(struct replica *r)
 {
-    void (*release)(struct database * db) = r->node->opt.hooks.release;
+    void (*release)(struct database *) = r->node->opt.hooks.release;
     struct database *db = r->db;
 
     db->rep = (struct replicator){0};

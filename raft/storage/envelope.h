@@ -15,6 +15,7 @@
 
 /* The values are part of the format. */
 enum envelope_kind {
+    ENVELOPE_NONE,      /* never in the log: it stands for an entry of Raft's own */
     ENVELOPE_CHUNK = 2, /* the body is one chunk of a transaction (vfs/format/entry.h) */
     ENVELOPE_CREATE,    /* the body is a name. The index of this entry becomes the database's id */
     ENVELOPE_DROP,      /* for archives only, the body may be the time in microseconds and the name */

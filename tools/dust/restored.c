@@ -427,7 +427,9 @@ static int go_through(FILE *list, const char *first, bool imports, struct err *e
     uint64_t number = 0;
     int rv;
 
-    rewind(list);
+    if (fseek(list, 0, SEEK_SET) != 0) {
+        return err_sys(e, errno, "cannot read %s/names", waiting_of(first, waiting));
+    }
     if (!read_line(list, line, &number, &name) || number >= DATABASE_DEPTH_MAX) {
         return err_set(e, DUST_CORRUPT, "%s/names is corrupt. Delete the member, and restore it again",
             waiting_of(first, waiting));

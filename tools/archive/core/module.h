@@ -72,13 +72,15 @@ struct restore_request {
     const char *database; /* unless NULL: only the one of this name is restored, to `work` */
 };
 
+struct restored_file {
+    uint64_t id;
+    char name[DATABASE_NAME_MAX + 1]; /* checked, as in database_name.h */
+};
+
 /* What a restore has left in its work directory. Zeros if it has written `path` instead. */
 struct restored {
     struct vid cluster;
-    struct restored_file {
-        uint64_t id;
-        char name[DATABASE_NAME_MAX + 1]; /* checked, as in database_name.h */
-    } * files;                            /* by ascending id, so the first database is first; from malloc */
+    struct restored_file *files; /* by ascending id, so the first database is first; from malloc */
     size_t n;
 };
 

@@ -49,7 +49,7 @@ static int read_shared(struct step *out, struct err *e)
     if (!shared_record_get(&out->record, &out->shared)) {
         return err_set(e, DUST_CORRUPT, "a record is cut short");
     }
-    out->kind = 0;
+    out->kind = ENVELOPE_NONE;
     out->record.transaction_index = out->record.index;
     out->entry = (struct entry){.sql = out->text};
     out->text[0] = '\0';

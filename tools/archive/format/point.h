@@ -16,7 +16,7 @@ struct point {
 /* One record, decoded. It points into the object's body. */
 struct step {
     struct log_record record; /* its bytes are the chunk. A shared record counts as a transaction of its own */
-    enum envelope_kind kind;  /* 0: an entry of Raft's own */
+    enum envelope_kind kind;  /* ENVELOPE_NONE: an entry of Raft's own */
     uint64_t database;
     struct entry entry; /* unless it is a chunk, it has only an SQL text that says what happens, which may be empty */
     uint64_t time_us;   /* for a first chunk: its commit time or, if it has none, when it was archived */
