@@ -144,7 +144,7 @@ def test_one_that_is_behind_reads_the_log(box):
         a.sql("INSERT OR REPLACE INTO t VALUES(?, randomblob(450000))", i % 20)
     tap.rate = None
     box.settle(a, b)
-    assert applied() == before + 400
+    wait_until("b has applied each from the log", lambda: applied() == before + 400, 20)
 
 
 def test_each_member_gets_to_write(box):
