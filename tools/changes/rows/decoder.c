@@ -172,8 +172,8 @@ static int compare_in_new_schema(const struct comparison *c, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    db_schema_match(old, new);
-    rv = db_schema_report(old, new, c->db->shows_internal, c->sink, e);
+    rv = db_schema_match(old, new, &c->after, &c->decoder->marks, e);
+    rv = rv == DUST_OK ? db_schema_report(old, new, c->db->shows_internal, c->sink, e) : rv;
     rv = rv == DUST_OK ? report_pragmas(c, e) : rv;
     rv = rv == DUST_OK ? compare_tables(c, old, new, e) : rv;
     db_schema_free(old);

@@ -54,7 +54,7 @@ static bool is_table(const struct schema_object *o)
     return strcmp(o->type, "table") == 0;
 }
 
-static int add_object(struct db_schema *s, const struct sql_value fields[FIELDS], struct err *e)
+static int add_object(struct db_schema *s, const struct sql_value fields[FIELDS], uint32_t n_pages, struct err *e)
 {
     struct schema_object *o = (s->n & (s->n - 1)) == 0 ? realloc(s->objects, (2 * s->n + 1) * sizeof *o) : s->objects;
     int64_t root = fields[FIELD_ROOT].integer;
@@ -72,8 +72,8 @@ static int add_object(struct db_schema *s, const struct sql_value fields[FIELDS]
     rv = rv == DUST_OK ? copy_text(&fields[FIELD_SQL], &o->sql, e) : rv;
     if (rv == DUST_OK && is_table(o) && root != 0) {
         o->root = (uint32_t)root;
-        return root > 1 && root <= UINT32_MAX && sqlite3_strnicmp(o->sql, "CREATE TABLE", 12) == 0 ? DUST_OK
-                                                                                                   : damaged_page(1, e);
+        return root > 1 && root <= n_pages && sqlite3_strnicmp(o->sql, "CREATE TABLE", 12) == 0 ? DUST_OK
+                                                                                                : damaged_page(1, e);
     }
     return rv;
 }
@@ -91,7 +91,9 @@ static int read_objects(struct db_schema *s, struct tree_walk *walk, struct err 
     while (rv == DUST_OK && walk->has_cell) {
         rv = tree_walk_adopt_overflow(walk, false, e);
         rv = rv == DUST_OK ? record_decode(&record, &table, &walk->cell, e) : rv;
-        rv = rv == DUST_OK && record.row.values[FIELD_SQL].size != 0 ? add_object(s, record.row.values, e) : rv;
+        rv = rv == DUST_OK && record.row.values[FIELD_SQL].size != 0
+                 ? add_object(s, record.row.values, walk->file->n_pages, e)
+                 : rv;
         rv = rv == DUST_OK ? tree_walk_next(walk, e) : rv;
     }
     record_free(&record);
@@ -148,6 +150,7 @@ static int mark_shadow_tables(const struct db_schema *s, const struct schema_obj
         shadow = find(s, &like);
         sqlite3_free(like.name);
         if (shadow != NULL) {
+            shadow->owner = virtual;
             shadow->is_implied = true;
             shadow->has_internal_rows = strcmp(shadows[i].suffix, "content") != 0;
         }
@@ -205,21 +208,58 @@ int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct
 
 /* ---- comparing ---- */
 
-/* What follows the name in CREATE TABLE, as SQLite stores it. */
-static const char *after_name(const char *sql)
+/* What follows the name that begins here. */
+static const char *after_name(const char *at)
 {
-    const char *at = sql + strlen("CREATE TABLE");
-    char quote;
+    char quote = (char)(*at == '[' ? ']' : *at);
 
-    at += strspn(at, " ");
-    quote = (char)(*at == '[' ? ']' : *at);
     if (quote == '\0' || strchr("\"'`]", quote) == NULL) {
-        return at + strcspn(at, " \t\r\n(");
+        return at + strcspn(at, " \t\r\n(),.");
     }
     for (at++; *at != '\0' && (*at != quote || at[1] == quote); at++) {
         at += *at == quote;
     }
     return *at != '\0' ? at + 1 : at;
+}
+
+static bool begins_with_quoted(const char *at, const char *name)
+{
+    if (*at++ != '"') {
+        return false;
+    }
+    for (; *name != '\0'; name++) {
+        if (*at++ != *name || (*name == '"' && *at++ != '"')) {
+            return false;
+        }
+    }
+    return at[0] == '"' && at[1] != '"';
+}
+
+/* ALTER TABLE puts the new name, in double quotes, wherever the old one was, as in a foreign key to the table itself. */
+static bool differs_in_name_only(const struct schema_object *old, const struct schema_object *new)
+{
+    const char *before = old->sql, *after = new->sql;
+
+    while (*after != '\0') {
+        if (begins_with_quoted(after, new->name)) {
+            before = after_name(before);
+            after = after_name(after);
+        } else if (*before++ != *after++) {
+            return false;
+        }
+    }
+    return *before == '\0';
+}
+
+/* DROP TABLE would have emptied it. */
+static int has_kept_root(const struct db_file *f, const struct marks *marks, uint32_t root, bool *yes, struct err *e)
+{
+    uint8_t n_cells[2] = {0};
+    int rv =
+        root != 0 && (marks_of(marks, root) & PAGE_CHANGED) == 0 ? db_file_read(f, root, 3, n_cells, 2, e) : DUST_OK;
+
+    *yes = n_cells[0] != 0 || n_cells[1] != 0;
+    return rv;
 }
 
 static void pair(struct schema_object *old, struct schema_object *new)
@@ -230,29 +270,59 @@ static void pair(struct schema_object *old, struct schema_object *new)
     }
 }
 
-static struct schema_object *find_renamed(const struct db_schema *before, const struct schema_object *new)
+static bool is_unpaired_table(const struct schema_object *o)
 {
-    for (struct schema_object *old = before->objects; old < before->objects + before->n; old++) {
-        if (old->root == new->root && strcmp(after_name(old->sql), after_name(new->sql)) == 0) {
-            return old;
-        }
-    }
-    return NULL;
+    return o->other == NULL && o->owner == NULL && is_table(o);
 }
 
-void db_schema_match(struct db_schema *before, struct db_schema *after)
+static void pair_renamed(const struct db_schema *before, struct schema_object *new, bool has_kept_root)
 {
+    for (size_t i = 0; new->other == NULL &&i < before->n; i++) {
+        struct schema_object *old = &before->objects[i];
+
+        if (old->root == new->root && is_unpaired_table(old) && (has_kept_root || differs_in_name_only(old, new))) {
+            pair(old, new);
+        }
+    }
+}
+
+/* They are renamed with their virtual table, and only with it. */
+static void pair_shadow(const struct db_schema *before, struct schema_object *new)
+{
+    for (size_t i = 0; new->other == NULL &&i < before->n; i++) {
+        struct schema_object *old = &before->objects[i];
+
+        if (old->owner == new->owner->other && strcmp(strrchr(old->name, '_'), strrchr(new->name, '_')) == 0) {
+            pair(old, new);
+        }
+    }
+}
+
+int db_schema_match(struct db_schema *before, struct db_schema *after, const struct db_file *f,
+    const struct marks *marks, struct err *e)
+{
+    int rv = DUST_OK;
+
     for (size_t i = 0; i < before->n; i++) {
         before->objects[i].other = NULL;
     }
     for (size_t i = 0; i < after->n; i++) {
         pair(find(before, &after->objects[i]), &after->objects[i]);
     }
-    for (size_t i = 0; before->n != 0 && i < after->n; i++) {
-        if (after->objects[i].other == NULL && after->objects[i].root != 0) {
-            pair(find_renamed(before, &after->objects[i]), &after->objects[i]);
+    for (size_t i = 0; rv == DUST_OK && i < after->n; i++) {
+        bool is_kept;
+
+        if (is_unpaired_table(&after->objects[i])) {
+            rv = has_kept_root(f, marks, after->objects[i].root, &is_kept, e);
+            pair_renamed(before, &after->objects[i], is_kept);
         }
     }
+    for (size_t i = 0; i < after->n; i++) {
+        if (after->objects[i].owner != NULL && after->objects[i].owner->other != NULL) {
+            pair_shadow(before, &after->objects[i]);
+        }
+    }
+    return rv;
 }
 
 static int report(

@@ -12,6 +12,8 @@ struct schema_object {
     bool has_internal_rows;      /* and they are not the user's data */
     struct db_table *table;      /* NULL until schema_object_table is called */
     struct schema_object *other; /* the same object in the other version, or NULL; set by db_schema_match */
+
+    const struct schema_object *owner; /* the virtual table that has made it, or NULL */
 };
 
 struct db_schema {
@@ -27,8 +29,9 @@ void db_schema_free(struct db_schema *s);
 
 int schema_object_table(struct schema_object *o, const struct db_table **out, struct err *e);
 
-/* Pairs the objects by name, and recognizes a table that was renamed. */
-void db_schema_match(struct db_schema *before, struct db_schema *after);
+/* Pairs the objects by name, and recognizes a table that was renamed. `f` is the new version. */
+int db_schema_match(struct db_schema *before, struct db_schema *after, const struct db_file *f,
+    const struct marks *marks, struct err *e);
 
 /* After db_schema_match. */
 int db_schema_report(const struct db_schema *before, const struct db_schema *after, bool shows_internal,
