@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/http/backup/backup_literal.h"
+#include "tools/common/literal.h"
 
 #define BATCH_BYTES (32 << 10)
 
@@ -114,30 +114,6 @@ static int begin_rows(struct dump *d, const char *table, bool with_rowid)
     return rc;
 }
 
-/* The stored text of a view or an index can end inside a comment, which would swallow the semicolon. */
-static int append_statement(struct dump *d, const char *sql)
-{
-    static const char *const endings[] = {";\n", "\n;\n", "*/;\n"};
-
-    for (size_t i = 0; i < sizeof endings / sizeof *endings; i++) {
-        char *whole = sqlite3_mprintf("%s%s", sql, endings[i]);
-        bool complete;
-
-        if (whole == NULL) {
-            return SQLITE_NOMEM;
-        }
-        complete = sqlite3_complete(whole) != 0;
-        if (complete) {
-            sqlite3_str_appendall(d->text, whole);
-        }
-        sqlite3_free(whole);
-        if (complete) {
-            return SQLITE_OK;
-        }
-    }
-    return SQLITE_CORRUPT;
-}
-
 static int next_step(struct dump *d)
 {
     int rc = sqlite3_step(d->steps);
@@ -148,7 +124,7 @@ static int next_step(struct dump *d)
     }
     rc = SQLITE_OK;
     if (sqlite3_column_type(d->steps, STEP_STATEMENT) != SQLITE_NULL) {
-        rc = append_statement(d, (const char *)sqlite3_column_text(d->steps, STEP_STATEMENT));
+        rc = literal_append_statement(d->text, (const char *)sqlite3_column_text(d->steps, STEP_STATEMENT));
     }
     if (rc == SQLITE_OK && sqlite3_column_type(d->steps, STEP_TABLE) != SQLITE_NULL) {
         const char *table = (const char *)sqlite3_column_text(d->steps, STEP_TABLE);

@@ -1,4 +1,4 @@
-#include "tools/http/backup/backup_literal.h"
+#include "tools/common/literal.h"
 
 #include <float.h>
 #include <math.h>
@@ -33,7 +33,7 @@ static void append_product(sqlite3_str *out, double value)
     }
 }
 
-static void append_real(sqlite3_str *out, double value, sqlite3_stmt *parser)
+void literal_append_real(sqlite3_str *out, double value, sqlite3_stmt *parser)
 {
     char text[40];
 
@@ -51,7 +51,7 @@ static void append_real(sqlite3_str *out, double value, sqlite3_stmt *parser)
     append_product(out, value);
 }
 
-static void append_blob(sqlite3_str *out, const unsigned char *bytes, int n)
+void literal_append_blob(sqlite3_str *out, const unsigned char *bytes, int n)
 {
     static const char digits[] = "0123456789ABCDEF";
     char hex[512];
@@ -98,7 +98,7 @@ int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt
         sqlite3_str_appendf(out, "%lld", sqlite3_column_int64(row, column));
         break;
     case SQLITE_FLOAT:
-        append_real(out, sqlite3_column_double(row, column), parser);
+        literal_append_real(out, sqlite3_column_double(row, column), parser);
         break;
     case SQLITE_TEXT:
         bytes = sqlite3_column_text(row, column);
@@ -110,7 +110,7 @@ int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt
             append_text(out, (const char *)bytes, n);
         } else {
             sqlite3_str_appendall(out, "CAST(");
-            append_blob(out, bytes, n);
+            literal_append_blob(out, bytes, n);
             sqlite3_str_appendall(out, " AS TEXT)");
         }
         break;
@@ -120,10 +120,34 @@ int literal_append(sqlite3_str *out, sqlite3_stmt *row, int column, sqlite3_stmt
         if (bytes == NULL && n > 0) {
             return SQLITE_NOMEM;
         }
-        append_blob(out, bytes, n);
+        literal_append_blob(out, bytes, n);
         break;
     default:
         sqlite3_str_appendall(out, "NULL");
     }
     return sqlite3_str_errcode(out);
+}
+
+/* The stored text of a view or an index can end inside a comment, which would swallow the semicolon. */
+int literal_append_statement(sqlite3_str *out, const char *sql)
+{
+    static const char *const endings[] = {";\n", "\n;\n", "*/;\n"};
+
+    for (size_t i = 0; i < sizeof endings / sizeof *endings; i++) {
+        char *whole = sqlite3_mprintf("%s%s", sql, endings[i]);
+        bool complete;
+
+        if (whole == NULL) {
+            return SQLITE_NOMEM;
+        }
+        complete = sqlite3_complete(whole) != 0;
+        if (complete) {
+            sqlite3_str_appendall(out, whole);
+        }
+        sqlite3_free(whole);
+        if (complete) {
+            return SQLITE_OK;
+        }
+    }
+    return SQLITE_CORRUPT;
 }
