@@ -28,7 +28,7 @@ archive_sources = files(
   'upload/appender.c', 'upload/archiver.c', 'upload/copier.c', 'upload/destination.c', 'upload/expiry.c',
   'upload/shipper.c', 'upload/snapshotter.c', 'upload/upkeep.c',
   'restore/history.c', 'restore/image.c', 'restore/locate.c', 'restore/replay.c', 'restore/restore.c',
-  'restore/summary.c', 'restore/verify.c',
+  'restore/summary.c', 'restore/transaction.c', 'restore/verify.c',
 )
 if archive_found
   dustarchive = static_library('dustarchive', archive_sources,

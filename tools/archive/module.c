@@ -26,6 +26,8 @@ __attribute__((visibility("default"))) const struct archive_module dust_archive_
     .stop = archiver_stop,
     .summarize = summary_read,
     .restore = restore_run,
+    .find = restore_find,
+    .find_end = summary_find_end,
     .abandon_restore = restore_abandon,
     .history = history_run,
     .verify = verify_run,

@@ -70,6 +70,39 @@ struct restore_request {
      * the restore fails. Otherwise it creates the directory `work`, with a file for each database, named by its id. */
     const char *path, *work;
     const char *database; /* unless NULL: only the one of this name is restored, to `work` */
+
+    /* Unless NULL: only the database with this id is restored, to `path` or to `work`. DUST_VOID: it does not exist at
+     * the point. */
+    const uint64_t *database_id;
+};
+
+#define SQL_SHOWN_MAX 400
+#define UNDO_MARK "/* dust undo " /* and an index begin the SQL of the transaction that undoes that one */
+
+struct archived_transaction {
+    uint64_t index, time_us, member, database;
+    struct vid id;
+    bool is_shared;                   /* the member had several databases */
+    char name[DATABASE_NAME_MAX + 1]; /* of the database; "" if that is not known */
+    char sql[SQL_SHOWN_MAX];          /* its beginning */
+};
+
+struct found_transaction {
+    struct archived_transaction transaction;
+    struct vid cluster;
+    unsigned generation;
+    uint64_t earlier_matches, earlier_match; /* for WANTED_BEFORE: how many were seen, and the index of the last */
+
+    /* Only for a request with a database_id. */
+    uint64_t undone_by; /* the index of an undo of it that is in effect, or 0 */
+    uint64_t end;       /* up to this index the log was searched for one */
+};
+
+/* Where a cluster's log ends in an archive. */
+struct archive_end {
+    unsigned generation;
+    uint64_t index;
+    struct vid head;
 };
 
 struct restored_file {
@@ -120,6 +153,13 @@ struct archive_module {
     int (*summarize)(const struct reader *r, const struct vid *cluster, struct summary *out, struct err *e);
 
     int (*restore)(const struct restore_request *r, struct restored *out, struct err *e);
+
+    /* Finds the transaction at the request's index, the one that matches its text, or else the last one up to its point.
+     * Without `is_exact`, an index is such a point too. Of the request, only what chooses the point is used. */
+    int (*find)(const struct restore_request *r, bool is_exact, struct found_transaction *out, struct err *e);
+
+    /* DUST_REFUSED: this cluster has no generation in the archive. */
+    int (*find_end)(const struct reader *r, const struct vid *cluster, struct archive_end *out, struct err *e);
 
     /* The process is about to end: removes the file that a restore is writing, if that has a name. Any thread. */
     void (*abandon_restore)(void);

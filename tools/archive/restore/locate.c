@@ -314,11 +314,19 @@ static bool is_incomplete(const struct step *step)
     return entry->sql_len == 0 || (entry->sql_len >= n && memcmp(entry->sql + entry->sql_len - n, CUT_MARK, n) == 0);
 }
 
+void shorten_sql(const struct entry *entry, char out[SQL_SHOWN_MAX])
+{
+    bool is_long = entry->sql_len > SQL_SHOWN_MAX - sizeof "...";
+
+    snprintf(out, SQL_SHOWN_MAX, "%.*s%s", (int)(is_long ? SQL_SHOWN_MAX - sizeof "..." : entry->sql_len), entry->sql,
+        is_long ? "..." : "");
+    text_mend(out);
+}
+
 static int note_match(struct walk *w, const struct step *step, struct err *e)
 {
     struct search *s = w->ctx;
     const struct entry *entry = &step->entry;
-    bool is_long = entry->sql_len > SQL_SHOWN_MAX - sizeof "...";
 
     (void)e;
     if (entry->part != 0 || (s->request->database != NULL && !step_may_concern(step, s->request->database))) {
@@ -338,9 +346,7 @@ static int note_match(struct walk *w, const struct step *step, struct err *e)
     s->out->parent = entry->parent;
     snprintf(s->out->name, sizeof s->out->name, "%.*s", (int)step->name_len,
         step->name_len != 0 && step->kind == ENVELOPE_CHUNK ? step->name : "");
-    snprintf(s->out->sql, sizeof s->out->sql, "%.*s%s", (int)(is_long ? SQL_SHOWN_MAX - sizeof "..." : entry->sql_len),
-        entry->sql, is_long ? "..." : "");
-    text_mend(s->out->sql);
+    shorten_sql(entry, s->out->sql);
     return DUST_OK;
 }
 

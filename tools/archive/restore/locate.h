@@ -5,8 +5,6 @@
 #include "tools/archive/core/catalog.h"
 #include "tools/archive/core/module.h"
 
-#define SQL_SHOWN_MAX 400
-
 struct located {
     struct point point;   /* the restore ends with its head */
     uint64_t chain_start; /* an older snapshot does not lead there */
@@ -33,5 +31,8 @@ struct located {
  * DUST_CORRUPT   an object that is needed to find it is damaged or missing */
 int locate(
     struct archive *a, const struct catalog *c, const struct restore_request *r, struct located *out, struct err *e);
+
+/* The beginning of a transaction's SQL. */
+void shorten_sql(const struct entry *entry, char out[SQL_SHOWN_MAX]);
 
 #endif

@@ -42,6 +42,9 @@ static bool is_wanted(const struct replay *p, const struct account *a)
 {
     const char *name = p->request->database;
 
+    if (p->request->database_id != NULL) {
+        return a->dropped_at == 0 && a->id == *p->request->database_id;
+    }
     return a->dropped_at == 0 && (name == NULL || a->name[0] == '\0' || strcmp(a->name, name) == 0);
 }
 
@@ -255,6 +258,9 @@ static int no_such_database(const struct replay *p, struct err *e)
     const char *name = p->request->database;
     uint64_t dropped_at = 0;
 
+    if (p->request->database_id != NULL) {
+        return err_set(e, DUST_VOID, "the database does not exist at that point");
+    }
     for (const struct account *a = p->ledger.at; a < p->ledger.at + p->ledger.n; a++) {
         dropped_at = a->has_content && strcmp(a->name, name) == 0 ? a->dropped_at : dropped_at;
     }

@@ -21,6 +21,7 @@
 #include "tools/archive/restore/locate.h"
 #include "tools/archive/restore/readers.h"
 #include "tools/archive/restore/replay.h"
+#include "tools/archive/restore/transaction.h"
 #include "vfs/format/lineage.h"
 #include "vfs/util/wall_clock.h"
 
@@ -166,6 +167,21 @@ static int choose_point(struct restore *s, struct err *e)
     return rv;
 }
 
+static void warn_of_hidden_matches(const struct restore *s)
+{
+    const struct restore_request *r = s->request;
+    const struct located *l = &s->located;
+
+    if (l->gaps != 0) {
+        tell(r->warn, "the archive has a gap after that transaction, which could hide a newer match");
+    }
+    if (l->incomplete_texts != 0) {
+        tell(r->warn,
+            "the SQL of %" PRIu64 " later transaction%s was not recorded in full, which could hide a newer match",
+            l->incomplete_texts, l->incomplete_texts == 1 ? "" : "s");
+    }
+}
+
 static void tell_point(const struct restore *s)
 {
     const struct restore_request *r = s->request;
@@ -184,14 +200,7 @@ static void tell_point(const struct restore *s)
         tell(r->say, "  %" PRIu64 "  %s  member %" PRIu64 "  %s%s%s", l->index, time_text(l->time_us, time), l->member,
             l->name, l->name[0] != '\0' ? ": " : "", l->sql);
     }
-    if (l->gaps != 0) {
-        tell(r->warn, "the archive has a gap after that transaction, which could hide a newer match");
-    }
-    if (l->incomplete_texts != 0) {
-        tell(r->warn,
-            "the SQL of %" PRIu64 " later transaction%s was not recorded in full, which could hide a newer match",
-            l->incomplete_texts, l->incomplete_texts == 1 ? "" : "s");
-    }
+    warn_of_hidden_matches(s);
 }
 
 /* ---- the snapshot ---- */
@@ -414,6 +423,9 @@ static int build(struct restore *s, struct err *e)
         return err_set(e, DUST_REFUSED, "at that point the archive has only one database, and not its name. %s",
             r->database != NULL ? "Leave out --database" : "Restore it to a new file instead of a directory");
     }
+    if (!s->located.point.at.is_shared && r->database_id != NULL && *r->database_id != 0) {
+        return err_set(e, DUST_VOID, "the database does not exist at that point");
+    }
     tell_point(s);
     return build_from_newest_sound_snapshot(s, e);
 }
@@ -437,6 +449,24 @@ int restore_run(const struct restore_request *r, struct restored *out, struct er
     }
     image_free(&s.image);
     manifest_free(&s.snapshot);
+    catalog_free(&s.catalog);
+    archive_close(&s.archive);
+    return rv;
+}
+
+int restore_find(const struct restore_request *r, bool is_exact, struct found_transaction *out, struct err *e)
+{
+    struct restore s = {.request = r};
+    int rv = archive_open(&s.archive, r->from.url, r->from.keys, NULL, r->from.retries, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = choose_point(&s, e);
+    rv = rv == DUST_OK ? transaction_find(&s.archive, &s.catalog, r, &s.located, is_exact, out, e) : rv;
+    if (rv == DUST_OK && out->transaction.index >= s.located.index) {
+        warn_of_hidden_matches(&s);
+    }
     catalog_free(&s.catalog);
     archive_close(&s.archive);
     return rv;

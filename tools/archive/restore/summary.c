@@ -1,4 +1,4 @@
-/* What `--restore-if-empty` has to know of an archive before it restores anything. */
+/* What `--restore-if-empty` and `dust undo` have to know of an archive before they restore anything. */
 #include "tools/archive/core/succession.h"
 #include "tools/archive/restore/readers.h"
 #include "vfs/format/lineage.h"
@@ -48,6 +48,44 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
     } else if (rv == DUST_OK) {
         rv = vid_none(cluster) ? find_end(&a, &all, out, e) : check_admits(&a, &all, cluster, &out->admits, e);
         rv = rv == DUST_NOTFOUND ? DUST_CORRUPT : rv;
+    }
+    numbers_free(&all);
+    archive_close(&a);
+    return rv;
+}
+
+static int enter_generation_of(struct archive *a, const struct numbers *all, const struct vid *cluster, struct err *e)
+{
+    for (size_t i = all->n; i-- > 0;) {
+        int rv = generation_enter(a, (unsigned)all->at[i], e);
+
+        if (rv != DUST_OK || vid_equal(cluster, &a->generation.cluster)) {
+            return rv;
+        }
+    }
+    return err_set(e, DUST_REFUSED,
+        "this is the archive of another cluster. `dust status` shows the URLs to which a member is archived");
+}
+
+int summary_find_end(const struct reader *r, const struct vid *cluster, struct archive_end *out, struct err *e)
+{
+    struct numbers all = {.at = NULL};
+    struct archive a;
+    struct tip tip;
+    int rv = archive_open(&a, r->url, r->keys, NULL, r->retries, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = generations_require(&a, &all, e);
+    rv = rv == DUST_OK ? enter_generation_of(&a, &all, cluster, e) : rv;
+    rv = rv == DUST_OK ? generation_tip(&a, a.generation.number, &tip, e) : rv;
+    if (rv == DUST_OK) {
+        *out = (struct archive_end){.generation = a.generation.number};
+    }
+    if (rv == DUST_OK && tip.exists) {
+        out->index = tip.header.to.head_index;
+        out->head = tip.header.to.at.head;
     }
     numbers_free(&all);
     archive_close(&a);

@@ -1,0 +1,230 @@
+/* A transaction has its SQL in its first chunk, and is known to commit only at its last. So the log is read forwards,
+ * from some objects before the point. If that was not early enough, it is read again from further back.
+ *
+ * Damaged objects are passed over: the restores that follow report any damage that matters to them. */
+#include "tools/archive/restore/transaction.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "tools/archive/core/ledger.h"
+#include "tools/archive/core/walk.h"
+#include "tools/archive/util/match.h"
+
+#define OBJECTS_BEFORE_POINT 4
+#define OBJECTS_BEFORE_MATCH 500 /* in which earlier matches are counted */
+#define WIDENING 8
+
+/* What a first chunk says. */
+struct beginning {
+    struct archived_transaction transaction;
+    uint64_t undoes; /* 0: it is no undo */
+    bool matches;
+    bool is_empty; /* it changes no page, like one for a named lock */
+};
+
+struct lookup {
+    const struct restore_request *request;
+    struct found_transaction *out;
+    struct match match;
+    uint64_t limit; /* the transaction is not after this index */
+    bool is_exact;
+
+    struct ledger ledger;   /* an account's data is the beginning of its last transaction */
+    struct beginning alone; /* the same for a log that is not shared */
+    uint64_t last_undo;     /* the newest in the chain of undos that begins at the transaction */
+    uint64_t missed;        /* the index of the last chunk of a transaction whose first one was not seen */
+    char event[DATABASE_NAME_MAX + 32]; /* the create or drop of a database at `limit` */
+};
+
+static void clear_ledger(struct lookup *l)
+{
+    for (size_t i = 0; i < l->ledger.n; i++) {
+        free(l->ledger.at[i].data);
+    }
+    ledger_free(&l->ledger);
+    l->alone.transaction.id = (struct vid){{0}};
+}
+
+static void begin(struct lookup *l, const struct step *step, struct beginning *out)
+{
+    const struct entry *chunk = &step->entry;
+    const char *text = l->request->text;
+    struct archived_transaction *t = &out->transaction;
+
+    *t = (struct archived_transaction){.time_us = step->time_us,
+        .member = chunk->origin,
+        .database = step->database,
+        .id = chunk->id,
+        .is_shared = step->is_shared};
+    shorten_sql(chunk, t->sql);
+    out->undoes = strncmp(t->sql, UNDO_MARK, strlen(UNDO_MARK)) == 0 ? strtoull(t->sql + strlen(UNDO_MARK), NULL, 10) : 0;
+    out->is_empty = chunk->last && chunk->n_records == 0;
+
+    /* The text that has chosen a transaction for an undo must not choose that undo the next time. */
+    out->matches = l->request->wanted == WANTED_BEFORE && (out->undoes == 0 || strcasestr(text, "dust undo") != NULL) &&
+                   match_contains(&l->match, chunk->sql, chunk->sql_len);
+}
+
+static bool is_candidate(const struct lookup *l, const struct beginning *b)
+{
+    const struct restore_request *r = l->request;
+    const struct archived_transaction *t = &b->transaction;
+
+    if (l->is_exact) {
+        return t->index <= l->limit;
+    }
+    if (r->database_id != NULL ? t->database != *r->database_id
+                               : r->database != NULL && strcmp(t->name, r->database) != 0) {
+        return false;
+    }
+    return t->index <= l->limit && !b->is_empty && (r->wanted != WANTED_BEFORE || b->matches);
+}
+
+static void commit(struct lookup *l, const struct beginning *b)
+{
+    struct found_transaction *out = l->out;
+    uint64_t index = b->transaction.index;
+
+    if (is_candidate(l, b)) {
+        out->earlier_match = b->matches ? out->transaction.index : 0;
+        out->earlier_matches += out->earlier_match != 0;
+        out->transaction = b->transaction;
+        out->undone_by = l->last_undo = 0;
+    } else if (b->undoes != 0 && (b->undoes == out->transaction.index || b->undoes == l->last_undo)) {
+        out->undone_by = b->undoes == out->transaction.index || out->undone_by == 0 ? index : 0;
+        l->last_undo = index;
+    }
+}
+
+/* For a chunk that takes effect. */
+static void follow_chunk(struct lookup *l, const struct step *step, struct beginning *b, const char *name)
+{
+    if (step->entry.part == 0) {
+        begin(l, step, b);
+    }
+    if (step->entry.last && vid_equal(&b->transaction.id, &step->entry.id)) {
+        b->transaction.index = step->record.index;
+        snprintf(b->transaction.name, sizeof b->transaction.name, "%s", name);
+        commit(l, b);
+    }
+}
+
+static int follow_shared(struct lookup *l, const struct step *step, struct err *e)
+{
+    struct account *a;
+    enum effect effect;
+    int rv = ledger_follow(&l->ledger, step, &effect, &a, e);
+
+    if (rv != DUST_OK || effect == EFFECT_NONE) {
+        return rv;
+    }
+    if (step->kind != ENVELOPE_CHUNK) {
+        if (step->record.index == l->limit) {
+            snprintf(l->event, sizeof l->event, "%s", step->text);
+        }
+        return DUST_OK;
+    }
+    if (a->data == NULL && (a->data = calloc(1, sizeof(struct beginning))) == NULL) {
+        return out_of_memory(e);
+    }
+    follow_chunk(l, step, a->data, a->name);
+    return DUST_OK;
+}
+
+static int on_step(struct walk *w, const struct step *step, struct err *e)
+{
+    struct lookup *l = w->ctx;
+    uint64_t index = step->record.index;
+
+    w->is_done = index > l->limit && l->request->database_id == NULL;
+    if (step->kind == ENVELOPE_CHUNK && step->entry.last && step->entry.part != 0 && index <= l->limit) {
+        const struct account *a = ledger_find(&l->ledger, step->database);
+        const struct beginning *b = !step->is_shared ? &l->alone : a != NULL ? a->data : NULL;
+
+        l->missed = b == NULL || !vid_equal(&b->transaction.id, &step->entry.id) ? index : l->missed;
+    }
+    if (step->is_shared) {
+        return follow_shared(l, step, e);
+    }
+    follow_chunk(l, step, &l->alone, "");
+    return DUST_OK;
+}
+
+static int on_object(struct walk *w, const struct fetched *object, struct err *e)
+{
+    (void)e;
+    if (object->header.kind != OBJECT_LOG) {
+        clear_ledger(w->ctx);
+    }
+    return DUST_OK;
+}
+
+static void on_damage(struct walk *w, const struct err *damage)
+{
+    (void)damage;
+    clear_ledger(w->ctx);
+}
+
+static int read_from(struct lookup *l, struct archive *a, const struct catalog *c, size_t first, struct err *e)
+{
+    struct walk w = {.archive = a, .ctx = l, .on_object = on_object, .on_step = on_step, .on_damage = on_damage};
+    int rv;
+
+    *l->out = (struct found_transaction){.cluster = a->generation.cluster, .generation = a->generation.number};
+    l->missed = l->last_undo = 0;
+    rv = walk_log(&w, &c->log, first, c->log.n, e);
+    l->out->end = w.point.head_index;
+    clear_ledger(l);
+    return rv;
+}
+
+static int check_result(const struct lookup *l, const struct located *point, struct err *e)
+{
+    const struct restore_request *r = l->request;
+    uint64_t index = l->out->transaction.index;
+
+    if (r->database != NULL && r->database_id == NULL && !point->point.at.is_shared) {
+        return err_set(
+            e, DUST_REFUSED, "at that point the archive has only one database, and not its name. Leave out --database");
+    }
+    if (l->is_exact && l->event[0] != '\0') {
+        return err_set(e, DUST_REFUSED,
+            "index %" PRIu64 " is not a transaction, but %s. `dust restore` with --database brings back a database",
+            r->value, l->event);
+    }
+    if (l->is_exact && index != r->value) {
+        return err_set(e, DUST_REFUSED, "the archive has no transaction with the index %" PRIu64
+            ". `dust history` lists the transactions", r->value);
+    }
+    if (index != 0) {
+        return DUST_OK;
+    }
+    if (r->wanted == WANTED_BEFORE) {
+        return err_set(e, DUST_REFUSED,
+            "no transaction that has changed data contains \"%.200s\". `dust history` lists their SQL", r->text);
+    }
+    return err_set(e, DUST_REFUSED, "the archive has no transaction%s%.200s up to that point. `dust history` lists them",
+        r->database != NULL ? " of " : "", r->database != NULL ? r->database : "");
+}
+
+int transaction_find(struct archive *a, const struct catalog *c, const struct restore_request *r,
+    const struct located *point, bool is_exact, struct found_transaction *out, struct err *e)
+{
+    bool by_text = r->wanted == WANTED_BEFORE;
+    struct lookup l = {.request = r, .out = out, .ledger = {.cluster = a->generation.cluster}};
+    size_t first = numbers_up_to(&c->log, point->point.head_index);
+    int rv = match_init(&l.match, by_text ? r->text : "", e);
+
+    l.limit = by_text ? UINT64_MAX : point->point.head_index;
+    l.is_exact = is_exact && r->wanted == WANTED_INDEX;
+    for (size_t back = by_text ? OBJECTS_BEFORE_MATCH : OBJECTS_BEFORE_POINT; rv == DUST_OK; back *= WIDENING) {
+        first = first > back ? first - back : 0;
+        rv = read_from(&l, a, c, first, e);
+        if (first == 0 || out->transaction.index > l.missed) {
+            break;
+        }
+    }
+    match_free(&l.match);
+    return rv == DUST_OK ? check_result(&l, point, e) : rv;
+}
