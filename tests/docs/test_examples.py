@@ -114,8 +114,8 @@ def test_the_backup_example_undoes_a_mistake(box):
 
 
 def test_the_recipe_undoes_a_mistake_on_a_live_cluster(box):
-    rows, whole = [block.text for block in blocks((ROOT / "docs" / "backup.md").read_text())
-                   if block.heading == "Undoing a mistake on a live cluster"]
+    undo, rows, whole = [block.text for block in blocks((ROOT / "docs" / "backup.md").read_text())
+                         if block.heading == "Undoing a mistake on a live cluster"]
     show = "dust sql --consistency linearizable \"SELECT 'has ' || group_concat(item) FROM orders\" other.db\n"
     output = paste(f"""export PATH="$PWD/build:$PATH" URL="file://$TMPDIR/archive"
 cd "$(mktemp -d)"
@@ -124,11 +124,12 @@ dust serve app.db --archive "$URL" 2>app.log & app=$!
 dust serve other.db --bind 127.0.0.1:4002 --join 127.0.0.1:4001 2>other.log & other=$!
 timeout 30 sh -c 'until grep -qs "is complete" app.log && dust ready other.db; do sleep 0.1; done'
 dust sql "CREATE TABLE orders(item PRIMARY KEY); INSERT INTO orders VALUES('a'), ('b')" app.db
-dust sql "DELETE FROM orders WHERE item = 'a'; INSERT INTO orders VALUES('c')" app.db
+dust sql "DELETE FROM orders" app.db
+{undo}{show}dust sql "DELETE FROM orders WHERE item = 'a'; INSERT INTO orders VALUES('c')" app.db
 dust archive app.db --to "$URL" --once
 {rows}{show}{whole}{show}kill $app $other; wait $app $other
 """, Path(box.dir))
-    assert [sorted(line.split(",")) for line in re.findall(r"^has (\S+)", output, re.M)] == [list("abc"), list("ab")]
+    assert ["".join(sorted(line.split(","))) for line in re.findall(r"^has (\S+)", output, re.M)] == ["ab", "abc", "ab"]
 
 
 @pytest.mark.parametrize("page, least_outputs", [(README, 1), (GETTING_STARTED, 8)], ids=["README", "getting-started"])

@@ -15,6 +15,9 @@ struct archive_settings {
     const char *before, *grep, *database;
     uint64_t since_us;
     uint64_t generation;
+
+    const char *since, *table; /* of `dust diff`, whose --since is an index or a time */
+    bool prints_rows, prints_json, prints_sql, applies;
 };
 
 /* Reads the flags, their variables and the key. The result lives as long as the process. Returns an exit code. */

@@ -7,6 +7,7 @@ dust_command_sources = keeper_sources + view_sources + tables + files(
   'main.c', 'member_options.c', 'move_lock.c', 'output.c', 'placeholder.c', 'progress.c', 'query.c', 'ready.c',
   'refetch.c', 'relay.c', 'restore_if_empty.c', 'restored.c',
   'run.c', 'run_archive.c', 'run_import.c', 'schema.c', 'serve.c',
+  'diff.c', 'undo.c', 'versions.c',
   'stop.c', 'supervisor.c',
   '../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c', '../../ext/util/rows.c',
 )

@@ -25,6 +25,8 @@ int run_restore(struct request *r);
 int run_archive(struct request *r);
 int run_history(struct request *r);
 int run_changes(struct request *r);
+int run_diff(struct request *r);
+int run_undo(struct request *r);
 int run_verify(struct request *r);
 int run_recover(struct request *r);
 int run_refetch(struct request *r);

@@ -30,10 +30,10 @@ struct lookup {
     uint64_t limit; /* the transaction is not after this index */
     bool is_exact;
 
-    struct ledger ledger;   /* an account's data is the beginning of its last transaction */
-    struct beginning alone; /* the same for a log that is not shared */
-    uint64_t last_undo;     /* the newest in the chain of undos that begins at the transaction */
-    uint64_t missed;        /* the index of the last chunk of a transaction whose first one was not seen */
+    struct ledger ledger;               /* an account's data is the beginning of its last transaction */
+    struct beginning alone;             /* the same for a log that is not shared */
+    uint64_t last_undo;                 /* the newest in the chain of undos that begins at the transaction */
+    uint64_t missed;                    /* the index of the last chunk of a transaction whose first one was not seen */
     char event[DATABASE_NAME_MAX + 32]; /* the create or drop of a database at `limit` */
 };
 
@@ -58,7 +58,8 @@ static void begin(struct lookup *l, const struct step *step, struct beginning *o
         .id = chunk->id,
         .is_shared = step->is_shared};
     shorten_sql(chunk, t->sql);
-    out->undoes = strncmp(t->sql, UNDO_MARK, strlen(UNDO_MARK)) == 0 ? strtoull(t->sql + strlen(UNDO_MARK), NULL, 10) : 0;
+    out->undoes =
+        strncmp(t->sql, UNDO_MARK, strlen(UNDO_MARK)) == 0 ? strtoull(t->sql + strlen(UNDO_MARK), NULL, 10) : 0;
     out->is_empty = chunk->last && chunk->n_records == 0;
 
     /* The text that has chosen a transaction for an undo must not choose that undo the next time. */
@@ -194,8 +195,9 @@ static int check_result(const struct lookup *l, const struct located *point, str
             r->value, l->event);
     }
     if (l->is_exact && index != r->value) {
-        return err_set(e, DUST_REFUSED, "the archive has no transaction with the index %" PRIu64
-            ". `dust history` lists the transactions", r->value);
+        return err_set(e, DUST_REFUSED,
+            "the archive has no transaction with the index %" PRIu64 ". `dust history` lists the transactions",
+            r->value);
     }
     if (index != 0) {
         return DUST_OK;
@@ -204,7 +206,8 @@ static int check_result(const struct lookup *l, const struct located *point, str
         return err_set(e, DUST_REFUSED,
             "no transaction that has changed data contains \"%.200s\". `dust history` lists their SQL", r->text);
     }
-    return err_set(e, DUST_REFUSED, "the archive has no transaction%s%.200s up to that point. `dust history` lists them",
+    return err_set(e, DUST_REFUSED,
+        "the archive has no transaction%s%.200s up to that point. `dust history` lists them",
         r->database != NULL ? " of " : "", r->database != NULL ? r->database : "");
 }
 

@@ -1,0 +1,421 @@
+/* The file has, for each change, a byte that says which of the two rows follow. A row is its rowid and its values. A value
+ * is a struct spooled, and then the bytes of a text or blob. Only this process reads it. */
+#include "tools/changes/diff/changeset.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/changes/rows/files.h"
+#include "tools/common/unnamed_file.h"
+
+enum { HAS_BEFORE = 1, HAS_AFTER = 2 };
+
+struct spooled {
+    int32_t type;
+    uint32_t size;
+    int64_t integer;
+    double real;
+};
+
+/* One run of the decoder. */
+struct pass {
+    struct changeset *set;
+    bool is_refill;
+    char *table;    /* of the last row */
+    bool is_wanted; /* the rows of that table go to the last of the set's tables */
+};
+
+/* ---- the schema ---- */
+
+bool table_is_chosen(const char *chosen, const struct db_object *o)
+{
+    return chosen == NULL || sqlite3_stricmp(chosen, o->table) == 0 ||
+           (o->owner != NULL && sqlite3_stricmp(chosen, o->owner->name) == 0);
+}
+
+static bool is_listed(const struct changeset *c, const struct db_object *o)
+{
+    return o->kind != KIND_SHADOW && o->kind != KIND_SQLITE_TABLE && table_is_chosen(c->only_table, o);
+}
+
+bool changeset_drops(const struct changeset *c, const struct db_object *o)
+{
+    return is_listed(c, o) && !object_stays(&c->from, &c->to, o);
+}
+
+bool changeset_creates(const struct changeset *c, const struct db_object *o)
+{
+    return is_listed(c, o) && !object_stays(&c->to, &c->from, o);
+}
+
+bool changeset_changes_index(const struct changeset *c, const struct db_object *o)
+{
+    return c->is_index_changed[o - c->to.at];
+}
+
+const struct changed_table *changeset_table(const struct changeset *c, const char *name)
+{
+    for (size_t i = 0; i < c->n_tables; i++) {
+        if (sqlite3_stricmp(c->tables[i].name, name) == 0) {
+            return &c->tables[i];
+        }
+    }
+    return NULL;
+}
+
+bool table_is_prefilled(const struct changed_table *t)
+{
+    return t->stored->kind == KIND_SQLITE_TABLE ||
+           (t->is_created && t->stored->kind == KIND_SHADOW && !object_is_fts_content(t->stored));
+}
+
+void append_columns(sqlite3_str *out, const struct changed_table *t, bool with_rowid)
+{
+    const char *comma = "";
+
+    for (unsigned i = 0; i < t->definition->n_columns; i++) {
+        if (!t->definition->columns[i].is_generated) {
+            sqlite3_str_appendf(out, "%s\"%w\"", comma, t->columns[i]);
+            comma = ", ";
+        }
+    }
+    if (with_rowid && t->rowid != NULL) {
+        sqlite3_str_appendf(out, ", %s", t->rowid);
+    }
+}
+
+/* ---- choosing the tables ---- */
+
+/* The content table of a full-text table has the rowid, and then the columns under other names. */
+static int name_fts_columns(sqlite3 *db, struct changed_table *t, struct err *e)
+{
+    static const char sql[] = "SELECT 'rowid' UNION ALL SELECT * FROM (SELECT name FROM pragma_table_xinfo(?1) "
+                              "WHERE NOT hidden OR name NOT IN (?1, 'docid', 'rank') ORDER BY cid)";
+    sqlite3_stmt *names = NULL;
+    int rc = sqlite3_prepare_v2(db, sql, -1, &names, NULL), rv = DUST_OK;
+
+    rc = rc == SQLITE_OK ? sqlite3_bind_text(names, 1, t->name, -1, SQLITE_STATIC) : rc;
+    for (unsigned i = 0; rv == DUST_OK && i < t->definition->n_columns; i++) {
+        if (rc != SQLITE_OK || sqlite3_step(names) != SQLITE_ROW) {
+            rv = err_set(e, DUST_REFUSED,
+                "cannot write to the full-text table %s: %s. Restore the database with `dust restore`, and copy the "
+                "rows with a program that can open the table",
+                t->name, sqlite3_errcode(db) == SQLITE_DONE ? "it has locales" : sqlite3_errmsg(db));
+        } else if ((t->columns[i] = strdup((const char *)sqlite3_column_text(names, 0))) == NULL) {
+            rv = out_of_memory(e);
+        }
+    }
+    sqlite3_finalize(names);
+    return rv;
+}
+
+static int name_columns(struct changeset *c, struct changed_table *t, struct err *e)
+{
+    const struct db_table *d = t->definition;
+
+    t->columns = calloc(d->n_columns + 1, sizeof *t->columns);
+    if (t->columns == NULL) {
+        return out_of_memory(e);
+    }
+    if (object_is_fts_content(t->stored)) {
+        return name_fts_columns(t->is_dropped ? c->from_db : c->to_db, t, e);
+    }
+    for (unsigned i = 0; i < d->n_columns; i++) {
+        if ((t->columns[i] = strdup(d->columns[i].name)) == NULL) {
+            return out_of_memory(e);
+        }
+    }
+    t->rowid = d->n_key == 0 ? db_table_rowid_name(d) : NULL;
+    return d->n_key != 0 || t->rowid != NULL
+               ? DUST_OK
+               : err_set(e, DUST_REFUSED,
+                     "SQL cannot name a row of %s, because its columns hide the rowid. Restore the database with `dust "
+                     "restore`, and copy the rows from there",
+                     t->name);
+}
+
+static int add_table(struct changeset *c, const struct db_object *o, bool is_dropped, struct err *e)
+{
+    struct changed_table *t = realloc(c->tables, (c->n_tables + 1) * sizeof *t);
+    int rv;
+
+    if (t == NULL) {
+        return out_of_memory(e);
+    }
+    c->tables = t;
+    t += c->n_tables++;
+    *t = (struct changed_table){.stored = o, .name = object_is_fts_content(o) ? o->owner->name : o->name};
+    t->is_dropped = is_dropped;
+    t->is_created = !is_dropped && !object_stays(&c->to, &c->from, o);
+    t->start = (uint64_t)ftello(c->file);
+    rv = db_table_define(o->name, o->sql, &t->definition, e);
+    return rv == DUST_OK ? name_columns(c, t, e) : rv;
+}
+
+bool changeset_writes(const struct changeset *c, const struct db_object *o)
+{
+    if (!table_is_chosen(c->only_table, o)) {
+        return false;
+    }
+    if (o->kind == KIND_SHADOW) {
+        return o->owner->kind == KIND_VIRTUAL || object_is_fts_content(o) || shadow_has_suffix(o, "_config");
+    }
+    return o->kind == KIND_TABLE || (!c->is_undo && strcmp(o->name, "sqlite_stat1") == 0);
+}
+
+/* The decoder compares the rows of a table that was altered or renamed, and so leaves out those that are equal. */
+static int on_schema(void *user, const struct schema_change *change, struct err *e)
+{
+    struct pass *p = user;
+    struct changeset *c = p->set;
+    const struct db_object *o = objects_find(&c->to, change->name);
+
+    (void)e;
+    if (!p->is_refill && o != NULL && change->old_name != NULL) {
+        c->is_refilled[o - c->to.at] = true;
+        c->renamed = c->renamed != NULL ? c->renamed : o;
+    }
+    return DUST_OK;
+}
+
+static int begin_table(struct pass *p, const char *name, struct err *e)
+{
+    struct changeset *c = p->set;
+    const struct db_object *o = objects_find(&c->to, name);
+
+    free(p->table);
+    p->table = strdup(name);
+    if (p->table == NULL) {
+        return out_of_memory(e);
+    }
+    if (o == NULL || (o->kind != KIND_TABLE && o->kind != KIND_SHADOW && o->kind != KIND_SQLITE_TABLE)) {
+        o = objects_find(&c->from, name);
+        p->is_wanted =
+            c->is_undo && o != NULL && changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) && !p->is_refill;
+        return p->is_wanted ? add_table(c, o, true, e) : DUST_OK;
+    }
+    if (o->kind == KIND_SHADOW && !p->is_refill && table_is_chosen(c->only_table, o)) {
+        c->is_index_changed[o->owner - c->to.at] = true;
+    }
+    if (o->kind == KIND_SQLITE_TABLE && !p->is_refill) {
+        c->is_refilled[o - c->to.at] = true;
+    }
+    p->is_wanted = changeset_writes(c, o) && c->is_refilled[o - c->to.at] == p->is_refill;
+    return p->is_wanted ? add_table(c, o, false, e) : DUST_OK;
+}
+
+/* ---- the file ---- */
+
+static int file_failure(const struct changeset *c, struct err *e)
+{
+    return err_sys(e, errno != 0 ? errno : EIO, "cannot use a temporary file in %s", c->temp_dir);
+}
+
+static int put(void *set, const uint8_t *bytes, size_t len, struct err *e)
+{
+    const struct changeset *c = set;
+
+    return fwrite(bytes, 1, len, c->file) == len ? DUST_OK : file_failure(c, e);
+}
+
+static int count_bytes(void *size, const uint8_t *bytes, size_t len, struct err *e)
+{
+    (void)bytes;
+    (void)e;
+    *(uint32_t *)size += (uint32_t)len;
+    return DUST_OK;
+}
+
+static int put_row(struct changeset *c, const struct row *row, struct err *e)
+{
+    int rv = put(c, (const uint8_t *)&row->rowid, sizeof row->rowid, e);
+
+    for (unsigned i = 0; rv == DUST_OK && i < row->table->n_columns; i++) {
+        const struct sql_value *v = &row->values[i];
+        struct spooled head = {.type = v->type, .integer = v->integer, .real = v->real};
+        bool has_bytes = v->type == SQLITE_TEXT || v->type == SQLITE_BLOB;
+
+        rv = has_bytes ? sql_value_read(v, count_bytes, &head.size, e) : DUST_OK;
+        rv = rv == DUST_OK ? put(c, (const uint8_t *)&head, sizeof head, e) : rv;
+        rv = rv == DUST_OK && has_bytes ? sql_value_read(v, put, c, e) : rv;
+    }
+    return rv;
+}
+
+static int on_row(void *user, const struct row_change *change, struct err *e)
+{
+    struct pass *p = user;
+    struct changeset *c = p->set;
+    uint8_t which = (change->before != NULL ? HAS_BEFORE : 0) | (change->after != NULL ? HAS_AFTER : 0);
+    int rv = p->table == NULL || strcmp(p->table, change->table) != 0 ? begin_table(p, change->table, e) : DUST_OK;
+
+    if (rv != DUST_OK || !p->is_wanted) {
+        return rv;
+    }
+    row_counts_add(&c->tables[c->n_tables - 1].rows, change);
+    rv = put(c, &which, 1, e);
+    rv = rv == DUST_OK && change->before != NULL ? put_row(c, change->before, e) : rv;
+    return rv == DUST_OK && change->after != NULL ? put_row(c, change->after, e) : rv;
+}
+
+static bool get(struct changeset *c, void *out, size_t len)
+{
+    errno = 0;
+    return fread(out, 1, len, c->file) == len;
+}
+
+/* The bytes go to c->row, which may still move. */
+static int get_row(struct changeset *c, struct row *row, struct sql_value *values, struct err *e)
+{
+    if (!get(c, &row->rowid, sizeof row->rowid)) {
+        return file_failure(c, e);
+    }
+    for (unsigned i = 0; i < row->table->n_columns; i++) {
+        struct spooled head;
+
+        if (!get(c, &head, sizeof head)) {
+            return file_failure(c, e);
+        }
+        if (!buffer_reserve(&c->row, (size_t)head.size + 1)) {
+            return out_of_memory(e);
+        }
+        if (!get(c, c->row.data + c->row.len, head.size)) {
+            return file_failure(c, e);
+        }
+        c->row.len += head.size;
+        values[i] = (struct sql_value){
+            .type = head.type, .integer = head.integer, .real = head.real, .size = head.size, .encoding = SQLITE_UTF8};
+    }
+    return DUST_OK;
+}
+
+/* `values` has room for both rows. */
+static int get_change(
+    struct changeset *c, struct row rows[2], struct sql_value *values, struct row_change *out, struct err *e)
+{
+    unsigned n = rows[0].table->n_columns;
+    uint8_t which = 0;
+    int rv = get(c, &which, 1) ? DUST_OK : file_failure(c, e);
+
+    c->row.len = 0;
+    memset(values, 0, 2 * (size_t)n * sizeof *values);
+    out->before = (which & HAS_BEFORE) != 0 ? &rows[0] : NULL;
+    out->after = (which & HAS_AFTER) != 0 ? &rows[1] : NULL;
+    rv = rv == DUST_OK && out->before != NULL ? get_row(c, &rows[0], values, e) : rv;
+    rv = rv == DUST_OK && out->after != NULL ? get_row(c, &rows[1], values + n, e) : rv;
+    for (size_t i = 0, offset = 0; rv == DUST_OK && i < 2 * (size_t)n; offset += values[i++].size) {
+        values[i].bytes = c->row.data + offset;
+    }
+    return rv;
+}
+
+int changeset_read(struct changeset *c, const struct changed_table *t, take_change_fn take, void *user, struct err *e)
+{
+    unsigned n = t->definition->n_columns;
+    struct sql_value *values = calloc(2 * (size_t)n + 1, sizeof *values);
+    struct row rows[2] = {{.table = t->definition, .values = values}, {.table = t->definition, .values = values + n}};
+    struct row_change change = {.table = t->name};
+    int rv = values != NULL ? DUST_OK : out_of_memory(e);
+
+    rv = rv == DUST_OK && fseeko(c->file, (off_t)t->start, SEEK_SET) != 0 ? file_failure(c, e) : rv;
+    for (uint64_t place = 0; rv == DUST_OK && place < t->rows.inserts + t->rows.updates + t->rows.deletes; place++) {
+        rv = get_change(c, rows, values, &change, e);
+        rv = rv == DUST_OK ? take(user, &change, place, e) : rv;
+    }
+    free(values);
+    return rv;
+}
+
+/* ---- the whole ---- */
+
+static int run_pass(struct changeset *c, bool is_refill, struct err *e)
+{
+    struct pass p = {.set = c, .is_refill = is_refill};
+    struct change_sink sink = {on_schema, on_row, &p};
+    int rv = compare_files(is_refill ? NULL : c->from_path, c->to_path, true, c->temp_dir, &sink, e);
+
+    free(p.table);
+    return rv;
+}
+
+static int open_file(struct changeset *c, struct err *e)
+{
+    int fd = open_unnamed(c->temp_dir);
+
+    c->file = fd >= 0 ? fdopen(fd, "w+") : NULL;
+    if (c->file == NULL) {
+        int rv = file_failure(c, e);
+
+        if (fd >= 0) {
+            close(fd);
+        }
+        return rv;
+    }
+    return DUST_OK;
+}
+
+static int load_objects(struct changeset *c, struct err *e)
+{
+    int rv = version_open(c->from_path, &c->from_db, e);
+
+    rv = rv == DUST_OK ? version_open(c->to_path, &c->to_db, e) : rv;
+    rv = rv == DUST_OK ? objects_load(c->from_db, &c->from, e) : rv;
+    rv = rv == DUST_OK ? objects_load(c->to_db, &c->to, e) : rv;
+    c->is_index_changed = calloc(c->to.n + 1, sizeof(bool));
+    c->is_refilled = calloc(c->to.n + 1, sizeof(bool));
+    if (rv != DUST_OK || c->is_index_changed == NULL || c->is_refilled == NULL) {
+        return rv != DUST_OK ? rv : out_of_memory(e);
+    }
+    for (size_t i = 0; i < c->to.n; i++) {
+        const struct db_object *o = &c->to.at[i];
+
+        c->is_refilled[i] = objects_namesake(&c->from, o) != NULL && !object_stays(&c->to, &c->from, o);
+    }
+    return DUST_OK;
+}
+
+static bool needs_refill(const struct changeset *c)
+{
+    for (size_t i = 0; i < c->to.n; i++) {
+        if (c->is_refilled[i] && changeset_writes(c, &c->to.at[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int changeset_load(struct changeset *c, struct err *e)
+{
+    int rv = load_objects(c, e);
+
+    rv = rv == DUST_OK ? open_file(c, e) : rv;
+    rv = rv == DUST_OK ? run_pass(c, false, e) : rv;
+    rv = rv == DUST_OK && needs_refill(c) ? run_pass(c, true, e) : rv;
+    return rv == DUST_OK && fflush(c->file) != 0 ? file_failure(c, e) : rv;
+}
+
+void changeset_free(struct changeset *c)
+{
+    for (size_t i = 0; i < c->n_tables; i++) {
+        struct changed_table *t = &c->tables[i];
+
+        for (size_t j = 0; t->columns != NULL && t->columns[j] != NULL; j++) {
+            free(t->columns[j]);
+        }
+        free((void *)t->columns);
+        db_table_free(t->definition);
+    }
+    if (c->file != NULL) {
+        fclose(c->file);
+    }
+    free(c->tables);
+    free(c->is_index_changed);
+    free(c->is_refilled);
+    buffer_free(&c->row);
+    objects_free(&c->from);
+    objects_free(&c->to);
+    sqlite3_close(c->from_db);
+    sqlite3_close(c->to_db);
+}

@@ -1,0 +1,90 @@
+/* changeset - the difference between two versions of a database, as the writes that make one from the other.
+ *
+ * The rows wait in a temporary file, so memory holds one row at a time. A table whose definition differs is dropped and
+ * created again, and all of its rows count as inserts.
+ *
+ * A full-text index is never written page by page. One with content of its own gets the rows through its virtual table,
+ * and one with external content is rebuilt. Other virtual tables get the rows of their shadow tables. */
+#ifndef DUST_TOOLS_CHANGES_DIFF_CHANGESET_H
+#define DUST_TOOLS_CHANGES_DIFF_CHANGESET_H
+
+#include <stdio.h>
+
+#include "tools/archive/util/buffer.h"
+#include "tools/changes/diff/objects.h"
+#include "tools/changes/rows/change.h"
+
+/* As in the flag --table: a table, with its indexes and triggers. */
+bool table_is_chosen(const char *chosen, const struct db_object *o);
+
+struct row_counts {
+    uint64_t inserts, updates, deletes;
+};
+
+static inline void row_counts_add(struct row_counts *n, const struct row_change *change)
+{
+    n->inserts += change->before == NULL;
+    n->deletes += change->after == NULL;
+    n->updates += change->before != NULL && change->after != NULL;
+}
+
+struct changed_table {
+    const struct db_object *stored; /* where the rows are, in `to`; in `from` if the table is dropped */
+    const char *name;               /* where they are written: that table, or the full-text table that it is part of */
+    struct db_table *definition;
+    char **columns;    /* the names that the columns have there */
+    const char *rowid; /* a name for the rowid, if that is the only key; otherwise NULL */
+    bool is_dropped, is_created;
+    struct row_counts rows;
+    uint64_t start; /* of its rows in the file */
+};
+
+/* Set the first five fields, and leave the rest zero. */
+struct changeset {
+    const char *from_path, *to_path; /* the first may be NULL, for an empty database */
+    const char *temp_dir;
+    const char *only_table; /* NULL: all of them */
+    bool is_undo;           /* it is for a database that has been written to since `from` */
+
+    sqlite3 *from_db, *to_db;
+    struct db_objects from, to;
+    struct changed_table *tables;
+    size_t n_tables;                 /* only an undo has entries for dropped tables */
+    const struct db_object *renamed; /* in `to`: a table that has another name in `from`, or NULL */
+
+    /* The rest is for changeset.c. */
+    bool *is_index_changed; /* for each object of `to` */
+    bool *is_refilled;      /* likewise: its rows are those of a comparison with an empty database */
+    FILE *file;
+    struct buffer row;
+};
+
+/* It is to be freed in any case. */
+int changeset_load(struct changeset *c, struct err *e);
+void changeset_free(struct changeset *c);
+
+/* The first is for an object of `from`, and the second for one of `to`. Both leave out SQLite's tables and shadow tables. */
+bool changeset_drops(const struct changeset *c, const struct db_object *o);
+bool changeset_creates(const struct changeset *c, const struct db_object *o);
+
+/* For an object of `to`: do the shadow tables of this virtual table differ? */
+bool changeset_changes_index(const struct changeset *c, const struct db_object *o);
+
+/* Is it a table whose changed rows the set would have? */
+bool changeset_writes(const struct changeset *c, const struct db_object *o);
+
+/* The entry for the table that is written under this name, or NULL. */
+const struct changed_table *changeset_table(const struct changeset *c, const char *name);
+
+/* Does SQLite put rows into it when it is created, which have to be deleted before the inserts? */
+bool table_is_prefilled(const struct changed_table *t);
+
+/* Appends the names of the columns that are not generated, and perhaps that of a rowid which is the only key. */
+void append_columns(sqlite3_str *out, const struct changed_table *t, bool with_rowid);
+
+/* Calls `take` for each change of the table, until it fails. `place` counts them from 0. The bytes of a text or
+ * blob are in memory, in UTF-8. */
+typedef int (*take_change_fn)(void *user, const struct row_change *change, uint64_t place, struct err *e);
+int changeset_read(struct changeset *c, const struct changed_table *t, take_change_fn take, void *user, struct err *e);
+
+#endif

@@ -1,0 +1,197 @@
+#include "tools/changes/diff/objects.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/archive/util/buffer.h"
+#include "tools/changes/diff/virtual.h"
+
+const char *const pragma_names[N_PRAGMAS] = {"user_version", "application_id"};
+
+int sql_failure(sqlite3 *db, struct err *e)
+{
+    int rc = sqlite3_errcode(db) & 0xff;
+    int code = rc == SQLITE_ERROR ? DUST_REFUSED : rc == SQLITE_BUSY ? DUST_BUSY : DUST_IO;
+
+    err_set(e, code, "%s", sqlite3_errmsg(db));
+    return code;
+}
+
+int version_open(const char *path, sqlite3 **out, struct err *e)
+{
+    int rc = sqlite3_open_v2(path != NULL ? path : ":memory:", out, SQLITE_OPEN_READONLY, "unix");
+
+    /* Definitions that only a newer SQLite can parse are then no error. */
+    rc = rc == SQLITE_OK ? sqlite3_db_config(*out, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL) : rc;
+    return rc == SQLITE_OK ? DUST_OK : sql_failure(*out, e);
+}
+
+void objects_free(struct db_objects *all)
+{
+    for (size_t i = 0; i < all->n; i++) {
+        struct db_object *o = &all->at[i];
+
+        free(o->type);
+        free(o->name);
+        free(o->table);
+        free(o->sql);
+        free(o->module);
+        free(o->content);
+    }
+    free(all->at);
+    *all = (struct db_objects){.at = NULL};
+}
+
+static struct db_object *find(const struct db_objects *all, const char *name, bool is_trigger)
+{
+    for (size_t i = 0; i < all->n; i++) {
+        if ((all->at[i].kind == KIND_TRIGGER) == is_trigger && sqlite3_stricmp(all->at[i].name, name) == 0) {
+            return &all->at[i];
+        }
+    }
+    return NULL;
+}
+
+const struct db_object *objects_find(const struct db_objects *all, const char *name)
+{
+    return find(all, name, false);
+}
+
+const struct db_object *objects_namesake(const struct db_objects *all, const struct db_object *other)
+{
+    return find(all, other->name, other->kind == KIND_TRIGGER);
+}
+
+const struct db_object *objects_twin(const struct db_objects *all, const struct db_object *other)
+{
+    const struct db_object *o = objects_namesake(all, other);
+
+    return o != NULL && strcmp(o->sql, other->sql) == 0 ? o : NULL;
+}
+
+bool object_stays(const struct db_objects *own, const struct db_objects *other, const struct db_object *o)
+{
+    const struct db_object *parent = o->owner != NULL ? o->owner : objects_find(own, o->table);
+
+    if (o->kind == KIND_SHADOW) {
+        return objects_twin(other, parent) != NULL;
+    }
+    return objects_twin(other, o) != NULL && (parent == NULL || objects_twin(other, parent) != NULL);
+}
+
+bool shadow_has_suffix(const struct db_object *shadow, const char *suffix)
+{
+    return sqlite3_stricmp(shadow->name + strlen(shadow->owner->name), suffix) == 0;
+}
+
+bool object_is_fts_content(const struct db_object *o)
+{
+    return o->kind == KIND_SHADOW && o->owner->kind == KIND_FTS && shadow_has_suffix(o, "_content");
+}
+
+static char *copy_column(sqlite3_stmt *row, int column)
+{
+    const char *text = (const char *)sqlite3_column_text(row, column);
+
+    return strdup(text != NULL ? text : "");
+}
+
+static int add_object(struct db_objects *all, sqlite3_stmt *row, struct err *e)
+{
+    struct db_object *o = realloc(all->at, (all->n + 1) * sizeof *o);
+
+    if (o == NULL) {
+        return out_of_memory(e);
+    }
+    all->at = o;
+    o += all->n++;
+    *o = (struct db_object){.type = copy_column(row, 0), .name = copy_column(row, 1), .table = copy_column(row, 2)};
+    o->sql = copy_column(row, 3);
+    if (o->type == NULL || o->name == NULL || o->table == NULL || o->sql == NULL) {
+        return out_of_memory(e);
+    }
+    o->kind = strcmp(o->type, "index") == 0                  ? KIND_INDEX
+              : strcmp(o->type, "view") == 0                 ? KIND_VIEW
+              : strcmp(o->type, "trigger") == 0              ? KIND_TRIGGER
+              : sqlite3_strnicmp(o->name, "sqlite_", 7) == 0 ? KIND_SQLITE_TABLE
+                                                             : KIND_TABLE;
+    return o->kind == KIND_TABLE && sqlite3_column_int64(row, 4) == 0 ? virtual_describe(o, e) : DUST_OK;
+}
+
+static int add_sequence(struct db_objects *all, sqlite3_stmt *row, struct err *e)
+{
+    const char *name = (const char *)sqlite3_column_text(row, 0);
+    struct db_object *o = name != NULL ? find(all, name, false) : NULL;
+
+    (void)e;
+    if (o != NULL) {
+        o->has_sequence = true;
+        o->sequence = sqlite3_column_int64(row, 1);
+    }
+    return DUST_OK;
+}
+
+static int add_header(struct db_objects *all, sqlite3_stmt *row, struct err *e)
+{
+    (void)e;
+    all->pragmas[0] = sqlite3_column_int(row, 0);
+    all->pragmas[1] = sqlite3_column_int(row, 1);
+    all->encoding = sqlite3_column_int(row, 2)   ? SQLITE_UTF16LE
+                    : sqlite3_column_int(row, 3) ? SQLITE_UTF16BE
+                                                 : SQLITE_UTF8;
+    return DUST_OK;
+}
+
+static int add_rows(sqlite3 *db, const char *sql, int (*add)(struct db_objects *, sqlite3_stmt *, struct err *),
+    struct db_objects *all, struct err *e)
+{
+    sqlite3_stmt *rows = NULL;
+    int rc = sqlite3_prepare_v2(db, sql, -1, &rows, NULL), rv = DUST_OK;
+
+    while (rv == DUST_OK && rows != NULL && (rc = sqlite3_step(rows)) == SQLITE_ROW) {
+        rv = add(all, rows, e);
+    }
+    rv = rv == DUST_OK && rc != SQLITE_DONE ? sql_failure(db, e) : rv;
+    sqlite3_finalize(rows);
+    return rv;
+}
+
+static void find_shadows(struct db_objects *all)
+{
+    for (size_t v = 0; v < all->n; v++) {
+        for (size_t i = 0; object_is_virtual(&all->at[v]) && i < all->n; i++) {
+            struct db_object *o = &all->at[i];
+
+            if (o->kind == KIND_TABLE && virtual_owns(&all->at[v], o->name)) {
+                o->kind = KIND_SHADOW;
+                o->owner = &all->at[v];
+            }
+        }
+    }
+}
+
+int objects_load(sqlite3 *db, struct db_objects *out, struct err *e)
+{
+    static const char objects[] =
+        "SELECT type, name, tbl_name, sql, rootpage FROM main.sqlite_schema WHERE sql NOT NULL ORDER BY rowid";
+    static const char header[] = "SELECT user_version, application_id, encoding = 'UTF-16le', encoding = 'UTF-16be' "
+                                 "FROM pragma_user_version, pragma_application_id, pragma_encoding";
+    int rv = add_rows(db, objects, add_object, out, e);
+
+    if (rv == DUST_OK && objects_find(out, "sqlite_sequence") != NULL) {
+        rv = add_rows(db, "SELECT name, seq FROM main.sqlite_sequence", add_sequence, out, e);
+    }
+    find_shadows(out);
+    return rv == DUST_OK ? add_rows(db, header, add_header, out, e) : rv;
+}
+
+int objects_read(const char *path, struct db_objects *out, struct err *e)
+{
+    sqlite3 *db;
+    int rv = version_open(path, &db, e);
+
+    rv = rv == DUST_OK ? objects_load(db, out, e) : rv;
+    sqlite3_close(db);
+    return rv;
+}

@@ -1,0 +1,162 @@
+#include "tools/changes/diff/value_text.h"
+
+#include <float.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/common/literal.h"
+#include "tools/common/utf8.h"
+
+#define BRIEF_TEXT_MAX 200
+#define BRIEF_BLOB_MAX 32
+
+static bool is_plain_text(const uint8_t *text, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        if (text[i] < 0x20 || text[i] == 0x7f || (text[i] == 0xc2 && i + 1 < n && text[i + 1] < 0xa0) ||
+            (text[i] == 0xef && i + 2 < n && text[i + 1] == 0xbf && text[i + 2] >= 0xbe)) {
+            return false; /* SQLite replaces the last two, U+FFFE and U+FFFF, when it converts to UTF-16 */
+        }
+    }
+    return is_utf8(text, n);
+}
+
+static void append_unit(sqlite3_str *out, uint32_t unit, int encoding)
+{
+    sqlite3_str_appendf(out, "%04X", encoding == SQLITE_UTF16BE ? unit : (unit & 0xff) << 8 | unit >> 8);
+}
+
+/* The text was converted from UTF-16, so it is well-formed but for halves of surrogate pairs. */
+static void append_utf16(sqlite3_str *out, const uint8_t *text, size_t n, int encoding)
+{
+    sqlite3_str_appendall(out, "X'");
+    for (size_t i = 0; i < n;) {
+        unsigned more = text[i] < 0x80 ? 0 : text[i] < 0xe0 ? 1 : text[i] < 0xf0 ? 2 : 3;
+        uint32_t code = text[i++] & (more == 0 ? 0x7fu : 0x3fu >> more);
+
+        for (; more > 0 && i < n; more--) {
+            code = code << 6 | (text[i++] & 0x3fu);
+        }
+        if (code > 0xffff) {
+            append_unit(out, 0xd800 + ((code - 0x10000) >> 10), encoding);
+        }
+        append_unit(out, code > 0xffff ? 0xdc00 + (code & 0x3ff) : code, encoding);
+    }
+    sqlite3_str_appendall(out, "'");
+}
+
+static void append_text(sqlite3_str *out, const struct sql_value *v, int encoding)
+{
+    if (is_plain_text(v->bytes, v->size)) {
+        sqlite3_str_appendf(out, "'%.*q'", (int)v->size, v->bytes);
+        return;
+    }
+    sqlite3_str_appendall(out, "CAST(");
+    if (encoding == SQLITE_UTF8) {
+        literal_append_blob(out, v->bytes, (int)v->size);
+    } else {
+        append_utf16(out, v->bytes, v->size, encoding);
+    }
+    sqlite3_str_appendall(out, " AS TEXT)");
+}
+
+void append_exact(sqlite3_str *out, const struct sql_value *v, int encoding, sqlite3_stmt *parser)
+{
+    switch (v->type) {
+    case SQLITE_INTEGER:
+        sqlite3_str_appendf(out, "%lld", (long long)v->integer);
+        break;
+    case SQLITE_FLOAT:
+        literal_append_real(out, v->real, parser);
+        break;
+    case SQLITE_TEXT:
+        append_text(out, v, encoding);
+        break;
+    case SQLITE_BLOB:
+        literal_append_blob(out, v->bytes, (int)v->size);
+        break;
+    default:
+        sqlite3_str_appendall(out, "NULL");
+    }
+}
+
+struct excerpt {
+    uint8_t bytes[BRIEF_TEXT_MAX + 1];
+    size_t size; /* of the whole value */
+};
+
+static int take_excerpt(void *user, const uint8_t *bytes, size_t len, struct err *e)
+{
+    struct excerpt *x = user;
+
+    (void)e;
+    if (x->size < sizeof x->bytes) {
+        memcpy(x->bytes + x->size, bytes, len < sizeof x->bytes - x->size ? len : sizeof x->bytes - x->size);
+    }
+    x->size += len;
+    return DUST_OK;
+}
+
+static void append_excerpt(sqlite3_str *out, const struct excerpt *x, bool is_text)
+{
+    size_t max = is_text ? BRIEF_TEXT_MAX : BRIEF_BLOB_MAX, n = x->size < max ? x->size : max;
+
+    if (is_text) {
+        while (n < x->size && n > 0 && (x->bytes[n] & 0xc0) == 0x80) {
+            n--;
+        }
+        sqlite3_str_appendall(out, "'");
+        for (size_t i = 0; i < n; i++) {
+            sqlite3_str_appendf(out, x->bytes[i] == 0 ? "\\x00" : x->bytes[i] == '\'' ? "''" : "%.1s", &x->bytes[i]);
+        }
+        sqlite3_str_appendall(out, "'");
+    } else {
+        literal_append_blob(out, x->bytes, (int)n);
+    }
+    if (n < x->size) {
+        sqlite3_str_appendf(out, "... (%llu bytes)", (unsigned long long)x->size);
+    }
+}
+
+static void append_brief_real(sqlite3_str *out, double value)
+{
+    char text[40];
+    int digits = DBL_DIG;
+
+    do {
+        snprintf(text, sizeof text, "%.*g", digits, value);
+    } while (strtod(text, NULL) != value && ++digits <= DBL_DECIMAL_DIG);
+    sqlite3_str_appendf(out, "%s%s", text, strpbrk(text, ".en") == NULL ? ".0" : "");
+}
+
+int append_brief(sqlite3_str *out, const struct sql_value *v, struct err *e)
+{
+    struct excerpt x = {.size = 0};
+    int rv = DUST_OK;
+
+    if (v->type == SQLITE_TEXT || v->type == SQLITE_BLOB) {
+        rv = sql_value_read(v, take_excerpt, &x, e);
+        append_excerpt(out, &x, v->type == SQLITE_TEXT);
+    } else if (v->type == SQLITE_FLOAT) {
+        append_brief_real(out, v->real);
+    } else {
+        append_exact(out, v, SQLITE_UTF8, NULL);
+    }
+    return rv;
+}
+
+int append_brief_key(sqlite3_str *out, const struct row *row, struct err *e)
+{
+    const struct db_table *t = row->table;
+    int rv = DUST_OK;
+
+    if (t->n_key == 0) {
+        sqlite3_str_appendf(out, "rowid=%lld", (long long)row->rowid);
+    }
+    for (unsigned i = 0; rv == DUST_OK && i < t->n_key; i++) {
+        sqlite3_str_appendf(out, "%s%s=", i != 0 ? ", " : "", t->columns[t->key[i]].name);
+        rv = append_brief(out, &row->values[t->key[i]], e);
+    }
+    return rv;
+}

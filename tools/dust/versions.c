@@ -1,0 +1,169 @@
+#include "tools/dust/versions.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/text.h"
+#include "tools/dust/archive_library.h"
+#include "tools/dust/stop.h"
+#include "vfs/util/wall_clock.h"
+
+static char directory[PATH_MAX];
+
+static void say_nothing(const char *line)
+{
+    (void)line;
+}
+
+static void warn(const char *line)
+{
+    archive_clear_progress();
+    complain(EXIT_OK, "warning: %s", line);
+}
+
+/* The threads that download call it, and so it leaves the progress line alone. */
+static void warn_of_wait(const char *line)
+{
+    complain(EXIT_OK, "warning: %s", line);
+}
+
+static void remove_directory(void)
+{
+    restored_discard(directory);
+}
+
+/* While it is blocked, a write to a closed pipe fails, and the signal waits. */
+static void mask_sigpipe(int how)
+{
+    sigset_t set;
+
+    sigemptyset(&set);
+    sigaddset(&set, SIGPIPE);
+    pthread_sigmask(how, &set, NULL);
+}
+
+int versions_begin(const struct request *r, const char *url, struct versions *v)
+{
+    int rv = archive_settings_read(r, &v->settings);
+
+    rv = rv == EXIT_OK ? archive_library_load(&url, 1, &v->module) : rv;
+    if (rv == EXIT_OK) {
+        const struct archive_settings *s = v->settings;
+
+        v->request = (struct restore_request){
+            .from = {url, &s->archiver.keys, {(uint32_t)r->timeout_ms, warn_of_wait}},
+            .wanted = s->wanted,
+            .value = s->value,
+            .text = s->before,
+            .generation = (unsigned)s->generation,
+            .database = s->database,
+            .mode = 0600,
+            .say = say_nothing,
+            .warn = warn,
+            .progress = archive_show_progress,
+        };
+    }
+    return rv;
+}
+
+void versions_end(void)
+{
+    if (directory[0] != '\0') {
+        remove_directory();
+        mask_sigpipe(SIG_UNBLOCK);
+    }
+}
+
+int versions_find(struct versions *v, bool is_exact)
+{
+    const struct found_transaction *f = &v->found;
+    struct err e;
+
+    if (v->module->find(&v->request, is_exact, &v->found, &e) != DUST_OK) {
+        return archive_complain(v->request.from.url, &e);
+    }
+    archive_clear_progress();
+    if (f->earlier_matches != 0) {
+        complain(EXIT_OK,
+            "warning: the text matches at least %" PRIu64 " transactions. The newest, %" PRIu64 ", is taken; the one "
+            "before it is %" PRIu64 ". `dust history --grep` lists all, and --index chooses one",
+            f->earlier_matches + 1, f->transaction.index, f->earlier_match);
+    }
+    return EXIT_OK;
+}
+
+static int make_directory(struct versions *v)
+{
+    const char *given = getenv("TMPDIR"), *parent = given != NULL && given[0] != '\0' ? given : "/var/tmp";
+
+    signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
+    mask_sigpipe(SIG_BLOCK);
+    snprintf(directory, sizeof directory, "%s%s/dust-XXXXXX", parent[0] == '/' ? "" : "./", parent);
+    stop_before_ending(remove_directory);
+    if (mkdtemp(directory) == NULL) {
+        directory[0] = '\0';
+        return complain(
+            EXIT_FAILED, "cannot create a directory in %s: %s. Set TMPDIR to another one", parent, strerror(errno));
+    }
+    v->dir = directory;
+    return EXIT_OK;
+}
+
+static int restore_one(struct versions *v, int which, enum wanted wanted, uint64_t value, const char **out)
+{
+    struct restore_request request = v->request;
+    char work[PATH_MAX + 16], *path = v->paths[which];
+    struct restored restored;
+    struct err e;
+    int rv;
+
+    snprintf(path, RESTORED_PATH_SIZE, "%s/version-%d", directory, which);
+    snprintf(work, sizeof work, "%s/work-%d", directory, which);
+    request.wanted = wanted;
+    request.value = value;
+    request.generation = v->found.generation;
+    request.database = NULL;
+    request.database_id = &v->found.transaction.database;
+    request.path = path;
+    request.work = work;
+    rv = v->module->restore(&request, &restored, &e);
+    archive_clear_progress();
+    if (rv == DUST_OK && restored.n != 0) {
+        snprintf(path, RESTORED_PATH_SIZE, "%s/%" PRIu64, work, restored.files[0].id);
+        free(restored.files);
+    }
+    if (rv == DUST_FULL) {
+        err_add(&e, ". Set TMPDIR to a directory with room for two copies of the database");
+    }
+    *out = rv == DUST_OK ? path : NULL;
+    return rv == DUST_OK || rv == DUST_VOID ? EXIT_OK : archive_complain(request.from.url, &e);
+}
+
+int versions_restore(struct versions *v, enum wanted first, uint64_t first_value, uint64_t last)
+{
+    int rv = make_directory(v);
+
+    rv = rv == EXIT_OK ? restore_one(v, 0, first, first_value, &v->before) : rv;
+    rv = rv == EXIT_OK ? restore_one(v, 1, WANTED_INDEX, last, &v->after) : rv;
+    if (rv == EXIT_OK && v->after == NULL) {
+        return complain(EXIT_FAILED, "the database does not exist at index %" PRIu64, last);
+    }
+    return rv;
+}
+
+void versions_print_transaction(const struct versions *v, const char *prefix)
+{
+    const struct archived_transaction *t = &v->found.transaction;
+    char time[TIME_TEXT_SIZE], generation[32] = "";
+
+    if (v->found.generation != 1) {
+        snprintf(generation, sizeof generation, " of generation %u", v->found.generation);
+    }
+    print_line("%s %" PRIu64 "%s%s%s, at %s, on member %" PRIu64 "%s%s", prefix, t->index, generation,
+        t->name[0] != '\0' ? " in " : "", t->name, time_text(t->time_us, time), t->member,
+        t->sql[0] != '\0' ? ": " : "", t->sql);
+}

@@ -1,0 +1,35 @@
+/* versions - for `dust diff` and `dust undo`: finds a transaction in an archive, and restores the versions around it.
+ *
+ * They go into a private directory below $TMPDIR or /var/tmp, which is removed at the end, also if a signal or a closed
+ * pipe ends the command. One at a time in a process. The functions return exit codes. */
+#ifndef DUST_TOOLS_DUST_VERSIONS_H
+#define DUST_TOOLS_DUST_VERSIONS_H
+
+#include "tools/dust/archive_settings.h"
+#include "tools/dust/restored.h"
+
+struct versions {
+    const struct archive_module *module;
+    struct archive_settings *settings;
+    struct restore_request request; /* from the flags; the caller may change it before versions_find */
+    struct found_transaction found;
+
+    const char *dir;
+    const char *before, *after; /* the files; NULL where the database did not exist */
+    char paths[2][RESTORED_PATH_SIZE];
+};
+
+/* Reads the flags. versions_end has to follow in any case. */
+int versions_begin(const struct request *r, const char *url, struct versions *v);
+void versions_end(void);
+
+/* `is_exact` is as for `find` in tools/archive/core/module.h. */
+int versions_find(struct versions *v, bool is_exact);
+
+/* Restores the database of that transaction, at the first point and at the index `last`. */
+int versions_restore(struct versions *v, enum wanted first, uint64_t first_value, uint64_t last);
+
+/* Prints the index, time, member and SQL of the transaction, after `prefix`. */
+void versions_print_transaction(const struct versions *v, const char *prefix);
+
+#endif
