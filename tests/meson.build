@@ -125,6 +125,10 @@ foreach name : archive_found ? ['archive_log', 'archive_manifest', 'archive_obje
   )
 endforeach
 
+# The decoder of row changes. changes/test_decoder.py runs the driver.
+decoder = declare_dependency(include_directories: root, link_with: dustchanges, dependencies: [sqlite3, libsodium, threads])
+decoder_driver = executable('decoder_driver', 'changes/decoder_driver.c', dependencies: decoder)
+
 # The guard itself, with its assertions.
 guard_sim = executable('guard_sim',
   'sim/guard/copies.c', 'sim/guard/disk.c', 'sim/guard/facts.c', 'sim/guard/guard_sim.c', 'sim/guard/io.c', 'sim/guard/links.c',
@@ -218,7 +222,7 @@ env = {
   'DUST_AUTOEXT': autoext.full_path(),
   'PYTHONDONTWRITEBYTECODE': '1',
 }
-programs = [dust_lib, dust_command, dust_run_lib, dust_retry_lib, autoext, proxy]
+programs = [dust_lib, dust_command, dust_run_lib, dust_retry_lib, autoext, proxy, decoder_driver]
 if get_option('b_sanitize') == 'none'
   # Comes before libc, which a sanitizer wants to do as well.
   record = shared_library('record', 'crash/record.c', dependencies: [threads, cc.find_library('dl', required: false)])

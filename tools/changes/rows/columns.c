@@ -44,7 +44,7 @@ static int check_layout(
                                *old = m->old.at[i] != NO_COLUMN ? &before->columns[m->old.at[i]] : NULL;
 
         if (old == NULL) {
-            m->is_same_layout = new->field >= before->n_columns;
+            m->is_same_layout = new->field >= db_table_fields(before);
         } else if (old->field != new->field || old->is_real != new->is_real) {
             m->is_same_layout = false;
         } else {
@@ -73,10 +73,15 @@ int column_map_compare(
 
     *is_equal = true;
     for (size_t i = 0; rv == DUST_OK && *is_equal && i < m->old.n; i++) {
-        const struct sql_value *old =
-            m->old.at[i] != NO_COLUMN ? &before->values[m->old.at[i]] : &after->table->columns[i].missing;
+        const struct db_column *column = &after->table->columns[i];
 
-        rv = sql_value_compare(old, &after->values[i], is_equal, e);
+        if (m->old.at[i] != NO_COLUMN) {
+            rv = sql_value_compare(&before->values[m->old.at[i]], &after->values[i], is_equal, e);
+        } else if (column->field != 0 || column->missing.type == SQLITE_NULL) {
+            rv = sql_value_compare(&column->missing, &after->values[i], is_equal, e);
+        } else {
+            *is_equal = false;
+        }
     }
     return rv;
 }

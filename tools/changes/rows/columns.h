@@ -16,7 +16,8 @@ struct column_map {
 
 int column_map_set(struct column_map *m, const struct db_table *before, const struct db_table *after, struct err *e);
 
-/* A column that was added counts as changed unless it has its default. One that was dropped does not count. */
+/* A column that was added counts as changed unless it has its default, if that is known. One that was dropped does not
+ * count. */
 int column_map_compare(
     const struct column_map *m, const struct row *before, const struct row *after, bool *is_equal, struct err *e);
 

@@ -110,8 +110,8 @@ static int compare_table(
     pair.is_internal = named->has_internal_rows;
     pair.before.root = old != NULL ? old->root : 0;
     pair.after.root = new != NULL ? new->root : 0;
-    rv = old != NULL ? schema_object_table(old, &pair.before.table, e) : DUST_OK;
-    rv = rv == DUST_OK && new != NULL ? schema_object_table(new, &pair.after.table, e) : rv;
+    rv = old != NULL ? schema_object_table(old, c->before.encoding, &pair.before.table, e) : DUST_OK;
+    rv = rv == DUST_OK && new != NULL ? schema_object_table(new, c->after.encoding, &pair.after.table, e) : rv;
     return rv == DUST_OK ? table_diff_run(&c->decoder->tables, &pair, e) : rv;
 }
 

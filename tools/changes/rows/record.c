@@ -110,20 +110,10 @@ static int load_start(struct fields *f, struct err *e)
     return payload_read(&r->payload, 0, r->start.data, f->n_bytes, e);
 }
 
-static unsigned count_fields(const struct db_table *t)
-{
-    unsigned n = 0;
-
-    for (unsigned i = 0; i < t->n_columns; i++) {
-        n = t->columns[i].field >= n ? t->columns[i].field + 1 : n;
-    }
-    return n;
-}
-
 int record_decode(struct record *r, const struct db_table *table, const struct btree_cell *cell, struct err *e)
 {
     struct fields f = {r, cell->local, cell->local_size, 0};
-    unsigned n_fields = count_fields(table);
+    unsigned n_fields = db_table_fields(table);
     struct sql_value *fields, *values;
     int rv;
 

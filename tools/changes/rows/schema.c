@@ -24,9 +24,9 @@ void db_schema_free(struct db_schema *s)
     free(s);
 }
 
-int schema_object_table(struct schema_object *o, const struct db_table **out, struct err *e)
+int schema_object_table(struct schema_object *o, int encoding, const struct db_table **out, struct err *e)
 {
-    int rv = o->table == NULL ? db_table_define(o->name, o->sql, &o->table, e) : DUST_OK;
+    int rv = o->table == NULL ? db_table_define_encoded(o->name, o->sql, encoding, &o->table, e) : DUST_OK;
 
     *out = o->table;
     return rv;

@@ -27,7 +27,7 @@ int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct
     struct db_schema **out, struct err *e);
 void db_schema_free(struct db_schema *s);
 
-int schema_object_table(struct schema_object *o, const struct db_table **out, struct err *e);
+int schema_object_table(struct schema_object *o, int encoding, const struct db_table **out, struct err *e);
 
 /* Pairs the objects by name, and recognizes a table that was renamed. `f` is the new version. */
 int db_schema_match(struct db_schema *before, struct db_schema *after, const struct db_file *f,

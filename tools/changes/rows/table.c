@@ -19,6 +19,7 @@ struct definer {
     sqlite3 *db;
     struct db_table *table;
     const char *sql;
+    int encoding;
     struct numbers ids; /* of the table's columns, as SQLite counts them */
     struct numbers with_default;
     unsigned n_declared_key, declared_key;
@@ -54,13 +55,15 @@ static void add_collation(void *user, sqlite3 *db, int encoding, const char *nam
 
 static int open_with_root(struct definer *d, int root)
 {
+    static const char *const encodings[] = {
+        [SQLITE_UTF8] = "UTF-8", [SQLITE_UTF16LE] = "UTF-16le", [SQLITE_UTF16BE] = "UTF-16be"};
     const char *name = d->table->name;
-    char *sql =
-        sqlite3_mprintf("PRAGMA page_size = 512; CREATE TABLE a(x); CREATE TABLE b(x PRIMARY KEY) WITHOUT ROWID;"
-                        "INSERT INTO a VALUES (0); INSERT INTO b VALUES (0); PRAGMA writable_schema = ON;"
-                        "DELETE FROM sqlite_master; INSERT INTO sqlite_master VALUES ('table', %Q, %Q, %d, %Q);"
-                        "PRAGMA writable_schema = RESET",
-            name, name, root, d->sql);
+    char *sql = sqlite3_mprintf("PRAGMA page_size = 512; PRAGMA encoding = %Q;"
+                                "CREATE TABLE a(x); CREATE TABLE b(x PRIMARY KEY) WITHOUT ROWID;"
+                                "INSERT INTO a VALUES (0); INSERT INTO b VALUES (0); PRAGMA writable_schema = ON;"
+                                "DELETE FROM sqlite_master; INSERT INTO sqlite_master VALUES ('table', %Q, %Q, %d, %Q);"
+                                "PRAGMA writable_schema = RESET",
+        encodings[d->encoding], name, name, root, d->sql);
     int rc;
 
     sqlite3_close(d->db);
@@ -173,7 +176,7 @@ static int take_defaults(struct definer *d, sqlite3_stmt *stmt)
 
         *v = (struct sql_value){.type = sqlite3_column_type(stmt, i), .encoding = SQLITE_UTF8};
         if (v->type == SQLITE_TEXT || v->type == SQLITE_BLOB) {
-            const void *bytes = sqlite3_column_blob(stmt, i);
+            const void *bytes = v->type == SQLITE_TEXT ? sqlite3_column_text(stmt, i) : sqlite3_column_blob(stmt, i);
             uint8_t *copy;
 
             v->size = (uint32_t)sqlite3_column_bytes(stmt, i);
@@ -211,9 +214,9 @@ static int find_defaults(struct definer *d)
     return for_each_row(d, sqlite3_str_finish(sql), take_defaults);
 }
 
-int db_table_define(const char *name, const char *sql, struct db_table **out, struct err *e)
+int db_table_define_encoded(const char *name, const char *sql, int encoding, struct db_table **out, struct err *e)
 {
-    struct definer d = {.table = calloc(1, sizeof *d.table), .sql = sql};
+    struct definer d = {.table = calloc(1, sizeof *d.table), .sql = sql, .encoding = encoding};
     int rc, rv = DUST_OK;
 
     if (d.table == NULL) {
@@ -240,6 +243,11 @@ int db_table_define(const char *name, const char *sql, struct db_table **out, st
     return rv;
 }
 
+int db_table_define(const char *name, const char *sql, struct db_table **out, struct err *e)
+{
+    return db_table_define_encoded(name, sql, SQLITE_UTF8, out, e);
+}
+
 void db_table_free(struct db_table *t)
 {
     if (t == NULL) {
@@ -253,6 +261,16 @@ void db_table_free(struct db_table *t)
     free(t->key);
     free(t->name);
     free(t);
+}
+
+unsigned db_table_fields(const struct db_table *t)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < t->n_columns; i++) {
+        n = t->columns[i].field >= n ? t->columns[i].field + 1 : n;
+    }
+    return n;
 }
 
 const char *db_table_rowid_name(const struct db_table *t)

@@ -10,7 +10,8 @@ struct db_column {
     bool is_real;      /* it has REAL affinity, so an integer in its record stands for a real number */
     unsigned field;    /* its place in the record */
 
-    /* What a record that was written before ALTER TABLE ADD COLUMN stands for. */
+    /* What a record that was written before ALTER TABLE ADD COLUMN stands for. The first field is never missing, and
+     * its default is not known. */
     struct sql_value missing;
 };
 
@@ -29,6 +30,12 @@ struct db_table {
 /* DUST_CORRUPT: SQLite does not accept the statement. */
 int db_table_define(const char *name, const char *sql, struct db_table **out, struct err *e);
 void db_table_free(struct db_table *t);
+
+/* For a database that may be in UTF-16. That changes `missing` where a default casts between text and blob. */
+int db_table_define_encoded(const char *name, const char *sql, int encoding, struct db_table **out, struct err *e);
+
+/* How many fields of a record are used. A key can have a column twice. */
+unsigned db_table_fields(const struct db_table *t);
 
 /* "rowid", or another name for it if a column has taken that one. NULL: columns have taken all three. */
 const char *db_table_rowid_name(const struct db_table *t);
