@@ -33,9 +33,9 @@ def content_of(connection):
 
 
 class Archived:
-    def __init__(self, box, setup="", name="a"):
+    def __init__(self, box, setup="", name="a", env=None):
         self.box = box
-        self.member = box.member(name).create()
+        self.member = box.member(name, env=env).create()
         self.path = self.member.path
         self.url = "file://" + box.path(name + "-archive")
         self.member.script(setup or "CREATE TABLE t(x)")
@@ -70,6 +70,7 @@ class Archived:
         """What the command says when it refuses, with and without --apply. It must not commit anything."""
         self.archive()
         head = self.member.head()
-        said = [refused("undo", self.path, "--archive", self.url, "--index", index, *flags) for flags in ([], ["--apply"])]
+        command = ["undo", self.path, "--archive", self.url, "--index", index]
+        said = [refused(*command), refused(*command, "--apply")]
         assert self.member.head() == head and said[0] == said[1]
         return said[0]

@@ -32,7 +32,7 @@ def test_the_summary_the_rows_and_json(box):
                                                  "delete orders id=1: item='tea', price=2.5",
                                                  "update orders id=2: item='jam' -> 'it''s'"]
     event = json.loads(a.diff("--json", "--table", "ORDERS"))
-    assert (event["index"], event["more"], [change["name"] for change in event["schema"]]) == (index, False, ["by_item"])
+    assert (event["index"], event["more"], [c["name"] for c in event["schema"]]) == (index, False, ["by_item"])
     assert [(c["op"], c["key"], c.get("before"), c.get("after")) for c in event["changes"]] == [
         ("delete", {"id": 1}, {"id": 1, "item": "tea", "price": 2.5}, None),
         ("update", {"id": 2}, {"id": 2, "item": "jam", "price": 4.0}, {"id": 2, "item": "it's", "price": 4.0})]
@@ -51,7 +51,8 @@ def test_choosing_a_transaction_or_a_range(box):
     assert rows() == ["3"]
     assert rows("--index", indexes[1]) == rows("--before", "ROW 1") == rows("--at", times[1]) == ["1"]
     assert rows("--since", indexes[0]) == rows("--since", times[0]) == ["1", "2", "3"]
-    assert rows("--since", indexes[0], "--index", indexes[2]) == rows("--since", times[0], "--before", "row 3") == ["1", "2"]
+    assert rows("--since", indexes[0], "--index", indexes[2]) == ["1", "2"]
+    assert rows("--since", times[0], "--before", "row 3") == ["1", "2"]
     assert rows("--since", indexes[3]) == rows("--since", "now") == []
     several = attempt("diff", a.url, "--before", "insert into t")
     assert "at least 4 transactions" in several.stderr and f"Transaction {indexes[3]}," in several.stdout
@@ -96,7 +97,8 @@ CREATE VIRTUAL TABLE boxes USING rtree(id, low, high);
 PRAGMA foreign_keys = ON;
 """
 VALUES = ["NULL", "-9223372036854775808", "0.1 + 0.2", "1e308 * 10", "4.9e-324", "2.0", "1.0 / 3e200", "''", "x''",
-          "'it''s \U0001f600'", "'a' || char(0, 13, 10, 27) || 'é\U0001f600'", "CAST(x'c328ff00' AS TEXT)", "zeroblob(9000)"]
+          "'it''s \U0001f600'", "'a' || char(0, 13, 10, 27) || 'é\U0001f600'", "CAST(x'c328ff00' AS TEXT)",
+          "zeroblob(9000)"]
 
 
 def random_statement(rng, n, values):
@@ -115,7 +117,7 @@ def random_statement(rng, n, values):
         f"INSERT INTO boxes VALUES({n}, 1, {n + 1})",
         f"CREATE TABLE u{n} AS SELECT id, v FROM people; CREATE INDEX i{n} ON u{n}(v) -- a comment\n",
         f"ALTER TABLE audit ADD COLUMN c{n} DEFAULT {n}",
-        f"ALTER TABLE pets RENAME TO animals; CREATE TABLE pets(owner, v); DROP TABLE IF EXISTS gone; "
+        "ALTER TABLE pets RENAME TO animals; CREATE TABLE pets(owner, v); DROP TABLE IF EXISTS gone; "
         "ALTER TABLE animals RENAME TO gone",
         f"DROP TABLE own; CREATE VIRTUAL TABLE own USING fts5(body); INSERT INTO own VALUES('again{n}')",
         f"CREATE VIRTUAL TABLE f{n} USING fts5(a); INSERT INTO f{n} VALUES('new'); "
@@ -150,7 +152,8 @@ def test_the_sql_turns_the_old_version_into_the_new_one(box, encoding):
 
 def test_the_temporary_files_are_removed(box):
     a = Archived(box)
-    a.commit("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 30000) INSERT INTO t SELECT i FROM n")
+    a.commit("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 30000) "
+             "INSERT INTO t SELECT i FROM n")
     a.archive()
     temp = box.path("temp")
     os.mkdir(temp)

@@ -4,7 +4,8 @@ import pytest
 from archived import Archived, attempt, dust, history, refused
 
 SHOP = """
-CREATE TABLE customers(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE ON CONFLICT REPLACE, big AS (upper(name)) STORED);
+CREATE TABLE customers(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE ON CONFLICT REPLACE,
+    big AS (upper(name)) STORED);
 CREATE TABLE orders(id INTEGER PRIMARY KEY, customer REFERENCES customers ON DELETE CASCADE, item, price REAL);
 CREATE INDEX by_customer ON orders(customer);
 CREATE TABLE tags(name TEXT COLLATE NOCASE PRIMARY KEY, v) WITHOUT ROWID;
@@ -35,10 +36,12 @@ SEARCH += "INSERT INTO posts VALUES(1, 'red fox'), (2, 'red hen'), (3, 'blue cow
 
 @pytest.mark.parametrize("mistake", [
     "DELETE FROM customers",
-    "UPDATE orders SET price = 0, item = 'x'; INSERT INTO orders VALUES(9, 3, 'new', 1); REPLACE INTO tags VALUES('A', 1)",
+    "UPDATE orders SET price = 0, item = 'x'; INSERT INTO orders VALUES(9, 3, 'new', 1); "
+    "REPLACE INTO tags VALUES('A', 1)",
     "UPDATE customers SET name = name || id; UPDATE customers SET name = iif(id = 1, 'bob', 'ann') WHERE id < 3",
     "DROP TABLE orders; DROP TABLE customers; DROP TABLE tags",
-    "DROP INDEX by_customer; DROP VIEW cheap; DROP TRIGGER added; CREATE VIEW cheap AS SELECT 1; PRAGMA user_version = 7",
+    "DROP INDEX by_customer; DROP VIEW cheap; DROP TRIGGER added; CREATE VIEW cheap AS SELECT 1; "
+    "PRAGMA user_version = 7",
     "CREATE TABLE copy AS SELECT * FROM orders; CREATE INDEX i ON copy(item); CREATE VIRTUAL TABLE f USING fts5(a); "
     "INSERT INTO f VALUES('x'); CREATE VIRTUAL TABLE r USING rtree(id, a, b); INSERT INTO r VALUES(1, 2, 3)",
 ], ids=["cascade", "mixed", "swap", "drop tables", "drop others", "create"])
@@ -70,10 +73,13 @@ def test_an_undo_restores_everything_and_can_be_undone(box, mistake):
      "orders id=1: the row has been changed since, in the column item"),
     ("UPDATE tags SET v = 1", "UPDATE tags SET v = 1.0 WHERE name = 'a'", "tags name='a': the row has been changed"),
     ("INSERT INTO tags VALUES('c', 1)", "DELETE FROM tags", "tags name='c': the row has been deleted since"),
-    ("DELETE FROM orders WHERE id = 3", "INSERT INTO orders(item) VALUES('x')", "orders id=3: another row has taken its key"),
-    ("DELETE FROM customers WHERE id = 3", "INSERT INTO customers(name) VALUES('cy')", "UNIQUE constraint failed: customers.name"),
+    ("DELETE FROM orders WHERE id = 3", "INSERT INTO orders(item) VALUES('x')",
+     "orders id=3: another row has taken its key"),
+    ("DELETE FROM customers WHERE id = 3", "INSERT INTO customers(name) VALUES('cy')",
+     "UNIQUE constraint failed: customers.name"),
     ("DELETE FROM orders WHERE id = 1", "DELETE FROM customers WHERE id = 1", "orders rowid=1: a foreign key"),
-    ("INSERT INTO customers(name) VALUES('di')", "INSERT INTO orders VALUES(7, 4, '', 1)", "orders rowid=7: a foreign key"),
+    ("INSERT INTO customers(name) VALUES('di')", "INSERT INTO orders VALUES(7, 4, '', 1)",
+     "orders rowid=7: a foreign key"),
     ("CREATE TABLE new(x)", "INSERT INTO new VALUES(1)", "new: rows have been inserted since"),
     ("CREATE TABLE new AS SELECT 1 AS x", "UPDATE new SET x = 2", "new rowid=1: the row has been changed"),
     ("CREATE TABLE new(x)", "CREATE INDEX i ON new(x)", "new: the index i has been created on it since"),
@@ -105,6 +111,15 @@ def test_a_unique_index_that_no_longer_fits(box):
     index = a.commit("DROP INDEX one")
     a.commit("INSERT INTO t VALUES(1), (1)")
     assert "UNIQUE constraint failed: t.x" in a.not_undone(index)
+
+
+def test_an_undo_is_marked_on_a_member_that_records_no_sql(box):
+    a = Archived(box, "CREATE TABLE t(x); INSERT INTO t VALUES('a')", env={"DUST_STATEMENTS": "off"})
+    index = a.commit("DELETE FROM t")
+    a.commit("INSERT INTO t VALUES('later')")
+    a.undo(index, "--apply")
+    assert "undone already" in a.not_undone(index)
+    assert [row["statements"] for row in history(a.url)][:2] == ["", ""]
 
 
 def test_rows_whose_hidden_rowid_was_taken_get_a_new_one_once(box):
@@ -164,7 +179,8 @@ def check_indexes(a, word, rowids):
 
 def test_full_text_indexes_are_right_afterwards(box):
     a = Archived(box, SEARCH)
-    index = a.commit("DELETE FROM posts WHERE id < 3; INSERT INTO posts VALUES(4, 'red wrong'); DELETE FROM own5_drafts")
+    index = a.commit("DELETE FROM posts WHERE id < 3; INSERT INTO posts VALUES(4, 'red wrong'); "
+                     "DELETE FROM own5_drafts")
     a.commit("INSERT INTO posts VALUES(5, 'red later')")
     assert "rebuild 2 full-text indexes" in a.undo(index, "--apply")
     check_indexes(a, "red", [1, 2, 5])
@@ -193,7 +209,8 @@ def test_an_index_that_was_created_since_is_rebuilt(box):
     ("ALTER TABLE t RENAME TO u", "renamed the table t"),
 ])
 def test_what_cannot_be_undone_is_refused_with_the_remedy(box, mistake, cause):
-    a = Archived(box, "CREATE TABLE t(x, y); INSERT INTO t VALUES(1, 2); CREATE VIRTUAL TABLE bare USING fts5(a, content=''); "
+    a = Archived(box, "CREATE TABLE t(x, y); INSERT INTO t VALUES(1, 2); "
+                      "CREATE VIRTUAL TABLE bare USING fts5(a, content=''); "
                       "CREATE VIRTUAL TABLE boxes USING rtree(id, a, b); INSERT INTO boxes VALUES(1, 2, 3)")
     said = a.not_undone(a.commit(mistake))
     assert cause in said and "`dust restore`" in said

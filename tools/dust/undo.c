@@ -23,6 +23,7 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/member_options.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/versions.h"
@@ -341,6 +342,8 @@ int run_undo(struct request *r)
     const char *url = NULL;
     int rv = choose_url(r, &url);
 
+    /* The mark has to be recorded, also on a member that records no SQL. The values are bound, and stay out of it. */
+    rv = rv == EXIT_OK ? member_options_set(r, option_named("statements"), "text") : rv;
     rv = rv == EXIT_OK ? versions_begin(r, url, &s.versions) : rv;
     rv = rv == EXIT_OK ? read_flags(&s) : rv;
     rv = rv == EXIT_OK ? open_live(&s) : rv;

@@ -36,7 +36,7 @@ static bool is_quote(char c)
 
 static const char *skip_quoted(const char *p)
 {
-    char close = *p == '[' ? ']' : *p;
+    int close = *p == '[' ? ']' : *p;
 
     do {
         p = strchrnul(p + 1, close);
@@ -93,25 +93,37 @@ static bool module_is(const struct db_object *o, const char *name)
 }
 
 /* FTS5 takes any beginning of an option's name, and FTS3 has no options. */
-static bool names_content(const struct db_object *o, struct token t)
+static bool names_option(const struct db_object *o, struct token t, const char *option)
 {
-    return module_is(o, "fts5") ? t.len <= strlen("content") && sqlite3_strnicmp(t.text, "content", (int)t.len) == 0
-                                : module_is(o, "fts4") && token_is(t, "content");
+    return module_is(o, "fts5") ? t.len <= strlen(option) && sqlite3_strnicmp(t.text, option, (int)t.len) == 0
+                                : module_is(o, "fts4") && token_is(t, option);
 }
 
-static int describe_fts(struct db_object *o, struct token t, struct err *e)
+/* The value of an option. Its length is 0 if there is no such option. */
+static struct token option_value(const struct db_object *o, struct token t, const char *option)
 {
-    o->kind = KIND_FTS;
     for (; t.len != 0; t = token_after(t)) {
-        struct token name = token_after(t), sign = token_after(name), value = token_after(sign);
+        struct token name = token_after(t), sign = token_after(name);
 
-        if ((token_is(t, "(") || token_is(t, ",")) && token_is(sign, "=") && names_content(o, name)) {
-            o->content = token_is(value, ",") || token_is(value, ")") ? strdup("") : token_value(value);
-            o->kind = o->content != NULL && o->content[0] != '\0' ? KIND_EXTERNAL_FTS : KIND_VIRTUAL;
-            return o->content != NULL ? DUST_OK : out_of_memory(e);
+        if ((token_is(t, "(") || token_is(t, ",")) && token_is(sign, "=") && names_option(o, name, option)) {
+            return token_after(sign);
         }
     }
-    return DUST_OK;
+    return t;
+}
+
+/* Compressed content cannot be written back through the virtual table, so it counts as none. */
+static int describe_fts(struct db_object *o, struct token t, struct err *e)
+{
+    struct token content = option_value(o, t, "content");
+
+    if (content.len == 0) {
+        o->kind = module_is(o, "fts4") && option_value(o, t, "compress").len != 0 ? KIND_VIRTUAL : KIND_FTS;
+        return DUST_OK;
+    }
+    o->content = token_is(content, ",") || token_is(content, ")") ? strdup("") : token_value(content);
+    o->kind = o->content != NULL && o->content[0] != '\0' ? KIND_EXTERNAL_FTS : KIND_VIRTUAL;
+    return o->content != NULL ? DUST_OK : out_of_memory(e);
 }
 
 int virtual_describe(struct db_object *o, struct err *e)
