@@ -70,6 +70,7 @@ static struct buffer read_whole(const char *path)
 static void add_extra_blocks(struct numbers *blocks, size_t size)
 {
     for (uint64_t i = 0; i < 20; i++) {
+        // NOLINTNEXTLINE(clang-analyzer-core.DivideZero): the divisor is at least 3
         if (!numbers_add(blocks, (i * 7919 + blocks->n) % (size / VERSION_BLOCK_SIZE + 3))) {
             abort();
         }

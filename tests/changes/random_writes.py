@@ -15,10 +15,10 @@ ROWS_MAX = 1500  # in one table, roughly; the oracle reads them all after each t
 BYTES_MAX = 3 << 20
 
 # Methods of Writer, with their weights. The others cannot be part of a larger transaction.
-STEPS = {"insert": 16, "insert_many": 6, "update": 12, "update_same_size": 6, "change_key": 4, "write_blob": 6, "delete": 8,
-         "delete_all": 1.5, "put_back": 3, "create": 3, "drop": 1.5, "add_column": 3, "drop_column": 2, "rename_column": 1.5,
-         "rename_table": 1.5, "migrate": 2, "add_object": 2, "drop_object": 1, "create_virtual": 0.7, "write_virtual": 4,
-         "set_pragma": 1, "incremental_vacuum": 3}
+STEPS = {"insert": 16, "insert_many": 6, "update": 12, "update_same_size": 6, "change_key": 4, "write_blob": 6,
+         "delete": 8, "delete_all": 1.5, "put_back": 3, "create": 3, "drop": 1.5, "add_column": 3, "drop_column": 2,
+         "rename_column": 1.5, "rename_table": 1.5, "migrate": 2, "add_object": 2, "drop_object": 1,
+         "create_virtual": 0.7, "write_virtual": 4, "set_pragma": 1, "incremental_vacuum": 3}
 STEPS_ALONE = ["vacuum", "vacuum", "change_page_size"]
 
 SHAPES = [
@@ -51,8 +51,8 @@ TYPES = ["", "INTEGER", "TEXT", "REAL", "BLOB", "NUMERIC", "ANY", "VARCHAR(9)"]
 DEFAULTS = ["NULL", "0", "-7", "+3", "1.0", "-2.5e300", "1e999", "9223372036854775807", "-9223372036854775808", "0x10",
             "99999999999999999999", "''", "'12'", "'1.50'", "'it''s é😀'", "x''", "x'00ff'", "TRUE", "false", "word",
             '"word"', "(5)", "(-(-4))", "(CAST('3' AS REAL))", "CURRENT_DATE", "(1 + 2)"]
-INTEGERS = [0, 1, -1, *(sign * 2**bits + step for bits in (7, 15, 23, 31, 47, 53) for sign in (1, -1) for step in (-1, 0)),
-            2**63 - 1, -2**63]
+INTEGERS = [0, 1, -1, *(sign * 2**bits + step for bits in (7, 15, 23, 31, 47, 53) for sign in (1, -1)
+                        for step in (-1, 0)), 2**63 - 1, -2**63]
 REALS = [0.0, -0.0, 1.0, 0.1, 1e15, 1e22, 2.0**63, 5e-324, 1.7976931348623157e308, float("inf"), float("-inf")]
 TEXTS = ["", "a", "A", "b", "B", "12", "1.5", "a\0b", "\0", "\"\\/\n\t\x01\x07\x1f\x7f\x80\x9f", "é€😀\u2028", "one two"]
 INVALID_TEXTS = [b"\xff", b"a\xc3", b"\xe2\x82", b"\xed\xa0\x80", b"\xc0\x80", b"\xf4\x90\x80\x80", b"\x80\xf0\x9f\x98"]
@@ -174,8 +174,10 @@ class Writer:
         if declared_type in ("INTEGER", "INT", "REAL", "TEXT", "BLOB") and (column == "id" or r.random() < 0.9):
             kind = declared_type
         if kind in ("INTEGER", "INT"):
-            number = r.choice([r.choice(INTEGERS), r.randrange(-50, 3000), r.randrange(3000), r.getrandbits(64) - 2**63])
-            return min(number, 2**63 - 2**20) if column == "id" else number  # after the last rowid, SQLite picks at random
+            number = r.choice([r.choice(INTEGERS), r.randrange(-50, 3000), r.randrange(3000),
+                               r.getrandbits(64) - 2**63])
+            # After the last rowid, SQLite picks at random.
+            return min(number, 2**63 - 2**20) if column == "id" else number
         if kind == "REAL":
             return r.choice([r.choice(REALS), float(r.randrange(3000)), struct.unpack("d", r.randbytes(8))[0]])
         if kind == "TEXT":

@@ -1,4 +1,4 @@
-"""Works out from SELECT * what the decoder has to report between two states of a database, in its order and its JSON."""
+"""Works out from SELECT * what the decoder has to report between two states of a database, in its order and JSON."""
 import base64
 import functools
 import marshal
@@ -54,7 +54,7 @@ class Table:
 
 @dataclass
 class State:
-    objects: dict[tuple[str, str], tuple[str, str]]  # from type and name to table and SQL, in the order of sqlite_schema
+    objects: dict[tuple[str, str], tuple[str, str]]  # from type and name to table and SQL, in the schema's order
     implied: set[str]  # the tables that SQLite or a virtual table has made
     tables: dict[str, Table]
     pragmas: list[int]
@@ -170,7 +170,8 @@ def expected_changes(old: State, new: State, old_names: Mapping[str, str]) -> li
     for name, old_name in old_names.items():
         assert ("table", name) not in old.objects and ("table", old_name) not in new.objects
     changes = list(schema_changes(old, new, old_names))
-    contents = {f"{name}_content": f"{was}_content" for name, was in old_names.items() if f"{name}_content" in new.implied}
+    contents = {f"{name}_content": f"{was}_content" for name, was in old_names.items()
+                if f"{name}_content" in new.implied}
     old_names = {**old_names, **contents}
     for name in sorted({*old.tables, *new.tables} - set(old_names.values()), key=str.encode):
         changes += table_changes(name, old.tables.get(old_names.get(name, name)), new.tables.get(name))

@@ -44,7 +44,8 @@ class Follower:
         old_names = {change["name"]: change["old_name"] for change in changes if "old_name" in change}
         expected = expected_changes(old, self.state, old_names)
         if exact(changes) != exact(expected):
-            got, wanted = next(pair for pair in zip([*changes, None], [*expected, None]) if exact(pair[0]) != exact(pair[1]))
+            pairs = zip([*changes, None], [*expected, None])
+            got, wanted = next(pair for pair in pairs if exact(pair[0]) != exact(pair[1]))
             raise AssertionError(f"{command}\nreported: {got!r:.1500}\nexpected: {wanted!r:.1500}")
         return changes
 
@@ -79,7 +80,8 @@ def check_random_transactions(parent: Path, seed: int, count: int) -> collection
     folder = parent / f"seed-{seed}"
     folder.mkdir()
     writer, chance = Writer(folder / "app.db", seed), random.Random(seed)
-    with following(folder, writer.db, *(option for option in ["internal", "marks"] if chance.random() < 0.3)) as follower:
+    options = [option for option in ["internal", "marks"] if chance.random() < 0.3]
+    with following(folder, writer.db, *options) as follower:
         for number in range(count):
             steps = writer.transact()
             try:

@@ -124,8 +124,10 @@ static bool comes_soon(const struct table_diff *d, const struct tree_walk *w, co
 {
     struct btree_cell cell;
 
-    for (unsigned i = 1;
-         i <= LOOK_AHEAD && btree_page_cell(tree_walk_page(w), w->cell.index + i, &cell, NULL) == DUST_OK; i++) {
+    for (unsigned i = 1; i <= LOOK_AHEAD; i++) {
+        if (btree_page_cell(tree_walk_page(w), w->cell.index + i, &cell, NULL) != DUST_OK) {
+            return false;
+        }
         if (is_stored_alike(d, &cell, &other->cell)) {
             return true;
         }
@@ -241,10 +243,9 @@ static void aim(struct tree_walk *w, const struct db_file *f, const struct numbe
 }
 
 /* Either root may be 0. */
-static int compare_trees(struct table_diff *d, uint32_t old_root, uint32_t new_root, struct err *e)
+static int compare_trees(struct table_diff *d, uint32_t old_root, uint32_t new_root, bool has_rowids, struct err *e)
 {
     const struct table_pair *p = d->pair;
-    bool has_rowids = (new_root != 0 ? p->after.table : p->before.table)->has_rowid;
     const struct tree_pair trees = {p->before.file, p->after.file, old_root, new_root, has_rowids, d->is_same_layout};
     int rv = subtrees_find(&d->subtrees, &trees, p->marks, e);
 
@@ -267,8 +268,8 @@ int table_diff_run(struct table_diff *d, const struct table_pair *pair, struct e
     d->pair = pair;
     d->is_same_layout = has_both && d->columns.is_same_layout && before->file->encoding == after->file->encoding;
     if (rv == DUST_OK && has_both && d->columns.has_same_key) {
-        return compare_trees(d, before->root, after->root, e);
+        return compare_trees(d, before->root, after->root, after->table->has_rowid, e);
     }
-    rv = rv == DUST_OK && before->table != NULL ? compare_trees(d, before->root, 0, e) : rv;
-    return rv == DUST_OK && after->table != NULL ? compare_trees(d, 0, after->root, e) : rv;
+    rv = rv == DUST_OK && before->table != NULL ? compare_trees(d, before->root, 0, before->table->has_rowid, e) : rv;
+    return rv == DUST_OK && after->table != NULL ? compare_trees(d, 0, after->root, after->table->has_rowid, e) : rv;
 }
