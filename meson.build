@@ -134,7 +134,7 @@ if http_found
   # The command gives it SQLite's functions.
   dust_http_lib = shared_module('dust-http', http_sources,
     include_directories: root,
-    link_with: [dustcommon, dustraft, dustvfs], # the last two for the names and labels of databases
+    link_with: [dustchanges, dustcommon, dustraft, dustvfs], # the last two for the names and labels of databases
     # Debian requires a soname in its library folder.
     link_args: ['-Wl,-soname,libdust-http.so', '-Wl,--exclude-libs,ALL'],
     dependencies: [http_dependencies, sqlite3_headers, threads, cc.find_library('m')],

@@ -6,6 +6,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/libraries.h"
+#include "tools/dust/feeding.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/ready.h"
 #include "tools/http/core/module.h"
@@ -44,6 +45,7 @@ int http_start(const struct request *r, void (*log)(const char *line))
         return EXIT_FAILED;
     }
     options.log = log;
+    options.has_feed = feeding_is_on();
     options.unwritten = &unwritten;
     options.ready = ready_probe;
     server = module->start(&options, error);

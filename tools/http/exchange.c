@@ -106,6 +106,7 @@ static enum MHD_Result take_headers(struct exchange *x)
     uint64_t size = length != NULL ? strtoull(length, NULL, 10) : 0;
     char text[HTTP_ERROR_MAX];
 
+    r->is_for_events = routes_is_for_events(r);
     if (MHD_get_connection_info(r->connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context != NULL) {
         reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE,
             "too many connections: the limit is %llu. Close idle ones, or start the server with a larger "

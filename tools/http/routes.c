@@ -8,6 +8,7 @@
 
 #include "tools/http/backup/backup.h"
 #include "tools/http/backup/load.h"
+#include "tools/http/changes/changes.h"
 #include "tools/http/cluster/cluster.h"
 #include "tools/http/cluster/metrics.h"
 #include "tools/http/cluster/status.h"
@@ -61,6 +62,8 @@ static const struct route routes[] = {
     {"/db/load", POST, MAY_LOAD, DATA | PREFIX | REDIRECTS | LOADS, load_post},
     {"/boot", POST, MAY_LOAD, DATA | LOADS, load_boot},
 
+    {"/changes", GET, MAY_QUERY, NAMED, changes_get},
+
     {"/databases", GET, MAY_QUERY, 0, databases_list},
     {"/db", PUT | DELETE, MAY_LOAD, MANAGES | REDIRECTS, databases_change},
 
@@ -113,6 +116,14 @@ static const struct route *find(const char *path)
         }
     }
     return NULL;
+}
+
+bool routes_is_for_events(const struct http_request *r)
+{
+    size_t name_size;
+    const struct route *named = find_named(r, &name_size), *route = named != NULL ? named : find(r->path);
+
+    return route != NULL && route->handler == changes_get;
 }
 
 static unsigned method_of(const struct http_request *r)

@@ -6,6 +6,9 @@
 
 struct route;
 
+/* Does the request's path lead to server-sent events? */
+bool routes_is_for_events(const struct http_request *r);
+
 /* Checks a request whose headers have arrived. If it is refused, or needs no handler, r->status is set. Returns its
  * route, which is NULL if there is none or a check before that has failed. */
 const struct route *routes_admit(struct http_request *r);

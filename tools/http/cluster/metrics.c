@@ -362,6 +362,8 @@ static void write_server(FILE *f, const struct server *server)
     single(f, "dust_http_connections", "gauge", "Open HTTP connections.", (int64_t)stats->connections, UNIT_BASE);
     single(f, "dust_http_connections_refused_total", "counter", "HTTP connections refused for being over the limit.",
         (int64_t)stats->connections_refused, UNIT_BASE);
+    single(f, "dust_http_change_streams", "gauge", "Clients that follow the change feed over HTTP.",
+        (int64_t)stats->change_streams, UNIT_BASE);
     single(f, "dust_http_queued_writes", "gauge", "Write requests that are waiting in the queue.",
         atomic_load(server->options.unwritten), UNIT_BASE);
     single(f, "dust_http_start_time_seconds", "gauge", "When the HTTP server started, since the Unix epoch.",

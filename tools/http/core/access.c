@@ -166,6 +166,9 @@ void access_add_headers(struct http_request *r)
 
     reply_header(r, "Access-Control-Allow-Methods", "OPTIONS, GET, POST");
     reply_header(r, "Access-Control-Allow-Headers", has_users ? "Content-Type, Authorization" : "Content-Type");
+    if (r->is_for_events) {
+        reply_header(r, "Access-Control-Allow-Headers", LAST_EVENT_ID ", Cache-Control");
+    }
     if (origin != NULL) {
         reply_header(r, MHD_HTTP_HEADER_ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         reply_header(r, MHD_HTTP_HEADER_VARY, MHD_HTTP_HEADER_ORIGIN);

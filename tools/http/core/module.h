@@ -27,6 +27,7 @@ struct http_options {
     uint64_t max_depth, max_connections;
     uint64_t statement_ms, idle_ms;
     bool foreign_keys;
+    bool has_feed;                 /* this process runs the change feed, or is about to */
     void (*log)(const char *line); /* any thread */
 
     /* The queue keeps this at the number of its requests that would be lost if the process ended now. It outlives the server. */

@@ -43,6 +43,32 @@ const char *param_text(const struct http_request *r, const char *key)
     return find(r, key).value;
 }
 
+struct collection {
+    const char *key, **values;
+    size_t n, room;
+};
+
+static enum MHD_Result collect(
+    void *ctx, enum MHD_ValueKind kind, const char *key, size_t key_size, const char *value, size_t size)
+{
+    struct collection *c = ctx;
+    struct search s = {.key = c->key};
+
+    compare(&s, kind, key, key_size, value, size);
+    if (s.value != NULL && c->n++ < c->room) {
+        c->values[c->n - 1] = s.value;
+    }
+    return MHD_YES;
+}
+
+size_t param_texts(const struct http_request *r, const char *key, const char **out, size_t room)
+{
+    struct collection c = {key, out, 0, room};
+
+    MHD_get_connection_values_n(r->connection, MHD_GET_ARGUMENT_KIND, collect, &c);
+    return c.n;
+}
+
 bool param_flag(const struct http_request *r, const char *key)
 {
     return param_text(r, key) != NULL;

@@ -12,6 +12,9 @@ bool param_flag(const struct http_request *r, const char *key);
 /* The decoded value: "" for a key without one, NULL if the key is absent. */
 const char *param_text(const struct http_request *r, const char *key);
 
+/* The first `room` values of a key that may be repeated. Returns how many there are in all. */
+size_t param_texts(const struct http_request *r, const char *key, const char **out, size_t room);
+
 /* A duration in ms, rounded up, or `absent`. A negative one counts as 0. */
 uint64_t param_ms(const struct http_request *r, const char *key, uint64_t absent);
 

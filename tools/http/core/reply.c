@@ -22,6 +22,12 @@ static void set(struct http_request *r, unsigned status, const char *type, struc
     if (type != NULL) {
         reply_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, type);
     }
+    /* A proxy must pass each event on at once, and a load balancer can choose another member only for a new connection. */
+    if (r->is_for_events) {
+        reply_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-cache, no-store, no-transform");
+        reply_header(r, "X-Accel-Buffering", "no");
+        reply_header(r, MHD_HTTP_HEADER_CONNECTION, "close");
+    }
 }
 
 void reply_header(struct http_request *r, const char *name, const char *value)
@@ -41,6 +47,21 @@ void reply_empty(struct http_request *r, unsigned status)
     reply_bytes(r, status, NULL, "", 0);
 }
 
+/* No empty line follows. By the standard, one would clear the client's last id if this connection has sent none. */
+size_t reply_format_retry(const char *why, char out[RETRY_TEXT_MAX])
+{
+    int n = (int)strcspn(why, "\r\n");
+
+    return (size_t)snprintf(out, RETRY_TEXT_MAX, ": %.*s\n" RETRY_LINE, n < HTTP_ERROR_MAX ? n : HTTP_ERROR_MAX, why);
+}
+
+static bool is_from_event_source(const struct http_request *r)
+{
+    const char *accept = r->is_for_events ? request_header(r, MHD_HTTP_HEADER_ACCEPT) : NULL;
+
+    return accept != NULL && strcasestr(accept, TYPE_EVENTS) != NULL;
+}
+
 void reply_error(struct http_request *r, unsigned status, const char *format, ...)
 {
     char text[2 * HTTP_ERROR_MAX];
@@ -50,6 +71,12 @@ void reply_error(struct http_request *r, unsigned status, const char *format, ..
     va_start(ap, format);
     vsnprintf(text, sizeof text, format, ap);
     va_end(ap);
+    if (status == MHD_HTTP_SERVICE_UNAVAILABLE && is_from_event_source(r)) {
+        char retry[RETRY_TEXT_MAX];
+
+        reply_bytes(r, MHD_HTTP_OK, TYPE_EVENTS, retry, reply_format_retry(text, retry));
+        return;
+    }
     n = strlen(text);
     text[n] = '\n';
     reply_bytes(r, status, TYPE_TEXT, text, n + 1);

@@ -9,14 +9,22 @@
 
 #define TYPE_JSON "application/json; charset=utf-8"
 #define TYPE_TEXT "text/plain; charset=utf-8"
+#define TYPE_EVENTS "text/event-stream"
+
+#define RETRY_LINE "retry: 1000\n" /* an EventSource reconnects after so many ms */
+#define RETRY_TEXT_MAX (HTTP_ERROR_MAX + 32)
 
 struct json_object;
 
 void reply_empty(struct http_request *r, unsigned status);
 
-/* Plain text: the message and a newline. */
+/* Plain text: the message and a newline. An EventSource would give up for good at a 503, so on a route for events it gets
+ * 200 and the text of reply_format_retry instead. */
 void reply_error(struct http_request *r, unsigned status, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* The end of a stream of events that the client should open again. Returns its length. */
+size_t reply_format_retry(const char *why, char out[RETRY_TEXT_MAX]);
 
 /* The bytes are copied. */
 void reply_bytes(struct http_request *r, unsigned status, const char *type, const void *data, size_t n);

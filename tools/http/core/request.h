@@ -9,6 +9,8 @@
 #include "tools/http/core/server.h"
 #include "tools/http/util/spool.h"
 
+#define LAST_EVENT_ID "Last-Event-ID"
+
 struct MHD_Connection;
 struct MHD_Response;
 
@@ -23,6 +25,7 @@ struct http_request {
     char database[DATABASE_NAME_MAX + 1]; /* the name before the route in the path, or "" */
     struct served *served;                /* that database while the handler runs; otherwise the first one */
     uint64_t started_us;                  /* by clock_us(), when the body was complete */
+    bool is_for_events;                   /* its route answers with server-sent events */
 
     /* Set by reply.h. */
     unsigned status;

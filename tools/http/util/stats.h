@@ -26,6 +26,7 @@ struct stats {
     _Atomic uint64_t connections;         /* open now */
     _Atomic uint64_t connections_refused; /* for being over the limit */
     _Atomic uint64_t in_flight;           /* requests */
+    _Atomic uint64_t change_streams;      /* open now */
 };
 
 void stats_count(struct route_stats *route, const char *name, unsigned status, uint64_t took_us);
