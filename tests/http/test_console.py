@@ -9,29 +9,12 @@ from urllib.parse import quote
 import pytest
 
 from api import DUST, Server
-from browser import CONTROL, ENTER, LEFT, TAB, Page, start_chromium
+from browser import CONTROL, ENTER, LEFT, TAB
 from cluster import Process, plain, wait_until
 from proxy import Proxy
 
 MARKUP = "<script>window.ran=1</script><img src=x onerror=window.ran=1>"
 COUNT_TO = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT %d) "
-
-
-@pytest.fixture(scope="module")
-def chromium():
-    browser = start_chromium()
-    yield browser
-    browser.quit()
-
-
-@pytest.fixture
-def page(chromium):
-    """Afterwards, no script may have failed or been blocked. A test can cause failed requests on purpose."""
-    tab = Page(chromium)
-    yield tab
-    errors = [error for error in tab.errors() if "Failed to load resource" not in error]
-    chromium.get("about:blank")
-    assert errors == []
 
 
 def members(page):

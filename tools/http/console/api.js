@@ -37,6 +37,7 @@ export class ApiError extends Error {
         super(message);
         this.kind = kind;
         this.isForbidden = false; // denied, although the login is good
+        this.status = undefined; // of the response, if the kind is failed
     }
 }
 
@@ -98,10 +99,10 @@ async function readBody(response) {
 
 /**
  * @param {string} path A route and its parameters.
- * @returns {string} Its URL, under the same prefix as the console. A route under db/ is for the chosen database.
+ * @returns {string} Its URL, under the same prefix as the console. db/… and changes are for the chosen database.
  */
 export function routeUrl(path) {
-    if (DATABASE === null || !path.startsWith('db/')) {
+    if (DATABASE === null || !/^(db\/|changes\?)/.test(path)) {
         return new URL(path, ROOT).href;
     }
     // The browser would resolve "." and "..". With a second slash they reach the server, which refuses the name.
@@ -139,8 +140,9 @@ async function send(path, permission, options) {
             {isForbidden: true});
     }
     const isPage = (response.headers.get('Content-Type') || '').startsWith('text/html'); // from a proxy
-    throw new ApiError('failed', (!isPage && text.trim().slice(0, 1000)) ||
+    const error = new ApiError('failed', (!isPage && text.trim().slice(0, 1000)) ||
         `The HTTP status of ${routeUrl(path)} is ${response.status}. If there is a proxy, check that it passes it on.`);
+    throw Object.assign(error, {status: response.status});
 }
 
 /**
@@ -158,6 +160,17 @@ export async function call(path, permission, signal, statements) {
     } catch {
         throw new ApiError('failed', 'The server’s answer is not valid JSON.');
     }
+}
+
+/**
+ * Begins a GET.
+ * @param {string} path The route and its parameters.
+ * @param {string} permission The permission that it needs, for the error message.
+ * @param {AbortSignal} signal Ends the wait, and the body.
+ * @returns {Promise<Response>} A response whose body is still to be read. Rejects with an ApiError.
+ */
+export function openRoute(path, permission, signal) {
+    return send(path, permission, {signal});
 }
 
 /**

@@ -77,6 +77,15 @@ export function setEnabled(node, enabled) {
 }
 
 /**
+ * @param {HTMLElement} node A table's body.
+ * @returns {boolean} Whether the user is reading or copying from it.
+ */
+export function isBeingRead(node) {
+    const selection = getSelection();
+    return node.contains(document.activeElement) || (!selection.isCollapsed && selection.containsNode(node, true));
+}
+
+/**
  * @param {string} text A word or two.
  * @param {string} [tone] good, warn, bad or accent.
  * @returns {HTMLElement} A small label.

@@ -4,7 +4,7 @@
 // index has moved, and it waits at least ten times as long as the last query took. It pauses while the table has the
 // focus or selected text.
 import {failureNotice, readLocally} from './api.js';
-import {byId, element, onPress, setEnabled, tag, update} from './dom.js';
+import {byId, element, isBeingRead, onPress, setEnabled, tag, update} from './dom.js';
 import {moment, size} from './format.js';
 import {latest} from './status.js';
 import {colored, expandable} from './text.js';
@@ -46,16 +46,10 @@ function entryRow(entry) {
         element('td', {}, ...expandable((entry.statements || '').trim(), SQL_SHOWN, colored)));
 }
 
-/** @returns {boolean} Whether the user is reading or copying from the table. */
-function isInUse() {
-    const selection = getSelection();
-    return body.contains(document.activeElement) || (!selection.isCollapsed && selection.containsNode(body, true));
-}
-
 /** @returns {void} */
 function showControls() {
     const state = paused ? 'Paused' : 'Live';
-    update(byId('log-note'), `${isInUse() ? 'Paused while you read' : state}, newest first`);
+    update(byId('log-note'), `${isBeingRead(body) ? 'Paused while you read' : state}, newest first`);
     update(byId('log-pause'), paused ? 'Resume' : 'Pause');
     setEnabled(byId('log-older'), body.children.length === PAGE_SIZE);
 }
@@ -96,7 +90,7 @@ async function poll() {
     const started = performance.now();
     const applied = latest.report && !latest.error ? latest.report.status.index : null;
     const moved = applied === null || applied !== appliedAtQuery;
-    if (replace || (moved && !paused && !document.hidden && !isInUse())) {
+    if (replace || (moved && !paused && !document.hidden && !isBeingRead(body))) {
         const outcome = await readEntries().catch((error) => error);
         if (mine !== generation) {
             return;
@@ -107,7 +101,7 @@ async function poll() {
         if (failed && outcome.kind === 'denied') {
             return; // asking again could prompt for a login again
         }
-        if (!failed && (replace || (!paused && !isInUse()))) {
+        if (!failed && (replace || (!paused && !isBeingRead(body)))) {
             showEntries(outcome);
             appliedAtQuery = applied;
         }

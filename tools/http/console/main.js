@@ -1,5 +1,6 @@
 // Starts the console, and shows the view that the URL's fragment names.
 import {downloadBackup} from './backup.js';
+import {showChanges} from './changes.js';
 import {showDatabases} from './databases.js';
 import {byId, onPress} from './dom.js';
 import {runInEditor} from './editor.js';
@@ -23,6 +24,7 @@ function showView() {
     if (current.hash in onEntering) {
         onEntering[current.hash]();
     }
+    showChanges();
 }
 
 byId('not-loaded').remove();
