@@ -139,6 +139,7 @@ static int take_piece(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
     const char *database = (p.flags & (PIECE_OF_FIRST_DATABASE | PIECE_IS_MERGED)) != 0 ? "" : p.database;
     struct batched b = {{.is_first = !r->renderer.is_open, .cursor = p.cursor, .time_us = p.time_us}, r->text.len, 0};
 
+    b.piece.is_merged = (p.flags & PIECE_IS_MERGED) != 0;
     if (!render(&r->renderer, &p, &r->text, &b.piece.is_last)) {
         return out_of_memory(e);
     }
@@ -174,7 +175,7 @@ static int take_pieces(struct feed_reader *r, struct err *e)
 /* The store has no tables for a moment while the feed empties it. */
 static int fetch(struct feed_reader *r, bool only_checks, struct err *e)
 {
-    struct feed_progress p;
+    struct feed_progress p = {.index = 0};
     int rv = feed_store_run(&r->store, SQL_BEGIN_READ, 0, 0, e);
 
     r->n = r->next = 0;

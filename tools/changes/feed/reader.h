@@ -30,6 +30,7 @@ struct feed_piece {
     const char *text; /* valid until the next call; it has no line feed, and may be empty */
     size_t len;
     bool is_first, is_last;    /* of its event */
+    bool is_merged;            /* its event is the sum of several transactions */
     struct feed_cursor cursor; /* after its event */
     const char *database;      /* its name; "" for the first one */
     uint64_t time_us;          /* of the commit; 0: not known */

@@ -179,6 +179,14 @@ static void put_error(struct job *j)
     put(j, "}");
 }
 
+/* rqlite's form has no field for that. */
+static void put_merged_error(struct job *j)
+{
+    begin_item(j, MARK_ROW);
+    put(j, "{\"op\":\"UNKNOWN\",\"error\":\"some transactions are no longer kept. This message has "
+           "their sum, which may include changes that were sent before. Read the tables again\"}");
+}
+
 static void close_own_event(struct job *j, bool has_error, bool is_last)
 {
     char cursor[FEED_CURSOR_SIZE];
@@ -198,6 +206,9 @@ bool render(struct renderer *r, const struct stored_piece *p, struct buffer *out
     bool has_error = is_wanted && (p->flags & PIECE_IS_ERROR) != 0;
     struct job j = {r, p, out, true};
 
+    if (r->form == FORM_RQLITE && (p->flags & PIECE_IS_MERGED) != 0 && !r->is_open) {
+        put_merged_error(&j);
+    }
     if (has_error) {
         put_error(&j);
     } else if (is_wanted && p->len != 0) {

@@ -27,6 +27,8 @@ struct shared {
 
     _Atomic uint64_t delivered;
     _Atomic uint32_t delivered_cluster;
+    _Atomic uint32_t start_cluster;
+    _Atomic uint64_t start;
     _Atomic char trouble[ERR_TEXT_MAX];
 };
 
@@ -179,4 +181,13 @@ void feed_state_set_delivered(struct feed_state *s, uint32_t cluster, uint64_t i
 {
     s->shared->delivered = index;
     s->shared->delivered_cluster = cluster;
+}
+
+uint64_t feed_state_webhook_start(struct feed_state *s, uint32_t cluster, uint64_t index)
+{
+    if (s->shared->start_cluster != cluster) {
+        s->shared->start = index;
+        s->shared->start_cluster = cluster;
+    }
+    return s->shared->start;
 }

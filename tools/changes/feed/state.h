@@ -38,4 +38,7 @@ bool feed_state_trouble(const struct feed_state *s, char out[ERR_TEXT_MAX]);
 uint64_t feed_state_delivered(const struct feed_state *s, uint32_t cluster);
 void feed_state_set_delivered(struct feed_state *s, uint32_t cluster, uint64_t index);
 
+/* The index after which this member was first asked to send to a webhook. If it has none, that becomes `index`. */
+uint64_t feed_state_webhook_start(struct feed_state *s, uint32_t cluster, uint64_t index);
+
 #endif
