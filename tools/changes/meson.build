@@ -14,3 +14,6 @@ dustchanges = static_library('dustchanges',
   gnu_symbol_visibility: 'hidden',
   pic: true,
 )
+
+# The webhook is a part of the command, because it uses the locks of `dust run`.
+webhook_sources = files('webhook/batch.c', 'webhook/body.c', 'webhook/election.c', 'webhook/notices.c', 'webhook/webhook.c')

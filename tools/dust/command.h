@@ -26,6 +26,7 @@ struct request {
     char *own_level; /* if not NULL, receives the PRAGMA that restores the consistency that the connection began with */
     bool changes;
     uint64_t changes_keep;
+    const char *webhook;
     const char *after;
     const char *tables[TABLES_MAX];
     unsigned n_tables;

@@ -4,20 +4,40 @@
 #include <string.h>
 
 #include "tools/changes/feed/feed.h"
+#include "tools/changes/webhook/webhook.h"
 #include "tools/common/complain.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/flags.h"
 
 static const struct request *request; /* NULL: no feed */
 static struct feed *feed;
+static struct webhook_options webhook_options;
+static struct webhook *webhook;
+
+static int configure_webhook(const struct request *r)
+{
+    static char origin[POST_ORIGIN_SIZE];
+    const char *name = flags_given(r, "--webhook") != NULL ? "--webhook" : "DUST_WEBHOOK";
+    const struct archive_module *module;
+    struct err e;
+
+    if (archive_library_load(NULL, 0, &module) != EXIT_OK) {
+        return complain(EXIT_FAILED, "%s needs the library for archives, which makes its requests", name);
+    }
+    if (module->post.check_url(r->webhook, origin, &e) != DUST_OK) {
+        return complain(EXIT_USAGE, "%s: %s", name, e.text);
+    }
+    webhook_options = (struct webhook_options){.url = r->webhook, .origin = origin, .post = &module->post};
+    return EXIT_OK;
+}
 
 int feeding_configure(const struct request *r)
 {
-    if (!r->changes && flags_given(r, "--changes-keep") != NULL) {
+    request = r->changes || r->webhook != NULL ? r : NULL;
+    if (request == NULL && flags_given(r, "--changes-keep") != NULL) {
         return complain(EXIT_USAGE, "--changes-keep has no effect without --changes. Add --changes");
     }
-    request = r->changes ? r : NULL;
-    return EXIT_OK;
+    return r->webhook != NULL ? configure_webhook(r) : EXIT_OK;
 }
 
 bool feeding_is_on(void)
@@ -25,27 +45,44 @@ bool feeding_is_on(void)
     return request != NULL;
 }
 
+static void log_once(const char *what, const struct err *e, void (*log)(const char *line))
+{
+    static struct err logged;
+    char line[ERR_TEXT_MAX + 64];
+
+    if (strcmp(e->text, logged.text) != 0) {
+        logged = *e;
+        snprintf(line, sizeof line, "error: cannot start the %s yet: %s", what, e->text);
+        log(line);
+    }
+}
+
 void feeding_tick(const char *path, void (*log)(const char *line))
 {
     static struct feed_options options;
-    static struct err logged;
-    char line[ERR_TEXT_MAX + 64];
     struct err e;
 
-    if (request == NULL || feed != NULL) {
-        return;
+    if (request != NULL && feed == NULL) {
+        options = (struct feed_options){path, NULL, request->changes_keep, log};
+        if (archive_library_api(&options.api) == EXIT_OK && feed_start(&options, &feed, &e) != DUST_OK) {
+            log_once("change feed", &e, log);
+        }
     }
-    options = (struct feed_options){path, NULL, request->changes_keep, log};
-    if (archive_library_api(&options.api) == EXIT_OK && feed_start(&options, &feed, &e) != DUST_OK &&
-        strcmp(e.text, logged.text) != 0) {
-        logged = e;
-        snprintf(line, sizeof line, "error: cannot start the change feed yet: %s", e.text);
-        log(line);
+    if (feed != NULL && webhook_options.url != NULL && webhook == NULL) {
+        webhook_options.path = path;
+        webhook_options.log = log;
+        if (webhook_start(&webhook_options, &webhook, &e) != DUST_OK) {
+            log_once("webhook", &e, log);
+        }
     }
 }
 
 void feeding_stop(void)
 {
+    if (webhook != NULL) {
+        webhook_stop(webhook);
+        webhook = NULL;
+    }
     if (feed != NULL) {
         feed_stop(feed);
         feed = NULL;

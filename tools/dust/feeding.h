@@ -1,4 +1,5 @@
-/* feeding - the change feed of `dust serve` and `dust run`. Main thread only. Each function does nothing without --changes. */
+/* feeding - the change feed and the webhook of `dust serve` and `dust run`. Main thread only. Each function does nothing without
+ * --changes or --webhook. */
 #ifndef DUST_TOOLS_DUST_FEEDING_H
 #define DUST_TOOLS_DUST_FEEDING_H
 

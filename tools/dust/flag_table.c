@@ -128,6 +128,10 @@ static const struct flag own_flags[] = {
     {"--changes-keep", "SIZE", "serve run", COMMAND(SIZE, changes_keep), .min = 4096, .max = (uint64_t)1 << 50,
         .initial = "256M", .variable = "DUST_CHANGES_KEEP", .help = "how much of the feed is kept",
         .more = "Events are also removed after 7 days."},
+    {"--webhook", "URL", "serve run", COMMAND(TEXT, webhook), .variable = "DUST_WEBHOOK",
+        .help = "post the rows that change to this URL, as rqlite does",
+        .more = "It implies `--changes`. One member sends at a time. If the URL "
+                "holds a secret, use the variable."},
     {"--after", "CURSOR", "changes", COMMAND(TEXT, after), .help = "go on after this event; 0 for all that are kept"},
     {"--table", "NAME", "changes", COMMAND(TABLE, tables), .help = "only this table; may be repeated"},
     {"--follow", NULL, "changes", COMMAND(SWITCH, follow), .help = "keep printing new events until interrupted"},

@@ -1,6 +1,6 @@
 # The command. libdust.so exports only its entry points, so the command has its own copy of five files of ext/.
 tables = files('command_table.c', 'flag_table.c', '../../ext/member/option_table.c')
-dust_command_sources = keeper_sources + view_sources + tables + files(
+dust_command_sources = keeper_sources + view_sources + webhook_sources + tables + files(
   'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'bench.c', 'change.c',
   'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'doctor.c', 'flags.c', 'help.c',
   'backup.c', 'changes.c', 'directory.c', 'drop.c', 'feeding.c', 'holder.c', 'http.c', 'import.c', 'look.c',

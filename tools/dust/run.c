@@ -28,6 +28,7 @@
 #include "tools/dust/subcommands.h"
 #include "tools/dust/supervisor.h"
 #include "tools/run/databases.h"
+#include "tools/run/holding.h"
 #include "tools/run/keeper.h"
 #include "tools/run/own_sqlite.h"
 #include "tools/run/preload_path.h"
@@ -173,6 +174,9 @@ static int check_lock(const struct request *r)
     if (!lock_name_is_valid(r->lock)) {
         return complain(EXIT_USAGE, "invalid name '%s' for --lock: use 1 to 63 letters, digits, '.', '_' and '-'", r->lock);
     }
+    if (strcmp(r->lock, WEBHOOK_LOCK) == 0) {
+        return complain(EXIT_USAGE, "the lock " WEBHOOK_LOCK " belongs to --webhook. Choose another name for --lock");
+    }
     return check_member(r, "--lock");
 }
 
@@ -222,13 +226,13 @@ int run_run(struct request *r)
     if (r->db != NULL && setenv("DUST_DB", r->db, 1) != 0) {
         return complain(EXIT_FAILED, "out of memory");
     }
-    rv = shared_member_choose(r->lock != NULL || r->changes || flags_any_given(r, GROUP_ARCHIVE) != NULL ||
-                              flags_any_given(r, GROUP_HTTP) != NULL);
+    rv = shared_member_choose(r->lock != NULL || r->changes || r->webhook != NULL ||
+                              flags_any_given(r, GROUP_ARCHIVE) != NULL || flags_any_given(r, GROUP_HTTP) != NULL);
     program.locked_path = r->lock != NULL ? shared_member() : NULL;
     rv = rv == EXIT_OK ? check_lock(r) : rv;
     rv = rv == EXIT_OK ? configure_http(r) : rv;
     rv = rv == EXIT_OK ? feeding_configure(r) : rv;
-    rv = rv == EXIT_OK && feeding_is_on() ? check_member(r, "--changes") : rv;
+    rv = rv == EXIT_OK && feeding_is_on() ? check_member(r, r->changes ? "--changes" : "--webhook") : rv;
     rv = rv == EXIT_OK ? find_program(r->args[0], path) : rv;
     rv = rv == EXIT_OK ? choose_way(r, &program) : rv;
     rv = rv == EXIT_OK ? run_archive_configure(r) : rv;

@@ -146,7 +146,7 @@ static void lead_if_cheap(struct supervisor *s)
     pthread_t thread;
 
     for (unsigned i = 0; i < seen->table.n; i++) {
-        if (seen->table.rows[i].member != seen->member) {
+        if (seen->table.rows[i].member != seen->member && strcmp(seen->table.rows[i].name, WEBHOOK_LOCK) != 0) {
             return;
         }
     }

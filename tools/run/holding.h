@@ -26,6 +26,8 @@
 #define HOLDING_RENEW_MS 200
 #define HOLDING_LOOK_MS 50
 
+#define WEBHOOK_LOCK "dust.webhook" /* no program may have it */
+
 struct holding {
     struct member_file file;
     const char *name;

@@ -1,0 +1,74 @@
+#include "tools/changes/webhook/body.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/common/unnamed_file.h"
+
+#define HEAD_SIZE ((size_t)1 << 20)
+
+static int append_to_file(struct body *b, const char *text, size_t len, struct err *e)
+{
+    if (!b->has_file) {
+        b->fd = open_unnamed(b->dir);
+        b->has_file = b->fd >= 0;
+    }
+    while (len != 0) {
+        ssize_t n = b->has_file ? pwrite(b->fd, text, len, (off_t)(b->size - HEAD_SIZE)) : -1;
+
+        if (n < 0) {
+            return err_sys(e, errno, "cannot write a large transaction to a temporary file in %s", b->dir);
+        }
+        text += n;
+        len -= (size_t)n;
+        b->size += (uint64_t)n;
+    }
+    return DUST_OK;
+}
+
+int body_append(struct body *b, const char *text, size_t len, struct err *e)
+{
+    size_t n = len < HEAD_SIZE - b->head.len ? len : HEAD_SIZE - b->head.len;
+
+    if (n != 0 && !buffer_append(&b->head, text, n)) {
+        return out_of_memory(e);
+    }
+    b->size += n;
+    return n < len ? append_to_file(b, text + n, len - n, e) : DUST_OK;
+}
+
+void body_truncate(struct body *b, uint64_t size)
+{
+    b->size = size;
+    b->head.len = size < HEAD_SIZE ? (size_t)size : HEAD_SIZE;
+    if (b->has_file && size <= HEAD_SIZE) {
+        close(b->fd);
+        b->has_file = false;
+    }
+}
+
+int body_read(const struct body *b, uint64_t offset, void *out, size_t len, struct err *e)
+{
+    size_t done = 0;
+
+    if (offset < b->head.len) {
+        done = len < b->head.len - offset ? len : b->head.len - (size_t)offset;
+        memcpy(out, b->head.data + offset, done);
+    }
+    while (done < len) {
+        ssize_t n = pread(b->fd, (char *)out + done, len - done, (off_t)(offset + done - HEAD_SIZE));
+
+        if (n <= 0) {
+            return err_sys(e, n < 0 ? errno : EIO, "cannot read a temporary file in %s", b->dir);
+        }
+        done += (size_t)n;
+    }
+    return DUST_OK;
+}
+
+void body_free(struct body *b)
+{
+    body_truncate(b, 0);
+    buffer_free(&b->head);
+}

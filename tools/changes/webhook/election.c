@@ -1,0 +1,155 @@
+/* The sender is the holder of the named lock WEBHOOK_LOCK (tools/run/holding.h). The lock's token is never set on a connection,
+ * so it fences no write.
+ *
+ * Three numbers travel with the rounds of raft/lease/lock_renewal.h. Every member keeps the highest value of each in memory:
+ *   - The last index that was delivered, under a token that no grant has. Members with a webhook also store it.
+ *   - The earliest index at which a member was started with the webhook, counted down from INT64_MAX, under another. A new webhook
+ *     begins there, so it does not matter which member takes the lock first, or whether that one dies at once.
+ *   - The best `enum rival` among the waiting members, under the holder's own token.
+ *
+ * Invariants
+ *   - No member's `delivered` is higher than what the receiver has accepted, or than where the webhook began.
+ *   - election_keep is false before any other member may take the lock, and stays so.
+ *
+ * Failure cases
+ *   - A round is lost, or a stored index is old after a loss of power: the next holder repeats more.
+ *   - All members were restarted: each tells the others what it has stored. One that has nothing listens for a second first.
+ *   - Every member that has stored the index is lost, and all others were restarted: the webhook begins as a new one.
+ *   - The cluster is restored or recovered: it has another id, which is part of the tokens, so the webhook begins as a new one. */
+#include "tools/changes/webhook/election.h"
+
+#include "vfs/util/clock.h"
+
+#define SHARE_MS 400u /* while waiting */
+#define LISTEN_MS 1000u
+#define FAILING_WAIT_MS 1000u
+#define GAP_WAIT_MS 3000u
+
+enum rival { RIVAL_NONE, RIVAL_WITH_GAP, RIVAL_COMPLETE };
+
+/* The token of a grant is an index of the log. */
+#define DELIVERED_TOKEN(cluster) ((uint64_t)1 << 62 | (cluster))
+#define START_TOKEN(cluster) ((uint64_t)1 << 61 | (cluster))
+
+int election_open(struct election *el, const char *path, struct feed_cursor start, struct err *e)
+{
+    int rv;
+
+    *el = (struct election){.holding = {.name = WEBHOOK_LOCK, .waits = true}, .cluster = start.cluster};
+    rv = feed_state_open(path, &el->state, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    /* 0 means that nothing is known, and the first entry of a log is no transaction. */
+    el->start = feed_state_webhook_start(el->state, el->cluster, start.index != 0 ? start.index : 1);
+    return member_file_open(&el->holding.file, path, e);
+}
+
+void election_close(struct election *el)
+{
+    member_file_close(&el->holding.file);
+    feed_state_close(el->state);
+}
+
+/* ---- the numbers ---- */
+
+void election_note_delivered(struct election *el, uint64_t index)
+{
+    uint64_t stored = feed_state_delivered(el->state, el->cluster);
+
+    el->delivered = index > el->delivered ? index : el->delivered;
+    el->delivered = stored > el->delivered ? stored : el->delivered;
+    if (el->delivered != stored) {
+        feed_state_set_delivered(el->state, el->cluster, el->delivered);
+    }
+}
+
+/* Sends a round, and takes in the answers to the earlier ones. */
+static void share(struct election *el)
+{
+    struct dfile *f = el->holding.file.f;
+
+    election_note_delivered(el, 0);
+    election_note_delivered(el, member_api->share_progress(f, DELIVERED_TOKEN(el->cluster), el->delivered));
+    if (el->delivered == 0) {
+        el->start = INT64_MAX - member_api->share_progress(f, START_TOKEN(el->cluster), INT64_MAX - el->start);
+        member_api->probe(f, START_TOKEN(el->cluster));
+    }
+    el->shared_ms = clock_ms();
+    if (member_api->probe(f, DELIVERED_TOKEN(el->cluster)) != 0 && el->answered_ms == 0) {
+        el->answered_ms = el->shared_ms;
+    }
+}
+
+bool election_has_rival(struct election *el)
+{
+    return member_api->share_progress(el->holding.file.f, el->holding.token, RIVAL_NONE) >=
+           (el->is_last_resort ? RIVAL_WITH_GAP : RIVAL_COMPLETE);
+}
+
+/* ---- waiting ---- */
+
+static bool may_compete(const struct election *el, enum candidacy candidacy)
+{
+    uint64_t now = clock_ms();
+    unsigned wait_ms = candidacy == CANDIDACY_GAP ? GAP_WAIT_MS : candidacy == CANDIDACY_FAILING ? FAILING_WAIT_MS : 0;
+
+    return candidacy != CANDIDACY_NONE && el->answered_ms != 0 &&
+           (el->delivered != 0 || now - el->answered_ms >= LISTEN_MS) &&
+           (el->free_ms == 0 || now - el->free_ms >= wait_ms);
+}
+
+/* It reads the table as for a change, which is refused until all members are upgraded. An older member gets no round then. */
+int election_try(struct election *el, enum candidacy candidacy, struct err *e)
+{
+    struct holding *h = &el->holding;
+    int rv = member_api->read_locks(h->file.f, true, &h->seen, e);
+    const struct lock_row *row = rv == DUST_OK ? lock_table_find(&h->seen.table, h->name) : NULL;
+
+    el->free_ms = rv != DUST_OK || row != NULL ? 0 : el->free_ms != 0 ? el->free_ms : clock_ms();
+    if (rv != DUST_OK) {
+        return rv == DUST_AGAIN ? DUST_BUSY : rv;
+    }
+    if (row != NULL && candidacy != CANDIDACY_NONE) {
+        member_api->share_progress(h->file.f, row->token, candidacy == CANDIDACY_GAP ? RIVAL_WITH_GAP : RIVAL_COMPLETE);
+    }
+    if (el->delivered == 0 || el->answered_ms == 0 || clock_ms() - el->shared_ms >= SHARE_MS) {
+        share(el);
+    }
+    el->is_last_resort = el->free_ms != 0 && clock_ms() - el->free_ms >= GAP_WAIT_MS && candidacy == CANDIDACY_GAP;
+    rv = may_compete(el, candidacy) ? holding_try(h, e) : DUST_AGAIN;
+    if (rv == DUST_OK) {
+        share(el);
+        election_note_delivered(el, el->delivered == 0 ? el->start : 0);
+        el->news = HOLDING_KEPT;
+        el->renewed_ms = el->free_ms = 0;
+    }
+    return rv;
+}
+
+/* ---- holding ---- */
+
+static bool is_in_lease(struct election *el)
+{
+    el->news = clock_boot_ms() < holding_deadline(&el->holding).stop_ms ? el->news : HOLDING_LOST;
+    return el->news != HOLDING_LOST;
+}
+
+bool election_keep(struct election *el)
+{
+    if (is_in_lease(el) && clock_ms() - el->renewed_ms >= HOLDING_RENEW_MS) {
+        el->renewed_ms = clock_ms();
+        el->news = holding_renew(&el->holding);
+        share(el);
+    }
+    return is_in_lease(el);
+}
+
+void election_resign(struct election *el, bool releases)
+{
+    share(el);
+    if (releases) {
+        holding_release(&el->holding);
+    }
+    el->holding.token = 0;
+}

@@ -1,0 +1,362 @@
+/* The webhook is a consumer of the feed. One thread reads, posts and renews the lock, so a sender that is stuck loses the lock.
+ *
+ *   opening ──the feed runs──▶ waiting ──the lock is taken (election.c)──▶ sending
+ *                                 ▲                                           │
+ *                                 └───────────────it resigns──────────────────┘
+ *
+ * Invariants
+ *   - A request begins right after an index that was delivered, and there is one at a time. So the receiver may get a transaction
+ *     again, but never one before an earlier one. Whatever is missing is named in an event with an error.
+ *   - Nothing is sent once the lease may have run out. Only a pause between that check and the write can break this, and what
+ *     arrives then is covered by the first invariant.
+ *   - No writer and no other consumer waits for the receiver.
+ *
+ * Failure cases
+ *   - The receiver is down or refuses: the sender tries again for ever, with longer pauses and smaller batches. After some
+ *     seconds it resigns if another member is waiting, because that one may reach the receiver.
+ *   - The receiver is slow: the time for a request doubles until it is enough.
+ *   - The feed cannot go on: the sender resigns, and does not compete until it can.
+ *   - The feed lacks changes that were not delivered: the sender resigns. It reports the gap only if no other member takes over.
+ *   - The sender is killed, paused or cut off: its lease runs out.
+ *   - The sender is stopped: it goes on for a moment. It releases the lock, unless the receiver may still be working on a request.
+ *   - Not all members are upgraded: that is logged, and the changes wait in the feed. */
+#include "tools/changes/webhook/webhook.h"
+
+#include <limits.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+
+#include "tools/changes/webhook/batch.h"
+#include "tools/changes/webhook/election.h"
+#include "tools/changes/webhook/notices.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/thread.h"
+
+#define BATCH_SIZE ((uint64_t)64 << 10) /* many web frameworks refuse more than 100 KB */
+#define WAIT_MS 100u
+#define DRAIN_MS 200u /* after the stop, for the last transactions */
+#define ABANDON_MS 600u
+#define REOPEN_MS 1000u
+#define BACKOFF_MIN_MS 100u
+#define BACKOFF_MAX_MS 5000u
+#define PATIENCE_MIN_MS 5000u /* with a receiver that fails, before another member may try */
+#define PATIENCE_MAX_MS 60000u
+#define TIMEOUT_MIN_MS 10000u
+#define TIMEOUT_MAX_MS 600000u
+#define BYTES_PER_MS 1000u /* the time for a request grows with its size */
+
+struct webhook {
+    struct webhook_options options;
+    char dir[PATH_MAX + 8];
+    struct feed_cursor start; /* the end of the feed when this began; all zeros if the feed was starting */
+    pthread_t thread;
+    pthread_mutex_t mutex;
+    pthread_cond_t stopped;
+    _Atomic uint64_t stopped_ms; /* 0: it runs */
+
+    /* The rest is the thread's. */
+    struct post_client *client;
+    struct notices notices;
+    struct election election;
+    struct batch batch;
+
+    enum candidacy candidacy;
+    uint64_t resigned_at; /* what had been delivered then */
+    uint64_t batch_size, timeout_ms, backoff_ms, patience_ms;
+    uint64_t failing_ms; /* since when this sender has failed; 0: it has not */
+    bool may_skip;
+    bool has_abandoned_request;
+};
+
+static uint64_t within(uint64_t value, uint64_t min, uint64_t max)
+{
+    return value < min ? min : value > max ? max : value;
+}
+
+/* Returns false if the webhook is to end. */
+static bool pause_for(struct webhook *w, unsigned ms)
+{
+    const struct timespec until = deadline_in_ms(ms);
+
+    pthread_mutex_lock(&w->mutex);
+    while (w->stopped_ms == 0 && pthread_cond_timedwait(&w->stopped, &w->mutex, &until) == 0) {
+    }
+    pthread_mutex_unlock(&w->mutex);
+    return w->stopped_ms == 0;
+}
+
+/* ---- sending ---- */
+
+static bool has_stopped_for(const struct webhook *w, unsigned ms)
+{
+    uint64_t stopped_ms = w->stopped_ms;
+
+    return stopped_ms != 0 && clock_ms() - stopped_ms >= ms;
+}
+
+static bool may_go_on(struct webhook *w)
+{
+    return !has_stopped_for(w, DRAIN_MS) && election_keep(&w->election) && w->election.news == HOLDING_KEPT;
+}
+
+/* In these callbacks, `user` points to the pointer to the webhook. */
+static bool is_reading_cancelled(const void *user)
+{
+    return !may_go_on(*(struct webhook *const *)user);
+}
+
+static bool is_request_cancelled(const void *user)
+{
+    struct webhook *w = *(struct webhook *const *)user;
+
+    return has_stopped_for(w, ABANDON_MS) || !election_keep(&w->election);
+}
+
+static int read_body(const void *user, uint64_t offset, void *out, size_t len, struct err *e)
+{
+    return body_read(&(*(struct webhook *const *)user)->batch.body, offset, out, len, e);
+}
+
+static int fill(struct webhook *w, struct err *e)
+{
+    const struct election *el = &w->election;
+    const struct batch_request r = {w->options.path, el->holding.seen.member,
+        {.index = el->delivered, .cluster = el->cluster}, w->batch_size, w->may_skip, is_reading_cancelled, &w};
+    int rv = batch_fill(&w->batch, &r, WAIT_MS, e);
+
+    if (rv == DUST_OK && w->batch.gap_end != 0) {
+        notice_gap(&w->notices, r.after.index, w->batch.gap_end);
+    }
+    return rv;
+}
+
+static int post(struct webhook *w, struct err *e)
+{
+    uint64_t size = w->batch.body.size, began_ms = clock_ms();
+    const struct post_request r = {size, w->timeout_ms + size / BYTES_PER_MS, read_body, is_request_cancelled, &w};
+    int rv = w->options.post->send(w->client, &r, e);
+
+    w->has_abandoned_request = rv == DUST_INTERRUPTED;
+    if (rv == DUST_OK || rv == DUST_BUSY) {
+        w->timeout_ms = within(2 * (clock_ms() - began_ms), TIMEOUT_MIN_MS, TIMEOUT_MAX_MS);
+    }
+    return rv;
+}
+
+static void note_success(struct webhook *w)
+{
+    election_note_delivered(&w->election, w->batch.index);
+    if (w->batch.n != 0) {
+        notice_delivery(&w->notices);
+        w->batch_size = within(w->batch_size + w->batch_size / 8 + 1, 1, BATCH_SIZE);
+        w->failing_ms = w->backoff_ms = 0;
+        w->patience_ms = PATIENCE_MIN_MS;
+        w->may_skip = false;
+    }
+    w->batch.n = 0;
+}
+
+/* Returns true if this member should resign. */
+static bool back_off(struct webhook *w, const struct err *e)
+{
+    uint64_t until;
+
+    notice_failure(&w->notices, w->election.delivered, e);
+    w->failing_ms = w->failing_ms != 0 ? w->failing_ms : clock_ms();
+    w->backoff_ms = within(2 * w->backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+    if (w->batch.n > 1) { /* it may be too large or too slow for the receiver */
+        w->batch_size = within(w->batch.body.size, 2, w->batch_size + 1) / 2;
+        w->batch.n = 0;
+    }
+    for (until = clock_ms() + w->backoff_ms; clock_ms() < until && may_go_on(w);) {
+        if (!pause_for(w, BACKOFF_MIN_MS)) {
+            return true;
+        }
+        if (clock_ms() - w->failing_ms >= w->patience_ms && election_has_rival(&w->election)) {
+            w->patience_ms = within(2 * w->patience_ms, PATIENCE_MIN_MS, PATIENCE_MAX_MS);
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_feed_down(int rv)
+{
+    return rv == DUST_NOLEADER || rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_MISUSE;
+}
+
+/* Sends until this member has to resign, and sets `candidacy`. Returns an error if the feed has to be opened again. */
+static int send_changes(struct webhook *w, struct err *e)
+{
+    w->candidacy = CANDIDACY_READY;
+    while (w->candidacy == CANDIDACY_READY && may_go_on(w)) {
+        int rv = w->batch.n == 0 ? fill(w, e) : DUST_OK;
+
+        if (rv == DUST_STALE) {
+            w->candidacy = CANDIDACY_GAP;
+            notice_lacking(&w->notices);
+            return DUST_OK;
+        }
+        if (is_feed_down(rv)) {
+            notice_resigning(&w->notices, e->text);
+            return rv;
+        }
+        if (rv == DUST_OK) {
+            notice_backlog(&w->notices, w->election.delivered, w->batch.time_us);
+            rv = w->batch.n != 0 ? post(w, e) : DUST_OK;
+        }
+        if (rv == DUST_OK) {
+            note_success(w);
+        } else if (rv != DUST_INTERRUPTED && back_off(w, e)) {
+            w->candidacy = CANDIDACY_FAILING;
+        }
+    }
+    if (w->election.news != HOLDING_KEPT) {
+        notice_resigning(&w->notices,
+            w->election.news == HOLDING_LOST ? "this one could not renew the lock in time" : "the lock is to move");
+    }
+    return DUST_OK;
+}
+
+static int hold_lock(struct webhook *w, struct err *e)
+{
+    int rv;
+
+    notice_sending(&w->notices, w->election.delivered);
+    w->may_skip = w->election.is_last_resort;
+    w->failing_ms = 0;
+    w->has_abandoned_request = false;
+    rv = send_changes(w, e);
+    batch_free(&w->batch);
+    election_resign(&w->election, !w->has_abandoned_request && w->election.news != HOLDING_LOST);
+    w->resigned_at = w->election.delivered;
+    return rv;
+}
+
+/* ---- waiting ---- */
+
+static enum candidacy candidacy_of(struct webhook *w)
+{
+    char trouble[ERR_TEXT_MAX];
+
+    if (w->election.delivered != w->resigned_at) { /* another member has delivered */
+        w->resigned_at = w->election.delivered;
+        w->candidacy = CANDIDACY_READY;
+        w->backoff_ms = 0;
+        w->notices.has_failed = w->notices.is_behind = false;
+    }
+    return feed_state_is_running(w->election.state) && !feed_state_trouble(w->election.state, trouble) ? w->candidacy
+                                                                                                       : CANDIDACY_NONE;
+}
+
+static bool is_passing(int rv)
+{
+    return rv == DUST_AGAIN || rv == DUST_BUSY || rv == DUST_NOLEADER || rv == DUST_STALE || rv == DUST_VOID ||
+           rv == DUST_UNKNOWN || rv == DUST_VERSION;
+}
+
+static int compete(struct webhook *w, struct err *e)
+{
+    int rv;
+
+    do {
+        rv = election_try(&w->election, candidacy_of(w), e);
+        notice_election(&w->notices, rv, e);
+        rv = rv == DUST_OK ? hold_lock(w, e) : is_passing(rv) ? DUST_OK : rv;
+    } while (rv == DUST_OK && pause_for(w, ELECTION_LOOK_MS));
+    return rv;
+}
+
+/* `after` is as in a feed_query. */
+static int find_cursor(const struct webhook *w, const struct feed_cursor *after, struct feed_cursor *out, struct err *e)
+{
+    struct feed_reader *reader;
+    int rv = feed_reader_open(&(struct feed_query){.path = w->options.path, .after = after}, &reader, e);
+
+    if (rv == DUST_OK) {
+        *out = feed_reader_cursor(reader);
+        feed_reader_close(reader);
+    }
+    return rv;
+}
+
+/* A feed that began after this webhook is sent from its beginning. */
+static int open_and_compete(struct webhook *w, struct err *e)
+{
+    struct feed_cursor oldest;
+    int rv = find_cursor(w, &(struct feed_cursor){.index = 0}, &oldest, e);
+
+    if (rv != DUST_OK) {
+        return rv == DUST_NOTFOUND ? DUST_AGAIN : rv;
+    }
+    rv = election_open(&w->election, w->options.path, w->start.cluster == oldest.cluster ? w->start : oldest, e);
+    rv = rv == DUST_OK ? compete(w, e) : rv;
+    election_close(&w->election);
+    return rv;
+}
+
+static void *run(void *user)
+{
+    struct webhook *w = user;
+    struct err e;
+    int rv;
+
+    prctl(PR_SET_NAME, "dust-webhook");
+    do {
+        rv = open_and_compete(w, &e);
+        notice_election(&w->notices, rv, &e);
+    } while (pause_for(w, rv == DUST_AGAIN ? ELECTION_LOOK_MS : REOPEN_MS));
+    return NULL;
+}
+
+/* ---- starting and stopping ---- */
+
+static void free_webhook(struct webhook *w)
+{
+    w->options.post->close(w->client);
+    pthread_cond_destroy(&w->stopped);
+    pthread_mutex_destroy(&w->mutex);
+    free(w);
+}
+
+int webhook_start(const struct webhook_options *options, struct webhook **out, struct err *e)
+{
+    struct webhook *w = calloc(1, sizeof *w);
+    int rv, errnum;
+
+    if (w == NULL) {
+        return out_of_memory(e);
+    }
+    w->options = *options;
+    snprintf(w->dir, sizeof w->dir, "%s-dust", options->path);
+    (void)find_cursor(w, NULL, &w->start, e);
+    w->batch.body.dir = w->dir;
+    w->notices = (struct notices){.origin = options->origin, .log = options->log};
+    w->batch_size = BATCH_SIZE;
+    w->timeout_ms = TIMEOUT_MIN_MS;
+    w->patience_ms = PATIENCE_MIN_MS;
+    pthread_mutex_init(&w->mutex, NULL);
+    cond_init_monotonic(&w->stopped);
+    rv = options->post->open(options->url, &w->client, e);
+    if (rv == DUST_OK && (errnum = thread_begin(&w->thread, run, w)) != 0) {
+        rv = err_sys(e, errnum, "cannot start a thread");
+    }
+    if (rv != DUST_OK) {
+        free_webhook(w);
+        return rv;
+    }
+    *out = w;
+    return DUST_OK;
+}
+
+void webhook_stop(struct webhook *w)
+{
+    pthread_mutex_lock(&w->mutex);
+    w->stopped_ms = clock_ms();
+    pthread_cond_signal(&w->stopped);
+    pthread_mutex_unlock(&w->mutex);
+    pthread_join(w->thread, NULL);
+    free_webhook(w);
+}
