@@ -66,6 +66,7 @@ def test_the_first_sender_dies_before_it_has_delivered(box, receiver):
     a, b = cluster_of(box, "--webhook", receiver.url, n=2)
     a.script(TABLE)
     insert(a, 1, 2)
+    wait_until("a request", lambda: receiver.requests)
     a.compact()
     c = Node(box, "c", "--webhook", receiver.url, join=a)
     wait_until("three voters", lambda: [m["role"] for m in tool.as_json("members", a.path)] == ["voter"] * 3)
@@ -167,11 +168,12 @@ def test_a_sender_whose_feed_cannot_go_on_lets_another_try(box, receiver, small_
     assert receiver.await_id(100) == list(range(1, 101)) and receiver.senders()[-1] in (member_id(b), member_id(c))
 
 
-def test_a_member_that_keeps_the_changes_takes_over(box, receiver):
+@pytest.mark.parametrize("keep", ["256M", "70K"])
+def test_the_member_that_keeps_most_of_the_changes_takes_over(box, receiver, keep):
     a = Node(box, "a", "--webhook", receiver.url, "--changes-keep", "8K")
     holder_of([a])
     b = Node(box, "b", "--webhook", receiver.url, "--changes-keep", "8K", join=a)
-    c = Node(box, "c", "--webhook", receiver.url, join=a)
+    c = Node(box, "c", "--webhook", receiver.url, "--changes-keep", keep, join=a)
     a.script(TABLE)
     insert(a, 1)
     receiver.await_id(1)
@@ -181,7 +183,11 @@ def test_a_member_that_keeps_the_changes_takes_over(box, receiver):
         wait_until("removed events", lambda: len(changes(node.path, "--after", 0)) < 20)
     receiver.answer = lambda request: 200
     receiver.let_go.set()
-    assert receiver.await_id(100) == list(range(1, 101)) and not receiver.errors()
+    ids = receiver.await_id(100)
+    if keep == "256M":
+        assert ids == list(range(1, 101)) and not receiver.errors()
+    else:
+        assert ids[-40:] == list(range(61, 101)) and len(receiver.errors()) == 1
     assert receiver.senders()[-1] == member_id(c)
 
 

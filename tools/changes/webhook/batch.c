@@ -63,7 +63,7 @@ static int add_piece(struct filling *f, const struct feed_piece *p, struct err *
     if (rv == DUST_OK && p->is_last) {
         f->is_open = false;
         f->complete = b->body.size;
-        b->n++;
+        b->first = b->n++ == 0 ? p->cursor.index : b->first;
         b->index = p->cursor.index;
         b->time_us = b->time_us != 0 ? b->time_us : p->time_us;
         b->gap_end = p->is_merged ? b->index : b->gap_end;

@@ -24,6 +24,7 @@ struct batch_request {
 struct batch {
     struct body body;
     unsigned n;       /* messages */
+    uint64_t first;   /* the index of the first of them */
     uint64_t index;   /* it stands for the log up to here, even if it has no message */
     uint64_t time_us; /* of its first commit; 0: not known */
     uint64_t gap_end; /* the transactions up to here are missing, or only their sum is there; 0: none are */

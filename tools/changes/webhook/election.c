@@ -1,10 +1,11 @@
 /* The sender is the holder of the named lock WEBHOOK_LOCK (tools/run/holding.h). The lock's token is never set on a connection,
  * so it fences no write.
  *
- * Three numbers travel with the rounds of raft/lease/lock_renewal.h. Every member keeps the highest value of each in memory:
+ * Four numbers travel with the rounds of raft/lease/lock_renewal.h. Every member keeps the highest value of each in memory:
  *   - The last index that was delivered, under a token that no grant has. Members with a webhook also store it.
  *   - The earliest index at which a member was started with the webhook, counted down from INT64_MAX, under another. A new webhook
  *     begins there, so it does not matter which member takes the lock first, or whether that one dies at once.
+ *   - The earliest end of a gap after the delivered index, likewise. The member that has it takes the lock before the others.
  *   - The best `enum rival` among the waiting members, under the holder's own token.
  *
  * Invariants
@@ -30,6 +31,7 @@ enum rival { RIVAL_NONE, RIVAL_WITH_GAP, RIVAL_COMPLETE };
 /* The token of a grant is an index of the log. */
 #define DELIVERED_TOKEN(cluster) ((uint64_t)1 << 62 | (cluster))
 #define START_TOKEN(cluster) ((uint64_t)1 << 61 | (cluster))
+#define GAP_TOKEN(delivered) ((uint64_t)1 << 60 | (delivered))
 
 int election_open(struct election *el, const char *path, struct feed_cursor start, struct err *e)
 {
@@ -81,6 +83,14 @@ static void share(struct election *el)
     }
 }
 
+static void compare_gaps(struct election *el)
+{
+    uint64_t own = INT64_MAX - el->gap_end;
+
+    el->has_shortest_gap = member_api->share_progress(el->holding.file.f, GAP_TOKEN(el->delivered), own) == own;
+    member_api->probe(el->holding.file.f, GAP_TOKEN(el->delivered));
+}
+
 bool election_has_rival(struct election *el)
 {
     return member_api->share_progress(el->holding.file.f, el->holding.token, RIVAL_NONE) >=
@@ -92,7 +102,8 @@ bool election_has_rival(struct election *el)
 static bool may_compete(const struct election *el, enum candidacy candidacy)
 {
     uint64_t now = clock_ms();
-    unsigned wait_ms = candidacy == CANDIDACY_GAP ? GAP_WAIT_MS : candidacy == CANDIDACY_FAILING ? FAILING_WAIT_MS : 0;
+    unsigned gap_ms = el->has_shortest_gap ? GAP_WAIT_MS : 2 * GAP_WAIT_MS;
+    unsigned wait_ms = candidacy == CANDIDACY_GAP ? gap_ms : candidacy == CANDIDACY_FAILING ? FAILING_WAIT_MS : 0;
 
     return candidacy != CANDIDACY_NONE && el->answered_ms != 0 &&
            (el->delivered != 0 || now - el->answered_ms >= LISTEN_MS) &&
@@ -115,6 +126,9 @@ int election_try(struct election *el, enum candidacy candidacy, struct err *e)
     }
     if (el->delivered == 0 || el->answered_ms == 0 || clock_ms() - el->shared_ms >= SHARE_MS) {
         share(el);
+    }
+    if (row == NULL && candidacy == CANDIDACY_GAP) {
+        compare_gaps(el);
     }
     el->is_last_resort = el->free_ms != 0 && clock_ms() - el->free_ms >= GAP_WAIT_MS && candidacy == CANDIDACY_GAP;
     rv = may_compete(el, candidacy) ? holding_try(h, e) : DUST_AGAIN;

@@ -26,6 +26,9 @@ struct election {
     uint64_t shared_ms, answered_ms; /* of the last round, and of the first that a majority had answered */
     uint64_t free_ms;                /* since when nobody has held the lock; 0: somebody does */
 
+    uint64_t gap_end; /* with CANDIDACY_GAP: this member keeps the changes after this index */
+    bool has_shortest_gap;
+
     uint64_t renewed_ms;
     enum holding_news news;
     bool is_last_resort; /* every other member has had the time to take the lock, and has not */

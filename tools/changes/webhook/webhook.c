@@ -87,6 +87,19 @@ static bool pause_for(struct webhook *w, unsigned ms)
     return w->stopped_ms == 0;
 }
 
+/* `after` is as in a feed_query. */
+static int find_cursor(const struct webhook *w, const struct feed_cursor *after, struct feed_cursor *out, struct err *e)
+{
+    struct feed_reader *reader;
+    int rv = feed_reader_open(&(struct feed_query){.path = w->options.path, .after = after}, &reader, e);
+
+    if (rv == DUST_OK) {
+        *out = feed_reader_cursor(reader);
+        feed_reader_close(reader);
+    }
+    return rv;
+}
+
 /* ---- sending ---- */
 
 static bool has_stopped_for(const struct webhook *w, unsigned ms)
@@ -128,6 +141,8 @@ static int fill(struct webhook *w, struct err *e)
 
     if (rv == DUST_OK && w->batch.gap_end != 0) {
         notice_gap(&w->notices, r.after.index, w->batch.gap_end);
+    } else if (rv == DUST_OK && w->batch.n != 0) { /* a member whose feed begins there lacks nothing */
+        election_note_delivered(&w->election, w->batch.first - 1);
     }
     return rv;
 }
@@ -222,6 +237,8 @@ static int send_changes(struct webhook *w, struct err *e)
 
 static int hold_lock(struct webhook *w, struct err *e)
 {
+    struct feed_cursor oldest = {.index = INT64_MAX};
+    struct err ignored;
     int rv;
 
     notice_sending(&w->notices, w->election.delivered);
@@ -230,6 +247,10 @@ static int hold_lock(struct webhook *w, struct err *e)
     w->has_abandoned_request = false;
     rv = send_changes(w, e);
     batch_free(&w->batch);
+    if (w->candidacy == CANDIDACY_GAP) {
+        (void)find_cursor(w, &(struct feed_cursor){.index = 0}, &oldest, &ignored);
+        w->election.gap_end = oldest.index;
+    }
     election_resign(&w->election, !w->has_abandoned_request && w->election.news != HOLDING_LOST);
     w->resigned_at = w->election.delivered;
     return rv;
@@ -266,19 +287,6 @@ static int compete(struct webhook *w, struct err *e)
         notice_election(&w->notices, rv, e);
         rv = rv == DUST_OK ? hold_lock(w, e) : is_passing(rv) ? DUST_OK : rv;
     } while (rv == DUST_OK && pause_for(w, ELECTION_LOOK_MS));
-    return rv;
-}
-
-/* `after` is as in a feed_query. */
-static int find_cursor(const struct webhook *w, const struct feed_cursor *after, struct feed_cursor *out, struct err *e)
-{
-    struct feed_reader *reader;
-    int rv = feed_reader_open(&(struct feed_query){.path = w->options.path, .after = after}, &reader, e);
-
-    if (rv == DUST_OK) {
-        *out = feed_reader_cursor(reader);
-        feed_reader_close(reader);
-    }
     return rv;
 }
 
