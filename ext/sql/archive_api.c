@@ -28,11 +28,9 @@ static int ask(sqlite3 *db, enum archive_call which, const struct pack *request,
     struct hosted *h = c != NULL ? lookup_member(c) : NULL;
     struct cell argument = {.type = CELL_BLOB, .i = (int64_t)request->n, .text = (char *)request->p};
     const struct rows args = {.cells = &argument, .n = 1, .columns = 1};
-    struct err unused;
     int rv;
 
     *answer = (struct unpack){.bad = true};
-    e = e != NULL ? e : &unused; /* a call to another process needs one */
     rv =
         h != NULL ? call_member(h, lookup_file(c), CALL_FUNCTION, &archive_calls[which], &args, rows, e) : no_member(e);
     if (rv == DUST_VERSION || rv == DUST_MISUSE) { /* version 0.1.0 takes the argument for a malformed one */

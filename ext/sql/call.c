@@ -50,8 +50,10 @@ static int ask(struct hosted *h, struct dfile *f, enum call_kind kind, const str
 int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const struct callable *what,
     const struct rows *args, struct rows *out, struct err *e)
 {
+    struct err unused; /* a call to another process needs one */
     int rv = DUST_EXISTS;
 
+    e = e != NULL ? e : &unused;
     out->columns = what->columns;
     if (atomic_load(&h->node) == NULL) {
         rv = ask(h, f, kind, what, args, out, e);
