@@ -231,7 +231,7 @@ if get_option('b_sanitize') == 'none'
   programs += record
   # Puts itself between libdust, and what it uses, and what they call.
   nth = shared_library('nth', 'nth/nth.c', dependencies: [threads, cc.find_library('dl', required: false)])
-  suites += ['nth', 'command', 'run', 'http', 'archive', 'guest', 'deploy', 'clients', 'docs', 'tools']
+  suites += ['nth', 'command', 'run', 'http', 'archive', 'changes', 'guest', 'deploy', 'clients', 'docs', 'tools']
   env += {'NTH_LIBRARY': nth.full_path()}
   programs += nth
 endif

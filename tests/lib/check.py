@@ -28,8 +28,8 @@ import fresh_root
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 PYTHON = "/usr/bin/python3"
 CORES = os.cpu_count() or 1
-SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "guest", "deploy",
-          "clients", "docs", "crash", "nth", "faults", "tools", "packages"]
+SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "changes", "guest",
+          "deploy", "clients", "docs", "crash", "nth", "faults", "tools", "packages"]
 
 SANITIZED = {"cluster": "sanitize", "attach": "sanitize", "faults": "sanitize"}
 
@@ -41,8 +41,8 @@ BUILDS = {
         "dir": "build-asan",
         "options": ["-Db_sanitize=address,undefined", "-Db_lundef=false", "-Db_ndebug=false", "-Dbench=false",
                     "-Doptimization=1"],  # it compiles in little more than half the time of -O2
-        "suites": ["unit", "fuzz", "sql", "cluster", "attach", "http", "archive", "faults"], "select": SANITIZED, "slow": 4, "scale": 0.25,
-        "preload": "libasan.so",
+        "suites": ["unit", "fuzz", "sql", "cluster", "attach", "http", "archive", "changes", "faults"],
+        "select": SANITIZED, "slow": 4, "scale": 0.25, "preload": "libasan.so",
     },
     "tsan": {
         "dir": "build-tsan",
@@ -54,7 +54,7 @@ BUILDS = {
 LIMIT = {  # seconds, one run. The simulations get only the processor time that the other runs leave.
     "unit": 900, "fuzz": 300, "sim": 4 * 3600, "sql": 600, "cluster": 1200, "attach": 900, "command": 600, "crash": 900, "nth": 1800,
     "faults": 1200, "http": 1200, "archive": 1800, "guest": 900, "deploy": 1200, "clients": 1800, "docs": 900, "tools": 600,
-    "run": 1800, "packages": 3 * 3600,
+    "run": 1800, "changes": 1800, "packages": 3 * 3600,
 }
 ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
 LONG = {  # begun first, so that all cores have work to the end

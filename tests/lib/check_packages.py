@@ -25,7 +25,7 @@ HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "ruby-activerecord", "golang-go", "gola
 LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "python3-gunicorn", "python3-mypy", "git",
                      "g++", "make"]
 
-# For the tests of the console in the suite "http", which are not in the smoke list.
+# For the tests of the console and of EventSource, which are not in the smoke list.
 BROWSER = ["chromium", "chromium-driver", "python3-selenium"]
 
 # For tests/run/test_applications.py.
@@ -63,7 +63,7 @@ def needed(plan: Plan) -> list[str]:
         packages += ["libfaketime", "openssl"]
     if not plan.short and "run" in suites:
         packages += ["git", "iproute2", *RAILS]
-    if not plan.short and "http" in suites:
+    if not plan.short and ("http" in suites or "changes" in suites):
         packages += BROWSER
     if "packages" in suites:
         packages += LANGUAGE_PACKAGES

@@ -4,8 +4,6 @@
 
 #include "ext/sql/archive_api.h"
 
-
-
 /* Everything that it points to must stay valid until the feed has stopped. */
 struct feed_options {
     const char *path; /* of the member's first database, absolute; the member is open */
