@@ -114,8 +114,9 @@ def test_the_backup_example_undoes_a_mistake(box):
 
 
 def test_the_recipe_undoes_a_mistake_on_a_live_cluster(box):
-    undo, rows, whole = [block.text for block in blocks((ROOT / "docs" / "backup.md").read_text())
-                         if block.heading == "Undoing a mistake on a live cluster"]
+    undo = next(blocks((ROOT / "docs" / "changes.md").read_text())).text
+    rows, whole = [block.text for block in blocks((ROOT / "docs" / "backup.md").read_text())
+                   if block.heading == "Going back on a live cluster"]
     show = "dust sql --consistency linearizable \"SELECT 'has ' || group_concat(item) FROM orders\" other.db\n"
     output = paste(f"""export PATH="$PWD/build:$PATH" URL="file://$TMPDIR/archive"
 cd "$(mktemp -d)"
