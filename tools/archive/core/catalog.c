@@ -33,7 +33,7 @@ static void drop_expired(struct catalog *c)
     c->snapshots.n = kept;
 }
 
-int catalog_load(struct archive *a, struct catalog *c, struct err *e)
+int catalog_read(struct archive *a, struct catalog *c, struct err *e)
 {
     struct header oldest;
     int rv;

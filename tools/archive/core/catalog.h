@@ -14,7 +14,7 @@ struct catalog {
 };
 
 /* It fails only if the target does. The catalog is to be freed in any case. */
-int catalog_load(struct archive *a, struct catalog *c, struct err *e);
+int catalog_read(struct archive *a, struct catalog *c, struct err *e);
 void catalog_free(struct catalog *c);
 
 /* The index of the oldest snapshot that is kept now, or 0. Objects before it may have expired since they were listed.

@@ -171,7 +171,7 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         return rv;
     }
     h->ledger.cluster = h->archive.generation.cluster;
-    rv = catalog_load(&h->archive, &c, e);
+    rv = catalog_read(&h->archive, &c, e);
     if (rv == DUST_OK && h->request->since_us != 0) {
         struct timeline t;
 

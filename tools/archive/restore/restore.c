@@ -85,7 +85,7 @@ static int locate_in(struct restore *s, unsigned generation, bool has_earlier, s
         return rv;
     }
     catalog_free(&s->catalog);
-    rv = catalog_load(&s->archive, &s->catalog, e);
+    rv = catalog_read(&s->archive, &s->catalog, e);
     if (rv == DUST_OK && has_earlier && catalog_is_unused(&s->catalog)) {
         return err_set(e, DUST_VOID, "generation %u is empty", generation);
     }

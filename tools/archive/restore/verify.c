@@ -313,7 +313,7 @@ static int check_generation(struct verification *v, unsigned number, bool is_las
     } else if (rv != DUST_OK) {
         return rv;
     }
-    rv = catalog_load(&v->archive, &v->catalog, e);
+    rv = catalog_read(&v->archive, &v->catalog, e);
     if (rv == DUST_OK && !is_last && catalog_is_unused(&v->catalog)) {
         print_line("generation %u is empty", number);
     } else if (rv == DUST_OK) {
