@@ -128,6 +128,20 @@ endforeach
 # The decoder of row changes. changes/test_decoder.py runs the driver.
 decoder = declare_dependency(include_directories: root, link_with: dustchanges, dependencies: [sqlite3, libsodium, threads])
 decoder_driver = executable('decoder_driver', 'changes/decoder_driver.c', dependencies: decoder)
+foreach name : ['decoder', 'sorter']
+  test(name, executable('test_' + name, 'unit/tools/test_' + name + '.c', dependencies: [cmocka, decoder]),
+    suite: 'unit',
+    timeout: 300,
+  )
+endforeach
+foreach name, mutations : {'cursor': '20000', 'rows': '3000'}
+  test(name, executable('fuzz_' + name, 'fuzz/fuzz_' + name + '.c', 'fuzz/replay.c', dependencies: decoder),
+    args: [meson.current_source_dir() / 'fuzz' / 'corpus' / name, '--mutations', mutations],
+    protocol: 'tap',
+    suite: 'fuzz',
+    timeout: 300,
+  )
+endforeach
 
 # The guard itself, with its assertions.
 guard_sim = executable('guard_sim',

@@ -18,6 +18,7 @@ from row_oracle import Change, State, exact, expected_changes, json_value, read_
 
 DRIVER = os.path.join(os.path.dirname(LIB), "tests", "decoder_driver")
 CHANGE_NO_ROW = {"add_column", "drop_column", "rename_column", "rename_table", "incremental_vacuum", "set_pragma"}
+KINDS = ["overflow pages", "WITHOUT ROWID", "generated columns", "UTF-16", "auto-vacuum"]
 NOT_OWN_FORM = re.compile(rb"^[\x01\x02][^\x04]*\x04|\x06[^\x07]*|[\x05\x07]")  # see enum json_mark
 
 
@@ -76,6 +77,18 @@ def following(folder: Path, db: sqlite3.Connection, *options: str) -> Iterator[F
     assert driver.returncode == 0
 
 
+def kinds_of(writer: Writer, state: State, rows: list[Change]) -> Iterator[str]:
+    """Which of KINDS the changed rows of one transaction are of."""
+    names, page_size = {row["table"] for row in rows} & set(state.tables), writer.page_size()
+    values = (value for row in rows for value in (row["after"] or row["before"]).values())
+    answers = [any(isinstance(value, str) and len(value) > page_size for value in values),
+               any(state.tables[name].rowid is None for name in names),
+               any(" AS (" in state.objects["table", name][1] for name in names),
+               writer.db.execute("PRAGMA encoding").fetchone()[0].startswith("UTF-16"),
+               writer.number("PRAGMA auto_vacuum") != 0]
+    return (kind for kind, answer in zip(KINDS, answers) if rows and answer)
+
+
 def check_random_transactions(parent: Path, seed: int, count: int) -> collections.Counter[str]:
     folder = parent / f"seed-{seed}"
     folder.mkdir()
@@ -93,7 +106,8 @@ def check_random_transactions(parent: Path, seed: int, count: int) -> collection
                     follower.diff()
             except AssertionError as error:
                 raise AssertionError(f"seed {seed}, transaction {number}, {steps}: {error}") from error
-            writer.done.update(transactions=1, row_changes=len(rows))
+            writer.done.update(kinds_of(writer, follower.state, rows), transactions=1, row_changes=len(rows),
+                               schema_changes=len(changes) - len(rows))
     shutil.rmtree(folder)
     return writer.done
 
@@ -109,8 +123,9 @@ def test_a_sample_of_random_transactions(tmp_path: Path) -> None:
 def test_20000_random_transactions(tmp_path: Path, first_seed: int) -> None:
     seeds = range(first_seed, first_seed + 4)
     done = sum((check_random_transactions(tmp_path, seed, int(250 * SCALE)) for seed in seeds), collections.Counter())
-    print(f"{done['transactions']} transactions, {done['row_changes']} row changes, none wrong")
-    assert done["row_changes"] > done["transactions"]
+    counts = {name: done[name] for name in ["transactions", "row_changes", "schema_changes", "vacuum", *KINDS]}
+    print(f"none wrong: {counts}")
+    assert done["row_changes"] > done["transactions"] and all(counts.values())
 
 
 @pytest.fixture

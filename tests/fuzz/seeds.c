@@ -3,6 +3,8 @@
  *     seeds FOLDER
  *
  * The folders must exist. How each target reads its input stands at the top of its file. */
+#include <sqlite3.h>
+
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/net/bundle.h"
@@ -983,6 +985,78 @@ static void archive_seeds(void)
     sealed_free(sealed);
 }
 
+/* The version that `sql` makes, as patches to `last`. */
+static void add_version(sqlite3 *db, const char *sql, uint8_t last[1 << 16])
+{
+    sqlite3_int64 size = 0;
+    uint8_t *next;
+
+    check(sqlite3_exec(db, sql, NULL, NULL, NULL) == SQLITE_OK);
+    next = sqlite3_serialize(db, "main", &size, 0);
+    check(next != NULL && size < 1 << 16);
+    add_number((uint64_t)size / 128, 2);
+    for (size_t at = 0, n; at < (size_t)size; at += n != 0 ? n : 1) {
+        n = 0;
+        for (size_t i = 0; next[at] != last[at] && i < n + 4 && i < UINT8_MAX && at + i < (size_t)size; i++) {
+            n = next[at + i] != last[at + i] ? i + 1 : n;
+        }
+        if (n != 0) {
+            add_number(n, 1);
+            add_number(at, 2);
+            add(next + at, n);
+        }
+    }
+    add_number(0, 1);
+    memset(last, 0, 1 << 16);
+    memcpy(last, next, (size_t)size);
+    sqlite3_free(next);
+}
+
+#define ROWS(n) "WITH s(n) AS (VALUES (1) UNION ALL SELECT n + 1 FROM s LIMIT " #n ") "
+
+static void row_change_seeds(void)
+{
+    static const char *const cursors[] = {
+        "0", "1207", "1207-0123456789abcdef", "9223372036854775807-ffffffffffffffff-2147483647", NULL};
+    static const char *const histories[][5] = {
+        {("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b REAL);"
+          "INSERT INTO t VALUES (-1, NULL, 1), (2, 'a', 0.5), (1 << 40, x'00ff', 1e999)"),
+            "UPDATE t SET a = 1 << 50 WHERE id = 2", "DELETE FROM t WHERE id < 0; PRAGMA user_version = 1"},
+        {"CREATE TABLE t(a);" ROWS(30) "INSERT INTO t SELECT zeroblob(iif(n = 7, 1400, 90)) FROM s",
+            "UPDATE t SET a = CAST(zeroblob(1399) || 'x' AS BLOB) WHERE rowid = 7",
+            "DELETE FROM t WHERE rowid BETWEEN 9 AND 20", "VACUUM", "DELETE FROM t"},
+        {"CREATE TABLE t(k INTEGER PRIMARY KEY, a);" ROWS(45) "INSERT INTO t SELECT n << 57, zeroblob(300) FROM s",
+            "UPDATE t SET a = 1 WHERE k = 9 << 57", "DELETE FROM t WHERE k > 20 << 57"},
+        {"CREATE TABLE t(a, k COLLATE NOCASE, j, PRIMARY KEY (j DESC, k)) WITHOUT ROWID;"
+         ROWS(40) "INSERT INTO t SELECT zeroblob(iif(n = 5, 700, 80)), 'k' || n, n % 3 FROM s",
+            "UPDATE t SET a = 1 WHERE k = 'k9'; INSERT INTO t VALUES (1, 'new', 1.0)", "DELETE FROM t WHERE j != 0",
+            "ALTER TABLE t ADD d DEFAULT 'x'"},
+        {"PRAGMA encoding = 'UTF-16be'; CREATE TABLE t(v AS (1), a, s AS (length(a)) STORED);"
+         "INSERT INTO t VALUES (char(233, 128512, 10))",
+            "ALTER TABLE t ADD b REAL DEFAULT 3", "ALTER TABLE t RENAME TO u", "ALTER TABLE u DROP s", "DROP TABLE u"},
+        {"PRAGMA auto_vacuum = FULL; CREATE TABLE a(x); CREATE TABLE b(id INTEGER PRIMARY KEY AUTOINCREMENT, x UNIQUE);"
+         "INSERT INTO a VALUES (zeroblob(900)); INSERT INTO b(x) VALUES (zeroblob(600))",
+            "DROP TABLE a", "CREATE VIEW v AS SELECT 1; CREATE INDEX i ON b(x)", "ALTER TABLE b RENAME x TO y"},
+        {"CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('word')", "ALTER TABLE f RENAME TO g",
+            "DROP TABLE g"}};
+    static uint8_t last[1 << 16];
+
+    text_seeds("cursor", cursors);
+    for (unsigned i = 0; i < sizeof histories / sizeof *histories; i++) {
+        sqlite3 *db;
+
+        check(sqlite3_open(":memory:", &db) == SQLITE_OK);
+        check(sqlite3_exec(db, "PRAGMA page_size = 512; PRAGMA secure_delete = OFF", NULL, NULL, NULL) == SQLITE_OK);
+        memset(last, 0, sizeof last);
+        begin(i);
+        for (size_t k = 0; k < 5 && histories[i][k] != NULL; k++) {
+            add_version(db, histories[i][k], last);
+        }
+        save("rows");
+        sqlite3_close(db);
+    }
+}
+
 /* Keys and nonces that are the same each time. */
 static const char *no_name(void)
 {
@@ -1044,5 +1118,6 @@ int main(int argc, char **argv)
     link_seeds();
     channel_seeds();
     archive_seeds();
+    row_change_seeds();
     return 0;
 }

@@ -82,7 +82,7 @@ static int read_objects(struct db_schema *s, struct tree_walk *walk, struct err 
 {
     struct db_column columns[FIELDS];
     const struct db_table table = {.n_columns = FIELDS, .columns = columns, .has_rowid = true};
-    struct record record = {.row = {NULL}};
+    struct record record = {.row.table = NULL};
     int rv = tree_walk_begin(walk, e);
 
     for (unsigned i = 0; i < FIELDS; i++) {
