@@ -194,10 +194,12 @@ class Writer:
             names, columns = [*names, "rowid"], [*columns, ("id", "INTEGER")]
         sql = f"INSERT OR REPLACE INTO {quote(table)} ({', '.join(names)}) VALUES ({', '.join('?' * len(names))})"
         for _ in range(count if self.number(f"SELECT count(*) FROM {quote(table)}") < ROWS_MAX else 1):
+            self.db.execute("SAVEPOINT row")
             try:
                 self.db.execute(sql, [self.value(*column, may_be_long) for column in columns])
-            except sqlite3.IntegrityError:
-                continue
+            except sqlite3.IntegrityError:  # SQLite 3.40 leaves a REPLACE half done if a STRICT table refuses a value
+                self.db.execute("ROLLBACK TO row")
+            self.db.execute("RELEASE row")
 
     def insert(self) -> None:
         self.insert_rows(self.random.choice([1, 1, 2, 10]), may_be_long=True)
