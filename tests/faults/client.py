@@ -350,7 +350,7 @@ class Client(threading.Thread):
             lists = {key: [r[0] for r in c.execute("SELECT value FROM list WHERE key = ? ORDER BY at", (key,))]}
             v = c.execute("SELECT v FROM counter").fetchone()[0]
             c.execute("COMMIT")
-            return {"n": n, "last": last, "accounts": accounts, "lists": lists, "v": v}
+            return {"n": n, "last": last, "accounts": accounts, "lists": lists, "v": v, "takeover": takeover.is_set()}
 
         self.do({"op": "read", "level": level}, body, level)
 
@@ -453,6 +453,7 @@ clients = []
 readers = []
 running = threading.Event()  # the ordinary clients go on
 running.set()
+takeover = threading.Event()  # the member is about to restart under this process, so `stale` reads may go back
 ALWAYS = threading.Event()
 ALWAYS.set()
 

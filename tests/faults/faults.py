@@ -892,6 +892,7 @@ def takeover(run):
     if m is None or m.client_process is None:
         return
     heirs = [p for p in (m.client_process, m.view.process) if p is not None]
+    m.client_process.py("import client; client.takeover.set()")
     for p in heirs:
         p.freeze()  # it must not append to the undo log before that is mended
     cluster.Worker.kill9(m)

@@ -195,7 +195,7 @@ class Checker:
                     op.id, level or "write", n, before))
             if level in ("local", "fresh") and n < member:
                 self.wrong("time", "%s (%s) went back to place %d from %d on its member" % (op.id, level, n, member))
-            if level == "stale" and n < process:
+            if level == "stale" and n < process and not op.result.get("takeover"):
                 self.wrong("time", "%s (stale) went back to place %d from %d in its process" % (op.id, n, process))
             if level == "fresh":
                 limit = self.seen_by(ended, op.start - FRESH_NS - FRESH_SLACK_NS)
