@@ -95,9 +95,10 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
     (["failover"], 1),
     (["vacuum", "--megabytes", 4], 4),
     (["databases", "--databases", 20], 6 + 3),
+    (["changes", "--megabytes", 10, "--writers", 4], 8),
     (["--against", LIB], 8),
     pytest.param(["http"], 6, marks=needs_etcd),
-], ids=["placement", "lock", "reads", "failover", "vacuum", "databases", "against", "http"])
+], ids=["placement", "lock", "reads", "failover", "vacuum", "databases", "changes", "against", "http"])
 def test_group_reports_its_figures(tmp_path, arguments, measurements):
     assert len(measure(tmp_path, *arguments)["measurements"]) == measurements
 

@@ -17,6 +17,7 @@ groups (default: transactions and reads):
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 1 GiB
   builtin       a program under `dust run --builtin-sqlite`: commits, point reads, idle time and memory
   databases     the cost of 100 and 1,000 databases in a member; 16 writers on 16 databases and on one
+  changes       the change feed: its rate, delay and memory, and what it costs the writers
   all           all of the above, in about 30 minutes
   against       blind inserts and point reads, compared with the build that --against names
 """
@@ -36,6 +37,7 @@ from typing import Any
 import archiving
 import bars
 import builtin
+import change_feed
 import databases
 import over_http
 import recovery
@@ -87,6 +89,7 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "archive": archiving.measure,
     "builtin": builtin.measure,
     "databases": databases.measure,
+    "changes": change_feed.measure,
     "against": transactions.against,
 }
 
@@ -142,9 +145,9 @@ def make_parser() -> argparse.ArgumentParser:
     add("--workloads", type=workload_names, metavar="A,B",
         help=f"for transactions and against: some of {', '.join(WORKLOADS)}")
     add("--writers", type=between(int, 1, 1024), default=64, metavar="N",
-        help="for transactions, placement, archive and against: the number of writers (default %(default)s)")
+        help="for transactions, placement, archive, changes and against: the number of writers (default %(default)s)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=1024, metavar="N",
-        help="for vacuum, archive and builtin: the size of the database in MiB (default %(default)s)")
+        help="for vacuum, archive, builtin and changes: the size of the database in MiB (default %(default)s)")
     add("--databases", type=between(int, 20, 10000), default=1000, metavar="N",
         help="for databases: their number; a tenth of it is measured too (default %(default)s)")
     return parser
