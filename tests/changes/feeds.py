@@ -197,7 +197,8 @@ class Copy:
         for event in events:
             assert "error" not in event, event
             if self.last:
-                assert event["index"] == self.last["index"] if self.last["more"] else event["index"] > self.last["index"]
+                step = event["index"] - self.last["index"]
+                assert step == 0 if self.last["more"] else step > 0
             db = self.databases.setdefault(event["database"], sqlite3.connect(":memory:", isolation_level=None))
             for item in event["schema"]:
                 self._apply_schema(db, item)

@@ -13,7 +13,7 @@ from cluster import address, child_env, wait_until
 from feeds import SCHEMA, Copy, Follower, Node, attempt_changes, changes, cluster_of
 from manual import ROOT, blocks
 
-ROWS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT %d) INSERT INTO notes SELECT i, %s, i FROM n"
+ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT %d) INSERT INTO notes SELECT i, %s, i FROM n"
 
 
 def refusal(status, path, *flags):
@@ -23,7 +23,8 @@ def refusal(status, path, *flags):
 
 
 def test_an_event_is_as_the_manual_shows_it(box):
-    shown = json.loads(next(b.text for b in blocks((ROOT / "docs" / "changes.md").read_text()) if b.heading == "Events"))
+    page = (ROOT / "docs" / "changes.md").read_text()
+    shown = json.loads(next(b.text for b in blocks(page) if b.heading == "Events"))
     a = Node(box, "a")
     a.script("CREATE TABLE orders(id INTEGER PRIMARY KEY, state); INSERT INTO orders VALUES(7, 'new')")
     index = a.script("UPDATE orders SET state = 'paid'")
@@ -115,7 +116,8 @@ def test_the_feed_of_an_existing_database_begins_with_its_next_transaction(box):
     assert not [name for name in os.listdir(a.data_dir) if name.startswith("changes")]
     a.stop()
     a.start().script("UPDATE notes SET body = 'new' WHERE id = 1500")
-    assert [(c["before"]["body"], c["after"]["body"]) for e in changes(a.path) for c in e["changes"]] == [("old", "new")]
+    bodies = [(c["before"]["body"], c["after"]["body"]) for e in changes(a.path) for c in e["changes"]]
+    assert bodies == [("old", "new")]
     assert "too old" in refusal(1, a.path, "--after", 1)
 
 
@@ -184,7 +186,8 @@ def test_an_imported_database_is_an_event(box):
 @pytest.mark.parametrize("flags", [[], ["--builtin-sqlite"], ["--lock", "app"]], ids=["plain", "builtin", "lock"])
 def test_dust_run_keeps_a_feed(box, flags):
     path = box.path("app.db")
-    program = ("import sqlite3, sys; sqlite3.connect(sys.argv[1]).executescript('CREATE TABLE t(x); INSERT INTO t VALUES(5)');"
+    program = ("import sqlite3, sys;"
+               "sqlite3.connect(sys.argv[1]).executescript('CREATE TABLE t(x); INSERT INTO t VALUES(5)');"
                "print('written', file=sys.stderr, flush=True); sys.stdin.read()")
     Daemon(box, "run", "--db", path, "--bind", address(), "--changes", *flags, "--", "/usr/bin/python3", "-c", program,
            path).says("written")

@@ -44,11 +44,12 @@ def test_a_consumer_moves_between_members_that_are_killed(box, databases):
 def test_a_kill_during_a_large_transaction_loses_nothing(box):
     a, b, c = cluster_of(box)
     a.script(SCHEMA)
-    before = os.path.getsize(os.path.join(c.data_dir, "changes-wal"))
-    written = a.program.start("py", conn="app.db", arg=None, code="conn.execute('''WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL "
-                              "SELECT i + 1 FROM n LIMIT 5000) INSERT INTO notes SELECT i, randomblob(4000), 0 FROM n''')")
-    wait_until("its first chunks", lambda: os.path.getsize(os.path.join(c.data_dir, "changes-wal")) > before + (2 << 20),
-               every=0.002)
+    wal = os.path.join(c.data_dir, "changes-wal")
+    before = os.path.getsize(wal)
+    insert = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 5000) " \
+             "INSERT INTO notes SELECT i, randomblob(4000), 0 FROM n"
+    written = a.program.start("py", conn="app.db", arg=insert, code="conn.execute(arg)")
+    wait_until("its first chunks", lambda: os.path.getsize(wal) > before + (2 << 20), every=0.002)
     c.kill()
     a.program.get(written)
     content = c.start().content()

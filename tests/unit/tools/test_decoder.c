@@ -61,7 +61,7 @@ static int take_row(void *user, const struct row_change *change, struct err *e)
         assert_true(row->values[0].integer > seen.last_key);
         seen.last_key = row->values[0].integer;
     }
-    return sql_value_read(&row->values[1], take_bytes, user, e);
+    return row != NULL ? sql_value_read(&row->values[1], take_bytes, user, e) : DUST_CORRUPT;
 }
 
 static void write_sql(struct followed *f, const char *sql)

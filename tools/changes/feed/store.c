@@ -215,7 +215,9 @@ int feed_store_run(struct feed_store *s, enum statement which, uint64_t first, u
     sqlite3_stmt *stmt = feed_store_bind(s, which, NULL, 0);
 
     if (stmt != NULL) {
-        feed_store_bind(s, which, (uint64_t[]){first, second}, (unsigned)sqlite3_bind_parameter_count(stmt));
+        unsigned n = (unsigned)sqlite3_bind_parameter_count(stmt);
+
+        feed_store_bind(s, which, (uint64_t[]){first, second}, n < 2 ? n : 2);
     }
     return feed_store_step(s, stmt, NULL, e);
 }
