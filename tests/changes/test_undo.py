@@ -38,13 +38,13 @@ SEARCH += "INSERT INTO posts VALUES(1, 'red fox'), (2, 'red hen'), (3, 'blue cow
     "DELETE FROM customers",
     "UPDATE orders SET price = 0, item = 'x'; INSERT INTO orders VALUES(9, 3, 'new', 1); "
     "REPLACE INTO tags VALUES('A', 1)",
-    "UPDATE customers SET name = name || id; UPDATE customers SET name = iif(id = 1, 'bob', 'ann') WHERE id < 3",
+    "UPDATE customers SET name = name || id",
     "DROP TABLE orders; DROP TABLE customers; DROP TABLE tags",
     "DROP INDEX by_customer; DROP VIEW cheap; DROP TRIGGER added; CREATE VIEW cheap AS SELECT 1; "
     "PRAGMA user_version = 7",
     "CREATE TABLE copy AS SELECT * FROM orders; CREATE INDEX i ON copy(item); CREATE VIRTUAL TABLE f USING fts5(a); "
     "INSERT INTO f VALUES('x'); CREATE VIRTUAL TABLE r USING rtree(id, a, b); INSERT INTO r VALUES(1, 2, 3)",
-], ids=["cascade", "mixed", "swap", "drop tables", "drop others", "create"])
+], ids=["cascade", "mixed", "unique", "drop tables", "drop others", "create"])
 def test_an_undo_restores_everything_and_can_be_undone(box, mistake):
     a = Archived(box, SHOP + "CREATE TABLE later(x)")
     before = a.content()
@@ -68,6 +68,52 @@ def test_an_undo_restores_everything_and_can_be_undone(box, mistake):
     assert a.content() == before
 
 
+def test_unique_values_that_were_swapped(box):
+    a = Archived(box, SHOP)
+    before = a.content()
+    index = a.commit("UPDATE customers SET name = name || id WHERE id < 3; "
+                     "UPDATE customers SET name = iif(id = 1, 'bob', 'ann') WHERE id < 3")
+    swapped = a.content()
+    assert run_in_spite_of_errors(a, a.undo(index, "--sql")) == 2 and a.content() == swapped
+    a.undo(index, "--apply")
+    assert a.content() == before
+
+
+def run_in_spite_of_errors(a, script):
+    """As the sqlite3 shell does. Returns the number of errors."""
+    return a.member.py("""
+result = 0
+for line in arg.splitlines():
+    try:
+        conn.execute(line)
+    except sqlite3.IntegrityError:
+        result += 1""", script)
+
+
+USERS = "CREATE TABLE t(id INTEGER PRIMARY KEY, email UNIQUE ON CONFLICT REPLACE, n); " \
+        "INSERT INTO t VALUES(1, 'a', 0), (2, 'b', 0)"
+KEYS = "CREATE TABLE t(k TEXT PRIMARY KEY, v); INSERT INTO t VALUES('a', 1)"
+
+
+@pytest.mark.parametrize("setup, mistake, later, errors, rows", [
+    (USERS, "UPDATE t SET email = id", "INSERT INTO t VALUES(3, 'a', 0)", 1, [(1, 1, 0), (2, "b", 0), (3, "a", 0)]),
+    (USERS, "UPDATE t SET email = 1 WHERE id = 1", "UPDATE t SET email = 'a' WHERE id = 2", 1,
+     [(1, 1, 0), (2, "a", 0)]),
+    (USERS, "UPDATE t SET email = id", "ALTER TABLE t ADD phone; UPDATE t SET n = 9, phone = 5", 0,
+     [(1, "a", 9, 5), (2, "b", 9, 5)]),
+    (USERS, "UPDATE t SET n = 1", "UPDATE t SET n = 7 WHERE id = 2", 0, [(1, "a", 0), (2, "b", 7)]),
+    (KEYS, "INSERT INTO t VALUES('b', 2)", "DELETE FROM t WHERE k = 'b'; INSERT INTO t VALUES('c', 2)", 0,
+     [("a", 1), ("c", 2)]),
+    (KEYS, "UPDATE t SET v = 2", "DELETE FROM t; INSERT INTO t VALUES('c', 2)", 0, [("c", 2)]),
+], ids=["value taken", "one value taken", "other columns", "same column", "rowid of an insert", "rowid of an update"])
+def test_the_printed_statements_keep_later_writes(box, setup, mistake, later, errors, rows):
+    a = Archived(box, setup)
+    index = a.commit(mistake)
+    a.commit(later)
+    assert run_in_spite_of_errors(a, a.undo(index, "--sql")) == errors
+    assert a.member.sql("SELECT * FROM t ORDER BY rowid") == rows
+
+
 @pytest.mark.parametrize("mistake, later, conflict", [
     ("UPDATE orders SET price = 9", "UPDATE orders SET item = 'jam' WHERE id = 1",
      "orders id=1: the row has been changed since, in the column item"),
@@ -86,6 +132,8 @@ def test_an_undo_restores_everything_and_can_be_undone(box, mistake):
     ("DROP TABLE tags", "CREATE TABLE tags(other)", "tags: the name has been taken since"),
     ("DELETE FROM tags", "DROP TABLE tags", "tags: the table has been dropped or renamed since"),
     ("DELETE FROM tags", "ALTER TABLE tags DROP COLUMN v", "tags: the table has been altered since"),
+    ("DELETE FROM tags", "ALTER TABLE tags RENAME v TO old; ALTER TABLE tags ADD v",
+     "tags: the table has been altered since"),
     ("PRAGMA user_version = 1", "PRAGMA user_version = 2", "user_version has been changed since"),
     ("DELETE FROM tags", "CREATE VIRTUAL TABLE f USING fts5(a); CREATE TRIGGER fill AFTER INSERT ON tags BEGIN "
      "INSERT INTO f VALUES(new.name); END", "f: the trigger fill fills this virtual table"),

@@ -67,7 +67,7 @@ static const struct flag own_flags[] = {
         .more = "Long values are cut short."},
     {"--json", NULL, "diff", ARCHIVE(SWITCH, prints_json), .help = "print one event in JSON, as the feed does"},
     {"--sql", NULL, "diff", ARCHIVE(SWITCH, prints_sql), .help = "print SQL that makes the same changes"},
-    {"--sql", NULL, "undo", ARCHIVE(SWITCH, prints_sql), .help = "print SQL that reverses it, without any check"},
+    {"--sql", NULL, "undo", ARCHIVE(SWITCH, prints_sql), .help = "print SQL that reverses it, to edit and run yourself"},
     {"--apply", NULL, "undo", ARCHIVE(SWITCH, applies), .help = "commit the undo, instead of only trying it"},
 
     {"--http", "HOST:PORT", HTTP(TEXT, listen), .variable = "DUST_HTTP",

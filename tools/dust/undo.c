@@ -252,7 +252,8 @@ static int print_sql(struct session *s)
 {
     struct err e;
 
-    print_line("-- These statements do not check what has been written since.");
+    print_line(
+        "-- A row that has changed since is skipped. Nothing else is checked: not foreign keys, nor what is dropped.");
     if (script_print(&s->undo.set, &e) == DUST_OK) {
         return EXIT_OK;
     }

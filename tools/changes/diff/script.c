@@ -1,5 +1,8 @@
 /* The order is: drop, create the tables, change the rows, create the rest. The triggers of a changed table are dropped
- * and created again, because what they did is among the changes already. */
+ * and created again, because what they did is among the changes already.
+ *
+ * The script of an undo meets later writes, and a shell goes on after an error. So each statement must be harmless by itself: it
+ * changes a row only if that still has the values which it replaces, and an update is never a delete and an insert. */
 #include "tools/changes/diff/script.h"
 
 #include <stdarg.h>
@@ -57,6 +60,12 @@ static void append_value(struct script *s, const struct sql_value *v)
     append_exact(s->text, v, s->set->to.encoding, s->parser);
 }
 
+/* A table may declare ON CONFLICT REPLACE, which would delete a later row. */
+static const char *on_conflict(const struct script *s)
+{
+    return s->set->is_undo ? "OR ABORT " : "";
+}
+
 static bool differs(const struct row_change *change, unsigned column)
 {
     bool is_equal = false;
@@ -68,7 +77,10 @@ static bool differs(const struct row_change *change, unsigned column)
 /* Is it an update that has to be written as a delete and an insert? */
 static bool may_collide(const struct script *s, const struct row_change *change)
 {
-    for (unsigned i = 0; change->before != NULL && change->after != NULL && i < change->after->table->n_columns; i++) {
+    if (s->set->is_undo || change->before == NULL || change->after == NULL) {
+        return false;
+    }
+    for (unsigned i = 0; i < change->after->table->n_columns; i++) {
         if (s->is_unique[i] && differs(change, i)) {
             return true;
         }
@@ -76,8 +88,23 @@ static bool may_collide(const struct script *s, const struct row_change *change)
     return false;
 }
 
-static int finish_with_key(struct script *s, const struct row *row, struct err *e)
+/* A hidden rowid is soon given to another row, which its unique columns tell apart. */
+static bool is_checked(const struct script *s, const struct row_change *change, unsigned column)
 {
+    const struct db_table *d = change->before->table;
+
+    for (unsigned i = 0; i < d->n_key; i++) {
+        if (d->key[i] == column) {
+            return false;
+        }
+    }
+    return s->set->is_undo && !d->columns[column].is_generated &&
+           (change->after == NULL || differs(change, column) || (s->table->rowid != NULL && s->is_unique[column]));
+}
+
+static int finish_with_key(struct script *s, const struct row_change *change, struct err *e)
+{
+    const struct row *row = change->before;
     const struct db_table *d = row->table;
 
     if (s->table->rowid != NULL) {
@@ -86,6 +113,12 @@ static int finish_with_key(struct script *s, const struct row *row, struct err *
     for (unsigned i = 0; i < d->n_key; i++) {
         sqlite3_str_appendf(s->text, " %s \"%w\" = ", i == 0 ? "WHERE" : "AND", s->table->columns[d->key[i]]);
         append_value(s, &row->values[d->key[i]]);
+    }
+    for (unsigned i = 0; i < d->n_columns; i++) {
+        if (is_checked(s, change, i)) {
+            sqlite3_str_appendf(s->text, " AND \"%w\" IS ", s->table->columns[i]);
+            append_value(s, &row->values[i]);
+        }
     }
     statement(s, "");
     return flush(s, e);
@@ -100,7 +133,7 @@ static int print_delete(void *user, const struct row_change *change, uint64_t pl
         return DUST_OK;
     }
     sqlite3_str_appendf(s->text, "DELETE FROM \"%w\"", s->table->name);
-    return finish_with_key(s, change->before, e);
+    return finish_with_key(s, change, e);
 }
 
 static int print_update(void *user, const struct row_change *change, uint64_t place, struct err *e)
@@ -114,13 +147,13 @@ static int print_update(void *user, const struct row_change *change, uint64_t pl
     }
     for (unsigned i = 0; i < change->after->table->n_columns; i++) {
         if (differs(change, i)) {
-            sqlite3_str_appendf(s->text, is_first ? "UPDATE \"%w\" SET" : ",", s->table->name);
+            sqlite3_str_appendf(s->text, is_first ? "UPDATE %s\"%w\" SET" : ",", on_conflict(s), s->table->name);
             sqlite3_str_appendf(s->text, " \"%w\" = ", s->table->columns[i]);
             append_value(s, &change->after->values[i]);
             is_first = false;
         }
     }
-    return is_first ? DUST_OK : finish_with_key(s, change->before, e);
+    return is_first ? DUST_OK : finish_with_key(s, change, e);
 }
 
 static int print_insert(void *user, const struct row_change *change, uint64_t place, struct err *e)
@@ -133,7 +166,7 @@ static int print_insert(void *user, const struct row_change *change, uint64_t pl
     if (change->before != NULL && !may_collide(s, change)) {
         return DUST_OK;
     }
-    sqlite3_str_appendf(s->text, "INSERT %sINTO \"%w\"(", s->set->is_undo ? "OR ABORT " : "", t->name);
+    sqlite3_str_appendf(s->text, "INSERT %sINTO \"%w\"(", on_conflict(s), t->name);
     append_columns(s->text, t, true);
     sqlite3_str_appendall(s->text, ") VALUES(");
     for (unsigned i = 0; i < t->definition->n_columns; i++) {
@@ -186,7 +219,7 @@ static int print_table(struct script *s, const struct changed_table *t, struct e
     if (table_is_prefilled(t)) {
         statement(s, "DELETE FROM \"%w\"", t->name);
     }
-    rv = t->rows.updates > 1 ? find_unique_columns(s, e) : DUST_OK;
+    rv = t->rows.updates != 0 ? find_unique_columns(s, e) : DUST_OK;
     rv = rv == DUST_OK && t->rows.deletes + t->rows.updates != 0 ? changeset_read(s->set, t, print_delete, s, e) : rv;
     rv = rv == DUST_OK && t->rows.updates != 0 ? changeset_read(s->set, t, print_update, s, e) : rv;
     rv = rv == DUST_OK && t->rows.inserts + t->rows.updates != 0 ? changeset_read(s->set, t, print_insert, s, e) : rv;

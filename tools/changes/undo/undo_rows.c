@@ -35,6 +35,7 @@ static int column_named(const struct db_table *t, const char *name)
     return -1;
 }
 
+/* Each column must be in its old place, because a new one may have taken the name of one that was renamed. */
 static bool is_extension_of(const struct db_table *live, const struct db_table *old, const char *rowid)
 {
     bool fits = live->has_rowid == old->has_rowid && live->n_key == old->n_key &&
@@ -44,9 +45,8 @@ static bool is_extension_of(const struct db_table *live, const struct db_table *
         fits = column_named(live, old->columns[old->key[i]].name) == (int)live->key[i];
     }
     for (unsigned i = 0; fits && i < old->n_columns; i++) {
-        int found = column_named(live, old->columns[i].name);
-
-        fits = found >= 0 && live->columns[found].is_generated == old->columns[i].is_generated;
+        fits = column_named(live, old->columns[i].name) == (int)i &&
+               live->columns[i].is_generated == old->columns[i].is_generated;
     }
     return fits;
 }
