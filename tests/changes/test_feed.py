@@ -139,6 +139,17 @@ def test_old_events_are_removed_and_their_cursors_refused(box):
     assert status == 1 and "is too old" in said and len(stalled.events) == 1
 
 
+def test_one_large_transaction_does_not_push_out_those_just_before_it(box):
+    a = Node(box, "a", "--changes-keep", "100K")
+    a.script(SCHEMA)
+    cursor = changes(a.path)[-1]["cursor"]
+    tag, large = "REPLACE INTO tags VALUES('small', random())", "REPLACE INTO notes VALUES(1, randomblob(300000), 0)"
+    indexes = [a.script(sql) for sql in [tag, large, tag]]
+    assert [event["index"] for event in changes(a.path, "--after", cursor)] == indexes
+    indexes = [a.script(large) for _ in range(3)]
+    assert [event["index"] for event in changes(a.path)] == indexes[1:]
+
+
 def test_bad_cursors_are_refused(box):
     a, other = Node(box, "a"), Node(box, "other")
     a.script(SCHEMA)

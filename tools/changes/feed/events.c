@@ -11,10 +11,11 @@ static int store_piece(struct events *v, unsigned flags, struct err *e)
 {
     const struct event_head *h = &v->head;
     struct buffer *text = &v->writer.text;
+    uint64_t total = v->progress->total + text->len + PIECE_OVERHEAD;
     const uint64_t numbers[EVENT_DATABASE] = {h->index << PIECE_BITS | v->piece, h->version, v->part,
         flags | (h->is_merged ? PIECE_IS_MERGED : 0) | (v->is_error ? PIECE_IS_ERROR : 0) |
             (v->is_first_database ? PIECE_OF_FIRST_DATABASE : 0),
-        h->since, v->progress->total + text->len + PIECE_OVERHEAD, wall_clock_us(), h->time_us, h->member};
+        h->since, total < v->total_max ? total : v->total_max, wall_clock_us(), h->time_us, h->member};
     sqlite3_stmt *stmt = feed_store_bind(v->store, SQL_EVENT_PUT, numbers, EVENT_DATABASE);
 
     if (v->piece != 0 && atomic_load(v->is_stopping)) {
@@ -49,6 +50,7 @@ static int end_part_from(struct events *v, size_t size, struct err *e)
 void events_begin(struct events *v, const struct event_head *head)
 {
     v->head = *head;
+    v->total_max = v->progress->total + (v->keep_bytes + 1) / 2;
     v->piece = v->part = v->part_start = 0;
     v->part_size = 0;
     v->is_error = false;
@@ -105,7 +107,7 @@ int events_end(struct events *v, struct err *e)
     return store_piece(v, PIECE_ENDS_PART | PIECE_ENDS_TRANSACTION, e);
 }
 
-int events_trim(struct events *v, uint64_t keep_bytes, uint64_t stored_us, struct err *e)
+int events_trim(struct events *v, uint64_t stored_us, struct err *e)
 {
     struct feed_cursor *floor = &v->progress->floor;
     uint64_t from = (floor->index + 1) << PIECE_BITS, end = from;
@@ -114,7 +116,7 @@ int events_trim(struct events *v, uint64_t keep_bytes, uint64_t stored_us, struc
     int rv;
 
     while ((rv = feed_store_step(v->store, stmt, &has_row, e)) == DUST_OK && has_row &&
-           (v->progress->total - column_number(stmt, EVENT_TOTAL) >= keep_bytes ||
+           (v->progress->total - column_number(stmt, EVENT_TOTAL) >= v->keep_bytes ||
                column_number(stmt, EVENT_STORED) < stored_us)) {
         uint64_t flags = column_number(stmt, EVENT_FLAGS);
 

@@ -16,17 +16,19 @@ struct event_head {
     uint64_t since; /* a merged one stands for the transactions after this index */
 };
 
-/* Begins as zeros but for the first three fields. */
+/* Begins as zeros but for the first four fields. */
 struct events {
     struct feed_store *store;
     struct feed_progress *progress;
     const atomic_bool *is_stopping; /* a large transaction is then given up, with DUST_INTERRUPTED */
+    uint64_t keep_bytes;
 
     struct event_head head;
     const char *database;
     bool is_first_database;
     uint32_t piece, part, part_start; /* the last is the first piece of the present part */
     size_t part_size;                 /* of the pieces that the present part has in the store */
+    uint64_t total_max;               /* of the progress, after this transaction */
     bool is_error;                    /* the text is an error */
     struct json_writer writer;
 };
@@ -48,7 +50,8 @@ static inline bool events_are_empty(const struct events *v)
 
 int events_end(struct events *v, struct err *e);
 
-/* Removes the transactions that have `keep_bytes` of newer ones, and those that were stored before `stored_us`. */
-int events_trim(struct events *v, uint64_t keep_bytes, uint64_t stored_us, struct err *e);
+/* Removes the transactions that have `keep_bytes` of newer ones, and those that were stored before `stored_us`. One
+ * transaction counts as half of that at most, or it would remove those just before it while consumers still need them. */
+int events_trim(struct events *v, uint64_t stored_us, struct err *e);
 
 #endif

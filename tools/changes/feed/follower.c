@@ -95,7 +95,10 @@ int follower_open(const struct follower_options *options, struct follower **out,
     }
     f->options = options;
     f->blocks.store = &f->store;
-    f->events = (struct events){.store = &f->store, .progress = &f->progress, .is_stopping = options->is_stopping};
+    f->events = (struct events){.store = &f->store,
+        .progress = &f->progress,
+        .is_stopping = options->is_stopping,
+        .keep_bytes = options->keep_bytes};
     snprintf(f->dir, sizeof f->dir, "%s-dust", m->path);
     f->decoder = decoder_new(f->dir);
     rv = f->decoder != NULL && buffer_reserve(&f->records, LOG_RECORDS_MAX) ? source_open(m, &f->member, e)
@@ -141,8 +144,7 @@ int follower_commit(struct follower *f, struct err *e)
         rv = a->data != NULL && ((const struct shadow *)a->data)->is_changed ? save_account(f, a, e) : DUST_OK;
     }
     if (rv == DUST_OK && follower_has_started(f)) {
-        rv = events_trim(
-            &f->events, f->options->keep_bytes, wall_clock_us() > KEEP_US ? wall_clock_us() - KEEP_US : 0, e);
+        rv = events_trim(&f->events, wall_clock_us() > KEEP_US ? wall_clock_us() - KEEP_US : 0, e);
         rv = rv == DUST_OK ? feed_progress_save(&f->store, &f->progress, e) : rv;
     }
     rv = rv == DUST_OK ? feed_store_run(&f->store, SQL_COMMIT, 0, 0, e) : rv;
