@@ -153,6 +153,24 @@ int btree_page_cell(const struct btree_page *p, unsigned i, struct btree_cell *o
     return DUST_OK;
 }
 
+unsigned btree_count_equal_cells(const struct btree_page *a, unsigned i, const struct btree_page *b, unsigned j)
+{
+    const uint8_t *a_end = a->data + a->size, *b_end = b->data + b->size;
+    unsigned n = 0;
+
+    for (; i + n < a->n_cells && j + n < b->n_cells; n++) {
+        const uint8_t *p = cell_start(a, i + n), *q = cell_start(b, j + n);
+        uint64_t rowid;
+        size_t len = p != NULL && q != NULL && p[0] < 0x80 ? varint_get(p + 1, a_end, &rowid) : 0;
+
+        len += len != 0 ? 1u + p[0] : 0;
+        if (len == 0 || len > (size_t)(a_end - p) || len > (size_t)(b_end - q) || memcmp(p, q, len) != 0) {
+            break;
+        }
+    }
+    return n;
+}
+
 int overflow_next(const struct db_file *f, uint32_t page, uint32_t *next, struct err *e)
 {
     uint8_t bytes[4];

@@ -56,15 +56,20 @@ static int begin_walks(struct table_diff *d, const struct page_parents *parents,
 
 /* ---- by rowid ---- */
 
-/* Moves the walk to this rowid, or past it. */
-static int seek(struct tree_walk *w, int64_t rowid, bool *is_found, struct err *e)
+/* Moves `w` to the row at which `leader` is, or past it. */
+static int seek(
+    const struct table_diff *d, struct tree_walk *w, struct tree_walk *leader, bool *is_found, struct err *e)
 {
+    int64_t rowid = leader->cell.rowid;
     int rv = DUST_OK;
 
     while (rv == DUST_OK && w->has_cell && w->cell.rowid < rowid) {
         rv = tree_walk_next(w, e);
     }
     *is_found = rv == DUST_OK && w->has_cell && w->cell.rowid == rowid;
+    if (*is_found && d->is_same_layout) {
+        tree_walk_skip_equal(w, leader);
+    }
     return rv;
 }
 
@@ -75,7 +80,7 @@ static int report_deleted_rowids(struct table_diff *d, struct err *e)
     while (rv == DUST_OK && d->old.has_cell) {
         bool is_kept;
 
-        rv = seek(&d->new, d->old.cell.rowid, &is_kept, e);
+        rv = seek(d, &d->new, &d->old, &is_kept, e);
         rv = rv == DUST_OK && !is_kept ? report(d, &d->old.cell, NULL, e) : rv;
         rv = rv == DUST_OK ? tree_walk_next(&d->old, e) : rv;
     }
@@ -89,7 +94,7 @@ static int report_other_rowids(struct table_diff *d, struct err *e)
     while (rv == DUST_OK && d->new.has_cell) {
         bool existed, is_alike;
 
-        rv = seek(&d->old, d->new.cell.rowid, &existed, e);
+        rv = seek(d, &d->old, &d->new, &existed, e);
         is_alike = existed && is_stored_alike(d, &d->old.cell, &d->new.cell);
         rv = rv == DUST_OK ? tree_walk_adopt_overflow(&d->new, is_alike, e) : rv;
         rv = rv == DUST_OK && !is_alike ? report(d, existed ? &d->old.cell : NULL, &d->new.cell, e) : rv;

@@ -82,6 +82,15 @@ int tree_walk_begin(struct tree_walk *w, struct err *e)
     return tree_walk_next(w, e);
 }
 
+void tree_walk_skip_equal(struct tree_walk *a, struct tree_walk *b)
+{
+    struct tree_level *x = &a->levels[a->depth - 1], *y = &b->levels[b->depth - 1];
+    unsigned n = btree_count_equal_cells(&x->page, x->next, &y->page, y->next);
+
+    x->next += n;
+    y->next += n;
+}
+
 int tree_walk_adopt_overflow(const struct tree_walk *w, bool is_unchanged, struct err *e)
 {
     uint32_t n = btree_cell_overflow_pages(&w->cell), page = w->cell.overflow;
