@@ -12,8 +12,8 @@ import check_plan
 import check_programs
 
 ROOT = Path(__file__).resolve().parents[2]
-NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "guest", "deploy",
-          "clients", "docs", "crash", "nth", "faults", "tools"]
+NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "changes", "guest",
+          "deploy", "clients", "docs", "crash", "nth", "faults", "tools"]
 AVAILABLE = {"normal": NORMAL, "asan": ["unit", "fuzz", "sql", "cluster"], "tsan": ["unit", "cluster"]}
 
 
