@@ -13,8 +13,8 @@ from sites import sites
 
 SHOP = """
 CREATE TABLE customers(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, region);
-CREATE TABLE orders(id INTEGER PRIMARY KEY AUTOINCREMENT, customer REFERENCES customers ON DELETE CASCADE, item);
-CREATE TABLE lines(order_id REFERENCES orders ON DELETE CASCADE, text);
+CREATE TABLE orders(id INTEGER PRIMARY KEY AUTOINCREMENT, customer INT REFERENCES customers ON DELETE CASCADE, item);
+CREATE TABLE lines(order_id INT REFERENCES orders ON DELETE CASCADE, text);
 CREATE INDEX by_customer ON orders(customer);
 CREATE INDEX by_order ON lines(order_id);
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10000)
