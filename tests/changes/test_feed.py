@@ -129,7 +129,8 @@ def test_old_events_are_removed_and_their_cursors_refused(box):
     stalled.await_index(a.script("INSERT INTO tags VALUES('seen', 1)"))
     stalled.freeze()
     for _ in range(12):
-        a.script("REPLACE INTO notes VALUES(1, randomblob(20000), 0);" * 100)
+        index = a.script("REPLACE INTO notes VALUES(1, randomblob(20000), 0);" * 100)
+    assert changes(a.path, "--after", index) == []  # it waits for the feed
     kept = changes(a.path)
     assert 100_000 < len(json.dumps(kept)) < 200_000
     assert os.path.getsize(os.path.join(a.data_dir, "changes")) < 30 << 20  # the events had 64 MB
@@ -137,6 +138,16 @@ def test_old_events_are_removed_and_their_cursors_refused(box):
     stalled.thaw()
     status, said = stalled.outcome()
     assert status == 1 and "is too old" in said and len(stalled.events) == 1
+
+
+def test_all_that_is_kept_can_be_read_while_the_oldest_is_removed(box):
+    a = Node(box, "a", "--changes-keep", "100K")
+    a.script(SCHEMA)
+    a.start_writing()
+    a.await_commits(100)
+    for _ in range(30):
+        assert changes(a.path)
+    a.stop_writing()
 
 
 def test_one_large_transaction_does_not_push_out_those_just_before_it(box):

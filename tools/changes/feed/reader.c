@@ -74,6 +74,11 @@ static int check_cursor(const struct feed_cursor *c, sqlite3_stmt *stmt, bool ha
     return c->version == 0 && c->part == 0 ? DUST_OK : other_history(e);
 }
 
+static bool wants_oldest(const struct feed_reader *r)
+{
+    return r->has_cursor && r->read.index == 0 && r->read.cluster == 0;
+}
+
 /* Sets next_key, unless the feed has not come as far as the cursor. */
 static int locate(struct feed_reader *r, const struct feed_progress *p, struct err *e)
 {
@@ -85,7 +90,7 @@ static int locate(struct feed_reader *r, const struct feed_progress *p, struct e
     if (r->has_cursor && c->cluster != 0 && c->cluster != p->floor.cluster) {
         return is_foreign("another cluster, or from before this one was restored", e);
     }
-    if (!r->has_cursor || (c->index == 0 && c->cluster == 0)) {
+    if (!r->has_cursor || wants_oldest(r)) {
         *c = r->has_cursor ? p->floor : p->last;
     }
     r->has_cursor = true;
@@ -172,9 +177,11 @@ static int take_pieces(struct feed_reader *r, struct err *e)
     return rv;
 }
 
-/* The store has no tables for a moment while the feed empties it. */
-static int fetch(struct feed_reader *r, bool only_checks, struct err *e)
+/* The store has no tables for a moment while the feed empties it. A reader that opens only checks its cursor, unless it asks
+ * for the oldest events, which the feed's next commit may remove. */
+static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
 {
+    bool only_checks = is_opening && !wants_oldest(r);
     struct feed_progress p = {.index = 0};
     int rv = feed_store_run(&r->store, SQL_BEGIN_READ, 0, 0, e);
 
@@ -186,6 +193,7 @@ static int fetch(struct feed_reader *r, bool only_checks, struct err *e)
         rv = starting(e);
     }
     rv = rv == DUST_OK ? locate(r, &p, e) : rv;
+    r->given = is_opening ? r->read : r->given;
     rv = rv == DUST_OK && r->next_key != 0 && !only_checks ? take_pieces(r, e) : rv;
     r->index = rv == DUST_OK && !r->has_more && !only_checks ? p.index : r->index;
     if (!sqlite3_get_autocommit(r->store.db)) {
@@ -215,7 +223,6 @@ int feed_reader_open(const struct feed_query *q, struct feed_reader **out, struc
         feed_reader_close(r);
         return rv;
     }
-    r->given = r->read;
     r->has_more = true;
     *out = r;
     return DUST_OK;
