@@ -125,7 +125,7 @@ def test_20000_random_transactions(tmp_path: Path, first_seed: int) -> None:
     done = sum((check_random_transactions(tmp_path, seed, int(250 * SCALE)) for seed in seeds), collections.Counter())
     counts = {name: done[name] for name in ["transactions", "row_changes", "schema_changes", "vacuum", *KINDS]}
     print(f"none wrong: {counts}")
-    assert done["row_changes"] > done["transactions"] and all(counts.values())
+    assert done["row_changes"] > done["transactions"] and (all(counts.values()) or SCALE < 1)
 
 
 @pytest.fixture

@@ -160,7 +160,7 @@ def test_a_large_transaction_is_one_message_and_needs_little_memory(box, receive
     assert receiver.await_id(2001, 120) == list(range(1, 2002)) and len(receiver.messages) == 2
     assert [event["after"]["v"] for event in receiver.events()[6:8]] == ["\x01" * 500000, "\x01" * 10000]
     assert receiver.requests[0].size > 120_000_000
-    assert os.environ.get("LD_PRELOAD") or max(memory_kb) < 100_000  # a sanitizer needs more
+    assert os.environ.get("DUST_PRELOAD") or max(memory_kb) < 100_000  # a sanitizer needs more
     list_files = ["ls", "-l", f"/proc/{node.serve.pid}/fd"]
     wait_until("no temporary file", lambda: b"/#" not in subprocess.run(list_files, capture_output=True).stdout)
 
