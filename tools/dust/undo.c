@@ -252,8 +252,8 @@ static int print_sql(struct session *s)
 {
     struct err e;
 
-    print_line(
-        "-- A row that has changed since is skipped. Nothing else is checked: not foreign keys, nor what is dropped.");
+    print_line("-- Rows that have changed since are skipped. Foreign keys and the contents of dropped tables are not "
+               "checked.");
     if (script_print(&s->undo.set, &e) == DUST_OK) {
         return EXIT_OK;
     }

@@ -1,8 +1,8 @@
 /* The order is: drop, create the tables, change the rows, create the rest. The triggers of a changed table are dropped
  * and created again, because what they did is among the changes already.
  *
- * The script of an undo meets later writes, and a shell goes on after an error. So each statement must be harmless by itself: it
- * changes a row only if that still has the values which it replaces, and an update is never a delete and an insert. */
+ * An undo script runs after later writes, perhaps in a shell that ignores errors. So each statement must be safe by itself: it
+ * checks the values that it replaces, and an update is never written as a delete and an insert. */
 #include "tools/changes/diff/script.h"
 
 #include <stdarg.h>
@@ -88,7 +88,7 @@ static bool may_collide(const struct script *s, const struct row_change *change)
     return false;
 }
 
-/* A hidden rowid is soon given to another row, which its unique columns tell apart. */
+/* SQLite reuses hidden rowids, so the unique columns are checked too. */
 static bool is_checked(const struct script *s, const struct row_change *change, unsigned column)
 {
     const struct db_table *d = change->before->table;

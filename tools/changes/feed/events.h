@@ -28,7 +28,7 @@ struct events {
     bool is_first_database;
     uint32_t piece, part, part_start; /* the last is the first piece of the present part */
     size_t part_size;                 /* of the pieces that the present part has in the store */
-    uint64_t total_max;               /* of the progress, after this transaction */
+    uint64_t total_max;               /* the most that this transaction may raise progress->total to */
     bool is_error;                    /* the text is an error */
     struct json_writer writer;
 };

@@ -177,8 +177,8 @@ static int take_pieces(struct feed_reader *r, struct err *e)
     return rv;
 }
 
-/* The store has no tables for a moment while the feed empties it. A reader that opens only checks its cursor, unless it asks
- * for the oldest events, which the feed's next commit may remove. */
+/* The store has no tables for a moment while the feed empties it. On opening, only the cursor is checked. But if the oldest
+ * events are wanted, they are read at once, because the feed's next commit may remove them. */
 static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
 {
     bool only_checks = is_opening && !wants_oldest(r);

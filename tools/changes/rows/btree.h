@@ -57,7 +57,7 @@ struct btree_cell {
 
 int btree_page_cell(const struct btree_page *p, unsigned i, struct btree_cell *out, struct err *e);
 
-/* For two leaves of a table with rowids: how many cells in a row are equal, from the places `i` and `j` on? It stops at any
+/* Counts the consecutive equal cells of two leaves of a rowid table, starting at cells `i` and `j`. It stops at any
  * record of 128 bytes or more, so none of them has an overflow page. */
 unsigned btree_count_equal_cells(const struct btree_page *a, unsigned i, const struct btree_page *b, unsigned j);
 

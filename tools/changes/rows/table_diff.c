@@ -56,11 +56,10 @@ static int begin_walks(struct table_diff *d, const struct page_parents *parents,
 
 /* ---- by rowid ---- */
 
-/* Moves `w` to the row at which `leader` is, or past it. */
-static int seek(
-    const struct table_diff *d, struct tree_walk *w, struct tree_walk *leader, bool *is_found, struct err *e)
+/* Moves `w` to the rowid of `other`, or past it. */
+static int seek(const struct table_diff *d, struct tree_walk *w, struct tree_walk *other, bool *is_found, struct err *e)
 {
-    int64_t rowid = leader->cell.rowid;
+    int64_t rowid = other->cell.rowid;
     int rv = DUST_OK;
 
     while (rv == DUST_OK && w->has_cell && w->cell.rowid < rowid) {
@@ -68,7 +67,7 @@ static int seek(
     }
     *is_found = rv == DUST_OK && w->has_cell && w->cell.rowid == rowid;
     if (*is_found && d->is_same_layout) {
-        tree_walk_skip_equal(w, leader);
+        tree_walk_skip_equal(w, other);
     }
     return rv;
 }

@@ -35,7 +35,7 @@ static inline const struct btree_page *tree_walk_page(const struct tree_walk *w)
     return &w->levels[w->depth - 1].page;
 }
 
-/* For walks of a table with rowids that are at the same row: their next steps leave out equal small rows that follow it. */
+/* Both walks must be at the same rowid. Skips the small rows after it that are equal in both pages. */
 void tree_walk_skip_equal(struct tree_walk *a, struct tree_walk *b);
 
 /* Sets the parents of the present row's overflow pages. With `is_unchanged`, all but the first are known already. */
