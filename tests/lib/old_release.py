@@ -14,7 +14,11 @@ from cluster import ROOT, SLOW
 VERSION = "0.1.0"
 
 # The commit of each release, and what the tests need of it.
-RELEASES = {"0.1.0": ("e7ab658", ["libdust.so"]), "0.2.0": ("ad6900b", ["libdust.so", "libdust-archive.so", "dust"])}
+RELEASES = {
+    "0.1.0": ("e7ab658", ["libdust.so"]),
+    "0.2.0": ("ad6900b", ["libdust.so", "libdust-archive.so", "dust"]),
+    "0.3.0": ("8f740c68", ["libdust.so", "libdust-archive.so", "libdust-run.so", "libdust-retry.so", "dust"]),
+}
 
 
 def _run(*argv: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
