@@ -130,6 +130,7 @@ dustraft_sources = files(
   'databases/placement.c',
   'databases/replica_parts.c',
   'databases/requests.c',
+  'databases/schema_wait.c',
   'databases/task.c',
   'databases/waking.c',
 
@@ -162,4 +163,5 @@ dustraft = static_library('dustraft', dustraft_sources,
   link_with: dustvfs,
   gnu_symbol_visibility: 'hidden',
   pic: true,
+  build_by_default: false,
 )

@@ -31,6 +31,7 @@ dustvfs_sources = files(
   'store/locals.c',
   'store/lock_info.c',
   'store/lock_tokens.c',
+  'store/mirror.c',
   'store/store.c',
   'store/store_attach.c',
   'store/trim.c',
@@ -99,4 +100,5 @@ dustvfs = static_library('dustvfs', dustvfs_sources,
   dependencies: [sqlite3_headers, libsodium, xxhash, threads],
   gnu_symbol_visibility: 'hidden',
   pic: true,
+  build_by_default: false,
 )

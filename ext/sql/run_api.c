@@ -114,6 +114,7 @@ const struct run_api run_api = {
     .begin = direct_begin,
     .release = direct_release,
     .is_newest = direct_is_newest,
+    .set_shown = direct_set_shown,
     .size = direct_size,
     .read = direct_read,
     .write = direct_write,

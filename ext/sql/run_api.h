@@ -35,6 +35,7 @@ struct run_api {
     int (*begin)(struct dfile *f, uint32_t timeout_ms, struct err *e);
     void (*release)(struct dfile *f);
     bool (*is_newest)(struct dfile *f);
+    void (*set_shown)(struct dfile *f, bool is_shown);
     uint64_t (*size)(struct dfile *f);
     int (*read)(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e);
     int (*write)(struct dfile *f, const void *bytes, size_t n, uint64_t offset, struct err *e);

@@ -4,6 +4,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/schema_wait.h"
 #include "raft/health/repair.h"
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
@@ -16,6 +17,7 @@
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
 #include "raft/replication/unchanged.h"
+#include "vfs/store/mirror.h"
 
 /* Each part: its field in `struct replica`, and its constructor. A new part holds nothing but its own memory. */
 #define REPLICA_PARTS(X)                                                                                               \
@@ -76,13 +78,23 @@ static void wake(void *replica)
     jobs_wake(((struct replica *)replica)->node);
 }
 
+static int confirm(void *replica, int level, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
+{
+    if (level == CONFIRM_ALL_MEMBERS) {
+        schema_wait_for_members(replica, timeout_ms);
+        return DUST_OK;
+    }
+    return read_index_confirm(replica, level, freshness_ms, timeout_ms, e);
+}
+
 void replica_connect(struct replica *r)
 {
+    mirrors_set_awaited(r->db->store);
     r->db->rep = (struct replicator){.ctx = r,
         .room = submit_request_size(),
         .submit = submit_from_sql,
         .hurry = jobs_hurry,
-        .confirm_read = read_index_confirm,
+        .confirm_read = confirm,
         .confirm_unchanged = unchanged_confirm,
         .took_effect = outcome_took_effect,
         .found_damage = wake,

@@ -13,6 +13,7 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/databases/requests.h"
+#include "raft/databases/schema_wait.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/reports.h"
 #include "raft/lease/cluster_status.h"
@@ -112,6 +113,10 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     case RPC_HEALTH:
         reports_received(n, h, note);
+        break;
+    case RPC_SCHEMA_WAIT:
+    case RPC_SCHEMA_SHOWN:
+        schema_wait_received(n, h, note);
         break;
     case RPC_LOCATE:
         break; /* admit() has passed it on */

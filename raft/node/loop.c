@@ -11,6 +11,7 @@
 #include "raft/core/forward.h"
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/schema_wait.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/clocks.h"
@@ -145,6 +146,7 @@ void loop_before_sleep(struct node *n)
                 lease_member_poll(r);
                 lease_leader_poll(r);
             }
+            schema_wait_poll(n);
             replicate_commit(n);
             alone_poll(n);
             slow_leader_poll(n);

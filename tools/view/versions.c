@@ -100,6 +100,10 @@ void view_set_shown(struct view *v, struct dfile *f)
     struct dfile *before = v->shown;
 
     v->shown = f;
+    member_api->set_shown(f, true);
+    if (before != NULL && before != f) {
+        member_api->set_shown(before, false);
+    }
     view_release(v, before);
 }
 
@@ -230,10 +234,12 @@ int view_commit(struct view *v, uint32_t n_pages)
     int rv;
 
     v->state = VIEW_COMMITTING;
+    member_api->set_shown(v->shown, false); /* a schema change would wait for this very view */
     pthread_mutex_unlock(&v->mutex);
     rv = finish_header(v, n_pages, v->txn.parent_counter + 1, &e);
     rv = rv == DUST_OK ? member_api->commit(v->writer, &e) : rv;
     pthread_mutex_lock(&v->mutex);
+    member_api->set_shown(v->shown, true);
     if (rv != DUST_OK) {
         return view_fail(v, &e);
     }

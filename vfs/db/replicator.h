@@ -54,4 +54,7 @@ struct replicator {
 
 enum consistency { CONSISTENCY_STALE, CONSISTENCY_LOCAL, CONSISTENCY_FRESH, CONSISTENCY_LINEARIZABLE };
 
+/* In place of a consistency, for confirm_read: wait until the members that are up show what this one has applied. */
+#define CONFIRM_ALL_MEMBERS (CONSISTENCY_LINEARIZABLE + 1)
+
 #endif

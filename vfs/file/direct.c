@@ -7,6 +7,7 @@
 #include "vfs/file/file.h"
 #include "vfs/file/forked.h"
 #include "vfs/store/changed_pages.h"
+#include "vfs/store/mirror.h"
 #include "vfs/util/clock.h"
 
 #define LOCK_COMMENT "-- a change of dust_locks"
@@ -87,6 +88,11 @@ bool direct_is_newest(struct dfile *f)
     }
     store_agreed(f->store, &newest);
     return newest.seq == f->snap.seq;
+}
+
+void direct_set_shown(struct dfile *f, bool is_shown)
+{
+    mirror_mark(f->store, &f->snap, is_shown);
 }
 
 uint64_t direct_size(struct dfile *f)

@@ -33,6 +33,9 @@ void direct_release(struct dfile *f);
 /* Is the version that it holds readable, and the newest committed one? */
 bool direct_is_newest(struct dfile *f);
 
+/* Says whether a program is shown the version that it holds. Schema changes then wait for it (vfs/store/mirror.h). */
+void direct_set_shown(struct dfile *f, bool is_shown);
+
 /* The size of its version, which may end with padding. */
 uint64_t direct_size(struct dfile *f);
 

@@ -23,6 +23,7 @@
 #include "vfs/format/new_header.h"
 #include "vfs/store/commit_time.h"
 #include "vfs/store/lock_tokens.h"
+#include "vfs/store/mirror.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -289,6 +290,30 @@ static int not_rolled_back(struct dfile *f)
     return SQLITE_IOERR_WRITE; /* which makes SQLite drop its cache */
 }
 
+/* The schema's number, or a field such as user_version, by which a migration decides what to do. */
+static bool changes_schema(const struct dfile *f, const uint8_t before[HEADER_SIZE])
+{
+    uint8_t after[HEADER_LASTING_SIZE];
+
+    store_frame_read(f->store, txn_find(&f->txn, 1), HEADER_LASTING, after, sizeof after);
+    return memcmp(before + HEADER_LASTING, after, sizeof after) != 0;
+}
+
+/* The transaction has committed, whatever happens here. */
+static void await_other_members(struct dfile *f)
+{
+    struct err e;
+
+    if (!mirrors_are_awaited(f->store)) {
+        return;
+    }
+    if (store_attached(f->store)) {
+        remote_confirm(f, CONFIRM_ALL_MEMBERS, f->db->options.timeout_ms, &e);
+    } else {
+        f->db->rep.confirm_read(f->db->rep.ctx, CONFIRM_ALL_MEMBERS, 0, f->db->options.timeout_ms, &e);
+    }
+}
+
 int file_commit(struct dfile *f)
 {
     uint8_t before[HEADER_SIZE];
@@ -296,7 +321,7 @@ int file_commit(struct dfile *f)
     uint64_t after = 0;
     uint32_t n_pages;
     struct err e;
-    bool yes;
+    bool yes, is_schema_change;
     int rv;
 
     if (f->committed) {
@@ -340,6 +365,7 @@ int file_commit(struct dfile *f)
             return rv;
         }
     }
+    is_schema_change = changes_schema(f, before);
     rv = layout_finish(f, before, &n_pages, &e);
     if (rv == DUST_OK) {
         txn_truncate(&f->txn, n_pages);
@@ -354,5 +380,8 @@ int file_commit(struct dfile *f)
     f->failed = false;
     f->next_id = id;
     f->next_after = after;
+    if (is_schema_change) {
+        await_other_members(f);
+    }
     return SQLITE_OK;
 }

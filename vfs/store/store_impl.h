@@ -66,6 +66,7 @@ struct store_head {
     _Atomic uint64_t newest_time_us;
     struct lock_info lock;          /* likewise */
     struct lock_tokens named_locks; /* likewise */
+    _Atomic uint32_t awaits_mirrors; /* likewise */
 };
 
 struct store_readers {
@@ -84,7 +85,8 @@ struct store_slot {         /* a cache line of its own: each reader writes its s
     _Atomic uint64_t seq;   /* snapshot held, 0 for none; or what it is offered by (SLOT_OFFERED) */
     _Atomic uint32_t owner; /* STORE_HOST, or the number of an attached process; 0 for free */
     _Atomic uint32_t dead; /* the version with this seq (its low half), which was held here, has become void; 0: none */
-    uint64_t unused[6];
+    _Atomic uint64_t shown; /* see mirror.h */
+    uint64_t unused[5];
 };
 
 struct store_node {

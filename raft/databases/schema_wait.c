@@ -1,0 +1,335 @@
+#include "raft/databases/schema_wait.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/forward.h"
+#include "raft/core/rpc.h"
+#include "raft/core/state.h"
+#include "raft/membership/features.h"
+#include "raft/replication/applier.h"
+#include "raft/replication/fsm.h"
+#include "raft/replication/replicate.h"
+#include "vfs/store/mirror.h"
+#include "vfs/util/clock.h"
+
+#define WAITS_MAX 64u
+#define RESEND_MS 60u
+#define LATE_MS 30000u
+#define MEMBER_TIMEOUTS 2u /* election timeouts, for a member's answer */
+#define WRITER_TIMEOUTS 4u /* for the whole wait */
+
+/* On the leader. */
+struct wait {
+    struct requester writer;
+    uint64_t database;
+    raft_index index;
+    uint64_t until_ms, sent_ms;
+    unsigned n_answered;
+    raft_id answered[MAX_MEMBERS];
+};
+
+struct late_member {
+    raft_id id;
+    uint64_t incarnation, until_ms;
+    raft_index index; /* that it did not show in time */
+};
+
+/* On any member. */
+struct question {
+    uint64_t database;
+    raft_index index;
+    uint64_t seq; /* the head when the index was first seen to be applied; 0: not yet */
+    uint64_t until_ms;
+};
+
+struct schema_wait {
+    unsigned n_waits, n_questions;
+    struct wait waits[WAITS_MAX];
+    struct question questions[WAITS_MAX];
+    struct late_member late[MAX_MEMBERS];
+};
+
+struct schema_wait *schema_wait_new(void)
+{
+    return calloc(1, sizeof(struct schema_wait));
+}
+
+/* A member that has just started may serve reads before it has said which release it runs. */
+static bool runs_older_release(const struct node *n, raft_id id)
+{
+    char version[RELEASE_TEXT_MAX];
+
+    features_version(n, id, version);
+    return version[0] != '\0' && !features_member_has(n, id, FEATURE_SCHEMA_WAIT);
+}
+
+/* ---- on the leader ---- */
+
+static void note_answer(struct node *n, raft_id from, uint64_t database, raft_index index)
+{
+    struct schema_wait *s = n->schema_wait;
+
+    for (struct wait *w = s->waits; w < s->waits + s->n_waits; w++) {
+        unsigned i = 0;
+
+        while (i < w->n_answered && w->answered[i] != from) {
+            i++;
+        }
+        if (w->database == database && w->index <= index && i == w->n_answered && i < MAX_MEMBERS) {
+            w->answered[w->n_answered++] = from;
+        }
+    }
+    for (struct late_member *m = s->late; m < s->late + MAX_MEMBERS; m++) {
+        if (m->id == from && m->index <= index) {
+            m->id = 0;
+        }
+    }
+}
+
+static bool is_late(struct node *n, raft_id id)
+{
+    for (const struct late_member *m = n->schema_wait->late; m < n->schema_wait->late + MAX_MEMBERS; m++) {
+        if (m->id == id && m->incarnation == starts_known(&n->starts, id) && node_now(n) < m->until_ms) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void mark_late(struct node *n, raft_id id, raft_index index)
+{
+    struct late_member *oldest = n->schema_wait->late;
+
+    for (struct late_member *m = oldest; m < n->schema_wait->late + MAX_MEMBERS; m++) {
+        if (m->until_ms < oldest->until_ms) {
+            oldest = m;
+        }
+    }
+    *oldest = (struct late_member){id, starts_known(&n->starts, id), node_now(n) + LATE_MS, index};
+}
+
+static bool is_awaited(struct node *n, const struct wait *w, const struct raft_server *member)
+{
+    const char *address = node_address(n, member);
+
+    for (unsigned i = 0; i < w->n_answered; i++) {
+        if (w->answered[i] == member->id) {
+            return false;
+        }
+    }
+    if (is_late(n, member->id)) {
+        return false;
+    }
+    return member->id == n->self.id ||
+           (!runs_older_release(n, member->id) && peers_connected(n->peers, address) &&
+               node_last_heard_ms(n, address) < (int64_t)n->raft.election_timeout);
+}
+
+static void add_question(struct node *n, uint64_t database, raft_index index);
+
+static void ask(struct node *n, const struct wait *w, const struct raft_server *member)
+{
+    struct schema_shown question = {.index = w->index};
+
+    if (member->id == n->self.id) {
+        add_question(n, w->database, w->index);
+        return;
+    }
+    replicate_wanted(n, member->id, w->index);
+    if (features_member_has(n, member->id, FEATURE_SCHEMA_WAIT)) {
+        rpc_send(n, node_address(n, member), member->id, note_about(w->database, schema_shown_encode(&question)));
+    }
+}
+
+/* Returns whether the wait goes on. */
+static bool pursue(struct node *n, struct wait *w)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    bool is_due = w->sent_ms == 0 || node_now(n) - w->sent_ms >= RESEND_MS, goes_on = false;
+
+    for (const struct raft_server *member = conf->servers; member < conf->servers + conf->n; member++) {
+        if (!is_awaited(n, w, member)) {
+            continue;
+        }
+        if (node_now(n) >= w->until_ms) {
+            mark_late(n, member->id, w->index);
+            continue;
+        }
+        if (is_due) {
+            ask(n, w, member);
+        }
+        goes_on = true;
+    }
+    if (is_due) {
+        w->sent_ms = node_now(n);
+    }
+    return goes_on;
+}
+
+static void add_wait(struct node *n, struct requester writer, uint64_t database, raft_index index)
+{
+    struct schema_wait *s = n->schema_wait;
+
+    if (!node_is_leader(n) || s->n_waits == WAITS_MAX) {
+        requester_answer(n, &writer, RPC_CHANGE_REPLY, DUST_AGAIN, NULL);
+        return;
+    }
+    s->waits[s->n_waits++] = (struct wait){.writer = writer,
+        .database = database,
+        .index = index,
+        .until_ms = node_now(n) + (uint64_t)MEMBER_TIMEOUTS * n->raft.election_timeout};
+}
+
+static void pursue_all(struct node *n)
+{
+    struct schema_wait *s = n->schema_wait;
+
+    for (unsigned i = s->n_waits; i-- > 0;) {
+        struct wait *w = &s->waits[i];
+
+        if (!node_is_leader(n) || !pursue(n, w)) {
+            requester_answer(n, &w->writer, RPC_CHANGE_REPLY, node_is_leader(n) ? DUST_OK : DUST_AGAIN, NULL);
+            *w = s->waits[--s->n_waits];
+        } else if (w->writer.call != NULL && clock_ms() >= w->writer.call->deadline_ms) {
+            requester_answer(n, &w->writer, RPC_CHANGE_REPLY, DUST_AGAIN, NULL); /* the wait still finds who is late */
+        }
+    }
+}
+
+/* ---- on any member ---- */
+
+static void add_question(struct node *n, uint64_t database, raft_index index)
+{
+    struct schema_wait *s = n->schema_wait;
+
+    for (unsigned i = 0; i < s->n_questions; i++) {
+        if (s->questions[i].database == database && s->questions[i].index == index) {
+            return;
+        }
+    }
+    if (s->n_questions < WAITS_MAX) {
+        s->questions[s->n_questions++] =
+            (struct question){.database = database, .index = index, .until_ms = node_now(n) + LATE_MS};
+    }
+}
+
+/* A database that is asleep reads the log before anybody reads it. One that is paused may be so for long. */
+static bool is_shown(struct node *n, struct question *q)
+{
+    struct replica *r = replica_find(n, q->database);
+    struct head_info head;
+
+    if (r == NULL || applier_paused(r)) {
+        return fsm_applied(n) >= q->index;
+    }
+    if (store_applied(r->db->store) < q->index) {
+        return false;
+    }
+    if (q->seq == 0) {
+        store_agreed(r->db->store, &head);
+        q->seq = head.seq;
+    }
+    if (mirrors_have(r->db->store, q->seq)) {
+        return true;
+    }
+    if (q->until_ms - node_now(n) + RESEND_MS > LATE_MS) {
+        jobs_look_again(n); /* a view wakes nobody. After the first moments, the ticks are enough */
+    }
+    return false;
+}
+
+static void answer(struct node *n, const struct question *q)
+{
+    struct schema_shown shown = {.index = q->index, .is_answer = true};
+    const char *address;
+    raft_id leader = node_leader(n, &address);
+
+    if (leader == n->self.id) {
+        note_answer(n, leader, q->database, q->index);
+    } else if (leader != 0 && features_member_has(n, leader, FEATURE_SCHEMA_WAIT)) {
+        rpc_send(n, address, leader, note_about(q->database, schema_shown_encode(&shown)));
+    }
+}
+
+/* Returns whether one was answered. */
+static bool answer_all(struct node *n)
+{
+    struct schema_wait *s = n->schema_wait;
+    bool has_answered = false;
+
+    for (unsigned i = s->n_questions; i-- > 0;) {
+        struct question *q = &s->questions[i];
+
+        if (node_now(n) < q->until_ms) {
+            if (!is_shown(n, q)) {
+                continue;
+            }
+            answer(n, q);
+            has_answered = true;
+        }
+        *q = s->questions[--s->n_questions];
+    }
+    return has_answered;
+}
+
+void schema_wait_poll(struct node *n)
+{
+    pursue_all(n);
+    if (answer_all(n)) {
+        pursue_all(n);
+    }
+}
+
+void schema_wait_received(struct node *n, const struct wire_head *from, const struct note *note)
+{
+    struct schema_shown m = schema_shown_decode(note);
+
+    if (!n->running) {
+        return;
+    }
+    if (note->kind == RPC_SCHEMA_WAIT) {
+        add_wait(n, requester_of(from, note), note->database, m.index);
+    } else if (m.is_answer) {
+        note_answer(n, from->from, note->database, m.index);
+    } else {
+        add_question(n, note->database, m.index);
+    }
+}
+
+void schema_wait_fail(struct node *n)
+{
+    struct schema_wait *s = n->schema_wait;
+
+    for (unsigned i = 0; i < s->n_waits; i++) {
+        requester_answer(n, &s->waits[i].writer, RPC_CHANGE_REPLY, DUST_AGAIN, NULL);
+    }
+    s->n_waits = s->n_questions = 0;
+}
+
+/* ---- the writer ---- */
+
+static void request(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    raft_id leader = node_leader(n, NULL);
+
+    if (call_refuse_if_offline(n, call)) {
+        return;
+    }
+    if (node_is_leader(n)) {
+        add_wait(n, (struct requester){.call = call}, call->arg[0], call->arg[1]);
+    } else if (leader != 0 && !features_member_has(n, leader, FEATURE_SCHEMA_WAIT)) {
+        call_answer(call, runs_older_release(n, leader) ? DUST_OK : DUST_AGAIN, NULL, 0, NULL);
+    } else {
+        forward_to_leader(n, call, note_about(call->arg[0], schema_wait_encode(call->arg[1])));
+    }
+}
+
+void schema_wait_for_members(struct replica *r, uint32_t timeout_ms)
+{
+    uint32_t most_ms = WRITER_TIMEOUTS * r->node->opt.election_ms;
+
+    forward_call(
+        r->node, request, r->id, store_applied(r->db->store), NULL, timeout_ms < most_ms ? timeout_ms : most_ms, NULL);
+}
