@@ -103,6 +103,8 @@ EXPLANATIONS: dict[str, Callable[..., bool]] = {
     r"^cannot make network namespaces with a bridge":
         lambda build: _is_not_root() or _namespaces_refuse("ip link add type bridge", "--net"),
     r"^the number of pread64 is not known": lambda build: platform.machine() != "x86_64",
+    r"^needs an x86-64 processor": lambda build: platform.machine() != "x86_64",
+    r"^this kernel does not run 32-bit programs": lambda build: True,  # the test has just tried one
     r"^the numbers of the system's calls": lambda build: platform.machine() not in ("x86_64", "aarch64"),
 
     r"history does not reach back to version \S+ \((\w+)\)": lambda build, commit: _lacks_commit(commit),

@@ -38,6 +38,7 @@ struct supervisor {
     char unused[REAL_PATH_SIZE]; /* a member that was marked so at the start; empty if none was */
     char locked[REAL_PATH_SIZE]; /* the first database of the member that has the lock, once that is open */
     bool has_failed;
+    atomic_bool was_stopped; /* by the view */
 };
 
 /* ---- the members ---- */
@@ -236,13 +237,23 @@ static void keep_lock(struct supervisor *s, struct run *run)
     }
 }
 
+static void stop_program(void *ctx)
+{
+    struct supervisor *s = ctx;
+
+    s->was_stopped = true;
+    guardian_signal(&s->guardian, SIGKILL);
+}
+
 static struct server *launch(struct supervisor *s)
 {
     const struct view_settings settings = {.filter = s->program.filter,
         .patterns = getenv("DUST_DB"),
         .open_member = open_for_view,
         .locked_path = s->program.locked_path != NULL ? s->locked : NULL,
-        .token = s->holding.token};
+        .token = s->holding.token,
+        .stop_program = stop_program,
+        .ctx = s};
     struct deadline deadline = s->holding.token != 0 ? holding_deadline(&s->holding) : (struct deadline){0, 0};
     int listener = guardian_launch(&s->guardian, s->holding.token, deadline, is_hiding(s));
     struct server *server = listener >= 0 ? server_start(listener, settings) : NULL;
@@ -279,6 +290,10 @@ static bool run_program(struct supervisor *s, struct program_end *end)
         complain(EXIT_OK, "stopped the processes that the program left behind. With --lock, run it in the foreground");
     }
     server_stop(server);
+    if (s->was_stopped) {
+        end->status = W_EXITCODE(EXIT_FAILED, 0);
+        return false;
+    }
     return (end->has_lapsed || run.moving_ms != 0) && s->holding.waits;
 }
 

@@ -7,9 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
-#include <sys/resource.h>
 #include <sys/uio.h>
 #include <unistd.h>
+
+#include "tools/view/filter.h"
+#include "tools/view/identity.h"
 
 #define SMALLEST_PAGE 4096U
 #define PROC_PATH_SIZE 64
@@ -23,6 +25,10 @@ bool caller_receive(struct caller *c, int listener)
     }
     *c = (struct caller){.listener = listener, .id = n.id, .thread = (pid_t)n.pid, .call = n.data.nr};
     memcpy(c->args, n.data.args, sizeof c->args);
+    c->is_32_bit = filter_translate(n.data.arch, &c->call);
+    for (size_t i = 0; c->is_32_bit && i < sizeof c->args / sizeof c->args[0]; i++) {
+        c->args[i] &= UINT32_MAX;
+    }
     return true;
 }
 
@@ -40,39 +46,61 @@ void caller_answer(const struct caller *c, int64_t answer)
     ioctl(c->listener, SECCOMP_IOCTL_NOTIF_SEND, &r);
 }
 
-static bool is_waiting(const struct caller *c)
+bool caller_is_waiting(const struct caller *c)
 {
     return ioctl(c->listener, SECCOMP_IOCTL_NOTIF_ID_VALID, &c->id) == 0;
 }
 
 /* ---- memory ---- */
 
-static struct iovec remote(uint64_t address, size_t n)
+/* Closes it, and keeps errno. */
+static void close_quietly(int fd)
 {
-    struct iovec there = {.iov_len = n};
+    int error = errno;
 
-    memcpy((void *)&there.iov_base, &address, sizeof there.iov_base);
-    return there;
+    close(fd);
+    errno = error;
 }
 
-static bool copied(ssize_t done, size_t n)
+/* Slower than process_vm_readv, but it needs only the other user's ids for files. */
+static ssize_t copy_through_proc(const struct caller *c, uint64_t address, void *here, size_t n, bool writes)
 {
-    errno = done < 0 ? errno : EFAULT;
+    int fd = identity_open_proc(c->thread, "mem", writes ? O_WRONLY : O_RDONLY);
+    ssize_t done;
+
+    if (fd < 0) {
+        return -1;
+    }
+    done = writes ? pwrite(fd, here, n, (off_t)address) : pread(fd, here, n, (off_t)address);
+    close(fd);
+    return done < 0 ? 0 : done;
+}
+
+static bool copy(const struct caller *c, uint64_t address, void *here, size_t n, bool writes)
+{
+    struct iovec local = {here, n}, remote = {.iov_len = n};
+    ssize_t done;
+
+    memcpy((void *)&remote.iov_base, &address, sizeof remote.iov_base);
+    done = writes ? process_vm_writev(c->thread, &local, 1, &remote, 1, 0)
+                  : process_vm_readv(c->thread, &local, 1, &remote, 1, 0);
+    if (done < 0 && errno == EPERM) {
+        done = copy_through_proc(c, address, here, n, writes);
+    }
+    if (done >= 0 && done != (ssize_t)n) {
+        errno = EFAULT;
+    }
     return done == (ssize_t)n;
 }
 
 bool caller_read(const struct caller *c, uint64_t address, void *out, size_t n)
 {
-    struct iovec here = {out, n}, there = remote(address, n);
-
-    return copied(process_vm_readv(c->thread, &here, 1, &there, 1, 0), n) && is_waiting(c);
+    return copy(c, address, out, n, false) && caller_is_waiting(c);
 }
 
 bool caller_write(const struct caller *c, uint64_t address, const void *bytes, size_t n)
 {
-    struct iovec here = {(void *)bytes, n}, there = remote(address, n);
-
-    return is_waiting(c) && copied(process_vm_writev(c->thread, &here, 1, &there, 1, 0), n);
+    return caller_is_waiting(c) && copy(c, address, (void *)bytes, n, true);
 }
 
 /* The text may end just before a page that is not mapped. */
@@ -96,63 +124,149 @@ bool caller_read_text(const struct caller *c, uint64_t address, char out[PATH_MA
 
 /* ---- files ---- */
 
+/* The directory in which the caller's path ends. `length` is that of its directories, with the last slash. */
+static int open_directory(const struct caller *c, int dirfd, const char *path, int length)
+{
+    char start[PROC_PATH_SIZE], relative[PATH_MAX + 4];
+    int base, directory;
+
+    if (path[0] != '/' && dirfd != AT_FDCWD) {
+        snprintf(start, sizeof start, "fd/%d", dirfd);
+    } else {
+        snprintf(start, sizeof start, "%s", path[0] == '/' ? "root" : "cwd");
+    }
+    base = identity_open_proc(c->thread, start, O_PATH | O_DIRECTORY);
+    if (base < 0) {
+        return -1;
+    }
+    snprintf(relative, sizeof relative, "./%.*s", length, path);
+    directory = openat(base, relative, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    close_quietly(base);
+    return directory;
+}
+
+/* Below another root directory or in another mount namespace, a path may lead elsewhere. */
+static bool name_directory(int directory, char out[PATH_MAX])
+{
+    char link[PROC_PATH_SIZE];
+    struct stat theirs, own;
+    ssize_t n;
+
+    snprintf(link, sizeof link, "/proc/self/fd/%d", directory);
+    n = readlink(link, out, PATH_MAX - 1);
+    if (n < 0 || fstat(directory, &theirs) != 0) {
+        return false;
+    }
+    out[n] = '\0';
+    if (stat(out, &own) != 0 || own.st_dev != theirs.st_dev || own.st_ino != theirs.st_ino) {
+        errno = theirs.st_nlink == 0 ? ENOENT : EXDEV;
+        return false;
+    }
+    return true;
+}
+
 bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX])
 {
-    char start[PROC_PATH_SIZE] = "", directory[PATH_MAX + PROC_PATH_SIZE], real[PATH_MAX], name[NAME_MAX + 1];
-    const char *slash = strrchr(path, '/');
-    int length = slash != NULL ? (int)(slash + 1 - path) : 0;
+    const char *slash = strrchr(path, '/'), *name = slash != NULL ? slash + 1 : path;
+    int directory = open_directory(c, dirfd, path, (int)(name - path));
+    char real[PATH_MAX];
+    size_t length;
+    bool is_named;
 
-    if (path[0] != '/' && dirfd == AT_FDCWD) {
-        snprintf(start, sizeof start, "/proc/%d/cwd/", c->thread);
-    } else if (path[0] != '/') {
-        snprintf(start, sizeof start, "/proc/%d/fd/%d/", c->thread, dirfd);
+    if (directory < 0) {
+        return false;
     }
-    snprintf(directory, sizeof directory, "%s%.*s", start, length, path);
-    return snprintf(name, sizeof name, "%s", path + length) <= NAME_MAX && realpath(directory, real) != NULL &&
-           snprintf(path, PATH_MAX, "%s/%s", strcmp(real, "/") != 0 ? real : "", name) < PATH_MAX;
+    is_named = name_directory(directory, real);
+    close_quietly(directory);
+    if (!is_named) {
+        return false;
+    }
+    length = strcmp(real, "/") != 0 ? strlen(real) : 0;
+    if (length + 1 + strlen(name) >= PATH_MAX) {
+        errno = ENAMETOOLONG;
+        return false;
+    }
+    memmove(path + length + 1, name, strlen(name) + 1);
+    memcpy(path, real, length);
+    path[length] = '/';
+    return true;
 }
 
 bool caller_stat(const struct caller *c, int fd, struct stat *out)
 {
     char path[PROC_PATH_SIZE];
+    bool is_known;
+    int file;
 
     snprintf(path, sizeof path, "/proc/%d/fd/%d", c->thread, fd);
-    return stat(path, out) == 0;
+    if (stat(path, out) == 0) {
+        return true;
+    }
+    if (errno != EACCES) {
+        return false;
+    }
+    snprintf(path, sizeof path, "fd/%d", fd);
+    file = identity_open_proc(c->thread, path, O_PATH); /* closing such a descriptor releases no locks */
+    if (file < 0) {
+        return false;
+    }
+    is_known = fstat(file, out) == 0;
+    close_quietly(file);
+    return is_known;
+}
+
+/* Returns the first line of /proc/THREAD/NAME that contains the text, to be freed; or NULL. */
+static char *find_line(const struct caller *c, const char *name, const char *text)
+{
+    int fd = identity_open_proc(c->thread, name, O_RDONLY);
+    FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
+    char *line = NULL;
+    size_t room = 0;
+
+    if (file == NULL) {
+        if (fd >= 0) {
+            close_quietly(fd);
+        }
+        return NULL;
+    }
+    while (getline(&line, &room, file) > 0) {
+        if (strstr(line, text) != NULL) {
+            fclose(file);
+            return line;
+        }
+    }
+    free(line);
+    fclose(file);
+    errno = ENODATA;
+    return NULL;
+}
+
+static char *find_descriptor_line(const struct caller *c, int fd, const char *text)
+{
+    char name[PROC_PATH_SIZE];
+
+    snprintf(name, sizeof name, "fdinfo/%d", fd);
+    return find_line(c, name, text);
 }
 
 bool caller_offset(const struct caller *c, int fd, uint64_t *out)
 {
-    char text[PROC_PATH_SIZE];
-    ssize_t n;
-    int info;
+    char *line = find_descriptor_line(c, fd, "pos:");
 
-    snprintf(text, sizeof text, "/proc/%d/fdinfo/%d", c->thread, fd);
-    info = open(text, O_RDONLY | O_CLOEXEC);
-    if (info < 0) {
+    if (line == NULL) {
         return false;
     }
-    n = read(info, text, sizeof text - 1);
-    close(info);
-    text[n > 0 ? n : 0] = '\0';
-    *out = strtoull(text + strcspn(text, "\t"), NULL, 10);
-    return strncmp(text, "pos:", 4) == 0;
+    *out = strtoull(line + strlen("pos:"), NULL, 10);
+    free(line);
+    return true;
 }
 
 bool caller_has_lock(const struct caller *c, int fd)
 {
-    char text[PROC_PATH_SIZE];
-    bool has_lock = false;
-    FILE *info;
+    char *line = find_descriptor_line(c, fd, "lock:");
+    bool has_lock = line != NULL;
 
-    snprintf(text, sizeof text, "/proc/%d/fdinfo/%d", c->thread, fd);
-    info = fopen(text, "re");
-    if (info == NULL) {
-        return false;
-    }
-    while (!has_lock && fgets(text, sizeof text, info) != NULL) {
-        has_lock = strncmp(text, "lock:", 5) == 0;
-    }
-    fclose(info);
+    free(line);
     return has_lock;
 }
 
@@ -174,10 +288,10 @@ static int64_t add_high_descriptor(const struct caller *c, int own, int fd, bool
     int64_t answer = add_descriptor(c, own, fd, closes_on_exec);
     struct rlimit limit;
 
-    if (answer == -EBADF && prlimit(c->thread, RLIMIT_NOFILE, NULL, &limit) == 0 &&
-        prlimit(c->thread, RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max}, NULL) == 0) {
+    if (answer == -EBADF && identity_limit_files(c->thread, NULL, &limit) &&
+        identity_limit_files(c->thread, &(struct rlimit){limit.rlim_max, limit.rlim_max}, NULL)) {
         answer = add_descriptor(c, own, fd, closes_on_exec);
-        prlimit(c->thread, RLIMIT_NOFILE, &limit, NULL);
+        identity_limit_files(c->thread, &limit, NULL);
     }
     return answer == -EBADF ? -EMFILE : answer;
 }
@@ -205,19 +319,9 @@ bool caller_replace(const struct caller *c, int own, int fd)
 
 bool caller_has_dust(const struct caller *c)
 {
-    char path[PROC_PATH_SIZE], *line = NULL;
-    bool is_found = false;
-    size_t room = 0;
-    FILE *maps;
+    char *line = find_line(c, "maps", "/libdust.so");
+    bool has_dust = line != NULL;
 
-    snprintf(path, sizeof path, "/proc/%d/maps", c->thread);
-    maps = fopen(path, "re");
-    while (maps != NULL && !is_found && getline(&line, &room, maps) > 0) {
-        is_found = strstr(line, "/libdust.so") != NULL;
-    }
     free(line);
-    if (maps != NULL) {
-        fclose(maps);
-    }
-    return is_found;
+    return has_dust;
 }

@@ -1,7 +1,8 @@
 /* caller - a thread of the program that waits in a trapped call: its memory, its descriptors and its answer.
  *
  * The thread may be killed at any moment, and its id be used again. So what is read from it counts only if it is still
- * waiting afterwards, and nothing is written to it unless it is waiting just before. Any thread. */
+ * waiting afterwards, and nothing is written to it unless it is waiting just before. A caller that has changed its
+ * user is inspected as that user (identity.h). Any thread. */
 #ifndef DUST_TOOLS_VIEW_CALLER_H
 #define DUST_TOOLS_VIEW_CALLER_H
 
@@ -20,6 +21,7 @@ struct caller {
     uint64_t id;
     pid_t thread;
     long call;
+    bool is_32_bit; /* then `call` is open or openat, by this machine's numbers */
     uint64_t args[6];
 };
 
@@ -27,15 +29,19 @@ struct caller {
 bool caller_receive(struct caller *c, int listener);
 void caller_answer(const struct caller *c, int64_t answer);
 
-/* Both return false, with errno, unless all bytes were copied. */
+/* False: it has been killed. */
+bool caller_is_waiting(const struct caller *c);
+
+/* These return false, with errno, unless all bytes were copied. EFAULT: the address is wrong. */
 bool caller_read(const struct caller *c, uint64_t address, void *out, size_t n);
 bool caller_write(const struct caller *c, uint64_t address, const void *bytes, size_t n);
 bool caller_read_text(const struct caller *c, uint64_t address, char out[PATH_MAX]);
 
-/* Makes the caller's path absolute, without symbolic links in its directories. `dirfd` is as for openat. */
+/* Makes the caller's path this process's absolute one, without symbolic links in its directories. `dirfd` is as for
+ * openat. Returns false with errno; EXDEV if this process has no such path, as with a mount of the caller's own. */
 bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX]);
 
-/* The file that a descriptor of the caller's leads to, and its offset. */
+/* The file that a descriptor of the caller's leads to, and its offset. False, with errno; ENOENT if it is not open. */
 bool caller_stat(const struct caller *c, int fd, struct stat *out);
 bool caller_offset(const struct caller *c, int fd, uint64_t *out);
 

@@ -4,6 +4,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/view/fail_closed.h"
 #include "tools/view/real_file.h"
 #include "tools/view/wal_index.h"
 
@@ -16,13 +17,25 @@ struct target {
     enum view_file file;
 };
 
-/* On success, t->shown is to be given back. */
-static bool identify(struct shown_list *list, const struct caller *c, int fd, struct target *t)
+/* Returns 0 if the descriptor is a view's; t->shown is then to be given back. Otherwise the answer to the call. */
+static int64_t identify(struct shown_list *list, const struct caller *c, int fd, struct target *t)
 {
     struct stat st;
 
-    t->shown = caller_stat(c, fd, &st) ? shown_with(list, &st, &t->file) : NULL;
-    return t->shown != NULL;
+    if (!caller_stat(c, fd, &st)) {
+        return errno == ENOENT ? -EBADF : fail_closed(list, c, errno);
+    }
+    t->shown = shown_with(list, &st, &t->file);
+    return t->shown != NULL ? 0 : ANSWER_PASS;
+}
+
+/* Copies a result to the caller. Returns an answer. */
+static int64_t reply(struct shown_list *list, const struct caller *c, uint64_t address, const void *bytes, size_t n)
+{
+    if (caller_write(c, address, bytes, n)) {
+        return 0;
+    }
+    return errno == EFAULT ? -EFAULT : fail_closed(list, c, errno);
 }
 
 /* ---- locks ---- */
@@ -37,16 +50,21 @@ static bool is_readers_lock(struct shown_list *list, const struct caller *c, con
         lock->l_start < (lock->l_type == F_WRLCK ? WAL_LOCK_READ_1 : WAL_LOCK_READ_0)) {
         return false;
     }
-    if (lock->l_type == F_RDLCK && ((t.shown = shown_only(list)) != NULL || identify(list, c, (int)c->args[0], &t))) {
-        if (t.shown->view != NULL) {
-            view_catch_up(t.shown->view, c->thread);
-        }
-        shown_put(t.shown);
+    if (lock->l_type != F_RDLCK) {
+        return true;
     }
+    t.shown = shown_only(list);
+    if (t.shown == NULL && identify(list, c, (int)c->args[0], &t) != 0) {
+        return false;
+    }
+    if (t.shown->view != NULL) {
+        view_catch_up(t.shown->view, c->thread);
+    }
+    shown_put(t.shown);
     return true;
 }
 
-static int64_t on_lock(const struct caller *c, struct target t, struct flock lock)
+static int64_t on_lock(struct shown_list *list, const struct caller *c, struct target t, struct flock lock)
 {
     int command = (int)c->args[1], error;
 
@@ -56,11 +74,11 @@ static int64_t on_lock(const struct caller *c, struct target t, struct flock loc
     if (command == F_GETLK && t.file == VIEW_INDEX && lock.l_start == WAL_LOCK_IN_USE &&
         caller_has_lock(c, (int)c->args[0])) {
         lock.l_type = F_UNLCK;
-        return caller_write(c, c->args[2], &lock, sizeof lock) ? 0 : -EFAULT;
+        return reply(list, c, c->args[2], &lock, sizeof lock);
     }
     if (command == F_GETLK) { /* with RESERVED held, SQLite does not take a checkpoint's journal for a hot one */
         lock.l_type = F_WRLCK;
-        return t.file != VIEW_DATABASE ? ANSWER_PASS : caller_write(c, c->args[2], &lock, sizeof lock) ? 0 : -EFAULT;
+        return t.file != VIEW_DATABASE ? ANSWER_PASS : reply(list, c, c->args[2], &lock, sizeof lock);
     }
     error = view_lock(t.shown->view, t.file, &lock);
     return error == 0 ? ANSWER_PASS : -error;
@@ -73,35 +91,48 @@ static int64_t on_fcntl(struct shown_list *list, const struct caller *c)
     struct target t;
     int64_t answer;
 
-    if ((command != F_SETLK && command != F_SETLKW && command != F_GETLK) ||
-        !caller_read(c, c->args[2], &lock, sizeof lock) || is_readers_lock(list, c, &lock) ||
-        !identify(list, c, (int)c->args[0], &t)) {
+    if (command != F_SETLK && command != F_SETLKW && command != F_GETLK) {
+        return ANSWER_PASS; /* a write without a lock that the view has seen is refused */
+    }
+    if (!caller_read(c, c->args[2], &lock, sizeof lock)) {
+        return errno == EFAULT ? -EFAULT : fail_closed(list, c, errno);
+    }
+    if (is_readers_lock(list, c, &lock)) {
         return ANSWER_PASS;
     }
-    answer = on_lock(c, t, lock);
+    answer = identify(list, c, (int)c->args[0], &t);
+    if (answer != 0) {
+        return answer;
+    }
+    answer = on_lock(list, c, t, lock);
     shown_put(t.shown);
     return answer;
 }
 
 /* ---- data ---- */
 
-static bool has_wal_open(struct shown_list *list, const struct caller *c, const struct shown *s)
+bool file_calls_has_open(struct shown_list *list, const struct caller *c, const struct shown *s, enum range range)
 {
-    int end = filter_range_start(list->settings.filter, RANGE_LOG + 1);
-    bool is_open = false;
-    struct target t;
+    int end = filter_range_start(list->settings.filter, range + 1);
 
-    for (int fd = end - 1; fd >= end - SIBLINGS_MAX && !is_open; fd--) {
-        is_open = identify(list, c, fd, &t) && t.shown == s;
+    for (int fd = end - 1; fd >= end - SIBLINGS_MAX; fd--) {
+        struct target t = {.shown = NULL};
+        int64_t answer = identify(list, c, fd, &t);
+        bool is_open = t.shown == s || answer == -EIO;
+
         shown_put(t.shown);
+        if (is_open) {
+            return true;
+        }
     }
-    return is_open;
+    return false;
 }
 
 /* A program may load dust after it has opened the database. dust then reads the header, and needs the real file. */
 static bool hand_back(struct shown_list *list, const struct caller *c, const struct shown *s)
 {
-    return caller_has_dust(c) && !has_wal_open(list, c, s) && real_file_give(c, s->path, (int)c->args[0], true) >= 0;
+    return caller_has_dust(c) && !file_calls_has_open(list, c, s, RANGE_LOG) &&
+           real_file_give(c, s->path, (int)c->args[0], true) >= 0;
 }
 
 static int64_t transfer(struct shown_list *list, const struct caller *c, struct target t)
@@ -109,24 +140,30 @@ static int64_t transfer(struct shown_list *list, const struct caller *c, struct 
     uint8_t bytes[TRANSFER_MAX];
     size_t n = c->args[2] < sizeof bytes ? (size_t)c->args[2] : sizeof bytes;
     uint64_t offset = c->args[3];
-    int error;
+    int64_t answer;
 
     if ((c->call == SYS_read || c->call == SYS_write) && !caller_offset(c, (int)c->args[0], &offset)) {
-        return -EBADF;
+        return fail_closed(list, c, errno);
     }
     if (c->call == SYS_write || c->call == SYS_pwrite64) {
-        error = caller_read(c, c->args[1], bytes, n) ? view_write(t.shown->view, t.file, bytes, n, offset) : EFAULT;
-    } else if (offset == 0 && n <= HEADER_BYTES && hand_back(list, c, t.shown)) {
-        return ANSWER_PASS;
-    } else {
-        error = view_read(t.shown->view, bytes, &n, offset);
-        error = error == 0 && !caller_write(c, c->args[1], bytes, n) ? EFAULT : error;
+        if (!caller_read(c, c->args[1], bytes, n)) {
+            return fail_closed(list, c, errno);
+        }
+        answer = -view_write(t.shown->view, t.file, bytes, n, offset);
+        return answer == 0 ? (int64_t)n : answer;
     }
-    return error == 0 ? (int64_t)n : -error;
+    if (offset == 0 && n <= HEADER_BYTES && hand_back(list, c, t.shown)) {
+        return ANSWER_PASS;
+    }
+    answer = -view_read(t.shown->view, bytes, &n, offset);
+    if (answer == 0) {
+        answer = reply(list, c, c->args[1], bytes, n);
+    }
+    return answer == 0 ? (int64_t)n : answer;
 }
 
 /* The real file's, with the view's size. SQLite compares it with what it finds at the path. */
-static int64_t describe(const struct caller *c, const struct shown *s)
+static int64_t describe(struct shown_list *list, const struct caller *c, const struct shown *s)
 {
     uint64_t size = view_size(s->view);
     struct statx extended;
@@ -137,13 +174,13 @@ static int64_t describe(const struct caller *c, const struct shown *s)
             return -errno;
         }
         extended.stx_size = size;
-        return caller_write(c, c->args[4], &extended, sizeof extended) ? 0 : -EFAULT;
+        return reply(list, c, c->args[4], &extended, sizeof extended);
     }
     if (stat(s->path, &st) != 0) {
         return -errno;
     }
     st.st_size = (off_t)size;
-    return caller_write(c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st) ? 0 : -EFAULT;
+    return reply(list, c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st);
 }
 
 static int64_t on_data(struct shown_list *list, const struct caller *c, struct target t)
@@ -159,7 +196,7 @@ static int64_t on_data(struct shown_list *list, const struct caller *c, struct t
     case SYS_fstat:
     case SYS_newfstatat:
     case SYS_statx:
-        return describe(c, t.shown);
+        return describe(list, c, t.shown);
     default:
         return transfer(list, c, t);
     }
@@ -173,8 +210,9 @@ int64_t file_call(struct shown_list *list, const struct caller *c)
     if (c->call == SYS_fcntl) {
         return on_fcntl(list, c);
     }
-    if (!identify(list, c, (int)c->args[c->call == SYS_mmap ? 4 : 0], &t)) {
-        return ANSWER_PASS;
+    answer = identify(list, c, (int)c->args[c->call == SYS_mmap ? 4 : 0], &t);
+    if (answer != 0) {
+        return answer;
     }
     answer = on_data(list, c, t);
     shown_put(t.shown);

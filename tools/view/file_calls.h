@@ -11,4 +11,7 @@
 /* Returns an answer. */
 int64_t file_call(struct shown_list *list, const struct caller *c);
 
+/* Has the caller a file of this view open in that range? True also if it cannot be inspected. */
+bool file_calls_has_open(struct shown_list *list, const struct caller *c, const struct shown *s, enum range range);
+
 #endif

@@ -27,10 +27,20 @@
 #define FIRST_RANGE 5 /* in lengths of a range, so that the three end at eight */
 #define INSTEAD "Make the program load the extension libdust, or use a build of it that links the system's libsqlite3"
 
+#if defined(__x86_64__)
+#define ARCH_32_BIT SCMP_ARCH_X86
+#define OPEN_32_BIT 5
+#elif defined(__aarch64__)
+#define ARCH_32_BIT SCMP_ARCH_ARM
+#endif
+
 struct compiler {
     __typeof__(&seccomp_init) init;
     __typeof__(&seccomp_attr_set) attr_set;
     __typeof__(&seccomp_rule_add_array) rule_add_array;
+    __typeof__(&seccomp_arch_add) arch_add;
+    __typeof__(&seccomp_arch_remove) arch_remove;
+    __typeof__(&seccomp_merge) merge;
     __typeof__(&seccomp_export_bpf) export_bpf;
     __typeof__(&seccomp_release) release;
     scmp_filter_ctx ctx;
@@ -47,9 +57,13 @@ static bool load(struct compiler *c)
     c->init = (__typeof__(c->init))dlsym(library, "seccomp_init");
     c->attr_set = (__typeof__(c->attr_set))dlsym(library, "seccomp_attr_set");
     c->rule_add_array = (__typeof__(c->rule_add_array))dlsym(library, "seccomp_rule_add_array");
+    c->arch_add = (__typeof__(c->arch_add))dlsym(library, "seccomp_arch_add");
+    c->arch_remove = (__typeof__(c->arch_remove))dlsym(library, "seccomp_arch_remove");
+    c->merge = (__typeof__(c->merge))dlsym(library, "seccomp_merge");
     c->export_bpf = (__typeof__(c->export_bpf))dlsym(library, "seccomp_export_bpf");
     c->release = (__typeof__(c->release))dlsym(library, "seccomp_release");
-    return c->init != NULL && c->attr_set != NULL && c->rule_add_array != NULL && c->export_bpf != NULL &&
+    return c->init != NULL && c->attr_set != NULL && c->rule_add_array != NULL && c->arch_add != NULL &&
+           c->arch_remove != NULL && c->merge != NULL && c->export_bpf != NULL &&
            c->release != NULL;
 }
 
@@ -114,6 +128,55 @@ static void trap_paths(struct compiler *c, bool is_hiding)
     }
 }
 
+/* The view cannot serve a 32-bit process, but must see it open a database. libseccomp translates the calls' numbers. */
+static void trap_32_bit_opens(struct compiler *c)
+{
+#ifdef ARCH_32_BIT
+    struct compiler other = *c;
+
+    other.ctx = c->error == 0 ? c->init(SCMP_ACT_ALLOW) : NULL;
+    if (other.ctx == NULL) {
+        c->error = c->error != 0 ? c->error : ENOMEM;
+        return;
+    }
+    if (c->attr_set(other.ctx, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ALLOW) != 0 ||
+        c->arch_add(other.ctx, ARCH_32_BIT) != 0 || c->arch_remove(other.ctx, SCMP_ARCH_NATIVE) != 0) {
+        other.error = EINVAL;
+    }
+#ifdef OPEN_32_BIT
+    trap(&other, SYS_open, 1, O_RDWR, O_RDWR);
+#endif
+    trap(&other, SYS_openat, 2, O_RDWR, O_RDWR);
+    c->error = other.error != 0 ? other.error : -c->merge(c->ctx, other.ctx);
+    if (c->error != 0) {
+        c->release(other.ctx);
+    }
+#else
+    (void)c;
+#endif
+}
+
+bool filter_translate(uint32_t architecture, long *call)
+{
+#ifdef ARCH_32_BIT
+    if (architecture != ARCH_32_BIT) {
+        return false;
+    }
+#ifdef OPEN_32_BIT
+    if (*call == OPEN_32_BIT) {
+        *call = SYS_open;
+        return true;
+    }
+#endif
+    *call = SYS_openat;
+    return true;
+#else
+    (void)architecture;
+    (void)call;
+    return false;
+#endif
+}
+
 /* Returns 0 or an errno value. */
 static int export_program(struct compiler *c, struct sock_fprog *out)
 {
@@ -141,6 +204,7 @@ static int compile(struct compiler *c, const struct filter *f, bool is_hiding, s
     c->error = -c->attr_set(c->ctx, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ALLOW);
     trap_paths(c, is_hiding);
     trap_descriptors(c, f);
+    trap_32_bit_opens(c);
     c->error = c->error != 0 ? c->error : export_program(c, out);
     c->release(c->ctx);
     return c->error;

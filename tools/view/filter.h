@@ -7,6 +7,7 @@
 
 #include <linux/filter.h>
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "vfs/util/err.h"
 
@@ -26,6 +27,10 @@ int filter_install(const struct filter *f, bool is_hiding);
 
 /* Can this machine do all that is needed? It tries that on a child process. Returns one of dust's codes. */
 int filter_try(const struct filter *f, struct err *e);
+
+/* Is this architecture, as the kernel reports it, the 32-bit one of this machine? The filter traps only its opens. *call
+ * then becomes this machine's number for the same call. */
+bool filter_translate(uint32_t architecture, long *call);
 
 static inline int filter_range_start(const struct filter *f, enum range range)
 {

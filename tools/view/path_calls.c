@@ -8,26 +8,14 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
+#include "tools/view/fail_closed.h"
+#include "tools/view/file_calls.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
 #include "vfs/util/patterns.h"
 
 #define SQLITE_FLAGS (O_NOFOLLOW | O_CLOEXEC)
 #define NOT_SQLITE_FLAGS (O_WRONLY | O_NONBLOCK | O_DIRECTORY | O_PATH | O_TRUNC | O_APPEND | O_NOCTTY)
-
-static bool read_path(struct shown_list *list, const struct caller *c, uint64_t address, char path[PATH_MAX])
-{
-    if (caller_read_text(c, address, path)) {
-        return true;
-    }
-    if (errno == EPERM && shown_is_new_warning(list, "")) {
-        complain(EXIT_OK,
-            "warning: process %d cannot write to a member, because dust may not read its memory. It has changed its "
-            "user, or made itself undumpable. Start `dust run` as the user that the program runs as",
-            c->thread);
-    }
-    return false;
-}
 
 /* Cuts the suffix of a database's other files off the path. */
 static enum view_file split_suffix(char *path)
@@ -45,39 +33,73 @@ static enum view_file split_suffix(char *path)
     return VIEW_DATABASE;
 }
 
-/* A cheap test, before the path is resolved. */
+/* A cheap test, before the path is resolved: may it be one of a database's files? */
 static bool has_known_name(struct shown_list *list, const char *path)
 {
-    const char *name = patterns_file_name(path);
+    char name[NAME_MAX + 1];
 
+    snprintf(name, sizeof name, "%s", patterns_file_name(path));
+    split_suffix(name);
     return shown_has_name(list, name) ||
            (list->settings.patterns != NULL && patterns_match_name(list->settings.patterns, name));
 }
 
-static bool is_wanted(struct shown_list *list, const char *path)
+/* Returns 0, or the answer to the call if the path cannot be resolved. The kernel might still find a database there. */
+static int64_t resolve(struct shown_list *list, const struct caller *c, int dirfd, char path[PATH_MAX])
 {
-    return is_member(path) || (list->settings.patterns != NULL && patterns_match(list->settings.patterns, path));
-}
+    int error;
 
-/* `dust run` may have more rights than a process of its program, which must not get them from the view. */
-static bool is_left_to_kernel(struct shown_list *list, const struct caller *c, const char *path)
-{
-    if (caller_has_dust(c)) {
-        return true;
+    if (caller_resolve(c, dirfd, path)) {
+        return 0;
     }
-    if (caller_may_write(c, path)) {
-        return false;
+    error = errno;
+    if (!has_known_name(list, path)) {
+        return ANSWER_PASS;
     }
-    if (shown_is_new_warning(list, "user")) {
+    if (error == EXDEV && shown_is_new_warning(list, path)) {
         complain(EXIT_OK,
-            "warning: process %d has changed to a user that may not write to %s. Start `dust run` as the user that "
-            "the program runs as",
+            "process %d may not use %s, because that is on a mount of its own, where dust cannot tell whether it is a "
+            "member. Give it the path that `dust run` has, or start `dust run` in the same mount namespace",
             c->thread, path);
     }
-    return true;
+    return error == EXDEV ? -EACCES : -error;
+}
+
+/* The same, for a call that concerns only files with a known name. */
+static int64_t resolve_if_known(
+    struct shown_list *list, const struct caller *c, int dirfd, uint64_t address, char path[PATH_MAX])
+{
+    if (!caller_read_text(c, address, path) || !has_known_name(list, path)) {
+        return ANSWER_PASS;
+    }
+    return resolve(list, c, dirfd, path);
+}
+
+static bool is_wanted(struct shown_list *list, const char *path)
+{
+    struct shown *s = shown_at(list, path);
+    bool is_shown = s != NULL;
+
+    shown_put(s);
+    return is_shown || is_member(path) || (list->settings.patterns != NULL && patterns_match(list->settings.patterns, path));
 }
 
 /* ---- open ---- */
+
+/* The caller may not write to the database. The kernel decides whether it may read the real file. */
+static int64_t refuse_writing(struct shown_list *list, const struct caller *c, const char *path, int flags)
+{
+    if ((flags & (O_ACCMODE | O_CREAT | O_TRUNC)) == O_RDONLY) {
+        return ANSWER_PASS;
+    }
+    if (shown_is_new_warning(list, "user")) {
+        complain(EXIT_OK,
+            "warning: process %d has changed to a user that may not write to %s. Give that user the file and its "
+            "directory, or start `dust run` as that user",
+            c->thread, path);
+    }
+    return -EACCES;
+}
 
 static int64_t give(
     struct shown_list *list, const struct caller *c, const struct shown *s, enum view_file file, int flags)
@@ -89,7 +111,8 @@ static int64_t give(
     int fd;
 
     snprintf(own, sizeof own, "/proc/self/fd/%d", view_descriptor(s->view, file));
-    fd = open(own, (flags & O_ACCMODE) | O_CLOEXEC); /* with an offset of its own */
+    /* With an offset of its own. The view makes all writes to the WAL and the journal, so one that it misses fails. */
+    fd = open(own, (range == RANGE_LOG ? O_RDONLY : flags & O_ACCMODE) | O_CLOEXEC);
     if (fd < 0) {
         return -errno;
     }
@@ -102,49 +125,76 @@ static int64_t give(
     return answer;
 }
 
-static void name_other_database(struct shown_list *list, const char *path)
+static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
-    if (!is_member(path) && shown_is_new_warning(list, path)) {
-        complain(EXIT_OK, OTHER_DATABASE, path);
-    }
-}
-
-/* *found is the database's entry, or NULL. It may be added here. */
-static int64_t open_part(struct shown_list *list, const struct caller *c, const char *path, enum view_file file,
-    int flags, struct shown **found)
-{
-    struct shown *s = *found;
-
-    if (file != VIEW_DATABASE && s == NULL && file != VIEW_INDEX && (flags & O_CREAT) != 0 && !is_wanted(list, path)) {
-        name_other_database(list, path);
-    }
-    if ((s == NULL && (file != VIEW_DATABASE || !is_wanted(list, path))) || is_left_to_kernel(list, c, path)) {
-        return ANSWER_PASS;
-    }
-    if (file == VIEW_DATABASE && (flags & O_CREAT) == 0 && (access(path, F_OK) != 0 || unused_is_marked(path))) {
-        return -ENOENT;
-    }
-    s = *found = s != NULL ? s : shown_add(list, path, (flags & O_CREAT) != 0);
-    if (s == NULL) {
-        return -EISDIR; /* after any other error SQLite tries again for reading only, which may then succeed */
-    }
-    if (file == VIEW_DATABASE) {
-        unused_unmark(path);
-    }
-    return s->view != NULL ? give(list, c, s, file, flags) : ANSWER_PASS;
-}
-
-static int64_t open_for_sqlite(struct shown_list *list, const struct caller *c, char *path, int flags)
-{
-    enum view_file file = split_suffix(path);
+    bool is_new = access(path, F_OK) != 0 || unused_is_marked(path);
     struct shown *s;
     int64_t answer;
 
-    if (file == VIEW_DATABASE) {
-        shown_forget_if_gone(list, path);
+    if (!caller_may_write(c, path, is_new)) {
+        return refuse_writing(list, c, path, flags);
     }
+    if (is_new && (flags & O_CREAT) == 0) {
+        return -ENOENT;
+    }
+    shown_forget_if_gone(list, path);
     s = shown_at(list, path);
-    answer = open_part(list, c, path, file, flags, &s);
+    if (s == NULL) {
+        s = shown_add(list, path, (flags & O_CREAT) != 0);
+    }
+    if (s == NULL) {
+        return -EISDIR; /* after any other error SQLite tries again for reading only, which may then succeed */
+    }
+    if (is_new) {
+        caller_take_ownership(c, path);
+    }
+    unused_unmark(path);
+    answer = s->view != NULL ? give(list, c, s, VIEW_DATABASE, flags) : ANSWER_PASS;
+    shown_put(s);
+    return answer;
+}
+
+/* The caller has the database's real file, or a plain one. With a WAL or a journal beside it, it could commit there. */
+static int64_t open_beside_real_file(struct shown_list *list, const struct caller *c, const char *path, int flags)
+{
+    if ((flags & O_ACCMODE) != O_RDWR || access(path, F_OK) != 0 || caller_has_dust(c)) {
+        return ANSWER_PASS;
+    }
+    if (!is_wanted(list, path)) {
+        if ((flags & (SQLITE_FLAGS | O_CREAT)) == (SQLITE_FLAGS | O_CREAT) && shown_is_new_warning(list, path)) {
+            complain(EXIT_OK, OTHER_DATABASE, path);
+        }
+        return ANSWER_PASS;
+    }
+    if (shown_is_new_warning(list, path)) {
+        complain(EXIT_OK,
+            "process %d may not write to %s, because it has opened the file in a way that dust does not know, and its "
+            "commits would not be replicated. --builtin-sqlite needs SQLite 3.31 or later, with its usual VFS",
+            c->thread, path);
+    }
+    return -EPERM;
+}
+
+/* A process that has loaded dust uses the real file, unless it had opened the view's before. `s` may be NULL. */
+static bool uses_view(struct shown_list *list, const struct caller *c, const struct shown *s)
+{
+    return s != NULL && s->view != NULL && (!caller_has_dust(c) || file_calls_has_open(list, c, s, RANGE_DATABASE));
+}
+
+/* `path` is the database's. */
+static int64_t open_part(
+    struct shown_list *list, const struct caller *c, const char *path, enum view_file file, int flags)
+{
+    struct shown *s = shown_at(list, path);
+    int64_t answer;
+
+    if (!uses_view(list, c, s)) {
+        answer = open_beside_real_file(list, c, path, flags);
+    } else if (!caller_may_write(c, path, false)) {
+        answer = refuse_writing(list, c, path, flags);
+    } else {
+        answer = give(list, c, s, file, flags);
+    }
     shown_put(s);
     return answer;
 }
@@ -154,11 +204,17 @@ static int64_t open_for_others(struct shown_list *list, const struct caller *c, 
 {
     bool is_hidden = unused_is_marked(path);
 
-    if (!is_member(path) || is_left_to_kernel(list, c, path)) {
+    if (!is_member(path) || caller_has_dust(c)) {
         return ANSWER_PASS;
+    }
+    if (!caller_may_write(c, path, is_hidden)) {
+        return refuse_writing(list, c, path, flags);
     }
     if (is_hidden && (flags & O_CREAT) == 0) {
         return -ENOENT;
+    }
+    if (is_hidden) {
+        caller_take_ownership(c, path);
     }
     unused_unmark(path);
     if ((flags & O_ACCMODE) == O_RDONLY || (!is_hidden && (flags & O_EXCL) != 0)) {
@@ -179,65 +235,112 @@ static int64_t open_for_others(struct shown_list *list, const struct caller *c, 
     return real_file_give(c, path, -1, (flags & O_CLOEXEC) != 0);
 }
 
+/* Only the flags are known. Those that no SQLite uses cannot lead to a commit, and helpers such as sudo need them. */
+static int64_t open_unknown(struct shown_list *list, const struct caller *c, int flags, int error)
+{
+    bool is_sqlites = (flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS | O_EXCL)) == SQLITE_FLAGS;
+    bool may_be_older = (flags & (O_RDWR | O_CREAT | O_CLOEXEC | NOT_SQLITE_FLAGS | O_EXCL)) == (O_RDWR | O_CREAT | O_CLOEXEC);
+
+    if (error == EFAULT || error == ENAMETOOLONG) {
+        return -error;
+    }
+    if (is_sqlites && (flags & O_RDWR) != 0) {
+        return fail_closed(list, c, error);
+    }
+    if (!is_sqlites && !may_be_older) {
+        return ANSWER_PASS;
+    }
+    if (caller_is_waiting(c) && shown_is_new_warning(list, "")) {
+        complain(EXIT_OK, "process %d may not open a file that could be a database, because " CANNOT_INSPECT, c->thread);
+    }
+    return -EACCES;
+}
+
 int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags)
 {
     char text[PATH_MAX];
+    enum view_file file;
+    bool is_sqlites;
+    int64_t answer;
 
-    if (!read_path(list, c, path, text)) {
-        return ANSWER_PASS;
+    if (!caller_read_text(c, path, text)) {
+        return open_unknown(list, c, flags, errno);
     }
-    if ((flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) == SQLITE_FLAGS && text[0] == '/') {
-        return caller_resolve(c, dirfd, text) ? open_for_sqlite(list, c, text, flags) : ANSWER_PASS;
+    is_sqlites = (flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) == SQLITE_FLAGS && text[0] == '/';
+    answer = is_sqlites || has_known_name(list, text) ? resolve(list, c, dirfd, text) : ANSWER_PASS;
+    if (answer != 0) {
+        return answer;
     }
-    return has_known_name(list, text) && caller_resolve(c, dirfd, text) ? open_for_others(list, c, text, flags)
-                                                                        : ANSWER_PASS;
+    file = split_suffix(text);
+    if (c->is_32_bit) {
+        return is_wanted(list, text) ? fail_closed(list, c, ENOEXEC) : ANSWER_PASS;
+    }
+    if (file != VIEW_DATABASE) {
+        return is_sqlites ? open_part(list, c, text, file, flags) : open_beside_real_file(list, c, text, flags);
+    }
+    if (!is_sqlites) {
+        return open_for_others(list, c, text, flags);
+    }
+    return is_wanted(list, text) && !caller_has_dust(c) ? open_database(list, c, text, flags) : ANSWER_PASS;
 }
 
 /* ---- others ---- */
 
-/* The real journal belongs to the member's checkpoint. */
+/* The real journal belongs to the member's checkpoint. If the caller cannot be inspected, the kernel finds no journal of
+ * the view's, and SQLite reports that. */
 int64_t path_call_unlink(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
 {
     char text[PATH_MAX];
-    enum view_file file = read_path(list, c, path, text) ? split_suffix(text) : VIEW_DATABASE;
+    int64_t answer = resolve_if_known(list, c, dirfd, path, text);
+    enum view_file file;
     struct shown *s;
-    int error;
 
-    if (file == VIEW_DATABASE || !has_known_name(list, text) || !caller_resolve(c, dirfd, text) || !is_member(text) ||
-        is_left_to_kernel(list, c, text)) {
+    if (answer != 0) {
+        return answer;
+    }
+    file = split_suffix(text);
+    if (file == VIEW_DATABASE || !is_member(text)) {
         return ANSWER_PASS;
     }
     s = shown_at(list, text);
-    error = s != NULL && s->view != NULL ? view_remove(s->view, file) : 0;
+    if (uses_view(list, c, s)) {
+        answer = caller_may_write(c, text, false) ? -view_remove(s->view, file) : -EACCES;
+    } else if (caller_has_dust(c)) {
+        answer = ANSWER_PASS;
+    }
     shown_put(s);
-    return -error;
+    return answer;
 }
 
-static bool refuses_to_move(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
+static int64_t judge_move(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
 {
     char text[PATH_MAX];
-    bool refuses = read_path(list, c, path, text) && has_known_name(list, text) && caller_resolve(c, dirfd, text) &&
-                   is_member(text) && !caller_has_dust(c);
+    int64_t answer = resolve_if_known(list, c, dirfd, path, text);
 
-    if (refuses) {
-        complain(EXIT_OK, ONLY_THROUGH_SQLITE, text);
+    if (answer != 0) {
+        return answer;
     }
-    return refuses;
+    if (!is_member(text) || caller_has_dust(c)) {
+        return ANSWER_PASS;
+    }
+    complain(EXIT_OK, ONLY_THROUGH_SQLITE, text);
+    return -EPERM;
 }
 
 /* The member would go offline. With --lock, the next copy of the program would then do the same to the next member. */
 int64_t path_call_rename(
     struct shown_list *list, const struct caller *c, int from_dirfd, uint64_t from, int to_dirfd, uint64_t to)
 {
-    return refuses_to_move(list, c, to_dirfd, to) || refuses_to_move(list, c, from_dirfd, from) ? -EPERM : ANSWER_PASS;
+    int64_t answer = judge_move(list, c, to_dirfd, to);
+
+    return answer == ANSWER_PASS ? judge_move(list, c, from_dirfd, from) : answer;
 }
 
 int64_t path_call_look(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
 {
     char text[PATH_MAX];
 
-    if (!read_path(list, c, path, text) || !has_known_name(list, text) || !caller_resolve(c, dirfd, text) ||
-        !unused_is_marked(text)) {
+    if (resolve_if_known(list, c, dirfd, path, text) != 0 || !unused_is_marked(text)) {
         return ANSWER_PASS;
     }
     if (caller_has_dust(c)) {

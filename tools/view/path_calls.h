@@ -3,7 +3,10 @@
  *
  * SQLite's opens are told from others by their flags, which include O_NOFOLLOW since its version 3.31. They get the
  * view's private files. Any other open of a member's file gets a descriptor for reading only. A process that has loaded
- * dust itself is left to the kernel, and so is one that may not write to the member's file. Any thread. */
+ * dust itself is left to the kernel, and one that may not write to the member's file can at most read the real one.
+ *
+ * A commit to a plain file needs an open like SQLite's. So if the caller cannot be inspected, such an open fails
+ * (fail_closed.h), and its other calls are left to the kernel. Any thread. */
 #ifndef DUST_TOOLS_VIEW_PATH_CALLS_H
 #define DUST_TOOLS_VIEW_PATH_CALLS_H
 

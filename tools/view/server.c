@@ -41,6 +41,9 @@ static int64_t on_stat(struct shown_list *list, const struct caller *c)
 
 static int64_t serve(struct shown_list *list, const struct caller *c)
 {
+    if (list->has_failed) {
+        return -EIO;
+    }
     switch (c->call) {
 #ifdef SYS_open
     case SYS_open:

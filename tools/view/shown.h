@@ -31,12 +31,15 @@ struct view_settings {
     bool (*open_member)(const char *path, bool may_create); /* it prints why it fails */
     const char *locked_path;                                /* commits of its member need `token`; may be NULL */
     uint64_t token;
+    void (*stop_program)(void *ctx); /* see fail_closed.h */
+    void *ctx;
 };
 
 struct shown_list {
     struct view_settings settings;
     struct shown *first; /* under `finding` */
     pthread_mutex_t adding, giving, finding;
+    atomic_bool has_failed; /* see fail_closed.h */
     struct named *named; /* under `giving`: the files that a warning was printed for */
 };
 

@@ -79,6 +79,18 @@ static int open_scratch(const char *path)
     return fd >= 0 || errno == ENOSPC ? fd : memfd_create("dust-scratch", MFD_CLOEXEC);
 }
 
+/* It is sealed, so a write that the filter does not trap fails. */
+static int open_empty_file(void)
+{
+    int fd = memfd_create("dust-database", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+
+    if (fd >= 0 && fcntl(fd, F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_GROW) != 0) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
 static int open_files(struct view *v, uint64_t token, struct err *e)
 {
     int error, rv = member_file_open(&v->watcher, v->path, e);
@@ -99,7 +111,7 @@ static int open_files(struct view *v, uint64_t token, struct err *e)
     error = wal_index_open(&v->index);
     for (int i = 0; i < VIEW_FILES && error == 0; i++) {
         v->fds[i] = i == VIEW_INDEX      ? v->index.fd
-                    : i == VIEW_DATABASE ? memfd_create("dust-database", MFD_CLOEXEC)
+                    : i == VIEW_DATABASE ? open_empty_file()
                                          : open_scratch(v->path);
         error = v->fds[i] < 0 ? errno : 0;
     }
@@ -113,7 +125,7 @@ static int start(struct view *v, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    v->shown = v->pins[0].f;
+    view_set_shown(v, v->pins[0].f);
     if (view_measure(v->shown, &v->page_size) == 0) {
         return err_set(e, DUST_IO, "cannot read the first page of the database");
     }

@@ -14,6 +14,7 @@
  *   - The call that commits returns only when a majority has the transaction. Otherwise it fails.
  *   - In WRITING, the program sees the parent of the transaction, or a newer version. If it is newer, the parent check
  *     rejects the transaction.
+ *   - Only the view can write to the database file, the WAL and the journal. A write that it misses fails.
  *   - The base changes only when no reader can tell.
  *
  * Failure cases

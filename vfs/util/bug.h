@@ -12,6 +12,7 @@
 #define BUG_GUARD 7  /* programs are not kept away from a database that is being restored */
 #define BUG_UPGRADE 8 /* transactions=auto does not compare the pages that a transaction has read */
 #define BUG_FENCE 9   /* a program commits without checking that it still holds its named lock */
+#define BUG_PASS 10   /* the view passes a call that it cannot inspect on to the kernel */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0
