@@ -27,7 +27,7 @@ add_project_arguments(
 )
 
 if get_option('bug') != 'none'
-  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row', 'guard', 'upgrade', 'fence'] # as numbered in vfs/util/bug.h
+  bugs = ['none', 'ack', 'parent', 'read', 'sync', 'resend', 'row', 'guard', 'upgrade', 'fence', 'pass'] # as numbered in vfs/util/bug.h
   foreach number : range(bugs.length())
     if bugs[number] == get_option('bug')
       add_project_arguments('-DDUST_BUG=@0@'.format(number), language: 'c')
@@ -66,13 +66,25 @@ dust_map = meson.current_source_dir() / 'ext' / 'dust.map'
 # Optimised as a whole, from the sources: a commit and a read pass through many small functions of other files. The tests cannot be,
 # for they put themselves between these files; and for a sanitizer it is not worth building everything twice.
 whole = get_option('b_sanitize') == 'none' and get_option('optimization') in ['2', '3'] and cc.get_id() == 'gcc'
+# The command and its modules take what they need of vfs/ and raft/ from `layers` too, so the product compiles them once.
+layers = [dustraft, dustvfs]
+if whole
+  layers = static_library('dustlayers', dustvfs_sources, dustraft_sources,
+    include_directories: root,
+    c_args: cc.get_supported_arguments('-fno-plt'),
+    dependencies: [sqlite3_headers, raft, libuv, nanomsg, libsodium, xxhash, threads],
+    gnu_symbol_visibility: 'hidden',
+    pic: true,
+    override_options: ['b_lto=true'],
+  )
+endif
 dust_lib = shared_library('dust',
-  whole ? [dustvfs_sources, dustraft_sources, dustext_sources] : [],
+  whole ? dustext_sources : [],
   link_whole: whole ? [] : dustext,
-  link_with: whole ? [] : [dustraft, dustvfs],
+  link_with: layers,
   include_directories: root,
   c_args: cc.get_supported_arguments('-fno-plt'),
-  link_args: ['-Wl,--version-script=' + dust_map, '-Wl,-z,nodelete'],
+  link_args: ['-Wl,--version-script=' + dust_map, '-Wl,-z,nodelete'] + (whole ? ['-flto=auto'] : []),
   link_depends: files('ext/dust.map'),
   dependencies: [sqlite3_headers, raft, libuv, nanomsg, libsodium, xxhash, threads],
   gnu_symbol_visibility: 'hidden',
@@ -99,7 +111,7 @@ subdir('tools')
 # the configured folder.
 dust_command = executable('dust', dust_command_sources,
   include_directories: root,
-  link_with: [dustchanges, dustcommon, dustraft, dustvfs], # the last two for what keys and marks look like
+  link_with: [dustchanges, dustcommon, layers], # the last for what keys and marks look like
   dependencies: [dust, sqlite3, libsodium, seccomp_headers, threads, cc.find_library('dl', required: false)],
   install_rpath: standalone ? '' : ':'.join('$ORIGIN', '$ORIGIN' / bindir_to_libdir, libdir),
   install: true,
@@ -108,7 +120,7 @@ if standalone
   # For the packages that cannot depend on the system's SQLite: all but the deb.
   executable('dust-with-sqlite',
     objects: dust_command.extract_all_objects(recursive: false),
-    link_with: [dustchanges, dustcommon, dustraft, dustvfs],
+    link_with: [dustchanges, dustcommon, layers],
     link_args: '-Wl,--export-dynamic-symbol=sqlite3_*', # for libdust-http.so and libdust-archive.so
     dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, threads],
     install_rpath: '$ORIGIN:$ORIGIN/../lib',
@@ -130,28 +142,32 @@ dust_retry_lib = shared_library('dust-retry', retry_sources,
   override_options: ['b_sanitize=none'],
   install: true,
 )
+product = [dust_lib, dust_command, dust_run_lib, dust_retry_lib]
 if http_found
   # The command gives it SQLite's functions.
   dust_http_lib = shared_module('dust-http', http_sources,
     include_directories: root,
-    link_with: [dustchanges, dustcommon, dustraft, dustvfs], # the last two for the names and labels of databases
+    link_with: [dustchanges, dustcommon, layers], # the last for the names and labels of databases
     # Debian requires a soname in its library folder.
     link_args: ['-Wl,-soname,libdust-http.so', '-Wl,--exclude-libs,ALL'],
     dependencies: [http_dependencies, sqlite3_headers, threads, cc.find_library('m')],
     gnu_symbol_visibility: 'hidden',
     install: true,
   )
+  product += dust_http_lib
 endif
 if archive_found
   dust_archive_lib = shared_module('dust-archive', 'tools/archive/module.c',
     include_directories: root,
     link_args: ['-Wl,-soname,libdust-archive.so', '-Wl,--exclude-libs,ALL'],
-    link_with: [dustarchive, dustcommon, dustvfs], # the last for the format of a log entry
+    link_with: [dustarchive, dustcommon, layers], # the last for the format of a log entry
     dependencies: [archive_dependencies, libsodium, xxhash, sqlite3_headers, threads],
     gnu_symbol_visibility: 'hidden',
     install: true,
   )
+  product += dust_archive_lib
 endif
+alias_target('product', product)
 configure_file(
   input: systemd_unit,
   output: 'dust@.service',

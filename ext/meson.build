@@ -64,4 +64,5 @@ dustext = static_library('dustext', dustext_sources,
   link_with: [dustraft, dustvfs],
   gnu_symbol_visibility: 'hidden',
   pic: true,
+  build_by_default: false,
 )

@@ -3,7 +3,7 @@
 dust_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 dust_packages="gcc libc6-dev pkg-config meson ninja-build libsqlite3-dev sqlite3 libraft-dev libuv1-dev
     libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
-    libcurl4-openssl-dev libzstd-dev python3 python3-pytest"
+    libcurl4-openssl-dev libzstd-dev python3"
 
 dust_say() {
     printf '%s\n' "$*"
@@ -110,7 +110,20 @@ dust_compile() {
     }
 }
 
-# dust_build DIR [meson options]: configure, then build everything that has changed. Output goes to DIR/build.log.
-dust_build() {
-    dust_configure "$@" && dust_compile "$1"
+# dust_build_product DIR: build the libraries and the command. Warnings are errors, as in tools/check, so that the check does
+# not compile them again. If another compiler finds something to warn of, the product is built all the same.
+dust_build_product() {
+    local dir=$1
+    if [ -f "$dir/build.ninja" ]; then
+        dust_configure "$dir"
+    else
+        dust_configure "$dir" -Dwerror=true
+    fi || return 1
+    if ninja -C "$dir" product </dev/null >>"$dir/build.log" 2>&1; then
+        return 0
+    fi
+    if grep -q -e -Werror= -e -Werror, -e 'warnings being treated as errors' "$dir/build.log"; then
+        dust_configure "$dir" -Dwerror=false || return 1
+    fi
+    dust_compile "$dir" product
 }

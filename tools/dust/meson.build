@@ -16,7 +16,7 @@ dust_command_sources = keeper_sources + view_sources + webhook_sources + tables 
 if get_option('b_sanitize') == 'none'
   flag_documents = executable('flag-documents', 'flag_documents.c', tables,
     include_directories: root,
-    link_with: [dustraft, dustvfs],
+    link_with: layers,
     dependencies: [sqlite3_headers, libsodium, threads],
   )
   custom_target('man_page',
