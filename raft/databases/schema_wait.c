@@ -121,9 +121,8 @@ static bool is_awaited(struct node *n, const struct wait *w, const struct raft_s
     if (is_late(n, member->id)) {
         return false;
     }
-    return member->id == n->self.id ||
-           (!runs_older_release(n, member->id) && peers_connected(n->peers, address) &&
-               node_last_heard_ms(n, address) < (int64_t)n->raft.election_timeout);
+    return member->id == n->self.id || (!runs_older_release(n, member->id) && peers_connected(n->peers, address) &&
+                                           node_last_heard_ms(n, address) < (int64_t)n->raft.election_timeout);
 }
 
 static void add_question(struct node *n, uint64_t database, raft_index index);

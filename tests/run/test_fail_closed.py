@@ -42,8 +42,8 @@ def test_a_writer_that_is_hidden_at_each_call(box, mode, span):
     for n in range(1, 1000):
         member.sql("DELETE FROM t WHERE value > 0")
         # The second writer builds on whatever the first has left.
-        done = run_in_container(member.path, "sh", "-c", '"$@"; exec "$@"', "sh", PYTHON, "-B", WRITER, member.path, mode,
-                                str(2 * n), str(n), span)
+        done = run_in_container(member.path, "sh", "-c", '"$@"; exec "$@"', "sh", PYTHON, "-B", WRITER, member.path,
+                                mode, str(2 * n), str(n), span)
         words = [line.split(":") for line in done.stdout.split()]
         where = n, done.stdout, done.stderr
         stored = dict(member.sql("SELECT value, count(*) FROM t GROUP BY value"))
@@ -77,8 +77,8 @@ def test_an_entrypoint_that_changes_user(data, pattern, flags, directory):
         prepare = "chown %d %s" % (USER, data)
     bind = ["--bind", address(), *flags]
     for statement in CREATE, "PRAGMA journal_mode = DELETE; INSERT INTO t VALUES(2)":
-        done = run_in_container(data + "/" + pattern, "sh", "-c", prepare + '; ulimit -Sn 256; exec "$@"', "sh", *AS_USER,
-                                *SHELL, db, statement, flags=bind)
+        done = run_in_container(data + "/" + pattern, "sh", "-c", prepare + '; ulimit -Sn 256; exec "$@"', "sh",
+                                *AS_USER, *SHELL, db, statement, flags=bind)
         assert done.returncode == 0 and "process" not in done.stderr, done.stderr
     assert os.stat(db).st_uid == USER and os.path.isdir(db + "-dust")
     assert sql(db, "SELECT x FROM t") == [[1], [2]]
@@ -124,8 +124,8 @@ def test_a_process_with_a_mount_of_its_own(box, data):
     if subprocess.run(["unshare", "-m", "true"]).returncode != 0:
         pytest.skip("cannot make a mount namespace")
     os.mkdir(box.path("elsewhere"))
-    done = run_in_container(data + "/*.db", "unshare", "-m", "sh", "-c", 'mount --bind "$1" "$2"; shift 2; exec "$@"', "sh",
-                            data, box.path("elsewhere"), *SHELL, box.path("elsewhere/app.db"), CREATE,
+    done = run_in_container(data + "/*.db", "unshare", "-m", "sh", "-c", 'mount --bind "$1" "$2"; shift 2; exec "$@"',
+                            "sh", data, box.path("elsewhere"), *SHELL, box.path("elsewhere/app.db"), CREATE,
                             flags=["--bind", address()])
     assert done.returncode != 0 and "mount of its own" in done.stderr and not os.path.exists(data + "/app.db")
 
@@ -148,13 +148,13 @@ def test_a_32_bit_program_is_stopped(box, data):
         static const char path[] = "%s/app.db";
         void _start(void)
         {
-            __asm__ volatile("int $0x80" : : "a"(5), "b"(path), "c"(02400102), "d"(0644)); /* open, with SQLite's flags */
+            __asm__ volatile("int $0x80" : : "a"(5), "b"(path), "c"(02400102), "d"(0644)); /* SQLite's open */
             __asm__ volatile("int $0x80" : : "a"(1), "b"(0));
         }
     """ % data
     program = box.path("program")
-    subprocess.run(["cc", "-m32", "-static", "-nostdlib", "-fno-pic", "-xc", "-", "-o", program], input=source, text=True,
-                   check=True)
+    subprocess.run(["cc", "-m32", "-static", "-nostdlib", "-fno-pic", "-xc", "-", "-o", program], input=source,
+                   text=True, check=True)
     try:
         subprocess.run([program], check=True)
     except OSError:

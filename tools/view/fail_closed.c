@@ -19,11 +19,12 @@ int64_t fail_closed(struct shown_list *list, const struct caller *c, int error)
     if (error == EACCES || error == EPERM) {
         complain(EXIT_FAILED, STOPPING CANNOT_INSPECT, c->thread);
     } else if (error == ENOEXEC) {
-        complain(EXIT_FAILED, STOPPING "is a 32-bit program, which --builtin-sqlite does not support. Use a 64-bit build",
-            c->thread);
+        complain(EXIT_FAILED,
+            STOPPING "is a 32-bit program, which --builtin-sqlite does not support. Use a 64-bit build", c->thread);
     } else {
-        complain(EXIT_FAILED, STOPPING "dust cannot inspect its call: %s. Check that /proc is mounted without hidepid, "
-                                       "and the limits of `dust run` on memory and open files",
+        complain(EXIT_FAILED,
+            STOPPING "dust cannot inspect its call: %s. Check that /proc is mounted without hidepid, "
+                     "and the limits of `dust run` on memory and open files",
             c->thread, strerror(error));
     }
     list->settings.stop_program(list->settings.ctx);

@@ -17,16 +17,17 @@ struct target {
     enum view_file file;
 };
 
-/* Returns 0 if the descriptor is a view's; t->shown is then to be given back. Otherwise the answer to the call. */
+/* If the descriptor is a view's, t->shown is to be given back. Otherwise that is NULL, and this returns the answer. */
 static int64_t identify(struct shown_list *list, const struct caller *c, int fd, struct target *t)
 {
     struct stat st;
 
+    *t = (struct target){.shown = NULL};
     if (!caller_stat(c, fd, &st)) {
         return errno == ENOENT ? -EBADF : fail_closed(list, c, errno);
     }
     t->shown = shown_with(list, &st, &t->file);
-    return t->shown != NULL ? 0 : ANSWER_PASS;
+    return ANSWER_PASS;
 }
 
 /* Copies a result to the caller. Returns an answer. */
@@ -54,7 +55,10 @@ static bool is_readers_lock(struct shown_list *list, const struct caller *c, con
         return true;
     }
     t.shown = shown_only(list);
-    if (t.shown == NULL && identify(list, c, (int)c->args[0], &t) != 0) {
+    if (t.shown == NULL) {
+        identify(list, c, (int)c->args[0], &t);
+    }
+    if (t.shown == NULL) {
         return false;
     }
     if (t.shown->view != NULL) {
@@ -101,7 +105,7 @@ static int64_t on_fcntl(struct shown_list *list, const struct caller *c)
         return ANSWER_PASS;
     }
     answer = identify(list, c, (int)c->args[0], &t);
-    if (answer != 0) {
+    if (t.shown == NULL) {
         return answer;
     }
     answer = on_lock(list, c, t, lock);
@@ -116,7 +120,7 @@ bool file_calls_has_open(struct shown_list *list, const struct caller *c, const 
     int end = filter_range_start(list->settings.filter, range + 1);
 
     for (int fd = end - 1; fd >= end - SIBLINGS_MAX; fd--) {
-        struct target t = {.shown = NULL};
+        struct target t;
         int64_t answer = identify(list, c, fd, &t);
         bool is_open = t.shown == s || answer == -EIO;
 
@@ -211,7 +215,7 @@ int64_t file_call(struct shown_list *list, const struct caller *c)
         return on_fcntl(list, c);
     }
     answer = identify(list, c, (int)c->args[c->call == SYS_mmap ? 4 : 0], &t);
-    if (answer != 0) {
+    if (t.shown == NULL) {
         return answer;
     }
     answer = on_data(list, c, t);

@@ -63,8 +63,7 @@ static bool load(struct compiler *c)
     c->export_bpf = (__typeof__(c->export_bpf))dlsym(library, "seccomp_export_bpf");
     c->release = (__typeof__(c->release))dlsym(library, "seccomp_release");
     return c->init != NULL && c->attr_set != NULL && c->rule_add_array != NULL && c->arch_add != NULL &&
-           c->arch_remove != NULL && c->merge != NULL && c->export_bpf != NULL &&
-           c->release != NULL;
+           c->arch_remove != NULL && c->merge != NULL && c->export_bpf != NULL && c->release != NULL;
 }
 
 /* Traps the call if its argument, under the mask, has this value. With a mask of 0 it always does. */

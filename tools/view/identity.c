@@ -41,6 +41,8 @@ bool identity_read(pid_t thread, struct identity *who)
     size_t room = 0;
     FILE *status;
 
+    who->user = (uid_t)-1;
+    who->group = (gid_t)-1;
     snprintf(path, sizeof path, "/proc/%d/status", thread);
     status = fopen(path, "re");
     if (status == NULL) {

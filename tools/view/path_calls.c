@@ -81,7 +81,8 @@ static bool is_wanted(struct shown_list *list, const char *path)
     bool is_shown = s != NULL;
 
     shown_put(s);
-    return is_shown || is_member(path) || (list->settings.patterns != NULL && patterns_match(list->settings.patterns, path));
+    return is_shown || is_member(path) ||
+           (list->settings.patterns != NULL && patterns_match(list->settings.patterns, path));
 }
 
 /* ---- open ---- */
@@ -239,7 +240,8 @@ static int64_t open_for_others(struct shown_list *list, const struct caller *c, 
 static int64_t open_unknown(struct shown_list *list, const struct caller *c, int flags, int error)
 {
     bool is_sqlites = (flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS | O_EXCL)) == SQLITE_FLAGS;
-    bool may_be_older = (flags & (O_RDWR | O_CREAT | O_CLOEXEC | NOT_SQLITE_FLAGS | O_EXCL)) == (O_RDWR | O_CREAT | O_CLOEXEC);
+    bool may_be_older =
+        (flags & (O_RDWR | O_CREAT | O_CLOEXEC | NOT_SQLITE_FLAGS | O_EXCL)) == (O_RDWR | O_CREAT | O_CLOEXEC);
 
     if (error == EFAULT || error == ENAMETOOLONG) {
         return -error;
@@ -251,7 +253,8 @@ static int64_t open_unknown(struct shown_list *list, const struct caller *c, int
         return ANSWER_PASS;
     }
     if (caller_is_waiting(c) && shown_is_new_warning(list, "")) {
-        complain(EXIT_OK, "process %d may not open a file that could be a database, because " CANNOT_INSPECT, c->thread);
+        complain(
+            EXIT_OK, "process %d may not open a file that could be a database, because " CANNOT_INSPECT, c->thread);
     }
     return -EACCES;
 }

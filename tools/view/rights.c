@@ -68,7 +68,8 @@ void caller_take_ownership(const struct caller *c, const char *path)
         return;
     }
     if (fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && file.st_nlink == 1) {
-        (void)!fchownat(fd, "", who.user, (directory.st_mode & S_ISGID) != 0 ? directory.st_gid : who.group, AT_EMPTY_PATH);
+        (void)!fchownat(
+            fd, "", who.user, (directory.st_mode & S_ISGID) != 0 ? directory.st_gid : who.group, AT_EMPTY_PATH);
     }
     close(fd);
 }

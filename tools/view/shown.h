@@ -40,7 +40,7 @@ struct shown_list {
     struct shown *first; /* under `finding` */
     pthread_mutex_t adding, giving, finding;
     atomic_bool has_failed; /* see fail_closed.h */
-    struct named *named; /* under `giving`: the files that a warning was printed for */
+    struct named *named;    /* under `giving`: the files that a warning was printed for */
 };
 
 void shown_init(struct shown_list *list, struct view_settings settings);

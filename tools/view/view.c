@@ -110,9 +110,7 @@ static int open_files(struct view *v, uint64_t token, struct err *e)
     }
     error = wal_index_open(&v->index);
     for (int i = 0; i < VIEW_FILES && error == 0; i++) {
-        v->fds[i] = i == VIEW_INDEX      ? v->index.fd
-                    : i == VIEW_DATABASE ? open_empty_file()
-                                         : open_scratch(v->path);
+        v->fds[i] = i == VIEW_INDEX ? v->index.fd : i == VIEW_DATABASE ? open_empty_file() : open_scratch(v->path);
         error = v->fds[i] < 0 ? errno : 0;
     }
     return error == 0 ? DUST_OK : err_sys(e, error, "cannot create the program's private files");
