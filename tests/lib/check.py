@@ -1,9 +1,10 @@
 """Runs the tests of all suites, on up to three builds; called by tools/check, which installs what they need.
 
-The arguments and the two tiers are in check_plan.py. Each unit program and each Python file is one run, with a time
+The arguments and the tiers are in check_plan.py. Each unit program and each Python file is one run, with a time
 limit and a log of its own in BUILD/check/. What fails is printed, and named again at the end, as is every skipped test.
 A skip that check_skips.py does not accept is a failure. The last line is the sum: N passed, N failed, N skipped.
 """
+import contextlib
 import glob
 import os
 import queue
@@ -22,6 +23,7 @@ import check_lint
 import check_packages
 import check_plan
 import check_programs
+import check_record
 import check_skips
 import fresh_root
 
@@ -68,11 +70,20 @@ say_lock = threading.Lock()
 total = {"passed": 0, "failed": 0, "skipped": 0}
 failures = []  # a line or more of each run that had any
 skips = []  # a line for each test that this machine cannot run
+steps = []  # a line for each step, with its time
+record = check_record.Record([])
 
 
 def say(text):
     with say_lock:
         print("[%4d s] %s" % (time.monotonic() - started, text), flush=True)
+
+
+@contextlib.contextmanager
+def step(name):
+    begun = time.monotonic()
+    yield
+    steps.append("%5d s  %s (from %d s)" % (time.monotonic() - begun, name, begun - started))
 
 
 def add(counts):
@@ -93,8 +104,9 @@ def judge(build, place, found):
 class Run:
     """One program to run: what it is called, how it is started, how its results are counted."""
 
-    def __init__(self, build, suite, name, argv, env):
+    def __init__(self, build, suite, name, argv, env, file=None):
         self.build, self.suite, self.name, self.argv, self.env = build, suite, name, argv, env
+        self.file = file  # of Python tests
         self.base = os.path.join(build["path"], "check", suite + "-" + name)
         self.log = self.base + ".log"
 
@@ -140,6 +152,10 @@ class Run:
         found = check_skips.in_tap(text) if self.suite in ("unit", "fuzz") else check_skips.in_junit(self.base + ".xml")
         found += [check_skips.Skip("", "")] * (skipped - len(found))  # such as by exit status 77
         unexplained = judge(self.build["name"], "%s %s %s" % (self.build["name"], self.suite, self.name), found)
+        if failed or unexplained:
+            is_named = self.file is not None and not why and not unexplained
+            record.runs["%s %s %s" % (self.build["name"], self.suite, self.name)] = (
+                check_record.failed_tests(self.base + ".xml", self.file) if is_named else [])
         if passed + failed + skipped == 0:
             return
         say("%-6s %-7s %-22s %4d passed%s%s  (%.0f s)%s" % (
@@ -173,7 +189,7 @@ class Run:
             if status not in (0, 77) and passed + failed + skipped < planned:
                 failed = planned - passed - skipped
             return passed, failed, skipped
-        if self.suite == "sim" and "--ci" not in self.argv:  # all its seeds or points count as one test
+        if self.suite == "sim" and not {"--ci", "--soak"} & set(self.argv):  # all its seeds or points count as one test
             return (1, 0, 0) if status == 0 and re.search(r"^[1-9]\d* (seeds|power losses)\b", text, re.M) else (0, 1, 0)
         if self.suite == "sim":
             m = re.findall(r"^(\d+) passed, (\d+) failed, (\d+) skipped", text, re.M)
@@ -235,7 +251,8 @@ def runs_of(build, suites, plan):
                 yield Run(build, suite, name, [os.path.join(path, "tests", program), *args, "--jobs", str(min(CORES, 8))], {})
         elif suite == "sim":
             for name in ("guard", "node"):
-                yield Run(build, suite, name, [os.path.join(path, "tests", name + "_sim"), "--ci"], {})
+                length = "--soak" if plan.soak and name == "node" else "--ci"
+                yield Run(build, suite, name, [os.path.join(path, "tests", name + "_sim"), length], {})
         else:
             if plan.runs_whole(build["name"], suite):
                 files = {f: [f] for f in sorted(glob.glob(os.path.join(ROOT, "tests", suite, "test_*.py")))}
@@ -246,6 +263,7 @@ def runs_of(build, suites, plan):
             for f, tests in files.items():
                 name = os.path.basename(f)[5:-3]
                 base = os.path.join(path, "check", suite + "-" + name)
+                tests = (plan.only or {}).get("%s %s %s" % (build["name"], suite, name)) or tests
                 argv = [PYTHON, "-B", "-m", "pytest", "-q", "--tb=short", "-rfEsx", "-p", "no:cacheprovider",
                         "--durations=5", "--junitxml=" + base + ".xml", *tests]
                 select = build.get("select", {}).get(suite)
@@ -258,7 +276,7 @@ def runs_of(build, suites, plan):
                     "DUST_AUTOEXT": os.path.join(path, "tests", "autoext"),
                     "CRASH_RECORD": os.path.join(path, "tests", "librecord.so"),
                     "NTH_LIBRARY": os.path.join(path, "tests", "libnth.so"),
-                    "DUST_SLOW": str(build["slow"]),
+                    "DUST_SLOW": str(build["slow"] * float(os.environ.get("DUST_SLOW", 1))),
                     "DUST_SCALE": os.environ.get("DUST_SCALE", str(build["scale"])),
                     "DUST_TMP": os.path.join(path, "check", "tmp"),
                 }
@@ -268,10 +286,12 @@ def runs_of(build, suites, plan):
                     # A member is stopped, and its threads joined, when all exit handlers have run (ext/member/registry.c): TSan
                     # has looked for them by then.
                     env["TSAN_OPTIONS"] += ":report_thread_leaks=0"
-                yield Run(build, suite, name, argv, env)
+                yield Run(build, suite, name, argv, env, f)
 
 
-def run_all(runs, jobs):
+def run_all(name, runs, jobs):
+    if not runs:
+        return
     todo = queue.Queue()
     for r in runs:
         todo.put(r)
@@ -288,10 +308,11 @@ def run_all(runs, jobs):
                 fail("%s %s: %r" % (r.suite, r.name, e))
 
     threads = [threading.Thread(target=work) for _ in range(jobs)]
-    for t in threads:
-        t.start()
-    for t in threads:
-        t.join()
+    with step(name):
+        for t in threads:
+            t.start()
+        for t in threads:
+            t.join()
 
 
 def fail(text):
@@ -299,6 +320,7 @@ def fail(text):
     say(text)
     add({"failed": 1})
     failures.append(text)
+    record.is_partial = True
 
 
 def shell(function, *args):
@@ -309,17 +331,20 @@ def shell(function, *args):
 
 def lint(plan):
     say("lint")
-    counts, failed, skipped = check_lint.run(ROOT, plan.lint_files)
+    with step("lint"):
+        counts, failed, skipped = check_lint.run(ROOT, plan.lint_files)
     add(counts)
-    failures.extend("lint " + step for step in failed)
-    judge("normal", "lint", skipped)
+    failures.extend("lint " + name for name in failed)
+    record.lint = bool(judge("normal", "lint", skipped) or failed)
 
 
 def debian13():
     if reason := fresh_root.obstacle():
         judge("normal", "debian13", [check_skips.Skip("", reason)])
         return
-    result = check_debian13.run(ROOT, say)
+    with step("debian13"):
+        result = check_debian13.run(ROOT, say)
+    record.debian13 = result.counts["failed"] != 0
     add(result.counts)
     failures.extend("debian13 " + line for line in result.failures)
     skips.extend("debian13 " + line for line in result.skips)
@@ -328,8 +353,10 @@ def debian13():
 def make(build, suites):
     path = build["path"]
     say("%s: building in %s/" % (build["name"], build["dir"]))
-    if not (shell("dust_configure", path, *build["options"]) and
-            shell("dust_compile", path, *check_programs.targets(path, suites))):
+    with step(build["name"] + ": build"):
+        is_built = (shell("dust_configure", path, *build["options"]) and
+                    shell("dust_compile", path, *check_programs.targets(path, suites)))
+    if not is_built:
         fail("%s: does not build (%s/build.log)" % (build["name"], build["dir"]))
         return False
     check = os.path.join(path, "check")
@@ -363,20 +390,41 @@ def usable(build):
     return False
 
 
+def make_plan(args, available):
+    """Also notes in the record which check this is."""
+    last = check_record.load(ROOT) if args == ["failed"] else None
+    if args == ["failed"] and last is None:
+        raise check_plan.UsageError("no check has run in this tree yet")
+    record.args = last.args if last else args
+    plan = check_plan.parse(record.args, available)
+    if last:
+        plan.narrow_to(last)
+    return plan
+
+
 def main(args):
     available = {name: build["suites"] for name, build in BUILDS.items()}
     if "--help" in args or "-h" in args:
         print(check_plan.usage(available))
         return 0
     try:
-        plan = check_plan.parse(args, available)
+        plan = make_plan(args, available)
+        runs_tests = bool(plan.builds) or (plan.debian13 and not fresh_root.obstacle()) or args == ["failed"]
+        if runs_tests:
+            check_record.lock(ROOT)
     except check_plan.UsageError as e:
         print("tools/check: %s\n%s" % (e, check_plan.usage(available)), file=sys.stderr)
         return 2
-    packages = check_packages.needed(plan)
-    if packages and not shell("dust_install", *packages):
-        fail("cannot install the packages that the tests need: " + " ".join(packages))
-    check_packages.fetch(plan)
+    except check_record.Busy as e:
+        print("tools/check: %s" % e, file=sys.stderr)
+        return 2
+    if runs_tests and args != ["failed"]:
+        check_record.Record(args, is_partial=True).save(ROOT)
+    with step("packages and downloads"):
+        packages = check_packages.needed(plan)
+        if packages and not shell("dust_install", *packages):
+            fail("cannot install the packages that the tests need: " + " ".join(packages))
+        check_packages.fetch(plan)
     builds = {name: dict(BUILDS[name], name=name, path=os.path.join(ROOT, BUILDS[name]["dir"])) for name in plan.builds}
     background = check_background.worker()
     waiting = []  # for jobs in the background
@@ -404,22 +452,25 @@ def main(args):
             if not any(r.suite == suite for r in runs):
                 fail("%s %s: no tests were found" % (name, suite))
         # Each of the simulations can use all cores by itself.
-        waiting.append(background.submit(run_all, [r for r in runs if r.suite == "sim"], 1))
+        waiting.append(background.submit(run_all, "simulations", [r for r in runs if r.suite == "sim"], 1))
         # The short tier has too few runs to fill two phases, so all of them are in the second.
         early = () if plan.short else ("unit", "fuzz", "sql", "tools")
-        run_all([r for r in runs if r.suite in early and (r.suite, r.name) not in LONG], jobs)
+        run_all(name + ": tests that compute", [r for r in runs if r.suite in early and (r.suite, r.name) not in LONG], jobs)
         # These wait more than they work; but members that get no processor lose their leadership, so a few are run alone.
         others = [r for r in runs if r.suite not in ("sim", *early) or (r.suite, r.name) in LONG]
         others.sort(key=lambda r: (r.suite, r.name) not in LONG)
-        run_all([r for r in others if (r.suite, r.name) not in ALONE], jobs)
+        run_all(name + ": tests", [r for r in others if (r.suite, r.name) not in ALONE], jobs)
         if not plan.short:  # its runs of these are more sensitive
             waiting[-1].result()
-        run_all([r for r in others if (r.suite, r.name) in ALONE], 1)
+        run_all(name + ": tests that run alone", [r for r in others if (r.suite, r.name) in ALONE], 1)
         shutil.rmtree(os.path.join(build["path"], "check", "tmp"), ignore_errors=True)
     for job in waiting:
         job.result()
     if plan.debian13:  # last, because the normal build empties the folder of its logs
         debian13()
+    if runs_tests:
+        record.save(ROOT)
+    say("the time of each step; those at a low priority overlap with the others:\n" + "\n".join(steps))
     say("done")
     for line in skips:
         print("SKIPPED: " + line)

@@ -4,13 +4,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from check_record import Record
+
 SMOKE_LIST = Path(__file__).resolve().parents[1] / "smoke.txt"
 
 USAGE = """\
 usage: tools/check                        the short tier, for every commit
        tools/check except SUITE ...       the short tier without the named suites
-       tools/check full                   lint, every test on all three builds, and debian13 (over an hour)
-       tools/check quick                  every test of the normal build
+       tools/check full                   lint, and every test on all three builds (under an hour)
+       tools/check soak                   the long simulations, the packages, and debian13 (before a release)
+       tools/check failed                 what failed in the last check of this tree
        tools/check debian13               the short tier, and http and archive whole, in a fresh Debian 13 (needs root)
        tools/check lint [FILE ...]        lint the whole tree or the named files; runs no test
        tools/check [BUILD ...] [SUITE ...]
@@ -22,6 +25,9 @@ suites: {suites}
 Installs missing packages with apt. The last line is "N passed, N failed, N skipped", and the exit status is 0 only if
 nothing failed. A skipped test fails unless this machine cannot run it. Logs are in check/ under each build folder.
 docs/testing.md has the details."""
+
+SOAK_SUITES = ["sim", "packages"]
+NOT_IN_FULL = ["packages"]
 
 # The short tier runs these suites whole. Of the others it runs SHORT_SIMULATIONS and the tests in SMOKE_LIST.
 SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "guest", "docs", "tools"], "asan": ["unit", "fuzz"]}
@@ -58,16 +64,30 @@ class UsageError(Exception):
 class Plan:
     builds: dict[str, list[str]]  # the suites to run on each build, in the order of the builds
     short: bool = False
+    soak: bool = False  # the simulation runs all its seeds
     lint: bool = False
     debian13: bool = False  # see check_debian13.py
     lint_files: list[str] = field(default_factory=list)  # absolute paths; empty for the whole tree
     smoke: dict[str, list[str]] = field(default_factory=dict)  # see read_smoke_list; empty unless short
+    only: dict[str, list[str]] | None = None  # as check_record.Record.runs; None for all runs
 
     def runs_whole(self, build: str, suite: str) -> bool:
         return not self.short or suite in SHORT_WHOLE_SUITES[build]
 
     def leaves_out(self, build: str, suite: str, name: str) -> bool:
+        if self.only is not None:
+            return f"{build} {suite} {name}" not in self.only
         return self.short and (build, suite, name) in TOO_SLOW_FOR_SHORT
+
+    def narrow_to(self, record: Record) -> None:
+        """Keeps only what failed."""
+        if record.is_partial:
+            return
+        self.lint, self.debian13, self.only = record.lint, record.debian13, record.runs
+        failed = [run.split()[:2] for run in record.runs]
+        builds = {build: [suite for suite in suites if [build, suite] in failed]
+                  for build, suites in self.builds.items()}
+        self.builds = {build: suites for build, suites in builds.items() if suites}
 
 
 def usage(available: Mapping[str, Sequence[str]]) -> str:
@@ -107,9 +127,11 @@ def parse(args: Sequence[str], available: Mapping[str, Sequence[str]]) -> Plan:
         if len(args) == 1 or not set(args[1:]) <= set(available["normal"]):
             raise UsageError('"except" must be followed by suites')
         return _short_tier(available, without=args[1:])
+    if args[0] == "soak" and len(args) == 1:
+        return Plan({"normal": SOAK_SUITES}, soak=True, debian13=True)
     builds = [arg for arg in args if arg in available]
     suites = [arg for arg in args if arg in available["normal"]]
-    files = [arg for arg in args if arg not in [*builds, *suites, "full", "quick", "lint", "debian13"]]
+    files = [arg for arg in args if arg not in [*builds, *suites, "full", "lint", "debian13"]]
     for name in files:
         if "lint" not in args:
             raise UsageError(f"unknown argument: {name}")
@@ -117,10 +139,10 @@ def parse(args: Sequence[str], available: Mapping[str, Sequence[str]]) -> Plan:
             raise UsageError(f"no such file: {name}")
 
     plan = Plan({}, lint="lint" in args or "full" in args, lint_files=[os.path.abspath(name) for name in files])
-    plan.debian13 = "debian13" in args or ("full" in args and not (builds or suites or "quick" in args))
-    if builds or suites or "full" in args or "quick" in args:
-        for build in builds or (["normal"] if "quick" in args else available):
-            chosen = [suite for suite in available[build] if not suites or suite in suites]
+    plan.debian13 = "debian13" in args
+    if builds or suites or "full" in args:
+        for build in builds or available:
+            chosen = [suite for suite in available[build] if (suite in suites if suites else suite not in NOT_IN_FULL)]
             if chosen or build in builds:
                 plan.builds[build] = chosen
     return plan

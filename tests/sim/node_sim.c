@@ -396,6 +396,7 @@ static void report(struct report *r, bool ok, const char *text)
     r->n_failed += !ok;
 }
 
+#define CI_SHARE 9     /* --ci runs one in so many of the seeds of --soak */
 #define TWICE 200     /* seeds that are run again */
 #define POINT_STEP 61 /* the power fails after every so many changes of a disk */
 
@@ -410,7 +411,7 @@ static bool everything_met(const struct tally *t)
            t->sick_disks > 0 && t->closed_ports > 0 && t->spares_promoted > 0;
 }
 
-static int run_ci(const struct options *base)
+static int run_ci(const struct options *base, unsigned share)
 {
     static const struct {
         unsigned n_members;
@@ -445,14 +446,14 @@ static int run_ci(const struct options *base)
             *plan[i].mode = true;
         }
         opt.seed_from = 1;
-        opt.n_seeds = plan[i].n_seeds;
+        opt.n_seeds = (plan[i].n_seeds + share - 1) / share;
         run_part(&opt, &t);
         snprintf(text, sizeof text, "%u members%s%s: of %llu seeds %llu break a promise, %llu get stuck, %llu crash",
             opt.n_members, opt.keyed ? " with a key" : "", mode_flag(&opt), N(t.n_seeds),
             N(t.n_violations), N(t.n_stuck), N(t.n_crashed));
         report(&r, n_failed(&t) == 0, text);
         tally_add(&sum, &t.tally);
-        n_seeds += plan[i].n_seeds;
+        n_seeds += opt.n_seeds;
     }
     opt = *base;
     opt.step = POINT_STEP;
@@ -464,18 +465,18 @@ static int run_ci(const struct options *base)
     opt.n_members = 3;
     opt.keyed = true;
     opt.seed_from = 1;
-    opt.n_seeds = TWICE;
+    opt.n_seeds = TWICE / share;
     for (int i = 0; i < 2; i++) {
         opt.hashes = hashes + (size_t)i * TWICE;
         run_part(&opt, &t);
         tally_add(&sum, &t.tally);
     }
-    snprintf(text, sizeof text, "%d seeds run twice give the same traces", TWICE);
+    snprintf(text, sizeof text, "%u seeds run twice give the same traces", TWICE / share);
     report(&r, memcmp(hashes, hashes + TWICE, TWICE * sizeof *hashes) == 0 && hashes[0] != 0, text);
     tally_print(&sum);
     report(&r, everything_met(&sum), "every kind of fault, of answer and of way to catch up was met");
     report(&r, coverage_complete(sum.covered), "every kind of read occurred");
-    printf("# %llu seeds in %lld s\n", N(n_seeds + 2 * TWICE), (long long)(time(NULL) - begun));
+    printf("# %llu seeds in %lld s\n", N(n_seeds + 2 * opt.n_seeds), (long long)(time(NULL) - begun));
     printf("%u passed, %u failed, 0 skipped\n", r.n_passed, r.n_failed);
     return r.n_failed == 0 ? 0 : 1;
 }
@@ -488,7 +489,7 @@ static int usage(FILE *to, int status)
         "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--keyed] [--jobs J] [--stop-after N]\n"
         "                [--bootstrap | --locks | --databases | --spares | --waiting] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
-        "       node_sim --ci [--jobs J]\n"
+        "       node_sim --ci | --soak [--jobs J]\n"
         "\n"
         "Runs a cluster through COUNT simulations; or through scenes in which the power fails after every STEPth\n"
         "change of a disk (points.h), or after one. --keyed: the cluster has a key. --stop-after: that many have failed.\n"
@@ -531,6 +532,7 @@ static void without_chance_in_addresses(char **argv, bool prints_hashes)
 
 int main(int argc, char **argv)
 {
+    unsigned share = 1;
     struct options opt = {.seed_from = 1, .n_seeds = 100, .n_members = 3};
     struct result *setup;
     struct totals t;
@@ -574,8 +576,9 @@ int main(int argc, char **argv)
             opt.bootstrap = true;
         } else if (strcmp(arg, "--verbose") == 0) {
             opt.verbose++;
-        } else if (strcmp(arg, "--ci") == 0) {
+        } else if (strcmp(arg, "--ci") == 0 || strcmp(arg, "--soak") == 0) {
             opt.ci = true;
+            share = strcmp(arg, "--ci") == 0 ? CI_SHARE : 1;
         } else if (strcmp(arg, "--help") == 0) {
             return usage(stdout, 0);
         } else {
@@ -590,7 +593,7 @@ int main(int argc, char **argv)
         opt.n_jobs = cpus < 1 ? 1 : cpus > JOBS_MAX ? JOBS_MAX : (unsigned)cpus;
     }
     if (opt.ci) {
-        return run_ci(&opt);
+        return run_ci(&opt, share);
     }
     if (opt.step != 0) {
         run_points(&opt, &t);

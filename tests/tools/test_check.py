@@ -10,6 +10,7 @@ import check_lint
 import check_packages
 import check_plan
 import check_programs
+import check_record
 
 ROOT = Path(__file__).resolve().parents[2]
 NORMAL = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "changes", "guest",
@@ -23,10 +24,10 @@ def run(*argv, cwd=ROOT):
 
 @pytest.mark.parametrize("args, builds, lint", [
     ("full", AVAILABLE, True),
-    ("quick", {"normal": NORMAL}, False),
+    ("normal", {"normal": NORMAL}, False),
     ("tsan", {"tsan": ["unit", "cluster"]}, False),
     ("sql", {"normal": ["sql"], "asan": ["sql"]}, False),
-    ("quick cluster", {"normal": ["cluster"]}, False),
+    ("normal cluster", {"normal": ["cluster"]}, False),
     ("docs", {"normal": ["docs"]}, False),
     ("lint", {}, True),
     ("lint asan unit", {"asan": ["unit"]}, True),
@@ -56,11 +57,50 @@ def test_the_full_tier_runs_what_the_short_tier_leaves_out():
 
 
 @pytest.mark.parametrize("args, chosen", [
-    ("full", True), ("debian13", True), ("debian13 docs", True),
-    ("", False), ("quick", False), ("full asan", False), ("full http", False), ("http archive", False),
+    ("soak", True), ("debian13", True), ("debian13 docs", True),
+    ("", False), ("full", False), ("normal", False),
+    ("full asan", False), ("full http", False), ("http archive", False),
 ])
-def test_debian_13_is_part_of_the_full_tier(args, chosen):
+def test_debian_13_is_part_of_the_soak_tier(args, chosen):
     assert check_plan.parse(args.split(), AVAILABLE).debian13 == chosen
+
+
+def test_every_suite_is_in_the_full_tier_or_the_soak_tier():
+    available = dict(AVAILABLE, normal=NORMAL + ["packages"])
+    full, soak = (check_plan.parse([tier], available) for tier in ("full", "soak"))
+    assert full.builds == AVAILABLE and not full.soak
+    assert soak.builds == {"normal": ["sim", "packages"]} and soak.soak
+    assert check_plan.parse(["packages"], available).builds == {"normal": ["packages"]}
+
+
+def test_only_what_failed_is_run_again(tmp_path):
+    (tmp_path / "build").mkdir()
+    (tmp_path / "test_some.py").write_text(
+        "import pytest\n@pytest.mark.parametrize('x', ['a - b', 'c'])\ndef test_one(x): assert x == 'c'\n")
+    pytest_of = [sys.executable, "-B", "-m", "pytest", "-q", "-p", "no:cacheprovider", "--junitxml=report.xml"]
+    assert "1 failed, 1 passed" in run(*pytest_of, "test_some.py", cwd=tmp_path).stdout
+    tests = check_record.failed_tests(str(tmp_path / "report.xml"), "test_some.py")
+    assert "1 failed in" in run(*pytest_of, *tests, cwd=tmp_path).stdout
+
+    check_record.Record(["full"], runs={"asan sql some": tests, "tsan unit store": []}).save(tmp_path)
+    record = check_record.load(tmp_path)
+    plan = check_plan.parse(record.args, AVAILABLE)
+    plan.narrow_to(record)
+    assert plan.builds == {"asan": ["sql"], "tsan": ["unit"]} and not plan.lint
+    assert plan.leaves_out("asan", "sql", "same") and not plan.leaves_out("asan", "sql", "some")
+
+
+def test_a_check_that_did_not_end_is_run_again_whole():
+    plan = check_plan.parse(["full"], AVAILABLE)
+    plan.narrow_to(check_record.Record(["full"], is_partial=True))
+    assert plan == check_plan.parse(["full"], AVAILABLE)
+
+
+def test_two_checks_cannot_share_a_tree(tmp_path):
+    other = [sys.executable, "-B", "-c", "import check_record, sys; check_record.lock(sys.argv[1])", tmp_path]
+    assert run(*other, cwd=ROOT / "tests/lib").returncode == 0
+    check_record.lock(tmp_path)
+    assert "another check is running in this tree" in run(*other, cwd=ROOT / "tests/lib").stdout
 
 
 def test_debian_13_alone_runs_nothing_on_the_host():
@@ -137,19 +177,22 @@ def scratch_project(root, tests):
     (root / "tools/dev/lib.sh").write_text((ROOT / "tools/dev/lib.sh").read_text())
     (root / "main.c").write_text("int main(void) { int unused; return 0; }\n")
     (root / "meson.build").write_text("project('dust', 'c')\n" + "".join(
-        f"test('{name}', executable('test_{name}', 'main.c'), suite: 'unit')\n" for name in tests))
+        f"test('{name}', executable('test_{name}', 'main.c'), suite: 'unit')\n" for name in tests) +
+        "alias_target('product', executable('product_program', 'main.c'))\n")
     return lambda *args: run("bash", "-c", '. tools/dev/lib.sh; "$@"', "bash", *args, cwd=root)
 
 
-def test_werror_applies_to_a_folder_that_was_built_without_it(tmp_path):
+def test_a_warning_fails_the_check_but_not_the_demo(tmp_path):
     shell = scratch_project(tmp_path, ["one"])
-    assert shell("dust_build", "build").returncode == 0
-    done = shell("dust_build", "build", "-Dwerror=true")
+    assert shell("dust_build_product", "build").returncode == 0
+    assert (tmp_path / "build/product_program").exists() and not (tmp_path / "build/test_one").exists()
+    assert shell("dust_configure", "build", "-Dwerror=true").returncode == 0
+    done = shell("dust_compile", "build")
     assert done.returncode != 0 and "unused" in done.stdout
 
 
 def test_the_program_of_a_removed_test_is_not_run(tmp_path):
-    assert scratch_project(tmp_path, ["kept", "removed"])("dust_build", "build").returncode == 0
+    assert scratch_project(tmp_path, ["kept", "removed"])("dust_build_product", "build").returncode == 0
     assert scratch_project(tmp_path, ["kept", "added"])("dust_configure", "build", "-Dwerror=false").returncode == 0
     (tmp_path / "build/test_removed").touch(0o755)
     programs = check_programs.of_suite(str(tmp_path / "build"), "unit")

@@ -30,7 +30,7 @@ def tool(tmp_path, monkeypatch, capsys):
         (tmp_path / "check").mkdir()
         folder = {"name": build, "path": str(tmp_path), "prefix": []}
         for name, value in {
-                "total": dict.fromkeys(check.total, 0), "failures": [], "skips": [],
+                "total": dict.fromkeys(check.total, 0), "failures": [], "skips": [], "ROOT": str(tmp_path),
                 "BUILDS": {name: {**settings, "dir": str(tmp_path)} for name, settings in check.BUILDS.items()},
                 "make": lambda *_: True, "usable": lambda _: True,
                 "runs_of": lambda *_: [check.Run(folder, suite, "sample", list(argv), {})]}.items():
