@@ -357,7 +357,7 @@ fail:
     }
     if (opt.n_pages == 0 || unmark(db)) {
         if (!vid_none(&origin)) {
-            founding_record_origin(db->base, path, &origin, NULL); /* the header marker has overwritten it */
+            founding_record_origin(db->base, path, &origin, NULL, NULL); /* the header marker has overwritten it */
         }
         folder_undo(path, e); /* with the lock: whoever gets it would finish the start */
     } else {
@@ -385,16 +385,18 @@ int begin_cluster(
     return found(lib, db, o, opt, false, out, e);
 }
 
-/* Is it only a first page, with nothing that the application has stored? An interrupted founder leaves such a file. */
+/* Is it only a first page, with nothing that the application has stored? An interrupted founder leaves such a file.
+ * One with an origin was restored or recovered, and may stand for a whole directory. */
 static bool is_blank(struct database *db, const struct database_content *content)
 {
     static const uint8_t zeros[4] = {0};
     uint8_t page[HEADER_SIZE + 8];
+    struct vid origin = founding_origin(db->file);
     char wal[4096 + 8];
     struct stat st;
 
     snprintf(wal, sizeof wal, "%s-wal", db->path);
-    return content->n_pages == 1 && !content->marked && stat(wal, &st) != 0 &&
+    return content->n_pages == 1 && !content->marked && vid_none(&origin) && stat(wal, &st) != 0 &&
            db->file->pMethods->xRead(db->file, page, sizeof page, 0) == SQLITE_OK &&
            memcmp(page + 60, zeros, 4) == 0 &&            /* user_version */
            memcmp(page + 68, zeros, 4) == 0 &&            /* application_id */

@@ -39,24 +39,31 @@ void founding_set_hooks(const struct founding_hooks *hooks)
 
 /* ---- the origin ---- */
 
-struct vid founding_origin(sqlite3_file *file)
+static const uint8_t *read_origin(sqlite3_file *file, uint8_t bytes[ORIGIN_SIZE])
 {
-    uint8_t bytes[ORIGIN_SIZE] = {0};
-
+    memset(bytes, 0, ORIGIN_SIZE);
     if (file != NULL && file->pMethods != NULL) {
-        file->pMethods->xRead(file, bytes, sizeof bytes, ORIGIN_OFFSET);
+        file->pMethods->xRead(file, bytes, ORIGIN_SIZE, ORIGIN_OFFSET);
     }
-    return origin_decode(bytes);
+    return bytes;
 }
 
-int founding_record_origin(sqlite3_vfs *base, const char *path, const struct vid *origin, struct err *e)
+struct vid founding_origin(sqlite3_file *file)
+{
+    uint8_t bytes[ORIGIN_SIZE];
+
+    return origin_decode(read_origin(file, bytes));
+}
+
+int founding_record_origin(
+    sqlite3_vfs *base, const char *path, const struct vid *origin, const char *part_name, struct err *e)
 {
     sqlite3_file *file = calloc(1, (size_t)base->szOsFile);
     int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_MAIN_DB;
     uint8_t bytes[ORIGIN_SIZE];
     bool done;
 
-    origin_encode(bytes, origin);
+    origin_encode(bytes, origin, part_name);
     done = file != NULL && base->xOpen(base, path, file, flags, &flags) == SQLITE_OK &&
            file->pMethods->xWrite(file, bytes, sizeof bytes, ORIGIN_OFFSET) == SQLITE_OK &&
            file->pMethods->xSync(file, SQLITE_SYNC_NORMAL) == SQLITE_OK;
@@ -107,7 +114,7 @@ static int cannot_restore(struct sqlite_lib *lib, sqlite3 *db, const char *path,
 }
 
 /* A database without tables also leaves WAL mode, so that a program in the way is noticed before the download. */
-static int inspect(struct sqlite_lib *lib, const char *path, int *tables, struct vid *origin, struct err *e)
+static int inspect(struct sqlite_lib *lib, const char *path, int *tables, uint8_t origin[ORIGIN_SIZE], struct err *e)
 {
     sqlite3_file *file = NULL;
     sqlite3 *db = NULL;
@@ -121,7 +128,7 @@ static int inspect(struct sqlite_lib *lib, const char *path, int *tables, struct
         rv = cannot_restore(lib, db, path, e);
     } else {
         lib->api->file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file);
-        *origin = founding_origin(file);
+        read_origin(file, origin);
     }
     lib->api->close(db);
     return rv;
@@ -208,20 +215,24 @@ static int restore(struct sqlite_lib *lib, const struct founding_hooks *hooks, c
 static int check_or_restore(
     struct sqlite_lib *lib, const struct founding_hooks *hooks, const char *path, bool has_directory, struct err *e)
 {
-    struct vid origin = {{0}}, cluster = {{0}};
+    uint8_t recorded[ORIGIN_SIZE] = {0};
+    struct vid origin, cluster = {{0}};
     char restored[NAME_SIZE];
     int tables = 0, rv;
+    bool has_data;
 
     snprintf(restored, sizeof restored, "%s-restoring.partial", path);
     unlink(restored);
-    rv = inspect(lib, path, &tables, &origin, e);
-    if (rv == DUST_OK && (tables != 0 || !vid_none(&origin))) {
+    rv = inspect(lib, path, &tables, recorded, e);
+    origin = origin_decode(recorded);
+    has_data = tables != 0 || origin_is_part(recorded);
+    if (rv == DUST_OK && (has_data || !vid_none(&origin))) {
         cluster = vid_none(&origin) ? cluster : founding_choose_id(&origin);
         rv = hooks->check(&cluster, e);
-        if (rv == DUST_EXISTS && tables != 0) {
+        if (rv == DUST_EXISTS && has_data) {
             restoring_end(path); /* nothing is going to be restored */
         }
-        if (rv != DUST_EXISTS || tables != 0) {
+        if (rv != DUST_EXISTS || has_data) {
             return rv == DUST_EXISTS ? DUST_REFUSED : rv;
         }
         rv = DUST_OK;

@@ -36,8 +36,9 @@ int founding_fill(struct sqlite_lib *lib, const char *path, bool has_directory, 
 /* The cluster that the plain database comes from (vfs/format/lineage.h), or zeros. */
 struct vid founding_origin(sqlite3_file *file);
 
-/* Records it in a plain database, durably. */
-int founding_record_origin(sqlite3_vfs *base, const char *path, const struct vid *origin, struct err *e);
+/* Records it in a plain database, durably. `part_name` is as for origin_encode. */
+int founding_record_origin(
+    sqlite3_vfs *base, const char *path, const struct vid *origin, const char *part_name, struct err *e);
 
 /* An id for a new cluster on a database with this origin. */
 struct vid founding_choose_id(const struct vid *origin);

@@ -46,7 +46,7 @@ static int restore_database(struct database *db, const struct member *self, stru
     }
     if (self->id == 1) { /* the next cluster continues whatever this one would have continued */
         rv = unmark_copy(db->base, db->path, e);
-        return rv == DUST_OK ? founding_record_origin(db->base, db->path, &self->cluster, e) : rv;
+        return rv == DUST_OK ? founding_record_origin(db->base, db->path, &self->cluster, NULL, e) : rv;
     }
     rv = database_open_file(db, &content, e);
     if (rv == DUST_OK && content.marked) {

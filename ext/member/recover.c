@@ -522,8 +522,8 @@ int recovery_run_one(struct recovery *r, struct err *e)
         store_agreed(r->db->store, &r->found.head);
         rv = database_end(r->db, e);
     }
-    if (rv == DUST_OK && r->has_folder && r->listing == NULL) {
-        rv = founding_record_origin(r->lib->base, r->dest, &r->self.cluster, e);
+    if (rv == DUST_OK && r->has_folder && (r->listing == NULL || r->part_name != NULL)) {
+        rv = founding_record_origin(r->lib->base, r->dest, &r->self.cluster, r->part_name, e);
     }
     if (rv == DUST_OK) {
         r->made_file = false;

@@ -24,6 +24,7 @@ struct recovery {
     /* For one of several databases. */
     const struct recovery *log;    /* has the copy of the member's log; NULL: this one has */
     const struct listing *listing; /* NULL for the first database */
+    const char *part_name;         /* as for origin_encode */
     bool is_missing;               /* src is not there, or is another file: the log has to have it all */
 };
 

@@ -115,7 +115,8 @@ static void choose_source(struct several *s, const struct listing *l)
 }
 
 /* `l` is NULL for the first database. */
-static int recover_one(struct several *s, const struct listing *l, const char *dest, struct err *e)
+static int recover_one(
+    struct several *s, const struct listing *l, const char *dest, const char *part_name, struct err *e)
 {
     struct recovery *one = &s->one;
     struct stat st;
@@ -126,7 +127,8 @@ static int recover_one(struct several *s, const struct listing *l, const char *d
         .force = s->log.force,
         .self = s->log.self,
         .log = &s->log,
-        .listing = l};
+        .listing = l,
+        .part_name = part_name};
     snprintf(one->dest, PATH_SIZE - 1, "%.4090s", dest);
     if (l != NULL) {
         choose_source(s, l);
@@ -146,7 +148,7 @@ static void recover_into(struct several *s, const struct listing *l)
     int rv = placement_make_room(s->request->dest, name, &why);
 
     snprintf(dest, sizeof dest, "%s/%s", s->request->dest, name);
-    rv = rv == DUST_OK ? recover_one(s, l, dest, &why) : rv;
+    rv = rv == DUST_OK ? recover_one(s, l, dest, s->log.found.n_added != 0 ? name : NULL, &why) : rv;
     s->n_done += rv == DUST_OK && strcmp(name, DIRECTORY_MEMBER) != 0;
     if (rv != DUST_OK && s->n_failed++ == 0) {
         s->failure = why;
@@ -186,7 +188,7 @@ static int recover_added(struct several *s, char said[ERR_TEXT_MAX], struct err 
 
     for (unsigned i = 0; name != NULL && i < s->log.found.n_added; i++) {
         if (strcmp(s->listings[i].name, name) == 0 && !vid_none(&s->listings[i].born)) {
-            int rv = recover_one(s, &s->listings[i], s->request->dest, e);
+            int rv = recover_one(s, &s->listings[i], s->request->dest, NULL, e);
 
             snprintf(said, ERR_TEXT_MAX, "%.150s is a plain database of %u pages; the log %s entry %llu of term %llu",
                 s->request->dest, s->one.found.head.n_pages,

@@ -10,12 +10,15 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
+#include "tools/dust/archive_readers.h"
+#include "tools/dust/archiving.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/import.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
+#include "tools/dust/recovered.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
 
@@ -72,10 +75,14 @@ int run_start(struct request *r)
         rv = complain(EXIT_USAGE, "`dust start` needs the address to listen on, for example --bind 127.0.0.1:4001");
     }
     if (rv == EXIT_OK) {
+        rv = recovered_prepare(r, path, NULL, print_import);
+    }
+    if (rv == EXIT_OK) {
         rv = open_new(r, path, &db);
     }
     if (rv == EXIT_OK) {
-        rv = made(db, r->args[0]);
+        rv = restore_add_databases(sqlite3_db_filename(db, "main"));
+        rv = rv == EXIT_OK ? made(db, r->args[0]) : rv;
         sqlite3_close(db);
     }
     return rv;

@@ -5,7 +5,7 @@ dust_command_sources = keeper_sources + view_sources + webhook_sources + tables 
   'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'doctor.c', 'flags.c', 'help.c',
   'backup.c', 'changes.c', 'directory.c', 'drop.c', 'feeding.c', 'holder.c', 'http.c', 'import.c', 'look.c',
   'main.c', 'member_options.c', 'move_lock.c', 'output.c', 'placeholder.c', 'progress.c', 'query.c', 'ready.c',
-  'refetch.c', 'relay.c', 'restore_if_empty.c', 'restored.c',
+  'recovered.c', 'refetch.c', 'relay.c', 'restore_if_empty.c', 'restored.c',
   'run.c', 'run_archive.c', 'run_import.c', 'schema.c', 'serve.c',
   'diff.c', 'undo.c', 'versions.c',
   'stop.c', 'supervisor.c',

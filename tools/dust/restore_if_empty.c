@@ -33,6 +33,7 @@
 #include "raft/identity/bootstrap_file.h"
 #include "raft/identity/member.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/command.h"
@@ -129,6 +130,13 @@ static int find_archives(struct candidate found[ARCHIVE_TARGETS_MAX], unsigned *
 
 int restore_if_empty_refusal(const char *url, struct err *e)
 {
+    if (is_directory_member(database)) {
+        return err_set(e, DUST_EXISTS,
+            "%.150s holds the data of another cluster, from which the databases in %.*s were not restored. To use the "
+            "archive's data, stop the programs, move everything in that directory away, and start again. To keep the "
+            "directory's data, give --archive a new URL",
+            url, (int)(strlen(database) - strlen(DIRECTORY_MEMBER)), database);
+    }
     return err_set(e, DUST_EXISTS,
         "%.150s holds the data of another cluster, from which %.150s was not restored. Did a program create the file "
         "before the restore? To use the archive's data, stop the programs, move the file and its data directory away, "

@@ -15,7 +15,8 @@
  *   - A file is in the way: the start fails, and says which file to move.
  *
  * The list is the file `names`. Its first line says how many directories the root is above that of the first database,
- * and each other line has the name of a file in the directory, a space, and the name of its database. */
+ * and each other line has the name of a file in the directory, a space, and the name of its database. If the databases
+ * were found in place (recovered.c), the directory has no files but the list and an empty one named `found`. */
 #include "tools/dust/restored.h"
 
 #include <errno.h>
@@ -32,7 +33,6 @@
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
-#include "vfs/format/lineage.h"
 
 #define SIZE RESTORED_PATH_SIZE
 #define IMPORT_BUSY_MS 30000
@@ -131,12 +131,12 @@ static int put_in_place(const char *from, const char *root, const char *name, st
     return rv == DUST_OK ? move(from, join(root, name, path), e) : rv;
 }
 
-static int record_origin(const char *path, const struct vid *cluster, struct err *e)
+static int record_origin(const char *path, const struct vid *cluster, const char *part_name, struct err *e)
 {
     uint8_t origin[ORIGIN_SIZE];
     int fd = open(path, O_WRONLY | O_CLOEXEC), rv = DUST_OK;
 
-    origin_encode(origin, cluster);
+    origin_encode(origin, cluster, part_name);
     if (fd < 0 || pwrite(fd, origin, sizeof origin, ORIGIN_OFFSET) != sizeof origin || fsync(fd) != 0) {
         rv = err_sys(e, errno, "cannot write %s", path);
     }
@@ -237,10 +237,13 @@ int restored_to_file(const struct restored *r, const char *work, const char *pat
 static int fill_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
 {
     char from[SIZE], first[SIZE], waiting[SIZE];
-    int rv = record_origin(file_of(work, r->files[0].id, from), &r->cluster, e);
+    int rv = DUST_OK;
 
     for (size_t i = 0; rv == DUST_OK && i < r->n; i++) {
         rv = check_is_free(dir, r->files[i].name, e);
+    }
+    for (const struct restored_file *f = r->files; rv == DUST_OK && f < r->files + r->n; f++) {
+        rv = record_origin(file_of(work, f->id, from), &r->cluster, r->n > 1 ? f->name : NULL, e);
     }
     for (size_t i = r->n; rv == DUST_OK && i-- > 1;) {
         rv = put_in_place(file_of(work, r->files[i].id, from), dir, r->files[i].name, e);
@@ -331,7 +334,7 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
     }
     file_of(work, first != NULL ? first->id : UINT64_MAX, file);
     rv = rv == DUST_OK && first == NULL ? create_empty(file, e) : rv;
-    rv = rv == DUST_OK ? record_origin(file, &r->cluster, e) : rv;
+    rv = rv == DUST_OK ? record_origin(file, &r->cluster, NULL, e) : rv;
     rv = rv == DUST_OK ? write_list(r, first, levels, work, e) : rv;
     rv = rv == DUST_OK ? move(file, to, e) : rv;
     if (rv != DUST_OK) {
@@ -343,14 +346,14 @@ int restored_to_member(const struct restored *r, const char *work, const char *p
     return rename(work, waiting) == 0 ? folder_flush_parent(path, e) : err_sys(e, errno, "cannot create %s", waiting);
 }
 
-static bool has_origin(const char *path)
+bool restored_read_origin(const char *path, uint8_t bytes[ORIGIN_SIZE])
 {
-    uint8_t bytes[ORIGIN_SIZE] = {0};
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     struct vid origin;
 
+    memset(bytes, 0, ORIGIN_SIZE);
     if (fd >= 0) {
-        (void)!pread(fd, bytes, sizeof bytes, ORIGIN_OFFSET);
+        (void)!pread(fd, bytes, ORIGIN_SIZE, ORIGIN_OFFSET);
         close(fd);
     }
     origin = origin_decode(bytes);
@@ -359,13 +362,75 @@ static bool has_origin(const char *path)
 
 void restored_drop_if_stale(const char *path)
 {
+    uint8_t origin[ORIGIN_SIZE];
     char waiting[SIZE];
 
-    if (lock_directory(waiting_of(path, waiting), LOCK_NB) && !has_origin(path) &&
+    if (lock_directory(waiting_of(path, waiting), LOCK_NB) && !restored_read_origin(path, origin) &&
         !(is_member(path) && access(path, F_OK) == 0)) {
         remove_waiting(path, NULL);
     }
     unlock_directory();
+}
+
+/* ---- databases that are in place already ---- */
+
+bool restored_were_found(const char *path)
+{
+    char waiting[SIZE], sign[SIZE];
+
+    return access(join(waiting_of(path, waiting), "found", sign), F_OK) == 0;
+}
+
+int restored_forget_found(const char *path, struct err *e)
+{
+    return restored_were_found(path) ? remove_waiting(path, e) : DUST_OK;
+}
+
+/* Under root it gets the owner of its directory, as a file that `dust run` creates does. */
+static int create_first(const struct restored *r, const char *work, const char *path, struct err *e)
+{
+    char file[SIZE], dir[SIZE];
+    struct stat parent;
+    int rv = create_empty(file_of(work, UINT64_MAX, file), e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (geteuid() == 0 && stat(root_above(path, 0, dir), &parent) == 0) {
+        (void)!lchown(file, parent.st_uid, parent.st_gid);
+    }
+    rv = record_origin(file, &r->cluster, DIRECTORY_MEMBER, e);
+    return rv == DUST_OK ? move(file, path, e) : rv;
+}
+
+static int fill_found(const struct restored *r, const char *work, const char *path, unsigned levels, struct err *e)
+{
+    char sign[SIZE];
+    int fd = open(join(work, "found", sign), O_WRONLY | O_CREAT | O_CLOEXEC, 0600), rv;
+
+    if (fd < 0) {
+        return err_sys(e, errno, "cannot create %s", sign);
+    }
+    close(fd);
+    rv = write_list(r, NULL, levels, work, e);
+    return rv == DUST_OK && access(path, F_OK) != 0 ? create_first(r, work, path, e) : rv;
+}
+
+int restored_list_found(const struct restored *r, const char *path, const char *name, struct err *e)
+{
+    char work[SIZE], waiting[SIZE];
+    int rv;
+
+    restored_choose_work(path, work);
+    if (mkdir(work, 0700) != 0) {
+        return err_sys(e, errno, "cannot create %s", work);
+    }
+    rv = fill_found(r, work, path, levels_of(name), e);
+    if (rv == DUST_OK && rename(work, waiting_of(path, waiting)) != 0) {
+        rv = err_sys(e, errno, "cannot create %s", waiting);
+    }
+    restored_discard(work);
+    return rv == DUST_OK ? folder_flush_parent(path, e) : rv;
 }
 
 /* ---- importing ---- */

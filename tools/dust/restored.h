@@ -4,6 +4,7 @@
 #define DUST_TOOLS_DUST_RESTORED_H
 
 #include "tools/archive/core/module.h"
+#include "vfs/format/lineage.h"
 
 #define RESTORED_PATH_SIZE (PATH_MAX + DATABASE_NAME_MAX + 64)
 
@@ -23,6 +24,17 @@ int restored_to_directory(const struct restored *r, const char *work, const char
 /* For a member that is about to begin a cluster with the first database `path`: its contents go to the new file `to`,
  * and the other databases wait for restored_import. */
 int restored_to_member(const struct restored *r, const char *work, const char *path, const char *to, struct err *e);
+
+/* Returns false if the file has no origin. This process must not have it open. */
+bool restored_read_origin(const char *path, uint8_t bytes[ORIGIN_SIZE]);
+
+/* Has databases that are in place already wait for restored_import. `name` is that of the first database `path`, which is
+ * created as a directory member's if it is missing. */
+int restored_list_found(const struct restored *r, const char *path, const char *name, struct err *e);
+
+/* Do databases wait because of restored_list_found? And to undo that. */
+bool restored_were_found(const char *path);
+int restored_forget_found(const char *path, struct err *e);
 
 /* Before a member is opened: deletes waiting databases if the first one was never put in place. */
 void restored_drop_if_stale(const char *path);

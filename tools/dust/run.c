@@ -241,7 +241,8 @@ int run_run(struct request *r)
     }
     warn_of_mistakes();
     anchor_patterns();
-    rv = start_keeper(r, program.filter != NULL || r->lock != NULL);
+    rv = run_import_prepare(r);
+    rv = rv == EXIT_OK ? start_keeper(r, program.filter != NULL || r->lock != NULL) : rv;
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -2,6 +2,7 @@
 
 #include <poll.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
@@ -10,6 +11,8 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/import.h"
 #include "tools/dust/query.h"
+#include "tools/dust/recovered.h"
+#include "tools/dust/restored.h"
 #include "tools/run/databases.h"
 #include "tools/run/shared_member.h"
 #include "vfs/util/clock.h"
@@ -32,7 +35,7 @@ bool run_import_is_due(void)
     if (shared_member_has_several()) {
         databases_find_files(getenv("DUST_DB"), note_candidate, &is_due);
     }
-    return is_due;
+    return is_due || (shared_member() != NULL && restored_were_found(shared_member()));
 }
 
 static void import_found(void *im, const char *path, bool may_create)
@@ -46,11 +49,38 @@ static void log_to_stderr(const char *line)
     complain(EXIT_OK, "%s", line);
 }
 
+int run_import_prepare(const struct request *r)
+{
+    const char *patterns = shared_member_has_several() ? getenv("DUST_DB") : NULL;
+
+    return shared_member() != NULL ? recovered_prepare(r, shared_member(), patterns, log_to_stderr) : EXIT_OK;
+}
+
+/* Until it succeeds, nobody can join. */
+static bool import_recovered(void)
+{
+    static struct err logged;
+    struct err e;
+
+    if (shared_member() == NULL || !restored_were_found(shared_member()) ||
+        restored_import(shared_member(), log_to_stderr, &e) == DUST_OK) {
+        return true;
+    }
+    if (strcmp(e.text, logged.text) != 0) {
+        logged = e;
+        complain(EXIT_OK, "error: %s", e.text);
+    }
+    return false;
+}
+
 bool run_import(void)
 {
     char first[REAL_PATH_SIZE];
     struct import im = {.log = log_to_stderr};
 
+    if (!import_recovered()) {
+        return false;
+    }
     if (shared_member_has_several()) {
         im.first = first_database(shared_member(), first);
         databases_find_files(getenv("DUST_DB"), import_found, &im);

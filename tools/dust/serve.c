@@ -27,6 +27,7 @@
 #include "tools/dust/import.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
+#include "tools/dust/recovered.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/log_pieces.h"
@@ -336,6 +337,7 @@ int run_serve(struct request *r)
     }
     rv = feeding_configure(r);
     rv = rv == EXIT_OK ? archiving_configure(r) : rv;
+    rv = rv == EXIT_OK ? recovered_prepare(r, first, NULL, log_line) : rv;
     rv = rv == EXIT_OK ? archiving_prepare(first, log_of_module) : rv;
     rv = rv == EXIT_OK ? http_start(r, log_of_module) : rv;
     if (rv != EXIT_OK) {

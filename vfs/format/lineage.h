@@ -7,6 +7,12 @@
  *         72     4  "from"
  *         76    16  the id of the cluster that the data comes from
  *
+ * A file that was saved together with other databases of its member is a *part*. Versions up to 0.3.0 see no origin in it.
+ *
+ *         72     2  "of"
+ *         74     2  the start of a BLAKE2b-128 hash of the database's name
+ *         76    16  the id of the cluster that the data comes from
+ *
  * A cluster that is begun on such a file derives its id from that one, so every member knows its ancestors:
  *
  *          0     8  random
@@ -25,11 +31,25 @@
 #define ORIGIN_SIZE 20
 
 static const uint8_t origin_tag[4] = {'f', 'r', 'o', 'm'};
+static const uint8_t part_tag[2] = {'o', 'f'};
 
-static inline void origin_encode(uint8_t out[ORIGIN_SIZE], const struct vid *cluster)
+/* `part_name` is NULL unless the file is a part. */
+static inline void origin_encode(uint8_t out[ORIGIN_SIZE], const struct vid *cluster, const char *part_name)
 {
+    uint8_t hash[16];
+
     memcpy(out, origin_tag, sizeof origin_tag);
     memcpy(out + sizeof origin_tag, cluster->b, sizeof cluster->b);
+    if (part_name != NULL) {
+        crypto_generichash(hash, sizeof hash, (const uint8_t *)part_name, strlen(part_name), NULL, 0);
+        memcpy(out, part_tag, sizeof part_tag);
+        memcpy(out + sizeof part_tag, hash, sizeof origin_tag - sizeof part_tag);
+    }
+}
+
+static inline bool origin_is_part(const uint8_t bytes[ORIGIN_SIZE])
+{
+    return memcmp(bytes, part_tag, sizeof part_tag) == 0;
 }
 
 /* Returns zeros if the bytes record no origin. */
@@ -37,7 +57,7 @@ static inline struct vid origin_decode(const uint8_t bytes[ORIGIN_SIZE])
 {
     struct vid cluster = {{0}};
 
-    if (memcmp(bytes, origin_tag, sizeof origin_tag) == 0) {
+    if (memcmp(bytes, origin_tag, sizeof origin_tag) == 0 || origin_is_part(bytes)) {
         memcpy(cluster.b, bytes + sizeof origin_tag, sizeof cluster.b);
     }
     return cluster;

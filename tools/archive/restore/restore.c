@@ -312,7 +312,7 @@ static int publish(struct restore *s, struct err *e)
     uint8_t origin[ORIGIN_SIZE];
     int rv;
 
-    origin_encode(origin, &s->snapshot.header.cluster);
+    origin_encode(origin, &s->snapshot.header.cluster, NULL);
     rv = new_file_write(&s->file, origin, sizeof origin, ORIGIN_OFFSET, e);
     return rv == DUST_OK ? new_file_publish(&s->file, false, e) : rv;
 }

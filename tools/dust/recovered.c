@@ -1,0 +1,260 @@
+/* Only the first database decides whether a new member has data, and whose archive its cluster goes on in. But that file
+ * may be one of many that were saved, or a directory member's, which has no tables and may be missing. So before such a
+ * member starts, the files that have an origin (vfs/format/lineage.h) are looked for:
+ *
+ *   - any that the command would import, because it serves their directory or has a pattern that matches them
+ *   - the parts that still have their names below the root
+ *
+ * A directory member's first database gets their origin. They are listed as the rest of a restore is (restored.c), so
+ * nobody joins or archives before the member has them all.
+ *
+ * Invariants
+ *   - No file that has a table is changed or removed.
+ *   - Until the member exists, each start looks again. So to move the files away is enough to start without them.
+ *
+ * Failure cases
+ *   - The process ends at any point: the next start begins again from the files' headers.
+ *   - Another process is starting the member, or a restore is unfinished: nothing is done. */
+#include "tools/dust/recovered.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/folder.h"
+#include "raft/identity/label.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/importable.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/restored.h"
+#include "tools/run/databases.h"
+#include "vfs/format/mark.h"
+#include "vfs/util/patterns.h"
+
+#define NAME_SIZE (REAL_PATH_SIZE + 32)
+
+struct search {
+    char first[REAL_PATH_SIZE];
+    char root[REAL_PATH_SIZE]; /* with a slash at its end */
+    const char *patterns;      /* or NULL */
+    bool takes_all;            /* the directory is served */
+    struct restored found;     /* its cluster is the origin of a part, if there is one */
+    bool has_other_databases;  /* without an origin */
+    bool is_out_of_memory;
+};
+
+static struct search *current; /* for nftw */
+
+static bool is_part_named(const uint8_t origin[ORIGIN_SIZE], const char *name)
+{
+    struct vid cluster = origin_decode(origin);
+    uint8_t expected[ORIGIN_SIZE];
+
+    origin_encode(expected, &cluster, name);
+    return memcmp(origin, expected, ORIGIN_SIZE) == 0;
+}
+
+/* ---- the first database ---- */
+
+static bool has_begun(const char *first)
+{
+    char dir[NAME_SIZE], file[NAME_SIZE + 8];
+
+    snprintf(dir, sizeof dir, "%s-dust", first);
+    snprintf(file, sizeof file, "%s/member", dir);
+    return access(file, F_OK) == 0 || label_exists(first) || folder_in_use(dir);
+}
+
+/* Is it an empty file, or a plain database of one page with an empty schema? */
+static bool is_blank(const char *path)
+{
+    uint8_t page[HEADER_SIZE + 5];
+    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    struct stat st;
+    bool yes;
+
+    if (fd < 0) {
+        return false;
+    }
+    yes = fstat(fd, &st) == 0 &&
+          (st.st_size == 0 ||
+              (read(fd, page, sizeof page) == sizeof page && header_valid(page) && mark_read(page, NULL) == MARK_NONE &&
+                  st.st_size == header_page_size(page) && page[HEADER_SIZE + 3] == 0 && page[HEADER_SIZE + 4] == 0));
+    close(fd);
+    return yes;
+}
+
+/* Sets the root, and returns whether the first database is a part that still has its name. */
+static bool choose_root(struct search *s)
+{
+    const char *name = patterns_file_name(s->first);
+    char above[PATH_MAX];
+    uint8_t origin[ORIGIN_SIZE];
+    bool is_part = false;
+
+    restored_read_origin(s->first, origin);
+    for (const char *slash = strchr(s->first, '/'); slash != NULL && !is_part; slash = strchr(slash + 1, '/')) {
+        is_part = is_part_named(origin, slash + 1);
+        name = is_part ? slash + 1 : name;
+    }
+    if (!is_part && s->patterns != NULL && databases_root(s->patterns, above) &&
+        strncmp(s->first, above, strlen(above)) == 0 && s->first[strlen(above)] == '/') {
+        name = s->first + strlen(above) + 1;
+    }
+    snprintf(s->root, sizeof s->root, "%.*s", (int)(name - s->first), s->first);
+    return is_part;
+}
+
+/* ---- the others ---- */
+
+static void add(struct search *s, const char *name, const uint8_t origin[ORIGIN_SIZE])
+{
+    struct restored_file *files = realloc(s->found.files, (s->found.n + 1) * sizeof *files);
+
+    if (files == NULL) {
+        s->is_out_of_memory = true;
+        return;
+    }
+    s->found.files = files;
+    if (s->found.n == 0 || is_part_named(origin, name)) {
+        s->found.cluster = origin_decode(origin);
+    }
+    files[s->found.n] = (struct restored_file){.id = 0};
+    snprintf(files[s->found.n++].name, sizeof files->name, "%s", name);
+}
+
+static void consider_file(struct search *s, const char *path, const char *name)
+{
+    bool is_wanted = s->takes_all || (s->patterns != NULL && patterns_match(s->patterns, path));
+    uint8_t origin[ORIGIN_SIZE];
+
+    if (strcmp(path, s->first) == 0 || !is_importable(path)) {
+        return;
+    }
+    if (restored_read_origin(path, origin) && (is_wanted || is_part_named(origin, name))) {
+        add(s, name, origin);
+    } else {
+        s->has_other_databases = s->has_other_databases || is_wanted;
+    }
+}
+
+static int visit(const char *path, const struct stat *st, int kind, struct FTW *where)
+{
+    char inside[NAME_SIZE];
+    const char *name;
+
+    (void)st;
+    if (where->level == 0) {
+        return FTW_CONTINUE;
+    }
+    name = path + strlen(current->root);
+    snprintf(inside, sizeof inside, "%s/" DIRECTORY_MEMBER, path);
+    if (database_name_check(name, strlen(name), NULL) != DUST_OK || strstr(name, RESTORED_SUFFIX) != NULL ||
+        (kind == FTW_D && is_member(inside))) {
+        return kind == FTW_D ? FTW_SKIP_SUBTREE : FTW_CONTINUE;
+    }
+    if (kind == FTW_F) {
+        consider_file(current, path, name);
+    }
+    return FTW_CONTINUE;
+}
+
+static void note_origin(void *has_origin, const char *path, bool may_create)
+{
+    uint8_t origin[ORIGIN_SIZE];
+
+    (void)may_create;
+    *(bool *)has_origin = *(bool *)has_origin || (is_importable(path) && restored_read_origin(path, origin));
+}
+
+/* The root may hold any number of other files, so it is searched only if there is a sign of saved databases. */
+static int find(struct search *s, bool is_likely, struct err *e)
+{
+    if (!is_likely && s->patterns != NULL) {
+        databases_find_files(s->patterns, note_origin, &is_likely);
+    }
+    if (!is_likely) {
+        return DUST_OK;
+    }
+    current = s;
+    if (nftw(s->root, visit, DATABASE_DEPTH_MAX + 1, FTW_PHYS | FTW_ACTIONRETVAL) != 0 && errno != ENOENT) {
+        return err_sys(e, errno, "cannot look for databases in %s", s->root);
+    }
+    return s->is_out_of_memory ? out_of_memory(e) : DUST_OK;
+}
+
+/* ---- deciding ---- */
+
+/* A directory member's first database only stands for the others. It must not count as data once they are gone, and it is
+ * in the way of a member with another first database. A blank one without an origin is replaced. */
+static int remove_if_useless(const struct search *s, bool was_listed, struct err *e)
+{
+    char path[NAME_SIZE];
+    uint8_t origin[ORIGIN_SIZE];
+    bool has_origin, is_useless;
+
+    snprintf(path, sizeof path, "%s" DIRECTORY_MEMBER, s->root);
+    if (has_begun(path) || !is_blank(path)) {
+        return DUST_OK;
+    }
+    has_origin = restored_read_origin(path, origin);
+    if (strcmp(path, s->first) != 0) {
+        is_useless = origin_is_part(origin);
+    } else if (s->found.n == 0) {
+        is_useless = (origin_is_part(origin) || was_listed) && !s->has_other_databases;
+    } else {
+        is_useless = !has_origin;
+    }
+    return !is_useless || unlink(path) == 0 ? DUST_OK : err_sys(e, errno, "cannot delete %s", path);
+}
+
+static int prepare(struct search *s, bool only_joins, void (*log)(const char *line), struct err *e)
+{
+    bool was_listed = restored_were_found(s->first), is_part = choose_root(s);
+    char line[NAME_SIZE + 160];
+    uint8_t origin[ORIGIN_SIZE];
+    int rv = find(s, is_part || was_listed || s->takes_all, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = is_part || was_listed || s->found.n != 0 ? remove_if_useless(s, was_listed, e) : DUST_OK;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = restored_forget_found(s->first, e);
+    if (rv != DUST_OK || s->found.n == 0 || only_joins) {
+        return rv;
+    }
+    if (!restored_read_origin(s->first, origin) && (!is_directory_member(s->first) || access(s->first, F_OK) == 0)) {
+        return DUST_OK; /* the cluster begins with other data */
+    }
+    snprintf(line, sizeof line,
+        "%s has recovered or restored databases, so a new cluster begins with them. To join a cluster instead, move "
+        "them away",
+        s->root);
+    log(line);
+    return restored_list_found(&s->found, s->first, s->first + strlen(s->root), e);
+}
+
+int recovered_prepare(const struct request *r, const char *path, const char *patterns, void (*log)(const char *line))
+{
+    static struct search s;
+    char real[REAL_PATH_SIZE];
+    struct err e;
+    int rv;
+
+    s = (struct search){.patterns = patterns, .takes_all = patterns == NULL && is_directory_member(path)};
+    snprintf(s.first, sizeof s.first, "%s", real_path(path, real));
+    if (r->bind == NULL || has_begun(s.first) || (root_awaits_restored(s.first) && !restored_were_found(s.first))) {
+        return EXIT_OK;
+    }
+    rv = prepare(&s, r->join != NULL && !r->may_bootstrap, log, &e);
+    free(s.found.files);
+    return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+}
