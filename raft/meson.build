@@ -75,6 +75,7 @@ dustraft_sources = files(
   'replication/heads.c',
   'replication/io.c',
   'replication/log_reader.c',
+  'replication/log_replay.c',
   'replication/log_start.c',
   'replication/named_locks.c',
   'replication/outcome.c',

@@ -37,6 +37,7 @@
 #include "raft/replication/catalog.h"
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/fsm.h"
+#include "raft/replication/log_replay.h"
 #include "raft/replication/log_start.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
@@ -213,6 +214,9 @@ static int attach(struct task *t, raft_index holds_until)
     } else if (holds_until >= row->last_entry) {
         applier_replay_to(r, 0);
         (void)applier_follow_log(r);
+    }
+    if (is_running(n) && !n->is_caught_up) {
+        log_replay_committed(r);
     }
     inherit(r);
     replica_connect(r);

@@ -26,6 +26,7 @@
 #include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
+#include "raft/replication/log_replay.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/submit.h"
@@ -146,6 +147,9 @@ int node_begin_raft(struct node *n, struct err *e)
     io_started(n);
     moved_files_start(n);
     n->running = true;
+    if (n->loaded_index == 0) {
+        log_replay_committed(n->replicas);
+    }
     n->loaded_index = n->loaded_index != 0 ? n->loaded_index : inside_last_index(&n->raft);
     greet_all(n);
     loop_check_raft(n);

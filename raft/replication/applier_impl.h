@@ -1,4 +1,4 @@
-/* The private state of applier.c. Only that file, log_start.c and their tests include this. */
+/* The private state of applier.c. Only that file, log_start.c, log_replay.c and their tests include this. */
 #ifndef DUST_RAFT_REPLICATION_APPLIER_IMPL_H
 #define DUST_RAFT_REPLICATION_APPLIER_IMPL_H
 

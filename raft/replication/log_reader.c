@@ -7,6 +7,15 @@
 #include "raft/replication/fsm.h"
 #include "vfs/format/entry.h"
 
+/* After a start the head can be ahead of libraft. The log may be read that far if it is known to be committed. */
+static raft_index readable_until(const struct replica *r)
+{
+    const struct node *n = r->node;
+    raft_index in_head = applier_skip_until(r) < n->promise.agreed ? applier_skip_until(r) : n->promise.agreed;
+
+    return in_head > n->raft.last_applied ? in_head : n->raft.last_applied;
+}
+
 /* False: the entry is not part of a transaction of this database. */
 static bool chunk_at(const struct replica *r, raft_index index, struct envelope *v, struct entry *chunk)
 {
@@ -19,13 +28,12 @@ static bool chunk_at(const struct replica *r, raft_index index, struct envelope 
 /* The index at which the transaction that begins at `index` commits; 0 if it is given up, or is not complete yet. */
 static raft_index find_last_chunk(const struct replica *r, raft_index index, const struct entry *first)
 {
-    const struct node *n = r->node;
     struct entry chunk = *first;
     struct envelope v;
     uint32_t next = 1;
 
     for (bool complete = first->last; !complete;) {
-        if (++index > n->raft.last_applied) {
+        if (++index > readable_until(r)) {
             return 0;
         }
         if (!chunk_at(r, index, &v, &chunk)) {
@@ -45,7 +53,7 @@ static raft_index find_last_chunk(const struct replica *r, raft_index index, con
 /* Finds the record after *at, and moves *at past it. */
 static bool next_record(const struct replica *r, struct log_cursor *at, struct log_record *record)
 {
-    for (raft_index index = at->index + 1; index <= r->node->raft.last_applied; index++) {
+    for (raft_index index = at->index + 1; index <= readable_until(r); index++) {
         struct entry chunk;
         struct envelope v;
         raft_index last;
@@ -73,10 +81,10 @@ static bool leads_to(const struct replica *r, struct log_cursor at, const struct
     return vid_equal(&at.head, head);
 }
 
-/* Is the head the result of exactly the entries up to last_applied? */
+/* Is the head the result of exactly the entries that can be read? */
 static bool head_matches_log(const struct replica *r)
 {
-    return r->node->raft.last_applied >= applier_skip_until(r) && !applier_lags(r) && fsm_stuck(r->node) == NULL &&
+    return readable_until(r) >= applier_skip_until(r) && !applier_lags(r) && fsm_stuck(r->node) == NULL &&
            !applier_missed_entry(r);
 }
 
@@ -91,7 +99,7 @@ int log_reader_read(struct replica *r, struct log_cursor from, uint8_t *out, siz
     if (from.chunk == 0 && vid_equal(&from.head, &head.id)) {
         return DUST_OK;
     }
-    if (n->raft.last_applied < (from.chunk != 0 ? from.pending : from.index)) {
+    if (readable_until(r) < (from.chunk != 0 ? from.pending : from.index)) {
         return head_matches_log(r) ? DUST_VOID : DUST_OK;
     }
     if (from.index < inside_offset(&n->raft)) { /* perhaps no transaction was among the compacted entries */
