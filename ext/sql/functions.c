@@ -278,19 +278,35 @@ static void fn_join(struct args *a, struct hosted *h)
     text(a, h->address);
 }
 
+/* Fills in the warning only if the connection reads at this level. */
+static void warn_if_behind_log(struct args *a, struct hosted *h, int level, char warning[ERR_TEXT_MAX])
+{
+    const struct dfile *f = lookup_file(a->c);
+    struct rows out = {.n = 0};
+    struct err e;
+
+    if (h != NULL && f != NULL && f->consistency == level &&
+        tables_status(a->c, h, "behind_log", &out, &e) == DUST_OK && out.cells[0].type == CELL_TEXT) {
+        snprintf(warning, ERR_TEXT_MAX, "; warning: %s", out.cells[0].text);
+    }
+    rows_free(&out);
+}
+
 static void fn_backup(struct args *a, struct hosted *h)
 {
-    char said[100];
+    char said[100 + ERR_TEXT_MAX], warning[ERR_TEXT_MAX] = "";
     int n, size;
     struct err e;
     const char *path = main_path(a, &e);
 
+    warn_if_behind_log(a, h, CONSISTENCY_STALE, warning); /* first, because the member may catch up during the copy */
     if (path == NULL || (h == NULL && permission_of(path) == PERMISSION_WRITE && unmarked(a, path, &e) != DUST_OK) ||
         backup_run(a->c->lib, path, lookup_file(a->c), arg_text(a, 0), &n, &size, &e) != DUST_OK) {
         fail(a, &e);
         return;
     }
-    snprintf(said, sizeof said, "%d pages of %d bytes", n, size);
+    warn_if_behind_log(a, h, CONSISTENCY_LOCAL, warning); /* such a copy has waited for the member to catch up */
+    snprintf(said, sizeof said, "%d pages of %d bytes%s", n, size, warning);
     text(a, said);
 }
 

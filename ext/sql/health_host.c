@@ -1,5 +1,7 @@
 #include "ext/sql/health_host.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "raft/node/health_calls.h"
@@ -32,4 +34,25 @@ int health_fill_table(struct hosted *h, const struct cell *args, struct rows *r,
     }
     free(lines);
     return rv;
+}
+
+void health_add_status(struct hosted *h, struct rows *r)
+{
+    static const char advice[] = "If the cluster cannot get a majority again, stop the member and run `dust recover`";
+    uint64_t count = node_entries_left(h->node, h->db->id);
+    char text[256];
+    struct cell *c;
+
+    if (count == 0) {
+        return;
+    }
+    if (count == NODE_LOG_UNREAD) {
+        snprintf(text, sizeof text, "this member has not read its log, which may hold more commits. %s", advice);
+    } else {
+        snprintf(text, sizeof text, "this member's log has %" PRIu64 " more %s, which may be committed. %s", count,
+            count == 1 ? "entry" : "entries", advice);
+    }
+    c = row_new(r);
+    cell_text(r, &c[0], "behind_log");
+    cell_text(r, &c[1], text);
 }

@@ -11,4 +11,7 @@
 
 int health_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);
 
+/* Adds the row `behind_log` of dust_status, if a `stale` read may lack commits that the log has. */
+void health_add_status(struct hosted *h, struct rows *r);
+
 #endif

@@ -194,6 +194,7 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     databases_add_status(h, r);
     archive_add_status(h, r);
     lock_add_status(h, r);
+    health_add_status(h, r);
     if (v.slow[0] != '\0') {
         status_text(r, "slow", v.slow);
     }

@@ -1,7 +1,13 @@
 #include "raft/net/health_line.h"
 
+#include <string.h>
+#include <xxhash.h>
+
 #include "raft/net/messages.h"
 #include "vfs/util/bytes.h"
+
+#define TARGET_BITS 24U /* in HEALTH_TARGETS */
+#define TARGET_FLAGS 6U /* for one target, at most */
 
 enum {
     OFF_ID = 0,
@@ -15,6 +21,17 @@ enum {
     OFF_WRITE_LOCK = 48,
     OFF_ARCHIVE_LAG = 52,
 };
+
+uint32_t health_target_flags(const char *url)
+{
+    uint64_t hash = XXH3_64bits(url, strlen(url));
+    uint32_t flags = 0;
+
+    for (unsigned i = 0; i < TARGET_FLAGS; i++, hash /= TARGET_BITS) {
+        flags |= UINT32_C(1) << (32 - TARGET_BITS + hash % TARGET_BITS);
+    }
+    return flags;
+}
 
 struct note health_encode(const struct health_line *lines, unsigned count, uint8_t *room)
 {

@@ -27,6 +27,13 @@ enum health_flag {
     HEALTH_ARCHIVES = 1 << 3,
 };
 
+/* The upper 24 flags are a Bloom filter of the targets that the member goes on archiving to. Versions up to 0.3.0 set none of
+ * them, and pass them on. */
+#define HEALTH_TARGETS 0xffffff00U
+
+/* The flags that stand for this target. */
+uint32_t health_target_flags(const char *url);
+
 struct health_line {
     uint64_t id;
     uint32_t flags;

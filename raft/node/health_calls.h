@@ -1,4 +1,4 @@
-/* health_calls - what the members have said about their health, for SQL threads. */
+/* health_calls - how this member is, and what the others have said about their health, for SQL threads. */
 #ifndef DUST_RAFT_NODE_HEALTH_CALLS_H
 #define DUST_RAFT_NODE_HEALTH_CALLS_H
 
@@ -9,5 +9,14 @@ struct node;
 
 /* The lines that are recent. The caller frees *lines. */
 int node_health(struct node *n, struct health_line **lines, unsigned *count, struct err *e);
+
+/* Does another member say that it goes on archiving to this target? */
+bool node_others_archive(struct node *n, const char *url);
+
+#define NODE_LOG_UNREAD UINT64_MAX
+
+/* How many entries of the log a `stale` read of this database may lack (raft/replication/log_replay.h). It is 0 for a
+ * member that keeps up with a leader, and NODE_LOG_UNREAD for one that has started without reading its log. */
+uint64_t node_entries_left(struct node *n, uint64_t database);
 
 #endif

@@ -11,7 +11,8 @@ enum exit_code {
     EXIT_UNKNOWN = 4,       /* a transaction's outcome is not known */
     EXIT_NO_MEMBER = 5,     /* the database is no member of a cluster, or does not exist */
     EXIT_MEMBER_FAILED = 6, /* of `serve`: the member has failed for good */
-    EXIT_QUEUE_LOST = 7     /* of `serve`: it has stopped, and queued writes may be lost */
+    EXIT_QUEUE_LOST = 7,    /* of `serve`: it has stopped, and queued writes may be lost */
+    EXIT_INCOMPLETE = 8     /* an archive or a backup may lack commits */
 };
 
 /* For `dust run`, with the path. */

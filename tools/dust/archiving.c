@@ -8,6 +8,7 @@
 #include "tools/common/member_path.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/archive_settings.h"
+#include "tools/dust/behind_log.h"
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
@@ -205,14 +206,14 @@ static int start_when_possible(const struct request *r, const char *path)
     return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "cannot archive %s: %s", r->args[0], e.text);
 }
 
-static int archive_once(void)
+static int archive_once(sqlite3 *db, const char *path)
 {
-    int rv;
+    int rv, completeness = behind_log_warn(db, path);
 
     while ((rv = module->finish(archiver, true)) == DUST_AGAIN && stop_requested() == 0) {
     }
     stop_archiver();
-    return rv == DUST_OK ? EXIT_OK
+    return rv == DUST_OK ? completeness
                          : complain(EXIT_FAILED, "not every archive is up to date%s",
                                rv == DUST_AGAIN ? ", because the command was stopped" : ": see the errors above");
 }
@@ -280,7 +281,7 @@ int run_archive(struct request *r)
     stop_orderly(path);
     rv = complete_restore(path) ? start_when_possible(r, path) : EXIT_FAILED;
     if (rv == EXIT_OK) {
-        rv = settings->once ? archive_once() : archive_until_stopped(db, path);
+        rv = settings->once ? archive_once(db, r->args[0]) : archive_until_stopped(db, path);
     }
     stop_finishing();
     sqlite3_close(db);

@@ -14,6 +14,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
+#include "tools/dust/behind_log.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
 #include "tools/dust/holder.h"
@@ -38,13 +39,19 @@ static int back_up_one(const struct request *r, const char *path, const char *de
 {
     sqlite3 *db;
     int rv = open_current(r, path, &db);
+    int completeness = rv == EXIT_OK ? behind_log_warn(db, path) : EXIT_OK;
 
     rv = rv == EXIT_OK ? copy_to(db, "backing up", dest, say) : rv;
     if (rv == EXIT_BUSY && db != NULL && !r->stale) {
         complain(EXIT_OK, "to copy the data that this member has, which may be out of date, add --stale");
     }
     sqlite3_close(db);
-    return rv;
+    return rv == EXIT_OK ? completeness : rv;
+}
+
+static bool is_copied(int rv)
+{
+    return rv == EXIT_OK || rv == EXIT_INCOMPLETE;
 }
 
 /* `row` has the name, the path and the state. */
@@ -63,9 +70,9 @@ static int back_up_row(const struct request *r, char **row, const char *partial)
     }
     holder_make_directory(dest);
     rv = back_up_one(r, row[1], dest, false);
-    for (char *slash; rv == EXIT_OK && (slash = strrchr(dest + strlen(partial) + 1, '/')) != NULL;) {
+    for (char *slash; is_copied(rv) && (slash = strrchr(dest + strlen(partial) + 1, '/')) != NULL;) {
         *slash = '\0';
-        rv = folder_flush_parent(dest, &e) == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
+        rv = folder_flush_parent(dest, &e) == DUST_OK ? rv : complain(EXIT_FAILED, "%s", e.text);
     }
     return rv;
 }
@@ -84,13 +91,13 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
     for (int i = 1; i <= n && rv != EXIT_BUSY; i++) {
         int one = back_up_row(r, cells + (size_t)i * 3, partial);
 
-        copied += one == EXIT_OK;
-        rv = one != EXIT_OK ? one : rv;
+        copied += is_copied(one);
+        rv = !is_copied(one) || rv == EXIT_OK ? one : rv;
     }
-    if (rv != EXIT_OK && rmdir(partial) == 0) {
+    if (!is_copied(rv) && rmdir(partial) == 0) {
         return rv;
     }
-    if (rv != EXIT_OK) {
+    if (!is_copied(rv)) {
         return complain(rv, "the backup is incomplete: %s has %d of %d databases", partial, copied, n);
     }
     if (rename(partial, dest) != 0) {
@@ -100,7 +107,7 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
         return complain(EXIT_FAILED, "%s", e.text);
     }
     print_line("%s: %d database%s", dest, n, n == 1 ? "" : "s");
-    return EXIT_OK;
+    return rv;
 }
 
 static int back_up_all(const struct request *r, const char *dir, const char *given)
@@ -110,7 +117,7 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     char dest[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
     char **cells = NULL;
     sqlite3 *db = NULL;
-    int rv, n = 0;
+    int rv, completeness, n = 0;
 
     snprintf(dest, sizeof dest, "%s", given);
     for (size_t end = strlen(dest); end > 1 && dest[end - 1] == '/'; end--) {
@@ -124,13 +131,14 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
             "%s is below a member's directory, where the copies would be imported. Choose a place outside it", dest);
     }
     rv = open_current(r, dir, &db);
+    completeness = rv == EXIT_OK ? behind_log_warn(db, dir) : EXIT_OK; /* the list may lack a database */
     if (rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) != SQLITE_OK) {
         rv = complain_sql(db, dir);
     }
     rv = rv == EXIT_OK ? copy_listed(r, cells, n, dest) : rv;
     sqlite3_free_table(cells);
     sqlite3_close(db);
-    return rv;
+    return rv == EXIT_OK ? completeness : rv;
 }
 
 int run_backup(struct request *r)

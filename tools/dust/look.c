@@ -7,6 +7,7 @@
 #include "tools/common/findings.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/dust/behind_log.h"
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
@@ -155,6 +156,9 @@ int run_sql(struct request *r)
     rv = open_to_read(r, path, r->stale || strcasestr(sql, "dust_consistency") != NULL, &db);
     if (rv != EXIT_OK) {
         return rv;
+    }
+    if (r->stale && !is_checkpoint_only(db)) {
+        behind_log_warn(db, path); /* the rows are right for that level, so it is no failure */
     }
     while (rv == EXIT_OK && *sql != '\0') {
         sqlite3_stmt *stmt = NULL;

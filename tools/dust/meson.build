@@ -3,7 +3,7 @@ tables = files('command_table.c', 'flag_table.c', '../../ext/member/option_table
 dust_command_sources = keeper_sources + view_sources + webhook_sources + tables + files(
   'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'bench.c', 'change.c',
   'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'doctor.c', 'flags.c', 'help.c',
-  'backup.c', 'changes.c', 'directory.c', 'drop.c', 'feeding.c', 'holder.c', 'http.c', 'import.c', 'look.c',
+  'backup.c', 'behind_log.c', 'changes.c', 'directory.c', 'drop.c', 'feeding.c', 'holder.c', 'http.c', 'import.c', 'look.c',
   'main.c', 'member_options.c', 'move_lock.c', 'output.c', 'placeholder.c', 'progress.c', 'query.c', 'ready.c',
   'recovered.c', 'refetch.c', 'relay.c', 'restore_if_empty.c', 'restored.c',
   'run.c', 'run_archive.c', 'run_import.c', 'schema.c', 'serve.c',

@@ -1,5 +1,6 @@
 #include "tools/http/backup/backup.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "tools/http/backup/backup_file.h"
@@ -53,6 +54,26 @@ static bool open_vacuumed(struct http_request *r, enum level level, bool wal, st
     return rc == SQLITE_OK;
 }
 
+static int take_warning(void *out, int n, char **values, char **names)
+{
+    (void)n, (void)names;
+    snprintf(out, HTTP_ERROR_MAX, "%s", values[0] != NULL ? values[0] : "");
+    return 0;
+}
+
+/* It is asked before the copy begins, because the member may catch up meanwhile. Returns false after a reply. */
+static bool ask_if_behind_log(struct http_request *r, char warning[HTTP_ERROR_MAX])
+{
+    struct session *s = backup_read_begin(r, LEVEL_STALE);
+
+    if (s == NULL) {
+        return false;
+    }
+    sqlite3_exec(session_db(s), "SELECT dust_status('behind_log')", take_warning, warning, NULL);
+    session_give(s);
+    return true;
+}
+
 /* Returns false after a reply. */
 static bool open_backup(struct http_request *r, bool sql, bool wal, struct stream *out)
 {
@@ -83,13 +104,15 @@ void backup_get(struct http_request *r)
     const char *format = param_text(r, "fmt");
     bool sql = format != NULL && strcmp(format, "sql") == 0;
     bool rollback_mode = format != NULL && strcmp(format, "delete") == 0;
+    char warning[HTTP_ERROR_MAX] = "";
     struct stream stream;
 
     if (param_flag(r, "vacuum") && (sql || rollback_mode)) {
         reply_error(r, 500, "invalid backup format");
         return;
     }
-    if (!open_backup(r, sql, !rollback_mode, &stream)) {
+    if ((param_flag(r, "noleader") && !ask_if_behind_log(r, warning)) ||
+        !open_backup(r, sql, !rollback_mode, &stream)) {
         return;
     }
     if (param_flag(r, "compress") && !gzip_stream(&stream)) {
@@ -98,4 +121,8 @@ void backup_get(struct http_request *r)
         return;
     }
     reply_stream(r, 200, sql ? "application/sql" : "application/octet-stream", stream);
+    if (warning[0] != '\0') {
+        reply_header(r, "X-Dust-Warning", warning);
+        server_log(r->server, "warning: a backup may lack commits: %s", warning);
+    }
 }
