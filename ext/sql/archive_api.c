@@ -149,6 +149,21 @@ static int send_report(sqlite3 *db, const struct archiver_report *report, struct
     return rv;
 }
 
+static bool others_archive(sqlite3 *db, const char *url)
+{
+    uint8_t bytes[ARCHIVER_URL_MAX + 8];
+    struct pack request = {.p = bytes, .room = sizeof bytes};
+    struct rows rows = {.n = 0};
+    struct unpack answer;
+    struct err e;
+    bool yes;
+
+    archive_pack_url(&request, url);
+    yes = ask(db, ARCHIVE_CALL_OTHERS, &request, &rows, &answer, &e) == DUST_OK && unpack_uint(&answer, 1) != 0;
+    rows_free(&rows);
+    return yes;
+}
+
 const struct archive_api archive_api = {
     .version = DUST_VERSION_TEXT,
     .head = head,
@@ -159,6 +174,7 @@ const struct archive_api archive_api = {
     .describe_snapshot = describe_snapshot,
     .read_pages = read_pages,
     .report = send_report,
+    .others_archive = others_archive,
     .set_founding_hooks = founding_set_hooks,
     .restoring_begin = restoring_begin,
     .restoring_end = restoring_end,

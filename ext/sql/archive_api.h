@@ -44,6 +44,9 @@ struct archive_api {
 
     int (*report)(sqlite3 *db, const struct archiver_report *report, struct err *e);
 
+    /* Does another member go on archiving to this target? False if that cannot be told. */
+    bool (*others_archive)(sqlite3 *db, const char *url);
+
     void (*set_founding_hooks)(const struct founding_hooks *hooks);
 
     /* As in ext/member/restoring.h. */

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "raft/node/health_calls.h"
 #include "vfs/util/wall_clock.h"
 
 _Static_assert(LOG_RECORDS_MAX + 64 <= LINK_BODY_MAX, "an answer has to fit into one message");
@@ -78,9 +79,14 @@ bool archive_unpack_version(struct unpack *k, struct node_version *version)
     return !k->bad;
 }
 
+void archive_pack_url(struct pack *k, const char *url)
+{
+    pack_text(k, url);
+}
+
 void archive_pack_report(struct pack *k, const struct archiver_report *report)
 {
-    pack_text(k, report->url);
+    archive_pack_url(k, report->url);
     pack_uint(k, report->state, 1);
     pack_uint(k, report->needs_after, 8);
     pack_uint(k, report->is_moving, 1);
@@ -187,10 +193,26 @@ static int serve_report(struct hosted *h, const struct cell *args, struct rows *
                      ARCHIVERS_MAX);
 }
 
+static int serve_others(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    struct unpack request = cell_get_blob(&args[0]);
+    char url[ARCHIVER_URL_MAX];
+    uint8_t answer;
+
+    unpack_text(&request, url, sizeof url);
+    if (request.bad) {
+        return malformed(e);
+    }
+    answer = node_others_archive(h->node, url);
+    cell_blob(out, row_new(out), &answer, sizeof answer);
+    return DUST_OK;
+}
+
 const struct callable archive_calls[ARCHIVE_CALLS] = {
     [ARCHIVE_CALL_VERSION] = {"archive version", 1, 1, serve_version, false},
     [ARCHIVE_CALL_READ_LOG] = {"archive read log", 1, 1, serve_read_log, false},
     [ARCHIVE_CALL_REPORT] = {"archive report", 1, 1, serve_report, false},
+    [ARCHIVE_CALL_OTHERS] = {"archive others", 1, 1, serve_others, false},
 };
 
 /* ---- what users see ---- */

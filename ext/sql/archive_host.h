@@ -13,12 +13,14 @@ enum archive_call {
     ARCHIVE_CALL_VERSION,  /* a number in the page store, 8 bytes, and a node_question, 1 byte ▶ a version */
     ARCHIVE_CALL_READ_LOG, /* a cursor ▶ records */
     ARCHIVE_CALL_REPORT,   /* a report ▶ nothing */
+    ARCHIVE_CALL_OTHERS,   /* a URL, as in a report ▶ 1 byte: whether another member goes on archiving to it */
     ARCHIVE_CALLS
 };
 
 extern const struct callable archive_calls[ARCHIVE_CALLS];
 
 void archive_pack_cursor(struct pack *k, const struct log_cursor *cursor);
+void archive_pack_url(struct pack *k, const char *url);
 void archive_pack_report(struct pack *k, const struct archiver_report *report);
 bool archive_unpack_version(struct unpack *k, struct node_version *version);
 

@@ -15,7 +15,7 @@
 #define PERIOD_MS 1000U
 #define LOOK_TICKS 5U
 #define NOTABLE_US 25000U /* a flush time that has changed by less is no news */
-#define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE)
+#define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE | HEALTH_TARGETS)
 
 struct reports {
     struct health_line own; /* as it was last sent */
@@ -53,7 +53,8 @@ static bool is_news(const struct health_line *was, const struct health_line *now
 static struct health_line begin_line(struct node *n)
 {
     return (struct health_line){.id = n->self.id,
-        .flags = (slow_disk_is_slow(n) ? HEALTH_SLOW : 0) | (spares_claims_role(n) ? HEALTH_SPARE : 0),
+        .flags = (slow_disk_is_slow(n) ? HEALTH_SLOW : 0) | (spares_claims_role(n) ? HEALTH_SPARE : 0) |
+                 archivers_target_flags(n),
         .flush_us = capped(slow_disk_flush_us(n)),
         .replace_after_ms = n->db->options.replace_after_ms};
 }

@@ -18,6 +18,7 @@
 #include <string.h>
 
 #include "raft/core/state.h"
+#include "raft/net/health_line.h"
 #include "raft/storage/envelope.h"
 #include "raft/storage/spill.h"
 #include "vfs/format/entry.h"
@@ -121,6 +122,23 @@ bool archivers_lag(struct node *n, uint64_t *lag_ms)
     }
     pthread_mutex_unlock(&a->mutex);
     return is_any;
+}
+
+uint32_t archivers_target_flags(struct node *n)
+{
+    struct archivers *a = n->archivers;
+    uint32_t flags = 0;
+
+    pthread_mutex_lock(&a->mutex);
+    for (unsigned i = 0; i < a->n; i++) {
+        const struct archiver_report *r = &a->list[i].report;
+
+        if (!is_silent(a, i) && r->state != ARCHIVER_CLOSED && r->state != ARCHIVER_REFUSED) {
+            flags |= health_target_flags(r->url);
+        }
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return flags;
 }
 
 unsigned archivers_list(struct node *n, struct archiver_report out[ARCHIVERS_MAX])

@@ -18,7 +18,7 @@ enum archiver_state {
     ARCHIVER_FAILING,
     ARCHIVER_REFUSED, /* the archive is another cluster's, or needs another key */
     ARCHIVER_STOPPED, /* it has not reported for some seconds */
-    ARCHIVER_CLOSED,  /* it was stopped in an orderly way, and is not listed */
+    ARCHIVER_CLOSED,  /* it is making its last upload, or has; it is not listed */
     ARCHIVER_STATES
 };
 
@@ -48,6 +48,9 @@ unsigned archivers_list(struct node *n, struct archiver_report out[ARCHIVERS_MAX
 
 /* How far the archive that is furthest behind lags. False: this member has no archiver. Any thread. */
 bool archivers_lag(struct node *n, uint64_t *lag_ms);
+
+/* The health flags of the targets whose archivers run, and may write to them. Any thread. */
+uint32_t archivers_target_flags(struct node *n);
 
 /* The log has this size on disk, and is about to be compacted: the first entry to keep for archivers, or 0 for none.
  * Event loop thread only. */

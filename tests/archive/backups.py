@@ -52,11 +52,11 @@ class Daemon(Process):
         wait_until(f"{self.name} says {text!r}", said, timeout)
         return self
 
-    def stop(self):
+    def stop(self, expected=0):
         self.p.send_signal(signal.SIGTERM)
         status = self.p.wait(30 * SLOW)
         self._err.join()
-        assert status == 0, self.log()
+        assert status == expected, self.log()
 
 
 def archiver(box, member, url, *flags, env=None):

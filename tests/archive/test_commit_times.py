@@ -79,7 +79,7 @@ def test_an_archive_beside_an_old_member_has_approximate_times(box, url):
     old.call("load", lib=old_release.library(), conn="loader")
     old.create().sql("CREATE TABLE t(x)")
     assert "Upgrade and restart it" in refused("archive", old.path, "--to", url)
-    Daemon(box, "serve", old.path, "--archive", url).says("cannot archive yet").says("leader: member").stop()
+    Daemon(box, "serve", old.path, "--archive", url).says("cannot archive yet").says("leader: member").stop(8)
     new = box.member("new").join(old)
     archive_once(new, url)
     insert(old, 1)

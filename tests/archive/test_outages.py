@@ -98,7 +98,7 @@ def test_a_hanging_target_does_not_hold_up_the_stop(box, fake_s3):
     wait_archived(a, URL)
     fake_s3.fault = lambda method, key: go_on.wait(300)
     insert(a, 1)
-    running.stop()
+    running.stop(8)
     go_on.set()
     assert "stopping before the last transactions" in running.log()
 

@@ -1,6 +1,19 @@
+/* The last upload is made once, by the main thread or by the thread that is about to end the process (stop.h).
+ *
+ *   not started ──▶ running ──a stop──▶ uploading the rest ──complete, left to another member, or out of time──▶ ended
+ *                      └──the member has left, or the keys change──▶ abandoned, or running again
+ *
+ * Invariants
+ *   - `archiver` is changed, and the last upload is made, only with the mutex.
+ *   - A process whose archiver should have run ends with status 0 only if nothing is left for it to upload.
+ *
+ * Failure case: the main thread hangs with the mutex, in a call to the member. The other thread reports a failure when
+ * the time is up. */
 #include "tools/dust/archiving.h"
 
+#include <pthread.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -19,7 +32,8 @@
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
 
-#define LAST_UPLOAD_MS 5000u
+#define LAST_UPLOAD_MIN_MS 2000U /* however long other things have taken since the signal */
+#define NOT_ENDED (-1)
 #define LOOK_MS 200
 
 static const struct request *request;
@@ -27,6 +41,8 @@ static const struct archive_module *module;
 static struct archive_settings *settings;
 static struct archiver *archiver;
 static void (*say)(const char *line);
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static atomic_int last_upload = NOT_ENDED; /* then an exit code */
 
 int archiving_configure(const struct request *r)
 {
@@ -64,10 +80,70 @@ int archiving_prepare(const char *path, void (*log)(const char *line))
                                                  : rv;
 }
 
+/* ---- the last upload ---- */
+
+static uint64_t last_upload_deadline_ms(void)
+{
+    uint64_t now = clock_ms(), until = (stop_requested_ms() != 0 ? stop_requested_ms() : now) + LAST_UPLOAD_MS;
+
+    return until > now + LAST_UPLOAD_MIN_MS ? until : now + LAST_UPLOAD_MIN_MS;
+}
+
+static int report_missing(void)
+{
+    say("error: stopping before the last transactions are in every archive. Keep this member's files. When the target "
+        "works, start the member again or run `dust archive --once`");
+    return EXIT_INCOMPLETE;
+}
+
+static int upload_rest(uint64_t until_ms)
+{
+    int rv = archiver != NULL ? DUST_AGAIN : DUST_IO;
+
+    while (rv == DUST_AGAIN && clock_ms() < until_ms) {
+        rv = module->finish(archiver, false);
+    }
+    if (rv == DUST_MOVED) {
+        say("the last transactions are not in every archive yet. Another member goes on archiving, and uploads them");
+    }
+    return rv == DUST_OK || rv == DUST_MOVED ? EXIT_OK : report_missing();
+}
+
+/* Any thread. */
+static int make_last_upload(void)
+{
+    uint64_t until_ms = last_upload_deadline_ms();
+
+    while (pthread_mutex_trylock(&mutex) != 0) {
+        if (last_upload != NOT_ENDED) {
+            return last_upload;
+        }
+        if (clock_ms() > until_ms + LOOK_MS) {
+            return report_missing();
+        }
+        sqlite3_sleep(1);
+    }
+    if (last_upload == NOT_ENDED) {
+        last_upload = upload_rest(until_ms);
+    }
+    pthread_mutex_unlock(&mutex);
+    return last_upload;
+}
+
+/* ---- running ---- */
+
 static int start_archiver(const char *path, struct err *e)
 {
+    int rv;
+
     settings->archiver.path = path;
-    return module->start(&settings->archiver, &archiver, e);
+    if (!settings->once) {
+        stop_save_with(make_last_upload);
+    }
+    pthread_mutex_lock(&mutex);
+    rv = module->start(&settings->archiver, &archiver, e);
+    pthread_mutex_unlock(&mutex);
+    return rv;
 }
 
 static void log_error(const char *what, const struct err *e)
@@ -121,15 +197,18 @@ int archiving_tick(const char *path)
 
 static void stop_archiver(void)
 {
-    module->stop(archiver);
+    pthread_mutex_lock(&mutex);
+    if (archiver != NULL) {
+        module->stop(archiver);
+    }
     archiver = NULL;
+    pthread_mutex_unlock(&mutex);
 }
 
 void archiving_abandon(void)
 {
-    if (archiver != NULL) {
-        stop_archiver();
-    }
+    last_upload = EXIT_OK;
+    stop_archiver();
 }
 
 /* The question whether an archive admits some cluster reads the first object of each generation, which needs its key. */
@@ -168,7 +247,7 @@ void archiving_reload(void)
         log_error("keeping the old archive keys", &e);
         return;
     }
-    archiving_abandon();
+    stop_archiver();
     settings->archiver.keys = keys;
     if (settings->archiver.path != NULL) {
         archiving_tick(settings->archiver.path);
@@ -176,20 +255,30 @@ void archiving_reload(void)
     settings->archiver.log("reloaded the archive keys");
 }
 
-void archiving_stop(void)
+/* Its files are plain databases then, or gone if it stood for a directory. `dust leave` has waited for the archives. */
+static bool has_left(const char *path)
 {
-    uint64_t until = clock_ms() + LAST_UPLOAD_MS;
+    return !is_member(path) && !has_marks(path, false);
+}
+
+int archiving_stop(void)
+{
+    struct err e;
     int rv;
 
-    if (archiver == NULL) {
-        return;
+    if (module == NULL) {
+        return EXIT_OK;
     }
-    while ((rv = module->finish(archiver, false)) == DUST_AGAIN && clock_ms() < until) {
+    if (settings->archiver.path == NULL || has_left(settings->archiver.path)) {
+        archiving_abandon();
+        return EXIT_OK;
     }
-    if (rv != DUST_OK) {
-        settings->archiver.log("warning: stopping before the last transactions are in every archive");
+    if (archiver == NULL && start_archiver(settings->archiver.path, &e) != DUST_OK) {
+        log_error("cannot archive", &e);
     }
+    rv = make_last_upload();
     stop_archiver();
+    return rv;
 }
 
 /* ---- dust archive ---- */
@@ -250,8 +339,7 @@ static int archive_until_stopped(sqlite3 *db, const char *path)
             return complain(EXIT_MEMBER_FAILED, "stopping, because the member has failed or has left its cluster");
         }
     }
-    archiving_stop();
-    return EXIT_OK;
+    return archiving_stop();
 }
 
 int run_archive(struct request *r)

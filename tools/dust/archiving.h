@@ -26,7 +26,11 @@ void archiving_reload(void);
 /* Stops at once, for a member whose log is gone. */
 void archiving_abandon(void);
 
-/* Uploads the last transactions, if the targets take them within a few seconds, and stops. */
-void archiving_stop(void);
+/* How long the last upload is tried, counted from the signal to stop. A container usually gets 10 s. */
+#define LAST_UPLOAD_MS 8000U
+
+/* Uploads the last transactions, and stops. EXIT_INCOMPLETE: an archive lacks some, and no other member is going to upload
+ * them. */
+int archiving_stop(void);
 
 #endif

@@ -22,7 +22,7 @@
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
 
-#define LAST_UPLOAD_MS 4500
+#define SHARED_UPLOAD_MS 4500U /* if other members archive too */
 #define LAG_KNOWN_MS 500u
 #define ARCHIVE_LOOK_MS 50
 #define NOT_CONFIRMED "the cluster has not confirmed the change, which may still take effect"
@@ -179,19 +179,23 @@ static bool are_archives_behind(sqlite3 *db, int64_t index, uint64_t waited_ms)
 }
 
 /* The log goes with the member, and with it what its archivers have not uploaded yet. */
-static void await_archives(const struct request *r, sqlite3 *db)
+static int await_archives(const struct request *r, sqlite3 *db)
 {
-    uint64_t began = clock_ms(), limit_ms = (uint64_t)(r->timeout_ms < LAST_UPLOAD_MS ? r->timeout_ms : LAST_UPLOAD_MS);
+    bool others_archive =
+        one_int(db, "SELECT count(archive_lag_ms) FROM temp.dust_health WHERE id != dust_id()", 0) != 0;
+    uint64_t most_ms = others_archive ? SHARED_UPLOAD_MS : LAST_UPLOAD_MS;
+    uint64_t began = clock_ms(), limit_ms = (uint64_t)r->timeout_ms < most_ms ? (uint64_t)r->timeout_ms : most_ms;
     int64_t index = one_int(db, "SELECT dust_index()", 0);
 
     while (are_archives_behind(db, index, clock_ms() - began)) {
         if (clock_ms() - began > limit_ms + LAG_KNOWN_MS) {
-            complain(EXIT_OK, "warning: the last transactions are not in every archive. Keep the database file, or check "
-                              "that another member archives them");
-            return;
+            return complain(others_archive ? EXIT_OK : EXIT_INCOMPLETE,
+                "warning: the last transactions are not in every archive. Keep the database file, or check that another "
+                "member archives them");
         }
         sqlite3_sleep(ARCHIVE_LOOK_MS);
     }
+    return EXIT_OK;
 }
 
 int run_leave(struct request *r)
@@ -200,12 +204,14 @@ int run_leave(struct request *r)
     int rv = open_member(r, r->args[0], &db);
 
     if (rv == EXIT_OK) {
-        await_archives(r, db);
+        int archived = await_archives(r, db);
+
         /* A host process limits its own wait, and must not be interrupted while it converts the file. */
         if (r->timeout_given && one_int(db, "SELECT value FROM temp.dust_status WHERE name = 'host_pid'", 0) != getpid()) {
             deadline_begin(r, r->args[0], NOT_CONFIRMED);
         }
         rv = print_answer(db, "SELECT dust_leave()", NULL);
+        rv = rv == EXIT_OK ? archived : rv;
         deadline_end();
         sqlite3_close(db);
     }

@@ -280,9 +280,9 @@ void holder_run(const char *path, bool may_create, pid_t keeper, pid_t program, 
         }
     }
     http_stop();
-    archiving_stop();
+    rv = archiving_stop();
     feeding_stop();
     http_report_lost_queue();
     stop_finishing();
-    exit(EXIT_OK); /* libdust hands over the leadership and makes a checkpoint */
+    exit(rv); /* libdust hands over the leadership and makes a checkpoint */
 }

@@ -148,13 +148,14 @@ int relay_finish(int status)
 
 static void at_the_very_end(int code, void *unused)
 {
-    (void)code;
+    int final_code = relay.guardian != NULL ? keeper_stop(code) : code;
+
     (void)unused;
-    if (relay.guardian != NULL) {
-        keeper_stop();
-    }
     if (relay.fatal_signal != 0) {
         die_of(relay.fatal_signal);
+    }
+    if (final_code != code) {
+        exit(final_code); /* as in tools/run/keeper_client.c */
     }
 }
 

@@ -201,7 +201,7 @@ static void note_if_new(void *ctx, const char *path, bool may_create)
 static int start_keeper(const struct request *r, bool stays)
 {
     struct launch l = {.joins = r->join != NULL || stays};
-    struct keeper_options options = {holder_run, holder_serves(), archiving_restores(), NULL};
+    struct keeper_options options = {holder_run, holder_serves(), archiving_is_on(), archiving_restores(), NULL};
 
     if (!typed_is_blank(getenv("DUST_DB"))) {
         databases_find(getenv("DUST_DB"), false, note_if_new, &l);

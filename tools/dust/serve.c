@@ -410,7 +410,7 @@ int run_serve(struct request *r)
     log_event("received %s, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
     notify("STOPPING=1\n");
     http_stop();
-    archiving_stop();
+    rv = archiving_stop();
     feeding_stop();
     look(db, &now);
     if (now.host_pid == getpid()) {
@@ -419,5 +419,5 @@ int run_serve(struct request *r)
     if (hand_over(db, first, &now)) {
         sqlite3_close(db);
     }
-    return http_report_lost_queue(); /* leaving main() takes the member down */
+    return http_report_lost_queue() != EXIT_OK ? EXIT_QUEUE_LOST : rv; /* leaving main() takes the member down */
 }

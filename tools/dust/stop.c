@@ -14,6 +14,8 @@
 #include "vfs/util/fd.h"
 
 #define STOP_PATIENCE_MS 500
+#define SAVED_PATIENCE_MS 200
+#define NOTHING_TO_SAVE (-1)
 #define PROBE_MS 300
 
 static struct {
@@ -23,13 +25,15 @@ static struct {
     const char *_Atomic path; /* NULL: the state is "at once" */
     void (*_Atomic clean_up)(void);
     int (*_Atomic status)(void);
+    int (*_Atomic save)(void);
     void (*reload)(void);
     atomic_bool finishing, wants_reload;
     atomic_int requested;
+    _Atomic uint64_t requested_ms;
     _Atomic pid_t sender; /* 0: any */
 } stop;
 
-static void end_process(int number)
+static void end_process(int number, int saved)
 {
     void (*clean_up)(void) = atomic_load(&stop.clean_up);
 
@@ -38,9 +42,13 @@ static void end_process(int number)
     }
     if ((stop.manner & STOP_SERVICE) != 0) {
         int (*status)(void) = atomic_load(&stop.status);
+        int code = status != NULL ? status() : EXIT_OK;
 
         log_event("received %s while waiting, stopping", number == SIGINT ? "SIGINT" : "SIGTERM");
-        _exit(status != NULL ? status() : EXIT_OK);
+        _exit(code != EXIT_OK || saved == NOTHING_TO_SAVE ? code : saved);
+    }
+    if (saved != NOTHING_TO_SAVE) {
+        _exit(saved);
     }
     pthread_sigmask(SIG_UNBLOCK, &stop.signals, NULL);
     raise(number);
@@ -62,23 +70,39 @@ static int await_stop_signal(void)
     }
 }
 
+/* The main thread may have been waiting for the same, so it gets its time once more. */
+static int save_before_ending(void)
+{
+    int (*save)(void) = atomic_load(&stop.save);
+    int saved;
+
+    if (save == NULL || atomic_load(&stop.finishing)) {
+        return NOTHING_TO_SAVE;
+    }
+    saved = save();
+    poll(NULL, 0, SAVED_PATIENCE_MS);
+    return saved;
+}
+
 static void *take_signal(void *unused)
 {
     char why[READY_TEXT_MAX];
     const char *path;
-    int number = await_stop_signal();
+    int number = await_stop_signal(), saved = NOTHING_TO_SAVE;
 
     (void)unused;
     path = atomic_load(&stop.path);
     if (path != NULL) {
+        atomic_store(&stop.requested_ms, clock_ms());
         atomic_store(&stop.requested, number);
         eventfd_write(stop.wakeup, 1);
         do {
             poll(NULL, 0, STOP_PATIENCE_MS);
         } while (!atomic_load(&stop.finishing) && ready_probe(path, PROBE_MS, why));
+        saved = save_before_ending();
     }
     if (!atomic_load(&stop.finishing)) {
-        end_process(number);
+        end_process(number, saved);
     }
     return NULL;
 }
@@ -129,6 +153,16 @@ void stop_orderly(const char *path)
 void stop_before_ending(void (*clean_up)(void))
 {
     atomic_store(&stop.clean_up, clean_up);
+}
+
+void stop_save_with(int (*save)(void))
+{
+    atomic_store(&stop.save, save);
+}
+
+uint64_t stop_requested_ms(void)
+{
+    return atomic_load(&stop.requested_ms);
 }
 
 void stop_finishing(void)

@@ -1,4 +1,4 @@
-/* stop - makes SIGTERM and SIGINT end the command within a second, whatever it waits for.
+/* stop - makes SIGTERM and SIGINT end the command within a second, whatever it waits for, except for a last upload.
  *
  * Both signals are blocked in all threads, and one thread of this module takes them. That also works in process 1 of a
  * container, where the kernel drops signals that have no handler. What a signal does depends on the state:
@@ -6,6 +6,7 @@
  *   at once     The initial state. The process ends. A member survives that at any point, as it survives a crash.
  *   orderly     The main thread is told, and cleans up. That may need the cluster, so the process ends anyway as soon
  *               as the member is found not to be ready, which is first checked STOP_PATIENCE_MS after the signal.
+ *               An archiver's last upload needs no cluster, and is waited for even then.
  *   finishing   The main thread has only local work left, such as a checkpoint, and is left to finish it.
  *
  * SIGHUP never ends a process that runs a member or an archiver for others. It is noted, in any state, and the main
@@ -15,10 +16,11 @@
 #define DUST_TOOLS_STOP_H
 
 #include <stdbool.h>
+#include <stdint.h>
 #include <sys/types.h>
 
 enum {
-    STOP_SERVICE = 1,       /* it exits with status 0 when it is stopped; any other command dies of the signal */
+    STOP_SERVICE = 1,       /* it exits with a status when it is stopped; any other command dies of the signal */
     STOP_ALWAYS_SIGINT = 2, /* or else SIGINT stays ignored if it is, as in a script's background job */
     STOP_SIGHUP_RELOADS = 4
 };
@@ -40,6 +42,13 @@ void stop_orderly(const char *path);
 
 /* Have `clean_up` called, on another thread, if a signal ends the process at once. */
 void stop_before_ending(void (*clean_up)(void));
+
+/* Have `save` called, on another thread, before a signal ends an orderly stop early. It must return in a limited time, with
+ * the exit status. */
+void stop_save_with(int (*save)(void));
+
+/* When the signal for an orderly stop came, by clock_ms(); 0: none has. Any thread. */
+uint64_t stop_requested_ms(void);
 
 /* Enter the state "finishing". */
 void stop_finishing(void);

@@ -212,6 +212,7 @@ static void keep(struct keeper *k, const char *list)
     const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
     uint64_t check_ms = clock_ms() + (k->report_fd >= 0 ? 0 : START_DELAY_MS), search_ms = 0;
     bool first_search = true;
+    int status = 0;
 
     k->last_seen_ms = clock_ms();
     while ((!terminated || k->options.serves) && atomic_load(&k->shared->state) == KEEPER_RUNNING) {
@@ -237,9 +238,12 @@ static void keep(struct keeper *k, const char *list)
     name_other_databases(k->shared);
     signal_holders(k, SIGTERM);
     /* Two signals that arrive together count as one, and a holder that archives drops any but the keeper's. */
-    while (k->options.serves && k->holders[0].pid != 0 && waitpid(k->holders[0].pid, NULL, WNOHANG) == 0) {
+    while (k->options.serves && k->holders[0].pid != 0 && waitpid(k->holders[0].pid, &status, WNOHANG) == 0) {
         poll(NULL, 0, RESEND_MS);
         signal_holders(k, SIGTERM);
+    }
+    if (status == 0) {
+        atomic_store(&k->shared->is_upload_due, false);
     }
     while (wait(NULL) > 0 || errno == EINTR) {
     }
@@ -362,11 +366,9 @@ pid_t keeper_pid(void)
     return started_with != NULL ? atomic_load(&started_with->keeper) : 0;
 }
 
-void keeper_stop(void)
+int keeper_stop(int status)
 {
-    if (started_with != NULL) {
-        keeper_shared_stop(started_with);
-    }
+    return started_with != NULL ? keeper_shared_stop(started_with, status) : status;
 }
 
 int keeper_start(struct keeper_options options)
@@ -393,6 +395,7 @@ int keeper_start(struct keeper_options options)
     if (k.shared != NULL && (intptr_t)k.shared != -1) {
         k.shared->magic = KEEPER_MAGIC;
         k.shared->program = getpid();
+        k.shared->is_upload_due = options.archives;
         k.program_fd = fd_high((int)syscall(SYS_pidfd_open, getpid(), 0));
         snprintf(id, sizeof id, "%d", k.segment);
         started = fork_keeper(&k, list) && setenv(KEEPER_VARIABLE, id, 1) == 0 &&

@@ -23,6 +23,7 @@
  *   The cluster does not answer  Without an archive, the program starts after KEEPER_ADMISSION_MS all the same, because
  *                                the network or the other members may wait for it. Its first open waits for the join.
  *   The restore fails or dies    The program is not started.
+ *   The last upload fails        A first process that is exiting with 0, and waits for STOPPED, exits with EXIT_INCOMPLETE.
  *   A holder does not stop       The program waits for KEEPER_STOP_MS at most. */
 #ifndef DUST_TOOLS_KEEPER_H
 #define DUST_TOOLS_KEEPER_H
@@ -35,7 +36,7 @@
 
 #define KEEPER_VARIABLE "LIBDUST_RUN_KEEPER" /* the id of the segment */
 #define KEEPER_MAGIC UINT64_C(0x317065656b747364)
-#define KEEPER_STOP_MS 8000
+#define KEEPER_STOP_MS 9500 /* more than the last upload, and less than a container's usual 10 s */
 #define KEEPER_ADMISSION_MS 15000
 #define KEEPER_NAMED_MAX 16
 #define KEEPER_NAME_SIZE 512
@@ -52,10 +53,11 @@ struct keeper_shared {
         char path[KEEPER_NAME_SIZE];
         atomic_bool is_waiting;
     } to_name[KEEPER_NAMED_MAX]; /* the keeper names these, for processes that have no stderr, as PHP-FPM's workers */
+    atomic_bool is_upload_due;   /* there is an archive, and its holder has not ended well yet */
 };
 
-/* Asks the keeper to stop, and waits for that. Safe in a signal handler. */
-void keeper_shared_stop(struct keeper_shared *shared);
+/* Asks the keeper to stop, and waits for that. Returns the status to exit with instead of `status`. Safe in a signal handler. */
+int keeper_shared_stop(struct keeper_shared *shared, int status);
 
 /* In a process of the program: the segment, or NULL. */
 struct keeper_shared *keeper_client_shared(void);
@@ -69,8 +71,9 @@ typedef void (*holder_fn)(const char *path, bool may_create, pid_t keeper, pid_t
 
 struct keeper_options {
     holder_fn holder;
-    bool serves;   /* one holder runs an archiver or an HTTP server. What is said of an archive above holds for both */
-    bool restores; /* with --restore-if-empty */
+    bool serves; /* one holder runs an archiver or an HTTP server. What is said of an archive above holds for both */
+    bool archives;
+    bool restores;       /* with --restore-if-empty */
     const char *awaited; /* the path of a member that is new or has files to import, or NULL */
 };
 
@@ -80,6 +83,6 @@ int keeper_start(struct keeper_options options);
 
 /* For a `dust run` that stays, and so counts as the program. The pid is 0 if there is no keeper. */
 pid_t keeper_pid(void);
-void keeper_stop(void);
+int keeper_stop(int status); /* as keeper_shared_stop */
 
 #endif

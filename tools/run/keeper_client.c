@@ -30,11 +30,11 @@ static bool leaves_processes_behind(void)
 }
 
 /* Safe in a signal handler. */
-static void stop_keeper(void)
+static int stop_keeper(int status)
 {
-    if (shared != NULL && shared->program == getpid() && !leaves_processes_behind()) {
-        keeper_shared_stop(shared);
-    }
+    bool is_last = shared != NULL && shared->program == getpid() && !leaves_processes_behind();
+
+    return is_last ? keeper_shared_stop(shared, status) : status;
 }
 
 struct keeper_shared *keeper_client_shared(void)
@@ -42,11 +42,15 @@ struct keeper_shared *keeper_client_shared(void)
     return shared;
 }
 
+/* glibc lets a handler call exit() again: it runs the remaining handlers, flushes the streams, and uses the last status. */
 static void at_exit(int status, void *unused)
 {
-    (void)status;
+    int final_status = stop_keeper(status);
+
     (void)unused;
-    stop_keeper();
+    if (final_status != status) {
+        exit(final_status);
+    }
 }
 
 /* Shells end with _exit(), which runs no exit handlers. */
@@ -54,7 +58,7 @@ EXPORT void keeper_client_exit(int status) __asm__("_exit");
 
 void keeper_client_exit(int status)
 {
-    stop_keeper();
+    status = stop_keeper(status);
     if (next_exit != NULL) {
         next_exit(status);
     }

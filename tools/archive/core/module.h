@@ -144,7 +144,8 @@ struct archive_module {
 
     /* Has the archiver upload, without delay, all that is committed now. With `is_thorough` it also takes a snapshot
      * that is due, and applies the retention. Call it repeatedly: it waits briefly, and returns DUST_AGAIN until every
-     * target is done (DUST_OK) or has failed (DUST_IO). */
+     * target is done (DUST_OK) or has failed (DUST_IO). Without `is_thorough` this is the last upload: an outage is no
+     * failure, so the caller needs a time limit, and DUST_MOVED says that the rest is left to another member. */
     int (*finish)(struct archiver *a, bool is_thorough);
 
     void (*stop)(struct archiver *a);

@@ -9,6 +9,9 @@
  *
  * Failure cases
  *   - The member does not answer, as during a takeover: the last head stays, and the next tick asks again.
+ *   - A target fails during the last upload: it is tried again and again, until the caller gives up. But it is left to
+ *     another member if that goes on archiving to it. An archiver that is finishing does not say so of itself, so of
+ *     members that stop together or in turn, at least the last one keeps trying.
  *   - A thread is stuck in a file system at the stop: it is left behind, with the memory that it uses. */
 #include "tools/archive/upload/archiver.h"
 
@@ -24,7 +27,10 @@
 #define REPORT_MS 100u
 #define SILENT_MS 5000u /* until a member that does not answer is reported */
 #define FINISH_WAIT_MS 50u
-#define FINISH_STALLED_MS 1500u
+#define FINISH_STALLED_MS 1500u /* longer than it takes to hear that the other members are finishing too */
+#define FINISH_MOVING_MS 5000u  /* an upload that makes progress is left to another member after this */
+#define FINISH_ASKING_MS 250u   /* until the supervisor has looked for a successor */
+#define FINISH_NO_GOAL_MS 3000u
 #define THOROUGH_FAILURES 5u
 #define JOIN_SECONDS 2
 
@@ -34,13 +40,14 @@ static int take_sample(struct archiver *a, struct err *e)
 {
     struct sample sample = {.at_ms = clock_ms()};
     struct node_version head;
-    bool wants_goal;
+    bool wants_goal, is_blank;
     int rv;
 
     pthread_mutex_lock(&a->mutex);
     wants_goal = a->wants_goal && !a->has_goal;
     pthread_mutex_unlock(&a->mutex);
     rv = a->options->api->head(a->db, &head, e);
+    is_blank = wants_goal && rv == DUST_OK && source_is_blank(a->db, &head);
     pthread_mutex_lock(&a->mutex);
     if (rv == DUST_OK) {
         sample.index = head.index;
@@ -51,6 +58,7 @@ static int take_sample(struct archiver *a, struct err *e)
     if (wants_goal && rv == DUST_OK) {
         a->goal = a->samples[(a->n_samples - 1) % SAMPLES_MAX];
         a->has_goal = true;
+        a->is_goal_blank = is_blank;
     }
     a->ticks++;
     pthread_cond_broadcast(&a->ticked);
@@ -66,6 +74,20 @@ static int report_all(struct archiver *a, bool is_closing, struct err *e)
         rv = destination_report(&a->destinations[i], a->db, is_closing, e);
     }
     return rv;
+}
+
+static void look_for_successor(struct destination *d)
+{
+    const struct archiver *a = d->archiver;
+    bool is_closing, has_successor;
+
+    destination_lock(d);
+    is_closing = destination_is_closing(d);
+    destination_unlock(d);
+    has_successor = is_closing && a->options->api->others_archive(a->db, d->url);
+    destination_lock(d);
+    d->has_successor = has_successor;
+    destination_unlock(d);
 }
 
 static void await_next_tick(struct archiver *a, bool is_silent)
@@ -96,6 +118,9 @@ static void *supervise(void *arg)
         if (clock_ms() - reported_ms >= REPORT_MS) {
             reported_ms = clock_ms();
             report_all(a, false, NULL);
+            for (unsigned i = 0; i < a->options->n_urls; i++) {
+                look_for_successor(&a->destinations[i]);
+            }
         }
     }
     return NULL;
@@ -174,23 +199,55 @@ bool archiver_is_foreign(struct archiver *a)
     return all;
 }
 
-static int finishing_result(const struct destination *d)
+static bool is_complete(const struct destination *d)
 {
-    const struct archiver *a = d->archiver;
-    uint64_t begun_ms = a->has_goal ? a->goal.at_ms : a->goal_ms;
-    bool has_stalled = clock_ms() - (d->moved_ms > begun_ms ? d->moved_ms : begun_ms) >= FINISH_STALLED_MS;
+    return destination_has_reached_goal(d) && destination_is_restorable(d);
+}
 
-    if (destination_has_reached_goal(d) && destination_is_restorable(d) && d->is_settled &&
-        (a->is_thorough ? d->thorough_rounds != 0 : d->has_signed_off || has_stalled)) {
-        return a->is_thorough && d->failures[JOB_EXPIRY] + d->failures[JOB_RETENTION] != 0 ? DUST_IO : DUST_OK;
+static int thorough_result(const struct destination *d)
+{
+    if (is_complete(d) && d->is_settled && d->thorough_rounds != 0) {
+        return d->failures[JOB_EXPIRY] + d->failures[JOB_RETENTION] != 0 ? DUST_IO : DUST_OK;
     }
     if (d->is_refused || d->failures[JOB_MEMBER] != 0) {
         return DUST_IO;
     }
-    if (a->is_thorough) {
-        return d->failures[JOB_LOG] + d->failures[JOB_SNAPSHOTS] >= THOROUGH_FAILURES ? DUST_IO : DUST_AGAIN;
+    return d->failures[JOB_LOG] + d->failures[JOB_SNAPSHOTS] >= THOROUGH_FAILURES ? DUST_IO : DUST_AGAIN;
+}
+
+static bool has_own_archive(const struct archiver *a)
+{
+    bool any = false;
+
+    for (unsigned i = 0; i < a->options->n_urls; i++) {
+        any = any || !a->destinations[i].is_foreign;
     }
-    return has_stalled ? DUST_IO : DUST_AGAIN;
+    return any;
+}
+
+/* A restore needs neither `latest` nor the record of the stop, so a target that stalls is not waited for to take them. */
+static int last_upload_result(const struct destination *d)
+{
+    const struct archiver *a = d->archiver;
+    uint64_t now = clock_ms(), begun_ms = a->has_goal ? a->goal.at_ms : a->goal_ms;
+    bool has_stalled = now - (d->moved_ms > begun_ms ? d->moved_ms : begun_ms) >= FINISH_STALLED_MS;
+
+    if (is_complete(d) && (has_stalled || (d->is_settled && d->has_signed_off))) {
+        return DUST_OK;
+    }
+    if (a->is_goal_blank && (has_stalled || d->is_refused)) {
+        return DUST_OK;
+    }
+    if (d->is_foreign && has_own_archive(a)) {
+        return DUST_OK; /* these commits never belonged there */
+    }
+    if (d->has_successor && (has_stalled || now - begun_ms >= FINISH_MOVING_MS)) {
+        return DUST_MOVED;
+    }
+    if (d->is_refused) {
+        return d->has_successor || now - begun_ms < FINISH_ASKING_MS ? DUST_AGAIN : DUST_IO;
+    }
+    return d->failures[JOB_MEMBER] != 0 || (!a->has_goal && now - begun_ms >= FINISH_NO_GOAL_MS) ? DUST_IO : DUST_AGAIN;
 }
 
 int archiver_finish(struct archiver *a, bool is_thorough)
@@ -208,9 +265,9 @@ int archiver_finish(struct archiver *a, bool is_thorough)
     do {
         rv = DUST_OK;
         for (unsigned i = 0; i < a->options->n_urls && rv != DUST_AGAIN; i++) {
-            int one = finishing_result(&a->destinations[i]);
+            int one = is_thorough ? thorough_result(&a->destinations[i]) : last_upload_result(&a->destinations[i]);
 
-            rv = one != DUST_OK ? one : rv;
+            rv = one == DUST_OK || (one == DUST_MOVED && rv == DUST_IO) ? rv : one;
         }
     } while (rv == DUST_AGAIN && pthread_cond_timedwait(&a->changed, &a->mutex, &until) == 0);
     pthread_mutex_unlock(&a->mutex);

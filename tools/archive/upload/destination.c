@@ -11,6 +11,7 @@
 #define FIRST_RETRY_MS 100u
 #define RETRY_SOON_MS 1000u /* the longest pause early in an outage; later it is a part of the outage so far */
 #define RETRY_MAX_MS 30000u
+#define RETRY_CLOSING_MS 250u
 #define LOG_AGAIN_MS 60000u
 
 bool destination_covers(const struct destination *d, const struct sample *sample)
@@ -30,6 +31,11 @@ bool destination_is_restorable(const struct destination *d)
 bool destination_has_reached_goal(const struct destination *d)
 {
     return d->archiver->has_goal && destination_covers(d, &d->archiver->goal);
+}
+
+bool destination_is_closing(const struct destination *d)
+{
+    return d->archiver->wants_goal && !d->archiver->is_thorough;
 }
 
 void destination_measure(struct destination *d)
@@ -98,7 +104,7 @@ int destination_report(struct destination *d, sqlite3 *db, bool is_closing, stru
     pthread_mutex_lock(&a->mutex);
     destination_measure(d);
     sampled_ms = a->samples[(a->n_samples - 1) % SAMPLES_MAX].at_ms;
-    r = (struct archiver_report){.state = is_closing ? ARCHIVER_CLOSED : state_of(d),
+    r = (struct archiver_report){.state = is_closing || destination_is_closing(d) ? ARCHIVER_CLOSED : state_of(d),
         .needs_after = d->progress.has_tip && !d->is_looking ? d->progress.tip.to.at.index : 0,
         .is_moving = d->shipped_ms + MOVING_MS > now || d->log_moved_ms + MOVING_MS > now,
         .archived_index = d->progress.has_tip ? d->progress.tip.to.head_index : 0,
@@ -163,6 +169,18 @@ static bool is_new_failure(const struct destination *d, enum job job, int rv, ui
            (job == JOB_LOG && rv != d->logged_code && now - d->logged_ms >= LOG_AGAIN_MS);
 }
 
+bool destination_may_retry(struct destination *d, enum job job, uint64_t retry_ms)
+{
+    uint64_t now = clock_ms();
+    bool yes;
+
+    pthread_mutex_lock(&d->archiver->mutex);
+    yes =
+        now >= retry_ms || (destination_is_closing(d) && !d->is_refused && now - d->failed_ms[job] >= RETRY_CLOSING_MS);
+    pthread_mutex_unlock(&d->archiver->mutex);
+    return yes;
+}
+
 uint64_t destination_note_result(struct destination *d, enum job job, int rv, const struct err *e)
 {
     uint64_t now = clock_ms(), next;
@@ -177,6 +195,7 @@ uint64_t destination_note_result(struct destination *d, enum job job, int rv, co
     destination_lock(d);
     is_news = is_new_failure(d, job, rv, now);
     d->failing_ms[job] = d->failures[job]++ == 0 ? now : d->failing_ms[job];
+    d->failed_ms[job] = now;
     d->logged_ms = is_news ? now : d->logged_ms;
     d->logged_code = is_news ? rv : d->logged_code;
     d->is_refused = job == JOB_LOG ? rv == DUST_REFUSED : d->is_refused;

@@ -34,6 +34,7 @@ struct destination {
     bool is_settled;     /* the shipper has nothing left to write */
     bool is_looking;     /* it is about to choose a new place in the log, so the member has to keep all of it */
     bool has_signed_off; /* it has recorded the stop, if that was needed */
+    bool has_successor;  /* during the last upload: another member goes on archiving to this target */
     bool must_attach;    /* the generation has vanished from the target */
     sqlite3 *handed;     /* a read snapshot from the shipper, which the snapshotter is to upload; or NULL */
     struct pinned handed_snapshot;
@@ -49,9 +50,9 @@ struct destination {
     uint64_t restorable_ms;          /* the same, with a snapshot that leads there */
     uint64_t log_moved_ms, moved_ms; /* when the log last grew; and when anything was last uploaded */
 
-    unsigned failures[JOBS]; /* in a row */
-    uint64_t failing_ms[JOBS];
-    bool is_refused, is_foreign; /* the second: because the archive is another cluster's */
+    unsigned failures[JOBS];                    /* in a row */
+    uint64_t failing_ms[JOBS], failed_ms[JOBS]; /* the first of them, and the last */
+    bool is_refused, is_foreign;                /* the second: because the archive is another cluster's */
     uint64_t errors, error_us, logged_ms;
     int logged_code;
     char error[ERR_TEXT_MAX];
@@ -79,7 +80,8 @@ struct archiver {
 
     bool wants_goal, has_goal, is_thorough; /* see archive_module.finish */
     struct sample goal;
-    uint64_t goal_ms; /* when it was asked for */
+    uint64_t goal_ms;   /* when it was asked for */
+    bool is_goal_blank; /* the member had no data then, so no target can lack any */
 
     struct destination destinations[ARCHIVE_TARGETS_MAX];
 };
@@ -89,6 +91,9 @@ struct archiver {
 bool destination_covers(const struct destination *d, const struct sample *sample);
 bool destination_is_restorable(const struct destination *d);
 bool destination_has_reached_goal(const struct destination *d);
+
+/* Is this the last upload before a stop? */
+bool destination_is_closing(const struct destination *d);
 
 /* Brings shipped_ms and restorable_ms up to date. */
 void destination_measure(struct destination *d);
@@ -107,6 +112,9 @@ bool destination_await_tick(struct destination *d, uint64_t *last_tick);
 int destination_report(struct destination *d, sqlite3 *db, bool is_closing, struct err *e);
 
 void destination_log(struct destination *d, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* Is it time for the attempt that was planned for `retry_ms`? The last upload does not wait long. */
+bool destination_may_retry(struct destination *d, enum job job, uint64_t retry_ms);
 
 /* Records the result of an attempt, and logs what is new. After a failure, returns the time of the next attempt. */
 uint64_t destination_note_result(struct destination *d, enum job job, int rv, const struct err *e);

@@ -610,7 +610,7 @@ void *shipper_run(void *destination)
     }
     while (has_more ? !atomic_load(&d->archiver->stopping) : destination_await_tick(d, &tick)) {
         has_more = false;
-        if (clock_ms() < retry_ms) {
+        if (!destination_may_retry(d, JOB_LOG, retry_ms)) {
             continue;
         }
         look_around(&s);

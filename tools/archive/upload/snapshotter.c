@@ -376,7 +376,8 @@ void *snapshotter_run(void *destination)
         struct pinned pinned;
         sqlite3 *handed;
 
-        if (look_around(&s, &handed, &pinned) && (handed != NULL || clock_ms() >= retry_ms)) {
+        if (look_around(&s, &handed, &pinned) &&
+            (handed != NULL || destination_may_retry(d, JOB_SNAPSHOTS, retry_ms))) {
             rv = handed != NULL ? upload(&s, handed, &pinned, NULL, &e) : survey(&s, &e);
             /* A survey that only waits does not show that snapshots work again. */
             retry_ms = rv != DUST_OK || !s.is_upload_failing ? destination_note_result(d, JOB_SNAPSHOTS, rv, &e) : 0;

@@ -32,6 +32,17 @@ int source_open(const struct archiver_options *o, sqlite3 **db, struct err *e)
     return open_path(o->path, db, e);
 }
 
+bool source_is_blank(sqlite3 *db, const struct node_version *head)
+{
+    sqlite3_stmt *stmt = NULL;
+    bool yes = !head->is_shared && vid_equal(&head->id, &head->cluster) &&
+               sqlite3_prepare_v2(db, "PRAGMA page_count", -1, &stmt, NULL) == SQLITE_OK &&
+               sqlite3_step(stmt) == SQLITE_ROW && sqlite3_column_int64(stmt, 0) <= 1;
+
+    sqlite3_finalize(stmt);
+    return yes;
+}
+
 static int pin(const struct archiver_options *o, const char *path, sqlite3 **db, struct pinned *pinned, struct err *e)
 {
     int rv = open_path(path, db, e);

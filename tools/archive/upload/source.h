@@ -7,6 +7,9 @@
 /* It reads what the member has, and never waits for a leader. */
 int source_open(const struct archiver_options *o, sqlite3 **db, struct err *e);
 
+/* Has the cluster begun without tables, and committed nothing up to this head? */
+bool source_is_blank(sqlite3 *db, const struct node_version *head);
+
 /* Opens a connection that holds a read snapshot until it is closed. If the member has several databases, *db is NULL
  * instead, and the version is where a snapshot of all of them can begin. */
 int source_open_pinned(const struct archiver_options *o, sqlite3 **db, struct pinned *pinned, struct err *e);
