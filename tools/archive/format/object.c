@@ -2,6 +2,7 @@
 
 #include <sodium.h>
 #include <stdio.h>
+#include <zstd.h>
 
 #define MAGIC "dustarch"
 #define COMPRESSION_LEVEL 1

@@ -3,7 +3,6 @@
 #ifndef DUST_TOOLS_ARCHIVE_OBJECT_H
 #define DUST_TOOLS_ARCHIVE_OBJECT_H
 
-#include <zstd.h>
 
 #include "raft/identity/key.h"
 #include "tools/archive/format/point.h"
@@ -52,8 +51,8 @@ struct codec {
         uint8_t id[8], cipher[32], mac[32];
     } keys[KEYS_MAX];
     unsigned key; /* the one to encrypt with */
-    ZSTD_CCtx *compressor;
-    ZSTD_DCtx *decompressor;
+    struct ZSTD_CCtx_s *compressor; /* not ZSTD_CCtx: the command includes this file, and builds without zstd.h */
+    struct ZSTD_DCtx_s *decompressor;
 };
 
 void codec_init(struct codec *c, const struct keys *keys);
