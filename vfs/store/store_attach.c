@@ -34,7 +34,6 @@
 
 #include "vfs/util/fd.h"
 
-#define READERS_SIZE (BUCKETS_AT - READERS_AT)
 #define END_GRACE_MS 50
 #define PATIENCE 1000u
 #define STOPPED 100u /* so many tries more, of a millisecond each */
@@ -85,21 +84,28 @@ bool store_frame_beyond(const struct store *s, uint32_t node, void *buf, size_t 
     return s->attached && read_file(s, buf, n, frame_offset(s, node));
 }
 
+/* A mapping begins at a page of memory. Where those have more than 4 KiB, the writable one includes the head. */
+static size_t slots_map_at(void)
+{
+    return READERS_AT - READERS_AT % (size_t)sysconf(_SC_PAGESIZE);
+}
+
 static int map(struct store *s, struct err *e)
 {
-    void *p;
+    size_t at = slots_map_at();
+    uint8_t *p;
     int rv = region_open(&s->region, s->fd, PROT_READ, STORE_RESERVE, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
-    p = mmap(NULL, READERS_SIZE, PROT_READ | PROT_WRITE, MAP_SHARED, s->fd, READERS_AT);
+    p = mmap(NULL, BUCKETS_AT - at, PROT_READ | PROT_WRITE, MAP_SHARED, s->fd, (off_t)at);
     if (p == MAP_FAILED) {
         return err_sys(e, errno, "cannot map the page store");
     }
     s->slots_map = p;
-    s->readers = p;
-    s->slots = (struct store_slot *)((uint8_t *)p + (SLOTS_AT - READERS_AT));
+    s->readers = (struct store_readers *)(p + (READERS_AT - at));
+    s->slots = (struct store_slot *)(p + (SLOTS_AT - at));
     store_find(s);
     return DUST_OK;
 }
@@ -149,7 +155,7 @@ int store_attach(struct store **out, const char *path, uint32_t owner, struct er
 void attach_unmap(struct store *s)
 {
     if (s->slots_map != NULL) {
-        munmap(s->slots_map, READERS_SIZE);
+        munmap(s->slots_map, BUCKETS_AT - slots_map_at());
         s->slots_map = NULL;
     }
     locals_delete(s->locals);

@@ -8,6 +8,13 @@
 
 #define REGION_RESERVE_MIN ((size_t)64 << 20)
 
+static size_t round_up_to_page(size_t offset)
+{
+    size_t page = (size_t)sysconf(_SC_PAGESIZE);
+
+    return (offset + page - 1) / page * page;
+}
+
 static void *map(int fd, int protection, size_t reserve)
 {
     return mmap(NULL, reserve, protection, MAP_SHARED | MAP_NORESERVE, fd, 0);
@@ -57,7 +64,11 @@ int region_grow(struct region *r, size_t size, struct err *e)
 
 void region_release(struct region *r, size_t from, size_t n)
 {
-    (void)fallocate(r->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)from, (off_t)n);
+    size_t start = round_up_to_page(from), end = round_up_to_page(from + n);
+
+    if (start < end) {
+        (void)fallocate(r->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)start, (off_t)(end - start));
+    }
 }
 
 int region_back(struct region *r, size_t from, size_t n, struct err *e)
@@ -65,7 +76,7 @@ int region_back(struct region *r, size_t from, size_t n, struct err *e)
     int rv;
 
     do {
-        rv = posix_fallocate(r->fd, (off_t)from, (off_t)n);
+        rv = posix_fallocate(r->fd, (off_t)from, (off_t)(round_up_to_page(from + n) - from));
     } while (rv == EINTR);
     return rv == 0 ? DUST_OK : err_sys(e, rv, "cannot extend the page store by %zu bytes", n);
 }

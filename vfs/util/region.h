@@ -1,7 +1,8 @@
 /* region - one file mapped shared at a fixed place, that grows without moving.
  *
  * A large range of addresses is reserved once; the file behind it is extended with allocated blocks, so that touching
- * a byte below `size` never raises SIGBUS for want of disk space. */
+ * a byte below `size` never raises SIGBUS for want of disk space. A write needs the blocks of its whole page of
+ * memory, which can have 64 KiB, so blocks are allocated and released in such pages. */
 #ifndef DUST_VFS_REGION_H
 #define DUST_VFS_REGION_H
 
@@ -26,8 +27,8 @@ int region_open(struct region *r, int fd, int protection, size_t wish, struct er
  * used up; then nothing has changed. */
 int region_grow(struct region *r, size_t size, struct err *e);
 
-/* Give the blocks of [from, from+n) back to the system; they read as zero and must pass region_back() before they are
- * written again. Failure is harmless and not reported. */
+/* Give the blocks of [from, from+n) back to the system; nothing after them may be in use. They may read as zero, and must
+ * pass region_back() before they are written again. Failure is harmless and not reported. */
 void region_release(struct region *r, size_t from, size_t n);
 
 /* Allocate the blocks of [from, from+n) again. DUST_FULL, DUST_IO. */
