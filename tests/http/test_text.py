@@ -72,7 +72,7 @@ def test_a_bad_body_is_told_what_is_wrong_and_where(server):
         assert r.status == 400 and r.text.startswith(f"invalid JSON body: line 2, column {column}: "), (rest, r.text)
         assert cause in r.text, (rest, r.text)
     for body, cause in [(b"", "empty"), (b"SELECT 1", "Put SQL in an array"), ("[]".encode("utf-16"), "order mark"),
-                        ("[]".encode("utf-16-le"), "UTF-16"), ("[]".encode("utf-8-sig"), "order mark"),
+                        ("[]".encode("utf-16-le"), "UTF-16"), ("".encode("utf-8-sig"), "empty"),
                         (b'{"sql": "SELECT 1"}', "invalid request: expected an array"),
                         (b'["SELECT 1", 2]', "begins with one (statement 2)"),
                         (b'["", "", ["?", 1e999]]', "1e999: it is too large for a 64-bit real (statement 3)")]:
@@ -80,6 +80,28 @@ def test_a_bad_body_is_told_what_is_wrong_and_where(server):
         assert r.status == 400 and cause in r.text, (body, r.text)
     r = server.request("DELETE", "/remove", '{"id" "2"}')
     assert r.status == 400 and "column 7: expected a colon" in r.text
+
+
+def test_a_byte_order_mark_is_ignored(server):
+    def post(route, text, **args):
+        return server.post(route, text.encode("utf-8-sig"), **args)
+
+    assert post("/db/execute", '["CREATE TABLE t(x)"]').json == {"results": [{}]}
+    assert post("/db/execute?queue&wait", '[["INSERT INTO t VALUES(?)", "\ufeff"]]').status == 200
+    assert post("/db/execute", "INSERT INTO t VALUES('a')", headers=PLAIN).status == 200
+    hqt = '{"request": {"transaction": true, "statements": [{"sql": "INSERT INTO t VALUES(2)", "parameters": []}]}}'
+    assert post("/db/execute", hqt, headers=PLAIN).status == 200
+    for route in "/db/query", "/db/request":
+        assert post(route, '\r\n["SELECT x FROM t"]').json["results"][0]["values"] == [["\ufeff"], ["a"], [2]]
+    assert "line 1, column 2: " in post("/db/query", "[x]").text
+    assert post("/leader", '{"id": "99"}', headers={"Content-Type": "application/json"}).status == 404
+    assert server.request("DELETE", "/remove", '{"id": "99"}'.encode("utf-8-sig")).status == 404
+
+
+def test_the_last_of_equal_keys_counts(server):
+    body = '[["SELECT :a, :b, :c", {"b": {"x": [1]}, "a": 1, "b": [2], "c": 3, "\\u0061": 4, "b": 5}]]'
+    assert server.post("/db/query", body).json["results"][0]["values"] == [[4, 5, 3]]
+    assert server.request("DELETE", "/remove", '{"id": 1, "id": "99"}').status == 404
 
 
 def test_plain_sql_must_be_utf8_too(server):

@@ -5,11 +5,18 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #define UTF8_CHARACTER_MAX 4
 #define UTF8_REPLACEMENT 0xfffd
 #define JSON_ESCAPE_MAX 6u
 #define UTF8_BYTE_ORDER_MARK "\xef\xbb\xbf"
+
+/* The text without the byte order mark that programs on Windows put before it. */
+static inline const char *utf8_after_mark(const char *text)
+{
+    return strncmp(text, UTF8_BYTE_ORDER_MARK, 3) == 0 ? text + 3 : text;
+}
 
 /* The size of the character at p, or 0 if it is not valid. `left` is at least 1. */
 size_t utf8_character_size(const unsigned char *p, size_t left);

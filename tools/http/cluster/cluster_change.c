@@ -1,6 +1,7 @@
 /* POST /leader, /remove, /snapshot and /reap. Any member serves them, because dust passes a change on to the leader. */
 #include "tools/http/cluster/cluster.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -18,16 +19,16 @@
 #define POLL_US 10000
 
 /* The body as a JSON object, or NULL if it is anything else. `problem` is empty unless it is not JSON. */
-static json_object *parse_body(struct http_request *r, char problem[JSON_PROBLEM_MAX])
+static struct json_value *parse_body(struct http_request *r, char problem[JSON_PROBLEM_MAX])
 {
     struct json_limits limits = {.depth = BODY_DEPTH, .objects = BODY_MAX};
     const char *text = r->body.size <= BODY_MAX ? spool_bytes(&r->body) : NULL;
-    json_object *body = NULL;
+    struct json_value *body = NULL;
 
     problem[0] = '\0';
     if (text != NULL && json_input_parse(text, r->body.size, limits, &body, problem) == JSON_GOOD &&
-        !json_object_is_type(body, json_type_object)) {
-        json_object_put(body);
+        !json_is(body, JSON_OBJECT)) {
+        free(body);
         body = NULL;
     }
     return body;
@@ -38,21 +39,21 @@ static void refuse_body(struct http_request *r, const char *expected, const char
     reply_error(r, 400, "expected %s%s%s", expected, problem[0] != '\0' ? ": " : "", problem);
 }
 
-static bool has_id(const json_object *body)
+/* NULL if the body has none, or if it is null. */
+static const struct json_value *id_in(const struct json_value *body)
 {
-    return json_object_is_type(json_object_object_get(body, "id"), json_type_string);
+    const struct json_value *id = json_member(body, "id");
+
+    return json_is(id, JSON_NULL) ? NULL : id;
 }
 
-/* The member with the body's id. If there is none, it replies with 404 and returns NULL. */
-static const json_object *named_member(struct http_request *r, const struct view *v, const json_object *body)
+/* The member with this id. If there is none, it replies with 404 and returns NULL. */
+static const json_object *named_member(struct http_request *r, const struct view *v, const struct json_value *id)
 {
-    const char *id = field_text(body, "id");
-    size_t length = (size_t)json_object_get_string_len(json_object_object_get(body, "id"));
-
     for (size_t i = 0; i < json_object_array_length(v->members); i++) {
         const json_object *member = json_object_array_get_idx(v->members, i);
 
-        if (field_is(member, "id", id) && strlen(id) == length) {
+        if (field_is(member, "id", id->text) && strlen(id->text) == id->size) {
             return member;
         }
     }
@@ -162,20 +163,21 @@ void cluster_transfer(struct http_request *r)
     const char *type = request_header(r, "Content-Type");
     bool must_be_json = type != NULL && strcmp(type, "application/json") == 0 && r->body.size != 0;
     char problem[JSON_PROBLEM_MAX];
-    json_object *body = parse_body(r, problem);
+    struct json_value *body = parse_body(r, problem);
+    const struct json_value *id = id_in(body);
     struct view v;
 
-    if ((body == NULL && must_be_json) || (json_object_object_get(body, "id") != NULL && !has_id(body))) {
+    if ((body == NULL && must_be_json) || (id != NULL && !json_is(id, JSON_STRING))) {
         refuse_body(r, "no body, or one such as {\"id\":\"2\"}", problem);
     } else if (read_with_leader(r, &v)) {
-        const json_object *member = field_is(body, "id", "") ? best_successor(r, &v) : named_member(r, &v, body);
+        const json_object *member = id == NULL || id->text[0] == '\0' ? best_successor(r, &v) : named_member(r, &v, id);
 
         if (member != NULL) {
             transfer_to(r, member);
         }
         view_free(&v);
     }
-    json_object_put(body);
+    free(body);
 }
 
 /* ---- the others ---- */
@@ -183,20 +185,21 @@ void cluster_transfer(struct http_request *r)
 void cluster_remove(struct http_request *r)
 {
     char problem[JSON_PROBLEM_MAX];
-    json_object *body = parse_body(r, problem);
+    struct json_value *body = parse_body(r, problem);
+    const struct json_value *id = id_in(body);
     struct view v;
 
-    if (!has_id(body) || json_object_object_length(body) != 1) {
+    if (!json_is(id, JSON_STRING) || body->size != 1) {
         refuse_body(r, "a body such as {\"id\":\"2\"}, with no other key", problem);
     } else if (read_with_leader(r, &v)) {
-        const json_object *member = named_member(r, &v, body);
+        const json_object *member = named_member(r, &v, id);
 
         if (member != NULL && call(r, "SELECT dust_remove(?)", field_int(member, "id"))) {
             reply_empty(r, 200);
         }
         view_free(&v);
     }
-    json_object_put(body);
+    free(body);
 }
 
 /* The database file is dust's snapshot, so this is a checkpoint. Those also run by themselves, a second after a write.

@@ -3,7 +3,6 @@
 #include <gnutls/gnutls.h>
 
 #include <gnutls/crypto.h>
-#include <json-c/json.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +15,7 @@
 #define DIGEST_SIZE 32
 #define PROBLEM_MAX 400
 #define DEPTH_MAX 32
+#define PERMISSIONS "the permissions all, execute, query, status, ready, backup, load, snapshot, remove, leader-ops and ui"
 
 /* Digests have one length, so they can be compared in constant time. */
 struct user {
@@ -32,11 +32,9 @@ struct users {
 };
 
 /* NULL unless it is a string without a NUL, which would cut it short. */
-static const char *text_of(struct json_object *value)
+static const char *text_of(const struct json_value *value)
 {
-    const char *text = json_object_is_type(value, json_type_string) ? json_object_get_string(value) : NULL;
-
-    return text != NULL && strlen(text) == (size_t)json_object_get_string_len(value) ? text : NULL;
+    return json_is(value, JSON_STRING) && strlen(value->text) == value->size ? value->text : NULL;
 }
 
 /* rqlite's permissions for joining are accepted and grant nothing, because members use the cluster key. */
@@ -50,7 +48,7 @@ static bool add_permission(const char *name, unsigned *permissions)
         {"remove", MAY_REMOVE}, {"leader-ops", MAY_LEADER_OPS}, {"ui", MAY_UI}, {"join", 0}, {"join-read-only", 0},
         {"join-read-replica", 0}};
 
-    for (size_t i = 0; name != NULL && i < sizeof known / sizeof known[0]; i++) {
+    for (size_t i = 0; i < sizeof known / sizeof known[0]; i++) {
         if (strcmp(name, known[i].name) == 0) {
             *permissions |= known[i].bits;
             return true;
@@ -59,30 +57,34 @@ static bool add_permission(const char *name, unsigned *permissions)
     return false;
 }
 
-static bool read_permissions(struct json_object *list, unsigned *permissions, char problem[PROBLEM_MAX])
+static bool read_permissions(const struct json_value *list, unsigned *permissions, char problem[PROBLEM_MAX])
 {
-    if (list != NULL && !json_object_is_type(list, json_type_array)) {
+    if (list == NULL || json_is(list, JSON_NULL)) {
+        return true;
+    }
+    if (!json_is(list, JSON_ARRAY)) {
         snprintf(problem, PROBLEM_MAX, "\"perms\" is not an array");
         return false;
     }
-    for (size_t i = 0; list != NULL && i < json_object_array_length(list); i++) {
-        struct json_object *name = json_object_array_get_idx(list, i);
+    for (const struct json_value *item = json_first(list); item != NULL; item = json_next(list, item)) {
+        const char *name = text_of(item);
 
-        if (!add_permission(text_of(name), permissions)) {
-            snprintf(problem, PROBLEM_MAX,
-                "%.100s is not one of the permissions all, execute, query, status, ready, backup, load, snapshot, "
-                "remove, leader-ops and ui",
-                json_object_to_json_string(name));
+        if (name == NULL) {
+            snprintf(problem, PROBLEM_MAX, "\"perms\" has something that is not one of " PERMISSIONS);
+            return false;
+        }
+        if (!add_permission(name, permissions)) {
+            snprintf(problem, PROBLEM_MAX, "\"%.100s\" is not one of " PERMISSIONS, name);
             return false;
         }
     }
     return true;
 }
 
-static bool add_user(struct users *users, struct json_object *entry, char problem[PROBLEM_MAX])
+static bool add_user(struct users *users, const struct json_value *entry, char problem[PROBLEM_MAX])
 {
-    const char *name = text_of(json_object_object_get(entry, "username"));
-    const char *password = text_of(json_object_object_get(entry, "password"));
+    const char *name = text_of(json_member(entry, "username"));
+    const char *password = text_of(json_member(entry, "password"));
     struct user *user = &users->list[users->n];
     char *login;
     int rv;
@@ -93,7 +95,7 @@ static bool add_user(struct users *users, struct json_object *entry, char proble
     }
     if (strcmp(name, "*") == 0) {
         users->ignores_password = users->ignores_password || (password != NULL && password[0] != '\0');
-        return read_permissions(json_object_object_get(entry, "perms"), &users->everyone, problem);
+        return read_permissions(json_member(entry, "perms"), &users->everyone, problem);
     }
     if (password == NULL) {
         snprintf(problem, PROBLEM_MAX, "the user \"%.100s\" needs a \"password\", as a string without a NUL", name);
@@ -107,12 +109,12 @@ static bool add_user(struct users *users, struct json_object *entry, char proble
     free(login);
     users->n++;
     user->permissions = LOGGED_IN;
-    return rv == 0 && read_permissions(json_object_object_get(entry, "perms"), &user->permissions, problem);
+    return rv == 0 && read_permissions(json_member(entry, "perms"), &user->permissions, problem);
 }
 
-static struct users *users_from(struct json_object *list, char problem[PROBLEM_MAX])
+static struct users *users_from(const struct json_value *list, char problem[PROBLEM_MAX])
 {
-    size_t n = json_object_array_length(list);
+    size_t n = list->size;
     struct users *users = calloc(1, sizeof *users);
 
     snprintf(problem, PROBLEM_MAX, "out of memory");
@@ -121,8 +123,8 @@ static struct users *users_from(struct json_object *list, char problem[PROBLEM_M
         return NULL;
     }
     pthread_mutex_init(&users->mutex, NULL);
-    for (size_t i = 0; users != NULL && i < n; i++) {
-        if (!add_user(users, json_object_array_get_idx(list, i), problem)) {
+    for (const struct json_value *item = json_first(list); users != NULL && item != NULL; item = json_next(list, item)) {
+        if (!add_user(users, item, problem)) {
             users_free(users);
             users = NULL;
         }
@@ -136,7 +138,7 @@ static struct users *users_parse(char *text, const char *path, char error[HTTP_E
     char problem[PROBLEM_MAX];
     struct json_limits limits = {.depth = DEPTH_MAX, .objects = UINT64_MAX, .lenient = true};
     char syntax[JSON_PROBLEM_MAX] = "but another value";
-    struct json_object *list = NULL;
+    struct json_value *list = NULL;
     struct users *users = NULL;
 
     if (text == NULL) {
@@ -144,7 +146,7 @@ static struct users *users_parse(char *text, const char *path, char error[HTTP_E
     }
     if (json_input_parse(text, strlen(text), limits, &list, syntax) == JSON_NO_MEMORY) {
         snprintf(problem, sizeof problem, "out of memory");
-    } else if (json_object_is_type(list, json_type_array)) {
+    } else if (json_is(list, JSON_ARRAY)) {
         users = users_from(list, problem);
     } else {
         snprintf(problem, sizeof problem, "it is not a JSON array (%s)", syntax);
@@ -155,7 +157,7 @@ static struct users *users_parse(char *text, const char *path, char error[HTTP_E
             "[{\"username\": \"ann\", \"password\": \"secret\", \"perms\": [\"all\"]}]",
             path, problem);
     }
-    json_object_put(list);
+    free(list);
     free(text);
     return users;
 }

@@ -26,7 +26,7 @@ enum { TAKES_TEXT = 1, TAKES_HQT = 2, TAKES_NOTHING = 4 };
 
 /* ---- the request ---- */
 
-/* json-c's tree can be thirty times the size of the text, so large bodies are parsed one at a time. */
+/* Parsing can take over twenty times the size of the text, so large bodies are parsed one at a time. */
 static unsigned decode_json(struct http_request *r, const char *text, struct body *body, char error[BODY_ERROR_MAX])
 {
     static pthread_mutex_t large = PTHREAD_MUTEX_INITIALIZER;

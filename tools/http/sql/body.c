@@ -2,8 +2,6 @@
 
 #include <ctype.h>
 #include <inttypes.h>
-#include <json-c/json.h>
-#include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +10,7 @@
 
 #define SPACES " \t\r\n\f\v"
 #define EXAMPLE "[\"SELECT 1\"]"
+#define NUMBER_SHOWN_MAX 40
 #define BAD_REQUEST 400u
 #define TOO_LARGE 413u
 #define UNAVAILABLE 503u
@@ -54,10 +53,10 @@ static const char *keep_bytes(struct decoder *d, const char *bytes, size_t n)
     return room != NULL ? memcpy(room, bytes, n) : NULL;
 }
 
-static void add_item(struct decoder *d, struct json_object *sql)
+static void add_item(struct decoder *d, const struct json_value *sql)
 {
-    size_t size = (size_t)json_object_get_string_len(sql);
-    const char *kept = keep_bytes(d, json_object_get_string(sql), size);
+    size_t size = sql->size;
+    const char *kept = keep_bytes(d, sql->text, size);
 
     if (d->copying) {
         d->body->items[d->n_items] = (struct item){.sql = kept, .size = size, .values = d->body->values + d->n_values};
@@ -76,25 +75,30 @@ static void add_value(struct decoder *d, struct value v)
 
 /* ---- values ---- */
 
-static bool decode_real(struct decoder *d, struct json_object *json, struct value *v)
+static bool is_number(const struct json_value *json)
 {
-    v->type = VALUE_REAL;
-    v->real = json_object_get_double(json);
-    if (!isfinite(v->real)) {
+    return json_is(json, JSON_INTEGER) || json_is(json, JSON_REAL) || json_is(json, JSON_OVERFLOW);
+}
+
+static bool decode_real(struct decoder *d, const struct json_value *json, struct value *v)
+{
+    if (json->kind == JSON_OVERFLOW) {
         char text[100];
 
-        snprintf(
-            text, sizeof text, "invalid number %.40s: it is too large for a 64-bit real", json_object_get_string(json));
+        snprintf(text, sizeof text, "invalid number %.*s: it is too large for a 64-bit real",
+            json->size < NUMBER_SHOWN_MAX ? (int)json->size : NUMBER_SHOWN_MAX, json->text);
         return refuse(d, text);
     }
+    v->type = VALUE_REAL;
+    v->real = json->kind == JSON_REAL ? json->real : (double)json->integer;
     return true;
 }
 
-static void decode_text(struct decoder *d, struct json_object *json, struct value *v)
+static void decode_text(struct decoder *d, const struct json_value *json, struct value *v)
 {
     v->type = VALUE_TEXT;
-    v->size = (uint32_t)json_object_get_string_len(json);
-    v->bytes = keep_bytes(d, json_object_get_string(json), v->size);
+    v->size = json->size;
+    v->bytes = keep_bytes(d, json->text, v->size);
 }
 
 static unsigned hex_digit(char c)
@@ -103,9 +107,9 @@ static unsigned hex_digit(char c)
 }
 
 /* Returns false if the string is not x'HEX'. */
-static bool decode_hex(struct decoder *d, struct json_object *json, struct value *v)
+static bool decode_hex(struct decoder *d, const struct json_value *json, struct value *v)
 {
-    const char *text = json_object_get_string(json), *hex = text + strspn(text, SPACES), *end;
+    const char *text = json->text, *hex = text + strspn(text, SPACES), *end;
     size_t digits;
     char *room;
 
@@ -118,7 +122,7 @@ static bool decode_hex(struct decoder *d, struct json_object *json, struct value
         return false;
     }
     end = hex + digits + 1;
-    if (end + strspn(end, SPACES) != text + json_object_get_string_len(json)) {
+    if (end + strspn(end, SPACES) != text + json->size) {
         return false;
     }
     v->type = VALUE_BLOB;
@@ -130,52 +134,52 @@ static bool decode_hex(struct decoder *d, struct json_object *json, struct value
     return true;
 }
 
-static bool decode_bytes(struct decoder *d, struct json_object *array, struct value *v)
+static bool decode_bytes(struct decoder *d, const struct json_value *array, struct value *v)
 {
     char *room;
 
     v->type = VALUE_BLOB;
-    v->size = (uint32_t)json_object_array_length(array);
+    v->size = array->size;
     v->bytes = room = take_bytes(d, v->size);
-    for (size_t i = 0; i < v->size; i++) {
-        struct json_object *json = json_object_array_get_idx(array, i);
-        int64_t byte = json_object_is_type(json, json_type_int) ? json_object_get_int64(json) : -1;
+    for (const struct json_value *json = json_first(array); json != NULL; json = json_next(array, json)) {
+        int64_t byte = json_is(json, JSON_INTEGER) ? json->integer : -1;
 
         if (byte < 0 || byte > UINT8_MAX) {
             return refuse(d, "unsupported type in a byte array: expected whole numbers from 0 to 255");
         }
         if (room != NULL) {
-            room[i] = (char)byte;
+            *room++ = (char)byte;
         }
     }
     return true;
 }
 
-static bool decode_value(struct decoder *d, const char *name, struct json_object *json)
+static bool decode_value(struct decoder *d, const char *name, const struct json_value *json)
 {
     struct value v = {.name = name != NULL ? keep_bytes(d, name, strlen(name)) : NULL};
     bool good = true;
 
-    switch (json_object_get_type(json)) {
-    case json_type_null:
+    switch (json->kind) {
+    case JSON_NULL:
         break;
-    case json_type_boolean:
-    case json_type_int:
+    case JSON_BOOLEAN:
+    case JSON_INTEGER:
         v.type = VALUE_INTEGER;
-        v.integer = json_object_get_int64(json);
+        v.integer = json->integer;
         break;
-    case json_type_double:
+    case JSON_REAL:
+    case JSON_OVERFLOW:
         good = decode_real(d, json, &v);
         break;
-    case json_type_string:
+    case JSON_STRING:
         if (!decode_hex(d, json, &v)) {
             decode_text(d, json, &v);
         }
         break;
-    case json_type_array:
+    case JSON_ARRAY:
         good = decode_bytes(d, json, &v);
         break;
-    case json_type_object:
+    default:
         good = refuse(d, "unsupported type object: a parameter cannot be an object; send it as a string");
         break;
     }
@@ -185,36 +189,31 @@ static bool decode_value(struct decoder *d, const char *name, struct json_object
 
 /* ---- rqlite's form ---- */
 
-static bool decode_parameter(struct decoder *d, struct json_object *json)
+static bool decode_parameter(struct decoder *d, const struct json_value *json)
 {
-    struct json_object_iter it;
-
-    if (!json_object_is_type(json, json_type_object)) {
+    if (!json_is(json, JSON_OBJECT)) {
         return decode_value(d, NULL, json);
     }
-    json_object_object_foreachC(json, it)
-    {
-        if (!decode_value(d, it.key, it.val)) {
+    for (const struct json_value *key = json_first(json); key != NULL; key = json_next(json, key)) {
+        if (!decode_value(d, key->text, json_value_of(key))) {
             return false;
         }
     }
     return true;
 }
 
-static bool decode_rqlite(struct decoder *d, struct json_object *root)
+static bool decode_rqlite(struct decoder *d, const struct json_value *root)
 {
-    for (size_t i = 0; i < json_object_array_length(root); i++) {
-        struct json_object *json = json_object_array_get_idx(root, i);
-        size_t n = json_object_is_type(json, json_type_array) ? json_object_array_length(json) : 0;
-        struct json_object *sql = n > 0 ? json_object_array_get_idx(json, 0) : json;
+    for (const struct json_value *json = json_first(root); json != NULL; json = json_next(root, json)) {
+        const struct json_value *sql = json_is(json, JSON_ARRAY) ? json_first(json) : json;
 
         d->statement++;
-        if (!json_object_is_type(sql, json_type_string)) {
+        if (!json_is(sql, JSON_STRING)) {
             return refuse(d, "invalid request: expected a SQL string, or an array that begins with one");
         }
         add_item(d, sql);
-        for (size_t k = 1; k < n; k++) {
-            if (!decode_parameter(d, json_object_array_get_idx(json, k))) {
+        for (const struct json_value *p = sql != json ? json_next(json, sql) : NULL; p != NULL; p = json_next(json, p)) {
+            if (!decode_parameter(d, p)) {
                 return false;
             }
         }
@@ -225,27 +224,25 @@ static bool decode_rqlite(struct decoder *d, struct json_object *root)
 /* ---- hqt/dust's form ---- */
 
 /* NULL unless `object` is an object with such a member. */
-static struct json_object *member(struct json_object *object, const char *key, enum json_type type)
+static const struct json_value *member(const struct json_value *object, const char *key, enum json_kind kind)
 {
-    struct json_object *json = NULL;
+    const struct json_value *json = json_member(object, key);
 
-    json_object_object_get_ex(object, key, &json);
-    return json_object_is_type(json, type) ? json : NULL;
+    return json_is(json, kind) ? json : NULL;
 }
 
-static bool decode_hqt_parameter(struct decoder *d, struct json_object *parameter)
+static bool decode_hqt_parameter(struct decoder *d, const struct json_value *parameter)
 {
-    bool single = json_object_is_type(parameter, json_type_object) && json_object_object_length(parameter) == 1;
-    struct json_object *json;
+    const struct json_value *key = json_is(parameter, JSON_OBJECT) && parameter->size == 1 ? json_first(parameter) : NULL;
+    const struct json_value *json = key != NULL ? json_value_of(key) : NULL;
     struct value v = {0};
 
-    if (single && (json = member(parameter, "Integer", json_type_int)) != NULL) {
+    if (json_is(json, JSON_INTEGER) && strcmp(key->text, "Integer") == 0) {
         return decode_value(d, NULL, json);
     }
-    if (single && (json = member(parameter, "Text", json_type_string)) != NULL) {
+    if (json_is(json, JSON_STRING) && strcmp(key->text, "Text") == 0) {
         decode_text(d, json, &v);
-    } else if (single && ((json = member(parameter, "Real", json_type_double)) != NULL ||
-                             (json = member(parameter, "Real", json_type_int)) != NULL)) {
+    } else if (is_number(json) && strcmp(key->text, "Real") == 0) {
         if (!decode_real(d, json, &v)) {
             return false;
         }
@@ -257,28 +254,27 @@ static bool decode_hqt_parameter(struct decoder *d, struct json_object *paramete
     return true;
 }
 
-static bool decode_hqt(struct decoder *d, struct json_object *request)
+static bool decode_hqt(struct decoder *d, const struct json_value *request)
 {
-    struct json_object *transaction = member(request, "transaction", json_type_boolean);
-    struct json_object *statements = member(request, "statements", json_type_array);
+    const struct json_value *transaction = member(request, "transaction", JSON_BOOLEAN);
+    const struct json_value *statements = member(request, "statements", JSON_ARRAY);
 
     if (transaction == NULL || statements == NULL) {
         return refuse(d, "invalid request: \"request\" needs the boolean \"transaction\" and the array \"statements\"");
     }
     d->body->is_hqt = true;
-    d->body->transaction = json_object_get_boolean(transaction);
-    for (size_t i = 0; i < json_object_array_length(statements); i++) {
-        struct json_object *statement = json_object_array_get_idx(statements, i);
-        struct json_object *sql = member(statement, "sql", json_type_string);
-        struct json_object *parameters = member(statement, "parameters", json_type_array);
+    d->body->transaction = transaction->integer != 0;
+    for (const struct json_value *s = json_first(statements); s != NULL; s = json_next(statements, s)) {
+        const struct json_value *sql = member(s, "sql", JSON_STRING);
+        const struct json_value *parameters = member(s, "parameters", JSON_ARRAY);
 
         d->statement++;
         if (sql == NULL || parameters == NULL) {
             return refuse(d, "invalid request: a statement needs the string \"sql\" and the array \"parameters\"");
         }
         add_item(d, sql);
-        for (size_t k = 0; k < json_object_array_length(parameters); k++) {
-            if (!decode_hqt_parameter(d, json_object_array_get_idx(parameters, k))) {
+        for (const struct json_value *p = json_first(parameters); p != NULL; p = json_next(parameters, p)) {
+            if (!decode_hqt_parameter(d, p)) {
                 return false;
             }
         }
@@ -288,14 +284,14 @@ static bool decode_hqt(struct decoder *d, struct json_object *request)
 
 /* ---- the whole body ---- */
 
-static bool decode(struct decoder *d, struct json_object *root)
+static bool decode(struct decoder *d, const struct json_value *root)
 {
-    struct json_object *request = member(root, "request", json_type_object);
+    const struct json_value *request = member(root, "request", JSON_OBJECT);
 
     if (request != NULL) {
         return decode_hqt(d, request);
     }
-    if (!json_object_is_type(root, json_type_array)) {
+    if (!json_is(root, JSON_ARRAY)) {
         return refuse(d, "invalid request: expected an array of statements, such as " EXAMPLE);
     }
     return decode_rqlite(d, root);
@@ -321,9 +317,15 @@ static bool allocate(struct body *b, size_t n_items, size_t n_values, size_t n_b
     return true;
 }
 
+static char first_character(const char *text)
+{
+    text = utf8_after_mark(text);
+    return text[strspn(text, SPACES)];
+}
+
 bool body_is_object(const char *text)
 {
-    return text[strspn(text, SPACES)] == '{';
+    return first_character(text) == '{';
 }
 
 unsigned body_from_json(
@@ -331,7 +333,7 @@ unsigned body_from_json(
 {
     struct body decoded = {0};
     struct decoder d = {.body = &decoded, .error = error};
-    struct json_object *root = NULL;
+    struct json_value *root = NULL;
     char problem[JSON_PROBLEM_MAX];
     unsigned status = 0;
 
@@ -340,7 +342,7 @@ unsigned body_from_json(
         break;
     case JSON_INVALID:
         snprintf(error, BODY_ERROR_MAX, "invalid JSON body: %s%s", problem,
-            isalpha((unsigned char)text[strspn(text, SPACES)]) ? ". Put SQL in an array, such as " EXAMPLE : "");
+            isalpha((unsigned char)first_character(text)) ? ". Put SQL in an array, such as " EXAMPLE : "");
         return BAD_REQUEST;
     case JSON_TOO_DEEP:
         snprintf(error, BODY_ERROR_MAX,
@@ -363,7 +365,7 @@ unsigned body_from_json(
         decode(&d, root);
         *b = decoded;
     }
-    json_object_put(root);
+    free(root);
     return status;
 }
 

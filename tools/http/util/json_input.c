@@ -2,7 +2,6 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <json-c/json.h>
 #include <limits.h>
 #include <math.h>
 #include <stdio.h>
@@ -23,7 +22,8 @@ struct parser {
     struct json_limits left;
     enum json_verdict verdict;
     const char *fault;
-    char *strings; /* the decoded keys of the open objects, and then room for any other string of the text */
+    struct json_value *next; /* room for all further values */
+    char *strings;           /* and for all further strings and keys */
 };
 
 static bool give_up(struct parser *s, enum json_verdict verdict)
@@ -42,10 +42,10 @@ static bool refuse(struct parser *s, const char *fault)
     return give_up(s, JSON_INVALID);
 }
 
-static bool created(struct parser *s, struct json_object *made, struct json_object **value)
+static bool add(struct parser *s, struct json_value value)
 {
-    *value = made;
-    return made != NULL || give_up(s, JSON_NO_MEMORY);
+    *s->next++ = value;
+    return true;
 }
 
 static void skip_blanks(struct parser *s)
@@ -146,10 +146,10 @@ static bool at_string(const struct parser *s)
     return *s->p == '"' || (*s->p == '\'' && s->left.lenient);
 }
 
-/* Decodes the string into s->strings, with a NUL after its *size bytes. That is never longer than its JSON form. */
-static bool read_string(struct parser *s, size_t *size)
+/* Decodes the string into s->strings. With its NUL, it is never longer than its JSON form. */
+static bool read_string(struct parser *s)
 {
-    char quote = *s->p++, *out = s->strings;
+    char quote = *s->p++, *text = s->strings, *out = text;
 
     while (*s->p != quote) {
         if (!(*s->p == '\\' ? read_escape(s, &out) : read_character(s, &out))) {
@@ -158,8 +158,8 @@ static bool read_string(struct parser *s, size_t *size)
     }
     s->p++;
     *out = '\0';
-    *size = (size_t)(out - s->strings);
-    return true;
+    s->strings = out + 1;
+    return add(s, (struct json_value){.kind = JSON_STRING, .size = (uint32_t)(out - text), .text = text});
 }
 
 /* ---- numbers and words ---- */
@@ -189,10 +189,9 @@ static bool read_fraction_and_exponent(struct parser *s)
     return read_digits(s);
 }
 
-static bool read_number(struct parser *s, struct json_object **value)
+static bool read_number(struct parser *s)
 {
     const char *first = s->p, *integer_end;
-    char shown[41];
     double real;
 
     s->p += *s->p == '-';
@@ -212,15 +211,14 @@ static bool read_number(struct parser *s, struct json_object **value)
         errno = 0;
         integer = strtoll(first, NULL, 10);
         if (errno == 0) {
-            return created(s, json_object_new_int64(integer), value);
+            return add(s, (struct json_value){.kind = JSON_INTEGER, .integer = integer});
         }
     }
     real = strtod(first, NULL);
     if (isfinite(real)) {
-        return created(s, json_object_new_double(real), value);
+        return add(s, (struct json_value){.kind = JSON_REAL, .real = real});
     }
-    snprintf(shown, sizeof shown, "%.*s", (int)(s->p - first), first); /* for the caller's error */
-    return created(s, json_object_new_double_s(real, shown), value);
+    return add(s, (struct json_value){.kind = JSON_OVERFLOW, .size = (uint32_t)(s->p - first), .text = first});
 }
 
 static bool take_word(struct parser *s, const char *word)
@@ -232,61 +230,108 @@ static bool take_word(struct parser *s, const char *word)
     return found;
 }
 
-/* ---- arrays and objects ---- */
+/* ---- walking ---- */
 
-/* The caller owns *value even after a failure. */
-static bool read_value(struct parser *s, struct json_object **value);
-
-static bool read_element(struct parser *s, struct json_object *array)
+static size_t extent_of(const struct json_value *value)
 {
-    struct json_object *element = NULL;
-    bool good = read_value(s, &element) && (json_object_array_add(array, element) == 0 || give_up(s, JSON_NO_MEMORY));
-
-    if (!good) {
-        json_object_put(element);
-    }
-    return good;
+    return value->kind == JSON_ARRAY || value->kind == JSON_OBJECT ? value->extent : 1;
 }
 
-static bool read_member(struct parser *s, struct json_object *object)
+const struct json_value *json_first(const struct json_value *container)
 {
-    struct json_object *member = NULL;
-    char *key = s->strings;
+    return container->size != 0 ? container + 1 : NULL;
+}
+
+const struct json_value *json_next(const struct json_value *container, const struct json_value *item)
+{
+    const struct json_value *end = container + container->extent;
+
+    do {
+        item += container->kind == JSON_OBJECT;
+        item += extent_of(item);
+    } while (item < end && item->kind == JSON_REPEATED_KEY);
+    return item < end ? item : NULL;
+}
+
+const struct json_value *json_member(const struct json_value *object, const char *key)
+{
+    const struct json_value *found = json_is(object, JSON_OBJECT) ? json_first(object) : NULL;
+
+    while (found != NULL && strcmp(found->text, key) != 0) {
+        found = json_next(object, found);
+    }
+    return found != NULL ? json_value_of(found) : NULL;
+}
+
+/* ---- arrays and objects ---- */
+
+static int by_text_and_place(const void *left, const void *right)
+{
+    const struct json_value *a = *(const struct json_value *const *)left, *b = *(const struct json_value *const *)right;
+    int order = strcmp(a->text, b->text);
+
+    return order != 0 ? order : (a > b) - (a < b);
+}
+
+/* Gives the first of equal keys the value of the last. */
+static bool merge_equal_keys(struct parser *s, struct json_value *object)
+{
+    struct json_value **keys = (struct json_value **)malloc(object->size * sizeof *keys), *key = object + 1;
+    uint32_t n = object->size;
+
+    if (keys == NULL) {
+        return give_up(s, JSON_NO_MEMORY);
+    }
+    for (uint32_t i = 0; i < n; i++) {
+        keys[i] = key;
+        key += 1 + extent_of(key + 1);
+    }
+    qsort((void *)keys, n, sizeof *keys, by_text_and_place);
+    for (uint32_t first = 0, i = 1; i < n; i++) {
+        if (strcmp(keys[i]->text, keys[first]->text) != 0) {
+            first = i;
+            continue;
+        }
+        keys[first]->size = (uint32_t)(keys[i] + 1 - keys[first]);
+        keys[i]->kind = JSON_REPEATED_KEY;
+        object->size--;
+    }
+    free((void *)keys);
+    return true;
+}
+
+static bool read_value(struct parser *s);
+
+static bool read_member(struct parser *s)
+{
+    struct json_value *key = s->next;
     const char *first;
-    size_t size;
-    bool good;
 
     skip_blanks(s);
     first = s->p;
     if (!at_string(s)) {
         return refuse(s, "expected a key in double quotes");
     }
-    if (!read_string(s, &size)) {
+    if (!read_string(s)) {
         return false;
     }
-    if (strlen(key) != size) {
+    if (strlen(key->text) != key->size) {
         s->p = first;
         return refuse(s, "a key has a NUL character; choose another name");
     }
-    if (!take(s, ':')) {
-        return refuse(s, "expected a colon");
-    }
-    s->strings += size + 1;
-    good = read_value(s, &member) && (json_object_object_add(object, key, member) == 0 || give_up(s, JSON_NO_MEMORY));
-    s->strings = key;
-    if (!good) {
-        json_object_put(member);
-    }
-    return good;
+    key->kind = JSON_KEY;
+    key->size = 1;
+    return take(s, ':') ? read_value(s) : refuse(s, "expected a colon");
 }
 
 /* What follows the opening bracket. */
-static bool read_contents(struct parser *s, struct json_object *container, char close)
+static bool read_contents(struct parser *s, struct json_value *container, char close)
 {
     if (take(s, close)) {
         return true;
     }
-    while (close == ']' ? read_element(s, container) : read_member(s, container)) {
+    while (close == ']' ? read_value(s) : read_member(s)) {
+        container->size++;
         if (take(s, close)) {
             return true;
         }
@@ -300,9 +345,10 @@ static bool read_contents(struct parser *s, struct json_object *container, char 
     return false;
 }
 
-static bool read_container(struct parser *s, struct json_object **value)
+static bool read_container(struct parser *s)
 {
-    bool is_array = *s->p++ == '[', good;
+    struct json_value *container = s->next;
+    bool is_array = *s->p++ == '[';
 
     if (s->left.depth == 0) {
         return give_up(s, JSON_TOO_DEEP);
@@ -310,73 +356,88 @@ static bool read_container(struct parser *s, struct json_object **value)
     if (!is_array && s->left.objects-- == 0) {
         return give_up(s, JSON_TOO_MANY_OBJECTS);
     }
+    add(s, (struct json_value){.kind = is_array ? JSON_ARRAY : JSON_OBJECT});
     s->left.depth--;
-    good = created(s, is_array ? json_object_new_array_ext(1) : json_object_new_object(), value) &&
-           read_contents(s, *value, is_array ? ']' : '}');
+    if (!read_contents(s, container, is_array ? ']' : '}')) {
+        return false;
+    }
     s->left.depth++;
-    return good;
+    container->extent = (size_t)(s->next - container);
+    return is_array || container->size < 2 || merge_equal_keys(s, container);
 }
 
-static bool read_value(struct parser *s, struct json_object **value)
+static bool read_value(struct parser *s)
 {
-    size_t size;
-
     skip_blanks(s);
     if (*s->p == '[' || *s->p == '{') {
-        return read_container(s, value);
+        return read_container(s);
     }
     if (at_string(s)) {
-        return read_string(s, &size) && created(s, json_object_new_string_len(s->strings, (int)size), value);
+        return read_string(s);
     }
     if (*s->p == '-' || isdigit((unsigned char)*s->p)) {
-        return read_number(s, value);
+        return read_number(s);
     }
     if (take_word(s, "true")) {
-        return created(s, json_object_new_boolean(true), value);
+        return add(s, (struct json_value){.kind = JSON_BOOLEAN, .integer = 1});
     }
     if (take_word(s, "false")) {
-        return created(s, json_object_new_boolean(false), value);
+        return add(s, (struct json_value){.kind = JSON_BOOLEAN, .integer = 0});
     }
-    return take_word(s, "null") ||
-           refuse(s, "expected a string in double quotes, a number, an array, an object, true, false or null");
+    if (take_word(s, "null")) {
+        return add(s, (struct json_value){.kind = JSON_NULL});
+    }
+    return refuse(s, "expected a string in double quotes, a number, an array, an object, true, false or null");
 }
 
 /* ---- the whole text ---- */
 
-static bool read_text(struct parser *s, struct json_object **value)
+static bool read_text(struct parser *s)
 {
-    if (strncmp(s->p, UTF8_BYTE_ORDER_MARK, 3) == 0 || strncmp(s->p, "\xff\xfe", 2) == 0 ||
-        strncmp(s->p, "\xfe\xff", 2) == 0) {
-        return refuse(s, "there is a byte order mark; send UTF-8 without one");
+    if (strncmp(s->p, "\xff\xfe", 2) == 0 || strncmp(s->p, "\xfe\xff", 2) == 0) {
+        return refuse(s, "there is the byte order mark of UTF-16; send UTF-8");
     }
-    if (!read_value(s, value)) {
+    if (!read_value(s)) {
         return false;
     }
     skip_blanks(s);
     return s->p == s->end || s->left.lenient || refuse(s, "there is more text after the JSON value");
 }
 
-enum json_verdict json_input_parse(
-    const char *text, size_t n, struct json_limits limits, struct json_object **value, char problem[JSON_PROBLEM_MAX])
+/* Every value and key but the first follows one of these characters. Room that is not needed is never touched. */
+static size_t most_values(const char *text, size_t n)
 {
-    char *strings = n < INT_MAX ? malloc(n + 1) : NULL;
-    struct parser s = {.p = text, .end = text + n, .left = limits, .verdict = JSON_GOOD, .strings = strings};
-    struct json_object *parsed = NULL;
+    size_t most = 1;
 
-    if (strings == NULL) {
+    for (size_t i = 0; i < n; i++) {
+        most += text[i] == ',' || text[i] == ':' || text[i] == '[' || text[i] == '{';
+    }
+    return most;
+}
+
+enum json_verdict json_input_parse(
+    const char *text, size_t n, struct json_limits limits, struct json_value **root, char problem[JSON_PROBLEM_MAX])
+{
+    const char *start = utf8_after_mark(text);
+    struct parser s = {.p = start, .end = text + n, .left = limits, .verdict = JSON_GOOD};
+    size_t most = most_values(text, n);
+    struct json_value *values = n < INT_MAX ? malloc(most * sizeof *values + n + 1) : NULL;
+
+    if (values == NULL) {
         return JSON_NO_MEMORY;
     }
-    if (read_text(&s, &parsed)) {
-        *value = parsed;
-    } else {
-        json_object_put(parsed);
+    s.next = values;
+    s.strings = (char *)(values + most);
+    if (read_text(&s)) {
+        *root = values;
+        return JSON_GOOD;
     }
-    free(strings);
+    free(values);
     if (s.verdict == JSON_INVALID) {
-        struct text_place place = utf8_place(text, (size_t)(s.p - text));
+        struct text_place place = utf8_place(start, (size_t)(s.p - start));
 
         snprintf(problem, JSON_PROBLEM_MAX, "line %zu, column %zu: %s", place.line, place.column,
-            n == 0 ? "it is empty" : s.fault);
+            start == s.end ? "it is empty" : s.fault);
     }
     return s.verdict;
 }
