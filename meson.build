@@ -54,6 +54,12 @@ if cc.has_function('XXH3_64bits_dispatch', prefix: '#include <xxh_x86dispatch.h>
 endif
 threads = dependency('threads')
 
+# For code that runs on an application's threads, where dust may add 16 KB to the stack (tests/guest/test_stack.py).
+# Inlining would keep the buffers of all callees on the stack at once. Sanitizers put padding around each variable.
+frame_bytes_max = get_option('b_sanitize') == 'none' ? 4608 : 16384
+small_frames = cc.get_supported_arguments(
+  '-Wframe-larger-than=@0@'.format(frame_bytes_max), '--param=large-stack-frame=1000', '--param=large-stack-frame-growth=20')
+
 root = include_directories('.')
 standalone = get_option('standalone')
 
@@ -71,7 +77,7 @@ layers = [dustraft, dustvfs]
 if whole
   layers = static_library('dustlayers', dustvfs_sources, dustraft_sources,
     include_directories: root,
-    c_args: cc.get_supported_arguments('-fno-plt'),
+    c_args: [cc.get_supported_arguments('-fno-plt'), small_frames],
     dependencies: [sqlite3_headers, raft, libuv, nanomsg, libsodium, xxhash, threads],
     gnu_symbol_visibility: 'hidden',
     pic: true,
@@ -83,7 +89,7 @@ dust_lib = shared_library('dust',
   link_whole: whole ? [] : dustext,
   link_with: layers,
   include_directories: root,
-  c_args: cc.get_supported_arguments('-fno-plt'),
+  c_args: [cc.get_supported_arguments('-fno-plt'), small_frames],
   link_args: ['-Wl,--version-script=' + dust_map, '-Wl,-z,nodelete'] + (whole ? ['-flto=auto'] : []),
   link_depends: files('ext/dust.map'),
   dependencies: [sqlite3_headers, raft, libuv, nanomsg, libsodium, xxhash, threads],
@@ -129,6 +135,7 @@ if standalone
 endif
 dust_run_lib = shared_library('dust-run', preload_sources,
   include_directories: root,
+  c_args: small_frames,
   # Loaded with it and for all to see, so that a program whose own SQLite is loaded by a module uses this very copy.
   link_args: ['-Wl,--no-as-needed', '-lsqlite3', '-Wl,--as-needed'],
   dependencies: [sqlite3_headers, threads, cc.find_library('dl', required: false)],

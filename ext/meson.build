@@ -60,6 +60,7 @@ dustext_sources = files(
 )
 dustext = static_library('dustext', dustext_sources,
   include_directories: root,
+  c_args: small_frames,
   dependencies: [sqlite3_headers, raft, libsodium, xxhash, threads],
   link_with: [dustraft, dustvfs],
   gnu_symbol_visibility: 'hidden',

@@ -160,6 +160,7 @@ cowsql_sources = cowsql ? files(
 dustraft_sources += cowsql_sources
 dustraft = static_library('dustraft', dustraft_sources,
   include_directories: root,
+  c_args: small_frames,
   dependencies: [sqlite3_headers, raft, libuv, nanomsg, libsodium, threads],
   link_with: dustvfs,
   gnu_symbol_visibility: 'hidden',

@@ -5,7 +5,9 @@ dustvfs_sources = files(
   'util/fd.c',
   'util/log_pieces.c',
   'util/metrics.c',
+  'util/off_stack.c',
   'util/ownership.c',
+  'util/path.c',
   'util/patterns.c',
   'util/place.c',
   'util/region.c',
@@ -14,6 +16,7 @@ dustvfs_sources = files(
   'util/quantity.c',
   'util/typed.c',
   'util/wakeup.c',
+  'util/wildcard.c',
 
   'format/delta.c',
   'format/entry.c',
@@ -97,6 +100,7 @@ dustvfs_sources = files(
 )
 dustvfs = static_library('dustvfs', dustvfs_sources,
   include_directories: root,
+  c_args: small_frames,
   dependencies: [sqlite3_headers, libsodium, xxhash, threads],
   gnu_symbol_visibility: 'hidden',
   pic: true,

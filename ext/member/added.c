@@ -34,6 +34,8 @@
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define WAKE_MS 2000U  /* for one attempt of an attachment */
 #define LISTEN_MS 200U /* for the host's new thread to listen */
@@ -342,16 +344,16 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
 int added_serve(
     struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
 {
-    char path[PATH_MAX + DATABASE_NAME_MAX + 8] = "";
+    OFF_STACK(char, path, PATH_SIZE + DATABASE_NAME_MAX + 8);
     struct added *a = NULL;
-    struct root root;
+    OFF_STACK(struct root, root, 1);
     int rv = database_name_check(name, strlen(name), e);
 
-    rv = rv == DUST_OK ? root_load(first->db->path, &root, e) : rv;
+    rv = rv == DUST_OK ? root_load(first->db->path, root, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
-    snprintf(path, sizeof path, "%s/%s", root.dir, name);
+    snprintf(path, PATH_SIZE + DATABASE_NAME_MAX + 8, "%s/%s", root->dir, name);
     rv = wake_and_pin(first, name, path, may_create, timeout_ms, &a, e);
     if (a != NULL) {
         *id = a->h.db->id;
@@ -428,15 +430,15 @@ int added_open(struct hosted *first, const char *path, bool may_create, struct h
     uint32_t timeout_ms = first->db->options.timeout_ms;
     uint64_t until = clock_ms() + timeout_ms, id = 0;
     struct added *a = NULL;
-    struct root root;
-    int rv = root_load(first->db->path, &root, e);
-    const char *name = root_name_of(&root, path);
+    OFF_STACK(struct root, root, 1);
+    int rv = root_load(first->db->path, root, e);
+    const char *name = root_name_of(root, path);
 
     if (rv == DUST_OK && name == NULL) {
         rv = err_set(e, DUST_REFUSED,
             "%s cannot be added to the member %s, whose databases are below %s/. Move it there, or give it its own "
             "`bind`",
-            path, first->db->path, root.dir);
+            path, first->db->path, root->dir);
     }
     for (rv = rv == DUST_OK ? DUST_AGAIN : rv; rv == DUST_AGAIN && clock_ms() < until;) {
         rv = registry_open_in_host(first, name, may_create, timeout_ms, &id, e);
@@ -480,7 +482,7 @@ void added_stop(struct hosted *first)
 
 static bool is_parents(int fd, void *ctx)
 {
-    char link[64], target[PATH_MAX + 64];
+    char link[64], target[PATH_SIZE + 64];
     ssize_t len;
 
     (void)ctx;

@@ -13,6 +13,8 @@
 #include "ext/member/open_impl.h"
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 /* Opens op->first, with the options of the database that was asked for. */
 static int open_first(struct opening *op, bool is_probe, struct hosted **out, struct err *e)
@@ -116,7 +118,7 @@ static void choose_first(struct opening *op, const char *name)
     int len = root != NULL ? (int)strlen(root) - (root[1] == '\0') : (int)(patterns_file_name(op->name) - op->name) - 1;
 
     memset(op->first, 0, sizeof op->first);
-    snprintf(op->first, PATH_MAX, "%.*s/%s", len, root != NULL ? root : op->name, name);
+    snprintf(op->first, PATH_SIZE, "%.*s/%s", len, root != NULL ? root : op->name, name);
 }
 
 static int link_to_first(struct opening *op, const char *name, struct err *e)
@@ -136,13 +138,14 @@ static int link_to_first(struct opening *op, const char *name, struct err *e)
 
 int adding_follow_redirect(struct opening *op, struct err *e)
 {
-    char name[DATABASE_NAME_MAX + 1], dir[PATH_MAX];
+    OFF_STACK(char, dir, PATH_SIZE);
+    char name[DATABASE_NAME_MAX + 1];
     struct hosted *first;
     int rv;
 
     memcpy(name, op->first_name, sizeof name);
     choose_first(op, name);
-    snprintf(dir, sizeof dir, "%.*s", (int)(strlen(op->first) - strlen(name) - 1), op->first);
+    snprintf(dir, PATH_SIZE, "%.*s", (int)(strlen(op->first) - strlen(name) - 1), op->first);
     rv = placement_make_room(dir, name, e);
     rv = rv == DUST_OK ? open_first(op, false, &first, e) : rv;
     if (rv != DUST_OK || first == NULL) {

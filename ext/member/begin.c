@@ -35,6 +35,8 @@
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define PREPARE_BUSY_MS 5000
 #define PREPARE_RETRY_MS 1000u
@@ -197,9 +199,9 @@ static int taken(const char *path, struct err *e)
 
 static bool has_member_file(const struct database *db)
 {
-    char name[4096 + 16];
+    OFF_STACK(char, name, PATH_SIZE + 16);
 
-    snprintf(name, sizeof name, "%s/member", db->dir);
+    snprintf(name, PATH_SIZE + 16, "%s/member", db->dir);
     return access(name, F_OK) == 0;
 }
 
@@ -208,7 +210,7 @@ static bool has_member_file(const struct database *db)
 static int claim(
     struct sqlite_lib *lib, const char *path, const struct start_options *o, struct database **out, struct err *e)
 {
-    char host[4096 + 16];
+    OFF_STACK(char, host, PATH_SIZE + 16);
     struct database *db = NULL;
     bool existed = registry_is_member_path(path);
     int rv = existed && leftover_is(path) ? DUST_OK : folder_make(path, e);
@@ -216,7 +218,7 @@ static int claim(
     if (rv != DUST_OK) {
         return rv == DUST_EXISTS && leftover_is(path) ? taken(path, e) : rv;
     }
-    snprintf(host, sizeof host, "%s-dust/host", path);
+    snprintf(host, PATH_SIZE + 16, "%s-dust/host", path);
     rv = database_prepare(&db, lib->base, path, &o->db, e);
     rv = rv == DUST_OK ? hostlock_take(&db->lock, db->dir, e) : rv;
     if (rv == DUST_BUSY) {
@@ -286,7 +288,7 @@ static void set_addresses(struct node_options *opt, const struct address *bind, 
 
 /* Begin a cluster on `db`, which has the host lock and is freed on failure. opt has the keys and the addresses.
  * `bootstrapping`: other new members have chosen this one to begin it. */
-static int found(struct sqlite_lib *lib, struct database *db, const struct start_options *o, struct node_options opt,
+static int found(struct sqlite_lib *lib, struct database *db, const struct start_options *o, struct node_options *opt,
     bool bootstrapping, struct hosted **out, struct err *e)
 {
     const char *path = db->path;
@@ -315,33 +317,33 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
                            : "is empty");
         goto fail;
     }
-    rv = opt.keys.n != 0 ? keys_save(db->dir, &opt.keys, e) : DUST_OK;
+    rv = opt->keys.n != 0 ? keys_save(db->dir, &opt->keys, e) : DUST_OK;
     if (rv != DUST_OK) {
         goto fail;
     }
-    opt.self.id = 1;
-    opt.self.starts = 1;
-    opt.self.page_size = content.page_size;
+    opt->self.id = 1;
+    opt->self.starts = 1;
+    opt->self.page_size = content.page_size;
     if (sodium_init() < 0) {
         rv = err_set(e, DUST_IO, "cannot initialize the random number generator");
         goto fail;
     }
     origin = founding_origin(db->file);
-    opt.self.cluster = founding_choose_id(&origin);
-    opt.n_pages = content.n_pages;
+    opt->self.cluster = founding_choose_id(&origin);
+    opt->n_pages = content.n_pages;
     if (o->bootstrap_expect == 0) {
-        superseded_watch(&opt.self, content.n_pages > 1);
+        superseded_watch(&opt->self, content.n_pages > 1);
     }
-    rv = store_format(db->store, content.page_size, &opt.self.cluster, 0, content.n_pages, e);
+    rv = store_format(db->store, content.page_size, &opt->self.cluster, 0, content.n_pages, e);
     if (rv == DUST_OK) {
-        rv = database_sums_open(db, &opt.self.cluster, 0, e); /* made when the marks are */
+        rv = database_sums_open(db, &opt->self.cluster, 0, e); /* made when the marks are */
     }
     if (rv == DUST_OK && (h = registry_entry(lib, db, o, e)) == NULL) {
         rv = DUST_NOMEM;
     }
     if (rv == DUST_OK) {
-        opt.hooks = added_hooks(h);
-        rv = node_start(&node, db, &opt, e);
+        opt->hooks = added_hooks(h);
+        rv = node_start(&node, db, opt, e);
     }
     if (rv != DUST_OK) {
         goto fail;
@@ -355,7 +357,7 @@ fail:
         database_free(db); /* the others may have joined it: the next open goes on from here */
         return rv;
     }
-    if (opt.n_pages == 0 || unmark(db)) {
+    if (opt->n_pages == 0 || unmark(db)) {
         if (!vid_none(&origin)) {
             founding_record_origin(db->base, path, &origin, NULL, NULL); /* the header marker has overwritten it */
         }
@@ -372,16 +374,18 @@ fail:
 int begin_cluster(
     struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
-    struct node_options opt = {.mode = NODE_BOOTSTRAP, .election_ms = o->election_ms};
+    OFF_STACK(struct node_options, opt, 1);
     struct address bind, advertise;
     struct database *db = NULL;
-    int rv = own_addresses(o, &opt.keys, &bind, &advertise, e);
+    int rv = own_addresses(o, &opt->keys, &bind, &advertise, e);
 
+    opt->mode = NODE_BOOTSTRAP;
+    opt->election_ms = o->election_ms;
     rv = rv == DUST_OK ? claim(lib, path, o, &db, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
-    set_addresses(&opt, &bind, o->advertise != NULL ? &advertise : NULL);
+    set_addresses(opt, &bind, o->advertise != NULL ? &advertise : NULL);
     return found(lib, db, o, opt, false, out, e);
 }
 
@@ -392,7 +396,7 @@ static bool is_blank(struct database *db, const struct database_content *content
     static const uint8_t zeros[4] = {0};
     uint8_t page[HEADER_SIZE + 8];
     struct vid origin = founding_origin(db->file);
-    char wal[4096 + 8];
+    char wal[PATH_SIZE + 8];
     struct stat st;
 
     snprintf(wal, sizeof wal, "%s-wal", db->path);
@@ -406,7 +410,7 @@ static bool is_blank(struct database *db, const struct database_content *content
 /* Plain SQLite would apply it to the cluster's pages. */
 static bool has_wal(const struct database *db)
 {
-    char wal[4096 + 8];
+    char wal[PATH_SIZE + 8];
     struct stat st;
 
     snprintf(wal, sizeof wal, "%s-wal", db->path);
@@ -466,28 +470,29 @@ int begin_joined(
     struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
     bool counted_on = false, was_empty = false;
-    struct member founder = {.id = 0};
-    struct node_options opt = {.mode = NODE_JOIN,
-        .election_ms = o->election_ms,
-        .standby = o->standby,
-        .vote_later = o->vote_later,
-        .join_patterns = o->patterns,
-        .first_name = o->first_name,
-        .counted_on = &counted_on,
-        .bootstrap_expect = o->standby ? 0 : o->bootstrap_expect,
-        .founder = &founder};
+    OFF_STACK(struct member, founder, 1);
+    OFF_STACK(struct node_options, opt, 1);
     struct database_content content = {.n_pages = 0};
     struct hosted *h = NULL;
     struct database *db = NULL;
     struct node *node;
     struct address bind, advertise;
-    struct root root;
+    OFF_STACK(struct root, root, 1);
     int rv;
 
-    begin_set_limits(o, &opt);
-    rv = own_addresses(o, &opt.keys, &bind, &advertise, e);
+    opt->mode = NODE_JOIN;
+    opt->election_ms = o->election_ms;
+    opt->standby = o->standby;
+    opt->vote_later = o->vote_later;
+    opt->join_patterns = o->patterns;
+    opt->first_name = o->first_name;
+    opt->counted_on = &counted_on;
+    opt->bootstrap_expect = o->standby ? 0 : o->bootstrap_expect;
+    opt->founder = founder;
+    begin_set_limits(o, opt);
+    rv = own_addresses(o, &opt->keys, &bind, &advertise, e);
     if (rv == DUST_OK) {
-        rv = whom_to_join(o->join, bind.text, o->advertise != NULL ? advertise.text : "", &opt, e);
+        rv = whom_to_join(o->join, bind.text, o->advertise != NULL ? advertise.text : "", opt, e);
     }
     if (rv == DUST_OK) {
         rv = claim(lib, path, o, &db, e);
@@ -496,15 +501,15 @@ int begin_joined(
         return rv;
     }
     rv = environment_check_join(path, o, e);
-    rv = rv == DUST_OK ? open_database(db, o, opt.bootstrap_expect != 0, &content, e) : rv;
-    rv = rv == DUST_OK ? check_content(db, &content, &opt, e) : rv;
-    rv = rv == DUST_OK ? root_load(path, &root, e) : rv;
+    rv = rv == DUST_OK ? open_database(db, o, opt->bootstrap_expect != 0, &content, e) : rv;
+    rv = rv == DUST_OK ? check_content(db, &content, opt, e) : rv;
+    rv = rv == DUST_OK ? root_load(path, root, e) : rv;
     if (rv != DUST_OK) {
         goto fail;
     }
-    was_empty = !opt.has_data;
-    set_addresses(&opt, &bind, o->advertise != NULL ? &advertise : NULL);
-    rv = opt.keys.n != 0 ? keys_save(db->dir, &opt.keys, e) : DUST_OK;
+    was_empty = !opt->has_data;
+    set_addresses(opt, &bind, o->advertise != NULL ? &advertise : NULL);
+    rv = opt->keys.n != 0 ? keys_save(db->dir, &opt->keys, e) : DUST_OK;
     if (rv != DUST_OK) {
         goto fail;
     }
@@ -512,23 +517,23 @@ int begin_joined(
     if (rv != DUST_OK) {
         goto fail;
     }
-    opt.self.role = o->db.is_spare ? MEMBER_SPARE : o->standby ? MEMBER_STANDBY : MEMBER_VOTER;
-    opt.self.starts = 1;
-    opt.join_name = root.first;
+    opt->self.role = o->db.is_spare ? MEMBER_SPARE : o->standby ? MEMBER_STANDBY : MEMBER_VOTER;
+    opt->self.starts = 1;
+    opt->join_name = root->first;
     h = registry_entry(lib, db, o, e);
-    opt.hooks = added_hooks(h);
-    rv = h != NULL ? node_start(&node, db, &opt, e) : DUST_NOMEM;
+    opt->hooks = added_hooks(h);
+    rv = h != NULL ? node_start(&node, db, opt, e) : DUST_NOMEM;
     if (rv != DUST_OK) {
         goto fail;
     }
-    if (founder.bind[0] != '\0') {
+    if (founder->bind[0] != '\0') {
         node_stop(node);
         registry_drop(h);
         database_unhost(db);
-        opt.mode = NODE_BOOTSTRAP;
-        opt.self = founder;
-        opt.counted_on = NULL;
-        opt.founder = NULL;
+        opt->mode = NODE_BOOTSTRAP;
+        opt->self = *founder;
+        opt->counted_on = NULL;
+        opt->founder = NULL;
         return found(lib, db, o, opt, true, out, e);
     }
     enlist(h, node);

@@ -13,6 +13,8 @@
 #include "raft/identity/member.h"
 #include "raft/identity/root.h"
 #include "raft/util/address_input.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
 
@@ -29,7 +31,7 @@ static const char *variable(const char *name)
 static bool set_first(char first[FIRST_PATH_SIZE], const char *dir, size_t dir_len, const char *name)
 {
     memset(first, 0, FIRST_PATH_SIZE);
-    if (snprintf(first, PATH_MAX, "%.*s/%s", (int)dir_len, dir, name) >= PATH_MAX) {
+    if (snprintf(first, PATH_SIZE, "%.*s/%s", (int)dir_len, dir, name) >= PATH_SIZE) {
         first[0] = '\0';
     }
     return first[0] != '\0';
@@ -44,7 +46,7 @@ static size_t directory_length(const char *path)
 
 static int by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
 {
-    char dir[PATH_MAX + 8];
+    char dir[PATH_SIZE + 8];
     size_t len = strlen(path), n;
     struct label label;
     int rv;
@@ -69,9 +71,9 @@ static int by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e
 /* A link stands for the file that it leads to. */
 static void follow_link(char first[FIRST_PATH_SIZE])
 {
-    char real[PATH_MAX];
+    char real[PATH_SIZE];
 
-    if (realpath(first, real) != NULL) {
+    if (path_resolve(first, real)) {
         set_first(first, real, directory_length(real), patterns_file_name(real));
     }
 }
@@ -79,13 +81,13 @@ static void follow_link(char first[FIRST_PATH_SIZE])
 static int by_option(const char *member, char first[FIRST_PATH_SIZE], struct err *e)
 {
     const char *name = patterns_file_name(member);
-    char dir[PATH_MAX + 2], real[PATH_MAX];
+    char dir[PATH_SIZE + 2], real[PATH_SIZE];
     struct stat st;
     bool is_directory = stat(member, &st) == 0 && S_ISDIR(st.st_mode);
 
     snprintf(dir, sizeof dir, "%.*s%s", (int)(is_directory ? strlen(member) : (size_t)(name - member)), member,
         is_directory ? "" : ".");
-    if (realpath(dir, real) == NULL || (!is_directory && name[0] == '\0') ||
+    if (!path_resolve(dir, real) || (!is_directory && name[0] == '\0') ||
         !set_first(first, real, real[1] != '\0' ? strlen(real) : 0, is_directory ? DIRECTORY_MEMBER : name)) {
         return err_set(e, DUST_MISUSE, "member=%s: expected the member's first database, or its directory", member);
     }
@@ -153,8 +155,8 @@ static bool shares_variables(const struct search *s, const char *first, const st
 /* `other` has a data directory. */
 static bool consider(struct search *s, const char *other)
 {
-    char dir[FIRST_PATH_SIZE + 8];
-    struct member self;
+    OFF_STACK(char, dir, FIRST_PATH_SIZE + 8);
+    OFF_STACK(struct member, self, 1);
 
     if (strcmp(other, s->path) == 0 || !patterns_match(s->list, other)) {
         return false;
@@ -166,37 +168,44 @@ static bool consider(struct search *s, const char *other)
         s->is_pending = s->is_pending || registry_is_claimed(s->first);
         return false;
     }
-    snprintf(dir, sizeof dir, "%s" SUFFIX, s->first);
-    return member_load(dir, &self, NULL) == DUST_OK && shares_variables(s, s->first, &self);
+    snprintf(dir, FIRST_PATH_SIZE + 8, "%s" SUFFIX, s->first);
+    return member_load(dir, self, NULL) == DUST_OK && shares_variables(s, s->first, self);
 }
 
+/* The directory is the first `dir_len` bytes of `path`. The rest is overwritten, so all levels share one buffer. */
 // NOLINTNEXTLINE(misc-no-recursion): at most DATABASE_DEPTH_MAX deep
-static bool search_directory(struct search *s, const char *dir, size_t dir_len, unsigned depth)
+static bool search_below(struct search *s, char path[PATH_SIZE], size_t dir_len, unsigned depth)
 {
-    char path[PATH_MAX];
     const struct dirent *d;
     bool found = false;
     DIR *stream;
 
-    snprintf(path, sizeof path, "%.*s/", (int)dir_len, dir);
+    snprintf(path + dir_len, PATH_SIZE - dir_len, "/");
     stream = opendir(path);
     while (stream != NULL && !found && ++s->visits < VISITS_MAX && (d = readdir(stream)) != NULL) {
-        size_t len = (size_t)snprintf(path, sizeof path, "%.*s/%s", (int)dir_len, dir, d->d_name);
+        size_t len = dir_len + (size_t)snprintf(path + dir_len, PATH_SIZE - dir_len, "/%s", d->d_name);
 
-        if (len >= sizeof path || (d->d_type != DT_DIR && d->d_type != DT_UNKNOWN)) {
+        if (len >= PATH_SIZE || (d->d_type != DT_DIR && d->d_type != DT_UNKNOWN)) {
             continue;
         }
         if (strlen(d->d_name) > strlen(SUFFIX) && strcmp(path + len - strlen(SUFFIX), SUFFIX) == 0) {
             path[len - strlen(SUFFIX)] = '\0';
             found = consider(s, path);
         } else if (depth > 1 && d->d_name[0] != '.') {
-            found = search_directory(s, path, len, depth - 1);
+            found = search_below(s, path, len, depth - 1);
         }
     }
     if (stream != NULL) {
         closedir(stream);
     }
     return found;
+}
+
+static bool search_directory(struct search *s, const char *dir, size_t dir_len, unsigned depth)
+{
+    OFF_STACK(char, path, PATH_SIZE);
+
+    return snprintf(path, PATH_SIZE, "%.*s/", (int)dir_len, dir) < PATH_SIZE && search_below(s, path, dir_len, depth);
 }
 
 static bool search_stem(void *ctx, const char *stem, bool is_file)
@@ -250,7 +259,7 @@ int belonging_find(const char *path, const struct start_options *o, char first[F
     return rv == DUST_NOTFOUND ? DUST_OK : rv;
 }
 
-bool belonging_root(const char *path, char out[PATH_MAX])
+bool belonging_root(const char *path, char out[PATH_SIZE])
 {
     const char *list = variable("DUST_DB");
 

@@ -15,8 +15,9 @@
 #include <limits.h>
 
 #include "ext/member/options.h"
+#include "vfs/util/path.h"
 
-#define FIRST_PATH_SIZE (PATH_MAX + 2)
+#define FIRST_PATH_SIZE (PATH_SIZE + 2)
 
 /* `first` gets the path of the member's first database, with two NULs at its end; or "" for none. That member may not
  * exist yet. DUST_BUSY: another process is creating a member that the file may belong to. */
@@ -26,6 +27,6 @@ int belonging_find(const char *path, const struct start_options *o, char first[F
 bool belonging_is_declared(const char *path, const char *uri_member);
 
 /* The directory that holds all that DUST_DB matches. False: it does not match this path. */
-bool belonging_root(const char *path, char out[PATH_MAX]);
+bool belonging_root(const char *path, char out[PATH_SIZE]);
 
 #endif

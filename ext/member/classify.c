@@ -1,6 +1,5 @@
 #include "ext/member/classify.h"
 
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -11,9 +10,10 @@
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/util/path.h"
 #include "vfs/util/place.h"
 
-#define NAME_SIZE (PATH_MAX + 16)
+#define NAME_SIZE (PATH_SIZE + 16)
 
 static bool has_member_file(const char *path)
 {

@@ -1,6 +1,5 @@
 #include "ext/member/environment.h"
 
-#include <glob.h>
 #include <sqlite3ext.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -16,8 +15,11 @@
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/util/address_input.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
+#include "vfs/util/wildcard.h"
 
 #define SUFFIX "-dust"
 
@@ -157,53 +159,57 @@ bool environment_makes_member(const char *path)
     return list != NULL && variable("DUST_BIND") != NULL && patterns_match(list, path);
 }
 
-/* Looks among the data directories that `dirs` expands to for a member that matches the list and has another name. */
-static bool find_other(const char *dirs, const char *list, const char *name, char other[PATH_MAX])
+struct other_search {
+    const char *list, *name;
+    char *other;
+};
+
+static bool is_other(void *ctx, const char *dir)
 {
-    bool found = false;
-    glob_t g = {0};
+    const struct other_search *s = ctx;
+    size_t n = path_resolve(dir, s->other) ? strlen(s->other) : 0;
 
-    if (glob(dirs, GLOB_PERIOD, NULL, &g) == 0) {
-        for (size_t i = 0; i < g.gl_pathc && !found; i++) {
-            size_t n = realpath(g.gl_pathv[i], other) != NULL ? strlen(other) : 0;
-
-            if (n > strlen(SUFFIX) && strcmp(other + n - strlen(SUFFIX), SUFFIX) == 0) {
-                other[n - strlen(SUFFIX)] = '\0';
-                found = strcmp(patterns_file_name(other), name) != 0 && patterns_match(list, other) &&
-                        !label_exists(other) && !leftover_is(other);
-            }
-        }
+    if (n <= strlen(SUFFIX) || strcmp(s->other + n - strlen(SUFFIX), SUFFIX) != 0) {
+        return false;
     }
-    globfree(&g);
-    return found;
+    s->other[n - strlen(SUFFIX)] = '\0';
+    return strcmp(patterns_file_name(s->other), s->name) != 0 && patterns_match(s->list, s->other) &&
+           !label_exists(s->other) && !leftover_is(s->other);
 }
 
-static bool find_other_beside(const char *path, const char *list, char other[PATH_MAX])
+/* Looks among the data directories that `dirs` expands to for a member that matches the list and has another name. */
+static bool find_other(const char *dirs, const char *list, const char *name, char other[PATH_SIZE])
+{
+    return wildcard_expand(dirs, is_other, &(struct other_search){.list = list, .name = name, .other = other});
+}
+
+static bool find_other_beside(const char *path, const char *list, char other[PATH_SIZE])
 {
     const char *name = patterns_file_name(path);
-    char dirs[2 * PATH_MAX + 8];
+    OFF_STACK(char, dirs, 2 * PATH_SIZE + 8);
     size_t n = 0;
 
-    for (const char *p = path; p < name && n < sizeof dirs - 10; p++) {
+    for (const char *p = path; p < name && n < 2 * PATH_SIZE - 2; p++) {
         if (strchr("*?[\\", *p) != NULL) {
             dirs[n++] = '\\';
         }
         dirs[n++] = *p;
     }
-    snprintf(dirs + n, sizeof dirs - n, "*" SUFFIX);
+    snprintf(dirs + n, 2 * PATH_SIZE + 8 - n, "*" SUFFIX);
     return find_other(dirs, list, name, other);
 }
 
-static bool find_other_by_patterns(const char *path, const char *list, char other[PATH_MAX])
+static bool find_other_by_patterns(const char *path, const char *list, char other[PATH_SIZE])
 {
-    char pattern[PATH_MAX], dirs[PATH_MAX + 8];
+    OFF_STACK(char, pattern, PATH_SIZE);
+    OFF_STACK(char, dirs, PATH_SIZE + 8);
     size_t n = strlen(list);
 
     for (const char *at = typed_trim(list, &n); n > 0;) {
         size_t one = strcspn(at, ":,;\n"), step = one < n ? one + 1 : n;
 
         if (typed_path(at, one < n ? one : n, pattern)) {
-            snprintf(dirs, sizeof dirs, "%s" SUFFIX, pattern);
+            snprintf(dirs, PATH_SIZE + 8, "%s" SUFFIX, pattern);
             if (find_other(dirs, list, patterns_file_name(path), other)) {
                 return true;
             }
@@ -218,7 +224,7 @@ static bool find_other_by_patterns(const char *path, const char *list, char othe
 static bool describes_another(const char *list, const char *path, const struct member *self)
 {
     const char *bind = variable("DUST_BIND");
-    char other[PATH_MAX];
+    OFF_STACK(char, other, PATH_SIZE);
     struct address a;
 
     if (bind != NULL && address_read(bind, &a, NULL) == DUST_OK && strcmp(a.text, self->bind) == 0) {
@@ -254,8 +260,8 @@ int environment_read_for_member(
 {
     static atomic_bool no_pattern, several;
     const char *list = variable("DUST_DB"), *uri_keyfile = o->keyfile;
-    char dir[PATH_MAX + 8];
-    struct member self;
+    OFF_STACK(char, dir, PATH_SIZE + 8);
+    OFF_STACK(struct member, self, 1);
     struct err why;
     bool complete;
     int rv;
@@ -268,9 +274,9 @@ int environment_read_for_member(
     if (list == NULL || !o->keep_variables || has_own_address(lib, list, path, o)) {
         return DUST_OK;
     }
-    snprintf(dir, sizeof dir, "%s" SUFFIX, path);
-    complete = member_load(dir, &self, NULL) == DUST_OK;
-    if (complete && describes_another(list, path, &self)) {
+    snprintf(dir, PATH_SIZE + 8, "%s" SUFFIX, path);
+    complete = member_load(dir, self, NULL) == DUST_OK;
+    if (complete && describes_another(list, path, self)) {
         warn_unused(lib, &several, path, "DUST_DB matches several members. Set it to one file");
         return DUST_OK;
     }
@@ -285,7 +291,7 @@ int environment_read_for_member(
 
 int environment_check_join(const char *path, const struct start_options *o, struct err *e)
 {
-    char other[PATH_MAX];
+    OFF_STACK(char, other, PATH_SIZE);
 
     if (o->patterns == NULL) {
         return DUST_OK;

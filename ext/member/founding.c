@@ -13,7 +13,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <sqlite3ext.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -25,9 +24,10 @@
 #include "ext/util/folder.h"
 #include "vfs/file/lib.h"
 #include "vfs/format/lineage.h"
+#include "vfs/util/path.h"
 
 #define BUSY_MS 5000
-#define NAME_SIZE (PATH_MAX + 32)
+#define NAME_SIZE (PATH_SIZE + 32)
 #define COUNT_TABLES "SELECT count(*) FROM sqlite_master WHERE type = 'table' AND substr(name, 1, 7) != 'sqlite_'"
 
 static const struct founding_hooks *_Atomic current;

@@ -10,6 +10,8 @@
 #include "ext/member/option_table.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define FILE_NAME "options"
 #define NEWER "0.3:"
@@ -35,12 +37,14 @@ static int parse_line(char *line, struct start_options *o, struct err *e)
 
 int kept_read(const char *dir, struct start_options *o, struct err *e)
 {
-    char path[PATH_MAX], text[TEXT_MAX + 1], *rest = NULL;
+    OFF_STACK(char, text, TEXT_MAX + 1);
+    OFF_STACK(char, path, PATH_SIZE);
+    char *rest = NULL;
     struct err why;
     size_t n = 0;
     int rv = smallfile_path(path, dir, FILE_NAME, &why);
 
-    rv = rv == DUST_OK ? smallfile_read(path, text, sizeof text - 1, &n, &why) : rv;
+    rv = rv == DUST_OK ? smallfile_read(path, text, TEXT_MAX, &n, &why) : rv;
     if (rv == DUST_NOTFOUND) {
         return DUST_OK;
     }
@@ -80,10 +84,11 @@ static size_t format(const struct start_options *o, char text[TEXT_MAX])
 
 int kept_create(const char *path, const struct start_options *o, struct err *e)
 {
-    char dir[PATH_MAX + 8], text[TEXT_MAX];
+    OFF_STACK(char, text, TEXT_MAX);
+    OFF_STACK(char, dir, PATH_SIZE + 8);
     size_t n = format(o, text);
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
+    snprintf(dir, PATH_SIZE + 8, "%s-dust", path);
     return n != 0 ? smallfile_save(dir, FILE_NAME, text, n, e) : DUST_OK;
 }
 
@@ -106,7 +111,7 @@ static int merge(const char *dir, struct start_options *wanted, struct err *e)
 int kept_update(const char *dir, const struct start_options *o, struct err *e)
 {
     struct start_options wanted;
-    char text[TEXT_MAX];
+    OFF_STACK(char, text, TEXT_MAX);
     int fd, rv;
 
     start_options_init(&wanted); /* *o may have a URI parameter in place of a variable */

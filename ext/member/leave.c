@@ -16,6 +16,8 @@
 #include "raft/node/node.h"
 #include "vfs/format/new_header.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define QUEUE_LOOK_NS 10000000
 
@@ -131,11 +133,11 @@ static int await_queued_writes(struct hosted *h, int sign, struct err *e)
 /* It is a link to the first database, or that database itself, which is kept if somebody has put a table into it. */
 static void remove_directory_member(const struct root *root, const char *first)
 {
-    char path[PATH_MAX + 16], target[PATH_MAX];
+    char path[PATH_SIZE + 16], target[PATH_SIZE];
     struct stat st;
 
     snprintf(path, sizeof path, "%s/" DIRECTORY_MEMBER, root->dir);
-    if (realpath(path, target) != NULL && strcmp(target, first) == 0 && lstat(path, &st) == 0 &&
+    if (path_resolve(path, target) && strcmp(target, first) == 0 && lstat(path, &st) == 0 &&
         (S_ISLNK(st.st_mode) || st.st_size <= DEFAULT_PAGE_SIZE)) {
         unlink(path);
     }
@@ -143,7 +145,7 @@ static void remove_directory_member(const struct root *root, const char *first)
 
 static int leave_behind_sign(struct hosted *h, int sign, struct err *e)
 {
-    struct root root;
+    OFF_STACK(struct root, root, 1);
     int rv = DUST_OK;
 
     if (atomic_load(&h->gone)) {
@@ -174,9 +176,9 @@ static int leave_behind_sign(struct hosted *h, int sign, struct err *e)
     if (rv != DUST_OK) {
         return half_left(rv, e);
     }
-    (void)root_load(h->db->path, &root, NULL);
+    (void)root_load(h->db->path, root, NULL);
     rv = registry_part(h, e);
-    remove_directory_member(&root, h->db->path);
+    remove_directory_member(root, h->db->path);
     return rv;
 }
 

@@ -12,21 +12,23 @@
 #include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 static bool is_missing(const char *path, const char *suffix)
 {
-    char name[PATH_MAX + 32];
+    OFF_STACK(char, name, PATH_SIZE + 32);
 
-    snprintf(name, sizeof name, "%s%s", path, suffix);
+    snprintf(name, PATH_SIZE + 32, "%s%s", path, suffix);
     return access(name, F_OK) != 0 && errno == ENOENT;
 }
 
 bool leftover_is(const char *path)
 {
-    char dir[PATH_MAX + 8];
+    OFF_STACK(char, dir, PATH_SIZE + 8);
     struct stat st;
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
+    snprintf(dir, PATH_SIZE + 8, "%s-dust", path);
     if (abandoned_is_marked(dir)) {
         return true;
     }
@@ -74,15 +76,15 @@ int leftover_empty_database(struct database *db, struct err *e)
 
 int leftover_clear(struct database *db, struct err *e)
 {
-    struct member self;
+    OFF_STACK(struct member, self, 1);
     int rv = DUST_OK;
 
     if (!leftover_is(db->path)) {
         return folder_refuse(db->path, e);
     }
     if (!is_missing(db->path, "-dust/member")) {
-        rv = member_load(db->dir, &self, e);
-        rv = rv == DUST_OK ? restore_database(db, &self, e) : rv;
+        rv = member_load(db->dir, self, e);
+        rv = rv == DUST_OK ? restore_database(db, self, e) : rv;
     }
     return rv == DUST_OK ? folder_clear(db->path, e) : rv;
 }

@@ -39,6 +39,8 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/feed_files.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define ADDRESS_WAIT_MS 3000u /* for an idle host process to notice that its data directory was set aside */
 #define CREATOR_WAIT_MS 15000u
@@ -251,11 +253,11 @@ static int create_successor(struct opening *op, const struct predecessor *old, s
 
 static int start_over(struct opening *op, struct err *e)
 {
-    struct predecessor old;
-    int rv = replaced_set_aside(op->lib, op->name, &old, e);
+    OFF_STACK(struct predecessor, old, 1);
+    int rv = replaced_set_aside(op->lib, op->name, old, e);
 
-    if (rv == DUST_OK && (rv = create_successor(op, &old, e)) != DUST_OK) {
-        replaced_put_back(op->name, &old);
+    if (rv == DUST_OK && (rv = create_successor(op, old, e)) != DUST_OK) {
+        replaced_put_back(op->name, old);
     }
     return rv;
 }
@@ -347,8 +349,13 @@ static int pin(struct opening *op, struct err *e)
 
 static int act(struct opening *op, struct err *e)
 {
-    int rv = actions[op->state][request_of(op)](op, e);
+    action *selected = actions[op->state][request_of(op)];
+    int rv;
 
+    if (selected != open_plain && path_check(op->name, e) != DUST_OK) {
+        return DUST_TOOBIG;
+    }
+    rv = selected(op, e);
     return rv == DUST_OK && op->h != NULL && !op->is_pinned ? pin(op, e) : rv;
 }
 
@@ -406,16 +413,16 @@ static int attempt(struct opening *op, struct err *e)
  * and starts over if a new cluster was abandoned. Without a time limit it also starts over after it has stalled. */
 static bool join_repeats(const struct opening *op, int rv, const struct err *e)
 {
-    struct node_options limits = {.mode = NODE_JOIN};
+    OFF_STACK(struct node_options, limits, 1);
 
     if (op->o.join == NULL || op->o.bind == NULL || rv == DUST_OK || op->is_pinned || op->state == PATH_ADDED) {
         return false;
     }
-    begin_set_limits(&op->o, &limits);
-    if (limits.join_timeout_ms != JOIN_NO_LIMIT && clock_ms() - op->begun_ms >= limits.join_timeout_ms) {
+    begin_set_limits(&op->o, limits);
+    if (limits->join_timeout_ms != JOIN_NO_LIMIT && clock_ms() - op->begun_ms >= limits->join_timeout_ms) {
         return false;
     }
-    if (rv == DUST_NOLEADER && limits.join_timeout_ms == JOIN_NO_LIMIT) {
+    if (rv == DUST_NOLEADER && limits->join_timeout_ms == JOIN_NO_LIMIT) {
         sqlite_api_logf(op->lib, SQLITE_WARNING, "trying again: %s", e->text);
         return true;
     }
@@ -440,9 +447,16 @@ int opening_run(struct opening *op, struct err *e)
 int open_member(struct sqlite_lib *lib, const char *name, int flags, const struct plain_connection *plain,
     struct hosted **out, struct err *e)
 {
-    struct opening op = {.lib = lib, .uri = name, .name = name, .flags = flags, .plain = plain, .begun_ms = clock_ms()};
-    int rv = is_feed_database(name) ? DUST_OK : opening_run(&op, e);
+    OFF_STACK(struct opening, op, 1);
+    int rv;
 
-    *out = rv == DUST_OK ? op.h : NULL;
+    op->lib = lib;
+    op->uri = name;
+    op->name = name;
+    op->flags = flags;
+    op->plain = plain;
+    op->begun_ms = clock_ms();
+    rv = is_feed_database(name) ? DUST_OK : opening_run(op, e);
+    *out = rv == DUST_OK ? op->h : NULL;
     return rv;
 }

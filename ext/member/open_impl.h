@@ -8,6 +8,7 @@
 #include "ext/member/classify.h"
 #include "ext/member/open.h"
 #include "raft/identity/database_name.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
 /* One call of open_member. */
@@ -23,7 +24,7 @@ struct opening {
     /* Of the present attempt. */
     enum path_state state;
     enum path_state own_state; /* before it was found to be PATH_ADDED */
-    char first[FIRST_PATH_SIZE], root[PATH_MAX];
+    char first[FIRST_PATH_SIZE], root[PATH_SIZE];
     char first_name[DATABASE_NAME_MAX + 1]; /* with which the leader has told it to join instead */
     struct start_options o;
     struct hosted *h;

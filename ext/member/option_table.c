@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "raft/util/address_input.h"
+#include "vfs/util/off_stack.h"
 #include "vfs/util/quantity.h"
 #include "vfs/util/typed.h"
 
@@ -187,7 +188,7 @@ static int parse_switch(const struct member_option *opt, const char *text, struc
 /* The text is stored even if it is invalid. Whoever uses an empty one says what is missing. */
 static int parse_text(const struct member_option *opt, const char *text, struct start_options *o, struct err *e)
 {
-    struct address list[JOIN_MAX];
+    OFF_STACK(struct address, list, JOIN_MAX);
     unsigned n;
 
     *(const char **)(void *)((char *)o + opt->offset) = text;

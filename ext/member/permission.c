@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <sqlite3ext.h>
 #include <stdio.h>
 #include <string.h>
@@ -13,6 +12,7 @@
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 /* Only a definite refusal counts. Any other failure is left for the open to report. */
 static bool is_denied(const char *path, int mode)
@@ -30,7 +30,7 @@ static bool is_denied(const char *path, int mode)
 static bool parent_is_denied(const char *path)
 {
     const char *slash = strrchr(path, '/');
-    char parent[PATH_MAX];
+    char parent[PATH_SIZE];
 
     if (slash == NULL) {
         return false;
@@ -47,14 +47,14 @@ static bool is_running(const char *path, const char *dir)
     return h != NULL ? atomic_load(&h->node) != NULL || hostlock_holder(&h->db->lock) != 0 : folder_in_use(dir);
 }
 
-static bool has_data_directory(const char *path, char dir[PATH_MAX])
+static bool has_data_directory(const char *path, char dir[PATH_SIZE])
 {
-    return snprintf(dir, PATH_MAX, "%s-dust", path) < PATH_MAX && faccessat(AT_FDCWD, dir, F_OK, 0) == 0;
+    return snprintf(dir, PATH_SIZE, "%s-dust", path) < PATH_SIZE && faccessat(AT_FDCWD, dir, F_OK, 0) == 0;
 }
 
 enum permission permission_of(const char *path)
 {
-    char dir[PATH_MAX];
+    char dir[PATH_SIZE];
     bool shut_out;
 
     if (!has_data_directory(path, dir) || faccessat(AT_FDCWD, path, F_OK, 0) != 0) {

@@ -31,6 +31,7 @@
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/off_stack.h"
 
 #define CHUNK 65536
 #define SECTOR 512
@@ -181,29 +182,30 @@ int recovery_copy_log(struct recovery *r, struct err *e)
     /* Without the checksums all pages are taken as they are, and without the promise whatever of the log can be read.
      */
     static const char *const files[] = {"member", "sums", "sums-next", "promise"};
-    char from[PATH_SIZE + 300], to[PATH_SIZE + 300];
+    OFF_STACK(char, from, PATH_SIZE + 300);
+    OFF_STACK(char, to, PATH_SIZE + 300);
     struct dirent *d;
     int rv = DUST_OK;
     DIR *dir;
 
     for (int i = 0; rv == DUST_OK && i < (r->force ? 1 : 4); i++) {
-        snprintf(from, sizeof from, "%s-dust/%s", r->src, files[i]);
-        snprintf(to, sizeof to, "%s-dust/%s", r->dest, files[i]);
+        snprintf(from, PATH_SIZE + 300, "%s-dust/%s", r->src, files[i]);
+        snprintf(to, PATH_SIZE + 300, "%s-dust/%s", r->dest, files[i]);
         rv = copy_plain(r, from, to, i == 0, e);
     }
-    snprintf(to, sizeof to, "%s-dust/raft", r->dest);
+    snprintf(to, PATH_SIZE + 300, "%s-dust/raft", r->dest);
     if (rv == DUST_OK && mkdir(to, 0700) != 0) {
         rv = err_sys(e, errno, "cannot create %s", to);
     }
-    snprintf(from, sizeof from, "%s-dust/raft", r->src);
+    snprintf(from, PATH_SIZE + 300, "%s-dust/raft", r->src);
     dir = rv == DUST_OK ? opendir(from) : NULL;
     if (rv == DUST_OK && dir == NULL) {
         rv = err_sys(e, errno, "cannot read %s", from);
     }
     while (rv == DUST_OK && (errno = 0, d = readdir(dir)) != NULL) {
         if (d->d_name[0] != '.') {
-            snprintf(from, sizeof from, "%s-dust/raft/%s", r->src, d->d_name);
-            snprintf(to, sizeof to, "%s-dust/raft/%s", r->dest, d->d_name);
+            snprintf(from, PATH_SIZE + 300, "%s-dust/raft/%s", r->src, d->d_name);
+            snprintf(to, PATH_SIZE + 300, "%s-dust/raft/%s", r->dest, d->d_name);
             rv = copy_plain(r, from, to, true, e);
         }
     }
@@ -329,7 +331,7 @@ static int use_log(struct recovery *r, struct err *e)
 /* The same for one of several databases. The log is not read again for a file that has all of it. */
 static int use_shared_log(struct recovery *r, const struct database_content *content, struct err *e)
 {
-    char dir[PATH_SIZE + 16];
+    OFF_STACK(char, dir, PATH_SIZE + 16);
     struct label label = {.id = 0};
     int rv = database_sums_open(r->db, &content->id, content->n_pages, e);
 
@@ -338,7 +340,7 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
         return rv;
     }
     if (r->listing != NULL) {
-        snprintf(dir, sizeof dir, "%s-dust", r->src);
+        snprintf(dir, PATH_SIZE + 16, "%s-dust", r->src);
         (void)label_load(dir, &label, NULL);
         label.id = r->listing->id;
     }
@@ -362,10 +364,10 @@ static int open_copy(struct recovery *r, struct err *e)
 {
     struct database_options opt = {.timeout_ms = 1000, .turn_timeout_ms = 1000};
     struct database_content content;
-    char dir[PATH_SIZE + 16];
+    OFF_STACK(char, dir, PATH_SIZE + 16);
     int rv = DUST_OK;
 
-    snprintf(dir, sizeof dir, "%s-dust", r->dest);
+    snprintf(dir, PATH_SIZE + 16, "%s-dust", r->dest);
     if (r->has_folder && r->log == NULL) {
         rv = member_load(dir, &r->self, e);
     }
@@ -426,15 +428,15 @@ static bool answers_at(struct address a)
 
 static bool answers(const char *text)
 {
-    struct answer resolved = {.n = 0};
+    OFF_STACK(struct answer, resolved, 1);
     struct address a;
     bool found = false;
 
     if (address_parse(text, &a, NULL) == DUST_OK) {
-        lookup_wait(&a, false, LOOKUP_MS, &resolved);
+        lookup_wait(&a, false, LOOKUP_MS, resolved);
     }
-    for (unsigned i = 0; !found && i < resolved.n; i++) {
-        found = answers_at(resolved.addresses[i]);
+    for (unsigned i = 0; !found && i < resolved->n; i++) {
+        found = answers_at(resolved->addresses[i]);
     }
     return found;
 }

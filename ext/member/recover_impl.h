@@ -6,8 +6,7 @@
 
 #include "ext/member/recover.h"
 #include "raft/node/salvage.h"
-
-#define PATH_SIZE 4096
+#include "vfs/util/path.h"
 
 struct recovery {
     struct sqlite_lib *lib;

@@ -20,6 +20,7 @@
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/util/off_stack.h"
 
 struct several {
     struct recovery *request;
@@ -46,7 +47,8 @@ static int first_of(const char *path, char first[FIRST_PATH_SIZE], struct err *e
 /* The one member that has databases directly in this directory. */
 static int first_in(const char *dir, char first[FIRST_PATH_SIZE], struct err *e)
 {
-    char path[PATH_SIZE + 300], found[FIRST_PATH_SIZE];
+    OFF_STACK(char, path, PATH_SIZE + 300);
+    OFF_STACK(char, found, FIRST_PATH_SIZE);
     const struct dirent *d;
     DIR *stream = opendir(dir);
     int rv = stream != NULL ? DUST_OK : err_sys(e, errno, "cannot read %s", dir);
@@ -55,7 +57,7 @@ static int first_in(const char *dir, char first[FIRST_PATH_SIZE], struct err *e)
     while (stream != NULL && rv == DUST_OK && (d = readdir(stream)) != NULL) {
         size_t len = strlen(d->d_name);
 
-        snprintf(path, sizeof path, "%s/%.*s", dir, (int)(len > 5 ? len - 5 : 0), d->d_name);
+        snprintf(path, PATH_SIZE + 300, "%s/%.*s", dir, (int)(len > 5 ? len - 5 : 0), d->d_name);
         if (len <= 5 || strcmp(d->d_name + len - 5, "-dust") != 0 || first_of(path, found, NULL) != DUST_OK) {
             continue;
         }
@@ -98,19 +100,19 @@ static void choose_source(struct several *s, const struct listing *l)
 {
     struct recovery *one = &s->one;
     struct file_facts file;
-    struct label label;
-    char dir[PATH_SIZE + 16];
+    OFF_STACK(struct label, label, 1);
+    OFF_STACK(char, dir, PATH_SIZE + 16);
 
-    snprintf(one->src, PATH_SIZE - 1, "%.4000s-dust/databases/%llu", s->log.src, (unsigned long long)l->id);
+    snprintf(one->src, PATH_SIZE - 1, "%.900s-dust/databases/%llu", s->log.src, (unsigned long long)l->id);
     if (access(one->src, F_OK) != 0) {
         memset(one->src, 0, sizeof one->src);
-        snprintf(one->src, PATH_SIZE - 1, "%.3800s/%s", s->root.dir, l->name);
+        snprintf(one->src, PATH_SIZE - 1, "%.800s/%s", s->root.dir, l->name);
     }
-    snprintf(dir, sizeof dir, "%s-dust", one->src);
+    snprintf(dir, PATH_SIZE + 16, "%s-dust", one->src);
     file = unmark_inspect(one->lib->base, one->src);
     one->is_missing = file.kind == FILE_MISSING || file.kind == FILE_PLAIN ||
-                      (label_load(dir, &label, NULL) == DUST_OK &&
-                          (label.id != l->id || (!vid_none(&label.imported) && !vid_equal(&label.imported, &l->born))));
+                      (label_load(dir, label, NULL) == DUST_OK &&
+                          (label->id != l->id || (!vid_none(&label->imported) && !vid_equal(&label->imported, &l->born))));
     one->self.page_size = l->page_size;
 }
 
@@ -129,7 +131,7 @@ static int recover_one(
         .log = &s->log,
         .listing = l,
         .part_name = part_name};
-    snprintf(one->dest, PATH_SIZE - 1, "%.4090s", dest);
+    snprintf(one->dest, PATH_SIZE - 1, "%.1000s", dest);
     if (l != NULL) {
         choose_source(s, l);
     } else {
@@ -143,11 +145,11 @@ static int recover_one(
 static void recover_into(struct several *s, const struct listing *l)
 {
     const char *name = l != NULL ? l->name : s->root.first;
-    char dest[2 * PATH_SIZE];
+    OFF_STACK(char, dest, 2 * PATH_SIZE);
     struct err why;
     int rv = placement_make_room(s->request->dest, name, &why);
 
-    snprintf(dest, sizeof dest, "%s/%s", s->request->dest, name);
+    snprintf(dest, 2 * PATH_SIZE, "%s/%s", s->request->dest, name);
     rv = rv == DUST_OK ? recover_one(s, l, dest, s->log.found.n_added != 0 ? name : NULL, &why) : rv;
     s->n_done += rv == DUST_OK && strcmp(name, DIRECTORY_MEMBER) != 0;
     if (rv != DUST_OK && s->n_failed++ == 0) {
@@ -202,14 +204,14 @@ static int recover_added(struct several *s, char said[ERR_TEXT_MAX], struct err 
 
 static int recover_locked(struct several *s, bool is_directory, char said[ERR_TEXT_MAX], struct err *e)
 {
-    char dir[PATH_SIZE + 16];
+    OFF_STACK(char, dir, PATH_SIZE + 16);
     struct hostlock lock;
     int rv = registry_begin_copy(s->log.src, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
-    snprintf(dir, sizeof dir, "%s-dust", s->log.src);
+    snprintf(dir, PATH_SIZE + 16, "%s-dust", s->log.src);
     rv = hostlock_take_to_read(&lock, dir, e);
     rv = rv == DUST_OK ? read_log(s, e) : rv;
     rv = rv != DUST_OK ? rv : is_directory ? recover_all(s, said, e) : recover_added(s, said, e);
@@ -222,7 +224,7 @@ static int recover_locked(struct several *s, bool is_directory, char said[ERR_TE
 int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
 {
     bool is_directory = !label_exists(r->src);
-    char first[FIRST_PATH_SIZE];
+    OFF_STACK(char, first, FIRST_PATH_SIZE);
     struct several *s = calloc(1, sizeof *s);
     int rv;
 
@@ -236,8 +238,8 @@ int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
         s->request = r;
         s->log.lib = r->lib;
         s->log.force = r->force;
-        snprintf(s->log.src, PATH_SIZE - 1, "%.4090s", first);
-        snprintf(s->log.dest, PATH_SIZE - 1, "%.4000s-recovering", r->dest);
+        snprintf(s->log.src, PATH_SIZE - 1, "%.1000s", first);
+        snprintf(s->log.dest, PATH_SIZE - 1, "%.1000s-recovering", r->dest);
         said[0] = '\0';
         rv = recover_locked(s, is_directory, said, e);
         text_mend(said);

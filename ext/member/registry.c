@@ -35,6 +35,7 @@
 #include "vfs/file/journals.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/link.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/place.h"
 
@@ -117,7 +118,7 @@ struct hosted *registry_next(struct hosted *h)
 
 struct hosted *registry_find_folder(const char *path)
 {
-    char name[4096 + 16];
+    char name[PATH_SIZE + 16];
     struct hosted *h;
 
     snprintf(name, sizeof name, "%s-dust/host", path);
@@ -147,7 +148,7 @@ struct hosted *registry_of(const struct database *db)
 
 bool registry_is_member_path(const char *path)
 {
-    char dir[4096];
+    char dir[PATH_SIZE];
     struct stat st;
 
     if (snprintf(dir, sizeof dir, "%s-dust", path) >= (int)sizeof dir) {
@@ -347,7 +348,7 @@ void registry_add(struct hosted *h, const char *address)
 
 static bool is_copied(const char *path)
 {
-    char dir[4096 + 16];
+    char dir[PATH_SIZE + 16];
 
     snprintf(dir, sizeof dir, "%s-dust", path);
     return place_is(&registry.copied, dir);
@@ -355,7 +356,7 @@ static bool is_copied(const char *path)
 
 int registry_begin_copy(const char *path, struct err *e)
 {
-    char dir[4096 + 16];
+    char dir[PATH_SIZE + 16];
     int rv = DUST_OK;
 
     snprintf(dir, sizeof dir, "%s-dust", path);
@@ -417,7 +418,7 @@ int registry_resume(
 
 bool registry_is_claimed(const char *path)
 {
-    char dir[4096 + 16];
+    char dir[PATH_SIZE + 16];
     bool claimed;
 
     snprintf(dir, sizeof dir, "%s-dust", path);

@@ -31,8 +31,9 @@
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
-#define NAME_SIZE (4096 + 32)
+#define NAME_SIZE (PATH_SIZE + 32)
 
 /* ---- noticing ---- */
 
@@ -106,7 +107,7 @@ bool replaced_since_close(struct hosted *h)
 
 static bool is_single_member(const char *path)
 {
-    char dir[PATH_MAX + 8];
+    char dir[PATH_SIZE + 8];
     struct member self;
 
     snprintf(dir, sizeof dir, "%s-dust", path);
@@ -170,7 +171,7 @@ static int move_directory(const char *dir, int dir_fd, struct predecessor *old, 
 
 int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predecessor *old, struct err *e)
 {
-    char dir[4096 + 8];
+    char dir[PATH_SIZE + 8];
     int fd, rv;
 
     snprintf(dir, sizeof dir, "%s-dust", path);

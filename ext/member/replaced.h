@@ -5,6 +5,7 @@
 #include <stdbool.h>
 
 #include "ext/member/registry.h"
+#include "vfs/util/path.h"
 
 /* Does any process have a connection to the member at this path? */
 bool replaced_is_used(const char *path);
@@ -19,8 +20,8 @@ int replaced_error(const char *path, const char *reason, struct err *e);
 /* The data directory of a single-member cluster that has been set aside, and what its successor inherits. */
 struct predecessor {
     struct member self;
-    char dir[4096 + 16];
-    char keyfile[4096 + 32]; /* "" if the cluster had no key */
+    char dir[PATH_SIZE + 16];
+    char keyfile[PATH_SIZE + 32]; /* "" if the cluster had no key */
 };
 
 /* The file at `path` is not the database of the member there. If that is a single-member cluster to which nobody has a

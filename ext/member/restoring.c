@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <poll.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -15,15 +14,16 @@
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
-#define NAME_SIZE (PATH_MAX + 32)
+#define NAME_SIZE (PATH_SIZE + 32)
 #define WAIT_MS 15000u
 #define POLL_MS 20
 
 /* Only the thread that restores changes it. `path` is complete before `is_active` is set. */
 static struct {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int directory;
     atomic_bool is_active;
 } own;

@@ -26,6 +26,8 @@
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define ATTACH_MS 15000u /* for a host that is just starting */
 #define MADE_MS 1000u    /* for a folder that was made just now to be in use */
@@ -35,7 +37,7 @@
 static int unfinished_start(
     const char *path, const struct member *self, const struct database_content *content, bool *yes, struct err *e)
 {
-    char name[4096 + 300];
+    char name[PATH_SIZE + 300];
     struct dirent *d;
     bool log;
     DIR *dir;
@@ -69,7 +71,7 @@ static int unfinished_start(
 static void wait_for_member(const char *dir)
 {
     uint64_t begun = clock_ms();
-    char name[4096 + 8];
+    char name[PATH_SIZE + 8];
 
     snprintf(name, sizeof name, "%s/member", dir);
     while (access(name, F_OK) != 0 && errno == ENOENT && access(dir, F_OK) == 0 &&
@@ -243,10 +245,12 @@ static bool is_malformed(struct database *db)
 static int host_or_refetch(struct hosted *h, const struct start_options *o, struct node_options *opt, struct err *e)
 {
     enum file_kind kind = unmark_inspect(h->db->base, h->db->path).kind;
-    struct node_options again = *opt;
-    int rv = kind == FILE_MISSING ? replaced_error(h->db->path, "it is missing", e) : host_and_serve(h, opt, e);
+    OFF_STACK(struct node_options, again, 1);
+    int rv;
 
-    if ((rv != DUST_REPLACED && !(rv == DUST_CORRUPT && is_malformed(h->db))) || member_is_alone(&again.self)) {
+    *again = *opt;
+    rv = kind == FILE_MISSING ? replaced_error(h->db->path, "it is missing", e) : host_and_serve(h, opt, e);
+    if ((rv != DUST_REPLACED && !(rv == DUST_CORRUPT && is_malformed(h->db))) || member_is_alone(&again->self)) {
         return rv;
     }
     rv = replaced_make_room(h->db->path, e);
@@ -255,27 +259,30 @@ static int host_or_refetch(struct hosted *h, const struct start_options *o, stru
     }
     h->db->page_size = 0; /* it may be that of the file that was set aside; no connection has seen it */
     turn_refuse(&h->db->turn, DUST_OK);
-    again.refetch = true;
-    again.join_stall_ms = 3 * o->db.timeout_ms + 5000;
-    return host_and_serve(h, &again, e);
+    again->refetch = true;
+    again->join_stall_ms = 3 * o->db.timeout_ms + 5000;
+    return host_and_serve(h, again, e);
 }
 
 /* takeover.take_over */
 static int take_over(void *ctx, struct database *db, struct err *e)
 {
     struct hosted *h = ctx;
-    struct node_options opt = {.mode = NODE_RESUME, .election_ms = h->election_ms, .vote_later = h->vote_later};
+    OFF_STACK(struct node_options, opt, 1);
     struct start_options none;
     int rv;
 
-    opt.taking_over = true;
+    opt->mode = NODE_RESUME;
+    opt->election_ms = h->election_ms;
+    opt->vote_later = h->vote_later;
+    opt->taking_over = true;
     start_options_init(&none);
     if (h->given.n != 0 && h->keyfile != NULL) {
         keys_read(h->keyfile, &h->given, NULL); /* they may have been replaced since */
     }
-    rv = load(db->path, db->dir, &none, &opt.self, e);
-    rv = rv == DUST_OK ? relocate_seeds(h->join, &opt, e) : rv;
-    return rv == DUST_OK ? host_and_serve(h, &opt, e) : rv;
+    rv = load(db->path, db->dir, &none, &opt->self, e);
+    rv = rv == DUST_OK ? relocate_seeds(h->join, opt, e) : rv;
+    return rv == DUST_OK ? host_and_serve(h, opt, e) : rv;
 }
 
 /* Only the process that starts a member can move it. */
@@ -316,7 +323,10 @@ static int attach_or_host(
             return rv == DUST_OK && options_in_uri(o, "bind") ? check_same_place(h, o, &opt->self, e) : rv;
         }
         /* Nobody hosts it: we do. Who did until now may have written `member` since it was read. */
-        *opt = (struct node_options){.mode = NODE_RESUME, .election_ms = o->election_ms, .vote_later = o->vote_later};
+        memset(opt, 0, sizeof *opt);
+        opt->mode = NODE_RESUME;
+        opt->election_ms = o->election_ms;
+        opt->vote_later = o->vote_later;
         begin_set_limits(o, opt);
         rv = load(path, h->db->dir, o, &opt->self, e);
         rv = rv == DUST_OK ? relocate_self(o, &opt->self, &moved, e) : rv;
@@ -336,16 +346,19 @@ static int attach_or_host(
 int resume_member(
     struct sqlite_lib *lib, const char *path, const struct start_options *o, struct hosted **out, struct err *e)
 {
-    struct node_options opt = {.mode = NODE_RESUME, .election_ms = o->election_ms, .vote_later = o->vote_later};
+    OFF_STACK(struct node_options, opt, 1);
     struct keys given = {.n = 0}, own;
     struct hosted *h = NULL;
     struct database *db;
-    char dir[4096];
+    OFF_STACK(char, dir, PATH_SIZE);
     int rv;
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
+    opt->mode = NODE_RESUME;
+    opt->election_ms = o->election_ms;
+    opt->vote_later = o->vote_later;
+    snprintf(dir, PATH_SIZE, "%s-dust", path);
     wait_for_member(dir);
-    rv = load(path, dir, o, &opt.self, e);
+    rv = load(path, dir, o, &opt->self, e);
     if (rv == DUST_OK && o->keyfile != NULL) {
         rv = keys_read(o->keyfile, &given, e);
         if (rv == DUST_NOTFOUND && keys_load(dir, &own, NULL) == DUST_OK && own.n != 0) {
@@ -373,13 +386,13 @@ int resume_member(
     h->given = given;
     h->keyfile = given.n != 0 ? realpath(o->keyfile, NULL) : NULL;
     h->join = o->join != NULL ? strdup(o->join) : NULL;
-    rv = attach_or_host(h, path, o, &opt, e);
+    rv = attach_or_host(h, path, o, opt, e);
     if (rv != DUST_OK) {
         registry_drop(h);
         database_free(db);
         return rv;
     }
-    registry_add(h, opt.self.address);
+    registry_add(h, opt->self.address);
     *out = h;
     return DUST_OK;
 }

@@ -15,9 +15,10 @@
 #include "ext/util/pragma.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define STEP_PAGES 256
-#define PATH_SIZE 4096
 #define BUSY_MS 10000
 
 static int failed(const sqlite3_api_routines *api, sqlite3 *db, int rc, const char *path, struct err *e)
@@ -137,7 +138,8 @@ static int finish(const char *partial, const char *dest, struct err *e)
 int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as, const char *dest, int *n_pages,
     int *page_size, struct err *e)
 {
-    char full[PATH_SIZE], partial[PATH_SIZE + 16];
+    OFF_STACK(char, full, PATH_SIZE);
+    OFF_STACK(char, partial, PATH_SIZE + 16);
     int fd, rv;
 
     if (dest == NULL || *dest == '\0' ||
@@ -148,7 +150,7 @@ int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as,
     if (rv != DUST_OK) {
         return rv;
     }
-    snprintf(partial, sizeof partial, "%s.partial", full);
+    snprintf(partial, PATH_SIZE + 16, "%s.partial", full);
     fd = fd_high(open(partial, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
     if (fd < 0) {
         return errno == EEXIST ? err_set(e, DUST_EXISTS,

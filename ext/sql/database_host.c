@@ -6,6 +6,7 @@
 #include "ext/member/added.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
 static bool is_hidden(const struct root *root, const struct node_database *d)
@@ -17,7 +18,7 @@ static void add_row(struct rows *r, const struct root *root, const struct node_d
 {
     const struct listing *l = &d->listing;
     const char *name = l->id == 0 ? root->first : l->name;
-    char path[2 * PATH_MAX], hex[VID_HEX_SIZE];
+    char path[2 * PATH_SIZE], hex[VID_HEX_SIZE];
     struct cell *c = row_new(r);
 
     snprintf(path, sizeof path, "%s/%s", root->dir, name);

@@ -7,10 +7,11 @@
 #include "raft/node/lock_calls.h"
 #include "vfs/store/lock_tokens.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
 
 static int read_locks(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
-    uint8_t bytes[LOCK_TABLE_BYTES_MAX];
+    OFF_STACK(uint8_t, bytes, LOCK_TABLE_BYTES_MAX);
     struct node_locks *locks;
     int rv = node_locks(h->node, cell_get_int(&args[0]) != 0, &locks, e);
 

@@ -4,6 +4,7 @@
 #include "ext/util/version.h"
 #include "vfs/file/file.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
 
 static bool confirms_reads(struct dfile *f)
 {
@@ -62,7 +63,7 @@ static int read_locks(struct dfile *f, bool to_change, struct locks_seen *out, s
 
 static int commit_locks(struct dfile *f, const struct lock_table *table, struct err *e)
 {
-    uint8_t bytes[LOCK_TABLE_BYTES_MAX];
+    OFF_STACK(uint8_t, bytes, LOCK_TABLE_BYTES_MAX);
 
     return direct_commit_locks(f, bytes, lock_table_encode(table, bytes), e);
 }

@@ -22,6 +22,7 @@
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
 #include "vfs/util/wall_clock.h"
 
 #define LOG_SLICE 512u           /* entries at a time: the member has other things to do */
@@ -133,7 +134,7 @@ static void add_kept_options(struct hosted *h, struct rows *r)
 
 static int fill_status(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
-    struct report_line lines[REPORT_KEPT];
+    OFF_STACK(struct report_line, lines, REPORT_KEPT);
     struct store_stats st;
     struct node_view v;
     struct head_info head, base;

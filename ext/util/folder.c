@@ -13,18 +13,22 @@
 #include "vfs/disk/hostlock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/feed_files.h"
+#include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 /* Make the folder in which a file lies know durably what is in it. */
 int folder_flush_parent(const char *path, struct err *e)
 {
-    char dir[4096];
+    char dir[PATH_SIZE];
     const char *slash = strrchr(path, '/');
 
     if (slash == NULL) {
         return folder_flush(".", e);
     }
-    snprintf(dir, sizeof dir, "%.*s", slash == path ? 1 : (int)(slash - path), path);
+    if (snprintf(dir, sizeof dir, "%.*s", slash == path ? 1 : (int)(slash - path), path) >= (int)sizeof dir) {
+        return path_check(path, e);
+    }
     return folder_flush(dir, e);
 }
 
@@ -51,40 +55,40 @@ static int remove_content(const char *path, bool has_been, struct err *e)
     static const char *const names[] = {"member.new", "bootstrap.new", "abandoned.new", "socket", "pages", "pages.new",
         "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new", "options", "options.new", "root",
         "root.new", FEED_DATABASE_FILES, FEED_STATE_FILE};
-    char name[4096 + 300];
+    OFF_STACK(char, name, PATH_SIZE + 300);
     struct dirent *d;
     struct err why;
     DIR *dir;
 
-    snprintf(name, sizeof name, "%s-dust/member", path);
+    snprintf(name, PATH_SIZE + 300, "%s-dust/member", path);
     if (unlink(name) != 0 && errno != ENOENT && has_been) {
         return useless(path, e);
     }
-    snprintf(name, sizeof name, "%s-dust", path);
+    snprintf(name, PATH_SIZE + 300, "%s-dust", path);
     if (folder_flush(name, &why) != DUST_OK && has_been && access(name, F_OK) == 0) {
         return err_set(
             e, why.code, "delete %s-dust: it is no longer needed, but dust could not remove it: %s", path, why.text);
     }
-    snprintf(name, sizeof name, "%s-dust/raft", path);
+    snprintf(name, PATH_SIZE + 300, "%s-dust/raft", path);
     dir = opendir(name);
     while (dir != NULL && (d = readdir(dir)) != NULL) {
         if (d->d_name[0] != '.') {
-            snprintf(name, sizeof name, "%s-dust/raft/%s", path, d->d_name);
+            snprintf(name, PATH_SIZE + 300, "%s-dust/raft/%s", path, d->d_name);
             unlink(name);
         }
     }
     if (dir != NULL) {
         closedir(dir);
     }
-    snprintf(name, sizeof name, "%s-dust/raft", path);
+    snprintf(name, PATH_SIZE + 300, "%s-dust/raft", path);
     if (dir != NULL) {
         folder_flush(name, NULL); /* another member may be made here */
     }
     rmdir(name);
-    snprintf(name, sizeof name, "%s-dust/databases", path); /* the stand-ins of a join that has failed */
+    snprintf(name, PATH_SIZE + 300, "%s-dust/databases", path); /* the stand-ins of a join that has failed */
     nftw(name, remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        snprintf(name, sizeof name, "%s-dust/%s", path, names[i]);
+        snprintf(name, PATH_SIZE + 300, "%s-dust/%s", path, names[i]);
         unlink(name);
     }
     return DUST_OK;
@@ -93,16 +97,17 @@ static int remove_content(const char *path, bool has_been, struct err *e)
 /* The file `abandoned` goes last: until then it says that the rest may be removed. */
 int folder_clear(const char *path, struct err *e)
 {
-    char name[4096 + 32], dir[4096 + 8];
+    OFF_STACK(char, name, PATH_SIZE + 32);
+    OFF_STACK(char, dir, PATH_SIZE + 8);
     int rv = remove_content(path, true, e);
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
-    snprintf(name, sizeof name, "%s/raft", dir);
+    snprintf(dir, PATH_SIZE + 8, "%s-dust", path);
+    snprintf(name, PATH_SIZE + 32, "%s/raft", dir);
     if (rv == DUST_OK && access(name, F_OK) == 0) {
         return err_set(e, DUST_IO, "cannot remove %s, which an earlier start has left: delete %s", name, dir);
     }
     rv = rv == DUST_OK ? folder_flush(dir, e) : rv;
-    snprintf(name, sizeof name, "%s/abandoned", dir);
+    snprintf(name, PATH_SIZE + 32, "%s/abandoned", dir);
     if (rv == DUST_OK && unlink(name) != 0) {
         return errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot remove %s", name);
     }
@@ -112,7 +117,7 @@ int folder_clear(const char *path, struct err *e)
 static int remove_all(const char *path, bool has_been, struct err *e)
 {
     static const char *const last[] = {"bootstrap", "abandoned", "host"};
-    char name[4096 + 32];
+    char name[PATH_SIZE + 32];
     int rv = remove_content(path, has_been, e);
 
     if (rv != DUST_OK) {
@@ -137,9 +142,12 @@ int folder_remove(const char *path, struct err *e)
 int folder_check_new(const char *path, struct err *e)
 {
     static const char *const suffixes[] = {"", "-dust", "-journal", "-wal"};
-    char name[4096 + 16];
+    char name[PATH_SIZE + 16];
     struct stat st;
 
+    if (path_check(path, e) != DUST_OK) {
+        return DUST_TOOBIG;
+    }
     for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
         snprintf(name, sizeof name, "%s%s", path, suffixes[i]);
         if (lstat(name, &st) == 0) {
@@ -164,7 +172,7 @@ void folder_undo(const char *path, struct err *e)
 bool folder_in_use(const char *dir)
 {
     struct hostlock lock;
-    char name[4096 + 8];
+    char name[PATH_SIZE + 8];
     bool yes;
 
     snprintf(name, sizeof name, "%s/host", dir);
@@ -176,7 +184,7 @@ bool folder_in_use(const char *dir)
 
 int folder_refuse(const char *path, struct err *e)
 {
-    char dir[4096 + 8], member[sizeof dir + 8];
+    char dir[PATH_SIZE + 8], member[sizeof dir + 8];
 
     snprintf(dir, sizeof dir, "%s-dust", path);
     snprintf(member, sizeof member, "%s/member", dir);
@@ -190,7 +198,7 @@ int folder_refuse(const char *path, struct err *e)
 
 int folder_make(const char *path, struct err *e)
 {
-    char dir[4096];
+    char dir[PATH_SIZE];
     int rv;
 
     if (snprintf(dir, sizeof dir, "%s-dust", path) >= (int)sizeof dir) {

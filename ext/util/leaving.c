@@ -1,15 +1,15 @@
 #include "ext/util/leaving.h"
 
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "vfs/util/fd.h"
+#include "vfs/util/path.h"
 
 static int open_sign(const char *dir)
 {
-    char name[PATH_MAX + 16];
+    char name[PATH_SIZE + 16];
 
     snprintf(name, sizeof name, "%s/raft", dir);
     return fd_high(open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC));

@@ -28,6 +28,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/file/cksumvfs.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
 
 #define RESEND_MS 500U
 #define CALL_MS 2000U
@@ -116,17 +117,21 @@ static int seal_and_mark(struct database *db, struct placement *p, struct sealed
 static int take_file(
     struct node *n, const struct import_hook *hook, const struct listing *listing, struct sealed **out, struct err *e)
 {
-    struct placement p = {.first = n->db, .cluster = n->self.cluster, .listing = *listing};
+    OFF_STACK(struct placement, p, 1);
     struct database *db = NULL;
-    int rv = placement_import(&p, e);
+    int rv;
 
-    if (rv == DUST_OK && unmark_inspect(n->db->base, p.path).kind != FILE_MARKED) {
-        rv = hook->prepare(hook->ctx, p.path, e);
+    p->first = n->db;
+    p->cluster = n->self.cluster;
+    p->listing = *listing;
+    rv = placement_import(p, e);
+    if (rv == DUST_OK && unmark_inspect(n->db->base, p->path).kind != FILE_MARKED) {
+        rv = hook->prepare(hook->ctx, p->path, e);
     }
-    rv = rv == DUST_OK ? database_prepare(&db, n->db->base, p.path, &n->db->options, e) : rv;
+    rv = rv == DUST_OK ? database_prepare(&db, n->db->base, p->path, &n->db->options, e) : rv;
     if (rv == DUST_OK) {
         database_belong_to(db, n->db, listing->id);
-        rv = seal_and_mark(db, &p, out, e);
+        rv = seal_and_mark(db, p, out, e);
     }
     database_free(db);
     return rv;

@@ -26,11 +26,13 @@
 #include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
-#define PATH_SIZE (PATH_MAX + 32)
-#define LONG_PATH_SIZE (PATH_SIZE + 64)
+#define OWN_PATH_SIZE (PATH_SIZE + 32)
+#define LONG_PATH_SIZE (OWN_PATH_SIZE + 64)
 
 /* What the data directory of an added database can have. The label is last. */
 static const char *const own_names[] = {"/socket", "/pages", "/pages.new", "/incoming", "/scratch", "/sums",
@@ -39,7 +41,7 @@ static const char *const own_names[] = {"/socket", "/pages", "/pages.new", "/inc
 
 struct paths {
     struct root root;
-    char own[PATH_SIZE], stand_in[PATH_SIZE];
+    char own[OWN_PATH_SIZE], stand_in[OWN_PATH_SIZE];
 };
 
 enum owner {
@@ -83,9 +85,9 @@ static int find_paths(const struct placement *p, struct paths *out, struct err *
 
     memset(out->own, 0, sizeof out->own);
     memset(out->stand_in, 0, sizeof out->stand_in);
-    if (snprintf(out->own, sizeof out->own, "%s/%s", out->root.dir, p->listing.name) >= PATH_MAX - 64 ||
+    if (snprintf(out->own, sizeof out->own, "%s/%s", out->root.dir, p->listing.name) >= PATH_SIZE - 64 ||
         snprintf(out->stand_in, sizeof out->stand_in, "%s/databases/%llu", p->first->dir,
-            (unsigned long long)p->listing.id) >= PATH_MAX - 64 ||
+            (unsigned long long)p->listing.id) >= PATH_SIZE - 64 ||
         strlen(out->root.first) > DATABASE_NAME_MAX) {
         return err_set(e, DUST_TOOBIG, "the path of the database %s is too long: move the member to a shorter one",
             p->listing.name);
@@ -98,7 +100,7 @@ static int find_paths(const struct placement *p, struct paths *out, struct err *
 /* Is every directory between the root and the file a real one, or missing? */
 static bool has_no_links(const struct paths *paths)
 {
-    char part[PATH_SIZE];
+    char part[OWN_PATH_SIZE];
     struct stat st;
 
     for (const char *at = paths->own + strlen(paths->root.dir) + 1; (at = strchr(at, '/')) != NULL; at++) {
@@ -132,10 +134,10 @@ static bool has_other_files(const char *dir)
 /* Several members may have their first databases in one directory. */
 static bool is_neighbours(const struct paths *paths, const struct label *label)
 {
-    char first[PATH_SIZE + DATABASE_NAME_MAX];
+    char first[OWN_PATH_SIZE + DATABASE_NAME_MAX];
 
     snprintf(first, sizeof first, "%s/%s", paths->root.dir, label->first);
-    return strcmp(label->first, paths->root.first) != 0 && strlen(first) < PATH_SIZE && exists(first, "-dust/member");
+    return strcmp(label->first, paths->root.first) != 0 && strlen(first) < OWN_PATH_SIZE && exists(first, "-dust/member");
 }
 
 static int find_owner(const struct placement *p, const struct paths *paths, const char *path, struct label *label,
@@ -196,7 +198,8 @@ static int end_move(const struct paths *paths, struct err *e)
 
 static int remove_directory(const char *path, struct err *e)
 {
-    char dir[LONG_PATH_SIZE], name[LONG_PATH_SIZE];
+    OFF_STACK(char, dir, LONG_PATH_SIZE);
+    OFF_STACK(char, name, LONG_PATH_SIZE);
 
     if (!exists(path, "-dust")) {
         return DUST_OK;
@@ -250,7 +253,8 @@ static bool is_unborn(const struct placement *p, const char *path)
 /* Renames the file at `path` to one that begins with `stem`. */
 static int set_aside(const struct placement *p, const char *path, const char *stem, uint64_t id, struct err *e)
 {
-    char aside[LONG_PATH_SIZE], suffix[64];
+    OFF_STACK(char, aside, LONG_PATH_SIZE);
+    char suffix[64];
     int rv = exists(path, "") ? checkpoint_recover(p->first->base, path, e) : DUST_OK;
     enum file_kind kind = unmark_inspect(p->first->base, path).kind;
 
@@ -281,26 +285,26 @@ static int make_plain(const struct placement *p, const char *path, struct err *e
 int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 {
     enum owner owner = OWNER_OTHER;
-    struct paths paths;
-    int rv = find_paths(p, &paths, e);
+    OFF_STACK(struct paths, paths, 1);
+    int rv = find_paths(p, paths, e);
 
-    rv = rv == DUST_OK && has_no_links(&paths) ? find_owner(p, &paths, paths.own, &p->label, &owner, e) : rv;
-    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(&paths, e) : rv;
-    if (rv == DUST_OK && (exists(paths.stand_in, "") || exists(paths.stand_in, "-dust"))) {
-        rv = owner == OWNER_THIS ? remove_directory(paths.own, e) : DUST_OK; /* the file there is another one */
-        return rv == DUST_OK ? set_aside(p, paths.stand_in, p->first->path, p->listing.id, e) : rv;
+    rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths, paths->own, &p->label, &owner, e) : rv;
+    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(paths, e) : rv;
+    if (rv == DUST_OK && (exists(paths->stand_in, "") || exists(paths->stand_in, "-dust"))) {
+        rv = owner == OWNER_THIS ? remove_directory(paths->own, e) : DUST_OK; /* the file there is another one */
+        return rv == DUST_OK ? set_aside(p, paths->stand_in, p->first->path, p->listing.id, e) : rv;
     }
     if (rv != DUST_OK || owner != OWNER_THIS) {
         return rv;
     }
-    if (vid_none(&p->listing.born) && exists(paths.own, "") &&
-        (rv = checkpoint_recover(p->first->base, paths.own, e)) != DUST_OK) {
+    if (vid_none(&p->listing.born) && exists(paths->own, "") &&
+        (rv = checkpoint_recover(p->first->base, paths->own, e)) != DUST_OK) {
         return rv;
     }
-    if (is_unborn(p, paths.own)) {
-        return give_back(p, paths.own, e);
+    if (is_unborn(p, paths->own)) {
+        return give_back(p, paths->own, e);
     }
-    return keeps_name ? make_plain(p, paths.own, e) : set_aside(p, paths.own, paths.own, p->listing.id, e);
+    return keeps_name ? make_plain(p, paths->own, e) : set_aside(p, paths->own, paths->own, p->listing.id, e);
 }
 
 /* ---- creating ---- */
@@ -309,7 +313,7 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 static int make_parents(const struct paths *paths, struct err *e)
 {
     const char *name = paths->own + strlen(paths->root.dir) + 1;
-    char part[PATH_SIZE];
+    char part[OWN_PATH_SIZE];
     struct stat root;
     int rv = DUST_OK;
 
@@ -330,14 +334,14 @@ static int make_parents(const struct paths *paths, struct err *e)
 
 int placement_make_room(const char *root, const char *name, struct err *e)
 {
-    struct paths paths;
+    OFF_STACK(struct paths, paths, 1);
 
-    snprintf(paths.root.dir, sizeof paths.root.dir, "%s", root);
-    snprintf(paths.own, sizeof paths.own, "%s/%s", root, name);
-    return has_no_links(&paths)
-               ? make_parents(&paths, e)
+    snprintf(paths->root.dir, sizeof paths->root.dir, "%s", root);
+    snprintf(paths->own, sizeof paths->own, "%s/%s", root, name);
+    return has_no_links(paths)
+               ? make_parents(paths, e)
                : err_set(e, DUST_REFUSED,
-                     "the cluster's first database belongs at %s, but that path has a symbolic link", paths.own);
+                     "the cluster's first database belongs at %s, but that path has a symbolic link", paths->own);
 }
 
 static int make_file(const struct placement *p, struct err *e)
@@ -356,7 +360,7 @@ static int make_file(const struct placement *p, struct err *e)
 
 static int make_label(struct placement *p, const struct paths *paths, bool is_new, struct err *e)
 {
-    char dir[LONG_PATH_SIZE];
+    OFF_STACK(char, dir, LONG_PATH_SIZE);
     struct label found;
     int fd, rv;
 
@@ -418,7 +422,8 @@ static int clear_own_path(struct placement *p, struct paths *paths, enum owner *
 
 static int move_in(struct placement *p, const struct paths *paths, struct err *e)
 {
-    char from[LONG_PATH_SIZE], to[LONG_PATH_SIZE];
+    OFF_STACK(char, from, LONG_PATH_SIZE);
+    OFF_STACK(char, to, LONG_PATH_SIZE);
     int rv = make_parents(paths, e);
 
     if (rv == DUST_OK && exists(paths->stand_in, "")) {
@@ -468,54 +473,54 @@ static int not_there(const struct placement *p, const struct paths *paths, struc
 int placement_open(struct placement *p, struct err *e)
 {
     bool has_stand_in, is_free;
-    struct paths paths;
+    OFF_STACK(struct paths, paths, 1);
     enum owner owner;
-    int rv = clear_own_path(p, &paths, &owner, e);
+    int rv = clear_own_path(p, paths, &owner, e);
 
-    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(&paths, e) : rv;
+    rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(paths, e) : rv;
     if (rv == DUST_OK && owner == OWNER_THIS && has_lost_import(p, &p->label)) {
-        rv = give_back(p, paths.own, e);
+        rv = give_back(p, paths->own, e);
         owner = OWNER_NONE;
     }
     if (rv != DUST_OK) {
         return rv;
     }
-    has_stand_in = exists(paths.stand_in, "");
+    has_stand_in = exists(paths->stand_in, "");
     if (!has_stand_in && !p->avoids_own_path && is_own_file(p, owner)) {
-        return complete(p, &paths, owner == OWNER_THIS, e);
+        return complete(p, paths, owner == OWNER_THIS, e);
     }
     if (!has_stand_in && p->must_exist) {
-        return not_there(p, &paths, e);
+        return not_there(p, paths, e);
     }
-    is_free = owner != OWNER_OTHER && (placement_is_free(p->first->base, paths.own) || is_own_blank(p, owner));
+    is_free = owner != OWNER_OTHER && (placement_is_free(p->first->base, paths->own) || is_own_blank(p, owner));
     if (is_free && has_stand_in) {
-        rv = move_in(p, &paths, e);
-        is_free = rv == DUST_OK || !exists(paths.stand_in, "-dust"); /* else it stays where it is */
+        rv = move_in(p, paths, e);
+        is_free = rv == DUST_OK || !exists(paths->stand_in, "-dust"); /* else it stays where it is */
         rv = is_free ? rv : DUST_OK;
     } else if (is_free) {
-        rv = empty_file(paths.own, e);
+        rv = empty_file(paths->own, e);
     }
     if (!is_free) {
-        memcpy(p->path, paths.stand_in, sizeof p->path);
+        memcpy(p->path, paths->stand_in, sizeof p->path);
         p->is_stand_in = true;
     }
-    rv = rv == DUST_OK ? find_owner(p, &paths, p->path, &p->label, &owner, e) : rv;
-    return rv == DUST_OK ? complete(p, &paths, owner == OWNER_THIS, e) : rv;
+    rv = rv == DUST_OK ? find_owner(p, paths, p->path, &p->label, &owner, e) : rv;
+    return rv == DUST_OK ? complete(p, paths, owner == OWNER_THIS, e) : rv;
 }
 
 int placement_import(struct placement *p, struct err *e)
 {
-    struct paths paths;
+    OFF_STACK(struct paths, paths, 1);
     enum owner owner;
-    int rv = clear_own_path(p, &paths, &owner, e);
+    int rv = clear_own_path(p, paths, &owner, e);
 
     if (rv == DUST_OK && owner == OWNER_OTHER) {
         return err_set(e, DUST_EXISTS,
             "%s cannot be added to the member: its path has a symbolic link, or %s-dust belongs to something else",
-            paths.own, paths.own);
+            paths->own, paths->own);
     }
     if (rv == DUST_OK && owner != OWNER_THIS) { /* a copy of another database is imported as a plain one */
-        rv = make_plain(p, paths.own, e);
+        rv = make_plain(p, paths->own, e);
     }
-    return rv == DUST_OK ? complete(p, &paths, owner == OWNER_THIS, e) : rv;
+    return rv == DUST_OK ? complete(p, paths, owner == OWNER_THIS, e) : rv;
 }

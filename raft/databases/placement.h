@@ -14,6 +14,7 @@
 #include "raft/identity/label.h"
 #include "raft/storage/listing.h"
 #include "vfs/db/database.h"
+#include "vfs/util/path.h"
 
 struct placement {
     /* Given. */
@@ -25,7 +26,7 @@ struct placement {
     bool avoids_own_path; /* the file there has turned out to be another one, although it has the label */
 
     /* Found. */
-    char path[PATH_MAX + 32]; /* it ends with two NULs */
+    char path[PATH_SIZE + 32]; /* it ends with two NULs */
     struct label label;
     bool is_stand_in;
 };

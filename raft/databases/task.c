@@ -9,11 +9,12 @@
 #include "raft/replication/catalog.h"
 #include "raft/util/smallfile.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
 static void remove_store(const struct database *db)
 {
-    char path[PATH_MAX + 16];
+    char path[PATH_SIZE + 16];
 
     snprintf(path, sizeof path, "%s/pages%s", db->dir, db->named ? "" : ".new");
     unlink(path);
@@ -55,7 +56,7 @@ static int open_file(struct task *t)
 /* The journal of a checkpoint may be gone without that being durable. It would undo what is reported as saved. */
 static int flush_directory(struct task *t)
 {
-    char dir[PATH_MAX + 32];
+    char dir[PATH_SIZE + 32];
 
     snprintf(dir, sizeof dir, "%.*s", (int)(patterns_file_name(t->place.path) - t->place.path), t->place.path);
     dir[strlen(dir) > 1 ? strlen(dir) - 1 : 1] = '\0';

@@ -14,6 +14,7 @@
 #include "raft/core/state.h"
 #include "raft/util/work.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define CHECK_TICKS 50u
 
@@ -31,7 +32,7 @@ struct moved_files *moved_files_new(void)
 
 void moved_files_start(struct node *n)
 {
-    char name[4096 + 8];
+    char name[PATH_SIZE + 8];
 
     if (!n->db->raft_place.known) { /* this is the first instance */
         snprintf(name, sizeof name, "%s/raft", n->db->dir);

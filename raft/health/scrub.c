@@ -61,9 +61,12 @@ static void load_progress(struct scrub *s, const struct database *db)
 /* The caller holds fold_mutex, so no checkpoint changes the pages or their checksums. */
 static void read_pages(struct scrub *s, struct database *db, const struct head_info *base)
 {
-    uint8_t page[65536];
+    uint8_t *page = malloc(db->page_size);
     uint32_t done_before = s->progress.pages_done;
 
+    if (page == NULL) {
+        return; /* until the next step */
+    }
     s->credit_bytes = s->credit_bytes % db->page_size + (uint64_t)db->options.scrub_kib_per_s * 1024 * STEP_MS / 1000;
     while (s->credit_bytes >= db->page_size && s->progress.pages_done < base->n_pages) {
         uint32_t pgno = ++s->progress.pages_done;
@@ -77,6 +80,7 @@ static void read_pages(struct scrub *s, struct database *db, const struct head_i
             break;
         }
     }
+    free(page);
     if (s->progress.pages_done >= base->n_pages) {
         s->progress = (struct sums_scrub){.round_ended_ms = wall_clock_ms()};
         s->rest_until_ms = clock_boot_ms() + db->options.scrub_interval_ms;

@@ -1,7 +1,6 @@
 #include "raft/health/slow_disk.h"
 
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -10,6 +9,7 @@
 #include "raft/util/work.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define SLOW_US 100000U
 #define FORGETS 4U /* a quicker flush divides the estimate by at most this */
@@ -61,7 +61,7 @@ uint64_t slow_disk_flush_us(struct node *n)
 static void probe_run(struct work *work)
 {
     struct node *n = work->data;
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     uint64_t begun_us = clock_us();
     int fd;
 

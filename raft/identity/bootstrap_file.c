@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "raft/util/smallfile.h"
+#include "vfs/util/path.h"
 
 #define MAGIC "bootstrap-1 "
 #define FILE_MAX 512
@@ -46,7 +47,7 @@ static bool parse(char *text, size_t n, struct bootstrap_file *f)
 
 int bootstrap_file_load(const char *dir, struct bootstrap_file *out, struct err *e)
 {
-    char path[PATH_MAX], text[FILE_MAX + 1];
+    char path[PATH_SIZE], text[FILE_MAX + 1];
     struct bootstrap_file f = {0};
     size_t n = 0;
     int rv = smallfile_path(path, dir, "bootstrap", e);
@@ -74,7 +75,7 @@ int bootstrap_file_save(const char *dir, const struct bootstrap_file *f, struct 
 
 int bootstrap_file_remove(const char *dir, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int rv = smallfile_path(path, dir, "bootstrap", e);
 
     if (rv == DUST_OK && unlink(path) != 0 && errno != ENOENT) {
@@ -90,7 +91,7 @@ int abandoned_mark(const char *dir, struct err *e)
 
 bool abandoned_is_marked(const char *dir)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
 
     return smallfile_path(path, dir, "abandoned", NULL) == DUST_OK && access(path, F_OK) == 0;
 }

@@ -8,6 +8,8 @@
 
 #include "raft/identity/key_text.h"
 #include "raft/util/smallfile.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 #include "vfs/util/typed.h"
 
 #define PREFIX "dust-key-1:"
@@ -101,14 +103,14 @@ int keys_parse(const char *text, size_t n, const char *name, struct keys *out, s
 
 static int read_file(const char *path, struct keys *out, struct err *e)
 {
-    char text[FILE_MAX + 1];
+    OFF_STACK(char, text, FILE_MAX + 1);
     size_t n;
     int rv = smallfile_read(path, text, FILE_MAX, &n, e);
 
     if (rv == DUST_OK) {
         rv = keys_parse(text, key_text_clean(text, n), smallfile_shown(path), out, e);
     }
-    sodium_memzero(text, sizeof text);
+    sodium_memzero(text, FILE_MAX + 1);
     return rv == DUST_TOOBIG ? DUST_MISUSE : rv;
 }
 
@@ -123,7 +125,7 @@ static bool is_on_read_only_mount(const char *path)
 
 int keys_read(const char *path, struct keys *out, struct err *e)
 {
-    char cleaned[PATH_MAX];
+    char cleaned[PATH_SIZE];
     struct stat st;
     struct err why;
     int rv;
@@ -150,7 +152,7 @@ int keys_read(const char *path, struct keys *out, struct err *e)
 
 int keys_load(const char *dir, struct keys *out, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int rv = smallfile_path(path, dir, "key", e);
 
     if (rv == DUST_OK) {

@@ -18,6 +18,7 @@
 #include "raft/util/smallfile.h"
 #include "vfs/format/page_sum.h"
 #include "vfs/util/bytes.h"
+#include "vfs/util/path.h"
 
 #define FILE_NAME "database"
 #define MAGIC "dustbase"
@@ -60,7 +61,7 @@ int label_decode(const uint8_t *bytes, size_t len, struct label *out)
 
 int label_load(const char *dir, struct label *out, struct err *e)
 {
-    char path[PATH_MAX], bytes[BYTES_MAX + 1];
+    char path[PATH_SIZE], bytes[BYTES_MAX + 1];
     size_t len = 0;
     int rv = smallfile_path(path, dir, FILE_NAME, e);
 
@@ -100,7 +101,7 @@ int label_save(const char *dir, const struct label *label, struct err *e)
 
 bool label_exists(const char *path)
 {
-    char name[PATH_MAX + 32];
+    char name[PATH_SIZE + 32];
 
     snprintf(name, sizeof name, "%s-dust/" FILE_NAME, path);
     return access(name, F_OK) == 0;

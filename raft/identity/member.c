@@ -43,6 +43,8 @@
 #include <string.h>
 
 #include "raft/util/smallfile.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define FORMAT 1
 #define FILE_MAX 4608 /* bytes; member_save writes less than 4300, and less than 3900 without host names */
@@ -304,7 +306,7 @@ static bool parse_lines(char *p, struct member *m)
  * or DUST_CORRUPT (*why says why). */
 static int parse(char *text, size_t n, struct member *out, uint64_t *format, const char **why)
 {
-    struct member m = {.id = 0};
+    OFF_STACK(struct member, m, 1);
     char sum[VID_HEX_SIZE], *p = text, *body, *last, *given;
 
     *why = "it does not start with a valid header";
@@ -348,10 +350,10 @@ static int parse(char *text, size_t n, struct member *out, uint64_t *format, con
     }
     *last = '\0';
     *why = "a line is missing or has an invalid value";
-    if (!parse_lines(body, &m)) {
+    if (!parse_lines(body, m)) {
         return DUST_CORRUPT;
     }
-    *out = m;
+    *out = *m;
     return DUST_OK;
 }
 
@@ -359,7 +361,8 @@ static int parse(char *text, size_t n, struct member *out, uint64_t *format, con
 
 int member_load(const char *dir, struct member *out, struct err *e)
 {
-    char path[PATH_MAX], text[FILE_MAX + 1];
+    OFF_STACK(char, text, FILE_MAX + 1);
+    OFF_STACK(char, path, PATH_SIZE);
     const char *why;
     uint64_t format;
     size_t n;
@@ -398,7 +401,8 @@ int member_load(const char *dir, struct member *out, struct err *e)
 
 int member_save(const char *dir, const struct member *m, struct err *e)
 {
-    char path[PATH_MAX], text[FILE_MAX];
+    OFF_STACK(char, text, FILE_MAX);
+    OFF_STACK(char, path, PATH_SIZE);
 
     if (!member_valid(m)) {
         if (smallfile_path(path, dir, "member", e) != DUST_OK) {

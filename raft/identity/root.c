@@ -10,18 +10,19 @@
 #include "raft/identity/database_name.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
 #define FILE_NAME "root"
 
-static void data_directory(const char *first_path, const char *below, char out[PATH_MAX + 32])
+static void data_directory(const char *first_path, const char *below, char out[PATH_SIZE + 32])
 {
-    snprintf(out, PATH_MAX + 32, "%s-dust%s", first_path, below);
+    snprintf(out, PATH_SIZE + 32, "%s-dust%s", first_path, below);
 }
 
 static int read_levels(const char *first_path, unsigned *levels, struct err *e)
 {
-    char path[PATH_MAX + 32], text[4];
+    char path[PATH_SIZE + 32], text[4];
     size_t len = 0;
     int rv;
 
@@ -58,7 +59,7 @@ int root_load(const char *first_path, struct root *out, struct err *e)
 int root_raise(const char *first_path, const char *dir, struct err *e)
 {
     size_t len = strcmp(dir, "/") == 0 ? 0 : strlen(dir);
-    char data_dir[PATH_MAX + 32];
+    char data_dir[PATH_SIZE + 32];
     unsigned wanted = 0, levels;
     int rv;
 
@@ -80,7 +81,7 @@ int root_raise(const char *first_path, const char *dir, struct err *e)
 
 int root_fix(const char *first_path, struct err *e)
 {
-    char path[PATH_MAX + 32];
+    char path[PATH_SIZE + 32];
 
     if (root_is_fixed(first_path)) {
         return DUST_OK;
@@ -96,7 +97,7 @@ int root_fix(const char *first_path, struct err *e)
 
 bool root_is_fixed(const char *first_path)
 {
-    char path[PATH_MAX + 32];
+    char path[PATH_SIZE + 32];
 
     data_directory(first_path, "/databases", path);
     return access(path, F_OK) == 0;
@@ -104,7 +105,7 @@ bool root_is_fixed(const char *first_path)
 
 bool root_awaits_restored(const char *first_path)
 {
-    char path[PATH_MAX + 32];
+    char path[PATH_SIZE + 32];
 
     snprintf(path, sizeof path, "%s" RESTORED_SUFFIX, first_path);
     return access(path, F_OK) == 0;
@@ -119,7 +120,7 @@ const char *root_name_of(const struct root *root, const char *path)
 
 bool root_owner_is_trusted(const char *directory_member)
 {
-    char dir[PATH_MAX + 2];
+    char dir[PATH_SIZE + 2];
     struct stat st, above;
 
     snprintf(

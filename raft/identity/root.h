@@ -10,10 +10,11 @@
 #include <stdbool.h>
 
 #include "vfs/util/err.h"
+#include "vfs/util/path.h"
 
 struct root {
-    char dir[PATH_MAX];   /* without a slash at its end, so "" for / */
-    char first[PATH_MAX]; /* the first database's path below it */
+    char dir[PATH_SIZE];   /* without a slash at its end, so "" for / */
+    char first[PATH_SIZE]; /* the first database's path below it */
 };
 
 /* The root of the member whose first database is at this absolute path. */

@@ -6,6 +6,8 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 
+#pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
+
 #define UP_MS 1500u /* for how long a reply counts */
 #define GREET_MS 300u
 #define KEPT_ROUNDS 30u /* of a contact that is not in `join` */

@@ -147,13 +147,15 @@ static bool has_own_page_size(struct node *n)
     struct err e;
     uint32_t slot;
     bool same_size;
+    int rv;
 
     if (store_slot_take(db->store, &slot, &e) != DUST_OK) {
         return false;
     }
     store_pin(db->store, slot, &snap);
-    same_size = store_read(db->store, &snap, 1, 0, sizeof header, header, database_read_base, db) != DUST_OK ||
-                header_page_size(header) == db->page_size; /* an unreadable page is the snapshot transfer's concern */
+    rv = store_read(db->store, &snap, 1, 0, sizeof header, header, database_read_base, db);
+    same_size = rv == DUST_OK ? header_page_size(header) == db->page_size
+                              : rv != -SQLITE_IOERR_NOMEM; /* an unreadable page is the snapshot transfer's concern */
     store_unpin(db->store, &snap);
     store_slot_give(db->store, slot);
     return same_size;

@@ -27,6 +27,8 @@
 #include "raft/transfer/receiver.h"
 #include "vfs/util/patterns.h"
 
+#pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
+
 #define JOIN_REPEAT_MS 300
 #define PROMOTE_REPEAT_MS 200
 #define LOG_CHANGED_MS 2000u /* between two log lines on what it waits for, if that has changed */

@@ -34,6 +34,8 @@
 #include "raft/membership/join.h"
 #include "raft/util/codes.h"
 
+#pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
+
 #define SEARCH_TICKS (200u / TICK_MS)
 #define COMMIT_TICKS (60u / TICK_MS)
 #define LOST_TIMEOUTS                                                                                                  \

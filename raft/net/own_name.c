@@ -23,6 +23,7 @@
 #include "raft/net/name.h"
 #include "raft/net/peer_impl.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
 
 #define RETRY_MS 200u
 #define REFRESH_MS 2000u
@@ -76,7 +77,7 @@ int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct e
     uint64_t until = wait->timeout_ms != 0 ? clock_ms() + limit_ms : UINT64_MAX;
     const char *texts[] = {wait->bind, wait->keyed || strcmp(wait->advertise, wait->bind) == 0 ? "" : wait->advertise};
     struct address address;
-    struct name name;
+    OFF_STACK(struct name, name, 1);
     struct err why;
 
     out->n = 0;
@@ -87,20 +88,20 @@ int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct e
         if (address_parse(texts[i], &address, NULL) != DUST_OK || !address.is_name) {
             continue;
         }
-        name_init(&name, &address, !wait->keyed, wait->report);
-        rv = wait_for(&name, is_bind, until, &why);
-        name_deinit(&name);
+        name_init(name, &address, !wait->keyed, wait->report);
+        rv = wait_for(name, is_bind, until, &why);
+        name_deinit(name);
         if (rv == DUST_REFUSED) {
             return err_set(e, rv, "%s", why.text);
         }
         if (rv != DUST_OK) {
             return err_set(e, DUST_NOTFOUND, "cannot %s after waiting %u ms: %s. %s", is_bind ? "listen" : "advertise",
                 wait->timeout_ms, why.text,
-                is_bind ? "Check the name, or raise the timeout, or bind to 0.0.0.0 and give the name as advertise"
+                is_bind ? "Check the *name, or raise the timeout, or bind to 0.0.0.0 and give the name as advertise"
                         : "Without a cluster key, the name has to resolve to a loopback address");
         }
         if (is_bind) {
-            *out = name.answer;
+            *out = name->answer;
         }
     }
     return DUST_OK;
@@ -108,10 +109,10 @@ int own_name_wait(const struct own_name_wait *wait, struct answer *out, struct e
 
 int own_name_check_loopback(const struct address *address, struct err *e)
 {
-    struct answer answer;
+    OFF_STACK(struct answer, answer, 1);
 
-    lookup_wait(address, true, LEAST_WAIT_MS, &answer);
-    return answer.n == 0 && answer.why.code == DUST_REFUSED ? err_set(e, DUST_REFUSED, "%s", answer.why.text) : DUST_OK;
+    lookup_wait(address, true, LEAST_WAIT_MS, answer);
+    return answer->n == 0 && answer->why.code == DUST_REFUSED ? err_set(e, DUST_REFUSED, "%s", answer->why.text) : DUST_OK;
 }
 
 /* ---- listening ---- */

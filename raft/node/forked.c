@@ -9,6 +9,7 @@
 
 #include "raft/core/state.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/path.h"
 
 static bool is_parents(int fd, void *ctx)
 {
@@ -16,7 +17,7 @@ static bool is_parents(int fd, void *ctx)
     const struct replica *replica = db->rep.ctx;
     const struct node *node = replica != NULL ? replica->node : NULL;
     size_t n = strlen(db->dir);
-    char link[64], target[4200];
+    char link[64], target[PATH_SIZE];
     ssize_t len;
 
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);

@@ -43,6 +43,7 @@
 #include "raft/transfer/sender.h"
 #include "raft/util/work.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define WAIT_FIRST_MS 300u
 #define WAIT_MAX_MS 5000u
@@ -158,7 +159,8 @@ static void probe_run(struct work *work)
 {
     struct node *n = work->data;
     struct err *e = &n->restart->result;
-    char path[4096], bytes[4096] = {0};
+    static const char bytes[4096];
+    char path[PATH_SIZE];
     int fd, rv;
 
     e->code = DUST_OK;

@@ -14,6 +14,7 @@
 #include "raft/storage/snapshot.h"
 #include "raft/storage/storage.h"
 #include "raft/util/work.h"
+#include "vfs/util/thread.h"
 
 /* ---- who the others are ---- */
 
@@ -105,12 +106,10 @@ static struct node *new_node(struct database *db)
     return sodium_init() >= 0 ? parts_create(db) : NULL;
 }
 
-static int read_log(struct node *n, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
+static int run_loop(struct node *n, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
 {
-    int rv;
+    int rv = work_loop_init(&n->loop, e);
 
-    memset(out, 0, sizeof *out);
-    rv = n != NULL ? work_loop_init(&n->loop, e) : err_set(e, DUST_NOMEM, "out of memory");
     if (rv != DUST_OK) {
         return rv;
     }
@@ -137,6 +136,40 @@ static int read_log(struct node *n, const struct member *self, bool forgiving, s
     uv_run(&n->loop, UV_RUN_DEFAULT);
     work_loop_close(&n->loop);
     return rv;
+}
+
+struct reading {
+    struct node *node;
+    const struct member *self;
+    bool forgiving;
+    struct salvage *out;
+    struct err *e;
+    int rv;
+};
+
+static void *loop_thread(void *arg)
+{
+    struct reading *r = arg;
+
+    r->rv = run_loop(r->node, r->self, r->forgiving, r->out, r->e);
+    return NULL;
+}
+
+/* On a thread of its own: uv_run alone takes 12 KB of stack, which the application's may not have. */
+static int read_log(struct node *n, const struct member *self, bool forgiving, struct salvage *out, struct err *e)
+{
+    struct reading r = {.node = n, .self = self, .forgiving = forgiving, .out = out, .e = e};
+    pthread_t thread;
+
+    memset(out, 0, sizeof *out);
+    if (n == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    if (thread_begin(&thread, loop_thread, &r) != 0) {
+        return err_set(e, DUST_NOMEM, "cannot start a thread");
+    }
+    pthread_join(thread, NULL);
+    return r.rv;
 }
 
 int salvage_database(struct database *holder, struct database *target, const struct label *label,

@@ -20,6 +20,8 @@
 #include "raft/replication/retention.h"
 #include "raft/storage/descriptor.h"
 
+#pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
+
 #define REPLAY_BYTES ((size_t)4 << 20) /* for one database, in one iteration of the event loop */
 
 static struct node *node_of(struct raft_fsm *fsm)

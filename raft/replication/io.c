@@ -24,6 +24,7 @@
 #include "raft/util/smallfile.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define RESERVED 16u
 #define HERE_BYTES ((size_t)128 << 10) /* the loop itself writes no more than that (log_write) */
@@ -557,7 +558,7 @@ struct io *io_new(void)
 int io_init(struct node *n, struct err *e)
 {
     struct raft_io *io = &n->io->raft_io;
-    char dir[4096];
+    char dir[PATH_SIZE];
     int rv;
 
     n->io->node = n;

@@ -27,6 +27,8 @@
 #include "raft/core/rpc.h"
 #include "raft/replication/replicate_impl.h"
 
+#pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
+
 #define MESSAGE_ENTRIES_MAX 1024
 #define MESSAGE_BYTES_MAX ((size_t)1 << 20)
 #define PROBE_CHEAP_ENTRIES 4096u

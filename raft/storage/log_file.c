@@ -1,7 +1,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +11,7 @@
 #include "raft/util/smallfile.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define CHUNK ((size_t)256 << 10)
 
@@ -26,7 +26,7 @@ bool log_file_number(const char *name, unsigned *number)
     return strcmp(again, name) == 0;
 }
 
-static int path_of(char path[PATH_MAX], const char *dir, unsigned number, struct err *e)
+static int path_of(char path[PATH_SIZE], const char *dir, unsigned number, struct err *e)
 {
     char name[32];
 
@@ -91,7 +91,7 @@ static int fill(int fd, size_t bytes)
 int log_file_make(struct log_file **out, const char *dir, unsigned number, struct err *e)
 {
     struct log_file *f = calloc(1, sizeof *f);
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int rv = path_of(path, dir, number, e), fd;
 
     if (rv != DUST_OK || f == NULL) {
@@ -118,7 +118,7 @@ int log_file_make(struct log_file **out, const char *dir, unsigned number, struc
 
 int log_file_open(struct log_file *f, const char *dir, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int rv;
 
     if (f->fd >= 0) {
@@ -142,7 +142,7 @@ void log_file_close(struct log_file *f)
 
 int log_file_look(struct log_file *f, const char *dir, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     struct stat st;
     int rv = path_of(path, dir, f->number, e), fd;
 
@@ -163,7 +163,7 @@ int log_file_look(struct log_file *f, const char *dir, struct err *e)
 
 int log_file_read(struct log_file *f, const char *dir, uint8_t *p, size_t n, size_t at, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int rv = path_of(path, dir, f->number, e), fd;
     ssize_t got = 0;
 
@@ -205,7 +205,7 @@ void log_file_free(struct log_file *f)
 
 void log_file_remove(struct log_file *f, const char *dir)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
 
     if (path_of(path, dir, f->number, NULL) == DUST_OK) {
         unlink(path); /* if it stays, the next start finds nothing of use in it */

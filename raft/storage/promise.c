@@ -12,6 +12,7 @@
 
 #include "vfs/util/bytes.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define SIZE 64
 #define BODY 48
@@ -74,7 +75,7 @@ static bool put(const struct promise *p)
 int promise_open(struct promise *p, const char *dir, struct err *e)
 {
     uint8_t in[WHOLE];
-    char path[4096];
+    char path[PATH_SIZE];
     ssize_t n;
     int rv;
 

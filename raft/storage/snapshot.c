@@ -9,6 +9,7 @@
 #include "raft/storage/servers.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/bytes.h"
+#include "vfs/util/path.h"
 
 #define NAME "snapshot"
 #define MAGIC "dustsnap"
@@ -108,7 +109,7 @@ int snapshot_decode(struct raft_snapshot **out, const uint8_t *data, size_t len,
 
 int snapshot_load(struct raft_snapshot **out, const char *dir, const uint8_t key[BATCH_KEY_SIZE], struct err *e)
 {
-    char path[PATH_MAX], *text;
+    char path[PATH_SIZE], *text;
     size_t n;
     int rv = smallfile_path(path, dir, NAME, e);
 
@@ -134,7 +135,7 @@ int snapshot_load(struct raft_snapshot **out, const char *dir, const uint8_t key
 
 int snapshot_exists(const char *dir, bool *exists, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int rv = smallfile_path(path, dir, NAME, e);
 
     if (rv == DUST_OK) {

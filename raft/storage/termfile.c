@@ -10,6 +10,8 @@
 #include "raft/util/smallfile.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define NAME "term"
 #define MAGIC_KEY "dustkey1"
@@ -70,19 +72,21 @@ bool termfile_decode(struct termfile *t, const uint8_t *data, size_t len)
 
 static int make_file(const char *dir, struct err *e)
 {
-    uint8_t data[TERMFILE_SIZE] = MAGIC_KEY;
+    OFF_STACK(uint8_t, data, TERMFILE_SIZE);
     struct termfile t = {.count = 0};
 
+    memcpy(data, MAGIC_KEY, sizeof MAGIC_KEY);
     randombytes_buf(t.key, sizeof t.key);
     memcpy(data + 8, t.key, sizeof t.key);
     seal(data, NULL);
     encode(data + TERMFILE_BLOCK, &t);
-    return smallfile_save(dir, NAME, (const char *)data, sizeof data, e);
+    return smallfile_save(dir, NAME, (const char *)data, TERMFILE_SIZE, e);
 }
 
 int termfile_open(struct termfile *t, const char *dir, bool make, struct err *e)
 {
-    char path[PATH_MAX], data[TERMFILE_SIZE + 1];
+    OFF_STACK(char, data, TERMFILE_SIZE + 1);
+    OFF_STACK(char, path, PATH_SIZE);
     size_t n;
     int rv = smallfile_path(path, dir, NAME, e);
 
@@ -117,7 +121,7 @@ void termfile_close(struct termfile *t)
 int termfile_set(struct termfile *t, uint64_t term, uint64_t vote, uint64_t life, struct err *e)
 {
     struct termfile next = *t;
-    uint8_t block[TERMFILE_BLOCK];
+    OFF_STACK(uint8_t, block, TERMFILE_BLOCK);
     off_t at;
     ssize_t n;
 
@@ -128,9 +132,9 @@ int termfile_set(struct termfile *t, uint64_t term, uint64_t vote, uint64_t life
     encode(block, &next);
     at = (off_t)(next.count % 2 + 1) * TERMFILE_BLOCK;
     do {
-        n = pwrite(t->fd, block, sizeof block, at);
+        n = pwrite(t->fd, block, TERMFILE_BLOCK, at);
     } while (n < 0 && errno == EINTR);
-    if (n != (ssize_t)sizeof block) {
+    if (n != (ssize_t)TERMFILE_BLOCK) {
         t->count += 2; /* whatever this one is found to hold, the other block has what is known, and is not written next */
         return err_sys(e, n < 0 ? errno : ENOSPC, "cannot write this member's term file");
     }

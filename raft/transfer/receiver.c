@@ -55,6 +55,7 @@
 #include "raft/util/work.h"
 #include "vfs/store/txn.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define RETRY_MS 1000u
 #define TRIES_MAX 10
@@ -140,7 +141,7 @@ static void incoming_path(const struct node *n, char *out, size_t size)
 static void stop_receiving(struct node *n, bool drop_message)
 {
     struct transfer *t = &n->receiver->transfer;
-    char path[4096];
+    char path[PATH_SIZE];
 
     if (drop_message) {
         free_held(&t->held);
@@ -220,7 +221,7 @@ static bool begin_receiving(struct replica *r, raft_id from, const char *address
     struct transfer *t = &n->receiver->transfer;
     struct store_stats st;
     struct head_info base;
-    char path[4096];
+    char path[PATH_SIZE];
 
     t->replica = r;
     store_stats(r->db->store, &st);

@@ -8,13 +8,15 @@
 #include <unistd.h>
 
 #include "vfs/util/fd.h"
+#include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define NAME_MAX_SHOWN 160
 
-int smallfile_path(char path[PATH_MAX], const char *dir, const char *name, struct err *e)
+int smallfile_path(char path[PATH_SIZE], const char *dir, const char *name, struct err *e)
 {
-    if (snprintf(path, PATH_MAX, "%s/%s", dir, name) >= PATH_MAX) {
+    if (snprintf(path, PATH_SIZE, "%s/%s", dir, name) >= PATH_SIZE) {
         return err_set(e, DUST_MISUSE, "the path of %s is too long", smallfile_shown(dir));
     }
     return DUST_OK;
@@ -127,7 +129,9 @@ int folder_flush(const char *dir, struct err *e)
 
 int smallfile_save(const char *dir, const char *name, const char *text, size_t n, struct err *e)
 {
-    char path[PATH_MAX], fresh[PATH_MAX], fresh_name[64];
+    OFF_STACK(char, path, PATH_SIZE);
+    OFF_STACK(char, fresh, PATH_SIZE);
+    char fresh_name[64];
     int rv;
 
     snprintf(fresh_name, sizeof fresh_name, "%s.new", name);
@@ -155,10 +159,10 @@ int smallfile_save(const char *dir, const char *name, const char *text, size_t n
 int smallfile_make(const char *path, const char *text, size_t n, struct err *e)
 {
     const char *slash = strrchr(path, '/');
-    char dir[PATH_MAX] = ".";
+    char dir[PATH_SIZE] = ".";
     int rv;
 
-    if (slash != NULL && snprintf(dir, sizeof dir, "%.*s", slash == path ? 1 : (int)(slash - path), path) >= PATH_MAX) {
+    if (slash != NULL && snprintf(dir, sizeof dir, "%.*s", slash == path ? 1 : (int)(slash - path), path) >= PATH_SIZE) {
         return err_set(e, DUST_MISUSE, "the path %s is too long", smallfile_shown(path));
     }
     rv = create(path, text, n, e);

@@ -11,9 +11,10 @@
 #include <stddef.h>
 
 #include "vfs/util/err.h"
+#include "vfs/util/path.h"
 
 /* dir/name. DUST_OK; DUST_MISUSE: too long. */
-int smallfile_path(char path[PATH_MAX], const char *dir, const char *name, struct err *e);
+int smallfile_path(char path[PATH_SIZE], const char *dir, const char *name, struct err *e);
 
 /* A path as messages show it: its end, if it is long. Leads into `path`. */
 const char *smallfile_shown(const char *path);

@@ -2,10 +2,9 @@
 #include "raft/util/work.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 
-#define STACK_BYTES_MIN ((size_t)1 << 20) /* work keeps several 64 KiB page buffers on the stack */
+#include "vfs/util/thread.h"
 
 struct work_list {
     struct work *first;
@@ -24,6 +23,7 @@ struct workers {
     struct work_list queued;
     struct work_list finished;
     bool closing;
+    unsigned n_ended; /* workers that have seen `closing` */
 };
 
 static void list_clear(struct work_list *list)
@@ -42,6 +42,7 @@ static void list_append(struct work_list *list, struct work *work)
 static void *worker_main(void *arg)
 {
     struct workers *w = arg;
+    bool is_last;
 
     pthread_mutex_lock(&w->mutex);
     while (!w->closing) {
@@ -60,32 +61,23 @@ static void *worker_main(void *arg)
         pthread_mutex_lock(&w->mutex);
         list_append(&w->finished, work);
         pthread_mutex_unlock(&w->mutex);
-        uv_async_send(&w->wake); /* the handle is closed only after this thread has been joined */
+        uv_async_send(&w->wake); /* the handle is closed only after this thread has left this loop */
         pthread_mutex_lock(&w->mutex);
     }
+    is_last = ++w->n_ended == w->n_threads;
     pthread_mutex_unlock(&w->mutex);
+    /* Not in work_loop_close, which the application's thread calls if a start fails: uv_run takes 12 KB of stack. */
+    if (is_last && w->wake.data != NULL) {
+        uv_close((uv_handle_t *)&w->wake, NULL);
+        uv_run(w->wake.loop, UV_RUN_NOWAIT);
+    }
     return NULL;
 }
 
 static bool start_worker(struct workers *w)
 {
-    pthread_attr_t attributes;
-    sigset_t all;
-    sigset_t before;
-    size_t stack_bytes = 0;
-    bool started;
+    bool started = thread_begin(&w->threads[w->n_threads], worker_main, w) == 0;
 
-    if (pthread_attr_init(&attributes) != 0) {
-        return false;
-    }
-    if (pthread_attr_getstacksize(&attributes, &stack_bytes) != 0 || stack_bytes < STACK_BYTES_MIN) {
-        pthread_attr_setstacksize(&attributes, STACK_BYTES_MIN);
-    }
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    started = pthread_create(&w->threads[w->n_threads], &attributes, worker_main, w) == 0;
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    pthread_attr_destroy(&attributes);
     w->n_threads += started;
     return started;
 }
@@ -137,14 +129,7 @@ int work_loop_init(uv_loop_t *loop, struct err *e)
         free(w);
         return err_set(e, DUST_NOMEM, "cannot create an event loop");
     }
-    if (uv_async_init(loop, &w->wake, on_finished) != 0) {
-        uv_loop_close(loop);
-        free(w);
-        return err_set(e, DUST_NOMEM, "cannot create an event loop");
-    }
-    uv_unref((uv_handle_t *)&w->wake);
     loop->data = w;
-    w->wake.data = w;
     pthread_mutex_init(&w->mutex, NULL);
     pthread_cond_init(&w->changed, NULL);
     list_clear(&w->queued);
@@ -155,6 +140,12 @@ int work_loop_init(uv_loop_t *loop, struct err *e)
         work_loop_close(loop);
         return err_set(e, DUST_NOMEM, "cannot start a thread");
     }
+    if (uv_async_init(loop, &w->wake, on_finished) != 0) {
+        work_loop_close(loop);
+        return err_set(e, DUST_NOMEM, "cannot create an event loop");
+    }
+    uv_unref((uv_handle_t *)&w->wake);
+    w->wake.data = w;
     return DUST_OK;
 }
 
@@ -169,8 +160,6 @@ void work_loop_close(uv_loop_t *loop)
     for (unsigned i = 0; i < w->n_threads; i++) {
         pthread_join(w->threads[i], NULL);
     }
-    uv_close((uv_handle_t *)&w->wake, NULL);
-    uv_run(loop, UV_RUN_NOWAIT);
     uv_loop_close(loop);
     pthread_cond_destroy(&w->changed);
     pthread_mutex_destroy(&w->mutex);

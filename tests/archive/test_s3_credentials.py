@@ -103,6 +103,18 @@ def test_tokens_are_sent_as_their_files_have_them(issuer, use):
         "RoleArn": ROLE, "RoleSessionName": "night", "WebIdentityToken": f"{SECRET}.web+token"}
 
 
+def test_byte_order_marks_are_ignored(issuer, use, tmp_path):
+    keys = json.dumps({"Version": 1, "AccessKeyId": "fixed", "SecretAccessKey": SECRET})
+    (tmp_path / "keys").write_text(keys, encoding="utf-8-sig")
+    configure(f"[default]\ncredential_process = cat {tmp_path}/keys\n")
+    assert signer(issuer) == "fixed"
+    configure("")
+    use("web identity")
+    (tmp_path / "token").write_text("token\r\n", encoding="utf-8-sig")
+    signer(issuer)
+    assert issuer.requests[-1]["WebIdentityToken"] == "token"
+
+
 def test_roles_are_assumed_in_a_row(issuer, tmp_path):
     (tmp_path / "token").write_text("token")
     configure("[default]\nrole_arn = last\nsource_profile = web\nexternal_id = a&b\nduration_seconds = 900\n"

@@ -11,7 +11,7 @@ KEY = "dust-key-1:" + "0123456789abcdef" * 4
 
 
 @pytest.mark.parametrize("form", [
-    "A, A", "A A", "A;A;", "A,", " A \r\n", '"A,A"', "'A', 'A'", '["A", "A"]', "TCP://A/"])
+    "A, A", "A A", "A;A;", "A,", " A \r\n", '"A,A"', "'A', 'A'", '["A", "A"]', "TCP://A/", "\ufeffA\r"])
 def test_address_lists(box, form):
     first = box.member("first").create()
     w = box.worker()
@@ -39,6 +39,16 @@ def test_letter_case(box):
     run("join", box.path("b.db"), "--bind", address(), "--join", first.address, "--role", "Standby")
     box.worker().open("file:%s?Bind=%s&JOIN=%s&role=STANDBY" % (box.path("c.db"), address(), first.address), uri=True)
     assert first.one("SELECT count(*) FROM dust_members WHERE role = 'standby'") == 2
+
+
+def test_byte_order_marks_before_values(box):
+    """As from $(cat FILE), if an editor on Windows has saved the file."""
+    own, path, mark = address(), box.path("a.db"), "\ufeff"
+    os.mkdir(box.path("archive"))
+    run("start", path, "--bind", mark + own, "--keyfile", mark + box.make_key(), env={"DUST_TIMEOUT": mark + "20s"})
+    run("sql", mark + "CREATE TABLE t(x)", path)
+    run("archive", path, "--once", env={"DUST_ARCHIVE": mark + "file://" + box.path("archive")})
+    assert status(path)["address"] == own and os.listdir(box.path("archive")) != []
 
 
 def fingerprint(box, name, keyfile):

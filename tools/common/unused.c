@@ -1,19 +1,20 @@
 #include "tools/common/unused.h"
 
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static const char *mark_of(const char *path, char out[PATH_MAX])
+#include "vfs/util/path.h"
+
+static const char *mark_of(const char *path, char out[PATH_SIZE])
 {
-    return snprintf(out, PATH_MAX, "%s-dust/unused", path) < PATH_MAX ? out : "";
+    return snprintf(out, PATH_SIZE, "%s-dust/unused", path) < PATH_SIZE ? out : "";
 }
 
 void unused_mark(const char *path)
 {
-    char mark[PATH_MAX];
+    char mark[PATH_SIZE];
     long fd = syscall(SYS_openat, AT_FDCWD, mark_of(path, mark), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
     if (fd >= 0) {
@@ -23,14 +24,14 @@ void unused_mark(const char *path)
 
 void unused_unmark(const char *path)
 {
-    char mark[PATH_MAX];
+    char mark[PATH_SIZE];
 
     syscall(SYS_unlinkat, AT_FDCWD, mark_of(path, mark), 0);
 }
 
 bool unused_is_marked(const char *path)
 {
-    char mark[PATH_MAX];
+    char mark[PATH_SIZE];
 
     return syscall(SYS_faccessat, AT_FDCWD, mark_of(path, mark), F_OK) == 0;
 }

@@ -8,6 +8,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/json_log.h"
 #include "tools/common/times.h"
+#include "tools/common/utf8.h"
 #include "tools/dust/help.h"
 #include "tools/dust/member_options.h"
 #include "vfs/util/quantity.h"
@@ -70,7 +71,7 @@ static int read_value(const struct flag *flag, const char *name, const char *tex
 
     switch (flag->kind) {
     case FLAG_TEXT:
-        *(const char **)field = text;
+        *(const char **)field = utf8_after_mark(text);
         return EXIT_OK;
     case FLAG_SWITCH:
         return quantity_switch(text, field) ? EXIT_OK : complain(EXIT_USAGE, "%s: \"%s\" is not 0 or 1", name, text);
@@ -157,6 +158,7 @@ static int add_table(struct request *r, const char *name)
 
 int flags_add_url(const char **urls, unsigned *n, const char *url)
 {
+    url = utf8_after_mark(url);
     for (unsigned i = 0; i < *n; i++) {
         if (strcmp(urls[i], url) == 0) {
             return EXIT_OK;

@@ -10,6 +10,7 @@
 #include "tools/dust/flags.h"
 #include "tools/dust/help.h"
 #include "tools/dust/output.h"
+#include "tools/dust/own_stack.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 
@@ -36,7 +37,7 @@ static unsigned manner_of_stopping(const struct request *r)
     return r->follow || r->command->id == COMMAND_LOG || r->command->id == COMMAND_BENCH ? STOP_ALWAYS_SIGINT : 0;
 }
 
-int main(int argc, char **argv)
+static int run_command(int argc, char **argv)
 {
     struct request r = {.timeout_ms = 30000};
     int rv;
@@ -84,4 +85,9 @@ int main(int argc, char **argv)
         return complain(EXIT_FAILED, "cannot write to standard output; the output is incomplete");
     }
     return rv;
+}
+
+int main(int argc, char **argv)
+{
+    own_stack_run(run_command, argc, argv);
 }

@@ -8,7 +8,7 @@ dust_command_sources = keeper_sources + view_sources + webhook_sources + tables 
   'recovered.c', 'refetch.c', 'relay.c', 'restore_if_empty.c', 'restored.c',
   'run.c', 'run_archive.c', 'run_import.c', 'schema.c', 'serve.c',
   'diff.c', 'undo.c', 'versions.c',
-  'stop.c', 'supervisor.c',
+  'own_stack.c', 'stop.c', 'supervisor.c',
   '../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c', '../../ext/util/rows.c',
 )
 

@@ -40,15 +40,15 @@ static int_fn next_of(const char *name)
 /* libdust beside this library, or wherever the dynamic linker finds it. */
 static int_fn dust_register_fn(void)
 {
-    char path[4200];
     Dl_info self;
+    const char *own = dladdr((void *)&registered, &self) != 0 && self.dli_fname != NULL ? self.dli_fname : "";
+    const char *slash = strrchr(own, '/');
     void *lib = NULL;
-    char *slash;
+    char *path;
 
-    if (dladdr((void *)&registered, &self) != 0 && self.dli_fname != NULL &&
-        snprintf(path, sizeof path, "%s", self.dli_fname) < 4096 && (slash = strrchr(path, '/')) != NULL) {
-        strcpy(slash + 1, "libdust.so");
+    if (slash != NULL && asprintf(&path, "%.*s/libdust.so", (int)(slash - own), own) >= 0) {
         lib = dlopen(path, RTLD_NOW | RTLD_LOCAL);
+        free(path);
     }
     if (lib == NULL) {
         lib = dlopen("libdust.so", RTLD_NOW | RTLD_LOCAL);

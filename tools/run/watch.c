@@ -23,7 +23,6 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -35,6 +34,7 @@
 #include "tools/common/complain.h"
 #include "tools/run/hide.h"
 #include "tools/run/keeper.h"
+#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
 #define EXPORT __attribute__((visibility("default")))
@@ -52,7 +52,7 @@ static struct watched {
     pid_t pid;
     int member_fd; /* -1 unless it was a member already */
     struct stat before;
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
 } files[FILES_MAX];
 static _Atomic unsigned n_files;
 static void *_Atomic sqlite_with_dust; /* the base address of that library */
@@ -73,16 +73,16 @@ void watch_registered_in(void *function)
 
 static bool is_member(const char *path)
 {
-    char dir[PATH_MAX + 8];
+    char dir[PATH_SIZE + 8];
 
     snprintf(dir, sizeof dir, "%s-dust", path);
     return access(dir, F_OK) == 0;
 }
 
 /* This runs inside the program's own open(), where allocating may be unsafe, so it cannot use text.h. */
-static const char *printable(const char *path, char out[PATH_MAX])
+static const char *printable(const char *path, char out[PATH_SIZE])
 {
-    snprintf(out, PATH_MAX, "%s", path);
+    snprintf(out, PATH_SIZE, "%s", path);
     for (unsigned char *c = (unsigned char *)out; *c != '\0'; c++) {
         if (c[0] == 0xc2 && c[1] >= 0x80 && c[1] < 0xa0) { /* a C1 control character in UTF-8 */
             c[0] = c[1] = '?';
@@ -95,7 +95,7 @@ static const char *printable(const char *path, char out[PATH_MAX])
 
 static void report(struct watched *w)
 {
-    char shown[PATH_MAX];
+    char shown[PATH_SIZE];
 
     if ((w->member_fd >= 0 || !is_member(w->path)) && atomic_exchange(&w->state, REPORTED) == WATCHED) {
         dprintf(STDERR_FILENO,
@@ -119,7 +119,7 @@ static void name_once(const char *path)
 {
     struct keeper_shared *shared = keeper_client_shared();
     uint64_t hash = 1, found = 0;
-    char shown[PATH_MAX];
+    char shown[PATH_SIZE];
     unsigned i = 0;
 
     for (const char *c = path; *c != '\0'; c++) {
@@ -142,7 +142,7 @@ static void name_once(const char *path)
 static void name_if_not_replicated(const char *journal, const char *suffix)
 {
     const char *list = getenv("DUST_DB");
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
 
     snprintf(path, sizeof path, "%.*s", (int)(strlen(journal) - strlen(suffix)), journal);
     if (list != NULL && !is_member(path) && !patterns_match(list, path) && strstr(path, "-dust/") == NULL &&
@@ -197,13 +197,14 @@ static void start_watching(const char *path, int flags, int fd)
     }
 }
 
-/* SQLite opens its files by absolute paths, for reading and writing, and with O_CLOEXEC. */
+/* SQLite opens its files by short absolute paths, for reading and writing, and with O_CLOEXEC. */
 static void opened(const char *path, int flags, int fd, void *caller)
 {
     const char *suffix;
     struct watched *w;
 
-    if ((flags & O_ACCMODE) != O_RDWR || (flags & O_CLOEXEC) == 0 || path[0] != '/') {
+    if ((flags & O_ACCMODE) != O_RDWR || (flags & O_CLOEXEC) == 0 || path[0] != '/' ||
+        strlen(path) > DATABASE_PATH_MAX) {
         return;
     }
     suffix = has_suffix(path, "-journal") ? "-journal" : has_suffix(path, "-wal") ? "-wal" : NULL;

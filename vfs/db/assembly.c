@@ -44,10 +44,9 @@ static int old_page(struct assembly *a, uint32_t pgno, uint8_t *page, struct err
     return rv == DUST_OK ? rv : err_set(e, DUST_IO, "cannot read page %u of the database", pgno);
 }
 
-int assembly_add(struct assembly *a, const struct entry *part, struct err *e)
+static int add_records(struct assembly *a, const struct entry *part, uint8_t *page, struct err *e)
 {
     uint32_t size = a->db->page_size;
-    uint8_t page[65536];
     struct entry_record r;
     int rv = entry_check_add(&a->check, part, e);
 
@@ -68,6 +67,15 @@ int assembly_add(struct assembly *a, const struct entry *part, struct err *e)
             store_frame_write(a->db->store, node, 0, page, size);
         }
     }
+    return rv;
+}
+
+int assembly_add(struct assembly *a, const struct entry *part, struct err *e)
+{
+    uint8_t *page = malloc(a->db->page_size);
+    int rv = page != NULL ? add_records(a, part, page, e) : err_set(e, DUST_NOMEM, "out of memory");
+
+    free(page);
     return rv;
 }
 

@@ -106,11 +106,12 @@ void database_found_damage(struct database *db, uint32_t pgno, const char *where
 
 void database_look_for_damage(struct database *db, uint32_t pgno)
 {
-    uint8_t page[65536];
+    uint8_t *page = malloc(db->page_size);
     struct snap snap;
     uint32_t slot;
 
-    if (store_slot_take_own(db->store, &slot, NULL) != DUST_OK) {
+    if (page == NULL || store_slot_take_own(db->store, &slot, NULL) != DUST_OK) {
+        free(page);
         return;
     }
     store_pin(db->store, slot, &snap);
@@ -124,16 +125,22 @@ void database_look_for_damage(struct database *db, uint32_t pgno)
     }
     store_unpin(db->store, &snap);
     store_slot_give(db->store, slot);
+    free(page);
 }
 
 int database_whole(struct database *db, struct err *e)
 {
-    uint8_t page[65536];
+    uint8_t *page = malloc(db->page_size);
     struct snap snap;
     uint32_t slot;
-    int rv = store_slot_take_own(db->store, &slot, e);
+    int rv;
 
+    if (page == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    rv = store_slot_take_own(db->store, &slot, e);
     if (rv != DUST_OK) {
+        free(page);
         return rv;
     }
     store_pin(db->store, slot, &snap);
@@ -148,32 +155,40 @@ int database_whole(struct database *db, struct err *e)
     }
     store_unpin(db->store, &snap);
     store_slot_give(db->store, slot);
+    free(page);
     return rv;
 }
 
-static int check_page(struct database *db, uint32_t pgno, const void *page)
+int database_check(struct database *db, uint32_t pgno, const void *page)
 {
-    return sums_check(db->sums, pgno, page_sum(page, db->page_size)) ? SQLITE_OK : SQLITE_CORRUPT;
+    return db->sums == NULL || sums_check(db->sums, pgno, page_sum(page, db->page_size)) ? SQLITE_OK : SQLITE_CORRUPT;
 }
 
-int database_check(struct database *db, store_base_fn read, void *ctx, const void *buf, uint32_t n, uint64_t offset)
+static int read_checked(struct database *db, void *page, uint64_t offset)
 {
-    uint32_t size = db->page_size;
-    int rv = SQLITE_OK;
+    int rc = database_read_raw(db, page, db->page_size, offset);
 
-    if (db->sums == NULL || size == 0) {
-        return SQLITE_OK;
-    }
-    if (n == size && offset % size == 0) {
-        return check_page(db, (uint32_t)(offset / size) + 1, buf);
-    }
-    for (uint64_t at = offset / size * size; rv == SQLITE_OK && at < offset + n; at += size) {
-        uint8_t page[65536];
+    return rc == SQLITE_OK ? database_check(db, (uint32_t)(offset / db->page_size) + 1, page) : rc;
+}
 
-        rv = read(ctx, page, size, at);
-        if (rv == SQLITE_OK) {
-            rv = check_page(db, (uint32_t)(at / size) + 1, page);
-        }
+int database_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset)
+{
+    struct database *db = ctx;
+    uint8_t *page;
+    int rc;
+
+    if (db->sums == NULL || db->page_size == 0) {
+        return database_read_raw(db, buf, n, offset);
     }
-    return rv;
+    if (n == db->page_size) {
+        return read_checked(db, buf, offset);
+    }
+    page = malloc(db->page_size);
+    if (page == NULL) {
+        return SQLITE_IOERR_NOMEM;
+    }
+    rc = read_checked(db, page, offset - offset % db->page_size);
+    memcpy(buf, page + offset % db->page_size, n);
+    free(page);
+    return rc;
 }

@@ -5,7 +5,6 @@
  * in the page store. */
 #include "vfs/db/database.h"
 
-#include <limits.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,6 +18,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define DURABLE_WAIT_MS 2000u /* for the log to be on disk up to the version that is to be folded */
 
@@ -104,7 +104,7 @@ const char *database_left_text(const struct database *db)
 
 static int supersede(struct database *db, struct err *e)
 {
-    char pages[PATH_MAX + 16];
+    char pages[PATH_SIZE + 16];
     int rv;
 
     if (db->named) {
@@ -332,13 +332,6 @@ int database_read_raw(void *ctx, void *buf, uint32_t n, uint64_t offset)
     struct database *db = ctx;
 
     return app_read(db->file->pMethods, db->file, buf, n, offset);
-}
-
-int database_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset)
-{
-    int rv = database_read_raw(ctx, buf, n, offset);
-
-    return rv == SQLITE_OK ? database_check(ctx, database_read_raw, ctx, buf, n, offset) : rv;
 }
 
 /* ---- checkpoint ---- */

@@ -142,7 +142,8 @@ void database_release(struct database *db);
 /* Close and free everything. No file may be open on it. NULL is fine. */
 void database_free(struct database *db);
 
-/* Read app.db as SQLite is to see it: marks hidden, zeros beyond the end. A store_base_fn; ctx is the database. */
+/* Read app.db as SQLite is to see it: marks hidden, zeros beyond the end. A store_base_fn; ctx is the database.
+ * The bytes lie within one page. */
 int database_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset);
 
 /* As database_read_base, whatever the page's checksum says: for comparing with others. */
@@ -161,10 +162,10 @@ void database_verified(struct database *db);
 /* Make all of them anew, as those of version `id`: of what app.db holds and has been found to be right. */
 int database_sums_renew(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e);
 
-/* A store_base_fn's read, by whatever handle, of n bytes at `offset` of app.db, has given buf: is it what was written?
- * `read` reads more of the page if need be. SQLITE_OK or SQLITE_CORRUPT, which only counts if no checkpoint wrote the page
+/* A store_base_fn has read this page of app.db, by whatever handle: is it what was written?
+ * SQLITE_OK or SQLITE_CORRUPT, which only counts if no checkpoint wrote the page
  * meanwhile: store_read knows; then it is for the caller to report it (database_found_damage). */
-int database_check(struct database *db, store_base_fn read, void *ctx, const void *buf, uint32_t n, uint64_t offset);
+int database_check(struct database *db, uint32_t pgno, const void *page);
 
 /* One xRead of app.db as a program is to see it: marks hidden, zeros beyond the end. SQLITE_IOERR_CORRUPTFS: the disk does not
  * give these bytes, asked twice: the page is as damaged as one with wrong bytes. SQLITE_IOERR_READ: anything else. */

@@ -2,10 +2,10 @@
  *
  * The functions are declared in database.h. They only call stat() and never open a file, because closing any descriptor
  * of app.db would release this process's POSIX locks on it. */
-#include <limits.h>
 #include <stdio.h>
 
 #include "vfs/db/database.h"
+#include "vfs/util/path.h"
 #include "vfs/util/place.h"
 
 static int moved_error(const char *name, const char *kind, struct err *e)
@@ -25,7 +25,7 @@ int database_file_in_place(struct database *db, struct err *e)
 
 int database_in_place(struct database *db, struct err *e)
 {
-    char name[PATH_MAX + 16];
+    char name[PATH_SIZE + 16];
 
     if (database_file_in_place(db, e) != DUST_OK) {
         return DUST_MOVED;

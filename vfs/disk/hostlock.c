@@ -2,17 +2,17 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 int hostlock_open(struct hostlock *l, const char *dir, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
 
     l->fd = -1;
     if (snprintf(path, sizeof path, "%s/host", dir) >= (int)sizeof path) {
@@ -99,7 +99,7 @@ void hostlock_close(struct hostlock *l)
 int hostlock_take_to_read(struct hostlock *l, const char *dir, struct err *e)
 {
     struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
-    char path[PATH_MAX + 8];
+    char path[PATH_SIZE + 8];
     int rv = hostlock_open(l, dir, NULL);
 
     if (rv == DUST_OK) {

@@ -25,7 +25,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -35,7 +34,9 @@
 
 #include "vfs/format/page_sum.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define BLOCK 4096
 #define PER_BLOCK (BLOCK / 8 - 1)
@@ -44,7 +45,7 @@
 #define SCRUB_AT 2048 /* not in the header's sector, because it is written without a flush */
 
 struct sums {
-    char dir[PATH_MAX - 16];
+    char dir[PATH_SIZE - 16];
     int fd;
     _Atomic(_Atomic uint64_t *) sum[32]; /* number i: of the pages from 1 << i on, as many */
     uint32_t n_pages;
@@ -116,9 +117,9 @@ void sums_set(struct sums *s, uint32_t pgno, uint64_t value)
 
 /* ---- the files ---- */
 
-static void name(const struct sums *s, const char *file, char out[PATH_MAX])
+static void name(const struct sums *s, const char *file, char out[PATH_SIZE])
 {
-    snprintf(out, PATH_MAX, "%s/%s", s->dir, file);
+    snprintf(out, PATH_SIZE, "%s/%s", s->dir, file);
 }
 
 static int write_at(int fd, const void *buf, size_t n, off_t at)
@@ -141,7 +142,7 @@ static uint64_t block_sum(uint8_t buf[BLOCK], uint32_t block)
 
 static int store_block(const struct sums *s, uint32_t block)
 {
-    uint8_t buf[BLOCK];
+    OFF_STACK(uint8_t, buf, BLOCK);
     uint64_t first = (uint64_t)block * PER_BLOCK + 1;
 
     for (uint32_t i = 0; i < PER_BLOCK; i++) {
@@ -208,7 +209,7 @@ static bool read_head(int fd, uint8_t head[40])
 
 bool sums_stored_version(const char *dir, struct vid *id)
 {
-    char path[PATH_MAX + 16];
+    char path[PATH_SIZE + 16];
     uint8_t head[40];
     bool ok;
     int fd;
@@ -229,7 +230,8 @@ bool sums_stored_version(const char *dir, struct vid *id)
 /* What cannot be read is not known, like what is damaged: it is made anew, and written over it. */
 static void load(struct sums *s, struct vid *id)
 {
-    uint8_t head[40], mark[8] = {0}, buf[BLOCK];
+    OFF_STACK(uint8_t, buf, BLOCK);
+    uint8_t head[40], mark[8] = {0};
     struct stat st;
     uint64_t n, sum;
 
@@ -275,7 +277,7 @@ static bool in_order(const uint8_t *change, uint32_t n, uint32_t n_pages)
 /* Read `sums-next`, if it is there and whole, and leads from the one version to the other. */
 static uint8_t *load_next(const struct sums *s, const struct vid *id, const struct vid *from, uint32_t *n_changes)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     struct stat st;
     uint8_t *buf = NULL;
     size_t padded;
@@ -315,7 +317,7 @@ static void forget_beyond(struct sums *s, uint32_t n_pages)
 int sums_open(struct sums **out, const char *dir, const struct vid *id, bool *known, struct err *e)
 {
     struct sums *s = calloc(1, sizeof *s);
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     struct vid have;
     uint32_t n;
     uint8_t *next;
@@ -411,7 +413,7 @@ int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const str
 {
     size_t len = HEAD_NEXT + 16 * (size_t)n, padded = (len + 31) / 32 * 32;
     uint8_t *buf = calloc(1, padded + 8);
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int fd, rv;
 
     s->changes = malloc((n + 1) * sizeof *s->changes);
@@ -458,7 +460,7 @@ int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const str
 
 int sums_end(struct sums *s, bool done, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int rv = 0;
 
     if (done) {
@@ -529,7 +531,7 @@ struct sums_peek {
 static struct sums_peek *peek_new(const char *dir)
 {
     struct sums_peek *p = calloc(1, sizeof *p);
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
 
     if (p == NULL) {
         return NULL;

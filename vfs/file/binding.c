@@ -3,6 +3,8 @@
  * A file changes stores only while it holds no snapshot. If the host has ended, taking one waits for the next host. */
 #include "vfs/file/file.h"
 
+#include <stdlib.h>
+
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 
@@ -26,6 +28,8 @@ void file_unbind(struct dfile *f)
     f->store = NULL;
     ahead_deinit(&f->ahead);
     pagecache_user_deinit(&f->cached);
+    free(f->spare_page);
+    f->spare_page = NULL;
 }
 
 void file_bind_now(struct dfile *f)

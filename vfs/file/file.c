@@ -223,8 +223,11 @@ int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset)
             return write_failed(f, file_fail(f, &e, false));
         }
         if (fresh && part < size) {
-            uint8_t whole[65536];
+            uint8_t *whole = file_spare_page(f);
 
+            if (whole == NULL) {
+                return write_failed(f, SQLITE_NOMEM);
+            }
             memset(whole, 0, size);
             if (pgno <= f->snap.n_pages) {
                 uint64_t seq;

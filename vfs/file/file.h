@@ -50,6 +50,8 @@ struct dfile {
     struct database *db;
     struct ahead ahead;     /* hosted here: pages of app.db */
     struct pagecache_user cached; /* … likewise */
+    uint8_t *spare_page;          /* see file_spare_page */
+    uint32_t spare_page_size;
     struct sums_peek *peek; /* hosted elsewhere: the checksums of app.db */
     struct store *store; /* in which `snap` is, or the next one will be; one reference */
     uint32_t n_bound;    /* how often that has become another one */
@@ -272,6 +274,10 @@ int file_read_guarded(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t 
 
 /* … as app.db has them. For store_read, with the file as `ctx`. */
 int file_read_base(void *ctx, void *buf, uint32_t n, uint64_t offset);
+
+/* Room for one page, which would be too large for the stack. The file keeps it. A read of a part of a page overwrites it.
+ * NULL: out of memory. */
+uint8_t *file_spare_page(struct dfile *f);
 
 /* Write into the file's transaction. Returns a SQLite code. */
 int file_write(struct dfile *f, const void *in, int n, sqlite3_int64 offset);

@@ -12,7 +12,6 @@
  * sees to. */
 #include "vfs/file/memjournal.h"
 
-#include <limits.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -20,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/util/path.h"
 #include "vfs/util/scratch.h"
 
 #define CHUNK ((size_t)16 << 10)
@@ -73,7 +73,7 @@ static bool make_pointers(struct memjournal *j, size_t n)
 
 static int take_scratch_chunk(struct memjournal *j, void **chunk)
 {
-    char dir[PATH_MAX];
+    char dir[PATH_SIZE];
     struct err e;
     int rv;
 

@@ -1,6 +1,7 @@
 /* Reading a page: from the transaction that writes, else from the page store, else from app.db or the cache of it, checked by its sum. */
 #include "vfs/file/file.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -50,14 +51,27 @@ static bool has_left(struct dfile *f)
                mark_read(header, NULL) != MARK_DUST);
 }
 
+uint8_t *file_spare_page(struct dfile *f)
+{
+    if (f->spare_page == NULL || f->spare_page_size != f->db->page_size) {
+        free(f->spare_page);
+        f->spare_page_size = f->db->page_size;
+        f->spare_page = malloc(f->spare_page_size);
+    }
+    return f->spare_page;
+}
+
 /* Hosted elsewhere. What is found to be wrong may be so because the host is just writing page or sum. */
 static int read_attached(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
 {
     const struct timespec ms2 = {.tv_nsec = 2000000};
     uint32_t size = f->db->page_size, within = (uint32_t)(offset % size);
-    uint8_t page[65536];
+    uint8_t *page = n == size ? buf : file_spare_page(f);
     int rc = SQLITE_OK;
 
+    if (page == NULL) {
+        return SQLITE_IOERR_NOMEM;
+    }
     for (int i = 0; i < PEEK_TRIES; i++) {
         rc = read_unchecked(f, page, size, offset - within);
         if (rc == SQLITE_OK && base_is_gone(f)) {
@@ -67,8 +81,10 @@ static int read_attached(struct dfile *f, void *buf, uint32_t n, uint64_t offset
             return rc;
         }
         rc = peek_at(f, (uint32_t)(offset / size) + 1, page);
-        if (rc == SQLITE_OK) {
+        if (rc == SQLITE_OK && page != buf) {
             memcpy(buf, page + within, n);
+        }
+        if (rc == SQLITE_OK) {
             break;
         }
         if (has_left(f) || store_state(f->store) != STORE_LIVE) {
@@ -84,15 +100,38 @@ static bool is_whole_page(const struct dfile *f, uint32_t n, uint64_t offset)
     return n == f->db->page_size && offset % n == 0;
 }
 
+/* The checksum is that of the whole page. */
+static int read_part(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
+{
+    uint32_t size = f->db->page_size;
+    uint8_t *page;
+    int rc;
+
+    if (f->db->sums == NULL || size == 0) {
+        return read_unchecked(f, buf, n, offset);
+    }
+    page = file_spare_page(f);
+    if (page == NULL) {
+        return SQLITE_IOERR_NOMEM;
+    }
+    rc = read_unchecked(f, page, size, offset - offset % size);
+    memcpy(buf, page + offset % size, n);
+    return rc == SQLITE_OK ? database_check(f->db, (uint32_t)(offset / size) + 1, page) : rc;
+}
+
+static int read_whole(struct dfile *f, uint32_t pgno, void *buf)
+{
+    int rc = ahead_read(&f->ahead, f->store, read_unchecked, f, pgno, f->db->page_size, buf);
+
+    return rc == SQLITE_OK ? database_check(f->db, pgno, buf) : rc;
+}
+
 static int read_checked(struct dfile *f, void *buf, uint32_t n, uint64_t offset)
 {
-    bool whole = is_whole_page(f, n, offset);
     int rc;
 
     do {
-        rc = whole ? ahead_read(&f->ahead, f->store, read_unchecked, f, (uint32_t)(offset / n) + 1, n, buf)
-                   : read_unchecked(f, buf, n, offset);
-        rc = rc == SQLITE_OK ? database_check(f->db, read_unchecked, f, buf, n, offset) : rc;
+        rc = is_whole_page(f, n, offset) ? read_whole(f, (uint32_t)(offset / n) + 1, buf) : read_part(f, buf, n, offset);
     } while (rc == SQLITE_CORRUPT && ahead_drop(&f->ahead)); /* it may have been repaired since it was read */
     return rc;
 }

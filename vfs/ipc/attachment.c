@@ -12,6 +12,7 @@
 
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/path.h"
 #include "vfs/util/thread.h"
 
 #define HELLO_MS 2000u
@@ -81,7 +82,7 @@ int attachment_hello(struct link *l, uint32_t owner, uint32_t owner_before, bool
 static int connect_once(struct database *db, uint32_t owner_before, bool holds, struct link *l, struct store **store,
     struct welcome *w, struct err *e)
 {
-    char path[4096 + 16];
+    char path[PATH_SIZE + 16];
     int rv = link_connect(&l->fd, db->dir, e);
 
     if (rv != DUST_OK) {
@@ -166,7 +167,7 @@ static bool pause_ms(struct attachment *a, uint32_t ms)
 /* What has taken the name since, as when it left and was started anew, is another: our lock is not on its folder. */
 static bool still_a_member(const struct database *db)
 {
-    char path[4096 + 16];
+    char path[PATH_SIZE + 16];
     struct stat st;
 
     snprintf(path, sizeof path, "%s/host", db->dir);

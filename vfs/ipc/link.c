@@ -15,6 +15,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/path.h"
 
 #define BACKLOG 128
 
@@ -128,7 +129,7 @@ static int name_of(struct sockaddr_un *a, const char *dir, int *dir_fd, struct e
 int link_listen(int *fd, const char *dir, struct err *e)
 {
     struct sockaddr_un a;
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int dir_fd, rv = name_of(&a, dir, &dir_fd, e);
 
     if (rv != DUST_OK) {
@@ -153,7 +154,7 @@ int link_listen(int *fd, const char *dir, struct err *e)
 
 void link_unlist(const char *dir)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
 
     snprintf(path, sizeof path, "%s/socket", dir);
     unlink(path);

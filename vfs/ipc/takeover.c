@@ -1,11 +1,11 @@
 #include "vfs/ipc/takeover.h"
 
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "vfs/ipc/attachment.h"
 #include "vfs/store/lock_info.h"
+#include "vfs/util/path.h"
 
 /* What the previous host process left in its page store. */
 struct previous_host {
@@ -49,7 +49,7 @@ static void reserve_write_lock(struct database *db, const struct previous_host *
 
 int database_host(struct database *db, struct err *e)
 {
-    char new_pages[PATH_MAX + 16], old_pages[PATH_MAX + 16];
+    char new_pages[PATH_SIZE + 16], old_pages[PATH_SIZE + 16];
     struct previous_host previous;
     int rv;
 

@@ -104,15 +104,15 @@ static uint64_t oldest_of(struct store *s, uint32_t pgno)
 static int keep_page(struct store *s, uint32_t pgno, uint64_t limit, uint8_t *buf, store_base_fn base, void *ctx,
     struct err *e)
 {
-    struct held h;
+    const struct held *h;
     uint64_t oldest;
     uint32_t node;
     int rv = DUST_OK, rc;
 
     pthread_mutex_lock(&s->mutex);
-    held_scan(s, &h);
+    h = held_scan(s);
     oldest = oldest_of(s, pgno);
-    if (!held_between(&h, 1, oldest < limit ? oldest : limit)) {
+    if (!held_between(h, 1, oldest < limit ? oldest : limit)) {
         goto done;
     }
     rc = base(ctx, buf, s->page_size, (uint64_t)(pgno - 1) * s->page_size);
@@ -209,7 +209,7 @@ static void forget_folded_beyond(struct store *s, uint32_t n_pages)
 void store_fold_end(struct store *s, struct fold *f, int outcome)
 {
     bool done = outcome == DUST_OK;
-    struct held h;
+    const struct held *h;
     struct version *v;
 
     pthread_mutex_lock(&s->mutex);
@@ -218,7 +218,7 @@ void store_fold_end(struct store *s, struct fold *f, int outcome)
     }
     store_slot_give(s, f->slot);
     s->folding = false;
-    held_scan(s, &h);
+    h = held_scan(s);
     gen_open(s);
     if (done && !f->empty) {
         for (uint32_t i = 0; i < f->n; i++) {
@@ -239,7 +239,7 @@ void store_fold_end(struct store *s, struct fold *f, int outcome)
             node_at(s, n)->folded = 0; /* app.db may hold anything now */
         }
     }
-    store_trim(s, &h);
+    store_trim(s, h);
     gen_close(s);
     while (done && (v = s->oldest) != NULL && v->seq <= s->base.seq) {
         s->oldest = v->next;

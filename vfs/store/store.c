@@ -42,7 +42,14 @@ struct store *store_new(const char *path)
 {
     struct store *s = calloc(1, sizeof *s);
 
-    if (s == NULL || (s->path = strdup(path)) == NULL) {
+    if (s == NULL) {
+        return NULL;
+    }
+    s->path = strdup(path);
+    s->held = malloc(sizeof *s->held);
+    if (s->path == NULL || s->held == NULL) {
+        free(s->held);
+        free(s->path);
         free(s);
         return NULL;
     }
@@ -163,6 +170,7 @@ void store_close(struct store *s)
         }
     }
     region_close(&s->region);
+    free(s->held);
     if (s->fd >= 0) {
         close(s->fd);
     }
@@ -381,6 +389,7 @@ bool store_has(struct store *s, uint32_t pgno, uint64_t seq)
 }
 
 #define FRAME_DAMAGED INT32_MIN /* among the codes of read_once; the caller's own are others */
+#define FRAME_NO_MEMORY (INT32_MIN + 1)
 
 static int read_whole(struct store *s, const struct place *at, void *buf)
 {
@@ -392,14 +401,18 @@ static int read_whole(struct store *s, const struct place *at, void *buf)
     return (uint32_t)page_sum(buf, s->page_size) == at->sum ? 0 : FRAME_DAMAGED;
 }
 
-/* Not inlined, or each read would have this on its stack. */
-__attribute__((noinline)) static int read_part_of_copy(
-    struct store *s, const struct place *at, uint32_t offset, uint32_t n, void *buf)
+/* Rare: the process has too little address space to map the frame. */
+static int read_part_of_copy(struct store *s, const struct place *at, uint32_t offset, uint32_t n, void *buf)
 {
-    uint8_t whole[65536];
-    int rv = read_whole(s, at, whole);
+    uint8_t *whole = malloc(s->page_size);
+    int rv;
 
+    if (whole == NULL) {
+        return FRAME_NO_MEMORY;
+    }
+    rv = read_whole(s, at, whole);
     memcpy(buf, whole + offset, n);
+    free(whole);
     return rv;
 }
 
@@ -479,6 +492,9 @@ int store_read_version(struct store *s, struct snap *snap, uint32_t pgno, uint32
     }
     if (rv == FRAME_DAMAGED) {
         return DUST_CORRUPT;
+    }
+    if (rv == FRAME_NO_MEMORY) {
+        return DUST_NOMEM;
     }
     return rv == 0 ? DUST_OK : rv > 0 ? -rv : rv;
 }

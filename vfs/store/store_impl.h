@@ -99,6 +99,13 @@ struct store_node {
     _Atomic uint32_t sum;     /* of the content, once staged */
 };
 
+/* All snapshots held at the moment, ascending. */
+struct held {
+    uint32_t n;
+    uint32_t readers;
+    uint64_t seq[STORE_MAX_SLOTS]; /* that somebody reads, ascending, each once */
+};
+
 struct store {
     struct region region;
     int fd;
@@ -144,6 +151,7 @@ struct store {
     _Atomic uint64_t durable; /* see store_set_durable */
     struct vid noted;         /* under mutex */
     _Atomic bool durable_awaited;
+    struct held *held; /* under mutex: the result of held_scan, which is too large for a stack */
 };
 
 /* Where they are in the file. */
@@ -254,14 +262,8 @@ bool store_frame_beyond(const struct store *s, uint32_t node, void *buf, size_t 
 /* store_attach.c: what was told last. */
 void store_hear(const struct store *s, struct store_told *out);
 
-/* All snapshots held at the moment, ascending. */
-struct held {
-    uint64_t seq[STORE_MAX_SLOTS]; /* that somebody reads, ascending, each once */
-    uint32_t n;
-    uint32_t readers;
-};
-
-void held_scan(struct store *s, struct held *h);
+/* Under the mutex. The result is valid until that is released. */
+const struct held *held_scan(struct store *s);
 
 /* Is a snapshot in [from, to) held? */
 bool held_between(const struct held *h, uint64_t from, uint64_t to);

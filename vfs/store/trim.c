@@ -39,8 +39,9 @@ static uint32_t held_place(const struct held *h, uint64_t seq)
     return lo;
 }
 
-void held_scan(struct store *s, struct held *h)
+const struct held *held_scan(struct store *s)
 {
+    struct held *h = s->held;
     uint32_t n = n_slots(s);
 
     h->n = h->readers = 0;
@@ -58,6 +59,7 @@ void held_scan(struct store *s, struct held *h)
             h->n++;
         }
     }
+    return h;
 }
 
 bool held_between(const struct held *h, uint64_t from, uint64_t to)
@@ -126,7 +128,7 @@ static bool is_among(uint32_t pgno, const uint32_t *pages, uint32_t n)
 /* No node of v is freed here: each is the newest agreed one of its page. */
 void store_trim_replaced(struct store *s, struct version *v)
 {
-    struct held h;
+    const struct held *h;
 
     while (v->nodes != 0 && s->n_untrimmed < UNTRIMMED_MAX) {
         uint32_t pgno = next_page_of(s, v);
@@ -139,14 +141,14 @@ void store_trim_replaced(struct store *s, struct version *v)
     if (v->next != NULL && s->n_untrimmed < UNTRIMMED_MAX && (s->n_replaced < UNTRIMMED_MAX || s->n_replaced < n_slots(s) / 2)) {
         return;
     }
-    held_scan(s, &h);
+    h = held_scan(s);
     gen_open(s);
     for (uint32_t i = 0; i < s->n_untrimmed; i++) {
-        trim_page(s, s->untrimmed[i], &h);
+        trim_page(s, s->untrimmed[i], h);
     }
     s->n_untrimmed = s->n_replaced = 0;
     while (v->nodes != 0) {
-        trim_page(s, next_page_of(s, v), &h);
+        trim_page(s, next_page_of(s, v), h);
     }
     gen_close(s);
 }

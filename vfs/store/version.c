@@ -545,20 +545,20 @@ void store_watching(struct store *s, bool on)
 
 void store_stats(struct store *s, struct store_stats *out)
 {
-    struct held h;
+    const struct held *h;
 
     pthread_mutex_lock(&s->mutex);
-    held_scan(s, &h);
+    h = held_scan(s);
     *out = (struct store_stats){
         .frames_all = (uint64_t)n_chunks(s) * CHUNK_NODES,
         .frames_used = (uint64_t)n_chunks(s) * CHUNK_NODES - s->n_free,
         .bytes = s->region.size,
-        .readers = h.readers,
+        .readers = h->readers,
         .base_seq = s->base.seq,
         .agreed_seq = atomic_load(&s->head->agreed),
         .head_seq = atomic_load(&s->head->head),
         .versions = s->n_versions,
-        .oldest_reader = h.n != 0 ? h.seq[0] : 0,
+        .oldest_reader = h->n != 0 ? h->seq[0] : 0,
     };
     pthread_mutex_unlock(&s->mutex);
 }

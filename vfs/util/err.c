@@ -114,8 +114,9 @@ int err_set(struct err *e, int code, const char *fmt, ...)
 
 void err_add(struct err *e, const char *fmt, ...)
 {
-    char whole[2 * ERR_TEXT_MAX];
     struct err more;
+    char *whole;
+    size_t n;
     va_list ap;
 
     if (e == NULL) {
@@ -124,8 +125,13 @@ void err_add(struct err *e, const char *fmt, ...)
     va_start(ap, fmt);
     err_setv(&more, DUST_OK, fmt, ap);
     va_end(ap);
-    snprintf(whole, sizeof whole, "%s%s", e->text, more.text);
-    fit(e, whole);
+    n = strlen(e->text);
+    if (n + strlen(more.text) >= sizeof e->text && asprintf(&whole, "%s%s", e->text, more.text) >= 0) {
+        fit(e, whole);
+        free(whole);
+    } else {
+        snprintf(e->text + n, sizeof e->text - n, "%.*s", (int)(sizeof e->text - n - 1), more.text);
+    }
     text_mend(e->text);
 }
 

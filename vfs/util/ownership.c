@@ -4,7 +4,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,6 +13,8 @@
 #include "vfs/util/acl.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/feed_files.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/path.h"
 
 #define SUFFIX "-dust"
 #define LOG_DIRECTORY "/raft"
@@ -30,7 +31,7 @@ enum kind { KIND_DATA, KIND_DIRECTORY, KIND_SHARED_DIRECTORY, KIND_KEY, KIND_FOR
 
 static bool read_model(const char *db_path, struct model *m)
 {
-    char others[PATH_MAX + 32];
+    char others[PATH_SIZE + 32];
 
     snprintf(others, sizeof others, "%s" SUFFIX "/" OTHERS_DIRECTORY, db_path);
     m->has_others = access(others, F_OK) == 0;
@@ -196,13 +197,13 @@ static bool to_database_path(char *path)
 void ownership_inherit(const char *path)
 {
     const char *slash = strrchr(path, '/');
-    char db_path[PATH_MAX];
+    OFF_STACK(char, db_path, PATH_SIZE);
     int saved = errno;
-    struct model m;
+    OFF_STACK(struct model, m, 1);
 
-    if (snprintf(db_path, sizeof db_path, "%s", path) < (int)sizeof db_path && to_database_path(db_path) &&
-        read_model(db_path, &m)) {
-        update(&m, AT_FDCWD, path, slash != NULL ? slash + 1 : path);
+    if (snprintf(db_path, PATH_SIZE, "%s", path) < PATH_SIZE && to_database_path(db_path) &&
+        read_model(db_path, m)) {
+        update(m, AT_FDCWD, path, slash != NULL ? slash + 1 : path);
     }
     errno = saved;
 }
@@ -248,15 +249,15 @@ static uint64_t fingerprint(const struct model *m, const struct stat *dir)
     return hash;
 }
 
-static bool look(const char *db_path, struct model *m, char dir[PATH_MAX], struct stat *st)
+static bool look(const char *db_path, struct model *m, char dir[PATH_SIZE], struct stat *st)
 {
-    return snprintf(dir, PATH_MAX, "%s" SUFFIX, db_path) < PATH_MAX && lstat(dir, st) == 0 && S_ISDIR(st->st_mode) &&
+    return snprintf(dir, PATH_SIZE, "%s" SUFFIX, db_path) < PATH_SIZE && lstat(dir, st) == 0 && S_ISDIR(st->st_mode) &&
            read_model(db_path, m);
 }
 
 void ownership_follow(const char *db_path)
 {
-    char dir[PATH_MAX];
+    char dir[PATH_SIZE];
     int saved = errno;
     struct model m;
     struct stat st;
@@ -269,7 +270,7 @@ void ownership_follow(const char *db_path)
 
 void ownership_follow_change(const char *db_path, struct ownership *seen)
 {
-    char dir[PATH_MAX];
+    char dir[PATH_SIZE];
     int saved = errno;
     struct model m;
     struct stat st;
@@ -285,7 +286,7 @@ void ownership_follow_directory(const char *db_path)
 {
     /* A directory that needs an access control list never looks up to date, and one try is enough. */
     static _Atomic uint64_t last_tried;
-    char dir[PATH_MAX];
+    char dir[PATH_SIZE];
     int saved = errno;
     struct model m;
     struct stat st;

@@ -1,13 +1,13 @@
 #include "vfs/util/patterns.h"
 
-#include <fnmatch.h>
-#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "vfs/util/path.h"
 #include "vfs/util/typed.h"
+#include "vfs/util/wildcard.h"
 
 #define WILDCARDS "*?[\\"
 #define SEPARATORS ":,;\n"
@@ -15,7 +15,7 @@
 
 struct cursor {
     const char *at, *end, *separators;
-    char pattern[PATH_MAX];
+    char pattern[PATH_SIZE];
 };
 
 static void cursor_init(struct cursor *c, const char *list, const char *separators)
@@ -56,58 +56,68 @@ static bool has_wildcard(const char *text)
 /* Resolves the directory in the first n bytes of `text`. Returns the rest of `path` if it is below that directory. */
 static const char *below(const char *text, size_t n, const char *path)
 {
-    char dir[PATH_MAX], real[PATH_MAX];
+    char real[PATH_SIZE];
 
-    if (snprintf(dir, sizeof dir, "%.*s.", (int)n, text) >= (int)sizeof dir || realpath(dir, real) == NULL) {
+    if (snprintf(real, sizeof real, "%.*s.", (int)n, text) >= (int)sizeof real || !path_resolve(real, real)) {
         return NULL;
     }
     n = strcmp(real, "/") == 0 ? 0 : strlen(real);
     return strncmp(path, real, n) == 0 && path[n] == '/' ? path + n + 1 : NULL;
 }
 
+/* Replaces `at` by what it links to. Returns 0 if it is no link, and -1 if the result is too long. Not inlined, so that
+ * its buffer is gone when it returns. */
+__attribute__((noinline)) static int follow_link(char at[PATH_SIZE])
+{
+    size_t dir = (size_t)(patterns_file_name(at) - at);
+    char target[PATH_SIZE];
+    ssize_t n = readlink(at, target, sizeof target);
+
+    if (n <= 0) {
+        return 0;
+    }
+    dir = target[0] == '/' ? 0 : dir;
+    if (dir + (size_t)n >= PATH_SIZE) {
+        return -1;
+    }
+    memcpy(at + dir, target, (size_t)n);
+    at[dir + (size_t)n] = '\0';
+    return 1;
+}
+
 /* Does `name` lead to `path`? The file need not exist yet, even if `name` is a symbolic link to it. */
 static bool leads_to(const char *name, const char *path)
 {
-    char at[PATH_MAX], target[PATH_MAX];
+    const char *file, *rest;
+    char at[PATH_SIZE];
+    int followed = 1;
 
     snprintf(at, sizeof at, "%s", name);
-    for (int i = 0; i < LINKS_MAX; i++) {
-        size_t dir = (size_t)(patterns_file_name(at) - at);
-        ssize_t n = readlink(at, target, sizeof target - 1);
-
-        if (n <= 0) {
-            const char *rest = strcmp(at + dir, patterns_file_name(path)) == 0 ? below(at, dir, path) : NULL;
-
-            return rest != NULL && strcmp(rest, at + dir) == 0;
-        }
-        dir = target[0] == '/' ? 0 : dir;
-        if (dir + (size_t)n >= sizeof at) {
-            return false;
-        }
-        memcpy(at + dir, target, (size_t)n);
-        at[dir + (size_t)n] = '\0';
+    for (int i = 0; i < LINKS_MAX && followed > 0; i++) {
+        followed = follow_link(at);
     }
-    return false;
+    file = patterns_file_name(at);
+    if (followed != 0 || strcmp(file, patterns_file_name(path)) != 0) {
+        return false;
+    }
+    rest = below(at, (size_t)(file - at), path);
+    return rest != NULL && strcmp(rest, file) == 0;
+}
+
+static bool holds_directly(void *path, const char *dir)
+{
+    const char *rest = below(dir, strlen(dir), path);
+
+    return rest != NULL && strchr(rest, '/') == NULL;
 }
 
 /* For a symbolic link to a directory at or after a wildcard. */
 static bool matches_in_expansion(const char *pattern, const char *path)
 {
-    const char *name = patterns_file_name(pattern);
-    char dirs[PATH_MAX];
-    bool found = false;
-    glob_t g = {0};
+    char dirs[PATH_SIZE];
 
-    snprintf(dirs, sizeof dirs, "%.*s", (int)(name - pattern), pattern);
-    if (dirs[0] != '*' && has_wildcard(dirs) && glob(dirs, GLOB_NOSORT | GLOB_MARK, NULL, &g) == 0) {
-        for (size_t i = 0; i < g.gl_pathc && !found; i++) {
-            const char *rest = below(g.gl_pathv[i], strlen(g.gl_pathv[i]), path);
-
-            found = rest != NULL && strchr(rest, '/') == NULL;
-        }
-    }
-    globfree(&g);
-    return found;
+    snprintf(dirs, sizeof dirs, "%.*s", (int)(patterns_file_name(pattern) - pattern), pattern);
+    return dirs[0] != '*' && has_wildcard(dirs) && wildcard_expand(dirs, holds_directly, (void *)path);
 }
 
 static bool matches(const char *pattern, const char *path)
@@ -115,7 +125,7 @@ static bool matches(const char *pattern, const char *path)
     size_t dir = strcspn(pattern, WILDCARDS);
     const char *rest;
 
-    if (fnmatch(pattern, path, 0) == 0) {
+    if (wildcard_match(pattern, path)) {
         return true;
     }
     if (pattern[0] == '*' && pattern[1] == '/') {
@@ -129,8 +139,8 @@ static bool matches(const char *pattern, const char *path)
         dir--;
     }
     rest = has_wildcard(pattern) ? below(pattern, dir, path) : NULL;
-    return (rest != NULL && fnmatch(pattern + dir, rest, 0) == 0) ||
-           (fnmatch(patterns_file_name(pattern), patterns_file_name(path), 0) == 0 &&
+    return (rest != NULL && wildcard_match(pattern + dir, rest)) ||
+           (wildcard_match(patterns_file_name(pattern), patterns_file_name(path)) &&
                matches_in_expansion(pattern, path));
 }
 
@@ -149,12 +159,12 @@ static bool any_matches(const char *list, const char *separators, const char *pa
 /* A file name may really end in a space. */
 static bool matches_verbatim(const char *list, const char *path)
 {
-    char pattern[PATH_MAX];
+    char pattern[PATH_SIZE];
 
     while (*list != '\0') {
         size_t n = strcspn(list, ":");
 
-        if (snprintf(pattern, sizeof pattern, "%.*s", (int)n, list) < PATH_MAX && fnmatch(pattern, path, 0) == 0) {
+        if (snprintf(pattern, sizeof pattern, "%.*s", (int)n, list) < PATH_SIZE && wildcard_match(pattern, path)) {
             return true;
         }
         list += n + (list[n] == ':');
@@ -173,7 +183,7 @@ bool patterns_match_name(const char *list, const char *name)
     struct cursor c;
 
     for (cursor_init(&c, list, SEPARATORS); cursor_next(&c);) {
-        if (fnmatch(patterns_file_name(c.pattern), name, 0) == 0) {
+        if (wildcard_match(patterns_file_name(c.pattern), name)) {
             return true;
         }
     }
@@ -182,7 +192,7 @@ bool patterns_match_name(const char *list, const char *name)
 
 bool patterns_have_one_name(const char *list)
 {
-    char first[PATH_MAX] = "";
+    char first[PATH_SIZE] = "";
     struct cursor c;
 
     for (cursor_init(&c, list, SEPARATORS); cursor_next(&c);) {
@@ -198,7 +208,7 @@ bool patterns_have_one_name(const char *list)
 
 bool patterns_add_absolute(const char *list, char *out, size_t size)
 {
-    char cwd[PATH_MAX];
+    char cwd[PATH_SIZE];
     bool usable = getcwd(cwd, sizeof cwd) != NULL && strpbrk(cwd, WILDCARDS SEPARATORS) == NULL;
     size_t n = (size_t)snprintf(out, size, "%s", list);
     struct cursor c;
@@ -218,18 +228,18 @@ bool patterns_add_absolute(const char *list, char *out, size_t size)
 }
 
 /* Resolves as much of the first n bytes of `text` as exists. */
-static bool resolve(const char *text, size_t n, char out[PATH_MAX])
+static bool resolve(const char *text, size_t n, char out[PATH_SIZE])
 {
-    char known[PATH_MAX + 2], real[PATH_MAX];
+    char real[PATH_SIZE + 2];
 
     for (size_t end = n;; end--) {
         if (end == 0 || text[end - 1] == '/') {
-            snprintf(known, sizeof known, "%.*s.", (int)end, text);
-            if (realpath(known, real) != NULL) {
+            snprintf(real, sizeof real, "%.*s.", (int)end, text);
+            if (path_resolve(real, real)) {
                 size_t rest = n - end - (n > end && text[n - 1] == '/');
 
-                return snprintf(out, PATH_MAX, "%s%s%.*s", rest != 0 && real[1] == '\0' ? "" : real,
-                           rest != 0 ? "/" : "", (int)rest, text + end) < PATH_MAX;
+                return snprintf(out, PATH_SIZE, "%s%s%.*s", rest != 0 && real[1] == '\0' ? "" : real,
+                           rest != 0 ? "/" : "", (int)rest, text + end) < PATH_SIZE;
             }
         }
         if (end == 0) {
@@ -257,7 +267,7 @@ static bool has_absolute_form(const char *list, const char *pattern)
 
 bool patterns_visit_stems(const char *list, bool (*visit)(void *ctx, const char *stem, bool is_file), void *ctx)
 {
-    char stem[PATH_MAX];
+    char stem[PATH_SIZE];
     struct cursor c;
 
     for (cursor_init(&c, list, SEPARATORS); cursor_next(&c);) {
@@ -286,11 +296,11 @@ static bool widen_root(void *ctx, const char *stem, bool is_file)
     return false;
 }
 
-void patterns_root(const char *list, const char *path, char out[PATH_MAX])
+void patterns_root(const char *list, const char *path, char out[PATH_SIZE])
 {
-    snprintf(out, PATH_MAX, "%.*s", (int)(patterns_file_name(path) - path) - 1, path);
+    snprintf(out, PATH_SIZE, "%.*s", (int)(patterns_file_name(path) - path) - 1, path);
     patterns_visit_stems(list, widen_root, out);
     if (out[0] == '\0') {
-        snprintf(out, PATH_MAX, "/");
+        snprintf(out, PATH_SIZE, "/");
     }
 }

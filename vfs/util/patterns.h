@@ -10,6 +10,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "vfs/util/path.h"
+
 /* Returns the part of a path after its last '/'. */
 const char *patterns_file_name(const char *path);
 
@@ -32,6 +34,6 @@ bool patterns_add_absolute(const char *list, char *out, size_t size);
 bool patterns_visit_stems(const char *list, bool (*visit)(void *ctx, const char *stem, bool is_file), void *ctx);
 
 /* The deepest directory that holds `path` and all those stems. */
-void patterns_root(const char *list, const char *path, char out[PATH_MAX]);
+void patterns_root(const char *list, const char *path, char out[PATH_SIZE]);
 
 #endif

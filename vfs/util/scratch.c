@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +9,7 @@
 #include <unistd.h>
 
 #include "vfs/util/fd.h"
+#include "vfs/util/path.h"
 #include "vfs/util/thread.h"
 
 #ifndef MADV_POPULATE_WRITE
@@ -44,7 +44,7 @@ static int disk_is_full(const char *dir, struct err *e)
 /* Processes that do this at once may unlink each other's files, which is what each of them wants anyway. */
 static int open_and_unlink(const char *dir)
 {
-    char path[PATH_MAX];
+    char path[PATH_SIZE];
     int fd = -1, error = EEXIST;
 
     if (snprintf(path, sizeof path, "%s/scratch", dir) >= (int)sizeof path) {

@@ -7,16 +7,32 @@
 #include <pthread.h>
 #include <signal.h>
 
-/* As pthread_create; the thread, and those that it begins, take no signals. */
+#define THREAD_STACK_USUAL_BYTES ((size_t)8 << 20)
+#define THREAD_STACK_OWN_BYTES ((size_t)1 << 20)
+
+/* As pthread_create; the thread, and those that it begins, take no signals.
+ *
+ * The default size of a stack is the program's choice, or follows from `ulimit -s`, and includes its thread-local
+ * variables. So if it is smaller than usual, the thread gets what it needs in addition. */
 static inline int thread_begin(pthread_t *thread, void *(*run)(void *), void *arg)
 {
+    pthread_attr_t attributes;
+    size_t stack_bytes = 0;
     sigset_t all, before;
-    int rv;
+    int rv = pthread_attr_init(&attributes);
 
+    if (rv != 0) {
+        return rv;
+    }
+    pthread_attr_getstacksize(&attributes, &stack_bytes);
+    if (stack_bytes < THREAD_STACK_USUAL_BYTES) {
+        pthread_attr_setstacksize(&attributes, stack_bytes + THREAD_STACK_OWN_BYTES);
+    }
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    rv = pthread_create(thread, NULL, run, arg);
+    rv = pthread_create(thread, &attributes, run, arg);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
+    pthread_attr_destroy(&attributes);
     return rv;
 }
 

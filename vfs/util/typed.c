@@ -5,6 +5,10 @@
 #include <string.h>
 #include <strings.h>
 
+#include "vfs/util/path.h"
+
+#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+
 static bool is_space(char c)
 {
     return c == ' ' || (c >= '\t' && c <= '\r');
@@ -18,6 +22,9 @@ const char *typed_trim(const char *text, size_t *n)
         } else if (is_space(text[0])) {
             text++;
             *n -= 1;
+        } else if (*n >= 3 && memcmp(text, BYTE_ORDER_MARK, 3) == 0) { /* as from $(cat FILE) */
+            text += 3;
+            *n -= 3;
         } else if (*n >= 2 && (text[0] == '"' || text[0] == '\'') && text[*n - 1] == text[0] &&
                    memchr(text + 1, text[0], *n - 2) == NULL) {
             text++;
@@ -42,13 +49,13 @@ bool typed_is(const char *text, const char *word)
     return n == strlen(word) && strncasecmp(text, word, n) == 0;
 }
 
-bool typed_path(const char *text, size_t n, char out[PATH_MAX])
+bool typed_path(const char *text, size_t n, char out[PATH_SIZE])
 {
     const char *home = getenv("HOME");
     bool in_home;
 
     text = typed_trim(text, &n);
     in_home = home != NULL && n >= 2 && text[0] == '~' && text[1] == '/';
-    return n > 0 && n < PATH_MAX &&
-           snprintf(out, PATH_MAX, "%s%.*s", in_home ? home : "", (int)n - in_home, text + in_home) < PATH_MAX;
+    return n > 0 && n < PATH_SIZE &&
+           snprintf(out, PATH_SIZE, "%s%.*s", in_home ? home : "", (int)n - in_home, text + in_home) < PATH_SIZE;
 }

@@ -6,8 +6,10 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Removes white space and pairs of quotes from both ends of the *n bytes at `text`. Returns the new start, and sets *n
- * to the new length. */
+#include "vfs/util/path.h"
+
+/* Removes white space and pairs of quotes from both ends of the *n bytes at `text`, and a UTF-8 byte order mark from the
+ * start. Returns the new start, and sets *n to the new length. */
 const char *typed_trim(const char *text, size_t *n);
 
 /* Is the text NULL, or empty once it is trimmed? */
@@ -18,6 +20,6 @@ bool typed_is(const char *text, const char *word);
 
 /* Copies the n bytes at `text`, trimmed and with a leading ~/ replaced by $HOME. Returns false if the result is empty
  * or too long. */
-bool typed_path(const char *text, size_t n, char out[PATH_MAX]);
+bool typed_path(const char *text, size_t n, char out[PATH_SIZE]);
 
 #endif

@@ -6,6 +6,7 @@
 
 #include "tools/archive/aws/s3_reply.h"
 #include "tools/common/times.h"
+#include "tools/common/utf8.h"
 #include "vfs/util/wall_clock.h"
 
 bool is_one_line(const char *text)
@@ -61,12 +62,13 @@ int credentials_from_json(struct credentials *out, const struct buffer *json, st
                               "?1 ->> 'SecretAccessKey', coalesce(?1 ->> 'SessionToken', ?1 ->> 'Token'), "
                               "?1 ->> 'Expiration' WHERE json_type(?1) = 'object'";
     const char *text = json->len != 0 ? (const char *)json->data : "";
+    size_t mark = json->len >= 3 && memcmp(text, UTF8_BYTE_ORDER_MARK, 3) == 0 ? 3 : 0;
     sqlite3_stmt *row = NULL;
     sqlite3 *db = NULL;
     int rv;
 
     if (sqlite3_open(":memory:", &db) != SQLITE_OK || sqlite3_prepare_v2(db, sql, -1, &row, NULL) != SQLITE_OK ||
-        sqlite3_bind_text(row, 1, text, (int)json->len, SQLITE_STATIC) != SQLITE_OK) {
+        sqlite3_bind_text(row, 1, text + mark, (int)(json->len - mark), SQLITE_STATIC) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "SQLite cannot read the JSON from %s: %s", out->origin, sqlite3_errmsg(db));
     } else if (sqlite3_step(row) != SQLITE_ROW) {
         rv = err_set(e, DUST_MISUSE,

@@ -8,6 +8,7 @@
 
 #include "tools/archive/aws/credential_reply.h"
 #include "tools/archive/aws/s3_reply.h"
+#include "tools/common/utf8.h"
 
 #define TOKEN_FILE_MAX ((size_t)64 << 10)
 #define CONTAINER_RELATIVE "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
@@ -46,6 +47,10 @@ static int read_token(const struct aws_config *c, const char *name, struct buffe
             path, strerror(error));
     }
     out->len = (size_t)n;
+    if (out->len >= 3 && memcmp(out->data, UTF8_BYTE_ORDER_MARK, 3) == 0) {
+        out->len -= 3;
+        memmove(out->data, out->data + 3, out->len);
+    }
     if (!end_text(out)) {
         return out_of_memory(e);
     }
