@@ -97,12 +97,18 @@ void spill_appended(struct spill *s, raft_index first, const struct raft_entry *
     }
 }
 
+static bool is_in_use(const struct raft *r, raft_index index)
+{
+    return index > r->last_stored || !libraft_may_move(r, index);
+}
+
 /* Returns true if it stopped only because it has done enough for one iteration. */
 static bool move_entries(struct spill *s, struct raft *r)
 {
     raft_index before = inside_offset(r) > s->loaded_until ? inside_offset(r) : s->loaded_until;
     size_t on_heap = 0, moved = 0;
 
+    s->awaited = 0;
     for (raft_index i = inside_last_index(r); i > before && moved < STEP_BYTES; i--) {
         const struct raft_entry *entry = inside_entry(r, i);
         void *copy;
@@ -111,7 +117,11 @@ static bool move_entries(struct spill *s, struct raft *r)
             continue;
         }
         on_heap += entry->buf.len;
-        if (on_heap <= SPILL_KEEP_BYTES || i > r->last_stored || !libraft_may_move(r, i)) {
+        if (on_heap <= SPILL_KEEP_BYTES) {
+            continue;
+        }
+        if (is_in_use(r, i)) {
+            s->awaited = s->awaited != 0 ? s->awaited : i;
             continue;
         }
         s->has_freed = true;
@@ -146,8 +156,10 @@ static void remove_files(struct spill *s, raft_index compacted)
 
 void spill_poll(struct spill *s, struct raft *r)
 {
-    if (s->appended_bytes >= SEARCH_BYTES && !move_entries(s, r)) {
-        s->appended_bytes = 0;
+    bool is_released = s->awaited != 0 && (inside_entry(r, s->awaited) == NULL || !is_in_use(r, s->awaited));
+
+    if (is_released || s->appended_bytes >= SEARCH_BYTES) {
+        s->appended_bytes = move_entries(s, r) ? SEARCH_BYTES : 0;
     }
     if (s->files != NULL && inside_offset(r) >= s->lowest_last) {
         remove_files(s, inside_offset(r));

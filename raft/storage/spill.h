@@ -13,6 +13,7 @@
  *   - The files are only a cache. The log's segments are what survives a crash.
  *
  * Failure cases
+ *   - An entry is due while it is still being written or sent: the log is searched again when that has ended.
  *   - The disk is short of space, which the log and the checkpoint need more urgently: entries stay on the heap, and
  *     the next large entries bring another attempt. The same happens if memory runs out.
  *
@@ -39,6 +40,7 @@ struct spill {
     size_t n_files;
     raft_index lowest_last;  /* no file can be removed until the log is compacted up to here */
     raft_index loaded_until; /* the entries up to here were placed by spill_load */
+    raft_index awaited;      /* the newest entry that was due but in use at the last search; 0: none */
     size_t appended_bytes;   /* of large entries, since the log was last searched */
     bool has_freed;          /* much heap memory was freed; for the owner to clear */
 };

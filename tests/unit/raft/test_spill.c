@@ -143,12 +143,24 @@ static void old_entries_move_and_files_go_with_their_last_entry(void **state)
     }
 }
 
-static void entries_that_are_not_stored_stay(void **state)
+/* As while no more entries are appended. */
+static void poll_often(void)
+{
+    for (raft_index i = 0; i < LAST; i++) {
+        spill_poll(&spill, &r);
+    }
+}
+
+static void entries_stay_until_they_are_stored(void **state)
 {
     (void)state;
     r.last_stored = 3;
     append_until(LAST);
+    poll_often();
     assert_int_equal(count_moved(), 3);
+    r.last_stored = LAST;
+    poll_often();
+    assert_int_equal(count_moved(), LAST - KEPT);
 }
 
 static void an_entry_that_is_being_sent_stays_readable(void **state)
@@ -169,7 +181,10 @@ static void an_entry_that_is_being_sent_stays_readable(void **state)
     entries_return(&loan, 1);
 #else
     assert_int_equal(count_moved(), LAST - KEPT - 1);
+    refs[0].count--;
 #endif
+    poll_often();
+    assert_int_equal(count_moved(), LAST - KEPT);
 }
 
 static void the_last_disk_space_is_left_to_the_log(void **state)
@@ -187,7 +202,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(old_entries_move_and_files_go_with_their_last_entry, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(entries_that_are_not_stored_stay, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(entries_stay_until_they_are_stored, set_up, tear_down),
         cmocka_unit_test_setup_teardown(an_entry_that_is_being_sent_stays_readable, set_up, tear_down),
         cmocka_unit_test_setup_teardown(the_last_disk_space_is_left_to_the_log, set_up, tear_down),
     };
