@@ -15,7 +15,8 @@
  *   - Memory runs out: the request comes from a reserve, nothing is sent, and it completes with an error before the
  *     event loop sleeps.
  *   - A probe goes to a member that is down. Its request does not wait for the messages to leave, because it holds an
- *     array of all the entries that the member lacks, and after an error libraft would only probe again.
+ *     array of all the entries that the member lacks, and after an error libraft would only probe again. It carries no
+ *     entries, or the queue would fill with copies of the same ones, which the member would get first when it returns.
  *   - A message is lost: Raft resends it. */
 #include "raft/replication/replicate.h"
 
@@ -454,6 +455,9 @@ static void send_entries(struct node *n, struct send_req *s, struct raft_message
     struct raft_append_entries piece;
     struct follower *f = get_follower(n, m->server_id);
 
+    if (probe && !peers_connected(n->peers, m->server_address)) {
+        m->append_entries.n_entries = 0;
+    }
     if (f != NULL && feed_takes(&f->feed, &n->raft, f->id, &m->append_entries)) {
         send_feed(n, f);
         return;

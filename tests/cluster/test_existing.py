@@ -181,6 +181,21 @@ def test_member_too_far_behind_for_the_log(box):
     assert 1e6 < leader.status()["bytes_out"] - sent < mb * 1e6
 
 
+def test_member_that_returns_gets_what_it_missed_once(box):
+    """The leader probes it with every heartbeat while it is away, and those messages wait for the connection."""
+    a, b, c = box.cluster(3)
+    a.sql("CREATE TABLE t(x)")
+    box.same_files(a, b, c)
+    box.led_by(a, b, c)
+    c.kill9()
+    dropped = a.status()["messages_dropped"]
+    a.sql("INSERT INTO t VALUES(randomblob(900000))")
+    wait_until("old probes are given up", lambda: a.status()["messages_dropped"] > dropped + 10)
+    c.restart()
+    box.settle(a, b, c)
+    assert 900000 < c.status()["bytes_in"] < 3 * 900000
+
+
 def test_past_the_lock_byte_page(box):
     """SQLite uses the page at 1 GiB for its locks, and never for content: a database grows past it, is folded, started
     again, and fetched by another member."""
