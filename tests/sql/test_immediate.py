@@ -1,7 +1,10 @@
 """transactions=immediate, and how it and speculative_reads are set."""
 import textwrap
+import time
 
 import pytest
+
+from cluster import wait_until
 
 COUNT = """
     import threading
@@ -55,6 +58,32 @@ def test_concurrent_transactions_that_read_first_all_succeed(box, m, trace, begi
     assert m.py(COUNT, arg) == []
     assert client.get(running) == []
     assert m.one("SELECT n FROM t") == 160
+
+
+@pytest.mark.parametrize("who", ["host", "client"])
+def test_a_read_waits_for_a_slow_commit_before_it(box, who):
+    """The program has its own trace hook, so dust learns of the transaction only when SQLite asks for a lock."""
+    a, b = box.cluster(2, env={"DUST_ELECTION": "5000"})
+    box.led_by(a, b)
+    a.script("CREATE TABLE t(n); INSERT INTO t VALUES(0)")
+    reader = a if who == "host" else box.worker("client")
+    reader.open("file:%s?transactions=immediate" % a.path, conn="traced", uri=True, trace=True)
+    reader.sql("SELECT n FROM t", conn="traced")
+    b.freeze()
+    first = a.start("sql", conn="main", sql="UPDATE t SET n = n + 1", params=[])
+    a.again(conn="watch")
+    wait_until("the commit is under way", lambda: a.one("SELECT dust_status('in_flight')", conn="watch") == 1)
+    second = reader.start("py", conn="traced", arg=None, code=textwrap.dedent("""
+        conn.execute("BEGIN")
+        n, = conn.execute("SELECT n FROM t").fetchone()
+        conn.execute("UPDATE t SET n = ?", (n + 1,))
+        conn.commit()
+    """))
+    time.sleep(0.8)  # how long the commit takes
+    b.thaw()
+    a.get(first)
+    reader.get(second)
+    assert a.one("SELECT n FROM t") == 2
 
 
 @pytest.mark.parametrize("end", ["COMMIT", "ROLLBACK"])

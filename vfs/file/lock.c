@@ -223,6 +223,17 @@ bool file_locks_before_read(const struct dfile *f)
            !f->options.query_only && f->conn != NULL && f->lib->api->get_autocommit(f->conn) == 0;
 }
 
+/* Without the hook, the write lock was granted only for the length of a retry, and the previous writer's commit may take
+ * longer than that. Once the transaction has read, it could not begin again. */
+static bool keep_lock_to_read(struct dfile *f)
+{
+    if (file_keep_turn(f, true) && file_wait_for_head(f) != DUST_BUSY) {
+        return true;
+    }
+    file_pass_turn(f);
+    return false;
+}
+
 static int take_turn_late(struct dfile *f);
 
 static int lock_shared(struct dfile *f)
@@ -258,6 +269,10 @@ static int lock_shared(struct dfile *f)
         f->snap_ahead = f->displaced = false;
         f->snap_id = (struct vid){{0}};
         f->speculation.read_seq = 0;
+        if (before_read && f->has_turn && !f->by_hook && !keep_lock_to_read(f)) {
+            store_unpin(f->store, &f->snap);
+            return waiting_refuse(f);
+        }
         if (!f->has_turn || !holds_turn(f)) {
             break;
         }
@@ -272,9 +287,6 @@ static int lock_shared(struct dfile *f)
         f->pager_seq = f->snap.seq; /* a new pager has nothing cached, and does not ask */
     }
     f->before_read = before_read && f->has_turn;
-    if (f->before_read && !f->by_hook) {
-        (void)file_keep_turn(f, false); /* renew it: it was granted only for the length of a retry */
-    }
     f->lock = SQLITE_LOCK_SHARED;
     return SQLITE_OK;
 }
