@@ -110,9 +110,10 @@ static void choose_source(struct several *s, const struct listing *l)
     }
     snprintf(dir, PATH_SIZE + 16, "%s-dust", one->src);
     file = unmark_inspect(one->lib->base, one->src);
-    one->is_missing = file.kind == FILE_MISSING || file.kind == FILE_PLAIN ||
-                      (label_load(dir, label, NULL) == DUST_OK &&
-                          (label->id != l->id || (!vid_none(&label->imported) && !vid_equal(&label->imported, &l->born))));
+    one->is_missing =
+        file.kind == FILE_MISSING || file.kind == FILE_PLAIN ||
+        (label_load(dir, label, NULL) == DUST_OK &&
+            (label->id != l->id || (!vid_none(&label->imported) && !vid_equal(&label->imported, &l->born))));
     one->self.page_size = l->page_size;
 }
 

@@ -137,7 +137,8 @@ static bool is_neighbours(const struct paths *paths, const struct label *label)
     char first[OWN_PATH_SIZE + DATABASE_NAME_MAX];
 
     snprintf(first, sizeof first, "%s/%s", paths->root.dir, label->first);
-    return strcmp(label->first, paths->root.first) != 0 && strlen(first) < OWN_PATH_SIZE && exists(first, "-dust/member");
+    return strcmp(label->first, paths->root.first) != 0 && strlen(first) < OWN_PATH_SIZE &&
+           exists(first, "-dust/member");
 }
 
 static int find_owner(const struct placement *p, const struct paths *paths, const char *path, struct label *label,

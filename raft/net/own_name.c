@@ -112,7 +112,8 @@ int own_name_check_loopback(const struct address *address, struct err *e)
     OFF_STACK(struct answer, answer, 1);
 
     lookup_wait(address, true, LEAST_WAIT_MS, answer);
-    return answer->n == 0 && answer->why.code == DUST_REFUSED ? err_set(e, DUST_REFUSED, "%s", answer->why.text) : DUST_OK;
+    return answer->n == 0 && answer->why.code == DUST_REFUSED ? err_set(e, DUST_REFUSED, "%s", answer->why.text)
+                                                              : DUST_OK;
 }
 
 /* ---- listening ---- */

@@ -37,6 +37,7 @@ static void note(uintptr_t lowest)
     const volatile uint8_t *area = (const volatile uint8_t *)lowest; // NOLINT(performance-no-int-to-ptr)
     size_t used = PAINTED_BYTES;
 
+    // NOLINTNEXTLINE(clang-analyzer-core.NullDereference): `lowest` is an address on the stack
     while (used > 0 && area[PAINTED_BYTES - used] == PAINT) {
         used--;
     }
@@ -61,8 +62,8 @@ static void note(uintptr_t lowest)
 // NOLINTBEGIN(readability-inconsistent-declaration-parameter-name)
 MEASURED(sqlite3_initialize, (void), ())
 MEASURED(sqlite3_open_v2, (const char *name, sqlite3 **db, int flags, const char *vfs), (name, db, flags, vfs))
-MEASURED(sqlite3_load_extension, (sqlite3 * db, const char *file, const char *entry, char **error),
-    (db, file, entry, error))
+MEASURED(
+    sqlite3_load_extension, (sqlite3 * db, const char *file, const char *entry, char **error), (db, file, entry, error))
 MEASURED(sqlite3_prepare_v2, (sqlite3 * db, const char *sql, int n, sqlite3_stmt **stmt, const char **rest),
     (db, sql, n, stmt, rest))
 MEASURED(sqlite3_step, (sqlite3_stmt * stmt), (stmt))

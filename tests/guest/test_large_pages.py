@@ -62,7 +62,8 @@ def test_http_the_feed_and_the_view(box, kernel):
     try:
         run("sql", "CREATE TABLE t(x)", path, env=kernel.env)
         connection = http.client.HTTPConnection(listen, timeout=60)
-        connection.request("POST", "/db/execute", json.dumps([["INSERT INTO t VALUES(?)", "x" * 3000001]]))  # a mapped body
+        mapped_body = json.dumps([["INSERT INTO t VALUES(?)", "x" * 3000001]])
+        connection.request("POST", "/db/execute", mapped_body)
         assert json.load(connection.getresponse())["results"][0]["rows_affected"] == 1
         program = """if True:
             import sqlite3, sys

@@ -28,7 +28,8 @@ FUNCTIONS = [
     "* FROM dust_status", "* FROM dust_members", "* FROM dust_metrics", "* FROM dust_log", "* FROM dust_databases",
     "* FROM dust_archives", "dust_wait(1, 10)", "dust_outcome(dust_head())", "dust_checkpoint()",
     "dust_advertise_http('http://127.0.0.1:1')", "dust_transfer(dust_id())"]
-REFUSED = ["dust_remove(99)", "dust_promote(99)", "dust_demote(99)", "dust_drop('none.db')", "dust_start('127.0.0.1:0')",
+REFUSED = ["dust_remove(99)", "dust_promote(99)", "dust_demote(99)", "dust_drop('none.db')",
+           "dust_start('127.0.0.1:0')",
            "dust_backup('/none/' || hex(zeroblob(200)))", "dust_recover('/none', '/none')"]
 
 
@@ -240,7 +241,8 @@ def test_the_command_with_a_small_ulimit(box):
         return subprocess.run(limited + list(args), env=child_env(), capture_output=True, text=True, check=True,
                               timeout=60 * SLOW).stdout
 
-    with subprocess.Popen(limited + ["serve", path, "--bind", address(), "--http", listen, "--changes", "--archive", url],
+    flags = ["--bind", address(), "--http", listen, "--changes", "--archive", url]
+    with subprocess.Popen(limited + ["serve", path, *flags],
                           env=child_env(), stderr=subprocess.PIPE, text=True) as serve:
         try:
             assert any("members: " in line for line in serve.stderr)

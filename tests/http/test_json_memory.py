@@ -39,7 +39,9 @@ def body_of(shape):
 def test_shape(box, shape):
     server, body = Server(box).up(), body_of(shape)
     server.execute("CREATE TABLE t(x)")
-    routes = ["/db/execute"] if "hqt" in shape else ["/db/query", "/db/execute", "/db/request", "/db/execute?queue&wait"]
+    routes = ["/db/query", "/db/execute", "/db/request", "/db/execute?queue&wait"]
+    if "hqt" in shape:
+        routes = ["/db/execute"]
     for route in routes:
         with open("/proc/%d/clear_refs" % server.pid, "w") as f:
             f.write("5")  # the peak starts again from the present size

@@ -40,8 +40,8 @@ static void raise_default_of_threads(void)
 /* Returns only if it has failed. */
 static void run_on_new_stack(void)
 {
-    void *stack = mmap(
-        NULL, THREAD_STACK_USUAL_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
+    void *stack =
+        mmap(NULL, THREAD_STACK_USUAL_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
 
     if (stack == MAP_FAILED || getcontext(&call.context) != 0) {
         return;

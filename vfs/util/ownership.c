@@ -201,8 +201,7 @@ void ownership_inherit(const char *path)
     int saved = errno;
     OFF_STACK(struct model, m, 1);
 
-    if (snprintf(db_path, PATH_SIZE, "%s", path) < PATH_SIZE && to_database_path(db_path) &&
-        read_model(db_path, m)) {
+    if (snprintf(db_path, PATH_SIZE, "%s", path) < PATH_SIZE && to_database_path(db_path) && read_model(db_path, m)) {
         update(m, AT_FDCWD, path, slash != NULL ? slash + 1 : path);
     }
     errno = saved;

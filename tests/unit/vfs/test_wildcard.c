@@ -35,8 +35,8 @@ static const char *random_text(const char *const *parts, size_t n_parts, unsigne
 
 static void compare_with_fnmatch(const char *locale)
 {
-    static const char *const in_patterns[] = {"*", "*", "?", "a", "b", "/", ".", "\xc3\xa9", "\\*", "\\a", "]", "-", "[ab]",
-        "[!a]", "[^a-c]", "[]a]", "[a-]", "[\\]]", "[[:digit:]]", "[![:alpha:]/]", "[\xc3\xa9]", "[[]"};
+    static const char *const in_patterns[] = {"*", "*", "?", "a", "b", "/", ".", "\xc3\xa9", "\\*", "\\a", "]", "-",
+        "[ab]", "[!a]", "[^a-c]", "[]a]", "[a-]", "[\\]]", "[[:digit:]]", "[![:alpha:]/]", "[\xc3\xa9]", "[[]"};
     static const char *const in_texts[] = {"a", "a", "b", "d", "/", ".", "\xc3\xa9", "*", "]", "[", "-", "7"};
     char pattern[TEXT_SIZE], text[TEXT_SIZE];
     unsigned matches = 0;

@@ -3,7 +3,6 @@
 #ifndef DUST_TOOLS_ARCHIVE_OBJECT_H
 #define DUST_TOOLS_ARCHIVE_OBJECT_H
 
-
 #include "raft/identity/key.h"
 #include "tools/archive/format/point.h"
 #include "tools/archive/util/buffer.h"
@@ -50,7 +49,7 @@ struct codec {
     struct codec_key {
         uint8_t id[8], cipher[32], mac[32];
     } keys[KEYS_MAX];
-    unsigned key; /* the one to encrypt with */
+    unsigned key;                   /* the one to encrypt with */
     struct ZSTD_CCtx_s *compressor; /* not ZSTD_CCtx: the command includes this file, and builds without zstd.h */
     struct ZSTD_DCtx_s *decompressor;
 };

@@ -15,7 +15,8 @@
 #define DIGEST_SIZE 32
 #define PROBLEM_MAX 400
 #define DEPTH_MAX 32
-#define PERMISSIONS "the permissions all, execute, query, status, ready, backup, load, snapshot, remove, leader-ops and ui"
+#define PERMISSIONS                                                                                                    \
+    "the permissions all, execute, query, status, ready, backup, load, snapshot, remove, leader-ops and ui"
 
 /* Digests have one length, so they can be compared in constant time. */
 struct user {
@@ -123,7 +124,8 @@ static struct users *users_from(const struct json_value *list, char problem[PROB
         return NULL;
     }
     pthread_mutex_init(&users->mutex, NULL);
-    for (const struct json_value *item = json_first(list); users != NULL && item != NULL; item = json_next(list, item)) {
+    for (const struct json_value *item = json_first(list); users != NULL && item != NULL;
+         item = json_next(list, item)) {
         if (!add_user(users, item, problem)) {
             users_free(users);
             users = NULL;

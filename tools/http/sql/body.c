@@ -212,7 +212,8 @@ static bool decode_rqlite(struct decoder *d, const struct json_value *root)
             return refuse(d, "invalid request: expected a SQL string, or an array that begins with one");
         }
         add_item(d, sql);
-        for (const struct json_value *p = sql != json ? json_next(json, sql) : NULL; p != NULL; p = json_next(json, p)) {
+        for (const struct json_value *p = sql != json ? json_next(json, sql) : NULL; p != NULL;
+             p = json_next(json, p)) {
             if (!decode_parameter(d, p)) {
                 return false;
             }
@@ -233,16 +234,18 @@ static const struct json_value *member(const struct json_value *object, const ch
 
 static bool decode_hqt_parameter(struct decoder *d, const struct json_value *parameter)
 {
-    const struct json_value *key = json_is(parameter, JSON_OBJECT) && parameter->size == 1 ? json_first(parameter) : NULL;
+    const struct json_value *key =
+        json_is(parameter, JSON_OBJECT) && parameter->size == 1 ? json_first(parameter) : NULL;
     const struct json_value *json = key != NULL ? json_value_of(key) : NULL;
+    const char *type = key != NULL ? key->text : "";
     struct value v = {0};
 
-    if (json_is(json, JSON_INTEGER) && strcmp(key->text, "Integer") == 0) {
+    if (json_is(json, JSON_INTEGER) && strcmp(type, "Integer") == 0) {
         return decode_value(d, NULL, json);
     }
-    if (json_is(json, JSON_STRING) && strcmp(key->text, "Text") == 0) {
+    if (json_is(json, JSON_STRING) && strcmp(type, "Text") == 0) {
         decode_text(d, json, &v);
-    } else if (is_number(json) && strcmp(key->text, "Real") == 0) {
+    } else if (is_number(json) && strcmp(type, "Real") == 0) {
         if (!decode_real(d, json, &v)) {
             return false;
         }

@@ -276,7 +276,8 @@ static int by_text_and_place(const void *left, const void *right)
 /* Gives the first of equal keys the value of the last. */
 static bool merge_equal_keys(struct parser *s, struct json_value *object)
 {
-    struct json_value **keys = (struct json_value **)malloc(object->size * sizeof *keys), *key = object + 1;
+    struct json_value **keys = (struct json_value **)malloc(object->size * sizeof(struct json_value *));
+    struct json_value *key = object + 1;
     uint32_t n = object->size;
 
     if (keys == NULL) {
@@ -286,7 +287,7 @@ static bool merge_equal_keys(struct parser *s, struct json_value *object)
         keys[i] = key;
         key += 1 + extent_of(key + 1);
     }
-    qsort((void *)keys, n, sizeof *keys, by_text_and_place);
+    qsort((void *)keys, n, sizeof(struct json_value *), by_text_and_place);
     for (uint32_t first = 0, i = 1; i < n; i++) {
         if (strcmp(keys[i]->text, keys[first]->text) != 0) {
             first = i;
