@@ -7,7 +7,7 @@ import pytest
 import old_release
 from cluster import LIB, SqlError, address, plain, wait_until
 
-pytestmark = pytest.mark.parametrize("version", list(old_release.RELEASES))
+pytestmark = pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])  # 0.3.0 has several databases
 
 
 def start(m, version=None):
