@@ -77,6 +77,31 @@ static int find_end(struct printer *p, struct err *e)
     return rv;
 }
 
+/* A feed that catches up removes its oldest events many at a time, also those that the reader has not reached. So the reader
+ * starts again once the feed has come as far as the end. Whatever stops this wait is reported while printing. */
+static int reopen_at_oldest(struct printer *p, struct err *e)
+{
+    const struct feed_cursor end = {.index = p->end};
+    struct feed_query query = p->query;
+    struct feed_reader *probe;
+    struct feed_piece piece;
+    uint64_t index = 0;
+
+    query.after = &end;
+    p->since_ms = clock_ms();
+    if (feed_reader_open(&query, &probe, e) == DUST_OK) {
+        while (feed_reader_next(probe, &piece, e) == DUST_AGAIN && feed_reader_index(probe) < p->end &&
+               clock_ms() - p->since_ms < (uint64_t)p->request->timeout_ms) {
+            p->since_ms = feed_reader_index(probe) > index ? clock_ms() : p->since_ms;
+            index = feed_reader_index(probe);
+            feed_reader_wait(probe, LOOK_MS);
+        }
+        feed_reader_close(probe);
+    }
+    feed_reader_close(p->reader);
+    return open_reader(p, e);
+}
+
 /* Output is flushed between events, so that a signal does not cut a line short. Returns true at the end. */
 static bool print_piece(struct printer *p, const struct feed_piece *piece)
 {
@@ -187,6 +212,9 @@ int run_changes(struct request *r)
     rv = choose_database(&p, r->args[0], &e);
     rv = rv == DUST_OK ? open_reader(&p, &e) : rv;
     rv = rv == DUST_OK && !r->follow ? find_end(&p, &e) : rv;
+    if (rv == DUST_OK && !r->follow && p.after.index == 0 && feed_reader_index(p.reader) < p.end) {
+        rv = reopen_at_oldest(&p, &e);
+    }
     rv = rv == DUST_OK ? print_events(&p, &e) : rv;
     feed_reader_close(p.reader);
     return rv == DUST_OK ? EXIT_OK : complain_of(&e);

@@ -13,6 +13,7 @@
 
 #define BATCH_PIECES 512u
 #define BATCH_SIZE ((size_t)256 << 10)
+#define OLDEST_BATCH_SIZE ((size_t)4 << 20) /* a head start on the feed, which is about to remove these events */
 
 struct feed_reader {
     struct feed_state *state;
@@ -159,13 +160,13 @@ static int take_piece(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
     return buffer_append(&r->text, database, strlen(database) + 1) ? DUST_OK : out_of_memory(e);
 }
 
-static int take_pieces(struct feed_reader *r, struct err *e)
+static int take_pieces(struct feed_reader *r, size_t max_size, struct err *e)
 {
     sqlite3_stmt *stmt = feed_store_bind(&r->store, SQL_EVENTS_GET, &r->next_key, 1);
     size_t size = 0;
     int rv = DUST_OK;
 
-    for (unsigned i = 0; rv == DUST_OK && i < BATCH_PIECES && size < BATCH_SIZE; i++) {
+    for (unsigned i = 0; rv == DUST_OK && i < BATCH_PIECES && size < max_size; i++) {
         rv = feed_store_step(&r->store, stmt, &r->has_more, e);
         if (!r->has_more) {
             break;
@@ -182,6 +183,7 @@ static int take_pieces(struct feed_reader *r, struct err *e)
 static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
 {
     bool only_checks = is_opening && !wants_oldest(r);
+    size_t max_size = wants_oldest(r) ? OLDEST_BATCH_SIZE : BATCH_SIZE;
     struct feed_progress p = {.index = 0};
     int rv = feed_store_run(&r->store, SQL_BEGIN_READ, 0, 0, e);
 
@@ -194,7 +196,7 @@ static int fetch(struct feed_reader *r, bool is_opening, struct err *e)
     }
     rv = rv == DUST_OK ? locate(r, &p, e) : rv;
     r->given = is_opening ? r->read : r->given;
-    rv = rv == DUST_OK && r->next_key != 0 && !only_checks ? take_pieces(r, e) : rv;
+    rv = rv == DUST_OK && r->next_key != 0 && !only_checks ? take_pieces(r, max_size, e) : rv;
     r->index = rv == DUST_OK && !r->has_more && !only_checks ? p.index : r->index;
     if (!sqlite3_get_autocommit(r->store.db)) {
         feed_store_run(&r->store, SQL_COMMIT, 0, 0, NULL);

@@ -1,6 +1,6 @@
 /* reader - reads a member's feed, from any process that may write to the member. One thread at a time.
  *
- * A reader holds no lock and no snapshot between calls, so a slow one delays nobody. It holds one piece in memory. */
+ * A reader holds no lock and no snapshot between calls, so a slow one delays nobody. It holds one batch in memory. */
 #ifndef DUST_TOOLS_CHANGES_FEED_READER_H
 #define DUST_TOOLS_CHANGES_FEED_READER_H
 
