@@ -5,9 +5,9 @@ limit and a log of its own in BUILD/check/. What fails is printed, and named aga
 A skip that check_skips.py does not accept is a failure. The last line is the sum: N passed, N failed, N skipped.
 """
 import contextlib
+import functools
 import glob
 import os
-import queue
 import re
 import shutil
 import signal
@@ -23,6 +23,7 @@ import check_lint
 import check_packages
 import check_plan
 import check_programs
+import check_queue
 import check_record
 import check_skips
 import fresh_root
@@ -58,10 +59,12 @@ LIMIT = {  # seconds, one run. The simulations get only the processor time that 
     "faults": 1200, "http": 1200, "archive": 1800, "guest": 900, "deploy": 1200, "clients": 1800, "docs": 900, "tools": 600,
     "run": 1800, "changes": 1800, "packages": 3 * 3600,
 }
-ALONE = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
+# These load the machine or need it quiet, so they run last, and no more of them at once than there are cores.
+LAST = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
 LONG = {  # begun first, so that all cores have work to the end
     ("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits"), ("clients", "node"), ("cluster", "kill"), ("http", "console"),
-    ("archive", "worst_days"),
+    ("archive", "worst_days"), ("archive", "uploaders"), ("archive", "outages"), ("changes", "decoder"),
+    ("run", "applications"), ("sql", "through_view"), ("cluster", "disk"), ("cluster", "reader"), ("cluster", "reads"),
 }
 MUTATIONS = 20000  # of the corpus of a fuzz target
 
@@ -289,30 +292,16 @@ def runs_of(build, suites, plan):
                 yield Run(build, suite, name, argv, env, f)
 
 
-def run_all(name, runs, jobs):
-    if not runs:
-        return
-    todo = queue.Queue()
-    for r in runs:
-        todo.put(r)
+def attempt(run):
+    try:
+        run()
+    except Exception as e:
+        fail("%s %s: %r" % (run.suite, run.name, e))
 
-    def work():
-        while True:
-            try:
-                r = todo.get_nowait()
-            except queue.Empty:
-                return
-            try:
-                r()
-            except Exception as e:
-                fail("%s %s: %r" % (r.suite, r.name, e))
 
-    threads = [threading.Thread(target=work) for _ in range(jobs)]
+def run_all(name, runs, most):
     with step(name):
-        for t in threads:
-            t.start()
-        for t in threads:
-            t.join()
+        check_queue.run((functools.partial(attempt, r) for r in runs), CORES, most)
 
 
 def fail(text):
@@ -433,44 +422,50 @@ def main(args):
             shell("dust_configure", os.path.join(ROOT, BUILDS["normal"]["dir"]), *BUILDS["normal"]["options"])
         lint(plan)
     later = {}  # the builds after the first
-    for name, suites in plan.builds.items():
-        build = builds[name]
-        built = later[name].result() if name in later else make(build, suites)
-        if plan.lint and name == "normal":  # after the build, whose object files it reads
-            waiting.append(background.submit(lint, plan))
-        if not later:
-            later = {n: background.submit(make, b, plan.builds[n]) for n, b in builds.items() if n != name}
-        if not built:
-            continue
-        if not usable(build):
-            judge(name, name, [check_skips.Skip("", check_skips.BUILD_DOES_NOT_RUN)])
-            continue
-        # Most tests wait more than they work, except under a sanitizer.
-        jobs = int(os.environ.get("DUST_CHECK_JOBS", CORES if "preload" in build else CORES + 1))
-        runs = [r for r in runs_of(build, suites, plan) if not plan.leaves_out(name, r.suite, r.name)]
-        for suite in suites:
-            if not any(r.suite == suite for r in runs):
-                fail("%s %s: no tests were found" % (name, suite))
-        # Each of the simulations can use all cores by itself.
-        waiting.append(background.submit(run_all, "simulations", [r for r in runs if r.suite == "sim"], 1))
-        # The short tier has too few runs to fill two phases, so all of them are in the second.
-        early = () if plan.short else ("unit", "fuzz", "sql", "tools")
-        run_all(name + ": tests that compute", [r for r in runs if r.suite in early and (r.suite, r.name) not in LONG], jobs)
-        # These wait more than they work; but members that get no processor lose their leadership, so a few are run alone.
-        others = [r for r in runs if r.suite not in ("sim", *early) or (r.suite, r.name) in LONG]
-        others.sort(key=lambda r: (r.suite, r.name) not in LONG)
-        run_all(name + ": tests", [r for r in others if (r.suite, r.name) not in ALONE], jobs)
-        if not plan.short:  # its runs of these are more sensitive
-            waiting[-1].result()
-        run_all(name + ": tests that run alone", [r for r in others if (r.suite, r.name) in ALONE], 1)
-        shutil.rmtree(os.path.join(build["path"], "check", "tmp"), ignore_errors=True)
+    last = []
+
+    def runs_in_order():
+        """Those of a build follow as soon as it is ready, while the runs of the one before it end."""
+        for name, suites in plan.builds.items():
+            build = builds[name]
+            built = later[name].result() if name in later else make(build, suites)
+            if not later:
+                later.update({n: background.submit(make, b, plan.builds[n]) for n, b in builds.items() if n != name})
+            if plan.lint and name == "normal":  # after the build, whose object files it reads
+                waiting.append(background.submit(lint, plan))
+            if not built:
+                continue
+            if not usable(build):
+                judge(name, name, [check_skips.Skip("", check_skips.BUILD_DOES_NOT_RUN)])
+                continue
+            runs = [r for r in runs_of(build, suites, plan) if not plan.leaves_out(name, r.suite, r.name)]
+            for suite in suites:
+                if not any(r.suite == suite for r in runs):
+                    fail("%s %s: no tests were found" % (name, suite))
+            if "sim" in suites:  # each of the simulations can use all cores by itself
+                waiting.append(background.submit(run_all, "simulations", [r for r in runs if r.suite == "sim"], 1))
+            last.extend(r for r in runs if (r.suite, r.name) in LAST)
+            # The programs that only compute come after the tests that wait, and fill the time that those leave.
+            yield from sorted((r for r in runs if r.suite != "sim" and (r.suite, r.name) not in LAST),
+                              key=lambda r: ((r.suite, r.name) not in LONG, r.suite in check_programs.PREFIXES))
+
+    most = int(os.environ.get("DUST_CHECK_JOBS", 4 * CORES))
+    if plan.builds:
+        run_all("tests", runs_in_order(), most)
+    if not plan.short:  # its runs of the last tests are more sensitive
+        for job in waiting:
+            job.result()
+    if last:
+        run_all("tests that need a quiet machine", last, min(most, CORES))
     for job in waiting:
         job.result()
+    for build in builds.values():
+        shutil.rmtree(os.path.join(build["path"], "check", "tmp"), ignore_errors=True)
     if plan.debian13:  # last, because the normal build empties the folder of its logs
         debian13()
     if runs_tests:
         record.save(ROOT)
-    say("the time of each step; those at a low priority overlap with the others:\n" + "\n".join(steps))
+    say("the time of each step; the builds, the lint and the simulations overlap with the tests:\n" + "\n".join(steps))
     say("done")
     for line in skips:
         print("SKIPPED: " + line)
