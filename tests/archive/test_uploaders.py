@@ -196,13 +196,16 @@ def test_one_member_uploads_where_conditions_are_ignored(box, fake_s3, pause):
 
     def writers(n):
         return {fake_s3.objects[key][48] for key in fake_s3.keys("/log/")[-n:]}  # the member's id
-    write_until("one uploads", lambda: len(fake_s3.keys("/log/")) > 5 and len(writers(3)) == 1)
+
+    def one_uploads(n):
+        """Two that write the same names can look like one in the bucket, so the members are asked too."""
+        return len(writers(n)) == 1 and [report(m, url)["state"] for m in members].count("uploading") == 1
+    write_until("one uploads", lambda: len(fake_s3.keys("/log/")) > 5 and one_uploads(3))
     slow = fake_s3.hold("/log/")
     write_until("another takes over", lambda: slow.key in fake_s3.objects)
     slow.release()
     goal = len(fake_s3.keys("/log/")) + 12
-    write_until("one uploads again", lambda: len(fake_s3.keys("/log/")) > goal and len(writers(8)) == 1 and
-                [report(m, url)["state"] for m in members].count("uploading") == 1)
+    write_until("one uploads again", lambda: len(fake_s3.keys("/log/")) > goal and one_uploads(8))
     box.settle(*members)
     for process in running:
         process.stop()
