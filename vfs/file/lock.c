@@ -224,10 +224,12 @@ bool file_locks_before_read(const struct dfile *f)
 }
 
 /* Without the hook, the write lock was granted only for the length of a retry, and the previous writer's commit may take
- * longer than that. Once the transaction has read, it could not begin again. */
+ * longer than that. Once the transaction has read, it could not begin again. After `timeout` it reads the older version all the
+ * same, because SQLITE_BUSY would make the busy handler repeat this wait. */
 static bool keep_lock_to_read(struct dfile *f)
 {
-    if (file_keep_turn(f, true) && file_wait_for_head(f) != DUST_BUSY) {
+    if (file_keep_turn(f, true)) {
+        (void)file_wait_for_head(f);
         return true;
     }
     file_pass_turn(f);
