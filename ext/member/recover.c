@@ -32,6 +32,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/ownership.h"
 
 #define CHUNK 65536
 #define SECTOR 512
@@ -528,6 +529,7 @@ int recovery_run_one(struct recovery *r, struct err *e)
         rv = founding_record_origin(r->lib->base, r->dest, &r->self.cluster, r->part_name, e);
     }
     if (rv == DUST_OK) {
+        ownership_give(r->src, r->dest);
         r->made_file = false;
         database_free(r->db);
         r->db = NULL;

@@ -21,6 +21,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/ownership.h"
 
 struct several {
     struct recovery *request;
@@ -166,6 +167,7 @@ static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e
     if (mkdir(dest, stat(s->request->src, &st) == 0 ? st.st_mode & 0777 : 0700) != 0) {
         return err_sys(e, errno, "cannot create %s", dest);
     }
+    ownership_give(s->request->src, dest);
     recover_into(s, NULL);
     for (unsigned i = 0; i < s->log.found.n_added; i++) {
         if (!vid_none(&s->listings[i].born)) {

@@ -228,6 +228,17 @@ void ownership_copy(const char *from, int fd)
     errno = saved;
 }
 
+void ownership_give(const char *from, const char *to)
+{
+    int saved = errno;
+    struct stat st;
+
+    if (geteuid() == 0 && stat(from, &st) == 0) {
+        (void)!lchown(to, st.st_uid, st.st_gid);
+    }
+    errno = saved;
+}
+
 static uint64_t mix(uint64_t hash, uint64_t value)
 {
     return (hash ^ value) * 0x100000001b3u; /* as FNV-1a does */

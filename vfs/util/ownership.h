@@ -35,6 +35,9 @@ int ownership_open(const char *path, int flags);
 /* Gives the file that is open as `fd` the owner, group and mode of the file at `from`. */
 void ownership_copy(const char *from, int fd);
 
+/* Under root, gives the new file or directory `to` the owner and group of `from`. */
+void ownership_give(const char *from, const char *to);
+
 /* Brings the whole data directory of the database at `db_path` up to date. */
 void ownership_follow(const char *db_path);
 
