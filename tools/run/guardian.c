@@ -12,6 +12,7 @@
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -94,6 +95,48 @@ static pid_t parent_of(int proc, const char *name)
     return after_name != NULL && strlen(after_name) > strlen(") S ") ? (pid_t)strtol(after_name + 4, NULL, 10) : 0;
 }
 
+static bool read_user(pid_t pid, uid_t *out)
+{
+    char path[64], line[256];
+    bool is_read = false;
+    FILE *status;
+
+    snprintf(path, sizeof path, "/proc/%d/status", (int)pid);
+    status = fopen(path, "re");
+    while (status != NULL && !is_read && fgets(line, sizeof line, status) != NULL) {
+        is_read = strncmp(line, "Uid:", strlen("Uid:")) == 0;
+    }
+    if (status != NULL) {
+        fclose(status);
+    }
+    *out = is_read ? (uid_t)strtoul(line + strlen("Uid:"), NULL, 10) : 0;
+    return is_read;
+}
+
+/* Root without CAP_KILL, as in a container, may signal a program that has changed its user only as that user. The system call
+ * changes the user of this thread alone. */
+static bool send_signal(pid_t pid, int number)
+{
+    static bool has_complained;
+    uid_t own = geteuid(), user;
+    bool is_sent = kill(pid, number) == 0;
+
+    if (is_sent || errno != EPERM) {
+        return is_sent;
+    }
+    if (read_user(pid, &user) && syscall(SYS_setresuid, -1, user, -1) == 0) {
+        is_sent = kill(pid, number) == 0;
+        syscall(SYS_setresuid, -1, own, -1);
+    }
+    if (!is_sent && !has_complained) {
+        has_complained = true;
+        complain(EXIT_FAILED,
+            "cannot stop process %d, which runs as another user. Start `dust run` as that user, or give it CAP_KILL",
+            (int)pid);
+    }
+    return is_sent;
+}
+
 struct pids {
     unsigned n;
     pid_t at[TOLD_MAX];
@@ -125,7 +168,7 @@ static pid_t signal_children(int number, pid_t spared, struct pids *told)
         pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
 
         if (pid > 0 && pid != spared && parent_of(dirfd(proc), entry->d_name) == getpid() &&
-            (told == NULL || add_pid(told, pid)) && kill(pid, number) == 0) {
+            (told == NULL || add_pid(told, pid)) && send_signal(pid, number)) {
             found = pid;
         }
     }
@@ -220,7 +263,7 @@ static void launch(struct watch *w, const struct message *m)
 static void signal_program(const struct watch *w, int number)
 {
     if (w->first != 0) {
-        kill(w->first, number);
+        send_signal(w->first, number);
     } else {
         signal_children(number, 0, NULL);
     }
@@ -327,7 +370,7 @@ static _Noreturn void guard(struct watch *w)
         }
     }
     if (w->is_running && w->first != 0) {
-        kill(w->first, SIGKILL);
+        send_signal(w->first, SIGKILL);
     }
     if (w->is_running) {
         kill_descendants(0);
