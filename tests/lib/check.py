@@ -49,7 +49,7 @@ BUILDS = {
     },
     "tsan": {
         "dir": "build-tsan",
-        "options": ["-Db_sanitize=thread", "-Db_lundef=false", "-Db_ndebug=false", "-Dbench=false"],
+        "options": ["-Db_sanitize=thread", "-Db_lundef=false", "-Db_ndebug=false", "-Dbench=false", "-Doptimization=1"],
         "suites": ["unit", "fuzz", "cluster", "attach", "faults"], "select": SANITIZED, "slow": 4, "scale": 0.25,
         "preload": "libtsan.so",
     },
@@ -121,6 +121,8 @@ class Run:
         with open(self.log, "w") as f:
             p = subprocess.Popen(self.build["prefix"] + self.argv, stdin=subprocess.DEVNULL, stdout=f,
                                  stderr=subprocess.STDOUT, cwd=ROOT, env=env, start_new_session=True)
+            if self.suite == "sim":
+                check_background.lower_session(p.pid)
             try:
                 p.wait(limit)
             except subprocess.TimeoutExpired:
@@ -452,9 +454,6 @@ def main(args):
     most = int(os.environ.get("DUST_CHECK_JOBS", 4 * CORES))
     if plan.builds:
         run_all("tests", runs_in_order(), most)
-    if not plan.short:  # its runs of the last tests are more sensitive
-        for job in waiting:
-            job.result()
     if last:
         run_all("tests that need a quiet machine", last, min(most, CORES))
     for job in waiting:
