@@ -10,7 +10,6 @@ dustext_sources = files(
   'member/added.c',
   'member/adding.c',
   'member/begin.c',
-  'member/belonging.c',
   'member/classify.c',
   'member/environment.c',
   'member/founding.c',

@@ -12,11 +12,13 @@ dustraft_sources = files(
   'libraft/inside.c',
   'libraft/readdress.c',
 
+  'identity/belonging.c',
   'identity/bootstrap_file.c',
   'identity/database_name.c',
   'identity/key.c',
   'identity/key_text.c',
   'identity/label.c',
+  'identity/matches.c',
   'identity/member.c',
   'identity/root.c',
   'identity/starts.c',

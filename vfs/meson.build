@@ -14,6 +14,7 @@ dustvfs_sources = files(
   'util/report.c',
   'util/scratch.c',
   'util/quantity.c',
+  'util/tree.c',
   'util/typed.c',
   'util/wakeup.c',
   'util/wildcard.c',

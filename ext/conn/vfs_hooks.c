@@ -5,7 +5,6 @@
 #include "ext/conn/conn.h"
 #include "ext/conn/savepoint.h"
 #include "ext/member/added.h"
-#include "ext/member/belonging.h"
 #include "ext/member/environment.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/open.h"
@@ -52,8 +51,7 @@ static bool is_member(const char *path, int len)
 static bool expects_member(struct sqlite_lib *lib, const char *path, const char *uri)
 {
     return registry_is_member_path(path) || (uri != NULL && lib->api->uri_parameter(uri, "bind") != NULL) ||
-           environment_makes_member(path) ||
-           belonging_is_declared(path, uri != NULL ? lib->api->uri_parameter(uri, "member") : NULL);
+           environment_makes_member(path, uri != NULL ? lib->api->uri_parameter(uri, "member") : NULL);
 }
 
 static void log_failure(struct sqlite_lib *lib, int rc, const struct err *e)

@@ -184,5 +184,5 @@ bool adding_is_due(struct opening *op, int rv)
     struct err why;
 
     return (rv == DUST_EXISTS || rv == DUST_REFUSED) && op->name == op->uri &&
-           (belonging_find(op->name, &op->o, op->first, &why) == DUST_BUSY || op->first[0] != '\0');
+           (environment_find_member(op->name, &op->o, op->first, &why) == DUST_BUSY || op->first[0] != '\0');
 }

@@ -10,6 +10,7 @@
 #include "ext/member/leftover.h"
 #include "ext/member/misspelled.h"
 #include "ext/member/option_table.h"
+#include "ext/member/registry.h"
 #include "ext/util/sqlite_api.h"
 #include "raft/identity/key.h"
 #include "raft/identity/label.h"
@@ -19,7 +20,6 @@
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
-#include "vfs/util/wildcard.h"
 
 #define SUFFIX "-dust"
 
@@ -152,72 +152,88 @@ int environment_read(struct sqlite_lib *lib, const char *path, struct start_opti
     return rv;
 }
 
-bool environment_makes_member(const char *path)
+static enum completion completion_of(const char *first)
+{
+    if (!leftover_is(first)) {
+        return MEMBER_COMPLETE;
+    }
+    return registry_is_claimed(first) ? MEMBER_BEING_CREATED : MEMBER_LEFTOVER;
+}
+
+static bool visit_running(match_fn visit, void *ctx)
+{
+    for (struct hosted *h = registry_next(NULL); h != NULL; h = registry_next(h)) {
+        if (visit(ctx, h->db->path)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int find_member(
+    const char *path, const char *uri_member, bool has_uri_bind, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    struct belonging_settings s = {.patterns = variable("DUST_DB"),
+        .member = uri_member,
+        .bind = variable("DUST_BIND"),
+        .joins = variable("DUST_JOIN") != NULL,
+        .has_own_address = has_uri_bind,
+        .completion_of = completion_of,
+        .visit_running = visit_running};
+
+    if (uri_member == NULL && !has_uri_bind && s.patterns != NULL && patterns_match(s.patterns, path)) {
+        s.member = variable("DUST_MEMBER");
+    }
+    return belonging_of_file(path, &s, first, e);
+}
+
+int environment_find_member(const char *path, const struct start_options *o, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    return find_member(path, options_in_uri(o, "member") ? o->member : NULL, options_in_uri(o, "bind"), first, e);
+}
+
+bool environment_makes_member(const char *path, const char *uri_member)
+{
+    const char *list = variable("DUST_DB");
+    OFF_STACK(char, first, FIRST_PATH_SIZE);
+
+    return (list != NULL && variable("DUST_BIND") != NULL && patterns_match(list, path)) ||
+           find_member(path, uri_member, false, first, NULL) != DUST_OK || first[0] != '\0';
+}
+
+bool environment_root(const char *path, char out[PATH_SIZE])
 {
     const char *list = variable("DUST_DB");
 
-    return list != NULL && variable("DUST_BIND") != NULL && patterns_match(list, path);
+    if (list == NULL || !patterns_match(list, path)) {
+        return false;
+    }
+    patterns_root(list, path, out);
+    return true;
 }
 
 struct other_search {
-    const char *list, *name;
+    const char *name;
     char *other;
 };
 
-static bool is_other(void *ctx, const char *dir)
+static bool is_other(void *ctx, const char *path)
 {
     const struct other_search *s = ctx;
-    size_t n = path_resolve(dir, s->other) ? strlen(s->other) : 0;
 
-    if (n <= strlen(SUFFIX) || strcmp(s->other + n - strlen(SUFFIX), SUFFIX) != 0) {
-        return false;
-    }
-    s->other[n - strlen(SUFFIX)] = '\0';
-    return strcmp(patterns_file_name(s->other), s->name) != 0 && patterns_match(s->list, s->other) &&
-           !label_exists(s->other) && !leftover_is(s->other);
+    snprintf(s->other, PATH_SIZE, "%s", path);
+    return strcmp(patterns_file_name(path), s->name) != 0 && !label_exists(path) && !leftover_is(path);
 }
 
-/* Looks among the data directories that `dirs` expands to for a member that matches the list and has another name. */
-static bool find_other(const char *dirs, const char *list, const char *name, char other[PATH_SIZE])
+/* Looks for a member that matches the list and has another name than `path`. */
+static bool find_other(const char *path, const char *list, char other[PATH_SIZE])
 {
-    return wildcard_expand(dirs, is_other, &(struct other_search){.list = list, .name = name, .other = other});
-}
+    struct other_search s = {.name = patterns_file_name(path), .other = other};
+    OFF_STACK(char, dir, PATH_SIZE);
 
-static bool find_other_beside(const char *path, const char *list, char other[PATH_SIZE])
-{
-    const char *name = patterns_file_name(path);
-    OFF_STACK(char, dirs, 2 * PATH_SIZE + 8);
-    size_t n = 0;
-
-    for (const char *p = path; p < name && n < 2 * PATH_SIZE - 2; p++) {
-        if (strchr("*?[\\", *p) != NULL) {
-            dirs[n++] = '\\';
-        }
-        dirs[n++] = *p;
-    }
-    snprintf(dirs + n, 2 * PATH_SIZE + 8 - n, "*" SUFFIX);
-    return find_other(dirs, list, name, other);
-}
-
-static bool find_other_by_patterns(const char *path, const char *list, char other[PATH_SIZE])
-{
-    OFF_STACK(char, pattern, PATH_SIZE);
-    OFF_STACK(char, dirs, PATH_SIZE + 8);
-    size_t n = strlen(list);
-
-    for (const char *at = typed_trim(list, &n); n > 0;) {
-        size_t one = strcspn(at, ":,;\n"), step = one < n ? one + 1 : n;
-
-        if (typed_path(at, one < n ? one : n, pattern)) {
-            snprintf(dirs, PATH_SIZE + 8, "%s" SUFFIX, pattern);
-            if (find_other(dirs, list, patterns_file_name(path), other)) {
-                return true;
-            }
-        }
-        at += step;
-        n -= step;
-    }
-    return false;
+    snprintf(dir, PATH_SIZE, "%.*s", (int)(s.name - path), path);
+    return matches_visit_members_in(list, dir, is_other, &s) ||
+           matches_visit_members(list, REACH_EXPANSION, is_other, &s);
 }
 
 /* Is DUST_BIND meant for another member that matches the list too? Then it must not move this one. */
@@ -230,8 +246,7 @@ static bool describes_another(const char *list, const char *path, const struct m
     if (bind != NULL && address_read(bind, &a, NULL) == DUST_OK && strcmp(a.text, self->bind) == 0) {
         return false;
     }
-    return !patterns_have_one_name(list) &&
-           (find_other_beside(path, list, other) || find_other_by_patterns(path, list, other));
+    return !patterns_have_one_name(list) && find_other(path, list, other);
 }
 
 /* A variable that was forgotten after a change of keys must not cut the member off. So DUST_KEYFILE replaces the keys
@@ -293,10 +308,7 @@ int environment_check_join(const char *path, const struct start_options *o, stru
 {
     OFF_STACK(char, other, PATH_SIZE);
 
-    if (o->patterns == NULL) {
-        return DUST_OK;
-    }
-    if (!find_other_beside(path, o->patterns, other) && !find_other_by_patterns(path, o->patterns, other)) {
+    if (o->patterns == NULL || !find_other(path, o->patterns, other)) {
         return DUST_OK;
     }
     return err_set(e, DUST_REFUSED,

@@ -1,7 +1,9 @@
 /* environment - which databases the DUST_ variables turn into members.
  *
- * The variables describe one member. The first file that matches DUST_DB becomes its first database, and the others are
- * added to it (belonging.h). A file must never join as a copy of a database with another name: emptying a test database
+ * The variables describe one member. Unless that exists, the first file that matches DUST_DB becomes its first database.
+ * The others are added to it (raft/identity/belonging.h).
+ *
+ * A file must never join as a copy of a database with another name: emptying a test database
  * would empty production. So the patterns go to the leader with the join. If they match its file too, and the names
  * differ, it answers with the name to join with (raft/membership/admit.c). A leader of version 0.2.0 refuses instead,
  * and one of 0.1.0 does not check. */
@@ -9,12 +11,20 @@
 #define DUST_EXT_ENVIRONMENT_H
 
 #include "ext/member/options.h"
+#include "raft/identity/belonging.h"
 
 /* See options_read_environment. */
 int environment_read(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
-/* Do the variables make a member of the database at this full path? */
-bool environment_makes_member(const char *path);
+/* belonging_of_file, with the options from the URI and the variables. */
+int environment_find_member(
+    const char *path, const struct start_options *o, char first[FIRST_PATH_SIZE], struct err *e);
+
+/* Does the database at this full path become a member, or a database of one, given the value of `member` in its URI? */
+bool environment_makes_member(const char *path, const char *uri_member);
+
+/* The directory that holds all that DUST_DB matches. False: it does not match this path. */
+bool environment_root(const char *path, char out[PATH_SIZE]);
 
 /* As environment_read, for an existing member, before this process starts it or attaches to it. It needs no `bind`.
  * `asked` is the database that is being opened, which may be an added one of that member. */

@@ -22,12 +22,12 @@
 #include <poll.h>
 #include <sqlite3ext.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "ext/member/begin.h"
-#include "ext/member/belonging.h"
 #include "ext/member/classify.h"
 #include "ext/member/environment.h"
 #include "ext/member/kept.h"
@@ -129,6 +129,13 @@ static int start(struct opening *op, struct err *e)
     return rv == DUST_OK || (still_selects(op) && !adding_is_due(op, rv)) ? rv : DUST_AGAIN;
 }
 
+/* Members may give their first database different names, and then only the program knows which file is meant. */
+static bool gives_way(const struct opening *op)
+{
+    return is_directory_member(op->name) && op->o.patterns != NULL && getenv(GIVES_WAY_VARIABLE) != NULL &&
+           !patterns_match_name(op->o.patterns, patterns_file_name(op->first_name));
+}
+
 static int join(struct opening *op, struct err *e)
 {
     int rv = is_prepared_by_connection(op) ? op->plain->prepare(op->plain->ctx, &op->o, e) : DUST_OK;
@@ -145,6 +152,12 @@ static int join(struct opening *op, struct err *e)
     op->o.first_name = op->first_name;
     op->o.patterns = op->is_probe ? "*" : op->o.patterns;
     rv = rv == DUST_OK ? registry_join(op->lib, op->name, &op->o, &op->h, e) : rv;
+    if (rv == DUST_REFUSED && op->first_name[0] != '\0' && gives_way(op)) {
+        return err_set(e, rv,
+            "the cluster's first database, %s, does not match DUST_DB. So the member joins only when the program opens "
+            "its file",
+            op->first_name);
+    }
     if (rv == DUST_REFUSED && op->first_name[0] != '\0') {
         return !op->is_probe && (op->name == op->uri || is_directory_member(op->name)) ? adding_follow_redirect(op, e)
                                                                                        : rv;
@@ -375,12 +388,12 @@ static int find_member(struct opening *op, struct err *e)
         op->state != PATH_COPY_OF_SINGLE && op->state != PATH_LEFTOVER) {
         return DUST_OK;
     }
-    while ((rv = belonging_find(op->name, &op->o, op->first, e)) == DUST_BUSY &&
+    while ((rv = environment_find_member(op->name, &op->o, op->first, e)) == DUST_BUSY &&
            clock_ms() - op->begun_ms < JOIN_DEFAULT_MS + CREATOR_WAIT_MS) {
         poll(NULL, 0, POLL_MS);
     }
     op->state = op->first[0] != '\0' ? PATH_ADDED : op->state;
-    return rv;
+    return rv == DUST_EXISTS && !opening_may_write(op) ? DUST_OK : rv;
 }
 
 static int attempt(struct opening *op, struct err *e)
@@ -397,7 +410,7 @@ static int attempt(struct opening *op, struct err *e)
     op->state = classify(op->plain == NULL || op->plain->sees_marker ? op->lib->base : NULL, op->name);
     rv = find_member(op, e);
     if (op->state != PATH_RUNNING && op->state != PATH_ADDED && !options_in_uri(&op->o, "bind") &&
-        belonging_root(op->uri, op->root)) {
+        environment_root(op->uri, op->root)) {
         op->o.root = op->root;
     }
     rv = rv == DUST_OK ? complete_options(op, e) : rv;

@@ -4,9 +4,10 @@
 
 #include <string.h>
 
-#include "ext/member/belonging.h"
 #include "ext/member/classify.h"
+#include "ext/member/environment.h"
 #include "ext/member/open.h"
+#include "raft/identity/belonging.h"
 #include "raft/identity/database_name.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
@@ -30,11 +31,6 @@ struct opening {
     struct hosted *h;
     bool is_pinned;
 };
-
-static inline bool is_directory_member(const char *path)
-{
-    return strcmp(patterns_file_name(path), DIRECTORY_MEMBER) == 0;
-}
 
 /* ---- open.c ---- */
 

@@ -11,12 +11,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "ext/member/belonging.h"
 #include "ext/member/leftover.h"
 #include "ext/member/recover_impl.h"
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
 #include "raft/databases/placement.h"
+#include "raft/identity/belonging.h"
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/takeover.h"
@@ -34,12 +34,11 @@ struct several {
 
 static int first_of(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
 {
-    static const struct start_options none;
     int rv = DUST_OK;
 
     snprintf(first, FIRST_PATH_SIZE, "%s", path);
     if (label_exists(path)) {
-        rv = belonging_find(path, &none, first, e);
+        rv = belonging_by_label(path, first, e);
     }
     return rv == DUST_OK && (first[0] == '\0' || !registry_is_member_path(first) || leftover_is(first)) ? DUST_NOTFOUND
                                                                                                         : rv;

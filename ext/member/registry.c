@@ -27,6 +27,7 @@
 #include "ext/member/resume.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/identity/belonging.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
 #include "raft/node/forked.h"
@@ -148,25 +149,7 @@ struct hosted *registry_of(const struct database *db)
 
 bool registry_is_member_path(const char *path)
 {
-    char dir[PATH_SIZE];
-    struct stat st;
-
-    if (snprintf(dir, sizeof dir, "%s-dust", path) >= (int)sizeof dir) {
-        return false;
-    }
-    if (stat(dir, &st) == 0) {
-        return S_ISDIR(st.st_mode);
-    }
-    switch (errno) {
-    case ENOENT:
-    case ENOTDIR:
-    case EACCES:
-    case ELOOP:
-    case ENAMETOOLONG:
-        return false;
-    default:
-        return true; /* the disk cannot tell: what opens it says so, and a member is not taken for a plain database */
-    }
+    return member_has_data_directory(path);
 }
 
 static void forget(struct hosted *h)

@@ -5,8 +5,10 @@
 #define DUST_RAFT_IDENTITY_DATABASE_NAME_H
 
 #include <stddef.h>
+#include <string.h>
 
 #include "vfs/util/err.h"
+#include "vfs/util/patterns.h"
 
 #define DATABASE_NAME_MAX 200 /* bytes, without the NUL */
 #define DATABASE_DEPTH_MAX 8  /* parts of a name, the file's own included */
@@ -14,6 +16,11 @@
 
 /* The first database of a member that was started on a directory. It holds no tables, and is not listed. */
 #define DIRECTORY_MEMBER ".member"
+
+static inline bool is_directory_member(const char *path)
+{
+    return strcmp(patterns_file_name(path), DIRECTORY_MEMBER) == 0;
+}
 
 /* What a file is renamed to when its database is dropped: this, and the database's id. */
 #define DROPPED_SUFFIX "-dropped-"

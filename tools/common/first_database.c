@@ -1,13 +1,12 @@
 #include "tools/common/first_database.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "raft/identity/label.h"
+#include "raft/identity/belonging.h"
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
 #include "vfs/util/patterns.h"
@@ -34,15 +33,10 @@ static bool cut_suffix(char *text, const char *suffix)
 
 const char *first_database(const char *path, char *out)
 {
-    char real[REAL_PATH_SIZE], root[REAL_PATH_SIZE], dir[REAL_PATH_SIZE + 8];
-    struct label label;
+    char real[REAL_PATH_SIZE], first[FIRST_PATH_SIZE];
 
-    snprintf(root, sizeof root, "%s", real_path(path, real));
-    snprintf(dir, sizeof dir, "%s" SUFFIX, root);
-    memcpy(out, root, sizeof root);
-    if (label_load(dir, &label, NULL) == DUST_OK && cut_suffix(root, label.name)) {
-        join(out, root, label.first);
-    }
+    path = real_path(path, real);
+    snprintf(out, REAL_PATH_SIZE, "%s", belonging_by_label(path, first, NULL) == DUST_OK ? first : path);
     return out;
 }
 
@@ -67,24 +61,31 @@ bool is_data_directory(const char *path)
     return cut_suffix(copy, SUFFIX) && has_sign;
 }
 
+struct census {
+    unsigned n;
+    char *first;
+};
+
+static bool count_member(void *ctx, const char *path)
+{
+    char dir[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
+    struct census *c = ctx;
+
+    snprintf(dir, sizeof dir, "%s" SUFFIX, path);
+    if (is_data_directory(dir)) {
+        first_database(path, first);
+        c->n += c->n == 0 || strcmp(first, c->first) != 0;
+        memcpy(c->first, first, sizeof first);
+    }
+    return c->n == 2;
+}
+
 unsigned members_in_directory(const char *dir, char *out)
 {
-    char path[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
-    DIR *entries = opendir(dir);
-    const struct dirent *entry;
-    unsigned n = 0;
+    struct census c = {.n = 0, .first = out};
 
-    while (entries != NULL && n < 2 && (entry = readdir(entries)) != NULL) {
-        if (join(path, dir, entry->d_name) && is_data_directory(path) && cut_suffix(path, SUFFIX)) {
-            first_database(path, first);
-            n += n == 0 || strcmp(first, out) != 0;
-            memcpy(out, first, sizeof first);
-        }
-    }
-    if (entries != NULL) {
-        closedir(entries);
-    }
-    return n;
+    matches_visit_members_in("*", dir, count_member, &c);
+    return c.n;
 }
 
 const char *database_named(const char *argument, char *out)
@@ -105,11 +106,6 @@ const char *first_database_named(const char *argument, char *out)
     return first_database(database_named(argument, named), out);
 }
 
-bool is_directory_member(const char *path)
-{
-    return strcmp(patterns_file_name(path), DIRECTORY_MEMBER) == 0;
-}
-
 bool name_in_member(const char *first, const char *path, char *out)
 {
     char real[REAL_PATH_SIZE];
@@ -119,37 +115,27 @@ bool name_in_member(const char *first, const char *path, char *out)
     return name != NULL && snprintf(out, REAL_PATH_SIZE, "%s", name) > 0;
 }
 
-/* With `any_kind`, a directory's only member counts too. */
-static bool search_upwards(const char *path, bool any_kind, char *out)
-{
-    char real[REAL_PATH_SIZE], dir[REAL_PATH_SIZE], found[REAL_PATH_SIZE];
-    char *slash;
-
-    snprintf(dir, sizeof dir, "%s", real_path(path, real));
-    for (int depth = 0; depth < DATABASE_DEPTH_MAX && (slash = strrchr(dir, '/')) != NULL; depth++) {
-        slash[1] = '\0';
-        if (join(found, dir, DIRECTORY_MEMBER) && root_owner_is_trusted(found) && is_member(found)) {
-            first_database(found, out);
-            return true;
-        }
-        if (any_kind && members_in_directory(dir, out) == 1 && name_in_member(out, path, found)) {
-            return true;
-        }
-        slash[0] = '\0';
-    }
-    return false;
-}
-
 bool directory_member_above(const char *path, char *out)
 {
-    return search_upwards(path, false, out);
+    char real[REAL_PATH_SIZE];
+
+    return belonging_by_directory(real_path(path, real), out);
 }
 
 bool member_responsible_for(const char *path, char *out)
 {
-    if (!is_member(path)) {
-        return search_upwards(path, true, out);
+    char real[REAL_PATH_SIZE], dir[REAL_PATH_SIZE], name[REAL_PATH_SIZE];
+
+    if (is_member(path)) {
+        first_database(path, out);
+        return true;
     }
-    first_database(path, out);
-    return true;
+    snprintf(dir, sizeof dir, "%s", real_path(path, real));
+    for (int depth = 0; depth < DATABASE_DEPTH_MAX && strchr(dir, '/') != NULL; depth++) {
+        *strrchr(dir, '/') = '\0';
+        if (members_in_directory(dir, out) == 1 && name_in_member(out, path, name)) {
+            return true;
+        }
+    }
+    return directory_member_above(path, out);
 }

@@ -6,6 +6,8 @@
 
 #include <stdbool.h>
 
+#include "raft/identity/database_name.h"
+
 /* The real path of the first database of the member that has this database. Any other file is its own. Returns `out`. */
 const char *first_database(const char *path, char *out);
 
@@ -21,9 +23,6 @@ const char *first_database_named(const char *argument, char *out);
 
 /* How many members have a database directly in this directory: 0, 1, or 2 for more. `out` gets the first database of one. */
 unsigned members_in_directory(const char *dir, char *out);
-
-/* Is this the path of a DIR/.member? */
-bool is_directory_member(const char *path);
 
 /* Is the file, which need not exist, below a directory member? `out` gets that member's first database. */
 bool directory_member_above(const char *path, char *out);

@@ -190,6 +190,29 @@ bool patterns_match_name(const char *list, const char *name)
     return false;
 }
 
+bool patterns_visit(const char *list, bool (*visit)(void *ctx, const char *pattern), void *ctx)
+{
+    struct cursor c;
+
+    for (cursor_init(&c, list, SEPARATORS); cursor_next(&c);) {
+        if (visit(ctx, c.pattern)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool begins_with_star(void *unused, const char *pattern)
+{
+    (void)unused;
+    return pattern[0] == '*';
+}
+
+bool patterns_match_anywhere(const char *list)
+{
+    return patterns_visit(list, begins_with_star, NULL);
+}
+
 bool patterns_have_one_name(const char *list)
 {
     char first[PATH_SIZE] = "";
@@ -303,4 +326,22 @@ void patterns_root(const char *list, const char *path, char out[PATH_SIZE])
     if (out[0] == '\0') {
         snprintf(out, PATH_SIZE, "/");
     }
+}
+
+static bool note_stem(void *inside, const char *stem, bool is_file)
+{
+    snprintf(inside, PATH_SIZE, "%s%s", stem, is_file ? "" : stem[1] != '\0' ? "/x" : "x");
+    return true;
+}
+
+bool patterns_own_root(const char *list, char out[PATH_SIZE])
+{
+    bool is_anchored = !patterns_match_anywhere(list);
+    char inside[PATH_SIZE];
+
+    if ((!is_anchored || !patterns_visit_stems(list, note_stem, inside)) && !resolve("x", 1, inside)) {
+        snprintf(inside, sizeof inside, "/x");
+    }
+    patterns_root(list, inside, out);
+    return is_anchored;
 }

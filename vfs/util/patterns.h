@@ -22,6 +22,12 @@ bool patterns_match(const char *list, const char *path);
 /* Does the last component of a pattern match this file name? */
 bool patterns_match_name(const char *list, const char *name);
 
+/* Calls `visit` for each pattern, until it returns true. */
+bool patterns_visit(const char *list, bool (*visit)(void *ctx, const char *pattern), void *ctx);
+
+/* Does a pattern begin with '*'? */
+bool patterns_match_anywhere(const char *list);
+
 /* Do all patterns end in the same file name, without a wildcard? */
 bool patterns_have_one_name(const char *list);
 
@@ -35,5 +41,9 @@ bool patterns_visit_stems(const char *list, bool (*visit)(void *ctx, const char 
 
 /* The deepest directory that holds `path` and all those stems. */
 void patterns_root(const char *list, const char *path, char out[PATH_SIZE]);
+
+/* The same without a path. Returns false if a pattern begins with '*', which is counted as the current directory although it
+ * matches in any. */
+bool patterns_own_root(const char *list, char out[PATH_SIZE]);
 
 #endif

@@ -1,0 +1,272 @@
+#include "raft/identity/belonging.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "raft/identity/label.h"
+#include "raft/identity/member.h"
+#include "raft/identity/root.h"
+#include "raft/util/address_input.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/patterns.h"
+
+#define SUFFIX "-dust"
+
+bool member_has_data_directory(const char *path)
+{
+    char dir[PATH_SIZE];
+    struct stat st;
+
+    if (snprintf(dir, sizeof dir, "%s" SUFFIX, path) >= (int)sizeof dir) {
+        return false;
+    }
+    if (stat(dir, &st) == 0) {
+        return S_ISDIR(st.st_mode);
+    }
+    return errno != ENOENT && errno != ENOTDIR && errno != EACCES && errno != ELOOP && errno != ENAMETOOLONG;
+}
+
+static bool set_first(char first[FIRST_PATH_SIZE], const char *dir, size_t dir_len, const char *name)
+{
+    memset(first, 0, FIRST_PATH_SIZE);
+    if (snprintf(first, PATH_SIZE, "%.*s/%s", (int)dir_len, dir, name) >= PATH_SIZE) {
+        first[0] = '\0';
+    }
+    return first[0] != '\0';
+}
+
+static size_t directory_length(const char *path)
+{
+    return (size_t)(patterns_file_name(path) - path) - 1;
+}
+
+/* ---- the label ---- */
+
+int belonging_by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    char dir[PATH_SIZE + 8];
+    size_t len = strlen(path), n;
+    struct label label;
+    int rv;
+
+    snprintf(dir, sizeof dir, "%s" SUFFIX, path);
+    rv = label_load(dir, &label, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    n = strlen(label.name);
+    if (len <= n || strcmp(path + len - n, label.name) != 0 || path[len - n - 1] != '/') {
+        return err_set(e, DUST_MOVED,
+            "%s has the data directory of the database %s. Move both back, or delete %s to use the file as a new "
+            "database",
+            path, label.name, dir);
+    }
+    return set_first(first, path, len - n - 1, label.first) ? DUST_OK : err_set(e, DUST_MISUSE, "the path is too long");
+}
+
+/* ---- what is declared ---- */
+
+/* A link stands for the file that it leads to. */
+static void follow_link(char first[FIRST_PATH_SIZE])
+{
+    char real[PATH_SIZE];
+
+    if (path_resolve(first, real)) {
+        set_first(first, real, directory_length(real), patterns_file_name(real));
+    }
+}
+
+static int by_option(const char *member, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    const char *name = patterns_file_name(member);
+    char dir[PATH_SIZE + 2], real[PATH_SIZE];
+    struct stat st;
+    bool is_directory = stat(member, &st) == 0 && S_ISDIR(st.st_mode);
+
+    snprintf(dir, sizeof dir, "%.*s%s", (int)(is_directory ? strlen(member) : (size_t)(name - member)), member,
+        is_directory ? "" : ".");
+    if (!path_resolve(dir, real) || (!is_directory && name[0] == '\0') ||
+        !set_first(first, real, real[1] != '\0' ? strlen(real) : 0, is_directory ? DIRECTORY_MEMBER : name)) {
+        return err_set(e, DUST_MISUSE, "member=%s: expected the member's first database, or its directory", member);
+    }
+    follow_link(first);
+    return DUST_OK;
+}
+
+bool belonging_by_directory(const char *path, char first[FIRST_PATH_SIZE])
+{
+    size_t end = strlen(path);
+
+    while (end > 0) { /* a file that is too deep is refused, and does not silently stay plain */
+        while (end > 0 && path[--end] != '/') {
+        }
+        if (set_first(first, path, end, DIRECTORY_MEMBER) && root_owner_is_trusted(first)) {
+            follow_link(first);
+            if (member_has_data_directory(first)) {
+                return true;
+            }
+        }
+    }
+    first[0] = '\0';
+    return false;
+}
+
+/* ---- the patterns ---- */
+
+enum fit { FIT_NONE, FIT_OTHER, FIT_SHARES, FIT_ADDRESS };
+
+struct census {
+    const struct belonging_settings *settings;
+    const char *path; /* the file that is asked about; NULL: all that match */
+    enum fit fit;     /* of `best` */
+    unsigned n;       /* different members, up to 2 */
+    bool is_pending;
+    char best[FIRST_PATH_SIZE], first[FIRST_PATH_SIZE], dir[FIRST_PATH_SIZE + 8];
+    struct member self;
+};
+
+static enum fit fit_of(struct census *c, const char *first)
+{
+    const struct belonging_settings *s = c->settings;
+    struct address a;
+
+    snprintf(c->dir, sizeof c->dir, "%s" SUFFIX, first);
+    if (member_load(c->dir, &c->self, NULL) != DUST_OK) {
+        return FIT_OTHER;
+    }
+    if (s->bind != NULL && address_read(s->bind, &a, NULL) == DUST_OK && strcmp(a.text, c->self.bind) == 0) {
+        return FIT_ADDRESS;
+    }
+    if (patterns_have_one_name(s->patterns)) { /* members in neighbouring directories may be meant */
+        return s->bind == NULL && root_is_fixed(first) ? FIT_SHARES : FIT_OTHER;
+    }
+    return root_is_fixed(first) || (s->joins && !member_is_alone(&c->self)) ? FIT_SHARES : FIT_OTHER;
+}
+
+/* A match_fn. It stops when no better member can follow. */
+static bool count(void *ctx, const char *database)
+{
+    struct census *c = ctx;
+    const struct belonging_settings *s = c->settings;
+    enum completion completion = MEMBER_COMPLETE;
+    enum fit fit;
+
+    if ((c->path != NULL && strcmp(database, c->path) == 0) || !patterns_match(s->patterns, database)) {
+        return false;
+    }
+    if (!label_exists(database) || belonging_by_label(database, c->first, NULL) != DUST_OK) {
+        set_first(c->first, database, directory_length(database), patterns_file_name(database));
+    }
+    if (s->completion_of != NULL) {
+        completion = s->completion_of(c->first);
+    }
+    c->is_pending = c->is_pending || completion == MEMBER_BEING_CREATED;
+    if (completion != MEMBER_COMPLETE || strcmp(c->first, c->best) == 0 || !member_has_data_directory(c->first)) {
+        return false;
+    }
+    c->n = c->n == 0 ? 1 : 2;
+    fit = fit_of(c, c->first);
+    if (fit > c->fit) {
+        c->fit = fit;
+        memcpy(c->best, c->first, FIRST_PATH_SIZE);
+    }
+    return c->fit >= (s->bind != NULL ? FIT_ADDRESS : FIT_SHARES);
+}
+
+/* The nearest places first. */
+static void count_around_file(struct census *c)
+{
+    const struct belonging_settings *s = c->settings;
+    OFF_STACK(char, dir, PATH_SIZE);
+
+    snprintf(dir, PATH_SIZE, "%.*s", (int)directory_length(c->path), c->path);
+    if (matches_visit_members_in(s->patterns, dir, count, c) ||
+        matches_visit_members(s->patterns, REACH_PATTERNS, count, c) ||
+        (s->visit_running != NULL && s->visit_running(count, c))) {
+        return;
+    }
+    for (unsigned depth = 1; strchr(s->patterns, '*') != NULL && depth < DATABASE_DEPTH_MAX && dir[0] != '\0';
+         depth++) {
+        dir[directory_length(dir)] = '\0';
+        if (matches_visit_members_in(s->patterns, dir, count, c)) {
+            return;
+        }
+    }
+}
+
+/* Such as `*` followed by `/app.db`: the same name in any directory, where each file is a cluster of its own. */
+static bool means_neighbours(const char *patterns)
+{
+    return patterns_match_anywhere(patterns) && patterns_have_one_name(patterns);
+}
+
+static int by_patterns(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    bool needs_member = s->bind == NULL && !means_neighbours(s->patterns);
+    OFF_STACK(struct census, c, 1);
+
+    c->settings = s;
+    c->path = path;
+    count_around_file(c);
+    if (c->fit >= FIT_SHARES || (needs_member && c->n == 1)) {
+        memcpy(first, c->best, FIRST_PATH_SIZE);
+        return DUST_OK;
+    }
+    if (c->is_pending && !patterns_have_one_name(s->patterns)) {
+        return err_set(e, DUST_BUSY, "another process is starting the member that %s belongs to; try again", path);
+    }
+    if (needs_member && c->n > 1) {
+        return err_set(e, DUST_EXISTS,
+            "%s matches DUST_DB, as do members of several clusters. Name the one that is to hold it in DUST_MEMBER, or "
+            "give "
+            "it an address in DUST_BIND",
+            path);
+    }
+    return DUST_OK;
+}
+
+int belonging_of_file(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    int rv = label_exists(path) ? belonging_by_label(path, first, e) : DUST_NOTFOUND;
+
+    if (rv != DUST_CORRUPT && rv != DUST_NOTFOUND) {
+        return rv;
+    }
+    first[0] = '\0';
+    if (s->member != NULL) {
+        rv = by_option(s->member, first, e);
+    } else if (s->has_own_address || is_directory_member(path) ||
+               (s->patterns != NULL && !patterns_match(s->patterns, path))) {
+        return rv == DUST_CORRUPT ? rv : DUST_OK;
+    } else if (belonging_by_directory(path, first)) {
+        rv = DUST_OK;
+    } else if (s->patterns != NULL) {
+        rv = by_patterns(path, s, first, e);
+    }
+    if (strcmp(first, path) == 0) {
+        first[0] = '\0';
+    }
+    return rv == DUST_NOTFOUND ? DUST_OK : rv;
+}
+
+unsigned belonging_of_patterns(const char *root, const struct belonging_settings *s, char first[FIRST_PATH_SIZE])
+{
+    OFF_STACK(char, inside, FIRST_PATH_SIZE);
+    OFF_STACK(struct census, c, 1);
+
+    c->settings = s;
+    set_first(inside, root, root[1] != '\0' ? strlen(root) : 0, DIRECTORY_MEMBER);
+    if (belonging_by_directory(inside, first) &&
+        (member_has_data_directory(inside) || s->bind == NULL || fit_of(c, first) == FIT_ADDRESS)) {
+        return 1;
+    }
+    first[0] = '\0';
+    matches_visit_members(s->patterns, REACH_NEAR, count, c);
+    if (c->fit >= (s->bind != NULL ? FIT_ADDRESS : FIT_SHARES) ||
+        (c->n == 1 && (s->bind != NULL || !means_neighbours(s->patterns)))) {
+        memcpy(first, c->best, FIRST_PATH_SIZE);
+    }
+    return c->n;
+}

@@ -1,0 +1,56 @@
+/* belonging - the member that a file belongs to. The library and the command both ask here. The first rule that applies
+ * decides:
+ *
+ *   1. The file's label names the member.
+ *   2. The option `member` does.
+ *   3. The file has an address of its own, or there are patterns and they do not match it: none.
+ *   4. A directory above it has DIRECTORY_MEMBER, which belongs to that directory's owner, to this user or to root.
+ *   5. The patterns match a member already, and the settings cannot mean a cluster for each file. That is so if `bind` is
+ *      that member's address; or the member has added databases; or there is a `join` and the member is not alone; or there
+ *      is no `bind` and no other member.
+ *
+ * Invariant: without `bind`, a matching file is never left plain beside a member. If several could be meant, that is an error.
+ *
+ * It reads the file system and changes nothing. Paths are absolute, without symbolic links. Any thread. */
+#ifndef DUST_RAFT_IDENTITY_BELONGING_H
+#define DUST_RAFT_IDENTITY_BELONGING_H
+
+#include "raft/identity/matches.h"
+#include "vfs/util/err.h"
+#include "vfs/util/path.h"
+
+/* Each `first` gets the path of a member's first database, with two NULs at its end; or "" for none. */
+#define FIRST_PATH_SIZE (PATH_SIZE + 2)
+
+/* With this variable, a new directory member joins only a cluster whose first database the patterns match. */
+#define GIVES_WAY_VARIABLE "LIBDUST_RUN_GIVES_WAY"
+
+enum completion { MEMBER_COMPLETE, MEMBER_LEFTOVER, MEMBER_BEING_CREATED };
+
+/* Each pointer may be NULL. */
+struct belonging_settings {
+    const char *patterns, *member, *bind;
+    bool joins;
+    bool has_own_address;
+    enum completion (*completion_of)(const char *first);
+    bool (*visit_running)(match_fn visit, void *ctx); /* the members in this process, wherever they are */
+};
+
+/* The member may not exist yet, and is none if `path` is its first database. DUST_BUSY: another process is creating a member
+ * that the file may belong to. DUST_EXISTS: several could be meant. */
+int belonging_of_file(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE], struct err *e);
+
+/* The member that exists for all matching files, before any is opened: that of rule 4 for the directory `root`, or of rule 5.
+ * An only member counts at any address, because it may be moving. Returns the number of members that it has seen, up to 2. */
+unsigned belonging_of_patterns(const char *root, const struct belonging_settings *s, char first[FIRST_PATH_SIZE]);
+
+/* If the disk cannot tell, the answer is yes, so that a member is never taken for a plain database. */
+bool member_has_data_directory(const char *path);
+
+/* Rule 1. DUST_NOTFOUND: there is no label. */
+int belonging_by_label(const char *path, char first[FIRST_PATH_SIZE], struct err *e);
+
+/* Rule 4. The file need not exist. */
+bool belonging_by_directory(const char *path, char first[FIRST_PATH_SIZE]);
+
+#endif

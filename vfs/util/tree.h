@@ -1,0 +1,23 @@
+/* tree - walks the files below a directory, in the order of their names. It follows no symbolic link.
+ *
+ * A directory's names are read before any of them is visited, so the visitor may add files. No state; any thread. */
+#ifndef DUST_VFS_UTIL_TREE_H
+#define DUST_VFS_UTIL_TREE_H
+
+#include <stdbool.h>
+
+enum tree_kind {
+    TREE_FILE,
+    TREE_DIRECTORY,
+    TREE_LINK,
+    TREE_UNREADABLE /* a directory that was to be entered; errno says why not */
+};
+
+enum tree_step { TREE_NEXT, TREE_ENTER, TREE_STOP };
+
+typedef enum tree_step (*tree_visit_fn)(void *ctx, const char *path, enum tree_kind kind);
+
+/* With a `depth` of 1, only the directory's own entries are visited. Returns true if the visitor has stopped it. */
+bool tree_walk(const char *dir, unsigned depth, tree_visit_fn visit, void *ctx);
+
+#endif
