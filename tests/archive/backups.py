@@ -4,14 +4,14 @@ import glob
 import itertools
 import json
 import os
-import signal
 import sqlite3
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from cluster import LIB, SLOW, Process, child_env, wait_until
+from cluster import LIB, SLOW, child_env, wait_until
+from services import Service
 
 DUST = os.path.join(os.path.dirname(LIB), "dust")
 _numbers = itertools.count()
@@ -36,27 +36,9 @@ def refused(*args, status=1, env=None):
     return done.stdout + done.stderr
 
 
-class Daemon(Process):
-    """`dust archive` or `dust serve`."""
-
-    def __init__(self, box, *args, env=None, name="archiver", program=None):
-        super().__init__(box, [program or DUST, *map(str, args)], env, name)
-
-    def log(self):
-        return "".join(self.stderr)
-
-    def says(self, text, times=1, timeout=60):
-        def said():
-            assert self.alive() or self.log().count(text) >= times, self.log()
-            return self.log().count(text) >= times
-        wait_until(f"{self.name} says {text!r}", said, timeout)
-        return self
-
+class Daemon(Service):
     def stop(self, expected=0):
-        self.p.send_signal(signal.SIGTERM)
-        status = self.p.wait(30 * SLOW)
-        self._err.join()
-        assert status == expected, self.log()
+        assert super().stop() == expected, self.log()
 
 
 def archiver(box, member, url, *flags, env=None):

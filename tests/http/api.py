@@ -3,13 +3,13 @@ import base64
 import http.client
 import json
 import os
-import signal
 import socket
 import subprocess
 import urllib.parse
 from dataclasses import dataclass
 
-from cluster import LIB, SLOW, Process, address, child_env, wait_until
+from cluster import LIB, SLOW, address, child_env, wait_until
+from services import Service
 
 DUST = os.path.join(os.path.dirname(LIB), "dust")
 
@@ -34,7 +34,7 @@ class Response:
         return self.json["results"]
 
 
-class Server(Process):
+class Server(Service):
     """One member. `flags` are added to its command line. `login` and `tls` apply to every request to it."""
 
     def __init__(self, box, name="a", flags=(), join=None, env=None, login=None, tls=None, path=None, prefix=()):
@@ -42,33 +42,12 @@ class Server(Process):
         self.address, self.http = address(), address()
         self.port = int(self.http.rpartition(":")[2])
         self.url = ("https://" if tls else "http://") + self.http
-        self.env, self.login, self.tls = env, login, tls
-        argv = [*prefix, DUST, "serve", self.path, "--bind", self.address, "--http", self.http, *map(str, flags)]
-        super().__init__(box, argv + (["--join", join.address] if join else []), env, name)
-
-    def log(self):
-        return "".join(self.stderr)
-
-    def up(self):
-        """Waits until it serves, and knows a leader."""
-        def serves():
-            assert self.alive(), self.log()
-            return "leader: member" in self.log()
-        wait_until("%s serves" % self.name, serves, 60)
-        return self
+        self.login, self.tls = login, tls
+        super().__init__(box, "serve", self.path, "--bind", self.address, "--http", self.http, *flags,
+                         *(["--join", join.address] if join else []), env=env, name=name, prefix=prefix)
 
     def members(self):
         return subprocess.run([DUST, "members", self.path], env=child_env(), capture_output=True, text=True).stdout
-
-    def restart(self):
-        assert not self.alive()
-        Process.__init__(self, self.box, self.argv, self.env, self.name)
-        return self
-
-    def stop(self):
-        """Its exit status after SIGTERM."""
-        self.p.send_signal(signal.SIGTERM)
-        return self.p.wait(30 * SLOW)
 
     def connect(self, timeout=60):
         if self.tls:

@@ -1,4 +1,5 @@
 """Long-running subcommands as child processes of a box."""
+# mypy: allow-untyped-defs, allow-untyped-calls
 import signal
 
 from cluster import SLOW, Process, address, wait_until
@@ -6,15 +7,29 @@ from tool import DUST, as_json
 
 
 class Service(Process):
-    def __init__(self, box, *args, env=None):
-        super().__init__(box, [DUST, *args], env, args[0])
+    """`dust serve`, or another subcommand that runs until it is stopped. `program` is another release's command."""
+
+    def __init__(self, box, *args, env=None, name=None, program=None, prefix=()):
+        self.env = env
+        super().__init__(box, [*prefix, program or DUST, *map(str, args)], env, name or args[0])
 
     def log(self):
         return "".join(self.stderr)
 
-    def says(self, text, times=1):
-        wait_until("it logs " + text, lambda: self.log().count(text) >= times or not self.alive())
-        assert self.alive(), (self.p.returncode, self.log())
+    def says(self, text, times=1, timeout=60):
+        def said():
+            assert self.alive() or self.log().count(text) >= times, (self.p.returncode, self.log())
+            return self.log().count(text) >= times
+        wait_until(f"{self.name} says {text!r}", said, timeout)
+        return self
+
+    def up(self):
+        """Waits until it serves, and knows a leader."""
+        return self.says("leader: member")
+
+    def restart(self):
+        assert not self.alive()
+        Process.__init__(self, self.box, self.argv, self.env, self.name)
         return self
 
     def hang_up(self):
@@ -36,7 +51,7 @@ class Served(Service):
     def __init__(self, box, name, *flags, env=None):
         self.path, self.address = box.path(name + ".db"), address()
         super().__init__(box, "serve", self.path, "--bind", self.address, *flags, env=env)
-        self.says("leader: member")
+        self.up()
 
 
 def voters(box, n, *flags):
