@@ -4,7 +4,6 @@ import dataclasses
 import json
 import os
 import random
-import shutil
 import socket
 import subprocess
 import sys
@@ -32,8 +31,6 @@ import workloads  # noqa: E402
 PROGRAMS = f"{BUILD}/tools/dev/benchmark"
 pytestmark = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-script"), reason="built with -Dbench=false")
 needs_postgres = pytest.mark.skipif(not postgres.programs(), reason="tools/bench has not installed PostgreSQL")
-needs_etcd = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-etcd") or not shutil.which("etcd"),
-                                reason="tools/bench has not installed etcd and its client")
 
 
 def bench(*arguments, status=0):
@@ -97,7 +94,7 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
     (["databases", "--databases", 20], 6 + 3),
     (["changes", "--megabytes", 10, "--writers", 4], 8),
     (["--against", LIB], 8),
-    pytest.param(["http"], 6, marks=needs_etcd),
+    (["http"], 3),
 ], ids=["placement", "lock", "reads", "failover", "vacuum", "databases", "changes", "against", "http"])
 def test_group_reports_its_figures(tmp_path, arguments, measurements):
     assert len(measure(tmp_path, *arguments)["measurements"]) == measurements

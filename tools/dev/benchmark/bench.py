@@ -10,7 +10,7 @@ groups (default: transactions and reads):
   lock          transactions that change nothing, and transactions=auto with a transaction for each request
   reads         point reads, compared with plain SQLite
   django        a Django application under gunicorn on three members, with a 2 ms round trip
-  http          inserts and point reads through `dust serve --http`, compared with etcd, always on loopback
+  http          inserts and point reads through `dust serve --http`, always on loopback
   failover      the pause in commits when the leader is killed
   recovery      how soon writers are back after one fault, compared with etcd
   vacuum        the time and memory of VACUUM of 1 GiB

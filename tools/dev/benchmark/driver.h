@@ -1,6 +1,6 @@
-/* A server, as one connection of a client sees it. worker.c is linked with one driver: http.c or etcd.c.
+/* A server, as one connection of a client sees it. worker.c is linked with one driver, http.c.
  *
- * The data is two tables, or keys with their names. Inserts go into `foo`. Reads take a key of `p`, which is filled
+ * The data is two tables. Inserts go into `foo`. Reads take a key of `p`, which is filled
  * before. A connection is used by one thread at a time. */
 #ifndef DUST_BENCHMARK_DRIVER_H
 #define DUST_BENCHMARK_DRIVER_H

@@ -1,6 +1,6 @@
 /* dust's HTTP API: the target is the HOST:PORT of `dust serve --http`.
  *
- * It is the same kind of client as etcd.c: one blocking connection for each thread, kept alive, with one request at a
+ * It has one blocking connection for each thread, kept alive, with one request at a
  * time. The responses are short, so the server gives their length. A connection that is lost stays lost.
  *
  * An insert has one row, whose name is the unique number in TEXT_BYTES digits, so that lost and repeated rows can be

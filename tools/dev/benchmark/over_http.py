@@ -1,14 +1,12 @@
-"""The group `http`: inserts and point reads through `dust serve --http`, compared with etcd over gRPC."""
+"""The group `http`: inserts and point reads through `dust serve --http`."""
 import argparse
 import contextlib
 import itertools
-import os
-import shutil
 from dataclasses import dataclass, field
 
-from report import Report, number, ratio
+from report import Report
 from served import Served
-from systems import BUILD, KEYS, Etcd, Failed, System
+from systems import KEYS, Failed, System
 from workloads import WARM_UP_S, Samples, measure_in_turn
 
 ROWS = {"Insert, 64 clients": ("insert", 64), "Insert, 1 client": ("insert", 1),
@@ -42,21 +40,13 @@ def check_rows(system: System) -> None:
 
 
 def measure(opt: argparse.Namespace, folder: str) -> Report:
-    if not os.path.exists(f"{BUILD}/tools/dev/benchmark/bench-etcd") or not shutil.which("etcd"):
-        raise Failed("the group 'http' needs etcd: install etcd-server and libnghttp2-dev, and run tools/bench again")
     with contextlib.ExitStack() as stack:
         served = Served(folder)
         stack.callback(served.end)
         served.start()
-        systems = {"dust": served, "etcd": Etcd(folder)}
-        stack.callback(systems["etcd"].end)
-        cases = {(row, name): Requests(system, *load) for row, load in ROWS.items() for name, system in systems.items()}
+        cases = {(row, "dust"): Requests(served, *load) for row, load in ROWS.items()}
         report = measure_in_turn(cases, opt.seconds, opt.reps)
-        for system in systems.values():
-            check_rows(system)
-    table = [["Requests per second, loopback", *systems, "dust / etcd"]]
-    for row in ROWS:
-        dust, etcd = (cases[row, name].samples for name in systems)
-        table.append([row, str(dust), str(etcd), number(ratio(dust.rate, etcd.rate))])
-    report.tables.append(table)
+        check_rows(served)
+    report.tables.append([["Requests per second, loopback", "dust"],
+                          *([row, str(cases[row, "dust"].samples)] for row in ROWS)])
     return report

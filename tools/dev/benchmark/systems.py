@@ -212,40 +212,6 @@ class Dust(System):
             raise Failed("%s: the members are at different versions" % self.name)
 
 
-class Etcd(System):
-    """Three servers; the clients of each in a worker."""
-
-    def __init__(self, folder: str):
-        super().__init__("etcd 3", folder)
-        peers, clients = [address() for _ in range(3)], [address() for _ in range(3)]
-        release()
-        cluster = ",".join("m%d=http://%s" % (i, a) for i, a in enumerate(peers))
-        for i in range(3):
-            log = open(os.path.join(self.dir, "log%d" % i), "w")
-            self.servers.append(subprocess.Popen(
-                ["etcd", "--name", "m%d" % i, "--data-dir", os.path.join(self.dir, "m%d" % i), "--initial-cluster", cluster,
-                 "--initial-cluster-state", "new", "--listen-peer-urls", "http://" + peers[i],
-                 "--initial-advertise-peer-urls", "http://" + peers[i], "--listen-client-urls", "http://" + clients[i],
-                 "--advertise-client-urls", "http://" + clients[i], "--quota-backend-bytes", str(8 << 30)],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log))
-            log.close()
-        self.workers = [Worker("bench-etcd", a) for a in clients]
-        until("etcd", self.up)
-        self.workers[0].sql("fill %d" % KEYS)
-
-    def leads(self, worker):
-        return worker.one("role") == "leader"
-
-    def up(self):
-        try:
-            return any(self.leads(w) for w in self.workers)
-        except Failed:
-            return False
-
-    def count(self):
-        return [int(w.one("count")) for w in self.workers]
-
-
 def memory(pid: int) -> dict[str, int]:
     """Of a process, in bytes: its own resident memory (not files), and its shared memory."""
     found = {}

@@ -1,4 +1,4 @@
-/* What the drivers of systems with servers have in common (etcd.c, http.c): a socket that never waits for longer than
+/* What a driver (http.c) needs: a socket that never waits for longer than
  * TIMEOUT_S, and bytes that grow. */
 #ifndef DUST_BENCHMARK_WIRE_H
 #define DUST_BENCHMARK_WIRE_H

@@ -1,7 +1,6 @@
 /* Sends requests to a server on many connections, through a driver (driver.h). over_http.py controls it.
  *
  *     bench-http HOST:PORT
- *     bench-etcd HOST:PORT
  *
  * Each line of input is a command. The answer ends with a line that is "ok" or starts with "error".
  *
