@@ -46,7 +46,8 @@ static void locks_run(struct node *n, struct job *job)
     }
     if (call->arg[0] != 0 && !named_locks_in_use(n) && !features_all(n, FEATURE_NAMED_LOCKS)) {
         features_explain(n, FEATURE_NAMED_LOCKS, "a named lock", why, sizeof why);
-        call_answer(call, DUST_VERSION, why, 0, NULL);
+        /* A member that is down has not said which version it runs, and may well have them. */
+        call_answer(call, features_known_to_lack(n, FEATURE_NAMED_LOCKS) ? DUST_VERSION : DUST_NOLEADER, why, 0, NULL);
         return;
     }
     out = calloc(1, sizeof *out);

@@ -284,8 +284,8 @@ def test_dust_run_archives_the_last_writes_when_all_its_processes_get_sigterm(bo
     site = Site(box, url)
     program = run_writer(box, site, "last")
     holder = site.sql("SELECT value AS x FROM dust_status WHERE name = 'host_pid'")[0]
-    keeper = int(Path(f"/proc/{holder}/stat").read_text().rpartition(")")[2].split()[1])
-    for pid in (program.pid, keeper, holder):
+    monitor = int(Path(f"/proc/{holder}/stat").read_text().rpartition(")")[2].split()[1])
+    for pid in (program.pid, monitor, holder):
         os.kill(pid, signal.SIGTERM)
     site.sql("INSERT INTO t VALUES('meanwhile')")
     site.archived()

@@ -35,7 +35,7 @@ def spawn(box):
         p.kill()
         p.wait()
         print(p.args, p.log.read_text())
-    wait_until("no keeper is left", lambda: "dust-keeper" not in processes_in(box).values(), 30)
+    wait_until("no monitor is left", lambda: "dust-monitor" not in processes_in(box).values(), 30)
 
 
 @pytest.fixture
@@ -165,8 +165,8 @@ def test_run_outlasts_ctrl_c_and_the_death_of_its_holder(box, spawn):
     assert is_ready(path) and status(path)["host_pid"] == holder
     os.kill(holder, signal.SIGKILL)
     wait_ready(path)
-    keeper, = (pid for pid, name in processes_in(box).items() if name == "dust-keeper")
-    os.kill(keeper, signal.SIGKILL)
+    monitor, = (pid for pid, name in processes_in(box).items() if name == "dust-monitor")
+    os.kill(monitor, signal.SIGKILL)
     wait_until("only the program is left", lambda: list(processes_in(box)) == [p.pid], 30)
     p.stdin.close()
     assert p.wait(30 * SLOW) == 0

@@ -83,7 +83,7 @@ class Machine:
         return tuple((row["name"], row["head"]) for row in tool.as_json("databases", self.path))
 
     def processes(self):
-        """`dust run`, its guardian, the application and its children."""
+        """`dust run`, its launcher, the application and its children."""
         while self.run is not None and self.run.alive():
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread or a child has just ended
                 return tree(self.run.pid)
@@ -244,15 +244,15 @@ def test_it_survives_a_kill_a_pause_and_a_cut(site):
     site.await_waiting(first.machine, second)
 
     since = time.monotonic()
-    supervisor, guardian, *application = second.machine.processes()
-    signal_all([supervisor, guardian, *application], signal.SIGSTOP)
+    foreground, launcher, *application = second.machine.processes()
+    signal_all([foreground, launcher, *application], signal.SIGSTOP)
     third = site.await_successor(second, "paused", since)
     time.sleep(max(0, since + PAUSE_S - time.monotonic()))
     resumed = time.monotonic()
-    signal_all([supervisor, *application], signal.SIGCONT)  # without the guardian, only the fence stops it
+    signal_all([foreground, *application], signal.SIGCONT)  # without the launcher, only the fence stops it
     wait_until("the former copy is asked three times, or gives up",
                lambda: site.ended(second, resumed)[2:] or not is_running(second.pid), 120)
-    signal_all([guardian], signal.SIGCONT)
+    signal_all([launcher], signal.SIGCONT)
     site.await_waiting(second.machine, third)
     site.await_writes(third)
 

@@ -111,12 +111,12 @@ def test_a_killed_machine_is_replaced(site):
 
 def test_a_paused_copy_commits_nothing_when_it_resumes(site):
     first, pid = site.start("abc", "stubborn").await_copy(1)
-    supervisor, guardian, _ = machine = tree(site.runs[first].pid)
+    foreground, launcher, _ = machine = tree(site.runs[first].pid)
     signal_all(machine, signal.SIGSTOP)
     site.await_copy(2)
-    signal_all([supervisor, pid], signal.SIGCONT)  # only the fence is left to stop it
+    signal_all([foreground, pid], signal.SIGCONT)  # only the fence is left to stop it
     wait_until("the former copy fails", lambda: [p for _, p in site.events("failed") if p == pid][2:], 60)
-    signal_all([guardian], signal.SIGCONT)
+    signal_all([launcher], signal.SIGCONT)
     said(site.runs[first], "waiting for the lock app")
     assert not is_running(pid)
     site.check(first, 2)

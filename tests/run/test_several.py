@@ -63,8 +63,8 @@ def test_the_root_is_what_the_patterns_begin_with(box, pattern, root):
 
 
 @LIBRARIES
-def test_without_files_the_first_that_is_opened_has_the_log(box, way):
-    write(box, ["--bind", address(), *way], "storage/main.db", "storage/cache.db")
+def test_if_the_pattern_matches_anywhere_the_first_that_is_opened_has_the_log(box, way):
+    write(box, ["--bind", address(), *way], "storage/main.db", "storage/cache.db", pattern="*.db")
     assert list(Path(box.dir).rglob("*-dust/member")) == [Path(box.path("storage/main.db-dust/member"))]
     assert names(box.path("storage")) == ["cache.db", "main.db"]
 

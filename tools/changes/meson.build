@@ -15,5 +15,5 @@ dustchanges = static_library('dustchanges',
   pic: true,
 )
 
-# The webhook is a part of the command, because it uses the locks of `dust run`.
+# The webhook is a part of the command, because only that can take a named lock.
 webhook_sources = files('webhook/batch.c', 'webhook/body.c', 'webhook/election.c', 'webhook/notices.c', 'webhook/webhook.c')

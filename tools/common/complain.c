@@ -71,3 +71,8 @@ void log_line(const char *line)
 {
     log_event("%s", line);
 }
+
+void log_beside_program(const char *line)
+{
+    complain(EXIT_OK, "%s", line);
+}

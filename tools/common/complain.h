@@ -32,4 +32,7 @@ void log_line(const char *line);
  * reason why dust could not open a database, and it misleads: the extension did load. `text` may be NULL. */
 void strip_extension_prefix(char *text);
 
+/* With the prefix of `complain`, for a stderr that is shared. */
+void log_beside_program(const char *line);
+
 #endif

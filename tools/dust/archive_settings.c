@@ -8,31 +8,6 @@
 #include "vfs/util/quantity.h"
 #include "vfs/util/typed.h"
 
-#define SPACE " \t\r\n"
-
-/* The variable may hold several URLs, with white space between them. */
-static int read_urls(const struct request *r, struct archiver_options *o)
-{
-    static char *copy; /* lives as long as the process */
-    const char *list = getenv("DUST_ARCHIVE");
-    char *rest = NULL;
-    int rv = EXIT_OK;
-
-    memcpy((void *)o->urls, (const void *)r->urls, sizeof r->urls);
-    o->n_urls = r->n_urls;
-    if (r->n_urls != 0 || list == NULL || typed_is_blank(list) || !command_is_among(r->command, "serve run archive")) {
-        return EXIT_OK;
-    }
-    copy = strdup(list);
-    if (copy == NULL) {
-        return complain(EXIT_FAILED, "out of memory");
-    }
-    for (char *url = strtok_r(copy, SPACE, &rest); rv == EXIT_OK && url != NULL; url = strtok_r(NULL, SPACE, &rest)) {
-        rv = flags_add_url(o->urls, &o->n_urls, url);
-    }
-    return rv;
-}
-
 static int choose_point(const struct request *r, struct archive_settings *s)
 {
     bool at = flags_given(r, "--at") != NULL, index = flags_given(r, "--index") != NULL;
@@ -72,10 +47,11 @@ static int check_restore_variable(const struct request *r, const struct archive_
 int archive_settings_read(const struct request *r, struct archive_settings **out)
 {
     static struct archive_settings settings;
-    int rv = read_urls(r, &settings.archiver);
+    int rv = choose_point(r, &settings);
 
     *out = &settings;
-    rv = rv == EXIT_OK ? choose_point(r, &settings) : rv;
+    memcpy((void *)settings.archiver.urls, (const void *)r->urls, sizeof r->urls);
+    settings.archiver.n_urls = r->n_urls;
     rv = rv == EXIT_OK ? flags_read_group(r, GROUP_ARCHIVE, &settings) : rv;
     rv = rv == EXIT_OK ? read_key(r, &settings) : rv;
     return rv == EXIT_OK ? check_restore_variable(r, &settings) : rv;

@@ -65,11 +65,9 @@ bool archiving_restores(void)
 
 int archiving_prepare(const char *path, void (*log)(const char *line))
 {
-    char real[REAL_PATH_SIZE];
     int rv;
 
     say = log;
-    restored_drop_if_stale(real_path(path, real));
     if (module == NULL) {
         return EXIT_OK;
     }
@@ -154,31 +152,11 @@ static void log_error(const char *what, const struct err *e)
     say(line);
 }
 
-/* Also without an archive, because a start that was interrupted may be repeated with other flags. */
-static bool complete_restore(const char *path)
-{
-    static bool is_tried, is_complete;
-    char real[REAL_PATH_SIZE];
-    struct err e;
-
-    if (!is_tried) {
-        is_tried = true;
-        is_complete = restored_import(real_path(path, real), say, &e) == DUST_OK;
-        if (!is_complete) {
-            log_error("stopping, because the restore is not complete", &e);
-        }
-    }
-    return is_complete;
-}
-
 int archiving_tick(const char *path)
 {
     static struct err logged;
     struct err e;
 
-    if (!complete_restore(path)) {
-        return EXIT_FAILED;
-    }
     if (archiver != NULL && archiving_restores() && module->is_foreign(archiver)) {
         restore_if_empty_refusal(settings->archiver.urls[0], &e);
         log_error("stopping", &e);
@@ -345,15 +323,18 @@ static int archive_until_stopped(sqlite3 *db, const char *path)
 int run_archive(struct request *r)
 {
     static char *first; /* the archiver's threads may outlast this function */
+    char real[REAL_PATH_SIZE];
     const char *path;
     sqlite3 *db;
     int rv;
 
     signal(SIGPIPE, SIG_IGN);
+    restored_drop_if_stale(real_path(r->args[0], real));
     rv = archiving_configure(r);
     rv = rv == EXIT_OK ? archiving_prepare(r->args[0], log_line) : rv;
     if (rv == EXIT_OK && module == NULL) {
-        rv = complain(EXIT_USAGE, "`dust archive` needs a target: add --to file:///PATH or --to s3://BUCKET/PREFIX");
+        rv = complain(
+            EXIT_USAGE, "`dust archive` needs a target: add --archive file:///PATH or --archive s3://BUCKET/PREFIX");
     }
     rv = rv == EXIT_OK ? open_to_read(r, r->args[0], true, &db) : rv;
     if (rv != EXIT_OK) {
@@ -367,7 +348,7 @@ int run_archive(struct request *r)
     first = one_text(db, "SELECT value FROM temp.dust_status WHERE name = 'first_database'", NULL);
     path = first != NULL ? first : sqlite3_db_filename(db, "main");
     stop_orderly(path);
-    rv = complete_restore(path) ? start_when_possible(r, path) : EXIT_FAILED;
+    rv = restored_complete(path, log_line) ? start_when_possible(r, path) : EXIT_FAILED;
     if (rv == EXIT_OK) {
         rv = settings->once ? archive_once(db, r->args[0]) : archive_until_stopped(db, path);
     }

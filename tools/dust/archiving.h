@@ -1,4 +1,4 @@
-/* archiving - the archiver of `dust serve`, `dust run` and `dust archive`. Main thread only.
+/* archiving - the archiver of `dust serve`, `dust run` and `dust archive`. One thread at a time.
  *
  * Each function does nothing if no archive was given. Those with a result return an exit code. */
 #ifndef DUST_TOOLS_ARCHIVING_H

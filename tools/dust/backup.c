@@ -17,7 +17,7 @@
 #include "tools/dust/behind_log.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/deadline.h"
-#include "tools/dust/holder.h"
+#include "tools/dust/directory.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
 
@@ -68,7 +68,7 @@ static int back_up_row(const struct request *r, char **row, const char *partial)
     if (snprintf(dest, sizeof dest, "%s/%s", partial, row[0]) >= (int)sizeof dest) {
         return complain(EXIT_FAILED, "the path for the copy of %s is too long. Choose a shorter destination", row[0]);
     }
-    holder_make_directory(dest);
+    directory_make_parents(dest);
     rv = back_up_one(r, row[1], dest, false);
     for (char *slash; is_copied(rv) && (slash = strrchr(dest + strlen(partial) + 1, '/')) != NULL;) {
         *slash = '\0';

@@ -39,14 +39,9 @@ static int prepare_new(const struct request *r, char path[REAL_PATH_SIZE])
                : rv;
 }
 
-static void print_import(const char *line)
-{
-    complain(EXIT_OK, "%s", line);
-}
-
 static int import_all(sqlite3 *db, const char *dir)
 {
-    struct import im = {.first = sqlite3_db_filename(db, "main"), .log = print_import};
+    struct import im = {.first = sqlite3_db_filename(db, "main"), .log = log_beside_program};
 
     import_directory(&im, dir);
     return im.n_refused == 0 && !im.is_postponed
@@ -75,7 +70,7 @@ int run_start(struct request *r)
         rv = complain(EXIT_USAGE, "`dust start` needs the address to listen on, for example --bind 127.0.0.1:4001");
     }
     if (rv == EXIT_OK) {
-        rv = recovered_prepare(r, path, NULL, print_import);
+        rv = recovered_prepare(r, path, NULL, log_beside_program);
     }
     if (rv == EXIT_OK) {
         rv = open_new(r, path, &db);

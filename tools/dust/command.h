@@ -15,7 +15,7 @@ struct request {
     const char *values[FLAGS_MAX]; /* the URI parameters, by row of the option table (member_options.h) */
     const char *urls[URLS_MAX];    /* of --archive or --to */
     unsigned n_urls;
-    const char *bind, *join, *role, *keyfile; /* from a flag or a variable */
+    const char *bind, *join, *role, *keyfile, *named_member; /* from a flag or a variable */
     bool join_is_flag;
     bool may_bootstrap; /* it has bootstrap_expect */
     bool join_is_empty; /* DUST_JOIN is set, but empty */

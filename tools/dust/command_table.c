@@ -81,7 +81,7 @@ const struct command command_table[COMMANDS] = {
         "remove a database from all members",
         "Each member renames its copy to FILE-dropped-ID, a plain database. With NAME,\n"
         "as `dust databases` lists it, the first argument only says which member is meant.\n"
-        "The member's first database cannot be dropped."},
+        "A member that was started on one file cannot drop that file."},
     {COMMAND_LEAVE, "leave", "app.db", 1, 1, NULL,
         "leave the cluster and make the database a plain one again",
         "app.db keeps its data. The data directory app.db-dust is deleted, and the\n"
@@ -96,7 +96,7 @@ const struct command command_table[COMMANDS] = {
         "DEST must not exist. Reads and writes continue during the backup. With a\n"
         "directory, DEST becomes a directory with a copy of each of the member's\n"
         "databases. They are copied one after the other."},
-    {COMMAND_ARCHIVE, "archive", "app.db --to URL", 1, 1, NULL,
+    {COMMAND_ARCHIVE, "archive", "app.db --archive URL", 1, 1, NULL,
         "back up continuously to a directory or to S3",
         "Uploads a snapshot, and then each second's transactions, until it is stopped. It\n"
         "may run on every member. For s3://, dust reads the AWS_ variables and ~/.aws, as\n"

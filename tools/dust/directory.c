@@ -1,6 +1,7 @@
 #include "tools/dust/directory.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -12,8 +13,38 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
-#include "tools/dust/holder.h"
 #include "vfs/util/patterns.h"
+
+void directory_make_parents(const char *path)
+{
+    char directory[REAL_PATH_SIZE];
+    struct stat above = {.st_uid = 0};
+
+    snprintf(directory, sizeof directory, "%s", path);
+    for (char *slash = directory; (slash = strchr(slash + 1, '/')) != NULL; *slash = '/') {
+        *slash = '\0';
+        if (stat(directory, &above) != 0 && mkdir(directory, 0777) == 0 && geteuid() == 0) {
+            (void)!lchown(directory, above.st_uid, above.st_gid);
+        }
+    }
+}
+
+void directory_create_for_owner(const char *path)
+{
+    char parent[REAL_PATH_SIZE + 1];
+    struct stat st;
+    int fd;
+
+    snprintf(parent, sizeof parent, "%.*s.", (int)(patterns_file_name(path) - path), path);
+    if (geteuid() != 0 || stat(parent, &st) != 0 || st.st_uid == 0) {
+        return;
+    }
+    fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+    if (fd >= 0) {
+        (void)!fchown(fd, st.st_uid, st.st_gid);
+        close(fd);
+    }
+}
 
 static int refuse_part(const char *dir, const char *first)
 {
@@ -72,7 +103,7 @@ int directory_prepare(const struct request *r, char *path)
             dir);
     }
     if (r->bind != NULL) {
-        holder_make_directory(path);
+        directory_make_parents(path);
     }
     return EXIT_OK;
 }

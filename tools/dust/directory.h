@@ -9,4 +9,10 @@
  * created. The only member in a directory becomes that directory's member. Returns an exit code. */
 int directory_prepare(const struct request *r, char *path);
 
+/* Creates the missing directories above the file. Under root, they take the owner of the one above them. */
+void directory_make_parents(const char *path);
+
+/* Under root, creates a missing database for the owner of its directory, who is likely to be the application's user. */
+void directory_create_for_owner(const char *path);
+
 #endif

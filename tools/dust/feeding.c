@@ -40,11 +40,6 @@ int feeding_configure(const struct request *r)
     return r->webhook != NULL ? configure_webhook(r) : EXIT_OK;
 }
 
-bool feeding_is_on(void)
-{
-    return request != NULL;
-}
-
 static void log_once(const char *what, const struct err *e, void (*log)(const char *line))
 {
     static struct err logged;
@@ -77,7 +72,7 @@ void feeding_tick(const char *path, void (*log)(const char *line))
     }
 }
 
-void feeding_stop(void)
+int feeding_stop(void)
 {
     if (webhook != NULL) {
         webhook_stop(webhook);
@@ -87,4 +82,5 @@ void feeding_stop(void)
         feed_stop(feed);
         feed = NULL;
     }
+    return EXIT_OK;
 }

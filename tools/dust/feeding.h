@@ -1,4 +1,4 @@
-/* feeding - the change feed and the webhook of `dust serve` and `dust run`. Main thread only. Each function does nothing without
+/* feeding - the change feed and the webhook of the host (host.h). One thread at a time. Each function does nothing without
  * --changes or --webhook. */
 #ifndef DUST_TOOLS_DUST_FEEDING_H
 #define DUST_TOOLS_DUST_FEEDING_H
@@ -8,12 +8,10 @@
 /* Checks the flags, and returns an exit code. It starts no thread, so the process may still fork. `r` must stay valid. */
 int feeding_configure(const struct request *r);
 
-bool feeding_is_on(void);
-
 /* Call it about once a second while the member is open. It starts the feed if that is not running yet, and logs why it
  * cannot. The absolute path of the member's first database must stay valid. */
 void feeding_tick(const char *path, void (*log)(const char *line));
 
-void feeding_stop(void);
+int feeding_stop(void); /* returns EXIT_OK */
 
 #endif

@@ -15,12 +15,14 @@
 
 /* clang-format off */
 static const struct flag own_flags[] = {
-    {"--archive", "URL", "serve run", ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE",
+    {"--archive", "URL", ARCHIVERS, ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE",
         .help = "back up continuously to this URL; may be repeated",
         .more = "A [URL](backup.md#targets) is `file:///PATH` or `s3://BUCKET/PREFIX`. The variable can hold several, "
                 "with spaces between them."},
-    {"--to", "URL", "archive", ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE",
-        .help = "file:///PATH or s3://BUCKET/PREFIX; may be repeated"},
+    {"--to", "URL", "archive", ARCHIVE(URL, archiver), .help = "the same as --archive"},
+    {"--archive", "URL", "restore history verify diff undo", ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE",
+        .help = "the archive to read",
+        .more = "It can stand for the argument `URL` or `SRC`. Of several in the variable, the first is used."},
     {"--archive-key", "FILE", ARCHIVERS " restore history verify diff undo", ARCHIVE(TEXT, key_path),
         .variable = "DUST_ARCHIVE_KEY", .help = "key from `dust key` that the archive is encrypted with",
         .more = "Without one, the archive holds your data and the literals in your SQL unencrypted."},
@@ -53,8 +55,6 @@ static const struct flag own_flags[] = {
     {"--grep", "TEXT", "history", ARCHIVE(TEXT, grep),
         .help = "only transactions whose SQL has this text, in any case"},
     {"--since", "TIME", "history", ARCHIVE(TIME, since_us), .help = "only transactions from this time on"},
-    {"--archive", "URL", "undo", ARCHIVE(URL, archiver), .variable = "DUST_ARCHIVE", .help = "the member's archive",
-        .more = "Of several in the variable, the first is used."},
     {"--index", "N", "diff undo", ARCHIVE(NUMBER, value), .max = INT64_MAX, .help = "the transaction with this log index"},
     {"--before", "TEXT", "diff undo", ARCHIVE(TEXT, before), .help = "the newest transaction with this SQL",
         .more = "The text may be any part of the SQL, in any letter case."},
@@ -108,8 +108,9 @@ static const struct flag own_flags[] = {
         .initial = "5m", .variable = "DUST_HTTP_IDLE_TIMEOUT", .help = "longest silence of a client",
         .more = "A connection on which the client sends or reads nothing for that long is closed."},
 
-    {"--db", "PATTERN", "run", COMMAND(TEXT, db), .help = "databases to replicate: glob patterns separated by ':'",
-        .more = "This sets `DUST_DB`. [One member](applications.md#several-databases) holds all files that match. "
+    {"--db", "PATTERN", "run", COMMAND(TEXT, db), .variable = "DUST_DB",
+        .help = "databases to replicate: glob patterns separated by ':'",
+        .more = "[One member](applications.md#several-databases) holds all files that match. "
                 "Without it, `run` creates no new members, and warns if `--bind` is given. `run` "
                 "also reports on stderr when the program writes to a matching file without dust."},
     {"--builtin-sqlite", NULL, "run", COMMAND(SWITCH, builtin_sqlite),

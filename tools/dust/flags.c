@@ -15,6 +15,8 @@
 #include "vfs/util/typed.h"
 #include "vfs/util/wall_clock.h"
 
+#define SPACE " \t\r\n"
+
 _Static_assert(URLS_MAX == ARCHIVE_TARGETS_MAX, "a request holds the URLs of an archiver");
 
 /* ---- values; `name` is the flag or the variable that the text came from ---- */
@@ -100,7 +102,8 @@ static const char *variable_of(const struct flag *flag)
 static const struct flag *missing_flag(const struct request *r, enum flag_group group)
 {
     const char *name = group == GROUP_HTTP ? "--http" : "--archive";
-    const struct flag *flag = group != GROUP_COMMAND ? flag_find(r->command, name, strlen(name)) : NULL;
+    bool is_optional = group != GROUP_COMMAND && command_is_among(r->command, "serve run");
+    const struct flag *flag = is_optional ? flag_find(r->command, name, strlen(name)) : NULL;
 
     return flag != NULL && r->given[flag_number(flag)] == NULL && variable_of(flag) == NULL ? flag : NULL;
 }
@@ -156,18 +159,60 @@ static int add_table(struct request *r, const char *name)
     return EXIT_OK;
 }
 
-int flags_add_url(const char **urls, unsigned *n, const char *url)
+static int add_url(struct request *r, const char *url)
 {
     url = utf8_after_mark(url);
-    for (unsigned i = 0; i < *n; i++) {
-        if (strcmp(urls[i], url) == 0) {
+    for (unsigned i = 0; i < r->n_urls; i++) {
+        if (strcmp(r->urls[i], url) == 0) {
             return EXIT_OK;
         }
     }
-    if (*n == URLS_MAX) {
+    if (r->n_urls == URLS_MAX) {
         return complain(EXIT_USAGE, "too many archives: at most %d URLs can be given", URLS_MAX);
     }
-    urls[(*n)++] = url;
+    r->urls[r->n_urls++] = url;
+    return EXIT_OK;
+}
+
+/* The variable may hold several URLs, with white space between them. */
+static int read_url_variable(struct request *r, const char *list)
+{
+    static char *copy; /* lives as long as the process */
+    char *rest = NULL;
+    int rv = EXIT_OK;
+
+    copy = strdup(list);
+    if (copy == NULL) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    for (char *url = strtok_r(copy, SPACE, &rest); rv == EXIT_OK && url != NULL; url = strtok_r(NULL, SPACE, &rest)) {
+        rv = add_url(r, url);
+    }
+    return rv;
+}
+
+/* Where a subcommand has the archive as its first argument, the flag or the variable can stand in for that. */
+static int read_urls(struct request *r)
+{
+    const struct flag *flag = flag_find(r->command, "--archive", strlen("--archive"));
+    bool is_argument = command_is_among(r->command, "restore history verify diff");
+    bool has_argument = r->n >= r->command->min || (r->n != 0 && strstr(r->args[0], "://") != NULL);
+
+    if (r->n_urls > 1 && !command_is_among(r->command, "serve run archive")) {
+        return complain(EXIT_USAGE, "`dust %s` reads one archive: give --archive only once", r->command->name);
+    }
+    if (flag != NULL && r->n_urls == 0 && variable_of(flag) != NULL && !(is_argument && has_argument)) {
+        int rv = read_url_variable(r, variable_of(flag));
+
+        if (rv != EXIT_OK) {
+            return rv;
+        }
+    }
+    if (is_argument && r->n_urls != 0) {
+        memmove((void *)(r->args + 1), (void *)r->args, (size_t)r->n * sizeof *r->args);
+        r->args[0] = (char *)r->urls[0];
+        r->n++;
+    }
     return EXIT_OK;
 }
 
@@ -201,7 +246,7 @@ static int take_flag(struct request *r, int argc, char **argv, int *i)
     if (flag->kind == FLAG_TABLE) {
         return add_table(r, value);
     }
-    return flag->kind == FLAG_URL ? flags_add_url(r->urls, &r->n_urls, value) : EXIT_OK;
+    return flag->kind == FLAG_URL ? add_url(r, value) : EXIT_OK;
 }
 
 /* SQL can begin with a comment, and so with two hyphens. */
@@ -262,6 +307,7 @@ int flags_read_command_line(struct request *r, int argc, char **argv)
     int rv = take_words(r, argc, argv);
 
     rv = rv == EXIT_OK ? flags_read_group(r, GROUP_COMMAND, r) : rv;
+    rv = rv == EXIT_OK ? read_urls(r) : rv;
     rv = rv == EXIT_OK ? count_arguments(r) : rv;
     rv = rv == EXIT_OK ? choose_log_format(r->log_format) : rv;
     if (rv == EXIT_OK && r->command->id != COMMAND_RUN && flags_given(r, "--timeout") != NULL) {

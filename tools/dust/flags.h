@@ -20,7 +20,4 @@ const char *flags_given(const struct request *r, const char *name);
 /* The name of one flag of the group that is on the command line, or NULL. */
 const char *flags_any_given(const struct request *r, enum flag_group group);
 
-/* Adds an archive's URL to the list, unless that has it. */
-int flags_add_url(const char **urls, unsigned *n, const char *url);
-
 #endif

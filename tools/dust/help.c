@@ -1,6 +1,7 @@
 #include "tools/dust/help.h"
 
 #include <ctype.h>
+#include <string.h>
 
 #include "tools/dust/command_table.h"
 #include "tools/dust/flag_table.h"
@@ -37,17 +38,39 @@ static void print_flag(const struct flag *flag, FILE *out)
     fputc('\n', out);
 }
 
+/* The flags that most users of `dust run` need, in the order of a command line. */
+static const char *const main_flags[] = {"--db", "--bind", "--join", "--bootstrap-expect", "--keyfile", "--lock",
+    "--builtin-sqlite", "--archive", "--restore-if-empty"};
+#define MAIN_FLAGS (sizeof main_flags / sizeof main_flags[0])
+
+static bool is_main_flag(const struct command *c, const struct flag *flag)
+{
+    for (size_t i = 0; c->id == COMMAND_RUN && i < MAIN_FLAGS; i++) {
+        if (strcmp(flag->name, main_flags[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void help_one(const struct command *c, FILE *out)
 {
     const struct flag *flag, *example = NULL;
 
     fprintf(out, "usage: dust %s %s\n\n%c%s.\n\n%s\n", c->name, c->synopsis, toupper((unsigned char)c->summary[0]),
         c->summary + 1, c->details);
+    if (c->id == COMMAND_RUN) {
+        fputs("\nMain flags:\n", out);
+        example = flag_find(c, main_flags[0], strlen(main_flags[0]));
+        for (size_t i = 0; i < MAIN_FLAGS; i++) {
+            print_flag(flag_find(c, main_flags[i], strlen(main_flags[i])), out);
+        }
+    }
     for (enum flag_group group = 0; group < GROUPS; group++) {
         bool has_title = false;
 
         for (size_t i = 0; (flag = flag_at(i)) != NULL; i++) {
-            if (flag->group != group || !flag_belongs_to(flag, c)) {
+            if (flag->group != group || !flag_belongs_to(flag, c) || is_main_flag(c, flag)) {
                 continue;
             }
             if (!has_title) {

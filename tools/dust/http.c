@@ -6,10 +6,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/libraries.h"
-#include "tools/dust/feeding.h"
-#include "tools/dust/flags.h"
 #include "tools/dust/ready.h"
-#include "tools/http/core/module.h"
 
 _Static_assert(READY_TEXT_MAX == HTTP_ERROR_MAX, "the server calls ready_probe");
 _Static_assert(offsetof(struct http_module, version) == 0, "module_load reads it");
@@ -27,29 +24,23 @@ static const struct module_file library = {
 
 static const struct http_module *module;
 static struct server *server;
-static atomic_bool is_on;
 static atomic_uint unwritten;
 static unsigned lost;
 
-int http_start(const struct request *r, void (*log)(const char *line))
+int http_start(struct http_options options)
 {
     char error[HTTP_ERROR_MAX];
-    struct http_options options = {.listen = NULL};
-    int rv = flags_read_group(r, GROUP_HTTP, &options);
 
-    if (rv != EXIT_OK || options.listen == NULL) {
-        return rv;
+    if (options.listen == NULL) {
+        return EXIT_OK;
     }
     module = module_load(&library);
     if (module == NULL) {
         return EXIT_FAILED;
     }
-    options.log = log;
-    options.has_feed = feeding_is_on();
     options.unwritten = &unwritten;
     options.ready = ready_probe;
     server = module->start(&options, error);
-    atomic_store(&is_on, server != NULL);
     return server != NULL ? EXIT_OK : complain(EXIT_FAILED, "%s", error);
 }
 
@@ -74,12 +65,13 @@ void http_reload(void)
     }
 }
 
-void http_stop(void)
+int http_stop(void)
 {
     if (server != NULL) {
         module->stop(server);
         server = NULL;
     }
+    return EXIT_OK;
 }
 
 static void count_lost(void)
@@ -99,9 +91,4 @@ int http_report_lost_queue(void)
 
     pthread_once(&once, count_lost);
     return lost != 0 ? EXIT_QUEUE_LOST : EXIT_OK;
-}
-
-bool http_is_on(void)
-{
-    return atomic_load(&is_on);
 }

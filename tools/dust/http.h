@@ -1,25 +1,19 @@
-/* http - loads and runs the HTTP server for `dust serve` (tools/http/core/module.h). Without --http, all of it
- * does nothing. Main thread only. */
+/* http - loads and runs the HTTP server for the host (host.h). Without --http, all of it does nothing. One thread at a time. */
 #ifndef DUST_TOOLS_HTTP_H
 #define DUST_TOOLS_HTTP_H
 
-#include <stdbool.h>
+#include "tools/http/core/module.h"
 
-#include "tools/dust/command.h"
-
-/* These two return EXIT_OK, or print an error and return its exit code. */
-int http_start(const struct request *r, void (*log)(const char *line));
+/* These three return EXIT_OK, or print an error and return its exit code. */
+int http_start(struct http_options options);
 int http_attach(const char *path);
+int http_stop(void);
 
 void http_tick(void);
 void http_reload(void);
-void http_stop(void);
 
 /* For the end of the process: logs, once, how many queued requests were not written. Returns EXIT_QUEUE_LOST if there are
  * any, or else EXIT_OK. Any thread. */
 int http_report_lost_queue(void);
-
-/* Has http_start started a server? Any thread. */
-bool http_is_on(void);
 
 #endif

@@ -1,6 +1,5 @@
 #include "tools/dust/import.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -15,15 +14,9 @@
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/connect.h"
+#include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
 #include "vfs/util/patterns.h"
-
-static __thread bool is_opening;
-
-bool import_is_opening(void)
-{
-    return is_opening;
-}
 
 __attribute__((format(printf, 2, 3))) static void say(const struct import *im, const char *format, ...)
 {
@@ -53,18 +46,18 @@ static bool has_leader(const char *first)
     return is_known;
 }
 
-void import_file(struct import *im, const char *path)
+static void import_file(struct import *im, const char *path)
 {
-    char why[2 * ERR_TEXT_MAX];
+    char why[2 * ERR_TEXT_MAX], ignored[HOST_LOG_ERROR_SIZE];
     sqlite3 *db = NULL;
     int rc;
 
     if (has_ended(im) || !is_importable(path)) {
         return;
     }
-    is_opening = true;
+    host_log_divert(ignored);
     rc = open_in_member(im->first, path, &db);
-    is_opening = false;
+    host_log_divert(NULL);
     snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
     strip_extension_prefix(why);
     sqlite3_close(db);
@@ -88,73 +81,69 @@ static void report_foreign(struct import *im, const char *path, const char *firs
         path, first);
 }
 
-static bool is_skipped_directory(const char *path, const struct stat *st)
+static bool is_directory(const char *path)
 {
-    size_t len = strlen(path);
-    struct stat target;
-
-    return S_ISLNK(st->st_mode)
-               ? stat(path, &target) == 0 && S_ISDIR(target.st_mode)
-               : S_ISDIR(st->st_mode) && len > 5 && strcmp(path + len - 5, "-dust") == 0 && !is_data_directory(path);
-}
-
-static void walk(struct import *im, const char *dir, int depth);
-
-static void visit(struct import *im, const char *path, int depth)
-{
-    char first[REAL_PATH_SIZE], inside[REAL_PATH_SIZE + 16];
     struct stat st;
 
-    if (lstat(path, &st) != 0) {
-        return;
-    }
-    if (is_skipped_directory(path, &st)) {
-        say(im, "warning: databases below %s are not replicated, because %s", path,
-            S_ISLNK(st.st_mode) ? "it is a symbolic link" : "names that end in -dust are for data directories");
+    return stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+}
+
+static enum tree_step visit_directory(struct import *im, const char *path)
+{
+    char first[REAL_PATH_SIZE], inside[REAL_PATH_SIZE + 16];
+    size_t len = strlen(path);
+
+    if (len > 5 && strcmp(path + len - 5, "-dust") == 0 && !is_data_directory(path)) {
+        say(im,
+            "warning: databases below %s are not replicated, because names that end in -dust are for data directories",
+            path);
     }
     if (has_reserved_name(path)) {
-        return;
+        return TREE_NEXT;
     }
     snprintf(inside, sizeof inside, "%s/" DIRECTORY_MEMBER, path);
-    if (S_ISDIR(st.st_mode) && is_member(inside) && strcmp(first_database(inside, first), im->first) != 0) {
+    if (is_member(inside) && strcmp(first_database(inside, first), im->first) != 0) {
         report_foreign(im, path, path);
-    } else if (S_ISDIR(st.st_mode) && depth < 2 * DATABASE_DEPTH_MAX) { /* to report a file that is too deep */
-        walk(im, path, depth + 1);
-    } else if (S_ISREG(st.st_mode) && !is_member(path)) {
+        return TREE_NEXT;
+    }
+    return TREE_ENTER;
+}
+
+static enum tree_step visit(void *ctx, const char *path, enum tree_kind kind)
+{
+    char first[REAL_PATH_SIZE];
+    struct import *im = ctx;
+
+    if (kind == TREE_DIRECTORY) {
+        return visit_directory(im, path);
+    }
+    if (kind == TREE_UNREADABLE && strcmp(patterns_file_name(path), "lost+found") != 0) {
+        say(im, "warning: cannot look for databases in %s: %s", path, strerror(errno));
+    } else if (kind == TREE_LINK && is_directory(path)) {
+        say(im, "warning: databases below %s are not replicated, because it is a symbolic link", path);
+    } else if (kind == TREE_FILE && !is_member(path)) {
         import_file(im, path);
-    } else if (S_ISREG(st.st_mode) && strcmp(first_database(path, first), im->first) != 0) {
+    } else if (kind == TREE_FILE && !has_reserved_name(path) && strcmp(first_database(path, first), im->first) != 0) {
         report_foreign(im, path, first);
     }
-}
-
-static int is_entry(const struct dirent *entry)
-{
-    return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
-}
-
-/* The names are read first, because each import adds a data directory. */
-static void walk(struct import *im, const char *dir, int depth)
-{
-    struct dirent **entries = NULL;
-    int n = scandir(dir, &entries, is_entry, alphasort);
-    char path[REAL_PATH_SIZE];
-
-    if (n < 0 && strcmp(patterns_file_name(dir), "lost+found") != 0) {
-        say(im, "warning: cannot look for databases in %s: %s", dir, strerror(errno));
-    }
-    for (int i = 0; i < n; i++) {
-        if (!has_ended(im) &&
-            snprintf(path, sizeof path, "%s/%s", dir[1] != '\0' ? dir : "", entries[i]->d_name) < (int)sizeof path) {
-            visit(im, path, depth);
-        }
-        free(entries[i]);
-    }
-    free(entries);
+    return has_ended(im) ? TREE_STOP : TREE_NEXT;
 }
 
 void import_directory(struct import *im, const char *dir)
 {
     char real[PATH_MAX];
 
-    walk(im, realpath(dir, real) != NULL ? real : dir, 1);
+    /* Twice as deep as a database may lie, to report one that is too deep. */
+    tree_walk(realpath(dir, real) != NULL ? real : dir, 2 * DATABASE_DEPTH_MAX, visit, im);
+}
+
+static bool import_match(void *im, const char *path)
+{
+    import_file(im, path);
+    return has_ended(im);
+}
+
+void import_matches(struct import *im, const char *patterns, enum reach reach)
+{
+    matches_visit_files(patterns, reach, import_match, im);
 }

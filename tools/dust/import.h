@@ -7,6 +7,8 @@
 
 #include <stdbool.h>
 
+#include "raft/identity/matches.h"
+
 struct import {
     const char *first; /* the real path of the member's first database */
     void (*log)(const char *line);
@@ -15,13 +17,9 @@ struct import {
     bool is_postponed; /* the cluster has not answered, so the remaining files were left for another try */
 };
 
-/* `path` is absolute, without symbolic links. Files that are not importable are skipped. */
-void import_file(struct import *im, const char *path);
-
 /* Every file below the directory. Members of other clusters are reported, and count as refused. */
 void import_directory(struct import *im, const char *dir);
 
-/* Is this thread inside an open whose error import_file will report? */
-bool import_is_opening(void);
+void import_matches(struct import *im, const char *patterns, enum reach reach);
 
 #endif

@@ -98,7 +98,7 @@ static bool goes_into_uri(const struct command *c, const struct member_option *o
     return c->id != COMMAND_RUN && opt->scope == (makes_members(c) ? SCOPE_MEMBER : SCOPE_KEPT);
 }
 
-/* Afterwards r->values has the option only if it goes into the URI. */
+/* Afterwards r->values has the option only if it goes into the URI, or to a program. */
 static int pass_on(struct request *r, const struct member_option *opt)
 {
     const char **value = &r->values[opt - option_table];
@@ -108,7 +108,7 @@ static int pass_on(struct request *r, const struct member_option *opt)
     option_spelling(opt, FORM_VARIABLE, name);
     if (goes_into_uri(r->command, opt)) {
         failed = unsetenv(name);
-    } else if (*value != NULL) {
+    } else if (*value != NULL && r->command->id != COMMAND_RUN) {
         failed = setenv(name, *value, 1);
         *value = NULL;
     }
@@ -128,6 +128,7 @@ static void copy_fields(struct request *r)
     r->bind = value_of(r, "bind");
     r->join = value_of(r, "join");
     r->keyfile = value_of(r, "keyfile");
+    r->named_member = value_of(r, "member");
     r->may_bootstrap = value_of(r, "bootstrap_expect") != NULL;
     r->role = NULL;
     for (size_t i = 0; role != NULL && i < sizeof roles / sizeof roles[0]; i++) {
@@ -140,10 +141,9 @@ static void default_join_timeout(struct request *r)
 {
     const struct member_option *opt = option_named("join_timeout");
     bool is_service = r->command->id == COMMAND_SERVE || r->command->id == COMMAND_RUN;
-    const char *db = getenv("DUST_DB");
 
     if (is_service && r->join != NULL && value_of(r, "join_timeout") == NULL && value_of(r, "timeout") == NULL &&
-        (r->command->id == COMMAND_SERVE || r->db != NULL || !typed_is_blank(db))) {
+        (r->command->id == COMMAND_SERVE || !typed_is_blank(r->db))) {
         r->values[opt - option_table] = "0";
     }
     if (r->join != NULL && value_of(r, "join_timeout") == NULL && r->command->id != COMMAND_RUN) {
@@ -151,13 +151,12 @@ static void default_join_timeout(struct request *r)
     }
 }
 
-/* run.c warns if `bind` or `join` is among them. */
+/* tools/run/launch_plan.c warns if `bind` or `join` is among them. */
 static void warn_without_patterns(const struct request *r)
 {
     char flag[OPTION_NAME_MAX], variable[OPTION_NAME_MAX];
 
-    if (r->command->id != COMMAND_RUN || r->db != NULL || !typed_is_blank(getenv("DUST_DB")) || r->bind != NULL ||
-        r->join != NULL) {
+    if (r->command->id != COMMAND_RUN || !typed_is_blank(r->db) || r->bind != NULL || r->join != NULL) {
         return;
     }
     for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {

@@ -2,7 +2,7 @@
  *
  * A flag overrides its variable. Both are checked here, so that an error names what the user typed. Then:
  *
- *   run                           Every flag is put into the environment, for the program.
+ *   run                           They stay in the request, until launch_plan_export gives them to the program.
  *   serve, start, join, restore   The options of SCOPE_MEMBER go into the URI, and leave the environment together with
  *                                 DUST_DB. The others go into the environment, from where the library keeps some.
  *   the other subcommands         The options of SCOPE_KEPT go into the URI, so that they apply to this command only.

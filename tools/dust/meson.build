@@ -1,14 +1,12 @@
 # The command. libdust.so exports only its entry points, so the command has its own copy of five files of ext/.
 tables = files('command_table.c', 'flag_table.c', '../../ext/member/option_table.c')
-dust_command_sources = keeper_sources + view_sources + webhook_sources + tables + files(
-  'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'bench.c', 'change.c',
-  'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'doctor.c', 'flags.c', 'help.c',
-  'backup.c', 'behind_log.c', 'changes.c', 'directory.c', 'drop.c', 'feeding.c', 'holder.c', 'http.c', 'import.c', 'look.c',
-  'main.c', 'member_options.c', 'move_lock.c', 'output.c', 'placeholder.c', 'progress.c', 'query.c', 'ready.c',
-  'recovered.c', 'refetch.c', 'relay.c', 'restore_if_empty.c', 'restored.c',
-  'run.c', 'run_archive.c', 'run_import.c', 'schema.c', 'serve.c',
-  'diff.c', 'undo.c', 'versions.c',
-  'own_stack.c', 'stop.c', 'supervisor.c',
+dust_command_sources = run_sources + view_sources + webhook_sources + tables + files('../main.c',
+  'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'backup.c', 'behind_log.c', 'bench.c',
+  'change.c', 'changes.c', 'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'diff.c',
+  'directory.c', 'doctor.c', 'drop.c', 'feeding.c', 'flags.c', 'help.c', 'host.c', 'host_log.c', 'http.c', 'import.c',
+  'look.c', 'member_options.c', 'member_state.c', 'move_lock.c', 'output.c', 'own_stack.c', 'placeholder.c', 'plan.c',
+  'progress.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c', 'restore_if_empty.c', 'restored.c', 'schema.c',
+  'serve.c', 'stop.c', 'undo.c', 'versions.c',
   '../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c', '../../ext/util/rows.c',
 )
 

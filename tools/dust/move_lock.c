@@ -3,10 +3,10 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/lock_claim.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/subcommands.h"
-#include "tools/run/holding.h"
 #include "vfs/util/clock.h"
 
 #define ACCEPT_MS 3000U
@@ -16,22 +16,22 @@ static bool is_passing(int rv)
     return rv == DUST_BUSY || rv == DUST_AGAIN || rv == DUST_STALE || rv == DUST_VOID || rv == DUST_NOLEADER;
 }
 
-static int offer(struct holding *h, uint64_t member, bool is_withdrawn, uint64_t until, struct err *e)
+static int offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, uint64_t until, struct err *e)
 {
     int rv;
 
-    while (is_passing(rv = holding_offer(h, member, is_withdrawn, e)) && clock_ms() < until) {
-        poll(NULL, 0, HOLDING_LOOK_MS);
+    while (is_passing(rv = claim_offer(h, member, is_withdrawn, e)) && clock_ms() < until) {
+        poll(NULL, 0, CLAIM_LOOK_MS);
     }
     return rv;
 }
 
-static int await_move(struct holding *h, uint64_t member, uint64_t until)
+static int await_move(struct lock_claim *h, uint64_t member, uint64_t until)
 {
     uint64_t offered_ms = clock_ms();
     struct err e;
 
-    for (; clock_ms() < until; poll(NULL, 0, HOLDING_LOOK_MS)) {
+    for (; clock_ms() < until; poll(NULL, 0, CLAIM_LOOK_MS)) {
         const struct lock_row *row;
 
         if (member_api->read_locks(h->file.f, false, &h->seen, &e) != DUST_OK) {
@@ -58,7 +58,7 @@ static int await_move(struct holding *h, uint64_t member, uint64_t until)
 
 int move_lock(const struct request *r, const char *path, uint64_t member)
 {
-    static struct holding h;
+    static struct lock_claim h;
     uint64_t until = clock_ms() + (uint64_t)r->timeout_ms;
     char first[REAL_PATH_SIZE];
     struct err e;

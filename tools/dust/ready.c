@@ -46,7 +46,7 @@ static int ask(
     return receive(link, rows, until, e);
 }
 
-static const struct cell *value_of(const struct rows *status, const char *name)
+const struct cell *status_value(const struct rows *status, const char *name)
 {
     static const struct cell none = {.type = CELL_NULL};
 
@@ -62,8 +62,8 @@ static const struct cell *value_of(const struct rows *status, const char *name)
 
 static int judge(const struct rows *status, struct err *e)
 {
-    const struct cell *role = value_of(status, "role"), *failure = value_of(status, "failure");
-    const struct cell *slow = value_of(status, "slow");
+    const struct cell *role = status_value(status, "role"), *failure = status_value(status, "failure");
+    const struct cell *slow = status_value(status, "slow");
     const char *state = role->type == CELL_TEXT ? role->text : "stopped";
 
     if (strcmp(state, "failed") == 0) {
@@ -75,12 +75,12 @@ static int judge(const struct rows *status, struct err *e)
     if (strcmp(state, "recovering") == 0 || strcmp(state, "joining") == 0 || strcmp(state, "stopped") == 0) {
         return err_set(e, DUST_BUSY, "it is %s. `dust status` shows more", state);
     }
-    if (cell_get_int(value_of(status, "leader_id")) == 0) {
+    if (cell_get_int(status_value(status, "leader_id")) == 0) {
         return err_set(
             e, DUST_NOLEADER, "it has no leader. Check that a majority of the voters is running and reachable");
     }
-    return cell_get_int(value_of(status, "caught_up")) != 0 ? DUST_OK
-                                                            : err_set(e, DUST_BUSY, "it has not caught up yet");
+    return cell_get_int(status_value(status, "caught_up")) != 0 ? DUST_OK
+                                                                : err_set(e, DUST_BUSY, "it has not caught up yet");
 }
 
 static int fetch_table(struct link *link, const char *table, struct rows *rows, uint64_t until, struct err *e)
@@ -151,21 +151,38 @@ static int confirm_read(struct link *link, uint64_t until, struct err *e)
     return DUST_OK;
 }
 
-static bool probe(const char *path, const char *lock, int timeout_ms, char why[READY_TEXT_MAX])
+static int greet(struct link *link, const char *path, uint64_t until, struct err *e)
 {
-    uint64_t until = clock_ms() + (uint64_t)timeout_ms;
     char dir[REAL_PATH_SIZE + 8], first[REAL_PATH_SIZE];
-    struct link link = {.fd = -1};
     struct welcome welcome;
-    struct err e;
     int rv;
 
     snprintf(dir, sizeof dir, "%s-dust", first_database_named(path, first));
-    rv = link_connect(&link.fd, dir, &e);
+    rv = link_connect(&link->fd, dir, e);
     if (rv == DUST_NOTFOUND) {
-        err_set(&e, rv, "it is not running, or is still starting or joining");
+        return err_set(e, rv, "it is not running, or is still starting or joining");
     }
-    rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
+    return rv == DUST_OK ? attachment_hello(link, 0, 0, false, &welcome, until, e) : rv;
+}
+
+bool ready_fetch(const char *path, const char *table, struct rows *out)
+{
+    uint64_t until = clock_ms() + READY_TIMEOUT_MS;
+    struct link link = {.fd = -1};
+    struct err e;
+    bool is_fetched = greet(&link, path, until, &e) == DUST_OK && fetch_table(&link, table, out, until, &e) == DUST_OK;
+
+    link_close(&link);
+    return is_fetched;
+}
+
+static bool probe(const char *path, const char *lock, int timeout_ms, char why[READY_TEXT_MAX])
+{
+    uint64_t until = clock_ms() + (uint64_t)timeout_ms;
+    struct link link = {.fd = -1};
+    struct err e;
+    int rv = greet(&link, path, until, &e);
+
     if (rv == DUST_OK && lock != NULL) {
         rv = check_lock(&link, lock, until, &e);
     } else if (rv == DUST_OK) {

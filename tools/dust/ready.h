@@ -7,10 +7,18 @@
 
 #include <stdbool.h>
 
+#include "ext/util/rows.h"
+
 #define READY_TEXT_MAX 1024
 
 /* Is the member of this database running and caught up, and does it have a leader? If not, `why` says what is missing.
  * Returns within `timeout_ms`. */
 bool ready_probe(const char *path, int timeout_ms, char why[READY_TEXT_MAX]);
+
+/* Reads one of dust's tables, within a second. out->columns must be set, and the caller frees the rows. */
+bool ready_fetch(const char *path, const char *table, struct rows *out);
+
+/* The value of this name among the rows of dust_status; a NULL cell if there is none. */
+const struct cell *status_value(const struct rows *status, const char *name);
 
 #endif

@@ -19,7 +19,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -27,12 +26,12 @@
 
 #include "ext/util/folder.h"
 #include "raft/identity/label.h"
+#include "raft/identity/matches.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/restored.h"
-#include "tools/run/databases.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/patterns.h"
 
@@ -47,8 +46,6 @@ struct search {
     bool has_other_databases;  /* without an origin */
     bool is_out_of_memory;
 };
-
-static struct search *current; /* for nftw */
 
 static bool is_part_named(const uint8_t origin[ORIGIN_SIZE], const char *name)
 {
@@ -102,7 +99,7 @@ static bool choose_root(struct search *s)
         is_part = is_part_named(origin, slash + 1);
         name = is_part ? slash + 1 : name;
     }
-    if (!is_part && s->patterns != NULL && databases_root(s->patterns, above) &&
+    if (!is_part && s->patterns != NULL && patterns_own_root(s->patterns, above) &&
         strncmp(s->first, above, strlen(above)) == 0 && s->first[strlen(above)] == '/') {
         name = s->first + strlen(above) + 1;
     }
@@ -143,48 +140,41 @@ static void consider_file(struct search *s, const char *path, const char *name)
     }
 }
 
-static int visit(const char *path, const struct stat *st, int kind, struct FTW *where)
+static enum tree_step visit(void *ctx, const char *path, enum tree_kind kind)
 {
+    struct search *s = ctx;
+    const char *name = path + strlen(s->root);
     char inside[NAME_SIZE];
-    const char *name;
 
-    (void)st;
-    if (where->level == 0) {
-        return FTW_CONTINUE;
+    if (kind == TREE_UNREADABLE || database_name_check(name, strlen(name), NULL) != DUST_OK ||
+        strstr(name, RESTORED_SUFFIX) != NULL) {
+        return TREE_NEXT;
     }
-    name = path + strlen(current->root);
+    if (kind == TREE_FILE) {
+        consider_file(s, path, name);
+    }
     snprintf(inside, sizeof inside, "%s/" DIRECTORY_MEMBER, path);
-    if (database_name_check(name, strlen(name), NULL) != DUST_OK || strstr(name, RESTORED_SUFFIX) != NULL ||
-        (kind == FTW_D && is_member(inside))) {
-        return kind == FTW_D ? FTW_SKIP_SUBTREE : FTW_CONTINUE;
-    }
-    if (kind == FTW_F) {
-        consider_file(current, path, name);
-    }
-    return FTW_CONTINUE;
+    return kind == TREE_DIRECTORY && !is_member(inside) ? TREE_ENTER : TREE_NEXT;
 }
 
-static void note_origin(void *has_origin, const char *path, bool may_create)
+static bool has_origin(void *unused, const char *path)
 {
     uint8_t origin[ORIGIN_SIZE];
 
-    (void)may_create;
-    *(bool *)has_origin = *(bool *)has_origin || (is_importable(path) && restored_read_origin(path, origin));
+    (void)unused;
+    return is_importable(path) && restored_read_origin(path, origin);
 }
 
 /* The root may hold any number of other files, so it is searched only if there is a sign of saved databases. */
 static int find(struct search *s, bool is_likely, struct err *e)
 {
-    if (!is_likely && s->patterns != NULL) {
-        databases_find_files(s->patterns, note_origin, &is_likely);
-    }
-    if (!is_likely) {
+    if (!is_likely && (s->patterns == NULL || !matches_visit_files(s->patterns, REACH_NEAR, has_origin, NULL))) {
         return DUST_OK;
     }
-    current = s;
-    if (nftw(s->root, visit, DATABASE_DEPTH_MAX + 1, FTW_PHYS | FTW_ACTIONRETVAL) != 0 && errno != ENOENT) {
+    if (access(s->root, R_OK) != 0 && errno != ENOENT) {
         return err_sys(e, errno, "cannot look for databases in %s", s->root);
     }
+    tree_walk(s->root, DATABASE_DEPTH_MAX, visit, s);
     return s->is_out_of_memory ? out_of_memory(e) : DUST_OK;
 }
 
@@ -196,19 +186,19 @@ static int remove_if_useless(const struct search *s, bool was_listed, struct err
 {
     char path[NAME_SIZE];
     uint8_t origin[ORIGIN_SIZE];
-    bool has_origin, is_useless;
+    bool is_from_cluster, is_useless;
 
     snprintf(path, sizeof path, "%s" DIRECTORY_MEMBER, s->root);
     if (has_begun(path) || !is_blank(path)) {
         return DUST_OK;
     }
-    has_origin = restored_read_origin(path, origin);
+    is_from_cluster = restored_read_origin(path, origin);
     if (strcmp(path, s->first) != 0) {
         is_useless = origin_is_part(origin);
     } else if (s->found.n == 0) {
         is_useless = (origin_is_part(origin) || was_listed) && !s->has_other_databases;
     } else {
-        is_useless = !has_origin;
+        is_useless = !is_from_cluster;
     }
     return !is_useless || unlink(path) == 0 ? DUST_OK : err_sys(e, errno, "cannot delete %s", path);
 }

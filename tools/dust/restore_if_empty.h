@@ -1,4 +1,4 @@
-/* restore_if_empty - `--restore-if-empty` for `dust serve` and `dust run`. See restore_if_empty.c. Main thread only. */
+/* restore_if_empty - `--restore-if-empty` for `dust serve` and `dust run`. See restore_if_empty.c. One thread at a time. */
 #ifndef DUST_TOOLS_RESTORE_IF_EMPTY_H
 #define DUST_TOOLS_RESTORE_IF_EMPTY_H
 

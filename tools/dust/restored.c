@@ -534,3 +534,16 @@ int restored_import(const char *path, say_fn say, struct err *e)
     unlock_directory();
     return rv;
 }
+
+bool restored_complete(const char *path, say_fn say)
+{
+    char line[ERR_TEXT_MAX + 64];
+    struct err e;
+
+    if (restored_import(path, say, &e) == DUST_OK) {
+        return true;
+    }
+    snprintf(line, sizeof line, "error: stopping, because the restore is not complete: %s", e.text);
+    say(line);
+    return false;
+}

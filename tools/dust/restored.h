@@ -43,4 +43,8 @@ void restored_drop_if_stale(const char *path);
  * be called again. */
 int restored_import(const char *path, say_fn say, struct err *e);
 
+/* The same, and it says why it fails. Call it also without an archive, because an interrupted start may be repeated with other
+ * flags. */
+bool restored_complete(const char *path, say_fn say);
+
 #endif

@@ -33,13 +33,18 @@ static struct {
     _Atomic pid_t sender; /* 0: any */
 } stop;
 
+static void clean_up(void)
+{
+    void (*step)(void) = atomic_load(&stop.clean_up);
+
+    if (step != NULL) {
+        step();
+    }
+}
+
 static void end_process(int number, int saved)
 {
-    void (*clean_up)(void) = atomic_load(&stop.clean_up);
-
-    if (clean_up != NULL) {
-        clean_up();
-    }
+    clean_up();
     if ((stop.manner & STOP_SERVICE) != 0) {
         int (*status)(void) = atomic_load(&stop.status);
         int code = status != NULL ? status() : EXIT_OK;
@@ -55,6 +60,28 @@ static void end_process(int number, int saved)
     _exit(128 + number); /* process 1 does not die of its own signal */
 }
 
+void stop_request(int number)
+{
+    atomic_store(&stop.requested_ms, clock_ms());
+    atomic_store(&stop.requested, number);
+    eventfd_write(stop.wakeup, 1);
+}
+
+void stop_request_reload(void)
+{
+    atomic_store(&stop.wants_reload, true);
+    eventfd_write(stop.wakeup, 1);
+}
+
+int stop_rescue(void)
+{
+    int (*save)(void) = atomic_load(&stop.save);
+    int saved = save != NULL ? save() : EXIT_OK;
+
+    clean_up();
+    return saved;
+}
+
 static int await_stop_signal(void)
 {
     for (;;) {
@@ -62,8 +89,7 @@ static int await_stop_signal(void)
         int number = sigwaitinfo(&stop.signals, &info);
 
         if (number == SIGHUP && (stop.manner & STOP_SIGHUP_RELOADS) != 0) {
-            atomic_store(&stop.wants_reload, true);
-            eventfd_write(stop.wakeup, 1);
+            stop_request_reload();
         } else if (number > 0 && (atomic_load(&stop.sender) == 0 || info.si_pid == atomic_load(&stop.sender))) {
             return number;
         }
@@ -93,9 +119,7 @@ static void *take_signal(void *unused)
     (void)unused;
     path = atomic_load(&stop.path);
     if (path != NULL) {
-        atomic_store(&stop.requested_ms, clock_ms());
-        atomic_store(&stop.requested, number);
-        eventfd_write(stop.wakeup, 1);
+        stop_request(number);
         do {
             poll(NULL, 0, STOP_PATIENCE_MS);
         } while (!atomic_load(&stop.finishing) && ready_probe(path, PROBE_MS, why));
@@ -121,11 +145,14 @@ bool stop_init(unsigned manner)
     pthread_t thread;
 
     stop.manner = manner;
+    stop.wakeup = fd_high(eventfd(0, EFD_CLOEXEC));
+    if ((manner & STOP_NO_SIGNALS) != 0) {
+        return stop.wakeup >= 0;
+    }
     sigemptyset(&stop.signals);
     sigaddset(&stop.signals, SIGTERM);
     take_unless_ignored(SIGINT, (manner & (STOP_SERVICE | STOP_ALWAYS_SIGINT)) != 0);
     take_unless_ignored(SIGHUP, (manner & STOP_SIGHUP_RELOADS) != 0);
-    stop.wakeup = fd_high(eventfd(0, EFD_CLOEXEC));
     pthread_sigmask(SIG_BLOCK, &stop.signals, NULL);
     return stop.wakeup >= 0 && pthread_create(&thread, NULL, take_signal, NULL) == 0 && pthread_detach(thread) == 0;
 }
@@ -150,9 +177,9 @@ void stop_orderly(const char *path)
     atomic_store(&stop.path, path);
 }
 
-void stop_before_ending(void (*clean_up)(void))
+void stop_before_ending(void (*step)(void))
 {
-    atomic_store(&stop.clean_up, clean_up);
+    atomic_store(&stop.clean_up, step);
 }
 
 void stop_save_with(int (*save)(void))

@@ -22,8 +22,16 @@
 enum {
     STOP_SERVICE = 1,       /* it exits with a status when it is stopped; any other command dies of the signal */
     STOP_ALWAYS_SIGINT = 2, /* or else SIGINT stays ignored if it is, as in a script's background job */
-    STOP_SIGHUP_RELOADS = 4
+    STOP_SIGHUP_RELOADS = 4,
+    STOP_NO_SIGNALS = 8 /* the caller takes them itself, and uses the next three functions */
 };
+
+/* As if the signal, or SIGHUP, had come. Any thread. */
+void stop_request(int number);
+void stop_request_reload(void);
+
+/* For a process that is about to end without an orderly stop: saves and cleans up. Returns an exit code. Any thread. */
+int stop_rescue(void);
 
 /* Call this before any other thread exists. Returns false if the thread cannot be created. */
 bool stop_init(unsigned manner);
@@ -40,8 +48,8 @@ void stop_only_from(pid_t sender);
 /* Enter the state "orderly". `path` is the member's database, and must stay valid. */
 void stop_orderly(const char *path);
 
-/* Have `clean_up` called, on another thread, if a signal ends the process at once. */
-void stop_before_ending(void (*clean_up)(void));
+/* Have `step` called, on another thread, if a signal ends the process at once. */
+void stop_before_ending(void (*step)(void));
 
 /* Have `save` called, on another thread, before a signal ends an orderly stop early. It must return in a limited time, with
  * the exit status. */
@@ -56,7 +64,7 @@ void stop_finishing(void);
 /* The signal that has asked for an orderly stop, or 0. Any thread. */
 int stop_requested(void);
 
-/* Wait up to `ms` for such a signal, and return as stop_requested does. Main thread only. */
+/* Wait up to `ms` for such a signal, and return as stop_requested does. One thread at a time. */
 int stop_wait(int ms);
 
 #endif

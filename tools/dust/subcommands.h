@@ -33,7 +33,6 @@ int run_refetch(struct request *r);
 int run_log(struct request *r);
 int run_key(struct request *r);
 int run_sql(struct request *r);
-int run_run(struct request *r);
 int run_bench(struct request *r);
 
 /* Copies the database of this connection to a new file. `what` is for the progress line. */

@@ -50,20 +50,10 @@ struct session {
 
 static int choose_url(const struct request *r, const char **url)
 {
-    static char first[PATH_MAX + 16];
-    const char *list = getenv("DUST_ARCHIVE");
-
-    if (r->n_urls > 1) {
-        return complain(EXIT_USAGE, "`dust undo` reads one archive: give --archive only once");
-    }
-    if (r->n_urls == 0 && (list == NULL || typed_is_blank(list))) {
+    if (r->n_urls == 0) {
         return complain(EXIT_USAGE, "`dust undo` needs the member's archive. Add --archive URL");
     }
-    if (r->n_urls == 0) {
-        list += strspn(list, " \t\r\n");
-        snprintf(first, sizeof first, "%.*s", (int)strcspn(list, " \t\r\n"), list);
-    }
-    *url = r->n_urls != 0 ? r->urls[0] : first;
+    *url = r->urls[0];
     return EXIT_OK;
 }
 

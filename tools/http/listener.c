@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <netdb.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,10 +12,13 @@
 #include "tools/http/certificate.h"
 #include "tools/http/exchange.h"
 #include "tools/http/util/endpoint.h"
+#include "vfs/util/clock.h"
 
 #define EXCESS_CONNECTIONS 256u /* are accepted beyond the limit, to be told of it; any more are closed at once */
 #define STACK_BYTES ((size_t)4 << 20)
 #define FILES_PER_CONNECTION 4u /* its socket, a spool, and the files of a session */
+
+#define BIND_AGAIN_MS 20
 
 struct listener {
     struct MHD_Daemon *daemon;
@@ -29,6 +33,19 @@ static bool describe(const struct sockaddr *address, socklen_t size, struct endp
         return false;
     }
     out->port = (int)strtol(port, NULL, 10);
+    return true;
+}
+
+static bool bind_patiently(int fd, const struct addrinfo *at, uint64_t patience_ms)
+{
+    uint64_t until_ms = clock_ms() + patience_ms;
+
+    while (bind(fd, at->ai_addr, at->ai_addrlen) != 0) {
+        if (errno != EADDRINUSE || clock_ms() >= until_ms) {
+            return false;
+        }
+        poll(NULL, 0, BIND_AGAIN_MS);
+    }
     return true;
 }
 
@@ -48,7 +65,7 @@ static int listen_at(struct server *s, const struct addrinfo *at, char error[HTT
     }
     fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
-        bind(fd, at->ai_addr, at->ai_addrlen) != 0 || listen(fd, SOMAXCONN) != 0 ||
+        !bind_patiently(fd, at, s->options.patience_ms) || listen(fd, SOMAXCONN) != 0 ||
         getsockname(fd, (struct sockaddr *)&bound, &size) != 0 || !describe((struct sockaddr *)&bound, size, &e)) {
         snprintf(error, HTTP_ERROR_MAX, "--http: cannot listen on %s: %s. Choose another address or port",
             s->options.listen, strerror(errno));

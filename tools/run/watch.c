@@ -33,7 +33,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/run/hide.h"
-#include "tools/run/keeper.h"
+#include "tools/run/monitor.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
@@ -117,7 +117,7 @@ static bool has_stderr(void)
 
 static void name_once(const char *path)
 {
-    struct keeper_shared *shared = keeper_client_shared();
+    struct monitor_shared *shared = monitor_client_shared();
     uint64_t hash = 1, found = 0;
     char shown[PATH_SIZE];
     unsigned i = 0;
@@ -126,14 +126,14 @@ static void name_once(const char *path)
         hash = (hash ^ (unsigned char)*c) * HASH_PRIME;
     }
     for (; shared != NULL && !atomic_compare_exchange_strong(&shared->named[i], &found, hash); found = 0) {
-        if (found == hash || ++i == KEEPER_NAMED_MAX) {
+        if (found == hash || ++i == MONITOR_NAMED_MAX) {
             return;
         }
     }
     if (shared != NULL && has_stderr()) {
         dprintf(STDERR_FILENO, "dust: " OTHER_DATABASE "\n", printable(path, shown));
     } else if (shared != NULL) {
-        snprintf(shared->to_name[i].path, KEEPER_NAME_SIZE, "%.*s", KEEPER_NAME_SIZE - 1, path);
+        snprintf(shared->to_name[i].path, MONITOR_NAME_SIZE, "%.*s", MONITOR_NAME_SIZE - 1, path);
         atomic_store(&shared->to_name[i].is_waiting, true);
     }
 }

@@ -6,7 +6,7 @@
  * Failure cases
  *   - The caller is killed: its call is carried out or not, and the answer goes nowhere.
  *   - The caller cannot be inspected: see fail_closed.h.
- *   - This process dies: every trapped call fails with ENOSYS, and the program is killed (tools/run/guardian.h).
+ *   - This process dies: every trapped call fails with ENOSYS, and the program is killed (tools/run/launcher.h).
  *   - No thread can be started: the calls wait for one that is busy. */
 #ifndef DUST_TOOLS_VIEW_SERVER_H
 #define DUST_TOOLS_VIEW_SERVER_H

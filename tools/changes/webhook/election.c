@@ -1,4 +1,4 @@
-/* The sender is the holder of the named lock WEBHOOK_LOCK (tools/run/holding.h). The lock's token is never set on a connection,
+/* The sender is the holder of the named lock WEBHOOK_LOCK (tools/common/lock_claim.h). The lock's token is never set on a connection,
  * so it fences no write.
  *
  * Four numbers travel with the rounds of raft/lease/lock_renewal.h. Every member keeps the highest value of each in memory:
@@ -37,19 +37,19 @@ int election_open(struct election *el, const char *path, struct feed_cursor star
 {
     int rv;
 
-    *el = (struct election){.holding = {.name = WEBHOOK_LOCK, .waits = true}, .cluster = start.cluster};
+    *el = (struct election){.claim = {.name = WEBHOOK_LOCK, .waits = true}, .cluster = start.cluster};
     rv = feed_state_open(path, &el->state, e);
     if (rv != DUST_OK) {
         return rv;
     }
     /* 0 means that nothing is known, and the first entry of a log is no transaction. */
     el->start = feed_state_webhook_start(el->state, el->cluster, start.index != 0 ? start.index : 1);
-    return member_file_open(&el->holding.file, path, e);
+    return member_file_open(&el->claim.file, path, e);
 }
 
 void election_close(struct election *el)
 {
-    member_file_close(&el->holding.file);
+    member_file_close(&el->claim.file);
     feed_state_close(el->state);
 }
 
@@ -69,7 +69,7 @@ void election_note_delivered(struct election *el, uint64_t index)
 /* Sends a round, and takes in the answers to the earlier ones. */
 static void share(struct election *el)
 {
-    struct dfile *f = el->holding.file.f;
+    struct dfile *f = el->claim.file.f;
 
     election_note_delivered(el, 0);
     election_note_delivered(el, member_api->share_progress(f, DELIVERED_TOKEN(el->cluster), el->delivered));
@@ -87,13 +87,13 @@ static void compare_gaps(struct election *el)
 {
     uint64_t own = INT64_MAX - el->gap_end;
 
-    el->has_shortest_gap = member_api->share_progress(el->holding.file.f, GAP_TOKEN(el->delivered), own) == own;
-    member_api->probe(el->holding.file.f, GAP_TOKEN(el->delivered));
+    el->has_shortest_gap = member_api->share_progress(el->claim.file.f, GAP_TOKEN(el->delivered), own) == own;
+    member_api->probe(el->claim.file.f, GAP_TOKEN(el->delivered));
 }
 
 bool election_has_rival(struct election *el)
 {
-    return member_api->share_progress(el->holding.file.f, el->holding.token, RIVAL_NONE) >=
+    return member_api->share_progress(el->claim.file.f, el->claim.token, RIVAL_NONE) >=
            (el->is_last_resort ? RIVAL_WITH_GAP : RIVAL_COMPLETE);
 }
 
@@ -113,7 +113,7 @@ static bool may_compete(const struct election *el, enum candidacy candidacy)
 /* It reads the table as for a change, which is refused until all members are upgraded. An older member gets no round then. */
 int election_try(struct election *el, enum candidacy candidacy, struct err *e)
 {
-    struct holding *h = &el->holding;
+    struct lock_claim *h = &el->claim;
     int rv = member_api->read_locks(h->file.f, true, &h->seen, e);
     const struct lock_row *row = rv == DUST_OK ? lock_table_find(&h->seen.table, h->name) : NULL;
 
@@ -131,11 +131,11 @@ int election_try(struct election *el, enum candidacy candidacy, struct err *e)
         compare_gaps(el);
     }
     el->is_last_resort = el->free_ms != 0 && clock_ms() - el->free_ms >= GAP_WAIT_MS && candidacy == CANDIDACY_GAP;
-    rv = may_compete(el, candidacy) ? holding_try(h, e) : DUST_AGAIN;
+    rv = may_compete(el, candidacy) ? claim_try(h, e) : DUST_AGAIN;
     if (rv == DUST_OK) {
         share(el);
         election_note_delivered(el, el->delivered == 0 ? el->start : 0);
-        el->news = HOLDING_KEPT;
+        el->news = CLAIM_KEPT;
         el->renewed_ms = el->free_ms = 0;
     }
     return rv;
@@ -145,15 +145,15 @@ int election_try(struct election *el, enum candidacy candidacy, struct err *e)
 
 static bool is_in_lease(struct election *el)
 {
-    el->news = clock_boot_ms() < holding_deadline(&el->holding).stop_ms ? el->news : HOLDING_LOST;
-    return el->news != HOLDING_LOST;
+    el->news = clock_boot_ms() < claim_deadline(&el->claim).stop_ms ? el->news : CLAIM_LOST;
+    return el->news != CLAIM_LOST;
 }
 
 bool election_keep(struct election *el)
 {
-    if (is_in_lease(el) && clock_ms() - el->renewed_ms >= HOLDING_RENEW_MS) {
+    if (is_in_lease(el) && clock_ms() - el->renewed_ms >= CLAIM_RENEW_MS) {
         el->renewed_ms = clock_ms();
-        el->news = holding_renew(&el->holding);
+        el->news = claim_renew(&el->claim);
         share(el);
     }
     return is_in_lease(el);
@@ -163,7 +163,7 @@ void election_resign(struct election *el, bool releases)
 {
     share(el);
     if (releases) {
-        holding_release(&el->holding);
+        claim_release(&el->claim);
     }
-    el->holding.token = 0;
+    el->claim.token = 0;
 }

@@ -4,7 +4,7 @@
 
 #include "tools/changes/feed/state.h"
 #include "tools/changes/format/cursor.h"
-#include "tools/run/holding.h"
+#include "tools/common/lock_claim.h"
 
 #define ELECTION_LOOK_MS 100u
 
@@ -17,7 +17,7 @@ enum candidacy {
 };
 
 struct election {
-    struct holding holding;
+    struct lock_claim claim;
     struct feed_state *state;
     uint32_t cluster;
     uint64_t start;     /* a new webhook begins after this index */
@@ -30,7 +30,7 @@ struct election {
     bool has_shortest_gap;
 
     uint64_t renewed_ms;
-    enum holding_news news;
+    enum claim_news news;
     bool is_last_resort; /* every other member has had the time to take the lock, and has not */
 };
 
@@ -38,7 +38,7 @@ struct election {
 int election_open(struct election *el, const char *path, struct feed_cursor start, struct err *e);
 void election_close(struct election *el);
 
-/* Call it every ELECTION_LOOK_MS. DUST_OK: this member holds the lock, and `delivered` is known. Otherwise as holding_try. */
+/* Call it every ELECTION_LOOK_MS. DUST_OK: this member holds the lock, and `delivered` is known. Otherwise as claim_try. */
 int election_try(struct election *el, enum candidacy candidacy, struct err *e);
 
 /* Renews the lock when that is due. False: this member must not send any more. Call it many times a second. */

@@ -111,7 +111,7 @@ static bool has_stopped_for(const struct webhook *w, unsigned ms)
 
 static bool may_go_on(struct webhook *w)
 {
-    return !has_stopped_for(w, DRAIN_MS) && election_keep(&w->election) && w->election.news == HOLDING_KEPT;
+    return !has_stopped_for(w, DRAIN_MS) && election_keep(&w->election) && w->election.news == CLAIM_KEPT;
 }
 
 /* In these callbacks, `user` points to the pointer to the webhook. */
@@ -135,7 +135,7 @@ static int read_body(const void *user, uint64_t offset, void *out, size_t len, s
 static int fill(struct webhook *w, struct err *e)
 {
     const struct election *el = &w->election;
-    const struct batch_request r = {w->options.path, el->holding.seen.member,
+    const struct batch_request r = {w->options.path, el->claim.seen.member,
         {.index = el->delivered, .cluster = el->cluster}, w->batch_size, w->may_skip, is_reading_cancelled, &w};
     int rv = batch_fill(&w->batch, &r, WAIT_MS, e);
 
@@ -228,9 +228,9 @@ static int send_changes(struct webhook *w, struct err *e)
             w->candidacy = CANDIDACY_FAILING;
         }
     }
-    if (w->election.news != HOLDING_KEPT) {
+    if (w->election.news != CLAIM_KEPT) {
         notice_resigning(&w->notices,
-            w->election.news == HOLDING_LOST ? "this one could not renew the lock in time" : "the lock is to move");
+            w->election.news == CLAIM_LOST ? "this one could not renew the lock in time" : "the lock is to move");
     }
     return DUST_OK;
 }
@@ -251,7 +251,7 @@ static int hold_lock(struct webhook *w, struct err *e)
         (void)find_cursor(w, &(struct feed_cursor){.index = 0}, &oldest, &ignored);
         w->election.gap_end = oldest.index;
     }
-    election_resign(&w->election, !w->has_abandoned_request && w->election.news != HOLDING_LOST);
+    election_resign(&w->election, !w->has_abandoned_request && w->election.news != CLAIM_LOST);
     w->resigned_at = w->election.delivered;
     return rv;
 }

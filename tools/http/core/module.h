@@ -26,6 +26,7 @@ struct http_options {
     uint64_t max_body, max_load, max_header; /* bytes */
     uint64_t max_depth, max_connections;
     uint64_t statement_ms, idle_ms;
+    uint64_t patience_ms; /* for an address that is in use */
     bool foreign_keys;
     bool has_feed;                 /* this process runs the change feed, or is about to */
     void (*log)(const char *line); /* any thread */

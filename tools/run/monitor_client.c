@@ -1,18 +1,24 @@
-/* The program's side of keeper.h. Part of libdust-run. */
+/* The program's side of monitor.h. Part of libdust-run. */
 #include <dlfcn.h>
 #include <errno.h>
+#include <linux/futex.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <sys/shm.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "tools/run/keeper.h"
+#include "tools/common/complain.h"
+#include "tools/run/monitor.h"
+#include "vfs/util/clock.h"
 
+#define POLL_MS 2
 #define EXPORT __attribute__((visibility("default")))
 
-static struct keeper_shared *shared;
+static struct monitor_shared *shared;
 static int segment;
 static void (*next_exit)(int status);
 
@@ -29,15 +35,36 @@ static bool leaves_processes_behind(void)
            (waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) == 0 && child.si_pid == 0);
 }
 
+/* Asks the monitor to stop, and waits for that. Returns the status to exit with instead of `status`. */
+static int await_monitor(int status)
+{
+    uint64_t until_ms = clock_ms() + MONITOR_STOP_MS;
+    uint32_t running = MONITOR_RUNNING;
+
+    if (!atomic_compare_exchange_strong(&shared->state, &running, MONITOR_STOPPING)) {
+        return status;
+    }
+    syscall(SYS_futex, &shared->state, FUTEX_WAKE, 1, NULL, NULL, 0);
+    while (clock_ms() < until_ms && atomic_load(&shared->state) != MONITOR_STOPPED) {
+        pid_t monitor = atomic_load(&shared->monitor);
+
+        if (waitpid(monitor, NULL, WNOHANG) > 0 || (kill(monitor, 0) != 0 && errno == ESRCH)) {
+            break;
+        }
+        poll(NULL, 0, POLL_MS);
+    }
+    return (status & 0xff) == EXIT_OK && atomic_load(&shared->is_upload_due) ? EXIT_INCOMPLETE : status;
+}
+
 /* Safe in a signal handler. */
-static int stop_keeper(int status)
+static int stop_monitor(int status)
 {
     bool is_last = shared != NULL && shared->program == getpid() && !leaves_processes_behind();
 
-    return is_last ? keeper_shared_stop(shared, status) : status;
+    return is_last ? await_monitor(status) : status;
 }
 
-struct keeper_shared *keeper_client_shared(void)
+struct monitor_shared *monitor_client_shared(void)
 {
     return shared;
 }
@@ -45,7 +72,7 @@ struct keeper_shared *keeper_client_shared(void)
 /* glibc lets a handler call exit() again: it runs the remaining handlers, flushes the streams, and uses the last status. */
 static void at_exit(int status, void *unused)
 {
-    int final_status = stop_keeper(status);
+    int final_status = stop_monitor(status);
 
     (void)unused;
     if (final_status != status) {
@@ -54,11 +81,11 @@ static void at_exit(int status, void *unused)
 }
 
 /* Shells end with _exit(), which runs no exit handlers. */
-EXPORT void keeper_client_exit(int status) __asm__("_exit");
+EXPORT void monitor_client_exit(int status) __asm__("_exit");
 
-void keeper_client_exit(int status)
+void monitor_client_exit(int status)
 {
-    status = stop_keeper(status);
+    status = stop_monitor(status);
     if (next_exit != NULL) {
         next_exit(status);
     }
@@ -67,8 +94,8 @@ void keeper_client_exit(int status)
 
 __attribute__((constructor)) static void attach(void)
 {
-    const char *id = getenv(KEEPER_VARIABLE);
-    struct keeper_shared *found;
+    const char *id = getenv(MONITOR_VARIABLE);
+    struct monitor_shared *found;
     struct shmid_ds info;
     int saved = errno;
 
@@ -76,7 +103,7 @@ __attribute__((constructor)) static void attach(void)
     segment = id != NULL ? (int)strtol(id, NULL, 10) : -1;
     if (segment >= 0 && shmctl(segment, IPC_STAT, &info) == 0 && info.shm_segsz == sizeof *found) {
         found = shmat(segment, NULL, 0);
-        if ((intptr_t)found != -1 && found->magic == KEEPER_MAGIC) {
+        if ((intptr_t)found != -1 && found->magic == MONITOR_MAGIC) {
             shared = found;
             /* A handler that is registered this early runs after all destructors, and so after libdust has stopped. */
             on_exit(at_exit, NULL);

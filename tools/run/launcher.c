@@ -1,4 +1,4 @@
-#include "tools/run/guardian.h"
+#include "tools/run/launcher.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -150,15 +150,16 @@ static bool add_pid(struct pids *set, pid_t pid)
             return false;
         }
     }
-    if (set->n < TOLD_MAX) {
-        set->at[set->n] = pid;
+    if (set->n == TOLD_MAX) {
+        return false;
     }
-    return set->n < TOLD_MAX && ++set->n != 0;
+    set->at[set->n++] = pid;
+    return true;
 }
 
 /* A child keeps its pid until it is reaped, so no other process is hit. Those in `told`, which may be NULL, are left out,
  * and the others added. Returns one of them, or 0. */
-static pid_t signal_children(int number, pid_t spared, struct pids *told)
+static pid_t signal_children(int number, struct pids *told)
 {
     DIR *proc = opendir("/proc");
     const struct dirent *entry;
@@ -167,8 +168,8 @@ static pid_t signal_children(int number, pid_t spared, struct pids *told)
     while (proc != NULL && (entry = readdir(proc)) != NULL) {
         pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
 
-        if (pid > 0 && pid != spared && parent_of(dirfd(proc), entry->d_name) == getpid() &&
-            (told == NULL || add_pid(told, pid)) && send_signal(pid, number)) {
+        if (pid > 0 && parent_of(dirfd(proc), entry->d_name) == getpid() && (told == NULL || add_pid(told, pid)) &&
+            send_signal(pid, number)) {
             found = pid;
         }
     }
@@ -179,19 +180,19 @@ static pid_t signal_children(int number, pid_t spared, struct pids *told)
 }
 
 /* The children of a process that is killed become this one's. */
-static void kill_descendants(pid_t spared)
+static void kill_descendants(void)
 {
     pid_t child;
 
-    while (
-        (child = signal_children(SIGKILL, spared, NULL)) != 0 && (waitpid(child, NULL, 0) == child || errno == EINTR)) {
-    }
+    do {
+        child = signal_children(SIGKILL, NULL);
+    } while (child != 0 && (waitpid(child, NULL, 0) == child || errno == EINTR));
 }
 
-/* ---- the guardian ---- */
+/* ---- the launcher ---- */
 
 struct watch {
-    struct guarded_program program;
+    const struct program *program;
     int socket;
     sigset_t mask; /* the program's */
     struct sigaction on_child;
@@ -207,27 +208,27 @@ struct watch {
 
 static void pass_token(const char *locked_path, uint64_t token)
 {
-    char first[REAL_PATH_SIZE], value[REAL_PATH_SIZE + 32];
+    char first[REAL_PATH_SIZE], number[24], fence[REAL_PATH_SIZE + 32];
 
-    snprintf(value, sizeof value, "%llu:%s", (unsigned long long)token, first_database(locked_path, first));
-    if (setenv(FENCING_VARIABLE, value, 1) != 0 ||
-        (value[strcspn(value, ":")] = '\0', setenv("DUST_LOCK_TOKEN", value, 1)) != 0) {
+    snprintf(number, sizeof number, "%llu", (unsigned long long)token);
+    snprintf(fence, sizeof fence, "%s:%s", number, first_database(locked_path, first));
+    if (setenv(FENCING_VARIABLE, fence, 1) != 0 || setenv("DUST_LOCK_TOKEN", number, 1) != 0) {
         _exit(complain(EXIT_FAILED, "out of memory"));
     }
 }
 
-static _Noreturn void become_program(const struct watch *w, const struct message *m, pid_t guardian)
+static _Noreturn void become_program(const struct watch *w, const struct message *m, pid_t launcher)
 {
     int listener = -1;
 
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != guardian) {
+    if (getppid() != launcher) {
         _exit(EXIT_FAILED);
     }
     if (m->token != 0) {
-        pass_token(w->program.locked_path, m->token);
+        pass_token(w->program->locked_path, m->token);
     }
-    if (w->program.filter != NULL && (listener = filter_install(w->program.filter, m->is_hiding)) < 0) {
+    if (w->program->filter != NULL && (listener = filter_install(w->program->filter, m->is_hiding)) < 0) {
         _exit(complain(EXIT_FAILED, "cannot install the seccomp filter: %s", strerror(errno)));
     }
     send_message(w->socket, (struct message){.kind = LAUNCHED}, listener);
@@ -236,17 +237,15 @@ static _Noreturn void become_program(const struct watch *w, const struct message
     }
     sigaction(SIGCHLD, &w->on_child, NULL);
     sigprocmask(SIG_SETMASK, &w->mask, NULL);
-    execv(w->program.path, w->program.args);
-    _exit(complain(
-        errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", w->program.path, strerror(errno)));
+    _exit(program_execute(w->program));
 }
 
 static void launch(struct watch *w, const struct message *m)
 {
-    pid_t guardian = getpid(), child = fork();
+    pid_t launcher = getpid(), child = fork();
 
     if (child == 0) {
-        become_program(w, m, guardian);
+        become_program(w, m, launcher);
     }
     if (child < 0) {
         complain(EXIT_FAILED, "cannot start a process: %s", strerror(errno));
@@ -265,7 +264,7 @@ static void signal_program(const struct watch *w, int number)
     if (w->first != 0) {
         send_signal(w->first, number);
     } else {
-        signal_children(number, 0, NULL);
+        signal_children(number, NULL);
     }
 }
 
@@ -309,7 +308,7 @@ static void reap(struct watch *w)
         kill_by(w, clock_boot_ms() + LEFTOVER_GRACE_MS);
     }
     if (w->stops_leftovers) { /* a shell passes no signal on, and its children come here when it has gone */
-        signal_children(SIGTERM, 0, &w->told);
+        signal_children(SIGTERM, &w->told);
     }
 }
 
@@ -339,7 +338,7 @@ static int time_to_wait(const struct watch *w)
     return next <= now ? KILL_AGAIN_MS : next - now < LOOK_MS ? (int)(next - now) : LOOK_MS;
 }
 
-static _Noreturn void guard(struct watch *w)
+static _Noreturn void watch_program(struct watch *w)
 {
     struct pollfd events[] = {{.fd = w->socket, .events = POLLIN}, {.events = POLLIN}};
     struct signalfd_siginfo info;
@@ -352,7 +351,7 @@ static _Noreturn void guard(struct watch *w)
     sigemptyset(&signals);
     sigaddset(&signals, SIGCHLD);
     events[1].fd = fd_high(signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK));
-    prctl(PR_SET_NAME, "run-guardian"); /* `pkill -9 dust` must leave it, to kill the program */
+    prctl(PR_SET_NAME, "run-launcher"); /* `pkill -9 dust` must leave it, to kill the program */
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     while (events[1].fd >= 0 && (poll(events, 2, time_to_wait(w)) >= 0 || errno == EINTR)) {
         if (events[0].revents != 0 && !receive_message(w->socket, &m, NULL)) {
@@ -373,14 +372,14 @@ static _Noreturn void guard(struct watch *w)
         send_signal(w->first, SIGKILL);
     }
     if (w->is_running) {
-        kill_descendants(0);
+        kill_descendants();
     }
     _exit(EXIT_OK);
 }
 
-/* ---- the supervisor's side ---- */
+/* ---- the side of `dust run` ---- */
 
-bool guardian_start(struct guardian *g, struct guarded_program program)
+bool launcher_start(struct launcher *g, const struct program *program)
 {
     int pair[2];
 
@@ -390,16 +389,16 @@ bool guardian_start(struct guardian *g, struct guarded_program program)
     pair[0] = fd_high(pair[0]);
     pair[1] = fd_high(pair[1]);
     prctl(PR_SET_CHILD_SUBREAPER, 1);
-    *g = (struct guardian){.pid = fork(), .socket = pair[0]};
+    *g = (struct launcher){.pid = fork(), .socket = pair[0]};
     if (g->pid == 0) {
         close(pair[0]);
-        guard(&(struct watch){.program = program, .socket = pair[1]});
+        watch_program(&(struct watch){.program = program, .socket = pair[1]});
     }
     close(pair[1]);
     return g->pid > 0;
 }
 
-int guardian_launch(const struct guardian *g, uint64_t token, struct deadline deadline, bool is_hiding)
+int launcher_run_program(const struct launcher *g, uint64_t token, struct deadline deadline, bool is_hiding)
 {
     struct message m = {.kind = LAUNCH, .token = token, .deadline = deadline, .is_hiding = is_hiding};
     int listener = -1;
@@ -411,24 +410,24 @@ int guardian_launch(const struct guardian *g, uint64_t token, struct deadline de
     return listener;
 }
 
-void guardian_set_deadline(const struct guardian *g, struct deadline deadline)
+void launcher_set_deadline(const struct launcher *g, struct deadline deadline)
 {
     send_message(g->socket, (struct message){.kind = DEADLINE, .deadline = deadline}, -1);
 }
 
-void guardian_signal(const struct guardian *g, int number)
+void launcher_signal(const struct launcher *g, int number)
 {
     send_message(g->socket, (struct message){.kind = SIGNAL, .signal = number}, -1);
 }
 
-void guardian_stop(const struct guardian *g)
+void launcher_stop(const struct launcher *g)
 {
     shutdown(g->socket, SHUT_RDWR);
     while (waitpid(g->pid, NULL, 0) < 0 && errno == EINTR) {
     }
 }
 
-bool guardian_await_end(const struct guardian *g, int timeout_ms, pid_t spared, struct program_end *out)
+bool launcher_await_end(const struct launcher *g, int timeout_ms, struct program_end *out)
 {
     struct message m;
 
@@ -440,7 +439,7 @@ bool guardian_await_end(const struct guardian *g, int timeout_ms, pid_t spared, 
         return m.kind == ENDED;
     }
     complain(EXIT_FAILED, "the process that watches over the program was killed, so the program is killed too");
-    kill_descendants(spared);
+    kill_descendants();
     *out = (struct program_end){.status = SIGKILL};
     return true;
 }

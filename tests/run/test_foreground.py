@@ -100,7 +100,7 @@ sys.exit(11 + len(signal.sigpending()))"""
     os.close(terminal)
 
 
-@pytest.mark.parametrize("victim", [0, 1], ids=["supervisor", "guardian"])
+@pytest.mark.parametrize("victim", [0, 1], ids=["foreground", "launcher"])
 def test_the_program_dies_with_dust(box, victim):
     run = dust_run(box, *VIEW, "sh", "-c", "setsid sh -c 'echo ready >&2; sleep 100' & wait")
     said(run, "ready")

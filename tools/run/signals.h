@@ -1,34 +1,34 @@
-/* relay - the signals and the exit status of a `dust run` that stays (supervisor.h).
+/* signals - the signals and the exit status of a `dust run` that stays (foreground.h).
  *
  * One thread takes all signals but those of job control. That also works in process 1 of a container.
  *
- *   opening ──relay_opened──▶ no program ──relay_launching──▶ launching ──relay_launched──▶ running ──relay_ended──▶ no program
- *   no program ──relay_finish──▶ finishing
+ *   opening ──signals_opened──▶ no program ──signals_launching──▶ launching ──signals_launched──▶ running ──signals_ended──▶ no program
+ *   no program ──signals_finish──▶ finishing
  *
  * A signal that comes while the program is being launched waits until it runs. Main thread only, unless said. */
-#ifndef DUST_TOOLS_DUST_RELAY_H
-#define DUST_TOOLS_DUST_RELAY_H
+#ifndef DUST_TOOLS_RUN_SIGNALS_H
+#define DUST_TOOLS_RUN_SIGNALS_H
 
-#include "tools/run/guardian.h"
+#include "tools/run/launcher.h"
 
 /* Call this before any other thread exists. False: the thread cannot be created. */
-bool relay_start(const struct guardian *guardian);
+bool signals_start(const struct launcher *launcher);
 
 /* Until then a signal ends the process at once, because a join can take any time. */
-void relay_opened(void);
+void signals_opened(void);
 
 /* The first signal that has asked for the end, or 0. Any thread. */
-int relay_stop_signal(void);
+int signals_stop_signal(void);
 
 /* Has a SIGHUP come since the last call? The program gets it too. */
-bool relay_take_sighup(void);
+bool signals_take_sighup(void);
 
 /* False: such a signal has come, and no program may start. */
-bool relay_launching(void);
-void relay_launched(void);
-void relay_ended(void);
+bool signals_launching(void);
+void signals_launched(void);
+void signals_ended(void);
 
 /* Returns the exit code for a status from waitpid. If that is a signal, this process dies of it at the very end. */
-int relay_finish(int status);
+int signals_finish(int status);
 
 #endif

@@ -1,5 +1,5 @@
-/* See keeper.h. */
-#include "tools/run/keeper.h"
+/* See monitor.h. */
+#include "tools/run/monitor.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -21,12 +21,9 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
-#include "tools/run/databases.h"
-#include "tools/run/shared_member.h"
-#include "vfs/ipc/takeover.h"
+#include "tools/run/host_process.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/typed.h"
 
 #define START_DELAY_MS 250
 #define LOOK_MS 50
@@ -35,27 +32,28 @@
 #define SEARCH_PAUSE 500 /* times as long as a search took, so that thousands of files cost little */
 #define EXEC_MS 250      /* a process that calls exec() has no attachment for a moment */
 #define RESEND_MS 10
-#define HOLDERS_MAX 64
+#define HOSTS_MAX 64
 
-struct holder {
+struct child {
     char *path;
     pid_t pid; /* 0: none is running */
     bool may_create;
     bool was_member; /* then the database is not made a member again, for example after dust_leave() */
 };
 
-struct keeper {
-    struct keeper_options options;
-    struct keeper_shared *shared;
-    int segment;
+struct monitor {
+    const struct launch_plan *plan;
+    bool serves;    /* it has one host process, with services. What monitor.h says of an archive holds for them all */
     int program_fd; /* a pidfd of the first process; -1 if the kernel has none */
-    int report_fd;  /* for the first holder; -1 if the program does not wait for it */
+    int report_fd;  /* for the first host process; -1 if the program does not wait for it */
     bool first_has_exited;
     uint64_t last_seen_ms;
-    struct holder holders[HOLDERS_MAX];
-    unsigned n_holders;
+    struct child hosts[HOSTS_MAX + 1]; /* the one after the last is written to */
+    unsigned n_hosts;
 };
 
+static struct monitor_shared *shared;
+static int segment = -1;
 static volatile sig_atomic_t terminated, hung_up;
 
 static void on_hang_up(int number)
@@ -80,8 +78,8 @@ static void point_at_null(int fd)
     }
 }
 
-/* Whoever reads the program's output, or passed it a socket, must not have to wait for the keeper. */
-static void close_inherited_files(const struct keeper *k)
+/* Whoever reads the program's output, or passed it a socket, must not have to wait for the monitor. */
+static void close_inherited_files(const struct monitor *m)
 {
     DIR *dir = opendir("/proc/self/fd");
     const struct dirent *entry;
@@ -89,7 +87,7 @@ static void close_inherited_files(const struct keeper *k)
     while (dir != NULL && (entry = readdir(dir)) != NULL) {
         int fd = (int)strtol(entry->d_name, NULL, 10);
 
-        if (fd > STDERR_FILENO && fd != k->program_fd && fd != k->report_fd && fd != dirfd(dir)) {
+        if (fd > STDERR_FILENO && fd != m->program_fd && fd != m->report_fd && fd != dirfd(dir)) {
             close(fd);
         }
     }
@@ -100,35 +98,36 @@ static void close_inherited_files(const struct keeper *k)
     point_at_null(STDOUT_FILENO);
 }
 
-static void signal_holders(const struct keeper *k, int number)
+static void signal_hosts(const struct monitor *m, int number)
 {
-    for (unsigned i = 0; i < k->n_holders; i++) {
-        if (k->holders[i].pid != 0) {
-            kill(k->holders[i].pid, number);
+    for (unsigned i = 0; i < m->n_hosts; i++) {
+        if (m->hosts[i].pid != 0) {
+            kill(m->hosts[i].pid, number);
         }
     }
 }
 
-/* databases_found_fn */
-static void hold(void *ctx, const char *path, bool may_create)
+/* A planned_member_fn. */
+static void keep_hosted(void *ctx, const char *path, bool may_create)
 {
-    struct keeper *k = ctx;
-    struct holder *h = k->holders;
-    pid_t keeper = getpid();
+    struct monitor *m = ctx;
+    struct child *h = m->hosts;
+    pid_t monitor = getpid();
     char first[REAL_PATH_SIZE];
     int status = -1;
 
     /* A path turns into a link or an added database if the cluster that it joins has another first database. */
-    while (h < k->holders + k->n_holders && strcmp(h->path, path) != 0 &&
-           strcmp(first_database(h->path, first), path) != 0) {
+    while (
+        h < m->hosts + m->n_hosts && strcmp(h->path, path) != 0 && strcmp(first_database(h->path, first), path) != 0) {
         h++;
     }
-    if (h == k->holders + k->n_holders) {
-        if (k->n_holders == (k->options.serves ? 1 : HOLDERS_MAX) || (h->path = strdup(path)) == NULL) {
+    if (h == m->hosts + m->n_hosts) {
+        h->path = m->n_hosts < (m->serves ? 1 : HOSTS_MAX) ? strdup(path) : NULL;
+        if (h->path == NULL) {
             return;
         }
         h->may_create = may_create;
-        k->n_holders++;
+        m->n_hosts++;
     }
     if (h->pid != 0 && waitpid(h->pid, &status, WNOHANG) == 0) {
         return;
@@ -137,123 +136,125 @@ static void hold(void *ctx, const char *path, bool may_create)
     may_create = may_create && !h->was_member;
     h->pid = may_create || (is_member(path) && access(path, F_OK) == 0) ? fork() : -1;
     if (h->pid == 0) {
-        pid_t program = k->first_has_exited ? 0 : k->shared->program;
+        pid_t program = m->first_has_exited ? 0 : shared->program;
 
-        shmdt(k->shared);
-        k->options.holder(path, may_create, keeper, program, k->report_fd);
+        shmdt(shared);
+        host_process_run((struct host_process){m->plan, path, may_create, monitor, program, m->report_fd});
     }
     h->pid = h->pid > 0 ? h->pid : 0;
-    if (k->report_fd >= 0 && shared_member_has_several()) { /* it is found first, and the program waits for it alone */
-        close(k->report_fd);
-        k->report_fd = -1;
+    if (m->report_fd >= 0 &&
+        m->plan->host.patterns != NULL) { /* it is found first, and the program waits for it alone */
+        close(m->report_fd);
+        m->report_fd = -1;
     }
 }
 
-static void restart_holders(struct keeper *k)
+static void restart_hosts(struct monitor *m)
 {
-    for (unsigned i = 0; i < k->n_holders; i++) {
-        hold(k, k->holders[i].path, k->holders[i].may_create);
+    for (unsigned i = 0; i < m->n_hosts; i++) {
+        keep_hosted(m, m->hosts[i].path, m->hosts[i].may_create);
     }
 }
 
 /* Returns the time for the next one. */
-static uint64_t search(struct keeper *k, const char *list, bool deep)
+static uint64_t search(struct monitor *m, bool deep)
 {
     uint64_t began_ms = clock_ms(), took_ms;
-    unsigned n_before = k->n_holders;
+    unsigned n_before = m->n_hosts;
 
-    databases_find(list, deep, hold, k);
-    if (k->report_fd >= 0) {
-        close(k->report_fd);
-        k->report_fd = -1;
+    launch_plan_visit_members(m->plan, deep ? REACH_NEAR : REACH_EXPANSION, keep_hosted, m);
+    if (m->report_fd >= 0) {
+        close(m->report_fd);
+        m->report_fd = -1;
     }
-    took_ms = k->n_holders != n_before || deep ? 0 : clock_ms() - began_ms;
+    took_ms = m->n_hosts != n_before || deep ? 0 : clock_ms() - began_ms;
     return clock_ms() + (took_ms * SEARCH_PAUSE < SEARCH_MAX_MS ? took_ms * SEARCH_PAUSE : SEARCH_MAX_MS);
 }
 
-static bool first_process_runs(const struct keeper *k)
+static bool first_process_runs(const struct monitor *m)
 {
-    if (k->program_fd >= 0) {
-        return poll(&(struct pollfd){.fd = k->program_fd, .events = POLLIN}, 1, 0) <= 0;
+    if (m->program_fd >= 0) {
+        return poll(&(struct pollfd){.fd = m->program_fd, .events = POLLIN}, 1, 0) <= 0;
     }
-    return kill(k->shared->program, 0) == 0 || errno != ESRCH;
+    return kill(shared->program, 0) == 0 || errno != ESRCH;
 }
 
-static bool program_runs(struct keeper *k)
+static bool program_runs(struct monitor *m)
 {
     struct shmid_ds info;
 
-    if (!k->first_has_exited && !first_process_runs(k)) {
-        k->first_has_exited = true;
+    if (!m->first_has_exited && !first_process_runs(m)) {
+        m->first_has_exited = true;
         point_at_null(STDERR_FILENO); /* a daemon lets go of its caller's pipe or terminal */
-        signal_holders(k, HOLDER_SILENCE);
+        signal_hosts(m, HOST_PROCESS_SILENCE);
     }
-    if (!k->first_has_exited || (shmctl(k->segment, IPC_STAT, &info) == 0 && info.shm_nattch > 1)) {
-        k->last_seen_ms = clock_ms();
+    if (!m->first_has_exited || (shmctl(segment, IPC_STAT, &info) == 0 && info.shm_nattch > 1)) {
+        m->last_seen_ms = clock_ms();
         return true;
     }
     return false;
 }
 
-static void name_other_databases(struct keeper_shared *shared)
+void monitor_name_other_databases(void)
 {
-    for (unsigned i = 0; i < KEEPER_NAMED_MAX; i++) {
+    for (unsigned i = 0; shared != NULL && i < MONITOR_NAMED_MAX; i++) {
         if (atomic_exchange(&shared->to_name[i].is_waiting, false)) {
-            char path[KEEPER_NAME_SIZE];
+            char path[MONITOR_NAME_SIZE];
 
-            snprintf(path, sizeof path, "%.*s", KEEPER_NAME_SIZE - 1, shared->to_name[i].path);
+            snprintf(path, sizeof path, "%.*s", MONITOR_NAME_SIZE - 1, shared->to_name[i].path);
             complain(EXIT_OK, OTHER_DATABASE, path);
         }
     }
 }
 
-static void keep(struct keeper *k, const char *list)
+static void watch(struct monitor *m)
 {
     const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
-    uint64_t check_ms = clock_ms() + (k->report_fd >= 0 ? 0 : START_DELAY_MS), search_ms = 0;
+    uint64_t check_ms = clock_ms() + (m->report_fd >= 0 ? 0 : START_DELAY_MS), search_ms = 0;
     bool first_search = true;
     int status = 0;
 
-    k->last_seen_ms = clock_ms();
-    while ((!terminated || k->options.serves) && atomic_load(&k->shared->state) == KEEPER_RUNNING) {
-        if (!program_runs(k)) {
-            if (clock_ms() - k->last_seen_ms > EXEC_MS) {
+    m->last_seen_ms = clock_ms();
+    while ((!terminated || m->serves) && atomic_load(&shared->state) == MONITOR_RUNNING) {
+        if (!program_runs(m)) {
+            if (clock_ms() - m->last_seen_ms > EXEC_MS) {
                 break;
             }
         } else if (clock_ms() >= check_ms) {
-            restart_holders(k);
-            if (first_search || (clock_ms() >= search_ms && !shared_member_has_several())) {
-                search_ms = search(k, list, first_search);
+            restart_hosts(m);
+            if (first_search ||
+                (clock_ms() >= search_ms && (m->plan->host.patterns == NULL || !is_member(m->plan->member)))) {
+                search_ms = search(m, first_search);
             }
             first_search = false;
             check_ms = clock_ms() + SEARCH_MS;
         }
         if (hung_up) {
             hung_up = 0;
-            signal_holders(k, SIGHUP);
+            signal_hosts(m, SIGHUP);
         }
-        syscall(SYS_futex, &k->shared->state, FUTEX_WAIT, KEEPER_RUNNING, &look, NULL, 0);
-        name_other_databases(k->shared);
+        syscall(SYS_futex, &shared->state, FUTEX_WAIT, MONITOR_RUNNING, &look, NULL, 0);
+        monitor_name_other_databases();
     }
-    name_other_databases(k->shared);
-    signal_holders(k, SIGTERM);
-    /* Two signals that arrive together count as one, and a holder that archives drops any but the keeper's. */
-    while (k->options.serves && k->holders[0].pid != 0 && waitpid(k->holders[0].pid, &status, WNOHANG) == 0) {
+    monitor_name_other_databases();
+    signal_hosts(m, SIGTERM);
+    /* Two signals that arrive together count as one, and a host process that archives drops any but the monitor's. */
+    while (m->serves && m->hosts[0].pid != 0 && waitpid(m->hosts[0].pid, &status, WNOHANG) == 0) {
         poll(NULL, 0, RESEND_MS);
-        signal_holders(k, SIGTERM);
+        signal_hosts(m, SIGTERM);
     }
     if (status == 0) {
-        atomic_store(&k->shared->is_upload_due, false);
+        atomic_store(&shared->is_upload_due, false);
     }
     while (wait(NULL) > 0 || errno == EINTR) {
     }
 }
 
-static void run_keeper(struct keeper *k, const char *list)
+static void run_monitor(struct monitor *m)
 {
     const struct sigaction terminate = {.sa_handler = on_terminate};
 
-    prctl(PR_SET_NAME, "dust-keeper");
+    prctl(PR_SET_NAME, "dust-monitor");
     sigaction(SIGTERM, &terminate, NULL);
     sigaction(SIGINT, &terminate, NULL);
     signal(SIGCHLD, SIG_DFL);
@@ -262,14 +263,14 @@ static void run_keeper(struct keeper *k, const char *list)
     signal(SIGUSR1, SIG_IGN);
     signal(SIGUSR2, SIG_IGN);
     signal(SIGPIPE, SIG_IGN);
-    close_inherited_files(k);
-    keep(k, list);
-    atomic_store(&k->shared->state, KEEPER_STOPPED);
+    close_inherited_files(m);
+    watch(m);
+    atomic_store(&shared->state, MONITOR_STOPPED);
     _exit(EXIT_OK);
 }
 
-/* Forks twice, so that a program that waits for all its children does not wait for the keeper. */
-static bool fork_keeper(struct keeper *k, const char *list)
+/* Forks twice, so that a program that waits for all its children does not wait for the monitor. */
+static bool fork_monitor(struct monitor *m)
 {
     pid_t child = fork();
 
@@ -277,14 +278,14 @@ static bool fork_keeper(struct keeper *k, const char *list)
         setsid();
         child = fork();
         if (child == 0) {
-            run_keeper(k, list);
+            run_monitor(m);
         }
-        atomic_store(&k->shared->keeper, child);
+        atomic_store(&shared->monitor, child);
         _exit(EXIT_OK);
     }
     while (child > 0 && waitpid(child, NULL, 0) < 0 && errno == EINTR) {
     }
-    return atomic_load(&k->shared->keeper) > 0;
+    return atomic_load(&shared->monitor) > 0;
 }
 
 static void on_stop_while_waiting(int number)
@@ -312,7 +313,7 @@ static bool has_data_file(const char *path, const char *name)
 /* A member that has been admitted is waited for, however long its copy takes. */
 static bool starts_unjoined(int report_fd, const char *path)
 {
-    uint64_t end_ms = clock_ms() + KEEPER_ADMISSION_MS;
+    uint64_t end_ms = clock_ms() + MONITOR_ADMISSION_MS;
 
     for (uint64_t now = clock_ms(); now < end_ms; now = clock_ms()) {
         if (poll(&(struct pollfd){.fd = report_fd, .events = POLLIN}, 1, (int)(end_ms - now)) > 0) {
@@ -331,8 +332,14 @@ static bool starts_unjoined(int report_fd, const char *path)
     return true;
 }
 
-/* Process 1 of a container needs a handler to be stopped. The keeper then sees that the program has gone. */
-static int await_report(int fd, const struct keeper_options *options)
+/* As soon as the cluster forms, a program that is running would create the databases that another machine is about to import. */
+static bool may_lose_race(const struct launch_plan *plan)
+{
+    return plan->host.patterns != NULL && plan->host.request->may_bootstrap;
+}
+
+/* Process 1 of a container needs a handler to be stopped. The monitor then sees that the program has gone. */
+static int await_report(int fd, const struct monitor *m)
 {
     const struct sigaction stop = {.sa_handler = on_stop_while_waiting};
     const struct sigaction go_on = {.sa_sigaction = on_hang_up_while_waiting, .sa_flags = SA_SIGINFO};
@@ -345,7 +352,7 @@ static int await_report(int fd, const struct keeper_options *options)
     if (sigaction(SIGHUP, NULL, &hang_up) == 0 && hang_up.sa_handler != SIG_IGN) {
         sigaction(SIGHUP, &go_on, NULL);
     }
-    if (options->serves || !starts_unjoined(fd, options->awaited)) {
+    if (m->serves || may_lose_race(m->plan) || !starts_unjoined(fd, m->plan->awaited)) {
         while ((n = read(fd, &code, 1)) < 0 && errno == EINTR) {
         }
     }
@@ -353,56 +360,50 @@ static int await_report(int fd, const struct keeper_options *options)
     sigaction(SIGINT, &interrupt, NULL);
     sigaction(SIGHUP, &hang_up, NULL);
     close(fd);
-    if (n != 1 && options->restores) {
+    if (n != 1 && m->plan->host.restores) {
         return complain(EXIT_FAILED, "the process that was to restore the database has ended. Try again");
     }
     return n == 1 ? code : EXIT_OK;
 }
 
-static struct keeper_shared *started_with;
-
-pid_t keeper_pid(void)
+int monitor_share(void)
 {
-    return started_with != NULL ? atomic_load(&started_with->keeper) : 0;
+    void *memory;
+
+    segment = shmget(IPC_PRIVATE, sizeof *shared, 0600);
+    if (segment < 0) {
+        return -1;
+    }
+    memory = shmat(segment, NULL, 0);
+    shmctl(segment, IPC_RMID, NULL); /* Linux removes it with its last attachment, and allows more until then */
+    if ((intptr_t)memory == -1) {
+        return -1;
+    }
+    shared = memory;
+    shared->magic = MONITOR_MAGIC;
+    return segment;
 }
 
-int keeper_stop(int status)
+int monitor_start(const struct launch_plan *plan)
 {
-    return started_with != NULL ? keeper_shared_stop(started_with, status) : status;
-}
-
-int keeper_start(struct keeper_options options)
-{
-    static struct keeper k;
-    const char *list = getenv("DUST_DB");
+    static struct monitor m;
     bool started = false;
     int report[2] = {-1, -1};
-    char id[16];
 
-    if (typed_is_blank(list)) {
-        return EXIT_OK;
-    }
-    if ((options.serves || options.awaited != NULL) && pipe2(report, O_CLOEXEC) != 0) {
+    m.plan = plan;
+    m.serves = plan_has_services(&plan->host);
+    if ((m.serves || plan->awaited != NULL) && pipe2(report, O_CLOEXEC) != 0) {
         return complain(EXIT_FAILED, "cannot create a pipe: %s", strerror(errno));
     }
-    k.options = options;
-    k.report_fd = fd_high(report[1]);
-    k.segment = shmget(IPC_PRIVATE, sizeof *k.shared, 0600);
-    k.shared = k.segment >= 0 ? shmat(k.segment, NULL, 0) : NULL;
-    if (k.segment >= 0) {
-        shmctl(k.segment, IPC_RMID, NULL); /* Linux removes it with its last attachment, and allows more until then */
+    m.report_fd = fd_high(report[1]);
+    if (shared != NULL) {
+        shared->program = getpid();
+        shared->is_upload_due = plan->host.archives;
+        m.program_fd = fd_high((int)syscall(SYS_pidfd_open, getpid(), 0));
+        started = fork_monitor(&m);
+        shared->program = started ? getpid() : 0;
     }
-    if (k.shared != NULL && (intptr_t)k.shared != -1) {
-        k.shared->magic = KEEPER_MAGIC;
-        k.shared->program = getpid();
-        k.shared->is_upload_due = options.archives;
-        k.program_fd = fd_high((int)syscall(SYS_pidfd_open, getpid(), 0));
-        snprintf(id, sizeof id, "%d", k.segment);
-        started = fork_keeper(&k, list) && setenv(KEEPER_VARIABLE, id, 1) == 0 &&
-                  (!options.serves || setenv(DEFERS_VARIABLE, "1", 1) == 0);
-    }
-    started_with = started ? k.shared : NULL;
-    if (!started && options.serves) {
+    if (!started && m.serves) {
         return complain(EXIT_FAILED,
             "cannot start the process for the archive or the HTTP server (%s). Run `dust serve` with those flags "
             "beside the program",
@@ -414,9 +415,9 @@ int keeper_start(struct keeper_options options)
             "opened the database",
             strerror(errno));
     }
-    if (k.report_fd < 0) {
+    if (m.report_fd < 0) {
         return EXIT_OK;
     }
-    close(k.report_fd);
-    return await_report(report[0], &options);
+    close(m.report_fd);
+    return await_report(report[0], &m);
 }

@@ -1,4 +1,4 @@
-#include "tools/dust/relay.h"
+#include "tools/run/signals.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -9,13 +9,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "tools/run/keeper.h"
+#include "tools/dust/stop.h"
 #include "tools/view/server.h"
 
 #define PATIENCE_MS 2000
 
 static struct {
-    const struct guardian *guardian;
+    const struct launcher *launcher;
     sigset_t signals;
     pthread_mutex_t mutex; /* held while the program is being launched */
     bool is_running;
@@ -23,7 +23,7 @@ static struct {
     atomic_bool is_opening, is_finishing, has_sighup;
     atomic_int stop_signal;
     int fatal_signal;
-} relay = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+} state = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
 static _Noreturn void die_of(int number)
 {
@@ -48,33 +48,34 @@ static void *take_signals(void *unused)
 {
     for (;;) {
         siginfo_t info;
-        int none = 0, number = sigwaitinfo(&relay.signals, &info);
+        int none = 0, number = sigwaitinfo(&state.signals, &info);
         bool ends = number == SIGTERM || number == SIGINT || number == SIGQUIT, is_running;
 
         if (number == SIGHUP) {
-            relay.has_sighup = true;
+            state.has_sighup = true;
         }
-        pthread_mutex_lock(&relay.mutex);
-        is_running = relay.is_running;
-        if (ends || (number == SIGHUP && !is_running && (info.si_code == SI_KERNEL || relay.hangs_up))) {
+        pthread_mutex_lock(&state.mutex);
+        is_running = state.is_running;
+        if (ends || (number == SIGHUP && !is_running && (info.si_code == SI_KERNEL || state.hangs_up))) {
             ends = true;
-            atomic_compare_exchange_strong(&relay.stop_signal, &none, number);
+            atomic_compare_exchange_strong(&state.stop_signal, &none, number);
         }
         if (number > 0 && is_running && !program_has_it_too(&info)) {
-            guardian_signal(relay.guardian, number);
+            launcher_signal(state.launcher, number);
         }
-        pthread_mutex_unlock(&relay.mutex);
+        pthread_mutex_unlock(&state.mutex);
         if (ends && !is_running) {
-            poll(NULL, 0, relay.is_opening ? 0 : PATIENCE_MS);
+            poll(NULL, 0, state.is_opening ? 0 : PATIENCE_MS);
         }
-        if (ends && !is_running && !relay.is_finishing) {
+        if (ends && !is_running && !state.is_finishing) {
+            stop_rescue();
             die_of(number);
         }
     }
     return unused;
 }
 
-bool relay_start(const struct guardian *guardian)
+bool signals_start(const struct launcher *launcher)
 {
     static const int left_alone[] = {
         SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGTRAP, SIGSYS, SIGCHLD};
@@ -82,80 +83,76 @@ bool relay_start(const struct guardian *guardian)
     struct sigaction inherited;
     pthread_t thread;
 
-    relay.guardian = guardian;
-    relay.is_opening = true;
-    relay.hangs_up = (isatty(STDIN_FILENO) || isatty(STDERR_FILENO)) && sigaction(SIGHUP, NULL, &inherited) == 0 &&
+    state.launcher = launcher;
+    state.is_opening = true;
+    state.hangs_up = (isatty(STDIN_FILENO) || isatty(STDERR_FILENO)) && sigaction(SIGHUP, NULL, &inherited) == 0 &&
                      inherited.sa_handler != SIG_IGN;
-    sigfillset(&relay.signals);
+    sigfillset(&state.signals);
     for (size_t i = 0; i < sizeof left_alone / sizeof left_alone[0]; i++) {
-        sigdelset(&relay.signals, left_alone[i]);
+        sigdelset(&state.signals, left_alone[i]);
     }
     for (size_t i = 0; i < sizeof ending / sizeof ending[0]; i++) { /* a shell's background job ignores them */
         if (sigaction(ending[i], NULL, &inherited) == 0 && inherited.sa_handler == SIG_IGN) {
-            sigdelset(&relay.signals, ending[i]);
+            sigdelset(&state.signals, ending[i]);
         }
     }
     signal(SIGCHLD, SIG_DFL);
-    pthread_sigmask(SIG_BLOCK, &relay.signals, NULL);
-    sigdelset(&relay.signals, SERVER_SIGNAL);
+    pthread_sigmask(SIG_BLOCK, &state.signals, NULL);
+    sigdelset(&state.signals, SERVER_SIGNAL);
     return pthread_create(&thread, NULL, take_signals, NULL) == 0 && pthread_detach(thread) == 0;
 }
 
-void relay_opened(void)
+void signals_opened(void)
 {
-    relay.is_opening = false;
+    state.is_opening = false;
 }
 
-int relay_stop_signal(void)
+int signals_stop_signal(void)
 {
-    return relay.stop_signal;
+    return state.stop_signal;
 }
 
-bool relay_take_sighup(void)
+bool signals_take_sighup(void)
 {
-    return atomic_exchange(&relay.has_sighup, false);
+    return atomic_exchange(&state.has_sighup, false);
 }
 
-bool relay_launching(void)
+bool signals_launching(void)
 {
-    pthread_mutex_lock(&relay.mutex);
-    if (relay.stop_signal != 0) {
-        pthread_mutex_unlock(&relay.mutex);
+    pthread_mutex_lock(&state.mutex);
+    if (state.stop_signal != 0) {
+        pthread_mutex_unlock(&state.mutex);
         return false;
     }
     return true;
 }
 
-void relay_launched(void)
+void signals_launched(void)
 {
-    relay.is_running = true;
-    pthread_mutex_unlock(&relay.mutex);
+    state.is_running = true;
+    pthread_mutex_unlock(&state.mutex);
 }
 
-void relay_ended(void)
+void signals_ended(void)
 {
-    pthread_mutex_lock(&relay.mutex);
-    relay.is_running = false;
-    pthread_mutex_unlock(&relay.mutex);
+    pthread_mutex_lock(&state.mutex);
+    state.is_running = false;
+    pthread_mutex_unlock(&state.mutex);
 }
 
-int relay_finish(int status)
+int signals_finish(int status)
 {
-    relay.is_finishing = true;
-    relay.fatal_signal = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
+    state.is_finishing = true;
+    state.fatal_signal = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
     return WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
 }
 
 static void at_the_very_end(int code, void *unused)
 {
-    int final_code = relay.guardian != NULL ? keeper_stop(code) : code;
-
+    (void)code;
     (void)unused;
-    if (relay.fatal_signal != 0) {
-        die_of(relay.fatal_signal);
-    }
-    if (final_code != code) {
-        exit(final_code); /* as in tools/run/keeper_client.c */
+    if (state.fatal_signal != 0) {
+        die_of(state.fatal_signal);
     }
 }
 

@@ -1,10 +1,10 @@
-/* holding - one process's claim on a named lock.
+/* lock_claim - one process's claim on a named lock.
  *
  * Every change of the lock is a transaction, decided on the table as it is under the cluster's write lock.
  *
  *   waiting ──the lock is free, or reserved for this member──▶ holding, with a new token
  *   waiting ──a majority has heard no renewal for the lease──▶ holding
- *   holding ──holding_release──▶ waiting
+ *   holding ──claim_release──▶ waiting
  *
  * Invariants
  *   - The deadline comes from a renewal that a majority has confirmed, and ends before anybody else may take the lock
@@ -17,18 +17,22 @@
  *   - The member to which it is to move has no waiting process: the holder is never told to stop.
  *
  * One thread at a time. Results are dust's codes. */
-#ifndef DUST_TOOLS_RUN_HOLDING_H
-#define DUST_TOOLS_RUN_HOLDING_H
+#ifndef DUST_TOOLS_COMMON_LOCK_CLAIM_H
+#define DUST_TOOLS_COMMON_LOCK_CLAIM_H
 
 #include "tools/common/member_file.h"
-#include "tools/run/guardian.h"
 
-#define HOLDING_RENEW_MS 200
-#define HOLDING_LOOK_MS 50
+#define CLAIM_RENEW_MS 200
+#define CLAIM_LOOK_MS 50
 
 #define WEBHOOK_LOCK "dust.webhook" /* no program may have it */
 
-struct holding {
+/* By clock_boot_ms(). All zeros: there is none. */
+struct deadline {
+    uint64_t stop_ms, kill_ms;
+};
+
+struct lock_claim {
     struct member_file file;
     const char *name;
     bool waits;
@@ -43,21 +47,21 @@ struct holding {
     struct locks_seen seen;
 };
 
-enum holding_news { HOLDING_KEPT, HOLDING_ASKED_TO_MOVE, HOLDING_LOST };
+enum claim_news { CLAIM_KEPT, CLAIM_ASKED_TO_MOVE, CLAIM_LOST };
 
-/* Call it every HOLDING_LOOK_MS. DUST_OK: the lock is taken. DUST_AGAIN: another process holds it. DUST_EXISTS: the
+/* Call it every CLAIM_LOOK_MS. DUST_OK: the lock is taken. DUST_AGAIN: another process holds it. DUST_EXISTS: the
  * same, and this one does not wait. Otherwise *e says why it cannot be told or taken now. */
-int holding_try(struct holding *h, struct err *e);
+int claim_try(struct lock_claim *h, struct err *e);
 
-/* Call it every HOLDING_RENEW_MS. */
-enum holding_news holding_renew(struct holding *h);
+/* Call it every CLAIM_RENEW_MS. */
+enum claim_news claim_renew(struct lock_claim *h);
 
-struct deadline holding_deadline(const struct holding *h);
+struct deadline claim_deadline(const struct lock_claim *h);
 
 /* The program has ended. Returns whether the lock is known to be released. */
-bool holding_release(struct holding *h);
+bool claim_release(struct lock_claim *h);
 
 /* For `dust transfer --lock`: offers the lock to a member, or withdraws that offer. */
-int holding_offer(struct holding *h, uint64_t member, bool is_withdrawn, struct err *e);
+int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct err *e);
 
 #endif

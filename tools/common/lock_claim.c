@@ -1,4 +1,4 @@
-#include "tools/run/holding.h"
+#include "tools/common/lock_claim.h"
 
 #include <poll.h>
 
@@ -13,7 +13,7 @@
 #define FIRST_RENEWAL_MS 2
 
 /* Takes the write lock, and reads the table as it is then. */
-static int begin_change(struct holding *h, struct err *e)
+static int begin_change(struct lock_claim *h, struct err *e)
 {
     int rv = member_api->begin(h->file.f, WRITE_LOCK_MS, e);
 
@@ -21,21 +21,21 @@ static int begin_change(struct holding *h, struct err *e)
 }
 
 /* Commits the table if `rv` is DUST_OK. Returns the outcome. */
-static int end_change(struct holding *h, int rv, struct err *e)
+static int end_change(struct lock_claim *h, int rv, struct err *e)
 {
     rv = rv == DUST_OK ? member_api->commit_locks(h->file.f, &h->seen.table, e) : rv;
     member_api->release(h->file.f);
     return rv;
 }
 
-static struct lock_row *own_row(struct holding *h)
+static struct lock_row *own_row(struct lock_claim *h)
 {
     return lock_table_find(&h->seen.table, h->name);
 }
 
 /* ---- waiting ---- */
 
-static bool may_take(const struct holding *h, const struct lock_row *row)
+static bool may_take(const struct lock_claim *h, const struct lock_row *row)
 {
     if (row == NULL || (row->token == h->watched && h->silence_ms >= row->lease_ms)) {
         return true;
@@ -44,18 +44,18 @@ static bool may_take(const struct holding *h, const struct lock_row *row)
                                        : row->token == h->former && row->state != LOCK_ACCEPTED;
 }
 
-static bool is_offered_here(const struct holding *h, const struct lock_row *row)
+static bool is_offered_here(const struct lock_claim *h, const struct lock_row *row)
 {
     return h->waits && row != NULL && row->state == LOCK_OFFERED && row->next == h->seen.member;
 }
 
 /* A process that does not wait gives up at the first sign that the holder is alive, such as its release. */
-static bool gives_up(const struct holding *h, const struct lock_row *row)
+static bool gives_up(const struct lock_claim *h, const struct lock_row *row)
 {
     return !h->waits && h->watched != 0 && (row == NULL || row->token != h->watched);
 }
 
-static int watch(struct holding *h, const struct lock_row *row)
+static int watch(struct lock_claim *h, const struct lock_row *row)
 {
     uint64_t now = clock_ms(), before = h->probed_ms;
 
@@ -72,9 +72,9 @@ static int watch(struct holding *h, const struct lock_row *row)
                                                                                                        : DUST_AGAIN;
 }
 
-static bool await_first_renewal(struct holding *h, uint64_t granted_ms)
+static bool await_first_renewal(struct lock_claim *h, uint64_t granted_ms)
 {
-    for (int pause_ms = FIRST_RENEWAL_MS;; pause_ms += pause_ms < HOLDING_LOOK_MS ? pause_ms : 0) {
+    for (int pause_ms = FIRST_RENEWAL_MS;; pause_ms += pause_ms < CLAIM_LOOK_MS ? pause_ms : 0) {
         h->confirmed_ms = member_api->renew(h->file.f, h->token);
         if (clock_boot_ms() - granted_ms >= lock_stop_after_ms(h->lease_ms)) {
             return false;
@@ -86,7 +86,7 @@ static bool await_first_renewal(struct holding *h, uint64_t granted_ms)
     }
 }
 
-static int take(struct holding *h, struct lock_row *row, struct err *e)
+static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
 {
     uint64_t granted_ms = clock_boot_ms(), token = h->seen.index;
     int rv = DUST_OK;
@@ -116,7 +116,7 @@ static int take(struct holding *h, struct lock_row *row, struct err *e)
     return DUST_OK;
 }
 
-static int change(struct holding *h, struct err *e)
+static int change(struct lock_claim *h, struct err *e)
 {
     int rv = begin_change(h, e);
     struct lock_row *row = rv == DUST_OK ? own_row(h) : NULL;
@@ -136,7 +136,7 @@ static int change(struct holding *h, struct err *e)
     return rv == DUST_OK && row != NULL ? watch(h, row) : rv == DUST_AGAIN ? DUST_BUSY : rv;
 }
 
-int holding_try(struct holding *h, struct err *e)
+int claim_try(struct lock_claim *h, struct err *e)
 {
     int rv = h->watched != 0 ? member_api->read_locks(h->file.f, false, &h->seen, e) : DUST_OK;
     const struct lock_row *row = own_row(h);
@@ -152,7 +152,7 @@ int holding_try(struct holding *h, struct err *e)
 
 /* ---- holding ---- */
 
-enum holding_news holding_renew(struct holding *h)
+enum claim_news claim_renew(struct lock_claim *h)
 {
     uint64_t confirmed_ms = member_api->renew(h->file.f, h->token);
     const struct lock_row *row;
@@ -160,22 +160,22 @@ enum holding_news holding_renew(struct holding *h)
 
     h->confirmed_ms = confirmed_ms > h->confirmed_ms ? confirmed_ms : h->confirmed_ms;
     if (member_api->read_locks(h->file.f, false, &h->seen, &e) != DUST_OK) {
-        return HOLDING_KEPT;
+        return CLAIM_KEPT;
     }
     row = own_row(h);
     if (row == NULL || row->token != h->token) {
-        return h->seen.index > h->token + 1 ? HOLDING_LOST : HOLDING_KEPT; /* a new host process may be behind */
+        return h->seen.index > h->token + 1 ? CLAIM_LOST : CLAIM_KEPT; /* a new host process may be behind */
     }
-    return row->state == LOCK_ACCEPTED ? HOLDING_ASKED_TO_MOVE : HOLDING_KEPT;
+    return row->state == LOCK_ACCEPTED ? CLAIM_ASKED_TO_MOVE : CLAIM_KEPT;
 }
 
-struct deadline holding_deadline(const struct holding *h)
+struct deadline claim_deadline(const struct lock_claim *h)
 {
     return (struct deadline){.stop_ms = h->confirmed_ms + lock_stop_after_ms(h->lease_ms),
         .kill_ms = h->confirmed_ms + lock_kill_after_ms(h->lease_ms)};
 }
 
-bool holding_release(struct holding *h)
+bool claim_release(struct lock_claim *h)
 {
     struct err e;
     int rv = begin_change(h, &e);
@@ -196,7 +196,7 @@ bool holding_release(struct holding *h)
 
 /* ---- moving it ---- */
 
-int holding_offer(struct holding *h, uint64_t member, bool is_withdrawn, struct err *e)
+int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct err *e)
 {
     int rv = begin_change(h, e);
     struct lock_row *row = rv == DUST_OK ? own_row(h) : NULL;

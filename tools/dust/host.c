@@ -1,0 +1,314 @@
+#include "tools/dust/host.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/archiving.h"
+#include "tools/dust/cluster_keys.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/feeding.h"
+#include "tools/dust/host_log.h"
+#include "tools/dust/http.h"
+#include "tools/dust/import.h"
+#include "tools/dust/query.h"
+#include "tools/dust/ready.h"
+#include "tools/dust/recovered.h"
+#include "tools/dust/restored.h"
+#include "tools/dust/stop.h"
+#include "vfs/util/clock.h"
+
+#define QUIET_MS 3000U /* a program that ends sooner has its stderr to itself */
+#define HTTP_PATIENCE_MS 3000U
+#define HAND_OVER_MS 1000
+#define HAND_OVER_MIN_MS 300
+#define HAND_OVER_MAX_MS 2000
+#define HAND_OVER_LOOK_MS 10
+
+static struct {
+    const struct plan *plan;
+    char first[REAL_PATH_SIZE]; /* once the member is open, its first database; until then, what is to be opened */
+    sqlite3 *db;
+    struct member_state now, logged;
+    uint64_t quiet_until_ms;
+    bool is_starting, has_imported;
+} host;
+
+/* ---- the services ---- */
+
+static int prepare_import(void)
+{
+    int rv = recovered_prepare(host.plan->request, host.first, host.plan->patterns, host.plan->log);
+
+    restored_drop_if_stale(host.first);
+    return rv;
+}
+
+static bool is_stopped(void)
+{
+    return stop_requested() != 0;
+}
+
+/* A program has to find its files replicated. Without one, the other services need not wait for the import. */
+static int tick_import(void)
+{
+    const struct plan *plan = host.plan;
+    struct import im = {.first = host.first, .log = plan->log, .is_stopped = is_stopped};
+
+    if (host.is_starting && !restored_complete(host.first, plan->log)) {
+        return EXIT_FAILED;
+    }
+    if (host.has_imported || !(host.is_starting ? plan->has_program : member_state_is_ready(&host.now))) {
+        return EXIT_OK;
+    }
+    if (plan->directory != NULL) {
+        import_directory(&im, plan->directory);
+    } else if (plan->patterns != NULL) {
+        import_matches(&im, plan->patterns, plan->reach);
+    }
+    host.has_imported = !im.is_postponed;
+    return EXIT_OK;
+}
+
+static int tick_feed(void)
+{
+    feeding_tick(host.first, host_log_of_service);
+    return EXIT_OK;
+}
+
+static int prepare_archive(void)
+{
+    return host.plan->archives ? archiving_prepare(host.first, host_log_of_service) : EXIT_OK;
+}
+
+static int tick_archive(void)
+{
+    return host.plan->archives ? archiving_tick(host.first) : EXIT_OK;
+}
+
+static int prepare_http(void)
+{
+    struct http_options options = host.plan->http;
+
+    options.log = host_log_of_service;
+    options.has_feed = host.plan->has_feed;
+    options.patience_ms = is_member(host.first) ? HTTP_PATIENCE_MS : 0;
+    return http_start(options);
+}
+
+static int tick_http(void)
+{
+    if (host.is_starting) {
+        return http_attach(host.first);
+    }
+    http_tick();
+    return EXIT_OK;
+}
+
+/* Each does nothing unless the plan has it. Those with a result return an exit code. */
+static const struct service {
+    int (*prepare)(void);
+    int (*tick)(void);
+    void (*reload)(void);
+    int (*stop)(void);
+} services[] = {
+    {prepare_import, tick_import, NULL, NULL},
+    {NULL, tick_feed, NULL, feeding_stop},
+    {prepare_archive, tick_archive, archiving_reload, archiving_stop},
+    {prepare_http, tick_http, http_reload, http_stop},
+};
+#define SERVICES (sizeof services / sizeof services[0])
+
+static int prepare_services(void)
+{
+    int rv = EXIT_OK;
+
+    for (size_t i = 0; i < SERVICES && rv == EXIT_OK; i++) {
+        rv = services[i].prepare != NULL ? services[i].prepare() : EXIT_OK;
+    }
+    return rv;
+}
+
+static int tick_services(void)
+{
+    int rv = EXIT_OK;
+
+    for (size_t i = 0; i < SERVICES && rv == EXIT_OK; i++) {
+        rv = services[i].tick();
+    }
+    return rv;
+}
+
+static int stop_services(void)
+{
+    int result = EXIT_OK;
+
+    for (size_t i = SERVICES; i > 0; i--) {
+        int rv = services[i - 1].stop != NULL ? services[i - 1].stop() : EXIT_OK;
+
+        result = rv != EXIT_OK ? rv : result;
+    }
+    return result;
+}
+
+static void host_reload(void)
+{
+    host.plan->log("received SIGHUP, reloading");
+    cluster_keys_reload(host.first, host.plan->request->keyfile, host.plan->log);
+    for (size_t i = 0; i < SERVICES; i++) {
+        if (services[i].reload != NULL) {
+            services[i].reload();
+        }
+    }
+}
+
+/* ---- handing over ---- */
+
+/* Gives the leadership to the voter that is furthest, and sees it taken. In one statement, it would be given to each on the way
+ * to the last. */
+static void *transfer(void *db)
+{
+    char *to, *said = NULL;
+
+    sqlite3_busy_timeout(db, HAND_OVER_MS);
+    to = one_text(db,
+        "SELECT id FROM temp.dust_members WHERE NOT is_self AND role = 'voter' AND state = 'up' "
+        "ORDER BY match_index DESC LIMIT 1",
+        NULL);
+    if (to != NULL) {
+        said = one_text(db, "SELECT dust_transfer(?)", to);
+    }
+    if (said != NULL) {
+        host_log("transferred leadership to member %s", to);
+    } else if (sqlite3_errcode(db) != SQLITE_OK && sqlite3_errcode(db) != SQLITE_DONE &&
+               sqlite3_errcode(db) != SQLITE_ROW) {
+        host_log("could not transfer leadership before stopping: %s", sqlite3_errmsg(db));
+    }
+    sqlite3_free(said);
+    sqlite3_free(to);
+    return NULL;
+}
+
+/* If the other voters stop at the same time, dust_transfer waits for a new leader that never comes. So it runs in a
+ * thread, which is given up once the member is not ready any more. Returns false if that thread still uses the connection. */
+static bool hand_over(void)
+{
+    char why[READY_TEXT_MAX];
+    pthread_t thread;
+
+    if (strcmp(host.now.role, "leader") != 0 || !host.now.has_other_voters ||
+        (host.db == NULL && open_to_hold(host.first, false, &host.db) != SQLITE_OK) ||
+        pthread_create(&thread, NULL, transfer, host.db) != 0) {
+        return true;
+    }
+    for (int waited = 0; waited < HAND_OVER_MAX_MS; waited += HAND_OVER_LOOK_MS) {
+        sqlite3_sleep(HAND_OVER_LOOK_MS);
+        if (pthread_tryjoin_np(thread, NULL) == 0) {
+            return true;
+        }
+        if (waited >= HAND_OVER_MIN_MS && !ready_probe(host.first, HAND_OVER_MIN_MS, why)) {
+            break;
+        }
+    }
+    if (pthread_tryjoin_np(thread, NULL) == 0) {
+        return true;
+    }
+    host_log("no other member has taken over the leadership");
+    return false;
+}
+
+/* ---- the host ---- */
+
+static int open_and_attach(const char *path, host_open_fn open_it, void *ctx)
+{
+    int rv = open_it(ctx, &host.db);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    first_database(path, host.first);
+    member_state_init(&host.now, host.first);
+    host_log_watch(host.first);
+    stop_on_sighup(host_reload);
+    stop_orderly(host.first);
+    return tick_services();
+}
+
+int host_start(const struct plan *plan, const char *path, host_open_fn open_it, void *ctx)
+{
+    char real[REAL_PATH_SIZE];
+    int rv;
+
+    host.plan = plan;
+    host.is_starting = true;
+    snprintf(host.first, sizeof host.first, "%s", real_path(path, real));
+    rv = prepare_services();
+    if (rv == EXIT_OK) {
+        rv = open_and_attach(path, open_it, ctx);
+    }
+    if (rv != EXIT_OK) {
+        stop_services();
+        sqlite3_close(host.db);
+    }
+    host.is_starting = false;
+    host.quiet_until_ms = plan->has_program ? clock_ms() + QUIET_MS : 0;
+    return rv;
+}
+
+/* Beside a program, only the process that has the member logs it. */
+static bool logs_events(void)
+{
+    return !host.plan->has_program || (clock_ms() >= host.quiet_until_ms && host.now.host_pid == getpid());
+}
+
+enum host_news host_tick(void)
+{
+    bool had_failed = member_state_has_failed(&host.now);
+
+    member_state_look(&host.now, host.first, host.db);
+    if (host.now.has_left) {
+        return HOST_MEMBER_HAS_LEFT;
+    }
+    if (logs_events()) {
+        member_state_log_changes(
+            &host.logged, &host.now, host.plan->has_program ? host.first : host.plan->request->args[0]);
+        host.logged = host.now;
+    }
+    if (tick_services() != EXIT_OK) {
+        return HOST_MUST_NOT_RUN;
+    }
+    /* A member that leaves its cluster is "failed" for a moment too, so one look is not enough. */
+    return had_failed && member_state_has_failed(&host.now) ? HOST_MEMBER_HAS_FAILED : HOST_RUNS;
+}
+
+const struct member_state *host_member(void)
+{
+    return &host.now;
+}
+
+int host_stop(void)
+{
+    int rv;
+
+    if (host.now.has_left && host.db != NULL) {
+        stop_finishing();
+        archiving_abandon();
+    }
+    rv = stop_services();
+    if (!host.now.has_left) {
+        member_state_look(&host.now, host.first, host.db);
+    }
+    if (host.now.host_pid == getpid()) {
+        stop_finishing();
+    }
+    /* The library hands over too when the process exits, but says nothing. */
+    if (host.now.has_left || host.now.host_pid != getpid() || !logs_events() || hand_over()) {
+        sqlite3_close(host.db);
+    }
+    http_report_lost_queue();
+    return rv;
+}

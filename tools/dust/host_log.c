@@ -1,0 +1,111 @@
+#include "tools/dust/host_log.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "ext/dust.h"
+#include "ext/util/leaving.h"
+#include "tools/common/complain.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/connect.h"
+#include "vfs/util/log_pieces.h"
+
+#define OWN_PREFIX "dust: "
+
+static const struct plan *plan;
+static char data_directory[REAL_PATH_SIZE + 8];
+static atomic_bool is_watching; /* data_directory is set before */
+static atomic_bool is_departed;
+static __thread char *diverted;
+
+void host_log_watch(const char *first)
+{
+    snprintf(data_directory, sizeof data_directory, "%s-dust", first);
+    is_watching = true;
+}
+
+void host_log_set_departed(bool has_departed)
+{
+    is_departed = has_departed;
+}
+
+void host_log_divert(char error[HOST_LOG_ERROR_SIZE])
+{
+    diverted = error;
+    if (error != NULL) {
+        error[0] = '\0';
+    }
+}
+
+static bool is_leaving(void)
+{
+    return is_watching && (is_departed || leaving_is_under_way(data_directory) || access(data_directory, F_OK) != 0);
+}
+
+void host_log(const char *format, ...)
+{
+    char *line = NULL;
+    va_list args;
+
+    va_start(args, format);
+    if (vasprintf(&line, format, args) >= 0) {
+        plan->log(line);
+        free(line);
+    }
+    va_end(args);
+}
+
+void host_log_of_service(const char *line)
+{
+    if (!is_leaving()) {
+        plan->log(line);
+    }
+}
+
+/* Errors in an HTTP client's SQL go to that client, and may quote its data. SQLite retries after SQLITE_SCHEMA. */
+static bool is_worth_logging(int kind)
+{
+    bool is_grave = kind == SQLITE_IOERR || kind == SQLITE_CORRUPT || kind == SQLITE_FULL || kind == SQLITE_CANTOPEN ||
+                    kind == SQLITE_NOMEM;
+
+    return !plan->has_program && kind != SQLITE_SCHEMA && (is_grave || plan->http.listen == NULL);
+}
+
+static void on_log(void *ctx, int code, const char *text)
+{
+    static __thread struct log_line line;
+    int kind = code & 0xff;
+    bool is_error = kind != SQLITE_NOTICE && kind != SQLITE_WARNING, is_own;
+
+    (void)ctx;
+    text = log_join_pieces(text, &line);
+    if (text == NULL) {
+        return;
+    }
+    is_own = strncmp(text, OWN_PREFIX, strlen(OWN_PREFIX)) == 0;
+    if (diverted != NULL && is_error) {
+        if (is_own && diverted[0] == '\0') {
+            snprintf(diverted, HOST_LOG_ERROR_SIZE, "%s", text + strlen(OWN_PREFIX));
+        }
+        return;
+    }
+    if (is_own ? code == SQLITE_READONLY && is_leaving() : !is_worth_logging(kind) || is_leaving()) {
+        return;
+    }
+    host_log("%s%s",
+        is_error                 ? "error: "
+        : kind == SQLITE_WARNING ? "warning: "
+                                 : "",
+        plan->has_program ? text + strlen(OWN_PREFIX) : text);
+}
+
+int host_log_begin(const struct plan *p)
+{
+    plan = p;
+    sqlite3_shutdown(); /* SQLite has been used to resolve paths, and the log can only be set before that */
+    sqlite3_config(SQLITE_CONFIG_LOG, on_log, NULL);
+    return dust_register() == SQLITE_OK ? EXIT_OK : complain(EXIT_FAILED, CANNOT_REGISTER);
+}

@@ -1,0 +1,180 @@
+#include "tools/dust/member_state.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "ext/util/leaving.h"
+#include "tools/common/member_path.h"
+#include "tools/dust/host_log.h"
+#include "tools/dust/query.h"
+#include "tools/dust/ready.h"
+
+enum { ID, ADDRESS, ROLE, STATE, IS_SELF, IS_LEADER, MEMBERS_COLUMNS = 9 /* that every version has */ };
+
+/* ---- looking ---- */
+
+static const char *text_of(const struct cell *c)
+{
+    return c->type == CELL_TEXT ? c->text : "";
+}
+
+static bool select_table(sqlite3 *db, const char *table, struct rows *out)
+{
+    char sql[64];
+    sqlite3_stmt *stmt = NULL;
+
+    snprintf(sql, sizeof sql, "SELECT * FROM temp.%s", table);
+    if (sqlite3_prepare_v2(db, sql, -1, &stmt, NULL) != SQLITE_OK) {
+        return false;
+    }
+    while (sqlite3_step(stmt) == SQLITE_ROW) {
+        struct cell *row = row_new(out);
+
+        for (int i = 0; i < (int)out->columns; i++) {
+            if (sqlite3_column_type(stmt, i) == SQLITE_TEXT) {
+                cell_text(out, &row[i], (const char *)sqlite3_column_text(stmt, i));
+            } else {
+                cell_int(&row[i], (uint64_t)sqlite3_column_int64(stmt, i));
+            }
+        }
+    }
+    return sqlite3_finalize(stmt) == SQLITE_OK;
+}
+
+static bool read_table(const char *first, sqlite3 *db, const char *table, struct rows *out)
+{
+    return (db != NULL ? select_table(db, table, out) : ready_fetch(first, table, out)) && !out->nomem;
+}
+
+static bool read_status(struct member_state *s, const char *first, sqlite3 *db)
+{
+    struct rows rows = {.columns = 2};
+    bool is_read = read_table(first, db, "dust_status", &rows);
+
+    if (is_read) {
+        s->host_pid = cell_get_int(status_value(&rows, "host_pid"));
+        s->is_caught_up = cell_get_int(status_value(&rows, "caught_up")) != 0;
+        snprintf(s->role, sizeof s->role, "%s", text_of(status_value(&rows, "role")));
+        snprintf(s->failure, sizeof s->failure, "%s", text_of(status_value(&rows, "failure")));
+    }
+    rows_free(&rows);
+    return is_read;
+}
+
+static void note_member(struct member_state *s, const struct cell *row)
+{
+    const char *address = text_of(&row[ADDRESS]);
+    long long id = cell_get_int(&row[ID]);
+    size_t n = strlen(s->members);
+
+    snprintf(s->members + n, sizeof s->members - n, "%s%lld (%s) %s %s", n != 0 ? ", " : "", id, address,
+        text_of(&row[ROLE]), text_of(&row[STATE]));
+    if (cell_get_int(&row[IS_LEADER]) != 0) {
+        snprintf(s->leader, sizeof s->leader, "member %lld (%s)", id, address);
+    }
+    if (cell_get_int(&row[IS_SELF]) != 0) {
+        snprintf(s->self, sizeof s->self, "member %lld, at %s", id, address);
+    } else if (strcmp(text_of(&row[ROLE]), "voter") == 0) {
+        s->has_other_voters = true;
+    }
+}
+
+static void read_members(struct member_state *s, const char *first, sqlite3 *db)
+{
+    struct rows rows = {.columns = MEMBERS_COLUMNS};
+
+    if (read_table(first, db, "dust_members", &rows)) {
+        s->leader[0] = s->members[0] = '\0';
+        s->has_other_voters = false;
+        for (size_t i = 0; i < rows.n; i++) {
+            note_member(s, &rows.cells[i * MEMBERS_COLUMNS]);
+        }
+    }
+    rows_free(&rows);
+}
+
+static ino_t inode_of(const char *dir)
+{
+    struct stat st;
+
+    return stat(dir, &st) == 0 ? st.st_ino : 0;
+}
+
+void member_state_init(struct member_state *s, const char *first)
+{
+    char dir[REAL_PATH_SIZE + 8];
+
+    snprintf(dir, sizeof dir, "%s-dust", first);
+    *s = (struct member_state){.data_directory = inode_of(dir)};
+}
+
+/* The function answers even when the tables cannot be read. SQLITE_ERROR has no other cause than a database that is no member. */
+static bool read_role(struct member_state *s, sqlite3 *db)
+{
+    char *role = one_text(db, "SELECT dust_role()", NULL);
+
+    snprintf(s->role, sizeof s->role, "%s", role != NULL ? role : "");
+    sqlite3_free(role);
+    return sqlite3_exec(db, "SELECT dust_role()", NULL, NULL, NULL) != SQLITE_ERROR;
+}
+
+void member_state_look(struct member_state *s, const char *first, sqlite3 *db)
+{
+    char dir[REAL_PATH_SIZE + 8], ignored[HOST_LOG_ERROR_SIZE];
+    bool has_status, is_stopped;
+
+    snprintf(dir, sizeof dir, "%s-dust", first);
+    host_log_divert(ignored);
+    has_status = read_status(s, first, db);
+    read_members(s, first, db);
+    s->has_left = db != NULL ? !read_role(s, db) : s->data_directory == 0 || inode_of(dir) != s->data_directory;
+    host_log_divert(NULL);
+    is_stopped = strcmp(s->role, "stopped") == 0;
+    s->is_leaving = (is_stopped || strcmp(s->role, "failed") == 0) && leaving_is_under_way(dir);
+    s->is_half_left = is_stopped && !s->is_leaving && !has_status && db != NULL;
+    host_log_set_departed(s->is_half_left);
+}
+
+bool member_state_is_ready(const struct member_state *s)
+{
+    return s->is_caught_up && s->leader[0] != '\0';
+}
+
+bool member_state_has_failed(const struct member_state *s)
+{
+    return strcmp(s->role, "failed") == 0 && !s->is_leaving;
+}
+
+/* ---- logging ---- */
+
+void member_state_log_changes(const struct member_state *was, const struct member_state *now, const char *name)
+{
+    if (now->self[0] != '\0' && was->self[0] == '\0') {
+        host_log("%s: %s", name, now->self);
+    }
+    if (now->is_leaving && !was->is_leaving) {
+        host_log("the member is leaving its cluster");
+    }
+    if (now->is_leaving) {
+        return;
+    }
+    if (now->is_half_left && !was->is_half_left) {
+        host_log("warning: the member is out of its cluster, but its file is not plain yet. Run `dust leave` again");
+    }
+    if (now->host_pid != was->host_pid && now->host_pid == getpid()) {
+        host_log("this process hosts the member");
+    } else if (now->host_pid != was->host_pid && now->host_pid != 0) {
+        host_log("process %lld hosts the member; this process takes over if that one exits", (long long)now->host_pid);
+    }
+    if (strcmp(now->role, was->role) != 0) {
+        host_log("role: %s", now->role);
+    }
+    if (strcmp(now->leader, was->leader) != 0) {
+        host_log("leader: %s", now->leader[0] != '\0' ? now->leader : "none");
+    }
+    if (strcmp(now->members, was->members) != 0 && now->members[0] != '\0') {
+        host_log("members: %s", now->members);
+    }
+}

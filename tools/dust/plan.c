@@ -1,0 +1,45 @@
+#include "tools/dust/plan.h"
+
+#include <stddef.h>
+
+#include "tools/common/complain.h"
+#include "tools/dust/archiving.h"
+#include "tools/dust/feeding.h"
+#include "tools/dust/flags.h"
+
+/* Beside a program, DUST_HTTP may be meant for a `dust serve`. */
+static int read_http(struct plan *plan, const struct request *r)
+{
+    const char *flag = flags_any_given(r, GROUP_HTTP);
+
+    if (!plan->has_program || flags_given(r, "--http") != NULL) {
+        return flags_read_group(r, GROUP_HTTP, &plan->http);
+    }
+    return flag != NULL ? complain(EXIT_USAGE, "%s has no effect without --http. Add --http HOST:PORT", flag) : EXIT_OK;
+}
+
+int plan_make(struct plan *plan, const struct request *r)
+{
+    bool has_program = r->command->id == COMMAND_RUN;
+    int rv;
+
+    *plan = (struct plan){.request = r, .has_program = has_program, .log = has_program ? log_beside_program : log_line};
+    rv = read_http(plan, r);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    rv = feeding_configure(r);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    rv = archiving_configure(r);
+    plan->archives = archiving_is_on();
+    plan->restores = archiving_restores();
+    plan->has_feed = r->changes || r->webhook != NULL;
+    return rv;
+}
+
+bool plan_has_services(const struct plan *plan)
+{
+    return plan->archives || plan->has_feed || plan->http.listen != NULL;
+}

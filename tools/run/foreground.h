@@ -1,0 +1,24 @@
+/* foreground - `dust run` with --builtin-sqlite or --lock, which stays as an ancestor of its program.
+ *
+ * It runs the host on a thread (hosting.h), answers the program's trapped calls (tools/view/server.h), and holds the named
+ * lock (tools/common/lock_claim.h). A launcher starts and stops the program.
+ *
+ *   opening ──the members run──▶ waiting for the lock ──it is taken──▶ running ──the program has ended──▶ finishing
+ *   running ──the lock lapses, is lost or is to move──▶ the program is stopped ──▶ waiting for the lock
+ *
+ * Signals are passed on to a running program, except those that the terminal has sent to it too. Without one, SIGTERM,
+ * SIGINT and SIGQUIT end this process, within two seconds and the time of a last upload. It exits as the program did, after
+ * the member has handed over its leadership and made a checkpoint.
+ *
+ * Failure cases
+ *   - The host's thread is stuck, as in an import without a majority: the last upload is made without it.
+ *   - A service crashes this process: the launcher kills the program, and the lock expires. */
+#ifndef DUST_TOOLS_RUN_FOREGROUND_H
+#define DUST_TOOLS_RUN_FOREGROUND_H
+
+#include "tools/run/launch_plan.h"
+
+/* The calling process must have one thread. Returns an exit code, unless the program died of a signal. */
+int foreground_run(const struct launch_plan *plan);
+
+#endif

@@ -1,0 +1,100 @@
+#include "tools/run/host_process.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/dust/host.h"
+#include "tools/dust/host_log.h"
+#include "tools/dust/stop.h"
+#include "tools/run/hosting.h"
+#include "vfs/ipc/takeover.h"
+
+#define RETRY_MS 1000
+
+static void on_silence(int number)
+{
+    int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+
+    (void)number;
+    if (null >= 0) {
+        dup2(null, STDERR_FILENO);
+        close(null);
+    }
+}
+
+static void set_up(const struct host_process *p)
+{
+    prctl(PR_SET_NAME, "dust-member");
+    signal(HOST_PROCESS_SILENCE, on_silence);
+    signal(SIGTERM, SIG_DFL);
+    signal(SIGINT, SIG_DFL);
+    prctl(PR_SET_PDEATHSIG, SIGTERM);
+    unsetenv(DEFERS_VARIABLE); /* the program defers to this process */
+    stop_only_from(plan_has_services(&p->plan->host) ? p->monitor : 0);
+    if (getppid() != p->monitor || !stop_init(STOP_SIGHUP_RELOADS) || host_log_begin(&p->plan->host) != EXIT_OK) {
+        _exit(EXIT_FAILED);
+    }
+}
+
+/* Only the first report is sent. A failure ends this process. */
+static void send_report(struct host_process *p, int code)
+{
+    if (p->report_fd >= 0) {
+        (void)!write(p->report_fd, &(unsigned char){(unsigned char)code}, 1);
+        close(p->report_fd);
+        p->report_fd = -1;
+    }
+    if (code != EXIT_OK) {
+        exit(code);
+    }
+}
+
+static int open_until_done(void *ctx, sqlite3 **db)
+{
+    struct host_process *p = ctx;
+    bool tries_again = p->report_fd < 0 || !p->plan->host.restores;
+
+    (void)db;
+    while (!hosting_open(p->path, p->may_create, tries_again && !p->plan->is_optional)) {
+        if (!tries_again) {
+            return EXIT_FAILED;
+        }
+        if (p->may_create && hosting_gives_way(p->plan)) {
+            exit(EXIT_OK);
+        }
+        send_report(p, EXIT_OK);
+        poll(NULL, 0, RETRY_MS);
+        if (!p->may_create && (!is_member(p->path) || access(p->path, F_OK) != 0)) {
+            exit(EXIT_OK);
+        }
+    }
+    return EXIT_OK;
+}
+
+void host_process_run(struct host_process p)
+{
+    static struct plan plan;
+    char first[REAL_PATH_SIZE], planned[REAL_PATH_SIZE];
+    bool is_new = !is_member(p.path);
+    int rv;
+
+    set_up(&p);
+    plan = p.plan->host;
+    if (plan.patterns != NULL && strcmp(first_database(p.path, first), first_database(p.plan->member, planned)) != 0) {
+        plan.patterns = NULL; /* the matching files are not for this member of another cluster */
+    }
+    rv = host_start(&plan, p.path, open_until_done, &p);
+    if (rv == EXIT_OK && is_new && p.report_fd >= 0) {
+        hosting_await_databases(p.plan);
+    }
+    send_report(&p, rv);
+    rv = hosting_run(p.path, p.program);
+    stop_finishing();
+    exit(rv); /* libdust makes a checkpoint */
+}

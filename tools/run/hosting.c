@@ -1,0 +1,148 @@
+#include "tools/run/hosting.h"
+
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/unused.h"
+#include "tools/dust/connect.h"
+#include "tools/dust/directory.h"
+#include "tools/dust/host.h"
+#include "tools/dust/host_log.h"
+#include "tools/dust/query.h"
+#include "tools/dust/stop.h"
+#include "vfs/util/clock.h"
+
+#define LOOK_MS 500
+#define HIDING_LOOK_MS 100
+#define ARRIVAL_LOOK_MS 50
+#define FORMING_MS 2000U /* in a new cluster, for the machine that has files to begin its next import */
+#define STALLED_MS 30000U
+
+static bool has_data(sqlite3 *db)
+{
+    sqlite3_exec(db, STALE, NULL, NULL, NULL);
+    return one_int(db, "PRAGMA page_count", 1) != 0;
+}
+
+bool hosting_keeps_hiding(const char *path)
+{
+    sqlite3 *db = NULL;
+
+    if (unused_is_marked(path) && open_to_hold(path, false, &db) == SQLITE_OK && has_data(db)) {
+        unused_unmark(path);
+    }
+    sqlite3_close(db);
+    return unused_is_marked(path);
+}
+
+static bool has_directory(const char *path)
+{
+    char parent[REAL_PATH_SIZE + 1];
+
+    snprintf(parent, sizeof parent, "%.*s.", (int)(patterns_file_name(path) - path), path);
+    return access(parent, F_OK) == 0;
+}
+
+static void mark_if_unused(const char *path, sqlite3 *db)
+{
+    if (has_data(db)) {
+        unused_unmark(path);
+    } else {
+        unused_mark(path);
+    }
+}
+
+bool hosting_open(const char *path, bool may_create, bool tries_again)
+{
+    bool was_missing = may_create && !is_directory_member(path) && access(path, F_OK) != 0;
+    static char reported[HOST_LOG_ERROR_SIZE];
+    char why[sizeof reported], logged[sizeof reported];
+    sqlite3 *db = NULL;
+    int rc;
+
+    if (!has_directory(path)) {
+        return false; /* the program may yet create it */
+    }
+    if (may_create && !is_member(path)) {
+        directory_create_for_owner(path);
+    }
+    host_log_divert(logged);
+    rc = open_to_hold(path, may_create, &db);
+    host_log_divert(NULL);
+    snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
+    if (rc == SQLITE_OK && (was_missing || unused_is_marked(path))) {
+        mark_if_unused(path, db);
+    }
+    sqlite3_close(db);
+    strip_extension_prefix(why);
+    if (strstr(why, logged) == NULL) {
+        complain(EXIT_OK, "%s", logged);
+    }
+    if (rc != SQLITE_OK && strcmp(why, reported) != 0) {
+        complain(EXIT_OK, tries_again ? "%s is not running yet, and will be tried again: %s" : "%s: %s", path, why);
+        memcpy(reported, why, sizeof reported);
+    }
+    return rc == SQLITE_OK;
+}
+
+/* A leader before version 0.3.0 takes no directory member. For the other reason, see GIVES_WAY_VARIABLE. */
+bool hosting_gives_way(const struct launch_plan *plan)
+{
+    struct stat st;
+
+    if (!plan->is_optional || is_member(plan->member)) {
+        return false;
+    }
+    if (lstat(plan->member, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
+        unlink(plan->member);
+    }
+    return true;
+}
+
+/* Nobody can tell whether another member is about to import a file. If one comes later than this waits, its import is
+ * refused, and the file stays as it is. */
+void hosting_await_databases(const struct launch_plan *plan)
+{
+    const struct request *r = plan->host.request;
+    uint64_t quiet_ms = r->may_bootstrap ? FORMING_MS : 0, changed_ms = clock_ms();
+    int64_t progress = -1;
+    sqlite3 *db = NULL;
+
+    if (plan->host.patterns == NULL || r->join == NULL) {
+        return;
+    }
+    for (bool goes_on = open_to_hold(plan->member, false, &db) == SQLITE_OK; goes_on;) {
+        int64_t now = one_int(db, "SELECT count(*) + count(head) FROM temp.dust_databases", 0);
+        bool is_arriving =
+            one_int(db, "SELECT count(*) FROM temp.dust_databases WHERE state IN ('importing', 'catching up')", 0) != 0;
+
+        changed_ms = now != progress ? clock_ms() : changed_ms;
+        progress = now;
+        goes_on = clock_ms() - changed_ms < (is_arriving ? STALLED_MS : quiet_ms) && stop_requested() == 0;
+        poll(NULL, 0, goes_on ? ARRIVAL_LOOK_MS : 0);
+    }
+    sqlite3_close(db);
+}
+
+/* A member that has failed is left running, because the program may be able to do without it. */
+int hosting_run(const char *path, pid_t program)
+{
+    enum host_news news = HOST_RUNS;
+
+    while (news != HOST_MEMBER_HAS_LEFT && stop_wait(hosting_keeps_hiding(path) ? HIDING_LOOK_MS : LOOK_MS) == 0) {
+        if (news == HOST_MUST_NOT_RUN) {
+            continue;
+        }
+        news = host_tick();
+        if (news == HOST_MUST_NOT_RUN && program != 0) { /* it would serve the wrong data */
+            kill(program, SIGTERM);
+        }
+    }
+    return host_stop();
+}

@@ -1,0 +1,31 @@
+/* hosting - how `dust run` opens its members and runs a host (tools/dust/host.h), in a host process or on a thread of its own.
+ *
+ * A member is opened as the program would open it, and the connection is closed again. The member then runs on in this
+ * process, or this process stands by to take it over. Without a connection of a service, the program's last close still makes a
+ * checkpoint, and the program may still delete or replace the file. */
+#ifndef DUST_TOOLS_RUN_HOSTING_H
+#define DUST_TOOLS_RUN_HOSTING_H
+
+#include <sys/types.h>
+
+#include "tools/run/launch_plan.h"
+
+/* Starts the member, and prints why it cannot. A file that it creates for a cluster without data is marked as unused
+ * (tools/common/unused.h). One thread at a time. */
+bool hosting_open(const char *path, bool may_create, bool tries_again);
+
+/* After the plan's member could not be opened: can the program go on without it? Then its empty file is removed. */
+bool hosting_gives_way(const struct launch_plan *plan);
+
+/* Is the file still marked? It takes the mark away if data has arrived. */
+bool hosting_keeps_hiding(const char *path);
+
+/* For a member that has just joined: waits until the databases of the others have arrived, so that the program does not
+ * create empty ones in their place. */
+void hosting_await_databases(const struct launch_plan *plan);
+
+/* Ticks until a stop is requested or the member is gone, and returns as host_stop. `program`, unless 0, gets SIGTERM if
+ * --restore-if-empty forbids the member to run. */
+int hosting_run(const char *path, pid_t program);
+
+#endif

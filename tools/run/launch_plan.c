@@ -1,0 +1,364 @@
+#include "tools/run/launch_plan.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "ext/member/option_table.h"
+#include "raft/identity/belonging.h"
+#include "raft/identity/label.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/importable.h"
+#include "tools/common/lock_claim.h"
+#include "tools/common/unused.h"
+#include "tools/dust/flags.h"
+#include "tools/dust/restored.h"
+#include "tools/run/monitor.h"
+#include "vfs/ipc/takeover.h"
+#include "vfs/util/patterns.h"
+#include "vfs/util/typed.h"
+
+#define WILDCARDS "*?[\\"
+#define NEEDS_ONE_MEMBER                                                                                               \
+    "--db (DUST_DB) has to name one file, or the files of one member. A new member needs --bind, and its files "       \
+    "have to be below one directory other than /"
+
+/* ---- the members ---- */
+
+/* Is the address for one member only, because it has a fixed port or comes with a cluster to join? */
+static bool has_one_address(const struct request *r)
+{
+    const char *port = r->bind != NULL ? strrchr(r->bind, ':') : NULL;
+
+    return r->bind != NULL && (port == NULL || strtol(port + 1, NULL, 10) != 0 || r->join != NULL);
+}
+
+/* Stops at a wildcard, or at a second file. */
+static bool is_not_single(void *single, const char *pattern)
+{
+    char real[REAL_PATH_SIZE];
+
+    if (strpbrk(pattern, WILDCARDS) != NULL) {
+        return true;
+    }
+    pattern = real_path(pattern, real);
+    if (*(char *)single == '\0') {
+        snprintf(single, REAL_PATH_SIZE, "%s", pattern);
+    }
+    return strcmp(single, pattern) != 0;
+}
+
+struct visit {
+    const struct launch_plan *plan;
+    planned_member_fn visit;
+    void *ctx;
+    char last[REAL_PATH_SIZE];
+};
+
+static bool visit_member(void *ctx, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+    struct visit *v = ctx;
+
+    if (strcmp(first_database(path, first), v->last) != 0) {
+        memcpy(v->last, first, sizeof first);
+        v->visit(v->ctx, first, false);
+    }
+    return false;
+}
+
+/* Files that share a member are created by the program. A comma or a semicolon may be part of a file's name. */
+static bool visit_literal(void *ctx, const char *pattern)
+{
+    struct visit *v = ctx;
+    const struct request *r = v->plan->host.request;
+    char real[REAL_PATH_SIZE];
+
+    if (strpbrk(pattern, WILDCARDS) != NULL) {
+        return false;
+    }
+    pattern = real_path(pattern, real);
+    if (label_exists(pattern)) {
+        return visit_member(v, pattern);
+    }
+    v->visit(v->ctx, pattern,
+        r->bind != NULL && v->plan->host.patterns == NULL &&
+            (v->plan->member != NULL || (!has_one_address(r) && strpbrk(v->plan->patterns, ",;") == NULL)));
+    return false;
+}
+
+void launch_plan_visit_members(const struct launch_plan *plan, enum reach reach, planned_member_fn visit, void *ctx)
+{
+    struct visit v = {.plan = plan, .visit = visit, .ctx = ctx};
+
+    if (plan->host.patterns != NULL) {
+        visit(ctx, real_path(plan->member, v.last), plan->host.request->bind != NULL);
+    }
+    if (plan->patterns != NULL) {
+        patterns_visit(plan->patterns, visit_literal, &v);
+        matches_visit_members(plan->patterns, plan->member != NULL ? REACH_EXPANSION : reach, visit_member, &v);
+    }
+}
+
+/* ---- choosing the member ---- */
+
+static bool is_to_import(void *unused, const char *path)
+{
+    (void)unused;
+    return is_importable(path);
+}
+
+/* Can the directory, or the nearest one above it that exists, be written to? */
+static bool is_writable(const char *root)
+{
+    char dir[PATH_SIZE];
+
+    snprintf(dir, sizeof dir, "%s", root);
+    while (dir[0] != '\0' && access(dir, F_OK) != 0) {
+        *strrchr(dir, '/') = '\0';
+    }
+    return access(dir[0] != '\0' ? dir : "/", W_OK) == 0;
+}
+
+/* `out` stays empty if there is none. */
+static void choose_for_several(struct launch_plan *plan, bool is_needed, char out[REAL_PATH_SIZE])
+{
+    const struct request *r = plan->host.request;
+    const struct belonging_settings settings = {
+        .patterns = plan->patterns, .bind = has_one_address(r) ? r->bind : NULL, .joins = r->join != NULL};
+    char root[PATH_SIZE], directory_member[PATH_SIZE + 16];
+    bool is_anchored = patterns_own_root(plan->patterns, root);
+
+    snprintf(directory_member, sizeof directory_member, "%s/" DIRECTORY_MEMBER, root);
+    if (r->bind != NULL && settings.bind == NULL && !is_needed) {
+        belonging_by_directory(directory_member, out);
+        return;
+    }
+    if (belonging_of_patterns(root, &settings, out) != 0 || r->bind == NULL || root[1] == '\0' ||
+        strpbrk(root, WILDCARDS ":,;\n") != NULL) {
+        return;
+    }
+    if (is_needed || (is_writable(root) &&
+                         (is_anchored || matches_visit_files(plan->patterns, REACH_EXPANSION, is_to_import, NULL)))) {
+        snprintf(out, REAL_PATH_SIZE, "%s", directory_member);
+        plan->is_optional = !is_needed && r->join != NULL;
+    } else if (r->may_bootstrap) {
+        complain(EXIT_OK, "warning: the member starts only when the program opens a database, and until then no "
+                          "cluster forms. To start "
+                          "it now, begin --db with a directory that this user may write to, as in './*.db'");
+    }
+}
+
+/* A relative pattern starts at the directory in which `dust run` was called, even if the program leaves it. And the member's
+ * options apply only to a file that the patterns match. */
+static int choose_member(struct launch_plan *plan, bool is_needed)
+{
+    static char anchored[4 * PATH_MAX], member[REAL_PATH_SIZE];
+    const struct request *r = plan->host.request;
+    char *longer = NULL;
+    const char *trimmed;
+    size_t n;
+
+    plan->patterns = patterns_add_absolute(r->db, anchored, sizeof anchored) ? anchored : r->db;
+    if (r->named_member != NULL) {
+        first_database_named(r->named_member, member);
+    } else if (!patterns_visit(r->db, is_not_single, member)) {
+        plan->member = member[0] != '\0' ? member : NULL;
+        return EXIT_OK;
+    } else {
+        member[0] = '\0';
+        choose_for_several(plan, is_needed, member);
+    }
+    if (member[0] == '\0') {
+        return EXIT_OK;
+    }
+    plan->member = member;
+    n = strlen(plan->patterns);
+    trimmed = typed_trim(plan->patterns, &n);
+    if (!patterns_match(plan->patterns, member)) {
+        if (asprintf(&longer, "%.*s:%s", (int)n, trimmed, member) < 0) {
+            return complain(EXIT_FAILED, "out of memory");
+        }
+        plan->patterns = longer;
+    }
+    plan->host.patterns = plan->patterns;
+    plan->host.reach = is_directory_member(member) ? REACH_CURRENT_DIRECTORY : REACH_NEAR;
+    return EXIT_OK;
+}
+
+static void note_if_new(void *ctx, const char *path, bool may_create)
+{
+    static char copy[REAL_PATH_SIZE];
+    struct launch_plan *plan = ctx;
+
+    if ((may_create && access(path, F_OK) != 0) || unused_is_marked(path)) {
+        snprintf(copy, sizeof copy, "%s", path);
+        plan->new_database = copy;
+    }
+}
+
+/* Is the member about to get databases that the program has to find? */
+static bool has_imports(const struct launch_plan *plan)
+{
+    uint8_t origin[ORIGIN_SIZE];
+
+    if (plan->member == NULL) {
+        return false;
+    }
+    if (!is_member(plan->member) && plan->host.request->bind != NULL &&
+        (plan->host.patterns != NULL || restored_read_origin(plan->member, origin))) {
+        return true;
+    }
+    return restored_were_found(plan->member) ||
+           (plan->host.patterns != NULL && matches_visit_files(plan->patterns, plan->host.reach, is_to_import, NULL));
+}
+
+/* ---- checking ---- */
+
+static int check_lock(const struct request *r)
+{
+    if (r->lock == NULL) {
+        return r->no_wait ? complain(EXIT_USAGE, "--no-wait needs --lock NAME") : EXIT_OK;
+    }
+    if (!lock_name_is_valid(r->lock)) {
+        return complain(
+            EXIT_USAGE, "invalid name '%s' for --lock: use 1 to 63 letters, digits, '.', '_' and '-'", r->lock);
+    }
+    if (strcmp(r->lock, WEBHOOK_LOCK) == 0) {
+        return complain(EXIT_USAGE, "the lock " WEBHOOK_LOCK " belongs to --webhook. Choose another name for --lock");
+    }
+    return EXIT_OK;
+}
+
+/* For the flags that need the member to run from the start. An archive can wait for it. */
+static int check_member(struct launch_plan *plan)
+{
+    const struct request *r = plan->host.request;
+    const char *flag = r->lock != NULL                  ? "--lock"
+                       : plan->host.http.listen != NULL ? "--http"
+                       : plan->host.has_feed            ? (r->changes ? "--changes" : "--webhook")
+                       : plan->host.restores            ? "--restore-if-empty"
+                                                        : NULL;
+    char first[REAL_PATH_SIZE];
+
+    if (plan->member == NULL && flag == NULL && plan->host.archives && flags_any_given(r, GROUP_ARCHIVE) == NULL) {
+        plan->host.archives = false; /* the variable may be meant for another command */
+        return complain(EXIT_OK, "warning: DUST_ARCHIVE has no effect: " NEEDS_ONE_MEMBER);
+    }
+    if (plan->member == NULL && (flag != NULL || plan->host.archives)) {
+        return complain(EXIT_USAGE, "%s: " NEEDS_ONE_MEMBER, flag != NULL ? flag : "--archive");
+    }
+    if (flag == NULL || r->bind != NULL || is_member(plan->member) ||
+        (!plan->host.restores && directory_member_above(plan->member, first))) {
+        return EXIT_OK;
+    }
+    return complain(plan->host.restores ? EXIT_USAGE : EXIT_NO_MEMBER,
+        "%s needs --bind HOST:PORT, because %s is not a member yet", flag, plan->member);
+}
+
+/* `counts` has the databases that are not members, and those that are. */
+static void count(void *counts, const char *path, bool may_create)
+{
+    (void)may_create;
+    ((unsigned *)counts)[is_member(path)]++;
+}
+
+/* These set-ups still run, because databases that are already members need no options. */
+static void warn_of_mistakes(const struct launch_plan *plan)
+{
+    const struct request *r = plan->host.request;
+    unsigned counts[2] = {0, 0};
+
+    if (plan->patterns == NULL && (r->bind != NULL || r->join != NULL)) {
+        complain(
+            EXIT_OK, "warning: no database will become a member, because --db (DUST_DB) is missing. Add --db PATH");
+    }
+    if (plan->patterns == NULL || r->bind != NULL) {
+        return;
+    }
+    launch_plan_visit_members(plan, REACH_EXPANSION, count, counts);
+    if (counts[true] == 0 || (counts[false] != 0 && plan->host.patterns == NULL)) {
+        complain(EXIT_OK,
+            "warning: no database will become a member, because --bind (DUST_BIND) is missing. Add --bind HOST:PORT");
+    }
+}
+
+int launch_plan_make(struct launch_plan *plan, const struct request *r)
+{
+    int rv;
+
+    if (r->join_is_flag && r->bind == NULL) {
+        return complain(EXIT_USAGE, "--join also needs --bind HOST:PORT, the address for the new member to listen on");
+    }
+    rv = check_lock(r);
+    if (rv == EXIT_OK) {
+        rv = plan_make(&plan->host, r);
+    }
+    if (rv == EXIT_OK && !typed_is_blank(r->db)) {
+        rv = choose_member(plan, r->lock != NULL || plan_has_services(&plan->host));
+    }
+    if (rv == EXIT_OK) {
+        rv = check_member(plan);
+    }
+    if (rv == EXIT_OK) {
+        rv = program_find(&plan->program, r->args, r->builtin_sqlite);
+    }
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    plan->program.locked_path = r->lock != NULL ? plan->member : NULL;
+    plan->stays = plan->program.filter != NULL || r->lock != NULL;
+    warn_of_mistakes(plan);
+    launch_plan_visit_members(plan, REACH_EXPANSION, note_if_new, plan);
+    plan->awaited = plan->new_database;
+    if (plan->awaited == NULL && !plan->stays && has_imports(plan)) {
+        plan->awaited = plan->member;
+    }
+    return EXIT_OK;
+}
+
+/* ---- the environment ---- */
+
+/* Both do nothing for a NULL value, and return false without memory. */
+static bool set(const char *name, const char *value)
+{
+    return value == NULL || setenv(name, value, 1) == 0;
+}
+
+static bool prepend(const char *name, const char *item)
+{
+    const char *before = getenv(name);
+    char *list = NULL;
+    bool is_set;
+
+    if (item == NULL || before == NULL || before[0] == '\0') {
+        return set(name, item);
+    }
+    is_set = asprintf(&list, "%s:%s", item, before) >= 0 && set(name, list);
+    free(list);
+    return is_set;
+}
+
+int launch_plan_export(const struct launch_plan *plan, int monitor)
+{
+    const struct request *r = plan->host.request;
+    bool names_member = plan->host.patterns != NULL && is_member(plan->member) && !is_directory_member(plan->member);
+    bool hides = plan->new_database != NULL && !is_directory_member(plan->new_database);
+    char name[OPTION_NAME_MAX], id[16];
+    bool is_set = true;
+
+    for (size_t i = 0; i < option_count; i++) {
+        is_set = is_set && set(option_spelling(&option_table[i], FORM_VARIABLE, name), r->values[i]);
+    }
+    snprintf(id, sizeof id, "%d", monitor);
+    is_set = is_set && set("DUST_DB", plan->patterns != NULL ? plan->patterns : r->db) &&
+             set("DUST_MEMBER", names_member ? plan->member : NULL) &&
+             set(UNUSED_VARIABLE, hides ? plan->new_database : NULL) &&
+             set(MONITOR_VARIABLE, monitor >= 0 ? id : NULL) &&
+             set(GIVES_WAY_VARIABLE, plan->is_optional ? "1" : NULL) &&
+             set(DEFERS_VARIABLE, plan_has_services(&plan->host) ? "1" : NULL) &&
+             prepend("LD_LIBRARY_PATH", plan->program.library_folder) && prepend("LD_PRELOAD", plan->program.library);
+    return is_set ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
+}

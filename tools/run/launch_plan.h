@@ -1,0 +1,40 @@
+/* launch_plan - the plan of `dust run` (tools/dust/plan.h), with its program, its patterns and its member.
+ *
+ * The member is the one that `--member` names, the file itself if `--db` names exactly one, or the one that the patterns have
+ * already (raft/identity/belonging.h). Otherwise a new directory member is planned at the patterns' root. There is none with
+ * port 0 and nothing to join or serve, where each file is a cluster of its own. Nor is there one if the patterns do not tell
+ * where the files are: the first that the program opens then becomes the member. */
+#ifndef DUST_TOOLS_RUN_LAUNCH_PLAN_H
+#define DUST_TOOLS_RUN_LAUNCH_PLAN_H
+
+#include "tools/common/member_path.h"
+#include "tools/dust/plan.h"
+#include "tools/run/program.h"
+
+struct launch_plan {
+    struct plan host; /* its `patterns` are set if the member holds several files */
+    struct program program;
+    bool stays; /* this process remains as an ancestor of the program, for a view or a named lock */
+
+    const char *patterns; /* NULL: none */
+    const char *member;   /* the absolute path of its first database, which may not exist yet; NULL: none */
+    bool is_optional;     /* it is new, and the program can do without it if the cluster refuses a directory member */
+    const char *new_database; /* one that is missing or has no data yet, or NULL */
+    const char *awaited; /* a member that has to run before the program starts, besides one with services; or NULL */
+};
+
+/* The process must have one thread. It creates nothing. Returns an exit code. */
+int launch_plan_make(struct launch_plan *plan, const struct request *r);
+
+/* With `may_create`, the database need not be a member yet, or even exist. */
+typedef void (*planned_member_fn)(void *ctx, const char *path, bool may_create);
+
+/* Visits the plan's member, the paths that the patterns name literally, and the members that they match; possibly more than
+ * once. An added database stands for its member's first one. */
+void launch_plan_visit_members(const struct launch_plan *plan, enum reach reach, planned_member_fn visit, void *ctx);
+
+/* Writes the program's environment, which the host processes read too. `monitor` is the id of monitor.h. Returns an exit
+ * code. */
+int launch_plan_export(const struct launch_plan *plan, int monitor);
+
+#endif

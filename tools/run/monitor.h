@@ -1,0 +1,74 @@
+/* monitor - keeps the members of a program under `dust run` running for as long as the program runs.
+ *
+ * `dust run` replaces itself with the program, which so keeps its pid, signals, terminal and exit status. Before that
+ * it starts the monitor, a process in a session of its own that is not a child of the program. The monitor starts one
+ * host process for each member (host_process.h). Monitor and program share a System V shared memory segment.
+ * libdust-run attaches it in each process of the program (monitor_client.c); fork() inherits it, and closing descriptors
+ * does not lose it. The number of attachments thus tells the monitor whether a daemon has outlived the first process.
+ *
+ *   RUNNING    Host processes are started after a short delay, so that a short command runs without any. With an
+ *              archive, a new member or an import, the program starts only when the host process has reported through a pipe. So it
+ *              finds its database, and the host process can upload the last transactions while the program exits.
+ *   STOPPING   Set by the first process when it exits and leaves no other behind. It then waits for STOPPED, so that
+ *              the database is complete and no member runs when its parent sees it exit.
+ *   STOPPED    Set by the monitor when its host processes have exited.
+ *
+ * Failures:
+ *   The program is killed        The monitor sees that no process is left, and stops the host processes a moment later.
+ *   Every process gets SIGTERM   The host processes stop. With an archive, monitor and host process first wait for the program.
+ *   Another dust process exits   With an archive, the program lets the host process take over.
+ *   A host process dies          The monitor starts another. Meanwhile a process of the program may take over.
+ *   The monitor is killed         Its host processes stop. Members then run from the program's first use, as without a monitor.
+ *   The monitor cannot start      The same, with a warning. With an archive, the program is not started.
+ *   The cluster does not answer  Without an archive, the program starts after MONITOR_ADMISSION_MS all the same, because
+ *                                the network or the other members may wait for it. Its first open waits for the join.
+ *   The restore fails or dies    The program is not started.
+ *   The last upload fails        A first process that is exiting with 0, and waits for STOPPED, exits with EXIT_INCOMPLETE.
+ *   A host process does not stop The program waits for MONITOR_STOP_MS at most. */
+#ifndef DUST_TOOLS_MONITOR_H
+#define DUST_TOOLS_MONITOR_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#define MONITOR_VARIABLE "LIBDUST_RUN_MONITOR" /* the id of the segment */
+#define MONITOR_MAGIC UINT64_C(0x317065656b747364)
+#define MONITOR_STOP_MS 9500 /* more than the last upload, and less than a container's usual 10 s */
+#define MONITOR_ADMISSION_MS 15000
+#define MONITOR_NAMED_MAX 16
+#define MONITOR_NAME_SIZE 512
+
+enum monitor_state { MONITOR_RUNNING, MONITOR_STOPPING, MONITOR_STOPPED };
+
+struct monitor_shared {
+    uint64_t magic;
+    pid_t program;
+    _Atomic pid_t monitor;
+    _Atomic uint32_t state;                    /* enum monitor_state; the monitor waits on it as a futex */
+    _Atomic uint64_t named[MONITOR_NAMED_MAX]; /* hashes of the paths that watch.c has named on stderr */
+    struct {
+        char path[MONITOR_NAME_SIZE];
+        atomic_bool is_waiting;
+    } to_name[MONITOR_NAMED_MAX]; /* the monitor names these, for processes that have no stderr, as PHP-FPM's workers */
+    atomic_bool is_upload_due;    /* there is an archive, and its host process has not ended well yet */
+};
+
+/* In a process of the program: the segment, or NULL. */
+struct monitor_shared *monitor_client_shared(void);
+
+struct launch_plan;
+
+/* Creates the shared memory, and returns its id for MONITOR_VARIABLE; or -1. */
+int monitor_share(void);
+
+/* Starts the monitor, and waits for a member that has to run first. The calling process must have one thread. Returns an exit
+ * code. */
+int monitor_start(const struct launch_plan *plan);
+
+/* Names the databases that are not replicated, for processes without a stderr. A `dust run` that stays has no monitor, and calls
+ * this itself. */
+void monitor_name_other_databases(void);
+
+#endif

@@ -1,0 +1,31 @@
+/* program - finds the program of `dust run`, and chooses how dust reaches its SQLite.
+ *
+ * A program with the system's SQLite gets a small library (preload.c) before its own (LD_PRELOAD, ld.so(8)), which the
+ * environment tells which databases are meant. The dynamic linker ignores that for programs with more rights than who
+ * starts them, and programs without a dynamic linker have nobody to do it: both are refused, rather than run without
+ * being replicated. A program with its own SQLite gets a view instead (tools/view/view.h). */
+#ifndef DUST_TOOLS_RUN_PROGRAM_H
+#define DUST_TOOLS_RUN_PROGRAM_H
+
+#include <limits.h>
+
+#include "tools/view/filter.h"
+
+#define EXIT_NOT_EXECUTABLE 126
+#define EXIT_NOT_FOUND 127
+
+struct program {
+    char path[PATH_MAX];
+    char **args;
+    const struct filter *filter;          /* NULL: it has no view */
+    const char *library, *library_folder; /* for LD_PRELOAD, and for LD_LIBRARY_PATH or NULL */
+    const char *locked_path;              /* the member that has the named lock; NULL: none */
+};
+
+/* Returns an exit code. */
+int program_find(struct program *program, char **args, bool has_own_sqlite);
+
+/* Replaces this process with it. Returns an exit code if that fails. */
+int program_execute(const struct program *program);
+
+#endif

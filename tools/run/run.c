@@ -1,0 +1,42 @@
+/* dust run -- PROGRAM …: a program that cannot be told to load an extension, with its databases going through dust.
+ *
+ * The command replaces itself with the program, and leaves a monitor behind (monitor.h), unless a view or a named lock needs it
+ * to stay (foreground.h). docs/architecture.md draws the processes. */
+#include "tools/run/run.h"
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/dust/directory.h"
+#include "tools/run/foreground.h"
+#include "tools/run/launch_plan.h"
+#include "tools/run/monitor.h"
+
+/* A program may want to create its own directory, but a member that has to run first cannot wait for that. */
+static void make_directory(void *ctx, const char *path, bool may_create)
+{
+    const struct launch_plan *plan = ctx;
+
+    if (may_create && (plan->stays || plan->host.request->join != NULL || is_directory_member(path))) {
+        directory_make_parents(path);
+    }
+}
+
+int run_run(struct request *r)
+{
+    static struct launch_plan plan;
+    int rv = launch_plan_make(&plan, r);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    launch_plan_visit_members(&plan, REACH_EXPANSION, make_directory, &plan);
+    rv = launch_plan_export(&plan, plan.patterns != NULL ? monitor_share() : -1);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (plan.stays) {
+        return foreground_run(&plan);
+    }
+    rv = plan.patterns != NULL ? monitor_start(&plan) : EXIT_OK;
+    return rv == EXIT_OK ? program_execute(&plan.program) : rv;
+}
