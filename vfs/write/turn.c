@@ -569,6 +569,8 @@ void turn_refuse(struct turn *t, int code)
     t->refusing = code;
     if (code != DUST_OK) {
         turn_away(t, code);
+    } else {
+        grant_next(t); /* a ticket stays in the queue until its thread has seen the refusal */
     }
     unlock(t);
 }

@@ -166,6 +166,24 @@ static void a_holder_keeps_it_across_a_recall(void **state)
     assert_int_equal(notified, 1); /* the gate's owner is told that it has come back */
 }
 
+static void who_has_waited_through_a_refusal_gets_it(void **state)
+{
+    struct ticket a, b;
+
+    (void)state;
+    ticket_init(&a);
+    ticket_init(&b);
+    turn_open(&turn);
+    assert_int_equal(turn_take(&turn, &a, 0, 0), DUST_OK);
+    assert_int_equal(turn_take_place(&turn, &b, 0, 0), DUST_BUSY); /* like a thread that wakes up only after the refusal */
+    turn_refuse(&turn, DUST_FULL);
+    turn_pass(&turn, &a);
+    assert_false(turn_held(&turn, &b));
+    turn_refuse(&turn, DUST_OK);
+    assert_true(turn_held(&turn, &b));
+    turn_pass(&turn, &b);
+}
+
 static void closing_wakes_everybody(void **state)
 {
     struct writer w[4];
@@ -191,6 +209,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_shut_gate_is_waited_for_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_lease_runs_out_only_for_others, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_holder_keeps_it_across_a_recall, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(who_has_waited_through_a_refusal_gets_it, set_up, tear_down),
         cmocka_unit_test_setup_teardown(closing_wakes_everybody, set_up, tear_down),
     };
 
