@@ -29,6 +29,7 @@
  *   - The leader's own event loop stalls: that time does not count as anybody's silence. */
 #include "raft/lease/lease_leader.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -147,8 +148,11 @@ static void grant_to(struct replica *r, raft_id id)
     struct lease_leader *l = r->lease_leader;
     struct applicant *a = applicant_of(r, id);
 
+    assert(node_is_leader(r->node) && proposer_ready(r->node) && id != 0);
+    assert(!r->db->turn.open); /* the leader's own writers have stopped too */
     r->lease_holder = id;
     l->grant = ++r->node->last_grant;
+    assert(l->grant > (uint64_t)r->node->raft.current_term << 32);
     l->granted_ms = node_now(r->node);
     l->granted_tail = *proposer_tail(r);
     l->revoked = l->taken = l->released = false;

@@ -38,6 +38,7 @@
  *   - The leader runs an older release: it never calls the lease shared, and revokes it after a time slice. */
 #include "raft/lease/lease_member.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "raft/core/group.h"
@@ -215,6 +216,9 @@ static void try_release(struct replica *r)
     unsigned waiting;
     bool locked, due;
 
+    /* Every message and every poll ends here. Only this thread writes `open`. */
+    assert(r->db->turn.open == (m->held != 0 && !m->revoked));
+    assert(m->held == 0 || (m->offered == 0 && m->held != m->released));
     if (grant == 0 || (!m->revoked && !m->shared)) {
         return;
     }
@@ -227,6 +231,7 @@ static void try_release(struct replica *r)
         due = submit_count(r) == 0 && turn_watch(&r->db->turn, false).idle;
     }
     if (due) {
+        assert(!r->db->turn.open);
         m->released = grant;
         m->held = m->offered = 0;
         m->revoked = m->shared = false;

@@ -1,5 +1,6 @@
 #include "vfs/write/turn.h"
 
+#include <assert.h>
 #include <stddef.h>
 #include <unistd.h>
 
@@ -14,6 +15,7 @@ void turn_init(struct turn *t, uint32_t timeout_ms, void (*notify)(void *ctx), v
 
 void turn_deinit(struct turn *t)
 {
+    assert(t->holder == NULL && t->first == NULL);
     pthread_mutex_destroy(&t->mutex);
 }
 
@@ -22,11 +24,35 @@ void ticket_init(struct ticket *k)
     *k = (struct ticket){.state = TICKET_IDLE};
 }
 
+#ifndef NDEBUG
+static const bool transitions[TICKET_LOST + 1][TICKET_LOST + 1] = {
+    [TICKET_IDLE] = {[TICKET_WAITING] = true, [TICKET_IDLE] = true},
+    [TICKET_WAITING] = {[TICKET_GRANTED] = true, [TICKET_IDLE] = true},
+    [TICKET_GRANTED] = {[TICKET_LOST] = true, [TICKET_IDLE] = true},
+    [TICKET_LOST] = {[TICKET_WAITING] = true, [TICKET_IDLE] = true},
+};
+#endif
+
+static void set_state(struct ticket *k, enum ticket_state to)
+{
+    assert(transitions[k->state][to]);
+    k->state = to;
+}
+
+static bool is_to_be_had(const struct turn *t)
+{
+    return t->open && !t->closing && t->refusing == DUST_OK;
+}
+
 /* Who is woken is in want of the mutex at once. */
 static void unlock(struct turn *t)
 {
     const void *call = t->call;
 
+    assert(t->holder == NULL || t->holder->state == TICKET_GRANTED);
+    assert(t->first == NULL ? t->n_waiting == 0 : t->n_waiting != 0 && t->first->state == TICKET_WAITING);
+    /* Nobody waits for a lock that is free, nor in the lobby for one that is not to be had. */
+    assert(is_to_be_had(t) ? t->holder != NULL || t->first == NULL : t->lobby.n == 0);
     t->call = NULL;
     pthread_mutex_unlock(&t->mutex);
     wakeup_call(call);
@@ -43,11 +69,6 @@ static void call_soon(struct turn *t, const void *call)
 static void tell(struct turn *t, struct ticket *k)
 {
     call_soon(t, wakeup_tell(&k->news));
-}
-
-static bool is_to_be_had(const struct turn *t)
-{
-    return t->open && !t->closing && t->refusing == DUST_OK;
 }
 
 static void admit(struct turn *t)
@@ -102,7 +123,7 @@ static void enqueue(struct turn *t, struct ticket *k)
     }
     t->last = k;
     t->n_waiting++;
-    k->state = TICKET_WAITING;
+    set_state(k, TICKET_WAITING);
     k->asked_us = clock_us();
     score_arrival(t, k->asked_us);
     note_wanted(t, k->asked_us / 1000);
@@ -110,6 +131,7 @@ static void enqueue(struct turn *t, struct ticket *k)
 
 static void dequeue(struct turn *t, struct ticket *k)
 {
+    assert(k == (k->prev != NULL ? k->prev->next : t->first) && k == (k->next != NULL ? k->next->prev : t->last));
     if (k->prev != NULL) {
         k->prev->next = k->next;
     } else {
@@ -133,7 +155,7 @@ static void grant_next(struct turn *t)
         return;
     }
     dequeue(t, k);
-    k->state = TICKET_GRANTED;
+    set_state(k, TICKET_GRANTED);
     now_us = clock_us();
     k->granted_ms = now_us / 1000;
     t->holder = k;
@@ -158,7 +180,7 @@ static void turn_away(struct turn *t, int code)
         next = k->next;
         if (k->told != NULL) {
             dequeue(t, k);
-            k->state = TICKET_IDLE;
+            set_state(k, TICKET_IDLE);
             k->told(k, code);
         } else {
             tell(t, k);
@@ -187,7 +209,7 @@ static void take_away(struct turn *t)
             t->lost(t->ctx, lost_at_ms(t) == t->holder->granted_ms + t->holder->lease_ms);
         }
     }
-    t->holder->state = TICKET_LOST;
+    set_state(t->holder, TICKET_LOST);
     t->holder = NULL;
     grant_next(t);
 }
@@ -238,7 +260,7 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
         }
         if (rv != DUST_OK) {
             dequeue(t, k);
-            k->state = TICKET_IDLE;
+            set_state(k, TICKET_IDLE);
             break;
         }
         if (t->holder != NULL) {
@@ -308,9 +330,10 @@ static bool give_up(struct turn *t, struct ticket *k, bool place)
 {
     bool had = t->holder == k;
 
+    assert(had == (k->state == TICKET_GRANTED));
     if (place && k->state == TICKET_WAITING) {
         dequeue(t, k);
-        k->state = TICKET_IDLE;
+        set_state(k, TICKET_IDLE);
         had = true;
     }
     if (t->holder == k) {
@@ -319,7 +342,7 @@ static bool give_up(struct turn *t, struct ticket *k, bool place)
         admit(t);
     }
     if (k->state != TICKET_WAITING) {
-        k->state = TICKET_IDLE;
+        set_state(k, TICKET_IDLE);
     }
     if (t->watched && is_idle(t)) {
         t->watched = false;

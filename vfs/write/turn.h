@@ -35,7 +35,7 @@
 struct ticket {
     struct ticket *next, *prev;
     struct wakeup news; /* its thread sleeps there */
-    enum { TICKET_IDLE, TICKET_WAITING, TICKET_GRANTED, TICKET_LOST } state;
+    enum ticket_state { TICKET_IDLE, TICKET_WAITING, TICKET_GRANTED, TICKET_LOST } state;
     uint64_t asked_us;   /* when it queued up */
     uint64_t granted_ms; /* when */
     uint64_t lease_ms;   /* how long it may be held while others wait */

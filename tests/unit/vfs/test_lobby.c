@@ -101,6 +101,7 @@ static void and_also_if_it_never_is(void **state)
         turn_pass(&turn, &k[i % 2]);
     }
     assert_int_equal(turn.lobby.n, 3);
+    turn_pass(&turn, &k[0]);
     turn_deinit(&turn);
 }
 
