@@ -42,6 +42,7 @@ int store_fold_begin(struct store *s, struct fold *f, struct err *e)
     pthread_mutex_lock(&s->mutex);
     store_agreed_info(s, &f->target);
     store_pin(s, f->slot, &f->snap); /* publishing needs the mutex, so this is the same version */
+    assert(!s->folding && f->snap.seq == f->target.seq);
     f->n_pages_before = s->base.n_pages;
     f->empty = f->target.seq == s->base.seq;
     s->folding = !f->empty;
@@ -222,6 +223,7 @@ void store_fold_end(struct store *s, struct fold *f, int outcome)
     gen_open(s);
     if (done && !f->empty) {
         for (uint32_t i = 0; i < f->n; i++) {
+            assert(node_at(s, f->pages[i].node)->pgno == f->pages[i].pgno); /* the fold's snapshot has kept it */
             mark_folded(s, &f->pages[i]);
         }
         if (f->target.n_pages < f->n_pages_before) {
@@ -242,6 +244,7 @@ void store_fold_end(struct store *s, struct fold *f, int outcome)
     store_trim(s, h);
     gen_close(s);
     while (done && (v = s->oldest) != NULL && v->seq <= s->base.seq) {
+        assert(v->state == VERSION_AGREED);
         s->oldest = v->next;
         s->n_versions--;
         if (v->next != NULL) {

@@ -43,10 +43,23 @@ int node_new(struct store *s, uint32_t pgno, uint32_t *node, struct err *e)
     return DUST_OK;
 }
 
+#ifndef NDEBUG
+static bool is_in_chain(const struct store *s, uint32_t n)
+{
+    uint32_t at = *bucket_of(s, node_at(s, n)->pgno);
+
+    while (at != 0 && at != n) {
+        at = node_at(s, at)->next;
+    }
+    return at == n;
+}
+#endif
+
 void node_free(struct store *s, uint32_t n)
 {
     struct store_node *d = node_at(s, n);
 
+    assert(d->pgno != 0 && !is_in_chain(s, n));
     atomic_store_explicit(&d->pgno, 0, memory_order_relaxed);
     d->sibling = s->free_list;
     s->free_list = n;
@@ -69,6 +82,7 @@ void node_push_last(struct store *s, uint32_t n, uint64_t seq)
     _Atomic uint32_t *p = bucket_of(s, atomic_load_explicit(&d->pgno, memory_order_relaxed));
     uint32_t at;
 
+    assert(gen_is_open(s));
     atomic_store_explicit(&d->seq, seq, memory_order_relaxed);
     atomic_store_explicit(&d->next, 0, memory_order_relaxed);
     while ((at = atomic_load_explicit(p, memory_order_relaxed)) != 0) {
@@ -83,6 +97,7 @@ void node_unlink(struct store *s, uint32_t n)
     _Atomic uint32_t *p = bucket_of(s, atomic_load_explicit(&d->pgno, memory_order_relaxed));
     uint32_t at;
 
+    assert(gen_is_open(s) && is_in_chain(s, n));
     while ((at = atomic_load_explicit(p, memory_order_relaxed)) != 0) {
         if (at == n) {
             atomic_store_explicit(p, atomic_load_explicit(&d->next, memory_order_relaxed), memory_order_release);

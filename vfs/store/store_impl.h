@@ -3,6 +3,7 @@
 #ifndef DUST_VFS_STORE_IMPL_H
 #define DUST_VFS_STORE_IMPL_H
 
+#include <assert.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -209,15 +210,22 @@ static inline void set_n_chunks(struct store *s, uint32_t n)
     atomic_store(&s->head->n_chunks, n);
 }
 
+static inline bool gen_is_open(const struct store *s)
+{
+    return atomic_load_explicit(&s->head->gen, memory_order_relaxed) % 2 != 0;
+}
+
 /* Under the mutex: open and close a change that readers must not straddle. */
 static inline void gen_open(struct store *s)
 {
+    assert(!gen_is_open(s));
     atomic_fetch_add_explicit(&s->head->gen, 1, memory_order_relaxed);
     atomic_thread_fence(memory_order_release);
 }
 
 static inline void gen_close(struct store *s)
 {
+    assert(gen_is_open(s));
     atomic_fetch_add_explicit(&s->head->gen, 1, memory_order_release);
 }
 

@@ -82,6 +82,7 @@ static void trim_page(struct store *s, uint32_t pgno, const struct held *h)
     _Atomic uint32_t *link = bucket_of(s, pgno);
     uint32_t n, oldest = 0;
 
+    assert(gen_is_open(s));
     while ((n = atomic_load_explicit(link, memory_order_relaxed)) != 0) {
         struct store_node *d = node_at(s, n);
         uint64_t seq = atomic_load_explicit(&d->seq, memory_order_relaxed);

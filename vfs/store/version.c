@@ -68,6 +68,7 @@ void store_tell(struct store *s)
 
     store_agreed_info(s, &told.agreed);
     head_info(s, &told.head);
+    assert(told.base.seq <= told.agreed.seq && told.agreed.seq <= told.head.seq);
     atomic_thread_fence(memory_order_release);
     copy_racy(&s->head->told[gen % 2], &told, sizeof told);
     atomic_store_explicit(&s->head->told_gen, gen, memory_order_release);
@@ -83,12 +84,14 @@ static uint64_t new_seq(struct store *s)
 /* Put v, which is new and knows its id, parent and size, on top of the head. Under the mutex. */
 static void stage(struct store *s, struct version *v, const uint32_t *nodes, uint32_t n)
 {
+    assert(vid_equal(&v->parent, head_id(s)));
     v->seq = new_seq(s);
     v->state = VERSION_SPECULATIVE;
     v->after = s->applied;
     for (uint32_t i = 0; i < n; i++) {
         struct store_node *d = node_at(s, nodes[i]);
 
+        assert(d->pgno != 0);
         atomic_store_explicit(&d->n_pages, v->n_pages, memory_order_relaxed);
         d->sibling = v->nodes;
         v->nodes = nodes[i];
@@ -127,6 +130,7 @@ static uint64_t seq_before(const struct store *s, const struct store_node *d)
 /* Under the mutex. */
 static void publish(struct store *s, struct version *v, uint64_t index)
 {
+    assert(v->state == VERSION_SPECULATIVE && v->prev == s->agreed); /* it is the oldest of them */
     v->index = index;
     v->state = VERSION_AGREED;
     s->agreed = v;
@@ -136,6 +140,7 @@ static void publish(struct store *s, struct version *v, uint64_t index)
         set_applied(s, index);
     }
     for (uint32_t n = v->nodes; n != 0; n = node_at(s, n)->sibling) {
+        assert(node_at(s, n)->seq == v->seq && seq_before(s, node_at(s, n)) < v->seq);
         if (seq_before(s, node_at(s, n)) <= s->backlog_from) {
             s->backlog_bytes += s->page_size;
         }
@@ -168,6 +173,7 @@ static void make_void(struct store *s, struct version *v)
     }
     gen_open(s);
     for (struct version *w = v; w != NULL; w = w->next) {
+        assert(w->state == VERSION_SPECULATIVE);
         w->state = VERSION_VOID;
         s->n_versions--;
         for (uint32_t n = w->nodes, next; n != 0; n = next) {
@@ -301,6 +307,7 @@ void store_base(struct store *s, struct head_info *out)
 void store_rebase(struct store *s, const struct head_info *head)
 {
     pthread_mutex_lock(&s->mutex);
+    assert(s->newest == NULL);
     gen_open(s);
     s->base = *head;
     s->base.seq = new_seq(s);
