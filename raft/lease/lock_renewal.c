@@ -1,5 +1,6 @@
 #include "raft/lease/lock_renewal.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "raft/core/rpc.h"
@@ -46,6 +47,7 @@ static struct token *find_or_add(struct node *n, uint64_t token, uint64_t now)
 {
     struct token *t = find(n, token), *oldest = n->lock_renewal->tokens;
 
+    assert(token != 0); /* which ends the table */
     if (t == NULL) {
         for (t = oldest; t < n->lock_renewal->tokens + TOKENS_MAX && oldest->token != 0; t++) {
             oldest = t->used_ms < oldest->used_ms ? t : oldest;

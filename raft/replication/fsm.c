@@ -6,6 +6,7 @@
  * All on the loop thread, save fsm_snapshot_async (thread pool), which folds and waits for the other databases. */
 #include "raft/replication/fsm.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -237,6 +238,7 @@ static int fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsign
     if (!applier_is_at(n->replicas, n->raft.last_applied, &head)) {
         return RAFT_BUSY; /* after a transfer, or a start, the database is ahead of the log for a while */
     }
+    assert(named_locks_current(n) != NULL); /* the two parent checks have led to the same version */
     *bufs = raft_malloc(sizeof **bufs);
     if (*bufs == NULL) {
         return RAFT_NOMEM;

@@ -1,8 +1,10 @@
 #include "raft/replication/named_locks.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 #include "raft/replication/chain.h"
+#include "raft/replication/proposer.h"
 #include "vfs/store/lock_tokens.h"
 
 struct named_locks {
@@ -112,6 +114,7 @@ enum token_state named_locks_judge(const struct node *n, uint64_t token)
 {
     const struct named_locks *l = n->named_locks;
 
+    assert(proposer_ready(n)); /* otherwise `proposed` may be that of an earlier term */
     if (holds(l->has_proposed ? &l->proposed : &l->table, token)) {
         return TOKEN_HELD;
     }

@@ -1,5 +1,6 @@
 #include "vfs/format/lock_table.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -39,6 +40,7 @@ struct lock_row *lock_table_add(struct lock_table *t, const char *name)
 
 void lock_table_remove(struct lock_table *t, struct lock_row *row)
 {
+    assert(row >= t->rows && row < t->rows + t->n);
     *row = t->rows[--t->n];
 }
 
@@ -50,6 +52,7 @@ size_t lock_table_encode(const struct lock_table *t, uint8_t out[LOCK_TABLE_BYTE
     for (const struct lock_row *row = t->rows; row < t->rows + t->n; row++, p += LOCK_ROW_FIXED_BYTES) {
         uint8_t n = (uint8_t)strlen(row->name);
 
+        assert(lock_name_is_valid(row->name) && row->state <= LOCK_RESERVED); /* or no member could decode it */
         *p++ = n;
         memcpy(p, row->name, n);
         p += n;

@@ -1,5 +1,7 @@
 #include "vfs/store/lock_tokens.h"
 
+#include <assert.h>
+
 #include "vfs/store/store_impl.h"
 
 static bool is_held(const struct lock_table *t, uint64_t token)
@@ -27,6 +29,7 @@ void lock_tokens_set(struct store *s, const struct lock_table *t)
             while (place < LOCKS_MAX - 1 && held[place] != 0) {
                 place++;
             }
+            assert(held[place] == 0);
             held[place] = t->rows[i].token;
         }
     }
@@ -34,6 +37,7 @@ void lock_tokens_set(struct store *s, const struct lock_table *t)
 
 void lock_tokens_confirm(struct store *s, uint64_t seq)
 {
+    assert(seq >= s->head->named_locks.known_seq);
     s->head->named_locks.known_seq = seq;
 }
 
