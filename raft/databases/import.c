@@ -47,7 +47,7 @@ static void reserve_run(struct node *n, struct job *job)
     } else if (row->state != ROW_ASLEEP || catalog_name_is_taken(n, row)) {
         call_park(n, call);
     } else {
-        row->state = ROW_IMPORTING;
+        catalog_set_state(row, ROW_IMPORTING);
         row->import_token = call->arg[1];
         call_answer(call, DUST_OK, NULL, 0, NULL);
     }
@@ -59,7 +59,7 @@ static void unreserve_run(struct node *n, struct job *job)
     struct catalog_row *row = catalog_find(n, call->arg[0]);
 
     if (row != NULL && row->state == ROW_IMPORTING && row->import_token == call->arg[1]) {
-        row->state = ROW_ASLEEP;
+        catalog_set_state(row, ROW_ASLEEP);
         catalog_enqueue(n, row, QUEUE_BACKGROUND);
     }
     call_answer(call, DUST_OK, NULL, 0, NULL);

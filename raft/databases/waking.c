@@ -1,6 +1,7 @@
 /* A sleeping database is a row in the catalog, and files that nobody has open. An awake one has a replica.
  *
- *   asleep ──a connection, a fetch, a lease request, an entry, the scrub──▶ opening ──▶ awake
+ *   asleep ──a connection, a fetch, a lease request, an entry, the scrub──▶ opening ──▶ awake, or asleep if that fails
+ *   asleep ──import.c reserves it──▶ importing ──▶ asleep
  *   awake ──idle for ASLEEP_AFTER_MS, or least recently used when room is needed──▶ closing ──a last checkpoint──▶ asleep
  *   awake ──dropped, its file is gone, or the member leaves──▶ closing, and its connections are refused from now on
  *   asleep or closing ──dropped, or the member leaves──▶ its files are made plain ──▶ no row
@@ -23,6 +24,7 @@
  */
 #include "raft/databases/waking.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -145,8 +147,22 @@ static struct task *new_task(struct node *n, struct catalog_row *row)
     return t;
 }
 
+#ifndef NDEBUG
+static unsigned count_rows(const struct node *n, enum row_state state)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        count += catalog_at(n, i)->state == state;
+    }
+    return count;
+}
+#endif
+
 static void sweep(struct node *n)
 {
+    assert(n->waking->n_opening == count_rows(n, ROW_OPENING) && n->waking->n_awake == count_rows(n, ROW_AWAKE) &&
+           n->waking->n_closing == count_rows(n, ROW_CLOSING));
     for (unsigned i = 0; i < catalog_size(n); i++) {
         struct catalog_row *row = catalog_at(n, i);
 
@@ -269,7 +285,7 @@ static void open_done(struct work *work)
     n->waking->n_opening--;
     if (t->rv == DUST_OK) {
         n->waking->n_awake++;
-        row->state = ROW_AWAKE;
+        catalog_set_state(row, ROW_AWAKE);
         row->has_been_awake = true;
         row->used_ms = row->is_scrubbed && !row_is_dirty(row) && row->wanted_ms + ASLEEP_AFTER_MS < node_now(n)
                            ? row->used_ms
@@ -277,7 +293,7 @@ static void open_done(struct work *work)
         clear_failure(row);
     } else {
         task_abandon(t);
-        row->state = ROW_ASLEEP;
+        catalog_set_state(row, ROW_ASLEEP);
         note_failure(n, row, &t->e);
     }
     if (t->rv != DUST_OK && row->dropped_at != 0) {
@@ -296,9 +312,10 @@ static void begin_opening(struct node *n, struct catalog_row *row)
     struct vid seed = catalog_seed(&n->self.cluster, row->listing.id);
     struct task *t = new_task(n, row);
 
+    assert(!catalog_name_is_taken(n, row));
     if (t != NULL) {
         t->place.must_exist = row->dropped_at != 0 || (is_alone(n) && !vid_equal(&row->saved, &seed));
-        row->state = ROW_OPENING;
+        catalog_set_state(row, ROW_OPENING);
         n->waking->n_opening++;
         work_queue(&n->loop, &t->work, open_run, open_done);
     }
@@ -318,7 +335,7 @@ static void close_done(struct work *work)
     struct catalog_row *row = t->row;
 
     n->waking->n_closing--;
-    row->state = ROW_ASLEEP;
+    catalog_set_state(row, ROW_ASLEEP);
     if (t->replica != NULL) {
         t->replica->next = n->waking->revoked;
         n->waking->revoked = t->replica;
@@ -371,7 +388,7 @@ static void begin_closing(struct task *t)
         }
         take_out(r);
     }
-    t->row->state = ROW_CLOSING;
+    catalog_set_state(t->row, ROW_CLOSING);
     n->waking->n_closing++;
     work_queue(&n->loop, &t->work, close_run, close_done);
 }

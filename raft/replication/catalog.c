@@ -20,6 +20,7 @@
  *   - The process crashes: the catalog is built again from the last snapshot and the log. */
 #include "raft/replication/catalog.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -182,6 +183,23 @@ bool catalog_mix_heads(const struct node *n, raft_index index, struct vid *versi
 
 /* ---- waking ---- */
 
+#ifndef NDEBUG
+static const bool transitions[ROW_IMPORTING + 1][ROW_IMPORTING + 1] = {
+    [ROW_ASLEEP] = {[ROW_OPENING] = true, [ROW_IMPORTING] = true, [ROW_CLOSING] = true},
+    [ROW_OPENING] = {[ROW_AWAKE] = true, [ROW_ASLEEP] = true},
+    [ROW_AWAKE] = {[ROW_CLOSING] = true},
+    [ROW_CLOSING] = {[ROW_ASLEEP] = true},
+    [ROW_IMPORTING] = {[ROW_ASLEEP] = true},
+};
+#endif
+
+void catalog_set_state(struct catalog_row *row, enum row_state to)
+{
+    assert(transitions[row->state][to]);
+    assert((row->replica != NULL) == (to == ROW_AWAKE));
+    row->state = to;
+}
+
 void catalog_enqueue(struct node *n, struct catalog_row *row, enum row_queue queue)
 {
     struct catalog *c = n->catalog;
@@ -219,6 +237,34 @@ void catalog_want(struct node *n, struct catalog_row *row)
 }
 
 /* ---- compaction ---- */
+
+#ifndef NDEBUG
+/* Compares the catalog's sums with its rows. It takes too long to do that for every entry. */
+static void assert_consistent(const struct node *n)
+{
+    const struct catalog *c = n->catalog;
+    unsigned n_dropped = 0, n_streams = 0, n_owed = 0;
+    struct vid digest = {{0}};
+
+    for (unsigned i = 0; i < c->n; i++) {
+        const struct catalog_row *row = c->rows[i];
+
+        assert(i == 0 || c->rows[i - 1]->listing.id < row->listing.id);
+        n_dropped += row->dropped_at != 0;
+        n_streams += !vid_none(&row->stream.id);
+        n_owed += row->owed_until != 0;
+        if (row->dropped_at == 0) {
+            /* The log still has what the file lacks. */
+            assert(n->stopping || !row_is_dirty(row) || row->last_entry > inside_snapshot_index(&n->raft));
+            mix(&digest, &row->listing.head);
+        }
+    }
+    assert(n_dropped == c->n_dropped && n_streams == c->n_streams && n_owed == c->n_owed);
+    assert(vid_equal(&digest, &c->digest));
+}
+#else
+#define assert_consistent(n) ((void)0)
+#endif
 
 static void settle_debt(struct node *n, struct catalog_row *row)
 {
@@ -311,6 +357,7 @@ void catalog_end_snapshot(struct node *n)
 {
     struct catalog *c = n->catalog;
 
+    assert_consistent(n);
     if (c->n_owed == 0) { /* only this thread changes it */
         return;
     }
@@ -338,6 +385,7 @@ void catalog_remove(struct node *n, struct catalog_row *row)
     struct catalog *c = n->catalog;
     unsigned i = place_of(c, row->listing.id);
 
+    assert(i < c->n && c->rows[i] == row && row->state == ROW_ASLEEP);
     for (enum row_queue queue = 0; queue < ROW_QUEUES; queue++) {
         while (row->is_queued[queue]) { /* the others keep their order among themselves */
             struct catalog_row *other = catalog_dequeue(n, queue);
@@ -395,6 +443,7 @@ static struct catalog_row *add_row(struct node *n, const struct listing *listing
 
 static void drop_row(struct node *n, struct catalog_row *row, raft_index index)
 {
+    assert(row->dropped_at == 0);
     row->dropped_at = index;
     n->catalog->n_dropped++;
     if (row->replica != NULL) { /* before a reader that waits for this index goes on */
@@ -441,6 +490,7 @@ static void follow_chunk(struct catalog *c, struct catalog_row *row, raft_index 
     struct vid before = l->head;
     struct entry chunk;
 
+    assert(row->dropped_at == 0 && index == c->index);
     if (entry_peek(v->body, v->len, &chunk) && chain_step(&l->head, &stream, &chunk)) {
         if (!row_has_content(row)) {
             l->born = l->head;

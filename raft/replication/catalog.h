@@ -112,6 +112,9 @@ struct vid catalog_seed(const struct vid *cluster, uint64_t id);
 
 /* ---- waking ---- */
 
+/* Every change of a row's `state` goes through this. */
+void catalog_set_state(struct catalog_row *row, enum row_state to);
+
 /* Somebody waits for this database: wake it, or keep it awake. */
 void catalog_want(struct node *n, struct catalog_row *row);
 
