@@ -117,6 +117,7 @@ int rollback_mode_finish(struct view *v)
     if (v->is_wal || !is_complete(v) || !is_reserved(v)) {
         return 0;
     }
+    view_set_state(v, VIEW_COMMITTING);
     error = view_commit(v, n_pages);
     if (error != 0) {
         return error;

@@ -1,5 +1,6 @@
 #include "tools/view/shown.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -28,6 +29,7 @@ void shown_init(struct shown_list *list, struct view_settings settings)
 static void close_all(struct shown *first)
 {
     for (struct shown *s = first; s != NULL; s = s->next) {
+        assert(s->users == 0);
         if (s->view != NULL) {
             view_begin_closing(s->view);
         }

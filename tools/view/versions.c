@@ -1,4 +1,5 @@
 /* The versions that a view has pinned, and its transactions in the cluster. Both modes use these. */
+#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -99,6 +100,7 @@ void view_set_shown(struct view *v, struct dfile *f)
 {
     struct dfile *before = v->shown;
 
+    assert(f != v->writer || v->state == VIEW_COMMITTED);
     v->shown = f;
     member_api->set_shown(f, true);
     if (before != NULL && before != f) {
@@ -111,6 +113,7 @@ void view_set_base(struct view *v, struct dfile *f, uint64_t size)
 {
     struct dfile *before = v->base;
 
+    assert(f == v->shown && pthread_mutex_trylock(&v->base_mutex) == EBUSY);
     v->base = f;
     v->base_size = size;
     view_release(v, before);
@@ -136,6 +139,27 @@ void view_show_header(const struct view *v, uint8_t *bytes, size_t n, uint64_t o
 
 /* ---- transactions ---- */
 
+#ifndef NDEBUG
+static const bool transitions[VIEW_KEPT + 1][VIEW_KEPT + 1] = {
+    [VIEW_IDLE] = {[VIEW_ACQUIRING] = true, [VIEW_IDLE] = true},
+    [VIEW_ACQUIRING] = {[VIEW_WRITING] = true, [VIEW_IDLE] = true},
+    [VIEW_WRITING] = {[VIEW_COMMITTING] = true, [VIEW_FAILED] = true, [VIEW_KEPT] = true, [VIEW_IDLE] = true},
+    [VIEW_COMMITTING] = {[VIEW_COMMITTED] = true, [VIEW_FAILED] = true},
+    [VIEW_COMMITTED] = {[VIEW_IDLE] = true},
+    [VIEW_FAILED] = {[VIEW_IDLE] = true},
+    [VIEW_KEPT] = {[VIEW_WRITING] = true, [VIEW_IDLE] = true},
+};
+#endif
+
+void view_set_state(struct view *v, enum view_state to)
+{
+    assert(transitions[v->state][to]);
+    assert(to == VIEW_IDLE ? v->writer == NULL : v->writer != NULL && v->writer != v->shown && v->writer != v->base);
+    assert(to != VIEW_KEPT || (!v->txn.has_written && !v->txn.was_kept));
+    assert(v->is_wal || v->shown == v->base);
+    v->state = to;
+}
+
 static int acquire(struct view *v)
 {
     uint32_t wait_ms = clock_ms() - v->refused_ms < RETRY_WITHIN_MS ? RETRY_WAIT_MS : FIRST_WAIT_MS;
@@ -143,10 +167,11 @@ static int acquire(struct view *v)
     struct err e;
     int rv;
 
-    v->state = VIEW_ACQUIRING;
+    view_set_state(v, VIEW_ACQUIRING);
     pthread_mutex_unlock(&v->mutex);
     rv = member_api->begin(f, wait_ms, &e);
     pthread_mutex_lock(&v->mutex);
+    assert(v->state == VIEW_ACQUIRING && v->writer == f);
     if (rv == DUST_OK) {
         return 0;
     }
@@ -169,7 +194,7 @@ int view_begin(struct view *v)
         view_end(v, false);
         return view_complain(v, EAGAIN, e.text);
     }
-    v->state = VIEW_WRITING;
+    view_set_state(v, VIEW_WRITING);
     v->txn =
         (struct view_transaction){.granted_ms = clock_ms(), .parent_counter = get_be32(counter), .was_kept = was_kept};
     return 0;
@@ -209,7 +234,7 @@ int view_resume(struct view *v)
 
 int view_fail(struct view *v, const struct err *e)
 {
-    v->state = VIEW_FAILED;
+    view_set_state(v, VIEW_FAILED);
     member_api->release(v->writer);
     return view_complain(v, e->code == DUST_FULL ? ENOSPC : EIO,
         e->code == DUST_UNKNOWN || e->code == DUST_REFUSED ? v->reported : e->text); /* the library logs these two */
@@ -233,7 +258,6 @@ int view_commit(struct view *v, uint32_t n_pages)
     struct err e;
     int rv;
 
-    v->state = VIEW_COMMITTING;
     member_api->set_shown(v->shown, false); /* a schema change would wait for this very view */
     pthread_mutex_unlock(&v->mutex);
     rv = finish_header(v, n_pages, v->txn.parent_counter + 1, &e);
@@ -243,7 +267,7 @@ int view_commit(struct view *v, uint32_t n_pages)
     if (rv != DUST_OK) {
         return view_fail(v, &e);
     }
-    v->state = VIEW_COMMITTED;
+    view_set_state(v, VIEW_COMMITTED);
     v->reported[0] = '\0';
     return 0;
 }
@@ -252,12 +276,12 @@ void view_end(struct view *v, bool is_kept)
 {
     struct dfile *f = v->writer;
 
-    v->state = is_kept ? VIEW_KEPT : VIEW_IDLE;
     v->kept_until_ms = clock_ms() + KEPT_MS;
     if (!is_kept) {
         v->writer = NULL;
         view_release(v, f);
     }
+    view_set_state(v, is_kept ? VIEW_KEPT : VIEW_IDLE);
 }
 
 bool view_grant_is_old(const struct view *v)

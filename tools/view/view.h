@@ -6,6 +6,7 @@
  *
  *   IDLE ──the program asks for the write lock──▶ ACQUIRING ──the cluster grants it──▶ WRITING
  *   WRITING ──the program's commit──▶ COMMITTING ──▶ COMMITTED, or FAILED ──the program unlocks──▶ IDLE
+ *   WRITING ──a write fails, or it has stalled──▶ FAILED;  ACQUIRING ──no grant──▶ IDLE
  *   WRITING ──it unlocks without a commit──▶ IDLE, or KEPT if its snapshot was out of date
  *   KEPT ──it asks again──▶ WRITING;  KEPT ──a moment later──▶ IDLE
  *

@@ -87,6 +87,9 @@ void view_set_base(struct view *v, struct dfile *f, uint64_t size);
 /* Gives the program's header in place of the member's. `bytes` are n bytes of the file from `offset` on. */
 void view_show_header(const struct view *v, uint8_t *bytes, size_t n, uint64_t offset);
 
+/* Every change of `state` goes through this. */
+void view_set_state(struct view *v, enum view_state to);
+
 /* From IDLE or KEPT to WRITING. It may release the mutex while it waits. */
 int view_begin(struct view *v);
 
@@ -97,7 +100,7 @@ bool view_shows_parent(struct view *v);
  * transaction has committed. It may release the mutex while it waits. */
 int view_resume(struct view *v);
 
-/* From WRITING to COMMITTED or FAILED, with this size in SQLite's pages. It releases the mutex meanwhile. */
+/* From COMMITTING to COMMITTED or FAILED, with this size in SQLite's pages. It releases the mutex meanwhile. */
 int view_commit(struct view *v, uint32_t n_pages);
 
 /* To FAILED, with this reason. */

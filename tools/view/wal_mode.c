@@ -9,6 +9,7 @@
  *
  * SQLite takes the database's EXCLUSIVE lock to close the WAL. It gets it only with an empty WAL, and the view does not
  * move until it is released. */
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,6 +35,7 @@ static uint64_t frame_offset(const struct view *v, uint32_t frame)
 
 void wal_mode_start(struct view *v)
 {
+    assert(v->state == VIEW_IDLE);
     pthread_mutex_lock(&v->base_mutex);
     v->is_wal = true;
     view_set_base(v, v->shown, view_measure(v->shown, &v->page_size));
@@ -145,6 +147,8 @@ static int append_pages(struct view *v, struct dfile *newest, const struct chang
     uint32_t frame, lock_page = LOCK_BYTE_PENDING / v->page_size;
     int rv = DUST_OK;
 
+    /* The program's own frames would be overwritten. */
+    assert(v->state == VIEW_IDLE || v->state == VIEW_ACQUIRING || !v->txn.has_written);
     wal_index_restart(&v->index);
     frame = wal_index_frames(&v->index);
     for (uint32_t i = 0; i <= c->highest && rv == DUST_OK; i += c->bits[i / 8] != 0 ? 1 : 8 - i % 8) {
@@ -334,7 +338,7 @@ static int commit(struct view *v)
     struct err e;
     int rv = DUST_OK;
 
-    v->state = VIEW_COMMITTING;
+    view_set_state(v, VIEW_COMMITTING);
     pthread_mutex_unlock(&v->mutex); /* nothing else uses `page` or `txn` in this state */
     for (uint32_t frame = wal_index_frames(&v->index) + 1; frame <= v->txn.commit_frame && rv == DUST_OK; frame++) {
         rv = copy_frame(v, frame, &e);
