@@ -34,7 +34,7 @@ CORES = os.cpu_count() or 1
 SUITES = ["unit", "fuzz", "sim", "sql", "cluster", "attach", "command", "run", "http", "archive", "changes", "guest",
           "deploy", "clients", "docs", "crash", "nth", "faults", "tools", "packages"]
 
-SANITIZED = {"cluster": "sanitize", "attach": "sanitize", "faults": "sanitize"}
+SANITIZED = {"cluster": "sanitize", "attach": "sanitize", "run": "sanitize", "faults": "sanitize"}
 
 # san: what meson is told. suites: those that run. select: which Python tests (pytest -m). slow, scale: DUST_SLOW,
 # DUST_SCALE.
@@ -44,7 +44,7 @@ BUILDS = {
         "dir": "build-asan",
         "options": ["-Db_sanitize=address,undefined", "-Db_lundef=false", "-Db_ndebug=false", "-Dbench=false",
                     "-Doptimization=1"],  # it compiles in little more than half the time of -O2
-        "suites": ["unit", "fuzz", "sql", "cluster", "attach", "http", "archive", "changes", "faults"],
+        "suites": ["unit", "fuzz", "sql", "cluster", "attach", "run", "http", "archive", "changes", "faults"],
         "select": SANITIZED, "slow": 4, "scale": 0.25, "preload": "libasan.so",
     },
     "tsan": {
@@ -218,7 +218,7 @@ def runtime_of(name):
 def sanitizer_env(build, base):
     """Reports go to files beside the run's log, and end nothing by themselves in a guest's process."""
     tests = os.path.join(ROOT, "tests")
-    log = "log_path=%s.san" % base
+    log = "handle_abort=1:log_path=%s.san" % base  # a failed assertion is a report, even if the test misses it
     host = build.get("preload") == "libasan.so"
     return {
         # Memory that the host program leaks is not our matter.

@@ -3,7 +3,7 @@ import os
 
 import pytest
 
-from cluster import LIB, SqlError, address, plain, wait_until
+from cluster import LIB, SqlError, address, plain, scaled, wait_until
 from programs import dust_run, said, signal_all, through_view
 
 MODES = ["wal", "delete", "truncate", "persist", "memory", "off"]
@@ -63,6 +63,7 @@ def test_large_transactions_spills_savepoints_and_vacuum(box, member, mode):
     assert program.one("PRAGMA integrity_check") == member.one("PRAGMA integrity_check") == "ok"
 
 
+@pytest.mark.sanitize
 def test_a_reader_keeps_its_snapshot_and_holds_nobody_up(box, member):
     program = through_view(box, member.path)
     program.open(member.path, conn="reader")
@@ -81,6 +82,7 @@ def test_a_reader_keeps_its_snapshot_and_holds_nobody_up(box, member):
     assert program.sql(SUM, conn="reader") == member.sql(SUM)
 
 
+@pytest.mark.sanitize
 def test_the_mode_changes_back_and_forth(box, member):
     program = through_view(box, member.path)
     for i, mode in enumerate(["delete", "wal", "truncate", "delete", "wal", "wal", "delete"]):
@@ -114,19 +116,21 @@ for _ in range(arg):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.sanitize
 def test_a_counter_on_all_members(box, mode):
     members = box.cluster(3)
     members[0].script("CREATE TABLE t(x); INSERT INTO t VALUES(0)")
     box.settle(*members)
     writers = [members[0]] + [in_mode(box, m.path, mode, name="on " + m.name) for m in members + members[2:]]
-    for writer, work in [(w, w.start("py", conn="main", code=COUNT, arg=100)) for w in writers]:
+    for writer, work in [(w, w.start("py", conn="main", code=COUNT, arg=scaled(100))) for w in writers]:
         writer.get(work, 120)
     box.same_files(*members)
-    assert [w.one("SELECT x FROM t") for w in writers] == [500] * 5
+    assert [w.one("SELECT x FROM t") for w in writers] == [5 * scaled(100)] * 5
 
 
-@pytest.mark.parametrize("mode, synchronous", [("wal", "off"), ("delete", "full"), ("delete", "off"),
-                                               ("persist", "off"), ("memory", "off")])
+@pytest.mark.parametrize("mode, synchronous", [pytest.param("wal", "off", marks=pytest.mark.sanitize),
+                                               pytest.param("delete", "full", marks=pytest.mark.sanitize),
+                                               ("delete", "off"), ("persist", "off"), ("memory", "off")])
 def test_a_commit_without_a_majority_fails_and_is_not_shown(box, mode, synchronous):
     a, b = box.cluster(2, env={"DUST_ELECTION": "5000"})
     a.sql("CREATE TABLE t(x)")
@@ -141,6 +145,7 @@ def test_a_commit_without_a_majority_fails_and_is_not_shown(box, mode, synchrono
     assert program.sql("SELECT x FROM t") == a.sql("SELECT x FROM t")
 
 
+@pytest.mark.sanitize
 def test_a_writer_on_another_member_means_busy(box):
     a, b = box.cluster(2)
     a.script("CREATE TABLE t(x); BEGIN IMMEDIATE")
@@ -166,6 +171,7 @@ child.wait()
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.sanitize
 def test_a_writer_that_is_killed_leaves_nothing(box, member, mode):
     program = in_mode(box, member.path, mode)
     for writer in member, program:
@@ -175,6 +181,7 @@ def test_a_writer_that_is_killed_leaves_nothing(box, member, mode):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.sanitize
 def test_the_host_process_dies(box, member, mode):
     program = in_mode(box, member.path, mode)
     program.sql(ROWS % (500, 1000))
@@ -202,6 +209,7 @@ def test_exclusive_locking_fails_with_the_reason(box, member, first):
 
 @pytest.mark.parametrize("mode", ["memory", "off"])
 @pytest.mark.parametrize("then", ["closes", "writes again", "is killed"])
+@pytest.mark.sanitize
 def test_exclusive_locking_without_a_journal_file_or_a_flush(box, member, mode, then):
     program = in_mode(box, member.path, mode)
     program.script("PRAGMA synchronous = OFF; PRAGMA locking_mode = EXCLUSIVE; " + ROWS % (3000, 2000))
@@ -344,6 +352,7 @@ def begin_with_a_stall(program, member, mode):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete", "memory"])
+@pytest.mark.sanitize
 def test_a_writer_that_stalls_as_it_gets_the_lock_commits(box, member, mode):
     program = in_mode(box, member.path, mode)
     begin_with_a_stall(program, member, mode)
@@ -354,6 +363,7 @@ def test_a_writer_that_stalls_as_it_gets_the_lock_commits(box, member, mode):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete", "memory"])
+@pytest.mark.sanitize
 def test_a_stalled_writer_does_not_overwrite_a_commit_that_came_between(box, member, mode):
     program = in_mode(box, member.path, mode)
     begin_with_a_stall(program, member, mode)
