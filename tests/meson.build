@@ -53,14 +53,16 @@ foreach layer, names : unit
   endforeach
 endforeach
 
-test('findings',
-  executable('test_findings', 'unit/tools/test_findings.c',
-    include_directories: root,
-    link_with: dustcommon,
-    dependencies: [cmocka, sqlite3],
-  ),
-  suite: 'unit',
-)
+foreach name : ['findings', 'json']
+  test(name,
+    executable('test_' + name, 'unit/tools/test_' + name + '.c',
+      include_directories: root,
+      link_with: dustcommon,
+      dependencies: [cmocka, sqlite3],
+    ),
+    suite: 'unit',
+  )
+endforeach
 
 # Each is fuzz/fuzz_NAME.c, run over its corpus and random changes of it; fuzz/run fuzzes with libFuzzer.
 fuzz = [

@@ -6,9 +6,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/common/json.h"
 #include "tools/common/utf8.h"
 
 #define ESCAPE_SIZE 4 /* of \xNN */
+#define JSON_PART 256
 
 /* `length` is that of the character at p, or 0 for a byte that is not UTF-8, which is taken for Latin-1. */
 static bool is_control(const unsigned char *p, size_t length)
@@ -67,17 +69,14 @@ void print_line(const char *fmt, ...)
 
 void text_print_json(FILE *out, const char *text, int n)
 {
-    putc('"', out);
-    for (const unsigned char *p = (const unsigned char *)text, *end = p + n; p < end;) {
-        size_t length = utf8_character_size(p, (size_t)(end - p));
-        char escaped[JSON_ESCAPE_MAX];
+    char escaped[(JSON_PART + UTF8_CHARACTER_MAX) * JSON_ESCAPE_MAX];
 
-        if (length == 0 || is_control(p, length) || *p == '"' || *p == '\\') {
-            fwrite(escaped, 1, json_escape(length == 0 ? UTF8_REPLACEMENT : p[length - 1], escaped), out);
-        } else {
-            fwrite(p, 1, length, out);
-        }
-        p += length != 0 ? length : 1;
+    putc('"', out);
+    for (size_t done = 0, part; done < (size_t)n; done += part) {
+        const uint8_t *rest = (const uint8_t *)text + done;
+
+        part = utf8_part_size(rest, (size_t)n - done, JSON_PART);
+        fwrite(escaped, 1, (size_t)(json_text(escaped, rest, part, JSON_COMMAND) - escaped), out);
     }
     putc('"', out);
 }

@@ -1,7 +1,5 @@
 #include "tools/common/utf8.h"
 
-#include <string.h>
-
 size_t utf8_character_size(const unsigned char *p, size_t left)
 {
     size_t n = *p < 0x80 ? 1 : *p < 0xc2 ? 0 : *p < 0xe0 ? 2 : *p < 0xf0 ? 3 : *p < 0xf5 ? 4 : 0;
@@ -45,16 +43,14 @@ size_t utf8_encode(uint32_t code, char out[UTF8_CHARACTER_MAX])
     return following + 1;
 }
 
-size_t json_escape(uint16_t code, char out[JSON_ESCAPE_MAX])
+size_t utf8_part_size(const unsigned char *text, size_t size, size_t wanted)
 {
-    static const char plain[] = "\"\\\b\f\n\r\t", letters[] = "\"\\bfnrt", hex[] = "0123456789abcdef";
-    const char *known = code < 0x80 ? memchr(plain, code, sizeof plain - 1) : NULL;
+    size_t n = wanted < size ? wanted : size;
 
-    memcpy(out, (char[]){'\\', 'u', hex[code >> 12], hex[code >> 8 & 15], hex[code >> 4 & 15], hex[code & 15]}, 6);
-    if (known != NULL) {
-        out[1] = letters[known - plain];
+    while (n < size && n < wanted + UTF8_CHARACTER_MAX - 1 && (text[n] & 0xc0) == 0x80) {
+        n++;
     }
-    return known != NULL ? 2 : 6;
+    return n;
 }
 
 struct text_place utf8_place(const char *text, size_t offset)

@@ -8,8 +8,6 @@
 #include <string.h>
 
 #define UTF8_CHARACTER_MAX 4
-#define UTF8_REPLACEMENT 0xfffd
-#define JSON_ESCAPE_MAX 6u
 #define UTF8_BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 /* The text without the byte order mark that programs on Windows put before it. */
@@ -29,8 +27,8 @@ bool is_utf8(const void *text, size_t size);
 /* Writes a code point of up to U+10FFFF, and returns its size. */
 size_t utf8_encode(uint32_t code, char out[UTF8_CHARACTER_MAX]);
 
-/* Writes the escape for a code point of up to U+FFFF in a JSON string, and returns its size. */
-size_t json_escape(uint16_t code, char out[JSON_ESCAPE_MAX]);
+/* The size of a first part of the text that splits no character: `wanted`, or up to 3 bytes more, but at most `size`. */
+size_t utf8_part_size(const unsigned char *text, size_t size, size_t wanted);
 
 /* Both count from 1, and the column counts characters. */
 struct text_place {

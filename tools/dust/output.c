@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/json.h"
 #include "tools/common/text.h"
 #include "tools/dust/output.h"
 
@@ -20,8 +21,7 @@ static void print_hex(const unsigned char *blob, int n)
 static void print_json_value(sqlite3_stmt *stmt, int i)
 {
     const char *utf8;
-    char text[40];
-    double v;
+    char text[JSON_NUMBER_MAX + 1];
 
     switch (sqlite3_column_type(stmt, i)) {
     case SQLITE_NULL:
@@ -31,13 +31,8 @@ static void print_json_value(sqlite3_stmt *stmt, int i)
         fputs((const char *)sqlite3_column_text(stmt, i), stdout);
         break;
     case SQLITE_FLOAT:
-        v = sqlite3_column_double(stmt, i);
-        if (v - v != 0) {
-            fputs(v > 0 ? "1e999" : "-1e999", stdout); /* infinity */
-        } else {
-            snprintf(text, sizeof text, "%.15g", v);
-            printf(strtod(text, NULL) == v ? "%.15g" : "%.17g", v);
-        }
+        *json_real(text, sqlite3_column_double(stmt, i), JSON_COMMAND) = '\0';
+        fputs(text, stdout);
         break;
     case SQLITE_BLOB:
         putchar('"');

@@ -1,14 +1,12 @@
 /* The functions here note a failure in `out` and go on, so that only the outermost one has to check. */
 #include "tools/changes/format/change_json.h"
 
-#include <float.h>
 #include <math.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#include "tools/common/utf8.h"
+#include "tools/common/json.h"
 
 struct out {
     struct json_writer *w;
@@ -18,28 +16,10 @@ struct out {
 
 static bool append_escaped(struct buffer *out, const uint8_t *text, size_t len)
 {
-    char *to;
-
-    if (!buffer_reserve(out, JSON_ESCAPE_MAX * len + UTF8_CHARACTER_MAX)) {
+    if (!buffer_reserve(out, JSON_ESCAPE_MAX * len)) {
         return false;
     }
-    to = (char *)out->data + out->len;
-    for (size_t i = 0, size; i < len; i += size) {
-        uint8_t c = text[i];
-
-        size = c < 0x80 ? 1 : utf8_character_size(text + i, len - i);
-        if (c >= 0x20 && c < 0x7f && c != '"' && c != '\\') {
-            *to++ = (char)c;
-        } else if (size == 0) {
-            to += utf8_encode(UTF8_REPLACEMENT, to);
-            size = 1;
-        } else if (size == 1 || (c == 0xc2 && text[i + 1] < 0xa0)) { /* the second: a control character of C1 */
-            to += json_escape(text[i + size - 1], to);
-        } else {
-            to = mempcpy(to, text + i, size);
-        }
-    }
-    out->len = (size_t)((uint8_t *)to - out->data);
+    out->len = (size_t)(json_text((char *)out->data + out->len, text, len, JSON_FEED) - (char *)out->data);
     return true;
 }
 
@@ -113,39 +93,21 @@ static void put_either(struct out *o, const char *own, const char *rqlite)
 
 static void put_integer(struct out *o, int64_t value)
 {
-    char text[24], *at = text + sizeof text;
-    uint64_t rest = value < 0 ? -(uint64_t)value : (uint64_t)value;
+    char text[JSON_NUMBER_MAX];
 
-    *--at = '\0';
-    do {
-        *--at = (char)('0' + rest % 10);
-    } while ((rest /= 10) != 0);
-    if (value < 0) {
-        *--at = '-';
-    }
-    put(o, at);
+    check(o, buffer_append(&o->w->text, text, (size_t)(json_integer(text, value) - text)));
 }
 
-/* With the fewest digits that give the same number back, and never like an integer. */
 static void put_real(struct out *o, double value)
 {
-    char text[32];
+    char text[JSON_NUMBER_MAX + 1];
 
+    *json_real(text, value, JSON_FEED) = '\0';
     if (isinf(value)) {
-        put_either(o, value > 0 ? "1e999" : "-1e999", value > 0 ? "\"+Inf\"" : "\"-Inf\"");
-        return;
+        put_either(o, text, value > 0 ? "\"+Inf\"" : "\"-Inf\"");
+    } else {
+        put(o, text);
     }
-    for (int digits = DBL_DIG; digits <= DBL_DECIMAL_DIG; digits++) {
-        double back;
-
-        snprintf(text, sizeof text, "%.*g", digits, value);
-        back = strtod(text, NULL);
-        if (back <= value && back >= value) {
-            break;
-        }
-    }
-    put(o, text);
-    put(o, strpbrk(text, ".e") == NULL ? ".0" : "");
 }
 
 static int take_text(void *user, const uint8_t *bytes, size_t len, struct err *e)
@@ -160,25 +122,13 @@ static int take_text(void *user, const uint8_t *bytes, size_t len, struct err *e
 
 static int take_blob(void *user, const uint8_t *bytes, size_t len, struct err *e)
 {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     struct out *o = user;
     struct buffer *text = &o->w->text;
-    uint8_t *to;
 
-    if (!buffer_reserve(text, len / 3 * 4 + 4)) {
+    if (!buffer_reserve(text, JSON_BASE64_SIZE(len))) {
         return out_of_memory(e);
     }
-    to = text->data + text->len;
-    for (size_t i = 0; i < len; i += 3) {
-        uint32_t bits = (uint32_t)bytes[i] << 16 | (i + 1 < len ? (uint32_t)bytes[i + 1] << 8 : 0) |
-                        (i + 2 < len ? bytes[i + 2] : 0);
-
-        *to++ = (uint8_t)digits[bits >> 18];
-        *to++ = (uint8_t)digits[bits >> 12 & 63];
-        *to++ = (uint8_t)(i + 1 < len ? digits[bits >> 6 & 63] : '=');
-        *to++ = (uint8_t)(i + 2 < len ? digits[bits & 63] : '=');
-    }
-    text->len = (size_t)(to - text->data);
+    text->len = (size_t)(json_base64((char *)text->data + text->len, bytes, len) - (char *)text->data);
     flush_if_full(o);
     return o->rv;
 }

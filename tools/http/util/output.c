@@ -1,11 +1,9 @@
 #include "tools/http/util/output.h"
 
-#include <float.h>
-#include <math.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/json.h"
 #include "tools/common/utf8.h"
 
 #define FIRST_ROOM 1024u
@@ -124,108 +122,56 @@ void output_literal(struct output *o, const char *text)
     put(o, text, strlen(text));
 }
 
-/* ---- numbers ---- */
-
 void output_integer(struct output *o, int64_t value)
 {
-    uint64_t rest = value < 0 ? 0 - (uint64_t)value : (uint64_t)value;
-    char text[24], *p = text + sizeof text;
+    char *p;
 
-    do {
-        *--p = (char)('0' + rest % 10);
-        rest /= 10;
-    } while (rest != 0);
-    if (value < 0) {
-        *--p = '-';
-    }
     begin_element(o);
-    put(o, p, (size_t)(text + sizeof text - p));
-}
-
-/* Finds the fewest digits that read back as `value`, which is not negative. Returns the first one's power of ten. */
-static int shortest_digits(double value, char digits[DBL_DECIMAL_DIG + 1])
-{
-    char text[40];
-    const char *p = text;
-    size_t n = 0;
-
-    for (int precision = isnormal(value) ? DBL_DIG : 1; precision <= DBL_DECIMAL_DIG; precision++) {
-        snprintf(text, sizeof text, "%.*e", precision - 1, value);
-        if (strtod(text, NULL) == value) {
-            break;
-        }
-    }
-    for (; *p != 'e'; p++) {
-        if (*p >= '0' && *p <= '9') {
-            digits[n++] = *p;
-        }
-    }
-    while (n > 1 && digits[n - 1] == '0') {
-        n--;
-    }
-    digits[n] = '\0';
-    return (int)strtol(p + 1, NULL, 10);
+    p = reserve(o, JSON_NUMBER_MAX);
+    advance(o, p != NULL ? (size_t)(json_integer(p, value) - p) : 0);
 }
 
 void output_real(struct output *o, double value)
 {
-    static const char zeros[] = "00000000000000000000";
-    const char *sign = signbit(value) ? "-" : "";
-    char digits[DBL_DECIMAL_DIG + 1] = "9", text[64];
-    int power = isfinite(value) ? shortest_digits(signbit(value) ? -value : value, digits) : 0;
-    int n = (int)strlen(digits);
+    char *p;
 
-    if (!isfinite(value)) {
-        snprintf(text, sizeof text, "%s9e999", sign);
-    } else if (power < -6 || power > 20) {
-        snprintf(text, sizeof text, "%s%c%s%se%+d", sign, digits[0], n > 1 ? "." : "", digits + 1, power);
-    } else if (power < 0) {
-        snprintf(text, sizeof text, "%s0.%.*s%s", sign, -power - 1, zeros, digits);
-    } else if (n <= power + 1) {
-        snprintf(text, sizeof text, "%s%s%.*s", sign, digits, power + 1 - n, zeros);
-    } else {
-        snprintf(text, sizeof text, "%s%.*s.%s", sign, power + 1, digits, digits + power + 1);
-    }
-    output_literal(o, text);
+    begin_element(o);
+    p = reserve(o, JSON_NUMBER_MAX);
+    advance(o, p != NULL ? (size_t)(json_real(p, value, JSON_HTTP) - p) : 0);
 }
 
 /* ---- strings and blobs ---- */
 
-/* Opens the quotes if this is the first part. Returns the offset at which the part should end. */
-static size_t begin_part(struct output *o, size_t size, size_t done)
+/* Writes the `n` bytes from `done` on, and the quotes that belong to them. Returns the new `done`. */
+static size_t put_part(struct output *o, const unsigned char *bytes, size_t size, size_t done, size_t n, bool is_text)
 {
+    char *start, *p;
+
     if (done == 0) {
-        output_literal(o, "\"");
+        begin_element(o);
     }
-    return size - done > PART ? done + PART : size;
+    start = p = reserve(o, (is_text ? n * JSON_ESCAPE_MAX : JSON_BASE64_SIZE(n)) + 2);
+    if (start == NULL) {
+        return size;
+    }
+    if (done == 0) {
+        *p++ = '"';
+    }
+    if (n != 0) { /* an empty blob is NULL */
+        p = is_text ? json_text(p, bytes + done, n, JSON_HTTP) : json_base64(p, bytes + done, n);
+    }
+    if (done + n == size) {
+        *p++ = '"';
+    }
+    advance(o, (size_t)(p - start));
+    return done + n;
 }
 
 size_t output_string_part(struct output *o, const unsigned char *bytes, size_t size, size_t done)
 {
-    size_t end = begin_part(o, size, done);
-    char *start = reserve(o, (end - done) * JSON_ESCAPE_MAX + 1), *p = start;
+    size_t left = size - done;
 
-    if (start == NULL) {
-        return size;
-    }
-    while (done < end) {
-        unsigned char c = bytes[done];
-        size_t n;
-
-        if (c >= ' ' && c < 0x80 && c != '"' && c != '\\') {
-            *p++ = (char)c;
-            done++;
-        } else if (c >= 0x80 && (n = utf8_character_size(bytes + done, size - done)) != 0) {
-            p = mempcpy(p, bytes + done, n);
-            done += n;
-        } else {
-            p += json_escape(c < 0x80 ? c : UTF8_REPLACEMENT, p);
-            done++;
-        }
-    }
-    advance(o, (size_t)(p - start));
-    put(o, "\"", done == size ? 1 : 0);
-    return done;
+    return put_part(o, bytes, size, done, left > PART ? utf8_part_size(bytes + done, left, PART) : left, true);
 }
 
 void output_string(struct output *o, const char *text)
@@ -239,27 +185,7 @@ void output_string(struct output *o, const char *text)
 
 size_t output_base64_part(struct output *o, const unsigned char *bytes, size_t size, size_t done)
 {
-    static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=";
-    const unsigned padding = 64;
-    size_t end = begin_part(o, size, done), n = (end - done + 2) / 3 * 4;
-    char *p = reserve(o, n);
-
-    if (p == NULL) {
-        return size;
-    }
-    for (; done < end; done += 3) {
-        size_t left = end - done;
-        unsigned bits = (unsigned)bytes[done] << 16 | (left > 1 ? (unsigned)bytes[done + 1] << 8 : 0) |
-                        (left > 2 ? bytes[done + 2] : 0u);
-
-        *p++ = alphabet[bits >> 18];
-        *p++ = alphabet[bits >> 12 & 63];
-        *p++ = alphabet[left > 1 ? bits >> 6 & 63 : padding];
-        *p++ = alphabet[left > 2 ? bits & 63 : padding];
-    }
-    advance(o, n);
-    put(o, "\"", end == size ? 1 : 0);
-    return end;
+    return put_part(o, bytes, size, done, size - done > PART ? PART : size - done, false);
 }
 
 size_t output_numbers_part(struct output *o, const unsigned char *bytes, size_t size, size_t done)
