@@ -70,13 +70,6 @@ struct reads {
     bool may_defer_keys; /* the connection has used PRAGMA defer_foreign_keys; outlasts the transaction */
 };
 
-static bool begins_with_word(const char *sql, const char *word)
-{
-    struct token first = first_token(&sql);
-
-    return first.n == strlen(word) && strncasecmp(first.at, word, first.n) == 0;
-}
-
 static int run(struct conn *c, const char *sql)
 {
     int rc;
@@ -325,7 +318,7 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     r->newest_from = f->upgrade.n_reads;
     step = &r->steps[r->n_parked];
     step->query = step->query != 0 ? step->query : query;
-    if (!f->upgrade.is_recording || ++r->n_queries > QUERIES_MAX || begins_with_word(sql, "PRAGMA")) {
+    if (!f->upgrade.is_recording || ++r->n_queries > QUERIES_MAX || begins_with(sql, "PRAGMA")) {
         fix_at_this_step(c);
         return;
     }
@@ -340,10 +333,10 @@ static void begin_query(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 
 static void begin_command(struct conn *c, const char *sql)
 {
-    if (is_commit(sql) || is_rollback(sql) || begins_with_word(sql, "BEGIN")) {
+    if (is_commit(sql) || is_rollback(sql) || begins_with(sql, "BEGIN")) {
         return;
     }
-    if (begins_with_word(sql, "SAVEPOINT") || begins_with_word(sql, "RELEASE") || begins_with_word(sql, "ROLLBACK")) {
+    if (begins_with(sql, "SAVEPOINT") || begins_with(sql, "RELEASE") || begins_with(sql, "ROLLBACK")) {
         add_control(c, sql);
     } else if (c->files->snap.seq != 0) {
         fix_at_this_step(c);
@@ -365,13 +358,13 @@ void auto_mode_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
     r->may_defer_keys =
         r->may_defer_keys || (may_begin_with(sql, 'P') && strcasestr(sql, "defer_foreign_keys") != NULL);
-    if (r->phase == PHASE_LOST && is_outside && !begins_with_word(sql, "BEGIN")) {
+    if (r->phase == PHASE_LOST && is_outside && !begins_with(sql, "BEGIN")) {
         run(c, "BEGIN"); /* so that the program has something to roll back */
     } else if (r->phase != PHASE_NONE && is_outside) {
         end(c); /* SQLite has rolled back, outside any statement */
     }
     if (r->phase == PHASE_NONE && is_outside && reads_only && api->column_count(stmt) == 0 &&
-        (begins_with_word(sql, "BEGIN") || begins_with_word(sql, "SAVEPOINT"))) {
+        (begins_with(sql, "BEGIN") || begins_with(sql, "SAVEPOINT"))) {
         begin(c, sql);
     } else if (r->phase == PHASE_READING && c->files->next != NULL) {
         fix(c, 0);

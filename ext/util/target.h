@@ -5,16 +5,13 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "vfs/util/sql_scan.h"
+
 #define TARGET_NAME_MAX 256 /* bytes, with the end */
 
 struct target {
     char schema[TARGET_NAME_MAX]; /* "" if none is named */
     char table[TARGET_NAME_MAX]; /* or index */
-};
-
-struct token {
-    const char *at;
-    size_t n; /* 0: the end of the text */
 };
 
 /* A word, a quoted string or name, or one other byte. *sql moves past it. first_token skips empty statements. */

@@ -5,71 +5,24 @@
 #include <string.h>
 
 #include "tools/archive/util/buffer.h"
+#include "vfs/util/sql_scan.h"
 
-#define QUOTES "'\"`["
-
-struct token {
-    const char *text;
-    size_t len; /* 0: the end */
-};
-
-static const char *skip_space(const char *p)
-{
-    for (;;) {
-        p += strspn(p, " \t\n\f\r");
-        if (strncmp(p, "--", 2) == 0) {
-            p += strcspn(p, "\n");
-        } else if (strncmp(p, "/*", 2) == 0) {
-            const char *end = strstr(p + 2, "*/");
-
-            p = end != NULL ? end + 2 : p + strlen(p);
-        } else {
-            return p;
-        }
-    }
-}
-
-static bool is_quote(char c)
-{
-    return c != '\0' && strchr(QUOTES, c) != NULL;
-}
-
-static const char *skip_quoted(const char *p)
-{
-    int close = *p == '[' ? ']' : *p;
-
-    do {
-        p = strchrnul(p + 1, close);
-        p += *p != '\0';
-    } while (*p == close && close != ']');
-    return p;
-}
-
+/* A module's arguments are not SQL, so a word may have more kinds of characters. */
 static struct token token_after(struct token t)
 {
-    const char *p = skip_space(t.text + t.len);
-    size_t len = is_quote(*p) ? (size_t)(skip_quoted(p) - p) : strcspn(p, " \t\n\f\r(),.;=-/" QUOTES);
+    const char *p = sql_skip_space(t.at + t.n);
+    size_t n = strcspn(p, " \t\n\f\r(),.;=-/'\"`[");
 
-    return (struct token){p, len != 0 || *p == '\0' ? len : 1};
-}
-
-static bool token_is(struct token t, const char *word)
-{
-    return t.len == strlen(word) && sqlite3_strnicmp(t.text, word, (int)t.len) == 0;
+    return n != 0 ? (struct token){p, n} : token_at(p);
 }
 
 /* Without its quotes. NULL: out of memory. */
 static char *token_value(struct token t)
 {
-    char *value = malloc(t.len + 1), *out = value;
-    size_t quoted = t.len >= 2 && is_quote(t.text[0]);
+    char *value = malloc(t.n + 1);
 
-    for (size_t i = quoted; value != NULL && i < t.len - quoted; i++) {
-        *out++ = t.text[i];
-        i += quoted && t.text[i] == t.text[0] && t.text[0] != '[';
-    }
     if (value != NULL) {
-        *out = '\0';
+        token_copy(t, value);
     }
     return value;
 }
@@ -78,7 +31,7 @@ bool sql_mentions(const char *sql, const char *name)
 {
     bool is_found = false;
 
-    for (struct token t = token_after((struct token){sql, 0}); !is_found && t.len != 0; t = token_after(t)) {
+    for (struct token t = token_after((struct token){sql, 0}); !is_found && t.n != 0; t = token_after(t)) {
         char *word = token_value(t);
 
         is_found = word == NULL || sqlite3_stricmp(word, name) == 0;
@@ -95,14 +48,14 @@ static bool module_is(const struct db_object *o, const char *name)
 /* FTS5 takes any beginning of an option's name, and FTS3 has no options. */
 static bool names_option(const struct db_object *o, struct token t, const char *option)
 {
-    return module_is(o, "fts5") ? t.len <= strlen(option) && sqlite3_strnicmp(t.text, option, (int)t.len) == 0
+    return module_is(o, "fts5") ? t.n <= strlen(option) && sqlite3_strnicmp(t.at, option, (int)t.n) == 0
                                 : module_is(o, "fts4") && token_is(t, option);
 }
 
 /* The value of an option. Its length is 0 if there is no such option. */
 static struct token option_value(const struct db_object *o, struct token t, const char *option)
 {
-    for (; t.len != 0; t = token_after(t)) {
+    for (; t.n != 0; t = token_after(t)) {
         struct token name = token_after(t), sign = token_after(name);
 
         if ((token_is(t, "(") || token_is(t, ",")) && token_is(sign, "=") && names_option(o, name, option)) {
@@ -117,8 +70,8 @@ static int describe_fts(struct db_object *o, struct token t, struct err *e)
 {
     struct token content = option_value(o, t, "content");
 
-    if (content.len == 0) {
-        o->kind = module_is(o, "fts4") && option_value(o, t, "compress").len != 0 ? KIND_VIRTUAL : KIND_FTS;
+    if (content.n == 0) {
+        o->kind = module_is(o, "fts4") && option_value(o, t, "compress").n != 0 ? KIND_VIRTUAL : KIND_FTS;
         return DUST_OK;
     }
     o->content = token_is(content, ",") || token_is(content, ")") ? strdup("") : token_value(content);
@@ -130,7 +83,7 @@ int virtual_describe(struct db_object *o, struct err *e)
 {
     struct token t = token_after((struct token){o->sql, 0});
 
-    while (t.len != 0 && !token_is(t, "using")) {
+    while (t.n != 0 && !token_is(t, "using")) {
         t = token_after(t);
     }
     t = token_after(t);

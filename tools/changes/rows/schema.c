@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "tools/changes/rows/record.h"
+#include "vfs/util/sql_scan.h"
 
 enum { FIELD_TYPE, FIELD_NAME, FIELD_TABLE, FIELD_ROOT, FIELD_SQL, FIELDS };
 
@@ -211,15 +212,7 @@ int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct
 /* What follows the name that begins here. */
 static const char *after_name(const char *at)
 {
-    char quote = (char)(*at == '[' ? ']' : *at);
-
-    if (quote == '\0' || strchr("\"'`]", quote) == NULL) {
-        return at + strcspn(at, " \t\r\n(),.");
-    }
-    for (at++; *at != '\0' && (*at != quote || at[1] == quote); at++) {
-        at += *at == quote;
-    }
-    return *at != '\0' ? at + 1 : at;
+    return at + (sql_is_quote(*at) ? token_at(at).n : strcspn(at, " \t\r\n(),."));
 }
 
 static bool begins_with_quoted(const char *at, const char *name)

@@ -13,6 +13,7 @@
 
 #include "tools/common/utf8.h"
 #include "tools/http/util/keywords.h"
+#include "vfs/util/sql_scan.h"
 
 #define FIRST_ROOM ((size_t)256 << 10)
 
@@ -34,8 +35,7 @@ static char *find_semicolon(char *p)
 
             p = end != p ? end : p + 1;
         } else {
-            p = strchrnul(p + 1, *p == '[' ? ']' : *p);
-            p += *p != '\0';
+            p += sql_skip_quotes(p) - p;
         }
     }
 }

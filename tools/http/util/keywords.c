@@ -6,30 +6,16 @@
 #include <strings.h>
 
 #include "tools/common/utf8.h"
-
-/* A word, a quoted string or name, or one other byte. It is empty at the end of the statement. */
-struct token {
-    const char *text;
-    size_t size;
-};
+#include "vfs/util/sql_scan.h"
 
 size_t sql_blank_size(const char *sql)
 {
-    const char *p = sql;
+    const char *p = sql_skip_space(sql);
 
-    for (;;) {
-        if (*p == ' ' || (*p >= '\t' && *p <= '\r')) {
-            p++;
-        } else if (p[0] == '-' && p[1] == '-') {
-            p = strchrnul(p, '\n');
-        } else if (p[0] == '/' && p[1] == '*') {
-            const char *end = strstr(p + 2, "*/");
-
-            p = end != NULL ? end + 2 : p + strlen(p);
-        } else {
-            return (size_t)(p - sql);
-        }
+    while (*p == '\v') {
+        p = sql_skip_space(p + 1);
     }
+    return (size_t)(p - sql);
 }
 
 static const char *skip_space(const char *p)
@@ -48,32 +34,19 @@ const char *sql_skip_blanks(const char *sql)
     return sql;
 }
 
-static bool is_word_byte(char c)
+/* It is empty at the end of the statement. A doubled quote ends it. */
+static struct token token_from(const char *p)
 {
-    return (unsigned char)c >= 0x80 || c == '_' || c == '$' || (c >= '0' && c <= '9') ||
-           ((c | 0x20) >= 'a' && (c | 0x20) <= 'z');
-}
-
-static struct token token_at(const char *p)
-{
-    const char *start = skip_space(p), *end = start;
-
-    if (*start == '\'' || *start == '"' || *start == '`' || *start == '[') {
-        end = strchrnul(start + 1, *start == '[' ? ']' : *start);
-        end += *end != '\0';
-    } else if (is_word_byte(*start)) {
-        while (is_word_byte(*end)) {
-            end++;
-        }
-    } else if (*start != '\0' && *start != ';') {
-        end++;
+    p = skip_space(p);
+    if (sql_is_quote(*p)) {
+        return (struct token){p, (size_t)(sql_skip_quotes(p) - p)};
     }
-    return (struct token){start, (size_t)(end - start)};
+    return *p == ';' ? (struct token){p, 0} : token_at(p);
 }
 
 static struct token next(struct token t)
 {
-    return token_at(t.text + t.size);
+    return token_from(t.at + t.n);
 }
 
 /* The next token that is not inside parentheses which `t` opens. */
@@ -82,10 +55,10 @@ static struct token next_outside(struct token t)
     size_t depth = 0;
 
     do {
-        depth += *t.text == '(';
-        depth -= *t.text == ')' && depth > 0;
+        depth += *t.at == '(';
+        depth -= *t.at == ')' && depth > 0;
         t = next(t);
-    } while (depth > 0 && t.size > 0);
+    } while (depth > 0 && t.n > 0);
     return t;
 }
 
@@ -104,20 +77,20 @@ bool sql_word_is(const char *word, size_t size, const char *words)
 
 static bool is(struct token t, const char *words)
 {
-    return sql_word_is(t.text, t.size, words);
+    return sql_word_is(t.at, t.n, words);
 }
 
 static struct token unquoted(struct token t)
 {
-    return t.size >= 2 && !is_word_byte(*t.text) ? (struct token){t.text + 1, t.size - 2} : t;
+    return t.n >= 2 && !sql_is_word_byte(*t.at) ? (struct token){t.at + 1, t.n - 2} : t;
 }
 
 static bool is_followed_by(struct token t, const char *words)
 {
-    while (t.size > 0 && !is(t, words)) {
+    while (t.n > 0 && !is(t, words)) {
         t = next_outside(t);
     }
-    return t.size > 0;
+    return t.n > 0;
 }
 
 /* The PRAGMA's name, without a schema or quotes. *after is the token after it. */
@@ -125,7 +98,7 @@ static struct token pragma_name(struct token pragma, struct token *after)
 {
     struct token name = next(pragma);
 
-    if (*next(name).text == '.') {
+    if (*next(name).at == '.') {
         name = next(next(name));
     }
     *after = next(name);
@@ -145,7 +118,7 @@ static enum sql_kind pragma_kind(struct token pragma)
 
 enum sql_kind sql_kind(const char *sql)
 {
-    struct token t = token_at(sql_skip_blanks(sql));
+    struct token t = token_from(sql_skip_blanks(sql));
 
     if (is(t, "SELECT")) {
         return SQL_READ;
@@ -173,12 +146,12 @@ enum sql_kind sql_kind(const char *sql)
 
 const char *sql_next_statement(const char *sql)
 {
-    struct token t = token_at(sql);
+    struct token t = token_from(sql);
 
-    while (t.size > 0) {
+    while (t.n > 0) {
         t = next(t);
     }
-    return sql_skip_blanks(t.text);
+    return sql_skip_blanks(t.at);
 }
 
 bool sql_is_all(const char *sql, enum sql_kind kind)
@@ -193,26 +166,26 @@ bool sql_is_all(const char *sql, enum sql_kind kind)
 
 bool sql_inserts_one_row(const char *sql)
 {
-    struct token t = token_at(sql_skip_blanks(sql));
+    struct token t = token_from(sql_skip_blanks(sql));
 
     if (!is(t, "INSERT REPLACE")) {
         return false;
     }
-    while (t.size > 0 && !is(t, "VALUES SELECT WITH")) {
+    while (t.n > 0 && !is(t, "VALUES SELECT WITH")) {
         t = next_outside(t);
     }
-    return is(t, "VALUES") && *sql_skip_blanks(next_outside(next(t)).text) == '\0';
+    return is(t, "VALUES") && *sql_skip_blanks(next_outside(next(t)).at) == '\0';
 }
 
 const char *sql_next_call(const char **sql, size_t *size)
 {
-    for (struct token t = token_at(*sql); t.size > 0; t = next(t)) {
+    for (struct token t = token_from(*sql); t.n > 0; t = next(t)) {
         if (is(t, "REFERENCES")) {
             t = next(t); /* a table, which its columns may follow */
-        } else if (*next(t).text == '(') {
-            *sql = t.text + t.size;
-            *size = unquoted(t).size;
-            return unquoted(t).text;
+        } else if (*next(t).at == '(') {
+            *sql = t.at + t.n;
+            *size = unquoted(t).n;
+            return unquoted(t).at;
         }
     }
     return NULL;
@@ -223,16 +196,16 @@ static bool is_true(struct token value)
 {
     unsigned long long number;
 
-    if (value.size == 0 || *value.text < '0' || *value.text > '9') {
+    if (value.n == 0 || *value.at < '0' || *value.at > '9') {
         return is(value, "on yes true");
     }
-    number = strtoull(value.text, NULL, strncasecmp(value.text, "0x", 2) == 0 ? 16 : 10);
+    number = strtoull(value.at, NULL, strncasecmp(value.at, "0x", 2) == 0 ? 16 : 10);
     return number <= INT32_MAX && (uint8_t)number != 0;
 }
 
 bool sql_pragma_with_argument(const char *sql, struct sql_pragma *out)
 {
-    struct token t = token_at(sql_skip_blanks(sql)), name;
+    struct token t = token_from(sql_skip_blanks(sql)), name;
 
     if (!is(t, "PRAGMA")) {
         return false;
@@ -244,13 +217,13 @@ bool sql_pragma_with_argument(const char *sql, struct sql_pragma *out)
     do {
         t = next(t);
     } while (is(t, "= +"));
-    *out = (struct sql_pragma){.name = name.text, .name_size = name.size, .is_true = is_true(unquoted(t))};
+    *out = (struct sql_pragma){.name = name.at, .name_size = name.n, .is_true = is_true(unquoted(t))};
     return true;
 }
 
 bool sql_is_disallowed_pragma(const char *sql)
 {
-    struct token t = token_at(sql_skip_blanks(sql)), after;
+    struct token t = token_from(sql_skip_blanks(sql)), after;
 
     if (!is(t, "PRAGMA")) {
         return false;
