@@ -47,21 +47,10 @@ static int open_to_write(const char *path, int flags)
 
 static int write_all(int fd, const uint8_t *p, size_t n, size_t at)
 {
-    while (n > 0) {
-        ssize_t done = pwrite(fd, p, n, (off_t)at);
-
-        if (done > 0) {
-            p += done;
-            at += (size_t)done;
-            n -= (size_t)done;
-        } else if (done == 0) {
-            return ENOSPC;
-        } else if (errno == EINVAL && (fcntl(fd, F_GETFL) & O_DIRECT) != 0) {
-            /* its blocks are larger than ours, or a write came to an end in the middle of one */
-            if (fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) & ~O_DIRECT) != 0) {
-                return errno;
-            }
-        } else if (errno != EINTR) {
+    while (!fd_write_all(fd, p, n, (off_t)at)) {
+        /* EINVAL: its blocks are larger than ours, or a write came to an end in the middle of one */
+        if (errno != EINVAL || (fcntl(fd, F_GETFL) & O_DIRECT) == 0 ||
+            fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) & ~O_DIRECT) != 0) {
             return errno;
         }
     }

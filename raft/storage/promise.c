@@ -11,6 +11,7 @@
 #include <xxhash.h>
 
 #include "vfs/util/bytes.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/path.h"
 
@@ -58,18 +59,11 @@ static void decode(struct promise *p, const uint8_t in[SIZE])
 static bool put(const struct promise *p)
 {
     uint8_t out[WHOLE];
-    ssize_t n = 0;
 
     encode(p, out);
     put64(out + SIZE, p->last_term);
     put64(out + SIZE + 8, last_term_sum(out));
-    for (int at = 0; at < WHOLE; at += (int)n) { /* half of it would be taken for damage */
-        n = pwrite(p->fd, out + at, (size_t)(WHOLE - at), at);
-        if (n <= 0) {
-            return false;
-        }
-    }
-    return true;
+    return fd_write_all(p->fd, out, WHOLE, 0); /* half of it would be taken for damage */
 }
 
 int promise_open(struct promise *p, const char *dir, struct err *e)

@@ -78,21 +78,6 @@ int smallfile_read(const char *path, char *text, size_t max, size_t *n, struct e
 
 /* ---- writing ---- */
 
-static int write_all(int fd, const char *buf, size_t size)
-{
-    while (size > 0) {
-        ssize_t n = write(fd, buf, size);
-
-        if (n >= 0) {
-            buf += n;
-            size -= (size_t)n;
-        } else if (errno != EINTR) {
-            return -1;
-        }
-    }
-    return 0;
-}
-
 static int create(const char *path, const char *text, size_t n, struct err *e)
 {
     int fd = fd_high(open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600)), rv;
@@ -100,7 +85,7 @@ static int create(const char *path, const char *text, size_t n, struct err *e)
     if (fd < 0) {
         return err_sys(e, errno, "cannot create %s", smallfile_shown(path));
     }
-    if (fchmod(fd, 0600) != 0 || write_all(fd, text, n) != 0 || fsync(fd) != 0) {
+    if (fchmod(fd, 0600) != 0 || !fd_write_all(fd, text, n, FD_POSITION) || fsync(fd) != 0) {
         rv = err_sys(e, errno, "cannot write %s", smallfile_shown(path));
         close(fd);
         unlink(path);

@@ -75,3 +75,21 @@ bool fd_left(unsigned n)
     }
     return error != EMFILE && error != ENFILE;
 }
+
+bool fd_write_all(int fd, const void *bytes, size_t n, off_t offset)
+{
+    for (size_t done = 0; done < n;) {
+        const char *rest = (const char *)bytes + done;
+        ssize_t part = offset == FD_POSITION ? write(fd, rest, n - done) : pwrite(fd, rest, n - done, offset + (off_t)done);
+
+        if (part > 0) {
+            done += (size_t)part;
+        } else if (part == 0) {
+            errno = ENOSPC;
+            return false;
+        } else if (errno != EINTR) {
+            return false;
+        }
+    }
+    return true;
+}

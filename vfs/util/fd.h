@@ -5,6 +5,7 @@
 #define DUST_VFS_FD_H
 
 #include <stdbool.h>
+#include <sys/types.h>
 
 /* Put /dev/null where the program has nothing, so that what libraries open does not come there. Any thread. */
 void fd_reserve(void);
@@ -20,5 +21,9 @@ bool fd_left(unsigned n);
 /* Close all those that are one of these. For a forked child: no lock is taken, and it is done even if the program has as many
  * files open as it may have. */
 void fd_close_those(bool (*is_one)(int fd, void *ctx), void *ctx);
+
+/* Write all n bytes at this offset, or at the descriptor's own position. False, with errno: a part may have been written. */
+#define FD_POSITION ((off_t)-1)
+bool fd_write_all(int fd, const void *bytes, size_t n, off_t offset);
 
 #endif

@@ -7,6 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "vfs/util/fd.h"
+
 static void directory_of(const char *path, char out[PATH_MAX])
 {
     const char *slash = strrchr(path, '/');
@@ -46,15 +48,7 @@ int new_file_open(struct new_file *f, const char *path, mode_t mode, struct err 
 
 int new_file_write(struct new_file *f, const void *data, size_t len, uint64_t offset, struct err *e)
 {
-    for (size_t done = 0; done < len;) {
-        ssize_t n = pwrite(f->fd, (const uint8_t *)data + done, len - done, (off_t)(offset + done));
-
-        if (n < 0 && errno != EINTR) {
-            return err_sys(e, errno, "cannot write %s", f->path);
-        }
-        done += n > 0 ? (size_t)n : 0;
-    }
-    return DUST_OK;
+    return fd_write_all(f->fd, data, len, (off_t)offset) ? DUST_OK : err_sys(e, errno, "cannot write %s", f->path);
 }
 
 static int link_unnamed(const struct new_file *f, const char *name)

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "tools/common/unnamed_file.h"
+#include "vfs/util/fd.h"
 
 #define RUN_MAX ((size_t)256 << 10)
 #define READ_AHEAD 128u
@@ -64,13 +65,8 @@ static int write_run(struct sorter *s, struct err *e)
     }
     s->has_file = true;
     sort_in_memory(s);
-    for (size_t done = 0; done < s->items.len;) {
-        ssize_t n = write(s->fd, s->items.data + done, s->items.len - done);
-
-        if (n < 0 && errno != EINTR) {
-            return file_failed(s, errno, e);
-        }
-        done += n > 0 ? (size_t)n : 0;
+    if (!fd_write_all(s->fd, s->items.data, s->items.len, FD_POSITION)) {
+        return file_failed(s, errno, e);
     }
     s->n_written += s->items.len / ITEM_SIZE;
     s->items.len = 0;

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "tools/common/unnamed_file.h"
+#include "vfs/util/fd.h"
 
 #define HEAD_SIZE ((size_t)1 << 20)
 
@@ -14,16 +15,10 @@ static int append_to_file(struct body *b, const char *text, size_t len, struct e
         b->fd = open_unnamed(b->dir);
         b->has_file = b->fd >= 0;
     }
-    while (len != 0) {
-        ssize_t n = b->has_file ? pwrite(b->fd, text, len, (off_t)(b->size - HEAD_SIZE)) : -1;
-
-        if (n < 0) {
-            return err_sys(e, errno, "cannot write a large transaction to a temporary file in %s", b->dir);
-        }
-        text += n;
-        len -= (size_t)n;
-        b->size += (uint64_t)n;
+    if (!b->has_file || !fd_write_all(b->fd, text, len, (off_t)(b->size - HEAD_SIZE))) {
+        return err_sys(e, errno, "cannot write a large transaction to a temporary file in %s", b->dir);
     }
+    b->size += len;
     return DUST_OK;
 }
 

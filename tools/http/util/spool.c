@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "tools/common/unnamed_file.h"
+#include "vfs/util/fd.h"
 
 #define FIRST_ROOM ((size_t)1024)
 
@@ -38,16 +39,7 @@ static bool fail(struct spool *s, int error)
 
 static bool write_all(struct spool *s, const char *data, size_t n)
 {
-    while (n > 0) {
-        ssize_t written = write(s->fd, data, n);
-
-        if (written < 0 && errno != EINTR) {
-            return fail(s, errno);
-        }
-        data += written > 0 ? written : 0;
-        n -= written > 0 ? (size_t)written : 0;
-    }
-    return true;
+    return fd_write_all(s->fd, data, n, FD_POSITION) || fail(s, errno);
 }
 
 static bool flush(struct spool *s)
