@@ -1,6 +1,7 @@
 dustvfs_sources = files(
   'util/acl.c',
   'util/crew.c',
+  'util/data_dir.c',
   'util/err.c',
   'util/fd.c',
   'util/log_pieces.c',

@@ -35,8 +35,8 @@
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/path.h"
 
 #define PREPARE_BUSY_MS 5000
 #define PREPARE_RETRY_MS 1000u
@@ -201,8 +201,7 @@ static bool has_member_file(const struct database *db)
 {
     OFF_STACK(char, name, PATH_SIZE + 16);
 
-    snprintf(name, PATH_SIZE + 16, "%s/member", db->dir);
-    return access(name, F_OK) == 0;
+    return access(data_in(name, PATH_SIZE + 16, db->dir, DATA_MEMBER), F_OK) == 0;
 }
 
 /* Create the data directory, or reuse one from an interrupted start, and take its host lock. Returns DUST_BUSY if
@@ -218,7 +217,7 @@ static int claim(
     if (rv != DUST_OK) {
         return rv == DUST_EXISTS && leftover_is(path) ? taken(path, e) : rv;
     }
-    snprintf(host, PATH_SIZE + 16, "%s-dust/host", path);
+    data_file(host, PATH_SIZE + 16, path, DATA_HOST);
     rv = database_prepare(&db, lib->base, path, &o->db, e);
     rv = rv == DUST_OK ? hostlock_take(&db->lock, db->dir, e) : rv;
     if (rv == DUST_BUSY) {

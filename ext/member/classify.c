@@ -1,6 +1,5 @@
 #include "ext/member/classify.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -10,29 +9,19 @@
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/place.h"
-
-#define NAME_SIZE (PATH_SIZE + 16)
 
 static bool has_member_file(const char *path)
 {
-    char name[NAME_SIZE];
-
-    snprintf(name, sizeof name, "%s-dust/member", path);
-    return access(name, F_OK) == 0;
+    return access(DATA_FILE(path, DATA_MEMBER), F_OK) == 0;
 }
 
 static bool has_moved(const char *path)
 {
     const struct hosted *h = registry_find_folder(path);
-    char old_name[NAME_SIZE];
 
-    if (h == NULL) {
-        return false;
-    }
-    snprintf(old_name, sizeof old_name, "%s/host", h->db->dir);
-    return place_lost(&h->db->host_place, old_name);
+    return h != NULL && place_lost(&h->db->host_place, DATA_IN(h->db->dir, DATA_HOST));
 }
 
 enum path_state classify_directory(const char *path)
@@ -77,11 +66,9 @@ enum path_state classify(sqlite3_vfs *base, const char *path)
 
 enum path_state classify_replaced(const char *path)
 {
-    char dir[NAME_SIZE];
     struct member self;
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
-    if (member_load(dir, &self, NULL) == DUST_OK && (!member_is_alone(&self) || root_is_fixed(path))) {
+    if (member_load(DATA_DIR(path), &self, NULL) == DUST_OK && (!member_is_alone(&self) || root_is_fixed(path))) {
         return PATH_REPLACED;
     }
     return PATH_REPLACED_SINGLE; /* or another process has just set the directory aside, which the action notices */

@@ -9,9 +9,9 @@
 
 #include "ext/member/option_table.h"
 #include "raft/util/smallfile.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/path.h"
 
 #define FILE_NAME "options"
 #define NEWER "0.3:"
@@ -88,8 +88,7 @@ int kept_create(const char *path, const struct start_options *o, struct err *e)
     OFF_STACK(char, dir, PATH_SIZE + 8);
     size_t n = format(o, text);
 
-    snprintf(dir, PATH_SIZE + 8, "%s-dust", path);
-    return n != 0 ? smallfile_save(dir, FILE_NAME, text, n, e) : DUST_OK;
+    return n != 0 ? smallfile_save(data_dir(dir, PATH_SIZE + 8, path), FILE_NAME, text, n, e) : DUST_OK;
 }
 
 static int merge(const char *dir, struct start_options *wanted, struct err *e)

@@ -12,8 +12,8 @@
 #include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/path.h"
 
 static bool is_missing(const char *path, const char *suffix)
 {
@@ -28,12 +28,11 @@ bool leftover_is(const char *path)
     OFF_STACK(char, dir, PATH_SIZE + 8);
     struct stat st;
 
-    snprintf(dir, PATH_SIZE + 8, "%s-dust", path);
-    if (abandoned_is_marked(dir)) {
+    if (abandoned_is_marked(data_dir(dir, PATH_SIZE + 8, path))) {
         return true;
     }
-    return is_missing(path, "-dust/member") && is_missing(path, "-dust/database") &&
-           (is_missing(path, "-dust/raft") || is_missing(path, "") || (stat(path, &st) == 0 && st.st_size == 0));
+    return is_missing(dir, "/" DATA_MEMBER) && is_missing(dir, "/" DATA_LABEL) &&
+           (is_missing(dir, "/" DATA_LOG) || is_missing(path, "") || (stat(path, &st) == 0 && st.st_size == 0));
 }
 
 /* Undo what the abandoned member has done to the database. */
@@ -82,7 +81,7 @@ int leftover_clear(struct database *db, struct err *e)
     if (!leftover_is(db->path)) {
         return folder_refuse(db->path, e);
     }
-    if (!is_missing(db->path, "-dust/member")) {
+    if (!is_missing(db->dir, "/" DATA_MEMBER)) {
         rv = member_load(db->dir, self, e);
         rv = rv == DUST_OK ? restore_database(db, self, e) : rv;
     }

@@ -11,8 +11,8 @@
 #include "ext/member/registry.h"
 #include "ext/util/folder.h"
 #include "ext/util/sqlite_api.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 /* Only a definite refusal counts. Any other failure is left for the open to report. */
 static bool is_denied(const char *path, int mode)
@@ -49,7 +49,7 @@ static bool is_running(const char *path, const char *dir)
 
 static bool has_data_directory(const char *path, char dir[PATH_SIZE])
 {
-    return snprintf(dir, PATH_SIZE, "%s-dust", path) < PATH_SIZE && faccessat(AT_FDCWD, dir, F_OK, 0) == 0;
+    return snprintf(dir, PATH_SIZE, "%s" DATA_SUFFIX, path) < PATH_SIZE && faccessat(AT_FDCWD, dir, F_OK, 0) == 0;
 }
 
 enum permission permission_of(const char *path)

@@ -30,6 +30,7 @@
 #include "raft/replication/catalog.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
@@ -182,7 +183,7 @@ int recovery_copy_log(struct recovery *r, struct err *e)
 {
     /* Without the checksums all pages are taken as they are, and without the promise whatever of the log can be read.
      */
-    static const char *const files[] = {"member", "sums", "sums-next", "promise"};
+    static const char *const files[] = {DATA_MEMBER, "sums", "sums-next", "promise"};
     OFF_STACK(char, from, PATH_SIZE + 300);
     OFF_STACK(char, to, PATH_SIZE + 300);
     struct dirent *d;
@@ -190,23 +191,23 @@ int recovery_copy_log(struct recovery *r, struct err *e)
     DIR *dir;
 
     for (int i = 0; rv == DUST_OK && i < (r->force ? 1 : 4); i++) {
-        snprintf(from, PATH_SIZE + 300, "%s-dust/%s", r->src, files[i]);
-        snprintf(to, PATH_SIZE + 300, "%s-dust/%s", r->dest, files[i]);
+        data_file(from, PATH_SIZE + 300, r->src, "%s", files[i]);
+        data_file(to, PATH_SIZE + 300, r->dest, "%s", files[i]);
         rv = copy_plain(r, from, to, i == 0, e);
     }
-    snprintf(to, PATH_SIZE + 300, "%s-dust/raft", r->dest);
+    data_file(to, PATH_SIZE + 300, r->dest, DATA_LOG);
     if (rv == DUST_OK && mkdir(to, 0700) != 0) {
         rv = err_sys(e, errno, "cannot create %s", to);
     }
-    snprintf(from, PATH_SIZE + 300, "%s-dust/raft", r->src);
+    data_file(from, PATH_SIZE + 300, r->src, DATA_LOG);
     dir = rv == DUST_OK ? opendir(from) : NULL;
     if (rv == DUST_OK && dir == NULL) {
         rv = err_sys(e, errno, "cannot read %s", from);
     }
     while (rv == DUST_OK && (errno = 0, d = readdir(dir)) != NULL) {
         if (d->d_name[0] != '.') {
-            snprintf(from, PATH_SIZE + 300, "%s-dust/raft/%s", r->src, d->d_name);
-            snprintf(to, PATH_SIZE + 300, "%s-dust/raft/%s", r->dest, d->d_name);
+            data_file(from, PATH_SIZE + 300, r->src, DATA_LOG "/%s", d->d_name);
+            data_file(to, PATH_SIZE + 300, r->dest, DATA_LOG "/%s", d->d_name);
             rv = copy_plain(r, from, to, true, e);
         }
     }
@@ -222,13 +223,10 @@ int recovery_copy_log(struct recovery *r, struct err *e)
 static int copy_sums(struct recovery *r, struct err *e)
 {
     static const char *const files[] = {"sums", "sums-next"};
-    char from[PATH_SIZE + 32], to[PATH_SIZE + 32];
     int rv = DUST_OK;
 
     for (size_t i = 0; rv == DUST_OK && i < sizeof files / sizeof files[0]; i++) {
-        snprintf(from, sizeof from, "%s-dust/%s", r->src, files[i]);
-        snprintf(to, sizeof to, "%s-dust/%s", r->dest, files[i]);
-        rv = copy_plain(r, from, to, false, e);
+        rv = copy_plain(r, DATA_FILE(r->src, files[i]), DATA_FILE(r->dest, files[i]), false, e);
     }
     return rv;
 }
@@ -255,7 +253,6 @@ static int copy_all(struct recovery *r, struct err *e)
 /* Copy while nobody can have the member open. */
 static int copy_locked(struct recovery *r, struct err *e)
 {
-    char dir[PATH_SIZE + 16];
     struct hostlock lock;
     int rv;
 
@@ -266,8 +263,7 @@ static int copy_locked(struct recovery *r, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    snprintf(dir, sizeof dir, "%s-dust", r->src);
-    rv = hostlock_take_to_read(&lock, dir, e);
+    rv = hostlock_take_to_read(&lock, DATA_DIR(r->src), e);
     if (rv == DUST_OK) {
         rv = copy_all(r, e);
     }
@@ -341,8 +337,7 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
         return rv;
     }
     if (r->listing != NULL) {
-        snprintf(dir, PATH_SIZE + 16, "%s-dust", r->src);
-        (void)label_load(dir, &label, NULL);
+        (void)label_load(data_dir(dir, PATH_SIZE + 16, r->src), &label, NULL);
         label.id = r->listing->id;
     }
     rv = salvage_database(r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->force, &r->found, e);
@@ -368,7 +363,7 @@ static int open_copy(struct recovery *r, struct err *e)
     OFF_STACK(char, dir, PATH_SIZE + 16);
     int rv = DUST_OK;
 
-    snprintf(dir, PATH_SIZE + 16, "%s-dust", r->dest);
+    data_dir(dir, PATH_SIZE + 16, r->dest);
     if (r->has_folder && r->log == NULL) {
         rv = member_load(dir, &r->self, e);
     }

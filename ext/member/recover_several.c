@@ -20,6 +20,7 @@
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
 
@@ -55,10 +56,10 @@ static int first_in(const char *dir, char first[FIRST_PATH_SIZE], struct err *e)
 
     first[0] = '\0';
     while (stream != NULL && rv == DUST_OK && (d = readdir(stream)) != NULL) {
-        size_t len = strlen(d->d_name);
+        size_t len = strlen(d->d_name) > strlen(DATA_SUFFIX) ? strlen(d->d_name) - strlen(DATA_SUFFIX) : 0;
 
-        snprintf(path, PATH_SIZE + 300, "%s/%.*s", dir, (int)(len > 5 ? len - 5 : 0), d->d_name);
-        if (len <= 5 || strcmp(d->d_name + len - 5, "-dust") != 0 || first_of(path, found, NULL) != DUST_OK) {
+        snprintf(path, PATH_SIZE + 300, "%s/%.*s", dir, (int)len, d->d_name);
+        if (len == 0 || strcmp(d->d_name + len, DATA_SUFFIX) != 0 || first_of(path, found, NULL) != DUST_OK) {
             continue;
         }
         if (first[0] != '\0' && strcmp(first, found) != 0) {
@@ -103,12 +104,12 @@ static void choose_source(struct several *s, const struct listing *l)
     OFF_STACK(struct label, label, 1);
     OFF_STACK(char, dir, PATH_SIZE + 16);
 
-    snprintf(one->src, PATH_SIZE - 1, "%.900s-dust/databases/%llu", s->log.src, (unsigned long long)l->id);
+    data_file(one->src, PATH_SIZE - 1, s->log.src, DATA_OTHERS "/%llu", (unsigned long long)l->id);
     if (access(one->src, F_OK) != 0) {
         memset(one->src, 0, sizeof one->src);
         snprintf(one->src, PATH_SIZE - 1, "%.800s/%s", s->root.dir, l->name);
     }
-    snprintf(dir, PATH_SIZE + 16, "%s-dust", one->src);
+    data_dir(dir, PATH_SIZE + 16, one->src);
     file = unmark_inspect(one->lib->base, one->src);
     one->is_missing =
         file.kind == FILE_MISSING || file.kind == FILE_PLAIN ||
@@ -213,8 +214,7 @@ static int recover_locked(struct several *s, bool is_directory, char said[ERR_TE
     if (rv != DUST_OK) {
         return rv;
     }
-    snprintf(dir, PATH_SIZE + 16, "%s-dust", s->log.src);
-    rv = hostlock_take_to_read(&lock, dir, e);
+    rv = hostlock_take_to_read(&lock, data_dir(dir, PATH_SIZE + 16, s->log.src), e);
     rv = rv == DUST_OK ? read_log(s, e) : rv;
     rv = rv != DUST_OK ? rv : is_directory ? recover_all(s, said, e) : recover_added(s, said, e);
     recovery_undo(&s->log, e);

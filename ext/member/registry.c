@@ -36,7 +36,7 @@
 #include "vfs/file/journals.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/link.h"
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/place.h"
 
@@ -119,10 +119,9 @@ struct hosted *registry_next(struct hosted *h)
 
 struct hosted *registry_find_folder(const char *path)
 {
-    char name[PATH_SIZE + 16];
+    const char *name = DATA_FILE(path, DATA_HOST);
     struct hosted *h;
 
-    snprintf(name, sizeof name, "%s-dust/host", path);
     for (h = atomic_load(&registry.first); h != NULL; h = h->next) {
         if (!atomic_load(&h->gone) && place_is(&h->db->host_place, name)) {
             break;
@@ -331,18 +330,14 @@ void registry_add(struct hosted *h, const char *address)
 
 static bool is_copied(const char *path)
 {
-    char dir[PATH_SIZE + 16];
-
-    snprintf(dir, sizeof dir, "%s-dust", path);
-    return place_is(&registry.copied, dir);
+    return place_is(&registry.copied, DATA_DIR(path));
 }
 
 int registry_begin_copy(const char *path, struct err *e)
 {
-    char dir[PATH_SIZE + 16];
+    const char *dir = DATA_DIR(path);
     int rv = DUST_OK;
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
     begin_opening();
     if (registry_find(path, (int)strlen(path)) != NULL || registry_find_folder(path) != NULL) {
         rv = err_set(e, DUST_BUSY,
@@ -401,12 +396,10 @@ int registry_resume(
 
 bool registry_is_claimed(const char *path)
 {
-    char dir[PATH_SIZE + 16];
     bool claimed;
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
     begin_opening(); /* looking at a host lock of this process would release it */
-    claimed = registry_find_folder(path) != NULL || (!is_copied(path) && folder_in_use(dir));
+    claimed = registry_find_folder(path) != NULL || (!is_copied(path) && folder_in_use(DATA_DIR(path)));
     pthread_mutex_unlock(&registry.opening);
     return claimed;
 }

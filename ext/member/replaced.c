@@ -29,9 +29,9 @@
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define NAME_SIZE (PATH_SIZE + 32)
 
@@ -39,13 +39,9 @@
 
 bool replaced_is_used(const char *path)
 {
-    char dir[NAME_SIZE];
-    bool used;
-    int fd;
+    int fd = fd_high(open(DATA_DIR(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    bool used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
-    fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-    used = fd >= 0 ? users_of_directory(fd) : errno != ENOENT;
     if (fd >= 0) {
         close(fd);
     }
@@ -107,11 +103,9 @@ bool replaced_since_close(struct hosted *h)
 
 static bool is_single_member(const char *path)
 {
-    char dir[PATH_SIZE + 8];
     struct member self;
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
-    return member_load(dir, &self, NULL) == DUST_OK && member_is_alone(&self);
+    return member_load(DATA_DIR(path), &self, NULL) == DUST_OK && member_is_alone(&self);
 }
 
 int replaced_error(const char *path, const char *reason, struct err *e)
@@ -171,10 +165,9 @@ static int move_directory(const char *dir, int dir_fd, struct predecessor *old, 
 
 int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predecessor *old, struct err *e)
 {
-    char dir[PATH_SIZE + 8];
+    const char *dir = DATA_DIR(path);
     int fd, rv;
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
     snprintf(old->dir, sizeof old->dir, "%s.old", dir);
     fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (fd < 0) {
@@ -202,10 +195,7 @@ int replaced_set_aside(struct sqlite_lib *lib, const char *path, struct predeces
 
 void replaced_put_back(const char *path, const struct predecessor *old)
 {
-    char dir[NAME_SIZE];
-
-    snprintf(dir, sizeof dir, "%s-dust", path);
-    (void)renameat2(AT_FDCWD, old->dir, AT_FDCWD, dir, RENAME_NOREPLACE);
+    (void)renameat2(AT_FDCWD, old->dir, AT_FDCWD, DATA_DIR(path), RENAME_NOREPLACE);
 }
 
 /* ---- a member of a larger cluster fetches its pages again ---- */
@@ -236,8 +226,7 @@ int replaced_make_room(const char *path, struct err *e)
         return err_sys(e, errno, "cannot create %s", path);
     }
     /* The `member` file has the permissions of the member's own database, whatever has taken its place. */
-    snprintf(from, sizeof from, "%s-dust/member", path);
-    ownership_copy(from, fd);
+    ownership_copy(data_file(from, sizeof from, path, DATA_MEMBER), fd);
     close(fd);
     return folder_flush_parent(path, e);
 }

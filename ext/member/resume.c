@@ -26,8 +26,8 @@
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/path.h"
 
 #define ATTACH_MS 15000u /* for a host that is just starting */
 #define MADE_MS 1000u    /* for a folder that was made just now to be in use */
@@ -48,16 +48,14 @@ static int unfinished_start(
         (content->marked && !vid_equal(&content->id, &self->cluster))) {
         return DUST_OK;
     }
-    snprintf(name, sizeof name, "%s-dust/raft", path);
-    rv = storage_begun(name, &log, e);
+    rv = storage_begun(data_file(name, sizeof name, path, DATA_LOG), &log, e);
     if (rv != DUST_OK || log) {
         return rv;
     }
     dir = opendir(name);
     while (dir != NULL && (d = readdir(dir)) != NULL) {
         if (d->d_name[0] != '.') {
-            snprintf(name, sizeof name, "%s-dust/raft/%s", path, d->d_name);
-            unlink(name);
+            unlink(data_file(name, sizeof name, path, DATA_LOG "/%s", d->d_name));
         }
     }
     if (dir != NULL) {
@@ -71,10 +69,8 @@ static int unfinished_start(
 static void wait_for_member(const char *dir)
 {
     uint64_t begun = clock_ms();
-    char name[PATH_SIZE + 8];
 
-    snprintf(name, sizeof name, "%s/member", dir);
-    while (access(name, F_OK) != 0 && errno == ENOENT && access(dir, F_OK) == 0 &&
+    while (access(DATA_IN(dir, DATA_MEMBER), F_OK) != 0 && errno == ENOENT && access(dir, F_OK) == 0 &&
            clock_ms() - begun < (folder_in_use(dir) ? ATTACH_MS : MADE_MS)) {
         poll(NULL, 0, 20);
     }
@@ -356,8 +352,7 @@ int resume_member(
     opt->mode = NODE_RESUME;
     opt->election_ms = o->election_ms;
     opt->vote_later = o->vote_later;
-    snprintf(dir, PATH_SIZE, "%s-dust", path);
-    wait_for_member(dir);
+    wait_for_member(data_dir(dir, PATH_SIZE, path));
     rv = load(path, dir, o, &opt->self, e);
     if (rv == DUST_OK && o->keyfile != NULL) {
         rv = keys_read(o->keyfile, &given, e);

@@ -11,11 +11,11 @@
 
 #include "raft/util/smallfile.h"
 #include "vfs/disk/hostlock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 /* Make the folder in which a file lies know durably what is in it. */
 int folder_flush_parent(const char *path, struct err *e)
@@ -60,36 +60,32 @@ static int remove_content(const char *path, bool has_been, struct err *e)
     struct err why;
     DIR *dir;
 
-    snprintf(name, PATH_SIZE + 300, "%s-dust/member", path);
-    if (unlink(name) != 0 && errno != ENOENT && has_been) {
+    if (unlink(data_file(name, PATH_SIZE + 300, path, DATA_MEMBER)) != 0 && errno != ENOENT && has_been) {
         return useless(path, e);
     }
-    snprintf(name, PATH_SIZE + 300, "%s-dust", path);
+    data_dir(name, PATH_SIZE + 300, path);
     if (folder_flush(name, &why) != DUST_OK && has_been && access(name, F_OK) == 0) {
         return err_set(
             e, why.code, "delete %s-dust: it is no longer needed, but dust could not remove it: %s", path, why.text);
     }
-    snprintf(name, PATH_SIZE + 300, "%s-dust/raft", path);
-    dir = opendir(name);
+    dir = opendir(data_file(name, PATH_SIZE + 300, path, DATA_LOG));
     while (dir != NULL && (d = readdir(dir)) != NULL) {
         if (d->d_name[0] != '.') {
-            snprintf(name, PATH_SIZE + 300, "%s-dust/raft/%s", path, d->d_name);
-            unlink(name);
+            unlink(data_file(name, PATH_SIZE + 300, path, DATA_LOG "/%s", d->d_name));
         }
     }
     if (dir != NULL) {
         closedir(dir);
     }
-    snprintf(name, PATH_SIZE + 300, "%s-dust/raft", path);
+    data_file(name, PATH_SIZE + 300, path, DATA_LOG);
     if (dir != NULL) {
         folder_flush(name, NULL); /* another member may be made here */
     }
     rmdir(name);
-    snprintf(name, PATH_SIZE + 300, "%s-dust/databases", path); /* the stand-ins of a join that has failed */
+    data_file(name, PATH_SIZE + 300, path, DATA_OTHERS); /* the stand-ins of a join that has failed */
     nftw(name, remove_one, 4, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        snprintf(name, PATH_SIZE + 300, "%s-dust/%s", path, names[i]);
-        unlink(name);
+        unlink(data_file(name, PATH_SIZE + 300, path, "%s", names[i]));
     }
     return DUST_OK;
 }
@@ -101,8 +97,8 @@ int folder_clear(const char *path, struct err *e)
     OFF_STACK(char, dir, PATH_SIZE + 8);
     int rv = remove_content(path, true, e);
 
-    snprintf(dir, PATH_SIZE + 8, "%s-dust", path);
-    snprintf(name, PATH_SIZE + 32, "%s/raft", dir);
+    data_dir(dir, PATH_SIZE + 8, path);
+    snprintf(name, PATH_SIZE + 32, "%s/" DATA_LOG, dir);
     if (rv == DUST_OK && access(name, F_OK) == 0) {
         return err_set(e, DUST_IO, "cannot remove %s, which an earlier start has left: delete %s", name, dir);
     }
@@ -116,7 +112,7 @@ int folder_clear(const char *path, struct err *e)
 
 static int remove_all(const char *path, bool has_been, struct err *e)
 {
-    static const char *const last[] = {"bootstrap", "abandoned", "host"};
+    static const char *const last[] = {"bootstrap", "abandoned", DATA_HOST};
     char name[PATH_SIZE + 32];
     int rv = remove_content(path, has_been, e);
 
@@ -124,11 +120,9 @@ static int remove_all(const char *path, bool has_been, struct err *e)
         return rv;
     }
     for (size_t i = 0; i < sizeof last / sizeof last[0]; i++) {
-        snprintf(name, sizeof name, "%s-dust/%s", path, last[i]);
-        unlink(name);
+        unlink(data_file(name, sizeof name, path, "%s", last[i]));
     }
-    snprintf(name, sizeof name, "%s-dust", path);
-    if (rmdir(name) != 0 && errno != ENOENT) {
+    if (rmdir(data_dir(name, sizeof name, path)) != 0 && errno != ENOENT) {
         return useless(path, e);
     }
     return folder_flush_parent(path, e);
@@ -141,7 +135,7 @@ int folder_remove(const char *path, struct err *e)
 
 int folder_check_new(const char *path, struct err *e)
 {
-    static const char *const suffixes[] = {"", "-dust", "-journal", "-wal"};
+    static const char *const suffixes[] = {"", DATA_SUFFIX, "-journal", "-wal"};
     char name[PATH_SIZE + 16];
     struct stat st;
 
@@ -172,11 +166,10 @@ void folder_undo(const char *path, struct err *e)
 bool folder_in_use(const char *dir)
 {
     struct hostlock lock;
-    char name[PATH_SIZE + 8];
     bool yes;
 
-    snprintf(name, sizeof name, "%s/host", dir);
-    lock.fd = fd_high(open(name, O_RDWR | O_CLOEXEC | O_NOFOLLOW)); /* not made: it may be about to be removed */
+    /* not made: it may be about to be removed */
+    lock.fd = fd_high(open(DATA_IN(dir, DATA_HOST), O_RDWR | O_CLOEXEC | O_NOFOLLOW));
     yes = lock.fd >= 0 && hostlock_holder(&lock) != 0;
     hostlock_close(&lock);
     return yes;
@@ -184,11 +177,9 @@ bool folder_in_use(const char *dir)
 
 int folder_refuse(const char *path, struct err *e)
 {
-    char dir[PATH_SIZE + 8], member[sizeof dir + 8];
+    const char *dir = DATA_DIR(path);
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
-    snprintf(member, sizeof member, "%s/member", dir);
-    return access(member, F_OK) != 0 && errno == ENOENT
+    return access(DATA_FILE(path, DATA_MEMBER), F_OK) != 0 && errno == ENOENT
                ? err_set(e, DUST_EXISTS,
                      "%s already exists but has no `member` file (a start, join or leave was interrupted, or files "
                      "were removed): delete %s unless you need it, and try again",
@@ -201,7 +192,7 @@ int folder_make(const char *path, struct err *e)
     char dir[PATH_SIZE];
     int rv;
 
-    if (snprintf(dir, sizeof dir, "%s-dust", path) >= (int)sizeof dir) {
+    if (snprintf(dir, sizeof dir, "%s" DATA_SUFFIX, path) >= (int)sizeof dir) {
         return err_set(e, DUST_MISUSE, "the path is too long");
     }
     if (mkdir(dir, 0700) != 0) {

@@ -1,18 +1,14 @@
 #include "ext/util/leaving.h"
 
 #include <fcntl.h>
-#include <stdio.h>
 #include <unistd.h>
 
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/path.h"
 
 static int open_sign(const char *dir)
 {
-    char name[PATH_SIZE + 16];
-
-    snprintf(name, sizeof name, "%s/raft", dir);
-    return fd_high(open(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    return fd_high(open(DATA_IN(dir, DATA_LOG), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
 }
 
 int leaving_raise(const char *dir, enum leaving_sign which)

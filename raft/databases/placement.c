@@ -26,17 +26,17 @@
 #include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
 #define OWN_PATH_SIZE (PATH_SIZE + 32)
 #define LONG_PATH_SIZE (OWN_PATH_SIZE + 64)
 
 /* What the data directory of an added database can have. The label is last. */
-static const char *const own_names[] = {"/socket", "/pages", "/pages.new", "/incoming", "/scratch", "/sums",
-    "/sums-next", "/host", "/database.new", "/database"};
+static const char *const own_names[] = {"/socket", "/pages", "/pages.new", "/" DATA_INCOMING, "/scratch", "/sums",
+    "/sums-next", "/" DATA_HOST, "/" DATA_LABEL ".new", "/" DATA_LABEL};
 #define N_OWN_NAMES (sizeof own_names / sizeof own_names[0])
 
 struct paths {
@@ -86,7 +86,7 @@ static int find_paths(const struct placement *p, struct paths *out, struct err *
     memset(out->own, 0, sizeof out->own);
     memset(out->stand_in, 0, sizeof out->stand_in);
     if (snprintf(out->own, sizeof out->own, "%s/%s", out->root.dir, p->listing.name) >= PATH_SIZE - 64 ||
-        snprintf(out->stand_in, sizeof out->stand_in, "%s/databases/%llu", p->first->dir,
+        snprintf(out->stand_in, sizeof out->stand_in, "%s/" DATA_OTHERS "/%llu", p->first->dir,
             (unsigned long long)p->listing.id) >= PATH_SIZE - 64 ||
         strlen(out->root.first) > DATABASE_NAME_MAX) {
         return err_set(e, DUST_TOOBIG, "the path of the database %s is too long: move the member to a shorter one",
@@ -138,7 +138,7 @@ static bool is_neighbours(const struct paths *paths, const struct label *label)
 
     snprintf(first, sizeof first, "%s/%s", paths->root.dir, label->first);
     return strcmp(label->first, paths->root.first) != 0 && strlen(first) < OWN_PATH_SIZE &&
-           exists(first, "-dust/member");
+           exists(first, DATA_SUFFIX "/" DATA_MEMBER);
 }
 
 static int find_owner(const struct placement *p, const struct paths *paths, const char *path, struct label *label,
@@ -149,7 +149,7 @@ static int find_owner(const struct placement *p, const struct paths *paths, cons
     int rv;
 
     *out = OWNER_OTHER;
-    if (lstat(suffixed(path, "-dust", dir), &st) == 0 && !S_ISDIR(st.st_mode)) {
+    if (lstat(suffixed(path, DATA_SUFFIX, dir), &st) == 0 && !S_ISDIR(st.st_mode)) {
         return DUST_OK;
     }
     rv = label_load(dir, label, e);
@@ -202,10 +202,10 @@ static int remove_directory(const char *path, struct err *e)
     OFF_STACK(char, dir, LONG_PATH_SIZE);
     OFF_STACK(char, name, LONG_PATH_SIZE);
 
-    if (!exists(path, "-dust")) {
+    if (!exists(path, DATA_SUFFIX)) {
         return DUST_OK;
     }
-    suffixed(path, "-dust", dir);
+    suffixed(path, DATA_SUFFIX, dir);
     for (size_t i = 0; i < N_OWN_NAMES; i++) {
         if (unlink(suffixed(dir, own_names[i], name)) != 0 && errno != ENOENT) {
             return err_sys(e, errno, "cannot remove %s", name);
@@ -291,7 +291,7 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 
     rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths, paths->own, &p->label, &owner, e) : rv;
     rv = rv == DUST_OK && owner == OWNER_THIS ? end_move(paths, e) : rv;
-    if (rv == DUST_OK && (exists(paths->stand_in, "") || exists(paths->stand_in, "-dust"))) {
+    if (rv == DUST_OK && (exists(paths->stand_in, "") || exists(paths->stand_in, DATA_SUFFIX))) {
         rv = owner == OWNER_THIS ? remove_directory(paths->own, e) : DUST_OK; /* the file there is another one */
         return rv == DUST_OK ? set_aside(p, paths->stand_in, p->first->path, p->listing.id, e) : rv;
     }
@@ -365,7 +365,7 @@ static int make_label(struct placement *p, const struct paths *paths, bool is_ne
     struct label found;
     int fd, rv;
 
-    if (mkdir(suffixed(p->path, "-dust", dir), 0700) != 0 && errno != EEXIST) {
+    if (mkdir(suffixed(p->path, DATA_SUFFIX, dir), 0700) != 0 && errno != EEXIST) {
         return err_sys(e, errno, "cannot create %s", dir);
     }
     if (is_new) {
@@ -430,9 +430,10 @@ static int move_in(struct placement *p, const struct paths *paths, struct err *e
     if (rv == DUST_OK && exists(paths->stand_in, "")) {
         rv = checkpoint_recover(p->first->base, paths->stand_in, e);
     }
-    if (rv == DUST_OK && exists(paths->stand_in, "-dust")) {
+    if (rv == DUST_OK && exists(paths->stand_in, DATA_SUFFIX)) {
         rv = remove_directory(paths->own, e);
-        if (rv == DUST_OK && rename(suffixed(paths->stand_in, "-dust", from), suffixed(paths->own, "-dust", to)) != 0) {
+        if (rv == DUST_OK &&
+            rename(suffixed(paths->stand_in, DATA_SUFFIX, from), suffixed(paths->own, DATA_SUFFIX, to)) != 0) {
             rv = err_sys(e, errno, "cannot move %s to %s", from, to);
         }
         rv = rv == DUST_OK ? flush_parent(paths->own, e) : rv;
@@ -496,7 +497,7 @@ int placement_open(struct placement *p, struct err *e)
     is_free = owner != OWNER_OTHER && (placement_is_free(p->first->base, paths->own) || is_own_blank(p, owner));
     if (is_free && has_stand_in) {
         rv = move_in(p, paths, e);
-        is_free = rv == DUST_OK || !exists(paths->stand_in, "-dust"); /* else it stays where it is */
+        is_free = rv == DUST_OK || !exists(paths->stand_in, DATA_SUFFIX); /* else it stays where it is */
         rv = is_free ? rv : DUST_OK;
     } else if (is_free) {
         rv = empty_file(paths->own, e);

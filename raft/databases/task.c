@@ -9,14 +9,14 @@
 #include "raft/replication/catalog.h"
 #include "raft/util/smallfile.h"
 #include "vfs/ipc/takeover.h"
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 
 static void remove_store(const struct database *db)
 {
     char path[PATH_SIZE + 16];
 
-    snprintf(path, sizeof path, "%s/pages%s", db->dir, db->named ? "" : ".new");
+    snprintf(path, sizeof path, "%s/" DATA_PAGES "%s", db->dir, db->named ? "" : ".new");
     unlink(path);
 }
 

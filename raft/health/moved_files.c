@@ -8,13 +8,12 @@
  * It comes back when the files are in place again (node/restart.c). If the file system hangs, only the check waits. */
 #include "raft/health/moved_files.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "raft/core/state.h"
 #include "raft/util/work.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define CHECK_TICKS 50u
 
@@ -32,11 +31,8 @@ struct moved_files *moved_files_new(void)
 
 void moved_files_start(struct node *n)
 {
-    char name[PATH_SIZE + 8];
-
     if (!n->db->raft_place.known) { /* this is the first instance */
-        snprintf(name, sizeof name, "%s/raft", n->db->dir);
-        place_note(&n->db->raft_place, name);
+        place_note(&n->db->raft_place, DATA_IN(n->db->dir, DATA_LOG));
     }
 }
 

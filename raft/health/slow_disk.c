@@ -8,8 +8,8 @@
 #include "raft/core/health_table.h"
 #include "raft/util/work.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define SLOW_US 100000U
 #define FORGETS 4U /* a quicker flush divides the estimate by at most this */
@@ -61,11 +61,10 @@ uint64_t slow_disk_flush_us(struct node *n)
 static void probe_run(struct work *work)
 {
     struct node *n = work->data;
-    char path[PATH_SIZE];
+    const char *path = DATA_IN(n->db->dir, DATA_PROBE);
     uint64_t begun_us = clock_us();
     int fd;
 
-    snprintf(path, sizeof path, "%s/probe", n->db->dir);
     fd = ownership_open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW);
     n->slow_disk->probe_us = fd >= 0 && pwrite(fd, "", 1, 0) == 1 && fsync(fd) == 0 ? clock_us() - begun_us + 1 : 0;
     if (fd >= 0) {

@@ -3,6 +3,8 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "vfs/util/data_dir.h"
+
 static bool ends_with(const char *part, size_t len, const char *suffix)
 {
     size_t n = strlen(suffix);
@@ -18,7 +20,7 @@ static bool is(const char *part, size_t len, const char *text)
 static bool is_reserved(const char *part, size_t len)
 {
     static const char *const suffixes[] = {
-        "-dust", "-dust.old", "-journal", "-wal", "-shm", "-replaced", "-restoring", "-restoring.partial"};
+        DATA_SUFFIX, (DATA_SUFFIX ".old"), "-journal", "-wal", "-shm", "-replaced", "-restoring", "-restoring.partial"};
     size_t digits = 0;
 
     for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {

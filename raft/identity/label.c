@@ -11,16 +11,14 @@
  *   104      the two names, and the XXH3 of everything before it in 8 bytes */
 #include "raft/identity/label.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "raft/util/smallfile.h"
 #include "vfs/format/page_sum.h"
 #include "vfs/util/bytes.h"
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 
-#define FILE_NAME "database"
 #define MAGIC "dustbase"
 #define FORMAT 1
 #define OFF_NAMES 104
@@ -63,7 +61,7 @@ int label_load(const char *dir, struct label *out, struct err *e)
 {
     char path[PATH_SIZE], bytes[BYTES_MAX + 1];
     size_t len = 0;
-    int rv = smallfile_path(path, dir, FILE_NAME, e);
+    int rv = smallfile_path(path, dir, DATA_LABEL, e);
 
     rv = rv == DUST_OK ? smallfile_read(path, bytes, BYTES_MAX, &len, e) : rv;
     if (rv != DUST_OK && rv != DUST_TOOBIG) {
@@ -96,13 +94,10 @@ int label_save(const char *dir, const struct label *label, struct err *e)
     memcpy(bytes + OFF_NAMES, label->name, name_len);
     memcpy(bytes + OFF_NAMES + name_len, label->first, first_len);
     put64(bytes + len, page_sum(bytes, len));
-    return smallfile_save(dir, FILE_NAME, (const char *)bytes, len + SUM_SIZE, e);
+    return smallfile_save(dir, DATA_LABEL, (const char *)bytes, len + SUM_SIZE, e);
 }
 
 bool label_exists(const char *path)
 {
-    char name[PATH_SIZE + 32];
-
-    snprintf(name, sizeof name, "%s-dust/" FILE_NAME, path);
-    return access(name, F_OK) == 0;
+    return access(DATA_FILE(path, DATA_LABEL), F_OK) == 0;
 }

@@ -43,8 +43,8 @@
 #include <string.h>
 
 #include "raft/util/smallfile.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/path.h"
 
 #define FORMAT 1
 #define FILE_MAX 4608 /* bytes; member_save writes less than 4300, and less than 3900 without host names */
@@ -368,7 +368,7 @@ int member_load(const char *dir, struct member *out, struct err *e)
     size_t n;
     int rv;
 
-    rv = smallfile_path(path, dir, "member", e);
+    rv = smallfile_path(path, dir, DATA_MEMBER, e);
     if (rv == DUST_OK) {
         rv = smallfile_read(path, text, FILE_MAX, &n, e);
     }
@@ -405,11 +405,11 @@ int member_save(const char *dir, const struct member *m, struct err *e)
     OFF_STACK(char, path, PATH_SIZE);
 
     if (!member_valid(m)) {
-        if (smallfile_path(path, dir, "member", e) != DUST_OK) {
+        if (smallfile_path(path, dir, DATA_MEMBER, e) != DUST_OK) {
             return DUST_MISUSE;
         }
         return err_set(e, DUST_MISUSE, "%s was not written: a value is missing or invalid",
             smallfile_shown(path));
     }
-    return smallfile_save(dir, "member", text, member_print(m, text), e);
+    return smallfile_save(dir, DATA_MEMBER, text, member_print(m, text), e);
 }

@@ -9,25 +9,19 @@
 
 #include "raft/identity/database_name.h"
 #include "raft/util/smallfile.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
 #define FILE_NAME "root"
 
-static void data_directory(const char *first_path, const char *below, char out[PATH_SIZE + 32])
-{
-    snprintf(out, PATH_SIZE + 32, "%s-dust%s", first_path, below);
-}
-
 static int read_levels(const char *first_path, unsigned *levels, struct err *e)
 {
-    char path[PATH_SIZE + 32], text[4];
+    const char *path = DATA_FILE(first_path, FILE_NAME);
+    char text[4];
     size_t len = 0;
-    int rv;
+    int rv = smallfile_read(path, text, sizeof text - 1, &len, e);
 
-    data_directory(first_path, "/" FILE_NAME, path);
-    rv = smallfile_read(path, text, sizeof text - 1, &len, e);
     *levels = 0;
     if (rv != DUST_OK && rv != DUST_TOOBIG) {
         return rv == DUST_NOTFOUND ? DUST_OK : rv;
@@ -59,7 +53,6 @@ int root_load(const char *first_path, struct root *out, struct err *e)
 int root_raise(const char *first_path, const char *dir, struct err *e)
 {
     size_t len = strcmp(dir, "/") == 0 ? 0 : strlen(dir);
-    char data_dir[PATH_SIZE + 32];
     unsigned wanted = 0, levels;
     int rv;
 
@@ -73,9 +66,8 @@ int root_raise(const char *first_path, const char *dir, struct err *e)
         return DUST_OK;
     }
     rv = read_levels(first_path, &levels, e);
-    data_directory(first_path, "", data_dir);
     return rv == DUST_OK && wanted > levels
-               ? smallfile_save(data_dir, FILE_NAME, (const char[]){(char)('0' + wanted), '\n'}, 2, e)
+               ? smallfile_save(DATA_DIR(first_path), FILE_NAME, (const char[]){(char)('0' + wanted), '\n'}, 2, e)
                : rv;
 }
 
@@ -86,21 +78,16 @@ int root_fix(const char *first_path, struct err *e)
     if (root_is_fixed(first_path)) {
         return DUST_OK;
     }
-    data_directory(first_path, "/databases", path);
-    if (mkdir(path, 0700) != 0 && errno != EEXIST) {
+    if (mkdir(data_file(path, sizeof path, first_path, DATA_OTHERS), 0700) != 0 && errno != EEXIST) {
         return err_sys(e, errno, "cannot create %s", path);
     }
     ownership_follow(first_path);
-    data_directory(first_path, "", path);
-    return folder_flush(path, e);
+    return folder_flush(data_dir(path, sizeof path, first_path), e);
 }
 
 bool root_is_fixed(const char *first_path)
 {
-    char path[PATH_SIZE + 32];
-
-    data_directory(first_path, "/databases", path);
-    return access(path, F_OK) == 0;
+    return access(DATA_FILE(first_path, DATA_OTHERS), F_OK) == 0;
 }
 
 bool root_awaits_restored(const char *first_path)

@@ -26,7 +26,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -42,8 +41,8 @@
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "raft/util/work.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define WAIT_FIRST_MS 300u
 #define WAIT_MAX_MS 5000u
@@ -160,7 +159,7 @@ static void probe_run(struct work *work)
     struct node *n = work->data;
     struct err *e = &n->restart->result;
     static const char bytes[4096];
-    char path[PATH_SIZE];
+    const char *path = DATA_IN(n->db->dir, DATA_PROBE);
     int fd, rv;
 
     e->code = DUST_OK;
@@ -168,7 +167,6 @@ static void probe_run(struct work *work)
     if (hostlock_take(&n->db->lock, n->db->dir, e) != DUST_OK || database_in_place(n->db, e) != DUST_OK) {
         return;
     }
-    snprintf(path, sizeof path, "%s/probe", n->db->dir);
     fd = ownership_open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0) {
         err_sys(e, errno, "cannot write to %s", n->db->dir);

@@ -23,8 +23,8 @@
 #include "raft/util/codes.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define RESERVED 16u
 #define HERE_BYTES ((size_t)128 << 10) /* the loop itself writes no more than that (log_write) */
@@ -558,11 +558,10 @@ struct io *io_new(void)
 int io_init(struct node *n, struct err *e)
 {
     struct raft_io *io = &n->io->raft_io;
-    char dir[PATH_SIZE];
+    const char *dir = DATA_IN(n->db->dir, DATA_LOG);
     int rv;
 
     n->io->node = n;
-    snprintf(dir, sizeof dir, "%s/raft", n->db->dir);
     mkdir(dir, 0700);
     ownership_inherit(dir);
     rv = folder_flush(n->db->dir, e); /* the folder's own name */

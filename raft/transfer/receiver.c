@@ -54,8 +54,8 @@
 #include "raft/replication/submit.h"
 #include "raft/util/work.h"
 #include "vfs/store/txn.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define RETRY_MS 1000u
 #define TRIES_MAX 10
@@ -135,7 +135,7 @@ static void free_held(struct raft_message *m)
 
 static void incoming_path(const struct node *n, char *out, size_t size)
 {
-    snprintf(out, size, "%s/incoming", n->receiver->transfer.replica->db->dir);
+    snprintf(out, size, "%s/" DATA_INCOMING, n->receiver->transfer.replica->db->dir);
 }
 
 static void stop_receiving(struct node *n, bool drop_message)

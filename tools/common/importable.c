@@ -7,6 +7,7 @@
 
 #include "raft/identity/database_name.h"
 #include "tools/common/member_path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 
 #define SQLITE_MAGIC "SQLite format 3"
@@ -34,8 +35,9 @@ bool is_importable(const char *path)
     bool is_sqlite;
     int fd;
 
-    if (has_reserved_name(path) || strstr(path, "-dust/") != NULL || lstat(path, &st) != 0 || !S_ISREG(st.st_mode) ||
-        is_member(path) || (fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)) < 0) {
+    if (has_reserved_name(path) || strstr(path, DATA_SUFFIX "/") != NULL || lstat(path, &st) != 0 ||
+        !S_ISREG(st.st_mode) || is_member(path) ||
+        (fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)) < 0) {
         return false;
     }
     is_sqlite = read(fd, magic, sizeof magic) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "vfs/format/mark.h"
+#include "vfs/util/data_dir.h"
 
 const char *real_path(const char *path, char out[REAL_PATH_SIZE])
 {
@@ -23,7 +24,8 @@ bool is_member(const char *path)
     struct stat st;
 
     path = real_path(path, real);
-    return snprintf(dir, sizeof dir, "%s-dust", path) < (int)sizeof dir && stat(dir, &st) == 0 && S_ISDIR(st.st_mode);
+    return snprintf(dir, sizeof dir, "%s" DATA_SUFFIX, path) < (int)sizeof dir && stat(dir, &st) == 0 &&
+           S_ISDIR(st.st_mode);
 }
 
 bool has_marks(const char *path, bool alone)

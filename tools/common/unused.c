@@ -5,11 +5,11 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 
 static const char *mark_of(const char *path, char out[PATH_SIZE])
 {
-    return snprintf(out, PATH_SIZE, "%s-dust/unused", path) < PATH_SIZE ? out : "";
+    return snprintf(out, PATH_SIZE, "%s" DATA_SUFFIX "/unused", path) < PATH_SIZE ? out : "";
 }
 
 void unused_mark(const char *path)

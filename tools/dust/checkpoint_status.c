@@ -1,14 +1,14 @@
 /* `dust status` for a user who can only read the last checkpoint: it shows what the member's files say. */
-#include <stdio.h>
+#include "tools/dust/checkpoint_status.h"
 
 #include "raft/identity/member.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
-#include "tools/dust/checkpoint_status.h"
 #include "tools/dust/output.h"
 #include "tools/dust/query.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/data_dir.h"
 
 /* A row whose value is not known is left out. */
 #define STATUS_SQL                                                                                                     \
@@ -32,7 +32,7 @@ static bool read_checkpointed(sqlite3 *db, struct vid *id)
 
 int print_checkpoint_status(sqlite3 *db, bool json)
 {
-    char first[REAL_PATH_SIZE], dir[REAL_PATH_SIZE + 8], hex[VID_HEX_SIZE];
+    char first[REAL_PATH_SIZE], hex[VID_HEX_SIZE];
     sqlite3_stmt *stmt = NULL;
     struct member self;
     struct vid id;
@@ -41,8 +41,7 @@ int print_checkpoint_status(sqlite3 *db, bool json)
     if (sqlite3_prepare_v2(db, STATUS_SQL, -1, &stmt, NULL) != SQLITE_OK) {
         return complain_sql(db, NULL);
     }
-    snprintf(dir, sizeof dir, "%s-dust", first_database(sqlite3_db_filename(db, "main"), first));
-    if (member_load(dir, &self, NULL) == DUST_OK) {
+    if (member_load(DATA_DIR(first_database(sqlite3_db_filename(db, "main"), first)), &self, NULL) == DUST_OK) {
         sqlite3_bind_int64(stmt, 1, (sqlite3_int64)self.id);
         sqlite3_bind_text(stmt, 2, self.address, -1, SQLITE_STATIC);
     }

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "tools/common/member_path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/typed.h"
 
 #define ROUNDS                                                                                                         \
@@ -80,7 +81,7 @@ void cluster_keys_reload(const char *path, const char *keyfile, void (*log)(cons
     if (typed_is_blank(keyfile) || !is_member(path)) {
         return;
     }
-    snprintf(dir, sizeof dir, "%s-dust", real_path(path, real));
+    data_dir(dir, sizeof dir, real_path(path, real));
     snprintf(stored, sizeof stored, "%s/key", dir);
     fd = open(stored, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {

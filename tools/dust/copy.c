@@ -16,6 +16,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/data_dir.h"
 
 int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
 {
@@ -137,7 +138,7 @@ int run_restore(struct request *r)
     snprintf(beside, sizeof beside, "%s%s", real_path(path, real), is_into_directory ? "/" DIRECTORY_MEMBER : "");
     if (is_into_directory ? is_member(beside) : access(path, F_OK) == 0 || is_member(path)) {
         return complain(EXIT_FAILED, "%s%s already exists and will not be overwritten. Restore to another name", path,
-            access(path, F_OK) == 0 ? "" : "-dust");
+            access(path, F_OK) == 0 ? "" : DATA_SUFFIX);
     }
     if (dust_register() != SQLITE_OK) {
         return complain(EXIT_FAILED, CANNOT_REGISTER);

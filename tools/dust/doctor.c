@@ -14,6 +14,7 @@
 #include "tools/dust/subcommands.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 
 #define DOCTOR_TIMEOUT_MS 5000
 #define HELLO_MIN_MS 200
@@ -100,8 +101,7 @@ static int look(const struct request *r, const char *path, struct findings *foun
         return complain(
             EXIT_NO_MEMBER, "'%s' is not a member of a cluster. Give a member's database or directory", path);
     }
-    snprintf(dir, sizeof dir, "%s-dust", first);
-    rv = link_connect(&link.fd, dir, &e);
+    rv = link_connect(&link.fd, data_dir(dir, sizeof dir, first), &e);
     rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
     link_close(&link);
     if (rv == DUST_NOTFOUND || rv == DUST_AGAIN || rv == DUST_BUSY) {

@@ -15,6 +15,7 @@
 #include "tools/http/sql/session.h"
 #include "tools/http/util/endpoint.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 
 #ifndef DUST_VERSION_TEXT /* for tools that compile single files without meson */
 #define DUST_VERSION_TEXT "0.0.1"
@@ -137,7 +138,7 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
     struct session *session;
 
     snprintf(s->path, sizeof s->path, "%s", path);
-    snprintf(s->dir, sizeof s->dir, "%s-dust", s->path);
+    data_dir(s->dir, sizeof s->dir, s->path);
     session = session_take_for_server(&s->first, SESSION_OWN, LEVEL_STALE, error);
     if (session == NULL) {
         return false;

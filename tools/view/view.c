@@ -13,6 +13,7 @@
 #include "tools/view/byte_lock.h"
 #include "tools/view/view_impl.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
 
 #define LOCK_BYTE_LENT (LOCK_BYTE_SHARED + LOCK_BYTES_SHARED) /* the first byte after SQLite's locks */
@@ -71,11 +72,8 @@ void view_catch_up(struct view *v, pid_t thread)
 /* The WAL and the journal may be as large as a transaction, so they are on the member's disk. */
 static int open_scratch(const char *path)
 {
-    char name[PATH_MAX + 32];
-    int fd;
+    int fd = open(DATA_DIR(path), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
 
-    snprintf(name, sizeof name, "%s-dust", path);
-    fd = open(name, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
     return fd >= 0 || errno == ENOSPC ? fd : memfd_create("dust-scratch", MFD_CLOEXEC);
 }
 

@@ -16,9 +16,9 @@
 #include "vfs/format/new_header.h"
 #include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define DURABLE_WAIT_MS 2000u /* for the log to be on disk up to the version that is to be folded */
 
@@ -55,7 +55,7 @@ int database_prepare(
         goto fail;
     }
     memcpy(db->path, path, n);
-    sprintf(db->dir, "%s-dust", path);
+    data_dir(db->dir, n + 8, path);
     db->base = base;
     db->app_lock.fd = -1;
     db->options = *opt;
@@ -104,14 +104,12 @@ const char *database_left_text(const struct database *db)
 
 static int supersede(struct database *db, struct err *e)
 {
-    char pages[PATH_SIZE + 16];
     int rv;
 
     if (db->named) {
         return DUST_OK;
     }
-    snprintf(pages, sizeof pages, "%s/pages", db->dir);
-    rv = store_take_name(db->store, pages, e);
+    rv = store_take_name(db->store, DATA_IN(db->dir, DATA_PAGES), e);
     db->named = rv == DUST_OK;
     return rv;
 }

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "vfs/db/database.h"
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/place.h"
 
 static int moved_error(const char *name, const char *kind, struct err *e)
@@ -30,10 +30,9 @@ int database_in_place(struct database *db, struct err *e)
     if (database_file_in_place(db, e) != DUST_OK) {
         return DUST_MOVED;
     }
-    snprintf(name, sizeof name, "%s/host", db->dir);
-    if (place_lost(&db->host_place, name)) {
+    if (place_lost(&db->host_place, data_in(name, sizeof name, db->dir, DATA_HOST))) {
         return moved_error(db->dir, "directory", e);
     }
-    snprintf(name, sizeof name, "%s/raft", db->dir);
+    data_in(name, sizeof name, db->dir, DATA_LOG);
     return place_lost(&db->raft_place, name) ? moved_error(name, "directory", e) : DUST_OK;
 }

@@ -6,16 +6,16 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 int hostlock_open(struct hostlock *l, const char *dir, struct err *e)
 {
     char path[PATH_SIZE];
 
     l->fd = -1;
-    if (snprintf(path, sizeof path, "%s/host", dir) >= (int)sizeof path) {
+    if (snprintf(path, sizeof path, "%s/" DATA_HOST, dir) >= (int)sizeof path) {
         return err_set(e, DUST_MISUSE, "the path is too long");
     }
     l->fd = ownership_open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
@@ -99,13 +99,12 @@ void hostlock_close(struct hostlock *l)
 int hostlock_take_to_read(struct hostlock *l, const char *dir, struct err *e)
 {
     struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
-    char path[PATH_SIZE + 8];
+    const char *path = DATA_IN(dir, DATA_HOST);
     int rv = hostlock_open(l, dir, NULL);
 
     if (rv == DUST_OK) {
         return hostlock_take(l, dir, e);
     }
-    snprintf(path, sizeof path, "%s/host", dir);
     l->fd = fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
     if (l->fd < 0) { /* without the file, no process hosts the member */
         return errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot read %s", path);

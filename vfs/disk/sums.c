@@ -33,10 +33,10 @@
 #include <unistd.h>
 
 #include "vfs/format/page_sum.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define BLOCK 4096
 #define PER_BLOCK (BLOCK / 8 - 1)
@@ -209,13 +209,11 @@ static bool read_head(int fd, uint8_t head[40])
 
 bool sums_stored_version(const char *dir, struct vid *id)
 {
-    char path[PATH_SIZE + 16];
     uint8_t head[40];
     bool ok;
     int fd;
 
-    snprintf(path, sizeof path, "%s/sums", dir);
-    fd = fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
+    fd = fd_high(open(DATA_IN(dir, DATA_SUMS), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
     if (fd < 0) {
         return false;
     }
@@ -327,7 +325,7 @@ int sums_open(struct sums **out, const char *dir, const struct vid *id, bool *kn
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     snprintf(s->dir, sizeof s->dir, "%s", dir);
-    name(s, "sums", path);
+    name(s, DATA_SUMS, path);
     s->fd = ownership_open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
     if (s->fd < 0) {
         rv = err_sys(e, errno, "cannot open the checksums in %s", path);
@@ -531,13 +529,11 @@ struct sums_peek {
 static struct sums_peek *peek_new(const char *dir)
 {
     struct sums_peek *p = calloc(1, sizeof *p);
-    char path[PATH_SIZE];
 
     if (p == NULL) {
         return NULL;
     }
-    snprintf(path, sizeof path, "%s/sums", dir);
-    p->fd = fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
+    p->fd = fd_high(open(DATA_IN(dir, DATA_SUMS), O_RDONLY | O_CLOEXEC | O_NOFOLLOW));
     if (p->fd < 0) {
         free(p);
         return NULL;

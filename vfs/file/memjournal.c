@@ -19,7 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/scratch.h"
 
 #define CHUNK ((size_t)16 << 10)
@@ -77,7 +77,7 @@ static int take_scratch_chunk(struct memjournal *j, void **chunk)
     struct err e;
     int rv;
 
-    snprintf(dir, sizeof dir, "%.*s-dust", (int)(strlen(j->name) - strlen("-journal")), j->name);
+    snprintf(dir, sizeof dir, "%.*s" DATA_SUFFIX, (int)(strlen(j->name) - strlen("-journal")), j->name);
     rv = scratch_take(&j->scratch, dir, CHUNK, chunk, &e);
     if (rv == DUST_FULL) {
         j->full(j->name, &e);

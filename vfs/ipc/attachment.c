@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -12,7 +11,7 @@
 
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
 
 #define HELLO_MS 2000u
@@ -82,7 +81,7 @@ int attachment_hello(struct link *l, uint32_t owner, uint32_t owner_before, bool
 static int connect_once(struct database *db, uint32_t owner_before, bool holds, struct link *l, struct store **store,
     struct welcome *w, struct err *e)
 {
-    char path[PATH_SIZE + 16];
+    const char *path = DATA_IN(db->dir, DATA_PAGES);
     int rv = link_connect(&l->fd, db->dir, e);
 
     if (rv != DUST_OK) {
@@ -90,7 +89,6 @@ static int connect_once(struct database *db, uint32_t owner_before, bool holds, 
     }
     rv = attachment_hello(l, 0, owner_before, holds, w, clock_ms() + HELLO_MS, e);
     if (rv == DUST_OK) {
-        snprintf(path, sizeof path, "%s/pages", db->dir);
         rv = store_attach(store, path, w->owner, e);
         if (rv == DUST_OK && store_page_size(*store) != w->page_size) {
             store_close(*store);
@@ -170,12 +168,11 @@ static bool still_a_member(const struct database *db)
     char path[PATH_SIZE + 16];
     struct stat st;
 
-    snprintf(path, sizeof path, "%s/host", db->dir);
-    if (place_lost(&db->host_place, path) ||
+    if (place_lost(&db->host_place, data_in(path, sizeof path, db->dir, DATA_HOST)) ||
         (db->id != 0 && (store_state(db->bound) == STORE_LEFT || place_lost(&db->app_place, db->path)))) {
         return false;
     }
-    snprintf(path, sizeof path, "%s/%s", db->dir, db->id == 0 ? "member" : "database");
+    data_in(path, sizeof path, db->dir, db->id == 0 ? DATA_MEMBER : DATA_LABEL);
     return stat(path, &st) == 0 || errno != ENOENT;
 }
 

@@ -13,9 +13,9 @@
 #include <unistd.h>
 
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
-#include "vfs/util/path.h"
 
 #define BACKLOG 128
 
@@ -129,13 +129,12 @@ static int name_of(struct sockaddr_un *a, const char *dir, int *dir_fd, struct e
 int link_listen(int *fd, const char *dir, struct err *e)
 {
     struct sockaddr_un a;
-    char path[PATH_SIZE];
+    const char *path = DATA_IN(dir, DATA_SOCKET);
     int dir_fd, rv = name_of(&a, dir, &dir_fd, e);
 
     if (rv != DUST_OK) {
         return rv;
     }
-    snprintf(path, sizeof path, "%s/socket", dir);
     unlink(path);
     *fd = fd_high(socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     /* The mode that it has before it is bound is that of its name. */
@@ -154,10 +153,7 @@ int link_listen(int *fd, const char *dir, struct err *e)
 
 void link_unlist(const char *dir)
 {
-    char path[PATH_SIZE];
-
-    snprintf(path, sizeof path, "%s/socket", dir);
-    unlink(path);
+    unlink(DATA_IN(dir, DATA_SOCKET));
 }
 
 int link_connect(int *fd, const char *dir, struct err *e)

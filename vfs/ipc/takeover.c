@@ -5,7 +5,7 @@
 
 #include "vfs/ipc/attachment.h"
 #include "vfs/store/lock_info.h"
-#include "vfs/util/path.h"
+#include "vfs/util/data_dir.h"
 
 /* What the previous host process left in its page store. */
 struct previous_host {
@@ -49,12 +49,10 @@ static void reserve_write_lock(struct database *db, const struct previous_host *
 
 int database_host(struct database *db, struct err *e)
 {
-    char new_pages[PATH_SIZE + 16], old_pages[PATH_SIZE + 16];
+    const char *new_pages = DATA_IN(db->dir, DATA_PAGES ".new"), *old_pages = DATA_IN(db->dir, DATA_PAGES);
     struct previous_host previous;
     int rv;
 
-    snprintf(new_pages, sizeof new_pages, "%s/pages.new", db->dir);
-    snprintf(old_pages, sizeof old_pages, "%s/pages", db->dir);
     db->named = false;
     read_previous_host(old_pages, &previous);
     rv = store_open(&db->store, new_pages, e);

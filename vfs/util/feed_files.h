@@ -6,13 +6,15 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "vfs/util/data_dir.h"
+
 #define FEED_FILE "changes" /* a SQLite database */
 #define FEED_STATE_FILE FEED_FILE "-state"
 #define FEED_DATABASE_FILES FEED_FILE, FEED_FILE "-wal", FEED_FILE "-shm", FEED_FILE "-journal"
 
 static inline bool is_feed_database(const char *path)
 {
-    static const char end[] = "-dust/" FEED_FILE;
+    static const char end[] = DATA_SUFFIX "/" FEED_FILE;
     size_t n = strlen(path);
 
     return n >= sizeof end && strcmp(path + n - (sizeof end - 1), end) == 0;

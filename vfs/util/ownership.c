@@ -11,14 +11,10 @@
 #include <unistd.h>
 
 #include "vfs/util/acl.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/path.h"
-
-#define SUFFIX "-dust"
-#define LOG_DIRECTORY "/raft"
-#define OTHERS_DIRECTORY "databases"
 
 /* The database file, which everything is modelled on. */
 struct model {
@@ -31,10 +27,7 @@ enum kind { KIND_DATA, KIND_DIRECTORY, KIND_SHARED_DIRECTORY, KIND_KEY, KIND_FOR
 
 static bool read_model(const char *db_path, struct model *m)
 {
-    char others[PATH_SIZE + 32];
-
-    snprintf(others, sizeof others, "%s" SUFFIX "/" OTHERS_DIRECTORY, db_path);
-    m->has_others = access(others, F_OK) == 0;
+    m->has_others = access(DATA_FILE(db_path, DATA_OTHERS), F_OK) == 0;
     if (lstat(db_path, &m->st) != 0 || !S_ISREG(m->st.st_mode)) {
         return false;
     }
@@ -44,9 +37,8 @@ static bool read_model(const char *db_path, struct model *m)
 static enum kind kind_of(const struct model *m, const char *name, mode_t mode)
 {
     if (S_ISDIR(mode)) {
-        return m->has_others && (strcmp(name, &LOG_DIRECTORY[1]) == 0 || strcmp(name, OTHERS_DIRECTORY) == 0)
-                   ? KIND_SHARED_DIRECTORY
-                   : KIND_DIRECTORY;
+        return m->has_others && (strcmp(name, DATA_LOG) == 0 || strcmp(name, DATA_OTHERS) == 0) ? KIND_SHARED_DIRECTORY
+                                                                                                : KIND_DIRECTORY;
     }
     if (S_ISSOCK(mode) || strncmp(name, FEED_FILE, strlen(FEED_FILE)) == 0) {
         return KIND_FOR_WRITERS;
@@ -157,7 +149,7 @@ static void update_all(const struct model *m, const char *path)
     DIR *dir = update_entries(m, AT_FDCWD, path);
 
     if (dir != NULL) {
-        DIR *log = update_entries(m, dirfd(dir), &LOG_DIRECTORY[1]);
+        DIR *log = update_entries(m, dirfd(dir), DATA_LOG);
 
         if (log != NULL) {
             closedir(log);
@@ -183,15 +175,15 @@ static bool to_database_path(char *path)
 {
     char *slash = strrchr(path, '/');
 
-    if (remove_suffix(path, SUFFIX)) {
+    if (remove_suffix(path, DATA_SUFFIX)) {
         return true;
     }
     if (slash == NULL) {
         return false;
     }
     *slash = '\0';
-    remove_suffix(path, LOG_DIRECTORY);
-    return remove_suffix(path, SUFFIX);
+    remove_suffix(path, "/" DATA_LOG);
+    return remove_suffix(path, DATA_SUFFIX);
 }
 
 void ownership_inherit(const char *path)
@@ -261,8 +253,8 @@ static uint64_t fingerprint(const struct model *m, const struct stat *dir)
 
 static bool look(const char *db_path, struct model *m, char dir[PATH_SIZE], struct stat *st)
 {
-    return snprintf(dir, PATH_SIZE, "%s" SUFFIX, db_path) < PATH_SIZE && lstat(dir, st) == 0 && S_ISDIR(st->st_mode) &&
-           read_model(db_path, m);
+    return snprintf(dir, PATH_SIZE, "%s" DATA_SUFFIX, db_path) < PATH_SIZE && lstat(dir, st) == 0 &&
+           S_ISDIR(st->st_mode) && read_model(db_path, m);
 }
 
 void ownership_follow(const char *db_path)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "vfs/util/data_dir.h"
 #include "vfs/util/wall_clock.h"
 
 #define PIN_ATTEMPTS 50 /* a checkpoint can make the member forget a version before it is asked about it */
@@ -147,12 +148,11 @@ int source_open_listed(const struct archiver_options *o, const struct source_lis
     const struct source_database *wanted, sqlite3 **db, struct pinned *pinned, struct err *e)
 {
     const struct node_version *v = &pinned->version;
-    char path[PATH_MAX + sizeof wanted->name], label[sizeof path + 16];
+    char path[PATH_MAX + sizeof wanted->name];
     int rv;
 
     snprintf(path, sizeof path, "%s/%s", list->root.dir, wanted->name);
-    snprintf(label, sizeof label, "%s-dust/database", path);
-    if (wanted->id != 0 && access(label, F_OK) != 0) {
+    if (wanted->id != 0 && access(DATA_FILE(path, DATA_LABEL), F_OK) != 0) {
         return err_set(e, DUST_AGAIN, "this member does not have the file yet");
     }
     rv = pin(o, wanted->id != 0 ? path : o->path, db, pinned, e);

@@ -6,6 +6,7 @@
 
 #include "tools/archive/upload/source.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/wall_clock.h"
 
 #define KEEP_US ((uint64_t)7 * 24 * 3600 * 1000000)
@@ -99,8 +100,7 @@ int follower_open(const struct follower_options *options, struct follower **out,
         .progress = &f->progress,
         .is_stopping = options->is_stopping,
         .keep_bytes = options->keep_bytes};
-    snprintf(f->dir, sizeof f->dir, "%s-dust", m->path);
-    f->decoder = decoder_new(f->dir);
+    f->decoder = decoder_new(data_dir(f->dir, sizeof f->dir, m->path));
     rv = f->decoder != NULL && buffer_reserve(&f->records, LOG_RECORDS_MAX) ? source_open(m, &f->member, e)
                                                                             : out_of_memory(e);
     rv = rv == DUST_OK ? m->api->head(f->member, &head, e) : rv;

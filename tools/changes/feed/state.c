@@ -9,7 +9,6 @@
 #include <limits.h>
 #include <linux/futex.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -17,6 +16,7 @@
 #include <unistd.h>
 
 #include "tools/archive/util/buffer.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/ownership.h"
 
@@ -79,11 +79,10 @@ static int map(struct feed_state *s, const char *path, bool may_create, struct e
 
 static int open_state(const char *first_path, bool may_create, struct feed_state **out, struct err *e)
 {
-    char path[PATH_MAX + 32];
+    const char *path = DATA_FILE(first_path, FEED_STATE_FILE);
     int fd, rv;
 
     *out = NULL;
-    snprintf(path, sizeof path, "%s-dust/" FEED_STATE_FILE, first_path);
     fd = ownership_open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW | (may_create ? O_CREAT : 0));
     if (fd < 0 && errno == EACCES) {
         return err_set(e, DUST_REFUSED, "only a user who may write to %s may read its change feed", first_path);

@@ -3,10 +3,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <stdio.h>
 #include <unistd.h>
 
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/ownership.h"
 
@@ -92,9 +92,8 @@ void feed_store_close(struct feed_store *s)
 
 int feed_store_open(struct feed_store *s, const char *first_path, struct err *e)
 {
-    char path[PATH_MAX + 32];
+    const char *path = DATA_FILE(first_path, FEED_FILE);
 
-    snprintf(path, sizeof path, "%s-dust/" FEED_FILE, first_path);
     if (sqlite3_open_v2(path, &s->db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_NOFOLLOW, "unix") !=
         SQLITE_OK) {
         return failed(s, e);
@@ -151,11 +150,10 @@ static int note_format(void *is_ours, int n, char **values, char **names)
  * gives the files beside it the same permissions. */
 int feed_store_create(struct feed_store *s, const char *first_path, struct err *e)
 {
-    char path[PATH_MAX + 32];
+    const char *path = DATA_FILE(first_path, FEED_FILE);
     bool is_ours = false;
     int fd, rv;
 
-    snprintf(path, sizeof path, "%s-dust/" FEED_FILE, first_path);
     fd = ownership_open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC);
     if (fd < 0 && errno != EEXIST) {
         return err_sys(e, errno, "cannot create %s", path);

@@ -24,7 +24,6 @@
 
 #include <limits.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
 
@@ -32,6 +31,7 @@
 #include "tools/changes/webhook/election.h"
 #include "tools/changes/webhook/notices.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
 
 #define BATCH_SIZE ((uint64_t)64 << 10) /* many web frameworks refuse more than 100 KB */
@@ -338,7 +338,7 @@ int webhook_start(const struct webhook_options *options, struct webhook **out, s
         return out_of_memory(e);
     }
     w->options = *options;
-    snprintf(w->dir, sizeof w->dir, "%s-dust", options->path);
+    data_dir(w->dir, sizeof w->dir, options->path);
     (void)find_cursor(w, NULL, &w->start, e);
     w->batch.body.dir = w->dir;
     w->notices = (struct notices){.origin = options->origin, .log = options->log};

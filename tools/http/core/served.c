@@ -1,10 +1,9 @@
 #include "tools/http/core/served.h"
 
-#include <limits.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "raft/identity/label.h"
+#include "vfs/util/data_dir.h"
 
 bool served_is_directory(const struct served *d)
 {
@@ -15,14 +14,12 @@ bool served_is_directory(const struct served *d)
 
 bool served_is_gone(const char *path, uint64_t id)
 {
-    char dir[PATH_MAX + 8];
     struct label label;
     int rv;
 
     if (id == 0) {
         return false;
     }
-    snprintf(dir, sizeof dir, "%s-dust", path);
-    rv = label_load(dir, &label, NULL);
+    rv = label_load(DATA_DIR(path), &label, NULL);
     return rv == DUST_NOTFOUND || (rv == DUST_OK && label.id != id);
 }

@@ -15,6 +15,7 @@
 #include "tools/http/databases/lookup.h"
 #include "tools/http/databases/serving.h"
 #include "tools/http/sql/member.h"
+#include "vfs/util/data_dir.h"
 
 void databases_list(struct http_request *r)
 {
@@ -92,7 +93,7 @@ static bool check_free(struct http_request *r, const char *path)
 {
     struct found found;
 
-    if ((!is_taken(path, "") && !is_taken(path, "-dust")) ||
+    if ((!is_taken(path, "") && !is_taken(path, DATA_SUFFIX)) ||
         (lookup_confirmed(r, &found) && found.exists && (has_content(&found) || !served_is_gone(path, found.id)))) {
         return true;
     }
