@@ -172,8 +172,11 @@ int adding_join_beside(struct opening *op, struct err *e)
     if (!registry_is_member_path(op->first) && lstat(op->first, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
         unlink(op->first);
     }
-    if (rv != DUST_REFUSED || op->first_name[0] == '\0') {
-        return rv == DUST_REFUSED && strstr(e->text, DIRECTORY_MEMBER) != NULL ? DUST_NOTFOUND : rv;
+    if (rv != DUST_REFUSED) {
+        return rv;
+    }
+    if (op->first_name[0] == '\0') {
+        return DUST_NOTFOUND; /* a leader of 0.2.0 names no file. Any other refusal is repeated for the file itself */
     }
     choose_first(op, op->first_name);
     return strcmp(op->first, op->name) == 0 ? DUST_NOTFOUND : adding_follow_redirect(op, e);

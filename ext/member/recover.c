@@ -302,7 +302,7 @@ static int check_pages(struct recovery *r, struct err *e)
 static int use_log(struct recovery *r, struct err *e)
 {
     int rv = salvage_run(r->db, &r->self, false, &r->found, e);
-    char why[ERR_TEXT_MAX], *advice;
+    char why[ERR_TEXT_MAX];
 
     if (rv != DUST_CORRUPT && !(rv == DUST_IO && r->found.unreadable)) {
         return rv;
@@ -315,10 +315,6 @@ static int use_log(struct recovery *r, struct err *e)
         return rv == DUST_NOMEM ? rv : DUST_OK;
     }
     snprintf(why, sizeof why, "%s", e->text);
-    advice = strstr(why, ". If the rest of the cluster is healthy"); /* it would lead back here */
-    if (advice != NULL) {
-        *advice = '\0';
-    }
     return err_set(e, rv,
         "cannot replay the log. If there is no other member to recover from, use dust_recover(src, dest, 'force') to "
         "copy the database and the readable part of the log. Error in %s-dust: %s",

@@ -40,6 +40,7 @@
 #include <string.h>
 
 #include "vfs/util/bytes.h"
+#include "vfs/util/report.h"
 
 /* A member that was given a wrong key has kept it, and hears nobody: it is the one that has to say what to do. */
 #define IF_HERE                                                                                                        \
@@ -279,13 +280,13 @@ int channel_open(struct channel *c, void *data, size_t len, struct channel_recei
     secret = secret_of(c, p + AT_HINT);
     if (secret == NULL) {
         return err_set(e, DUST_REFUSED,
-            "ignored a message encrypted with the key %s, which this member does not have. " IF_HERE,
+            REPORT_IGNORED " encrypted with the key %s, which this member does not have. " IF_HERE,
             sodium_bin2hex(hint, sizeof hint, p + AT_HINT, KEY_HINT_BYTES));
     }
     if (crypto_aead_xchacha20poly1305_ietf_decrypt_detached(p + AT_CIPHER, NULL, p + AT_CIPHER, n, p + AT_CIPHER + n, p,
             AT_NONCE, p + AT_NONCE, secret) != 0) {
         return err_set(e, DUST_REFUSED,
-            "ignored a message that failed authentication: it was modified in transit, or its sender does not have the "
+            REPORT_IGNORED " that failed authentication: it was modified in transit, or its sender does not have the "
             "key");
     }
     memcpy(r.from.b, p + AT_NONCE, sizeof r.from.b);

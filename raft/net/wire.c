@@ -32,6 +32,7 @@
 #include <string.h>
 
 #include "raft/storage/log.h"
+#include "vfs/util/report.h"
 
 #define MAGIC "dust"
 #define HEAD_FIXED 46
@@ -527,7 +528,7 @@ int wire_decode(const void *data, size_t len, struct wire_head *h, struct wire_b
     }
     if (version != WIRE_VERSION) {
         return err_set(e, DUST_VERSION,
-            "ignored a message with protocol version %u (this member uses version %u): run the same version of dust on "
+            REPORT_IGNORED " with protocol version %u (this member uses version %u): run the same version of dust on "
             "all members",
             (unsigned)version, WIRE_VERSION);
     }

@@ -122,7 +122,7 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break; /* admit() has passed it on */
     default:
         report(&n->db->report, DUST_VERSION,
-            "ignored a message of unknown kind %u from %s, which may run a newer version of dust", note->kind,
+            REPORT_IGNORED " of unknown kind %u from %s, which may run a newer version of dust", note->kind,
             h->address);
     }
 }
@@ -207,7 +207,7 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
 
     if (memcmp(h->cluster, n->self.cluster.b, sizeof h->cluster) != 0) {
         report(&n->db->report, DUST_REFUSED,
-            "ignored a message from member %llu (%s) of another cluster, %s: this is member %llu of cluster %s",
+            REPORT_IGNORED " from member %llu (%s) of another cluster, %s: this is member %llu of cluster %s",
             (unsigned long long)h->from, h->address, vid_hex((const struct vid *)(const void *)h->cluster, theirs),
             (unsigned long long)n->self.id, vid_hex(&n->self.cluster, ours));
         superseded_check(n, h, b);
@@ -215,7 +215,7 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
     }
     if ((h->to != n->self.id && !is_locate(h, b)) || h->from == n->self.id || h->from == 0) {
         report(&n->db->report, DUST_REFUSED,
-            "ignored a message from member %llu (%s) for member %llu: this is member %llu", (unsigned long long)h->from,
+            REPORT_IGNORED " from member %llu (%s) for member %llu: this is member %llu", (unsigned long long)h->from,
             h->address, (unsigned long long)h->to, (unsigned long long)n->self.id);
         return false;
     }

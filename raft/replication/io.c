@@ -166,14 +166,15 @@ void io_elapse(struct node *n)
     on_tick(&n->io->raft_io);
 }
 
-/* To whatever says that something here is damaged: what its owner can do. */
-static int damaged(int rv, struct err *e)
+/* To whatever says that something here is damaged: what its owner can do. A recovery gives its own advice. */
+static int damaged(const struct node *n, int rv, struct err *e)
 {
     if (rv == DUST_CORRUPT) {
-        err_add(e,
-            ". The files were modified outside dust, or the disk corrupted them. If the rest of the cluster is "
-            "healthy, run dust_remove(id) on another member, delete this database and its data directory, and join "
-            "again; otherwise use dust_recover(src, dest)");
+        err_add(e, ". The files were modified outside dust, or the disk corrupted them%s",
+            n->opt.salvage == SALVAGE_REPLAYS
+                ? ""
+                : ". If the rest of the cluster is healthy, run dust_remove(id) on another member, delete this "
+                  "database and its data directory, and join again; otherwise use dust_recover(src, dest)");
     }
     return rv;
 }
@@ -189,7 +190,7 @@ static int io_start(struct raft_io *raft_io, unsigned ms, raft_io_tick_cb tick, 
     if (rv != 0) { /* libraft does not say why */
         err_set(&n->io->load_err, code_of_raft(rv), "%s",
             raft_io->errmsg[0] != '\0' ? raft_io->errmsg : "cannot write to the log");
-        damaged(n->io->load_err.code, &n->io->load_err);
+        damaged(n, n->io->load_err.code, &n->io->load_err);
     }
     return rv;
 }
@@ -309,7 +310,7 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
     raft_index promised = n->promise.index;
     int rv;
 
-    rv = damaged(storage_load(n->storage, term, voted_for, snapshot, start, entries, n_entries, e), e);
+    rv = damaged(n, storage_load(n->storage, term, voted_for, snapshot, start, entries, n_entries, e), e);
     if (rv != DUST_OK) {
         return code_to_raft(rv);
     }
@@ -320,7 +321,7 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
     if (rv == DUST_OK) {
         rv = promise_check_vote(&n->promise, n->db->dir, *term, *voted_for, e);
     }
-    if (damaged(rv, e) != DUST_OK) {
+    if (damaged(n, rv, e) != DUST_OK) {
         return RAFT_CORRUPT; /* the process keeps what was loaded: it is lost to libraft, and small */
     }
     cut_entries(n, *start, entries, n_entries);
@@ -575,7 +576,7 @@ int io_init(struct node *n, struct err *e)
     if (n->io->reserve == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    rv = damaged(storage_init(&n->storage, io, &n->loop, dir, e), e);
+    rv = damaged(n, storage_init(&n->storage, io, &n->loop, dir, e), e);
     if (rv != DUST_OK) {
         return rv;
     }

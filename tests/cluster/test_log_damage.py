@@ -368,6 +368,7 @@ def test_of_the_only_member(box):
     w.open(":memory:")
     e = w.error("SELECT dust_recover(?, ?)", m.path, box.path("r1.db"))
     assert "is corrupt" in e.text and "force" in e.text, e
+    assert e.text.endswith("the disk corrupted them"), e  # without the advice that leads back to dust_recover
     assert not os.path.exists(box.path("r1.db"))
     said = w.one("SELECT dust_recover(?, ?, 'force')", m.path, box.path("r2.db"))
     assert "the log ended at entry %d" % (last.first - 1) in said

@@ -1,10 +1,12 @@
 """Members of version 0.1.0 are upgraded one by one, and work beside those of this version."""
+import contextlib
 import os
+import sqlite3
 
 import pytest
 
 import old_release
-from cluster import ROOT, wait_until
+from cluster import ROOT, address, plain, wait_until
 
 OLD = old_release.VERSION
 with open(os.path.join(ROOT, "VERSION")) as version_file:
@@ -196,3 +198,17 @@ def test_http_addresses_beside_an_old_member(box, old_library, old):
     b.sql("CREATE TABLE t(x)")
     box.settle(a, b, c)
     assert logged(a) == logged(b) == logged(c) == []
+
+
+def test_a_file_with_content_is_refused_when_the_leader_names_no_first_database(box):
+    """A leader of version 0.2.0 refuses the name with which the joiner asks. The error is about the user's file."""
+    leader = old_member(box, "a", old_release.built("0.2.0", "libdust.so")).create()
+    os.mkdir(box.path("b"))
+    path = box.path("b/app.db")
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        db.executescript("CREATE TABLE t(x); INSERT INTO t VALUES (1)")
+    env = {"DUST_DB": box.path("b/*.db"), "DUST_BIND": address(), "DUST_JOIN": leader.address}
+    joiner = box.member("b", path=path, env=env)
+    error = str(joiner.open_error(path))
+    assert path + " is not empty" in error and ".member" not in error
+    assert os.listdir(box.path("b")) == ["app.db"] and plain(path, "SELECT x FROM t") == [(1,)]

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "vfs/util/report.h"
+
 /* docs/operations.md lists these limits. */
 #define SLOW_FLUSH_MS 1000
 #define BEHIND_ENTRIES 10000
@@ -155,7 +157,7 @@ static void check_leader(struct exam *x)
     const char *error = text(x, FACTS_STATUS, 0, "last_error");
     bool has_leader = number(x, FACTS_STATUS, 0, "leader_id") != 0;
 
-    if (!has_leader && error != NULL && strstr(error, "ignored a message") != NULL) {
+    if (!has_leader && error != NULL && strstr(error, REPORT_IGNORED) != NULL) {
         add(x, (struct finding){FINDING_CRITICAL, "no_leader", 0, say("This member knows no leader"),
                    say("It has refused messages from others: %s. To see its recent errors:", error),
                    say("dust status %s", x->db)});

@@ -11,6 +11,10 @@
 
 #define REPORT_KEPT 16
 
+/* Begins the report of a message from another member that was refused. dust_status has only the text of a report, so
+ * `dust doctor` knows it by these words, also in members of other releases. They must not change. */
+#define REPORT_IGNORED "ignored a message"
+
 struct report_line {
     struct timespec at; /* wall clock */
     int code;
