@@ -9,8 +9,27 @@
 #include "tools/common/json_log.h"
 #include "tools/common/text.h"
 
+static const char *const labels[] = {"", "warning: ", "error: "};
+
+/* For callers that put the level into their text: at its start, or after an archive's target. */
+static enum log_level take_level(const char **text, enum log_level otherwise)
+{
+    bool of_archive = strncmp(*text, "archive ", strlen("archive ")) == 0;
+
+    for (enum log_level level = LOG_LEVEL_ERROR; level != LOG_LEVEL_INFO; level--) {
+        if (strncmp(*text, labels[level], strlen(labels[level])) == 0) {
+            *text += strlen(labels[level]);
+            return level;
+        }
+        if (of_archive && strstr(*text, level == LOG_LEVEL_ERROR ? ": error: " : ": warning: ") != NULL) {
+            return level;
+        }
+    }
+    return otherwise;
+}
+
 static __attribute__((format(printf, 3, 0))) void print_to_log(
-    const char *prefix, bool is_error, const char *fmt, va_list ap)
+    const char *prefix, enum log_level level, const char *fmt, va_list ap)
 {
     char *text, *printable = NULL;
 
@@ -19,7 +38,10 @@ static __attribute__((format(printf, 3, 0))) void print_to_log(
     }
     strip_extension_prefix(text);
     if (json_log_is_on()) {
-        json_log_print(text != NULL ? text : "error: out of memory", is_error);
+        const char *message = text != NULL ? text : "error: out of memory";
+
+        level = take_level(&message, level);
+        json_log_print(level, message);
     } else {
         printable = text != NULL ? text_printable(text, strlen(text), stderr) : NULL;
         fprintf(stderr, "%s%s\n", prefix, printable != NULL ? printable : "out of memory");
@@ -34,7 +56,18 @@ int complain(int code, const char *fmt, ...)
 
     va_start(ap, fmt);
     fflush(stdout);
-    print_to_log("dust: ", code != EXIT_OK, fmt, ap);
+    print_to_log("dust: ", code != EXIT_OK ? LOG_LEVEL_ERROR : LOG_LEVEL_INFO, fmt, ap);
+    va_end(ap);
+    return code;
+}
+
+int complain_warning(int code, const char *fmt, ...)
+{
+    va_list ap;
+
+    va_start(ap, fmt);
+    fflush(stdout);
+    print_to_log("dust: warning: ", LOG_LEVEL_WARNING, fmt, ap);
     va_end(ap);
     return code;
 }
@@ -63,7 +96,7 @@ void log_event(const char *fmt, ...)
         strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%SZ ", &tm);
     }
     va_start(ap, fmt);
-    print_to_log(when, false, fmt, ap);
+    print_to_log(when, LOG_LEVEL_INFO, fmt, ap);
     va_end(ap);
 }
 

@@ -15,6 +15,8 @@ enum exit_code {
     EXIT_INCOMPLETE = 8     /* an archive or a backup may lack commits */
 };
 
+enum log_level { LOG_LEVEL_INFO, LOG_LEVEL_WARNING, LOG_LEVEL_ERROR };
+
 /* For `dust run`, with the path. */
 #define ONLY_THROUGH_SQLITE                                                                                            \
     "%s is a member, so the program can change it only through SQLite. To begin with a prepared database, put that "   \
@@ -23,6 +25,9 @@ enum exit_code {
 
 /* Print "dust: …" to stderr. Returns `code`. */
 int complain(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* The same with "warning: " before the text. */
+int complain_warning(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* Log an event to stderr, with the time unless a service manager's journal adds that. */
 void log_event(const char *fmt, ...) __attribute__((format(printf, 1, 2)));

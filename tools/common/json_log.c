@@ -22,41 +22,19 @@ bool json_log_is_on(void)
     return is_on;
 }
 
-static bool skip(const char **text, const char *prefix)
+void json_log_print(enum log_level level, const char *text)
 {
-    bool found = strncmp(*text, prefix, strlen(prefix)) == 0;
-
-    *text += found ? strlen(prefix) : 0;
-    return found;
-}
-
-/* An archiver puts its target before the level. */
-static const char *take_level(const char **text, bool is_error)
-{
-    bool of_archive = strncmp(*text, "archive ", strlen("archive ")) == 0;
-
-    if (skip(text, "error: ") || (of_archive && strstr(*text, ": error: ") != NULL)) {
-        return "error";
-    }
-    if (skip(text, "warning: ") || (of_archive && strstr(*text, ": warning: ") != NULL)) {
-        return "warning";
-    }
-    return is_error ? "error" : "info";
-}
-
-void json_log_print(const char *text, bool is_error)
-{
-    const char *level = take_level(&text, is_error);
+    static const char *const names[] = {"info", "warning", "error"};
     struct timespec now;
     char seconds[32];
     struct tm tm;
 
-    skip(&text, "dust: ");
+    text += strncmp(text, "dust: ", strlen("dust: ")) == 0 ? strlen("dust: ") : 0;
     clock_gettime(CLOCK_REALTIME, &now);
     strftime(seconds, sizeof seconds, "%Y-%m-%dT%H:%M:%S", gmtime_r(&now.tv_sec, &tm));
     flockfile(stderr);
-    fprintf(
-        stderr, "{\"time\": \"%s.%03ldZ\", \"level\": \"%s\", \"message\": ", seconds, now.tv_nsec / 1000000, level);
+    fprintf(stderr, "{\"time\": \"%s.%03ldZ\", \"level\": \"%s\", \"message\": ", seconds, now.tv_nsec / 1000000,
+        names[level]);
     text_print_json(stderr, text, (int)strlen(text));
     fputs("}\n", stderr);
     funlockfile(stderr);

@@ -4,12 +4,13 @@
 
 #include <stdbool.h>
 
+#include "tools/common/complain.h"
+
 /* Call this before any other thread exists. */
 void json_log_turn_on(void);
 bool json_log_is_on(void);
 
-/* Prints one object on stderr. Its level is what the text says with "error: " or "warning: ", or else follows from
- * `is_error`. Any thread. */
-void json_log_print(const char *text, bool is_error);
+/* Prints one object on stderr. Any thread. */
+void json_log_print(enum log_level level, const char *text);
 
 #endif

@@ -184,8 +184,8 @@ static int await_archives(const struct request *r, sqlite3 *db)
 
     while (are_archives_behind(db, index, clock_ms() - began)) {
         if (clock_ms() - began > limit_ms + LAG_KNOWN_MS) {
-            return complain(others_archive ? EXIT_OK : EXIT_INCOMPLETE,
-                "warning: the last transactions are not in every archive. Keep the database file, or check that another "
+            return complain_warning(others_archive ? EXIT_OK : EXIT_INCOMPLETE,
+                "the last transactions are not in every archive. Keep the database file, or check that another "
                 "member archives them");
         }
         sqlite3_sleep(ARCHIVE_LOOK_MS);

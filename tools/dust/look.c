@@ -39,7 +39,7 @@ static int name_troubled(void *unused, int n, char **values, char **columns)
     (void)unused;
     (void)n;
     (void)columns;
-    return complain(EXIT_OK, "warning: the database %s is %s%s%s", values[0], values[1], values[2] != NULL ? ": " : "",
+    return complain_warning(EXIT_OK, "the database %s is %s%s%s", values[0], values[1], values[2] != NULL ? ": " : "",
         values[2] != NULL ? values[2] : "");
 }
 

@@ -22,13 +22,13 @@ static void say_nothing(const char *line)
 static void warn(const char *line)
 {
     archive_clear_progress();
-    complain(EXIT_OK, "warning: %s", line);
+    complain_warning(EXIT_OK, "%s", line);
 }
 
 /* The threads that download call it, and so it leaves the progress line alone. */
 static void warn_of_wait(const char *line)
 {
-    complain(EXIT_OK, "warning: %s", line);
+    complain_warning(EXIT_OK, "%s", line);
 }
 
 static void remove_directory(void)
@@ -88,8 +88,8 @@ int versions_find(struct versions *v, bool is_exact)
     }
     archive_clear_progress();
     if (f->earlier_matches != 0) {
-        complain(EXIT_OK,
-            "warning: the text matches at least %" PRIu64 " transactions. The newest, %" PRIu64 ", is taken; the one "
+        complain_warning(EXIT_OK,
+            "the text matches at least %" PRIu64 " transactions. The newest, %" PRIu64 ", is taken; the one "
             "before it is %" PRIu64 ". `dust history --grep` lists all, and --index chooses one",
             f->earlier_matches + 1, f->transaction.index, f->earlier_match);
     }
