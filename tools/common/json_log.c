@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "tools/common/text.h"
+#include "vfs/util/wall_clock.h"
 
 static bool is_on;
 
@@ -26,15 +27,13 @@ void json_log_print(enum log_level level, const char *text)
 {
     static const char *const names[] = {"info", "warning", "error"};
     struct timespec now;
-    char seconds[32];
-    struct tm tm;
+    char when[TIME_TEXT_SIZE];
 
     text += strncmp(text, "dust: ", strlen("dust: ")) == 0 ? strlen("dust: ") : 0;
     clock_gettime(CLOCK_REALTIME, &now);
-    strftime(seconds, sizeof seconds, "%Y-%m-%dT%H:%M:%S", gmtime_r(&now.tv_sec, &tm));
+    utc_text(now.tv_sec, (uint64_t)now.tv_nsec, 3, when);
     flockfile(stderr);
-    fprintf(stderr, "{\"time\": \"%s.%03ldZ\", \"level\": \"%s\", \"message\": ", seconds, now.tv_nsec / 1000000,
-        names[level]);
+    fprintf(stderr, "{\"time\": \"%s\", \"level\": \"%s\", \"message\": ", when, names[level]);
     text_print_json(stderr, text, (int)strlen(text));
     fputs("}\n", stderr);
     funlockfile(stderr);

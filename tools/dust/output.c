@@ -1,4 +1,5 @@
 /* Rows for people, and for programs. */
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -90,17 +91,11 @@ static char *cell_text(sqlite3_stmt *stmt, int i)
     const char *utf8;
 
     if (sqlite3_column_type(stmt, i) == SQLITE_BLOB) {
-        const unsigned char *p = sqlite3_column_blob(stmt, i);
-        int n = sqlite3_column_bytes(stmt, i);
-        char *text = malloc(2 * (size_t)n + 1);
+        const unsigned char *blob = sqlite3_column_blob(stmt, i);
+        size_t n = (size_t)sqlite3_column_bytes(stmt, i);
+        char *text = malloc(2 * n + 1);
 
-        for (int k = 0; text != NULL && k < n; k++) {
-            snprintf(text + 2 * k, 3, "%02x", p[k]);
-        }
-        if (text != NULL) {
-            text[2 * n] = '\0';
-        }
-        return text;
+        return text != NULL ? sodium_bin2hex(text, 2 * n + 1, blob, n) : NULL;
     }
     utf8 = (const char *)sqlite3_column_text(stmt, i);
     return text_printable(utf8, utf8 != NULL ? (size_t)sqlite3_column_bytes(stmt, i) : 0, stdout);

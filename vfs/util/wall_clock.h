@@ -4,6 +4,7 @@
 
 #include <stdint.h>
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
 
 #define TIME_TEXT_SIZE 40
@@ -19,18 +20,23 @@ static inline uint64_t wall_clock_us(void)
     return t.tv_sec < 0 ? 0 : (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
 }
 
-/* In RFC 3339 with every digit, so that the text names exactly this time: 2026-01-31T12:00:00.000000Z. Returns `out`.
- */
-static inline char *time_text(uint64_t us, char out[TIME_TEXT_SIZE])
+/* In RFC 3339, with up to 9 `digits` of a second's fraction: 2026-01-31T12:00:00.000Z. Returns `out`. */
+static inline char *utc_text(time_t seconds, uint64_t ns, size_t digits, char out[TIME_TEXT_SIZE])
 {
-    time_t seconds = (time_t)(us / 1000000);
     struct tm tm = {0};
     size_t n;
 
     gmtime_r(&seconds, &tm);
-    n = strftime(out, TIME_TEXT_SIZE, "%Y-%m-%dT%H:%M:%S", &tm);
-    snprintf(out + n, TIME_TEXT_SIZE - n, ".%06uZ", (unsigned)(us % 1000000));
+    n = strftime(out, TIME_TEXT_SIZE - 12, "%Y-%m-%dT%H:%M:%S", &tm);
+    snprintf(out + n, TIME_TEXT_SIZE - n, ".%09u", (unsigned)(ns % 1000000000));
+    memcpy(out + n + (digits != 0) + digits, "Z", 2);
     return out;
+}
+
+/* With every digit, so that the text names exactly this time. */
+static inline char *time_text(uint64_t us, char out[TIME_TEXT_SIZE])
+{
+    return utc_text((time_t)(us / 1000000), us % 1000000 * 1000, 6, out);
 }
 
 #endif

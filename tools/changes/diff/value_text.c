@@ -1,10 +1,9 @@
 #include "tools/changes/diff/value_text.h"
 
-#include <float.h>
-#include <stdio.h>
-#include <stdlib.h>
+#include <math.h>
 #include <string.h>
 
+#include "tools/common/json.h"
 #include "tools/common/literal.h"
 #include "tools/common/utf8.h"
 
@@ -121,13 +120,10 @@ static void append_excerpt(sqlite3_str *out, const struct excerpt *x, bool is_te
 
 static void append_brief_real(sqlite3_str *out, double value)
 {
-    char text[40];
-    int digits = DBL_DIG;
+    char text[JSON_NUMBER_MAX + 1];
 
-    do {
-        snprintf(text, sizeof text, "%.*g", digits, value);
-    } while (strtod(text, NULL) != value && ++digits <= DBL_DECIMAL_DIG);
-    sqlite3_str_appendf(out, "%s%s", text, strpbrk(text, ".en") == NULL ? ".0" : "");
+    *json_real(text, value, JSON_FEED) = '\0';
+    sqlite3_str_appendall(out, !isinf(value) ? text : value > 0 ? "inf" : "-inf");
 }
 
 int append_brief(sqlite3_str *out, const struct sql_value *v, struct err *e)

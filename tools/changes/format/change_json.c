@@ -2,11 +2,10 @@
 #include "tools/changes/format/change_json.h"
 
 #include <math.h>
-#include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "tools/common/json.h"
+#include "vfs/util/wall_clock.h"
 
 struct out {
     struct json_writer *w;
@@ -35,17 +34,10 @@ bool json_append_string(struct buffer *out, const char *text)
 
 bool json_append_time(struct buffer *out, uint64_t time_us)
 {
-    time_t seconds = (time_t)(time_us / 1000000);
-    struct tm parts;
-    char text[64];
-    size_t n;
+    char text[TIME_TEXT_SIZE];
 
-    if (time_us == 0 || gmtime_r(&seconds, &parts) == NULL) {
-        return buffer_append(out, "null", 4);
-    }
-    n = strftime(text, sizeof text, "\"%Y-%m-%dT%H:%M:%S", &parts);
-    n += (size_t)snprintf(text + n, sizeof text - n, ".%03uZ\"", (unsigned)(time_us / 1000 % 1000));
-    return buffer_append(out, text, n);
+    utc_text((time_t)(time_us / 1000000), time_us % 1000000 * 1000, 3, text);
+    return time_us != 0 ? json_append_string(out, text) : buffer_append(out, "null", 4);
 }
 
 static void check(struct out *o, bool has_memory)

@@ -15,6 +15,7 @@
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/data/queue.h"
+#include "vfs/util/wall_clock.h"
 
 static json_object *section(json_object *parent, const char *key)
 {
@@ -148,12 +149,9 @@ static void add_store(json_object *store, const struct served *d, const struct v
 
 static void put_time(json_object *object, const char *key, const struct timespec *time)
 {
-    char seconds[32], text[64];
-    struct tm tm;
+    char text[TIME_TEXT_SIZE];
 
-    strftime(seconds, sizeof seconds, "%Y-%m-%dT%H:%M:%S", gmtime_r(&time->tv_sec, &tm));
-    snprintf(text, sizeof text, "%s.%09ldZ", seconds, time->tv_nsec);
-    put_text(object, key, text);
+    put_text(object, key, utc_text(time->tv_sec, (uint64_t)time->tv_nsec, 9, text));
 }
 
 static void add_node(json_object *node, const struct timespec *started)
