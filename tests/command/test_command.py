@@ -37,8 +37,9 @@ def test_help_and_manual_agree():
         text = run(name, "--help")
         assert text == run("help", name)
         assert re.match(r"usage: dust %s (.*)" % name, text).group(1) == paragraphs[name]
-        assert re.findall(r"^  (--[a-z-]+)", text, re.M) == [
-            flag for flag, others, names in described if (name in names.split(", ")) != bool(others)], name
+        in_order = sorted if name == "run" else list  # its help begins with the main flags
+        assert in_order(re.findall(r"^  (--[a-z-]+)", text, re.M)) == in_order(
+            flag for flag, others, names in described if (name in names.split(", ")) != bool(others)), name
     assert subprocess.run(["man", "--warnings", "-l", MAN_PAGE], capture_output=True,
                           text=True, stdin=subprocess.DEVNULL).stderr == "" if os.path.exists("/usr/bin/man") else True
 
