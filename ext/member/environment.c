@@ -16,12 +16,11 @@
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/util/address_input.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
-
-#define SUFFIX "-dust"
 
 static const char *variable(const char *name)
 {
@@ -289,7 +288,7 @@ int environment_read_for_member(
     if (list == NULL || !o->keep_variables || has_own_address(lib, list, path, o)) {
         return DUST_OK;
     }
-    snprintf(dir, PATH_SIZE + 8, "%s" SUFFIX, path);
+    snprintf(dir, PATH_SIZE + 8, "%s" DATA_SUFFIX, path);
     complete = member_load(dir, self, NULL) == DUST_OK;
     if (complete && describes_another(list, path, self)) {
         warn_unused(lib, &several, path, "DUST_DB matches several members. Set it to one file");

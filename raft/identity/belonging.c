@@ -9,17 +9,16 @@
 #include "raft/identity/member.h"
 #include "raft/identity/root.h"
 #include "raft/util/address_input.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/patterns.h"
-
-#define SUFFIX "-dust"
 
 bool member_has_data_directory(const char *path)
 {
     char dir[PATH_SIZE];
     struct stat st;
 
-    if (snprintf(dir, sizeof dir, "%s" SUFFIX, path) >= (int)sizeof dir) {
+    if (snprintf(dir, sizeof dir, "%s" DATA_SUFFIX, path) >= (int)sizeof dir) {
         return false;
     }
     if (stat(dir, &st) == 0) {
@@ -51,7 +50,7 @@ int belonging_by_label(const char *path, char first[FIRST_PATH_SIZE], struct err
     struct label label;
     int rv;
 
-    snprintf(dir, sizeof dir, "%s" SUFFIX, path);
+    snprintf(dir, sizeof dir, "%s" DATA_SUFFIX, path);
     rv = label_load(dir, &label, e);
     if (rv != DUST_OK) {
         return rv;
@@ -132,7 +131,7 @@ static enum fit fit_of(struct census *c, const char *first)
     const struct belonging_settings *s = c->settings;
     struct address a;
 
-    snprintf(c->dir, sizeof c->dir, "%s" SUFFIX, first);
+    snprintf(c->dir, sizeof c->dir, "%s" DATA_SUFFIX, first);
     if (member_load(c->dir, &c->self, NULL) != DUST_OK) {
         return FIT_OTHER;
     }

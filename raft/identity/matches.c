@@ -5,11 +5,11 @@
 #include <sys/stat.h>
 
 #include "raft/identity/database_name.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/wildcard.h"
 
-#define SUFFIX "-dust"
 #define NEAR_DEPTH 4U
 #define NAMES_MAX 50000U
 
@@ -29,7 +29,7 @@ static bool has_suffix(const char *path)
 {
     size_t n = strlen(path);
 
-    return n > strlen(SUFFIX) && strcmp(path + n - strlen(SUFFIX), SUFFIX) == 0;
+    return n > strlen(DATA_SUFFIX) && strcmp(path + n - strlen(DATA_SUFFIX), DATA_SUFFIX) == 0;
 }
 
 static bool visit_if_matching(struct search *s, const char *path)
@@ -39,7 +39,7 @@ static bool visit_if_matching(struct search *s, const char *path)
 
 static bool visit_data_directory(struct search *s, const char *dir)
 {
-    return snprintf(s->database, PATH_SIZE, "%.*s", (int)(strlen(dir) - strlen(SUFFIX)), dir) < PATH_SIZE &&
+    return snprintf(s->database, PATH_SIZE, "%.*s", (int)(strlen(dir) - strlen(DATA_SUFFIX)), dir) < PATH_SIZE &&
            visit_if_matching(s, s->database);
 }
 
@@ -125,7 +125,7 @@ static bool expand(void *ctx, const char *pattern)
     if (strpbrk(pattern, "*?[\\") == NULL && path_resolve(pattern, s->expanded)) { /* it may be a link to the file */
         pattern = s->expanded;
     }
-    snprintf(s->pattern, sizeof s->pattern, "%s%s", pattern, s->wants_members ? SUFFIX : "");
+    snprintf(s->pattern, sizeof s->pattern, "%s%s", pattern, s->wants_members ? DATA_SUFFIX : "");
     if (strncmp(s->pattern, "*/", 2) == 0 && wildcard_expand(s->pattern + 2, visit_expansion, s)) {
         return true; /* the wildcard may stand for the current directory */
     }

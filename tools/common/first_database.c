@@ -9,9 +9,8 @@
 #include "raft/identity/belonging.h"
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
-
-#define SUFFIX "-dust"
 
 static bool join(char *out, const char *dir, const char *name)
 {
@@ -58,7 +57,7 @@ bool is_data_directory(const char *path)
     for (size_t i = 0; i < sizeof signs / sizeof signs[0]; i++) {
         has_sign = has_sign || (join(sign, path, signs[i]) && (access(sign, F_OK) == 0 || errno == EACCES));
     }
-    return cut_suffix(copy, SUFFIX) && has_sign;
+    return cut_suffix(copy, DATA_SUFFIX) && has_sign;
 }
 
 struct census {
@@ -71,7 +70,7 @@ static bool count_member(void *ctx, const char *path)
     char dir[REAL_PATH_SIZE], first[REAL_PATH_SIZE];
     struct census *c = ctx;
 
-    snprintf(dir, sizeof dir, "%s" SUFFIX, path);
+    snprintf(dir, sizeof dir, "%s" DATA_SUFFIX, path);
     if (is_data_directory(dir)) {
         first_database(path, first);
         c->n += c->n == 0 || strcmp(first, c->first) != 0;

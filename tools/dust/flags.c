@@ -32,7 +32,7 @@ static int read_time(const char *name, const char *text, uint64_t *time_us)
     if (*time_us > wall_clock_us() + 1000000) {
         char given_time[TIME_TEXT_SIZE], now[TIME_TEXT_SIZE];
 
-        complain(EXIT_OK, "warning: %s: %s is in the future, as it is now %s. Check the time zone", name,
+        complain_warning(EXIT_OK, "%s: %s is in the future, as it is now %s. Check the time zone", name,
             time_text(*time_us, given_time), time_text(wall_clock_us(), now));
     }
     return EXIT_OK;

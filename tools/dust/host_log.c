@@ -11,6 +11,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/connect.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/log_pieces.h"
 
 #define OWN_PREFIX "dust: "
@@ -23,7 +24,7 @@ static __thread char *diverted;
 
 void host_log_watch(const char *first)
 {
-    snprintf(data_directory, sizeof data_directory, "%s-dust", first);
+    data_dir(data_directory, sizeof data_directory, first);
     is_watching = true;
 }
 

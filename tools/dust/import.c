@@ -16,6 +16,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 
 __attribute__((format(printf, 2, 3))) static void say(const struct import *im, const char *format, ...)
@@ -93,7 +94,8 @@ static enum tree_step visit_directory(struct import *im, const char *path)
     char first[REAL_PATH_SIZE], inside[REAL_PATH_SIZE + 16];
     size_t len = strlen(path);
 
-    if (len > 5 && strcmp(path + len - 5, "-dust") == 0 && !is_data_directory(path)) {
+    if (len > strlen(DATA_SUFFIX) && strcmp(path + len - strlen(DATA_SUFFIX), DATA_SUFFIX) == 0 &&
+        !is_data_directory(path)) {
         say(im,
             "warning: databases below %s are not replicated, because names that end in -dust are for data directories",
             path);

@@ -61,7 +61,7 @@ static void warn_of_misspelled_variables(const struct request *r)
         const char *entry = environ[i];
 
         if (misspelled_variable(entry, &e)) {
-            complain(EXIT_OK, "warning: %s", e.text);
+            complain_warning(EXIT_OK, "%s", e.text);
             snprintf(name, sizeof name, "%.*s", (int)strcspn(entry, "="), entry);
             if (r->command->id != COMMAND_RUN) {
                 unsetenv(name);
@@ -82,7 +82,7 @@ static int read_variable(struct request *r, const struct member_option *opt)
         return EXIT_OK;
     }
     if (opt->scope == SCOPE_MEMBER && !has_flag(r->command, opt)) {
-        return complain(EXIT_OK, "warning: %s has no effect on `dust %s`. `dust serve` uses it",
+        return complain_warning(EXIT_OK, "%s has no effect on `dust %s`. `dust serve` uses it",
             option_spelling(opt, FORM_VARIABLE, name), r->command->name);
     }
     rv = check(opt, FORM_VARIABLE, value, &o);
@@ -161,7 +161,7 @@ static void warn_without_patterns(const struct request *r)
     }
     for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
         if (opt->scope == SCOPE_MEMBER && r->values[opt - option_table] != NULL) {
-            complain(EXIT_OK, "warning: %s (%s) has no effect, because --db (DUST_DB) is missing. Add --db PATH",
+            complain_warning(EXIT_OK, "%s (%s) has no effect, because --db (DUST_DB) is missing. Add --db PATH",
                 option_spelling(opt, FORM_FLAG, flag), option_spelling(opt, FORM_VARIABLE, variable));
         }
     }

@@ -6,10 +6,10 @@
 #include <unistd.h>
 
 #include "ext/util/leaving.h"
-#include "tools/common/member_path.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
+#include "vfs/util/data_dir.h"
 
 enum { ID, ADDRESS, ROLE, STATE, IS_SELF, IS_LEADER, MEMBERS_COLUMNS = 9 /* that every version has */ };
 
@@ -104,10 +104,7 @@ static ino_t inode_of(const char *dir)
 
 void member_state_init(struct member_state *s, const char *first)
 {
-    char dir[REAL_PATH_SIZE + 8];
-
-    snprintf(dir, sizeof dir, "%s-dust", first);
-    *s = (struct member_state){.data_directory = inode_of(dir)};
+    *s = (struct member_state){.data_directory = inode_of(DATA_DIR(first))};
 }
 
 /* The function answers even when the tables cannot be read. SQLITE_ERROR has no other cause than a database that is no member. */
@@ -122,10 +119,10 @@ static bool read_role(struct member_state *s, sqlite3 *db)
 
 void member_state_look(struct member_state *s, const char *first, sqlite3 *db)
 {
-    char dir[REAL_PATH_SIZE + 8], ignored[HOST_LOG_ERROR_SIZE];
+    const char *dir = DATA_DIR(first);
+    char ignored[HOST_LOG_ERROR_SIZE];
     bool has_status, is_stopped;
 
-    snprintf(dir, sizeof dir, "%s-dust", first);
     host_log_divert(ignored);
     has_status = read_status(s, first, db);
     read_members(s, first, db);

@@ -15,6 +15,7 @@
 #include "tools/dust/subcommands.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 
 #define READY_TIMEOUT_MS 900
 #define REPLY_MS 100 /* of the time that is left, this much is for the reply to arrive */
@@ -157,7 +158,7 @@ static int greet(struct link *link, const char *path, uint64_t until, struct err
     struct welcome welcome;
     int rv;
 
-    snprintf(dir, sizeof dir, "%s-dust", first_database_named(path, first));
+    data_dir(dir, sizeof dir, first_database_named(path, first));
     rv = link_connect(&link->fd, dir, e);
     if (rv == DUST_NOTFOUND) {
         return err_set(e, rv, "it is not running, or is still starting or joining");

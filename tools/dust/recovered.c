@@ -33,6 +33,7 @@
 #include "tools/common/member_path.h"
 #include "tools/dust/restored.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 
 #define NAME_SIZE (REAL_PATH_SIZE + 32)
@@ -62,7 +63,7 @@ static bool has_begun(const char *first)
 {
     char dir[NAME_SIZE], file[NAME_SIZE + 8];
 
-    snprintf(dir, sizeof dir, "%s-dust", first);
+    data_dir(dir, sizeof dir, first);
     snprintf(file, sizeof file, "%s/member", dir);
     return access(file, F_OK) == 0 || label_exists(first) || folder_in_use(dir);
 }

@@ -42,6 +42,7 @@
 #include "tools/dust/stop.h"
 #include "vfs/format/lineage.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/data_dir.h"
 
 #define BRIEF_CHECK_S 3
 #define ABOUT_AS_NEW_US ((uint64_t)10 * 1000000)
@@ -315,7 +316,7 @@ int restore_if_empty_arrange(
     module = m;
     options = o;
     snprintf(database, sizeof database, "%s", real_path(path, real));
-    snprintf(directory, sizeof directory, "%s-dust", database);
+    data_dir(directory, sizeof directory, database);
     o->api->set_founding_hooks(&hooks);
     stop_before_ending(m->abandon_restore);
     if (member_load(directory, &self, NULL) == DUST_OK && !abandoned_is_marked(directory) &&

@@ -23,6 +23,7 @@
 #include "tools/common/unused.h"
 #include "tools/run/host_process.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 
 #define START_DELAY_MS 250
@@ -304,10 +305,9 @@ static void on_hang_up_while_waiting(int number, siginfo_t *info, void *context)
 
 static bool has_data_file(const char *path, const char *name)
 {
-    char first[REAL_PATH_SIZE], file[REAL_PATH_SIZE + 32];
+    char first[REAL_PATH_SIZE];
 
-    snprintf(file, sizeof file, "%s-dust/%s", first_database(path, first), name);
-    return access(file, F_OK) == 0;
+    return access(DATA_FILE(first_database(path, first), name), F_OK) == 0;
 }
 
 /* A member that has been admitted is waited for, however long its copy takes. */
@@ -410,8 +410,8 @@ int monitor_start(const struct launch_plan *plan)
             strerror(errno));
     }
     if (!started) {
-        complain(EXIT_OK,
-            "warning: cannot start a process to keep the member running (%s), so it runs only once the program has "
+        complain_warning(EXIT_OK,
+            "cannot start a process to keep the member running (%s), so it runs only once the program has "
             "opened the database",
             strerror(errno));
     }

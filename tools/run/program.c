@@ -107,7 +107,7 @@ static int choose_way(struct program *program, bool has_own_sqlite)
         if (has_own_sqlite || traits.is_static) {
             return complain(EXIT_FAILED, "cannot run a program with its own SQLite here: %s", e.text);
         }
-        complain(EXIT_OK, "warning: %s has its own SQLite, which dust cannot reach here: %s", program->path, e.text);
+        complain_warning(EXIT_OK, "%s has its own SQLite, which dust cannot reach here: %s", program->path, e.text);
     }
     return choose_preload(program, traits);
 }

@@ -34,6 +34,7 @@
 #include "tools/common/complain.h"
 #include "tools/run/hide.h"
 #include "tools/run/monitor.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
@@ -75,7 +76,7 @@ static bool is_member(const char *path)
 {
     char dir[PATH_SIZE + 8];
 
-    snprintf(dir, sizeof dir, "%s-dust", path);
+    snprintf(dir, sizeof dir, "%s" DATA_SUFFIX, path);
     return access(dir, F_OK) == 0;
 }
 
@@ -145,7 +146,7 @@ static void name_if_not_replicated(const char *journal, const char *suffix)
     char path[PATH_SIZE];
 
     snprintf(path, sizeof path, "%.*s", (int)(strlen(journal) - strlen(suffix)), journal);
-    if (list != NULL && !is_member(path) && !patterns_match(list, path) && strstr(path, "-dust/") == NULL &&
+    if (list != NULL && !is_member(path) && !patterns_match(list, path) && strstr(path, DATA_SUFFIX "/") == NULL &&
         strcmp(program_invocation_short_name, "dust") != 0) {
         name_once(path);
     }
@@ -178,7 +179,7 @@ static void start_watching(const char *path, int flags, int fd)
     struct stat st;
     unsigned i;
 
-    if (has_suffix(path, "-shm") || strstr(path, "-dust/") != NULL || atomic_load(&n_files) >= FILES_MAX ||
+    if (has_suffix(path, "-shm") || strstr(path, DATA_SUFFIX "/") != NULL || atomic_load(&n_files) >= FILES_MAX ||
         find(path, "") != NULL || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode)) {
         return;
     }
