@@ -64,7 +64,8 @@ def test_run_warns_of_a_missing_option(box):
     assert "--bind" in run("run", "--db", "app.db", "--", "false", code=1)
 
 
-@pytest.mark.parametrize("pattern, warns", [("app.db", False), ("*.db", False), ("app.db:new.db", True)])
+@pytest.mark.parametrize("pattern, warns", [
+    ("app.db", False), ("*.db", False), ("app.db:new.db", False), ("new.db", True)])
 def test_run_needs_no_address_for_a_database_that_is_a_member(box, pattern, warns):
     said = run("start", "app.db", "--bind", address(), cwd=box.dir)
     assert "The member runs only while a program has the database open. Open app.db in your program" in said

@@ -122,6 +122,12 @@ static bool is_writable(const char *root)
     return access(dir[0] != '\0' ? dir : "/", W_OK) == 0;
 }
 
+/* For patterns that match anywhere. With one name they mean one file, which is its own member. */
+static bool has_files_here(const char *patterns)
+{
+    return !patterns_have_one_name(patterns) && matches_visit_files(patterns, REACH_EXPANSION, is_to_import, NULL);
+}
+
 /* `out` stays empty if there is none. */
 static void choose_for_several(struct launch_plan *plan, bool is_needed, char out[REAL_PATH_SIZE])
 {
@@ -140,8 +146,7 @@ static void choose_for_several(struct launch_plan *plan, bool is_needed, char ou
         strpbrk(root, WILDCARDS ":,;\n") != NULL) {
         return;
     }
-    if (is_needed || (is_writable(root) &&
-                         (is_anchored || matches_visit_files(plan->patterns, REACH_EXPANSION, is_to_import, NULL)))) {
+    if (is_needed || (is_writable(root) && (is_anchored || has_files_here(plan->patterns)))) {
         snprintf(out, REAL_PATH_SIZE, "%s", directory_member);
         plan->is_optional = !is_needed && r->join != NULL;
     } else if (r->may_bootstrap) {
