@@ -1,6 +1,7 @@
 """A member is up when its service is: dust run, signals, --timeout, dust ready, and what dust members shows."""
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import urllib.request
@@ -86,7 +87,8 @@ def test_run_starts_the_member_and_ends_it_before_the_program_has_exited(box, sp
     assert p.wait(30 * SLOW) == 0
     assert "dust-member" not in processes_in(box).values() and not is_ready(path)
     assert plain(path, "SELECT * FROM t") == [(1,)]
-    assert p.log.read_text() == ""
+    events = r"dust: (\S+: member 1, at |this process hosts|role: leader|leader: member 1|members: 1 )"  # after 3 s
+    assert [line for line in p.log.read_text().splitlines() if not re.match(events, line)] == []
 
 
 @pytest.mark.parametrize("pattern", ["data/*.db", "*/app.db", "@/*.db", "other.db:data/app.db"])
@@ -128,7 +130,7 @@ def test_run_of_a_short_command(box, spawn):
 
 
 def test_two_processes_make_a_database_in_wal_mode_a_member_at_once(box):
-    """As the program and the holder of `dust run` may."""
+    """As the program and the host process of `dust run` may."""
     workers = [box.worker(name) for name in "ab"]
     for i in range(8):
         path = box.path("%d.db" % i)
@@ -155,15 +157,15 @@ def test_run_follows_a_daemon(box):
     wait_until("all have exited", lambda: not processes_in(box), 30)
 
 
-def test_run_outlasts_ctrl_c_and_the_death_of_its_holder(box, spawn):
+def test_run_outlasts_ctrl_c_and_the_death_of_its_host_process(box, spawn):
     path = box.path("app.db")
     p = spawn("run", "--db", path, "--bind", address(), "--", "sh", "-c", "trap '' INT; exec cat",
               start_new_session=True)
     wait_ready(path)
-    holder = status(path)["host_pid"]
+    host = status(path)["host_pid"]
     os.killpg(p.pid, signal.SIGINT)
-    assert is_ready(path) and status(path)["host_pid"] == holder
-    os.kill(holder, signal.SIGKILL)
+    assert is_ready(path) and status(path)["host_pid"] == host
+    os.kill(host, signal.SIGKILL)
     wait_ready(path)
     monitor, = (pid for pid, name in processes_in(box).items() if name == "dust-monitor")
     os.kill(monitor, signal.SIGKILL)
@@ -181,7 +183,7 @@ def test_run_lets_the_database_be_replaced_and_leave(box, spawn):
     assert run("run", "--", SHELL, path, "CREATE TABLE new(x); SELECT name FROM sqlite_master") == "new\n"
     wait_ready(path)
     run("leave", path)
-    wait_until("the holder has exited", lambda: "dust-member" not in processes_in(box).values(), 30)
+    wait_until("the host process has exited", lambda: "dust-member" not in processes_in(box).values(), 30)
     assert not os.path.exists(path + "-dust")
 
 

@@ -189,7 +189,7 @@ static int choose_member(struct launch_plan *plan, bool is_needed)
         plan->patterns = longer;
     }
     plan->host.patterns = plan->patterns;
-    plan->host.reach = is_directory_member(member) ? REACH_CURRENT_DIRECTORY : REACH_NEAR;
+    plan->host.reach = is_directory_member(member) && r->named_member == NULL ? REACH_CURRENT_DIRECTORY : REACH_NEAR;
     return EXIT_OK;
 }
 

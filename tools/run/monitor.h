@@ -6,25 +6,25 @@
  * libdust-run attaches it in each process of the program (monitor_client.c); fork() inherits it, and closing descriptors
  * does not lose it. The number of attachments thus tells the monitor whether a daemon has outlived the first process.
  *
- *   RUNNING    Host processes are started after a short delay, so that a short command runs without any. With an
- *              archive, a new member or an import, the program starts only when the host process has reported through a pipe. So it
- *              finds its database, and the host process can upload the last transactions while the program exits.
+ *   RUNNING    Host processes are started after a short delay, so that a short command runs without any. With an archive, a
+ *              new member or an import, the program starts only when the host process has reported through a pipe. So it
+ *              finds its database, and the last transactions can be uploaded while the program exits.
  *   STOPPING   Set by the first process when it exits and leaves no other behind. It then waits for STOPPED, so that
  *              the database is complete and no member runs when its parent sees it exit.
  *   STOPPED    Set by the monitor when its host processes have exited.
  *
- * Failures:
- *   The program is killed        The monitor sees that no process is left, and stops the host processes a moment later.
- *   Every process gets SIGTERM   The host processes stop. With an archive, monitor and host process first wait for the program.
- *   Another dust process exits   With an archive, the program lets the host process take over.
- *   A host process dies          The monitor starts another. Meanwhile a process of the program may take over.
- *   The monitor is killed         Its host processes stop. Members then run from the program's first use, as without a monitor.
- *   The monitor cannot start      The same, with a warning. With an archive, the program is not started.
- *   The cluster does not answer  Without an archive, the program starts after MONITOR_ADMISSION_MS all the same, because
- *                                the network or the other members may wait for it. Its first open waits for the join.
- *   The restore fails or dies    The program is not started.
- *   The last upload fails        A first process that is exiting with 0, and waits for STOPPED, exits with EXIT_INCOMPLETE.
- *   A host process does not stop The program waits for MONITOR_STOP_MS at most. */
+ * Failure cases
+ *   - The program is killed: the monitor sees that no process is left, and stops the host processes a moment later.
+ *   - Every process gets SIGTERM: the host processes stop. With an archive, they and the monitor first wait for the program.
+ *   - Another process that hosts the member exits: with an archive, the program lets the host process take over.
+ *   - A host process dies: the monitor starts another. Meanwhile a process of the program may take over.
+ *   - The monitor is killed: its host processes stop. Members then run from the program's first use.
+ *   - The monitor cannot start: the same, with a warning. With an archive, the program is not started.
+ *   - The cluster does not answer: without an archive, the program starts after MONITOR_ADMISSION_MS all the same, because
+ *     the network or the other members may wait for it. Its first open waits for the join.
+ *   - The restore fails or dies: the program is not started.
+ *   - The last upload fails: a first process that is exiting with 0, and waits for STOPPED, exits with EXIT_INCOMPLETE.
+ *   - A host process does not stop: the program waits for MONITOR_STOP_MS at most. */
 #ifndef DUST_TOOLS_MONITOR_H
 #define DUST_TOOLS_MONITOR_H
 
