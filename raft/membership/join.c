@@ -68,6 +68,9 @@ static void follow_redirect(struct node *n, const struct note *note)
     err_set(&e, DUST_REFUSED,
         "%s will not join the cluster, because it is not the cluster's first database. Join with a file named %s",
         patterns_file_name(n->db->path), is_valid ? name : "as the leader's is");
+    if (is_valid && is_directory_member(n->db->path)) {
+        err_set(&e, DUST_REFUSED, "the cluster has no directory member, so this member joins with its first database, %s", name);
+    }
     n->events->fail(n, &e);
 }
 

@@ -63,6 +63,8 @@ def test_a_command_without_an_address_adds_to_the_member(box, way, first):
     tool.run("start", box.path(first), "--bind", address())
     create(box, way, "storage/a/tenant.db")
     assert "a/tenant.db" in names(box.path(first))
+    if first == "storage":
+        assert create(box, way, "storage/z.db", pattern="storage/z.db", code=None) == ""
 
 
 def test_so_does_a_program_that_loads_dust_itself(box):

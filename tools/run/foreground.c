@@ -58,7 +58,7 @@ static void *run_host(void *ctx)
 {
     struct foreground *s = ctx;
 
-    s->host_result = hosting_run(s->plan->member, getpid());
+    s->host_result = hosting_run(s->plan->member, getpid(), NULL);
     return NULL;
 }
 

@@ -1,5 +1,6 @@
 #include "tools/run/host_process.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -77,6 +78,18 @@ static int open_until_done(void *ctx, sqlite3 **db)
     return EXIT_OK;
 }
 
+static const struct host_process *self;
+
+/* Without its monitor, it follows the program's first process itself, and takes signals from anybody. */
+static bool has_outlived_program(void)
+{
+    if (getppid() == self->monitor) {
+        return false;
+    }
+    stop_only_from(0);
+    return kill(self->program, 0) != 0 && errno == ESRCH;
+}
+
 void host_process_run(struct host_process p)
 {
     static struct plan plan;
@@ -93,8 +106,12 @@ void host_process_run(struct host_process p)
     if (rv == EXIT_OK && is_new && p.report_fd >= 0) {
         hosting_await_databases(p.plan);
     }
+    if (plan_has_services(&plan) && p.program != 0) { /* the program must not go on without its archive */
+        prctl(PR_SET_PDEATHSIG, 0);
+    }
     send_report(&p, rv);
-    rv = hosting_run(p.path, p.program);
+    self = &p;
+    rv = hosting_run(p.path, p.program, p.program != 0 ? has_outlived_program : NULL);
     stop_finishing();
     exit(rv); /* libdust makes a checkpoint */
 }

@@ -81,7 +81,7 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     }
     sqlite3_close(db);
     strip_extension_prefix(why);
-    if (strstr(why, logged) == NULL) {
+    if (rc != SQLITE_OK && strstr(why, logged) == NULL) {
         complain(EXIT_OK, "%s", logged);
     }
     if (rc != SQLITE_OK && strcmp(why, reported) != 0) {
@@ -131,11 +131,14 @@ void hosting_await_databases(const struct launch_plan *plan)
 }
 
 /* A member that has failed is left running, because the program may be able to do without it. */
-int hosting_run(const char *path, pid_t program)
+int hosting_run(const char *path, pid_t program, bool (*is_over)(void))
 {
     enum host_news news = HOST_RUNS;
 
     while (news != HOST_MEMBER_HAS_LEFT && stop_wait(hosting_keeps_hiding(path) ? HIDING_LOOK_MS : LOOK_MS) == 0) {
+        if (is_over != NULL && is_over()) {
+            break;
+        }
         if (news == HOST_MUST_NOT_RUN) {
             continue;
         }

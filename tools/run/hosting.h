@@ -24,8 +24,8 @@ bool hosting_keeps_hiding(const char *path);
  * create empty ones in their place. */
 void hosting_await_databases(const struct launch_plan *plan);
 
-/* Ticks until a stop is requested or the member is gone, and returns as host_stop. `program`, unless 0, gets SIGTERM if
- * --restore-if-empty forbids the member to run. */
-int hosting_run(const char *path, pid_t program);
+/* Ticks until a stop is requested or the member is gone, or `is_over`, which may be NULL. Returns as host_stop. `program`, unless
+ * 0, gets SIGTERM if --restore-if-empty forbids the member to run. */
+int hosting_run(const char *path, pid_t program, bool (*is_over)(void));
 
 #endif

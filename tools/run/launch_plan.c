@@ -266,8 +266,10 @@ static int check_member(struct launch_plan *plan)
 /* `counts` has the databases that are not members, and those that are. */
 static void count(void *counts, const char *path, bool may_create)
 {
+    char first[REAL_PATH_SIZE];
+
     (void)may_create;
-    ((unsigned *)counts)[is_member(path)]++;
+    ((unsigned *)counts)[is_member(path) || directory_member_above(path, first)]++;
 }
 
 /* These set-ups still run, because databases that are already members need no options. */

@@ -18,8 +18,9 @@
  *   - Every process gets SIGTERM: the host processes stop. With an archive, they and the monitor first wait for the program.
  *   - Another process that hosts the member exits: with an archive, the program lets the host process take over.
  *   - A host process dies: the monitor starts another. Meanwhile a process of the program may take over.
- *   - The monitor is killed: its host processes stop. Members then run from the program's first use.
- *   - The monitor cannot start: the same, with a warning. With an archive, the program is not started.
+ *   - The monitor is killed: its host processes stop, and members run from the program's first use. With an archive, the host
+ *     process goes on until the program's first process has gone.
+ *   - The monitor cannot start: a warning. With an archive, the program is not started.
  *   - The cluster does not answer: without an archive, the program starts after MONITOR_ADMISSION_MS all the same, because
  *     the network or the other members may wait for it. Its first open waits for the join.
  *   - The restore fails or dies: the program is not started.
