@@ -41,6 +41,7 @@ FORMS = {
                                       "INSERT INTO dust_backup(x) VALUES(1)"),
     "name in a string": ("CREATE TABLE t(x CHECK({call}))", "INSERT INTO t VALUES('dust_backup(1)') -- dust_backup(1)"),
     "own call beside a check": ("CREATE TABLE t(x CHECK({call}))", "INSERT INTO t VALUES(dust_backup('{path}.own'))"),
+    "byte order mark": ("CREATE TEMP VIEW t(x) AS SELECT {call}", "SELECT x, dust_backup('{path}.own') \ufeffFROM t"),
     "own call beside a view": ("CREATE TEMP VIEW t(x) AS SELECT {call}", "SELECT x, dust_backup('{path}.own') FROM t"),
     "own call beside FTS4": ("CREATE VIRTUAL TABLE t USING fts4(x, compress=trim, uncompress=dust_backup);"
                              "INSERT INTO t VALUES('{path}')", "SELECT x, dust_backup('{path}.own') FROM t"),

@@ -13,12 +13,14 @@ struct token {
     size_t n; /* 0: the end of the text */
 };
 
-/* Skips white space and comments. */
+/* Skips white space and comments. As for SQLite, a byte order mark before a token is white space. */
 static inline const char *sql_skip_space(const char *p)
 {
     for (;;) {
         if (*p == ' ' || *p == '\t' || *p == '\n' || *p == '\f' || *p == '\r') {
             p++;
+        } else if (p[0] == '\xef' && p[1] == '\xbb' && p[2] == '\xbf') {
+            p += 3;
         } else if (p[0] == '-' && p[1] == '-') {
             p = strchrnul(p, '\n');
         } else if (p[0] == '/' && p[1] == '*') {
