@@ -104,6 +104,9 @@ static int read_original(const struct folding *f, void *buf, uint32_t n, int64_t
 {
     int rc = f->p.db->pMethods->xRead(f->p.db, buf, (int)n, offset);
 
+    if (rc == SQLITE_IOERR_CORRUPTFS) { /* a rollback would put zeros in place of a page that failed only once */
+        rc = f->p.db->pMethods->xRead(f->p.db, buf, (int)n, offset);
+    }
     if (rc == SQLITE_IOERR_CORRUPTFS && f->src->lost_ok) {
         memset(buf, 0, n);
         return DUST_OK;
