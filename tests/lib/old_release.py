@@ -36,7 +36,8 @@ def _build(version: str, folder: str) -> None:
     build = os.path.join(folder, "build")
     source = _run("git", "-C", ROOT, "archive", commit).stdout
     for argv in (("tar", "-x", "-C", folder),
-                 ("meson", "setup", build, folder, "-Doptimization=1", "-Ddebug=false", "-Db_lto=false", "-Dwerror=false"),
+                 ("meson", "setup", build, folder, "-Doptimization=1", "-Ddebug=false", "-Db_lto=false",
+                  "-Dwerror=false"),
                  ("ninja", "-C", build, *targets)):
         done = _run(*argv, stdin=source if argv[0] == "tar" else b"")
         assert done.returncode == 0, (argv, done.stdout[-2000:], done.stderr[-2000:])
