@@ -9,7 +9,7 @@ unit = {
   'vfs': [
     'checkpoint', 'commit', 'database', 'delta', 'entry', 'file', 'hostlock', 'intake', 'lobby', 'locals', 'mark',
     'memjournal', 'metrics', 'pace', 'pagecache', 'patterns', 'report', 'scratch', 'sqltext', 'store', 'sums', 'turn', 'txn',
-    'wakeup', 'wildcard',
+    'wakeup', 'wildcard', 'checkpoint_reads',
   ],
   'raft': [
     'batch', 'bell', 'channel', 'descriptor', 'fetch', 'grant', 'group', 'guard_status', 'heads', 'key', 'log',
