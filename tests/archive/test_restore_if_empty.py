@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from backups import Daemon, attempt, dust, folder_of, history, now, objects, refused, snapshot_of, values
+from backups import Daemon, attempt, clock, dust, folder_of, history, now, objects, refused, snapshot_of, values
 from cluster import PYTHON, SHELL, address, plain, wait_until
 from restoring_sites import Application, Site, remove_member, site_with_data
 
@@ -229,9 +229,9 @@ def test_a_member_starts_while_its_archive_hangs_and_stops_if_that_is_not_its_ow
     hanging.release()
 
 
-def run(site, url, sql, *flags):
+def run(site, url, sql, *flags, env=None):
     return attempt("run", "--db", site.paths[0], "--bind", site.binds[0], "--archive", url, *flags, "--", SHELL,
-                   site.paths[0], sql)
+                   site.paths[0], sql, env=env)
 
 
 def test_dust_run_restores_and_archives(box, url):
@@ -254,6 +254,13 @@ def test_dust_run_refuses_a_foreign_file_in_one_line(box, url, is_member):
     done = run(site, url, START_UP, "--restore-if-empty")
     assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1), done.stderr
     assert "was not restored" in done.stderr
+
+
+def test_the_wait_for_a_thread_does_not_depend_on_the_wall_clock(box, fake_s3):
+    site = lost_site(box, S3)
+    Application(box, site.paths[0], START_UP, {"DUST_BIND": site.binds[0]}).result()
+    done = run(site, S3, START_UP, "--restore-if-empty", env=clock("-1d"))
+    assert (done.returncode, done.stdout) == (1, "") and "was not restored" in done.stderr, done.stderr
 
 
 def test_dust_run_archives_what_a_short_program_wrote(box, url):

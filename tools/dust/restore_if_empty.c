@@ -42,9 +42,11 @@
 #include "tools/dust/stop.h"
 #include "vfs/format/lineage.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/thread.h"
 
-#define BRIEF_CHECK_S 3
+#define BRIEF_CHECK_MS 3000
 #define ABOUT_AS_NEW_US ((uint64_t)10 * 1000000)
 #define WAIT_MS 100
 #define NAME_SIZE (REAL_PATH_SIZE + 16)
@@ -169,16 +171,14 @@ static int check_briefly(const struct vid *cluster, struct err *e)
 {
     struct vid *copy = malloc(sizeof *copy);
     void *foreign = NULL;
-    struct timespec until;
     pthread_t thread;
 
     if (copy == NULL) {
         return out_of_memory(e);
     }
     *copy = *cluster;
-    clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += BRIEF_CHECK_S;
-    if (pthread_create(&thread, NULL, find_foreign, copy) == 0 && pthread_timedjoin_np(thread, &foreign, &until) != 0) {
+    if (pthread_create(&thread, NULL, find_foreign, copy) == 0 &&
+        !thread_join_until(thread, &foreign, clock_ms() + BRIEF_CHECK_MS)) {
         pthread_detach(thread);
         return DUST_OK;
     }

@@ -4,8 +4,12 @@
 #ifndef DUST_VFS_THREAD_H
 #define DUST_VFS_THREAD_H
 
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdbool.h>
+
+#include "vfs/util/clock.h"
 
 #define THREAD_STACK_USUAL_BYTES ((size_t)8 << 20)
 #define THREAD_STACK_OWN_BYTES ((size_t)1 << 20)
@@ -34,6 +38,18 @@ static inline int thread_begin(pthread_t *thread, void *(*run)(void *), void *ar
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     pthread_attr_destroy(&attributes);
     return rv;
+}
+
+/* False if the thread still runs when clock_ms reaches `until_ms`. pthread_timedjoin_np would follow the wall clock. */
+static inline bool thread_join_until(pthread_t thread, void **result, uint64_t until_ms)
+{
+    while (pthread_tryjoin_np(thread, result) != 0) {
+        if (clock_ms() >= until_ms) {
+            return false;
+        }
+        poll(NULL, 0, 1);
+    }
+    return true;
 }
 
 #endif

@@ -22,6 +22,7 @@
 #include "tools/archive/upload/snapshotter.h"
 #include "tools/archive/upload/source.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/thread.h"
 
 #define TICK_MS 50u
 #define REPORT_MS 100u
@@ -32,7 +33,7 @@
 #define FINISH_ASKING_MS 250u   /* until the supervisor has looked for a successor */
 #define FINISH_NO_GOAL_MS 3000u
 #define THOROUGH_FAILURES 5u
-#define JOIN_SECONDS 2
+#define JOIN_MS 2000u
 
 /* ---- the supervisor ---- */
 
@@ -277,17 +278,15 @@ int archiver_finish(struct archiver *a, bool is_thorough)
 /* Returns false if a thread is still running. */
 static bool join_threads(struct archiver *a)
 {
-    struct timespec until;
+    uint64_t until_ms = clock_ms() + JOIN_MS;
     bool all = true;
 
-    clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += JOIN_SECONDS;
     for (struct destination *d = a->destinations; d < a->destinations + a->options->n_urls; d++) {
         for (unsigned i = 0; i < d->n_threads; i++) {
-            all = pthread_timedjoin_np(d->threads[i], NULL, &until) == 0 && all;
+            all = thread_join_until(d->threads[i], NULL, until_ms) && all;
         }
     }
-    return (!a->has_supervisor || pthread_timedjoin_np(a->supervisor, NULL, &until) == 0) && all;
+    return (!a->has_supervisor || thread_join_until(a->supervisor, NULL, until_ms)) && all;
 }
 
 void archiver_stop(struct archiver *a)
