@@ -38,6 +38,7 @@ dustraft_sources = files(
   'storage/termfile.c',
 
   'net/bundle.c',
+  'net/bypass.c',
   'net/channel.c',
   'net/fetch.c',
   'net/greet.c',

@@ -15,22 +15,32 @@ void rpc_header(const struct node *n, raft_id to, struct wire_head *h)
     snprintf(h->address, sizeof h->address, "%s", n->address);
 }
 
-static void send_with_class(
-    struct node *n, const char *address, raft_id to, const struct note *note, enum peer_class cls)
+/* NULL: nothing is to be sent. */
+static void *encode(struct node *n, const char *address, raft_id to, const struct note *note, size_t *size)
 {
     struct wire_head h;
-    size_t size;
     void *msg, *body;
 
     if (n->peers == NULL || n->stopping || n->self.refused || address == NULL || address[0] == '\0') {
-        return;
+        return NULL;
     }
-    n->events->before_rpc(n, to);
     rpc_header(n, to, &h);
-    size = wire_note_size(&h, note);
-    msg = peers_alloc(n->peers, size, &body);
+    *size = wire_note_size(&h, note);
+    msg = peers_alloc(n->peers, *size, &body);
     if (msg != NULL) {
         wire_note_put(&h, note, body);
+    }
+    return msg;
+}
+
+static void send_with_class(
+    struct node *n, const char *address, raft_id to, const struct note *note, enum peer_class cls)
+{
+    size_t size = 0;
+    void *msg = encode(n, address, to, note, &size);
+
+    if (msg != NULL) {
+        n->events->before_rpc(n, to);
         peers_send(n->peers, address, msg, size, cls, NULL, NULL);
     }
 }
@@ -43,4 +53,12 @@ void rpc_send(struct node *n, const char *address, raft_id to, struct note note)
 void rpc_send_soon(struct node *n, const char *address, raft_id to, struct note note)
 {
     send_with_class(n, address, to, &note, PEER_SOON);
+}
+
+bool rpc_send_ahead(struct node *n, const char *address, raft_id to, struct note note)
+{
+    size_t size = 0;
+    void *msg = n->peers != NULL && peers_congested(n->peers, address) ? encode(n, address, to, &note, &size) : NULL;
+
+    return msg != NULL && peers_send_ahead(n->peers, address, msg, size);
 }

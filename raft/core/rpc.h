@@ -6,6 +6,7 @@
 #define DUST_RAFT_CORE_RPC_H
 
 #include <raft.h>
+#include <stdbool.h>
 
 #include "raft/net/wire.h"
 
@@ -19,5 +20,8 @@ void rpc_send(struct node *n, const char *address, raft_id to, struct note note)
 
 /* Send together with the next message to that address, or after PEER_SOON_MS if there is none. */
 void rpc_send_soon(struct node *n, const char *address, raft_id to, struct note note);
+
+/* If much data is on its way to that address, send this past it. False: nothing was sent. */
+bool rpc_send_ahead(struct node *n, const char *address, raft_id to, struct note note);
 
 #endif

@@ -113,7 +113,7 @@ static void send_lines(struct node *n)
     note = health_encode(lines, count, room);
     note.term = n->raft.current_term;
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        if (is_receiver(n, s->id)) {
+        if (is_receiver(n, s->id) && !rpc_send_ahead(n, node_address(n, s), s->id, note)) {
             rpc_send(n, node_address(n, s), s->id, note);
         }
     }

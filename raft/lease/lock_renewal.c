@@ -72,6 +72,13 @@ uint64_t lock_renewal_progress(struct node *n, uint64_t token, uint64_t progress
 
 /* ---- messages ---- */
 
+/* On both connections, so that neither a large transaction nor the failure of one of them costs the lock. */
+static void send_round(struct node *n, const char *address, raft_id to, const struct lock_round *round)
+{
+    rpc_send_ahead(n, address, to, lock_round_encode(round));
+    rpc_send(n, address, to, lock_round_encode(round));
+}
+
 static struct lock_round answer_to(struct node *n, struct lock_round round)
 {
     uint64_t now = clock_boot_ms();
@@ -120,7 +127,7 @@ void lock_renewal_send(struct node *n, uint64_t token, bool is_probe)
     take_answer(n, n->self.id, answer_to(n, round));
     for (unsigned i = 0; i < conf->n; i++) {
         if (conf->servers[i].id != n->self.id) {
-            rpc_send(n, node_address(n, &conf->servers[i]), conf->servers[i].id, lock_round_encode(&round));
+            send_round(n, node_address(n, &conf->servers[i]), conf->servers[i].id, &round);
         }
     }
 }
@@ -136,7 +143,7 @@ void lock_renewal_received(struct node *n, const struct wire_head *from, const s
         take_answer(n, from->from, round);
     } else {
         round = answer_to(n, round);
-        rpc_send(n, from->address, from->from, lock_round_encode(&round));
+        send_round(n, from->address, from->from, &round);
     }
 }
 

@@ -78,11 +78,9 @@ static void finish(struct message *m, int status)
 
 void peer_drop_queued(struct peer *peer, int status, uint64_t older_than_ms)
 {
-    for (int i = 0; i < 2; i++) {
-        while (peer->queues[i].first != NULL && peer->queues[i].first->queued_ms <= older_than_ms) {
-            peer->owner->stats.dropped++;
-            finish(pop(peer, &peer->queues[i]), status);
-        }
+    while (peer->queue.first != NULL && peer->queue.first->queued_ms <= older_than_ms) {
+        peer->owner->stats.dropped++;
+        finish(pop(peer, &peer->queue), status);
     }
 }
 
@@ -96,6 +94,7 @@ bool peer_try_send(struct peer *peer, void *msg, size_t len)
     }
     p->stats.messages_out++;
     p->stats.bytes_out += len;
+    bypass_count_sent(peer, len);
     if (peer->sending_since_ms == 0) {
         peer->sending_since_ms = uv_now(p->loop);
     }
@@ -117,10 +116,10 @@ static bool is_open(const struct peer *peer)
     return peer->owner->channel == NULL || peer->open;
 }
 
-static bool seal_and_send(struct peer *peer, void *msg, size_t len, enum peer_class cls, bool *sealed)
+static bool seal_and_send(struct peer *peer, void *msg, size_t len, bool *sealed)
 {
     if (!*sealed && peer->owner->channel != NULL) {
-        channel_seal(peer->owner->channel, &peer->session, cls, msg, len - CHANNEL_HEAD - CHANNEL_TAIL);
+        channel_seal(peer->owner->channel, &peer->session, LANE_ORDERED, msg, len - CHANNEL_HEAD - CHANNEL_TAIL);
     }
     *sealed = true;
     return peer_try_send(peer, msg, len);
@@ -178,21 +177,19 @@ void peer_flush(struct peer *peer)
         peer_wait_writable(peer);
         return;
     }
-    for (int i = 0; i < 2 && is_open(peer); i++) {
-        while (peer->queues[i].first != NULL) {
-            struct message *m;
+    while (is_open(peer) && peer->queue.first != NULL) {
+        struct message *m;
 
-            put_together(peer, &peer->queues[i]);
-            m = peer->queues[i].first;
-            if (!seal_and_send(peer, m->msg, m->len, (enum peer_class)i, &m->sealed)) {
-                peer_wait_writable(peer);
-                return;
-            }
-            if (uv_now(peer->owner->loop) - m->queued_ms >= WAITED_MS) {
-                peer->moved_ms = uv_now(peer->owner->loop);
-            }
-            finish(pop(peer, &peer->queues[i]), DUST_OK);
+        put_together(peer, &peer->queue);
+        m = peer->queue.first;
+        if (!seal_and_send(peer, m->msg, m->len, &m->sealed)) {
+            peer_wait_writable(peer);
+            return;
         }
+        if (uv_now(peer->owner->loop) - m->queued_ms >= WAITED_MS) {
+            peer->moved_ms = uv_now(peer->owner->loop);
+        }
+        finish(pop(peer, &peer->queue), DUST_OK);
     }
     if (peer->polling) {
         uv_poll_stop(&peer->poll);
@@ -242,7 +239,7 @@ static int open_push(struct peer *peer)
     return DUST_OK;
 }
 
-static struct peer *find(const struct peers *p, const char *address)
+struct peer *peer_find(const struct peers *p, const char *address)
 {
     struct peer *peer = p->first;
 
@@ -259,6 +256,7 @@ static void on_forgotten(uv_handle_t *h)
     struct peer *peer = h->data;
     struct peers *p = peer->owner;
 
+    bypass_close(peer);
     nn_close(peer->socket);
     free(peer);
     one_closed(p);
@@ -284,7 +282,7 @@ static void make_room(struct peers *p)
 
 struct peer *peer_find_or_open(struct peers *p, const char *address)
 {
-    struct peer *peer = find(p, address);
+    struct peer *peer = peer_find(p, address);
 
     if (peer != NULL) {
         peer->used_ms = uv_now(p->loop);
@@ -301,8 +299,7 @@ struct peer *peer_find_or_open(struct peers *p, const char *address)
     peer->used_ms = uv_now(p->loop);
     strcpy(peer->address, address);
     peer->named = address_is_name(address);
-    queue_init(&peer->queues[0]);
-    queue_init(&peer->queues[1]);
+    queue_init(&peer->queue);
     if (open_push(peer) != DUST_OK) {
         free(peer);
         return NULL;
@@ -358,8 +355,7 @@ void peers_send(
     struct message *m;
 
     len += p->channel != NULL ? CHANNEL_HEAD + CHANNEL_TAIL : 0;
-    cls = patient ? PEER_NORMAL : cls;
-    if (!patient && peer != NULL && peer->count == 0 && is_open(peer) && seal_and_send(peer, msg, len, cls, &sealed)) {
+    if (!patient && peer != NULL && peer->count == 0 && is_open(peer) && seal_and_send(peer, msg, len, &sealed)) {
         if (cb != NULL) {
             cb(arg, DUST_OK);
         }
@@ -383,8 +379,8 @@ void peers_send(
         }
     }
     *m = (struct message){.msg = msg, .len = len, .sealed = sealed, .queued_ms = uv_now(p->loop), .cb = cb, .arg = arg};
-    *peer->queues[cls].tail = m;
-    peer->queues[cls].tail = &m->next;
+    *peer->queue.tail = m;
+    peer->queue.tail = &m->next;
     peer->bytes += len;
     peer->count++;
     if (peer->sending_since_ms == 0) {
@@ -420,14 +416,14 @@ void peers_heard(struct peers *p, const char *address)
 
 int64_t peers_last_heard_ms(struct peers *p, const char *address)
 {
-    struct peer *peer = find(p, address);
+    struct peer *peer = peer_find(p, address);
 
     return peer != NULL && peer->heard_ms != 0 ? (int64_t)(uv_now(p->loop) - peer->heard_ms) : -1;
 }
 
 bool peers_connected(const struct peers *p, const char *address)
 {
-    const struct peer *peer = find(p, address);
+    const struct peer *peer = peer_find(p, address);
 
     return peer == NULL || nn_get_statistic(peer->socket, NN_STAT_CURRENT_CONNECTIONS) != 0;
 }
@@ -577,6 +573,7 @@ static void all_closed(struct peers *p)
         struct peer *peer = p->first;
 
         p->first = peer->next;
+        bypass_close(peer);
         nn_close(peer->socket);
         free(peer);
     }

@@ -54,7 +54,6 @@ typedef void (*peer_sent_fn)(void *arg, int status);
 
 enum peer_class {
     PEER_NORMAL,
-    PEER_BULK, /* only when nothing else is waiting */
     /* In order with normal ones, with the next of these, or after so many milliseconds; handed on at once, they say. */
     PEER_SOON,
     PEER_PATIENT
@@ -73,6 +72,12 @@ void *peers_alloc(struct peers *p, size_t len, void **body);
 /* Send a message made by peers_alloc with this len; it becomes ours. cb may be NULL; it is called exactly once. */
 void peers_send(struct peers *p, const char *address, void *msg, size_t len, enum peer_class cls, peer_sent_fn cb,
     void *arg);
+
+/* Has so much been sent to it lately that, on a slow link, another message would have to wait (bypass.c)? */
+bool peers_congested(const struct peers *p, const char *address);
+
+/* Send a small message made by peers_alloc past what is waiting for a congested peer. False: it was dropped. */
+bool peers_send_ahead(struct peers *p, const char *address, void *msg, size_t len);
 
 /* The numeric addresses that `address` stands for at present, at most `max`, in a stable order; itself if it is numeric.
  * Returns their number, which is 0 while a name does not resolve. Starts or refreshes a lookup, and never blocks. */

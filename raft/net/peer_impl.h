@@ -32,7 +32,7 @@ struct peer {
     int socket, endpoint;
     uv_poll_t poll;
     bool polling;
-    struct queue queues[2]; /* by class */
+    struct queue queue;
     size_t bytes;
     unsigned count;
     bool patient;            /* what is queued could be sent, and is patient */
@@ -40,6 +40,10 @@ struct peer {
     uint64_t heard_ms;       /* 0: never */
     uint64_t moved_ms;       /* when it last took a message that had waited for the ones before */
     uint64_t sending_since_ms; /* when we began to send without having heard since; 0: we have heard */
+    uint64_t drained_ms;     /* when a slow link would have carried what was sent; bypass.c */
+    bool has_bypass;
+    int bypass;              /* the socket of the second connection */
+    uint64_t bypassed_ms;    /* when that was last used */
     /* With keys: */
     bool open; /* `session` is known */
     struct session session;
@@ -82,6 +86,9 @@ struct peers {
     void *closed_arg;
 };
 
+enum { LANE_ORDERED, LANE_BYPASS }; /* of the channel */
+
+struct peer *peer_find(const struct peers *p, const char *address);
 struct peer *peer_find_or_open(struct peers *p, const char *address);
 
 /* True if nanomsg took it; else the caller still has it. */
@@ -93,6 +100,16 @@ void peer_wait_writable(struct peer *peer);
 
 /* Complete with this status what was queued up to then. */
 void peer_drop_queued(struct peer *peer, int status, uint64_t older_than_ms);
+
+/* ---- bypass.c ---- */
+
+/* The first connection has taken so many bytes. */
+void bypass_count_sent(struct peer *peer, size_t len);
+bool peer_is_congested(const struct peer *peer);
+
+/* For when the first connection is closed or replaced. */
+void bypass_close(struct peer *peer);
+void bypass_close_if_idle(struct peer *peer, uint64_t now);
 
 /* ---- watchdog.c ---- */
 

@@ -119,6 +119,7 @@ static void retarget(struct peer *peer, const struct address *target, uint64_t n
         nn_shutdown(peer->socket, peer->endpoint);
         peer->endpoint = -1;
     }
+    bypass_close(peer);
     peer->target[0] = '\0';
     peer->open = peer->asking = peer->hello_due = false;
     peer->attempt_ms = now;

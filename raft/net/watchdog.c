@@ -16,6 +16,7 @@ static void reconnect(struct peer *peer)
         route_reconnect(peer);
         return;
     }
+    bypass_close(peer);
     listen_url(peer->address, url);
     if (peer->endpoint >= 0) {
         nn_shutdown(peer->socket, peer->endpoint);
@@ -45,14 +46,8 @@ static bool is_dead(const struct peer *peer, uint64_t now)
     if (peer->sending_since_ms != 0 && now - peer->sending_since_ms >= PEER_WATCHDOG_MS) {
         return true;
     }
-    for (int i = 0; i < 2; i++) {
-        const struct message *m = peer->queues[i].first;
-
-        if (m != NULL && now - m->queued_ms >= PEER_WATCHDOG_MS && !socket_leads_to(peer->target)) {
-            return true;
-        }
-    }
-    return false;
+    return peer->queue.first != NULL && now - peer->queue.first->queued_ms >= PEER_WATCHDOG_MS &&
+           !socket_leads_to(peer->target);
 }
 
 /* An address that a name stood for in a join is never heard from, because the member there gives its name. Nor is a
@@ -68,7 +63,8 @@ void peer_watch(struct peer *peer, uint64_t now)
         peer->sending_since_ms = is_abandoned(peer, now) ? 0 : now;
         reconnect(peer);
     }
-    if (now > PEER_QUEUE_MS && !moves(peer, now)) {
+    bypass_close_if_idle(peer, now);
+    if (now > PEER_QUEUE_MS && !moves(peer, now) && !peer_is_congested(peer)) {
         peer_drop_queued(peer, DUST_AGAIN, now - PEER_QUEUE_MS);
     }
 }

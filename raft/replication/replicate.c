@@ -1,15 +1,17 @@
-/* Outgoing Raft traffic. Every message from libraft passes the guard, and is then adapted in five ways:
+/* Outgoing Raft traffic. Every message from libraft passes the guard, and is then adapted in six ways:
  *   - A long AppendEntries is split.
  *   - A follower that lacks much of the log gets it a window at a time (feed.h).
  *   - During a burst of commits, entries for followers outside the fast quorum are held back and coalesced (span.h).
  *   - A follower sends one acknowledgement for all appends that finish in one loop iteration.
  *   - A follower that needs the commit index gets it at once, not with the next entries or heartbeat.
+ *   - While much data is on its way to a member, heartbeats and their answers also go past it (net/bypass.c).
  *
  *   send request ──replicate_send──▶ messages queued ──the last one has left, and the deferred job has run──▶ completed
  *
  * Invariants
  *   - A request never fails, and is never completed, inside replicate_send: libraft would free it twice.
- *   - No message to a member overtakes the entries that are held back to be coalesced.
+ *   - No message to a member overtakes the entries that are held back to be coalesced, except a heartbeat that refers only
+ *     to entries which it has.
  *
  * Failure cases
  *   - Memory runs out: the request comes from a reserve, nothing is sent, and it completes with an error before the
@@ -17,6 +19,7 @@
  *   - A probe goes to a member that is down. Its request does not wait for the messages to leave, because it holds an
  *     array of all the entries that the member lacks, and after an error libraft would only probe again. It carries no
  *     entries, or the queue would fill with copies of the same ones, which the member would get first when it returns.
+ *     The same holds while earlier data may still be on its way.
  *   - A message is lost: Raft resends it. */
 #include "raft/replication/replicate.h"
 
@@ -251,25 +254,51 @@ static bool is_repeated_ack(struct node *n, const struct raft_message *m)
     return same;
 }
 
-/* Queue a message for the network. `s` is the request that waits for it, or NULL. False: out of memory. */
-static bool transmit(struct node *n, struct send_req *s, const struct raft_message *m)
+/* NULL: out of memory. */
+static void *encode(struct node *n, const struct raft_message *m, size_t *size)
 {
     struct wire_head h;
-    size_t size;
     void *msg, *body;
 
     rpc_header(n, m->server_id, &h);
-    size = wire_raft_size(&h, m);
-    msg = peers_alloc(n->peers, size, &body);
+    *size = wire_raft_size(&h, m);
+    msg = peers_alloc(n->peers, *size, &body);
+    if (msg != NULL) {
+        wire_raft_put(&h, m, body);
+    }
+    return msg;
+}
+
+static void transmit_ahead(struct node *n, const struct raft_message *m)
+{
+    size_t size = 0;
+    void *msg = peers_congested(n->peers, m->server_address) ? encode(n, m, &size) : NULL;
+
+    if (msg != NULL) {
+        peers_send_ahead(n->peers, m->server_address, msg, size);
+    }
+}
+
+/* Queue a message for the network. `s` is the request that waits for it, or NULL. False: out of memory. */
+static bool transmit(struct node *n, struct send_req *s, const struct raft_message *m)
+{
+    size_t size;
+    void *msg = encode(n, m, &size);
+    bool is_repeated;
+
     if (msg == NULL) {
         return false;
     }
-    wire_raft_put(&h, m, body);
     if (s != NULL) {
         s->references++;
     }
-    peers_send(n->peers, m->server_address, msg, size, is_repeated_ack(n, m) ? PEER_PATIENT : PEER_NORMAL,
+    is_repeated = is_repeated_ack(n, m);
+    peers_send(n->peers, m->server_address, msg, size, is_repeated ? PEER_PATIENT : PEER_NORMAL,
         s != NULL ? on_message_sent : NULL, s);
+    if (is_repeated && node_now(n) - n->replicate->follower.ahead_ms >= n->raft.heartbeat_timeout / 2) {
+        n->replicate->follower.ahead_ms = node_now(n);
+        transmit_ahead(n, m);
+    }
     return true;
 }
 
@@ -455,7 +484,7 @@ static void send_entries(struct node *n, struct send_req *s, struct raft_message
     struct raft_append_entries piece;
     struct follower *f = get_follower(n, m->server_id);
 
-    if (probe && !peers_connected(n->peers, m->server_address)) {
+    if (probe && (!peers_connected(n->peers, m->server_address) || peers_congested(n->peers, m->server_address))) {
         m->append_entries.n_entries = 0;
     }
     if (f != NULL && feed_takes(&f->feed, &n->raft, f->id, &m->append_entries)) {
@@ -503,13 +532,41 @@ void replicate_send(struct node *n, struct raft_io_send *req, const struct raft_
     jobs_defer(n, &s->job);
 }
 
+/* An empty AppendEntries after the last entry that the follower is known to have. False: that has been compacted. */
+static bool make_heartbeat(struct node *n, unsigned position, struct raft_message *out)
+{
+    const struct raft_server *server = &n->raft.configuration.servers[position];
+    raft_index match = inside_match(&n->raft, position);
+
+    *out = (struct raft_message){
+        .type = RAFT_IO_APPEND_ENTRIES, .server_id = server->id, .server_address = node_address(n, server)};
+    out->append_entries = (struct raft_append_entries){.term = n->raft.current_term,
+        .prev_log_index = match,
+        .prev_log_term = inside_term(&n->raft, match),
+        .leader_commit = n->raft.commit_index < match ? n->raft.commit_index : match};
+    return out->append_entries.prev_log_term != 0 && guard_send(&n->guard, out);
+}
+
+static void send_heartbeats_ahead(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct raft_message m;
+
+    n->replicate->leader.ahead_ms = node_now(n);
+    for (unsigned i = 0; i < conf->n; i++) {
+        if (conf->servers[i].id != n->self.id && make_heartbeat(n, i, &m)) {
+            transmit_ahead(n, &m);
+        }
+    }
+}
+
 /* For each probe, libraft walks twice through all the entries that the member lacks, and no commit advances meanwhile.
  */
-void replicate_tick(struct node *n)
+static void postpone_probes(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
 
-    for (unsigned i = 0; node_is_leader(n) && i < conf->n; i++) {
+    for (unsigned i = 0; i < conf->n; i++) {
         const struct raft_server *s = &conf->servers[i];
 
         if (s->id != n->self.id && inside_probing(&n->raft, s->id) &&
@@ -519,22 +576,25 @@ void replicate_tick(struct node *n)
     }
 }
 
+void replicate_tick(struct node *n)
+{
+    if (!node_is_leader(n)) {
+        return;
+    }
+    postpone_probes(n);
+    if (!n->self.refused && node_now(n) - n->replicate->leader.ahead_ms >= n->raft.heartbeat_timeout) {
+        send_heartbeats_ahead(n);
+    }
+}
+
 /* ---- the commit index ---- */
 
-/* An empty AppendEntries after the last entry that the follower is known to have. */
-static void send_commit_index(struct node *n, const struct raft_server *server, raft_index match, raft_index commit)
+static void send_commit_index(struct node *n, unsigned position)
 {
-    struct raft_message m = {
-        .type = RAFT_IO_APPEND_ENTRIES, .server_id = server->id, .server_address = node_address(n, server)};
-    raft_term term = inside_term(&n->raft, match);
+    struct raft_message m;
 
-    if (term == 0) {
-        return; /* that entry has been compacted */
-    }
-    m.append_entries = (struct raft_append_entries){
-        .term = n->raft.current_term, .prev_log_index = match, .prev_log_term = term, .leader_commit = commit};
-    if (guard_send(&n->guard, &m) && send_or_hold_back(n, NULL, &m)) {
-        set_told(n, server->id, m.append_entries.leader_commit);
+    if (make_heartbeat(n, position, &m) && send_or_hold_back(n, NULL, &m)) {
+        set_told(n, m.server_id, m.append_entries.leader_commit);
     }
 }
 
@@ -583,7 +643,7 @@ static void announce_commit(struct node *n, bool to_everybody)
         }
         if (to_everybody || awaits_start_version(n, server->id) || (urgent & bit_of(server->id)) != 0 ||
             has_waiting_reader(n, server->id) || was_told(n, server->id) < l->announce_until) {
-            send_commit_index(n, server, match, commit);
+            send_commit_index(n, i);
         } else {
             some_wait = true;
         }

@@ -39,7 +39,7 @@ void replicate_wanted(struct node *n, raft_id id, raft_index index);
 /* Tell the commit index to the followers that need it now. Call before the event loop sleeps. */
 void replicate_commit(struct node *n);
 
-/* Postpone expensive probes of members that are not connected. */
+/* Send heartbeats past large messages, and postpone expensive probes of members that are not connected. */
 void replicate_tick(struct node *n);
 
 /* ---- on a follower ---- */

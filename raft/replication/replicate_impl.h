@@ -39,6 +39,7 @@ struct leader_side {
     raft_index seen_commit;       /* the commit index at the last check */
     raft_index announce_until;    /* every follower has to hear at once that the log is committed up to here */
     raft_index timer_commit;      /* the commit index when commit_timer was last started */
+    uint64_t ahead_ms;            /* when heartbeats were last sent past other messages */
 };
 
 /* Acknowledgements are successful AppendEntries results. */
@@ -48,6 +49,7 @@ struct follower_side {
     char ack_address[ADDRESS_TEXT_MAX];
     struct raft_append_entries_result last_ack; /* the last one sent */
     raft_id last_ack_to;
+    uint64_t ahead_ms; /* when one was last sent past other messages */
     bool just_stored; /* inside libraft's append callback, with the whole log on disk */
     bool acked_early; /* inside that callback, and the acknowledgement has left already */
 };

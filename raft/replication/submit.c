@@ -36,6 +36,7 @@
 
 #define RESEND_MS 300u
 #define RESEND_MAX_MS 5000u
+#define SLOW_BYTES ((size_t)256 << 10)
 
 struct submit *submit_new(void)
 {
@@ -345,6 +346,19 @@ static void abort_if_fenced(struct replica *r)
     }
 }
 
+/* On a slow link the chunks may still be on their way, and copies of them would only make it slower. */
+static uint32_t resend_after_ms(const struct replica *r)
+{
+    const struct node *n = r->node;
+    const char *address;
+
+    if (r->submit->first->sealed->bytes >= SLOW_BYTES && !node_is_leader(n) && node_leader(n, &address) != 0 &&
+        n->peers != NULL && peers_congested(n->peers, address)) {
+        return RESEND_MAX_MS;
+    }
+    return r->submit->resend_ms;
+}
+
 void submit_tick(struct replica *r)
 {
     struct submit *s = r->submit;
@@ -355,7 +369,7 @@ void submit_tick(struct replica *r)
         s->repeated = 0;
         submit_pump(r);
     }
-    if (s->first != NULL && node_now(r->node) - s->sent_at_ms >= s->resend_ms) {
+    if (s->first != NULL && node_now(r->node) - s->sent_at_ms >= resend_after_ms(r)) {
         s->sent_at_ms = node_now(r->node);
         s->resend_ms = 2 * s->resend_ms < RESEND_MAX_MS ? 2 * s->resend_ms : RESEND_MAX_MS;
         send_again(r, s->first, false);

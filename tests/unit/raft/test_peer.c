@@ -183,7 +183,7 @@ static void test_a_large_message_arrives(void **state)
     open_at(&b, "127.0.0.1:0");
     msg = peers_alloc(a.peers, len, &body);
     memset(body, 0, len);
-    peers_send(a.peers, peers_bound_address(b.peers), msg, len, PEER_BULK, NULL, NULL);
+    peers_send(a.peers, peers_bound_address(b.peers), msg, len, PEER_NORMAL, NULL, NULL);
     wait_for(&b, 1);
     assert_int_equal(b.bytes, len);
     close_it(&a);
