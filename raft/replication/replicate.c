@@ -19,7 +19,7 @@
  *   - A probe goes to a member that is down. Its request does not wait for the messages to leave, because it holds an
  *     array of all the entries that the member lacks, and after an error libraft would only probe again. It carries no
  *     entries, or the queue would fill with copies of the same ones, which the member would get first when it returns.
- *     The same holds while earlier data may still be on its way.
+ *   - A probe is slow to be answered, because the link is: its repetitions carry at most one entry.
  *   - A message is lost: Raft resends it. */
 #include "raft/replication/replicate.h"
 
@@ -36,6 +36,7 @@
 #define MESSAGE_ENTRIES_MAX 1024
 #define MESSAGE_BYTES_MAX ((size_t)1 << 20)
 #define PROBE_CHEAP_ENTRIES 4096u
+#define PROBE_AGAIN_MS 500u
 #define COMMIT_DELAY_MS 2
 #define EVERYBODY UINT64_MAX
 
@@ -477,6 +478,20 @@ void replicate_ack_early(struct node *n)
 
 /* ---- libraft's messages ---- */
 
+/* libraft repeats a probe at each heartbeat. It needs one entry to get out of probing, and no more. */
+static void shorten_probe(struct node *n, struct follower *f, struct raft_message *m)
+{
+    struct raft_append_entries *a = &m->append_entries;
+
+    if (peers_congested(n->peers, m->server_address)) {
+        a->n_entries = a->prev_log_index != f->probed_index || node_now(n) - f->probed_ms >= PROBE_AGAIN_MS ? 1 : 0;
+    }
+    if (a->n_entries != 0) {
+        f->probed_index = a->prev_log_index;
+        f->probed_ms = node_now(n);
+    }
+}
+
 static void send_entries(struct node *n, struct send_req *s, struct raft_message *m)
 {
     bool probe = inside_probing(&n->raft, m->server_id);
@@ -484,8 +499,11 @@ static void send_entries(struct node *n, struct send_req *s, struct raft_message
     struct raft_append_entries piece;
     struct follower *f = get_follower(n, m->server_id);
 
-    if (probe && (!peers_connected(n->peers, m->server_address) || peers_congested(n->peers, m->server_address))) {
+    if (probe && !peers_connected(n->peers, m->server_address)) {
         m->append_entries.n_entries = 0;
+    }
+    if (probe && f != NULL && m->append_entries.n_entries != 0) {
+        shorten_probe(n, f, m);
     }
     if (f != NULL && feed_takes(&f->feed, &n->raft, f->id, &m->append_entries)) {
         send_feed(n, f);

@@ -23,11 +23,13 @@ struct send_req {
 
 struct follower {
     raft_id id;
-    raft_index told;   /* the commit index last sent to it */
-    raft_index wanted; /* the index that a reader there waits for */
-    struct span span;  /* entries that libraft considers sent, and that are held back to be coalesced */
-    struct feed feed;  /* … and those that wait until it has stored earlier ones */
-    uint64_t fed_ms;   /* when the feed last sent it a message */
+    raft_index told;         /* the commit index last sent to it */
+    raft_index wanted;       /* the index that a reader there waits for */
+    struct span span;        /* entries that libraft considers sent, and that are held back to be coalesced */
+    struct feed feed;        /* … and those that wait until it has stored earlier ones */
+    uint64_t fed_ms;         /* when the feed last sent it a message */
+    raft_index probed_index; /* where the last probe with entries began, and when it was sent */
+    uint64_t probed_ms;
 };
 
 /* Sets of members are bit masks, with bit id % 64 for a member. A collision only sends a message earlier. */
@@ -50,8 +52,8 @@ struct follower_side {
     struct raft_append_entries_result last_ack; /* the last one sent */
     raft_id last_ack_to;
     uint64_t ahead_ms; /* when one was last sent past other messages */
-    bool just_stored; /* inside libraft's append callback, with the whole log on disk */
-    bool acked_early; /* inside that callback, and the acknowledgement has left already */
+    bool just_stored;  /* inside libraft's append callback, with the whole log on disk */
+    bool acked_early;  /* inside that callback, and the acknowledgement has left already */
 };
 
 struct replicate {
