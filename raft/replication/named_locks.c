@@ -12,7 +12,8 @@ struct named_locks {
     struct vid version; /* that it belongs to */
     raft_index index;   /* of the last entry that was looked at */
     bool is_in_use;
-    uint64_t changes; /* counts the tables, for replica.locks_shown */
+    raft_index first_use; /* the entry with the first table, if no snapshot had one before; or 0 */
+    uint64_t changes;     /* counts the tables, for replica.locks_shown */
 
     struct stream stream;
 
@@ -83,6 +84,10 @@ void named_locks_follow(struct node *n, raft_index index, const void *bytes, siz
     }
     l->index = index;
     if (chain_step(&l->version, &l->stream, &entry)) {
+        if (!l->is_in_use && entry.locks_len != 0) {
+            l->first_use = index;
+            raft_set_snapshot_threshold(&n->raft, 1); /* retention_adapt would do that only after this entry */
+        }
         take_table(l, entry.locks, entry.locks_len); /* only a transaction of one chunk has a table */
         named_locks_publish(n);
     }
@@ -124,6 +129,11 @@ enum token_state named_locks_judge(const struct node *n, uint64_t token)
 bool named_locks_in_use(const struct node *n)
 {
     return n->named_locks->is_in_use;
+}
+
+bool named_locks_need_snapshot(const struct node *n)
+{
+    return inside_snapshot_index(&n->raft) < n->named_locks->first_use;
 }
 
 const struct lock_table *named_locks_current(struct node *n)

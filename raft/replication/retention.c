@@ -16,6 +16,7 @@
 
 #include "raft/core/state.h"
 #include "raft/replication/archivers.h"
+#include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/throttle.h"
 #include "raft/storage/storage.h"
@@ -163,7 +164,8 @@ void retention_adapt(struct node *n)
         raft_set_snapshot_trailing(&n->raft, 1);
         return;
     }
-    raft_set_snapshot_threshold(&n->raft, log_is_long(n, factor) ? 1 : count_factor * THRESHOLD_ENTRIES);
+    raft_set_snapshot_threshold(
+        &n->raft, log_is_long(n, factor) || named_locks_need_snapshot(n) ? 1 : count_factor * THRESHOLD_ENTRIES);
     if (throttle_keeps_snapshot(n)) {
         raft_set_snapshot_threshold(&n->raft, UINT_MAX);
     }
