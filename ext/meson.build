@@ -51,6 +51,7 @@ dustext_sources = files(
   'sql/functions.c',
   'sql/health_host.c',
   'sql/lock_host.c',
+  'sql/program_host.c',
   'sql/member_functions.c',
   'sql/run_api.c',
   'sql/tables.c',

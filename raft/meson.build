@@ -122,6 +122,7 @@ dustraft_sources = files(
   'health/fast_election.c',
   'health/key_reload.c',
   'health/moved_files.c',
+  'health/programs.c',
   'health/refetch.c',
   'health/repair.c',
   'health/reports.c',

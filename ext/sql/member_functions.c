@@ -7,6 +7,7 @@
 #include "ext/sql/call.h"
 #include "ext/sql/database_host.h"
 #include "ext/sql/lock_host.h"
+#include "ext/sql/program_host.h"
 
 #define CHANGE_TIMEOUT_MS 30000u
 #define OUTCOME_TIMEOUT_MS 5000u
@@ -209,6 +210,9 @@ const struct callable *function_find(const char *name, unsigned n_args)
         if (strcmp(lock_calls[i].name, name) == 0 && lock_calls[i].n_args == n_args) {
             return &lock_calls[i];
         }
+    }
+    if (strcmp(program_report_call.name, name) == 0 && program_report_call.n_args == n_args) {
+        return &program_report_call;
     }
     return strcmp(databases_open_call.name, name) == 0 && databases_open_call.n_args == n_args ? &databases_open_call
                                                                                                : NULL;

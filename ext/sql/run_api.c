@@ -1,6 +1,7 @@
 #include "ext/sql/run_api.h"
 
 #include "ext/sql/lock_host.h"
+#include "ext/sql/program_host.h"
 #include "ext/util/version.h"
 #include "vfs/file/file.h"
 #include "vfs/util/clock.h"
@@ -127,4 +128,5 @@ const struct run_api run_api = {
     .renew = renew,
     .probe = probe,
     .share_progress = share_progress,
+    .report_program = program_send_report,
 };

@@ -7,6 +7,7 @@
 
 #include <sqlite3.h>
 
+#include "raft/health/program_report.h"
 #include "vfs/file/direct.h"
 #include "vfs/format/lock_table.h"
 
@@ -58,6 +59,9 @@ struct run_api {
 
     /* Adds a number to the next rounds of this token. Returns the highest that this member has been given or has heard. */
     uint64_t (*share_progress)(struct dfile *f, uint64_t token, uint64_t progress);
+
+    /* Tells the member how the program is. DUST_VERSION: its host process runs an older release. */
+    int (*report_program)(struct dfile *f, const struct program_report *report, struct program_advice *out);
 };
 
 extern const struct run_api run_api;

@@ -1,5 +1,6 @@
 /* The tables dust_members, dust_status, dust_metrics, dust_histograms, dust_log, dust_archives, dust_locks,
- * dust_health, dust_databases: eponymous, read-only. Each scan takes a copy of the state when it begins (xFilter) and hands out its rows.
+ * dust_health, dust_programs, dust_databases: eponymous, read-only. Each scan takes a copy of the state when it begins (xFilter)
+ * and hands out its rows.
  *
  * For SQLite they are in the main database, so that a read transaction of it is begun for them, which may be refused
  * (vfs/file/lock.c). What dust_status says can be had all the same, by a function of that name. */
@@ -19,6 +20,7 @@
 #include "ext/sql/database_host.h"
 #include "ext/sql/health_host.h"
 #include "ext/sql/lock_host.h"
+#include "ext/sql/program_host.h"
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
 #include "vfs/util/clock.h"
@@ -360,6 +362,7 @@ static const struct table {
     {{"dust_archives", 0, ARCHIVES_COLUMNS, archive_fill_table, false}, ARCHIVES_SCHEMA},
     {{"dust_locks", 0, LOCKS_COLUMNS, lock_fill_table, false}, LOCKS_SCHEMA},
     {{"dust_health", 0, HEALTH_COLUMNS, health_fill_table, false}, HEALTH_SCHEMA},
+    {{"dust_programs", 0, PROGRAMS_COLUMNS, program_fill_table, false}, PROGRAMS_SCHEMA},
 };
 
 static const struct table *table_named(const char *name)

@@ -173,6 +173,7 @@ struct node {
     struct fast_election *fast_election;
     struct key_reload *key_reload;
     struct moved_files *moved_files;
+    struct programs *programs;
     struct refetch *refetch;
     struct reports *reports;
     struct slow_disk *slow_disk;

@@ -5,6 +5,7 @@
 
 #include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
+#include "raft/health/programs.h"
 #include "raft/health/slow_disk.h"
 #include "raft/health/spares.h"
 #include "raft/membership/features.h"
@@ -12,10 +13,12 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
 
+#pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frame is on the event loop's stack */
+
 #define PERIOD_MS 1000U
 #define LOOK_TICKS 5U
 #define NOTABLE_US 25000U /* a flush time that has changed by less is no news */
-#define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE | HEALTH_TARGETS)
+#define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE | HEALTH_TARGETS | HEALTH_USES_LOCK | HEALTH_LEAVING)
 
 struct reports {
     struct health_line own; /* as it was last sent */
@@ -44,7 +47,8 @@ static bool is_news(const struct health_line *was, const struct health_line *now
     uint64_t before = was->flush_us, after = now->flush_us;
 
     return ((was->flags ^ now->flags) & ACTED_ON) != 0 || after > before * 3 / 2 + NOTABLE_US ||
-           before > after * 3 / 2 + NOTABLE_US;
+           before > after * 3 / 2 + NOTABLE_US || was->awaited_locks != now->awaited_locks ||
+           was->program_state != now->program_state || was->restarts != now->restarts;
 }
 
 /* ---- this member's line ---- */
@@ -52,11 +56,14 @@ static bool is_news(const struct health_line *was, const struct health_line *now
 /* The part that is cheap to find out. */
 static struct health_line begin_line(struct node *n)
 {
-    return (struct health_line){.id = n->self.id,
+    struct health_line line = {.id = n->self.id,
         .flags = (slow_disk_is_slow(n) ? HEALTH_SLOW : 0) | (spares_claims_role(n) ? HEALTH_SPARE : 0) |
                  archivers_target_flags(n),
         .flush_us = capped(slow_disk_flush_us(n)),
         .replace_after_ms = n->db->options.replace_after_ms};
+
+    programs_summarize(n, &line);
+    return line;
 }
 
 static void finish_line(struct node *n, struct health_line *line)

@@ -20,6 +20,10 @@ enum {
     OFF_DISK = 40,
     OFF_WRITE_LOCK = 48,
     OFF_ARCHIVE_LAG = 52,
+    OFF_AWAITED_LOCKS = 56,
+    OFF_PROGRAM_STATE = 60,
+    OFF_RESTARTS = 64,
+    OFF_RESTART_AGE = 68,
 };
 
 uint32_t health_target_flags(const char *url)
@@ -48,6 +52,10 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
         put64(p + OFF_DISK, line->disk_bytes);
         put32(p + OFF_WRITE_LOCK, line->write_lock_ms);
         put32(p + OFF_ARCHIVE_LAG, line->archive_lag_ms);
+        put32(p + OFF_AWAITED_LOCKS, line->awaited_locks);
+        put32(p + OFF_PROGRAM_STATE, line->program_state);
+        put32(p + OFF_RESTARTS, line->restarts);
+        put32(p + OFF_RESTART_AGE, line->restart_age_s);
     }
     return (struct note){
         .kind = RPC_HEALTH, .num[0] = HEALTH_LINE_SIZE, .data = room, .data_len = count * HEALTH_LINE_SIZE};
@@ -55,12 +63,12 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
 
 bool health_decode(const struct note *note, unsigned position, struct health_line *out)
 {
-    const uint8_t *p;
+    uint8_t p[HEALTH_LINE_SIZE] = {0};
 
-    if (note->num[0] < HEALTH_LINE_SIZE || position >= note->data_len / note->num[0]) {
+    if (note->num[0] < OFF_AWAITED_LOCKS || position >= note->data_len / note->num[0]) {
         return false;
     }
-    p = note->data + position * note->num[0];
+    memcpy(p, note->data + position * note->num[0], note->num[0] < sizeof p ? note->num[0] : sizeof p);
     *out = (struct health_line){.id = get64(p + OFF_ID),
         .flags = get32(p + OFF_FLAGS),
         .age_ms = get32(p + OFF_AGE),
@@ -70,6 +78,10 @@ bool health_decode(const struct note *note, unsigned position, struct health_lin
         .disk_free_bytes = get64(p + OFF_DISK_FREE),
         .disk_bytes = get64(p + OFF_DISK),
         .write_lock_ms = get32(p + OFF_WRITE_LOCK),
-        .archive_lag_ms = get32(p + OFF_ARCHIVE_LAG)};
+        .archive_lag_ms = get32(p + OFF_ARCHIVE_LAG),
+        .awaited_locks = get32(p + OFF_AWAITED_LOCKS),
+        .program_state = get32(p + OFF_PROGRAM_STATE),
+        .restarts = get32(p + OFF_RESTARTS),
+        .restart_age_s = get32(p + OFF_RESTART_AGE)};
     return true;
 }

@@ -1,11 +1,14 @@
 #include "raft/node/health_calls.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/log_replay.h"
+
+#define REPORT_TIMEOUT_MS 1000U
 
 static void health_run(struct node *n, struct job *job)
 {
@@ -55,6 +58,56 @@ bool node_others_archive(struct node *n, const char *url)
     struct call_result r = {.data = NULL};
 
     return jobs_inspect(n, others_archive_run, health_target_flags(url), &r, NULL) == DUST_OK && r.num != 0;
+}
+
+static void report_program_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct program_advice *advice;
+    struct program_report report;
+
+    if (call_refuse_if_offline(n, call)) {
+        return;
+    }
+    memcpy(&report, call->bytes, sizeof report);
+    programs_take_report(n, &report);
+    advice = malloc(sizeof *advice);
+    if (advice != NULL) {
+        *advice = programs_advise(n, &report);
+    }
+    call_answer(call, advice != NULL ? DUST_OK : DUST_NOMEM, NULL, 0, advice);
+}
+
+int node_report_program(struct node *n, const struct program_report *report, struct program_advice *out, struct err *e)
+{
+    struct call_result r = {.data = NULL};
+    int rv = jobs_call_bytes(
+        n, report_program_run, (uint64_t[CALL_ARGS]){0}, report, sizeof *report, REPORT_TIMEOUT_MS, &r, e);
+
+    if (rv == DUST_OK) {
+        *out = *(const struct program_advice *)r.data;
+    }
+    free(r.data);
+    return rv;
+}
+
+static void programs_run(struct node *n, struct job *job)
+{
+    struct program_row *rows = calloc(PROGRAM_ROWS_MAX, sizeof *rows);
+    bool is_open = rows != NULL && n->running && !n->stopping;
+
+    call_answer(
+        (struct call *)job, rows != NULL ? DUST_OK : DUST_NOMEM, NULL, is_open ? programs_list(n, rows) : 0, rows);
+}
+
+int node_programs(struct node *n, struct program_row **rows, unsigned *count, struct err *e)
+{
+    struct call_result r = {.data = NULL};
+    int rv = jobs_inspect(n, programs_run, 0, &r, e);
+
+    *rows = r.data;
+    *count = (unsigned)r.num;
+    return rv;
 }
 
 static void entries_left_run(struct node *n, struct job *job)

@@ -2,6 +2,7 @@
 #ifndef DUST_RAFT_NODE_HEALTH_CALLS_H
 #define DUST_RAFT_NODE_HEALTH_CALLS_H
 
+#include "raft/health/programs.h"
 #include "raft/net/health_line.h"
 #include "vfs/util/err.h"
 
@@ -12,6 +13,12 @@ int node_health(struct node *n, struct health_line **lines, unsigned *count, str
 
 /* Does another member say that it goes on archiving to this target? */
 bool node_others_archive(struct node *n, const char *url);
+
+/* As programs_take_report and programs_advise. */
+int node_report_program(struct node *n, const struct program_report *report, struct program_advice *out, struct err *e);
+
+/* As programs_list. The caller frees *rows. */
+int node_programs(struct node *n, struct program_row **rows, unsigned *count, struct err *e);
 
 #define NODE_LOG_UNREAD UINT64_MAX
 

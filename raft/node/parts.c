@@ -12,6 +12,7 @@
 #include "raft/health/fast_election.h"
 #include "raft/health/key_reload.h"
 #include "raft/health/moved_files.h"
+#include "raft/health/programs.h"
 #include "raft/health/refetch.h"
 #include "raft/health/repair.h"
 #include "raft/health/reports.h"
@@ -116,6 +117,7 @@ static const struct node_events events = {
     X(fast_election, fast_election_new)                                                                                \
     X(key_reload, key_reload_new)                                                                                      \
     X(moved_files, moved_files_new)                                                                                    \
+    X(programs, programs_new)                                                                                          \
     X(refetch, refetch_new)                                                                                            \
     X(reports, reports_new)                                                                                            \
     X(slow_disk, slow_disk_new)                                                                                        \

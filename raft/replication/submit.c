@@ -456,6 +456,11 @@ unsigned submit_count(const struct replica *r)
     return atomic_load(&r->submit->count);
 }
 
+uint64_t submit_longest_wait_ms(const struct replica *r)
+{
+    return r->submit->first != NULL ? (clock_us() - r->submit->first->begun_us) / 1000 : 0;
+}
+
 bool submit_is_in_flight(const struct replica *r, const struct vid *id)
 {
     for (const struct inflight *f = r->submit->first; f != NULL; f = f->next) {

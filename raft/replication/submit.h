@@ -57,4 +57,7 @@ void submit_settled(struct replica *r);
 void submit_void(struct replica *r);
 void submit_fail(struct replica *r, int code, const char *text);
 
+/* For how long the oldest transaction has been in flight; 0 if there is none. Event loop thread only. */
+uint64_t submit_longest_wait_ms(const struct replica *r);
+
 #endif

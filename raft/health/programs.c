@@ -1,0 +1,198 @@
+#include "raft/health/programs.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <xxhash.h>
+
+#include "raft/core/health_table.h"
+#include "raft/health/slow_disk.h"
+#include "raft/replication/applier.h"
+#include "raft/replication/catalog.h"
+#include "raft/replication/submit.h"
+#include "vfs/util/clock.h"
+
+#define FULL_BYTES ((uint64_t)8 << 20) /* two files of the log */
+#define LONG_MS 1000U                  /* for a commit, or for holding a write lock */
+#define LOAD_PAUSE_MS 5000U            /* between two chunks of a transaction that is still moving */
+
+struct program {
+    struct program_report report;
+    uint64_t heard_ms;
+};
+
+struct programs {
+    struct program all[PROGRAMS_MAX];
+    uint64_t applied, applied_ms; /* the last index that was seen applied, and when it was first seen */
+};
+
+struct programs *programs_new(void)
+{
+    return calloc(1, sizeof(struct programs));
+}
+
+static bool is_known(const struct node *n, const struct program *p)
+{
+    return p->report.state != PROGRAM_GONE && node_now(n) - p->heard_ms < PROGRAM_SILENT_MS;
+}
+
+void programs_take_report(struct node *n, const struct program_report *report)
+{
+    struct program *place = NULL;
+
+    for (struct program *p = n->programs->all; p < n->programs->all + PROGRAMS_MAX; p++) {
+        if (p->report.id == report->id || (place == NULL && !is_known(n, p))) {
+            place = p;
+        }
+    }
+    if (place != NULL) {
+        *place = (struct program){.report = *report, .heard_ms = node_now(n)};
+    }
+}
+
+/* ---- this member ---- */
+
+static bool has_unusable_database(const struct node *n)
+{
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        const struct catalog_row *row = catalog_at(n, i);
+
+        if (row->dropped_at == 0 && (row->failure != NULL || row->has_stand_in)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum obstacle find_obstacle(struct node *n)
+{
+    struct health_line own;
+
+    if (n->refusal == DUST_FULL ||
+        (health_table_fresh(n, n->self.id, &own) && own.disk_bytes != 0 && own.disk_free_bytes < FULL_BYTES)) {
+        return OBSTACLE_FULL_DISK;
+    }
+    if (has_unusable_database(n)) {
+        return OBSTACLE_DATABASE;
+    }
+    return slow_disk_is_slow(n) ? OBSTACLE_SLOW_DISK : OBSTACLE_NONE;
+}
+
+static void describe_load(struct node *n, struct program_advice *a)
+{
+    struct programs *p = n->programs;
+
+    if (p->applied != n->raft.last_applied) {
+        p->applied = n->raft.last_applied;
+        p->applied_ms = node_now(n);
+    }
+    a->delays_writes = !node_is_led(n);
+    FOR_EACH_REPLICA (r, n) {
+        struct turn_holder holder = turn_holder(&r->db->turn);
+
+        a->is_loaded |= applier_is_assembling(r) && node_now(n) - p->applied_ms < LOAD_PAUSE_MS;
+        a->delays_writes |= a->is_loaded || submit_longest_wait_ms(r) >= LONG_MS;
+        if (holder.grant != 0 && clock_ms() - holder.since_ms >= LONG_MS) {
+            a->writer = (uint64_t)holder.process;
+        }
+    }
+}
+
+/* Two of 32 bits, so another lock is seldom taken for this one. */
+static uint32_t lock_bits(const char *name)
+{
+    uint64_t hash = XXH3_64bits(name, strlen(name));
+
+    return UINT32_C(1) << hash % 32 | UINT32_C(1) << hash / 32 % 32;
+}
+
+void programs_summarize(struct node *n, struct health_line *line)
+{
+    bool has_finished = false;
+
+    line->restart_age_s = UINT32_MAX;
+    for (const struct program *p = n->programs->all; p < n->programs->all + PROGRAMS_MAX; p++) {
+        const struct program_report *r = &p->report;
+
+        if (!is_known(n, p)) {
+            continue;
+        }
+        has_finished |= r->state == PROGRAM_FINISHED;
+        line->flags |= r->has_lock && r->state != PROGRAM_FINISHED ? HEALTH_USES_LOCK : 0;
+        line->awaited_locks |= r->has_lock && r->waits && r->state == PROGRAM_WAITING ? lock_bits(r->name) : 0;
+        line->program_state = r->state > line->program_state ? r->state : line->program_state;
+        line->restarts += r->restarts;
+        if (r->restarts != 0 && r->restart_age_s < line->restart_age_s) {
+            line->restart_age_s = r->restart_age_s;
+        }
+    }
+    if (has_finished && line->program_state == PROGRAM_FINISHED) {
+        line->flags |= HEALTH_LEAVING;
+    }
+    if (line->awaited_locks != 0 && find_obstacle(n) != OBSTACLE_NONE) {
+        line->awaited_locks = 0;
+    }
+}
+
+/* ---- the other members ---- */
+
+static void describe_others(struct node *n, const struct program_report *report, struct program_advice *a)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    uint32_t bits = lock_bits(report->name);
+    unsigned voters = 0, staying = 0;
+
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        bool is_up, is_leaving = health_table_has(n, s->id, HEALTH_LEAVING), votes = s->role == RAFT_VOTER;
+        struct health_line line;
+
+        voters += votes;
+        if (s->id == n->self.id) {
+            a->is_voter = votes;
+            continue;
+        }
+        is_up = health_table_fresh(n, s->id, &line);
+        staying += votes && is_up && !is_leaving;
+        a->others_may_come |= votes && !is_up && !is_leaving;
+        a->others_use_locks |= is_up && (line.flags & HEALTH_USES_LOCK) != 0;
+        a->has_successor |= is_up && report->has_lock && (line.awaited_locks & bits) == bits;
+    }
+    a->is_voter = a->is_voter && voters > 1;
+    a->is_spared = staying > voters / 2;
+}
+
+struct program_advice programs_advise(struct node *n, const struct program_report *report)
+{
+    struct program_advice a = {.delays_writes = true};
+
+    if (n->running && !n->stopping) {
+        a.obstacle = find_obstacle(n);
+        describe_load(n, &a);
+        describe_others(n, report, &a);
+    }
+    return a;
+}
+
+unsigned programs_list(struct node *n, struct program_row *out)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct health_line line;
+    unsigned count = 0;
+
+    for (const struct program *p = n->programs->all; p < n->programs->all + PROGRAMS_MAX; p++) {
+        if (is_known(n, p)) {
+            out[count++] = (struct program_row){.member = n->self.id, .is_self = true, .report = p->report};
+        }
+    }
+    for (unsigned i = 0; i < conf->n && count < PROGRAM_ROWS_MAX; i++) {
+        raft_id id = conf->servers[i].id;
+
+        if (id != n->self.id && health_table_fresh(n, id, &line) && line.program_state != PROGRAM_GONE &&
+            line.program_state < PROGRAM_STATES) {
+            out[count++] = (struct program_row){.member = id,
+                .report = {.state = (enum program_state)line.program_state,
+                    .restarts = line.restarts,
+                    .restart_age_s = line.restart_age_s}};
+        }
+    }
+    return count;
+}
