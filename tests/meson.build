@@ -57,8 +57,18 @@ foreach name : ['findings', 'json']
   test(name,
     executable('test_' + name, 'unit/tools/test_' + name + '.c',
       include_directories: root,
-      link_with: dustcommon,
+      link_with: [dustcommon, layers],
       dependencies: [cmocka, sqlite3],
+    ),
+    suite: 'unit',
+  )
+endforeach
+
+foreach name : ['stop_signals', 'supervision']
+  test(name,
+    executable('test_' + name, 'unit/tools/test_' + name + '.c', '../tools/run/' + name + '.c',
+      include_directories: root,
+      dependencies: cmocka,
     ),
     suite: 'unit',
   )

@@ -31,5 +31,5 @@ __attribute__((visibility("default"))) const struct archive_module dust_archive_
     .abandon_restore = restore_abandon,
     .history = history_run,
     .verify = verify_run,
-    .post = {.check_url = post_check_url, .open = post_open, .send = post_send, .close = post_close},
+    .post = {.check_url = post_check_url, .open = post_open, .send = post_send, .close = post_close, .get = post_get},
 };

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/local_files.h"
 #include "vfs/util/report.h"
 
 /* docs/operations.md lists these limits. */
@@ -12,6 +13,7 @@
 #define ARCHIVE_BEHIND_MS 60000
 #define CLOCKS_APART_MS 2000
 #define LONG_LOCK_MS 5000
+#define RECENT_RESTART_S 600
 #define DISK_LOW_PERCENT 10
 #define DISK_LOW_BYTES (20LL << 30)
 #define DISK_FULL_PERCENT 2
@@ -372,6 +374,76 @@ static void check_write_lock(struct exam *x, const struct member *m)
     }
 }
 
+/* ---- programs ---- */
+
+static void check_program(struct exam *x, const struct member *m, size_t row)
+{
+    const char *name = text(x, FACTS_PROGRAMS, row, "name"), *state = text(x, FACTS_PROGRAMS, row, "state");
+    const char *problem = text(x, FACTS_PROGRAMS, row, "problem");
+    long long restarts = number(x, FACTS_PROGRAMS, row, "restarts");
+    long long age_s = number(x, FACTS_PROGRAMS, row, "restart_age_s");
+    bool is_unhealthy = is(state, "failing") || is(state, "starting");
+    struct finding f = {.level = FINDING_WARNING, .member = m->id};
+    char *what;
+
+    if (!is_unhealthy && restarts == 0) {
+        return;
+    }
+    if (is(state, "failing")) {
+        f.check = "program_failing";
+        what = say("fails its health check");
+    } else if (is(state, "starting")) {
+        f.check = "program_starting";
+        what = say("has not passed its health check yet");
+    } else {
+        f.check = "program_restarts";
+        f.level = age_s < RECENT_RESTART_S ? FINDING_WARNING : FINDING_ADVICE;
+        what = restarts == 1 ? say("needed a restart %lld s ago", age_s)
+                             : say("has needed %lld restarts, the last %lld s ago", restarts, age_s);
+    }
+    f.problem = say("The program %s%son member %lld at %s %z%z", name != NULL ? name : "", name != NULL ? " " : "",
+        m->id, m->address, what, is_unhealthy && restarts != 0 ? say(". Restarts so far: %lld", restarts) : NULL);
+    f.advice = m->is_self ? say("The cause: %s. The program's own log may say more. To see its state:",
+                                problem != NULL ? problem : "the first check has not ended")
+                          : say("To see the cause, on that machine:");
+    f.command = m->is_self ? say("dust sql 'SELECT * FROM dust_programs' %s", x->db) : say("dust doctor %s", x->db);
+    add(x, f);
+}
+
+static void check_programs(struct exam *x, const struct member *m)
+{
+    for (size_t i = 0; text(x, FACTS_PROGRAMS, i, "member") != NULL; i++) {
+        if (number(x, FACTS_PROGRAMS, i, "member") == m->id) {
+            check_program(x, m, i);
+        }
+    }
+}
+
+void findings_of_local_files(const char *path, const char *first, struct findings *out)
+{
+    struct exam x = {.out = out, .db = shell_word(path)};
+    struct local_directory list[LOCAL_FILES_MAX];
+    unsigned n = local_files_list(first, list);
+    sqlite3_str *names = sqlite3_str_new(NULL), *words = sqlite3_str_new(NULL);
+
+    for (unsigned i = 0; i < n; i++) {
+        sqlite3_str_appendf(names, "%s%s (such as %s)", i != 0 ? ", " : "", list[i].path,
+            list[i].example + strnlen(list[i].example, strlen(list[i].path) + 1));
+        sqlite3_str_appendf(words, " %z", shell_word(list[i].path));
+    }
+    if (n != 0) {
+        add(&x,
+            (struct finding){FINDING_ADVICE, "local_files", 0,
+                say("The program writes files that are not replicated, in %s", sqlite3_str_value(names)),
+                say("After a failover, the next copy will not find them. Put what it needs on shared storage, or copy "
+                    "it to each machine, and rehearse with `dust transfer --lock`. To see what is there:"),
+                say("ls -lt%s", sqlite3_str_value(words))});
+    }
+    sqlite3_free(sqlite3_str_finish(names));
+    sqlite3_free(sqlite3_str_finish(words));
+    sqlite3_free(x.db);
+}
+
 /* ---- archives ---- */
 
 static void check_own_archive(struct exam *x, size_t row)
@@ -460,6 +532,7 @@ void findings_examine(const struct facts *facts, struct findings *out)
             check_disk(&x, &m);
             check_clock(&x, &m, usual_ms);
             check_write_lock(&x, &m);
+            check_programs(&x, &m);
         }
         check_archives(&x);
         check_voters(&x);

@@ -7,7 +7,15 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum fact_table { FACTS_STATUS, FACTS_MEMBERS, FACTS_HEALTH, FACTS_ARCHIVES, FACTS_DATABASES, FACT_TABLES };
+enum fact_table {
+    FACTS_STATUS,
+    FACTS_MEMBERS,
+    FACTS_HEALTH,
+    FACTS_ARCHIVES,
+    FACTS_DATABASES,
+    FACTS_PROGRAMS,
+    FACT_TABLES
+};
 
 /* The rows of FACTS_DATABASES. */
 #define TROUBLED_DATABASES                                                                                             \
@@ -16,7 +24,7 @@ enum fact_table { FACTS_STATUS, FACTS_MEMBERS, FACTS_HEALTH, FACTS_ARCHIVES, FAC
 struct facts {
     const char *path; /* of the database, for the commands */
 
-    /* A value of dust_members, dust_health, dust_archives or dust_databases, as text; or of dust_status, which counts
+    /* A value of dust_members, dust_health, dust_archives, dust_databases or dust_programs, as text; or of dust_status, which counts
      * as one row. NULL if it is NULL, or there is no such table, row or column. It must stay valid. */
     const char *(*value)(void *tables, enum fact_table table, size_t row, const char *column);
     void *tables;
@@ -42,9 +50,12 @@ struct findings {
 /* Why a member's tables cannot be read. */
 enum silence { SILENCE_NOT_RUNNING, SILENCE_STALLED, SILENCE_CANNOT_OPEN };
 
-/* These two add to `out`, which begins as zeros. */
+/* These add to `out`, which begins as zeros. */
 void findings_examine(const struct facts *facts, struct findings *out);
 void findings_of_silent_member(const char *path, enum silence why, struct findings *out);
+
+/* It reads the summary in the data directory of `first`, and looks at the directories (local_files.h). */
+void findings_of_local_files(const char *path, const char *first, struct findings *out);
 
 void findings_free(struct findings *all);
 

@@ -108,7 +108,7 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
         return rv;
     }
     h->token = h->former = token;
-    h->watched = 0;
+    h->watched = h->free_since_ms = 0;
     if (!await_first_renewal(h, granted_ms)) {
         h->token = 0;
         return err_set(e, DUST_NOLEADER, "a majority of the voters does not answer");
@@ -136,9 +136,25 @@ static int change(struct lock_claim *h, struct err *e)
     return rv == DUST_OK && row != NULL ? watch(h, row) : rv == DUST_AGAIN ? DUST_BUSY : rv;
 }
 
+static bool holds_back(struct lock_claim *h, const struct lock_row *row)
+{
+    uint64_t now = clock_ms();
+
+    if (row != NULL && row->next == h->seen.member && row->state != LOCK_HELD) {
+        return false;
+    }
+    if (!may_take(h, row)) {
+        h->free_since_ms = 0;
+        return true;
+    }
+    h->free_since_ms = h->free_since_ms != 0 ? h->free_since_ms : now;
+    return now < h->not_before_ms || now - h->free_since_ms < h->reluctance_ms;
+}
+
 int claim_try(struct lock_claim *h, struct err *e)
 {
-    int rv = h->watched != 0 ? member_api->read_locks(h->file.f, false, &h->seen, e) : DUST_OK;
+    bool is_reluctant = h->reluctance_ms != 0 || clock_ms() < h->not_before_ms;
+    int rv = h->watched != 0 || is_reluctant ? member_api->read_locks(h->file.f, false, &h->seen, e) : DUST_OK;
     const struct lock_row *row = own_row(h);
 
     if (rv != DUST_OK) {
@@ -147,6 +163,10 @@ int claim_try(struct lock_claim *h, struct err *e)
     if (gives_up(h, row)) {
         return DUST_EXISTS;
     }
+    if (is_reluctant && holds_back(h, row)) {
+        return row != NULL ? watch(h, row) : DUST_AGAIN;
+    }
+    h->free_since_ms = may_take(h, row) ? h->free_since_ms : 0;
     return h->watched == 0 || may_take(h, row) || is_offered_here(h, row) ? change(h, e) : watch(h, row);
 }
 

@@ -37,6 +37,11 @@ struct lock_claim {
     const char *name;
     bool waits;
 
+    /* Unless it is moved here on request, the lock is not taken before this time by clock_ms(), nor until it has been free for
+     * so long. */
+    uint64_t not_before_ms, reluctance_ms;
+    uint64_t free_since_ms; /* 0: it is not known to be free */
+
     uint64_t token;  /* 0 while waiting */
     uint64_t former; /* a token of this process whose program has ended */
     uint64_t confirmed_ms;
@@ -49,8 +54,8 @@ struct lock_claim {
 
 enum claim_news { CLAIM_KEPT, CLAIM_ASKED_TO_MOVE, CLAIM_LOST };
 
-/* Call it every CLAIM_LOOK_MS. DUST_OK: the lock is taken. DUST_AGAIN: another process holds it. DUST_EXISTS: the
- * same, and this one does not wait. Otherwise *e says why it cannot be told or taken now. */
+/* Call it every CLAIM_LOOK_MS. DUST_OK: the lock is taken. DUST_AGAIN: another process holds it, or it is left to
+ * others. DUST_EXISTS: the first, and this one does not wait. Otherwise *e says why it cannot be told or taken now. */
 int claim_try(struct lock_claim *h, struct err *e);
 
 /* Call it every CLAIM_RENEW_MS. */

@@ -58,7 +58,8 @@ static int examine(const struct request *r, const char *path, struct findings *f
         [FACTS_MEMBERS] = "SELECT * FROM temp.dust_members ORDER BY id",
         [FACTS_HEALTH] = "SELECT * FROM temp.dust_health",
         [FACTS_ARCHIVES] = "SELECT * FROM temp.dust_archives",
-        [FACTS_DATABASES] = TROUBLED_DATABASES};
+        [FACTS_DATABASES] = TROUBLED_DATABASES,
+        [FACTS_PROGRAMS] = "SELECT * FROM temp.dust_programs"};
     struct table tables[FACT_TABLES] = {{.cells = NULL}};
     char first[REAL_PATH_SIZE];
     sqlite3 *db;
@@ -80,6 +81,7 @@ static int examine(const struct request *r, const char *path, struct findings *f
     deadline_end();
     if (rv == EXIT_OK) {
         findings_examine(&(struct facts){.path = path, .value = value, .tables = tables}, found);
+        findings_of_local_files(path, first_database_named(path, first), found);
     }
     for (int i = 0; i < FACT_TABLES; i++) {
         sqlite3_free_table(tables[i].cells);

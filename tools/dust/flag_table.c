@@ -120,8 +120,14 @@ static const struct flag own_flags[] = {
     {"--lock", "NAME", "run", COMMAND(TEXT, lock), .help = "run the program only while this member holds the lock",
         .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "
                 "`.`, `_` and `-`."},
+    {"--health", "CHECK", "run", COMMAND(TEXT, health), .help = "replace the program if this URL or command keeps failing",
+        .more = "A URL passes with a status below 400, and a shell command if it exits with 0. "
+                "[The manual](applications.md#hangs-and-crashes) has the times."},
+    {"--restart", NULL, "run", COMMAND(SWITCH, restart), .help = "keep the member running, and restart a program that exits",
+        .more = "With `--lock`, the lock goes to another member first."},
     {"--no-wait", NULL, "run", COMMAND(SWITCH, no_wait), .help = "exit with 3 if another process holds the lock"},
-    {"--lock", "NAME", "ready", COMMAND(TEXT, lock), .help = "ask instead whether this member holds the lock"},
+    {"--lock", "NAME", "ready", COMMAND(TEXT, lock), .help = "ask instead whether this member holds the lock",
+        .more = "With `dust run --health`, the program has to pass its check too."},
     {"--lock", "NAME", "transfer", COMMAND(TEXT, lock), .help = "move this lock instead of the leadership"},
     {"--changes", NULL, "serve run", COMMAND(SWITCH, changes), .variable = "DUST_CHANGES",
         .help = "keep a feed of the rows that change",

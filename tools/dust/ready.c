@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "ext/sql/lock_host.h"
+#include "ext/sql/program_host.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -135,6 +136,32 @@ static int check_lock(struct link *link, const char *name, uint64_t until, struc
     return rv;
 }
 
+/* An older host process has no such table, and takes no reports. */
+static int check_program(struct link *link, const char *name, uint64_t until, struct err *e)
+{
+    enum { NAME = 2, STATE, HAS_CHECK, PROBLEM = 7 };
+    struct rows programs = {.columns = PROGRAMS_COLUMNS};
+    int rv = fetch_table(link, "dust_programs", &programs, until, e);
+    const struct cell *unhealthy = NULL;
+    bool is_running = false;
+
+    for (size_t i = 0; rv == DUST_OK && i < programs.n; i++) {
+        const struct cell *row = &programs.cells[i * PROGRAMS_COLUMNS];
+
+        if (is_text(&row[NAME], name) && row[STATE].type == CELL_TEXT) {
+            is_running = is_running || is_text(&row[STATE], "running");
+            unhealthy = cell_get_int(&row[HAS_CHECK]) != 0 ? row : unhealthy;
+        }
+    }
+    if (unhealthy != NULL && !is_running) {
+        rv = err_set(e, DUST_BUSY, "its program is %s%s%s", unhealthy[STATE].text,
+            unhealthy[PROBLEM].type == CELL_TEXT ? ": " : "",
+            unhealthy[PROBLEM].type == CELL_TEXT ? unhealthy[PROBLEM].text : "");
+    }
+    rows_free(&programs);
+    return rv == DUST_VERSION ? DUST_OK : rv;
+}
+
 static int confirm_read(struct link *link, uint64_t until, struct err *e)
 {
     uint64_t now = clock_ms();
@@ -177,6 +204,15 @@ bool ready_fetch(const char *path, const char *table, struct rows *out)
     return is_fetched;
 }
 
+int64_t ready_host_pid(const char *path)
+{
+    struct rows status = {.columns = 2};
+    int64_t pid = ready_fetch(path, "dust_status", &status) ? cell_get_int(status_value(&status, "host_pid")) : 0;
+
+    rows_free(&status);
+    return pid;
+}
+
 static bool probe(const char *path, const char *lock, int timeout_ms, char why[READY_TEXT_MAX])
 {
     uint64_t until = clock_ms() + (uint64_t)timeout_ms;
@@ -186,6 +222,9 @@ static bool probe(const char *path, const char *lock, int timeout_ms, char why[R
 
     if (rv == DUST_OK && lock != NULL) {
         rv = check_lock(&link, lock, until, &e);
+        if (rv == DUST_OK) {
+            rv = check_program(&link, lock, until, &e);
+        }
     } else if (rv == DUST_OK) {
         rv = check_status(&link, until, &e);
         rv = rv == DUST_OK ? confirm_read(&link, until, &e) : rv;

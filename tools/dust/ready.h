@@ -18,6 +18,9 @@ bool ready_probe(const char *path, int timeout_ms, char why[READY_TEXT_MAX]);
 /* Reads one of dust's tables, within a second. out->columns must be set, and the caller frees the rows. */
 bool ready_fetch(const char *path, const char *table, struct rows *out);
 
+/* The member's host process; 0 if none answers. */
+int64_t ready_host_pid(const char *path);
+
 /* The value of this name among the rows of dust_status; a NULL cell if there is none. */
 const struct cell *status_value(const struct rows *status, const char *name);
 

@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdatomic.h>
 #include <sys/eventfd.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "tools/common/complain.h"
@@ -202,10 +203,19 @@ int stop_requested(void)
     return atomic_load(&stop.requested);
 }
 
+void stop_reap_orphans(void)
+{
+    while (waitpid(-1, NULL, WNOHANG | __WNOTHREAD) > 0) {
+    }
+}
+
 int stop_wait(int ms)
 {
     uint64_t until = clock_ms() + (uint64_t)ms;
 
+    if (gettid() == 1) {
+        stop_reap_orphans();
+    }
     while (stop_requested() == 0) {
         uint64_t now = clock_ms();
         eventfd_t count;

@@ -64,6 +64,10 @@ void stop_finishing(void);
 /* The signal that has asked for an orderly stop, or 0. Any thread. */
 int stop_requested(void);
 
+/* Reaps the children of the main thread that have exited, which include the orphans that come to process 1 or to a subreaper.
+ * Other threads keep their children. stop_wait does this in process 1. */
+void stop_reap_orphans(void);
+
 /* Wait up to `ms` for such a signal, and return as stop_requested does. One thread at a time. */
 int stop_wait(int ms);
 

@@ -1,12 +1,11 @@
-/* foreground - `dust run` with --builtin-sqlite or --lock, which stays as an ancestor of its program.
+/* foreground - `dust run` with --builtin-sqlite, --lock, --health or --restart, which stays as an ancestor of its program.
  *
  * It runs the host on a thread (hosting.h), answers the program's trapped calls (tools/view/server.h), and holds the named
  * lock (tools/common/lock_claim.h). A launcher starts and stops the program.
  *
- *   opening ──the members run──▶ waiting for the lock ──it is taken──▶ running ──the program has ended──▶ finishing
- *   running ──the lock lapses, is lost or is to move──▶ the program is stopped ──▶ waiting for the lock
+ *   opening ──the members run──▶ the run loop (run_loop.h) ──the program is not to run again──▶ finishing
  *
- * Signals are passed on to a running program, except those that the terminal has sent to it too. Without one, SIGTERM,
+ * Signals are passed on to a running program, except those that it has got too (stop_signals.h). Without one, SIGTERM,
  * SIGINT and SIGQUIT end this process, within two seconds and the time of a last upload. It exits as the program did, after
  * the member has handed over its leadership and made a checkpoint.
  *

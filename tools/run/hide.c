@@ -16,6 +16,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/unused.h"
+#include "tools/run/writes.h"
 #include "vfs/util/patterns.h"
 
 #define EXPORT __attribute__((visibility("default")))
@@ -99,12 +100,14 @@ static bool applies_to_rename(int dirfd, const char *path, const void *caller)
 }
 
 #define CALLER __builtin_return_address(0)
-#define IN(dirfd) hide_applies(dirfd, path, CALLER)
+#define IN(dirfd) hide_applies(dirfd, path, CALLER), (void)0
 #define HERE IN(AT_FDCWD)
-#define STREAM applies_to_fopen(path, &mode, CALLER)
-#define ONTO(dirfd) applies_to_rename(dirfd, path, CALLER)
+#define STREAM applies_to_fopen(path, &mode, CALLER), writes_opened_stream(path, mode, result)
+#define ONTO(dirfd) applies_to_rename(dirfd, path, CALLER), writes_renamed(dirfd, path, result)
+#define CREATED false, writes_opened(path, O_WRONLY, result)
 
-/* The name, the result's type and its value on failure, the parameters, the arguments, and when the call fails.
+/* The name, the result's type and its value on failure, the parameters, the arguments, when the call fails, and what
+ * follows it.
  * The names with an x are those that programs call if they were built with glibc before 2.33. */
 /* clang-format off */
 #define INTERPOSED(X)                                                                                                  \
@@ -125,6 +128,8 @@ static bool applies_to_rename(int dirfd, const char *path, const void *caller)
     X(__lxstat64, int, -1, (int a, const char *path, void *out), (a, path, out), HERE)                                 \
     X(fopen, FILE *, NULL, (const char *path, const char *mode), (path, mode), STREAM)                                 \
     X(fopen64, FILE *, NULL, (const char *path, const char *mode), (path, mode), STREAM)                               \
+    X(creat, int, -1, (const char *path, mode_t a), (path, a), CREATED)                                                \
+    X(creat64, int, -1, (const char *path, mode_t a), (path, a), CREATED)                                              \
     X(rename, int, -1, (const char *a, const char *path), (a, path), ONTO(AT_FDCWD))                                   \
     X(renameat, int, -1, (int a, const char *b, int dirfd, const char *path), (a, b, dirfd, path), ONTO(dirfd))        \
     X(renameat2, int, -1, (int a, const char *b, int at, const char *path, int c), (a, b, at, path, c), ONTO(at))
@@ -139,18 +144,22 @@ static void *resolve(void *_Atomic *next, const char *name)
 }
 
 /* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are types and lists */
-#define DEFINE(name, type, failure, parameters, arguments, fails)                                                      \
+#define DEFINE(...) DEFINE_WITH(__VA_ARGS__)
+#define DEFINE_WITH(name, type, failure, parameters, arguments, fails, then)                                           \
     static void *_Atomic next_##name;                                                                                  \
     EXPORT type hide_##name parameters __asm__(#name);                                                                 \
     type hide_##name parameters                                                                                        \
     {                                                                                                                  \
         type(*next) parameters = (type(*) parameters)resolve(&next_##name, #name);                                     \
+        type result;                                                                                                   \
                                                                                                                        \
         if (next == NULL) {                                                                                            \
             errno = ENOSYS;                                                                                            \
             return failure;                                                                                            \
         }                                                                                                              \
-        return (fails) ? failure : next arguments;                                                                     \
+        result = (fails) ? failure : next arguments;                                                                   \
+        then;                                                                                                          \
+        return result;                                                                                                 \
     }
 INTERPOSED(DEFINE)
 /* NOLINTEND(bugprone-macro-parentheses) */
@@ -160,12 +169,18 @@ static void *_Atomic next_openat, *_Atomic next_openat64;
 /* watch.c has open(). The mode is passed on as the register that it came in. */
 static int open_at(void *next, int dirfd, const char *path, int flags, int mode, const void *caller)
 {
+    int fd;
+
     if (next == NULL) {
         errno = ENOSYS;
+        return -1;
     }
-    return next == NULL || hide_applies_to_open(dirfd, path, &flags, caller)
-               ? -1
-               : ((int (*)(int, const char *, int, int))next)(dirfd, path, flags, mode);
+    if (hide_applies_to_open(dirfd, path, &flags, caller)) {
+        return -1;
+    }
+    fd = ((int (*)(int, const char *, int, int))next)(dirfd, path, flags, mode);
+    writes_opened(path, flags, fd);
+    return fd;
 }
 
 EXPORT int hide_openat(int dirfd, const char *path, int flags, int mode) __asm__("openat");

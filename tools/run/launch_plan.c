@@ -11,10 +11,12 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/importable.h"
+#include "tools/common/local_files.h"
 #include "tools/common/lock_claim.h"
 #include "tools/common/unused.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/restored.h"
+#include "tools/run/health_check.h"
 #include "tools/run/monitor.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/patterns.h"
@@ -222,8 +224,22 @@ static bool has_imports(const struct launch_plan *plan)
 
 /* ---- checking ---- */
 
+static const char *supervising_flag(const struct request *r)
+{
+    if (r->lock != NULL) {
+        return "--lock";
+    }
+    if (r->health != NULL) {
+        return "--health";
+    }
+    return r->restart ? "--restart" : NULL;
+}
+
 static int check_lock(const struct request *r)
 {
+    if (r->no_wait && r->restart) {
+        return complain(EXIT_USAGE, "--no-wait runs the program at most once, so it does not go with --restart");
+    }
     if (r->lock == NULL) {
         return r->no_wait ? complain(EXIT_USAGE, "--no-wait needs --lock NAME") : EXIT_OK;
     }
@@ -241,7 +257,7 @@ static int check_lock(const struct request *r)
 static int check_member(struct launch_plan *plan)
 {
     const struct request *r = plan->host.request;
-    const char *flag = r->lock != NULL                  ? "--lock"
+    const char *flag = supervising_flag(r) != NULL      ? supervising_flag(r)
                        : plan->host.http.listen != NULL ? "--http"
                        : plan->host.has_feed            ? (r->changes ? "--changes" : "--webhook")
                        : plan->host.restores            ? "--restore-if-empty"
@@ -301,10 +317,13 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     }
     rv = check_lock(r);
     if (rv == EXIT_OK) {
+        rv = health_check_configure(r->health);
+    }
+    if (rv == EXIT_OK) {
         rv = plan_make(&plan->host, r);
     }
     if (rv == EXIT_OK && !typed_is_blank(r->db)) {
-        rv = choose_member(plan, r->lock != NULL || plan_has_services(&plan->host));
+        rv = choose_member(plan, supervising_flag(r) != NULL || plan_has_services(&plan->host));
     }
     if (rv == EXIT_OK) {
         rv = check_member(plan);
@@ -316,7 +335,9 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
         return rv;
     }
     plan->program.locked_path = r->lock != NULL ? plan->member : NULL;
-    plan->stays = plan->program.filter != NULL || r->lock != NULL;
+    plan->program.is_supervised = supervising_flag(r) != NULL;
+    plan->program.restarts = r->restart;
+    plan->stays = plan->program.filter != NULL || plan->program.is_supervised;
     warn_of_mistakes(plan);
     launch_plan_visit_members(plan, REACH_EXPANSION, note_if_new, plan);
     plan->awaited = plan->new_database;
@@ -364,8 +385,8 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
              set("DUST_MEMBER", names_member ? plan->member : NULL) &&
              set(UNUSED_VARIABLE, hides ? plan->new_database : NULL) &&
              set(MONITOR_VARIABLE, monitor >= 0 ? id : NULL) &&
-             set(GIVES_WAY_VARIABLE, plan->is_optional ? "1" : NULL) &&
-             set(DEFERS_VARIABLE, plan_has_services(&plan->host) ? "1" : NULL) &&
+             set(GIVES_WAY_VARIABLE, plan->is_optional ? "1" : NULL) && set(LOCAL_FILES_VARIABLE, plan->member) &&
+             set(DEFERS_VARIABLE, plan_has_services(&plan->host) || plan->program.is_supervised ? "1" : NULL) &&
              prepend("LD_LIBRARY_PATH", plan->program.library_folder) && prepend("LD_PRELOAD", plan->program.library);
     return is_set ? EXIT_OK : complain(EXIT_FAILED, "out of memory");
 }

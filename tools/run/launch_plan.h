@@ -14,7 +14,7 @@
 struct launch_plan {
     struct plan host; /* its `patterns` are set if the member holds several files */
     struct program program;
-    bool stays; /* this process remains as an ancestor of the program, for a view or a named lock */
+    bool stays; /* this process remains as an ancestor of the program, for a view or to supervise it */
 
     const char *patterns; /* NULL: none */
     const char *member;   /* the absolute path of its first database, which may not exist yet; NULL: none */

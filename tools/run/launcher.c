@@ -1,9 +1,6 @@
 #include "tools/run/launcher.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
-#include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -12,23 +9,25 @@
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/run/processes.h"
+#include "tools/run/stop_signals.h"
 #include "vfs/file/fencing.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
 #define LEFTOVER_GRACE_MS 10000U
-#define TOLD_MAX 256U
+#define CRASH_GRACE_MS 1500U        /* for what a program leaves behind that has failed */
+#define PROCESS_NAME "run-launcher" /* `pkill -9 dust` must leave it, to kill the program */
 #define KILL_AGAIN_MS 10
 #define LOOK_MS 250 /* poll does not count the time in which the machine sleeps */
 
-enum kind { LAUNCH, DEADLINE, SIGNAL, LAUNCHED, ENDED };
+enum kind { LAUNCH, DEADLINE, SIGNAL, PASS_ON, LAUNCHED, ENDED };
 
 struct message {
     enum kind kind;
@@ -36,6 +35,7 @@ struct message {
     struct deadline deadline;
     bool is_hiding;
     int signal;
+    pid_t first;
     struct program_end end;
 };
 
@@ -77,118 +77,6 @@ static bool receive_message(int socket, struct message *m, int *fd)
     return n == sizeof *m;
 }
 
-/* ---- processes ---- */
-
-static pid_t parent_of(int proc, const char *name)
-{
-    char text[512];
-    const char *after_name;
-    bool has_name = proc >= 0 && snprintf(text, sizeof text, "%s/stat", name) > 0;
-    int fd = has_name ? openat(proc, text, O_RDONLY | O_CLOEXEC) : -1;
-    ssize_t n = fd >= 0 ? read(fd, text, sizeof text - 1) : 0;
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    text[n > 0 ? n : 0] = '\0';
-    after_name = strrchr(text, ')');
-    return after_name != NULL && strlen(after_name) > strlen(") S ") ? (pid_t)strtol(after_name + 4, NULL, 10) : 0;
-}
-
-static bool read_user(pid_t pid, uid_t *out)
-{
-    char path[64], line[256];
-    bool is_read = false;
-    FILE *status;
-
-    snprintf(path, sizeof path, "/proc/%d/status", (int)pid);
-    status = fopen(path, "re");
-    while (status != NULL && !is_read && fgets(line, sizeof line, status) != NULL) {
-        is_read = strncmp(line, "Uid:", strlen("Uid:")) == 0;
-    }
-    if (status != NULL) {
-        fclose(status);
-    }
-    *out = is_read ? (uid_t)strtoul(line + strlen("Uid:"), NULL, 10) : 0;
-    return is_read;
-}
-
-/* Root without CAP_KILL, as in a container, may signal a program that has changed its user only as that user. The system call
- * changes the user of this thread alone. */
-static bool send_signal(pid_t pid, int number)
-{
-    static bool has_complained;
-    uid_t own = geteuid(), user;
-    bool is_sent = kill(pid, number) == 0;
-
-    if (is_sent || errno != EPERM) {
-        return is_sent;
-    }
-    if (read_user(pid, &user) && syscall(SYS_setresuid, -1, user, -1) == 0) {
-        is_sent = kill(pid, number) == 0;
-        syscall(SYS_setresuid, -1, own, -1);
-    }
-    if (!is_sent && !has_complained) {
-        has_complained = true;
-        complain(EXIT_FAILED,
-            "cannot stop process %d, which runs as another user. Start `dust run` as that user, or give it CAP_KILL",
-            (int)pid);
-    }
-    return is_sent;
-}
-
-struct pids {
-    unsigned n;
-    pid_t at[TOLD_MAX];
-};
-
-/* False: it was there already, or there is no room. */
-static bool add_pid(struct pids *set, pid_t pid)
-{
-    for (unsigned i = 0; i < set->n; i++) {
-        if (set->at[i] == pid) {
-            return false;
-        }
-    }
-    if (set->n == TOLD_MAX) {
-        return false;
-    }
-    set->at[set->n++] = pid;
-    return true;
-}
-
-/* A child keeps its pid until it is reaped, so no other process is hit. Those in `told`, which may be NULL, are left out,
- * and the others added. Returns one of them, or 0. */
-static pid_t signal_children(int number, struct pids *told)
-{
-    DIR *proc = opendir("/proc");
-    const struct dirent *entry;
-    pid_t found = 0;
-
-    while (proc != NULL && (entry = readdir(proc)) != NULL) {
-        pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
-
-        if (pid > 0 && parent_of(dirfd(proc), entry->d_name) == getpid() && (told == NULL || add_pid(told, pid)) &&
-            send_signal(pid, number)) {
-            found = pid;
-        }
-    }
-    if (proc != NULL) {
-        closedir(proc);
-    }
-    return found;
-}
-
-/* The children of a process that is killed become this one's. */
-static void kill_descendants(void)
-{
-    pid_t child;
-
-    do {
-        child = signal_children(SIGKILL, NULL);
-    } while (child != 0 && (waitpid(child, NULL, 0) == child || errno == EINTR));
-}
-
 /* ---- the launcher ---- */
 
 struct watch {
@@ -202,6 +90,7 @@ struct watch {
     struct deadline deadline;
     uint64_t kill_ms; /* 0: not yet */
     bool was_asked_to_stop, stops_leftovers;
+    struct stop_signals stops;
     struct pids told; /* the leftovers that have had their SIGTERM */
     struct program_end end;
 };
@@ -231,7 +120,7 @@ static _Noreturn void become_program(const struct watch *w, const struct message
     if (w->program->filter != NULL && (listener = filter_install(w->program->filter, m->is_hiding)) < 0) {
         _exit(complain(EXIT_FAILED, "cannot install the seccomp filter: %s", strerror(errno)));
     }
-    send_message(w->socket, (struct message){.kind = LAUNCHED}, listener);
+    send_message(w->socket, (struct message){.kind = LAUNCHED, .first = getpid()}, listener);
     if (listener >= 0) {
         close(listener);
     }
@@ -255,6 +144,7 @@ static void launch(struct watch *w, const struct message *m)
     w->deadline = m->deadline;
     w->kill_ms = 0;
     w->was_asked_to_stop = w->stops_leftovers = false;
+    w->stops = (struct stop_signals){.has_sigterm = false};
     w->told.n = 0;
     w->end = (struct program_end){.status = W_EXITCODE(EXIT_FAILED, 0)};
 }
@@ -262,9 +152,19 @@ static void launch(struct watch *w, const struct message *m)
 static void signal_program(const struct watch *w, int number)
 {
     if (w->first != 0) {
-        send_signal(w->first, number);
+        process_signal(w->first, number);
     } else {
         signal_children(number, NULL);
+    }
+}
+
+/* Many programs take a second SIGTERM as an order to quit at once. */
+static void ask_to_stop(struct watch *w)
+{
+    w->was_asked_to_stop = true;
+    if (!w->stops.has_sigterm) {
+        w->stops.has_sigterm = true;
+        signal_program(w, SIGTERM);
     }
 }
 
@@ -278,7 +178,7 @@ static void keep_deadline(struct watch *w)
     if (w->deadline.stop_ms != 0 && !w->end.has_lapsed && clock_boot_ms() >= w->deadline.stop_ms) {
         w->end.has_lapsed = true;
         kill_by(w, w->deadline.kill_ms);
-        signal_program(w, SIGTERM);
+        ask_to_stop(w);
     }
     if (w->kill_ms != 0 && clock_boot_ms() >= w->kill_ms) {
         signal_program(w, SIGKILL);
@@ -303,9 +203,14 @@ static void reap(struct watch *w)
         send_message(w->socket, (struct message){.kind = ENDED, .end = w->end}, -1);
         return;
     }
-    if (first_has_exited && (w->deadline.stop_ms != 0 || w->was_asked_to_stop)) {
-        w->end.left_processes = w->stops_leftovers = true;
-        kill_by(w, clock_boot_ms() + LEFTOVER_GRACE_MS);
+    if (first_has_exited && (w->program->is_supervised || w->was_asked_to_stop)) {
+        bool all_have_sigterm = stop_signals_reached_all(&w->stops, clock_boot_ms());
+        bool has_crashed = w->end.status != 0 && !w->was_asked_to_stop && !all_have_sigterm;
+
+        w->end.left_processes = true;
+        w->stops_leftovers = !all_have_sigterm;
+        w->stops.has_sigterm = true;
+        kill_by(w, clock_boot_ms() + (has_crashed && w->program->restarts ? CRASH_GRACE_MS : LEFTOVER_GRACE_MS));
     }
     if (w->stops_leftovers) { /* a shell passes no signal on, and its children come here when it has gone */
         signal_children(SIGTERM, &w->told);
@@ -321,9 +226,51 @@ static void obey(struct watch *w, const struct message *m)
         w->deadline = m->deadline;
     } else if (w->is_running && m->signal == SIGKILL) {
         kill_by(w, 1);
-    } else if (w->is_running) {
+    } else if (w->is_running && m->kind == PASS_ON && stop_signals_ask(&w->stops, m->signal, clock_boot_ms())) {
         w->was_asked_to_stop = w->was_asked_to_stop || m->signal == SIGTERM;
+    } else if (w->is_running && m->signal == SIGTERM) {
+        ask_to_stop(w);
+    } else if (w->is_running) {
         signal_program(w, m->signal);
+    }
+}
+
+/* A signal to this process group misses a program that has left it. One from a service manager does not. */
+static bool reaches_program_too(const struct watch *w, const struct signalfd_siginfo *info)
+{
+    return info->ssi_code == SI_USER &&
+           (w->first == 0 || getpgid(w->first) == getpgrp() || getenv("INVOCATION_ID") != NULL);
+}
+
+static void take_signals(struct watch *w, int fd)
+{
+    struct signalfd_siginfo info;
+
+    while (read(fd, &info, sizeof info) == sizeof info) {
+        if (w->is_running && reaches_program_too(w, &info)) {
+            stop_signals_witness(&w->stops, (int)info.ssi_signo, clock_boot_ms());
+        }
+    }
+}
+
+static void pass_due_signals_on(struct watch *w)
+{
+    for (int number = stop_signals_take_due(&w->stops, clock_boot_ms()); number != 0;
+         number = stop_signals_take_due(&w->stops, clock_boot_ms())) {
+        signal_program(w, number);
+    }
+}
+
+/* So that `pkill -f` finds this process exactly when it finds the program. The flags of `dust run` are not read here. */
+static void take_program_title(const struct program *program)
+{
+    char *title = program_invocation_name;
+
+    if (program->args[0] > title) {
+        size_t room = (size_t)(program->args[0] - title);
+
+        memset(title, 0, room);
+        snprintf(title, room, "%s", PROCESS_NAME);
     }
 }
 
@@ -332,6 +279,9 @@ static int time_to_wait(const struct watch *w)
     uint64_t now = clock_boot_ms(), next = w->end.has_lapsed ? 0 : w->deadline.stop_ms;
 
     next = w->kill_ms != 0 && (next == 0 || w->kill_ms < next) ? w->kill_ms : next;
+    if (w->is_running && stop_signals_are_waiting(&w->stops)) {
+        return KILL_AGAIN_MS;
+    }
     if (!w->is_running || next == 0) {
         return -1;
     }
@@ -341,7 +291,6 @@ static int time_to_wait(const struct watch *w)
 static _Noreturn void watch_program(struct watch *w)
 {
     struct pollfd events[] = {{.fd = w->socket, .events = POLLIN}, {.events = POLLIN}};
-    struct signalfd_siginfo info;
     struct message m;
     sigset_t signals;
 
@@ -350,8 +299,10 @@ static _Noreturn void watch_program(struct watch *w)
     sigaction(SIGCHLD, &(struct sigaction){.sa_handler = SIG_DFL}, &w->on_child);
     sigemptyset(&signals);
     sigaddset(&signals, SIGCHLD);
+    stop_signals_add_to(&signals);
     events[1].fd = fd_high(signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK));
-    prctl(PR_SET_NAME, "run-launcher"); /* `pkill -9 dust` must leave it, to kill the program */
+    prctl(PR_SET_NAME, PROCESS_NAME);
+    take_program_title(w->program);
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     while (events[1].fd >= 0 && (poll(events, 2, time_to_wait(w)) >= 0 || errno == EINTR)) {
         if (events[0].revents != 0 && !receive_message(w->socket, &m, NULL)) {
@@ -360,16 +311,17 @@ static _Noreturn void watch_program(struct watch *w)
         if (events[0].revents != 0) {
             obey(w, &m);
         }
-        (void)!read(events[1].fd, &info, sizeof info);
+        take_signals(w, events[1].fd);
         if (w->is_running) {
             reap(w);
         }
         if (w->is_running) {
+            pass_due_signals_on(w);
             keep_deadline(w);
         }
     }
     if (w->is_running && w->first != 0) {
-        send_signal(w->first, SIGKILL);
+        process_signal(w->first, SIGKILL);
     }
     if (w->is_running) {
         kill_descendants();
@@ -398,7 +350,8 @@ bool launcher_start(struct launcher *g, const struct program *program)
     return g->pid > 0;
 }
 
-int launcher_run_program(const struct launcher *g, uint64_t token, struct deadline deadline, bool is_hiding)
+int launcher_run_program(
+    const struct launcher *g, uint64_t token, struct deadline deadline, bool is_hiding, pid_t *first)
 {
     struct message m = {.kind = LAUNCH, .token = token, .deadline = deadline, .is_hiding = is_hiding};
     int listener = -1;
@@ -407,6 +360,7 @@ int launcher_run_program(const struct launcher *g, uint64_t token, struct deadli
     if (recv(g->socket, &m, sizeof m, MSG_PEEK) == sizeof m && m.kind == LAUNCHED) {
         receive_message(g->socket, &m, &listener);
     }
+    *first = m.first;
     return listener;
 }
 
@@ -418,6 +372,11 @@ void launcher_set_deadline(const struct launcher *g, struct deadline deadline)
 void launcher_signal(const struct launcher *g, int number)
 {
     send_message(g->socket, (struct message){.kind = SIGNAL, .signal = number}, -1);
+}
+
+void launcher_pass_on(const struct launcher *g, int number)
+{
+    send_message(g->socket, (struct message){.kind = PASS_ON, .signal = number}, -1);
 }
 
 void launcher_stop(const struct launcher *g)

@@ -5,7 +5,7 @@
  *
  *   idle ──launcher_run_program──▶ running ──the last process has gone──▶ idle, with a report
  *   running ──the deadline passes──▶ lapsed: SIGTERM, then SIGKILL
- *   running, with a deadline or after SIGTERM ──the first process exits──▶ the others get SIGTERM, and SIGKILL 10 s later
+ *   running, supervised or after SIGTERM ──the first process exits──▶ the others get SIGTERM, and SIGKILL 10 s later
  *
  * Invariants
  *   - A deadline that has passed is not extended.
@@ -16,7 +16,7 @@
  *   - `dust run` is stopped or stuck: the deadline passes.
  *   - The launcher dies: the first process gets SIGKILL from the kernel, and `dust run` kills the rest.
  *
- * The functions are for `dust run`. launcher_signal may be called by any thread. */
+ * The functions are for `dust run`. launcher_signal and launcher_pass_on may be called by any thread. */
 #ifndef DUST_TOOLS_RUN_LAUNCHER_H
 #define DUST_TOOLS_RUN_LAUNCHER_H
 
@@ -41,12 +41,16 @@ struct program_end {
 bool launcher_start(struct launcher *g, const struct program *program);
 
 /* Returns the filter's listener, or -1 if there is none. A program that cannot be started says why, and ends. */
-int launcher_run_program(const struct launcher *g, uint64_t token, struct deadline deadline, bool is_hiding);
+int launcher_run_program(
+    const struct launcher *g, uint64_t token, struct deadline deadline, bool is_hiding, pid_t *first);
 
 void launcher_set_deadline(const struct launcher *g, struct deadline deadline);
 
-/* For the first process, or for the others if that has exited. SIGKILL is for all. */
+/* For the first process, or for the others if that has exited. SIGKILL is for all. A program that has had a SIGTERM gets no second. */
 void launcher_signal(const struct launcher *g, int number);
+
+/* The same for a signal that `dust run` has received, which the program may have received too (stop_signals.h). */
+void launcher_pass_on(const struct launcher *g, int number);
 
 /* Ends the launcher, and the program if it is running. Waits for that, so that no zombie is left to process 1. */
 void launcher_stop(const struct launcher *g);

@@ -1,6 +1,7 @@
 # `dust run`: libdust-run.so, which is loaded into the program, and the subcommand with its processes.
-preload_sources = files('hide.c', 'monitor_client.c', 'preload.c', 'user_change.c', 'watch.c',
-  '../common/unused.c', '../../vfs/util/path.c', '../../vfs/util/patterns.c', '../../vfs/util/typed.c',
+preload_sources = files('hide.c', 'monitor_client.c', 'preload.c', 'user_change.c', 'watch.c', 'writes.c',
+  '../common/local_files.c', '../common/unused.c', '../../vfs/util/path.c', '../../vfs/util/patterns.c', '../../vfs/util/typed.c',
   '../../vfs/util/wildcard.c')
-run_sources = files('foreground.c', 'host_process.c', 'hosting.c', 'launch_plan.c', 'launcher.c', 'monitor.c',
-  'own_sqlite.c', 'program.c', 'run.c', 'signals.c')
+run_sources = files('foreground.c', 'health_check.c', 'host_process.c', 'hosting.c', 'launch_plan.c', 'launcher.c',
+  'monitor.c', 'own_sqlite.c', 'processes.c', 'program.c', 'run.c', 'run_loop.c', 'signals.c', 'stop_signals.c',
+  'supervision.c')

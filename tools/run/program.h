@@ -20,6 +20,8 @@ struct program {
     const struct filter *filter;          /* NULL: it has no view */
     const char *library, *library_folder; /* for LD_PRELOAD, and for LD_LIBRARY_PATH or NULL */
     const char *locked_path;              /* the member that has the named lock; NULL: none */
+    bool is_supervised;                   /* with --lock, --health or --restart: it ends with its first process */
+    bool restarts;
 };
 
 /* Returns an exit code. */

@@ -1,11 +1,12 @@
 /* dust run -- PROGRAM …: a program that cannot be told to load an extension, with its databases going through dust.
  *
- * The command replaces itself with the program, and leaves a monitor behind (monitor.h), unless a view or a named lock needs it
- * to stay (foreground.h). docs/architecture.md draws the processes. */
+ * The command replaces itself with the program, and leaves a monitor behind (monitor.h), unless a view or the program's supervision
+ * needs it to stay (foreground.h). docs/architecture.md draws the processes. */
 #include "tools/run/run.h"
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/local_files.h"
 #include "tools/dust/directory.h"
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
@@ -30,6 +31,9 @@ int run_run(struct request *r)
         return rv;
     }
     launch_plan_visit_members(&plan, REACH_EXPANSION, make_directory, &plan);
+    if (plan.member != NULL) {
+        local_files_reset_if_full(plan.member);
+    }
     rv = launch_plan_export(&plan, plan.patterns != NULL ? monitor_share() : -1);
     if (rv != EXIT_OK) {
         return rv;

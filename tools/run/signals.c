@@ -61,7 +61,7 @@ static void *take_signals(void *unused)
             atomic_compare_exchange_strong(&state.stop_signal, &none, number);
         }
         if (number > 0 && is_running && !program_has_it_too(&info)) {
-            launcher_signal(state.launcher, number);
+            launcher_pass_on(state.launcher, number);
         }
         pthread_mutex_unlock(&state.mutex);
         if (ends && !is_running) {

@@ -34,6 +34,7 @@
 #include "tools/common/complain.h"
 #include "tools/run/hide.h"
 #include "tools/run/monitor.h"
+#include "tools/run/writes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
@@ -254,6 +255,7 @@ static int open_and_watch(open_fn real, const char *path, int flags, va_list arg
         opened(path, flags, fd, caller);
     }
     errno = saved;
+    writes_opened(path, flags, fd);
     return fd;
 }
 

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/local_files.h"
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/view/fail_closed.h"
@@ -83,6 +84,20 @@ static bool is_wanted(struct shown_list *list, const char *path)
     shown_put(s);
     return is_shown || is_member(path) ||
            (list->settings.patterns != NULL && patterns_match(list->settings.patterns, path));
+}
+
+/* The caller is about to write a file of this name. */
+static void note_if_local(const struct shown_list *list, const struct caller *c, int dirfd, const char *name)
+{
+    char path[PATH_MAX];
+
+    if (list->settings.member == NULL || local_files_ignores_name(name)) {
+        return;
+    }
+    snprintf(path, sizeof path, "%s", name);
+    if (caller_resolve(c, dirfd, path)) {
+        local_files_note(list->settings.member, list->settings.patterns, path);
+    }
 }
 
 /* ---- open ---- */
@@ -269,6 +284,9 @@ int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirf
     if (!caller_read_text(c, path, text)) {
         return open_unknown(list, c, flags, errno);
     }
+    if ((flags & O_ACCMODE) != O_RDONLY && (flags & O_TMPFILE) != O_TMPFILE) {
+        note_if_local(list, c, dirfd, text);
+    }
     is_sqlites = (flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) == SQLITE_FLAGS && text[0] == '/';
     answer = is_sqlites || has_known_name(list, text) ? resolve(list, c, dirfd, text) : ANSWER_PASS;
     if (answer != 0) {
@@ -335,7 +353,11 @@ int64_t path_call_rename(
     struct shown_list *list, const struct caller *c, int from_dirfd, uint64_t from, int to_dirfd, uint64_t to)
 {
     int64_t answer = judge_move(list, c, to_dirfd, to);
+    char text[PATH_MAX];
 
+    if (answer == ANSWER_PASS && caller_read_text(c, to, text)) {
+        note_if_local(list, c, to_dirfd, text);
+    }
     return answer == ANSWER_PASS ? judge_move(list, c, from_dirfd, from) : answer;
 }
 

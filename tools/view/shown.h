@@ -28,6 +28,7 @@ struct shown {
 struct view_settings {
     const struct filter *filter;
     const char *patterns;                                   /* DUST_DB; may be NULL */
+    const char *member;                                     /* for tools/common/local_files.h; may be NULL */
     bool (*open_member)(const char *path, bool may_create); /* it prints why it fails */
     const char *locked_path;                                /* commits of its member need `token`; may be NULL */
     uint64_t token;

@@ -194,3 +194,39 @@ int post_send(struct post_client *c, const struct post_request *r, struct err *e
     }
     return result == CURLE_OK && status >= 200 ? DUST_OK : no_answer(&u, result, e);
 }
+
+/* ---- a health check ---- */
+
+static void set_check_options(CURL *curl, const char *url, uint64_t timeout_ms)
+{
+    curl_easy_setopt(curl, CURLOPT_URL, url);
+    curl_easy_setopt(curl, CURLOPT_USERAGENT, "dust");
+    curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)timeout_ms);
+    curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, ignore_reply);
+    curl_easy_setopt(curl, CURLOPT_PROXY, "");
+    curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, 0L);
+    curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
+}
+
+int post_get(
+    const char *url, uint64_t timeout_ms, bool (*is_cancelled)(const void *user), const void *user, struct err *e)
+{
+    struct web_client web = {.curl = NULL};
+    CURLcode result = CURLE_OUT_OF_MEMORY;
+    long status = 0;
+
+    if (web_client_open(&web)) {
+        set_check_options(web.curl, url, timeout_ms);
+        result = web_client_perform(&web, is_cancelled, user);
+        curl_easy_getinfo(web.curl, CURLINFO_RESPONSE_CODE, &status);
+    }
+    web_client_close(&web);
+    if (status >= 400) {
+        return err_set(e, DUST_AGAIN, "the URL answers with status %ld", status);
+    }
+    if (result == CURLE_OPERATION_TIMEDOUT) {
+        return err_set(e, DUST_BUSY, "the URL does not answer within %u s", (unsigned)(timeout_ms / 1000));
+    }
+    return result == CURLE_OK ? DUST_OK : err_set(e, DUST_AGAIN, "the request failed: %s", curl_easy_strerror(result));
+}

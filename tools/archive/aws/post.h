@@ -1,6 +1,6 @@
-/* post - sends JSON to a URL that a user has given, for the webhook.
+/* post - requests to a URL that a user has given: JSON for the webhook, and the GET of a health check.
  *
- * Only http and https are spoken, certificates are checked, and redirections are not followed. A user and a password in
+ * Only http and https are spoken, the webhook's certificates are checked, and redirections are not followed. A user and a password in
  * the URL are sent as Basic authentication. They and the path may be secret, so no error repeats them. */
 #ifndef DUST_TOOLS_ARCHIVE_AWS_POST_H
 #define DUST_TOOLS_ARCHIVE_AWS_POST_H
@@ -39,12 +39,19 @@ int post_send(struct post_client *c, const struct post_request *r, struct err *e
 
 void post_close(struct post_client *c);
 
+/* A health check, on a new connection and without a proxy. The server is the user's own program, usually at an address that its
+ * certificate does not name, so that is not checked. DUST_OK for a status below 400. */
+int post_get(
+    const char *url, uint64_t timeout_ms, bool (*is_cancelled)(const void *user), const void *user, struct err *e);
+
 /* The same, for the command, which has to load them. */
 struct post_functions {
     int (*check_url)(const char *url, char origin[POST_ORIGIN_SIZE], struct err *e);
     int (*open)(const char *url, struct post_client **out, struct err *e);
     int (*send)(struct post_client *c, const struct post_request *r, struct err *e);
     void (*close)(struct post_client *c);
+    int (*get)(
+        const char *url, uint64_t timeout_ms, bool (*is_cancelled)(const void *user), const void *user, struct err *e);
 };
 
 #endif

@@ -298,6 +298,47 @@ static void write_locks(FILE *f, const json_object *locks)
     }
 }
 
+/* ---- this member's programs ---- */
+
+/* Programs of the same name are added up, because a name may have only one sample. */
+static void write_program_samples(FILE *f, const json_object *programs, const char *metric, const char *state)
+{
+    size_t n = json_object_array_length(programs);
+
+    for (size_t i = 0; i < n; i++) {
+        const char *name = field_text(json_object_array_get_idx(programs, i), "name");
+        int64_t sum = 0;
+
+        if (name[0] == '\0' || (i != 0 && field_is(json_object_array_get_idx(programs, i - 1), "name", name))) {
+            continue;
+        }
+        for (size_t k = i; k < n && field_is(json_object_array_get_idx(programs, k), "name", name); k++) {
+            const json_object *program = json_object_array_get_idx(programs, k);
+
+            sum += state != NULL ? field_is(program, "state", state) : field_int(program, "restarts");
+        }
+        fputs(metric, f);
+        label(f, '{', "name", name);
+        fputc('}', f);
+        value(f, sum, UNIT_BASE);
+    }
+}
+
+static void write_programs(FILE *f, const json_object *programs)
+{
+    static const struct metric metrics[] = {
+        {"running", UNIT_BASE, "dust_program_up", "1 if the program runs here, and passes its health check."},
+        {"failing", UNIT_BASE, "dust_program_check_failing", "1 if the program fails its health check."},
+        {NULL, UNIT_BASE, "dust_program_restarts_total",
+            "Times that the program has exited or was stopped as unhealthy."},
+    };
+
+    for (size_t i = 0; i < COUNT(metrics) && json_object_array_length(programs) != 0; i++) {
+        family(f, metrics[i].name, metrics[i].source != NULL ? "gauge" : "counter", metrics[i].help);
+        write_program_samples(f, programs, metrics[i].name, metrics[i].source);
+    }
+}
+
 /* ---- the HTTP server ---- */
 
 static void write_route_requests(FILE *f, const struct route_stats *route, const char *name)
@@ -387,6 +428,7 @@ static void write_page(FILE *f, const struct server *server, const struct view *
     }
     write_archives(f, v->archives);
     write_locks(f, v->locks);
+    write_programs(f, v->programs);
     write_server(f, server);
 }
 
@@ -398,8 +440,10 @@ void metrics_get_page(struct http_request *r)
     bool ok = false;
     FILE *f;
 
-    if (!view_read(
-            r, VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_DATABASE_SUMS, &v)) {
+    if (!view_read(r,
+            VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_PROGRAMS |
+                VIEW_DATABASE_SUMS,
+            &v)) {
         return;
     }
     f = open_memstream(&text, &size);

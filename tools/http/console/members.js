@@ -37,11 +37,21 @@ function lockMark(member, status) {
 }
 
 /**
+ * @param {Object} program A row of dust_programs.
+ * @returns {HTMLElement} A mark with its state and its restarts.
+ */
+function programMark({name, state, restarts}) {
+    const detail = restarts ? `, ${count(restarts)} restart${restarts === 1 ? '' : 's'}` : '';
+    return tag(`${name || 'program'}: ${state}${detail}`);
+}
+
+/**
  * @param {Object} member A row of dust_members.
  * @param {Report} report What this member reports.
  * @returns {HTMLElement} Its row in the table.
  */
-function memberRow(member, {status, locks}) {
+function memberRow(member, {status, locks, programs}) {
+    const own = programs.filter((program) => program.member === member.id);
     const held = locks.filter((lock) => lock.member === member.id);
     const [state, tone] = STATES[member.state] || ['Unknown', ''];
     const role = member.role.charAt(0).toUpperCase() + member.role.slice(1);
@@ -50,7 +60,8 @@ function memberRow(member, {status, locks}) {
     const lag = member.match_index ? count(member.lag) : '–';
     return element('tr', {'data-key': member.id, 'class': member.state === 'down' ? 'down' : ''},
         element('td', {}, element('span', {class: 'mono'}, member.address), member.is_self && tag('this member'),
-            lockMark(member, status), ...held.map((lock) => tag(`lock ${lock.name}: ${lock.state}`, 'accent'))),
+            lockMark(member, status), ...held.map((lock) => tag(`lock ${lock.name}: ${lock.state}`, 'accent')),
+            ...own.map(programMark)),
         element('td', {}, element('span', {class: `state ${tone}`}, state)),
         element('td', {}, member.is_leader ? tag('Leader', 'accent') : role),
         element('td', {'class': 'number', 'data-label': 'Lag'}, lag),

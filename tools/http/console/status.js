@@ -13,6 +13,7 @@ const OVERDUE_MS = 3000;
  * @property {Object[]} members The rows of dust_members.
  * @property {Object[]} archives The rows of dust_archives.
  * @property {Object[]} locks The rows of dust_locks.
+ * @property {Object[]} programs The rows of dust_programs.
  * @property {?Object[]} findings What `dust doctor --json` prints.
  */
 /**
@@ -57,7 +58,7 @@ export async function pollStatus() {
     const overdue = latest.report && setTimeout(reportOverdue, OVERDUE_MS);
     try {
         const report = await call('status?key=dust', 'status', latest.report && AbortSignal.timeout(GIVE_UP_MS));
-        latest.report = {status: {}, metrics: {}, members: [], archives: [], locks: [], ...report};
+        latest.report = {status: {}, metrics: {}, members: [], archives: [], locks: [], programs: [], ...report};
         latest.received = new Date();
         latest.error = null;
     } catch (error) {

@@ -34,3 +34,7 @@ groups:
         expr: increase(dust_commits_unknown_total[10m]) > 0
         labels: {severity: warning}
         annotations: {summary: "Commits on {{ $labels.instance }} have ended with an unknown outcome"}
+      - alert: DustProgramRestarts
+        expr: increase(dust_program_restarts_total[10m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.name }} has hung or exited on {{ $labels.instance }}"}

@@ -1,0 +1,290 @@
+#include "tools/common/local_files.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "vfs/util/data_dir.h"
+#include "vfs/util/patterns.h"
+
+#define FILE_NAME DATA_SUFFIX "/local-files"
+#define DEPTH_MIN 3U /* of a directory that is not below the database's */
+#define CACHE_SIZE 128U
+#define HASH_PRIME UINT64_C(1099511628211)
+#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
+
+static _Atomic uint64_t noted[CACHE_SIZE]; /* hashes of the directories that this process has dealt with */
+
+/* ---- what does not count ---- */
+
+static bool ends_with(const char *text, const char *suffix)
+{
+    size_t n = strlen(text), m = strlen(suffix);
+
+    return n >= m && strcmp(text + n - m, suffix) == 0;
+}
+
+static bool is_below(const char *path, const char *directory, size_t length)
+{
+    return strncmp(path, directory, length) == 0 && path[length] == '/';
+}
+
+bool local_files_ignores_name(const char *path)
+{
+    static const char *const roots[] = {"/dev", "/proc", "/sys"};
+    static const char *const suffixes[] = {
+        ".log", "_log", ".tmp", ".temp", "~", ".pid", ".lock", ".sock", ".pyc", " (deleted)"};
+    const char *name = patterns_file_name(path);
+
+    for (size_t i = 0; i < COUNT(roots); i++) {
+        if (is_below(path, roots[i], strlen(roots[i]))) {
+            return true;
+        }
+    }
+    for (size_t i = 0; i < COUNT(suffixes); i++) {
+        if (ends_with(name, suffixes[i])) {
+            return true;
+        }
+    }
+    return strstr(name, ".log.") != NULL || strcmp(name, "log") == 0 || strncmp(name, "etilqs_", 7) == 0 ||
+           strstr(path, DATA_SUFFIX "/") != NULL;
+}
+
+/* `rest` is the part of a path that it does not share with the database's, from a slash on. */
+static bool has_passing_directory(const char *rest)
+{
+    static const char *const names[] = {
+        "/tmp/", "/temp/", "/log/", "/logs/", "/cache/", "/.cache/", "/__pycache__/", "/run/"};
+
+    for (size_t i = 0; i < COUNT(names); i++) {
+        if (strstr(rest, names[i]) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* If the database itself is below that directory, the application's other files may be too. */
+static bool is_temporary(const char *member, const char *path, const char *directory)
+{
+    size_t n = directory != NULL ? strlen(directory) : 0;
+
+    n -= n != 0 && directory[n - 1] == '/';
+    if (n == 0 || !is_below(path, directory, n)) {
+        return false;
+    }
+    return !is_below(member, directory, n) ||
+           (strchr(path + n + 1, '/') == NULL && strchr(member + n + 1, '/') != NULL);
+}
+
+static bool is_replicated(const char *patterns, const char *path)
+{
+    static const char *const suffixes[] = {"-journal", "-wal", "-shm", "-restoring"};
+    char database[PATH_SIZE + sizeof DATA_SUFFIX];
+    size_t n = strlen(path);
+
+    for (size_t i = 0; i < COUNT(suffixes); i++) {
+        n -= ends_with(path, suffixes[i]) ? strlen(suffixes[i]) : 0;
+    }
+    snprintf(database, sizeof database, "%.*s" DATA_SUFFIX, (int)n, path);
+    if (n >= PATH_SIZE || syscall(SYS_faccessat, AT_FDCWD, database, F_OK) == 0) {
+        return true;
+    }
+    database[n] = '\0';
+    return patterns != NULL && patterns_match(patterns, database);
+}
+
+static bool is_on_shared_storage(const char *directory)
+{
+    /* NFS, SMB in three versions, Ceph, Lustre, GFS2 and OCFS2. */
+    static const uint32_t types[] = {
+        0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x0bd00bd0, 0x01161970, 0x7461636f};
+    struct statfs fs = {0};
+
+    statfs(directory, &fs);
+    for (size_t i = 0; i < COUNT(types); i++) {
+        if ((uint32_t)fs.f_type == types[i]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- the directory of a file ---- */
+
+/* The length of the directory that both are in, without its last slash. */
+static size_t common_length(const char *a, const char *b)
+{
+    size_t length = 0;
+
+    for (size_t i = 0; a[i] != '\0' && a[i] == b[i]; i++) {
+        length = a[i] == '/' ? i : length;
+    }
+    return length;
+}
+
+/* One level below what it shares with the database, so that the many directories of a repository count as one. */
+static size_t summary_length(const char *member, const char *path, size_t common)
+{
+    bool is_beside = strchr(member + common + 1, '/') == NULL;
+    size_t length = 0;
+    unsigned depth = 0;
+
+    for (const char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        length = (size_t)(slash - path);
+        if (++depth >= (is_beside ? 0 : DEPTH_MIN) && length > common) {
+            break;
+        }
+    }
+    return length != 0 ? length : 1;
+}
+
+static uint64_t hash_of(const char *text, size_t length)
+{
+    uint64_t hash = 1;
+
+    for (size_t i = 0; i < length; i++) {
+        hash = (hash ^ (unsigned char)text[i]) * HASH_PRIME;
+    }
+    return hash;
+}
+
+/* ---- the file ---- */
+
+/* Not through open(), which the preloaded library has replaced. Root must not be led to a file elsewhere. */
+static int open_list(const char *member, int flags)
+{
+    char path[PATH_SIZE + sizeof FILE_NAME];
+    struct stat st;
+    int fd;
+
+    snprintf(path, sizeof path, "%s" FILE_NAME, member);
+    fd = (int)syscall(SYS_openat, AT_FDCWD, path, flags | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
+    if (fd >= 0 && (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_nlink != 1)) {
+        close(fd);
+        return -1;
+    }
+    *strrchr(path, '/') = '\0';
+    if (fd >= 0 && (flags & O_EXCL) != 0 && syscall(SYS_newfstatat, AT_FDCWD, path, &st, 0) == 0) {
+        (void)!fchown(fd, st.st_uid, st.st_gid);
+        fchmod(fd, st.st_mode & (S_IRUSR | S_IWUSR | S_IRGRP | S_IWGRP | S_IROTH | S_IWOTH));
+    }
+    return fd;
+}
+
+static bool read_record(int fd, unsigned position, struct local_directory *out)
+{
+    bool is_read = position < LOCAL_FILES_MAX &&
+                   pread(fd, out, sizeof *out, (off_t)(position * sizeof *out)) == (ssize_t)sizeof *out;
+
+    out->path[LOCAL_PATH_SIZE - 1] = out->example[LOCAL_PATH_SIZE - 1] = '\0';
+    return is_read;
+}
+
+/* False: the file cannot be opened yet. */
+static bool add_record(const char *member, const struct local_directory *new)
+{
+    int fd = open_list(member, O_RDWR | O_APPEND | O_CREAT | O_EXCL);
+    struct local_directory old;
+    bool is_listed = false;
+    unsigned count = 0;
+
+    fd = fd >= 0 ? fd : open_list(member, O_RDWR | O_APPEND);
+    if (fd < 0) {
+        return false;
+    }
+    for (; !is_listed && read_record(fd, count, &old); count++) {
+        is_listed = strcmp(old.path, new->path) == 0;
+    }
+    if (!is_listed && count < LOCAL_FILES_MAX) {
+        (void)!write(fd, new, sizeof *new);
+    }
+    close(fd);
+    return true;
+}
+
+void local_files_note(const char *member, const char *patterns, const char *path)
+{
+    size_t common = common_length(member, path), length = summary_length(member, path, common);
+    uint64_t hash = hash_of(path, length);
+    struct local_directory record = {.path = ""};
+
+    if (noted[hash % CACHE_SIZE] == hash || length >= LOCAL_PATH_SIZE || local_files_ignores_name(path) ||
+        has_passing_directory(path + common) || is_temporary(member, path, "/tmp") ||
+        is_temporary(member, path, getenv("TMPDIR")) || is_replicated(patterns, path)) {
+        return;
+    }
+    memcpy(record.path, path, length);
+    snprintf(record.example, sizeof record.example, "%s", path);
+    if (is_on_shared_storage(record.path) || add_record(member, &record)) {
+        noted[hash % CACHE_SIZE] = hash;
+    }
+}
+
+/* ---- reading ---- */
+
+static bool is_empty_or_gone(const char *path)
+{
+    DIR *directory = opendir(path);
+    unsigned entries = 0;
+
+    if (directory == NULL) {
+        return access(path, F_OK) != 0;
+    }
+    while (entries <= 2 && readdir(directory) != NULL) {
+        entries++;
+    }
+    closedir(directory);
+    return entries <= 2;
+}
+
+static bool is_among(const struct local_directory *list, unsigned count, const char *path)
+{
+    for (unsigned i = 0; i < count; i++) {
+        if (strcmp(list[i].path, path) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+unsigned local_files_list(const char *member, struct local_directory out[LOCAL_FILES_MAX])
+{
+    int fd = open_list(member, O_RDONLY);
+    struct local_directory record;
+    unsigned count = 0;
+
+    if (fd < 0) {
+        return 0;
+    }
+    for (unsigned i = 0; read_record(fd, i, &record); i++) {
+        if (!is_among(out, count, record.path) && !is_on_shared_storage(record.path) &&
+            !is_empty_or_gone(record.path)) {
+            out[count++] = record;
+        }
+    }
+    close(fd);
+    return count;
+}
+
+void local_files_reset_if_full(const char *member)
+{
+    int fd = open_list(member, O_RDWR);
+    struct local_directory last;
+
+    if (fd < 0) {
+        return;
+    }
+    if (read_record(fd, LOCAL_FILES_MAX - 1, &last)) {
+        (void)!ftruncate(fd, 0);
+    }
+    close(fd);
+}

@@ -1,0 +1,37 @@
+/* local_files - the directories in which a program under `dust run` writes files that dust does not replicate. `dust doctor`
+ * names them, because the next copy of the program will not find those files on its machine.
+ *
+ * The processes of the program, or the view for them, append to one file in the member's data directory. It has at most
+ * LOCAL_FILES_MAX records, each a `struct local_directory`. Deep directories are counted with the one above them.
+ *
+ * Failure cases
+ *   - Two processes add the same directory at once: the reader lists it once.
+ *   - The file is full: further directories are not noted, and the next `dust run` begins it again.
+ *   - The file cannot be written: nothing is noted. The program's own call is not affected. */
+#ifndef DUST_TOOLS_COMMON_LOCAL_FILES_H
+#define DUST_TOOLS_COMMON_LOCAL_FILES_H
+
+#include <stdbool.h>
+
+#define LOCAL_FILES_VARIABLE "LIBDUST_RUN_LOCAL_FILES" /* the member's first database */
+#define LOCAL_FILES_MAX 32U
+#define LOCAL_PATH_SIZE 256U
+
+struct local_directory {
+    char path[LOCAL_PATH_SIZE];
+    char example[LOCAL_PATH_SIZE]; /* the first file that was written there */
+};
+
+/* Is this name for a device, a log or a temporary file? A cheap test, for a path as the program gave it. */
+bool local_files_ignores_name(const char *path);
+
+/* `path` was opened for writing, or is the new name of a file. It is absolute and without symbolic links. `patterns` is
+ * DUST_DB, or NULL. It takes no lock and allocates nothing, so it may run in a signal handler. */
+void local_files_note(const char *member, const char *patterns, const char *path);
+
+/* Those that still have files. Returns how many there are. */
+unsigned local_files_list(const char *member, struct local_directory out[LOCAL_FILES_MAX]);
+
+void local_files_reset_if_full(const char *member);
+
+#endif

@@ -1,0 +1,322 @@
+#include "tools/run/health_check.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/local_files.h"
+#include "tools/dust/archive_library.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/thread.h"
+#include "vfs/util/typed.h"
+
+#define PERIOD_MS 1000U
+#define AFTER_FAILURE_MS 500U
+#define LOOK_MS 20
+#define STOP_MS 1000U
+#define SHELL "/bin/sh"
+#define WORDS_MAX 64
+#define OUTPUT_SIZE 120
+
+static struct {
+    const char *text;
+    const struct post_functions *http; /* NULL: it is a command */
+    char **argv, **environment;
+
+    bool has_thread;
+    pthread_t thread;
+    pthread_mutex_t mutex;
+    pthread_cond_t changed;
+    atomic_uint turn; /* grows at each begin and end, under the mutex; odd while the program runs */
+    atomic_bool is_over;
+    struct check_result latest;
+} check = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+
+static bool is_cancelled(const void *turn)
+{
+    return check.turn != *(const unsigned *)turn || check.is_over;
+}
+
+/* ---- a URL ---- */
+
+static bool ask_url(unsigned turn, char why[PROBLEM_SIZE])
+{
+    struct err e;
+    int rv = check.http->get(check.text, CHECK_TIMEOUT_MS, is_cancelled, &turn, &e);
+
+    snprintf(why, PROBLEM_SIZE, "%.*s", (int)PROBLEM_SIZE - 1, rv != DUST_OK ? e.text : "");
+    return rv == DUST_OK;
+}
+
+/* ---- a command ---- */
+
+/* Returns 0 or an errno value. */
+static int spawn(int output, pid_t *child)
+{
+    posix_spawn_file_actions_t actions;
+    posix_spawnattr_t attributes;
+    sigset_t none, all;
+    int error;
+
+    sigemptyset(&none);
+    sigfillset(&all);
+    posix_spawn_file_actions_init(&actions);
+    posix_spawnattr_init(&attributes);
+    posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
+    posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
+    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    posix_spawnattr_setsigmask(&attributes, &none);
+    posix_spawnattr_setsigdefault(&attributes, &all);
+    posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
+    error = posix_spawnp(child, check.argv[0], &actions, &attributes, check.argv, check.environment);
+    posix_spawn_file_actions_destroy(&actions);
+    posix_spawnattr_destroy(&attributes);
+    return error;
+}
+
+/* Keeps the beginning of the output, and drops the rest. False at its end. */
+static bool read_output(int fd, char said[OUTPUT_SIZE])
+{
+    size_t kept = strlen(said);
+    char bytes[4096];
+    ssize_t n = read(fd, bytes, sizeof bytes);
+
+    snprintf(said + kept, OUTPUT_SIZE - kept, "%.*s", n > 0 ? (int)n : 0, bytes);
+    return n > 0;
+}
+
+static bool has_exited(pid_t child)
+{
+    siginfo_t info = {0};
+
+    return waitid(P_PID, (id_t)child, &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
+}
+
+/* False: it was killed, because it took too long. The child is reaped only after the kill, so its group is still its own. */
+static bool await_command(pid_t child, int output, unsigned turn, int *status, char said[OUTPUT_SIZE])
+{
+    struct pollfd readable = {.fd = output, .events = POLLIN};
+    uint64_t until_ms = clock_ms() + CHECK_TIMEOUT_MS;
+    bool has_ended = false;
+
+    while (!has_ended && clock_ms() < until_ms && !is_cancelled(&turn)) {
+        has_ended = has_exited(child);
+        if (poll(&readable, 1, has_ended ? 0 : LOOK_MS) > 0 && !read_output(output, said)) {
+            readable.fd = -1;
+        }
+    }
+    kill(-child, SIGKILL);
+    for (until_ms = clock_ms() + STOP_MS; waitpid(child, status, WNOHANG) == 0 && clock_ms() < until_ms;) {
+        poll(NULL, 0, 1);
+    }
+    return has_ended;
+}
+
+static bool run_command(unsigned turn, char why[PROBLEM_SIZE])
+{
+    char said[OUTPUT_SIZE] = "", ending[ENDING_SIZE];
+    int output[2], status = W_EXITCODE(EXIT_FAILED, 0), error;
+    bool has_ended;
+    pid_t child;
+
+    while (waitpid(-1, NULL, WNOHANG | __WNOTHREAD) > 0) { /* earlier ones that were slow to die */
+    }
+    if (pipe2(output, O_CLOEXEC) != 0) {
+        snprintf(why, PROBLEM_SIZE, "cannot create a pipe: %s", strerror(errno));
+        return false;
+    }
+    error = spawn(output[1], &child);
+    close(output[1]);
+    has_ended = error == 0 && await_command(child, output[0], turn, &status, said);
+    close(output[0]);
+    said[strcspn(said, "\r\n")] = '\0';
+    if (error != 0) {
+        snprintf(why, PROBLEM_SIZE, "cannot run %s: %s", check.argv[0], strerror(error));
+    } else if (!has_ended) {
+        snprintf(why, PROBLEM_SIZE, "the command did not end within %u s", CHECK_TIMEOUT_MS / 1000);
+    } else {
+        snprintf(why, PROBLEM_SIZE, "the command %s%s%s", describe_ending(status, ending), said[0] != '\0' ? ": " : "",
+            said);
+    }
+    return has_ended && status == 0;
+}
+
+/* ---- the thread ---- */
+
+/* With the mutex. */
+static void check_once(unsigned turn)
+{
+    struct check_result result = {.is_known = true};
+    uint64_t began_ms = clock_ms();
+    struct timespec next;
+
+    pthread_mutex_unlock(&check.mutex);
+    result.passes = check.http != NULL ? ask_url(turn, result.why) : run_command(turn, result.why);
+    result.took_ms = clock_ms() - began_ms;
+    next = deadline_in_ms(result.passes ? PERIOD_MS : AFTER_FAILURE_MS);
+    pthread_mutex_lock(&check.mutex);
+    if (!is_cancelled(&turn)) {
+        check.latest = result;
+    }
+    while (!is_cancelled(&turn) && pthread_cond_timedwait(&check.changed, &check.mutex, &next) == 0) {
+    }
+}
+
+static void *keep_checking(void *unused)
+{
+    pthread_mutex_lock(&check.mutex);
+    while (!check.is_over) {
+        if (check.turn % 2 == 1) {
+            check_once(check.turn);
+        } else {
+            pthread_cond_wait(&check.changed, &check.mutex);
+        }
+    }
+    pthread_mutex_unlock(&check.mutex);
+    return unused;
+}
+
+static void next_turn(void)
+{
+    if (!check.has_thread) {
+        return;
+    }
+    pthread_mutex_lock(&check.mutex);
+    check.turn++;
+    check.latest = (struct check_result){.is_known = false};
+    pthread_cond_signal(&check.changed);
+    pthread_mutex_unlock(&check.mutex);
+}
+
+void health_check_begin(void)
+{
+    next_turn();
+}
+
+void health_check_end(void)
+{
+    next_turn();
+}
+
+void health_check_latest(struct check_result *out)
+{
+    pthread_mutex_lock(&check.mutex);
+    *out = check.latest;
+    pthread_mutex_unlock(&check.mutex);
+}
+
+/* The command sees the databases as the program does, but what it writes is not the program's. */
+static char **copy_environment(void)
+{
+    size_t n = 0, kept = 0;
+    char **copy;
+
+    while (environ[n] != NULL) {
+        n++;
+    }
+    copy = (char **)calloc(n + 1, sizeof *copy);
+    for (size_t i = 0; copy != NULL && i < n; i++) {
+        if (strncmp(environ[i], LOCAL_FILES_VARIABLE "=", sizeof LOCAL_FILES_VARIABLE) != 0) {
+            copy[kept++] = environ[i];
+        }
+    }
+    return copy;
+}
+
+bool health_check_start(void)
+{
+    if (check.text == NULL) {
+        return true;
+    }
+    cond_init_monotonic(&check.changed);
+    check.environment = copy_environment();
+    check.has_thread = check.environment != NULL && thread_begin(&check.thread, keep_checking, NULL) == 0;
+    return check.has_thread;
+}
+
+void health_check_stop(void)
+{
+    if (check.has_thread) {
+        check.is_over = true;
+        next_turn();
+        thread_join_until(check.thread, NULL, clock_ms() + STOP_MS);
+    }
+}
+
+/* ---- the flag ---- */
+
+static int configure_url(const char *url)
+{
+    const struct archive_module *module;
+    char origin[POST_ORIGIN_SIZE];
+    struct err e;
+
+    if (archive_library_load(NULL, 0, &module) != EXIT_OK) {
+        return complain(EXIT_FAILED, "--health needs that library for a URL. Install it, or give a command instead");
+    }
+    check.http = &module->post;
+    return check.http->check_url(url, origin, &e) == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "--health: %s", e.text);
+}
+
+static int configure_command(const char *text)
+{
+    static char shell[] = SHELL, option[] = "-c";
+    static char *argv[WORDS_MAX + 1] = {shell, option};
+    static char *copy;
+    char *rest = NULL;
+    size_t n = 0;
+
+    copy = strdup(text);
+    check.argv = argv;
+    if (copy == NULL) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    if (access(SHELL, X_OK) == 0) {
+        argv[2] = copy;
+        return EXIT_OK;
+    }
+    for (char *word = strtok_r(copy, " \t", &rest); word != NULL && n < WORDS_MAX;
+         word = strtok_r(NULL, " \t", &rest)) {
+        argv[n++] = word;
+    }
+    argv[n] = NULL;
+    return strpbrk(text, "|&;<>()$`\\\"'") == NULL && n < WORDS_MAX
+               ? EXIT_OK
+               : complain(
+                     EXIT_USAGE, "--health: there is no " SHELL ", so give a URL, or a program with plain arguments");
+}
+
+/* A check that can never pass would stop a healthy program, again and again. */
+static bool lacks_scheme(const char *text)
+{
+    size_t host = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-");
+
+    return strchr(text, ' ') == NULL && text[host] == ':';
+}
+
+int health_check_configure(const char *text)
+{
+    check.text = text;
+    if (text == NULL) {
+        return EXIT_OK;
+    }
+    if (strncasecmp(text, "http://", strlen("http://")) == 0 ||
+        strncasecmp(text, "https://", strlen("https://")) == 0) {
+        return configure_url(text);
+    }
+    if (typed_is_blank(text) || lacks_scheme(text)) {
+        return complain(EXIT_USAGE, "--health needs a command, or a URL such as http://127.0.0.1:8000/health");
+    }
+    return configure_command(text);
+}

@@ -1,0 +1,147 @@
+#include "tools/run/processes.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+
+#define STAT_SIZE 512
+
+/* The fields of /proc/PID/stat from the state on, or "". */
+static const char *read_stat(pid_t pid, char text[STAT_SIZE])
+{
+    const char *after_name;
+    ssize_t n = 0;
+    int fd;
+
+    snprintf(text, STAT_SIZE, "/proc/%d/stat", (int)pid);
+    fd = open(text, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        n = read(fd, text, STAT_SIZE - 1);
+        close(fd);
+    }
+    text[n > 0 ? n : 0] = '\0';
+    after_name = strrchr(text, ')');
+    return after_name != NULL && strlen(after_name) > strlen(") S ") ? after_name + 2 : "";
+}
+
+static pid_t parent_of(pid_t pid)
+{
+    char text[STAT_SIZE];
+    const char *fields = read_stat(pid, text);
+
+    return fields[0] != '\0' ? (pid_t)strtol(fields + 2, NULL, 10) : 0;
+}
+
+bool process_is_stopped(pid_t pid)
+{
+    char text[STAT_SIZE];
+
+    return read_stat(pid, text)[0] == 'T';
+}
+
+/* The first number in the line of /proc/PID/FILE that begins with `label`. */
+static bool read_number(pid_t pid, const char *file, const char *label, uint64_t *out)
+{
+    char path[64], line[256];
+    bool is_read = false;
+    FILE *stream;
+
+    snprintf(path, sizeof path, "/proc/%d/%s", (int)pid, file);
+    stream = fopen(path, "re");
+    while (stream != NULL && !is_read && fgets(line, sizeof line, stream) != NULL) {
+        is_read = strncmp(line, label, strlen(label)) == 0;
+    }
+    if (stream != NULL) {
+        fclose(stream);
+    }
+    *out = is_read ? strtoull(line + strlen(label), NULL, 10) : 0;
+    return is_read;
+}
+
+uint64_t process_written_bytes(pid_t pid)
+{
+    uint64_t bytes;
+
+    read_number(pid, "io", "wchar:", &bytes);
+    return bytes;
+}
+
+/* Root without CAP_KILL, as in a container, may signal a program that has changed its user only as that user. The system call
+ * changes the user of this thread alone. */
+bool process_signal(pid_t pid, int number)
+{
+    static bool has_complained;
+    uid_t own = geteuid();
+    uint64_t user;
+    bool is_sent = kill(pid, number) == 0;
+
+    if (is_sent || errno != EPERM) {
+        return is_sent;
+    }
+    if (read_number(pid, "status", "Uid:", &user) && syscall(SYS_setresuid, -1, (uid_t)user, -1) == 0) {
+        is_sent = kill(pid, number) == 0;
+        syscall(SYS_setresuid, -1, own, -1);
+    }
+    if (!is_sent && !has_complained) {
+        has_complained = true;
+        complain(EXIT_FAILED,
+            "cannot stop process %d, which runs as another user. Start `dust run` as that user, or give it CAP_KILL",
+            (int)pid);
+    }
+    return is_sent;
+}
+
+/* False: it was there already, or there is no room. */
+static bool add_pid(struct pids *set, pid_t pid)
+{
+    for (unsigned i = 0; i < set->n; i++) {
+        if (set->at[i] == pid) {
+            return false;
+        }
+    }
+    if (set->n == PIDS_MAX) {
+        return false;
+    }
+    set->at[set->n++] = pid;
+    return true;
+}
+
+/* A child keeps its pid until it is reaped, so no other process is hit. */
+pid_t signal_children(int number, struct pids *told)
+{
+    DIR *proc = opendir("/proc");
+    const struct dirent *entry;
+    pid_t found = 0;
+
+    while (proc != NULL && (entry = readdir(proc)) != NULL) {
+        pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
+
+        if (pid > 0 && parent_of(pid) == getpid() && (told == NULL || add_pid(told, pid)) &&
+            process_signal(pid, number)) {
+            found = pid;
+        }
+    }
+    if (proc != NULL) {
+        closedir(proc);
+    }
+    return found;
+}
+
+/* The children of a process that is killed become this one's. */
+void kill_descendants(void)
+{
+    pid_t child;
+
+    do {
+        child = signal_children(SIGKILL, NULL);
+    } while (child != 0 && (waitpid(child, NULL, 0) == child || errno == EINTR));
+}

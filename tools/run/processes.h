@@ -1,0 +1,31 @@
+/* processes - what /proc says about a process, and signals for the children of this one. */
+#ifndef DUST_TOOLS_RUN_PROCESSES_H
+#define DUST_TOOLS_RUN_PROCESSES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#define PIDS_MAX 256U
+
+struct pids {
+    unsigned n;
+    pid_t at[PIDS_MAX];
+};
+
+/* By a signal, and not by a debugger. */
+bool process_is_stopped(pid_t pid);
+
+/* How much it has written so far; 0 if that may not be read. */
+uint64_t process_written_bytes(pid_t pid);
+
+/* It says on stderr, once, if this process may not. */
+bool process_signal(pid_t pid, int number);
+
+/* Those in `told`, which may be NULL, are left out, and the others added. Returns one of them, or 0. */
+pid_t signal_children(int number, struct pids *told);
+
+/* For a subreaper. */
+void kill_descendants(void);
+
+#endif

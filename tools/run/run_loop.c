@@ -1,0 +1,504 @@
+#include "tools/run/run_loop.h"
+
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/run/health_check.h"
+#include "tools/run/hosting.h"
+#include "tools/run/processes.h"
+#include "tools/run/signals.h"
+#include "tools/view/server.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/thread.h"
+
+#define MOVE_GRACE_MS 10000U /* between SIGTERM and SIGKILL, when the lock moves */
+#define HUNG_GRACE_MS 2000U
+#define LOST_GRACE_MS 250U
+#define LEAD_AFTER_MS 2000U        /* a short job is not worth an election */
+#define NO_WAIT_MS 15000U          /* for a leader, or for a dead holder's lease */
+#define QUIET_MS 3000U             /* a reason for waiting that passes sooner is not logged */
+#define ANNOUNCE_MS 1000U          /* until the others know that this member is leaving */
+#define LATECOMER_MS 10000U        /* from the start, for the same job on a machine that is slower */
+#define WRITING_BYTES (256U << 10) /* a second, for a transaction that is growing */
+#define WRITING_PAUSE_MS 3000U
+
+struct loop {
+    struct run_loop_settings settings;
+    const struct request *request;
+    char first[REAL_PATH_SIZE]; /* the member's first database, if `claim.file` is open */
+    struct lock_claim claim;    /* without a name if there is no lock */
+    struct supervision supervision;
+    struct program_report report;
+    struct program_advice advice;
+    char last_ending[PROGRAM_TEXT_SIZE];
+    uint64_t began_ms, reported_ms, restarted_ms, next_start_ms;
+    atomic_bool was_stopped; /* by the view */
+};
+
+/* ---- the member ---- */
+
+static void report(struct loop *l, enum program_state state)
+{
+    int rv;
+
+    if (l->claim.file.f == NULL || (state == l->report.state && clock_ms() - l->reported_ms < CLAIM_RENEW_MS / 2)) {
+        return;
+    }
+    l->report.state = state;
+    l->report.restart_age_s = (uint32_t)((clock_ms() - l->restarted_ms) / 1000);
+    rv = member_api->report_program(l->claim.file.f, &l->report, &l->advice);
+    l->reported_ms = clock_ms();
+    if (rv != DUST_OK) {
+        l->advice = (struct program_advice){.delays_writes = rv == DUST_AGAIN || rv == DUST_BUSY};
+    }
+}
+
+static void set_problem(struct loop *l, const char *text)
+{
+    snprintf(l->report.problem, sizeof l->report.problem, "%s", text);
+}
+
+static void *take_leadership(void *path)
+{
+    sqlite3 *db = NULL;
+
+    if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, "dust") == SQLITE_OK) {
+        sqlite3_exec(db, "SELECT dust_transfer(dust_id()) WHERE dust_role() = 'follower'", NULL, NULL, NULL);
+    }
+    sqlite3_close(db);
+    return NULL;
+}
+
+/* With other locks on other members, the holders would take it from each other. */
+static void lead_if_cheap(struct loop *l)
+{
+    const struct locks_seen *seen = &l->claim.seen;
+    pthread_t thread;
+
+    for (unsigned i = 0; i < seen->table.n; i++) {
+        if (seen->table.rows[i].member != seen->member && strcmp(seen->table.rows[i].name, WEBHOOK_LOCK) != 0) {
+            return;
+        }
+    }
+    if (l->claim.waits && thread_begin(&thread, take_leadership, l->first) == 0) {
+        pthread_detach(thread);
+    }
+}
+
+/* ---- waiting ---- */
+
+static bool is_hopeless(int rv, uint64_t waited_ms)
+{
+    return rv == DUST_TOOBIG || rv == DUST_CLOSED || (rv == DUST_VERSION && waited_ms >= QUIET_MS);
+}
+
+static uint64_t holder_of(struct lock_claim *h)
+{
+    const struct lock_row *row = lock_table_find(&h->seen.table, h->name);
+
+    return row != NULL ? row->member : 0;
+}
+
+static int try_lock(struct loop *l, struct err *e)
+{
+    l->settings.tick(l->settings.ctx);
+    report(l, PROGRAM_WAITING);
+    l->claim.not_before_ms = l->next_start_ms;
+    l->claim.reluctance_ms = l->claim.waits ? supervision_reluctance_ms(&l->supervision, &l->advice) : 0;
+    return claim_try(&l->claim, e);
+}
+
+/* Returns an exit code. EXIT_OK without a token: a signal came. */
+static int await_lock(struct loop *l)
+{
+    struct lock_claim *h = &l->claim;
+    uint64_t began_ms = clock_ms(), failing_ms = began_ms, named = 0;
+    int logged = DUST_OK;
+    struct err e;
+
+    for (; signals_stop_signal() == 0; poll(NULL, 0, CLAIM_LOOK_MS)) {
+        int rv = try_lock(l, &e);
+        uint64_t now = clock_ms();
+
+        failing_ms = rv == DUST_AGAIN ? now : failing_ms;
+        if (rv == DUST_OK) {
+            break;
+        }
+        if (rv == DUST_EXISTS) {
+            return complain(EXIT_BUSY, "another process holds the lock %s, so the program was not started", h->name);
+        }
+        if (is_hopeless(rv, now - failing_ms) || (!h->waits && now - began_ms >= NO_WAIT_MS)) {
+            return complain(EXIT_FAILED, "cannot take the lock %s: %s", h->name,
+                rv == DUST_AGAIN ? "a majority of the voters does not answer" : e.text);
+        }
+        if (rv == DUST_AGAIN && h->waits && holder_of(h) != named && holder_of(h) != 0) {
+            named = holder_of(h);
+            complain(EXIT_OK, "waiting for the lock %s, which member %llu holds", h->name, (unsigned long long)named);
+        } else if (rv != DUST_AGAIN && rv != logged && now - failing_ms >= QUIET_MS) {
+            logged = rv;
+            complain(EXIT_OK, "waiting for the lock %s: %s", h->name, e.text);
+        }
+    }
+    if (h->token != 0 && (named != 0 || logged != DUST_OK)) {
+        complain(EXIT_OK, "took the lock %s; starting the program", h->name);
+    }
+    return EXIT_OK;
+}
+
+static int await_turn(struct loop *l)
+{
+    if (l->claim.name != NULL) {
+        return await_lock(l);
+    }
+    for (; signals_stop_signal() == 0 && clock_ms() < l->next_start_ms; poll(NULL, 0, CLAIM_LOOK_MS)) {
+        l->settings.tick(l->settings.ctx);
+        report(l, PROGRAM_WAITING);
+    }
+    return EXIT_OK;
+}
+
+/* ---- one run of the program ---- */
+
+struct run {
+    pid_t first;
+    uint64_t began_ms, looked_ms;
+    uint64_t kill_ms; /* it has been told to stop, and is killed then; 0: it has not */
+    enum verdict verdict;
+    bool has_led, is_lost;
+    uint64_t written, measured_ms, wrote_much_ms;
+};
+
+static void stop_with_grace(struct loop *l, struct run *run, uint64_t grace_ms)
+{
+    run->kill_ms = clock_ms() + grace_ms;
+    launcher_signal(l->settings.launcher, SIGTERM);
+    launcher_signal(l->settings.launcher, SIGCONT);
+}
+
+/* Under the view this process is the writer, and the program writes only its temporary files. */
+static bool is_writing_much(const struct loop *l, struct run *run)
+{
+    uint64_t now = clock_ms(), written;
+
+    if (l->advice.writer == 0) {
+        run->measured_ms = 0;
+    } else if (now - run->measured_ms >= 1000) {
+        written = process_written_bytes((pid_t)l->advice.writer) + process_written_bytes(run->first);
+        if (run->measured_ms != 0 && written >= run->written + WRITING_BYTES) {
+            run->wrote_much_ms = now;
+        }
+        run->written = written;
+        run->measured_ms = now;
+    }
+    return run->wrote_much_ms != 0 && now - run->wrote_much_ms < WRITING_PAUSE_MS;
+}
+
+static void log_change_of_health(const struct loop *l, enum program_state before)
+{
+    if (l->supervision.state == PROGRAM_FAILING && before != PROGRAM_FAILING) {
+        complain_warning(EXIT_OK, "the program fails its health check: %s", l->report.problem);
+    } else if (l->supervision.state == PROGRAM_RUNNING && before != PROGRAM_RUNNING) {
+        complain(EXIT_OK, "the program passes its health check");
+    }
+}
+
+static void act_on_verdict(struct loop *l, struct run *run)
+{
+    static const char *const obstacles[OBSTACLES] = {[OBSTACLE_DATABASE] = "a database is blocked or has failed",
+        [OBSTACLE_FULL_DISK] = "the disk is full",
+        [OBSTACLE_SLOW_DISK] = "the disk is slow"};
+
+    if (run->verdict == VERDICT_OBSTRUCTED) {
+        complain_warning(EXIT_OK, "stopping the program and passing the lock %s on, because %s on this member",
+            l->claim.name, obstacles[l->advice.obstacle]);
+        stop_with_grace(l, run, MOVE_GRACE_MS);
+    } else if (run->verdict != VERDICT_KEEP) {
+        snprintf(l->last_ending, sizeof l->last_ending, "it %s its health check: %.*s",
+            run->verdict == VERDICT_HUNG ? "kept failing" : "never passed", (int)PROBLEM_SIZE, l->report.problem);
+        complain_warning(EXIT_OK, "stopping the program, because %s", l->last_ending);
+        stop_with_grace(l, run, run->verdict == VERDICT_HUNG ? HUNG_GRACE_MS : MOVE_GRACE_MS);
+    }
+}
+
+static void judge(struct loop *l, struct run *run)
+{
+    struct observation o = {.elapsed_ms = clock_ms() - run->looked_ms,
+        .is_stopped = l->supervision.has_check && process_is_stopped(run->first),
+        .is_writing_much = is_writing_much(l, run),
+        .advice = l->advice};
+    enum program_state before = l->supervision.state;
+
+    run->looked_ms += o.elapsed_ms;
+    o.advice.has_successor = o.advice.has_successor && l->claim.waits;
+    health_check_latest(&o.check);
+    run->verdict = supervision_judge(&l->supervision, &o);
+    if (l->supervision.state == PROGRAM_RUNNING) {
+        set_problem(l, l->last_ending);
+    } else {
+        set_problem(l, o.is_stopped ? "its process is stopped" : o.check.why);
+    }
+    log_change_of_health(l, before);
+    act_on_verdict(l, run);
+}
+
+/* A transfer in the middle of a large transaction would have it sent again. */
+static bool is_time_to_lead(const struct loop *l, const struct run *run)
+{
+    return !run->has_led && clock_ms() - run->began_ms >= LEAD_AFTER_MS && l->report.state == PROGRAM_RUNNING &&
+           !l->advice.delays_writes && l->advice.obstacle != OBSTACLE_SLOW_DISK;
+}
+
+static void keep_lock(struct loop *l, struct run *run)
+{
+    enum claim_news news = run->is_lost ? CLAIM_LOST : claim_renew(&l->claim);
+    uint64_t now = clock_boot_ms();
+
+    if (!run->is_lost) {
+        launcher_set_deadline(l->settings.launcher,
+            news == CLAIM_LOST ? (struct deadline){now, now + LOST_GRACE_MS} : claim_deadline(&l->claim));
+    }
+    run->is_lost = news == CLAIM_LOST;
+    if (news == CLAIM_ASKED_TO_MOVE && run->kill_ms == 0) {
+        complain(EXIT_OK, "stopping the program, because the lock %s is to move to another member", l->claim.name);
+        stop_with_grace(l, run, MOVE_GRACE_MS);
+    } else if (news == CLAIM_KEPT && is_time_to_lead(l, run)) {
+        run->has_led = true;
+        lead_if_cheap(l);
+    }
+}
+
+static void watch(struct loop *l, struct run *run)
+{
+    l->settings.tick(l->settings.ctx);
+    if (run->kill_ms != 0 && clock_ms() >= run->kill_ms) {
+        launcher_signal(l->settings.launcher, SIGKILL);
+    }
+    if (run->kill_ms == 0 && signals_stop_signal() == 0) {
+        judge(l, run);
+    }
+    report(l, run->kill_ms == 0 && signals_stop_signal() == 0 ? l->supervision.state : PROGRAM_STOPPING);
+    if (l->claim.token != 0) {
+        keep_lock(l, run);
+    }
+}
+
+static void stop_for_view(void *ctx)
+{
+    struct loop *l = ctx;
+
+    l->was_stopped = true;
+    launcher_signal(l->settings.launcher, SIGKILL);
+}
+
+static bool open_for_view(const char *path, bool may_create)
+{
+    return hosting_open(path, may_create, false);
+}
+
+static struct server *launch(struct loop *l, struct run *run)
+{
+    const struct launch_plan *plan = l->settings.plan;
+    const struct view_settings settings = {.filter = plan->program.filter,
+        .patterns = plan->patterns,
+        .member = plan->member,
+        .open_member = open_for_view,
+        .locked_path = l->claim.name != NULL ? l->first : NULL,
+        .token = l->claim.token,
+        .stop_program = stop_for_view,
+        .ctx = l};
+    struct deadline deadline = l->claim.token != 0 ? claim_deadline(&l->claim) : (struct deadline){0, 0};
+    int listener = launcher_run_program(
+        l->settings.launcher, l->claim.token, deadline, l->settings.is_hiding(l->settings.ctx), &run->first);
+    struct server *server = listener >= 0 ? server_start(listener, settings) : NULL;
+
+    if (listener >= 0 && server == NULL) {
+        complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
+        launcher_signal(l->settings.launcher, SIGKILL);
+    }
+    signals_launched();
+    return server;
+}
+
+static void back_off(struct loop *l)
+{
+    uint64_t ms = supervision_back_off_ms(&l->supervision, &l->advice);
+
+    l->report.restarts++;
+    l->restarted_ms = clock_ms();
+    l->next_start_ms = l->restarted_ms + ms;
+    if (l->claim.name != NULL) {
+        complain(EXIT_OK, "releasing the lock %s. This member does not take it again for %llu s", l->claim.name,
+            (unsigned long long)ms / 1000);
+    } else {
+        complain(EXIT_OK, "starting the program again in %llu s", (unsigned long long)ms / 1000);
+    }
+}
+
+static void log_end(const struct run *run, const struct program_end *end)
+{
+    if (end->has_lapsed) {
+        complain(EXIT_OK, "stopped the program, because %s",
+            run->is_lost ? "another member has taken its lock" : "a majority did not confirm its lock in time");
+    } else if (end->left_processes && run->kill_ms == 0 && signals_stop_signal() == 0) {
+        complain(EXIT_OK, "stopped the processes that the program left behind%s",
+            end->status == 0 ? ". With --lock, --health or --restart, run it in the foreground" : "");
+    }
+}
+
+/* A job that dust has stopped has not succeeded, whatever it exits with. */
+static bool is_cut_short(const struct run *run, const struct program_end *end)
+{
+    return end->status == 0 && signals_stop_signal() == 0 && (end->has_lapsed || run->verdict != VERDICT_KEEP);
+}
+
+/* Returns whether it is to run again. */
+static bool plan_next_run(struct loop *l, const struct run *run, const struct program_end *end)
+{
+    bool is_unhealthy = run->verdict == VERDICT_HUNG || run->verdict == VERDICT_NEVER_STARTED;
+    char ending[ENDING_SIZE];
+
+    if (signals_stop_signal() != 0 || !l->claim.waits || (l->was_stopped && !l->request->restart)) {
+        return false;
+    }
+    if (!is_unhealthy && (end->has_lapsed || run->kill_ms != 0)) {
+        l->next_start_ms = run->verdict == VERDICT_OBSTRUCTED ? clock_ms() + QUIET_MS : 0;
+        return true;
+    }
+    if (!is_unhealthy && !l->request->restart) {
+        return false;
+    }
+    if (!is_unhealthy) {
+        snprintf(l->last_ending, sizeof l->last_ending, "it %s", describe_ending(end->status, ending));
+        complain_warning(EXIT_OK, "the program %s", ending);
+    }
+    back_off(l);
+    return true;
+}
+
+/* Returns whether it is to run again. */
+static bool run_program(struct loop *l, struct program_end *end)
+{
+    struct run run = {.began_ms = clock_ms(), .looked_ms = clock_ms()};
+    struct server *server;
+    bool runs_again;
+
+    l->was_stopped = false;
+    supervision_begin_run(&l->supervision);
+    server = launch(l, &run);
+    health_check_begin();
+    report(l, l->supervision.state);
+    while (!launcher_await_end(l->settings.launcher, CLAIM_RENEW_MS, end)) {
+        watch(l, &run);
+    }
+    signals_ended();
+    health_check_end();
+    report(l, PROGRAM_STOPPING);
+    log_end(&run, end);
+    server_stop(server);
+    if (l->was_stopped || is_cut_short(&run, end)) {
+        end->status = W_EXITCODE(EXIT_FAILED, 0);
+    }
+    runs_again = plan_next_run(l, &run, end);
+    set_problem(l, l->last_ending);
+    return runs_again;
+}
+
+/* ---- the end ---- */
+
+static bool is_needed(const struct loop *l, uint64_t finished_ms)
+{
+    const struct program_advice *a = &l->advice;
+
+    if (!a->is_voter || signals_stop_signal() != 0) {
+        return false;
+    }
+    return clock_ms() - finished_ms < ANNOUNCE_MS ||
+           (!a->is_spared && (a->others_use_locks || (a->others_may_come && clock_ms() - l->began_ms < LATECOMER_MS)));
+}
+
+static void stay_while_needed(struct loop *l)
+{
+    uint64_t finished_ms = clock_ms();
+    bool has_said = false;
+
+    if (!l->settings.hosts_member(l->settings.ctx)) {
+        return;
+    }
+    for (report(l, PROGRAM_FINISHED); is_needed(l, finished_ms); report(l, PROGRAM_FINISHED)) {
+        if (!has_said && l->advice.others_use_locks && clock_ms() - finished_ms >= QUIET_MS) {
+            has_said = true;
+            complain(
+                EXIT_OK, "keeping the member running, because a program on another member needs it for a majority");
+        }
+        l->settings.tick(l->settings.ctx);
+        poll(NULL, 0, CLAIM_LOOK_MS);
+    }
+}
+
+static int run_until_done(struct loop *l)
+{
+    struct program_end end = {.status = 0};
+    bool runs_again = true;
+
+    while (runs_again) {
+        int rv = await_turn(l);
+
+        if (rv == EXIT_BUSY) {
+            stay_while_needed(l);
+        }
+        if (rv != EXIT_OK) {
+            return W_EXITCODE(rv, 0);
+        }
+        if (signals_launching()) {
+            runs_again = run_program(l, &end);
+        } else {
+            runs_again = false;
+            end = (struct program_end){.status = signals_stop_signal()};
+        }
+        if (l->claim.token != 0 && (!end.has_lapsed || runs_again)) {
+            claim_release(&l->claim);
+        }
+        l->claim.token = 0;
+    }
+    if (end.status == 0 && l->claim.name != NULL) {
+        stay_while_needed(l);
+    }
+    return end.status;
+}
+
+int run_loop(struct run_loop_settings settings)
+{
+    static struct loop l;
+    const struct launch_plan *plan = settings.plan;
+    const struct request *r = plan->host.request;
+    struct err e;
+    int status;
+
+    l = (struct loop){.settings = settings,
+        .request = r,
+        .claim = {.name = r->lock, .waits = !r->no_wait},
+        .supervision = {.has_check = r->health != NULL},
+        .report = {.id = clock_us() << 22 | (uint64_t)getpid(),
+            .has_lock = r->lock != NULL,
+            .waits = !r->no_wait,
+            .has_check = r->health != NULL},
+        .began_ms = clock_ms()};
+    snprintf(l.report.name, sizeof l.report.name, "%.*s", (int)sizeof l.report.name - 1,
+        r->lock != NULL ? r->lock : patterns_file_name(plan->program.path));
+    if (plan->program.is_supervised &&
+        member_file_open(&l.claim.file, first_database(plan->member, l.first), &e) != DUST_OK) {
+        return W_EXITCODE(complain(EXIT_NO_MEMBER, "%s", e.text), 0);
+    }
+    status = run_until_done(&l);
+    if (l.report.state != PROGRAM_FINISHED) {
+        report(&l, PROGRAM_GONE);
+    }
+    member_file_close(&l.claim.file);
+    return status;
+}

@@ -1,0 +1,39 @@
+/* run_loop - starts the program of a `dust run` that stays (foreground.h), watches it, and starts it again if that is due.
+ *
+ *   waiting ──the back-off is over, and the lock, if any, is taken──▶ running ──the program has ended──▶ finished
+ *   running ──the lock lapses, is lost or is to move; an obstacle──▶ the program is stopped ──▶ waiting
+ *   running ──it fails its health check──▶ the program is stopped ──▶ waiting, with a back-off
+ *   running ──it ends, with --restart──▶ waiting, with a back-off
+ *
+ * A member that this process hosts goes with it. So after a job has succeeded, or has been left to another member, the process
+ * stays for as long as the job on another member needs its vote.
+ *
+ * Invariants
+ *   - The lock is released only when no process of the program is left.
+ *   - The member has been told that the program is starting before the lock is taken, so a probe never succeeds too early.
+ *   - The others have been told for a moment that this member is leaving before it counts on them. So two never both leave on
+ *     the strength of each other.
+ *
+ * Failure cases
+ *   - The member does not answer: the lock lapses. Without a lock, the time does not count against the program.
+ *   - The host process runs an older release: the program is supervised all the same, but nothing shows its state.
+ *   - The job on the other member is killed with its machine: this process goes when that member has been silent for a while. */
+#ifndef DUST_TOOLS_RUN_RUN_LOOP_H
+#define DUST_TOOLS_RUN_RUN_LOOP_H
+
+#include "tools/run/launch_plan.h"
+#include "tools/run/launcher.h"
+
+struct run_loop_settings {
+    const struct launch_plan *plan;
+    const struct launcher *launcher;
+    void (*tick)(void *ctx); /* several times a second */
+    bool (*is_hiding)(void *ctx);
+    bool (*hosts_member)(void *ctx);
+    void *ctx;
+};
+
+/* The plan's member must be running, if it has a lock or is supervised. Returns the status to end with, as from waitpid. */
+int run_loop(struct run_loop_settings settings);
+
+#endif

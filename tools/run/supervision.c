@@ -1,0 +1,132 @@
+#include "tools/run/supervision.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <sys/wait.h>
+
+#define ELAPSED_MAX_MS 1000U /* more means that this process stood still too */
+#define START_DOUBLINGS_MAX 3U
+#define STEADY_MS 60000U /* a run of this length ends the back-off */
+#define BACK_OFF_MS 1000U
+#define BACK_OFF_MAX_MS 30000U
+#define BACK_OFF_DOUBLINGS_MAX 5U
+#define PASS_ON_MS 2000U /* for another member to take the lock */
+#define OBSTRUCTED_MS 3000U
+#define SLOW_DISK_MS 10000U
+#define OBSTRUCTED_RELUCTANCE_MS 10000U
+#define UNSTEADY_RELUCTANCE_MS 400U
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+void supervision_begin_run(struct supervision *s)
+{
+    *s = (struct supervision){.has_check = s->has_check,
+        .short_runs = s->short_runs,
+        .failed_starts = s->failed_starts,
+        .state = s->has_check ? PROGRAM_STARTING : PROGRAM_RUNNING};
+}
+
+/* A migration that needs longer must not be cut short for ever, so the limit doubles. */
+static enum verdict judge_start(struct supervision *s, uint64_t counted_ms)
+{
+    s->state = PROGRAM_STARTING;
+    s->failing_ms = 0;
+    s->starting_ms += counted_ms;
+    if (s->starting_ms < (uint64_t)START_MS << least(s->failed_starts, START_DOUBLINGS_MAX)) {
+        return VERDICT_KEEP;
+    }
+    s->failed_starts++;
+    return VERDICT_NEVER_STARTED;
+}
+
+static enum verdict judge_health(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
+{
+    bool is_excused = !o->is_stopped && (o->advice.delays_writes || o->is_writing_much);
+
+    if (!o->is_stopped && o->check.is_known && o->check.passes) {
+        s->state = PROGRAM_RUNNING;
+        s->has_passed = true;
+        s->failed_starts = 0;
+        s->failing_ms = 0;
+        return VERDICT_KEEP;
+    }
+    if (!o->is_stopped && !s->has_passed) {
+        return judge_start(s, is_excused ? 0 : elapsed_ms);
+    }
+    if (s->state != PROGRAM_FAILING && !o->is_stopped) { /* it has been failing since that check began */
+        elapsed_ms = least(o->check.took_ms, CHECK_TIMEOUT_MS);
+    }
+    s->state = PROGRAM_FAILING;
+    s->failing_ms += is_excused ? 0 : elapsed_ms;
+    return s->failing_ms >= FAILING_MS ? VERDICT_HUNG : VERDICT_KEEP;
+}
+
+/* A large transaction makes any disk slow. */
+static enum verdict judge_member(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
+{
+    bool is_slow = o->advice.obstacle == OBSTACLE_SLOW_DISK;
+
+    if (o->advice.obstacle == OBSTACLE_NONE || (is_slow && (o->advice.is_loaded || o->is_writing_much))) {
+        s->obstructed_ms = 0;
+        return VERDICT_KEEP;
+    }
+    s->obstructed_ms += elapsed_ms;
+    return s->obstructed_ms >= (is_slow ? SLOW_DISK_MS : OBSTRUCTED_MS) && o->advice.has_successor ? VERDICT_OBSTRUCTED
+                                                                                                   : VERDICT_KEEP;
+}
+
+enum verdict supervision_judge(struct supervision *s, const struct observation *o)
+{
+    uint64_t elapsed_ms = least(o->elapsed_ms, ELAPSED_MAX_MS);
+    enum verdict verdict = s->has_check ? judge_health(s, o, elapsed_ms) : VERDICT_KEEP;
+
+    s->running_ms += s->state == PROGRAM_RUNNING ? elapsed_ms : 0;
+    if (s->running_ms >= STEADY_MS) {
+        s->short_runs = 0;
+    }
+    return verdict != VERDICT_KEEP ? verdict : judge_member(s, o, elapsed_ms);
+}
+
+uint64_t supervision_back_off_ms(struct supervision *s, const struct program_advice *advice)
+{
+    uint64_t ms = least((uint64_t)BACK_OFF_MS << least(s->short_runs, BACK_OFF_DOUBLINGS_MAX), BACK_OFF_MAX_MS);
+
+    s->short_runs++;
+    return advice->has_successor && ms < PASS_ON_MS ? PASS_ON_MS : ms;
+}
+
+uint64_t supervision_reluctance_ms(const struct supervision *s, const struct program_advice *advice)
+{
+    if (!advice->others_use_locks) {
+        return 0;
+    }
+    if (advice->obstacle != OBSTACLE_NONE) {
+        return OBSTRUCTED_RELUCTANCE_MS;
+    }
+    return s->short_runs != 0 ? UNSTEADY_RELUCTANCE_MS : 0;
+}
+
+const char *describe_ending(int status, char out[ENDING_SIZE])
+{
+    static const char *const names[] = {[SIGHUP] = "SIGHUP",
+        [SIGINT] = "SIGINT",
+        [SIGILL] = "SIGILL",
+        [SIGABRT] = "SIGABRT",
+        [SIGBUS] = "SIGBUS",
+        [SIGFPE] = "SIGFPE",
+        [SIGKILL] = "SIGKILL",
+        [SIGSEGV] = "SIGSEGV",
+        [SIGTERM] = "SIGTERM"};
+
+    if (!WIFSIGNALED(status)) {
+        snprintf(out, ENDING_SIZE, "exited with %d", WEXITSTATUS(status));
+    } else if (WTERMSIG(status) <= SIGTERM && names[WTERMSIG(status)] != NULL) {
+        snprintf(out, ENDING_SIZE, "was killed by %s", names[WTERMSIG(status)]);
+    } else {
+        snprintf(out, ENDING_SIZE, "was killed by signal %d", WTERMSIG(status));
+    }
+    return out;
+}

@@ -1,0 +1,63 @@
+/* supervision - when `dust run` stops its program, and how long it waits before the next start. Pure functions, which get the
+ * time that has passed; docs/applications.md has the figures.
+ *
+ *   starting ──the check passes──▶ running ◀──▶ failing ──for FAILING_MS──▶ hung
+ *   starting ──the limit for a start passes──▶ hung
+ *
+ * A program whose first process is stopped, as by SIGSTOP, is failing in any state.
+ *
+ * Invariants
+ *   - The time in which the program may be waiting for dust does not count.
+ *   - A lock is given up for an obstacle only if another member can take it. */
+#ifndef DUST_TOOLS_RUN_SUPERVISION_H
+#define DUST_TOOLS_RUN_SUPERVISION_H
+
+#include "raft/health/program_report.h"
+
+#define CHECK_TIMEOUT_MS 5000U
+#define FAILING_MS 8000U
+#define START_MS 300000U
+#define PROBLEM_SIZE 200U
+#define ENDING_SIZE 48U
+
+struct check_result {
+    bool is_known, passes;
+    uint64_t took_ms;
+    char why[PROBLEM_SIZE]; /* it has failed */
+};
+
+/* What is seen of a running program, several times a second. */
+struct observation {
+    uint64_t elapsed_ms; /* since the last one */
+    struct check_result check;
+    bool is_stopped;
+    bool is_writing_much; /* a long transaction on this member is still growing */
+    struct program_advice advice;
+};
+
+enum verdict { VERDICT_KEEP, VERDICT_HUNG, VERDICT_NEVER_STARTED, VERDICT_OBSTRUCTED };
+
+/* It begins as zeros, except for the first field. */
+struct supervision {
+    bool has_check;
+    unsigned short_runs, failed_starts; /* in a row */
+
+    /* Of the present run. */
+    enum program_state state;
+    bool has_passed;
+    uint64_t starting_ms, failing_ms, running_ms, obstructed_ms;
+};
+
+void supervision_begin_run(struct supervision *s);
+enum verdict supervision_judge(struct supervision *s, const struct observation *o);
+
+/* The program has exited, or was stopped as unhealthy. Returns how long to wait before it starts here again. */
+uint64_t supervision_back_off_ms(struct supervision *s, const struct program_advice *advice);
+
+/* For how long a free lock is left to the other members. */
+uint64_t supervision_reluctance_ms(const struct supervision *s, const struct program_advice *advice);
+
+/* "exited with 1" or "was killed by SIGSEGV", for a status from waitpid. Returns `out`. */
+const char *describe_ending(int status, char out[ENDING_SIZE]);
+
+#endif
