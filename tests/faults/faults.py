@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """A cluster under faults: real processes, recorded operations, a checker.
 
-    faults.py [--seed N] [--seconds S] [--members 3|5] [--databases N] [--threads N] [--faults a,b,...] [--keep DIR] [--quiet]
+    faults.py [--seed N] [--seconds S] [--members 3|5] [--databases N] [--supervise] [--threads N] [--faults a,b,...]
+              [--keep DIR] [--quiet]
 
 Runs one cluster for S seconds of faults, then heals everything, waits until all members are equal, and checks the whole
 history (history.py). Prints what was done and what was found; the exit status is 0 if nothing was. The same seed makes
@@ -35,6 +36,7 @@ import databases  # noqa: E402
 import history  # noqa: E402
 import power  # noqa: E402
 import static_sqlite  # noqa: E402
+import supervised  # noqa: E402
 import view_process  # noqa: E402
 import waiting  # noqa: E402
 from cluster import SLOW, SqlError, Dead, Late, wait_until  # noqa: E402
@@ -90,6 +92,7 @@ class Member(cluster.Worker):
         self.moved = False
         self.client_process = None
         self.view = view_process.View(self)
+        self.server = supervised.Server(self)
         os.makedirs(self.dir)
         self.control_path = os.path.join(run.box.dir, name + ".control")
         with open(self.control_path, "wb") as f:
@@ -149,6 +152,7 @@ class Member(cluster.Worker):
 
     def kill_client_process(self):
         """This comes before every end of the host process. Otherwise the client process would take over."""
+        self.server.kill()
         self.view.kill()
         process, self.client_process = self.client_process, None
         if process is not None:
@@ -197,6 +201,7 @@ class Member(cluster.Worker):
             self.load(self.client_process)
             start(self.client_process, "c", self.run.threads // 2)
         self.view.start()
+        self.server.start()
 
     def halt_work(self, timeout=150.0):
         return self.py("import client; result = client.stop()", timeout=timeout)
@@ -288,8 +293,11 @@ class Run:
         self.violations = []
         self.waiting = waiting.Waiting()
         self.databases = databases.Databases(self, args.databases)
+        self.supervises, self.replaced = args.supervise, {}
         self.members = [Member(self, "abcde"[i]) for i in range(args.members)]
         self.faults = [f for f in FAULTS if f.__name__ in args.faults or (not args.faults and f not in BY_NAME_ONLY)]
+        if self.supervises and not args.faults:
+            self.faults += 3 * supervised.FAULTS
 
     def say(self, text):
         line = "%7.2f %s" % (time.monotonic() - self.begun, text)
@@ -347,6 +355,8 @@ class Run:
         else:
             first.open_db(join=None)
         first.script(client.SCHEMA + client.FIRST_ROWS)
+        if self.supervises:
+            first.sql(supervised.SCHEMA)
         self.databases.create(first)
         for m in self.members[1:]:
             if not together:
@@ -441,6 +451,7 @@ class Run:
         self.waiting.note(self, [])
         self.heal()
         self.wait_for_all()
+        supervised.await_service(self)
         ops = 0
         stops = [(p, p.start("py", conn="main", code="import client; result = client.stop()"))
                  for m in self.members for p in m.processes()]
@@ -526,6 +537,8 @@ class Run:
         c.notes["view"] = view_process.count(ops.values(), self.ages)
         c.notes["longest wait"] = self.waiting.longest(ops.values())
         self.violations += waiting.violations(c.notes["longest wait"])
+        if self.supervises:
+            c.notes["server"] = supervised.check(self)
         added, c.notes["databases"] = self.databases.check()
         outcomes = {}
         for op in [*ops.values(), *added]:
@@ -891,6 +904,7 @@ def takeover(run):
     m = run.pick()
     if m is None or m.client_process is None:
         return
+    m.server.kill()
     heirs = [p for p in (m.client_process, m.view.process) if p is not None]
     m.client_process.py("import client; client.takeover.set()")
     for p in heirs:
@@ -945,9 +959,9 @@ def abort_version(run):
 FAULTS = [kill, kill_majority, kill_all, power_lost, power_lost_everywhere, freeze, partition, partition_one_way, bridge,
           bad_links, reset, transfer, checkpoint, long_reader, disk_full, disk_full_everywhere, disk_errors, clock_jump,
           replace, move, move_all, lose_disk, takeover, abort_version, view_process.signal_storm, view_process.kill_view,
-          slow_disk, hung_disk, closed_port]
-ALONE = [replace, lose_disk, takeover, abort_version, hung_disk]  # never combined with another fault
-BY_NAME_ONLY = []
+          slow_disk, hung_disk, closed_port, *supervised.FAULTS]
+ALONE = [replace, lose_disk, takeover, abort_version, hung_disk, *supervised.ALONE]  # never combined with another fault
+BY_NAME_ONLY = supervised.FAULTS
 
 
 def main():
@@ -956,6 +970,7 @@ def main():
     p.add_argument("--seconds", type=float, default=60)
     p.add_argument("--members", type=int, default=3, choices=[3, 5])
     p.add_argument("--databases", type=int, default=1, help="that last; with more than one, others also come and go")
+    p.add_argument("--supervise", action="store_true", help="also hang and crash a server under `dust run --lock`")
     p.add_argument("--threads", type=int, default=4, help="of each member; half run in a client process")
     p.add_argument("--pause", type=float, default=0.025, help="of each client between operations, seconds at most")
     p.add_argument("--faults", default="", help="comma list of " + " ".join(f.__name__ for f in FAULTS))

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Many runs of the fault harness, seed after seed, three and five members in turn, for so many minutes of faults.
 
-    long.py [--minutes M] [--seconds S] [--seed N] [--databases N]
+    long.py [--minutes M] [--seconds S] [--seed N] [--databases N] [--supervise]
 
 Prints a line for each run, and at the end the sums: seconds of faults, operations, faults of each kind, violations. The
 exit status is 0 if there were none and every kind of read occurred, and both SQLites committed through the view; the folder of
@@ -17,10 +17,11 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-def run(seed, seconds, members, databases):
+def run(seed, seconds, members, databases, supervise):
     """Its result, and what it found."""
     p = subprocess.run([sys.executable, "-B", os.path.join(HERE, "faults.py"), "--quiet", "--seed", str(seed),
-                        "--seconds", str(seconds), "--members", str(members), "--databases", str(databases)],
+                        "--seconds", str(seconds), "--members", str(members), "--databases", str(databases),
+                        *["--supervise"] * supervise],
                        capture_output=True, text=True, stdin=subprocess.DEVNULL)
     lines = p.stdout.splitlines()
     result = next((json.loads(x) for x in lines if x.startswith("{")), None)
@@ -36,15 +37,16 @@ def main():
     p.add_argument("--seconds", type=float, default=120, help="of faults in each run")
     p.add_argument("--seed", type=int, default=1)
     p.add_argument("--databases", type=int, default=1, help="as for faults.py")
+    p.add_argument("--supervise", action="store_true", help="as for faults.py")
     args = p.parse_args()
     seed, done, violations = args.seed, 0, 0
     sums, reads, added = collections.Counter(), collections.Counter(), collections.Counter()
-    longest = {}
+    longest, replaced = {}, collections.defaultdict(list)
     view = collections.defaultdict(collections.Counter)
     kinds, outcomes, network = collections.Counter(), collections.Counter(), collections.Counter()
     while done < args.minutes * 60:
         members = 3 if (seed - args.seed) % 2 == 0 else 5
-        result, found, last = run(seed, args.seconds, members, args.databases)
+        result, found, last = run(seed, args.seconds, members, args.databases, args.supervise)
         print("%d members: %s" % (members, last))
         for line in found[:20]:
             print("    " + line[:1000])
@@ -60,6 +62,8 @@ def main():
             view[sqlite].update(counts)
         for kind, seconds in result.get("notes", {}).get("longest wait", {}).items():
             longest[kind] = max(longest.get(kind, 0), seconds)
+        for kind, times in result.get("notes", {}).get("server", {}).get("replaced after", {}).items():
+            replaced[kind] += times
         done += args.seconds
         seed += 1
     print("faults: " + ", ".join("%s %d" % i for i in sorted(kinds.items())))
@@ -67,6 +71,9 @@ def main():
     print("messages: " + ", ".join("%s %d" % i for i in network.items()))
     print("reads: " + "; ".join("%s %d" % i for i in reads.items()))
     print("longest time without a commit, in s: " + ", ".join("%s %g" % i for i in sorted(longest.items())))
+    for kind, times in replaced.items():
+        print("the next copy after a %s, in s: median %g, longest %g, of %d" % (
+            kind, sorted(times)[len(times) // 2], max(times), len(times)))
     missing = [kind for kind, n in reads.items() if n == 0]
     if missing:
         print("these kinds of read never occurred: " + "; ".join(missing))

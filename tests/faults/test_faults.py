@@ -37,3 +37,8 @@ def test_mixed(members):
 def test_several_databases():
     done = run(scaled(40, 30), 3, "debian", "--databases", "3")["databases"]
     assert all(done[kind] > 0 for kind in ("commits in d1.db", "commits in steady/d2.db", "dropped", "created again")), done
+
+
+def test_a_server_that_hangs_and_crashes():
+    server = run(scaled(40, 30), 3, "debian", "--supervise", "--faults", "hang_program,crash_program,kill,partition")["server"]
+    assert server["copies"] > 1 and server["acknowledged"] > 0, server

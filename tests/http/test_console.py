@@ -61,10 +61,22 @@ def test_the_holder_of_the_write_lock_is_shown(box, page, servers):
 def test_the_holder_of_a_named_lock_is_shown(box, page, servers):
     Process(box, [DUST, "run", "--db", servers[1].path, "--lock", "app", "--", "cat"])
     page.open(servers[2])
-    marked = servers[1].address + "lock app: held"
+    marked = servers[1].address + "lock app: held" + "program: running"
     wait_until("its member is marked", lambda: any(row[0].replace("write lock", "") == marked
                                                    for row in page.cells("#members tr")))
     assert 'dust_lock_held{name="app",holder="%s"} 1' % servers[1].address in servers[1].get("/metrics").text
+
+
+def test_restarts_and_a_failing_check_are_shown(box, page, servers):
+    open(box.path("well"), "w").close()
+    run = Process(box, [DUST, "run", "--db", servers[1].path, "--restart", "--health", "test -e well", "--",
+                        "sh", "-c", "read line"])
+    page.open(servers[1])
+    page.wait_for("#members", "sh: running")
+    run.p.stdin.write("\n")
+    page.wait_for("#members", "sh: running, 1 restart")
+    os.remove(box.path("well"))
+    page.wait_for("body", "fails its health check")
 
 
 def test_failures_of_members_appear(page, servers, tmp_path):

@@ -59,6 +59,7 @@ class Machine:
         self.folder = box.path(name)
         self.path = os.path.join(self.folder, application.main)
         self.run = None
+        self.flags, self.wrapper = [], []
         os.makedirs(os.path.dirname(self.path))
         application.configure(self.folder)
         self.dust_run = ["setpriv", "--reuid", str(NOBODY), "--regid", str(NOBODY), "--clear-groups",
@@ -70,7 +71,8 @@ class Machine:
         self.run = Process(self.box, [
             *self.dust_run, "--bind", "127.0.0.1:%d" % self.back, "--advertise", "127.0.0.1:%d" % self.front,
             "--join", ",".join("127.0.0.1:%d" % each.front for each in machines), "--bootstrap-expect", "3",
-            "--lock", "app", "--", *self.application.command(self.folder, self.port)], self.env, self.name)
+            "--lock", "app", *self.flags, "--", *self.wrapper, *self.application.command(self.folder, self.port)],
+            self.env, self.name)
         threading.Thread(target=self.run.stderr.extend, args=[self.run.p.stdout], daemon=True).start()
 
     def run_beside(self, command):
@@ -180,12 +182,12 @@ class Site:
                 self.net.link(machine.name, other.name, state)
                 self.net.link(other.name, machine.name, state)
 
-    def check(self):
+    def check(self, has_late_requests=True):
         self.stop_clients()
         acknowledged = {name for name, request in self.requests.items() if request.is_acknowledged}
         late = {name for name, request in self.requests.items() if any(
             copy.token > request.copy.token and started < request.sent for copy, started in self.started.items())}
-        assert late, "no request went to a former copy"
+        assert late or not has_late_requests, "no request went to a former copy"
         for machine in self.machines:
             rows = tool.as_json("sql", "--consistency", "linearizable", self.application.stored, machine.path)
             stored = [name for row in rows for name in row.values()]
@@ -264,3 +266,34 @@ def test_it_survives_a_kill_a_pause_and_a_cut(site):
     site.await_writes(fourth)
 
     site.check()
+
+
+@pytest.mark.parametrize("site", [Gitea], indirect=True, ids=["gitea"])
+def test_it_survives_a_hang_a_crash_and_a_bad_release(site):
+    for machine in site.machines:
+        machine.flags = ["--health", "http://127.0.0.1:%d/api/healthz" % machine.port, "--restart", "--builtin-sqlite"]
+        machine.wrapper = ["sh", "-c", 'test ! -e bad-release && exec "$@"', "sh"]
+    first = site.start()
+    members = [member["id"] for member in tool.as_json("members", first.machine.path)]
+
+    since = time.monotonic()
+    signal_all([first.pid], signal.SIGSTOP)
+    second = site.await_successor(first, "hung", since)
+
+    since = time.monotonic()
+    signal_all([second.pid])
+    third = site.await_successor(second, "crashed", since)
+
+    bad = next(machine for machine in site.machines if machine is not third.machine)
+    Path(bad.folder, "bad-release").touch()
+    since = time.monotonic()
+    tool.run("transfer", "--lock", "app", str(tool.status(bad.path)["id"]), bad.path, code=None)
+    fourth = site.await_copy(third.token)
+    site.await_writes(fourth)
+    print("gitea, a bad release: the next copy started after %.1f s" % (site.started[fourth] - since))
+    assert fourth.machine is not bad and any("the program exited with 1" in line for line in bad.run.stderr)
+
+    assert all(machine.run.alive() for machine in site.machines)
+    assert [(m["id"], m["state"]) for m in tool.as_json("members", bad.path)] == [(n, "up") for n in members]
+    assert "/repositories (such as" in tool.run("doctor", first.machine.path, code=1)
+    site.check(has_late_requests=False)

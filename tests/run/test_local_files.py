@@ -1,0 +1,78 @@
+"""`dust doctor` names the directories in which a program under `dust run` writes files that are not replicated."""
+import json
+import os
+import re
+import shlex
+import tempfile
+from pathlib import Path
+
+import pytest
+
+import tool
+from cluster import PYTHON, address, wait_until
+from programs import dust_run, said
+
+PROGRAM = """
+import os, sqlite3, subprocess, sys, tempfile
+def write(path):
+    os.makedirs(os.path.dirname(path), exist_ok=True)
+    with open(path, "w") as file:
+        file.write("x")
+sqlite3.connect("data/app.db", isolation_level=None).execute("CREATE TABLE IF NOT EXISTS t(x)")
+for path in ["data/app.log", "data/app.log.1", "data/app.pid", "logs/out.txt", "data/cache/a", "/dev/null", "gone/a"]:
+    write(path)
+os.remove("gone/a")
+tempfile.NamedTemporaryFile(delete=False).close()
+open("data/readme").close()
+%s
+print("written", file=sys.stderr, flush=True)
+sys.stdin.read()
+"""
+STATE = """
+for i in range(100):
+    write("data/repositories/%d/objects/a" % i)
+write("up loads/a.png.tmp")
+os.rename("up loads/a.png.tmp", "up loads/a.png")
+os.mkdir("by-child")
+subprocess.run("echo x | tee by-child/note; tar cf data/all.tar by-child", shell=True)
+"""
+
+
+def finding(box, way, code):
+    os.mkdir(box.path("data"))
+    Path(box.path("data/readme")).touch()
+    with tempfile.TemporaryDirectory() as temporary:
+        run = dust_run(box, "--db", "data/*.db", "--bind", address(), *way, "--", PYTHON, "-c", PROGRAM % code,
+                       env={"TMPDIR": temporary})
+        said(run, "written")
+        wait_until("it is ready", lambda: tool.run("ready", box.path("data"), code=None) == "")
+        found = json.loads(tool.run("doctor", "--json", box.path("data")))
+    assert run.end() == 0
+    return next((f for f in found if f["check"] == "local_files"), None)
+
+
+WAYS = pytest.mark.parametrize("way", [[], ["--lock", "app"], ["--builtin-sqlite"]], ids=["plain", "lock", "view"])
+
+
+@WAYS
+def test_state_is_named_by_directory(box, way):
+    found = finding(box, way, STATE)
+    assert found["level"] == "advice" and "dust transfer --lock" in found["advice"]
+    assert [os.path.relpath(path, box.dir) for path in shlex.split(found["command"])[2:]] == [
+        "data/repositories", "up loads", "by-child", "data"]
+    assert re.findall(r"such as (.*?)\)", found["problem"]) == ["0/objects/a", "a.png", "note", "all.tar"]
+
+
+@WAYS
+def test_databases_logs_and_temporary_files_are_not(box, way):
+    assert finding(box, way, "") is None
+
+
+def test_the_summary_is_bounded_and_its_text_is_harmless(box):
+    found = finding(box, [], r'[write("data/\x1b[2J%d/a" % i) for i in range(500)]')
+    assert len(shlex.split(found["command"])[2:]) == 31  # and one that is empty by now
+    assert os.path.getsize(box.path("data/.member-dust/local-files")) <= 32 * 512
+    run = dust_run(box, "--db", "data/*.db", "--restart", "--", "sh", "-c", r'echo > "data/$(printf "\33[2J")0/b"; cat')
+    text = wait_until("the next run begins it again", lambda: "such as b" in (
+        text := tool.run("doctor", box.path("data"), code=None)) and text)
+    assert "\x1b" not in text and run.alive()

@@ -1,0 +1,115 @@
+"""On slow links, dust's own traffic moves neither a named lock nor the leadership.
+
+SLOW_LINK_MB and SLOW_LINK_RATE choose another size and speed."""
+import os
+import subprocess
+import time
+
+import pytest
+
+import tool
+from cluster import PYTHON, Process, wait_until
+from containers import Namespace
+from programs import said
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="no network namespace: it takes root")
+
+MEGABYTES = int(os.environ.get("SLOW_LINK_MB", "8"))
+RATE = os.environ.get("SLOW_LINK_RATE", "10mbit")
+PATIENCE_S = 60 + 8 * MEGABYTES
+
+# It runs each line of its input. Like many servers, it answers no health check meanwhile.
+PROGRAM = """
+import pathlib, select, sqlite3, sys
+db = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=30)
+db.execute("CREATE TABLE IF NOT EXISTS t(v)")
+print("started", file=sys.stderr, flush=True)
+while True:
+    pathlib.Path(sys.argv[1] + ".beat").touch()
+    if select.select([0], [], [], 0.1)[0]:
+        line = sys.stdin.readline()
+        db.execute(line)
+        print("done:", line, file=sys.stderr, flush=True)
+"""
+LOAD = ("WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < %d) "
+        "INSERT INTO t SELECT randomblob(100000) FROM s" % (10 * MEGABYTES))
+
+
+class Site:
+    """Machines on a bridge, each with a limit on what it sends."""
+
+    def __init__(self, box):
+        self.box, self.hub, self.namespaces, self.runs = box, Namespace(), [], {}
+        self.hub.ip("link add bridge0 type bridge", "link set bridge0 up")
+        self.key = box.make_key()
+
+    def path(self, n):
+        return self.box.path("m%d.db" % n)
+
+    def start(self, n, *flags):
+        space = Namespace()
+        self.namespaces.append(space)
+        self.hub.ip("link add v%d type veth peer name eth0 netns %d" % (n, space.holder.pid),
+                    "link set v%d master bridge0 up" % n)
+        space.ip("addr add 10.89.0.%d/24 dev eth0" % n, "link set eth0 up")
+        subprocess.run([*space.enter, "tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", RATE,
+                        "burst", "128kb", "latency", "50ms"], check=True)
+        self.runs[n] = Process(self.box, [
+            *space.enter, tool.DUST, "run", "--db", self.path(n), "--bind", "10.89.0.%d:4001" % n,
+            "--keyfile", self.key, "--join", "10.89.0.1:4001,10.89.0.2:4001,10.89.0.3:4001", *flags, "--lock", "app",
+            "--health", "find %s.beat -newermt '-2 seconds' | grep -q ." % self.path(n), "--",
+            PYTHON, "-c", PROGRAM, self.path(n)], {"DUST_SCRUB_INTERVAL": "6h"}, "m%d" % n)
+
+    def holders(self):
+        return [n for n, run in self.runs.items() for line in run.stderr if line == "started\n"]
+
+    def execute(self, n, sql):
+        run, began = self.runs[n], time.monotonic()
+        run.p.stdin.write(sql + "\n")
+        wait_until(sql, lambda: not run.alive() or any(
+            "done: " + sql in line or "stopp" in line for line in run.stderr), PATIENCE_S, 0.1)
+        assert "done: " + sql + "\n" in run.stderr, run.stderr
+        print("%.30s: %.0f s" % (sql, time.monotonic() - began))
+
+    def leadership(self):
+        return {(status["term"], status["leader_id"]) for status in map(tool.status, map(self.path, self.runs))}
+
+    def close(self):
+        for space in [*self.namespaces, self.hub]:
+            space.close()
+
+
+@pytest.fixture
+def site(box):
+    site = Site(box)
+    yield site
+    site.close()
+
+
+@pytest.mark.parametrize("writer", ["leader", "follower"])
+def test_a_large_transaction_and_a_join(site, writer):
+    for n in 1, 2, 3:
+        site.start(n, "--bootstrap-expect", "3")
+    holder, = wait_until("a copy starts", site.holders, 60)
+    path = site.path(holder)
+    if writer == "follower":  # a lock on another member keeps the leadership from following the program
+        other = site.path(holder % 3 + 1)
+        said(Process(site.box, [tool.DUST, "run", "--db", other, "--lock", "other", "--", "sh", "-c",
+                                "echo holding >&2; cat"]), "holding")
+        wait_until("the other member leads", lambda: tool.run("transfer", str(tool.status(other)["id"]), other) and
+                   tool.status(other)["role"] == "leader")
+    wait_until("it has the role", lambda: tool.status(path)["role"] == writer)
+    wait_until("all agree", lambda: len(site.leadership()) == 1)
+    before = site.leadership()
+
+    site.execute(holder, LOAD)
+    began = time.monotonic()
+    site.start(4)
+    wait_until("the new member is a voter", lambda: tool.sql(
+        path, "SELECT count(*) FROM dust_members WHERE role = 'voter'") == [[4]], PATIENCE_S, 0.5)
+    said(site.runs[4], "waiting for the lock app, which member")
+    print("the join: %.0f s" % (time.monotonic() - began))
+
+    assert tool.sql(site.path(4), "SELECT count(*) FROM t") == [[10 * MEGABYTES]]
+    assert site.leadership() == before and site.holders() == [holder]
+    tool.run("ready", "--lock", "app", path)

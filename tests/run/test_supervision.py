@@ -1,0 +1,273 @@
+"""`dust run --health` and `--restart`, and a lock that leaves a member on which its program cannot work."""
+import contextlib
+import json
+import os
+import signal
+import sqlite3
+import struct
+import subprocess
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+import old_release
+import tool
+from cluster import LIB, PYTHON, address, child_env, free_port, wait_until
+from programs import dust_run, is_running, said, signal_all
+
+# A web server, which a file with its port's name controls: "sick" answers with 500, "hung" not at all, and "bad" exits.
+SERVER = """
+import http.server, os, pathlib, signal, sqlite3, sys
+path, port = sys.argv[1], sys.argv[2]
+mode = lambda: pathlib.Path(port).read_text()
+with open("starts", "a") as starts:
+    print(port, os.getpid(), file=starts)
+if mode() == "bad":
+    sys.exit(9)
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if mode() == "hung":
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+            db.execute("BEGIN IMMEDIATE")
+            signal.pause()
+        try:
+            db.execute("INSERT INTO t VALUES(?)", (port,))
+        except sqlite3.Error:
+            pass
+        self.send_response(500 if mode() == "sick" else 200)
+        self.end_headers()
+    def log_message(self, *_):
+        pass
+db = sqlite3.connect(path, isolation_level=None, timeout=1)
+db.execute("CREATE TABLE IF NOT EXISTS t(port)")
+http.server.HTTPServer(("127.0.0.1", int(port)), Handler).serve_forever()
+"""
+PRELOAD = os.path.join(os.path.dirname(LIB), "tests", "libfaults_preload.so")
+FLUSH_MS_AT = 40  # tests/faults/preload.c
+
+
+class Machine:
+    def __init__(self, box, name):
+        self.box, self.address, self.port, self.http = box, address(), free_port(), address()
+        self.folder = box.path(name)
+        self.path = self.folder + "/app.db"
+        self.run = None
+        os.makedirs(self.folder, exist_ok=True)
+        self.set("well")
+
+    def set(self, mode):
+        Path(self.box.path("mode")).write_text(mode)
+        os.rename(self.box.path("mode"), self.box.path(str(self.port)))
+
+    def start(self, *flags, db=None, env=None):
+        flags = [flag.format(port=self.port) for flag in flags]
+        self.run = dust_run(self.box, "--db", db or self.path, "--bind", self.address, "--http", self.http, *flags,
+                            "--", PYTHON, "-c", SERVER, self.path, str(self.port), env=env, name=self.folder)
+        return self
+
+    def is_ready(self):
+        return tool.run("ready", "--lock", "app", self.path, code=None) == ""
+
+    def findings(self):
+        return {f["check"]: f for f in json.loads(tool.run("doctor", "--json", self.path, code=None))}
+
+    def metrics(self):
+        with urllib.request.urlopen("http://%s/metrics" % self.http) as answer:
+            return answer.read().decode()
+
+
+URL = ["--health", "http://127.0.0.1:{port}/"]
+
+
+def starts(box):
+    with contextlib.suppress(FileNotFoundError):
+        return [tuple(map(int, line.split())) for line in Path(box.path("starts")).read_text().splitlines()]
+    return []
+
+
+def await_start(box, number):
+    """The port and the pid."""
+    return wait_until("copy %d starts" % number, lambda: starts(box)[number - 1:], 60)[0]
+
+
+def three(box, *flags, first=None, db="app.db", env=lambda machine: None):
+    """The first of them holds the lock."""
+    machines = [first or Machine(box, "a"), Machine(box, "b"), Machine(box, "c")]
+    for m in machines:
+        join = ["--join", machines[0].address] if m is not machines[0] else []
+        m.start("--lock", "app", *join, *flags, db=m.folder + "/" + db, env=env(m))
+        if join:
+            said(m.run, "waiting for the lock app, which")
+        else:
+            await_start(box, 1)
+            wait_until("it is ready", lambda: os.path.exists(m.path) and m.is_ready())
+    wait_until("all vote", lambda: [m["role"] for m in tool.as_json("members", machines[0].path)] == ["voter"] * 3)
+    return machines
+
+
+def all_are_up(machines):
+    return all(m.run.alive() for m in machines) and \
+        [m["state"] for m in tool.as_json("members", machines[0].path)] == ["up"] * 3
+
+
+@pytest.mark.parametrize("fault, flags", [("hung", []), ("sick", ["--builtin-sqlite"]), ("stopped", [])])
+def test_a_copy_that_fails_its_check_is_replaced(box, fault, flags):
+    a, b, c = machines = three(box, *URL, *flags)
+    _, pid = await_start(box, 1)
+    if fault == "stopped":
+        signal_all([pid], signal.SIGSTOP)
+    else:
+        a.set(fault)
+    wait_until("the probe fails", lambda: not a.is_ready())
+    assert wait_until("another member's doctor sees it", lambda: b.findings().get("program_failing"))["member"] == 1
+    port, _ = await_start(box, 2)
+    assert port != a.port and not is_running(pid)
+    wait_until("the next copy is ready", lambda: b.is_ready() or c.is_ready())
+    wait_until("all members are up", lambda: all_are_up(machines))
+    assert "kept failing its health check" in a.findings()["program_restarts"]["advice"]
+    assert 'dust_program_restarts_total{name="app"} 1\n' in a.metrics()
+
+
+def test_the_probe_follows_the_check_and_a_short_failure_stops_nothing(box):
+    m = Machine(box, "a")
+    m.set("sick")
+    m.start("--lock", "app", *URL)
+    await_start(box, 1)
+    wait_until("it says why", lambda: "is starting: the URL answers with status 500" in tool.run(
+        "ready", "--lock", "app", m.path, code=1))
+    assert "program_starting" in m.findings()
+    for _ in range(2):
+        m.set("well")
+        wait_until("it is ready", m.is_ready)
+        assert 'dust_program_up{name="app"} 1\n' in m.metrics()
+        m.set("sick")
+        wait_until("it is failing", lambda: 'dust_program_check_failing{name="app"} 1\n' in m.metrics())
+        assert not m.is_ready()
+    assert len(starts(box)) == 1
+
+
+def test_without_a_lock_it_is_restarted_in_place_and_its_own_exit_passes_through(box):
+    m = Machine(box, "a").start("--health", "grep well {port} || exec sleep 100")
+    said(m.run, "passes its health check")
+    m.set("other")
+    said(m.run, "the command did not end within 5 s")
+    said(m.run, "starting the program again in 1 s")
+    _, pid = await_start(box, 2)
+    signal_all([pid], signal.SIGUSR1)
+    assert m.run.end() == -signal.SIGUSR1
+
+
+def test_a_crash_and_a_bad_release_cost_no_member(box):
+    a, b, c = machines = three(box, "--restart")
+    b.set("bad")
+    c.set("bad")
+    signal_all([await_start(box, 1)[1]], signal.SIGSEGV)
+    said(a.run, "the program was killed by SIGSEGV")
+    assert await_start(box, 2)[0] != a.port
+    wait_until("it is back on the one good machine", lambda: starts(box)[1:] and starts(box)[-1][0] == a.port, 60)
+    wait_until("it is ready", a.is_ready)
+    assert all_are_up(machines) and len(starts(box)) < 10
+    wait_until("every member knows", lambda: tool.sql(
+        c.path, "SELECT sum(restarts) FROM dust_programs") == [[len(starts(box)) - 1]])
+
+
+def test_a_program_that_exits_at_once_is_started_less_and_less_often(box):
+    run = dust_run(box, "--db", "a.db", "--bind", address(), "--restart", "--", "sh", "-c", "sleep 100 & exit 3")
+    said(run, "again in 4 s")
+    assert [line.split()[-2] for line in run.stderr if "again in" in line] == ["1", "2", "4"]
+    assert tool.sql(box.path("a.db"), "SELECT name, restarts, problem FROM dust_programs") == [
+        ["sh", 3, "it exited with 3"]]
+    run.p.terminate()
+    assert run.end() == -signal.SIGTERM
+
+
+def test_a_program_that_waits_for_a_majority_is_left_alone(box):
+    a, b = box.cluster(2)
+    a.sql("CREATE TABLE t(x)")
+    run = dust_run(box, "--db", a.path, "--health", "test ! -e sick", "--", "cat")
+    control = dust_run(box, "--db", "alone.db", "--bind", address(), "--health", "test ! -e sick", "--", "cat")
+    for each in run, control:
+        said(each, "passes its health check")
+    b.kill9()
+    wait_until("there is no leader", lambda: a.one("SELECT dust_leader()") is None)
+    Path(box.path("sick")).touch()
+    said(control, "starting the program again")
+    wait_until("that one has started again", lambda: tool.sql(
+        box.path("alone.db"), "SELECT state FROM dust_programs") == [["starting"]])
+    assert a.sql("SELECT state, restarts FROM dust_programs WHERE is_self") == [("failing", 0)]
+
+
+# ---- a member on which the program cannot work ----
+
+def assert_it_moves(box, machines, reason):
+    said(machines[0].run, "passing the lock app on, because " + reason)
+    assert await_start(box, 2)[0] != machines[0].port and machines[0].run.alive()
+
+
+def test_the_lock_leaves_a_blocked_database(box):
+    a, b, _ = machines = three(box, db="*.db")
+    with contextlib.closing(sqlite3.connect(a.folder + "/other.db")) as plain:
+        plain.execute("CREATE TABLE own(x)")
+    tool.run("sql", "CREATE TABLE t(x)", b.folder + "/other.db")
+    assert_it_moves(box, machines, "a database is blocked")
+
+
+def test_the_lock_leaves_a_full_disk(box, small_disk):
+    folder = small_disk("a", 64, 1)
+    machines = three(box, first=Machine(box, "a"))
+    free = os.statvfs(folder)
+    with open(folder + "/more", "wb") as file:
+        os.posix_fallocate(file.fileno(), 0, free.f_bavail * free.f_frsize - (1 << 20))
+    assert_it_moves(box, machines, "the disk is full")
+
+
+def test_the_lock_leaves_a_slow_disk(box):
+    def env(m):
+        Path(m.folder + ".control").write_bytes(bytes(4096))
+        return {"LD_PRELOAD": ":".join(filter(None, [os.environ.get("DUST_PRELOAD"), PRELOAD])),
+                "FAULTS_DIR": m.folder + "/", "FAULTS_CONTROL": m.folder + ".control"}
+
+    machines = three(box, *URL, env=env)
+    with open(machines[0].folder + ".control", "r+b") as file:
+        os.pwrite(file.fileno(), struct.pack("<i", 400), FLUSH_MS_AT)
+    wait_until("the lock moves", lambda: starts(box)[1:], 60)
+    assert_it_moves(box, machines, "the disk is slow")
+
+
+# ---- the flags, and other releases ----
+
+@pytest.mark.parametrize("flags, text", [
+    (["--health", ""], "--health"),
+    (["--health", "localhost:8000/health"], "a URL such as http://"),
+    (["--health", "tcp://127.0.0.1:1"], "a URL such as http://"),
+    (["--health", "http://"], "the URL must be"),
+    (["--restart", "--lock", "a", "--no-wait"], "does not go with --restart"),
+])
+def test_bad_flags(box, flags, text):
+    assert text in tool.run("run", "--db", "a.db", "--bind", address(), *flags, "--", "true", code=2, cwd=box.dir)
+    assert os.listdir(box.dir) == []
+
+
+def test_it_works_beside_a_host_process_of_the_last_release(box):
+    m = box.member("old", load=False)
+    m.call("load", lib=old_release.built("0.3.0", "libdust.so"), conn="loader")
+    m.create()
+    run = dust_run(box, "--db", m.path, "--lock", "app", "--restart", "--health", "true", "--", "sh", "-c", "read x")
+    said(run, "passes its health check")
+    tool.run("ready", "--lock", "app", m.path)
+    assert run.p.stdin.write("\n")
+    said(run, "the program exited with 0")
+
+
+def test_a_release_without_locks_does_not_start_where_one_was_used(box):
+    members = box.cluster(3)
+    tool.run("run", "--db", members[0].path, "--lock", "job", "--", "true")
+    granted = members[0].index() - 1
+    for m in members[:2]:
+        wait_until("a snapshot has the locks", lambda: m.status()["snapshot_index"] >= granted)
+    members[1].end()
+    done = subprocess.run([old_release.built("0.2.0", "dust"), "serve", members[1].path], env=child_env(),
+                          capture_output=True, text=True, timeout=60)
+    assert done.returncode != 0 and "newer" in done.stderr, done.stderr
+    members[1].restart().sql("CREATE TABLE t(x)")
