@@ -7,7 +7,7 @@
 #include "vfs/file/file.h"
 
 enum { ARG_NAME, ARG_PROBLEM, ARG_NUMBERS, ARGS };
-enum { OBSTACLE, HAS_SUCCESSOR, IS_LOADED, DELAYS_WRITES, WRITER, IS_VOTER, IS_SPARED, USE_LOCKS, MAY_COME, COLUMNS };
+enum { OBSTACLE, HAS_SUCCESSOR, IS_LOADED, DELAYS_WRITES, WRITER, IS_VOTER, IS_SPARED, USE_LOCK, MAY_COME, COLUMNS };
 
 /* ---- in the host process ---- */
 
@@ -54,7 +54,7 @@ static int take_report(struct hosted *h, const struct cell *args, struct rows *o
     cell_int(&c[WRITER], a.writer);
     cell_int(&c[IS_VOTER], a.is_voter);
     cell_int(&c[IS_SPARED], a.is_spared);
-    cell_int(&c[USE_LOCKS], a.others_use_locks);
+    cell_int(&c[USE_LOCK], a.others_use_lock);
     cell_int(&c[MAY_COME], a.others_may_come);
     return DUST_OK;
 }
@@ -133,7 +133,7 @@ static struct program_advice read_advice(const struct cell *c)
         .writer = (uint64_t)cell_get_int(&c[WRITER]),
         .is_voter = cell_get_int(&c[IS_VOTER]) != 0,
         .is_spared = cell_get_int(&c[IS_SPARED]) != 0,
-        .others_use_locks = cell_get_int(&c[USE_LOCKS]) != 0,
+        .others_use_lock = cell_get_int(&c[USE_LOCK]) != 0,
         .others_may_come = cell_get_int(&c[MAY_COME]) != 0};
 }
 

@@ -43,10 +43,10 @@ struct program_advice {
     uint64_t writer;    /* the process that has held a write lock for long, or 0 */
 
     /* For a `dust run` that would take the member with it. */
-    bool is_voter;         /* and not the only one */
-    bool is_spared;        /* the voters that go on are a majority */
-    bool others_use_locks; /* a program on another member holds a lock, or waits for one */
-    bool others_may_come;  /* a voter is down that is not known to have finished */
+    bool is_voter;        /* and not the only one */
+    bool is_spared;       /* the voters that go on are a majority */
+    bool others_use_lock; /* a program on another member holds the same lock, or waits for it */
+    bool others_may_come; /* a voter is down that is not known to have finished */
 };
 
 #endif

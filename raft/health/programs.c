@@ -107,8 +107,6 @@ static uint32_t lock_bits(const char *name)
 
 void programs_summarize(struct node *n, struct health_line *line)
 {
-    bool has_finished = false;
-
     line->restart_age_s = UINT32_MAX;
     for (const struct program *p = n->programs->all; p < n->programs->all + PROGRAMS_MAX; p++) {
         const struct program_report *r = &p->report;
@@ -116,8 +114,7 @@ void programs_summarize(struct node *n, struct health_line *line)
         if (!is_known(n, p)) {
             continue;
         }
-        has_finished |= r->state == PROGRAM_FINISHED;
-        line->flags |= r->has_lock && r->state != PROGRAM_FINISHED ? HEALTH_USES_LOCK : 0;
+        line->used_locks |= r->has_lock && r->state != PROGRAM_FINISHED ? lock_bits(r->name) : 0;
         line->awaited_locks |= r->has_lock && r->waits && r->state == PROGRAM_WAITING ? lock_bits(r->name) : 0;
         line->program_state = r->state > line->program_state ? r->state : line->program_state;
         line->restarts += r->restarts;
@@ -125,7 +122,7 @@ void programs_summarize(struct node *n, struct health_line *line)
             line->restart_age_s = r->restart_age_s;
         }
     }
-    if (has_finished && line->program_state == PROGRAM_FINISHED) {
+    if (line->program_state == PROGRAM_FINISHED) {
         line->flags |= HEALTH_LEAVING;
     }
     if (line->awaited_locks != 0 && find_obstacle(n) != OBSTACLE_NONE) {
@@ -153,7 +150,7 @@ static void describe_others(struct node *n, const struct program_report *report,
         is_up = health_table_fresh(n, s->id, &line);
         staying += votes && is_up && !is_leaving;
         a->others_may_come |= votes && !is_up && !is_leaving;
-        a->others_use_locks |= is_up && (line.flags & HEALTH_USES_LOCK) != 0;
+        a->others_use_lock |= is_up && report->has_lock && (line.used_locks & bits) == bits;
         a->has_successor |= is_up && report->has_lock && (line.awaited_locks & bits) == bits;
     }
     a->is_voter = a->is_voter && voters > 1;

@@ -18,7 +18,7 @@
 #define PERIOD_MS 1000U
 #define LOOK_TICKS 5U
 #define NOTABLE_US 25000U /* a flush time that has changed by less is no news */
-#define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE | HEALTH_TARGETS | HEALTH_USES_LOCK | HEALTH_LEAVING)
+#define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE | HEALTH_TARGETS | HEALTH_LEAVING)
 
 struct reports {
     struct health_line own; /* as it was last sent */
@@ -48,7 +48,8 @@ static bool is_news(const struct health_line *was, const struct health_line *now
 
     return ((was->flags ^ now->flags) & ACTED_ON) != 0 || after > before * 3 / 2 + NOTABLE_US ||
            before > after * 3 / 2 + NOTABLE_US || was->awaited_locks != now->awaited_locks ||
-           was->program_state != now->program_state || was->restarts != now->restarts;
+           was->used_locks != now->used_locks || was->program_state != now->program_state ||
+           was->restarts != now->restarts;
 }
 
 /* ---- this member's line ---- */

@@ -24,6 +24,7 @@ enum {
     OFF_PROGRAM_STATE = 60,
     OFF_RESTARTS = 64,
     OFF_RESTART_AGE = 68,
+    OFF_USED_LOCKS = 72,
 };
 
 uint32_t health_target_flags(const char *url)
@@ -56,6 +57,7 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
         put32(p + OFF_PROGRAM_STATE, line->program_state);
         put32(p + OFF_RESTARTS, line->restarts);
         put32(p + OFF_RESTART_AGE, line->restart_age_s);
+        put32(p + OFF_USED_LOCKS, line->used_locks);
     }
     return (struct note){
         .kind = RPC_HEALTH, .num[0] = HEALTH_LINE_SIZE, .data = room, .data_len = count * HEALTH_LINE_SIZE};
@@ -82,6 +84,7 @@ bool health_decode(const struct note *note, unsigned position, struct health_lin
         .awaited_locks = get32(p + OFF_AWAITED_LOCKS),
         .program_state = get32(p + OFF_PROGRAM_STATE),
         .restarts = get32(p + OFF_RESTARTS),
-        .restart_age_s = get32(p + OFF_RESTART_AGE)};
+        .restart_age_s = get32(p + OFF_RESTART_AGE),
+        .used_locks = get32(p + OFF_USED_LOCKS)};
     return true;
 }

@@ -6,7 +6,7 @@
  *     8  4  flags                   32  8  disk_free_bytes         60  4  program_state
  *    12  4  age_ms                  40  8  disk_bytes              64  4  restarts
  *    16  4  flush_us                48  4  write_lock_ms           68  4  restart_age_s
- *    20  4  replace_after_ms        52  4  archive_lag_ms
+ *    20  4  replace_after_ms        52  4  archive_lag_ms          72  4  used_locks
  *
  * The lines of version 0.3.0 end at 56, also those that it passes on. The rest then counts as zeros.
  * All integers are little-endian. */
@@ -18,7 +18,7 @@
 
 #include "raft/net/wire.h"
 
-#define HEALTH_LINE_SIZE 72U
+#define HEALTH_LINE_SIZE 76U
 
 /* They are part of the wire format. */
 enum health_flag {
@@ -26,8 +26,7 @@ enum health_flag {
     HEALTH_SPARE = 1 << 1, /* raft/health/spares.c */
     HEALTH_WRITING = 1 << 2,
     HEALTH_ARCHIVES = 1 << 3,
-    HEALTH_USES_LOCK = 1 << 4, /* a program there holds a named lock, or waits for one */
-    HEALTH_LEAVING = 1 << 5,   /* its programs have finished, and it may stop with them */
+    HEALTH_LEAVING = 1 << 5, /* its programs have finished, and it may stop with them */
 };
 
 /* The upper 24 flags are a Bloom filter of the targets that the member goes on archiving to. Versions up to 0.3.0 set none of
@@ -50,6 +49,7 @@ struct health_line {
 
     /* Its programs (raft/health/programs.h). */
     uint32_t awaited_locks; /* a Bloom filter of the named locks that it is ready to take */
+    uint32_t used_locks;    /* … and of those that it holds or waits for */
     uint32_t program_state;
     uint32_t restarts, restart_age_s;
 };

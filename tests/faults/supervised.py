@@ -1,6 +1,6 @@
-"""With --supervise, each member also has a server under `dust run --lock --health --restart`, which is hung and crashed.
+"""With --supervise, each member has a server under `dust run --lock --health --restart`, which is hung and crashed.
 
-Run as a program, this file is that server. It writes rows with its lock's token, and notes each one that was acknowledged."""
+Run as a program, this file is that server. It writes rows with its lock's token, and notes the acknowledged ones."""
 import contextlib
 import os
 import signal

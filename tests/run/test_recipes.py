@@ -89,6 +89,15 @@ def test_every_machine_migrates(machines, seconds):
         said(run, "finished")
 
 
+def test_a_migration_does_not_wait_for_the_server_that_follows_it(machines):
+    a, b, c = machines
+    for run in [m.start("dust run --db app.db --lock first -- true") for m in machines]:
+        assert run.end() == 0
+    server = a.start("dust run --db app.db --lock app -- cat")
+    script(b.folder / "migrate", JOB % 2)
+    assert b.start(recipe("A migration")).end() == 0 and server.alive()
+
+
 MIGRATE = 'sqlite3.connect(os.environ["APP_DB"], timeout=30).executescript("""%s""")' % (
     "CREATE TABLE IF NOT EXISTS served(version, schema); PRAGMA user_version = {0}")
 SERVER = """db = sqlite3.connect(os.environ["APP_DB"], isolation_level=None, timeout=30)

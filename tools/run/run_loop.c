@@ -419,7 +419,7 @@ static bool is_needed(const struct loop *l, uint64_t finished_ms)
         return false;
     }
     return clock_ms() - finished_ms < ANNOUNCE_MS ||
-           (!a->is_spared && (a->others_use_locks || (a->others_may_come && clock_ms() - l->began_ms < LATECOMER_MS)));
+           (!a->is_spared && (a->others_use_lock || (a->others_may_come && clock_ms() - l->began_ms < LATECOMER_MS)));
 }
 
 static void stay_while_needed(struct loop *l)
@@ -431,7 +431,7 @@ static void stay_while_needed(struct loop *l)
         return;
     }
     for (report(l, PROGRAM_FINISHED); is_needed(l, finished_ms); report(l, PROGRAM_FINISHED)) {
-        if (!has_said && l->advice.others_use_locks && clock_ms() - finished_ms >= QUIET_MS) {
+        if (!has_said && l->advice.others_use_lock && clock_ms() - finished_ms >= QUIET_MS) {
             has_said = true;
             complain(
                 EXIT_OK, "keeping the member running, because a program on another member needs it for a majority");

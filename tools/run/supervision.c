@@ -13,6 +13,8 @@
 #define PASS_ON_MS 2000U /* for another member to take the lock */
 #define OBSTRUCTED_MS 3000U
 #define SLOW_DISK_MS 10000U
+#define SETTLING_FACTOR 3U /* times as long as the transaction took */
+#define SETTLING_MAX_MS 300000U
 #define OBSTRUCTED_RELUCTANCE_MS 10000U
 #define UNSTEADY_RELUCTANCE_MS 400U
 
@@ -64,12 +66,17 @@ static enum verdict judge_health(struct supervision *s, const struct observation
     return s->failing_ms >= FAILING_MS ? VERDICT_HUNG : VERDICT_KEEP;
 }
 
-/* A large transaction makes any disk slow. */
+/* A large transaction makes any disk slow, also while it is checkpointed afterwards. */
 static enum verdict judge_member(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
 {
     bool is_slow = o->advice.obstacle == OBSTACLE_SLOW_DISK;
 
-    if (o->advice.obstacle == OBSTACLE_NONE || (is_slow && (o->advice.is_loaded || o->is_writing_much))) {
+    if (o->advice.is_loaded || o->is_writing_much) {
+        s->settling_ms = least(s->settling_ms + SETTLING_FACTOR * elapsed_ms, SETTLING_MAX_MS);
+    } else {
+        s->settling_ms -= least(s->settling_ms, elapsed_ms);
+    }
+    if (o->advice.obstacle == OBSTACLE_NONE || (is_slow && s->settling_ms != 0)) {
         s->obstructed_ms = 0;
         return VERDICT_KEEP;
     }
@@ -100,7 +107,7 @@ uint64_t supervision_back_off_ms(struct supervision *s, const struct program_adv
 
 uint64_t supervision_reluctance_ms(const struct supervision *s, const struct program_advice *advice)
 {
-    if (!advice->others_use_locks) {
+    if (!advice->others_use_lock) {
         return 0;
     }
     if (advice->obstacle != OBSTACLE_NONE) {

@@ -45,7 +45,7 @@ struct supervision {
     /* Of the present run. */
     enum program_state state;
     bool has_passed;
-    uint64_t starting_ms, failing_ms, running_ms, obstructed_ms;
+    uint64_t starting_ms, failing_ms, running_ms, obstructed_ms, settling_ms;
 };
 
 void supervision_begin_run(struct supervision *s);

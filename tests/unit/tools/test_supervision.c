@@ -104,7 +104,8 @@ static void test_an_obstacle_needs_a_successor_and_no_load(void **state)
     o.advice = (struct program_advice){.obstacle = OBSTACLE_SLOW_DISK, .has_successor = true, .is_loaded = true};
     assert_int_equal(until(&s, o, HOUR_MS, VERDICT_KEEP), 0);
     o.advice.is_loaded = false;
-    assert_int_equal(until(&s, o, HOUR_MS, VERDICT_OBSTRUCTED), 10000);
+    assert_int_equal(until(&s, o, 300000, VERDICT_KEEP), 0); /* for the checkpoint */
+    assert_in_range(until(&s, o, HOUR_MS, VERDICT_OBSTRUCTED), 9000, 10000);
 }
 
 static void test_the_back_off_doubles_until_a_run_lasts(void **state)
