@@ -3,6 +3,7 @@
 Run as a program, this file is that server. It writes rows with its lock's token, and notes the acknowledged ones."""
 import contextlib
 import os
+import re
 import signal
 import sqlite3
 import sys
@@ -11,6 +12,7 @@ from pathlib import Path
 
 SCHEMA = "CREATE TABLE served(token, n)"
 BAD_RELEASE = 42
+EVENTS = "program-events"  # a name that begins with a member's would be on its faulty disk
 
 
 def serve(path, events, beat, broken):
@@ -69,14 +71,14 @@ class Server:
 
     def __init__(self, member):
         self.member, self.run, self.process = member, member.run, None
-        self.beat, self.broken = (member.box_.path(member.name + suffix) for suffix in (".beat", ".broken"))
+        self.beat, self.broken = (member.box_.path(kind + member.name) for kind in ("pulse-", "release-"))
 
     def start(self):
         m = self.member
         if self.run.supervises and self.process is None:
             self.process = cluster.Process(m.box_, [
                 DUST, "run", "--db", m.path, "--lock", "app", "--restart", "--health", "rm " + self.beat, "--",
-                cluster.PYTHON, "-B", __file__, m.path, m.box_.path("served"), self.beat, self.broken],
+                cluster.PYTHON, "-B", __file__, m.path, m.box_.path(EVENTS), self.beat, self.broken],
                 m.environment(), m.name + "-server")
 
     def kill(self):
@@ -94,8 +96,10 @@ class Server:
 
 
 def events(run, kind):
-    with contextlib.suppress(FileNotFoundError), open(run.box.path("served")) as file:
-        return [(int(token), int(number)) for what, token, number in map(str.split, file) if what == kind]
+    """A line may be cut short, by a kill or because it is being written."""
+    with contextlib.suppress(FileNotFoundError):
+        text = Path(run.box.path(EVENTS)).read_text()
+        return [(int(token), int(number)) for token, number in re.findall(kind + r" (\d+) (\d+)\n", text)]
     return []
 
 
