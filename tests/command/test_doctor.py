@@ -83,6 +83,16 @@ def test_what_is_no_member_cannot_be_examined(box):
     assert os.listdir(box.dir) == []
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_a_user_without_permission_is_not_told_to_kill_the_member(box):
+    member = box.member("a").create()
+    for path in [member.path, *glob.glob(member.path + "-dust/socket")]:
+        os.chown(path, 1234, 1234)
+    done = subprocess.run(["setpriv", "--bounding-set", "-dac_override", DUST, "doctor", member.path], env=child_env(),
+                          capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stdout) == (3, "") and "a user who may write to it" in done.stderr
+
+
 def test_a_long_holder_of_the_write_lock(box):
     a, b = voters(box, 2)
     holder = box.worker()

@@ -1,6 +1,9 @@
 /* dust doctor: prints the findings (tools/common/findings.h) of a running member. It never starts the member. */
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/findings.h"
@@ -102,6 +105,9 @@ static int look(const struct request *r, const char *path, struct findings *foun
     if (!is_member(first_database_named(path, first))) {
         return complain(
             EXIT_NO_MEMBER, "'%s' is not a member of a cluster. Give a member's database or directory", path);
+    }
+    if (faccessat(AT_FDCWD, DATA_FILE(first, DATA_SOCKET), W_OK, AT_EACCESS) != 0 && errno == EACCES) {
+        return complain(EXIT_FAILED, "cannot examine %s: run this as a user who may write to it", path);
     }
     rv = link_connect(&link.fd, data_dir(dir, sizeof dir, first), &e);
     rv = rv == DUST_OK ? attachment_hello(&link, 0, 0, false, &welcome, until, &e) : rv;
