@@ -15,7 +15,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 
-#define FILE_NAME DATA_SUFFIX "/local-files"
+#define FILE_NAME DATA_SUFFIX "/" DATA_LOCAL_FILES
 #define DEPTH_MIN 3U /* of a directory that is not below the database's */
 #define CACHE_SIZE 128U
 #define HASH_PRIME UINT64_C(1099511628211)

@@ -9,7 +9,7 @@
 
 static const char *mark_of(const char *path, char out[PATH_SIZE])
 {
-    return snprintf(out, PATH_SIZE, "%s" DATA_SUFFIX "/unused", path) < PATH_SIZE ? out : "";
+    return snprintf(out, PATH_SIZE, "%s" DATA_SUFFIX "/" DATA_UNUSED, path) < PATH_SIZE ? out : "";
 }
 
 void unused_mark(const char *path)

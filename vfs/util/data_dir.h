@@ -12,6 +12,8 @@
 #define DATA_LABEL "database"
 #define DATA_OTHERS "databases"
 #define DATA_INCOMING "incoming"
+#define DATA_LOCAL_FILES "local-files"
+#define DATA_UNUSED "unused"
 #define DATA_PAGES "pages"
 #define DATA_PROBE "probe"
 #define DATA_SOCKET "socket"
