@@ -23,7 +23,7 @@ static bool read_report(const struct cell *args, struct program_report *out)
     text_mend(out->problem);
     out->id = unpack_uint(&k, 8);
     out->has_lock = unpack_uint(&k, 1) != 0;
-    out->waits = unpack_uint(&k, 1) != 0;
+    out->is_candidate = unpack_uint(&k, 1) != 0;
     out->has_check = unpack_uint(&k, 1) != 0;
     state = unpack_uint(&k, 1);
     out->state = state < PROGRAM_STATES ? (enum program_state)state : PROGRAM_GONE;
@@ -112,7 +112,7 @@ static void write_report(const struct program_report *report, struct rows *args)
 
     pack_uint(&k, report->id, 8);
     pack_uint(&k, report->has_lock, 1);
-    pack_uint(&k, report->waits, 1);
+    pack_uint(&k, report->is_candidate, 1);
     pack_uint(&k, report->has_check, 1);
     pack_uint(&k, report->state, 1);
     pack_uint(&k, report->restarts, 4);

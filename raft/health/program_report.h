@@ -24,7 +24,8 @@ enum program_state {
 struct program_report {
     uint64_t id;               /* of the `dust run`; not 0 */
     char name[LOCK_NAME_SIZE]; /* of its lock, or else of its file */
-    bool has_lock, waits, has_check;
+    bool has_lock, has_check;
+    bool is_candidate; /* it would take the lock, and its last starts give no reason to doubt that its program runs */
     enum program_state state;
     uint32_t restarts;
     uint32_t restart_age_s;          /* since the last one */
@@ -36,10 +37,10 @@ enum obstacle { OBSTACLE_NONE, OBSTACLE_DATABASE, OBSTACLE_FULL_DISK, OBSTACLE_S
 
 struct program_advice {
     enum obstacle obstacle;
-    bool has_successor; /* a process waits for the same lock, on another member that has no obstacle */
+    bool has_successor; /* another member has a candidate for the same lock, and no obstacle */
 
     bool is_loaded;     /* a large transaction is being replicated */
-    bool delays_writes; /* so; or there is no leader, or a commit is slow */
+    bool delays_writes; /* so; or there is no leader, a commit is slow, or another member has a long transaction */
     uint64_t writer;    /* the process that has held a write lock for long, or 0 */
 
     /* For a `dust run` that would take the member with it. */

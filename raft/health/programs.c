@@ -115,7 +115,7 @@ void programs_summarize(struct node *n, struct health_line *line)
             continue;
         }
         line->used_locks |= r->has_lock && r->state != PROGRAM_FINISHED ? lock_bits(r->name) : 0;
-        line->awaited_locks |= r->has_lock && r->waits && r->state == PROGRAM_WAITING ? lock_bits(r->name) : 0;
+        line->awaited_locks |= r->has_lock && r->is_candidate && r->state == PROGRAM_WAITING ? lock_bits(r->name) : 0;
         line->program_state = r->state > line->program_state ? r->state : line->program_state;
         line->restarts += r->restarts;
         if (r->restarts != 0 && r->restart_age_s < line->restart_age_s) {
@@ -149,6 +149,7 @@ static void describe_others(struct node *n, const struct program_report *report,
         }
         is_up = health_table_fresh(n, s->id, &line);
         staying += votes && is_up && !is_leaving;
+        a->delays_writes |= is_up && (line.flags & HEALTH_WRITING) != 0 && line.write_lock_ms >= LONG_MS;
         a->others_may_come |= votes && !is_up && !is_leaving;
         a->others_use_lock |= is_up && report->has_lock && (line.used_locks & bits) == bits;
         a->has_successor |= is_up && report->has_lock && (line.awaited_locks & bits) == bits;

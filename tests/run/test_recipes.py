@@ -37,8 +37,8 @@ class Machine:
         self.folder.mkdir()
 
     def start(self, line):
-        return Process(self.box, ["env", "--chdir", str(self.folder), "sh", "-c", "exec " + line], self.env,
-                       self.folder.name)
+        line = line.replace("/srv/app", str(self.folder)).replace("dust run", "exec dust run")
+        return Process(self.box, ["env", "--chdir", str(self.folder), "sh", "-c", line], self.env, self.folder.name)
 
 
 @pytest.fixture
@@ -60,7 +60,7 @@ print("finished", file=sys.stderr)"""
 def test_the_cron_job_runs_once_or_says_that_it_ran_nowhere(machines):
     for m in machines:
         script(m.folder / "nightly", JOB % 6)
-    for night in range(2):
+    for _ in range(2):  # the members have to be made, and then they are there
         runs = [m.start(recipe("A cron job")) for m in machines]
         assert sorted(run.end() for run in runs) == [0, 3, 3], [run.stderr for run in runs]
     alone = machines[0].start(recipe("A cron job"))
@@ -87,6 +87,12 @@ def test_every_machine_migrates(machines, seconds):
     assert [run.end() for run in runs] == [0, 0, 0]
     for run in runs:
         said(run, "finished")
+
+
+def test_a_migration_that_fails_does_so_everywhere(machines):
+    for m in machines:
+        script(m.folder / "migrate", JOB % 3 + "; sys.exit(5)")
+    assert [run.end() for run in [m.start(recipe("A migration")) for m in machines]] == [5, 5, 5]
 
 
 def test_a_migration_does_not_wait_for_the_server_that_follows_it(machines):

@@ -198,6 +198,33 @@ def test_a_program_that_waits_for_a_majority_is_left_alone(box):
     assert a.sql("SELECT state, restarts FROM dust_programs WHERE is_self") == [("failing", 0)]
 
 
+@pytest.mark.parametrize("where", ["here", "on another member"])
+def test_a_program_that_waits_for_another_ones_transaction_is_left_alone(box, where):
+    a, b = box.cluster(2)
+    run = dust_run(box, "--db", a.path, "--health", "test ! -e sick", "--", "cat")
+    control = dust_run(box, "--db", "alone.db", "--bind", address(), "--health", "test ! -e sick", "--", "cat")
+    for each in run, control:
+        said(each, "passes its health check")
+    (a if where == "here" else b).sql("BEGIN IMMEDIATE")
+    Path(box.path("sick")).touch()
+    wait_until("the other one has started again", lambda: tool.sql(
+        box.path("alone.db"), "SELECT state, restarts FROM dust_programs") == [["starting", 1]])
+    assert a.sql("SELECT state, restarts FROM dust_programs WHERE is_self") == [("failing", 0)]
+
+
+@pytest.mark.parametrize("lock", [["--lock", "app"], []], ids=["lock", "no lock"])
+def test_it_ends_well_when_its_member_leaves(box, lock):
+    first = box.member("first").create()
+    machines = [Machine(box, name).start("--join", first.address, "--restart", *URL, *lock) for name in "ab"]
+    port, pid = await_start(box, 1)
+    wait_until("all vote", lambda: first.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 3)
+    for m in sorted(machines, key=lambda m: m.port == port):
+        tool.run("leave", m.path)
+        assert m.run.end() == 0
+        said(m.run, "stopping, because the member has left")
+    assert not is_running(pid)
+
+
 # ---- a member on which the program cannot work ----
 
 def assert_it_moves(box, machines, reason):
@@ -205,12 +232,29 @@ def assert_it_moves(box, machines, reason):
     assert await_start(box, 2)[0] != machines[0].port and machines[0].run.alive()
 
 
-def test_the_lock_leaves_a_blocked_database(box):
-    a, b, _ = machines = three(box, db="*.db")
-    with contextlib.closing(sqlite3.connect(a.folder + "/other.db")) as plain:
+def block_a_database(on, by):
+    with contextlib.closing(sqlite3.connect(on.folder + "/other.db")) as plain:
         plain.execute("CREATE TABLE own(x)")
-    tool.run("sql", "CREATE TABLE t(x)", b.folder + "/other.db")
+    tool.run("sql", "CREATE TABLE t(x)", by.folder + "/other.db")
+
+
+def test_the_lock_leaves_a_blocked_database_and_is_not_moved_there(box):
+    a, b, _ = machines = three(box, db="*.db")
+    block_a_database(a, b)
     assert_it_moves(box, machines, "a database is blocked")
+    assert "stays where it is" in tool.run("transfer", "--lock", "app", "1", b.path, code=1)
+
+
+def test_but_it_is_not_given_up_again_for_members_whose_program_fails(box):
+    a, b, c = three(box, "--restart", db="*.db")
+    b.set("bad")
+    c.set("bad")
+    block_a_database(a, b)
+    wait_until("it is back", lambda: starts(box)[1:] and starts(box)[-1][0] == a.port, 60)
+    count = len(starts(box))
+    wait_until("twice the time for an obstacle has passed", lambda: tool.sql(
+        a.path, "SELECT unixepoch() - unixepoch(since) > 7 FROM dust_locks") == [[1]])
+    assert len(starts(box)) == count and a.is_ready()
 
 
 def test_the_lock_leaves_a_full_disk(box, small_disk):

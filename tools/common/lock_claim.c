@@ -46,7 +46,7 @@ static bool may_take(const struct lock_claim *h, const struct lock_row *row)
 
 static bool is_offered_here(const struct lock_claim *h, const struct lock_row *row)
 {
-    return h->waits && row != NULL && row->state == LOCK_OFFERED && row->next == h->seen.member;
+    return h->waits && !h->declines_offers && row != NULL && row->state == LOCK_OFFERED && row->next == h->seen.member;
 }
 
 /* A process that does not wait gives up at the first sign that the holder is alive, such as its release. */
@@ -140,7 +140,7 @@ static bool holds_back(struct lock_claim *h, const struct lock_row *row)
 {
     uint64_t now = clock_ms();
 
-    if (row != NULL && row->next == h->seen.member && row->state != LOCK_HELD) {
+    if (is_offered_here(h, row) || (row != NULL && row->next == h->seen.member && row->state >= LOCK_ACCEPTED)) {
         return false;
     }
     if (!may_take(h, row)) {

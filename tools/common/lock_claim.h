@@ -35,7 +35,7 @@ struct deadline {
 struct lock_claim {
     struct member_file file;
     const char *name;
-    bool waits;
+    bool waits, declines_offers;
 
     /* Unless it is moved here on request, the lock is not taken before this time by clock_ms(), nor until it has been free for
      * so long. */

@@ -14,6 +14,7 @@
 #include "tools/common/complain.h"
 
 #define STAT_SIZE 512
+#define DEPTH_MAX 64U
 
 /* The fields of /proc/PID/stat from the state on, or "". */
 static const char *read_stat(pid_t pid, char text[STAT_SIZE])
@@ -39,6 +40,14 @@ static pid_t parent_of(pid_t pid)
     const char *fields = read_stat(pid, text);
 
     return fields[0] != '\0' ? (pid_t)strtol(fields + 2, NULL, 10) : 0;
+}
+
+bool process_descends_from(pid_t pid, pid_t ancestor)
+{
+    for (unsigned depth = 0; pid > 0 && pid != ancestor && depth < DEPTH_MAX; depth++) {
+        pid = parent_of(pid);
+    }
+    return pid == ancestor;
 }
 
 bool process_is_stopped(pid_t pid)

@@ -16,6 +16,8 @@ struct pids {
 /* By a signal, and not by a debugger. */
 bool process_is_stopped(pid_t pid);
 
+bool process_descends_from(pid_t pid, pid_t ancestor);
+
 /* How much it has written so far; 0 if that may not be read. */
 uint64_t process_written_bytes(pid_t pid);
 

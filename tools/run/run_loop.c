@@ -9,6 +9,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
 #include "tools/run/health_check.h"
 #include "tools/run/hosting.h"
 #include "tools/run/processes.h"
@@ -20,11 +21,13 @@
 #define MOVE_GRACE_MS 10000U /* between SIGTERM and SIGKILL, when the lock moves */
 #define HUNG_GRACE_MS 2000U
 #define LOST_GRACE_MS 250U
-#define LEAD_AFTER_MS 2000U        /* a short job is not worth an election */
-#define NO_WAIT_MS 15000U          /* for a leader, or for a dead holder's lease */
-#define QUIET_MS 3000U             /* a reason for waiting that passes sooner is not logged */
-#define ANNOUNCE_MS 1000U          /* until the others know that this member is leaving */
-#define LATECOMER_MS 10000U        /* from the start, for the same job on a machine that is slower */
+#define LEAD_AFTER_MS 2000U  /* a short job is not worth an election */
+#define NO_WAIT_MS 15000U    /* for a leader, or for a dead holder's lease */
+#define QUIET_MS 3000U       /* a reason for waiting that passes sooner is not logged */
+#define ANNOUNCE_MS 1000U    /* until the others know that this member is leaving */
+#define LATECOMER_MS 10000U  /* from the start, for the same job on a machine that is slower */
+#define FAILED_STAY_MS 5000U /* and as long as the job took */
+#define FAILED_STAY_MAX_MS 60000U
 #define WRITING_BYTES (256U << 10) /* a second, for a transaction that is growing */
 #define WRITING_PAUSE_MS 3000U
 
@@ -38,10 +41,22 @@ struct loop {
     struct program_advice advice;
     char last_ending[PROGRAM_TEXT_SIZE];
     uint64_t began_ms, reported_ms, restarted_ms, next_start_ms;
+    uint64_t ran_ms;         /* the length of the last run */
+    bool has_left;           /* the member has left its cluster, so a server is not to run here any more */
     atomic_bool was_stopped; /* by the view */
 };
 
 /* ---- the member ---- */
+
+static bool keeps_serving(const struct loop *l)
+{
+    return l->claim.waits && (l->request->restart || l->request->health != NULL);
+}
+
+static bool is_to_end(const struct loop *l)
+{
+    return signals_stop_signal() != 0 || l->has_left;
+}
 
 static void report(struct loop *l, enum program_state state)
 {
@@ -52,8 +67,10 @@ static void report(struct loop *l, enum program_state state)
     }
     l->report.state = state;
     l->report.restart_age_s = (uint32_t)((clock_ms() - l->restarted_ms) / 1000);
+    l->report.is_candidate = l->claim.waits && supervision_is_candidate(&l->supervision, l->report.restart_age_s);
     rv = member_api->report_program(l->claim.file.f, &l->report, &l->advice);
     l->reported_ms = clock_ms();
+    l->has_left = l->has_left || (rv == DUST_CLOSED && keeps_serving(l) && !is_member(l->first));
     if (rv != DUST_OK) {
         l->advice = (struct program_advice){.delays_writes = rv == DUST_AGAIN || rv == DUST_BUSY};
     }
@@ -95,7 +112,7 @@ static void lead_if_cheap(struct loop *l)
 
 static bool is_hopeless(int rv, uint64_t waited_ms)
 {
-    return rv == DUST_TOOBIG || rv == DUST_CLOSED || (rv == DUST_VERSION && waited_ms >= QUIET_MS);
+    return rv == DUST_TOOBIG || ((rv == DUST_CLOSED || rv == DUST_VERSION) && waited_ms >= QUIET_MS);
 }
 
 static uint64_t holder_of(struct lock_claim *h)
@@ -109,12 +126,13 @@ static int try_lock(struct loop *l, struct err *e)
 {
     l->settings.tick(l->settings.ctx);
     report(l, PROGRAM_WAITING);
+    l->claim.declines_offers = l->advice.obstacle != OBSTACLE_NONE;
     l->claim.not_before_ms = l->next_start_ms;
     l->claim.reluctance_ms = l->claim.waits ? supervision_reluctance_ms(&l->supervision, &l->advice) : 0;
     return claim_try(&l->claim, e);
 }
 
-/* Returns an exit code. EXIT_OK without a token: a signal came. */
+/* Returns an exit code. EXIT_OK without a token: this process is to end. */
 static int await_lock(struct loop *l)
 {
     struct lock_claim *h = &l->claim;
@@ -122,7 +140,7 @@ static int await_lock(struct loop *l)
     int logged = DUST_OK;
     struct err e;
 
-    for (; signals_stop_signal() == 0; poll(NULL, 0, CLAIM_LOOK_MS)) {
+    for (; !is_to_end(l); poll(NULL, 0, CLAIM_LOOK_MS)) {
         int rv = try_lock(l, &e);
         uint64_t now = clock_ms();
 
@@ -156,7 +174,7 @@ static int await_turn(struct loop *l)
     if (l->claim.name != NULL) {
         return await_lock(l);
     }
-    for (; signals_stop_signal() == 0 && clock_ms() < l->next_start_ms; poll(NULL, 0, CLAIM_LOOK_MS)) {
+    for (; !is_to_end(l) && clock_ms() < l->next_start_ms; poll(NULL, 0, CLAIM_LOOK_MS)) {
         l->settings.tick(l->settings.ctx);
         report(l, PROGRAM_WAITING);
     }
@@ -231,6 +249,7 @@ static void judge(struct loop *l, struct run *run)
     struct observation o = {.elapsed_ms = clock_ms() - run->looked_ms,
         .is_stopped = l->supervision.has_check && process_is_stopped(run->first),
         .is_writing_much = is_writing_much(l, run),
+        .is_kept_waiting = l->advice.writer != 0 && !process_descends_from((pid_t)l->advice.writer, getpid()),
         .advice = l->advice};
     enum program_state before = l->supervision.state;
 
@@ -278,6 +297,9 @@ static void watch(struct loop *l, struct run *run)
     l->settings.tick(l->settings.ctx);
     if (run->kill_ms != 0 && clock_ms() >= run->kill_ms) {
         launcher_signal(l->settings.launcher, SIGKILL);
+    }
+    if (run->kill_ms == 0 && l->has_left) {
+        stop_with_grace(l, run, MOVE_GRACE_MS);
     }
     if (run->kill_ms == 0 && signals_stop_signal() == 0) {
         judge(l, run);
@@ -340,9 +362,9 @@ static void back_off(struct loop *l)
     }
 }
 
-static void log_end(const struct run *run, const struct program_end *end)
+static void log_end(const struct loop *l, const struct run *run, const struct program_end *end)
 {
-    if (end->has_lapsed) {
+    if (end->has_lapsed && !l->has_left) {
         complain(EXIT_OK, "stopped the program, because %s",
             run->is_lost ? "another member has taken its lock" : "a majority did not confirm its lock in time");
     } else if (end->left_processes && run->kill_ms == 0 && signals_stop_signal() == 0) {
@@ -363,7 +385,7 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     bool is_unhealthy = run->verdict == VERDICT_HUNG || run->verdict == VERDICT_NEVER_STARTED;
     char ending[ENDING_SIZE];
 
-    if (signals_stop_signal() != 0 || !l->claim.waits || (l->was_stopped && !l->request->restart)) {
+    if (is_to_end(l) || !l->claim.waits || (l->was_stopped && !l->request->restart)) {
         return false;
     }
     if (!is_unhealthy && (end->has_lapsed || run->kill_ms != 0)) {
@@ -397,9 +419,10 @@ static bool run_program(struct loop *l, struct program_end *end)
         watch(l, &run);
     }
     signals_ended();
+    l->ran_ms = clock_ms() - run.began_ms;
     health_check_end();
     report(l, PROGRAM_STOPPING);
-    log_end(&run, end);
+    log_end(l, &run, end);
     server_stop(server);
     if (l->was_stopped || is_cut_short(&run, end)) {
         end->status = W_EXITCODE(EXIT_FAILED, 0);
@@ -422,7 +445,15 @@ static bool is_needed(const struct loop *l, uint64_t finished_ms)
            (!a->is_spared && (a->others_use_lock || (a->others_may_come && clock_ms() - l->began_ms < LATECOMER_MS)));
 }
 
-static void stay_while_needed(struct loop *l)
+/* The same job on another member probably fails as soon. A service manager must still get to start this process again. */
+static uint64_t stay_after_failure_ms(const struct loop *l)
+{
+    uint64_t ms = FAILED_STAY_MS + l->ran_ms;
+
+    return ms < FAILED_STAY_MAX_MS ? ms : FAILED_STAY_MAX_MS;
+}
+
+static void stay_while_needed(struct loop *l, uint64_t limit_ms)
 {
     uint64_t finished_ms = clock_ms();
     bool has_said = false;
@@ -430,7 +461,8 @@ static void stay_while_needed(struct loop *l)
     if (!l->settings.hosts_member(l->settings.ctx)) {
         return;
     }
-    for (report(l, PROGRAM_FINISHED); is_needed(l, finished_ms); report(l, PROGRAM_FINISHED)) {
+    for (report(l, PROGRAM_FINISHED); is_needed(l, finished_ms) && clock_ms() - finished_ms < limit_ms;
+         report(l, PROGRAM_FINISHED)) {
         if (!has_said && l->advice.others_use_lock && clock_ms() - finished_ms >= QUIET_MS) {
             has_said = true;
             complain(
@@ -450,12 +482,12 @@ static int run_until_done(struct loop *l)
         int rv = await_turn(l);
 
         if (rv == EXIT_BUSY) {
-            stay_while_needed(l);
+            stay_while_needed(l, UINT64_MAX);
         }
         if (rv != EXIT_OK) {
             return W_EXITCODE(rv, 0);
         }
-        if (signals_launching()) {
+        if (!l->has_left && signals_launching()) {
             runs_again = run_program(l, &end);
         } else {
             runs_again = false;
@@ -466,8 +498,11 @@ static int run_until_done(struct loop *l)
         }
         l->claim.token = 0;
     }
-    if (end.status == 0 && l->claim.name != NULL) {
-        stay_while_needed(l);
+    if (l->has_left) {
+        return W_EXITCODE(complain(EXIT_OK, "stopping, because the member has left its cluster"), 0);
+    }
+    if (l->claim.name != NULL && WIFEXITED(end.status) && !end.has_lapsed) {
+        stay_while_needed(l, end.status == 0 ? UINT64_MAX : stay_after_failure_ms(l));
     }
     return end.status;
 }
@@ -486,7 +521,6 @@ int run_loop(struct run_loop_settings settings)
         .supervision = {.has_check = r->health != NULL},
         .report = {.id = clock_us() << 22 | (uint64_t)getpid(),
             .has_lock = r->lock != NULL,
-            .waits = !r->no_wait,
             .has_check = r->health != NULL},
         .began_ms = clock_ms()};
     snprintf(l.report.name, sizeof l.report.name, "%.*s", (int)sizeof l.report.name - 1,

@@ -5,8 +5,8 @@
  *   running ──it fails its health check──▶ the program is stopped ──▶ waiting, with a back-off
  *   running ──it ends, with --restart──▶ waiting, with a back-off
  *
- * A member that this process hosts goes with it. So after a job has succeeded, or has been left to another member, the process
- * stays for as long as the job on another member needs its vote.
+ * A member that this process hosts goes with it. So after a job has ended, or has been left to another member, the process
+ * stays while the job on another member needs its vote; after a failure, for a limited time.
  *
  * Invariants
  *   - The lock is released only when no process of the program is left.
@@ -16,6 +16,7 @@
  *
  * Failure cases
  *   - The member does not answer: the lock lapses. Without a lock, the time does not count against the program.
+ *   - The member leaves its cluster: with --health or --restart the program is stopped, and the exit code is 0.
  *   - The host process runs an older release: the program is supervised all the same, but nothing shows its state.
  *   - The job on the other member is killed with its machine: this process goes when that member has been silent for a while. */
 #ifndef DUST_TOOLS_RUN_RUN_LOOP_H

@@ -11,6 +11,8 @@
 #define BACK_OFF_MAX_MS 30000U
 #define BACK_OFF_DOUBLINGS_MAX 5U
 #define PASS_ON_MS 2000U /* for another member to take the lock */
+#define DOUBTFUL_RUNS 2U
+#define DOUBT_S 600U
 #define OBSTRUCTED_MS 3000U
 #define SLOW_DISK_MS 10000U
 #define SETTLING_FACTOR 3U /* times as long as the transaction took */
@@ -46,7 +48,7 @@ static enum verdict judge_start(struct supervision *s, uint64_t counted_ms)
 
 static enum verdict judge_health(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
 {
-    bool is_excused = !o->is_stopped && (o->advice.delays_writes || o->is_writing_much);
+    bool is_excused = !o->is_stopped && (o->advice.delays_writes || o->is_writing_much || o->is_kept_waiting);
 
     if (!o->is_stopped && o->check.is_known && o->check.passes) {
         s->state = PROGRAM_RUNNING;
@@ -105,15 +107,17 @@ uint64_t supervision_back_off_ms(struct supervision *s, const struct program_adv
     return advice->has_successor && ms < PASS_ON_MS ? PASS_ON_MS : ms;
 }
 
+bool supervision_is_candidate(const struct supervision *s, uint64_t restart_age_s)
+{
+    return s->short_runs < DOUBTFUL_RUNS || restart_age_s >= DOUBT_S;
+}
+
 uint64_t supervision_reluctance_ms(const struct supervision *s, const struct program_advice *advice)
 {
-    if (!advice->others_use_lock) {
-        return 0;
-    }
-    if (advice->obstacle != OBSTACLE_NONE) {
+    if (advice->obstacle != OBSTACLE_NONE && advice->has_successor) {
         return OBSTRUCTED_RELUCTANCE_MS;
     }
-    return s->short_runs != 0 ? UNSTEADY_RELUCTANCE_MS : 0;
+    return s->short_runs != 0 && advice->others_use_lock ? UNSTEADY_RELUCTANCE_MS : 0;
 }
 
 const char *describe_ending(int status, char out[ENDING_SIZE])

@@ -32,6 +32,7 @@ struct observation {
     struct check_result check;
     bool is_stopped;
     bool is_writing_much; /* a long transaction on this member is still growing */
+    bool is_kept_waiting; /* another program on this member has a long transaction */
     struct program_advice advice;
 };
 
@@ -53,6 +54,9 @@ enum verdict supervision_judge(struct supervision *s, const struct observation *
 
 /* The program has exited, or was stopped as unhealthy. Returns how long to wait before it starts here again. */
 uint64_t supervision_back_off_ms(struct supervision *s, const struct program_advice *advice);
+
+/* May another member stop a program that works, to pass the lock to this one? */
+bool supervision_is_candidate(const struct supervision *s, uint64_t restart_age_s);
 
 /* For how long a free lock is left to the other members. */
 uint64_t supervision_reluctance_ms(const struct supervision *s, const struct program_advice *advice);
