@@ -51,7 +51,9 @@ def finding(box, way, code):
     return next((f for f in found if f["check"] == "local_files"), None)
 
 
-WAYS = pytest.mark.parametrize("way", [[], ["--lock", "app"], ["--builtin-sqlite"]], ids=["plain", "lock", "view"])
+WAYS = pytest.mark.parametrize("way", [[], ["--lock", "app"],
+                                       pytest.param(["--builtin-sqlite"], marks=pytest.mark.sanitize)],
+                               ids=["plain", "lock", "view"])
 
 
 @WAYS

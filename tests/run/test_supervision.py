@@ -111,7 +111,8 @@ def all_are_up(machines):
         [m["state"] for m in tool.as_json("members", machines[0].path)] == ["up"] * 3
 
 
-@pytest.mark.parametrize("fault, flags", [("hung", []), ("sick", ["--builtin-sqlite"]), ("stopped", [])])
+@pytest.mark.parametrize("fault, flags", [("hung", []), ("stopped", []),
+                                          pytest.param("sick", ["--builtin-sqlite"], marks=pytest.mark.sanitize)])
 def test_a_copy_that_fails_its_check_is_replaced(box, fault, flags):
     a, b, c = machines = three(box, *URL, *flags)
     _, pid = await_start(box, 1)
@@ -147,6 +148,7 @@ def test_the_probe_follows_the_check_and_a_short_failure_stops_nothing(box):
     assert len(starts(box)) == 1
 
 
+@pytest.mark.sanitize
 def test_without_a_lock_it_is_restarted_in_place_and_its_own_exit_passes_through(box):
     m = Machine(box, "a").start("--health", "grep well {port} || exec sleep 100")
     said(m.run, "passes its health check")
