@@ -77,6 +77,7 @@ dustraft_sources = files(
   'replication/fsm.c',
   'replication/heads.c',
   'replication/io.c',
+  'replication/large_commit.c',
   'replication/log_reader.c',
   'replication/log_replay.c',
   'replication/log_start.c',

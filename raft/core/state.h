@@ -129,6 +129,8 @@ struct node {
     bool forming;        /* its cluster is not known to accept writes yet; bootstrap.c, forming.c */
     bool heartbeat_due;  /* set by node_request_heartbeat, cleared by cluster_status.c */
 
+    uint64_t patient_until_ms; /* members may be silent until then; large_commit.c */
+
     uint64_t waiting_writers; /* on the leader: connections of all members that wait to write; lease_leader.c */
 
     uint64_t ready_ms;   /* on the leader: since when it accepts transactions; parts.c */

@@ -4,6 +4,7 @@
 
 #include "raft/health/slow_disk.h"
 #include "raft/membership/change.h"
+#include "raft/replication/large_commit.h"
 #include "vfs/util/clock.h"
 
 #define MARGIN_US 5000 /* by which the leader may always be slower */
@@ -146,7 +147,7 @@ static void hand_over_if_unheard(struct node *n)
     struct slow_leader *l = n->slow_leader;
     raft_id next = successor_if_unheard(n);
 
-    l->unheard_ms = next != 0 ? l->unheard_ms + TICK_MS : 0;
+    l->unheard_ms = next != 0 && !large_commit_excuses_silence(n) ? l->unheard_ms + TICK_MS : 0;
     if (l->unheard_ms >= n->raft.election_timeout / 2 && n->raft.transfer == NULL &&
         raft_transfer(&n->raft, &l->transfer, next, on_transfer) == 0) {
         report_warning(&n->db->report,

@@ -15,6 +15,7 @@
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/fsm_impl.h"
+#include "raft/replication/large_commit.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/replicate.h"
@@ -89,6 +90,7 @@ static void apply_to(struct replica *r, raft_index index, const struct envelope 
             replicate_urgent(n, entry.origin);
         }
         store_set_applied(r->db->store, index);
+        large_commit_applied(n, entry.part);
         n->events->applied(r, &entry.id, entry.part, entry.last);
     }
 }

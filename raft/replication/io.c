@@ -15,6 +15,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/replication/catalog.h"
+#include "raft/replication/large_commit.h"
 #include "raft/replication/log_start.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/replicate.h"
@@ -151,6 +152,9 @@ static void on_tick(struct raft_io *raft_io)
     guard_release(&n->guard, deliver, n);
     /* The guard holds the followers' answers back until a new leader has stored an entry. That is not their silence. */
     if (n->guard.n_held != 0 && node_is_leader(n) && node_now(n) - n->changed_ms < n->io->allowance_ms) {
+        n->raft.election_timer_start = node_now(n);
+    }
+    if (large_commit_excuses_silence(n)) {
         n->raft.election_timer_start = node_now(n);
     }
     if (node_is_leader(n) || (n->leader_ready && node_is_led(n))) {

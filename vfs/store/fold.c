@@ -4,6 +4,7 @@
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "vfs/store/store_impl.h"
 
@@ -258,7 +259,11 @@ void store_fold_end(struct store *s, struct fold *f, int outcome)
         }
         free(v);
     }
-    store_release_idle(s, s->backlog_bytes != 0 ? SPARE_BUSY_BYTES : SPARE_BYTES);
+    while (store_release_idle(s, s->backlog_bytes != 0 ? SPARE_BUSY_BYTES : SPARE_BYTES)) {
+        pthread_mutex_unlock(&s->mutex);
+        nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL); /* so that those who wait get the mutex */
+        pthread_mutex_lock(&s->mutex);
+    }
     pthread_mutex_unlock(&s->mutex);
     free(f->pages);
     memset(f, 0, sizeof *f);

@@ -285,8 +285,8 @@ void store_trim(struct store *s, const struct held *h);
 
 /* Under the mutex: give back the memory and disk blocks of a store that has become much larger than it needs to be.
  * Only frames at the end of the file, in chunks without a single node in use, go; the free list is rebuilt without
- * them. */
-void store_release_idle(struct store *s, size_t spare_bytes);
+ * them. True: that was a part, and there is more. */
+bool store_release_idle(struct store *s, size_t spare_bytes);
 
 /* Note what the frame holds, so that a change of it is found out. */
 void node_seal(struct store *s, uint32_t n);

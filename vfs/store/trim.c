@@ -166,16 +166,22 @@ void store_trim(struct store *s, const struct held *h)
     }
 }
 
-void store_release_idle(struct store *s, size_t spare_bytes)
+/* A release takes the longer the more it is, and everybody waits for it. */
+#define RELEASE_STEP_BYTES ((size_t)16 << 20)
+#define RELEASE_STEPS_MAX 64u
+
+bool store_release_idle(struct store *s, size_t spare_bytes)
 {
     uint32_t keep = n_chunks(s), used_chunks;
     const uint32_t spare = (uint32_t)(spare_bytes / s->chunk_size) + 1;
+    const uint32_t step = (uint32_t)(RELEASE_STEP_BYTES / s->chunk_size) + n_chunks(s) / RELEASE_STEPS_MAX + 1;
+    bool has_more;
 
     used_chunks = (n_chunks(s) * CHUNK_NODES - s->n_free + CHUNK_NODES - 1) / CHUNK_NODES;
     if (n_chunks(s) <= used_chunks + 2 * spare) {
-        return;
+        return false;
     }
-    while (keep > used_chunks + spare) {
+    while (keep > used_chunks + spare && n_chunks(s) - keep < step) {
         uint32_t first = (keep - 1) * CHUNK_NODES + 1, i = 0;
 
         while (i < CHUNK_NODES && atomic_load_explicit(&node_at(s, first + i)->pgno, memory_order_relaxed) == 0) {
@@ -187,8 +193,9 @@ void store_release_idle(struct store *s, size_t spare_bytes)
         keep--;
     }
     if (keep == n_chunks(s)) {
-        return;
+        return false;
     }
+    has_more = n_chunks(s) - keep == step;
     gen_open(s);
     s->free_list = 0;
     s->n_free = 0;
@@ -204,4 +211,5 @@ void store_release_idle(struct store *s, size_t spare_bytes)
     s->region.size = s->chunks_at + (size_t)keep * s->chunk_size;
     set_n_chunks(s, keep);
     gen_close(s);
+    return has_more;
 }
