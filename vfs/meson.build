@@ -71,6 +71,7 @@ dustvfs_sources = files(
   'ipc/service.c',
   'ipc/single_call.c',
   'ipc/takeover.c',
+  'ipc/urgent_calls.c',
 
   'file/agreed.c',
   'file/binding.c',

@@ -4,6 +4,7 @@
 #include "ext/sql/program_host.h"
 #include "ext/util/version.h"
 #include "vfs/file/file.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 
@@ -15,6 +16,11 @@ static bool confirms_reads(struct dfile *f)
 static void set_token(struct dfile *f, uint64_t token)
 {
     f->token = token;
+}
+
+static void note_work(struct dfile *f)
+{
+    lock_info_note_work(f->store);
 }
 
 /* On success `answer` has one row. It is to be freed in any case. */
@@ -112,6 +118,7 @@ const struct run_api run_api = {
     .file_of = file_of,
     .confirms_reads = confirms_reads,
     .set_token = set_token,
+    .note_work = note_work,
     .pin = direct_pin,
     .begin = direct_begin,
     .release = direct_release,

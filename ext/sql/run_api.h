@@ -32,6 +32,9 @@ struct run_api {
     /* From now on the file commits only while this token is held; 0: always. */
     void (*set_token)(struct dfile *f, uint64_t token);
 
+    /* As lock_info_note_work, for a program that works in the view, where this library does not see it. */
+    void (*note_work)(struct dfile *f);
+
     int (*pin)(struct dfile *f, struct err *e);
     int (*begin)(struct dfile *f, uint32_t timeout_ms, struct err *e);
     void (*release)(struct dfile *f);

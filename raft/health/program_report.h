@@ -39,7 +39,7 @@ struct program_advice {
     enum obstacle obstacle;
     bool has_successor; /* another member has a candidate for the same lock, and no obstacle */
 
-    bool is_loaded;     /* a large transaction is being replicated */
+    bool is_loaded;     /* a large transaction is being written or replicated */
     bool delays_writes; /* so; or there is no leader, a commit is slow, or another member has a long transaction */
     uint64_t writer;    /* the process that has held a write lock for long, or 0 */
 

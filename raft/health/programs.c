@@ -9,11 +9,14 @@
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/submit.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 
 #define FULL_BYTES ((uint64_t)8 << 20) /* two files of the log */
 #define LONG_MS 1000U                  /* for a commit, or for holding a write lock */
 #define LOAD_PAUSE_MS 5000U            /* between two chunks of a transaction that is still moving */
+#define WORK_PAUSE_MS 2000U            /* between two pages of a transaction that is still growing */
+#define WORK_MAX_MS 1800000U           /* after which it counts as an endless loop */
 
 struct program {
     struct program_report report;
@@ -77,6 +80,13 @@ static enum obstacle find_obstacle(struct node *n)
     return slow_disk_is_slow(n) ? OBSTACLE_SLOW_DISK : OBSTACLE_NONE;
 }
 
+static bool is_at_work(const struct replica *r, const struct turn_holder *holder)
+{
+    uint64_t now = clock_ms();
+
+    return now < lock_info_worked_ms(r->db->store) + WORK_PAUSE_MS && now - holder->since_ms < WORK_MAX_MS;
+}
+
 static void describe_load(struct node *n, struct program_advice *a)
 {
     struct programs *p = n->programs;
@@ -90,10 +100,11 @@ static void describe_load(struct node *n, struct program_advice *a)
         struct turn_holder holder = turn_holder(&r->db->turn);
 
         a->is_loaded |= applier_is_assembling(r) && node_now(n) - p->applied_ms < LOAD_PAUSE_MS;
-        a->delays_writes |= a->is_loaded || submit_longest_wait_ms(r) >= LONG_MS;
         if (holder.grant != 0 && clock_ms() - holder.since_ms >= LONG_MS) {
             a->writer = (uint64_t)holder.process;
+            a->is_loaded |= is_at_work(r, &holder);
         }
+        a->delays_writes |= a->is_loaded || submit_longest_wait_ms(r) >= LONG_MS;
     }
 }
 

@@ -214,6 +214,28 @@ def test_a_program_that_waits_for_another_ones_transaction_is_left_alone(box, wh
     assert a.sql("SELECT state, restarts FROM dust_programs WHERE is_self") == [("failing", 0)]
 
 
+GROWING = """
+import sqlite3, sys, time
+db = sqlite3.connect(sys.argv[1], isolation_level=None)
+db.executescript("CREATE TABLE t(x); PRAGMA cache_size = 10; BEGIN IMMEDIATE")
+while True:
+    db.execute("INSERT INTO t VALUES(zeroblob(100000))")
+    time.sleep(float(sys.argv[2]))
+"""
+
+
+@pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+def test_a_transaction_that_grows_is_no_hang_and_one_that_stands_still_is(box, way):
+    runs = {name: dust_run(box, "--db", name, "--bind", address(), *way, "--health", "test ! -e sick", "--",
+                           PYTHON, "-c", GROWING, name, pause) for name, pause in [("a.db", "0.2"), ("b.db", "600")]}
+    for run in runs.values():
+        said(run, "passes its health check")
+    Path(box.path("sick")).touch()
+    said(runs["b.db"], "starting the program again")
+    wait_until("it has", lambda: tool.sql(box.path("b.db"), "SELECT state FROM dust_programs") == [["starting"]])
+    assert tool.sql(box.path("a.db"), "SELECT state, restarts FROM dust_programs") == [["failing", 0]]
+
+
 @pytest.mark.parametrize("lock", [["--lock", "app"], []], ids=["lock", "no lock"])
 def test_it_ends_well_when_its_member_leaves(box, lock):
     first = box.member("first").create()

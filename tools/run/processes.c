@@ -57,31 +57,22 @@ bool process_is_stopped(pid_t pid)
     return read_stat(pid, text)[0] == 'T';
 }
 
-/* The first number in the line of /proc/PID/FILE that begins with `label`. */
-static bool read_number(pid_t pid, const char *file, const char *label, uint64_t *out)
+static bool read_user(pid_t pid, uid_t *out)
 {
     char path[64], line[256];
     bool is_read = false;
-    FILE *stream;
+    FILE *status;
 
-    snprintf(path, sizeof path, "/proc/%d/%s", (int)pid, file);
-    stream = fopen(path, "re");
-    while (stream != NULL && !is_read && fgets(line, sizeof line, stream) != NULL) {
-        is_read = strncmp(line, label, strlen(label)) == 0;
+    snprintf(path, sizeof path, "/proc/%d/status", (int)pid);
+    status = fopen(path, "re");
+    while (status != NULL && !is_read && fgets(line, sizeof line, status) != NULL) {
+        is_read = strncmp(line, "Uid:", strlen("Uid:")) == 0;
     }
-    if (stream != NULL) {
-        fclose(stream);
+    if (status != NULL) {
+        fclose(status);
     }
-    *out = is_read ? strtoull(line + strlen(label), NULL, 10) : 0;
+    *out = is_read ? (uid_t)strtoul(line + strlen("Uid:"), NULL, 10) : 0;
     return is_read;
-}
-
-uint64_t process_written_bytes(pid_t pid)
-{
-    uint64_t bytes;
-
-    read_number(pid, "io", "wchar:", &bytes);
-    return bytes;
 }
 
 /* Root without CAP_KILL, as in a container, may signal a program that has changed its user only as that user. The system call
@@ -89,14 +80,13 @@ uint64_t process_written_bytes(pid_t pid)
 bool process_signal(pid_t pid, int number)
 {
     static bool has_complained;
-    uid_t own = geteuid();
-    uint64_t user;
+    uid_t own = geteuid(), user;
     bool is_sent = kill(pid, number) == 0;
 
     if (is_sent || errno != EPERM) {
         return is_sent;
     }
-    if (read_number(pid, "status", "Uid:", &user) && syscall(SYS_setresuid, -1, (uid_t)user, -1) == 0) {
+    if (read_user(pid, &user) && syscall(SYS_setresuid, -1, user, -1) == 0) {
         is_sent = kill(pid, number) == 0;
         syscall(SYS_setresuid, -1, own, -1);
     }

@@ -3,7 +3,6 @@
 #define DUST_TOOLS_RUN_PROCESSES_H
 
 #include <stdbool.h>
-#include <stdint.h>
 #include <sys/types.h>
 
 #define PIDS_MAX 256U
@@ -17,9 +16,6 @@ struct pids {
 bool process_is_stopped(pid_t pid);
 
 bool process_descends_from(pid_t pid, pid_t ancestor);
-
-/* How much it has written so far; 0 if that may not be read. */
-uint64_t process_written_bytes(pid_t pid);
 
 /* It says on stderr, once, if this process may not. */
 bool process_signal(pid_t pid, int number);

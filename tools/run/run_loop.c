@@ -28,8 +28,6 @@
 #define LATECOMER_MS 10000U  /* from the start, for the same job on a machine that is slower */
 #define FAILED_STAY_MS 5000U /* and as long as the job took */
 #define FAILED_STAY_MAX_MS 60000U
-#define WRITING_BYTES (256U << 10) /* a second, for a transaction that is growing */
-#define WRITING_PAUSE_MS 3000U
 
 struct loop {
     struct run_loop_settings settings;
@@ -189,7 +187,6 @@ struct run {
     uint64_t kill_ms; /* it has been told to stop, and is killed then; 0: it has not */
     enum verdict verdict;
     bool has_led, is_lost;
-    uint64_t written, measured_ms, wrote_much_ms;
 };
 
 static void stop_with_grace(struct loop *l, struct run *run, uint64_t grace_ms)
@@ -197,24 +194,6 @@ static void stop_with_grace(struct loop *l, struct run *run, uint64_t grace_ms)
     run->kill_ms = clock_ms() + grace_ms;
     launcher_signal(l->settings.launcher, SIGTERM);
     launcher_signal(l->settings.launcher, SIGCONT);
-}
-
-/* Under the view this process is the writer, and the program writes only its temporary files. */
-static bool is_writing_much(const struct loop *l, struct run *run)
-{
-    uint64_t now = clock_ms(), written;
-
-    if (l->advice.writer == 0) {
-        run->measured_ms = 0;
-    } else if (now - run->measured_ms >= 1000) {
-        written = process_written_bytes((pid_t)l->advice.writer) + process_written_bytes(run->first);
-        if (run->measured_ms != 0 && written >= run->written + WRITING_BYTES) {
-            run->wrote_much_ms = now;
-        }
-        run->written = written;
-        run->measured_ms = now;
-    }
-    return run->wrote_much_ms != 0 && now - run->wrote_much_ms < WRITING_PAUSE_MS;
 }
 
 static void log_change_of_health(const struct loop *l, enum program_state before)
@@ -248,7 +227,6 @@ static void judge(struct loop *l, struct run *run)
 {
     struct observation o = {.elapsed_ms = clock_ms() - run->looked_ms,
         .is_stopped = l->supervision.has_check && process_is_stopped(run->first),
-        .is_writing_much = is_writing_much(l, run),
         .is_kept_waiting = l->advice.writer != 0 && !process_descends_from((pid_t)l->advice.writer, getpid()),
         .advice = l->advice};
     enum program_state before = l->supervision.state;

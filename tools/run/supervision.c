@@ -16,7 +16,7 @@
 #define OBSTRUCTED_MS 3000U
 #define SLOW_DISK_MS 10000U
 #define SETTLING_FACTOR 3U /* times as long as the transaction took */
-#define SETTLING_MAX_MS 300000U
+#define LOAD_MAX_MS 100000U
 #define OBSTRUCTED_RELUCTANCE_MS 10000U
 #define UNSTEADY_RELUCTANCE_MS 400U
 
@@ -48,7 +48,7 @@ static enum verdict judge_start(struct supervision *s, uint64_t counted_ms)
 
 static enum verdict judge_health(struct supervision *s, const struct observation *o, uint64_t elapsed_ms)
 {
-    bool is_excused = !o->is_stopped && (o->advice.delays_writes || o->is_writing_much || o->is_kept_waiting);
+    bool is_excused = !o->is_stopped && (o->advice.delays_writes || o->is_kept_waiting || s->finishing_ms != 0);
 
     if (!o->is_stopped && o->check.is_known && o->check.passes) {
         s->state = PROGRAM_RUNNING;
@@ -73,11 +73,6 @@ static enum verdict judge_member(struct supervision *s, const struct observation
 {
     bool is_slow = o->advice.obstacle == OBSTACLE_SLOW_DISK;
 
-    if (o->advice.is_loaded || o->is_writing_much) {
-        s->settling_ms = least(s->settling_ms + SETTLING_FACTOR * elapsed_ms, SETTLING_MAX_MS);
-    } else {
-        s->settling_ms -= least(s->settling_ms, elapsed_ms);
-    }
     if (o->advice.obstacle == OBSTACLE_NONE || (is_slow && s->settling_ms != 0)) {
         s->obstructed_ms = 0;
         return VERDICT_KEEP;
@@ -87,11 +82,24 @@ static enum verdict judge_member(struct supervision *s, const struct observation
                                                                                                    : VERDICT_KEEP;
 }
 
+/* It grows by `factor` times the time of a load, and then runs down. */
+static void follow_load(uint64_t *credit_ms, unsigned factor, const struct observation *o, uint64_t elapsed_ms)
+{
+    if (o->advice.is_loaded) {
+        *credit_ms = least(*credit_ms + factor * elapsed_ms, (uint64_t)factor * LOAD_MAX_MS);
+    } else {
+        *credit_ms -= least(*credit_ms, elapsed_ms);
+    }
+}
+
 enum verdict supervision_judge(struct supervision *s, const struct observation *o)
 {
     uint64_t elapsed_ms = least(o->elapsed_ms, ELAPSED_MAX_MS);
-    enum verdict verdict = s->has_check ? judge_health(s, o, elapsed_ms) : VERDICT_KEEP;
+    enum verdict verdict;
 
+    follow_load(&s->finishing_ms, 1, o, elapsed_ms);
+    follow_load(&s->settling_ms, SETTLING_FACTOR, o, elapsed_ms);
+    verdict = s->has_check ? judge_health(s, o, elapsed_ms) : VERDICT_KEEP;
     s->running_ms += s->state == PROGRAM_RUNNING ? elapsed_ms : 0;
     if (s->running_ms >= STEADY_MS) {
         s->short_runs = 0;

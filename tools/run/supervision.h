@@ -31,7 +31,6 @@ struct observation {
     uint64_t elapsed_ms; /* since the last one */
     struct check_result check;
     bool is_stopped;
-    bool is_writing_much; /* a long transaction on this member is still growing */
     bool is_kept_waiting; /* another program on this member has a long transaction */
     struct program_advice advice;
 };
@@ -46,7 +45,8 @@ struct supervision {
     /* Of the present run. */
     enum program_state state;
     bool has_passed;
-    uint64_t starting_ms, failing_ms, running_ms, obstructed_ms, settling_ms;
+    uint64_t starting_ms, failing_ms, running_ms, obstructed_ms;
+    uint64_t finishing_ms, settling_ms; /* what is left, after a large transaction, for the program and for the disk */
 };
 
 void supervision_begin_run(struct supervision *s);

@@ -16,6 +16,8 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
 
+#define READS_PER_SIGN 2048U
+
 #define LOCK_BYTE_LENT (LOCK_BYTE_SHARED + LOCK_BYTES_SHARED) /* the first byte after SQLite's locks */
 #define TICK_MS 40U
 #define GATHER_MS 2 /* after a commit, so that a busy cluster's commits are shown many at a time */
@@ -229,11 +231,24 @@ static int read_from(struct view *v, struct dfile *f, uint64_t size, uint8_t *ou
 }
 
 /* In WAL mode a read must not wait while a large commit of another member is being appended. */
+/* Nothing tells the writer's reads from those of the program's other connections, so only many of them count as its work. */
+static void count_read(struct view *v)
+{
+    if (++v->reads % READS_PER_SIGN != 0 || pthread_mutex_trylock(&v->mutex) != 0) {
+        return;
+    }
+    if (v->state == VIEW_WRITING) {
+        member_api->note_work(v->writer);
+    }
+    pthread_mutex_unlock(&v->mutex);
+}
+
 int view_read(struct view *v, uint8_t *out, size_t *n, uint64_t offset)
 {
     int error = 0;
     bool is_wal;
 
+    count_read(v);
     pthread_mutex_lock(&v->base_mutex);
     is_wal = v->is_wal;
     error = is_wal ? read_from(v, v->base, v->base_size, out, n, offset) : 0;
@@ -280,6 +295,9 @@ int view_write(struct view *v, enum view_file file, const uint8_t *bytes, size_t
     int error;
 
     pthread_mutex_lock(&v->mutex);
+    if (v->state == VIEW_WRITING) {
+        member_api->note_work(v->writer);
+    }
     error = file == VIEW_DATABASE  ? rollback_mode_write(v, bytes, n, offset)
             : file == VIEW_JOURNAL ? write_journal(v, bytes, n, offset)
             : v->is_wal            ? wal_mode_write(v, bytes, n, offset)

@@ -45,6 +45,7 @@ struct view {
     pthread_t follower;
     bool has_follower;
     atomic_bool is_closing;
+    atomic_uint reads;
 
     pthread_mutex_t mutex;
     enum view_state state;

@@ -100,7 +100,11 @@ static bool keep_turn_to_write(struct dfile *f)
 
 void file_at_work(struct dfile *f)
 {
-    if ((f->writing || f->before_read) && !f->committed && !f->forked && is_time_to_keep(f)) {
+    if (!(f->writing || f->before_read) || f->committed || f->forked) {
+        return;
+    }
+    lock_info_note_work(f->store);
+    if (is_time_to_keep(f)) {
         (void)file_keep_turn(f, false); /* if it was lost, the commit tells */
     }
 }

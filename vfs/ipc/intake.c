@@ -20,6 +20,7 @@
 #include "vfs/db/assembly.h"
 #include "vfs/ipc/service_impl.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/store/lock_tokens.h"
 #include "vfs/util/clock.h"
 
@@ -63,8 +64,10 @@ static void told_of_outcome(struct commit *c, void *arg)
 
 /* ---- staging ---- */
 
-/* Its parts into frames of the store, on top of the head, which has to be its parent. `slot`: for reading that. */
-static int assemble(struct database *db, uint32_t slot, struct sealed *sealed, struct assembly *a, struct err *e)
+/* Its parts into frames of the store, on top of the head, which has to be its parent. `slot`: for reading that. `s`: the
+ * service whose thread this is, or NULL. */
+static int assemble(
+    struct database *db, struct service *s, uint32_t slot, struct sealed *sealed, struct assembly *a, struct err *e)
 {
     struct vid head;
     struct snap snap;
@@ -81,6 +84,8 @@ static int assemble(struct database *db, uint32_t slot, struct sealed *sealed, s
 
         if (i != 0) {
             store_at_work(db->store);
+            lock_info_note_work(db->store);
+            service_answer_calls(s);
         }
         rv = entry_decode(sealed->parts[i].data, sealed->parts[i].len, &entry, e);
         if (rv == DUST_OK && (!vid_equal(&entry.id, &sealed->id) || !vid_equal(&entry.parent, &sealed->parent) ||
@@ -107,12 +112,12 @@ static int assemble(struct database *db, uint32_t slot, struct sealed *sealed, s
 }
 
 /* One at a time for a slot. On success *v is staged, and `sealed` is to be submitted once the writer's slot holds *v. */
-static int stage(
-    struct database *db, uint32_t slot, struct sealed *sealed, struct commit *commit, struct version *v, struct err *e)
+static int stage(struct database *db, struct service *s, uint32_t slot, struct sealed *sealed, struct commit *commit,
+    struct version *v, struct err *e)
 {
     struct assembly a = {.begun = false};
     uint32_t *nodes = NULL, n;
-    int rv = assemble(db, slot, sealed, &a, e);
+    int rv = assemble(db, s, slot, sealed, &a, e);
 
     if (rv == DUST_OK) {
         rv = assembly_end(&a, &nodes, &n, e);
@@ -180,7 +185,7 @@ static int commit_here(struct database *db, struct sealed *sealed, uint32_t read
         sealed_free(sealed);
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    rv = stage(db, reader, sealed, commit, &v, e);
+    rv = stage(db, NULL, reader, sealed, commit, &v, e);
     if (rv != DUST_OK) {
         sealed_free(sealed);
         commit_unref(commit);
@@ -304,7 +309,7 @@ static int stage_for(struct guest *g, struct err *e)
     }
     commit->told = told_of_outcome;
     commit->told_arg = g;
-    rv = stage(s->db, s->slot, sealed, commit, &v, e);
+    rv = stage(s->db, s, s->slot, sealed, commit, &v, e);
     if (rv != DUST_OK) {
         commit_unref(commit);
         commit_unref(commit);
@@ -526,7 +531,10 @@ static void keep_part(struct guest *g, const struct link_msg *m)
 {
     struct intake *in = &g->intake;
 
-    in->n_received++;
+    if (in->n_received++ != 0) {
+        lock_info_note_work(g->s->db->store);
+        service_answer_calls(g->s);
+    }
     if (in->sealed != NULL && sealed_add_copy(in->sealed, g->s->db->dir, m->body, m->len, &in->failure) != DUST_OK) {
         sealed_free(in->sealed);
         in->sealed = NULL;

@@ -75,6 +75,7 @@ struct service {
     int listen_fd, wake_fd, epoll_fd;
     _Atomic bool closing;
     uint64_t listen_again_ms;
+    uint64_t calls_answered_ms; /* urgent_calls.c */
     pthread_mutex_t mutex; /* over the list, and who they are, for those who look on */
     struct guest *first;
     uint32_t last_owner;
@@ -108,6 +109,9 @@ bool intake_begin(struct guest *g, const struct link_msg *m);
 bool intake_part(struct guest *g, const struct link_msg *m);
 void intake_look(struct guest *g, uint64_t now); /* parked: is the parent here now, or is the time up? */
 void intake_drop(struct guest *g);
+
+/* urgent_calls.c: for the service's thread, between the parts of a large transaction. NULL is fine. */
+void service_answer_calls(struct service *s);
 
 /* Have the service's thread look at everything again. Any thread. */
 void service_wake(struct service *s);

@@ -77,3 +77,17 @@ bool lock_info_statement(const struct store *s, uint64_t since_ms, char text[LOC
     get_text(text, LOCK_STATEMENT_SIZE, s->readers->statement.text);
     return is_recent && text[0] != '\0';
 }
+
+void lock_info_note_work(struct store *s)
+{
+    uint64_t now = clock_coarse_ms();
+
+    if (lock_info_worked_ms(s) != now) {
+        atomic_store_explicit(&s->readers->statement.worked_ms, now, memory_order_relaxed);
+    }
+}
+
+uint64_t lock_info_worked_ms(const struct store *s)
+{
+    return atomic_load_explicit(&s->readers->statement.worked_ms, memory_order_relaxed);
+}

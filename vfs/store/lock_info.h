@@ -28,6 +28,7 @@ struct lock_info {
 struct lock_statement {
     _Atomic uint64_t at_ms;
     char text[LOCK_STATEMENT_SIZE];
+    _Atomic uint64_t worked_ms; /* versions before 0.4.0 leave it alone */
 };
 
 /* ---- the host process ---- */
@@ -49,6 +50,10 @@ uint64_t lock_info_member(const struct store *s, char address[LOCK_ADDRESS_SIZE]
 
 /* The holder of the write lock begins a statement. */
 void lock_info_set_statement(struct store *s, const char *sql);
+
+/* The holder of the write lock is reading, writing or handing over pages; and when that was last so, by clock_ms(). */
+void lock_info_note_work(struct store *s);
+uint64_t lock_info_worked_ms(const struct store *s);
 
 /* The beginning of the last such statement, on one line. False: there has been none since `since_ms`. */
 bool lock_info_statement(const struct store *s, uint64_t since_ms, char text[LOCK_STATEMENT_SIZE]);

@@ -82,7 +82,7 @@ static void test_waiting_for_dust_does_not_count_unless_it_is_stopped(void **sta
     struct observation o = failing;
 
     (void)state;
-    o.is_writing_much = true;
+    o.is_kept_waiting = true;
     assert_int_equal(until(&s, o, HOUR_MS, VERDICT_KEEP), 0);
     o = failing;
     o.advice.delays_writes = true;
@@ -91,6 +91,17 @@ static void test_waiting_for_dust_does_not_count_unless_it_is_stopped(void **sta
     assert_int_equal(until(&s, o, HOUR_MS, VERDICT_KEEP), 0);
     o.is_stopped = true;
     assert_int_equal(until(&s, o, HOUR_MS, VERDICT_HUNG), FAILING_MS);
+}
+
+static void test_it_has_as_long_again_after_a_large_transaction(void **state)
+{
+    struct supervision s = running();
+    struct observation o = failing;
+
+    (void)state;
+    o.advice.is_loaded = true;
+    assert_int_equal(until(&s, o, 20000, VERDICT_KEEP), 0);
+    assert_int_equal(until(&s, failing, HOUR_MS, VERDICT_HUNG), 20000 + FAILING_MS - STEP_MS);
 }
 
 static void test_an_obstacle_needs_a_successor_and_no_load(void **state)
@@ -131,6 +142,7 @@ int main(void)
         cmocka_unit_test(test_only_failures_in_a_row_count),
         cmocka_unit_test(test_a_check_that_timed_out_counts_from_its_beginning),
         cmocka_unit_test(test_waiting_for_dust_does_not_count_unless_it_is_stopped),
+        cmocka_unit_test(test_it_has_as_long_again_after_a_large_transaction),
         cmocka_unit_test(test_an_obstacle_needs_a_successor_and_no_load),
         cmocka_unit_test(test_the_back_off_doubles_until_a_run_lasts),
     };

@@ -1,6 +1,6 @@
-"""On slow links, dust's own traffic moves neither a named lock nor the leadership.
+"""dust's own load moves neither a named lock nor the leadership, on slow links or on fast ones.
 
-SLOW_LINK_MB and SLOW_LINK_RATE choose another size and speed."""
+SLOW_LINK_MB, SLOW_LINK_RATE and VACUUM_MB choose other sizes and another speed."""
 import os
 import subprocess
 import time
@@ -10,13 +10,13 @@ import pytest
 import tool
 from cluster import PYTHON, Process, wait_until
 from containers import Namespace
-from programs import said
-
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="no network namespace: it takes root")
+from programs import dust_run, said
 
 MEGABYTES = int(os.environ.get("SLOW_LINK_MB", "8"))
 RATE = os.environ.get("SLOW_LINK_RATE", "10mbit")
-PATIENCE_S = 60 + 8 * MEGABYTES
+VACUUM_MB = int(os.environ.get("VACUUM_MB", "100"))
+PATIENCE_S = 60 + 8 * MEGABYTES + VACUUM_MB / 2
+NO_SCRUB = {"DUST_SCRUB_INTERVAL": "6h"}
 
 # It runs each line of its input. Like many servers, it answers no health check meanwhile.
 PROGRAM = """
@@ -31,8 +31,21 @@ while True:
         db.execute(line)
         print("done:", line, file=sys.stderr, flush=True)
 """
-LOAD = ("WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < %d) "
-        "INSERT INTO t SELECT randomblob(100000) FROM s" % (10 * MEGABYTES))
+LOAD = ("WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < %d * 10) "
+        "INSERT INTO t SELECT randomblob(100000) FROM s")
+
+
+def server(path):
+    return ["--health", "find %s.beat -newermt '-2 seconds' | grep -q ." % path, "--", PYTHON, "-c", PROGRAM, path]
+
+
+def execute(run, sql):
+    began = time.monotonic()
+    run.p.stdin.write(sql + "\n")
+    wait_until(sql, lambda: not run.alive() or any("done: " + sql in line or "stopp" in line for line in run.stderr),
+               PATIENCE_S, 0.1)
+    assert "done: " + sql + "\n" in run.stderr, run.stderr
+    print("%.30s: %.0f s" % (sql, time.monotonic() - began))
 
 
 class Site:
@@ -57,19 +70,10 @@ class Site:
         self.runs[n] = Process(self.box, [
             *space.enter, tool.DUST, "run", "--db", self.path(n), "--bind", "10.89.0.%d:4001" % n,
             "--keyfile", self.key, "--join", "10.89.0.1:4001,10.89.0.2:4001,10.89.0.3:4001", *flags, "--lock", "app",
-            "--health", "find %s.beat -newermt '-2 seconds' | grep -q ." % self.path(n), "--",
-            PYTHON, "-c", PROGRAM, self.path(n)], {"DUST_SCRUB_INTERVAL": "6h"}, "m%d" % n)
+            *server(self.path(n))], NO_SCRUB, "m%d" % n)
 
     def holders(self):
         return [n for n, run in self.runs.items() for line in run.stderr if line == "started\n"]
-
-    def execute(self, n, sql):
-        run, began = self.runs[n], time.monotonic()
-        run.p.stdin.write(sql + "\n")
-        wait_until(sql, lambda: not run.alive() or any(
-            "done: " + sql in line or "stopp" in line for line in run.stderr), PATIENCE_S, 0.1)
-        assert "done: " + sql + "\n" in run.stderr, run.stderr
-        print("%.30s: %.0f s" % (sql, time.monotonic() - began))
 
     def leadership(self):
         return {(status["term"], status["leader_id"]) for status in map(tool.status, map(self.path, self.runs))}
@@ -86,6 +90,7 @@ def site(box):
     site.close()
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="no network namespace: it takes root")
 @pytest.mark.parametrize("writer", ["leader", "follower"])
 def test_a_large_transaction_and_a_join(site, writer):
     for n in 1, 2, 3:
@@ -102,7 +107,7 @@ def test_a_large_transaction_and_a_join(site, writer):
     wait_until("all agree", lambda: len(site.leadership()) == 1)
     before = site.leadership()
 
-    site.execute(holder, LOAD)
+    execute(site.runs[holder], LOAD % MEGABYTES)
     began = time.monotonic()
     site.start(4)
     wait_until("the new member is a voter", lambda: tool.sql(
@@ -113,3 +118,18 @@ def test_a_large_transaction_and_a_join(site, writer):
     assert tool.sql(site.path(4), "SELECT count(*) FROM t") == [[10 * MEGABYTES]]
     assert site.leadership() == before and site.holders() == [holder]
     tool.run("ready", "--lock", "app", path)
+
+
+@pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+def test_a_vacuum_beside_another_host_process(box, way):
+    members = box.cluster(3)
+    run = dust_run(box, "--db", members[0].path, "--lock", "app", *way, *server(members[0].path))
+    said(run, "passes its health check")
+    terms = [m.status()["term"] for m in members]
+    for sql in LOAD % VACUUM_MB, "VACUUM":
+        execute(run, sql)
+    box.settle(*members)
+    for m in members:
+        m.checkpoint(PATIENCE_S)
+    execute(run, "INSERT INTO t VALUES(1)")
+    assert [m.status()["term"] for m in members] == terms and run.stderr.count("started\n") == 1
