@@ -36,7 +36,7 @@ def test_bad_settings_are_refused_before_anything_is_made(box, flags, advice):
 
 
 def test_archive_needs_a_target_and_a_member(box, url):
-    assert "--to" in refused("archive", box.path("a.db"), status=2)
+    assert "--archive" in refused("archive", box.path("a.db"), status=2)
     assert "not a member" in refused("archive", box.path("a.db"), "--to", url, status=5)
     assert os.listdir(box.dir) == []
 

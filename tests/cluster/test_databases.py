@@ -290,6 +290,9 @@ def test_deleted_files_are_fetched_again(box, state, what):
     a.compact()
     assert values(b, "x.db") == [1]
     b.await_state("x.db", state)
+    if state == "asleep":  # it counts as that while it is still being closed
+        open_files = [b.file("x.db-dust/" + name) for name in ("pages", "socket")]
+        wait_until("it is closed", lambda: not any(map(os.path.exists, open_files)))
     for path in glob.glob(b.file(what)):
         (shutil.rmtree if os.path.isdir(path) else os.remove)(path)
     fill(b, "x.db", 2)

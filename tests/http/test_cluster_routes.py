@@ -63,7 +63,7 @@ def test_status(server):
 def test_parts_of_status(server):
     assert server.get("/status?key=store.raft.state").text == '"Leader"'
     assert list(server.get("/status?key=dust").json) == ["version", "status", "metrics", "members", "archives", "locks",
-                                                         "findings"]
+                                                         "programs", "findings"]
     for key in ("nothing", "store.nothing", "store.raft.state.more", "store.", "store.nodes.0", "dusty", "x" * 5000):
         assert server.get("/status?key=" + key).text == "{}"
     assert "store" in server.get("/status/?key=").json
