@@ -35,6 +35,8 @@ def content_of(connection):
 class Archived:
     def __init__(self, box, setup="", name="a", env=None):
         self.box = box
+        self.name = name
+        self.restores = 0
         self.member = box.member(name, env=env).create()
         self.path = self.member.path
         self.url = "file://" + box.path(name + "-archive")
@@ -54,7 +56,8 @@ class Archived:
         return self.member.py(CONTENT)
 
     def restore(self, index):
-        path = self.box.path(f"restored-{len(os.listdir(self.box.dir))}")
+        self.restores += 1
+        path = self.box.path(f"restored-{self.name}-{self.restores}")
         dust("restore", self.url, path, "--index", index)
         return sqlite3.connect(path, isolation_level=None)
 
