@@ -182,3 +182,22 @@ def test_an_older_cluster_goes_on_under_the_same_line(box, way, first):
         for i, file in enumerate(FILES):
             rows = tool.as_json("sql", "--consistency", "linearizable", "SELECT x FROM t", box.path(name + "/" + file))
             assert {value for which, value in written if which == str(i)} <= {row["x"] for row in rows}
+
+
+def test_a_member_that_another_process_has_begun_to_create_is_left_alone(box):
+    """The monitor's search for members finds its data directory, which is still empty."""
+    own = address()
+    create(box, ["--bind", address()], "other.db", pattern="other.db")
+    run = Process(box, [tool.DUST, "run", "--db", "*/app-*.db", "--bind", own, "--", PYTHON, "-c",
+                        "import sqlite3, sys; c = sqlite3.connect('app-a.db'); c.execute('CREATE TABLE t(x)'); "
+                        "print('up', file=sys.stderr, flush=True); sys.stdin.read()"])
+    said(run, "up")
+    Path(box.path("app-b.db")).touch()
+    os.mkdir(box.path("app-b.db-dust"))
+    for suffix in ("", "-dust"):  # when this member runs, a search has passed over both
+        os.rename(box.path("other.db" + suffix), box.path("app-c.db" + suffix))
+    wait_until("the complete member runs", lambda: os.path.exists(box.path("app-c.db-dust/socket")))
+    run.p.stdin.close()
+    assert run.p.wait(60) == 0
+    assert os.listdir(box.path("app-b.db-dust")) == []
+    assert names(box.path("app-a.db")) == ["app-a.db"]

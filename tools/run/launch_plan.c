@@ -19,6 +19,7 @@
 #include "tools/run/health_check.h"
 #include "tools/run/monitor.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/typed.h"
 
@@ -71,6 +72,16 @@ static bool visit_member(void *ctx, const char *path)
     return false;
 }
 
+/* Skips a member that another process may still be creating: opening its file would add the file to this plan's member. */
+static bool visit_found(void *ctx, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    first_database(path, first);
+    return (access(DATA_FILE(first, DATA_MEMBER), F_OK) == 0 || access(DATA_FILE(first, "bootstrap"), F_OK) == 0) &&
+           visit_member(ctx, path);
+}
+
 /* Files that share a member are created by the program. A comma or a semicolon may be part of a file's name. */
 static bool visit_literal(void *ctx, const char *pattern)
 {
@@ -100,7 +111,7 @@ void launch_plan_visit_members(const struct launch_plan *plan, enum reach reach,
     }
     if (plan->patterns != NULL) {
         patterns_visit(plan->patterns, visit_literal, &v);
-        matches_visit_members(plan->patterns, plan->member != NULL ? REACH_EXPANSION : reach, visit_member, &v);
+        matches_visit_members(plan->patterns, plan->member != NULL ? REACH_EXPANSION : reach, visit_found, &v);
     }
 }
 
