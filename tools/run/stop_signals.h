@@ -8,8 +8,8 @@
  *                                                ──PASS_ON_AFTER_MS pass──▶ it is passed on, quiet
  *
  * Failure cases
- *   - The launcher is signalled and the program is not, as by `killall /usr/bin/dust`: the request is lost. One that is repeated a
- *     second later is always passed on.
+ *   - A signal reaches the launcher but not the program, as with `killall /usr/bin/dust`: it is not passed on.
+ *     The same signal, sent again a second later, is always passed on.
  *   - The sender pauses for longer than PASS_ON_AFTER_MS between two processes: the program gets the signal twice. */
 #ifndef DUST_TOOLS_RUN_STOP_SIGNALS_H
 #define DUST_TOOLS_RUN_STOP_SIGNALS_H
