@@ -144,6 +144,7 @@ dust_run_lib = shared_library('dust-run', preload_sources,
   install: true,
 )
 dust_retry_lib = shared_library('dust-retry', retry_sources,
+  include_directories: root,
   dependencies: cc.find_library('dl', required: false),
   gnu_symbol_visibility: 'hidden',
   override_options: ['b_sanitize=none'],

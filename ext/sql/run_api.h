@@ -36,9 +36,12 @@ struct run_api {
     void (*note_work)(struct dfile *f);
 
     int (*pin)(struct dfile *f, struct err *e);
+    int (*pin_confirmed)(struct dfile *f, struct err *e);
+    int (*queue)(struct dfile *f, uint32_t timeout_ms, struct err *e);
     int (*begin)(struct dfile *f, uint32_t timeout_ms, struct err *e);
     void (*release)(struct dfile *f);
     bool (*is_newest)(struct dfile *f);
+    uint64_t (*locate)(struct dfile *f, struct head_page *out);
     void (*set_shown)(struct dfile *f, bool is_shown);
     uint64_t (*size)(struct dfile *f);
     int (*read)(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e);

@@ -165,7 +165,7 @@ def test_a_32_bit_program_is_stopped(box, data):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
-def test_a_write_that_the_filter_does_not_trap_fails(box, mode):
+def test_a_write_that_is_not_sqlites_fails(box, mode):
     member = box.member("a").create()
     member.script("CREATE TABLE t(x)")
     program = through_view(box, member.path)
@@ -174,11 +174,14 @@ def test_a_write_that_the_filter_does_not_trap_fails(box, mode):
         result = []
         for fd in [int(name) for name in os.listdir("/proc/self/fd") if int(name) >= 80]:
             if "dust-shm" not in os.readlink("/proc/self/fd/%d" % fd):
-                try:
-                    result.append(os.pwritev(fd, [b"x"], 0))
-                except OSError:
-                    result.append("refused")
+                for write in (lambda: os.pwritev(fd, [b"x"], 0), lambda: os.write(os.dup(fd), b"x"),
+                              lambda: os.sendfile(fd, os.open(sys.executable, os.O_RDONLY), 0, 1),
+                              lambda: __import__("mmap").mmap(fd, 1)):
+                    try:
+                        result.append(repr(write()))
+                    except (OSError, ValueError):
+                        result.append("refused")
     """)
-    assert errors == ["refused"] * 2
+    assert errors == ["refused"] * 8
     program.sql("COMMIT")
     assert member.checkpoint() and plain(member.path, "SELECT x FROM t") == [(1,)]

@@ -3,7 +3,7 @@ import os
 
 import pytest
 
-from cluster import LIB, SqlError, address, plain, scaled, wait_until
+from cluster import LIB, address, plain, scaled, wait_until
 from programs import dust_run, said, signal_all, through_view
 
 MODES = ["wal", "delete", "truncate", "persist", "memory", "off"]
@@ -24,14 +24,27 @@ def in_mode(box, path, mode, *flags, **args):
     return program
 
 
-def test_a_new_database_is_a_member_in_wal_mode(box):
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_a_new_database_takes_its_settings_and_keeps_its_mode(box, mode):
     path = box.path("data/new.db")
     program = through_view(box, path, "--db", "data/new.db", "--bind", address())
-    program.script("CREATE TABLE t(x); INSERT INTO t VALUES(1)")
-    assert program.one("PRAGMA journal_mode") == "wal"
+    assert (program.one("PRAGMA page_count"), program.one("PRAGMA journal_mode")) == (0, "delete")
+    program.script("PRAGMA page_size = 8192; PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = " + mode)
+    program.script("CREATE TABLE t(x); %s; DELETE FROM t; INSERT INTO t VALUES(1)" % (ROWS % (50, 9000)))
     assert program.end() == 0 and program.stderr == []
     assert sorted(os.listdir(box.path("data"))) == ["new.db", "new.db-dust"]
-    assert plain(path, "SELECT x FROM t") == [(1,)]
+    assert plain(path, "SELECT * FROM t, pragma_page_size, pragma_auto_vacuum, pragma_page_count") == [(1, 8192, 1, 3)]
+    assert through_view(box, path, name="again").one("PRAGMA journal_mode") == mode
+
+
+def test_the_journal_mode_of_one_connection_changes_beside_another(box):
+    program = through_view(box, box.path("new.db"), "--db", "new.db", "--bind", address())
+    program.sql("CREATE TABLE t(x)")
+    for i, mode in enumerate(MODES[1:]):
+        program.open(box.path("new.db"), conn=mode)
+        assert program.one("PRAGMA journal_mode = " + mode, conn=mode) == mode
+        program.sql("INSERT INTO t VALUES(1)", conn=mode)
+        assert program.one("SELECT count(*) FROM t") == i + 1
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -195,36 +208,6 @@ def test_the_host_process_dies(box, member, mode):
     assert program.sql(SUM) == expected and program.one("PRAGMA integrity_check") == "ok"
 
 
-@pytest.mark.parametrize("first", ["PRAGMA user_version", "PRAGMA cache_size = 10"])
-def test_exclusive_locking_fails_with_the_reason(box, member, first):
-    program = through_view(box, member.path)
-    program.sql(first)
-    program.sql("PRAGMA locking_mode = EXCLUSIVE")
-    with pytest.raises(SqlError):
-        for i in range(3):
-            program.sql("INSERT INTO t VALUES(?)", i)
-            assert member.one("SELECT max(x) FROM t") == i
-    said(program, "locking_mode=EXCLUSIVE")
-
-
-@pytest.mark.parametrize("mode", ["memory", "off"])
-@pytest.mark.parametrize("then", ["closes", "writes again", "is killed"])
-@pytest.mark.sanitize
-def test_exclusive_locking_without_a_journal_file_or_a_flush(box, member, mode, then):
-    program = in_mode(box, member.path, mode)
-    program.script("PRAGMA synchronous = OFF; PRAGMA locking_mode = EXCLUSIVE; " + ROWS % (3000, 2000))
-    if then == "closes":
-        program.close("main")
-    elif then == "writes again":
-        assert program.error("DELETE FROM t").name.startswith("SQLITE_IOERR")
-    else:
-        signal_all([program.py("result = os.getpid()")])
-    if then != "closes":
-        said(program, "last transaction was NOT stored")
-    assert member.one("SELECT count(*) FROM t") == (3000 if then == "closes" else 0)
-    assert member.one("PRAGMA integrity_check") == "ok"
-
-
 def test_the_program_gets_no_writable_descriptor(box, member):
     program = through_view(box, member.path)
     program.sql("INSERT INTO t VALUES(1)")
@@ -311,12 +294,6 @@ def test_another_database_is_named_once(box, member):
     assert len(program.stderr) == 1 and not os.path.exists(box.path("cache.db-dust"))
 
 
-def test_confirmed_reads_are_refused(box, member):
-    program = through_view(box, member.path, "--consistency", "linearizable")
-    assert program.error("CREATE TABLE u(x)").name == "SQLITE_READONLY"
-    said(program, "--consistency local")
-
-
 def test_a_storm_of_signals_repeats_no_commit(box, member):
     program = through_view(box, member.path)
     program.py("""
@@ -334,17 +311,17 @@ def test_a_storm_of_signals_repeats_no_commit(box, member):
 # The filter does not see a call on a low descriptor, and a process's locks belong to all its descriptors of the file.
 UNSEEN_LOCK = """
     import fcntl, os
-    name, byte, is_taken = arg
+    kind, byte, is_taken = arg
     if not is_taken:
-        links = [(entry.name, os.readlink(entry.path)) for entry in os.scandir("/proc/self/fd")]
-        sys.low = os.dup(next(int(fd) for fd, target in links if name in target))
+        fd = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == kind)  # tools/view/range.h
+        sys.low = os.open("/proc/self/fd/%d" % fd, os.O_RDWR | os.O_NONBLOCK)
     fcntl.lockf(sys.low, fcntl.LOCK_EX if is_taken else fcntl.LOCK_UN, 1, byte)
 """
 
 
 def begin_with_a_stall(program, member, mode):
     """To the view, the program gets its lock from the kernel only after the grant has been given up."""
-    lock = ["dust-shm", 120] if mode == "wal" else ["dust-database", 0x40000001]
+    lock = [3, 120] if mode == "wal" else [0, 0x40000001]
     program.sql("BEGIN IMMEDIATE")
     program.py(UNSEEN_LOCK, [*lock, False])
     member.script("BEGIN IMMEDIATE; ROLLBACK")

@@ -319,6 +319,34 @@ static void warn_of_mistakes(const struct launch_plan *plan)
     }
 }
 
+/* The program's SQLite tells the view of nothing but locks and pages. Other programs on the member still get the options. */
+static void warn_of_options_without_effect(const struct launch_plan *plan)
+{
+    static const struct {
+        const char *name, *usual, *why;
+    } options[] = {
+        {"transactions", "deferred",
+            "dust cannot tell there that a read begins a transaction. Make the program use BEGIN IMMEDIATE"},
+        {"speculative_reads", "0", "there a transaction always begins after the commit before it"},
+        {"statements", "off", "dust does not see its SQL, and records none"},
+    };
+    char name[OPTION_NAME_MAX];
+
+    for (size_t i = 0; plan->program.filter != NULL && i < sizeof options / sizeof options[0]; i++) {
+        const struct member_option *opt = option_named(options[i].name);
+        const char *value = plan->host.request->values[opt - option_table];
+        struct start_options given = {.bind = NULL}, usual = given;
+        struct err e;
+
+        if (value != NULL && option_parse(opt, FORM_FLAG, value, &given, &e) == DUST_OK &&
+            option_parse(opt, FORM_FLAG, options[i].usual, &usual, &e) == DUST_OK &&
+            option_get(opt, &given) != option_get(opt, &usual)) {
+            complain_warning(EXIT_OK, "%s has no effect on a program with its own SQLite: %s",
+                option_spelling(opt, FORM_FLAG, name), options[i].why);
+        }
+    }
+}
+
 int launch_plan_make(struct launch_plan *plan, const struct request *r)
 {
     int rv;
@@ -350,6 +378,7 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     plan->program.restarts = r->restart;
     plan->stays = plan->program.filter != NULL || plan->program.is_supervised;
     warn_of_mistakes(plan);
+    warn_of_options_without_effect(plan);
     launch_plan_visit_members(plan, REACH_EXPANSION, note_if_new, plan);
     plan->awaited = plan->new_database;
     if (plan->awaited == NULL && !plan->stays && has_imports(plan)) {

@@ -11,6 +11,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/libraries.h"
 #include "tools/run/own_sqlite.h"
+#include "tools/view/beacon.h"
 
 /* As execvp looks for it. */
 static int find_program(const char *name, char out[PATH_MAX])
@@ -101,6 +102,10 @@ static int choose_way(struct program *program, bool has_own_sqlite)
 
     if ((has_own_sqlite || traits.has_own_sqlite) && !is_privileged(program->path)) {
         if (filter_make(&filter, &e) == DUST_OK && filter_try(&filter, &e) == DUST_OK) {
+            char first[16];
+
+            snprintf(first, sizeof first, "%d", filter.first);
+            setenv(FIRST_DESCRIPTOR_VARIABLE, first, 1); /* without it, reads are only slower */
             program->filter = &filter;
             return choose_library(program, "libdust-retry.so");
         }

@@ -270,6 +270,15 @@ bool caller_has_lock(const struct caller *c, int fd)
     return has_lock;
 }
 
+bool caller_may_write_through(const struct caller *c, int fd)
+{
+    char *line = find_descriptor_line(c, fd, "flags:");
+    bool may_write = line == NULL || (strtol(line + strlen("flags:"), NULL, 8) & O_ACCMODE) != O_RDONLY;
+
+    free(line);
+    return may_write;
+}
+
 static int64_t add_descriptor(const struct caller *c, int own, int fd, bool closes_on_exec)
 {
     struct seccomp_notif_addfd add = {.id = c->id,
@@ -282,13 +291,13 @@ static int64_t add_descriptor(const struct caller *c, int own, int fd, bool clos
     return added >= 0 ? added : -errno;
 }
 
-/* The ranges may lie above the caller's soft limit on open files, which only matters when a descriptor is made. */
-static int64_t add_high_descriptor(const struct caller *c, int own, int fd, bool closes_on_exec)
+/* The number may lie above the caller's soft limit on open files, which only matters when a descriptor is made. */
+int64_t caller_give(const struct caller *c, int own, int fd, bool closes_on_exec)
 {
     int64_t answer = add_descriptor(c, own, fd, closes_on_exec);
     struct rlimit limit;
 
-    if (answer == -EBADF && identity_limit_files(c->thread, NULL, &limit) &&
+    if (answer == -EBADF && fd >= 0 && identity_limit_files(c->thread, NULL, &limit) &&
         identity_limit_files(c->thread, &(struct rlimit){limit.rlim_max, limit.rlim_max}, NULL)) {
         answer = add_descriptor(c, own, fd, closes_on_exec);
         identity_limit_files(c->thread, &limit, NULL);
@@ -296,25 +305,13 @@ static int64_t add_high_descriptor(const struct caller *c, int own, int fd, bool
     return answer == -EBADF ? -EMFILE : answer;
 }
 
-/* The kernel would silently replace a descriptor that is in use. The program's own come from below. */
-int64_t caller_give(const struct caller *c, int own, int first, int count, bool closes_on_exec)
+pid_t caller_process(const struct caller *c)
 {
-    struct stat st;
+    char *line = find_line(c, "status", "Tgid:\t");
+    pid_t process = line != NULL ? (pid_t)strtol(strrchr(line, '\t'), NULL, 10) : 0;
 
-    if (count == 0) {
-        return add_descriptor(c, own, -1, closes_on_exec);
-    }
-    for (int fd = first + count - 1; fd >= first; fd--) {
-        if (!caller_stat(c, fd, &st) && errno == ENOENT) {
-            return add_high_descriptor(c, own, fd, closes_on_exec);
-        }
-    }
-    return -EMFILE;
-}
-
-bool caller_replace(const struct caller *c, int own, int fd)
-{
-    return add_high_descriptor(c, own, fd, true) == fd;
+    free(line);
+    return process;
 }
 
 bool caller_has_dust(const struct caller *c)

@@ -45,15 +45,16 @@ bool caller_resolve(const struct caller *c, int dirfd, char path[PATH_MAX]);
 bool caller_stat(const struct caller *c, int fd, struct stat *out);
 bool caller_offset(const struct caller *c, int fd, uint64_t *out);
 
-/* Has the caller locked any part of the file through this descriptor? */
+/* Has the caller locked any part of the file through this descriptor? May it write through it? */
 bool caller_has_lock(const struct caller *c, int fd);
+bool caller_may_write_through(const struct caller *c, int fd);
 
-/* Gives the caller a copy of `own`, as the highest free one of `count` descriptors from `first` on, or as its lowest free
- * one if `count` is 0. Returns an answer. One thread at a time. */
-int64_t caller_give(const struct caller *c, int own, int first, int count, bool closes_on_exec);
+/* Puts a copy of `own` at this number, whatever is there, or at the caller's lowest free one if that is -1. Returns an
+ * answer. */
+int64_t caller_give(const struct caller *c, int own, int fd, bool closes_on_exec);
 
-/* Puts a copy of `own` in place of the caller's descriptor. */
-bool caller_replace(const struct caller *c, int own, int fd);
+/* The id of its process, or 0. */
+pid_t caller_process(const struct caller *c);
 
 /* Has its process loaded libdust.so? */
 bool caller_has_dust(const struct caller *c);

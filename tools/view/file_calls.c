@@ -1,16 +1,16 @@
 #include "tools/view/file_calls.h"
 
 #include <errno.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/view/beacon.h"
 #include "tools/view/fail_closed.h"
 #include "tools/view/real_file.h"
-#include "tools/view/wal_index.h"
+#include "tools/view/sqlite_file.h"
 
-#define TRANSFER_MAX 65536U /* SQLite's largest page */
-#define HEADER_BYTES 100U
-#define SIBLINGS_MAX 64
+#define ALL_BYTES ((uint64_t)INT64_MAX)
 
 struct target {
     struct shown *shown;
@@ -41,14 +41,14 @@ static int64_t reply(struct shown_list *list, const struct caller *c, uint64_t a
 
 /* ---- locks ---- */
 
-/* Readers make two of these calls for each transaction, so theirs pass without a look at the descriptor, unless there
- * are several views. */
-static bool is_readers_lock(struct shown_list *list, const struct caller *c, const struct flock *lock)
+/* In a static program, readers make two of these calls for each transaction. So theirs pass without a look at the
+ * descriptor, unless there are several views. */
+static bool passes_as_readers_lock(struct shown_list *list, const struct caller *c, const struct flock *lock)
 {
     struct target t;
 
-    if (filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_INDEX || lock->l_start == WAL_LOCK_IN_USE ||
-        lock->l_start < (lock->l_type == F_WRLCK ? WAL_LOCK_READ_1 : WAL_LOCK_READ_0)) {
+    if (filter_range_of(list->settings.filter, (int)c->args[0]) != RANGE_INDEX || !lock_is_on_read_marks(lock) ||
+        list->has_confirmed_reads) {
         return false;
     }
     if (lock->l_type != F_RDLCK) {
@@ -61,158 +61,228 @@ static bool is_readers_lock(struct shown_list *list, const struct caller *c, con
     if (t.shown == NULL) {
         return false;
     }
-    if (t.shown->view != NULL) {
-        view_catch_up(t.shown->view, c->thread);
-    }
+    view_catch_up(t.shown->view, c->thread);
     shown_put(t.shown);
     return true;
 }
 
-static int64_t on_lock(struct shown_list *list, const struct caller *c, struct target t, struct flock lock)
+static bool has_lock(struct view *v, const struct caller *c)
 {
-    int command = (int)c->args[1], error;
-
-    /* Recent SQLite versions leave WAL mode only if no other process uses the WAL index, so the view hides its own lock
-     * from them. A connection that is opening the index makes the same call, but holds no lock yet, and gets the true
-     * answer. The lock on the database file keeps other connections out. */
-    if (command == F_GETLK && t.file == VIEW_INDEX && lock.l_start == WAL_LOCK_IN_USE &&
-        caller_has_lock(c, (int)c->args[0])) {
-        lock.l_type = F_UNLCK;
-        return reply(list, c, c->args[2], &lock, sizeof lock);
-    }
-    if (command == F_GETLK) { /* with RESERVED held, SQLite does not take a checkpoint's journal for a hot one */
-        lock.l_type = F_WRLCK;
-        return t.file != VIEW_DATABASE ? ANSWER_PASS : reply(list, c, c->args[2], &lock, sizeof lock);
-    }
-    error = view_lock(t.shown->view, t.file, &lock);
-    return error == 0 ? ANSWER_PASS : -error;
+    return view_confirms_reads(v) ? view_knows_locker(v, c) : caller_has_lock(c, (int)c->args[0]);
 }
 
-static int64_t on_fcntl(struct shown_list *list, const struct caller *c)
+static int64_t test_lock(struct shown_list *list, const struct caller *c, struct target t, struct flock lock)
 {
-    int command = (int)c->args[1];
+    int error = 0;
+
+    if (t.file == VIEW_INDEX && lock.l_start == WAL_LOCK_IN_USE && has_lock(t.shown->view, c)) {
+        /* Recent SQLite versions leave WAL mode only if no other process uses the WAL index, so the view hides its own
+         * lock from them. A connection that is opening the index makes the same call, but holds no lock yet, and gets the
+         * true answer. The lock on the database file keeps other connections out. */
+        lock.l_type = F_UNLCK;
+    } else if (t.file == VIEW_DATABASE && lock.l_start == LOCK_BYTE_RESERVED) {
+        lock.l_type = F_WRLCK; /* so that SQLite does not take the journal of the member's checkpoint for a hot one */
+    } else if (view_confirms_reads(t.shown->view)) {
+        error = view_test_lock(t.shown->view, c, t.file, &lock);
+    } else {
+        return ANSWER_PASS;
+    }
+    return error == 0 ? reply(list, c, c->args[2], &lock, sizeof lock) : -error;
+}
+
+static int64_t on_lock(struct shown_list *list, const struct caller *c, bool is_test)
+{
     struct flock lock;
     struct target t;
     int64_t answer;
 
-    if (command != F_SETLK && command != F_SETLKW && command != F_GETLK) {
-        return ANSWER_PASS; /* a write without a lock that the view has seen is refused */
-    }
     if (!caller_read(c, c->args[2], &lock, sizeof lock)) {
         return errno == EFAULT ? -EFAULT : fail_closed(list, c, errno);
     }
-    if (is_readers_lock(list, c, &lock)) {
+    if (!is_test && passes_as_readers_lock(list, c, &lock)) {
         return ANSWER_PASS;
     }
     answer = identify(list, c, (int)c->args[0], &t);
     if (t.shown == NULL) {
         return answer;
     }
-    answer = on_lock(list, c, t, lock);
+    answer = is_test ? test_lock(list, c, t, lock) : view_lock(t.shown->view, c, t.file, &lock);
     shown_put(t.shown);
     return answer;
 }
 
 /* ---- data ---- */
 
-bool file_calls_has_open(struct shown_list *list, const struct caller *c, const struct shown *s, enum range range)
-{
-    int end = filter_range_start(list->settings.filter, range + 1);
-
-    for (int fd = end - 1; fd >= end - SIBLINGS_MAX; fd--) {
-        struct target t;
-        int64_t answer = identify(list, c, fd, &t);
-        bool is_open = t.shown == s || answer == -EIO;
-
-        shown_put(t.shown);
-        if (is_open) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* A program may load dust after it has opened the database. dust then reads the header, and needs the real file. */
-static bool hand_back(struct shown_list *list, const struct caller *c, const struct shown *s)
+static bool hand_back(const struct caller *c, const struct shown *s)
 {
-    return caller_has_dust(c) && !file_calls_has_open(list, c, s, RANGE_LOG) &&
-           real_file_give(c, s->path, (int)c->args[0], true) >= 0;
+    return caller_has_dust(c) && view_count_open(s->view, c, VIEW_WAL, 1) == 0 &&
+           view_count_open(s->view, c, VIEW_JOURNAL, 1) == 0 && real_file_give(c, s->path, (int)c->args[0], true) >= 0;
 }
 
-static int64_t transfer(struct shown_list *list, const struct caller *c, struct target t)
+static bool find_offset(const struct caller *c, uint64_t *offset)
 {
-    uint8_t bytes[TRANSFER_MAX];
-    size_t n = c->args[2] < sizeof bytes ? (size_t)c->args[2] : sizeof bytes;
-    uint64_t offset = c->args[3];
-    int64_t answer;
+    *offset = c->args[3];
+    return (c->call != SYS_read && c->call != SYS_write) || caller_offset(c, (int)c->args[0], offset);
+}
 
-    if ((c->call == SYS_read || c->call == SYS_write) && !caller_offset(c, (int)c->args[0], &offset)) {
+static int64_t on_write(struct shown_list *list, const struct caller *c, struct target t)
+{
+    uint8_t bytes[PAGE_SIZE_MAX];
+    size_t n = c->args[2] < sizeof bytes ? (size_t)c->args[2] : sizeof bytes;
+    uint64_t offset;
+    int error;
+
+    if (!find_offset(c, &offset) || !caller_read(c, c->args[1], bytes, n)) {
         return fail_closed(list, c, errno);
     }
-    if (c->call == SYS_write || c->call == SYS_pwrite64) {
-        if (!caller_read(c, c->args[1], bytes, n)) {
-            return fail_closed(list, c, errno);
-        }
-        answer = -view_write(t.shown->view, t.file, bytes, n, offset);
-        return answer == 0 ? (int64_t)n : answer;
+    error = view_write(t.shown->view, c, t.file, bytes, n, offset);
+    return error == 0 ? (int64_t)n : -error;
+}
+
+/* Only the kernel can advance the offset. A SQLite that uses read() seeks each time, so it also works on a full disk. */
+static int64_t on_read(struct shown_list *list, const struct caller *c, struct target t)
+{
+    uint8_t bytes[PAGE_SIZE_MAX];
+    size_t n = (size_t)c->args[2];
+    uint64_t offset;
+    int64_t answer;
+
+    if (!find_offset(c, &offset)) {
+        return fail_closed(list, c, errno);
     }
-    if (offset == 0 && n <= HEADER_BYTES && hand_back(list, c, t.shown)) {
+    if ((offset == 0 && n == HEADER_BYTES && hand_back(c, t.shown)) ||
+        view_has_range(t.shown->view, offset, n, c->call == SYS_read)) {
         return ANSWER_PASS;
     }
-    answer = -view_read(t.shown->view, bytes, &n, offset);
-    if (answer == 0) {
-        answer = reply(list, c, c->args[1], bytes, n);
+    if (c->call == SYS_read && !caller_may_write_through(c, (int)c->args[0])) {
+        return -ENOSPC;
     }
+    n = n < sizeof bytes ? n : sizeof bytes;
+    answer = -view_read(t.shown->view, bytes, &n, offset);
+    answer = answer == 0 ? reply(list, c, c->args[1], bytes, n) : answer;
     return answer == 0 ? (int64_t)n : answer;
 }
 
-/* The real file's, with the view's size. SQLite compares it with what it finds at the path. */
+/* For a call that SQLite does not make, and that lets the caller read any part. */
+static int64_t pass_when_whole(const struct shown *s)
+{
+    return view_has_range(s->view, 0, ALL_BYTES, true) ? ANSWER_PASS : -ENOSPC;
+}
+
+/* The filter would not see the writes through the new descriptor. */
+static int64_t on_duplicate(const struct caller *c, struct target t)
+{
+    if (t.file != VIEW_DATABASE) {
+        return ANSWER_PASS;
+    }
+    return caller_may_write_through(c, (int)c->args[0]) ? -EPERM : pass_when_whole(t.shown);
+}
+
+/* After a refusal SQLite reads instead. */
+static int64_t on_map(const struct caller *c, const struct shown *s)
+{
+    bool may_write = (c->args[2] & PROT_WRITE) != 0 && (c->args[3] & MAP_TYPE) != MAP_PRIVATE;
+
+    return !may_write && view_has_range(s->view, 0, ALL_BYTES, false) ? ANSWER_PASS : -ENODEV;
+}
+
+/* The real file's, with the copy's size. SQLite compares it with what it finds at the path. For the device, see
+ * confirmed.h. */
 static int64_t describe(struct shown_list *list, const struct caller *c, const struct shown *s)
 {
-    uint64_t size = view_size(s->view);
     struct statx extended;
-    struct stat st;
+    struct stat st, copy;
 
+    if (fstat(view_descriptor(s->view, VIEW_DATABASE), &copy) != 0) {
+        return -errno;
+    }
     if (c->call == SYS_statx) {
         if (statx(AT_FDCWD, s->path, 0, (unsigned)c->args[3], &extended) != 0) {
             return -errno;
         }
-        extended.stx_size = size;
+        extended.stx_size = (uint64_t)copy.st_size;
         return reply(list, c, c->args[4], &extended, sizeof extended);
     }
     if (stat(s->path, &st) != 0) {
         return -errno;
     }
-    st.st_size = (off_t)size;
+    st.st_size = copy.st_size;
+    if (view_confirms_reads(s->view) && !view_knows_locker(s->view, c)) {
+        st.st_dev += (dev_t)(uint32_t)c->args[0] << 32;
+    }
     return reply(list, c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st);
 }
 
 static int64_t on_data(struct shown_list *list, const struct caller *c, struct target t)
 {
     switch (c->call) {
-    case SYS_mmap:
-        return -ENODEV; /* SQLite then reads instead */
+    case SYS_read:
+    case SYS_pread64:
+        return on_read(list, c, t);
+    case SYS_write:
+    case SYS_pwrite64:
+        return on_write(list, c, t);
     case SYS_fsync:
     case SYS_fdatasync:
-        return -view_sync(t.shown->view, t.file);
+        return -view_sync(t.shown->view, c, t.file);
     case SYS_ftruncate:
-        return -view_truncate(t.shown->view, t.file, c->args[1]);
+        return -view_truncate(t.shown->view, c, t.file, c->args[1]);
+    case SYS_fallocate:
+        return c->args[1] == 0 ? 0 : -EOPNOTSUPP; /* SQLite only allocates space */
+    case SYS_mmap:
+        return on_map(c, t.shown);
     case SYS_fstat:
     case SYS_newfstatat:
     case SYS_statx:
         return describe(list, c, t.shown);
+    case SYS_fcntl:
+        return (int)c->args[1] == F_GET_SHARED ? view_share(t.shown->view, c, (int)c->args[2]) : on_duplicate(c, t);
+    case SYS_readv:
+    case SYS_preadv:
+    case SYS_preadv2:
+        return pass_when_whole(t.shown);
+    case SYS_writev:
+    case SYS_pwritev:
+    case SYS_pwritev2:
+        return -EPERM;
     default:
-        return transfer(list, c, t);
+        return on_duplicate(c, t);
     }
+}
+
+static int64_t on_copy(struct shown_list *list, const struct caller *c, int from, int to)
+{
+    struct target t;
+    int64_t answer = identify(list, c, to, &t);
+
+    if (t.shown != NULL) {
+        answer = -EPERM;
+    } else if (answer == ANSWER_PASS && (answer = identify(list, c, from, &t)) == ANSWER_PASS && t.shown != NULL) {
+        answer = pass_when_whole(t.shown);
+    }
+    shown_put(t.shown);
+    return answer;
 }
 
 int64_t file_call(struct shown_list *list, const struct caller *c)
 {
+    int command = c->call == SYS_fcntl ? (int)c->args[1] : F_DUPFD;
     struct target t;
     int64_t answer;
 
-    if (c->call == SYS_fcntl) {
-        return on_fcntl(list, c);
+    if (command == F_GETLK || command == F_OFD_GETLK || command == F_SETLK || command == F_OFD_SETLK ||
+        command == F_SETLKW || command == F_OFD_SETLKW) {
+        return on_lock(list, c, command == F_GETLK || command == F_OFD_GETLK);
+    }
+    if (command != F_DUPFD && command != F_DUPFD_CLOEXEC && command != F_GET_SHARED) {
+        return ANSWER_PASS;
+    }
+    if (c->call == SYS_sendfile) {
+        return on_copy(list, c, (int)c->args[1], (int)c->args[0]);
+    }
+    if (c->call == SYS_splice || c->call == SYS_copy_file_range) {
+        return on_copy(list, c, (int)c->args[0], (int)c->args[2]);
     }
     answer = identify(list, c, (int)c->args[c->call == SYS_mmap ? 4 : 0], &t);
     if (t.shown == NULL) {

@@ -1,7 +1,7 @@
 /* file_calls - answers the program's calls on descriptors in the filter's ranges.
  *
  * Nothing is remembered about a descriptor. Each call looks up which file it leads to, so fork, exec and dup need no
- * care. SQLite seeks before every read and write, so these do not advance the offset. Any thread. */
+ * care. SQLite seeks before every write, so those do not advance the offset. Any thread. */
 #ifndef DUST_TOOLS_VIEW_FILE_CALLS_H
 #define DUST_TOOLS_VIEW_FILE_CALLS_H
 
@@ -10,8 +10,5 @@
 
 /* Returns an answer. */
 int64_t file_call(struct shown_list *list, const struct caller *c);
-
-/* Has the caller a file of this view open in that range? True also if it cannot be inspected. */
-bool file_calls_has_open(struct shown_list *list, const struct caller *c, const struct shown *s, enum range range);
 
 #endif

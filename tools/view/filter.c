@@ -18,13 +18,20 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "tools/view/beacon.h"
+#include "tools/view/sqlite_file.h"
+
 #ifndef SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
 #define SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV (1UL << 5)
 #endif
 
-#define RANGE_MAX 1024
-#define RANGE_MIN 16
-#define FIRST_RANGE 5 /* in lengths of a range, so that the three end at eight */
+#define BLOCK_MAX 1024
+#define BLOCK_MIN 16
+#define USUAL_BLOCKS 3
+#define USUAL_END 8 /* in blocks */
+#define MIDDLE_END 65536
+#define LIMIT_MAX 1048576 /* the kernel's table of descriptors grows with the highest number */
+#define DATABASES RANGES  /* for trap_range: both ranges of them */
 #define INSTEAD "Make the program load the extension libdust, or use a build of it that links the system's libsqlite3"
 
 #if defined(__x86_64__)
@@ -74,21 +81,55 @@ static void trap(struct compiler *c, long call, unsigned argument, uint32_t mask
     c->error = c->error != 0 ? c->error : -c->rule_add_array(c->ctx, SCMP_ACT_NOTIFY, (int)call, mask != 0, &test);
 }
 
+/* Traps the call if its argument is a descriptor in this range, and the test holds, unless that is NULL. */
+static void trap_range(struct compiler *c, const struct filter *f, long call, unsigned argument, enum range range,
+    const struct scmp_arg_cmp *test)
+{
+    uint32_t mask = ~(uint32_t)(f->block_size - 1) | (range == DATABASES ? RANGE_LOG : RANGE_INDEX);
+
+    for (int i = 0; i < f->n_blocks && c->error == 0; i++) {
+        struct scmp_arg_cmp tests[] = {
+            SCMP_CMP(argument, SCMP_CMP_MASKED_EQ, mask, (uint32_t)f->blocks[i] + range % RANGES),
+            test != NULL ? *test : SCMP_CMP(0, SCMP_CMP_EQ, 0)};
+
+        c->error = -c->rule_add_array(c->ctx, SCMP_ACT_NOTIFY, (int)call, test != NULL ? 2 : 1, tests);
+    }
+}
+
+struct call_argument {
+    long call;
+    unsigned argument;
+};
+
 static void trap_descriptors(struct compiler *c, const struct filter *f)
 {
     static const long changes[] = {SYS_write, SYS_pwrite64, SYS_ftruncate, SYS_fsync, SYS_fdatasync};
-    static const long looks[] = {SYS_read, SYS_pread64, SYS_fcntl, SYS_fstat, SYS_newfstatat, SYS_statx};
-    uint32_t mask = ~(uint32_t)(f->count - 1), database = (uint32_t)filter_range_start(f, RANGE_DATABASE);
+    static const struct call_argument on_databases[] = {
+        {SYS_fstat, 0}, {SYS_statx, 0}, {SYS_mmap, 4}, {SYS_fallocate, 0}, {SYS_writev, 0}, {SYS_pwritev, 0},
+        {SYS_pwritev2, 0}, {SYS_sendfile, 0}, {SYS_splice, 2}, {SYS_copy_file_range, 2}, {SYS_dup, 0}, {SYS_dup3, 0},
+#ifdef SYS_dup2
+        {SYS_dup2, 0}
+#endif
+    };
+    static const struct call_argument reads[] = {{SYS_read, 0}, {SYS_pread64, 0}, {SYS_readv, 0}, {SYS_preadv, 0},
+        {SYS_sendfile, 1}, {SYS_splice, 0}, {SYS_copy_file_range, 0}};
 
     for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
-        trap(c, changes[i], 0, mask, database);
-        trap(c, changes[i], 0, mask, (uint32_t)filter_range_start(f, RANGE_LOG));
+        trap_range(c, f, changes[i], 0, DATABASES, NULL);
+        trap_range(c, f, changes[i], 0, RANGE_LOG, NULL);
     }
-    for (size_t i = 0; i < sizeof looks / sizeof looks[0]; i++) {
-        trap(c, looks[i], 0, mask, database);
+    for (size_t i = 0; i < sizeof on_databases / sizeof on_databases[0]; i++) {
+        trap_range(c, f, on_databases[i].call, on_databases[i].argument, DATABASES, NULL);
     }
-    trap(c, SYS_mmap, 4, mask, database);
-    trap(c, SYS_fcntl, 0, mask, (uint32_t)filter_range_start(f, RANGE_INDEX));
+    for (size_t i = 0; i < sizeof reads / sizeof reads[0]; i++) {
+        trap_range(c, f, reads[i].call, reads[i].argument, RANGE_PARTIAL, NULL);
+    }
+    trap_range(c, f, SYS_read, 0, RANGE_DATABASE, &SCMP_A2(SCMP_CMP_EQ, HEADER_BYTES)); /* see hand_back */
+    trap_range(c, f, SYS_pread64, 0, RANGE_DATABASE, &SCMP_A2(SCMP_CMP_EQ, HEADER_BYTES));
+    trap_range(c, f, SYS_preadv2, 0, RANGE_PARTIAL, &SCMP_A5(SCMP_CMP_NE, UNTRAPPED));
+    trap_range(c, f, SYS_newfstatat, 0, DATABASES, &SCMP_A3(SCMP_CMP_NE, UNTRAPPED | AT_EMPTY_PATH));
+    trap_range(c, f, SYS_fcntl, 0, DATABASES, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
+    trap_range(c, f, SYS_fcntl, 0, RANGE_INDEX, &SCMP_A1(SCMP_CMP_NE, UNTRAPPED | F_SETLK));
 }
 
 /* Those for writing, and SQLite's. */
@@ -220,19 +261,52 @@ static int refuse(struct err *e, int error)
     return err_set(e, DUST_REFUSED, "%s (%s). " INSTEAD, why, strerror(error));
 }
 
+enum range filter_range_of(const struct filter *f, int fd)
+{
+    for (int i = 0; i < f->n_blocks; i++) {
+        if (fd >= f->blocks[i] && fd < f->blocks[i] + f->block_size) {
+            return range_by_number(fd);
+        }
+    }
+    return RANGE_NONE;
+}
+
+static void add_block(struct filter *f, int fd)
+{
+    if (filter_range_of(f, fd) == RANGE_NONE) {
+        f->blocks[f->n_blocks++] = fd - fd % f->block_size;
+    }
+}
+
+/* Most programs need only the first block. The higher ones are for those with thousands of descriptors. */
+static bool choose_blocks(struct filter *f)
+{
+    struct rlimit limit = {0};
+
+    getrlimit(RLIMIT_NOFILE, &limit);
+    *f =
+        (struct filter){.block_size = BLOCK_MAX, .limit = limit.rlim_max < LIMIT_MAX ? (int)limit.rlim_max : LIMIT_MAX};
+    while (f->block_size >= BLOCK_MIN && f->block_size * USUAL_END > f->limit) {
+        f->block_size /= 2;
+    }
+    f->first = (USUAL_END - USUAL_BLOCKS) * f->block_size;
+    for (int i = 1; i <= USUAL_BLOCKS; i++) {
+        add_block(f, (USUAL_END - i) * f->block_size);
+    }
+    if (f->limit > MIDDLE_END) {
+        add_block(f, MIDDLE_END - 1);
+    }
+    add_block(f, f->limit - f->block_size);
+    add_block(f, f->limit - 1);
+    return f->block_size >= BLOCK_MIN;
+}
+
 int filter_make(struct filter *f, struct err *e)
 {
     struct compiler c = {.error = 0};
-    struct rlimit limit = {0};
     int error;
 
-    getrlimit(RLIMIT_NOFILE, &limit);
-    *f = (struct filter){.count = RANGE_MAX};
-    while (f->count >= RANGE_MIN && (rlim_t)f->count * (FIRST_RANGE + RANGES) > limit.rlim_max) {
-        f->count /= 2;
-    }
-    f->first = FIRST_RANGE * f->count;
-    if (f->count < RANGE_MIN) {
+    if (!choose_blocks(f)) {
         return err_set(e, DUST_REFUSED, "the hard limit on open files is too low. Raise it with `ulimit -n 1024`");
     }
     if (!load(&c)) {

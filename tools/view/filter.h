@@ -1,7 +1,8 @@
 /* filter - the seccomp filter that hands a program's calls on its database to `dust run`.
  *
- * A filter sees only the numbers in a call. So the view's descriptors come from three ranges of high numbers, and other
- * reads and writes cost nothing. A descriptor of the program's own in these ranges works too, but more slowly. */
+ * A filter sees only the numbers in a call. So the view's descriptors come from a few blocks of high numbers, and other reads
+ * and writes cost nothing. The last block ends at the limit on open files. A descriptor of the program's own in a block works
+ * too, but more slowly. */
 #ifndef DUST_TOOLS_VIEW_FILTER_H
 #define DUST_TOOLS_VIEW_FILTER_H
 
@@ -9,12 +10,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "tools/view/range.h"
 #include "vfs/util/err.h"
 
-enum range { RANGE_DATABASE, RANGE_LOG, RANGE_INDEX, RANGES, RANGE_NONE = RANGES };
+#define FILTER_BLOCKS_MAX 6
 
 struct filter {
-    int first, count; /* the first descriptor of the first range, and the length of each */
+    int blocks[FILTER_BLOCKS_MAX]; /* the first descriptor of each, in the order in which they are used */
+    int n_blocks, block_size;
+    int first, limit; /* of all descriptors in them */
     struct sock_fprog usual;
     struct sock_fprog hiding; /* it also has every call that can tell whether a file exists */
 };
@@ -32,14 +36,6 @@ int filter_try(const struct filter *f, struct err *e);
  * then becomes this machine's number for the same call. */
 bool filter_translate(uint32_t architecture, long *call);
 
-static inline int filter_range_start(const struct filter *f, enum range range)
-{
-    return f->first + (int)range * f->count;
-}
-
-static inline enum range filter_range_of(const struct filter *f, int fd)
-{
-    return fd >= f->first && fd < filter_range_start(f, RANGES) ? (enum range)((fd - f->first) / f->count) : RANGE_NONE;
-}
+enum range filter_range_of(const struct filter *f, int fd);
 
 #endif

@@ -10,7 +10,6 @@
 #include "tools/common/member_path.h"
 #include "tools/common/unused.h"
 #include "tools/view/fail_closed.h"
-#include "tools/view/file_calls.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
 #include "vfs/util/patterns.h"
@@ -117,30 +116,6 @@ static int64_t refuse_writing(struct shown_list *list, const struct caller *c, c
     return -EACCES;
 }
 
-static int64_t give(
-    struct shown_list *list, const struct caller *c, const struct shown *s, enum view_file file, int flags)
-{
-    const struct filter *filter = list->settings.filter;
-    enum range range = file == VIEW_DATABASE ? RANGE_DATABASE : file == VIEW_INDEX ? RANGE_INDEX : RANGE_LOG;
-    char own[64];
-    int64_t answer;
-    int fd;
-
-    snprintf(own, sizeof own, "/proc/self/fd/%d", view_descriptor(s->view, file));
-    /* With an offset of its own. The view makes all writes to the WAL and the journal, so one that it misses fails. */
-    fd = open(own, (range == RANGE_LOG ? O_RDONLY : flags & O_ACCMODE) | O_CLOEXEC);
-    if (fd < 0) {
-        return -errno;
-    }
-    pthread_mutex_lock(&list->giving);
-    answer = file != VIEW_DATABASE || view_lend(fd)
-                 ? caller_give(c, fd, filter_range_start(filter, range), filter->count, true)
-                 : -errno;
-    pthread_mutex_unlock(&list->giving);
-    close(fd);
-    return answer;
-}
-
 static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
     bool is_new = access(path, F_OK) != 0 || unused_is_marked(path);
@@ -165,7 +140,7 @@ static int64_t open_database(struct shown_list *list, const struct caller *c, co
         caller_take_ownership(c, path);
     }
     unused_unmark(path);
-    answer = s->view != NULL ? give(list, c, s, VIEW_DATABASE, flags) : ANSWER_PASS;
+    answer = shown_lend(list, s, c, VIEW_DATABASE, flags);
     shown_put(s);
     return answer;
 }
@@ -192,9 +167,9 @@ static int64_t open_beside_real_file(struct shown_list *list, const struct calle
 }
 
 /* A process that has loaded dust uses the real file, unless it had opened the view's before. `s` may be NULL. */
-static bool uses_view(struct shown_list *list, const struct caller *c, const struct shown *s)
+static bool uses_view(const struct caller *c, const struct shown *s)
 {
-    return s != NULL && s->view != NULL && (!caller_has_dust(c) || file_calls_has_open(list, c, s, RANGE_DATABASE));
+    return s != NULL && (!caller_has_dust(c) || view_count_open(s->view, c, VIEW_DATABASE, 1) != 0);
 }
 
 /* `path` is the database's. */
@@ -204,12 +179,12 @@ static int64_t open_part(
     struct shown *s = shown_at(list, path);
     int64_t answer;
 
-    if (!uses_view(list, c, s)) {
+    if (!uses_view(c, s)) {
         answer = open_beside_real_file(list, c, path, flags);
     } else if (!caller_may_write(c, path, false)) {
         answer = refuse_writing(list, c, path, flags);
     } else {
-        answer = give(list, c, s, file, flags);
+        answer = shown_lend(list, s, c, file, flags);
     }
     shown_put(s);
     return answer;
@@ -324,8 +299,8 @@ int64_t path_call_unlink(struct shown_list *list, const struct caller *c, int di
         return ANSWER_PASS;
     }
     s = shown_at(list, text);
-    if (uses_view(list, c, s)) {
-        answer = caller_may_write(c, text, false) ? -view_remove(s->view, file) : -EACCES;
+    if (uses_view(c, s)) {
+        answer = caller_may_write(c, text, false) ? -view_remove(s->view, c, file) : -EACCES;
     } else if (caller_has_dust(c)) {
         answer = ANSWER_PASS;
     }

@@ -24,13 +24,7 @@ static void *give(void *arg)
                   ? (int)syscall(SYS_openat, AT_FDCWD, g->path, O_RDONLY | O_CLOEXEC)
                   : -1;
 
-    if (own < 0) {
-        g->answer = -errno;
-    } else if (g->fd < 0) {
-        g->answer = caller_give(g->caller, own, 0, 0, g->closes_on_exec);
-    } else {
-        g->answer = caller_replace(g->caller, own, g->fd) ? g->fd : -EBADF;
-    }
+    g->answer = own < 0 ? -errno : caller_give(g->caller, own, g->fd, g->closes_on_exec);
     return NULL;
 }
 

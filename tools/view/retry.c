@@ -1,4 +1,5 @@
-/* libdust-retry - repeats the trapped calls that a signal has interrupted, in a dynamically linked program.
+/* libdust-retry - stands between a dynamically linked program and the calls that `dust run` traps. It lets a reader's calls
+ * go past the filter (shortcut.h), and repeats the others if a signal has interrupted them.
  *
  * Until `dust run` has received a trapped call, a signal handler without SA_RESTART makes it fail with EINTR. It has had no
  * effect then. These calls never do that on a local file, so programs do not expect it: SQLite would keep a lock for good
@@ -8,59 +9,76 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/view/shortcut.h"
+
 #define EXPORT __attribute__((visibility("default")))
 
 /* Opening a pipe or a device may really wait, and a program may count on a signal to end that. */
 static bool opens_at_once(int dirfd, const char *path)
 {
+    int saved = errno;
     struct stat st;
-    bool is_special = syscall(SYS_newfstatat, dirfd, path, &st, 0) == 0 && !S_ISREG(st.st_mode);
+    bool is_special = syscall(SYS_newfstatat, dirfd, path, &st, 0) == 0 && !S_ISREG(st.st_mode) &&
+                      !(S_ISCHR(st.st_mode) && st.st_rdev >> 8 == 1); /* /dev/null and its like */
 
-    errno = EINTR;
+    errno = saved;
     return !is_special;
 }
 
-static bool never_waits(int command)
-{
-    return command != F_SETLKW && command != F_OFD_SETLKW;
-}
+#define LOCK shortcut_fcntl(fd, command, a), (command != F_SETLKW && command != F_OFD_SETLKW)
+#define STAT shortcut_fstat(fd, out), true
+#define READ shortcut_pread(fd, out, n, offset, &result), false
+#define ALWAYS false, true
+#define OPEN(dirfd) false, opens_at_once(dirfd, path)
 
-/* The name, the result's type and its value on failure, the parameters, the arguments, and when to repeat it. Every
- * argument is passed on as the register that it came in, so the optional ones need no care. */
+/* The name, the result's type and its value on failure, the parameters, the arguments, a shortcut, and when to repeat it.
+ * Every argument is passed on as the register that it came in, so the optional ones need no care. */
 /* clang-format off */
-#define INTERPOSED(X)                                                                                                  \
-    X(fcntl, int, -1, (int fd, int command, long a), (fd, command, a), never_waits(command))                           \
-    X(fcntl64, int, -1, (int fd, int command, long a), (fd, command, a), never_waits(command))                         \
-    X(fsync, int, -1, (int fd), (fd), true)                                                                            \
-    X(fdatasync, int, -1, (int fd), (fd), true)                                                                        \
-    X(fstat, int, -1, (int fd, void *out), (fd, out), true)                                                            \
-    X(fstat64, int, -1, (int fd, void *out), (fd, out), true)                                                          \
-    X(__fxstat, int, -1, (int a, int fd, void *out), (a, fd, out), true)                                               \
-    X(__fxstat64, int, -1, (int a, int fd, void *out), (a, fd, out), true)                                             \
-    X(stat, int, -1, (const char *path, void *out), (path, out), true)                                                 \
-    X(stat64, int, -1, (const char *path, void *out), (path, out), true)                                               \
-    X(lstat, int, -1, (const char *path, void *out), (path, out), true)                                                \
-    X(lstat64, int, -1, (const char *path, void *out), (path, out), true)                                              \
-    X(__xstat64, int, -1, (int a, const char *path, void *out), (a, path, out), true)                                  \
-    X(__lxstat64, int, -1, (int a, const char *path, void *out), (a, path, out), true)                                 \
-    X(access, int, -1, (const char *path, int a), (path, a), true)                                                     \
-    X(unlink, int, -1, (const char *path), (path), true)                                                               \
-    X(unlinkat, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), true)                                 \
-    X(rename, int, -1, (const char *a, const char *b), (a, b), true)                                                   \
-    X(renameat, int, -1, (int a, const char *b, int c, const char *d), (a, b, c, d), true)                             \
-    X(renameat2, int, -1, (int a, const char *b, int c, const char *d, int e), (a, b, c, d, e), true)                  \
-    X(open, int, -1, (const char *path, int a, int b), (path, a, b), opens_at_once(AT_FDCWD, path))                    \
-    X(open64, int, -1, (const char *path, int a, int b), (path, a, b), opens_at_once(AT_FDCWD, path))                  \
-    X(openat, int, -1, (int dirfd, const char *path, int a, int b), (dirfd, path, a, b), opens_at_once(dirfd, path))   \
-    X(openat64, int, -1, (int dirfd, const char *path, int a, int b), (dirfd, path, a, b), opens_at_once(dirfd, path)) \
-    X(fopen, FILE *, NULL, (const char *path, const char *mode), (path, mode), opens_at_once(AT_FDCWD, path))          \
-    X(fopen64, FILE *, NULL, (const char *path, const char *mode), (path, mode), opens_at_once(AT_FDCWD, path))
+#define REPEATED(X)                                                                                                    \
+    X(fcntl, int, -1, (int fd, int command, long a), (fd, command, a), LOCK)                                           \
+    X(fcntl64, int, -1, (int fd, int command, long a), (fd, command, a), LOCK)                                         \
+    X(fstat, int, -1, (int fd, void *out), (fd, out), STAT)                                                            \
+    X(fstat64, int, -1, (int fd, void *out), (fd, out), STAT)                                                          \
+    X(__fxstat, int, -1, (int a, int fd, void *out), (a, fd, out), STAT)                                               \
+    X(__fxstat64, int, -1, (int a, int fd, void *out), (a, fd, out), STAT)                                             \
+    X(pread, ssize_t, -1, (int fd, void *out, size_t n, off_t offset), (fd, out, n, offset), READ)                     \
+    X(pread64, ssize_t, -1, (int fd, void *out, size_t n, off_t offset), (fd, out, n, offset), READ)                   \
+    X(fsync, int, -1, (int fd), (fd), ALWAYS)                                                                          \
+    X(fdatasync, int, -1, (int fd), (fd), ALWAYS)                                                                      \
+    X(unlink, int, -1, (const char *path), (path), ALWAYS)                                                             \
+    X(unlinkat, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), ALWAYS)                               \
+    X(remove, int, -1, (const char *path), (path), ALWAYS)                                                             \
+    X(rename, int, -1, (const char *a, const char *b), (a, b), ALWAYS)                                                 \
+    X(renameat, int, -1, (int a, const char *b, int c, const char *d), (a, b, c, d), ALWAYS)                           \
+    X(renameat2, int, -1, (int a, const char *b, int c, const char *d, int e), (a, b, c, d, e), ALWAYS)                \
+    X(creat, int, -1, (const char *path, int a), (path, a), OPEN(AT_FDCWD))                                            \
+    X(creat64, int, -1, (const char *path, int a), (path, a), OPEN(AT_FDCWD))                                          \
+    X(open, int, -1, (const char *path, int a, int b), (path, a, b), OPEN(AT_FDCWD))                                   \
+    X(open64, int, -1, (const char *path, int a, int b), (path, a, b), OPEN(AT_FDCWD))                                 \
+    X(__open_2, int, -1, (const char *path, int a), (path, a), OPEN(AT_FDCWD))                                         \
+    X(__open64_2, int, -1, (const char *path, int a), (path, a), OPEN(AT_FDCWD))                                       \
+    X(openat, int, -1, (int dirfd, const char *path, int a, int b), (dirfd, path, a, b), OPEN(dirfd))                  \
+    X(openat64, int, -1, (int dirfd, const char *path, int a, int b), (dirfd, path, a, b), OPEN(dirfd))                \
+    X(__openat_2, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), OPEN(dirfd))                        \
+    X(__openat64_2, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), OPEN(dirfd))                      \
+    X(fopen, FILE *, NULL, (const char *path, const char *mode), (path, mode), OPEN(AT_FDCWD))                         \
+    X(fopen64, FILE *, NULL, (const char *path, const char *mode), (path, mode), OPEN(AT_FDCWD))
+
+/* These functions of the C library open or remove a file themselves, and most cannot be repeated. So signals wait for them.
+ * Each has up to five arguments and a result, all in registers. The second column says when it is sure to return soon. */
+#define UNINTERRUPTED(X)                                                                                               \
+    X(mkstemp, true) X(mkstemp64, true) X(mkstemps, true) X(mkstemps64, true)                                          \
+    X(mkostemp, true) X(mkostemp64, true) X(mkostemps, true) X(mkostemps64, true)                                      \
+    X(tmpfile, true) X(tmpfile64, true) X(shm_open, true) X(shm_unlink, true) X(sem_open, true) X(sem_unlink, true)    \
+    X(posix_openpt, true) X(openpty, true)                                                                             \
+    X(freopen, opens_at_once(AT_FDCWD, a)) X(freopen64, opens_at_once(AT_FDCWD, a))
 /* clang-format on */
 
 static void *resolve(void *_Atomic *next, const char *name)
@@ -71,29 +89,67 @@ static void *resolve(void *_Atomic *next, const char *name)
     return *next;
 }
 
+static long call_uninterrupted(void *function, bool is_brief, void *const arguments[5])
+{
+    long (*next)(void *, ...) = (long (*)(void *, ...))function;
+    sigset_t all, before;
+    long result;
+    int error;
+
+    sigemptyset(&all);
+    if (is_brief) {
+        sigfillset(&all);
+    }
+    sigprocmask(SIG_BLOCK, &all, &before);
+    result = next(arguments[0], arguments[1], arguments[2], arguments[3], arguments[4]);
+    error = errno;
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    errno = error;
+    return result;
+}
+
 /* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are types and lists */
-#define DEFINE(name, type, failure, parameters, arguments, repeats)                                                    \
+#define DEFINE_REPEATED(...) DEFINE_WITH(__VA_ARGS__)
+#define DEFINE_WITH(name, type, failure, parameters, arguments, shortcut, repeats)                                     \
     static void *_Atomic next_##name;                                                                                  \
     EXPORT type retry_##name parameters __asm__(#name);                                                                \
     type retry_##name parameters                                                                                       \
     {                                                                                                                  \
         type(*next) parameters = (type(*) parameters)resolve(&next_##name, #name);                                     \
-        type result = failure;                                                                                         \
+        type result = 0;                                                                                               \
                                                                                                                        \
+        if (shortcut) {                                                                                                \
+            return result;                                                                                             \
+        }                                                                                                              \
         if (next == NULL) {                                                                                            \
             errno = ENOSYS;                                                                                            \
+            return failure;                                                                                            \
         }                                                                                                              \
-        while (next != NULL && (result = next arguments) == failure && errno == EINTR && (repeats)) {                  \
+        while ((result = next arguments) == failure && errno == EINTR && (repeats)) {                                  \
         }                                                                                                              \
         return result;                                                                                                 \
     }
-INTERPOSED(DEFINE)
+REPEATED(DEFINE_REPEATED)
+
+#define DEFINE_UNINTERRUPTED(name, is_brief)                                                                           \
+    static void *_Atomic next_##name;                                                                                  \
+    EXPORT long retry_##name(void *a, void *b, void *c, void *d, void *e) __asm__(#name);                              \
+    long retry_##name(void *a, void *b, void *c, void *d, void *e)                                                     \
+    {                                                                                                                  \
+        if (resolve(&next_##name, #name) == NULL) {                                                                    \
+            errno = ENOSYS;                                                                                            \
+            return -1;                                                                                                 \
+        }                                                                                                              \
+        return call_uninterrupted(next_##name, is_brief, (void *const[]){a, b, c, d, e});                              \
+    }
+UNINTERRUPTED(DEFINE_UNINTERRUPTED)
 /* NOLINTEND(bugprone-macro-parentheses) */
 
 /* dlsym() is not safe in a signal handler. */
 __attribute__((constructor)) static void resolve_early(void)
 {
 #define RESOLVE(name, ...) resolve(&next_##name, #name);
-    INTERPOSED(RESOLVE)
+    REPEATED(RESOLVE)
+    UNINTERRUPTED(RESOLVE)
     dlerror();
 }

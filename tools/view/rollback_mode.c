@@ -1,209 +1,345 @@
-/* The view with a rollback journal, for a program that asks for one.
+/* The view with a rollback journal: for a new database, as with a plain file, and for a program that asks for one.
  *
- * The base is the only version, and moves when no connection holds SHARED. A writer whose base is out of date gets
- * SQLITE_BUSY for RESERVED, lets go of it and tries again. Writes go straight into the member's transaction. The journal
- * is a private file that only the program reads.
+ * The copy is the only version, and moves when no connection holds SHARED. A writer whose version is out of date gets
+ * SQLITE_BUSY for RESERVED, lets go of it and tries again. Writes go into the copy and into the member's transaction. If that
+ * does not commit, the view puts the old pages back itself. The journal is a private file that only the program reads.
  *
- * A transaction is complete when SQLite has written all its pages, which always include page 1 with a new change counter.
- * A rollback puts the old counter back. What SQLite does next depends on its settings: it flushes the file, or ends the
- * journal, or only lowers its lock. The first of these commits, and SQLite reports the failure of each.
+ * After its last write SQLite flushes the file, or ends the journal, or only lowers its lock, depending on its settings. The
+ * first of these commits, and SQLite reports the failure of each. A rollback makes the same calls, but leaves the change
+ * counter as it was. With locking_mode=EXCLUSIVE only the first transaction advances that counter. The later ones have no
+ * grant, and are committed in any case: after a rollback they change nothing.
  *
- * With locking_mode=EXCLUSIVE, no journal file and no flush, SQLite makes no call at all after its last write. The view
- * then commits when the file is closed. If another transaction or the program's end comes first, it says what is lost.
- *
- * The transaction that leaves WAL mode changes only the header. It stays in the view, so it needs no majority and
- * conflicts with nothing. */
+ * The transaction that leaves WAL mode changes only the header. It stays in the view, so it needs no majority and conflicts
+ * with nothing. The member's file has no journal mode, so a note in the data directory keeps it for the next view. */
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "tools/view/byte_lock.h"
+#include "tools/view/pager_probe.h"
 #include "tools/view/view_impl.h"
+#include "vfs/format/mark.h"
 #include "vfs/util/bytes.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+
+/* ---- the mode ---- */
+
+bool rollback_mode_was_chosen(const char *path)
+{
+    return access(DATA_FILE(path, DATA_ROLLBACK_MODE), F_OK) == 0;
+}
+
+static void set_form(struct view *v, struct header_form form)
+{
+    view_set_form(v, form);
+    if (form.is_wal) {
+        unlink(DATA_FILE(v->path, DATA_ROLLBACK_MODE));
+    } else if (!v->is_mode_noted) {
+        int fd = ownership_open(DATA_FILE(v->path, DATA_ROLLBACK_MODE), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC);
+
+        if (fd >= 0) {
+            close(fd);
+        }
+    }
+    v->is_mode_noted = !form.is_wal;
+}
+
+/* The program's page may be older than the version that is shown. The counter that it sees next makes it empty its cache. */
+int rollback_mode_enter(struct view *v, const uint8_t *header)
+{
+    int error = v->state < VIEW_ACQUIRING && view_is_locked_exclusively(v) ? copy_update(&v->copy) : EIO;
+
+    error = error == 0 ? copy_mark(&v->copy, 0, HEADER_BYTES, false) : error;
+    if (error != 0) {
+        return error;
+    }
+    v->is_exclusive = false;
+    set_form(v, (struct header_form){.counter_offset = header_change_counter(header) + 1 - v->facts.counter});
+    return copy_update(&v->copy);
+}
+
+/* ---- the commits of others ---- */
+
+struct changes {
+    struct block_set sectors;
+    bool is_incomplete;
+};
+
+#define SECTOR_BYTES 4096U
+
+static void note_change(void *ctx, uint64_t offset, uint64_t length)
+{
+    struct changes *c = ctx;
+
+    if (!block_set_add(&c->sectors, offset / SECTOR_BYTES, (offset + length + SECTOR_BYTES - 1) / SECTOR_BYTES)) {
+        c->is_incomplete = true;
+    }
+}
+
+/* Space comes first, so that a full disk leaves the old version readable. */
+static int mark_changes(struct view *v, struct dfile *newest, uint64_t size)
+{
+    struct changes c = {.is_incomplete = false};
+    int error;
+
+    if (size > v->facts.size &&
+        fallocate(v->copy.fd, FALLOC_FL_KEEP_SIZE, (off_t)v->facts.size, (off_t)(size - v->facts.size)) != 0 &&
+        errno == ENOSPC) {
+        return ENOSPC;
+    }
+    copy_compare(&v->copy, newest, size, note_change, &c);
+    error = c.is_incomplete ? ENOMEM : 0;
+    for (uint64_t i = 0; i < UINT64_MAX && error == 0; i = block_set_next(&c.sectors, i + 1, UINT64_MAX)) {
+        error = copy_mark(&v->copy, i * SECTOR_BYTES, SECTOR_BYTES, false);
+    }
+    block_set_free(&c.sectors);
+    return error;
+}
+
+static bool update_copy(struct view *v, int error)
+{
+    struct err e;
+
+    error = error == 0 ? copy_update(&v->copy) : error;
+    if (error != 0) {
+        err_sys(&e, error, "cannot bring the program's copy of the database up to date");
+        view_complain(v, 0, e.text);
+    }
+    return error == 0;
+}
+
+/* If the update fails half-way, the mode's settle function keeps readers out until it succeeds. */
+bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_facts facts)
+{
+    int error;
+
+    if (!byte_lock(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED)) {
+        return false;
+    }
+    error = mark_changes(v, newest, facts.size);
+    if (error == 0) {
+        view_set_shown(v, newest, facts);
+    }
+    if (error == 0 && v->form.is_wal) { /* see change_page_size */
+        wal_reset(v);
+        v->is_exclusive = true;
+        view_set_form(v, (struct header_form){.is_wal = facts.size != 0, .counter_offset = v->form.counter_offset});
+    }
+    if (update_copy(v, error)) {
+        v->is_exclusive = false;
+    }
+    byte_lock(v->fds[VIEW_DATABASE], F_UNLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
+    return error == 0;
+}
+
+/* ---- the end of a transaction ---- */
 
 static bool is_reserved(const struct view *v)
 {
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_RESERVED, 1);
 }
 
-/* With base_mutex. */
-static void move_to(struct view *v, struct dfile *f, uint64_t size)
+/* Returns `error`. */
+static int drop_transaction(struct view *v, int error)
 {
-    view_set_shown(v, f);
-    view_set_base(v, f, size);
-}
-
-static bool is_being_read(const struct view *v)
-{
-    return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
-}
-
-/* A reader that locks after the check reads after the move, because both are under base_mutex. */
-static void catch_up(struct view *v)
-{
-    struct dfile *newest = member_api->is_newest(v->base) || is_being_read(v) ? NULL : view_pin_newest(v);
-    uint32_t page_size;
-    uint64_t size = newest != NULL ? view_measure(newest, &page_size) : 0;
-
-    pthread_mutex_lock(&v->base_mutex);
-    if (size != 0 && !is_being_read(v)) {
-        move_to(v, newest, size);
-    }
-    pthread_mutex_unlock(&v->base_mutex);
-    view_release(v, newest);
-}
-
-static bool is_complete(const struct view *v)
-{
-    return v->state == VIEW_WRITING && v->txn.has_header &&
-           header_change_counter(v->txn.header) != v->txn.parent_counter + v->counter_offset;
-}
-
-static bool awaits_any_call(const struct view *v)
-{
-    return is_complete(v) && !v->txn.has_journal;
-}
-
-void rollback_mode_abandon(struct view *v)
-{
-    if (!v->is_wal && awaits_any_call(v)) {
-        view_complain(v, 0,
-            "the program's last transaction was NOT stored. Either the program was killed while it committed, or it "
-            "uses PRAGMA locking_mode=EXCLUSIVE, which --builtin-sqlite does not support: configure it to use NORMAL");
-    }
     view_end(v, false);
+    v->is_undoing = error != 0;
+    if (copy_is_stale(&v->copy)) {
+        update_copy(v, 0);
+    }
+    return error;
 }
 
 /* One that has written has had its lock, however new the grant is. */
-static void end_if_writer_is_gone(struct view *v)
+bool rollback_mode_settle(struct view *v)
 {
-    if ((view_grant_is_old(v) || (v->state == VIEW_WRITING && v->txn.has_written)) && !is_reserved(v)) {
-        v->txn.has_lapsed = v->state == VIEW_WRITING && !v->txn.has_written;
-        rollback_mode_abandon(v);
+    if (v->state == VIEW_WRITING && (view_grant_is_old(v) || v->txn.has_written) && !is_reserved(v)) {
+        v->has_unused_grant = !v->txn.has_written;
+        drop_transaction(v, 0);
     }
+    return v->state >= VIEW_WRITING || !copy_is_stale(&v->copy) || update_copy(v, 0);
 }
 
-void rollback_mode_tick(struct view *v)
+static bool is_writers(const struct view *v, const struct caller *c)
 {
-    end_if_writer_is_gone(v);
-    catch_up(v);
+    return c->thread == v->txn.thread || (v->txn.process != 0 && caller_process(c) == v->txn.process);
 }
 
-/* ---- the program's transactions ---- */
-
-static int begin_writing(struct view *v)
+static bool has_new_counter(const struct view *v)
 {
+    return v->txn.has_header && header_change_counter(v->txn.header) != v->txn.parent_counter + v->form.counter_offset;
+}
+
+static int commit(struct view *v)
+{
+    const uint8_t *header = v->txn.header;
+    struct version_facts facts = v->facts;
+    struct header_form form = v->form;
     int error;
 
-    end_if_writer_is_gone(v);
-    error = is_reserved(v) ? EAGAIN : view_begin(v);
-    if (error == 0 && !view_shows_parent(v)) {
+    facts.counter = v->txn.parent_counter + 1;
+    form.counter_offset--;
+    if (v->txn.has_header) {
+        facts.page_size = header_page_size(header);
+        facts.size = (uint64_t)header_n_pages(header) * facts.page_size;
+        form = (struct header_form){header[AT_READ_VERSION] == 2, header_change_counter(header) - facts.counter};
+    }
+    if (facts.size == 0) {
+        return drop_transaction(v, 0); /* the first transaction was rolled back */
+    }
+    view_set_state(v, VIEW_COMMITTING);
+    error = view_commit(v, (uint32_t)(facts.size / facts.page_size));
+    if (error != 0) {
+        return drop_transaction(v, error);
+    }
+    set_form(v, form);
+    view_set_shown(v, v->writer, facts);
+    copy_accept(&v->copy);
+    view_end(v, false);
+    if (form.is_wal) {
+        wal_reset(v);
+    }
+    return 0;
+}
+
+int rollback_mode_finish(struct view *v, const struct caller *c)
+{
+    if (v->state != VIEW_WRITING || !is_writers(v, c)) {
+        return 0;
+    }
+    return has_new_counter(v) || (v->txn.was_resumed && v->txn.has_written) ? commit(v) : drop_transaction(v, 0);
+}
+
+/* ---- locks ---- */
+
+static int begin_writing(struct view *v, const struct caller *c)
+{
+    int error = is_reserved(v) ? EAGAIN : view_begin(v, c);
+
+    if (error == 0 && v->facts.counter != v->txn.parent_counter) {
         view_end(v, !v->txn.was_kept);
         return EAGAIN;
     }
     if (error == 0) {
-        v->txn.size = v->base_size;
+        v->has_journal = v->is_undoing = false;
         (void)!ftruncate(v->fds[VIEW_JOURNAL], 0);
     }
     return error;
 }
 
-/* If the writer has died, the call is another process's, and pages may be missing. */
-int rollback_mode_finish(struct view *v)
+/* It is a reader's first lock, or the one to which a writer returns. */
+static int lock_shared(struct view *v, const struct caller *c)
 {
-    uint32_t n_pages = header_n_pages(v->txn.header);
-    int error;
-
-    if (v->is_wal || !is_complete(v) || !is_reserved(v)) {
-        return 0;
+    if (v->state == VIEW_WRITING && v->txn.has_written) {
+        if ((int)c->args[0] != v->txn.fd || !is_writers(v, c)) {
+            return EAGAIN;
+        }
+        return has_new_counter(v) ? commit(v) : drop_transaction(v, 0);
     }
-    view_set_state(v, VIEW_COMMITTING);
-    error = view_commit(v, n_pages);
-    if (error != 0) {
-        return error;
-    }
-    pthread_mutex_lock(&v->base_mutex);
-    v->counter_offset = header_change_counter(v->txn.header) - (v->txn.parent_counter + 1);
-    move_to(v, v->writer, (uint64_t)n_pages * header_page_size(v->txn.header));
-    pthread_mutex_unlock(&v->base_mutex);
-    if (v->txn.header[AT_READ_VERSION] == 2) {
-        view_end(v, false);
-        wal_mode_start(v);
-    }
-    return 0;
+    view_move(v, false);
+    view_keep_quiet(v);
+    return v->state == VIEW_COMMITTING || copy_is_stale(&v->copy) ? EAGAIN : 0;
 }
 
-int rollback_mode_lock(struct view *v, const struct flock *lock)
+int rollback_mode_lock(struct view *v, const struct caller *c, const struct flock *lock)
 {
-    if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_PENDING) {
-        rollback_mode_tick(v);
-    } else if (lock->l_type == F_RDLCK && v->state == VIEW_COMMITTING) {
-        return EAGAIN; /* the base is about to move, even if the writer has died */
-    } else if (lock->l_type == F_RDLCK) {
-        end_if_writer_is_gone(v);
-        return rollback_mode_finish(v);
-    } else if (lock->l_type == F_UNLCK && lock->l_len == 0 && awaits_any_call(v)) {
-        rollback_mode_finish(v);
-        view_end(v, false);
-    } else if (lock->l_type == F_WRLCK && lock->l_start == LOCK_BYTE_RESERVED) {
-        return begin_writing(v);
-    } else if (lock->l_type == F_UNLCK && lock->l_start == LOCK_BYTE_PENDING && lock->l_len == 2 &&
-               (v->state == VIEW_WRITING || v->state == VIEW_COMMITTED || v->state == VIEW_FAILED)) {
-        view_end(v, false);
+    if (!rollback_mode_settle(v) && lock->l_type != F_UNLCK) {
+        return EAGAIN;
+    }
+    if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_SHARED) {
+        return lock_shared(v, c);
+    }
+    if (lock->l_type == F_WRLCK && lock->l_start == LOCK_BYTE_RESERVED) {
+        return begin_writing(v, c);
+    }
+    if (lock->l_type == F_UNLCK && v->state == VIEW_WRITING && lock_covers(lock, LOCK_BYTE_RESERVED) &&
+        (lock->l_len == 2 || ((int)c->args[0] == v->txn.fd && is_writers(v, c)))) {
+        drop_transaction(v, 0);
     }
     return 0;
 }
 
 /* ---- writes ---- */
 
-/* The base may have moved since SQLite read the header, so the next counter that it sees makes it empty its cache. */
-static int leave_wal_mode(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+/* The counters in the header may differ, because the program's page is from its cache. */
+static bool restores_old_page(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
 {
-    uint8_t counter[4];
-    struct err e;
-    bool leaves;
+    size_t got = n;
 
-    pthread_mutex_lock(&v->base_mutex);
-    leaves = offset == 0 && n == v->page_size && bytes[AT_READ_VERSION] == 1 && v->state == VIEW_IDLE &&
-             v->shown == v->base && member_api->read(v->base, counter, sizeof counter, AT_COUNTER, &e) == DUST_OK;
-    if (leaves) {
-        v->is_wal = v->txn.has_lapsed = false;
-        v->counter_offset = header_change_counter(bytes) + 1 - get_be32(counter);
+    if (copy_read(&v->copy, v->frame, &got, offset) != 0 || got != n) {
+        return false;
     }
-    pthread_mutex_unlock(&v->base_mutex);
-    return leaves ? 0 : view_refuse_exclusive_mode(v);
+    if (offset == 0 && n >= HEADER_BYTES) {
+        memcpy(v->frame + AT_COUNTER, bytes + AT_COUNTER, sizeof(uint32_t));
+        memcpy(v->frame + AT_VALID_FOR, bytes + AT_VALID_FOR, HEADER_BYTES - AT_VALID_FOR);
+    }
+    return memcmp(v->frame, bytes, n) == 0;
 }
 
-int rollback_mode_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+/* The buffer of a rollback's write leads nowhere, so only the first write has to tell. */
+static int check_end_is_seen(struct view *v, const struct caller *c, size_t n, uint64_t offset)
+{
+    enum commit_end end = !v->has_journal && (!v->txn.has_written || offset == 0)
+                              ? pager_probe(c, c->args[1], n, offset / n + 1)
+                              : COMMIT_END_SEEN;
+
+    if (end == COMMIT_END_HIDDEN) {
+        return view_complain(v, EIO,
+            "a write was refused, because dust cannot see a commit with PRAGMA locking_mode=EXCLUSIVE, synchronous=OFF "
+            "and a journal_mode of MEMORY or OFF. Configure the program to change one of the three");
+    }
+    if (end == COMMIT_END_UNKNOWN && !v->txn.has_written) {
+        return view_complain(v, EIO,
+            "a write was refused, because dust cannot be sure to see a commit of this build of SQLite without a "
+            "journal "
+            "file. Configure the program to use a journal_mode other than MEMORY and OFF");
+    }
+    return 0;
+}
+
+static int begin_without_grant(struct view *v, const struct caller *c)
+{
+    if (v->state > VIEW_WRITING || !is_reserved(v)) {
+        return view_refuse_unlocked_write(v);
+    }
+    return copy_is_stale(&v->copy) ? EIO : view_resume(v, c);
+}
+
+int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     struct err e;
+    int error;
 
-    if (v->is_wal) {
-        return leave_wal_mode(v, bytes, n, offset);
+    if (n <= 1 || (v->state != VIEW_WRITING && v->is_undoing && restores_old_page(v, bytes, n, offset))) {
+        return 0; /* with a single byte, SQLite only allocates space */
     }
-    if (v->state == VIEW_FAILED || n == 1) { /* SQLite rolls back, or only allocates space */
-        return 0;
+    if (v->state != VIEW_WRITING && (error = begin_without_grant(v, c)) != 0) {
+        v->is_undoing = true;
+        return error;
     }
-    if (v->txn.has_lapsed && is_reserved(v) && view_resume(v) != 0) {
-        return EIO;
+    error = check_end_is_seen(v, c, n, offset);
+    error = error == 0 ? copy_write(&v->copy, bytes, n, offset) : error;
+    if (error == 0 && member_api->write(v->writer, bytes, n, offset, &e) != DUST_OK) {
+        error = view_fail(v, &e);
     }
-    if (v->state != VIEW_WRITING) {
-        return view_refuse_exclusive_mode(v);
+    if (error != 0) {
+        return drop_transaction(v, error);
     }
-    /* A commit writes in ascending order. Without a journal file or a flush, only this shows that another has begun. */
-    if (awaits_any_call(v) && offset <= v->txn.last_offset) {
-        rollback_mode_abandon(v);
-        return EIO;
-    }
-    if (member_api->write(v->writer, bytes, n, offset, &e) != DUST_OK) {
-        return view_fail(v, &e);
-    }
-    if (offset == 0 && n >= HEADER_SIZE) {
-        memcpy(v->txn.header, bytes, HEADER_SIZE);
+    if (offset == 0 && n >= HEADER_BYTES) {
+        memcpy(v->txn.header, bytes, HEADER_BYTES);
         v->txn.has_header = true;
     }
+    v->txn.process = v->txn.has_written ? v->txn.process : caller_process(c);
+    v->txn.thread = c->thread;
+    v->txn.fd = (int)c->args[0];
     v->txn.has_written = true;
-    v->txn.last_offset = offset;
-    v->txn.size = offset + n > v->txn.size ? offset + n : v->txn.size;
+    v->is_undoing = false;
     return 0;
+}
+
+/* After a commit the copy has its size already, and before the first write the program only allocates space. */
+int rollback_mode_truncate(struct view *v, uint64_t size)
+{
+    return v->state == VIEW_WRITING && v->txn.has_written ? copy_truncate(&v->copy, size) : 0;
 }

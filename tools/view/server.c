@@ -34,7 +34,7 @@ struct server {
 /* These two have both a descriptor and a path. */
 static int64_t on_stat(struct shown_list *list, const struct caller *c)
 {
-    return filter_range_of(list->settings.filter, (int)c->args[0]) == RANGE_DATABASE
+    return range_is_database(filter_range_of(list->settings.filter, (int)c->args[0]))
                ? file_call(list, c)
                : path_call_look(list, c, (int)c->args[0], c->args[1]);
 }

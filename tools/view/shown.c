@@ -11,6 +11,8 @@
 
 #define WARNINGS_MAX 64U
 #define UNUSED_MAX 16U
+#define EAGER_BYTES ((uint64_t)512 << 20)
+#define PASSING_EAGER_BYTES ((uint64_t)1 << 20) /* for a program that goes through more databases than are kept */
 
 struct named {
     struct named *next;
@@ -21,7 +23,7 @@ void shown_init(struct shown_list *list, struct view_settings settings)
 {
     *list = (struct shown_list){.settings = settings};
     pthread_mutex_init(&list->adding, NULL);
-    pthread_mutex_init(&list->giving, NULL);
+    pthread_mutex_init(&list->warning, NULL);
     pthread_mutex_init(&list->finding, NULL);
 }
 
@@ -30,15 +32,11 @@ static void close_all(struct shown *first)
 {
     for (struct shown *s = first; s != NULL; s = s->next) {
         assert(s->users == 0);
-        if (s->view != NULL) {
-            view_begin_closing(s->view);
-        }
+        view_begin_closing(s->view);
     }
     for (struct shown *s = first, *next; s != NULL; s = next) {
         next = s->next;
-        if (s->view != NULL) {
-            view_close(s->view);
-        }
+        view_close(s->view);
         free(s);
     }
 }
@@ -51,7 +49,7 @@ void shown_free(struct shown_list *list)
         free(n);
     }
     pthread_mutex_destroy(&list->adding);
-    pthread_mutex_destroy(&list->giving);
+    pthread_mutex_destroy(&list->warning);
     pthread_mutex_destroy(&list->finding);
 }
 
@@ -94,7 +92,7 @@ struct shown *shown_with(struct shown_list *list, const struct stat *st, enum vi
 {
     pthread_mutex_lock(&list->finding);
     for (struct shown *s = list->first; s != NULL; s = s->next) {
-        for (*file = 0; s->view != NULL && *file < VIEW_FILES; ++*file) {
+        for (*file = 0; *file < VIEW_FILES; ++*file) {
             if (s->files[*file].st_ino == st->st_ino && s->files[*file].st_dev == st->st_dev) {
                 return take(list, s);
             }
@@ -118,7 +116,7 @@ bool shown_has_name(struct shown_list *list, const char *name)
 
 static bool is_unused(const struct shown *s)
 {
-    return s->users == 0 && (s->view == NULL || !view_is_lent(s->view));
+    return s->users == 0 && !view_is_lent(s->view);
 }
 
 /* Closes the unused one at `path`. If that is NULL, it closes all unused ones, provided that there are too many. */
@@ -131,6 +129,7 @@ static void close_unused(struct shown_list *list, const char *path)
     for (const struct shown *s = list->first; path == NULL && s != NULL; s = s->next) {
         n_unused += is_unused(s);
     }
+    list->has_had_too_many = list->has_had_too_many || n_unused >= UNUSED_MAX;
     for (struct shown **at = &list->first, *s; (s = *at) != NULL;) {
         if ((path != NULL ? strcmp(s->path, path) == 0 : n_unused >= UNUSED_MAX) && is_unused(s)) {
             *at = s->next;
@@ -168,19 +167,17 @@ static struct shown *make(const struct view_settings *settings, const char *path
     bool is_locked = settings->locked_path != NULL && strcmp(settings->locked_path, first_database(path, first)) == 0;
     struct shown *s = calloc(1, sizeof *s + strlen(path) + 1);
     struct err e;
-    int rv = s != NULL ? view_open(&s->view, path, is_locked ? settings->token : 0, &e)
+    int rv = s != NULL ? view_open(&s->view, path, is_locked ? settings->token : 0, settings->filter, &e)
                        : err_set(&e, DUST_NOMEM, "out of memory");
 
     if (rv != DUST_OK) {
-        complain(EXIT_OK, rv == DUST_REFUSED ? "%s is read-only for the program: %s" : "%s: %s", path, e.text);
-    }
-    if (s == NULL || (rv != DUST_OK && rv != DUST_REFUSED)) {
+        complain(EXIT_OK, "%s: %s", path, e.text);
         free(s);
         return NULL;
     }
     memcpy(s->path, path, strlen(path) + 1);
     s->real_inode = inode_of(path);
-    for (enum view_file file = 0; s->view != NULL && file < VIEW_FILES; file++) {
+    for (enum view_file file = 0; file < VIEW_FILES; file++) {
         fstat(view_descriptor(s->view, file), &s->files[file]);
     }
     return s;
@@ -197,6 +194,7 @@ struct shown *shown_add(struct shown_list *list, const char *path, bool may_crea
     }
     if (s == NULL && list->settings.open_member(path, may_create) && (s = make(&list->settings, path)) != NULL) {
         pthread_mutex_lock(&list->finding);
+        list->has_confirmed_reads = list->has_confirmed_reads || view_confirms_reads(s->view);
         s->next = list->first;
         list->first = s;
         take(list, s);
@@ -205,13 +203,18 @@ struct shown *shown_add(struct shown_list *list, const char *path, bool may_crea
     return s;
 }
 
+int64_t shown_lend(struct shown_list *list, struct shown *s, const struct caller *c, enum view_file file, int flags)
+{
+    return view_lend(s->view, c, file, flags, list->has_had_too_many ? PASSING_EAGER_BYTES : EAGER_BYTES);
+}
+
 bool shown_is_new_warning(struct shown_list *list, const char *path)
 {
     unsigned count = 0;
     bool is_new = false;
     struct named *n;
 
-    pthread_mutex_lock(&list->giving);
+    pthread_mutex_lock(&list->warning);
     for (n = list->named; n != NULL && strcmp(n->path, path) != 0; n = n->next) {
         count++;
     }
@@ -221,6 +224,6 @@ bool shown_is_new_warning(struct shown_list *list, const char *path)
         list->named = n;
         is_new = true;
     }
-    pthread_mutex_unlock(&list->giving);
+    pthread_mutex_unlock(&list->warning);
     return is_new;
 }

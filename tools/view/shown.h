@@ -1,6 +1,6 @@
 /* shown - the databases that one run of a program has opened, each with its view.
  *
- * A view costs a thread and some twenty descriptors, and keeps its database awake. So when one is added, those that are
+ * A view costs a thread, some twenty descriptors and a copy of the database, and keeps its database awake. So when one is added, those that are
  * unused are closed, if there are more than a few. One is unused if no call has it and the program has closed the file. It
  * then holds nothing that the member lacks.
  *
@@ -17,7 +17,7 @@
 
 struct shown {
     struct shown *next;
-    struct view *view; /* NULL: this member cannot be shown, and the program gets the real file */
+    struct view *view;
     struct stat files[VIEW_FILES];
     ino_t real_inode;  /* another one means that the database was dropped or fetched again */
     atomic_uint users; /* calls that have it. It grows only under the list's `finding` */
@@ -39,9 +39,11 @@ struct view_settings {
 struct shown_list {
     struct view_settings settings;
     struct shown *first; /* under `finding` */
-    pthread_mutex_t adding, giving, finding;
-    atomic_bool has_failed; /* see fail_closed.h */
-    struct named *named;    /* under `giving`: the files that a warning was printed for */
+    pthread_mutex_t adding, warning, finding;
+    atomic_bool has_failed;          /* see fail_closed.h */
+    atomic_bool has_confirmed_reads; /* a view has had them */
+    atomic_bool has_had_too_many;
+    struct named *named; /* under `warning`: the files that a warning was printed for */
 };
 
 void shown_init(struct shown_list *list, struct view_settings settings);
@@ -68,6 +70,9 @@ struct shown *shown_with(struct shown_list *list, const struct stat *st, enum vi
 
 /* Starts the member if need be. NULL: that failed, and the reason is printed. */
 struct shown *shown_add(struct shown_list *list, const char *path, bool may_create);
+
+/* Answers the program's open of one of its files. */
+int64_t shown_lend(struct shown_list *list, struct shown *s, const struct caller *c, enum view_file file, int flags);
 
 /* Is this the first time that it is asked for this path? */
 bool shown_is_new_warning(struct shown_list *list, const char *path);

@@ -2,51 +2,62 @@
 #include "tools/view/view.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <poll.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "tools/view/byte_lock.h"
+#include "tools/common/unnamed_file.h"
+#include "tools/view/confirmed.h"
 #include "tools/view/view_impl.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
 
-#define READS_PER_SIGN 2048U
-
-#define LOCK_BYTE_LENT (LOCK_BYTE_SHARED + LOCK_BYTES_SHARED) /* the first byte after SQLite's locks */
 #define TICK_MS 40U
 #define GATHER_MS 2 /* after a commit, so that a busy cluster's commits are shown many at a time */
+#define RETRY_WITHIN_MS 10U
+#define JOURNAL_END_BYTES 28U /* a journal that is kept ends with a header of so many zeros */
 
 /* ---- following the member ---- */
+
+static bool settle(struct view *v)
+{
+    return v->form.is_wal ? wal_mode_settle(v) : rollback_mode_settle(v);
+}
+
+bool view_refresh(struct view *v)
+{
+    return settle(v) && view_move(v, false);
+}
 
 static void *follow(void *arg)
 {
     struct view *v = arg;
     uint64_t index = 0;
+    bool was_held_back = false;
     struct err e;
 
     while (!v->is_closing) {
         uint64_t before = index;
-        int rv = member_api->wait(v->watcher.f, &index, TICK_MS, &e);
+        int rv = member_api->wait(v->watcher.f, &index, was_held_back ? GATHER_MS : TICK_MS, &e);
 
         if (rv != DUST_OK || index != before) {
-            poll(NULL, 0, rv == DUST_OK ? GATHER_MS : (int)TICK_MS);
+            poll(NULL, 0, rv == DUST_OK || was_held_back ? GATHER_MS : (int)TICK_MS);
+        }
+        if (v->confirmed != NULL) {
+            confirmed_sweep(v->confirmed);
         }
         pthread_mutex_lock(&v->mutex);
-        if (v->state == VIEW_KEPT && clock_ms() >= v->kept_until_ms) {
-            view_end(v, false);
+        view_tick_transaction(v);
+        was_held_back = clock_ms() < v->quiet_until_ms && !member_api->is_newest(v->shown);
+        if (clock_ms() < v->quiet_until_ms) {
+            settle(v);
+        } else if (view_refresh(v) && v->form.is_wal && index == before) {
+            wal_tidy(v);
         }
-        if (v->is_wal) {
-            wal_mode_tick(v, index == before);
-        } else {
-            rollback_mode_tick(v);
-        }
-        pthread_mutex_unlock(&v->mutex);
+        view_unlock(v);
     }
     return NULL;
 }
@@ -55,45 +66,22 @@ static void *follow(void *arg)
 void view_catch_up(struct view *v, pid_t thread)
 {
     pthread_mutex_lock(&v->mutex);
-    /* Another process is closing its connection. It is refused the lock, and says so at once unless it has died. */
-    while (v->is_wal && clock_ms() < v->frozen_until_ms && !member_api->is_newest(v->shown)) {
-        pthread_mutex_unlock(&v->mutex);
-        poll(NULL, 0, 1);
-        pthread_mutex_lock(&v->mutex);
-    }
-    if (v->catching_up == thread) {
+    if (v->catching_up == thread && clock_ms() - v->behind_ms < RETRY_WITHIN_MS) {
         v->catching_up = 0;
-    } else if (v->is_wal && !member_api->is_newest(v->shown) && wal_mode_catch_up(v)) {
-        v->catching_up = thread;
+    } else if (v->form.is_wal && (v->is_exclusive || !member_api->is_newest(v->shown))) {
+        uint32_t changes = wal_index_changes(&v->index);
+
+        view_refresh(v);
+        v->catching_up = wal_index_changes(&v->index) != changes ? thread : 0;
     }
-    pthread_mutex_unlock(&v->mutex);
+    view_unlock(v);
 }
 
 /* ---- life ---- */
 
-/* The WAL and the journal may be as large as a transaction, so they are on the member's disk. */
-static int open_scratch(const char *path)
+static int open_member(struct view *v, uint64_t token, struct err *e)
 {
-    int fd = open(DATA_DIR(path), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
-
-    return fd >= 0 || errno == ENOSPC ? fd : memfd_create("dust-scratch", MFD_CLOEXEC);
-}
-
-/* It is sealed, so a write that the filter does not trap fails. */
-static int open_empty_file(void)
-{
-    int fd = memfd_create("dust-database", MFD_CLOEXEC | MFD_ALLOW_SEALING);
-
-    if (fd >= 0 && fcntl(fd, F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_GROW) != 0) {
-        close(fd);
-        return -1;
-    }
-    return fd;
-}
-
-static int open_files(struct view *v, uint64_t token, struct err *e)
-{
-    int error, rv = member_file_open(&v->watcher, v->path, e);
+    int rv = member_file_open(&v->watcher, v->path, e);
 
     for (int i = 0; i < VIEW_PINS && rv == DUST_OK; i++) {
         rv = member_file_open(&v->pins[i], v->path, e);
@@ -101,38 +89,76 @@ static int open_files(struct view *v, uint64_t token, struct err *e)
             member_api->set_token(v->pins[i].f, token);
         }
     }
+    if (rv == DUST_OK && member_api->confirms_reads(v->watcher.f)) {
+        rv = confirmed_open(&v->confirmed, v->path, e);
+    }
+    rv = rv == DUST_OK ? member_api->pin(v->pins[0].f, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
-    if (member_api->confirms_reads(v->watcher.f)) {
-        return err_set(e, DUST_REFUSED,
-            "a program with its own SQLite can read only at the consistency `local`. Add --consistency local");
+    v->shown = v->pins[0].f;
+    member_api->set_shown(v->shown, true);
+    return view_measure(v->shown, &v->facts) ? DUST_OK
+                                             : err_set(e, DUST_IO, "cannot read the first page of the database");
+}
+
+static int open_beacon(struct view *v)
+{
+    struct head_page page;
+    struct stat real;
+    void *map;
+
+    v->beacon_fd = memfd_create("dust-beacon", MFD_CLOEXEC);
+    if (v->beacon_fd < 0 || ftruncate(v->beacon_fd, sizeof *v->beacon) != 0 || stat(v->path, &real) != 0) {
+        return errno;
     }
-    error = wal_index_open(&v->index);
-    for (int i = 0; i < VIEW_FILES && error == 0; i++) {
-        v->fds[i] = i == VIEW_INDEX ? v->index.fd : i == VIEW_DATABASE ? open_empty_file() : open_scratch(v->path);
-        error = v->fds[i] < 0 ? errno : 0;
+    map = mmap(NULL, sizeof *v->beacon, PROT_READ | PROT_WRITE, MAP_SHARED, v->beacon_fd, 0);
+    if (map == MAP_FAILED) {
+        return errno;
     }
-    return error == 0 ? DUST_OK : err_sys(e, error, "cannot create the program's private files");
+    member_api->locate(v->shown, &page);
+    v->beacon = map;
+    *v->beacon = (struct beacon){.epoch = 1,
+        .newest_at = page.newest_at,
+        .ended_at = page.ended_at,
+        .device = real.st_dev,
+        .inode = real.st_ino};
+    return 0;
+}
+
+/* All but the index may be as large as the database, so they are on the member's disk. */
+static int open_files(struct view *v)
+{
+    int error;
+
+    v->is_mode_noted = rollback_mode_was_chosen(v->path);
+    v->form.is_wal = v->facts.size != 0 && !v->is_mode_noted;
+    error = copy_open(&v->copy, DATA_DIR(v->path), v->shown, v->facts.size, v->form.is_wal);
+    error = error == 0 ? wal_index_open(&v->index) : error;
+    v->fds[VIEW_DATABASE] = v->copy.fd;
+    v->fds[VIEW_INDEX] = v->index.fd;
+    if (error == 0 && ((v->fds[VIEW_WAL] = open_unnamed(DATA_DIR(v->path))) < 0 ||
+                          (v->fds[VIEW_JOURNAL] = open_unnamed(DATA_DIR(v->path))) < 0)) {
+        return errno;
+    }
+    return error == 0 ? open_beacon(v) : error;
 }
 
 static int start(struct view *v, struct err *e)
 {
-    int rv = member_api->pin(v->pins[0].f, e);
+    int error = open_files(v);
 
-    if (rv != DUST_OK) {
-        return rv;
+    if (error != 0) {
+        return err_sys(e, error, "cannot create the program's private files");
     }
-    view_set_shown(v, v->pins[0].f);
-    if (view_measure(v->shown, &v->page_size) == 0) {
-        return err_set(e, DUST_IO, "cannot read the first page of the database");
-    }
-    wal_mode_start(v);
+    pthread_mutex_lock(&v->mutex);
+    wal_reset(v);
+    view_unlock(v);
     v->has_follower = thread_begin(&v->follower, follow, v) == 0;
     return v->has_follower ? DUST_OK : err_set(e, DUST_NOMEM, "cannot start a thread");
 }
 
-int view_open(struct view **out, const char *path, uint64_t token, struct err *e)
+int view_open(struct view **out, const char *path, uint64_t token, const struct filter *filter, struct err *e)
 {
     struct view *v = calloc(1, sizeof *v);
     int rv;
@@ -141,9 +167,9 @@ int view_open(struct view **out, const char *path, uint64_t token, struct err *e
         free(v);
         return err_set(e, DUST_NOMEM, "out of memory");
     }
+    v->filter = filter;
     pthread_mutex_init(&v->mutex, NULL);
-    pthread_mutex_init(&v->base_mutex, NULL);
-    rv = open_files(v, token, e);
+    rv = open_member(v, token, e);
     rv = rv == DUST_OK ? start(v, e) : rv;
     if (rv != DUST_OK) {
         view_close(v);
@@ -152,20 +178,16 @@ int view_open(struct view **out, const char *path, uint64_t token, struct err *e
     return rv;
 }
 
-/* The lock belongs to the open file, so the kernel releases it with the program's last copy of the descriptor. */
-bool view_lend(int fd)
-{
-    return byte_lock(fd, F_RDLCK, LOCK_BYTE_LENT, 1);
-}
-
-bool view_is_lent(const struct view *v)
-{
-    return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_LENT, 1);
-}
-
 void view_begin_closing(struct view *v)
 {
     v->is_closing = true;
+}
+
+static void close_if_open(int fd)
+{
+    if (fd > 0) {
+        close(fd);
+    }
 }
 
 void view_close(struct view *v)
@@ -173,20 +195,26 @@ void view_close(struct view *v)
     view_begin_closing(v);
     if (v->has_follower) {
         pthread_join(v->follower, NULL);
-        rollback_mode_abandon(v);
+        view_end(v, false);
+    }
+    if (v->has_filler) {
+        pthread_join(v->filler, NULL);
+    }
+    if (v->beacon != NULL) {
+        v->beacon->shown = v->beacon->flags = 0;
+        munmap(v->beacon, sizeof *v->beacon);
     }
     for (int i = 0; i < VIEW_PINS; i++) {
         member_file_close(&v->pins[i]);
     }
     member_file_close(&v->watcher);
-    for (int i = 0; i < VIEW_FILES; i++) {
-        if (i != VIEW_INDEX && v->fds[i] > 0) {
-            close(v->fds[i]);
-        }
-    }
+    confirmed_close(v->confirmed);
+    copy_close(&v->copy);
     wal_index_close(&v->index);
+    close_if_open(v->fds[VIEW_WAL]);
+    close_if_open(v->fds[VIEW_JOURNAL]);
+    close_if_open(v->beacon_fd);
     pthread_mutex_destroy(&v->mutex);
-    pthread_mutex_destroy(&v->base_mutex);
     free(v->path);
     free(v);
 }
@@ -198,99 +226,58 @@ int view_descriptor(const struct view *v, enum view_file file)
 
 /* ---- the program's calls ---- */
 
-int view_lock(struct view *v, enum view_file file, const struct flock *lock)
+bool view_confirms_reads(const struct view *v)
+{
+    return v->confirmed != NULL;
+}
+
+int view_prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
+{
+    int error = 0;
+
+    pthread_mutex_lock(&v->mutex);
+    if (v->form.is_wal) {
+        error = wal_mode_lock(v, c, file, lock);
+    } else if (file == VIEW_DATABASE) {
+        error = rollback_mode_lock(v, c, lock);
+    }
+    view_unlock(v);
+    return error;
+}
+
+int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
 {
     int error;
 
-    pthread_mutex_lock(&v->mutex);
-    if (file == VIEW_INDEX) {
-        error = v->is_wal ? wal_mode_lock_index(v, lock) : 0;
-    } else {
-        error = v->is_wal ? wal_mode_lock_database(v, lock) : rollback_mode_lock(v, lock);
+    if (v->confirmed != NULL) {
+        return -confirmed_lock(v, c, file, lock);
     }
-    pthread_mutex_unlock(&v->mutex);
-    return error;
+    if (file == VIEW_INDEX && lock->l_type == F_RDLCK && lock_is_on_read_marks(lock)) {
+        view_catch_up(v, c->thread);
+    }
+    error = view_prepare_lock(v, c, file, lock);
+    return error == 0 ? ANSWER_PASS : -error;
 }
 
-/* With a rollback journal, a program that has written holds EXCLUSIVE, and reads its own pages back. */
-static bool reads_own_writes(const struct view *v)
+static int end_journal(struct view *v, const struct caller *c)
 {
-    return !v->is_wal && v->state == VIEW_WRITING && v->txn.has_written;
+    v->has_journal = false;
+    return v->form.is_wal ? 0 : rollback_mode_finish(v, c);
 }
 
-static int read_from(struct view *v, struct dfile *f, uint64_t size, uint8_t *out, size_t *n, uint64_t offset)
-{
-    struct err e;
-
-    *n = offset >= size ? 0 : size - offset < *n ? (size_t)(size - offset) : *n;
-    if (*n != 0 && member_api->read(f, out, *n, offset, &e) != DUST_OK) {
-        return ESTALE; /* SQLite would report EIO as a malformed database */
-    }
-    view_show_header(v, out, *n, offset);
-    return 0;
-}
-
-/* In WAL mode a read must not wait while a large commit of another member is being appended. */
-/* Nothing tells the writer's reads from those of the program's other connections, so only many of them count as its work. */
-static void count_read(struct view *v)
-{
-    if (++v->reads % READS_PER_SIGN != 0 || pthread_mutex_trylock(&v->mutex) != 0) {
-        return;
-    }
-    if (v->state == VIEW_WRITING) {
-        member_api->note_work(v->writer);
-    }
-    pthread_mutex_unlock(&v->mutex);
-}
-
-int view_read(struct view *v, uint8_t *out, size_t *n, uint64_t offset)
+static int write_journal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     int error = 0;
-    bool is_wal;
 
-    count_read(v);
-    pthread_mutex_lock(&v->base_mutex);
-    is_wal = v->is_wal;
-    error = is_wal ? read_from(v, v->base, v->base_size, out, n, offset) : 0;
-    pthread_mutex_unlock(&v->base_mutex);
-    if (is_wal) {
-        return error;
+    v->has_journal = true;
+    if (offset == 0 && n == JOURNAL_END_BYTES && bytes[0] == 0) {
+        error = end_journal(v, c);
     }
-    pthread_mutex_lock(&v->mutex);
-    pthread_mutex_lock(&v->base_mutex);
-    if (reads_own_writes(v)) {
-        error = read_from(v, v->writer, v->txn.size, out, n, offset);
-        if (v->txn.has_header && offset < HEADER_SIZE) {
-            memcpy(out, v->txn.header + offset, *n < HEADER_SIZE - offset ? *n : (size_t)(HEADER_SIZE - offset));
-        }
-    } else {
-        error = read_from(v, v->base, v->base_size, out, n, offset);
-    }
-    pthread_mutex_unlock(&v->base_mutex);
-    pthread_mutex_unlock(&v->mutex);
-    return error;
-}
-
-uint64_t view_size(struct view *v)
-{
-    uint64_t size;
-
-    pthread_mutex_lock(&v->mutex);
-    size = reads_own_writes(v) ? v->txn.size : v->base_size;
-    pthread_mutex_unlock(&v->mutex);
-    return size;
-}
-
-/* A journal that is kept ends with a header of zeros. */
-static int write_journal(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
-{
-    int error = offset == 0 && n > 0 && bytes[0] == 0 ? rollback_mode_finish(v) : 0;
-
-    v->txn.has_journal = true;
     return error == 0 ? write_whole(v->fds[VIEW_JOURNAL], bytes, n, offset) : error;
 }
 
-int view_write(struct view *v, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
+int view_write(
+    struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
 {
     int error;
 
@@ -298,41 +285,42 @@ int view_write(struct view *v, enum view_file file, const uint8_t *bytes, size_t
     if (v->state == VIEW_WRITING) {
         member_api->note_work(v->writer);
     }
-    error = file == VIEW_DATABASE  ? rollback_mode_write(v, bytes, n, offset)
-            : file == VIEW_JOURNAL ? write_journal(v, bytes, n, offset)
-            : v->is_wal            ? wal_mode_write(v, bytes, n, offset)
-                                   : EIO;
-    pthread_mutex_unlock(&v->mutex);
+    error = file == VIEW_JOURNAL    ? write_journal(v, c, bytes, n, offset)
+            : v->form.is_wal        ? wal_mode_write(v, c, file, bytes, n, offset)
+            : file == VIEW_DATABASE ? rollback_mode_write(v, c, bytes, n, offset)
+                                    : EIO;
+    view_unlock(v);
     return error;
 }
 
-/* The WAL is truncated only by the view, which knows what is still needed. */
-int view_truncate(struct view *v, enum view_file file, uint64_t size)
+int view_truncate(struct view *v, const struct caller *c, enum view_file file, uint64_t size)
 {
     int error = 0;
 
     pthread_mutex_lock(&v->mutex);
     if (file == VIEW_JOURNAL) {
-        error = rollback_mode_finish(v);
+        error = end_journal(v, c);
         error = error == 0 && ftruncate(v->fds[VIEW_JOURNAL], (off_t)size) != 0 ? errno : error;
-    } else if (file == VIEW_DATABASE && reads_own_writes(v)) {
-        v->txn.size = size;
+    } else if (v->form.is_wal) {
+        error = wal_mode_truncate(v, file, size);
+    } else if (file == VIEW_DATABASE) {
+        error = rollback_mode_truncate(v, size);
     }
-    pthread_mutex_unlock(&v->mutex);
+    view_unlock(v);
     return error;
 }
 
-int view_sync(struct view *v, enum view_file file)
+int view_sync(struct view *v, const struct caller *c, enum view_file file)
 {
     int error;
 
     pthread_mutex_lock(&v->mutex);
-    error = file == VIEW_DATABASE ? rollback_mode_finish(v) : 0;
-    pthread_mutex_unlock(&v->mutex);
+    error = file == VIEW_DATABASE && !v->form.is_wal && v->txn.has_written ? rollback_mode_finish(v, c) : 0;
+    view_unlock(v);
     return error;
 }
 
-int view_remove(struct view *v, enum view_file file)
+int view_remove(struct view *v, const struct caller *c, enum view_file file)
 {
-    return file == VIEW_JOURNAL ? view_truncate(v, file, 0) : 0;
+    return file == VIEW_JOURNAL ? view_truncate(v, c, file, 0) : 0;
 }

@@ -7,64 +7,93 @@
 #include <stdatomic.h>
 
 #include "tools/common/member_file.h"
+#include "tools/view/beacon.h"
+#include "tools/view/copy.h"
 #include "tools/view/view.h"
 #include "tools/view/wal_index.h"
-#include "vfs/format/mark.h"
 
-#define VIEW_PINS 4 /* the base, the version that is shown, the writer's, and the next one to show */
-#define PAGE_SIZE_MAX 65536U
+#define VIEW_PINS 3 /* the version that is shown, the writer's, and the next one to show */
 
-/* SQLite's locks on the database file. */
-#define LOCK_BYTE_PENDING 0x40000000
-#define LOCK_BYTE_RESERVED (LOCK_BYTE_PENDING + 1)
-#define LOCK_BYTE_SHARED (LOCK_BYTE_PENDING + 2)
-#define LOCK_BYTES_SHARED 510
+/* In the first four, the program has no transaction that the view knows of. */
+enum view_state {
+    VIEW_IDLE,
+    VIEW_QUEUED,
+    VIEW_KEPT,
+    VIEW_ACQUIRING,
+    VIEW_WRITING,
+    VIEW_COMMITTING,
+    VIEW_COMMITTED,
+    VIEW_FAILED,
+    VIEW_STATES
+};
 
-/* Fields of the database header. */
-enum { AT_WRITE_VERSION = 18, AT_READ_VERSION = 19, AT_COUNTER = 24, AT_PAGES = 28, AT_VALID_FOR = 92 };
-
-enum view_state { VIEW_IDLE, VIEW_ACQUIRING, VIEW_WRITING, VIEW_COMMITTING, VIEW_COMMITTED, VIEW_FAILED, VIEW_KEPT };
+/* What a version's header says. A new database has the size 0. */
+struct version_facts {
+    uint64_t size;
+    uint32_t page_size;
+    uint32_t counter; /* every version that changes data has a new one */
+};
 
 /* What is known of the program's transaction. */
 struct view_transaction {
     uint64_t granted_ms;
-    uint32_t parent_counter; /* the member's change counter */
-    bool was_kept, has_written;
-    bool has_lapsed;                     /* the grant was given up before the program was seen to hold its lock */
-    uint32_t commit_frame, commit_pages; /* WAL mode: from the header of the commit frame */
-    uint8_t header[HEADER_SIZE];         /* rollback mode: as the program wrote it last, */
-    bool has_header, has_journal;
-    uint64_t size, last_offset; /* and the file's size, and the place of the last write */
+    uint32_t parent_counter;
+    pid_t thread; /* that made the last call for it, */
+    int fd;       /* and its descriptor */
+    bool was_kept, was_resumed, has_written;
+    uint64_t read_calls, counted_ms; /* of that thread, when they were last counted */
+
+    /* Rollback mode. */
+    pid_t process;                /* once it has written */
+    uint8_t header[HEADER_BYTES]; /* as the program wrote it last */
+    bool has_header;
 };
 
 struct view {
     char *path;
+    const struct filter *filter;
     int fds[VIEW_FILES];
+    struct copy copy;
     struct wal_index index;
+    struct confirmed *confirmed; /* NULL: reads are local */
+    struct beacon *beacon;
+    int beacon_fd;
     struct member_file pins[VIEW_PINS], watcher;
-    pthread_t follower;
+    pthread_t follower, filler;
     bool has_follower;
-    atomic_bool is_closing;
-    atomic_uint reads;
+    atomic_bool has_filler, is_closing;
+    atomic_uint trapped_reads;
+    _Atomic uint64_t eager_until_ms; /* until then, an open waits for the copy */
 
-    pthread_mutex_t mutex;
+    pthread_mutex_t mutex; /* taken before the copy's */
     enum view_state state;
     struct view_transaction txn;
     struct dfile *writer; /* NULL in IDLE */
-    struct dfile *shown;  /* the base with the WAL on top of it; it may be the same file as `base` */
-    uint32_t page_size;   /* of the WAL's frames */
-    uint64_t refused_ms;  /* when the write lock was last not to be had */
-    uint64_t behind_ms;   /* when another member's commit was last shown */
-    uint64_t kept_until_ms, frozen_until_ms;
-    pid_t catching_up; /* the thread for which the view has just moved, and which will try again */
-    uint8_t page[PAGE_SIZE_MAX];
+    struct dfile *shown;  /* the database file with the WAL on top of it */
+    struct version_facts facts;
+    struct header_form form;
+    uint64_t refused_ms;     /* when the write lock was last not to be had */
+    uint64_t behind_ms;      /* when another's commit was last shown */
+    uint64_t stuck_since_ms; /* the program's EXCLUSIVE lock has kept one from being shown; 0: it does not */
+    uint64_t kept_until_ms;  /* in QUEUED and KEPT */
+    uint64_t
+        quiet_until_ms; /* the view's own thread takes no lock, because the kernel is about to give the program one */
+    bool
+        has_unused_grant; /* one was given up since the last commit, because the program did not seem to have its lock */
     char reported[ERR_TEXT_MAX];
 
-    pthread_mutex_t base_mutex; /* taken after `mutex`. Reading these needs one of the two, and changing them both */
-    struct dfile *base;         /* using it needs base_mutex */
-    uint64_t base_size;
-    bool is_wal;
-    uint32_t counter_offset; /* the program's change counter is ahead by this much, because it has changed the mode */
+    /* WAL mode. */
+    pid_t catching_up;                   /* the thread for which the view has just moved, and which will try again */
+    pid_t checkpointer;                  /* the thread that has asked for the checkpoint lock; 0: none */
+    uint32_t commit_frame, commit_pages; /* from the header of a commit frame; 0: the last header was another */
+    bool is_exclusive;                   /* the program has written without the index, so that this counts instead: */
+    uint32_t exclusive_frames;
+    uint8_t frame[WAL_FRAME_HEADER_BYTES + PAGE_SIZE_MAX];
+
+    /* Rollback mode. */
+    bool is_mode_noted; /* in the data directory */
+    bool has_journal;   /* the program is writing a journal file */
+    bool is_undoing;    /* a transaction has failed, and SQLite may put the old pages back */
 };
 
 /* ---- versions.c ---- */
@@ -72,34 +101,41 @@ struct view {
 /* Prints the text, unless it is the same as last time. Returns `error`. */
 int view_complain(struct view *v, int error, const char *text);
 
-/* Pins the newest version in a spare file. NULL: it is not to be had now. */
-struct dfile *view_pin_newest(struct view *v);
+/* Updates the beacon, and releases the mutex. */
+void view_unlock(struct view *v);
 
-/* Lets go of the file's version, unless it is the base or is shown. */
+/* A file that holds no version. */
+struct dfile *view_spare_file(const struct view *v);
+
+/* Lets go of the file's version, unless it is in use. */
 void view_release(struct view *v, struct dfile *f);
 
-/* The size of the database in a file, and its page size. 0: it cannot be read. */
-uint64_t view_measure(struct dfile *f, uint32_t *page_size);
+bool view_measure(struct dfile *f, struct version_facts *out);
 
-/* Make `f` the version that is shown, or the base. The latter needs base_mutex too. */
-void view_set_shown(struct view *v, struct dfile *f);
-void view_set_base(struct view *v, struct dfile *f, uint64_t size);
+/* All that differs must have been marked in the copy. */
+void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts);
+void view_set_form(struct view *v, struct header_form form);
 
-/* Gives the program's header in place of the member's. `bytes` are n bytes of the file from `offset` on. */
-void view_show_header(const struct view *v, uint8_t *bytes, size_t n, uint64_t offset);
+/* Shows the newest version, if SQLite's locks allow that. Returns whether it is shown. In WRITING it needs `is_granting`: the
+ * program does not have its lock yet. */
+bool view_move(struct view *v, bool is_granting);
+
+/* Does the program hold SQLite's EXCLUSIVE lock? */
+bool view_is_locked_exclusively(const struct view *v);
+
+/* The kernel is about to give the program a lock that the view's own would be in the way of. */
+void view_keep_quiet(struct view *v);
+
+/* ---- transactions.c ---- */
 
 /* Every change of `state` goes through this. */
 void view_set_state(struct view *v, enum view_state to);
 
-/* From IDLE or KEPT to WRITING. It may release the mutex while it waits. */
-int view_begin(struct view *v);
+/* For a call that takes SQLite's write lock: to WRITING. It may release the mutex while it waits. */
+int view_begin(struct view *v, const struct caller *c);
 
-/* Is the version that is shown the parent of the open transaction? */
-bool view_shows_parent(struct view *v);
-
-/* For a write of a program that holds its lock, although the grant has lapsed. To WRITING again, or to FAILED if another
- * transaction has committed. It may release the mutex while it waits. */
-int view_resume(struct view *v);
+/* The same for a write without a grant. It fails, in IDLE, if another transaction has committed. */
+int view_resume(struct view *v, const struct caller *c);
 
 /* From COMMITTING to COMMITTED or FAILED, with this size in SQLite's pages. It releases the mutex meanwhile. */
 int view_commit(struct view *v, uint32_t n_pages);
@@ -113,36 +149,63 @@ void view_end(struct view *v, bool is_kept);
 /* Has a transaction been open for so long that the program must have got its lock from the kernel? */
 bool view_grant_is_old(const struct view *v);
 
-int view_refuse_exclusive_mode(struct view *v);
+/* Gives up a place or a lock that the program has not come back for, and tells the member of a writer's work. */
+void view_tick_transaction(struct view *v);
 
-/* Writes all of it, or returns an errno value. No mutex is needed. */
-int write_whole(int fd, const uint8_t *bytes, size_t n, uint64_t offset);
+int view_refuse_unlocked_write(struct view *v);
+
+/* ---- wal_updates.c ---- */
+
+/* Begins with an empty WAL. The copy is equal to the version that is shown, and no program is using the WAL. */
+void wal_reset(struct view *v);
+
+/* Appends what differs, and shows this version. */
+bool wal_show(struct view *v, struct dfile *newest, struct version_facts facts);
+
+/* Returns whether the copy is equal to the version that is shown. */
+bool wal_checkpoint(struct view *v);
+void wal_checkpoint_if_due(struct view *v);
+
+/* While nothing is being committed: makes a checkpoint, and shortens a long WAL. */
+void wal_tidy(struct view *v);
 
 /* ---- wal_mode.c ---- */
 
-/* Begins WAL mode on the base. No program may be using the WAL. */
-void wal_mode_start(struct view *v);
+/* Notices a writer that has died, and an EXCLUSIVE lock that has ended. False: the files cannot be used now. */
+bool wal_mode_settle(struct view *v);
 
-/* Shows the newest version, if the view may move now. Returns whether it is shown. */
-bool wal_mode_catch_up(struct view *v);
-
-void wal_mode_tick(struct view *v, bool is_quiet);
-int wal_mode_lock_index(struct view *v, const struct flock *lock);
-int wal_mode_lock_database(struct view *v, const struct flock *lock);
-int wal_mode_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset);
+int wal_mode_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
+int wal_mode_write(
+    struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset);
+int wal_mode_truncate(struct view *v, enum view_file file, uint64_t size);
 
 /* ---- rollback_mode.c ---- */
 
-void rollback_mode_tick(struct view *v);
-int rollback_mode_lock(struct view *v, const struct flock *lock);
+/* Has a program on this member left the database in rollback mode? No mutex is needed. */
+bool rollback_mode_was_chosen(const char *path);
 
-/* A write to the database file, in either mode. */
-int rollback_mode_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset);
+/* For the program's write of a header that leaves WAL mode. */
+int rollback_mode_enter(struct view *v, const uint8_t *header);
 
-/* Drops the open transaction, if there is one, and says so if the program may take it for committed. */
-void rollback_mode_abandon(struct view *v);
+/* Writes what differs into the copy, if no connection has a lock on it, and shows this version. */
+bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_facts facts);
 
-/* The program has done something that ends a transaction. Commits it, if it is complete and was not rolled back. */
-int rollback_mode_finish(struct view *v);
+/* As wal_mode_settle. */
+bool rollback_mode_settle(struct view *v);
+
+int rollback_mode_lock(struct view *v, const struct caller *c, const struct flock *lock);
+int rollback_mode_write(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset);
+int rollback_mode_truncate(struct view *v, uint64_t size);
+
+/* The program has flushed the file, or has ended the journal. Commits its transaction, unless that was rolled back. */
+int rollback_mode_finish(struct view *v, const struct caller *c);
+
+/* ---- view.c ---- */
+
+/* Settles and moves in either mode. Returns whether the newest version is shown. */
+bool view_refresh(struct view *v);
+
+/* What a lock needs of the view, before it is taken or released. It takes the mutex. */
+int view_prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
 
 #endif

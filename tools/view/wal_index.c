@@ -9,8 +9,11 @@
 #include <unistd.h>
 
 #include "tools/view/byte_lock.h"
+#include "tools/view/copy.h"
+#include "vfs/util/bytes.h"
 
 #define FORMAT 3007000
+#define WAL_MAGIC 0x377f0682U /* with little-endian checksums */
 #define MARKS 5
 #define MARK_UNUSED UINT32_MAX
 #define BLOCK_FRAMES 4096U
@@ -86,16 +89,25 @@ void wal_index_close(struct wal_index *w)
 
 /* ---- the header ---- */
 
+_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "see WAL_MAGIC");
+
+static void add_to_sum(uint32_t sum[2], const void *bytes, size_t n)
+{
+    uint32_t first = sum[0], second = sum[1], words[2];
+
+    for (size_t i = 0; i < n; i += sizeof words) {
+        memcpy(words, (const uint8_t *)bytes + i, sizeof words);
+        first += words[0] + second;
+        second += words[1] + first;
+    }
+    sum[0] = first;
+    sum[1] = second;
+}
+
 static struct header with_sum(struct header h)
 {
-    uint32_t words[offsetof(struct header, sum) / sizeof(uint32_t)];
-
-    memcpy(words, &h, sizeof words);
     h.sum[0] = h.sum[1] = 0;
-    for (size_t i = 0; i < sizeof words / sizeof words[0]; i += 2) {
-        h.sum[0] += words[i] + h.sum[1];
-        h.sum[1] += words[i + 1] + h.sum[0];
-    }
+    add_to_sum(h.sum, &h, offsetof(struct header, sum));
     return h;
 }
 
@@ -129,6 +141,7 @@ void wal_index_reset(struct wal_index *w, uint32_t page_size, uint32_t n_pages)
     forget_checkpoint(w);
     change_header(w, (struct header){.format = FORMAT,
                          .changes = top_of(w)->copies[0].changes,
+                         .salt = {top_of(w)->copies[0].salt[0] + 1},
                          .is_initialized = 1,
                          .page_size = (uint16_t)(page_size == 65536 ? 1 : page_size),
                          .n_pages = n_pages});
@@ -138,6 +151,12 @@ uint32_t wal_index_frames(const struct wal_index *w)
 {
     atomic_thread_fence(memory_order_seq_cst);
     return top_of(w)->copies[0].frames;
+}
+
+uint32_t wal_index_changes(const struct wal_index *w)
+{
+    atomic_thread_fence(memory_order_seq_cst);
+    return top_of(w)->copies[0].changes;
 }
 
 uint32_t wal_index_checkpointed(const struct wal_index *w)
@@ -175,7 +194,7 @@ void wal_index_unlock(struct wal_index *w)
 
 /* ---- frames ---- */
 
-bool wal_index_add(struct wal_index *w, uint32_t frame, uint32_t pgno)
+static bool add_frame(struct wal_index *w, uint32_t frame, uint32_t pgno)
 {
     uint32_t number = (frame - 1 + TOP_FRAMES) / BLOCK_FRAMES, at = (frame - 1 + TOP_FRAMES) % BLOCK_FRAMES;
     uint32_t position = at + 1 - (number == 0 ? TOP_FRAMES : 0), slot = pgno * HASH_FACTOR % BLOCK_SLOTS;
@@ -202,13 +221,49 @@ bool wal_index_add(struct wal_index *w, uint32_t frame, uint32_t pgno)
     return true;
 }
 
-void wal_index_commit(struct wal_index *w, uint32_t frame, uint32_t n_pages)
+int wal_append_begin(struct wal_index *w, struct wal_append *a, int fd, uint32_t page_size)
+{
+    const struct header *h = &top_of(w)->copies[0];
+    uint8_t header[WAL_HEADER_BYTES] = {0};
+
+    *a = (struct wal_append){.fd = fd, .page_size = page_size, .frame = h->frames};
+    if (h->frames != 0) {
+        memcpy(a->sum, h->frame_sum, sizeof a->sum);
+        return 0;
+    }
+    put_be32(header, WAL_MAGIC);
+    put_be32(header + 4, FORMAT);
+    put_be32(header + 8, page_size);
+    memcpy(header + 16, h->salt, sizeof h->salt);
+    add_to_sum(a->sum, header, 24);
+    put_be32(header + 24, a->sum[0]);
+    put_be32(header + 28, a->sum[1]);
+    return write_whole(fd, header, sizeof header, 0);
+}
+
+int wal_append_frame(struct wal_index *w, struct wal_append *a, uint8_t *frame, uint32_t pgno, uint32_t n_pages)
 {
     struct header h = top_of(w)->copies[0];
+    int error;
 
-    h.frames = frame;
-    h.n_pages = n_pages;
-    change_header(w, h);
+    put_be32(frame, pgno);
+    put_be32(frame + 4, n_pages);
+    memcpy(frame + 8, h.salt, sizeof h.salt);
+    add_to_sum(a->sum, frame, 8);
+    add_to_sum(a->sum, frame + WAL_FRAME_HEADER_BYTES, a->page_size);
+    put_be32(frame + 16, a->sum[0]);
+    put_be32(frame + 20, a->sum[1]);
+    if (!add_frame(w, ++a->frame, pgno)) {
+        return ENOMEM;
+    }
+    error = write_whole(a->fd, frame, WAL_FRAME_HEADER_BYTES + a->page_size, wal_frame_offset(a->page_size, a->frame));
+    if (error == 0 && n_pages != 0) {
+        h.frames = a->frame;
+        h.n_pages = n_pages;
+        memcpy(h.frame_sum, a->sum, sizeof a->sum);
+        change_header(w, h);
+    }
+    return error;
 }
 
 bool wal_index_restart(struct wal_index *w)
@@ -229,14 +284,12 @@ bool wal_index_restart(struct wal_index *w)
     return true;
 }
 
-bool wal_index_checkpoint(struct wal_index *w, void (*replace)(void *ctx), void *ctx)
+static bool backfill(struct wal_index *w, bool (*update)(void *ctx), void *ctx)
 {
     struct top *top = top_of(w);
     uint32_t frames = wal_index_frames(w);
+    bool is_done;
 
-    if (top->checkpointed == frames) {
-        return true;
-    }
     for (int i = 1; i < MARKS; i++) {
         if (top->marks[i] < frames) {
             if (!byte_lock(w->fd, F_WRLCK, WAL_LOCK_READ_0 + i, 1)) {
@@ -250,8 +303,22 @@ bool wal_index_checkpoint(struct wal_index *w, void (*replace)(void *ctx), void 
         return false;
     }
     top->attempted = frames;
-    replace(ctx);
-    top->checkpointed = frames;
+    is_done = update(ctx);
+    if (is_done) {
+        top->checkpointed = frames;
+    }
     byte_lock(w->fd, F_UNLCK, WAL_LOCK_READ_0, 1);
-    return true;
+    return is_done;
+}
+
+bool wal_index_checkpoint(struct wal_index *w, bool (*update)(void *ctx), void *ctx)
+{
+    bool is_done;
+
+    if (!byte_lock(w->fd, F_WRLCK, WAL_LOCK_CHECKPOINT, 1)) {
+        return false;
+    }
+    is_done = backfill(w, update, ctx);
+    byte_lock(w->fd, F_UNLCK, WAL_LOCK_CHECKPOINT, 1);
+    return is_done;
 }

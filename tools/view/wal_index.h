@@ -8,18 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* The bytes that are locked. */
-enum {
-    WAL_LOCK_WRITE = 120,
-    WAL_LOCK_CHECKPOINT,
-    WAL_LOCK_RECOVER,
-    WAL_LOCK_READ_0, /* of the readers that use only the database file */
-    WAL_LOCK_READ_1,
-    WAL_LOCK_IN_USE = 128,
-};
-
-#define WAL_HEADER_BYTES 32U
-#define WAL_FRAME_HEADER_BYTES 24U
+#include "tools/view/sqlite_file.h"
 
 struct wal_index {
     int fd;
@@ -38,6 +27,9 @@ void wal_index_reset(struct wal_index *w, uint32_t page_size, uint32_t n_pages);
 uint32_t wal_index_frames(const struct wal_index *w);
 uint32_t wal_index_checkpointed(const struct wal_index *w);
 
+/* A number that changes with every commit. A reader that finds it changed as it takes its lock begins again. */
+uint32_t wal_index_changes(const struct wal_index *w);
+
 /* Does a program hold the write lock? */
 bool wal_index_is_locked(const struct wal_index *w);
 
@@ -45,17 +37,29 @@ bool wal_index_is_locked(const struct wal_index *w);
 bool wal_index_lock(struct wal_index *w);
 void wal_index_unlock(struct wal_index *w);
 
-/* With the write lock: indexes the frame after the last one that was added. False: there is no memory. */
-bool wal_index_add(struct wal_index *w, uint32_t frame, uint32_t pgno);
+/* Frames that the view adds to the WAL, with the write lock. They have SQLite's checksums, because a connection with
+ * locking_mode=EXCLUSIVE reads the WAL without the index. */
+struct wal_append {
+    int fd; /* of the WAL */
+    uint32_t page_size, frame, sum[2];
+};
 
-/* With the write lock: shows the frames up to this one to new readers. */
-void wal_index_commit(struct wal_index *w, uint32_t frame, uint32_t n_pages);
+/* Begins after the last committed frame. Both return 0 or an errno value. */
+int wal_append_begin(struct wal_index *w, struct wal_append *a, int fd, uint32_t page_size);
+
+/* `frame` has room for a header before the page. If `n_pages` is not 0, this commits, and new readers see the frames. */
+int wal_append_frame(struct wal_index *w, struct wal_append *a, uint8_t *frame, uint32_t pgno, uint32_t n_pages);
 
 /* With the write lock: begins again at the first frame, if all are checkpointed and no reader uses one. */
 bool wal_index_restart(struct wal_index *w);
 
-/* If no reader is behind the last frame, calls `replace`, which makes the database file equal to that version. No frame
- * may be committed meanwhile. Returns whether all frames are checkpointed now. */
-bool wal_index_checkpoint(struct wal_index *w, void (*replace)(void *ctx), void *ctx);
+/* If no reader is behind the last frame and no program makes a checkpoint, calls `update`, which makes the database file
+ * equal to that version. No frame may be committed meanwhile. Returns whether it has succeeded. */
+bool wal_index_checkpoint(struct wal_index *w, bool (*update)(void *ctx), void *ctx);
+
+static inline uint64_t wal_frame_offset(uint32_t page_size, uint32_t frame)
+{
+    return WAL_HEADER_BYTES + (uint64_t)(frame - 1) * (WAL_FRAME_HEADER_BYTES + page_size);
+}
 
 #endif

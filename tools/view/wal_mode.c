@@ -1,20 +1,13 @@
-/* The view in WAL mode.
+/* The program's calls in WAL mode.
  *
- * Other members' commits are appended to the WAL, as another SQLite process would do, so no reader is waited for. A commit
- * is the write of the commit frame's page. If that fails, SQLite has not touched the index yet, and rolls back. The WAL is
- * never recovered, so the view's own frames need no checksums.
+ * A commit is the write of the commit frame's page. If that fails, SQLite has not touched the index yet, and rolls back.
  *
- * A checkpoint copies nothing: the version that is shown becomes the base. The program's own checkpoints find their work
- * done, or are told that a reader is in the way.
+ * The program's checkpoints are real ones, though they mostly find their work done. One that waits for readers takes SQLite's
+ * write lock, but not the cluster's.
  *
- * SQLite takes the database's EXCLUSIVE lock to close the WAL. It gets it only with an empty WAL, and the view does not
- * move until it is released. */
-#include <assert.h>
+ * With locking_mode=EXCLUSIVE a connection holds the database's EXCLUSIVE lock instead of any in the index, and may keep an
+ * index of its own. The view then counts the frames itself, and begins a new WAL when that lock has gone. */
 #include <errno.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/stat.h>
-#include <sys/uio.h>
 #include <unistd.h>
 
 #include "tools/view/byte_lock.h"
@@ -22,215 +15,20 @@
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
 
-#define CHECKPOINT_FRAMES 256U
-#define WAL_KEPT_BYTES ((off_t)8 << 20)
-#define FREEZE_MS 100U /* for the kernel to grant an EXCLUSIVE lock that the view has let through */
 #define STALE_WITHIN_MS 100U
 #define REFUSED_WITHIN_MS 2U
 
 static uint64_t frame_offset(const struct view *v, uint32_t frame)
 {
-    return WAL_HEADER_BYTES + (uint64_t)(frame - 1) * (WAL_FRAME_HEADER_BYTES + v->page_size);
+    return wal_frame_offset(v->facts.page_size, frame);
 }
 
-void wal_mode_start(struct view *v)
+static uint32_t committed_frames(const struct view *v)
 {
-    assert(v->state == VIEW_IDLE);
-    pthread_mutex_lock(&v->base_mutex);
-    v->is_wal = true;
-    view_set_base(v, v->shown, view_measure(v->shown, &v->page_size));
-    pthread_mutex_unlock(&v->base_mutex);
-    (void)!ftruncate(v->fds[VIEW_WAL], 0);
-    wal_index_reset(&v->index, v->page_size, (uint32_t)(v->base_size / v->page_size));
+    return v->is_exclusive ? v->exclusive_frames : wal_index_frames(&v->index);
 }
 
-/* ---- checkpoints ---- */
-
-struct replacement {
-    struct view *v;
-    uint64_t size;
-};
-
-static void replace_base(void *ctx)
-{
-    const struct replacement *r = ctx;
-
-    pthread_mutex_lock(&r->v->base_mutex);
-    view_set_base(r->v, r->v->shown, r->size);
-    pthread_mutex_unlock(&r->v->base_mutex);
-}
-
-/* Only until a commit begins does the index describe `shown`. */
-static bool checkpoint(struct view *v)
-{
-    struct replacement r = {.v = v};
-    uint32_t page_size;
-
-    if (v->state > VIEW_WRITING && v->state != VIEW_KEPT) {
-        return false;
-    }
-    if (v->shown == v->base) {
-        return true;
-    }
-    r.size = view_measure(v->shown, &page_size);
-    if (r.size != 0 && wal_index_frames(&v->index) == wal_index_checkpointed(&v->index)) {
-        replace_base(&r); /* the two have the same content */
-    }
-    return r.size != 0 && wal_index_checkpoint(&v->index, replace_base, &r);
-}
-
-static void checkpoint_if_due(struct view *v)
-{
-    if (wal_index_frames(&v->index) - wal_index_checkpointed(&v->index) >= CHECKPOINT_FRAMES) {
-        checkpoint(v);
-    }
-}
-
-static bool empty_wal(struct view *v)
-{
-    bool is_empty;
-
-    if (!checkpoint(v) || !wal_index_lock(&v->index)) {
-        return false;
-    }
-    is_empty = wal_index_restart(&v->index) && ftruncate(v->fds[VIEW_WAL], 0) == 0;
-    wal_index_unlock(&v->index);
-    return is_empty;
-}
-
-/* ---- showing other members' commits ---- */
-
-struct changes {
-    uint8_t *bits; /* one for each of SQLite's pages, from page 1 */
-    uint32_t n_pages, page_size, highest;
-};
-
-static void note_change(void *ctx, uint64_t offset, uint64_t length)
-{
-    struct changes *c = ctx;
-
-    for (uint64_t i = offset / c->page_size; i < c->n_pages && i * c->page_size < offset + length; i++) {
-        c->bits[i / 8] |= (uint8_t)(1U << i % 8);
-        c->highest = i > c->highest ? (uint32_t)i : c->highest;
-    }
-}
-
-/* Leaves out page 1 if it is the only one and is the same, as after a change of the named locks. A new frame would make
- * the snapshots of the program's open transactions out of date. */
-static bool is_unchanged(struct view *v, struct dfile *newest, const struct changes *c)
-{
-    uint8_t then[HEADER_SIZE], now[HEADER_SIZE];
-    struct err e;
-
-    return c->highest == 0 && member_api->read(v->shown, then, sizeof then, 0, &e) == DUST_OK &&
-           member_api->read(newest, now, sizeof now, 0, &e) == DUST_OK && memcmp(then, now, sizeof now) == 0;
-}
-
-static int append_page(struct view *v, struct dfile *from, uint32_t pgno, uint32_t frame, struct err *e)
-{
-    uint64_t offset = (uint64_t)(pgno - 1) * v->page_size;
-    int error, rv = member_api->read(from, v->page, v->page_size, offset, e);
-
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    view_show_header(v, v->page, v->page_size, offset);
-    error = write_whole(v->fds[VIEW_WAL], v->page, v->page_size, frame_offset(v, frame) + WAL_FRAME_HEADER_BYTES);
-    if (error == 0 && !wal_index_add(&v->index, frame, pgno)) {
-        error = ENOMEM;
-    }
-    return error == 0 ? DUST_OK : err_sys(e, error, "cannot show another member's commit to the program");
-}
-
-static int append_pages(struct view *v, struct dfile *newest, const struct changes *c, struct err *e)
-{
-    uint32_t frame, lock_page = LOCK_BYTE_PENDING / v->page_size;
-    int rv = DUST_OK;
-
-    /* The program's own frames would be overwritten. */
-    assert(v->state == VIEW_IDLE || v->state == VIEW_ACQUIRING || !v->txn.has_written);
-    wal_index_restart(&v->index);
-    frame = wal_index_frames(&v->index);
-    for (uint32_t i = 0; i <= c->highest && rv == DUST_OK; i += c->bits[i / 8] != 0 ? 1 : 8 - i % 8) {
-        if ((c->bits[i / 8] >> i % 8 & 1) != 0 && i != lock_page) {
-            rv = append_page(v, newest, i + 1, ++frame, e);
-        }
-    }
-    if (rv == DUST_OK) {
-        wal_index_commit(&v->index, frame, c->n_pages);
-        v->behind_ms = clock_ms();
-    }
-    return rv;
-}
-
-/* With the WAL's write lock. */
-static int show(struct view *v, struct dfile *newest, struct err *e)
-{
-    struct changes c = {.page_size = v->page_size};
-    uint64_t size = view_measure(newest, &c.page_size);
-    bool is_same;
-    int rv;
-
-    if (size == 0) {
-        return err_set(e, DUST_IO, "cannot read the first page of the database");
-    }
-    if (c.page_size != v->page_size) {
-        return err_set(e, DUST_REFUSED,
-            "the database's page size has changed, so the program can neither write nor see new commits. Restart it");
-    }
-    c.n_pages = (uint32_t)(size / c.page_size);
-    c.bits = calloc(c.n_pages / 8 + 1, 1);
-    if (c.bits == NULL) {
-        return err_set(e, DUST_NOMEM, "out of memory");
-    }
-    c.bits[0] = 1;
-    pthread_mutex_lock(&v->base_mutex);
-    member_api->changes(v->shown, newest, note_change, &c);
-    is_same = is_unchanged(v, newest, &c);
-    pthread_mutex_unlock(&v->base_mutex);
-    rv = is_same ? DUST_OK : append_pages(v, newest, &c, e);
-    free(c.bits);
-    return rv;
-}
-
-static bool move_to_newest(struct view *v)
-{
-    struct dfile *newest;
-    bool is_shown = false;
-    struct err e;
-
-    if (member_api->is_newest(v->shown)) {
-        return true;
-    }
-    newest = view_pin_newest(v);
-    if (newest != NULL && wal_index_lock(&v->index)) {
-        is_shown = show(v, newest, &e) == DUST_OK;
-        wal_index_unlock(&v->index);
-        if (is_shown) {
-            view_set_shown(v, newest);
-            checkpoint_if_due(v);
-        } else {
-            view_complain(v, 0, e.text);
-        }
-    }
-    view_release(v, newest);
-    return is_shown;
-}
-
-static bool is_frozen(const struct view *v)
-{
-    return clock_ms() < v->frozen_until_ms ||
-           byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
-}
-
-bool wal_mode_catch_up(struct view *v)
-{
-    return member_api->is_newest(v->shown) ||
-           ((v->state == VIEW_IDLE || v->state == VIEW_ACQUIRING || v->state == VIEW_KEPT) && !is_frozen(v) &&
-               move_to_newest(v));
-}
-
-/* ---- the program's transactions ---- */
+/* ---- the end of a transaction ---- */
 
 /* If the writer died before it had indexed its commit, that is shown like another member's. */
 static void end_writing(struct view *v)
@@ -239,155 +37,252 @@ static void end_writing(struct view *v)
     bool found_stale = v->state == VIEW_WRITING && !v->txn.has_written && !v->txn.was_kept &&
                        now - v->txn.granted_ms <= REFUSED_WITHIN_MS && now - v->behind_ms <= STALE_WITHIN_MS;
 
-    if (v->state == VIEW_COMMITTED && wal_index_frames(&v->index) >= v->txn.commit_frame) {
-        view_set_shown(v, v->writer);
+    if (v->state == VIEW_COMMITTED && committed_frames(v) >= v->commit_frame) {
+        view_set_shown(v, v->writer,
+            (struct version_facts){.size = (uint64_t)v->commit_pages * v->facts.page_size,
+                .page_size = v->facts.page_size,
+                .counter = v->txn.parent_counter + 1});
     }
+    v->commit_frame = 0;
     view_end(v, found_stale);
 }
 
-static void end_if_writer_is_gone(struct view *v)
+/* A connection that returns to normal locking has kept the shared index up to date, and holds a reader's lock in it. */
+static bool end_exclusive_mode(struct view *v)
+{
+    if (byte_lock_conflicts(v->index.fd, F_WRLCK, WAL_LOCK_READ_0, WAL_LOCK_IN_USE - WAL_LOCK_READ_0)) {
+        v->is_exclusive = false;
+    } else if (copy_update(&v->copy) == 0) {
+        wal_reset(v);
+    }
+    return !v->is_exclusive;
+}
+
+bool wal_mode_settle(struct view *v)
 {
     if (view_grant_is_old(v) && wal_index_lock(&v->index)) {
         wal_index_unlock(&v->index);
-        v->txn.has_lapsed = v->state == VIEW_WRITING && !v->txn.has_written;
+        v->has_unused_grant = v->state == VIEW_WRITING && !v->txn.has_written;
         end_writing(v);
     }
+    return !v->is_exclusive || view_is_locked_exclusively(v) || (v->state < VIEW_ACQUIRING && end_exclusive_mode(v));
 }
 
-static int begin_writing(struct view *v)
-{
-    int error;
+/* ---- locks ---- */
 
-    end_if_writer_is_gone(v);
-    if (wal_index_is_locked(&v->index)) {
-        return EAGAIN;
-    }
-    error = view_begin(v);
-    if (error == 0 && !move_to_newest(v)) {
+static int begin_writing(struct view *v, const struct caller *c)
+{
+    int error = wal_index_is_locked(&v->index) ? EAGAIN : view_begin(v, c);
+
+    if (error == 0 && !view_move(v, true)) {
         view_end(v, false);
         return EAGAIN;
     }
     if (error == 0) {
+        wal_checkpoint_if_due(v);
         v->txn.granted_ms = clock_ms();
-        checkpoint_if_due(v);
     }
     return error;
 }
 
-static bool covers(const struct flock *lock, off_t byte)
+/* If the thread is a writer after all, it writes without a grant. */
+static int lock_for_checkpoint(struct view *v)
 {
-    return lock->l_start <= byte && (lock->l_len == 0 || byte < lock->l_start + lock->l_len);
+    view_keep_quiet(v);
+    return v->state >= VIEW_ACQUIRING ? EAGAIN : 0;
 }
 
-int wal_mode_lock_index(struct view *v, const struct flock *lock)
+static int lock_index(struct view *v, const struct caller *c, const struct flock *lock)
 {
-    if (lock->l_type == F_UNLCK && lock->l_start == WAL_LOCK_WRITE &&
-        (v->state == VIEW_WRITING || v->state == VIEW_COMMITTED || v->state == VIEW_FAILED)) {
+    if (lock->l_type == F_UNLCK && lock->l_start == WAL_LOCK_WRITE && v->state >= VIEW_WRITING &&
+        v->state != VIEW_COMMITTING) {
         end_writing(v);
     }
     if (lock->l_type != F_WRLCK) {
         return 0;
     }
-    if (covers(lock, WAL_LOCK_RECOVER) || covers(lock, WAL_LOCK_READ_0)) {
-        return EAGAIN;
+    if (lock_covers(lock, WAL_LOCK_RECOVER)) {
+        return EAGAIN; /* the view mends the index itself */
     }
-    if (covers(lock, WAL_LOCK_CHECKPOINT)) {
-        checkpoint(v);
+    if (lock_covers(lock, WAL_LOCK_CHECKPOINT)) {
+        view_move(v, false);
+        wal_checkpoint(v);
+        view_keep_quiet(v);
+        v->checkpointer = c->thread;
     }
-    return covers(lock, WAL_LOCK_WRITE) ? begin_writing(v) : 0;
+    if (!lock_covers(lock, WAL_LOCK_WRITE)) {
+        return 0;
+    }
+    return v->checkpointer == c->thread && byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1)
+               ? lock_for_checkpoint(v)
+               : begin_writing(v, c);
 }
 
-int wal_mode_lock_database(struct view *v, const struct flock *lock)
+/* SQLite takes the EXCLUSIVE lock to close the WAL, too. */
+static int lock_database(struct view *v, const struct flock *lock)
 {
-    v->frozen_until_ms = 0;
     if (lock->l_type != F_WRLCK || lock->l_start != LOCK_BYTE_SHARED) {
         return 0;
     }
-    end_if_writer_is_gone(v);
-    if (v->state == VIEW_KEPT) {
-        view_end(v, false);
-    }
-    if (v->state != VIEW_IDLE || !empty_wal(v)) {
+    if (v->state >= VIEW_ACQUIRING) {
         return EAGAIN;
     }
-    v->frozen_until_ms = clock_ms() + FREEZE_MS;
+    view_end(v, false);
+    view_move(v, false);
+    wal_checkpoint(v);
+    view_keep_quiet(v);
     return 0;
+}
+
+int wal_mode_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
+{
+    if (!wal_mode_settle(v) && lock->l_type != F_UNLCK) {
+        return EAGAIN;
+    }
+    return file == VIEW_INDEX ? lock_index(v, c, lock) : lock_database(v, lock);
+}
+
+/* ---- commits ---- */
+
+static int mark_changed(struct view *v, uint64_t offset, uint64_t length, struct err *e)
+{
+    return copy_mark(&v->copy, offset, length, true) == 0 ? DUST_OK : err_set(e, DUST_NOMEM, "out of memory");
 }
 
 static int copy_frame(struct view *v, uint32_t frame, struct err *e)
 {
-    uint8_t header[WAL_FRAME_HEADER_BYTES];
-    struct iovec parts[] = {{header, sizeof header}, {v->page, v->page_size}};
+    size_t size = v->facts.page_size;
+    uint64_t offset;
     uint32_t pgno;
+    int rv;
 
-    if (preadv(v->fds[VIEW_WAL], parts, 2, (off_t)frame_offset(v, frame)) != (ssize_t)(sizeof header + v->page_size)) {
+    if (pread(v->fds[VIEW_WAL], v->frame, WAL_FRAME_HEADER_BYTES + size, (off_t)frame_offset(v, frame)) !=
+        (ssize_t)(WAL_FRAME_HEADER_BYTES + size)) {
         return err_set(e, DUST_IO, "cannot read the program's transaction back from its WAL");
     }
-    pgno = get_be32(header);
+    pgno = get_be32(v->frame);
     if (pgno == 0) {
         return err_set(e, DUST_IO, "the program's WAL has a frame without a page number");
     }
-    return pgno <= v->txn.commit_pages
-               ? member_api->write(v->writer, v->page, v->page_size, (uint64_t)(pgno - 1) * v->page_size, e)
-               : DUST_OK;
+    offset = (uint64_t)(pgno - 1) * size;
+    rv = mark_changed(v, offset, size, e);
+    return rv == DUST_OK && pgno <= v->commit_pages
+               ? member_api->write(v->writer, v->frame + WAL_FRAME_HEADER_BYTES, size, offset, e)
+               : rv;
 }
 
 /* The frames count by their place, which covers savepoints and frames that were written again. */
-static int commit(struct view *v)
+static int send_frames(struct view *v, uint32_t first)
 {
+    uint64_t size = (uint64_t)v->commit_pages * v->facts.page_size;
     struct err e;
-    int rv = DUST_OK;
+    int rv;
 
     view_set_state(v, VIEW_COMMITTING);
-    pthread_mutex_unlock(&v->mutex); /* nothing else uses `page` or `txn` in this state */
-    for (uint32_t frame = wal_index_frames(&v->index) + 1; frame <= v->txn.commit_frame && rv == DUST_OK; frame++) {
+    view_unlock(v); /* nothing else changes what is used here in this state */
+    rv = mark_changed(v, 0, HEADER_BYTES, &e);
+    if (rv == DUST_OK && size < v->facts.size) {
+        rv = mark_changed(v, size, v->facts.size - size, &e);
+    }
+    for (uint32_t frame = first; frame <= v->commit_frame && rv == DUST_OK; frame++) {
         rv = copy_frame(v, frame, &e);
     }
     pthread_mutex_lock(&v->mutex);
-    return rv == DUST_OK ? view_commit(v, v->txn.commit_pages) : view_fail(v, &e);
+    return rv == DUST_OK ? view_commit(v, v->commit_pages) : view_fail(v, &e);
 }
 
-int wal_mode_write(struct view *v, const uint8_t *bytes, size_t n, uint64_t offset)
+/* After a failure, a connection that reads the WAL without the index must not find a commit there. */
+static int commit(struct view *v, const struct caller *c)
 {
-    uint64_t frame_bytes = WAL_FRAME_HEADER_BYTES + v->page_size;
+    uint32_t before = committed_frames(v), seen = v->facts.counter;
+    int error = v->state == VIEW_WRITING ? 0 : view_resume(v, c);
+
+    if (error == 0) {
+        v->txn.has_written = true;
+        error = send_frames(v, before + 1);
+    }
+    if (error != 0 && v->facts.counter == seen && committed_frames(v) == before) {
+        (void)!ftruncate(v->fds[VIEW_WAL], (off_t)frame_offset(v, before + 1));
+    }
+    if (error == 0 && v->is_exclusive) {
+        v->exclusive_frames = v->commit_frame;
+    }
+    if (v->is_exclusive && v->state > VIEW_COMMITTING) {
+        end_writing(v);
+    }
+    return error;
+}
+
+/* ---- writes ---- */
+
+static bool may_write_without_grant(struct view *v)
+{
+    if (!v->is_exclusive && !wal_index_is_locked(&v->index) && view_is_locked_exclusively(v)) {
+        v->is_exclusive = true;
+        v->exclusive_frames = wal_index_frames(&v->index);
+    }
+    return v->is_exclusive || wal_index_is_locked(&v->index);
+}
+
+static int write_wal(struct view *v, const struct caller *c, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    uint64_t frame_bytes = WAL_FRAME_HEADER_BYTES + v->facts.page_size;
     int error;
 
     if (v->state == VIEW_COMMITTED) { /* SQLite corrects checksums, or pads the WAL */
-        return offset + n <= frame_offset(v, v->txn.commit_frame + 1) ||
-                       wal_index_frames(&v->index) < v->txn.commit_frame
+        return offset + n <= frame_offset(v, v->commit_frame + 1) || committed_frames(v) < v->commit_frame
                    ? write_whole(v->fds[VIEW_WAL], bytes, n, offset)
-                   : view_refuse_exclusive_mode(v);
+                   : view_refuse_unlocked_write(v);
     }
-    if (v->txn.has_lapsed && wal_index_is_locked(&v->index) && view_resume(v) != 0) {
+    if (v->state > VIEW_WRITING) {
         return EIO;
     }
-    if (v->state != VIEW_WRITING) {
-        return v->state == VIEW_FAILED ? EIO : view_refuse_exclusive_mode(v);
+    if (v->state != VIEW_WRITING && !may_write_without_grant(v)) {
+        return view_refuse_unlocked_write(v);
     }
     v->txn.has_written = true;
     error = write_whole(v->fds[VIEW_WAL], bytes, n, offset);
     if (error != 0 || offset < WAL_HEADER_BYTES) {
-        v->txn.commit_frame = 0;
+        v->commit_frame = 0;
+        v->exclusive_frames = offset < WAL_HEADER_BYTES ? 0 : v->exclusive_frames;
         return error;
     }
     if ((offset - WAL_HEADER_BYTES) % frame_bytes == 0 && n >= 8) {
-        v->txn.commit_pages = get_be32(bytes + 4);
-        v->txn.commit_frame = v->txn.commit_pages != 0 ? (uint32_t)((offset - WAL_HEADER_BYTES) / frame_bytes) + 1 : 0;
+        v->commit_pages = get_be32(bytes + 4);
+        v->commit_frame = v->commit_pages != 0 ? (uint32_t)((offset - WAL_HEADER_BYTES) / frame_bytes) + 1 : 0;
     }
-    return v->txn.commit_frame != 0 && offset + n == frame_offset(v, v->txn.commit_frame + 1) ? commit(v) : 0;
+    return v->commit_frame != 0 && offset + n == frame_offset(v, v->commit_frame + 1) ? commit(v, c) : 0;
 }
 
-void wal_mode_tick(struct view *v, bool is_quiet)
+static bool is_checkpointing(const struct view *v)
 {
-    struct stat wal;
+    return byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1) || view_is_locked_exclusively(v);
+}
 
-    end_if_writer_is_gone(v);
-    wal_mode_catch_up(v);
-    if (v->state != VIEW_IDLE || !is_quiet ||
-        (v->shown == v->base && wal_index_frames(&v->index) < CHECKPOINT_FRAMES)) {
-        return;
+int wal_mode_write(
+    struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    if (file == VIEW_WAL) {
+        return write_wal(v, c, bytes, n, offset);
     }
-    if (checkpoint(v) && fstat(v->fds[VIEW_WAL], &wal) == 0 && wal.st_size > WAL_KEPT_BYTES) {
-        empty_wal(v);
+    if (!is_checkpointing(v)) {
+        return view_refuse_unlocked_write(v);
     }
+    if (offset == 0 && n >= HEADER_BYTES && bytes[AT_READ_VERSION] == 1) {
+        return rollback_mode_enter(v, bytes);
+    }
+    return n == 1 ? 0 : copy_write(&v->copy, bytes, n, offset); /* with a single byte, SQLite only allocates space */
+}
+
+/* Otherwise the WAL is shortened only by the view, which knows what is still needed. */
+int wal_mode_truncate(struct view *v, enum view_file file, uint64_t size)
+{
+    if (file == VIEW_DATABASE) {
+        return is_checkpointing(v) ? copy_truncate(&v->copy, size) : view_refuse_unlocked_write(v);
+    }
+    if (size == 0 && committed_frames(v) == 0 && v->state < VIEW_ACQUIRING && v->commit_frame == 0 &&
+        byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1)) {
+        (void)!ftruncate(v->fds[VIEW_WAL], 0);
+    }
+    return 0;
 }

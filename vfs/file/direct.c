@@ -33,13 +33,38 @@ void direct_release(struct dfile *f)
     file_return_turn(f);
 }
 
-int direct_pin(struct dfile *f, struct err *e)
+int direct_pin_confirmed(struct dfile *f, struct err *e)
 {
     uint64_t since_us = clock_us();
 
     direct_release(f);
-    f->consistency = CONSISTENCY_LOCAL;
     return outcome(f, file_lock(f, SQLITE_LOCK_SHARED), since_us, e);
+}
+
+int direct_pin(struct dfile *f, struct err *e)
+{
+    f->consistency = f->consistency == CONSISTENCY_STALE ? CONSISTENCY_STALE : CONSISTENCY_LOCAL;
+    return direct_pin_confirmed(f, e);
+}
+
+/* If the lock is refused for good, direct_begin says why. */
+int direct_queue(struct dfile *f, uint32_t timeout_ms, struct err *e)
+{
+    uint64_t since_us = clock_us();
+    struct head_info head, committed;
+    int rv = DUST_OK;
+
+    file_bind(f);
+    if (!f->has_turn) {
+        rv = file_take_place(f, timeout_ms, 0);
+        f->has_turn = f->by_hook = rv == DUST_OK;
+    }
+    store_head(f->store, &head);
+    store_agreed(f->store, &committed);
+    if (rv == DUST_OK && head.seq != committed.seq) {
+        rv = file_wait_agreed_for(f, head.seq, &head.id, timeout_ms);
+    }
+    return rv == DUST_BUSY ? outcome(f, waiting_refuse(f), since_us, e) : DUST_OK;
 }
 
 static int try_to_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
@@ -48,7 +73,7 @@ static int try_to_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
     int rv;
 
     file_bind(f);
-    rv = file_take_place(f, timeout_ms, 0);
+    rv = f->has_turn ? DUST_OK : file_take_place(f, timeout_ms, 0);
     f->has_turn = f->by_hook = rv == DUST_OK;
     if (rv == DUST_BUSY) {
         return outcome(f, waiting_refuse(f), since_us, e);
@@ -63,14 +88,16 @@ int direct_begin(struct dfile *f, uint32_t timeout_ms, struct err *e)
     int rv;
 
     f->consistency = CONSISTENCY_LOCAL;
-    do {
-        direct_release(f);
-        rv = try_to_begin(f, (uint32_t)(until - now), e);
-        now = clock_ms();
-    } while ((rv == DUST_STALE || rv == DUST_VOID) && now < until);
-    if (rv != DUST_OK) {
+    if (f->lock != SQLITE_LOCK_NONE) {
         direct_release(f);
     }
+    do {
+        rv = try_to_begin(f, (uint32_t)(until - now), e);
+        if (rv != DUST_OK) {
+            direct_release(f);
+        }
+        now = clock_ms();
+    } while ((rv == DUST_STALE || rv == DUST_VOID) && now < until);
     return rv == DUST_STALE || rv == DUST_VOID || rv == DUST_NOLEADER ? DUST_BUSY : rv;
 }
 
@@ -88,6 +115,12 @@ bool direct_is_newest(struct dfile *f)
     }
     store_agreed(f->store, &newest);
     return newest.seq == f->snap.seq;
+}
+
+uint64_t direct_locate(struct dfile *f, struct head_page *out)
+{
+    *out = head_page_of(f->store);
+    return is_readable(f) ? f->snap.seq : 0;
 }
 
 void direct_set_shown(struct dfile *f, bool is_shown)

@@ -14,6 +14,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "vfs/store/head_page.h"
 #include "vfs/util/err.h"
 
 struct dfile;
@@ -24,6 +25,14 @@ typedef void (*direct_changed_fn)(void *ctx, uint64_t offset, uint64_t length);
 /* Holds the newest committed version. It waits only if the member has not caught up since its start. */
 int direct_pin(struct dfile *f, struct err *e);
 
+/* Waits until the member has what the file's read consistency asks for, and holds the newest committed version then. It is
+ * for a file that is used for nothing else. */
+int direct_pin_confirmed(struct dfile *f, struct err *e);
+
+/* Waits for the write lock, and for the commits before it, so that direct_begin need not. After DUST_BUSY the file keeps
+ * its place in the queue, and may get the lock, until direct_release. */
+int direct_queue(struct dfile *f, uint32_t timeout_ms, struct err *e);
+
 /* Takes the write lock, and holds the version on which the next transaction commits. DUST_BUSY: not within that time. */
 int direct_begin(struct dfile *f, uint32_t timeout_ms, struct err *e);
 
@@ -32,6 +41,9 @@ void direct_release(struct dfile *f);
 
 /* Is the version that it holds readable, and the newest committed one? */
 bool direct_is_newest(struct dfile *f);
+
+/* Returns the number of its version in its page store, or 0 if that is not readable. */
+uint64_t direct_locate(struct dfile *f, struct head_page *out);
 
 /* Says whether a program is shown the version that it holds. Schema changes then wait for it (vfs/store/mirror.h). */
 void direct_set_shown(struct dfile *f, bool is_shown);

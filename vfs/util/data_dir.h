@@ -16,6 +16,7 @@
 #define DATA_UNUSED "unused"
 #define DATA_PAGES "pages"
 #define DATA_PROBE "probe"
+#define DATA_ROLLBACK_MODE "rollback-mode"
 #define DATA_SOCKET "socket"
 #define DATA_SUMS "sums"
 

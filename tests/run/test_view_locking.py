@@ -1,0 +1,198 @@
+"""Checkpoints, locking_mode=EXCLUSIVE and waiting writers under the view behave as on a plain file."""
+import pytest
+
+import static_sqlite
+from cluster import Worker, wait_until
+from programs import said, signal_all, through_view
+
+ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"
+SUM = "SELECT count(*), total(length(x)), max(hex(x)) FROM t"
+EXCLUSIVE = "PRAGMA locking_mode = EXCLUSIVE; "
+ORDERS = pytest.mark.parametrize("order", ["locking first", "locking last"])
+
+
+@pytest.fixture
+def member(box):
+    m = box.member("m").create()
+    m.sql("CREATE TABLE t(x)")
+    return m
+
+
+def lock_exclusively(program, order, mode, synchronous):
+    settings = "PRAGMA journal_mode = %s; PRAGMA synchronous = %s; " % (mode, synchronous)
+    program.script(EXCLUSIVE + settings if order == "locking first" else settings + "SELECT * FROM t; " + EXCLUSIVE)
+
+
+# ---- checkpoints ----
+
+# It says when it has begun to wait, which is when it holds SQLite's write lock.
+CHECKPOINT_IN_A_THREAD = """
+    path, kind = arg
+    def checkpoint():
+        sys.answer = sqlite3.connect(path, timeout=60).execute("PRAGMA wal_checkpoint(%s)" % kind).fetchone()
+    sys.thread = threading.Thread(target=checkpoint)
+    sys.thread.start()
+"""
+HOLDS_WRITE_LOCK = """
+    with open("/proc/locks") as locks:
+        result = any("WRITE" in line and " %d " % os.getpid() in line and " 120 " in line for line in locks)
+"""
+
+
+@pytest.mark.parametrize("kind", ["FULL", "RESTART", "TRUNCATE"])
+@pytest.mark.sanitize
+def test_a_checkpoint_waits_for_a_reader_and_lets_other_members_write(box, member, kind):
+    program = through_view(box, member.path)
+    program.open(member.path, conn="reader")
+    program.script("BEGIN; SELECT * FROM t", conn="reader")
+    program.sql(ROWS % (300, 2000))
+    program.py(CHECKPOINT_IN_A_THREAD, [member.path, kind])
+    wait_until("the checkpoint waits", lambda: program.py(HOLDS_WRITE_LOCK))
+    member.sql("INSERT INTO t VALUES('meanwhile')")
+    assert program.sql("SELECT x FROM t", conn="reader") == []
+    program.sql("COMMIT", conn="reader")
+    busy, frames, copied = program.py("sys.thread.join(); result = sys.answer")
+    assert busy == 0 and frames == copied
+    assert program.sql(SUM) == member.sql(SUM) and program.one("PRAGMA integrity_check") == "ok"
+
+
+def test_a_checkpoint_needs_no_majority(box):
+    a, b = box.cluster(2)
+    a.sql("CREATE TABLE t(x)")
+    program = through_view(box, a.path)
+    program.sql(ROWS % (10, 2000))
+    b.kill9()
+    wait_until("the leader steps down", lambda: a.one("SELECT dust_leader()") is None)
+    assert program.sql("PRAGMA wal_checkpoint(TRUNCATE)") == [(0, 0, 0)] and program.stderr == []
+
+
+# ---- locking_mode=EXCLUSIVE ----
+
+@ORDERS
+@pytest.mark.parametrize("mode, synchronous", [pytest.param("wal", "off", marks=pytest.mark.sanitize),
+                                               pytest.param("delete", "off", marks=pytest.mark.sanitize),
+                                               ("truncate", "full"), ("memory", "normal")])
+def test_exclusive_locking_commits_each_transaction(box, member, order, mode, synchronous):
+    program = through_view(box, member.path)
+    member.sql(ROWS % (5, 5000))
+    lock_exclusively(program, order, mode, synchronous)
+    program.script("PRAGMA cache_size = 10; PRAGMA wal_autocheckpoint = 20")
+    for script in [ROWS % (100, 3000), "UPDATE t SET x = randomblob(3000) WHERE rowid = 50",
+                   "BEGIN; DELETE FROM t; %s; ROLLBACK" % (ROWS % (200, 3000)), "UPDATE t SET x = 7 WHERE rowid = 9",
+                   "PRAGMA wal_checkpoint(TRUNCATE)", "DELETE FROM t WHERE rowid > 20; VACUUM", ROWS % (9, 9000)] * 2:
+        program.script(script)
+        assert member.sql(SUM) == program.sql(SUM), script
+    assert program.one("PRAGMA integrity_check") == member.one("PRAGMA integrity_check") == "ok"
+    program.close("main")
+    member.sql("INSERT INTO t VALUES(1)")
+    program.open(member.path)
+    program.sql("INSERT INTO t VALUES(2)")
+    assert member.sql(SUM) == program.sql(SUM) and program.one("PRAGMA integrity_check") == "ok"
+    assert program.stderr == []
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_a_connection_returns_to_normal_locking(box, member, mode):
+    program = through_view(box, member.path)
+    lock_exclusively(program, "locking last", mode, "normal")
+    program.script("%s; %s; PRAGMA locking_mode = NORMAL; SELECT * FROM t" % (ROWS % (9, 3000), ROWS % (9, 3000)))
+    for writer in member, program:
+        writer.sql(ROWS % (9, 3000))
+        assert member.sql(SUM) == program.sql(SUM)
+
+
+@ORDERS
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.sanitize
+def test_an_exclusive_writer_does_not_overwrite_another_commit(box, member, order, mode):
+    program = through_view(box, member.path)
+    lock_exclusively(program, order, mode, "full")
+    program.sql("INSERT INTO t VALUES('own')")
+    member.sql("INSERT INTO t VALUES('other')")
+    for _ in range(2):
+        assert program.error("INSERT INTO t VALUES('refused')").name.startswith("SQLITE_IOERR")
+    said(program, "It has to be the only writer")
+    assert program.sql("SELECT x FROM t") == [("own",)]
+    program.close("main")
+    program.open(member.path)
+    program.sql("INSERT INTO t VALUES('again')")
+    assert program.sql("SELECT x FROM t") == member.sql("SELECT x FROM t") == [("own",), ("other",), ("again",)]
+
+
+KILLED = """
+import subprocess
+child = subprocess.Popen([sys.executable, "-c", '''
+import sqlite3, sys, time
+db = sqlite3.connect(sys.argv[1], isolation_level=None)
+db.executescript("%s PRAGMA cache_size = 5; %s; PRAGMA wal_checkpoint; %s; BEGIN; DELETE FROM t; %s")
+print(flush=True)
+time.sleep(100)''', arg], stdout=subprocess.PIPE)
+child.stdout.readline()
+child.kill()
+child.wait()
+""" % (EXCLUSIVE, *[ROWS % (40, 3000)] * 3)
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.sanitize
+def test_an_exclusive_writer_is_killed(box, member, mode):
+    program = through_view(box, member.path)
+    program.script("PRAGMA journal_mode = %s; %s" % (mode, ROWS % (40, 3000)))
+    program.close("main")
+    program.py(KILLED, member.path)
+    program.open(member.path)
+    assert program.sql(SUM) == member.sql(SUM) and member.one("SELECT count(*) FROM t") == 120
+    program.sql(ROWS % (1, 3000))
+    assert program.one("PRAGMA integrity_check") == member.one("PRAGMA integrity_check") == "ok"
+
+
+@ORDERS
+@pytest.mark.parametrize("mode", ["memory", "off"])
+@pytest.mark.parametrize("age", ["system", *static_sqlite.AGES])
+def test_a_commit_that_dust_would_not_see_is_refused(box, member, age, mode, order):
+    program = Worker(box, "program", load=False, prefix=static_sqlite.view_of(member.path),
+                     **({} if age == "system" else {"python": static_sqlite.python(age)}))
+    program.open(member.path)
+    program.script("PRAGMA journal_mode = %s; PRAGMA synchronous = OFF; INSERT INTO t VALUES(1)" % mode)
+    program.close("main")
+    program.open(member.path)
+    lock_exclusively(program, order, mode, "off")
+    assert program.error("INSERT INTO t VALUES(2)").name.startswith("SQLITE_IOERR")
+    said(program, "change one of the three")
+    member.sql("INSERT INTO t VALUES(3)")
+    assert member.sql("SELECT x FROM t") == [(1,), (3,)]
+
+
+# ---- waiting writers ----
+
+WRITE_IN_A_THREAD = """
+    sys.writer = sqlite3.connect(arg, timeout=60, isolation_level=None, check_same_thread=False)
+    sys.thread = threading.Thread(target=sys.writer.execute, args=["INSERT INTO t VALUES('waited')"])
+    sys.thread.start()
+"""
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.sanitize
+def test_a_writer_beside_a_reader_waits_in_its_busy_handler_and_keeps_its_place(box, member, mode):
+    program = through_view(box, member.path)
+    program.sql("PRAGMA journal_mode = " + mode)
+    member.script("BEGIN IMMEDIATE; INSERT INTO t VALUES('first')")
+    program.py(WRITE_IN_A_THREAD, member.path)
+    said(program, "is writing")
+    assert program.sql("SELECT x FROM t") == []
+    member.script("COMMIT; INSERT INTO t VALUES('last')")
+    program.py("sys.thread.join()")
+    assert sorted(program.sql("SELECT x FROM t")) == [("first",), ("last",), ("waited",)]
+
+
+def test_a_writer_that_gives_up_or_dies_leaves_the_queue(box, member):
+    program = through_view(box, member.path, timeout=0)
+    program.open(member.path, conn="second")
+    for ending in "gives up", "dies":
+        member.sql("BEGIN IMMEDIATE")
+        assert program.error("INSERT INTO t VALUES(1)").name == "SQLITE_BUSY"
+        if ending == "dies":
+            signal_all([program.py("result = os.getpid()")])
+        member.script("COMMIT; INSERT INTO t VALUES(2)", timeout=10)
+    assert member.sql("SELECT x FROM t") == [(2,), (2,)]

@@ -1,0 +1,48 @@
+/* beacon - shared memory by which a dynamically linked program knows that a call on a view need not be trapped.
+ *
+ * libdust-retry.so (shortcut.c) maps a view's beacon, and the first page of the member's page store, for reading. It gets
+ * both with a trapped fcntl of its own. The view is *current* if `shown` is the newest version in that store. The member
+ * changes the store before it acknowledges a commit, so a reader that begins after that is trapped, and the view catches up.
+ *
+ *   closed or not current ◀──▶ current ──another host process──▶ a new epoch, and the program maps the new store
+ *
+ * Invariants
+ *   - `shown` is 0 before `epoch` changes, and a program reads `shown` first.
+ *   - `shown` is 0 whenever the view has to see readers' locks for another reason.
+ *
+ * Failure cases
+ *   - The program cannot map one of the two: its calls are trapped.
+ *   - The view is closed, and the number of its file is used again: the old beacon says that it is closed. */
+#ifndef DUST_TOOLS_VIEW_BEACON_H
+#define DUST_TOOLS_VIEW_BEACON_H
+
+#include <stdatomic.h>
+#include <stdint.h>
+
+struct beacon {
+    _Atomic uint64_t shown;
+    _Atomic uint32_t epoch;
+    _Atomic uint32_t flags;
+    uint32_t newest_at, ended_at; /* as in vfs/store/head_page.h */
+    uint64_t device, inode;       /* of the member's file */
+};
+
+enum {
+    BEACON_OPEN = 1,
+    BEACON_WHOLE = 2,     /* the copy is */
+    BEACON_ROLLBACK = 4,  /* the journal mode */
+    BEACON_OWN_LOCKS = 8, /* the program holds its locks itself (confirmed.h) */
+};
+
+/* A command of fcntl, which returns a new descriptor of one of these. */
+#define F_GET_SHARED 0x64757374
+enum { SHARED_BEACON, SHARED_STORE };
+
+/* The filter lets a call through if it has this in the upper half of one of its 32-bit arguments, which the kernel ignores:
+ * the command of fcntl, or the flags of newfstatat or preadv2. Every call sets that argument, so none has it by accident. */
+#define UNTRAPPED ((uint64_t)0x64757374 << 32)
+
+/* The number of the lowest descriptor that can be a view's. */
+#define FIRST_DESCRIPTOR_VARIABLE "LIBDUST_RUN_FIRST_DESCRIPTOR"
+
+#endif

@@ -1,0 +1,303 @@
+#include "tools/view/copy.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "tools/common/member_file.h"
+#include "tools/common/unnamed_file.h"
+#include "tools/view/sqlite_file.h"
+#include "vfs/util/bytes.h"
+
+#define BLOCK_BYTES 4096U
+#define RUN_BLOCKS 16U
+#define SPARE_BYTES ((uint64_t)64 << 20) /* that a copy leaves free, besides as much as it takes itself */
+
+static uint64_t block_after(uint64_t offset)
+{
+    return (offset + BLOCK_BYTES - 1) / BLOCK_BYTES;
+}
+
+int write_whole(int fd, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    for (size_t done = 0; done < n;) {
+        ssize_t part = pwrite(fd, bytes + done, n - done, (off_t)(offset + done));
+
+        if (part < 0 && errno != EINTR) {
+            return errno;
+        }
+        done += part > 0 ? (size_t)part : 0;
+    }
+    return 0;
+}
+
+static void add_to_field(uint8_t *bytes, size_t n, uint64_t offset, uint64_t field, uint32_t more)
+{
+    if (offset <= field && field + 4 <= offset + n) {
+        put_be32(bytes + (field - offset), get_be32(bytes + (field - offset)) + more);
+    }
+}
+
+void header_form_apply(struct header_form form, uint8_t *bytes, size_t n, uint64_t offset)
+{
+    for (uint64_t at = AT_WRITE_VERSION; at <= AT_READ_VERSION; at++) {
+        if (offset <= at && at < offset + n) {
+            bytes[at - offset] = form.is_wal ? 2 : 1;
+        }
+    }
+    add_to_field(bytes, n, offset, AT_COUNTER, form.counter_offset);
+    add_to_field(bytes, n, offset, AT_VALID_FOR, form.counter_offset);
+}
+
+/* ---- with the mutex ---- */
+
+static int unlock(struct copy *c, int error)
+{
+    if (c->missing.count == 0) {
+        block_set_free(&c->missing);
+        c->is_whole = true;
+    }
+    pthread_mutex_unlock(&c->mutex);
+    return error;
+}
+
+static int read_source(struct copy *c, uint8_t *out, size_t n, uint64_t offset)
+{
+    struct err e;
+
+    if (member_api->read(c->source, out, n, offset, &e) != DUST_OK) {
+        return ESTALE; /* SQLite would report EIO as a malformed database */
+    }
+    header_form_apply(c->form, out, n, offset);
+    return 0;
+}
+
+/* At most RUN_BLOCKS. */
+static int transfer(struct copy *c, uint64_t first, uint64_t end)
+{
+    uint8_t bytes[RUN_BLOCKS * BLOCK_BYTES];
+    uint64_t from = first * BLOCK_BYTES, to = end * BLOCK_BYTES < c->size ? end * BLOCK_BYTES : c->size;
+    int error = from < to ? read_source(c, bytes, to - from, from) : 0;
+
+    error = error == 0 && from < to ? write_whole(c->fd, bytes, to - from, from) : error;
+    if (error == 0) {
+        block_set_remove(&c->missing, first, end);
+    }
+    return error;
+}
+
+static bool can_be_filled(const struct copy *c, uint64_t block)
+{
+    return block_set_has(&c->missing, block) && !block_set_has(&c->changed, block);
+}
+
+static int fill(struct copy *c, uint64_t first, uint64_t end)
+{
+    int result = 0;
+
+    for (uint64_t at = block_set_next(&c->missing, first, end), stop; at < end && result != ENOSPC;
+         at = block_set_next(&c->missing, stop, end)) {
+        int error = ESTALE;
+
+        stop = at + 1;
+        if (can_be_filled(c, at)) {
+            while (stop < end && stop - at < RUN_BLOCKS && can_be_filled(c, stop)) {
+                stop++;
+            }
+            error = transfer(c, at, stop);
+        }
+        result = error != 0 ? error : result;
+    }
+    return result;
+}
+
+static int mark(struct copy *c, uint64_t offset, uint64_t length, bool has_readers)
+{
+    if (has_readers) {
+        fill(c, offset / BLOCK_BYTES, block_after(offset + length));
+    }
+    return length == 0 || block_set_add(&c->changed, offset / BLOCK_BYTES, block_after(offset + length)) ? 0 : ENOMEM;
+}
+
+static int set_size(struct copy *c, uint64_t size)
+{
+    struct stat st;
+
+    if (fstat(c->fd, &st) != 0 || ((uint64_t)st.st_size != size && ftruncate(c->fd, (off_t)size) != 0)) {
+        return errno;
+    }
+    block_set_remove(&c->missing, block_after(size), UINT64_MAX);
+    return 0;
+}
+
+/* ---- the interface ---- */
+
+int copy_open(struct copy *c, const char *directory, struct dfile *source, uint64_t size, bool is_wal)
+{
+    struct statvfs disk;
+
+    *c = (struct copy){.source = source, .size = size, .form = {.is_wal = is_wal}, .is_whole = size == 0};
+    pthread_mutex_init(&c->mutex, NULL);
+    c->fd = open_unnamed(directory);
+    if (c->fd < 0 || fstatvfs(c->fd, &disk) != 0 || ftruncate(c->fd, (off_t)size) != 0) {
+        return errno;
+    }
+    c->has_room = (uint64_t)disk.f_bavail * disk.f_frsize >= 2 * size + SPARE_BYTES;
+    return block_set_add(&c->missing, 0, block_after(size)) ? 0 : ENOMEM;
+}
+
+void copy_close(struct copy *c)
+{
+    if (c->source == NULL) {
+        return;
+    }
+    if (c->fd >= 0) {
+        close(c->fd);
+    }
+    block_set_free(&c->missing);
+    block_set_free(&c->changed);
+    pthread_mutex_destroy(&c->mutex);
+}
+
+void copy_set_source(struct copy *c, struct dfile *source, uint64_t size)
+{
+    pthread_mutex_lock(&c->mutex);
+    c->source = source;
+    c->size = size;
+    unlock(c, 0);
+}
+
+void copy_set_form(struct copy *c, struct header_form form)
+{
+    pthread_mutex_lock(&c->mutex);
+    c->form = form;
+    unlock(c, 0);
+}
+
+int copy_fill(struct copy *c, uint64_t offset, uint64_t length)
+{
+    pthread_mutex_lock(&c->mutex);
+    return unlock(c, fill(c, offset / BLOCK_BYTES, block_after(offset + length)));
+}
+
+bool copy_lacks(struct copy *c, uint64_t offset, uint64_t length)
+{
+    uint64_t end = block_after(offset + length);
+    bool lacks;
+
+    pthread_mutex_lock(&c->mutex);
+    lacks = block_set_next(&c->missing, offset / BLOCK_BYTES, end) < end;
+    unlock(c, 0);
+    return lacks;
+}
+
+int copy_read(struct copy *c, uint8_t *out, size_t *n, uint64_t offset)
+{
+    ssize_t got;
+    uint64_t end;
+    int error;
+
+    pthread_mutex_lock(&c->mutex);
+    got = pread(c->fd, out, *n, (off_t)offset);
+    error = got < 0 ? errno : 0;
+    *n = got < 0 ? 0 : (size_t)got;
+    end = offset + *n;
+    for (uint64_t at = offset, stop; at < end && error == 0; at = stop) {
+        stop = block_after(at + 1) * BLOCK_BYTES < end ? block_after(at + 1) * BLOCK_BYTES : end;
+        if (block_set_has(&c->missing, at / BLOCK_BYTES)) {
+            error = can_be_filled(c, at / BLOCK_BYTES) ? read_source(c, out + (at - offset), stop - at, at) : ESTALE;
+        }
+    }
+    return unlock(c, error);
+}
+
+int copy_mark(struct copy *c, uint64_t offset, uint64_t length, bool has_readers)
+{
+    pthread_mutex_lock(&c->mutex);
+    return unlock(c, mark(c, offset, length, has_readers));
+}
+
+void copy_compare(struct copy *c, struct dfile *newer, uint64_t size, direct_changed_fn changed, void *ctx)
+{
+    pthread_mutex_lock(&c->mutex);
+    changed(ctx, 0, 1);
+    member_api->changes(c->source, newer, changed, ctx);
+    if (size != c->size) {
+        changed(ctx, size < c->size ? size : c->size, size < c->size ? c->size - size : size - c->size);
+    }
+    unlock(c, 0);
+}
+
+/* A block that is written in part needs the rest first. */
+int copy_write(struct copy *c, const uint8_t *bytes, size_t n, uint64_t offset)
+{
+    uint64_t first = offset / BLOCK_BYTES, end = block_after(offset + n);
+    int error;
+
+    pthread_mutex_lock(&c->mutex);
+    error = n % BLOCK_BYTES != 0 || offset % BLOCK_BYTES != 0 ? fill(c, first, end) : 0;
+    error = error == 0 ? mark(c, offset, n, false) : error;
+    error = error == 0 ? write_whole(c->fd, bytes, n, offset) : error;
+    if (error == 0) {
+        block_set_remove(&c->missing, first, end);
+    }
+    return unlock(c, error);
+}
+
+int copy_truncate(struct copy *c, uint64_t size)
+{
+    int error = 0;
+
+    pthread_mutex_lock(&c->mutex);
+    if (size < c->size) {
+        error = size % BLOCK_BYTES != 0 ? fill(c, size / BLOCK_BYTES, block_after(size)) : 0;
+        error = error == 0 ? mark(c, size, c->size - size, false) : error;
+    } else {
+        error = mark(c, c->size, size - c->size, true);
+    }
+    return unlock(c, error == 0 ? set_size(c, size) : error);
+}
+
+bool copy_is_stale(struct copy *c)
+{
+    bool is_stale;
+
+    pthread_mutex_lock(&c->mutex);
+    is_stale = c->changed.count != 0;
+    unlock(c, 0);
+    return is_stale;
+}
+
+int copy_update(struct copy *c)
+{
+    uint64_t end;
+    int error = 0;
+
+    pthread_mutex_lock(&c->mutex);
+    end = block_after(c->size);
+    for (uint64_t at = block_set_next(&c->changed, 0, end), stop; at < end && error == 0;
+         at = block_set_next(&c->changed, stop, end)) {
+        for (stop = at + 1; stop - at < RUN_BLOCKS && block_set_has(&c->changed, stop);) {
+            stop++;
+        }
+        error = transfer(c, at, stop);
+        if (error == 0) {
+            block_set_remove(&c->changed, at, stop);
+        }
+    }
+    error = error == 0 ? set_size(c, c->size) : error;
+    if (error == 0) {
+        block_set_remove(&c->changed, end, UINT64_MAX);
+    }
+    return unlock(c, error);
+}
+
+int copy_accept(struct copy *c)
+{
+    pthread_mutex_lock(&c->mutex);
+    block_set_remove(&c->changed, 0, UINT64_MAX);
+    return unlock(c, set_size(c, c->size));
+}

@@ -1,0 +1,82 @@
+#include "tools/view/descriptors.h"
+
+#include <errno.h>
+#include <pthread.h>
+
+#define PROBES 4
+#define GAP_MAX 16 /* free numbers in a row, after which a search leaves a block */
+
+static bool is_free(const struct caller *c, int fd)
+{
+    struct stat st;
+
+    return !caller_stat(c, fd, &st) && errno == ENOENT;
+}
+
+static bool has_reached(const struct caller *c, int block)
+{
+    for (int i = 1; i <= PROBES; i++) {
+        if (!is_free(c, block - i)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The highest number of the range in a block. It may be below the block. */
+static int top_of(const struct filter *f, int block, enum range range)
+{
+    int end = block + f->block_size < f->limit ? block + f->block_size : f->limit;
+
+    return (end - 1 - (int)range) / RANGES * RANGES + (int)range;
+}
+
+static int64_t give(const struct filter *f, const struct caller *c, int own, enum range range)
+{
+    for (int i = 0; i < 2 * f->n_blocks; i++) {
+        int block = f->blocks[i < f->n_blocks ? i : 2 * f->n_blocks - 1 - i];
+
+        if (i < f->n_blocks && has_reached(c, block)) {
+            continue;
+        }
+        for (int fd = top_of(f, block, range); fd >= block; fd -= RANGES) {
+            if (is_free(c, fd)) {
+                return caller_give(c, own, fd, true);
+            }
+        }
+    }
+    return -EMFILE;
+}
+
+int64_t descriptors_give(const struct filter *f, const struct caller *c, int own, enum range range)
+{
+    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER; /* two calls must not choose the same number */
+    int64_t answer;
+
+    pthread_mutex_lock(&mutex);
+    answer = give(f, c, own, range);
+    pthread_mutex_unlock(&mutex);
+    return answer;
+}
+
+unsigned descriptors_count(const struct filter *f, const struct caller *c, int own, enum range range, unsigned most)
+{
+    struct stat file, st;
+    unsigned count = 0;
+
+    if (fstat(own, &file) != 0) {
+        return most;
+    }
+    for (int i = 0; i < f->n_blocks; i++) {
+        for (int fd = top_of(f, f->blocks[i], range), gap = 0; fd >= f->blocks[i] && gap < GAP_MAX; fd -= RANGES) {
+            bool is_open = caller_stat(c, fd, &st);
+
+            gap = is_open ? 0 : gap + 1;
+            count += is_open && st.st_ino == file.st_ino && st.st_dev == file.st_dev;
+            if (count == most || (!is_open && errno != ENOENT)) {
+                return most;
+            }
+        }
+    }
+    return count;
+}

@@ -1,0 +1,18 @@
+/* descriptors - gives a program descriptors that the filter traps, and finds them again.
+ *
+ * The kernel would silently replace a descriptor that the program makes at that very moment. It takes the lowest free
+ * number. So the view's come from the top of a block that the program has not reached, as long as there is one. Any thread. */
+#ifndef DUST_TOOLS_VIEW_DESCRIPTORS_H
+#define DUST_TOOLS_VIEW_DESCRIPTORS_H
+
+#include "tools/view/caller.h"
+#include "tools/view/filter.h"
+
+/* Gives the caller a copy of `own`. Returns an answer. */
+int64_t descriptors_give(const struct filter *f, const struct caller *c, int own, enum range range);
+
+/* How many descriptors of the file `own` the caller's process has in this range, up to `most`; that many if it cannot be
+ * inspected. */
+unsigned descriptors_count(const struct filter *f, const struct caller *c, int own, enum range range, unsigned most);
+
+#endif

@@ -1,0 +1,27 @@
+/* range - the kinds of a view's descriptors, which the two lowest bits of their numbers tell apart (filter.h). */
+#ifndef DUST_TOOLS_VIEW_RANGE_H
+#define DUST_TOOLS_VIEW_RANGE_H
+
+#include <stdbool.h>
+
+enum range {
+    RANGE_DATABASE,
+    RANGE_PARTIAL, /* a database whose copy was not whole when it was opened, so that reads are trapped too */
+    RANGE_LOG,     /* a WAL or a journal */
+    RANGE_INDEX,
+    RANGES,
+    RANGE_NONE = RANGES,
+};
+
+/* If the descriptor is a view's. */
+static inline enum range range_by_number(int fd)
+{
+    return (enum range)((unsigned)fd % RANGES);
+}
+
+static inline bool range_is_database(enum range range)
+{
+    return range == RANGE_DATABASE || range == RANGE_PARTIAL;
+}
+
+#endif

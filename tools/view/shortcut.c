@@ -1,0 +1,185 @@
+#include "tools/view/shortcut.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "tools/view/beacon.h"
+#include "tools/view/range.h"
+#include "tools/view/sqlite_file.h"
+
+#define ENTRIES 4096U
+#define MAPPED_BYTES 4096U
+
+/* What is known of a descriptor. Its mappings are replaced, but never removed. */
+struct entry {
+    atomic_flag is_in_use; /* a thread that finds it so takes the usual way */
+    _Atomic int fd;
+    dev_t device; /* of the private file whose beacon is mapped */
+    ino_t inode;
+    uint32_t epoch; /* of the store that is mapped; 0: none is */
+    void *beacon, *store;
+};
+
+static struct entry entries[ENTRIES];
+static int first_descriptor = INT_MAX;
+
+__attribute__((constructor)) static void read_variable(void)
+{
+    const char *text = getenv(FIRST_DESCRIPTOR_VARIABLE);
+    int saved = errno;
+
+    first_descriptor = text != NULL ? (int)strtol(text, NULL, 10) : INT_MAX;
+    errno = saved;
+}
+
+static bool map(int fd, int which, void **at)
+{
+    long shared = syscall(SYS_fcntl, fd, F_GET_SHARED, which);
+    void *mapping;
+
+    if (shared < 0) {
+        return false;
+    }
+    mapping = mmap(*at, MAPPED_BYTES, PROT_READ, MAP_SHARED | (*at != NULL ? MAP_FIXED : 0), (int)shared, 0);
+    syscall(SYS_close, shared);
+    *at = mapping != MAP_FAILED ? mapping : NULL;
+    return *at != NULL;
+}
+
+static struct entry *claim(int fd)
+{
+    struct entry *e = &entries[(unsigned)fd % ENTRIES];
+
+    return fd >= first_descriptor && !atomic_flag_test_and_set_explicit(&e->is_in_use, memory_order_acquire) ? e : NULL;
+}
+
+static bool release(struct entry *e, int saved, bool is_done)
+{
+    atomic_flag_clear_explicit(&e->is_in_use, memory_order_release);
+    errno = saved;
+    return is_done;
+}
+
+static bool has_flag(const struct entry *e, uint32_t flag)
+{
+    return e->beacon != NULL && (((const struct beacon *)e->beacon)->flags & flag) != 0;
+}
+
+/* The number may have been closed and used again. False: it is not a view's. */
+static bool identify(struct entry *e, int fd, struct stat *st)
+{
+    if (syscall(SYS_newfstatat, fd, "", st, UNTRAPPED | AT_EMPTY_PATH) != 0 || !S_ISREG(st->st_mode) ||
+        st->st_nlink != 0) {
+        return false;
+    }
+    if (e->fd == fd && e->device == st->st_dev && e->inode == st->st_ino && has_flag(e, BEACON_OPEN)) {
+        return true;
+    }
+    e->epoch = 0;
+    e->device = st->st_dev;
+    e->inode = st->st_ino;
+    e->fd = 0;
+    if (!map(fd, SHARED_BEACON, &e->beacon)) {
+        return false;
+    }
+    e->fd = fd;
+    return true;
+}
+
+static bool is_current(struct entry *e, int fd)
+{
+    const struct beacon *b = e->beacon;
+    uint64_t shown = b->shown;
+    uint32_t epoch = b->epoch;
+
+    if (shown != 0 && e->epoch != epoch) {
+        e->epoch = map(fd, SHARED_STORE, &e->store) ? epoch : 0;
+        shown = b->shown;
+        epoch = b->epoch;
+    }
+    return shown != 0 && e->epoch == epoch && *(_Atomic uint32_t *)(void *)((char *)e->store + b->ended_at) == 0 &&
+           *(_Atomic uint64_t *)(void *)((char *)e->store + b->newest_at) == shown;
+}
+
+/* If the view moves for a reader, it expects that thread's next lock to be the same read again, and must see it. */
+static bool may_read(struct entry *e, int fd)
+{
+    static _Thread_local bool was_behind __attribute__((tls_model("initial-exec")));
+    bool is_expected = was_behind;
+
+    was_behind = !is_current(e, fd);
+    return !was_behind && !is_expected;
+}
+
+/* A connection locks WAL_LOCK_IN_USE before anything else in an index that it has opened. So what is known of the descriptor
+ * holds until then, and a read needs no further system call. */
+static bool passes_on_index(struct entry *e, int fd, const struct flock *lock)
+{
+    struct stat st;
+
+    if (lock->l_start == WAL_LOCK_IN_USE && !identify(e, fd, &st)) {
+        e->fd = 0;
+    }
+    return lock_is_on_read_marks(lock) && e->fd == fd && has_flag(e, BEACON_OWN_LOCKS) &&
+           (lock->l_type != F_RDLCK || may_read(e, fd));
+}
+
+static bool passes_on_database(struct entry *e, int fd, const struct flock *lock)
+{
+    struct stat st;
+
+    return lock->l_type != F_WRLCK && identify(e, fd, &st) && has_flag(e, BEACON_ROLLBACK) && is_current(e, fd);
+}
+
+/* A lock that fails may have met the view's own, which a trapped call waits for. */
+bool shortcut_fcntl(int fd, int command, long argument)
+{
+    const struct flock *lock = (const struct flock *)argument; /* NOLINT(performance-no-int-to-ptr) */
+    struct entry *e = command == F_SETLK && lock != NULL && range_by_number(fd) != RANGE_LOG ? claim(fd) : NULL;
+    int saved = errno;
+
+    if (e == NULL && command == F_SETLK && fd >= first_descriptor) { /* another descriptor has the same entry */
+        entries[(unsigned)fd % ENTRIES].fd = 0;
+    }
+    return e != NULL &&
+           release(e, saved,
+               (range_by_number(fd) == RANGE_INDEX ? passes_on_index(e, fd, lock) : passes_on_database(e, fd, lock)) &&
+                   syscall(SYS_fcntl, fd, UNTRAPPED | F_SETLK, lock) == 0);
+}
+
+/* Only a view that is current needs to see nothing of a reader. */
+bool shortcut_fstat(int fd, void *out)
+{
+    struct entry *e = range_is_database(range_by_number(fd)) ? claim(fd) : NULL;
+    struct stat *st = out;
+    int saved = errno;
+
+    if (e == NULL) {
+        return false;
+    }
+    if (!identify(e, fd, st) || !has_flag(e, BEACON_ROLLBACK) || !is_current(e, fd)) {
+        return release(e, saved, false);
+    }
+    st->st_dev = ((const struct beacon *)e->beacon)->device;
+    st->st_ino = ((const struct beacon *)e->beacon)->inode;
+    st->st_nlink = 1;
+    return release(e, saved, true);
+}
+
+bool shortcut_pread(int fd, void *out, size_t n, off_t offset, ssize_t *result)
+{
+    struct entry *e = range_by_number(fd) == RANGE_PARTIAL && n != HEADER_BYTES && offset >= 0 ? claim(fd) : NULL;
+    int saved = errno;
+    struct stat st;
+
+    return e != NULL &&
+           release(e, saved,
+               identify(e, fd, &st) && has_flag(e, BEACON_WHOLE) &&
+                   (*result = syscall(SYS_preadv2, fd, &(struct iovec){out, n}, 1, offset, 0, UNTRAPPED)) >= 0);
+}

@@ -1,0 +1,44 @@
+/* sqlite_file - the places in SQLite's files that the view and libdust-retry know: https://www.sqlite.org/fileformat2.html
+ * and https://www.sqlite.org/walformat.html. */
+#ifndef DUST_TOOLS_VIEW_SQLITE_FILE_H
+#define DUST_TOOLS_VIEW_SQLITE_FILE_H
+
+#include <fcntl.h>
+#include <stdbool.h>
+
+#define PAGE_SIZE_MAX 65536U
+#define HEADER_BYTES 100U
+#define WAL_HEADER_BYTES 32U
+#define WAL_FRAME_HEADER_BYTES 24U
+
+/* Fields of the database header. */
+enum { AT_WRITE_VERSION = 18, AT_READ_VERSION = 19, AT_COUNTER = 24, AT_PAGES = 28, AT_VALID_FOR = 92 };
+
+/* The bytes that are locked in the database file. */
+#define LOCK_BYTE_PENDING 0x40000000
+#define LOCK_BYTE_RESERVED (LOCK_BYTE_PENDING + 1)
+#define LOCK_BYTE_SHARED (LOCK_BYTE_PENDING + 2)
+#define LOCK_BYTES_SHARED 510
+
+/* And in the WAL index. */
+enum {
+    WAL_LOCK_WRITE = 120,
+    WAL_LOCK_CHECKPOINT,
+    WAL_LOCK_RECOVER,
+    WAL_LOCK_READ_0, /* of the readers that use only the database file */
+    WAL_LOCK_READ_1,
+    WAL_LOCK_IN_USE = 128,
+};
+
+static inline bool lock_covers(const struct flock *lock, off_t byte)
+{
+    return lock->l_start <= byte && (lock->l_len == 0 || byte < lock->l_start + lock->l_len);
+}
+
+/* Is this call on the WAL index about nothing but the marks of readers? */
+static inline bool lock_is_on_read_marks(const struct flock *lock)
+{
+    return lock->l_start >= WAL_LOCK_READ_0 && lock->l_start < WAL_LOCK_IN_USE;
+}
+
+#endif

@@ -1,0 +1,260 @@
+/* The program's transactions in the cluster. Both modes use these.
+ *
+ * SQLite asks for its write lock while it holds a mutex that all connections of the process to that file need for a read. So
+ * the call waits long only if there is no other. Otherwise it fails soon, the program waits in its busy handler, and its place
+ * in the queue is kept meanwhile. That handler counts only its own sleep, so the tries after the first are short. */
+#include <assert.h>
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/view/identity.h"
+#include "tools/view/view_impl.h"
+#include "vfs/util/bytes.h"
+#include "vfs/util/clock.h"
+
+#define ALONE_WAIT_MS 5000U /* it outlasts an election */
+#define SHARED_WAIT_MS 100U /* it outlasts a hand-over of the write lease */
+#define SLICE_MS 20U
+#define RETRY_SLICE_MS 1U
+#define RETRY_WITHIN_MS 500U
+#define QUEUED_MS 150U /* SQLite's own handler sleeps 100 ms at most */
+#define KEPT_MS 30U
+#define GRANT_MS 50U
+#define COUNT_MS 500U
+#define READS_PER_SIGN 256U
+
+#ifndef NDEBUG
+static const bool transitions[VIEW_STATES][VIEW_STATES] = {
+    [VIEW_IDLE] = {[VIEW_ACQUIRING] = true, [VIEW_IDLE] = true},
+    [VIEW_QUEUED] = {[VIEW_ACQUIRING] = true, [VIEW_IDLE] = true},
+    [VIEW_KEPT] = {[VIEW_WRITING] = true, [VIEW_IDLE] = true},
+    [VIEW_ACQUIRING] = {[VIEW_WRITING] = true, [VIEW_QUEUED] = true, [VIEW_IDLE] = true},
+    [VIEW_WRITING] = {[VIEW_COMMITTING] = true, [VIEW_FAILED] = true, [VIEW_KEPT] = true, [VIEW_IDLE] = true},
+    [VIEW_COMMITTING] = {[VIEW_COMMITTED] = true, [VIEW_FAILED] = true},
+    [VIEW_COMMITTED] = {[VIEW_IDLE] = true},
+    [VIEW_FAILED] = {[VIEW_IDLE] = true},
+};
+#endif
+
+void view_set_state(struct view *v, enum view_state to)
+{
+    assert(transitions[v->state][to]);
+    assert(to == VIEW_IDLE ? v->writer == NULL : v->writer != NULL && v->writer != v->shown);
+    assert(to != VIEW_KEPT || (!v->txn.has_written && !v->txn.was_kept));
+    v->state = to;
+}
+
+int view_refuse_unlocked_write(struct view *v)
+{
+    return view_complain(v, EIO,
+        "a write was refused, because the program does not hold SQLite's write lock. Open the database without "
+        "nolock=1, and with SQLite's usual VFS");
+}
+
+/* ---- beginning ---- */
+
+/* `c` is NULL for a call that holds no mutex. */
+static uint32_t patience_ms(const struct view *v, const struct caller *c, bool is_retry)
+{
+    if (c != NULL && v->confirmed == NULL && view_count_open(v, c, VIEW_DATABASE, 2) > 1) {
+        return is_retry ? 0 : SHARED_WAIT_MS;
+    }
+    return is_retry ? SLICE_MS : ALONE_WAIT_MS;
+}
+
+/* Without the mutex. A connection may be opened meanwhile, so the limit is looked at again and again. */
+static int await_lock(struct view *v, struct dfile *f, const struct caller *c, bool is_retry, struct err *e)
+{
+    uint32_t slice_ms = is_retry ? RETRY_SLICE_MS : SLICE_MS;
+
+    for (uint64_t began_ms = clock_ms();; slice_ms = SLICE_MS) {
+        uint64_t asked_ms = clock_ms();
+        int rv = member_api->queue(f, slice_ms, e);
+
+        rv = rv == DUST_OK ? member_api->begin(f, SLICE_MS, e) : rv;
+        if (rv != DUST_BUSY || clock_ms() - began_ms >= patience_ms(v, c, is_retry) ||
+            (c != NULL && !caller_is_waiting(c))) {
+            return rv;
+        }
+        poll(NULL, 0, clock_ms() == asked_ms ? 1 : 0);
+    }
+}
+
+static int acquire(struct view *v, const struct caller *c)
+{
+    bool is_retry = c != NULL && clock_ms() - v->refused_ms < RETRY_WITHIN_MS;
+    struct dfile *f = v->writer = v->state == VIEW_QUEUED ? v->writer : view_spare_file(v);
+    struct err e;
+    int rv;
+
+    view_set_state(v, VIEW_ACQUIRING);
+    view_unlock(v);
+    rv = await_lock(v, f, c, is_retry, &e);
+    pthread_mutex_lock(&v->mutex);
+    assert(v->state == VIEW_ACQUIRING && v->writer == f);
+    if (rv == DUST_OK) {
+        return 0;
+    }
+    v->refused_ms = clock_ms();
+    if (rv == DUST_BUSY && c != NULL) {
+        v->kept_until_ms = clock_ms() + QUEUED_MS;
+        view_set_state(v, VIEW_QUEUED);
+    } else {
+        view_end(v, false);
+    }
+    return view_complain(v, rv == DUST_BUSY ? EAGAIN : EIO, e.text);
+}
+
+static int begin(struct view *v, const struct caller *c, bool was_resumed)
+{
+    bool was_kept = v->state == VIEW_KEPT;
+    int error = was_kept ? 0 : v->state < VIEW_ACQUIRING ? acquire(v, was_resumed ? NULL : c) : EAGAIN;
+    uint8_t counter[4];
+    struct err e;
+
+    if (error != 0) {
+        return error;
+    }
+    if (member_api->read(v->writer, counter, sizeof counter, AT_COUNTER, &e) != DUST_OK) {
+        view_end(v, false);
+        return view_complain(v, EAGAIN, e.text);
+    }
+    view_set_state(v, VIEW_WRITING);
+    v->txn = (struct view_transaction){.granted_ms = clock_ms(),
+        .counted_ms = clock_ms(),
+        .parent_counter = get_be32(counter),
+        .thread = c->thread,
+        .fd = (int)c->args[0],
+        .was_kept = was_kept,
+        .was_resumed = was_resumed};
+    return 0;
+}
+
+int view_begin(struct view *v, const struct caller *c)
+{
+    return begin(v, c, false);
+}
+
+/* The view moves meanwhile if the program dies. */
+int view_resume(struct view *v, const struct caller *c)
+{
+    uint32_t seen = v->facts.counter;
+
+    if (begin(v, c, true) != 0) {
+        return EIO;
+    }
+    if (v->txn.parent_counter == seen) {
+        return 0;
+    }
+    view_end(v, false);
+    return view_complain(v, EIO,
+        v->has_unused_grant
+            ? "a transaction failed, because the program stalled as it took the write lock, and another committed "
+              "meanwhile. It can be tried again"
+            : "a transaction failed, because another program has committed, and this one uses PRAGMA "
+              "locking_mode=EXCLUSIVE. It has to be the only writer: start it again, and use --lock");
+}
+
+/* ---- ending ---- */
+
+int view_fail(struct view *v, const struct err *e)
+{
+    view_set_state(v, VIEW_FAILED);
+    member_api->release(v->writer);
+    return view_complain(v, e->code == DUST_FULL ? ENOSPC : EIO,
+        e->code == DUST_UNKNOWN || e->code == DUST_REFUSED ? v->reported : e->text); /* the library logs these two */
+}
+
+/* In WAL mode SQLite does not advance the change counter, and the member's format has no WAL mode. */
+static int finish_header(struct view *v, uint32_t n_pages, uint32_t counter, struct err *e)
+{
+    uint8_t header[HEADER_BYTES];
+    int rv = member_api->read(v->writer, header, sizeof header, 0, e);
+
+    header[AT_WRITE_VERSION] = header[AT_READ_VERSION] = 1;
+    put_be32(header + AT_COUNTER, counter);
+    put_be32(header + AT_VALID_FOR, counter);
+    put_be32(header + AT_PAGES, n_pages);
+    return rv == DUST_OK ? member_api->write(v->writer, header, sizeof header, 0, e) : rv;
+}
+
+int view_commit(struct view *v, uint32_t n_pages)
+{
+    struct err e;
+    int rv;
+
+    member_api->set_shown(v->shown, false); /* a schema change would wait for this very view */
+    view_unlock(v);
+    rv = finish_header(v, n_pages, v->txn.parent_counter + 1, &e);
+    rv = rv == DUST_OK ? member_api->commit(v->writer, &e) : rv;
+    pthread_mutex_lock(&v->mutex);
+    member_api->set_shown(v->shown, true);
+    if (rv != DUST_OK) {
+        return view_fail(v, &e);
+    }
+    view_set_state(v, VIEW_COMMITTED);
+    v->has_unused_grant = false;
+    v->reported[0] = '\0';
+    return 0;
+}
+
+void view_end(struct view *v, bool is_kept)
+{
+    struct dfile *f = v->writer;
+
+    v->kept_until_ms = clock_ms() + KEPT_MS;
+    if (!is_kept) {
+        v->writer = NULL;
+        view_release(v, f);
+    }
+    view_set_state(v, is_kept ? VIEW_KEPT : VIEW_IDLE);
+}
+
+bool view_grant_is_old(const struct view *v)
+{
+    return (v->state == VIEW_WRITING && clock_ms() - v->txn.granted_ms >= GRANT_MS) || v->state == VIEW_COMMITTED ||
+           v->state == VIEW_FAILED;
+}
+
+/* ---- from time to time ---- */
+
+static uint64_t count_read_calls(pid_t thread)
+{
+    char name[32], text[256] = "";
+    const char *count;
+    int fd;
+
+    snprintf(name, sizeof name, "task/%d/io", thread);
+    fd = identity_open_proc(thread, name, O_RDONLY);
+    if (fd >= 0) {
+        (void)!read(fd, text, sizeof text - 1);
+        close(fd);
+    }
+    count = strstr(text, "syscr:");
+    return count != NULL ? strtoull(count + strlen("syscr:"), NULL, 10) : 0;
+}
+
+/* The writer's reads are not trapped, but the kernel counts them. */
+static void note_reading(struct view *v)
+{
+    uint64_t calls = count_read_calls(v->txn.thread);
+
+    if (v->txn.read_calls != 0 && calls >= v->txn.read_calls + READS_PER_SIGN) {
+        member_api->note_work(v->writer);
+    }
+    v->txn.read_calls = calls;
+    v->txn.counted_ms = clock_ms();
+}
+
+void view_tick_transaction(struct view *v)
+{
+    if ((v->state == VIEW_QUEUED || v->state == VIEW_KEPT) && clock_ms() >= v->kept_until_ms) {
+        view_end(v, false);
+    } else if (v->state == VIEW_WRITING && clock_ms() - v->txn.counted_ms >= COUNT_MS) {
+        note_reading(v);
+    }
+}

@@ -1,0 +1,13 @@
+#include "vfs/store/head_page.h"
+
+#include <stddef.h>
+
+#include "vfs/store/store_impl.h"
+
+_Static_assert(STORE_LIVE == 0, "see ended_at");
+
+struct head_page head_page_of(const struct store *s)
+{
+    return (struct head_page){
+        .fd = s->fd, .newest_at = offsetof(struct store_head, agreed), .ended_at = offsetof(struct store_head, state)};
+}
