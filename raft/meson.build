@@ -136,7 +136,7 @@ dustraft_sources = files(
   'databases/placement.c',
   'databases/replica_parts.c',
   'databases/requests.c',
-  'databases/schema_wait.c',
+  'databases/member_wait.c',
   'databases/task.c',
   'databases/waking.c',
 

@@ -181,7 +181,7 @@ struct node {
     struct slow_disk *slow_disk;
     struct slow_leader *slow_leader;
     struct spares *spares;
-    struct schema_wait *schema_wait;
+    struct member_wait *member_wait;
     struct waking *waking;
     struct event_loop *event_loop;
     struct node_view *last_view; /* under the mutex; api.c */

@@ -4,7 +4,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
-#include "raft/databases/schema_wait.h"
+#include "raft/databases/member_wait.h"
 #include "raft/health/repair.h"
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
@@ -81,7 +81,7 @@ static void wake(void *replica)
 static int confirm(void *replica, int level, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
 {
     if (level == CONFIRM_ALL_MEMBERS) {
-        schema_wait_for_members(replica, timeout_ms);
+        member_wait_for_members(replica, timeout_ms);
         return DUST_OK;
     }
     return read_index_confirm(replica, level, freshness_ms, timeout_ms, e);

@@ -409,14 +409,14 @@ struct lock_round lock_round_decode(const struct note *note)
     };
 }
 
-struct note schema_shown_encode(const struct schema_shown *m)
+struct note shown_encode(const struct shown *m)
 {
-    return (struct note){.kind = RPC_SCHEMA_SHOWN, .num[0] = m->index, .num[1] = m->is_answer};
+    return (struct note){.kind = RPC_SHOWN, .num[0] = m->index, .num[1] = m->is_answer};
 }
 
-struct schema_shown schema_shown_decode(const struct note *note)
+struct shown shown_decode(const struct note *note)
 {
-    return (struct schema_shown){.index = note->num[0], .is_answer = note->num[1] != 0};
+    return (struct shown){.index = note->num[0], .is_answer = note->num[1] != 0};
 }
 
 struct note schema_wait_encode(uint64_t index)

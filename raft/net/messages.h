@@ -45,7 +45,7 @@ enum rpc_kind {
     RPC_HEALTH,           /* health_line.h */
     RPC_CATALOG,          /* member to leader: note.data is an entry that creates or drops; gets RPC_CHANGE_REPLY */
     RPC_SCHEMA_WAIT,      /* member to leader: schema_wait_encode; gets RPC_CHANGE_REPLY */
-    RPC_SCHEMA_SHOWN,     /* struct schema_shown */
+    RPC_SHOWN,            /* struct shown */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -150,17 +150,17 @@ struct lock_round {
 struct note lock_round_encode(const struct lock_round *m);
 struct lock_round lock_round_decode(const struct note *note);
 
-/* ---- schema changes (databases/schema_wait.h) ---- */
+/* ---- schema changes (databases/member_wait.h) ---- */
 
 /* Leader to member: do you show this index? The member echoes it once it does. */
-struct schema_shown {
+struct shown {
     uint64_t index;
     bool is_answer;
 };
-struct note schema_shown_encode(const struct schema_shown *m);
-struct schema_shown schema_shown_decode(const struct note *note);
+struct note shown_encode(const struct shown *m);
+struct shown shown_decode(const struct note *note);
 
-/* Member to leader: reply when the members show this index. schema_shown_decode reads it too. */
+/* Member to leader: reply when the members show this index. shown_decode reads it too. */
 struct note schema_wait_encode(uint64_t index);
 
 /* ---- membership (membership/) ---- */

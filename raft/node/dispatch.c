@@ -12,8 +12,8 @@
 #include "raft/core/forward.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
+#include "raft/databases/member_wait.h"
 #include "raft/databases/requests.h"
-#include "raft/databases/schema_wait.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/reports.h"
 #include "raft/lease/cluster_status.h"
@@ -115,8 +115,8 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         reports_received(n, h, note);
         break;
     case RPC_SCHEMA_WAIT:
-    case RPC_SCHEMA_SHOWN:
-        schema_wait_received(n, h, note);
+    case RPC_SHOWN:
+        member_wait_received(n, h, note);
         break;
     case RPC_LOCATE:
         break; /* admit() has passed it on */

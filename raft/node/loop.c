@@ -11,7 +11,7 @@
 #include "raft/core/forward.h"
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
-#include "raft/databases/schema_wait.h"
+#include "raft/databases/member_wait.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/clocks.h"
@@ -146,7 +146,7 @@ void loop_before_sleep(struct node *n)
                 lease_member_poll(r);
                 lease_leader_poll(r);
             }
-            schema_wait_poll(n);
+            member_wait_poll(n);
             replicate_commit(n);
             alone_poll(n);
             slow_leader_poll(n);

@@ -5,8 +5,8 @@
 #include "raft/core/forward.h"
 #include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
+#include "raft/databases/member_wait.h"
 #include "raft/databases/replica_parts.h"
-#include "raft/databases/schema_wait.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/fast_election.h"
@@ -123,7 +123,7 @@ static const struct node_events events = {
     X(slow_disk, slow_disk_new)                                                                                        \
     X(slow_leader, slow_leader_new)                                                                                    \
     X(spares, spares_new)                                                                                              \
-    X(schema_wait, schema_wait_new)                                                                                    \
+    X(member_wait, member_wait_new)                                                                                    \
     X(waking, waking_new)                                                                                              \
     X(event_loop, loop_new)                                                                                            \
     X(last_view, node_view_new)                                                                                        \
@@ -205,7 +205,7 @@ void parts_fail_waiters(struct node *n, const char *transaction_text, int code, 
     change_fail(n, code, text);
     forward_fail(n, code, text);
     read_index_fail(n, code, text);
-    schema_wait_fail(n);
+    member_wait_fail(n);
     if (n->stopping) {
         jobs_run_parked(n);
         catalog_end_snapshot(n);

@@ -1,6 +1,6 @@
 /* mirror - a reader that shows its snapshot to a program, and moves it forward by itself: the view of `dust run`.
  *
- * A schema change waits for such readers (raft/databases/schema_wait.h). The mark is the snapshot's number, in the reader's
+ * A schema change waits for such readers (raft/databases/member_wait.h). The mark is the snapshot's number, in the reader's
  * own slot, and counts only while the slot holds that snapshot. So a reader that ends or dies need not remove it. Any
  * thread, in the host process or in a client process. */
 #ifndef DUST_VFS_STORE_MIRROR_H

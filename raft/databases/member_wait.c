@@ -1,4 +1,4 @@
-#include "raft/databases/schema_wait.h"
+#include "raft/databases/member_wait.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -43,16 +43,16 @@ struct question {
     uint64_t until_ms;
 };
 
-struct schema_wait {
+struct member_wait {
     unsigned n_waits, n_questions;
     struct wait waits[WAITS_MAX];
     struct question questions[WAITS_MAX];
     struct late_member late[MAX_MEMBERS];
 };
 
-struct schema_wait *schema_wait_new(void)
+struct member_wait *member_wait_new(void)
 {
-    return calloc(1, sizeof(struct schema_wait));
+    return calloc(1, sizeof(struct member_wait));
 }
 
 /* A member that has just started may serve reads before it has said which release it runs. */
@@ -61,14 +61,14 @@ static bool runs_older_release(const struct node *n, raft_id id)
     char version[RELEASE_TEXT_MAX];
 
     features_version(n, id, version);
-    return version[0] != '\0' && !features_member_has(n, id, FEATURE_SCHEMA_WAIT);
+    return version[0] != '\0' && !features_member_has(n, id, FEATURE_MEMBER_WAIT);
 }
 
 /* ---- on the leader ---- */
 
 static void note_answer(struct node *n, raft_id from, uint64_t database, raft_index index)
 {
-    struct schema_wait *s = n->schema_wait;
+    struct member_wait *s = n->member_wait;
 
     for (struct wait *w = s->waits; w < s->waits + s->n_waits; w++) {
         unsigned i = 0;
@@ -89,7 +89,7 @@ static void note_answer(struct node *n, raft_id from, uint64_t database, raft_in
 
 static bool is_late(struct node *n, raft_id id)
 {
-    for (const struct late_member *m = n->schema_wait->late; m < n->schema_wait->late + MAX_MEMBERS; m++) {
+    for (const struct late_member *m = n->member_wait->late; m < n->member_wait->late + MAX_MEMBERS; m++) {
         if (m->id == id && m->incarnation == starts_known(&n->starts, id) && node_now(n) < m->until_ms) {
             return true;
         }
@@ -99,9 +99,9 @@ static bool is_late(struct node *n, raft_id id)
 
 static void mark_late(struct node *n, raft_id id, raft_index index)
 {
-    struct late_member *oldest = n->schema_wait->late;
+    struct late_member *oldest = n->member_wait->late;
 
-    for (struct late_member *m = oldest; m < n->schema_wait->late + MAX_MEMBERS; m++) {
+    for (struct late_member *m = oldest; m < n->member_wait->late + MAX_MEMBERS; m++) {
         if (m->until_ms < oldest->until_ms) {
             oldest = m;
         }
@@ -129,15 +129,15 @@ static void add_question(struct node *n, uint64_t database, raft_index index);
 
 static void ask(struct node *n, const struct wait *w, const struct raft_server *member)
 {
-    struct schema_shown question = {.index = w->index};
+    struct shown question = {.index = w->index};
 
     if (member->id == n->self.id) {
         add_question(n, w->database, w->index);
         return;
     }
     replicate_wanted(n, member->id, w->index);
-    if (features_member_has(n, member->id, FEATURE_SCHEMA_WAIT)) {
-        rpc_send(n, node_address(n, member), member->id, note_about(w->database, schema_shown_encode(&question)));
+    if (features_member_has(n, member->id, FEATURE_MEMBER_WAIT)) {
+        rpc_send(n, node_address(n, member), member->id, note_about(w->database, shown_encode(&question)));
     }
 }
 
@@ -168,7 +168,7 @@ static bool pursue(struct node *n, struct wait *w)
 
 static void add_wait(struct node *n, struct requester writer, uint64_t database, raft_index index)
 {
-    struct schema_wait *s = n->schema_wait;
+    struct member_wait *s = n->member_wait;
 
     if (!node_is_leader(n) || s->n_waits == WAITS_MAX) {
         requester_answer(n, &writer, RPC_CHANGE_REPLY, DUST_AGAIN, NULL);
@@ -182,7 +182,7 @@ static void add_wait(struct node *n, struct requester writer, uint64_t database,
 
 static void pursue_all(struct node *n)
 {
-    struct schema_wait *s = n->schema_wait;
+    struct member_wait *s = n->member_wait;
 
     for (unsigned i = s->n_waits; i-- > 0;) {
         struct wait *w = &s->waits[i];
@@ -200,7 +200,7 @@ static void pursue_all(struct node *n)
 
 static void add_question(struct node *n, uint64_t database, raft_index index)
 {
-    struct schema_wait *s = n->schema_wait;
+    struct member_wait *s = n->member_wait;
 
     for (unsigned i = 0; i < s->n_questions; i++) {
         if (s->questions[i].database == database && s->questions[i].index == index) {
@@ -240,21 +240,21 @@ static bool is_shown(struct node *n, struct question *q)
 
 static void answer(struct node *n, const struct question *q)
 {
-    struct schema_shown shown = {.index = q->index, .is_answer = true};
+    struct shown shown = {.index = q->index, .is_answer = true};
     const char *address;
     raft_id leader = node_leader(n, &address);
 
     if (leader == n->self.id) {
         note_answer(n, leader, q->database, q->index);
-    } else if (leader != 0 && features_member_has(n, leader, FEATURE_SCHEMA_WAIT)) {
-        rpc_send(n, address, leader, note_about(q->database, schema_shown_encode(&shown)));
+    } else if (leader != 0 && features_member_has(n, leader, FEATURE_MEMBER_WAIT)) {
+        rpc_send(n, address, leader, note_about(q->database, shown_encode(&shown)));
     }
 }
 
 /* Returns whether one was answered. */
 static bool answer_all(struct node *n)
 {
-    struct schema_wait *s = n->schema_wait;
+    struct member_wait *s = n->member_wait;
     bool has_answered = false;
 
     for (unsigned i = s->n_questions; i-- > 0;) {
@@ -272,7 +272,7 @@ static bool answer_all(struct node *n)
     return has_answered;
 }
 
-void schema_wait_poll(struct node *n)
+void member_wait_poll(struct node *n)
 {
     pursue_all(n);
     if (answer_all(n)) {
@@ -280,9 +280,9 @@ void schema_wait_poll(struct node *n)
     }
 }
 
-void schema_wait_received(struct node *n, const struct wire_head *from, const struct note *note)
+void member_wait_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
-    struct schema_shown m = schema_shown_decode(note);
+    struct shown m = shown_decode(note);
 
     if (!n->running) {
         return;
@@ -296,9 +296,9 @@ void schema_wait_received(struct node *n, const struct wire_head *from, const st
     }
 }
 
-void schema_wait_fail(struct node *n)
+void member_wait_fail(struct node *n)
 {
-    struct schema_wait *s = n->schema_wait;
+    struct member_wait *s = n->member_wait;
 
     for (unsigned i = 0; i < s->n_waits; i++) {
         requester_answer(n, &s->waits[i].writer, RPC_CHANGE_REPLY, DUST_AGAIN, NULL);
@@ -318,14 +318,14 @@ static void request(struct node *n, struct job *job)
     }
     if (node_is_leader(n)) {
         add_wait(n, (struct requester){.call = call}, call->arg[0], call->arg[1]);
-    } else if (leader != 0 && !features_member_has(n, leader, FEATURE_SCHEMA_WAIT)) {
+    } else if (leader != 0 && !features_member_has(n, leader, FEATURE_MEMBER_WAIT)) {
         call_answer(call, runs_older_release(n, leader) ? DUST_OK : DUST_AGAIN, NULL, 0, NULL);
     } else {
         forward_to_leader(n, call, note_about(call->arg[0], schema_wait_encode(call->arg[1])));
     }
 }
 
-void schema_wait_for_members(struct replica *r, uint32_t timeout_ms)
+void member_wait_for_members(struct replica *r, uint32_t timeout_ms)
 {
     uint32_t most_ms = WRITER_TIMEOUTS * r->node->opt.election_ms;
 

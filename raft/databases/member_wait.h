@@ -1,10 +1,10 @@
-/* schema_wait - a commit that changes the schema returns only when the members that are up show it.
+/* member_wait - a commit that changes the schema returns only when the members that are up show it.
  *
  * SQLite compiles a statement before dust takes the write lock. So on a member that is a moment behind, the next statement
  * of a migration would fail, or do nothing. The wait follows the commit, and has passed the write lock on.
  *
- *   writer ──RPC_SCHEMA_WAIT──▶ leader ──RPC_SCHEMA_SHOWN, a question──▶ every member, the leader too
- *   writer ◀──RPC_CHANGE_REPLY── leader ◀──RPC_SCHEMA_SHOWN, the answer──┘ once it shows that index
+ *   writer ──RPC_SCHEMA_WAIT──▶ leader ──RPC_SHOWN, a question──▶ every member, the leader too
+ *   writer ◀──RPC_CHANGE_REPLY── leader ◀──RPC_SHOWN, the answer──┘ once it shows that index
  *
  * A member shows an index when it has applied it, and the views of `dust run` have moved there (vfs/store/mirror.h).
  *
@@ -18,9 +18,9 @@
  *   - A member is up and does not answer for two election timeouts: it is late. It is not waited for until it answers or
  *     restarts, or for LATE_MS, so that it does not slow down every statement of a migration.
  *
- * Event loop thread only, except schema_wait_for_members. */
-#ifndef DUST_RAFT_DATABASES_SCHEMA_WAIT_H
-#define DUST_RAFT_DATABASES_SCHEMA_WAIT_H
+ * Event loop thread only, except member_wait_for_members. */
+#ifndef DUST_RAFT_DATABASES_MEMBER_WAIT_H
+#define DUST_RAFT_DATABASES_MEMBER_WAIT_H
 
 #include <stdint.h>
 
@@ -30,18 +30,18 @@ struct node;
 struct replica;
 
 /* Allocate the state. NULL: out of memory. */
-struct schema_wait *schema_wait_new(void);
+struct member_wait *member_wait_new(void);
 
 /* Waits until the members show what this one has applied, for at most timeout_ms. SQL threads. */
-void schema_wait_for_members(struct replica *r, uint32_t timeout_ms);
+void member_wait_for_members(struct replica *r, uint32_t timeout_ms);
 
-/* RPC_SCHEMA_WAIT or RPC_SCHEMA_SHOWN has arrived. */
-void schema_wait_received(struct node *n, const struct wire_head *from, const struct note *note);
+/* RPC_SCHEMA_WAIT or RPC_SHOWN has arrived. */
+void member_wait_received(struct node *n, const struct wire_head *from, const struct note *note);
 
 /* Sends what is due. Call before the event loop sleeps. */
-void schema_wait_poll(struct node *n);
+void member_wait_poll(struct node *n);
 
 /* Ends every wait, because the libraft instance is closing. */
-void schema_wait_fail(struct node *n);
+void member_wait_fail(struct node *n);
 
 #endif
