@@ -133,11 +133,12 @@ dustraft_sources = files(
   'health/spares.c',
 
   'databases/import.c',
+  'databases/member_wait.c',
   'databases/placement.c',
   'databases/replica_parts.c',
   'databases/requests.c',
-  'databases/member_wait.c',
   'databases/task.c',
+  'databases/viewers.c',
   'databases/waking.c',
 
   'node/api.c',

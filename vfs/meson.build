@@ -88,6 +88,7 @@ dustvfs_sources = files(
   'file/layout.c',
   'file/lock.c',
   'file/memjournal.c',
+  'file/other_members.c',
   'file/page.c',
   'file/pragma.c',
   'file/private_cache.c',

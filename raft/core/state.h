@@ -181,6 +181,7 @@ struct node {
     struct slow_disk *slow_disk;
     struct slow_leader *slow_leader;
     struct spares *spares;
+    struct viewers *viewers;
     struct member_wait *member_wait;
     struct waking *waking;
     struct event_loop *event_loop;

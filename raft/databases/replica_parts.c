@@ -5,6 +5,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/databases/member_wait.h"
+#include "raft/databases/viewers.h"
 #include "raft/health/repair.h"
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
@@ -80,16 +81,27 @@ static void wake(void *replica)
 
 static int confirm(void *replica, int level, uint32_t freshness_ms, uint32_t timeout_ms, struct err *e)
 {
-    if (level == CONFIRM_ALL_MEMBERS) {
+    switch (level) {
+    case CONFIRM_ALL_MEMBERS:
         member_wait_for_members(replica, timeout_ms);
         return DUST_OK;
+    case CONFIRM_VIEWERS:
+        member_wait_for_viewers(replica);
+        return DUST_OK;
+    case CONFIRM_NEW_VIEW:
+        viewers_look(((struct replica *)replica)->node);
+        return DUST_OK;
+    default:
+        return read_index_confirm(replica, level, freshness_ms, timeout_ms, e);
     }
-    return read_index_confirm(replica, level, freshness_ms, timeout_ms, e);
 }
 
 void replica_connect(struct replica *r)
 {
     mirrors_set_awaited(r->db->store);
+    if (r->id != 0) {
+        viewers_publish(r); /* it may have been asleep when another member told of a view */
+    }
     r->db->rep = (struct replicator){.ctx = r,
         .room = submit_request_size(),
         .submit = submit_from_sql,

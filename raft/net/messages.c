@@ -411,15 +411,25 @@ struct lock_round lock_round_decode(const struct note *note)
 
 struct note shown_encode(const struct shown *m)
 {
-    return (struct note){.kind = RPC_SHOWN, .num[0] = m->index, .num[1] = m->is_answer};
+    return (struct note){.kind = RPC_SHOWN, .num[0] = m->index, .num[1] = m->is_answer, .num[2] = m->is_for_rows};
 }
 
 struct shown shown_decode(const struct note *note)
 {
-    return (struct shown){.index = note->num[0], .is_answer = note->num[1] != 0};
+    return (struct shown){.index = note->num[0], .is_answer = note->num[1] != 0, .is_for_rows = note->num[2] != 0};
 }
 
 struct note schema_wait_encode(uint64_t index)
 {
     return (struct note){.kind = RPC_SCHEMA_WAIT, .num[0] = index};
+}
+
+struct note views_encode(const struct views *m)
+{
+    return (struct note){.kind = RPC_VIEWS, .num[0] = m->is_answer, .data = m->ids, .data_len = m->len};
+}
+
+struct views views_decode(const struct note *note)
+{
+    return (struct views){.ids = note->data, .len = note->data_len, .is_answer = note->num[0] != 0};
 }

@@ -46,6 +46,7 @@ enum rpc_kind {
     RPC_CATALOG,          /* member to leader: note.data is an entry that creates or drops; gets RPC_CHANGE_REPLY */
     RPC_SCHEMA_WAIT,      /* member to leader: schema_wait_encode; gets RPC_CHANGE_REPLY */
     RPC_SHOWN,            /* struct shown */
+    RPC_VIEWS,            /* struct views */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -150,18 +151,29 @@ struct lock_round {
 struct note lock_round_encode(const struct lock_round *m);
 struct lock_round lock_round_decode(const struct note *note);
 
-/* ---- schema changes (databases/member_wait.h) ---- */
+/* ---- waiting for other members (databases/member_wait.h) ---- */
 
-/* Leader to member: do you show this index? The member echoes it once it does. */
+/* To a member: do you show this index? The member echoes it once it does. */
 struct shown {
     uint64_t index;
     bool is_answer;
+    bool is_for_rows; /* it is enough that the index is applied; the views need not have moved */
 };
 struct note shown_encode(const struct shown *m);
 struct shown shown_decode(const struct note *note);
 
 /* Member to leader: reply when the members show this index. shown_decode reads it too. */
 struct note schema_wait_encode(uint64_t index);
+
+/* To every member: the sender has views of these databases, and of no others. */
+struct views {
+    const uint8_t *ids; /* little-endian, VIEWS_ID_SIZE bytes each */
+    uint32_t len;       /* in bytes */
+    bool is_answer;
+};
+#define VIEWS_ID_SIZE 8U
+struct note views_encode(const struct views *m);
+struct views views_decode(const struct note *note);
 
 /* ---- membership (membership/) ---- */
 

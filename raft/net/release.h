@@ -16,7 +16,7 @@ enum feature {
     FEATURE_NAMED_LOCKS = 1 << 6,       /* in entries and snapshots, and RPC_LOCK_ROUND (replication/named_locks.h) */
     FEATURE_HEALTH = 1 << 7,            /* RPC_HEALTH (health/reports.h) */
     FEATURE_DATABASES = 1 << 8,         /* more than one database (replication/catalog.h) */
-    FEATURE_MEMBER_WAIT = 1 << 9,       /* RPC_SCHEMA_WAIT and RPC_SHOWN (databases/member_wait.h) */
+    FEATURE_MEMBER_WAIT = 1 << 9,       /* RPC_SCHEMA_WAIT, RPC_SHOWN and RPC_VIEWS (databases/member_wait.h) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

@@ -14,6 +14,7 @@
 #include "raft/core/state.h"
 #include "raft/databases/member_wait.h"
 #include "raft/databases/requests.h"
+#include "raft/databases/viewers.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/reports.h"
 #include "raft/lease/cluster_status.h"
@@ -117,6 +118,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
     case RPC_SCHEMA_WAIT:
     case RPC_SHOWN:
         member_wait_received(n, h, note);
+        break;
+    case RPC_VIEWS:
+        viewers_received(n, h, note);
         break;
     case RPC_LOCATE:
         break; /* admit() has passed it on */

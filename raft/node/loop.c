@@ -12,6 +12,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/databases/member_wait.h"
+#include "raft/databases/viewers.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/clocks.h"
@@ -147,6 +148,7 @@ void loop_before_sleep(struct node *n)
                 lease_leader_poll(r);
             }
             member_wait_poll(n);
+            viewers_poll(n);
             replicate_commit(n);
             alone_poll(n);
             slow_leader_poll(n);

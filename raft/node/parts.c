@@ -7,6 +7,7 @@
 #include "raft/core/jobs.h"
 #include "raft/databases/member_wait.h"
 #include "raft/databases/replica_parts.h"
+#include "raft/databases/viewers.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/fast_election.h"
@@ -123,6 +124,7 @@ static const struct node_events events = {
     X(slow_disk, slow_disk_new)                                                                                        \
     X(slow_leader, slow_leader_new)                                                                                    \
     X(spares, spares_new)                                                                                              \
+    X(viewers, viewers_new)                                                                                            \
     X(member_wait, member_wait_new)                                                                                    \
     X(waking, waking_new)                                                                                              \
     X(event_loop, loop_new)                                                                                            \

@@ -6,6 +6,7 @@
 
 #include "vfs/file/file.h"
 #include "vfs/file/forked.h"
+#include "vfs/file/other_members.h"
 #include "vfs/store/changed_pages.h"
 #include "vfs/store/mirror.h"
 #include "vfs/util/clock.h"
@@ -126,6 +127,9 @@ uint64_t direct_locate(struct dfile *f, struct head_page *out)
 void direct_set_shown(struct dfile *f, bool is_shown)
 {
     mirror_mark(f->store, &f->snap, is_shown);
+    if (is_shown) {
+        other_members_tell(f);
+    }
 }
 
 uint64_t direct_size(struct dfile *f)

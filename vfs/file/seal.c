@@ -18,12 +18,12 @@
 #include "vfs/file/fencing.h"
 #include "vfs/file/file.h"
 #include "vfs/file/layout.h"
+#include "vfs/file/other_members.h"
 #include "vfs/file/statements.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/store/commit_time.h"
 #include "vfs/store/lock_tokens.h"
-#include "vfs/store/mirror.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 
@@ -299,21 +299,6 @@ static bool changes_schema(const struct dfile *f, const uint8_t before[HEADER_SI
     return memcmp(before + HEADER_LASTING, after, sizeof after) != 0;
 }
 
-/* The transaction has committed, whatever happens here. */
-static void await_other_members(struct dfile *f)
-{
-    struct err e;
-
-    if (!mirrors_are_awaited(f->store)) {
-        return;
-    }
-    if (store_attached(f->store)) {
-        remote_confirm(f, CONFIRM_ALL_MEMBERS, f->db->options.timeout_ms, &e);
-    } else {
-        f->db->rep.confirm_read(f->db->rep.ctx, CONFIRM_ALL_MEMBERS, 0, f->db->options.timeout_ms, &e);
-    }
-}
-
 int file_commit(struct dfile *f)
 {
     uint8_t before[HEADER_SIZE];
@@ -380,8 +365,6 @@ int file_commit(struct dfile *f)
     f->failed = false;
     f->next_id = id;
     f->next_after = after;
-    if (is_schema_change) {
-        await_other_members(f);
-    }
+    other_members_await(f, is_schema_change);
     return SQLITE_OK;
 }

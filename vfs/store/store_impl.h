@@ -68,6 +68,7 @@ struct store_head {
     struct lock_info lock;          /* likewise */
     struct lock_tokens named_locks; /* likewise */
     _Atomic uint32_t awaits_mirrors; /* likewise */
+    _Atomic uint32_t mirrors_noticed, mirrors_elsewhere; /* likewise */
 };
 
 struct store_readers {

@@ -17,6 +17,7 @@ static const char *const metric_names[METRIC_COUNT] = {
     [METRIC_DAMAGE_REPAIRED] = "damage_repaired",
     [METRIC_TRANSFERS_SENT] = "transfers_sent",
     [METRIC_THROTTLED_MS] = "throttled_ms",
+    [METRIC_VIEW_WAITS] = "view_waits",
 };
 
 static const char *const timing_names[TIMING_COUNT] = {

@@ -69,6 +69,8 @@ static const struct metric counters[] = {
     {"transfers_sent", UNIT_BASE, "dust_snapshot_transfers_sent_total", "Snapshot transfers that this member began."},
     {"throttled_ms", UNIT_MS, "dust_throttled_seconds_total",
         "Time in which this member, as leader, slowed the writers for a member that was catching up."},
+    {"view_waits", UNIT_BASE, "dust_view_waits_total",
+        "Commits that waited for another member, because a program with its own SQLite runs there."},
     {"messages_in", UNIT_BASE, "dust_messages_received_total", "Messages received from other members."},
     {"messages_out", UNIT_BASE, "dust_messages_sent_total", "Messages sent to other members."},
     {"messages_dropped", UNIT_BASE, "dust_messages_dropped_total", "Messages that were not sent, or were rejected."},
