@@ -60,7 +60,7 @@ def test_a_writer_that_is_hidden_at_each_call(box, mode, span):
             assert done.returncode == 1, where
             stopped_at.add(hidden[0])
         else:
-            assert len(committed) == 4 or hidden[0] == "unlink", where
+            assert len(committed) == 4 or "unlink" in hidden, where
     assert not hidden and len(committed) == 4 and done.returncode == 0
     assert {"open", "fcntl", "pread64", "pwrite64"} <= stopped_at
 

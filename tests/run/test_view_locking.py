@@ -181,7 +181,8 @@ def test_a_writer_beside_a_reader_waits_in_its_busy_handler_and_keeps_its_place(
     program.py(WRITE_IN_A_THREAD, member.path)
     said(program, "is writing")
     assert program.sql("SELECT x FROM t") == []
-    member.script("COMMIT; INSERT INTO t VALUES('last')")
+    member.sql("COMMIT")
+    member.sql("INSERT INTO t VALUES('last')")
     program.py("sys.thread.join()")
     assert sorted(program.sql("SELECT x FROM t")) == [("first",), ("last",), ("waited",)]
 
@@ -194,5 +195,6 @@ def test_a_writer_that_gives_up_or_dies_leaves_the_queue(box, member):
         assert program.error("INSERT INTO t VALUES(1)").name == "SQLITE_BUSY"
         if ending == "dies":
             signal_all([program.py("result = os.getpid()")])
-        member.script("COMMIT; INSERT INTO t VALUES(2)", timeout=10)
+        member.sql("COMMIT")
+        member.sql("INSERT INTO t VALUES(2)", timeout=10)
     assert member.sql("SELECT x FROM t") == [(2,), (2,)]

@@ -135,9 +135,10 @@ bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_fac
 
 /* ---- the end of a transaction ---- */
 
+/* A connection that comes from WAL mode has EXCLUSIVE without RESERVED. */
 static bool is_reserved(const struct view *v)
 {
-    return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_RESERVED, 1);
+    return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_RESERVED, 1 + LOCK_BYTES_SHARED);
 }
 
 /* Returns `error`. */

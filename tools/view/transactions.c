@@ -192,7 +192,9 @@ int view_commit(struct view *v, uint32_t n_pages)
     rv = finish_header(v, n_pages, v->txn.parent_counter + 1, &e);
     rv = rv == DUST_OK ? member_api->commit(v->writer, &e) : rv;
     pthread_mutex_lock(&v->mutex);
+    pthread_mutex_lock(&v->copy.mutex); /* this may use the file, as the copy does */
     member_api->set_shown(v->shown, true);
+    pthread_mutex_unlock(&v->copy.mutex);
     if (rv != DUST_OK) {
         return view_fail(v, &e);
     }

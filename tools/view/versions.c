@@ -104,8 +104,8 @@ void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
     v->shown = f;
     v->facts = facts;
     v->stuck_since_ms = 0;
-    copy_set_source(&v->copy, f, facts.size);
     member_api->set_shown(f, true);
+    copy_set_source(&v->copy, f, facts.size);
     member_api->set_shown(before, false);
     view_release(v, before);
 }
