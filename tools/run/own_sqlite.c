@@ -23,11 +23,11 @@ static bool has_interpreter(const uint8_t *file, size_t size, const Elf64_Ehdr *
     return false;
 }
 
-/* Texts that only the library itself has, also when it is translated to Go. They are reversed here, so that the command
+/* Texts that only the library itself has, also in Go or WebAssembly. They are reversed here, so that the command
  * does not find them in itself. */
 static bool has_sqlite(const uint8_t *file, size_t size)
 {
-    static const char *const reversed[] = {"demroflam si egami ksid esabatad", "eliftod-xinu"};
+    static const char *const reversed[] = {"demroflam si egami ksid esabatad", ")s%( amehcs esabatad demroflam"};
     char text[64];
 
     for (size_t i = 0; i < sizeof reversed / sizeof reversed[0]; i++) {
