@@ -1,10 +1,15 @@
 """Checkpoints, locking_mode=EXCLUSIVE and waiting writers under the view behave as on a plain file."""
+import os
+import subprocess
+
 import pytest
 
 import static_sqlite
-from cluster import Worker, wait_until
+from cluster import PYTHON, SLOW, Worker, child_env, scaled, wait_until
 from programs import said, signal_all, through_view
+from tool import DUST
 
+LOAD = os.path.join(os.path.dirname(os.path.abspath(__file__)), "mixed_load.py")
 ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"
 SUM = "SELECT count(*), total(length(x)), max(hex(x)) FROM t"
 EXCLUSIVE = "PRAGMA locking_mode = EXCLUSIVE; "
@@ -198,3 +203,28 @@ def test_a_writer_that_gives_up_or_dies_leaves_the_queue(box, member):
         member.sql("COMMIT")
         member.sql("INSERT INTO t VALUES(2)", timeout=10)
     assert member.sql("SELECT x FROM t") == [(2,), (2,)]
+
+
+# ---- all of it together ----
+
+@pytest.mark.parametrize("level", ["local", "linearizable"])
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+@pytest.mark.sanitize
+def test_threads_and_processes_on_two_members(box, mode, level):
+    """On each member, one process has libdust-retry.so, and the other is trapped as a static one is."""
+    members = box.cluster(2)
+    members[0].script("""PRAGMA auto_vacuum = FULL; CREATE TABLE transfers AS SELECT 0 AS n;
+        CREATE TABLE accounts(id INTEGER PRIMARY KEY, balance, pad); CREATE INDEX by_balance ON accounts(balance);
+        WITH n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 199) INSERT INTO accounts SELECT i, 0, '' FROM n
+    """)
+    script = """sqlite3 -init /dev/null "$3" "PRAGMA journal_mode = $4" >&2 || exit
+        "$@" 1-$0 %d & LD_PRELOAD= "$@" 2-$0 %d && wait $!""" % ((scaled(int(os.environ.get("VIEW_STEPS", "40"))),) * 2)
+    runs = [subprocess.Popen([DUST, "run", "--builtin-sqlite", "--consistency", level, "--", "sh", "-c",
+                              script.replace("$3", m.path).replace("$4", mode), m.name, PYTHON, LOAD, m.path, mode],
+                             env=child_env(), text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+            for m in members]
+    outputs = [run.communicate(timeout=200 * SLOW) for run in runs]
+    assert [run.returncode for run in runs] == [0, 0], outputs
+    box.same_files(*members)
+    assert members[0].one("SELECT n FROM transfers") == sum(int(n) for out, _ in outputs for n in out.split()) > 0
+    assert members[0].one("PRAGMA integrity_check") == "ok"

@@ -23,7 +23,6 @@
 #define RETRY_WITHIN_MS 500U
 #define QUEUED_MS 150U /* SQLite's own handler sleeps 100 ms at most */
 #define KEPT_MS 30U
-#define GRANT_MS 50U
 #define COUNT_MS 500U
 #define READS_PER_SIGN 256U
 
@@ -152,7 +151,7 @@ int view_resume(struct view *v, const struct caller *c)
     }
     view_end(v, false);
     return view_complain(v, EIO,
-        v->has_unused_grant
+        (v->form.is_wal ? !v->is_exclusive : v->has_unused_grant)
             ? "a transaction failed, because the program stalled as it took the write lock, and another committed "
               "meanwhile. It can be tried again"
             : "a transaction failed, because another program has committed, and this one uses PRAGMA "

@@ -12,7 +12,8 @@
 #include "tools/view/view.h"
 #include "tools/view/wal_index.h"
 
-#define VIEW_PINS 3 /* the version that is shown, the writer's, and the next one to show */
+#define GRANT_MS 50U /* for the kernel to give a lock that the view has let through */
+#define VIEW_PINS 3  /* the version that is shown, the writer's, and the next one to show */
 
 /* In the first four, the program has no transaction that the view knows of. */
 enum view_state {
@@ -49,6 +50,13 @@ struct view_transaction {
     bool has_header;
 };
 
+/* Who has asked for SQLite's checkpoint lock. */
+struct checkpointer {
+    pid_t thread; /* 0: nobody */
+    int fd;
+    uint64_t since_ms;
+};
+
 struct view {
     char *path;
     const struct filter *filter;
@@ -78,22 +86,21 @@ struct view {
     uint64_t kept_until_ms;  /* in QUEUED and KEPT */
     uint64_t
         quiet_until_ms; /* the view's own thread takes no lock, because the kernel is about to give the program one */
-    bool
-        has_unused_grant; /* one was given up since the last commit, because the program did not seem to have its lock */
     char reported[ERR_TEXT_MAX];
 
     /* WAL mode. */
-    pid_t catching_up;                   /* the thread for which the view has just moved, and which will try again */
-    pid_t checkpointer;                  /* the thread that has asked for the checkpoint lock; 0: none */
+    pid_t catching_up; /* the thread for which the view has just moved, and which will try again */
+    struct checkpointer checkpointer;
     uint32_t commit_frame, commit_pages; /* from the header of a commit frame; 0: the last header was another */
     bool is_exclusive;                   /* the program has written without the index, so that this counts instead: */
     uint32_t exclusive_frames;
     uint8_t frame[WAL_FRAME_HEADER_BYTES + PAGE_SIZE_MAX];
 
     /* Rollback mode. */
-    bool is_mode_noted; /* in the data directory */
-    bool has_journal;   /* the program is writing a journal file */
-    bool is_undoing;    /* a transaction has failed, and SQLite may put the old pages back */
+    bool is_mode_noted;    /* in the data directory */
+    bool has_journal;      /* the program is writing a journal file */
+    bool has_unused_grant; /* one was given up since the last commit */
+    bool is_undoing;       /* a transaction has failed, and SQLite may put the old pages back */
 };
 
 /* ---- versions.c ---- */

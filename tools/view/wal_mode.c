@@ -62,7 +62,6 @@ bool wal_mode_settle(struct view *v)
 {
     if (view_grant_is_old(v) && wal_index_lock(&v->index)) {
         wal_index_unlock(&v->index);
-        v->has_unused_grant = v->state == VIEW_WRITING && !v->txn.has_written;
         end_writing(v);
     }
     return !v->is_exclusive || view_is_locked_exclusively(v) || (v->state < VIEW_ACQUIRING && end_exclusive_mode(v));
@@ -85,9 +84,30 @@ static int begin_writing(struct view *v, const struct caller *c)
     return error;
 }
 
-/* If the thread is a writer after all, it writes without a grant. */
-static int lock_for_checkpoint(struct view *v)
+static bool has_checkpointer(const struct view *v)
 {
+    return byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1);
+}
+
+/* Only one at a time gets as far as the kernel, so that the view knows who has the lock. */
+static int begin_checkpoint(struct view *v, const struct caller *c)
+{
+    if (has_checkpointer(v) || (v->checkpointer.thread != 0 && clock_ms() - v->checkpointer.since_ms < GRANT_MS)) {
+        return EAGAIN;
+    }
+    view_move(v, false);
+    wal_checkpoint(v);
+    view_keep_quiet(v);
+    v->checkpointer = (struct checkpointer){c->thread, (int)c->args[0], clock_ms()};
+    return 0;
+}
+
+/* Go may have given the checkpoint's thread to a writer, which then writes without a grant. */
+static int lock_to_write(struct view *v, const struct caller *c)
+{
+    if (v->checkpointer.thread != c->thread || v->checkpointer.fd != (int)c->args[0] || !has_checkpointer(v)) {
+        return begin_writing(v, c);
+    }
     view_keep_quiet(v);
     return v->state >= VIEW_ACQUIRING ? EAGAIN : 0;
 }
@@ -98,6 +118,9 @@ static int lock_index(struct view *v, const struct caller *c, const struct flock
         v->state != VIEW_COMMITTING) {
         end_writing(v);
     }
+    if (lock->l_type == F_UNLCK && lock->l_start == WAL_LOCK_CHECKPOINT) {
+        v->checkpointer.thread = 0;
+    }
     if (lock->l_type != F_WRLCK) {
         return 0;
     }
@@ -105,17 +128,9 @@ static int lock_index(struct view *v, const struct caller *c, const struct flock
         return EAGAIN; /* the view mends the index itself */
     }
     if (lock_covers(lock, WAL_LOCK_CHECKPOINT)) {
-        view_move(v, false);
-        wal_checkpoint(v);
-        view_keep_quiet(v);
-        v->checkpointer = c->thread;
+        return begin_checkpoint(v, c);
     }
-    if (!lock_covers(lock, WAL_LOCK_WRITE)) {
-        return 0;
-    }
-    return v->checkpointer == c->thread && byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1)
-               ? lock_for_checkpoint(v)
-               : begin_writing(v, c);
+    return lock_covers(lock, WAL_LOCK_WRITE) ? lock_to_write(v, c) : 0;
 }
 
 /* SQLite takes the EXCLUSIVE lock to close the WAL, too. */
@@ -256,7 +271,7 @@ static int write_wal(struct view *v, const struct caller *c, const uint8_t *byte
 
 static bool is_checkpointing(const struct view *v)
 {
-    return byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1) || view_is_locked_exclusively(v);
+    return has_checkpointer(v) || view_is_locked_exclusively(v);
 }
 
 int wal_mode_write(
@@ -281,7 +296,7 @@ int wal_mode_truncate(struct view *v, enum view_file file, uint64_t size)
         return is_checkpointing(v) ? copy_truncate(&v->copy, size) : view_refuse_unlocked_write(v);
     }
     if (size == 0 && committed_frames(v) == 0 && v->state < VIEW_ACQUIRING && v->commit_frame == 0 &&
-        byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1)) {
+        has_checkpointer(v)) {
         (void)!ftruncate(v->fds[VIEW_WAL], 0);
     }
     return 0;
