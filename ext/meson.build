@@ -12,6 +12,7 @@ dustext_sources = files(
   'member/begin.c',
   'member/classify.c',
   'member/environment.c',
+  'member/first_use.c',
   'member/founding.c',
   'member/in_effect.c',
   'member/kept.c',

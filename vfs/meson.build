@@ -11,6 +11,7 @@ dustvfs_sources = files(
   'util/path.c',
   'util/patterns.c',
   'util/place.c',
+  'util/placeholder.c',
   'util/region.c',
   'util/report.c',
   'util/scratch.c',
@@ -64,6 +65,7 @@ dustvfs_sources = files(
   'db/in_place.c',
   'db/slow_writer.c',
   'db/users.c',
+  'db/writing.c',
 
   'ipc/attachment.c',
   'ipc/guest.c',

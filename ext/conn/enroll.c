@@ -14,6 +14,7 @@
 #include "vfs/file/cksumvfs.h"
 #include "vfs/file/private_cache.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/placeholder.h"
 
 #define BUSY_MS 5000
 
@@ -171,6 +172,7 @@ int enroll_open(struct conn *c, const char *path, struct hosted **out, struct er
 {
     bool read_only = c->lib->api->db_readonly(c->db, "main") != 0, was_enrolling = enrolling;
     struct plain_connection plain = {.prepare = prepare, .ctx = c};
+    bool was_placeholder = placeholder_exists(path);
     int has_moved = 0, rv;
 
     *out = NULL;
@@ -181,6 +183,12 @@ int enroll_open(struct conn *c, const char *path, struct hosted **out, struct er
     enrolling = true;
     rv = open_member(c->lib, path, read_only ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE, &plain, out, e);
     enrolling = was_enrolling;
+    if (*out != NULL && (was_placeholder || placeholder_exists(path))) { /* the connection has another file open */
+        rv = placeholder_use(path, e);
+        registry_unpin((*out)->db);
+        *out = NULL;
+        return rv != DUST_OK ? rv : err_set(e, DUST_MOVED, "the member's file has just become %s: open it again", path);
+    }
     if (*out != NULL && (*out)->first != NULL &&
         c->lib->api->file_control(c->db, "main", SQLITE_FCNTL_HAS_MOVED, &has_moved) == SQLITE_OK && has_moved) {
         registry_unpin((*out)->db);

@@ -6,6 +6,7 @@
 #include "ext/conn/savepoint.h"
 #include "ext/member/added.h"
 #include "ext/member/environment.h"
+#include "ext/member/first_use.h"
 #include "ext/member/in_effect.h"
 #include "ext/member/open.h"
 #include "ext/member/permission.h"
@@ -63,6 +64,7 @@ const struct host vfs_hooks = {
     .permission = permission_at_open,
     .open = open_database,
     .opened = opened,
+    .use = first_use_at_open,
     .rejoin = registry_rejoin,
     .close = registry_unpin,
     .is_member = is_member,

@@ -8,6 +8,7 @@
  */
 #include "ext/member/begin.h"
 
+#include <errno.h>
 #include <poll.h>
 #include <sodium.h>
 #include <sqlite3ext.h>
@@ -37,6 +38,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/placeholder.h"
 
 #define PREPARE_BUSY_MS 5000
 #define PREPARE_RETRY_MS 1000u
@@ -143,14 +145,36 @@ int begin_prepare_file(struct sqlite_lib *lib, const char *path, struct err *e)
     return rv;
 }
 
-int begin_prepare(struct sqlite_lib *lib, const char *path, bool has_directory, struct err *e)
+int begin_prepare(
+    struct sqlite_lib *lib, const char *path, const struct start_options *o, bool has_directory, struct err *e)
 {
     int rv;
 
     preparing++;
     rv = founding_fill(lib, path, has_directory, e);
     preparing--;
-    return rv == DUST_OK ? begin_prepare_file(lib, path, e) : rv;
+    return rv == DUST_OK && !o->is_deferred ? begin_prepare_file(lib, path, e) : rv;
+}
+
+/* The rest of begin_prepare for a file that was missing, with the host lock. A file that has come since, as from a restore,
+ * begins the cluster in place of the placeholder, which is still empty. */
+static int prepare_deferred(struct sqlite_lib *lib, const char *path, struct err *e)
+{
+    OFF_STACK(struct placeholder_hold, hold, 1);
+    struct stat st;
+    int rv = placeholder_hold(path, hold, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (hold->dir_fd >= 0 && stat(path, &st) == 0 && st.st_size != 0) {
+        rv = unlink(hold->name) == 0 ? folder_flush_parent(hold->name, e)
+                                     : err_sys(e, errno, "cannot remove %s", hold->name);
+        placeholder_follow(hold->name);
+    }
+    rv = rv == DUST_OK ? begin_prepare_file(lib, hold->name, e) : rv;
+    placeholder_release(hold);
+    return rv;
 }
 
 void begin_set_limits(const struct start_options *o, struct node_options *opt)
@@ -229,6 +253,9 @@ static int claim(
         db->report.log_ctx = lib;
         rv = existed || has_member_file(db) ? leftover_clear(db, e) : DUST_OK;
     }
+    if (rv == DUST_OK && o->is_deferred && access(path, F_OK) != 0) {
+        rv = placeholder_create(path, e);
+    }
     if (rv == DUST_OK) {
         *out = db;
         return DUST_OK;
@@ -261,6 +288,14 @@ static bool unmark(struct database *db)
 {
     return db->file == NULL || db->file->pMethods == NULL || store_page_size(db->store) == 0 ||
            database_end(db, NULL) == DUST_OK;
+}
+
+/* Before the data directory is emptied. SQLite warns of a file that is deleted while it is open. */
+static void close_placeholder(struct database *db)
+{
+    if (placeholder_exists(db->path)) {
+        database_unhost(db);
+    }
 }
 
 /* A new one, just started or joined. It works without those that would attach, too. */
@@ -297,7 +332,8 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
     struct vid origin = {{0}};
     int rv = restoring_check(path, e);
 
-    rv = rv == DUST_OK && bootstrapping ? begin_prepare(lib, path, true, e) : rv;
+    rv = rv == DUST_OK && bootstrapping ? begin_prepare(lib, path, o, true, e) : rv;
+    rv = rv == DUST_OK && o->is_deferred ? prepare_deferred(lib, path, e) : rv;
     if (bootstrapping) {
         db->page_size = 0; /* a restore may have changed it */
     }
@@ -360,6 +396,7 @@ fail:
         if (!vid_none(&origin)) {
             founding_record_origin(db->base, path, &origin, NULL, NULL); /* the header marker has overwritten it */
         }
+        close_placeholder(db);
         folder_undo(path, e); /* with the lock: whoever gets it would finish the start */
     } else {
         err_add(e,
@@ -458,6 +495,7 @@ static void undo_join(struct database *db, bool was_empty, struct err *e)
         mark_read(header, NULL) == MARK_DUST) {
         leftover_empty_database(db, NULL);
     }
+    close_placeholder(db);
     if (bootstrap_file_load(db->dir, &file, NULL) == DUST_OK && (file.formed || file.founder != 0)) {
         folder_clear(db->path, NULL);
     } else {

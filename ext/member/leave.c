@@ -18,6 +18,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
+#include "vfs/util/placeholder.h"
 
 #define QUEUE_LOOK_NS 10000000
 
@@ -152,7 +153,8 @@ static int leave_behind_sign(struct hosted *h, int sign, struct err *e)
         return DUST_OK;
     }
     if (!atomic_load(&h->db->left)) {
-        rv = check(h, e);
+        rv = placeholder_use(h->db->path, e); /* the data directory is going to be removed */
+        rv = rv == DUST_OK ? check(h, e) : rv;
         node_settle_databases(h->node, h->db->options.timeout_ms);
         rv = rv == DUST_OK ? await_queued_writes(h, sign, e) : rv;
         if (rv == DUST_OK) {

@@ -14,6 +14,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/placeholder.h"
 
 static bool is_missing(const char *path, const char *suffix)
 {
@@ -32,7 +33,7 @@ bool leftover_is(const char *path)
         return true;
     }
     return is_missing(dir, "/" DATA_MEMBER) && is_missing(dir, "/" DATA_LABEL) &&
-           (is_missing(dir, "/" DATA_LOG) || is_missing(path, "") || (stat(path, &st) == 0 && st.st_size == 0));
+           (is_missing(dir, "/" DATA_LOG) || (placeholder_stat(path, &st) == 0 ? st.st_size == 0 : errno == ENOENT));
 }
 
 /* Undo what the abandoned member has done to the database. */
@@ -81,7 +82,7 @@ int leftover_clear(struct database *db, struct err *e)
     if (!leftover_is(db->path)) {
         return folder_refuse(db->path, e);
     }
-    if (!is_missing(db->dir, "/" DATA_MEMBER)) {
+    if (!is_missing(db->dir, "/" DATA_MEMBER) && !placeholder_exists(db->path)) { /* that goes with the rest */
         rv = member_load(db->dir, self, e);
         rv = rv == DUST_OK ? restore_database(db, self, e) : rv;
     }

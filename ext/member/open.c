@@ -30,6 +30,7 @@
 #include "ext/member/begin.h"
 #include "ext/member/classify.h"
 #include "ext/member/environment.h"
+#include "ext/member/first_use.h"
 #include "ext/member/kept.h"
 #include "ext/member/open_impl.h"
 #include "ext/member/replaced.h"
@@ -41,6 +42,7 @@
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
+#include "vfs/util/placeholder.h"
 
 #define ADDRESS_WAIT_MS 3000u /* for an idle host process to notice that its data directory was set aside */
 #define CREATOR_WAIT_MS 15000u
@@ -123,7 +125,7 @@ static int start(struct opening *op, struct err *e)
         rv = op->plain->prepare(op->plain->ctx, &op->o, e);
     } else {
         rv = begin_check_own(&op->o, e);
-        rv = rv == DUST_OK ? begin_prepare(op->lib, op->name, false, e) : rv;
+        rv = rv == DUST_OK ? begin_prepare(op->lib, op->name, &op->o, false, e) : rv;
     }
     rv = rv == DUST_OK ? registry_start(op->lib, op->name, &op->o, &op->h, e) : rv;
     return rv == DUST_OK || (still_selects(op) && !adding_is_due(op, rv)) ? rv : DUST_AGAIN;
@@ -298,8 +300,10 @@ static action *const actions[PATH_STATE_COUNT][REQUEST_COUNT] = {
 
 bool opening_may_write(const struct opening *op)
 {
+    struct stat st;
+
     return (op->flags & SQLITE_OPEN_READWRITE) != 0 &&
-           ((op->flags & SQLITE_OPEN_CREATE) != 0 || access(op->name, F_OK) == 0);
+           ((op->flags & SQLITE_OPEN_CREATE) != 0 || placeholder_stat(op->name, &st) == 0);
 }
 
 static enum request request_of(const struct opening *op)
@@ -408,6 +412,7 @@ static int attempt(struct opening *op, struct err *e)
         return rv;
     }
     op->state = classify(op->plain == NULL || op->plain->sees_marker ? op->lib->base : NULL, op->name);
+    op->o.is_deferred = op->name == op->uri && first_use_is_deferred(op->name);
     rv = find_member(op, e);
     if (op->state != PATH_RUNNING && op->state != PATH_ADDED && !options_in_uri(&op->o, "bind") &&
         environment_root(op->uri, op->root)) {

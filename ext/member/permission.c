@@ -13,6 +13,7 @@
 #include "ext/util/sqlite_api.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/placeholder.h"
 
 /* Only a definite refusal counts. Any other failure is left for the open to report. */
 static bool is_denied(const char *path, int mode)
@@ -25,6 +26,13 @@ static bool is_denied(const char *path, int mode)
         return false;
     }
     return errno == EACCES || errno == EROFS || errno == EPERM;
+}
+
+static bool file_is_denied(const char *path)
+{
+    char name[DATA_PATH_SIZE];
+
+    return is_denied(placeholder_name(path, name), W_OK);
 }
 
 static bool parent_is_denied(const char *path)
@@ -55,13 +63,14 @@ static bool has_data_directory(const char *path, char dir[PATH_SIZE])
 enum permission permission_of(const char *path)
 {
     char dir[PATH_SIZE];
+    struct stat st;
     bool shut_out;
 
-    if (!has_data_directory(path, dir) || faccessat(AT_FDCWD, path, F_OK, 0) != 0) {
+    if (!has_data_directory(path, dir) || placeholder_stat(path, &st) != 0) {
         return PERMISSION_WRITE;
     }
     shut_out = is_denied(dir, R_OK | W_OK | X_OK);
-    if ((!shut_out && !is_denied(path, W_OK) && !parent_is_denied(path)) || !registry_is_member_path(path)) {
+    if ((!shut_out && !file_is_denied(path) && !parent_is_denied(path)) || !registry_is_member_path(path)) {
         return PERMISSION_WRITE;
     }
     return !shut_out && is_running(path, dir) ? PERMISSION_READ_LIVE : PERMISSION_READ_CHECKPOINT;
@@ -69,7 +78,7 @@ enum permission permission_of(const char *path)
 
 int permission_refuse(const char *path, struct err *e)
 {
-    if (is_denied(path, W_OK) || parent_is_denied(path)) {
+    if (file_is_denied(path) || parent_is_denied(path)) {
         return err_set(e, DUST_REFUSED,
             "this user can only read the last checkpoint of %s. To use the member itself, run as a user who may write "
             "to that file and to its directory",

@@ -34,6 +34,7 @@
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/placeholder.h"
 
 #define CHUNK 65536
 #define SECTOR 512
@@ -138,17 +139,17 @@ static int hold(struct recovery *r, sqlite3_file *db, struct err *e)
     return rc == SQLITE_BUSY ? err_set(e, DUST_BUSY, "another program is writing to %s; try again", r->src) : DUST_OK;
 }
 
-static int copy_journal(struct recovery *r, struct err *e)
+static int copy_journal(struct recovery *r, const char *name, struct err *e)
 {
-    char from[PATH_SIZE + 16], to[PATH_SIZE + 16];
+    char from[DATA_PATH_SIZE + 16], to[PATH_SIZE + 16];
 
-    snprintf(from, sizeof from, "%s-journal", r->src);
+    snprintf(from, sizeof from, "%s-journal", name);
     snprintf(to, sizeof to, "%s-journal", r->dest);
     return copy_plain(r, from, to, false, e);
 }
 
 /* … and its journal. */
-static int copy_database(struct recovery *r, struct err *e)
+static int copy_named(struct recovery *r, const char *name, struct err *e)
 {
     sqlite3_vfs *base = r->lib->base;
     struct source in = {.name = r->src, .db = calloc(1, (size_t)base->szOsFile)};
@@ -157,7 +158,7 @@ static int copy_database(struct recovery *r, struct err *e)
     if (in.db == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    if (base->xOpen(base, r->src, in.db, flags, &flags) != SQLITE_OK ||
+    if (base->xOpen(base, name, in.db, flags, &flags) != SQLITE_OK ||
         in.db->pMethods->xFileSize(in.db, &in.size) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "cannot read %s", r->src);
     } else if ((rv = hold(r, in.db, e)) == DUST_OK) {
@@ -168,7 +169,7 @@ static int copy_database(struct recovery *r, struct err *e)
             close(out);
         }
         if (rv == DUST_OK) {
-            rv = copy_journal(r, e);
+            rv = copy_journal(r, name, e);
         }
         in.db->pMethods->xUnlock(in.db, SQLITE_LOCK_NONE);
     }
@@ -176,6 +177,18 @@ static int copy_database(struct recovery *r, struct err *e)
         in.db->pMethods->xClose(in.db);
     }
     free(in.db);
+    return rv;
+}
+
+static int copy_database(struct recovery *r, struct err *e)
+{
+    OFF_STACK(struct placeholder_hold, file, 1);
+    int rv = placeholder_hold(r->src, file, e);
+
+    if (rv == DUST_OK) {
+        rv = copy_named(r, file->name, e);
+        placeholder_release(file);
+    }
     return rv;
 }
 
@@ -488,7 +501,7 @@ static int check_names(struct recovery *r, struct err *e)
 {
     struct stat st;
 
-    if (stat(r->src, &st) != 0) {
+    if (placeholder_stat(r->src, &st) != 0) {
         return err_set(e, DUST_NOTFOUND, "%s does not exist", r->src);
     }
     r->mode = (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
@@ -520,7 +533,7 @@ int recovery_run_one(struct recovery *r, struct err *e)
         rv = founding_record_origin(r->lib->base, r->dest, &r->self.cluster, r->part_name, e);
     }
     if (rv == DUST_OK) {
-        ownership_give(r->src, r->dest);
+        ownership_give(placeholder_name(r->src, (char[DATA_PATH_SIZE]){0}), r->dest);
         r->made_file = false;
         database_free(r->db);
         r->db = NULL;

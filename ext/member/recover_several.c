@@ -23,6 +23,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/placeholder.h"
 
 struct several {
     struct recovery *request;
@@ -139,7 +140,7 @@ static int recover_one(
     } else {
         memcpy(one->src, s->log.src, sizeof one->src);
     }
-    one->mode = stat(one->src, &st) == 0 && (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
+    one->mode = placeholder_stat(one->src, &st) == 0 && (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
     rv = rv == DUST_OK ? recovery_run_one(one, e) : rv;
     return rv == DUST_OK ? folder_flush_parent(dest, e) : rv;
 }

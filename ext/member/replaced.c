@@ -32,6 +32,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/placeholder.h"
 
 #define NAME_SIZE (PATH_SIZE + 32)
 
@@ -94,6 +95,9 @@ bool replaced_since_close(struct hosted *h)
 
     if (atomic_load(&db->left)) {
         return false; /* a dust_leave() that failed half way has to be run again */
+    }
+    if (placeholder_exists(db->path)) { /* what is at the path does not count */
+        return attachment_is_host(db) && database_in_place(db, NULL) != DUST_OK && !replaced_is_used(db->path);
     }
     if (attachment_is_host(db)) {
         return replaced_under_host(db) && !replaced_is_used(db->path);

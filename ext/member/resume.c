@@ -15,6 +15,7 @@
 
 #include "ext/member/added.h"
 #include "ext/member/begin.h"
+#include "ext/member/first_use.h"
 #include "ext/member/relocate.h"
 #include "ext/member/replaced.h"
 #include "ext/util/folder.h"
@@ -28,6 +29,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/placeholder.h"
 
 #define ATTACH_MS 15000u /* for a host that is just starting */
 #define MADE_MS 1000u    /* for a folder that was made just now to be in use */
@@ -108,10 +110,10 @@ static int load(const char *path, const char *dir, const struct start_options *o
             "member, delete this database and its data directory, and join again",
             dir, (unsigned long long)self->id, (unsigned long long)self->id);
     }
-    if (!o->refetch && stat(path, &st) != 0) {
+    if (!o->refetch && placeholder_stat(path, &st) != 0) {
         return errno == ENOENT ? replaced_error(path, "it is missing", e) : err_sys(e, errno, "cannot open %s", path);
     }
-    if (member_is_alone(self) && stat(path, &st) == 0 && st.st_size == 0) {
+    if (member_is_alone(self) && placeholder_stat(path, &st) == 0 && st.st_size == 0) {
         return replaced_error(path, "it is empty", e);
     }
     return DUST_OK;
@@ -240,16 +242,17 @@ static bool is_malformed(struct database *db)
 /* As host_and_serve; but if app.db is lost, replaced or no database, set it aside and fetch the pages from the others. */
 static int host_or_refetch(struct hosted *h, const struct start_options *o, struct node_options *opt, struct err *e)
 {
-    enum file_kind kind = unmark_inspect(h->db->base, h->db->path).kind;
+    bool is_missing = !placeholder_exists(h->db->path) && unmark_inspect(h->db->base, h->db->path).kind == FILE_MISSING;
     OFF_STACK(struct node_options, again, 1);
     int rv;
 
     *again = *opt;
-    rv = kind == FILE_MISSING ? replaced_error(h->db->path, "it is missing", e) : host_and_serve(h, opt, e);
+    rv = is_missing ? replaced_error(h->db->path, "it is missing", e) : host_and_serve(h, opt, e);
     if ((rv != DUST_REPLACED && !(rv == DUST_CORRUPT && is_malformed(h->db))) || member_is_alone(&again->self)) {
         return rv;
     }
-    rv = replaced_make_room(h->db->path, e);
+    rv = placeholder_use(h->db->path, e);
+    rv = rv == DUST_OK ? replaced_make_room(h->db->path, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
@@ -327,6 +330,7 @@ static int attach_or_host(
         rv = load(path, h->db->dir, o, &opt->self, e);
         rv = rv == DUST_OK ? relocate_self(o, &opt->self, &moved, e) : rv;
         rv = rv == DUST_OK ? relocate_seeds(o->join, opt, e) : rv;
+        rv = rv == DUST_OK ? first_use_migrate(h->db, e) : rv;
         if (rv != DUST_OK) {
             return rv;
         }

@@ -53,6 +53,7 @@
 #include "raft/replication/io.h"
 #include "raft/replication/submit.h"
 #include "raft/util/work.h"
+#include "vfs/db/writing.h"
 #include "vfs/store/txn.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/ownership.h"
@@ -411,8 +412,7 @@ static void write_run(struct work *work)
     t->result.code = DUST_OK;
     if (t->empty) {
         pthread_mutex_lock(&db->fold_mutex);
-        src.lock = applock_open(&db->app_lock, db->base, db->path) ? &db->app_lock : NULL;
-        if (checkpoint_fold(db->base, db->file, db->path, &src, &t->result) == DUST_OK &&
+        if (writing_fold(db, &src, false, &t->result) == DUST_OK &&
             database_sums_renew(db, &t->head.id, t->head.n_pages, &e) != DUST_OK) {
             report_err(&n->db->report, &e);
         }

@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "vfs/db/slow_writer.h"
+#include "vfs/db/writing.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/format/page_sum.h"
@@ -19,6 +20,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/placeholder.h"
 
 #define DURABLE_WAIT_MS 2000u /* for the log to be on disk up to the version that is to be folded */
 
@@ -128,6 +130,7 @@ static void close_file(struct database *db)
 {
     if (db->file != NULL) {
         if (db->file->pMethods != NULL) {
+            placeholder_follow(db->file_name);
             db->file->pMethods->xClose(db->file);
         }
         free(db->file);
@@ -281,29 +284,46 @@ bool database_set_page_size(struct database *db, uint32_t page_size)
     return db->page_size == page_size;
 }
 
-int database_open_file(struct database *db, struct database_content *out, struct err *e)
+static int open_file(struct database *db, const char *name, struct err *e)
 {
     int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_MAIN_DB;
     int rv, tries = 0;
 
     do {
-        rv = checkpoint_recover(db->base, db->path, e);
+        rv = checkpoint_recover(db->base, name, e);
     } while (rv == DUST_BUSY && wait_for_readers(NULL, ++tries)); /* a plain program may be putting it back itself */
     if (rv != DUST_OK) {
         return rv;
     }
-    db->file = calloc(1, (size_t)db->base->szOsFile);
+    db->file = calloc(1, (size_t)db->base->szOsFile + strlen(name) + 8); /* the name follows it */
     if (db->file == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    if (db->base->xOpen(db->base, db->path, db->file, flags, &flags) != SQLITE_OK) {
+    db->file_name = memcpy((char *)db->file + db->base->szOsFile + 4, name, strlen(name));
+    if (db->base->xOpen(db->base, db->file_name, db->file, flags, &flags) != SQLITE_OK) {
         return err_set(e, DUST_IO, "cannot open %s for reading and writing", db->path);
     }
     if ((flags & SQLITE_OPEN_READONLY) != 0) {
         return err_set(e, DUST_REFUSED,
             "%s is read-only for this user: a member needs write permission on its database", db->path);
     }
-    place_note(&db->app_place, db->path);
+    place_note(&db->app_place, name);
+    return DUST_OK;
+}
+
+int database_open_file(struct database *db, struct database_content *out, struct err *e)
+{
+    struct placeholder_hold hold;
+    int rv = placeholder_hold(db->path, &hold, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = open_file(db, hold.name, e);
+    placeholder_release(&hold);
+    if (rv != DUST_OK) {
+        return rv;
+    }
     ownership_follow(db->path);
     return read_content(db, out, e);
 }
@@ -438,7 +458,6 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
     if (rv != DUST_OK) {
         goto unlock;
     }
-    src.lock = applock_open(&db->app_lock, db->base, db->path) ? &db->app_lock : NULL;
     src.page_size = db->page_size;
     src.any_page_size = true;
     src.n_pages_after = fold.target.n_pages;
@@ -454,7 +473,7 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
             rv = begin_sums(db, &fold, e);
         }
         if (rv == DUST_OK) {
-            rv = checkpoint_fold(db->base, db->file, db->path, &src, e);
+            rv = writing_fold(db, &src, false, e);
             db->half_folded = rv != DUST_OK;
             if (db->sums != NULL && sums_end(db->sums, rv == DUST_OK, &why) != DUST_OK) {
                 report_err(&db->report, &why);
@@ -463,7 +482,7 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
         metrics_add(&db->metrics, rv == DUST_OK ? METRIC_CHECKPOINTS : METRIC_CHECKPOINT_FAILURES, 1);
         times_add(&db->metrics.times[TIMING_CHECKPOINT], clock_us() - begun_us);
     } else if (src.alone != db->marked_alone && src.n_pages_after != 0) {
-        rv = checkpoint_marker(db->base, db->file, db->path, src, e);
+        rv = writing_marker(db, &src, e);
     }
     if (rv == DUST_OK) {
         db->marked_alone = src.alone;
@@ -544,13 +563,10 @@ static int fold_marks(
     int rv;
 
     pthread_mutex_lock(&db->fold_mutex);
-    if (!marked && applock_open(&db->app_lock, db->base, db->path)) { /* else it is locked already: database_reserve */
-        src.lock = &db->app_lock;
-    }
     if (!marked && db->sums != NULL) {
         sums_set(db->sums, 1, 0); /* if it can be neither finished nor undone now, page 1 may be the new one */
     }
-    rv = checkpoint_fold(db->base, db->file, db->path, &src, e);
+    rv = writing_fold(db, &src, marked, e);
     if (rv == DUST_OK && marked && db->sums != NULL) {
         rv = database_sums_renew(db, id, n_pages, e);
     }
@@ -601,8 +617,7 @@ static int settle(struct database *db, struct err *e)
     pthread_mutex_lock(&db->fold_mutex);
     db->file->pMethods->xUnlock(db->file, SQLITE_LOCK_NONE); /* of a start that got no further than database_reserve */
     do {
-        rv = checkpoint_settle(
-            db->base, db->file, db->path, applock_open(&db->app_lock, db->base, db->path) ? &db->app_lock : NULL, e);
+        rv = writing_settle(db, e);
     } while (rv == DUST_BUSY && wait_for_readers(NULL, ++tries));
     if (rv == DUST_BUSY && db->app_lock.fd >= 0 && applock_reserved(&db->app_lock, &reserved) == SQLITE_OK &&
         reserved) {

@@ -20,6 +20,10 @@ static int moved_error(const char *name, const char *kind, struct err *e)
 
 int database_file_in_place(struct database *db, struct err *e)
 {
+    if (!place_lost(&db->app_place, db->path) || place_is(&db->app_place, DATA_IN(db->dir, DATA_PLACEHOLDER))) {
+        return DUST_OK;
+    }
+    /* A placeholder may have got its real name between the two looks. */
     return place_lost(&db->app_place, db->path) ? moved_error(db->path, "file", e) : DUST_OK;
 }
 

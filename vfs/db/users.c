@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "vfs/util/fd.h"
+#include "vfs/util/placeholder.h"
 
 static void lock_directory(int fd, short type)
 {
@@ -50,7 +51,7 @@ void users_add(struct users *u, const sqlite3_vfs *base, const char *path, const
             u->dir_fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
         }
         if (u->file.fd < 0) {
-            (void)applock_open(&u->file, base, path);
+            (void)applock_open(&u->file, base, placeholder_name(path, (char[DATA_PATH_SIZE]){0}));
         }
         lock_directory(u->dir_fd, F_RDLCK);
         applock_set_used(&u->file, true);

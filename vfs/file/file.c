@@ -13,6 +13,9 @@
 #include "vfs/file/fencing.h"
 #include "vfs/file/layout.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/placeholder.h"
+
+#define NAME_PREFIX_SIZE 4 /* zeros, by which SQLite finds the beginning of a file's name */
 
 /* ---- reading ---- */
 
@@ -472,6 +475,9 @@ static int f_close(sqlite3_file *file)
 
     release(file, f);
     if (f->real->pMethods != NULL) {
+        if (f->placeholder != NULL) {
+            placeholder_follow(f->placeholder);
+        }
         rc = f->real_methods->xClose(f->real);
     }
     free(f);
@@ -508,9 +514,10 @@ void file_set_options(struct dfile *f, const struct database_options *o)
     f->options.speculative_reads = o->speculative_reads != 0;
 }
 
-static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db)
+static struct dfile *dfile_new(struct sqlite_lib *lib, struct database *db, size_t name_size)
 {
-    struct dfile *f = calloc(1, sizeof *f + (size_t)lib->base->szOsFile); /* the underlying file follows it */
+    /* The underlying file follows it, and then the name of a placeholder. */
+    struct dfile *f = calloc(1, sizeof *f + (size_t)lib->base->szOsFile + name_size);
 
     if (f == NULL) {
         return NULL;
@@ -534,10 +541,25 @@ struct dfile *file_of(sqlite3_file *f)
                : NULL;
 }
 
+static int open_placeholder(struct dfile *f, int flags)
+{
+    sqlite3_vfs *base = f->lib->base;
+    int rc;
+
+    flags &= ~(SQLITE_OPEN_CREATE | SQLITE_OPEN_URI);
+    f->placeholder = (char *)f->real + base->szOsFile + NAME_PREFIX_SIZE;
+    rc = base->xOpen(base, placeholder_name(f->db->path, f->placeholder), f->real, flags, NULL);
+    if (rc != SQLITE_OK && f->real->pMethods == NULL && placeholder_follow(f->placeholder)) {
+        rc = base->xOpen(base, f->placeholder, f->real, flags, NULL);
+    }
+    return rc;
+}
+
 int file_open(struct sqlite_lib *lib, struct database *db, int consistency, const char *name, sqlite3_file *memory,
     int flags, int *out_flags)
 {
-    struct dfile *f = dfile_new(lib, db);
+    bool is_placeholder = db->id == 0 && placeholder_exists(db->path);
+    struct dfile *f = dfile_new(lib, db, is_placeholder ? NAME_PREFIX_SIZE + DATA_PATH_SIZE : 0);
     int rc;
 
     if (f == NULL) {
@@ -546,7 +568,8 @@ int file_open(struct sqlite_lib *lib, struct database *db, int consistency, cons
     f->real = (sqlite3_file *)(f + 1);
     /* A file that cannot be opened for writing just now is opened for reading only. That is enough here: it is the member
      * that writes to it, and that has made it. */
-    rc = lib->base->xOpen(lib->base, name, f->real, flags & ~SQLITE_OPEN_CREATE, NULL);
+    rc = is_placeholder ? open_placeholder(f, flags)
+                        : lib->base->xOpen(lib->base, name, f->real, flags & ~SQLITE_OPEN_CREATE, NULL);
     if (rc != SQLITE_OK) {
         if (f->real->pMethods != NULL) {
             f->real->pMethods->xClose(f->real);
@@ -574,7 +597,7 @@ int file_open(struct sqlite_lib *lib, struct database *db, int consistency, cons
 
 int file_adopt(struct sqlite_lib *lib, struct database *db, sqlite3_file *real, sqlite3 *conn, struct err *e)
 {
-    struct dfile *f = dfile_new(lib, db);
+    struct dfile *f = dfile_new(lib, db, 0);
 
     if (f == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");

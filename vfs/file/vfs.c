@@ -1,6 +1,7 @@
 /* The VFS `dust`: the default one of its SQLite copy once loaded. A file that is not a member's main database or
  * journal is opened by the VFS underneath in the very memory that SQLite gave us: from then on SQLite calls that VFS
  * directly, and nothing of dust is in the way. */
+#include <errno.h>
 #include <sqlite3ext.h>
 #include <stdatomic.h>
 #include <stddef.h>
@@ -62,6 +63,23 @@ static void journal_is_full(const char *name, const struct err *e)
     }
 }
 
+static int use_placeholder(struct sqlite_lib *lib, sqlite3_file *file, int flags, struct err *e)
+{
+    struct dfile *f = file_of(file);
+    int rv = f->placeholder != NULL && lib->host->use != NULL ? lib->host->use(f, flags, e) : DUST_OK;
+
+    if (rv == DUST_OK) {
+        return SQLITE_OK;
+    }
+    file->pMethods->xClose(file);
+    if (rv != DUST_NOTFOUND) {
+        return broken_open(lib, file, e);
+    }
+    file->pMethods = NULL;
+    errno = ENOENT; /* for sqlite3_system_errno */
+    return SQLITE_CANTOPEN;
+}
+
 static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags, int *out_flags)
 {
     struct sqlite_lib *lib = lib_of(vfs);
@@ -114,8 +132,9 @@ static int v_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int fl
         if (rc != SQLITE_OK) {
             file->pMethods = NULL;
             lib->host->close(db);
+            return rc;
         }
-        return rc;
+        return use_placeholder(lib, file, flags, &e);
     }
     return lib->base->xOpen(lib->base, name, file, flags, out_flags);
 }

@@ -13,7 +13,8 @@
 #define DATA_OTHERS "databases"
 #define DATA_INCOMING "incoming"
 #define DATA_LOCAL_FILES "local-files"
-#define DATA_UNUSED "unused"
+#define DATA_UNUSED "unused" /* only version 0.3.0 writes it */
+#define DATA_PLACEHOLDER "placeholder"
 #define DATA_PAGES "pages"
 #define DATA_PROBE "probe"
 #define DATA_ROLLBACK_MODE "rollback-mode"

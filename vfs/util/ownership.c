@@ -15,6 +15,7 @@
 #include "vfs/util/fd.h"
 #include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/placeholder.h"
 
 /* The database file, which everything is modelled on. */
 struct model {
@@ -27,11 +28,15 @@ enum kind { KIND_DATA, KIND_DIRECTORY, KIND_SHARED_DIRECTORY, KIND_KEY, KIND_FOR
 
 static bool read_model(const char *db_path, struct model *m)
 {
-    m->has_others = access(DATA_FILE(db_path, DATA_OTHERS), F_OK) == 0;
-    if (lstat(db_path, &m->st) != 0 || !S_ISREG(m->st.st_mode)) {
+    char name[DATA_PATH_SIZE];
+    const char *file;
+
+    m->has_others = access(data_file(name, sizeof name, db_path, DATA_OTHERS), F_OK) == 0;
+    file = placeholder_model(db_path, name);
+    if (lstat(file, &m->st) != 0 || !S_ISREG(m->st.st_mode)) {
         return false;
     }
-    return acl_read(db_path, m->st.st_mode, &m->acl);
+    return acl_read(file, m->st.st_mode, &m->acl);
 }
 
 static enum kind kind_of(const struct model *m, const char *name, mode_t mode)
@@ -114,7 +119,7 @@ static void update(const struct model *m, int dir, const char *name, const char 
     int fd;
 
     if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW) != 0 || is_up_to_date(m, base, &st) ||
-        (geteuid() != 0 && st.st_uid != geteuid())) {
+        (geteuid() != 0 && st.st_uid != geteuid()) || (st.st_dev == m->st.st_dev && st.st_ino == m->st.st_ino)) {
         return;
     }
     fd = openat(dir, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);

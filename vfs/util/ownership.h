@@ -13,6 +13,7 @@
  *   The file belongs to another user                 It stays as it is until that user or root uses the member.
  *   The name is a symbolic link or has hard links    It stays as it is: root must not give away a file elsewhere.
  *   app.db does not exist yet                        Everything stays private until ownership_follow.
+ *   The member's file is a placeholder               placeholder_model takes the place of app.db.
  *
  * No function here opens a file for reading or writing, so the process keeps its POSIX locks. All preserve errno. Any
  * thread; two processes that act at once arrive at the same result. */

@@ -1,0 +1,68 @@
+#include "ext/member/first_use.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "ext/member/opener.h"
+#include "ext/member/replaced.h"
+#include "raft/identity/database_name.h"
+#include "vfs/disk/unmark.h"
+#include "vfs/file/file.h"
+#include "vfs/file/layout.h"
+#include "vfs/util/placeholder.h"
+
+static enum opener opener(void)
+{
+    return &dust_opener != NULL ? dust_opener : OPENER_PROGRAM;
+}
+
+static bool is_missing(const char *path)
+{
+    struct stat st;
+
+    return lstat(path, &st) != 0 && errno == ENOENT;
+}
+
+bool first_use_is_deferred(const char *path)
+{
+    return opener() == OPENER_RUN && !is_directory_member(path) && is_missing(path);
+}
+
+int first_use_at_open(struct dfile *f, int flags, struct err *e)
+{
+    const char *path = f->db->path;
+
+    if (opener() != OPENER_PROGRAM) {
+        if (!layout_is_new(f)) {
+            (void)placeholder_try_use(path, NULL);
+        }
+        return DUST_OK;
+    }
+    if ((flags & SQLITE_OPEN_CREATE) == 0 && layout_is_new(f) && is_missing(path)) {
+        return DUST_NOTFOUND;
+    }
+    return placeholder_use(path, e);
+}
+
+int first_use_migrate(struct database *db, struct err *e)
+{
+    struct file_facts file;
+    int rv;
+
+    if (opener() != OPENER_RUN || is_missing(DATA_IN(db->dir, DATA_UNUSED))) {
+        return DUST_OK;
+    }
+    if (!placeholder_exists(db->path) && !replaced_is_used(db->path)) {
+        rv = checkpoint_recover(db->base, db->path, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        file = unmark_inspect(db->base, db->path);
+        rv = file.kind == FILE_MARKED && file.is_blank ? placeholder_take_back(db->path, e) : DUST_OK;
+        if (rv != DUST_OK) {
+            return rv;
+        }
+    }
+    unlink(DATA_IN(db->dir, DATA_UNUSED));
+    return DUST_OK;
+}
