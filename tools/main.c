@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ext/member/opener.h"
 #include "ext/util/version.h"
 #include "tools/common/complain.h"
 #include "tools/dust/command_table.h"
@@ -29,6 +30,8 @@ static int (*const runs[COMMANDS])(struct request *r) = {
     [COMMAND_DOCTOR] = run_doctor, [COMMAND_DATABASES] = run_databases, [COMMAND_DROP] = run_drop,
     [COMMAND_CHANGES] = run_changes,
 };
+
+enum opener dust_opener = OPENER_COMMAND;
 
 static unsigned manner_of_stopping(const struct request *r)
 {
@@ -78,6 +81,7 @@ static int run_command(int argc, char **argv)
     if (r.command->id != COMMAND_RUN && !stop_init(manner_of_stopping(&r))) {
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
+    dust_opener = r.command->id == COMMAND_RUN ? OPENER_RUN : OPENER_COMMAND;
     rv = runs[r.command->id](&r);
     if (r.json && !r.follow) {
         print_json_end();

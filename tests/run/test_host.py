@@ -44,7 +44,8 @@ def test_root_creates_the_file_for_the_owner_of_its_directory(box, form):
     os.chown(box.path("data"), 12345, 12345)
     host(box, form, box.path("data/app.db"), "--bind", address())
     wait_until("it runs", lambda: is_ready(box.path("data/app.db")))
-    assert {os.stat(box.path("data/app.db" + suffix)).st_uid for suffix in ("", "-dust")} == {12345}
+    file = "-dust/placeholder" if form.startswith("run") else ""
+    assert {os.stat(box.path("data/app.db" + suffix)).st_uid for suffix in (file, "-dust")} == {12345}
 
 
 @FORMS

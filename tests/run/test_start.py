@@ -1,7 +1,6 @@
 """A program under `dust run` starts when its database is there, and does not see a file that has no data yet."""
 import os
 import shutil
-import sqlite3
 
 import pytest
 
@@ -97,16 +96,3 @@ def test_another_database_is_named_once(box, redirection):
 def test_a_directory_on_the_path_is_not_the_program(box):
     os.mkdir(box.path("true"))
     assert dust_run(box, "--", "true", env={"PATH": box.dir + ":/usr/bin:/bin"}).end() == 0
-
-
-@WAYS
-@pytest.mark.parametrize("command", ["cp seed.db app.db", "cp seed.db copy && mv copy app.db", "cat seed.db >app.db"])
-def test_a_prepared_database_is_refused_and_damages_nothing(box, way, command):
-    plain_file = sqlite3.connect(box.path("seed.db"))
-    plain_file.executescript("CREATE TABLE seeded(x)")
-    plain_file.close()
-    run = dust_run(box, "--db", "app.db", "--bind", address(), *way, "--", "sh", "-c",
-                   "%s && exit 9; sqlite3 app.db 'CREATE TABLE t(x)'" % command)
-    assert run.end() == 0
-    said(run, "before the first `dust run`")
-    assert tool.sql(box.path("app.db"), "SELECT name FROM sqlite_schema") == [["t"]]

@@ -8,6 +8,7 @@
 
 #include "vfs/format/mark.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/placeholder.h"
 
 const char *real_path(const char *path, char out[REAL_PATH_SIZE])
 {
@@ -31,7 +32,7 @@ bool is_member(const char *path)
 bool has_marks(const char *path, bool alone)
 {
     unsigned char header[HEADER_SIZE] = {0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int fd = open(placeholder_name(path, (char[DATA_PATH_SIZE]){0}), O_RDONLY | O_CLOEXEC);
     bool marks =
         fd >= 0 && pread(fd, header, sizeof header, 0) == sizeof header && mark_read(header, NULL) == MARK_DUST;
 

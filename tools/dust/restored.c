@@ -33,6 +33,7 @@
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
+#include "vfs/util/placeholder.h"
 
 #define SIZE RESTORED_PATH_SIZE
 #define IMPORT_BUSY_MS 30000
@@ -366,7 +367,7 @@ void restored_drop_if_stale(const char *path)
     char waiting[SIZE];
 
     if (lock_directory(waiting_of(path, waiting), LOCK_NB) && !restored_read_origin(path, origin) &&
-        !(is_member(path) && access(path, F_OK) == 0)) {
+        !(is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0)) {
         remove_waiting(path, NULL);
     }
     unlock_directory();

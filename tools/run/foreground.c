@@ -11,7 +11,6 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
-#include "tools/common/unused.h"
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/host.h"
 #include "tools/dust/host_log.h"
@@ -24,6 +23,7 @@
 #include "tools/run/signals.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/placeholder.h"
 #include "vfs/util/thread.h"
 
 #define HOST_STOP_MS 3000U /* without services, which get MONITOR_STOP_MS */
@@ -32,7 +32,7 @@
 struct foreground {
     const struct launch_plan *plan;
     struct launcher launcher;
-    char unused[REAL_PATH_SIZE]; /* a member that was marked so at the start; empty if none was */
+    char absent[REAL_PATH_SIZE]; /* a member whose file is a placeholder; empty if there is none */
     bool has_failed;
     atomic_int host_result; /* an exit code, or HOST_RUNNING */
 };
@@ -107,16 +107,9 @@ static void open_other(void *ctx, const char *path, bool may_create)
     if (!s->has_failed && !is_planned && (may_create || is_member(path))) {
         s->has_failed = !hosting_open(path, may_create, false) && may_create;
     }
-    if (unused_is_marked(path)) {
-        snprintf(s->unused, sizeof s->unused, "%s", path);
+    if (placeholder_exists(path)) {
+        snprintf(s->absent, sizeof s->absent, "%s", path);
     }
-}
-
-static bool is_hiding(void *ctx)
-{
-    const struct foreground *s = ctx;
-
-    return s->unused[0] != '\0' && hosting_keeps_hiding(s->unused);
 }
 
 static void reload_keys(void *ctx, const char *path, bool may_create)
@@ -157,8 +150,8 @@ static void tick(void *ctx)
     reload_after_sighup(s);
     monitor_name_other_databases();
     stop_reap_orphans();
-    if (s->unused[0] != '\0' && !is_hiding(s)) {
-        s->unused[0] = '\0';
+    if (s->absent[0] != '\0' && !hosting_awaits_data(s->absent)) {
+        s->absent[0] = '\0';
     }
 }
 
@@ -187,12 +180,8 @@ static int open_members(struct foreground *s)
 int foreground_run(const struct launch_plan *plan)
 {
     static struct foreground s;
-    const struct run_loop_settings settings = {.plan = plan,
-        .launcher = &s.launcher,
-        .tick = tick,
-        .is_hiding = is_hiding,
-        .hosts_member = hosts_member,
-        .ctx = &s};
+    const struct run_loop_settings settings = {
+        .plan = plan, .launcher = &s.launcher, .tick = tick, .hosts_member = hosts_member, .ctx = &s};
     int rv, status;
 
     s = (struct foreground){.plan = plan};

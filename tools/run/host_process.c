@@ -15,6 +15,7 @@
 #include "tools/dust/stop.h"
 #include "tools/run/hosting.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/util/placeholder.h"
 
 #define RETRY_MS 1000
 
@@ -59,6 +60,7 @@ static void send_report(struct host_process *p, int code)
 static int open_until_done(void *ctx, sqlite3 **db)
 {
     struct host_process *p = ctx;
+    const struct request *r = p->plan->host.request;
     bool tries_again = p->report_fd < 0 || !p->plan->host.restores;
 
     (void)db;
@@ -69,9 +71,12 @@ static int open_until_done(void *ctx, sqlite3 **db)
         if (p->may_create && hosting_gives_way(p->plan)) {
             exit(EXIT_OK);
         }
+        if (p->may_create && p->report_fd >= 0 && r->join != NULL && !r->may_bootstrap) {
+            hosting_show_unjoined(p->path);
+        }
         send_report(p, EXIT_OK);
         poll(NULL, 0, RETRY_MS);
-        if (!p->may_create && (!is_member(p->path) || access(p->path, F_OK) != 0)) {
+        if (!p->may_create && (!is_member(p->path) || placeholder_stat(p->path, &(struct stat){0}) != 0)) {
             exit(EXIT_OK);
         }
     }

@@ -1,5 +1,6 @@
 #include "tools/run/hosting.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -9,7 +10,6 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
-#include "tools/common/unused.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/host.h"
@@ -17,28 +17,43 @@
 #include "tools/dust/query.h"
 #include "tools/dust/stop.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/placeholder.h"
 
 #define LOOK_MS 500
-#define HIDING_LOOK_MS 100
+#define DATA_LOOK_MS 100
 #define ARRIVAL_LOOK_MS 50
 #define FORMING_MS 2000U /* in a new cluster, for the machine that has files to begin its next import */
 #define STALLED_MS 30000U
 
-static bool has_data(sqlite3 *db)
+/* The open does it (ext/member/first_use.h). */
+bool hosting_awaits_data(const char *path)
 {
-    sqlite3_exec(db, STALE, NULL, NULL, NULL);
-    return one_int(db, "PRAGMA page_count", 1) != 0;
-}
-
-bool hosting_keeps_hiding(const char *path)
-{
+    char real[REAL_PATH_SIZE];
     sqlite3 *db = NULL;
 
-    if (unused_is_marked(path) && open_to_hold(path, false, &db) == SQLITE_OK && has_data(db)) {
-        unused_unmark(path);
+    path = real_path(path, real);
+    if (!placeholder_exists(path)) {
+        return false;
     }
+    open_to_hold(path, false, &db);
     sqlite3_close(db);
-    return unused_is_marked(path);
+    return placeholder_exists(path);
+}
+
+void hosting_show_unjoined(const char *path)
+{
+    char real[REAL_PATH_SIZE];
+    int fd;
+
+    path = real_path(path, real);
+    if (is_directory_member(path) || access(DATA_FILE(path, DATA_MEMBER), F_OK) == 0) {
+        return;
+    }
+    directory_create_for_owner(path);
+    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+    if (fd >= 0) {
+        close(fd);
+    }
 }
 
 static bool has_directory(const char *path)
@@ -49,18 +64,8 @@ static bool has_directory(const char *path)
     return access(parent, F_OK) == 0;
 }
 
-static void mark_if_unused(const char *path, sqlite3 *db)
-{
-    if (has_data(db)) {
-        unused_unmark(path);
-    } else {
-        unused_mark(path);
-    }
-}
-
 bool hosting_open(const char *path, bool may_create, bool tries_again)
 {
-    bool was_missing = may_create && !is_directory_member(path) && access(path, F_OK) != 0;
     static char reported[HOST_LOG_ERROR_SIZE];
     char why[sizeof reported], logged[sizeof reported];
     sqlite3 *db = NULL;
@@ -69,16 +74,13 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     if (!has_directory(path)) {
         return false; /* the program may yet create it */
     }
-    if (may_create && !is_member(path)) {
+    if (may_create && is_directory_member(path) && !is_member(path)) {
         directory_create_for_owner(path);
     }
     host_log_divert(logged);
     rc = open_to_hold(path, may_create, &db);
     host_log_divert(NULL);
     snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
-    if (rc == SQLITE_OK && (was_missing || unused_is_marked(path))) {
-        mark_if_unused(path, db);
-    }
     sqlite3_close(db);
     strip_extension_prefix(why);
     if (rc != SQLITE_OK && strstr(why, logged) == NULL) {
@@ -135,7 +137,7 @@ int hosting_run(const char *path, pid_t program, bool (*is_over)(void))
 {
     enum host_news news = HOST_RUNS;
 
-    while (news != HOST_MEMBER_HAS_LEFT && stop_wait(hosting_keeps_hiding(path) ? HIDING_LOOK_MS : LOOK_MS) == 0) {
+    while (news != HOST_MEMBER_HAS_LEFT && stop_wait(hosting_awaits_data(path) ? DATA_LOOK_MS : LOOK_MS) == 0) {
         if (is_over != NULL && is_over()) {
             break;
         }

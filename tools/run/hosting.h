@@ -10,15 +10,19 @@
 
 #include "tools/run/launch_plan.h"
 
-/* Starts the member, and prints why it cannot. A file that it creates for a cluster without data is marked as unused
- * (tools/common/unused.h). One thread at a time. */
+/* Starts the member, and prints why it cannot. A file that it creates for a cluster without data is a placeholder
+ * (vfs/util/placeholder.h). One thread at a time. */
 bool hosting_open(const char *path, bool may_create, bool tries_again);
 
 /* After the plan's member could not be opened: can the program go on without it? Then its empty file is removed. */
 bool hosting_gives_way(const struct launch_plan *plan);
 
-/* Is the file still marked? It takes the mark away if data has arrived. */
-bool hosting_keeps_hiding(const char *path);
+/* Is the file still a placeholder? It gets its real name if data has arrived. */
+bool hosting_awaits_data(const char *path);
+
+/* The program is about to start, although the member has not joined a cluster that may have data. This makes an empty file,
+ * so that the program does not take the database for a new one. */
+void hosting_show_unjoined(const char *path);
 
 /* For a member that has just joined: waits until the databases of the others have arrived, so that the program does not
  * create empty ones in their place. */

@@ -13,7 +13,6 @@
 #include "tools/common/importable.h"
 #include "tools/common/local_files.h"
 #include "tools/common/lock_claim.h"
-#include "tools/common/unused.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/restored.h"
 #include "tools/run/health_check.h"
@@ -21,6 +20,7 @@
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/placeholder.h"
 #include "vfs/util/typed.h"
 
 #define WILDCARDS "*?[\\"
@@ -211,7 +211,8 @@ static void note_if_new(void *ctx, const char *path, bool may_create)
     static char copy[REAL_PATH_SIZE];
     struct launch_plan *plan = ctx;
 
-    if ((may_create && access(path, F_OK) != 0) || unused_is_marked(path)) {
+    if ((may_create && access(path, F_OK) != 0) || placeholder_exists(path) ||
+        access(DATA_FILE(path, DATA_UNUSED), F_OK) == 0) {
         snprintf(copy, sizeof copy, "%s", path);
         plan->new_database = copy;
     }
@@ -413,7 +414,6 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
 {
     const struct request *r = plan->host.request;
     bool names_member = plan->host.patterns != NULL && is_member(plan->member) && !is_directory_member(plan->member);
-    bool hides = plan->new_database != NULL && !is_directory_member(plan->new_database);
     char name[OPTION_NAME_MAX], id[16];
     bool is_set = true;
 
@@ -423,7 +423,6 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
     snprintf(id, sizeof id, "%d", monitor);
     is_set = is_set && set("DUST_DB", plan->patterns != NULL ? plan->patterns : r->db) &&
              set("DUST_MEMBER", names_member ? plan->member : NULL) &&
-             set(UNUSED_VARIABLE, hides ? plan->new_database : NULL) &&
              set(MONITOR_VARIABLE, monitor >= 0 ? id : NULL) &&
              set(GIVES_WAY_VARIABLE, plan->is_optional ? "1" : NULL) && set(LOCAL_FILES_VARIABLE, plan->member) &&
              set(DEFERS_VARIABLE, plan_has_services(&plan->host) || plan->program.is_supervised ? "1" : NULL) &&

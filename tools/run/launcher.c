@@ -33,7 +33,6 @@ struct message {
     enum kind kind;
     uint64_t token;
     struct deadline deadline;
-    bool is_hiding;
     int signal;
     pid_t first;
     struct program_end end;
@@ -117,7 +116,7 @@ static _Noreturn void become_program(const struct watch *w, const struct message
     if (m->token != 0) {
         pass_token(w->program->locked_path, m->token);
     }
-    if (w->program->filter != NULL && (listener = filter_install(w->program->filter, m->is_hiding)) < 0) {
+    if (w->program->filter != NULL && (listener = filter_install(w->program->filter)) < 0) {
         _exit(complain(EXIT_FAILED, "cannot install the seccomp filter: %s", strerror(errno)));
     }
     send_message(w->socket, (struct message){.kind = LAUNCHED, .first = getpid()}, listener);
@@ -350,10 +349,9 @@ bool launcher_start(struct launcher *g, const struct program *program)
     return g->pid > 0;
 }
 
-int launcher_run_program(
-    const struct launcher *g, uint64_t token, struct deadline deadline, bool is_hiding, pid_t *first)
+int launcher_run_program(const struct launcher *g, uint64_t token, struct deadline deadline, pid_t *first)
 {
-    struct message m = {.kind = LAUNCH, .token = token, .deadline = deadline, .is_hiding = is_hiding};
+    struct message m = {.kind = LAUNCH, .token = token, .deadline = deadline};
     int listener = -1;
 
     send_message(g->socket, m, -1);

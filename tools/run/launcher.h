@@ -41,8 +41,7 @@ struct program_end {
 bool launcher_start(struct launcher *g, const struct program *program);
 
 /* Returns the filter's listener, or -1 if there is none. A program that cannot be started says why, and ends. */
-int launcher_run_program(
-    const struct launcher *g, uint64_t token, struct deadline deadline, bool is_hiding, pid_t *first);
+int launcher_run_program(const struct launcher *g, uint64_t token, struct deadline deadline, pid_t *first);
 
 void launcher_set_deadline(const struct launcher *g, struct deadline deadline);
 

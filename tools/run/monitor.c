@@ -20,11 +20,12 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
-#include "tools/common/unused.h"
 #include "tools/run/host_process.h"
+#include "tools/run/hosting.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/placeholder.h"
 
 #define START_DELAY_MS 250
 #define LOOK_MS 50
@@ -135,7 +136,7 @@ static void keep_hosted(void *ctx, const char *path, bool may_create)
     }
     h->was_member = h->was_member || status == 0 || (is_member(path) && has_marks(path, false));
     may_create = may_create && !h->was_member;
-    h->pid = may_create || (is_member(path) && access(path, F_OK) == 0) ? fork() : -1;
+    h->pid = may_create || (is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0) ? fork() : -1;
     if (h->pid == 0) {
         pid_t program = m->first_has_exited ? 0 : shared->program;
 
@@ -323,9 +324,8 @@ static bool starts_unjoined(int report_fd, const char *path)
     if (!is_member(path) || has_data_file(path, "member")) {
         return false;
     }
-    /* A cluster that has yet to form has no data. */
-    if (has_data_file(path, "bootstrap") && !is_directory_member(path)) {
-        unused_mark(path);
+    if (!has_data_file(path, "bootstrap")) { /* a cluster that has yet to form has no data */
+        hosting_show_unjoined(path);
     }
     complain(
         EXIT_OK, "starting the program, although %s has not joined its cluster yet. Opening it waits for that", path);

@@ -16,6 +16,7 @@
 #include "tools/run/signals.h"
 #include "tools/view/server.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/placeholder.h"
 #include "vfs/util/thread.h"
 
 #define MOVE_GRACE_MS 10000U /* between SIGTERM and SIGKILL, when the lock moves */
@@ -298,7 +299,16 @@ static void stop_for_view(void *ctx)
 
 static bool open_for_view(const char *path, bool may_create)
 {
-    return hosting_open(path, may_create, false);
+    struct err e;
+
+    if (!hosting_open(path, may_create, false)) {
+        return false;
+    }
+    if (placeholder_use(path, &e) != DUST_OK) {
+        complain(EXIT_OK, "%s", e.text);
+        return false;
+    }
+    return true;
 }
 
 static struct server *launch(struct loop *l, struct run *run)
@@ -313,10 +323,12 @@ static struct server *launch(struct loop *l, struct run *run)
         .stop_program = stop_for_view,
         .ctx = l};
     struct deadline deadline = l->claim.token != 0 ? claim_deadline(&l->claim) : (struct deadline){0, 0};
-    int listener = launcher_run_program(
-        l->settings.launcher, l->claim.token, deadline, l->settings.is_hiding(l->settings.ctx), &run->first);
-    struct server *server = listener >= 0 ? server_start(listener, settings) : NULL;
+    struct server *server;
+    int listener;
 
+    l->settings.tick(l->settings.ctx); /* the program has to find data that came while it waited for the lock */
+    listener = launcher_run_program(l->settings.launcher, l->claim.token, deadline, &run->first);
+    server = listener >= 0 ? server_start(listener, settings) : NULL;
     if (listener >= 0 && server == NULL) {
         complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
         launcher_signal(l->settings.launcher, SIGKILL);

@@ -28,8 +28,7 @@
 struct run_loop_settings {
     const struct launch_plan *plan;
     const struct launcher *launcher;
-    void (*tick)(void *ctx); /* several times a second */
-    bool (*is_hiding)(void *ctx);
+    void (*tick)(void *ctx); /* several times a second, and before each start of the program */
     bool (*hosts_member)(void *ctx);
     void *ctx;
 };

@@ -32,12 +32,12 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "tools/run/hide.h"
 #include "tools/run/monitor.h"
 #include "tools/run/writes.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/placeholder.h"
 
 #define EXPORT __attribute__((visibility("default")))
 #define FILES_MAX 16
@@ -245,12 +245,29 @@ __attribute__((constructor)) static void resolve_early(void)
     next_fcntl64 = (fcntl_fn)dlsym(RTLD_NEXT, "fcntl64");
 }
 
+/* A SQLite without dust would create a plain file in place of the member's, and write to it in silence. It may also load dust
+ * after the open. dust's VFS opens only a file that exists. */
+static void use_if_placeholder(const char *path, int flags)
+{
+    const int sqlites = O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC;
+    int saved = errno;
+
+    if ((flags & (sqlites | O_EXCL | O_TRUNC)) == sqlites && path != NULL && path[0] == '/' &&
+        strcmp(program_invocation_short_name, "dust") != 0) {
+        (void)placeholder_use(path, NULL);
+    }
+    errno = saved;
+}
+
 static int open_and_watch(open_fn real, const char *path, int flags, va_list args, void *caller)
 {
     bool has_mode = (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
     mode_t mode = has_mode ? va_arg(args, mode_t) : 0;
-    int fd = hide_applies_to_open(AT_FDCWD, path, &flags, caller) ? -1 : real(path, flags, mode), saved = errno;
+    int fd, saved;
 
+    use_if_placeholder(path, flags);
+    fd = real(path, flags, mode);
+    saved = errno;
     if (fd >= 0) {
         opened(path, flags, fd, caller);
     }

@@ -133,26 +133,17 @@ static void trap_descriptors(struct compiler *c, const struct filter *f)
 }
 
 /* Those for writing, and SQLite's. */
-static void trap_opens(struct compiler *c, long call, unsigned flags, bool is_hiding)
+static void trap_opens(struct compiler *c, long call, unsigned flags)
 {
-    trap(c, call, flags, is_hiding ? O_DIRECTORY : O_WRONLY, is_hiding ? 0 : O_WRONLY);
+    trap(c, call, flags, O_WRONLY, O_WRONLY);
     trap(c, call, flags, O_RDWR, O_RDWR);
     trap(c, call, flags, O_NOFOLLOW | O_CLOEXEC | O_DIRECTORY | O_NONBLOCK | O_PATH, O_NOFOLLOW | O_CLOEXEC);
 }
 
-static void trap_paths(struct compiler *c, bool is_hiding)
+static void trap_paths(struct compiler *c)
 {
-    static const long looks[] = {
 #ifdef SYS_open
-        SYS_stat, SYS_lstat, SYS_access,
-#endif
-#ifdef SYS_faccessat2
-        SYS_faccessat2,
-#endif
-        SYS_newfstatat, SYS_statx, SYS_faccessat};
-
-#ifdef SYS_open
-    trap_opens(c, SYS_open, 1, is_hiding);
+    trap_opens(c, SYS_open, 1);
     trap(c, SYS_creat, 0, 0, 0);
     trap(c, SYS_unlink, 0, 0, 0);
     trap(c, SYS_rename, 0, 0, 0);
@@ -161,11 +152,8 @@ static void trap_paths(struct compiler *c, bool is_hiding)
     trap(c, SYS_renameat, 0, 0, 0);
 #endif
     trap(c, SYS_renameat2, 0, 0, 0);
-    trap_opens(c, SYS_openat, 2, is_hiding);
+    trap_opens(c, SYS_openat, 2);
     trap(c, SYS_unlinkat, 2, AT_REMOVEDIR, 0);
-    for (size_t i = 0; is_hiding && i < sizeof looks / sizeof looks[0]; i++) {
-        trap(c, looks[i], 0, 0, 0);
-    }
 }
 
 /* The view cannot serve a 32-bit process, but must see it open a database. libseccomp translates the calls' numbers. */
@@ -235,14 +223,14 @@ static int export_program(struct compiler *c, struct sock_fprog *out)
     return error;
 }
 
-static int compile(struct compiler *c, const struct filter *f, bool is_hiding, struct sock_fprog *out)
+static int compile(struct compiler *c, const struct filter *f, struct sock_fprog *out)
 {
     c->ctx = c->init(SCMP_ACT_ALLOW);
     if (c->ctx == NULL) {
         return ENOMEM;
     }
     c->error = -c->attr_set(c->ctx, SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_ALLOW);
-    trap_paths(c, is_hiding);
+    trap_paths(c);
     trap_descriptors(c, f);
     trap_32_bit_opens(c);
     c->error = c->error != 0 ? c->error : export_program(c, out);
@@ -314,17 +302,16 @@ int filter_make(struct filter *f, struct err *e)
             "libseccomp.so.2 is missing. On Debian or Ubuntu, run: sudo apt-get install libseccomp2. On Fedora: sudo "
             "dnf install libseccomp");
     }
-    error = compile(&c, f, false, &f->usual);
-    error = error != 0 ? error : compile(&c, f, true, &f->hiding);
+    error = compile(&c, f, &f->usual);
     return error == 0 ? DUST_OK : refuse(e, error);
 }
 
 /* Without CAP_SYS_ADMIN, the kernel insists that the program gains no privileges from then on. */
-int filter_install(const struct filter *f, bool is_hiding)
+int filter_install(const struct filter *f)
 {
     const unsigned long flags =
         SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_SPEC_ALLOW | SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV;
-    const struct sock_fprog *program = is_hiding ? &f->hiding : &f->usual;
+    const struct sock_fprog *program = &f->usual;
     long listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, flags, program);
 
     if (listener < 0 && errno == EACCES && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0) {
@@ -344,7 +331,7 @@ int filter_try(const struct filter *f, struct err *e)
     }
     if (child == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
-        error = filter_install(f, false) < 0 ? errno : 0;
+        error = filter_install(f) < 0 ? errno : 0;
         (void)!write(answer[1], &error, sizeof error);
         pause();
         _exit(0);

@@ -20,14 +20,13 @@ struct filter {
     int n_blocks, block_size;
     int first, limit; /* of all descriptors in them */
     struct sock_fprog usual;
-    struct sock_fprog hiding; /* it also has every call that can tell whether a file exists */
 };
 
 /* Returns one of dust's codes. */
 int filter_make(struct filter *f, struct err *e);
 
 /* Puts the calling process, which has one thread, under the filter. Returns the listener, or -1 with errno. */
-int filter_install(const struct filter *f, bool is_hiding);
+int filter_install(const struct filter *f);
 
 /* Can this machine do all that is needed? It tries that on a child process. Returns one of dust's codes. */
 int filter_try(const struct filter *f, struct err *e);

@@ -8,11 +8,11 @@
 #include "tools/common/complain.h"
 #include "tools/common/local_files.h"
 #include "tools/common/member_path.h"
-#include "tools/common/unused.h"
 #include "tools/view/fail_closed.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/placeholder.h"
 
 #define SQLITE_FLAGS (O_NOFOLLOW | O_CLOEXEC)
 #define NOT_SQLITE_FLAGS (O_WRONLY | O_NONBLOCK | O_DIRECTORY | O_PATH | O_TRUNC | O_APPEND | O_NOCTTY)
@@ -75,6 +75,11 @@ static int64_t resolve_if_known(
     return resolve(list, c, dirfd, path);
 }
 
+static bool is_members_file(const char *path)
+{
+    return is_member(path) && !placeholder_exists(path);
+}
+
 static bool is_wanted(struct shown_list *list, const char *path)
 {
     struct shown *s = shown_at(list, path);
@@ -118,7 +123,7 @@ static int64_t refuse_writing(struct shown_list *list, const struct caller *c, c
 
 static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
-    bool is_new = access(path, F_OK) != 0 || unused_is_marked(path);
+    bool is_new = access(path, F_OK) != 0;
     struct shown *s;
     int64_t answer;
 
@@ -139,7 +144,6 @@ static int64_t open_database(struct shown_list *list, const struct caller *c, co
     if (is_new) {
         caller_take_ownership(c, path);
     }
-    unused_unmark(path);
     answer = shown_lend(list, s, c, VIEW_DATABASE, flags);
     shown_put(s);
     return answer;
@@ -193,31 +197,20 @@ static int64_t open_part(
 /* Such as `touch`, or a program that makes sure that it can create the file. */
 static int64_t open_for_others(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
-    bool is_hidden = unused_is_marked(path);
-
-    if (!is_member(path) || caller_has_dust(c)) {
+    if (!is_members_file(path) || caller_has_dust(c)) {
         return ANSWER_PASS;
     }
-    if (!caller_may_write(c, path, is_hidden)) {
+    if (!caller_may_write(c, path, false)) {
         return refuse_writing(list, c, path, flags);
     }
-    if (is_hidden && (flags & O_CREAT) == 0) {
-        return -ENOENT;
-    }
-    if (is_hidden) {
-        caller_take_ownership(c, path);
-    }
-    unused_unmark(path);
-    if ((flags & O_ACCMODE) == O_RDONLY || (!is_hidden && (flags & O_EXCL) != 0)) {
+    if ((flags & O_ACCMODE) == O_RDONLY || (flags & O_EXCL) != 0) {
         return ANSWER_PASS;
     }
-    if ((flags & (O_TRUNC | O_EXCL)) != 0) {
+    if ((flags & O_TRUNC) != 0) {
         complain(EXIT_OK, ONLY_THROUGH_SQLITE, path);
-    }
-    if (!is_hidden && (flags & O_TRUNC) != 0) {
         return -EPERM;
     }
-    if ((flags & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC) && !is_hidden && shown_is_new_warning(list, path)) {
+    if ((flags & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC) && shown_is_new_warning(list, path)) {
         complain(EXIT_OK,
             "%s was opened for reading only, because the call did not come from SQLite 3.31 or later. Writes through "
             "it will fail",
@@ -295,7 +288,7 @@ int64_t path_call_unlink(struct shown_list *list, const struct caller *c, int di
         return answer;
     }
     file = split_suffix(text);
-    if (file == VIEW_DATABASE || !is_member(text)) {
+    if (file == VIEW_DATABASE || !is_members_file(text)) {
         return ANSWER_PASS;
     }
     s = shown_at(list, text);
@@ -316,7 +309,7 @@ static int64_t judge_move(struct shown_list *list, const struct caller *c, int d
     if (answer != 0) {
         return answer;
     }
-    if (!is_member(text) || caller_has_dust(c)) {
+    if (!is_members_file(text) || caller_has_dust(c)) {
         return ANSWER_PASS;
     }
     complain(EXIT_OK, ONLY_THROUGH_SQLITE, text);
@@ -334,18 +327,4 @@ int64_t path_call_rename(
         note_if_local(list, c, to_dirfd, text);
     }
     return answer == ANSWER_PASS ? judge_move(list, c, from_dirfd, from) : answer;
-}
-
-int64_t path_call_look(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
-{
-    char text[PATH_MAX];
-
-    if (resolve_if_known(list, c, dirfd, path, text) != 0 || !unused_is_marked(text)) {
-        return ANSWER_PASS;
-    }
-    if (caller_has_dust(c)) {
-        unused_unmark(text);
-        return ANSWER_PASS;
-    }
-    return -ENOENT;
 }

@@ -31,14 +31,6 @@ struct server {
     unsigned n_threads;
 };
 
-/* These two have both a descriptor and a path. */
-static int64_t on_stat(struct shown_list *list, const struct caller *c)
-{
-    return range_is_database(filter_range_of(list->settings.filter, (int)c->args[0]))
-               ? file_call(list, c)
-               : path_call_look(list, c, (int)c->args[0], c->args[1]);
-}
-
 static int64_t serve(struct shown_list *list, const struct caller *c)
 {
     if (list->has_failed) {
@@ -54,10 +46,6 @@ static int64_t serve(struct shown_list *list, const struct caller *c)
         return path_call_unlink(list, c, AT_FDCWD, c->args[0]);
     case SYS_rename:
         return path_call_rename(list, c, AT_FDCWD, c->args[0], AT_FDCWD, c->args[1]);
-    case SYS_stat:
-    case SYS_lstat:
-    case SYS_access:
-        return path_call_look(list, c, AT_FDCWD, c->args[0]);
 #endif
     case SYS_openat:
         return path_call_open(list, c, (int)c->args[0], c->args[1], (int)c->args[2]);
@@ -68,14 +56,6 @@ static int64_t serve(struct shown_list *list, const struct caller *c)
 #endif
     case SYS_renameat2:
         return path_call_rename(list, c, (int)c->args[0], c->args[1], (int)c->args[2], c->args[3]);
-#ifdef SYS_faccessat2
-    case SYS_faccessat2:
-#endif
-    case SYS_faccessat:
-        return path_call_look(list, c, (int)c->args[0], c->args[1]);
-    case SYS_newfstatat:
-    case SYS_statx:
-        return on_stat(list, c);
     default:
         return file_call(list, c);
     }
