@@ -12,7 +12,7 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/archive_readers.h"
 #include "tools/dust/archive_settings.h"
-#include "tools/dust/placeholder.h"
+#include "tools/dust/port_keeper.h"
 #include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
@@ -145,9 +145,9 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     restored_choose_work(beside, work);
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
     stop_before_ending(abandon);
-    placeholder_start(r->bind);
+    port_keeper_start(r->bind);
     rv = restoring->restore(&request, &restored, &e);
-    placeholder_stop();
+    port_keeper_stop();
     archive_clear_progress();
     if (rv != DUST_OK) {
         return archive_complain(r->args[0], &e);

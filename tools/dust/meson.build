@@ -4,7 +4,7 @@ dust_command_sources = run_sources + view_sources + webhook_sources + tables + f
   'archive_library.c', 'archive_readers.c', 'archive_settings.c', 'archiving.c', 'backup.c', 'behind_log.c', 'bench.c',
   'change.c', 'changes.c', 'checkpoint_status.c', 'cluster_keys.c', 'connect.c', 'copy.c', 'deadline.c', 'diff.c',
   'directory.c', 'doctor.c', 'drop.c', 'feeding.c', 'flags.c', 'help.c', 'host.c', 'host_log.c', 'http.c', 'import.c',
-  'look.c', 'member_options.c', 'member_state.c', 'move_lock.c', 'output.c', 'own_stack.c', 'placeholder.c', 'plan.c',
+  'look.c', 'member_options.c', 'member_state.c', 'move_lock.c', 'output.c', 'own_stack.c', 'plan.c', 'port_keeper.c',
   'progress.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c', 'restore_if_empty.c', 'restored.c', 'schema.c',
   'serve.c', 'stop.c', 'undo.c', 'versions.c',
   '../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c', '../../ext/util/rows.c',

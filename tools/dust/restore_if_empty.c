@@ -37,7 +37,7 @@
 #include "tools/common/member_path.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/command.h"
-#include "tools/dust/placeholder.h"
+#include "tools/dust/port_keeper.h"
 #include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "vfs/format/lineage.h"
@@ -283,9 +283,9 @@ static int restore(const char *to, struct err *e)
 static void hold_address(bool is_held)
 {
     if (is_held) {
-        placeholder_start(request->bind);
+        port_keeper_start(request->bind);
     } else {
-        placeholder_stop();
+        port_keeper_stop();
     }
 }
 

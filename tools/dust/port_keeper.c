@@ -1,4 +1,4 @@
-#include "tools/dust/placeholder.h"
+#include "tools/dust/port_keeper.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -53,7 +53,7 @@ static int listen_at(const struct address *a)
     return fd;
 }
 
-void placeholder_start(const char *bind)
+void port_keeper_start(const char *bind)
 {
     struct answer found = {.n = 0};
     struct address address;
@@ -71,7 +71,7 @@ void placeholder_start(const char *bind)
     }
 }
 
-void placeholder_stop(void)
+void port_keeper_stop(void)
 {
     if (listener >= 0) {
         shutdown(listener, SHUT_RDWR);
