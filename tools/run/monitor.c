@@ -109,6 +109,23 @@ static void signal_hosts(const struct monitor *m, int number)
     }
 }
 
+/* A SIGTERM that met the monitor's handler in the child would be lost. */
+static pid_t fork_host(void)
+{
+    sigset_t terminate, before;
+    pid_t pid;
+
+    sigemptyset(&terminate);
+    sigaddset(&terminate, SIGTERM);
+    sigprocmask(SIG_BLOCK, &terminate, &before);
+    pid = fork();
+    if (pid == 0) {
+        signal(SIGTERM, SIG_DFL);
+    }
+    sigprocmask(SIG_SETMASK, &before, NULL);
+    return pid;
+}
+
 /* A planned_member_fn. */
 static void keep_hosted(void *ctx, const char *path, bool may_create)
 {
@@ -136,7 +153,7 @@ static void keep_hosted(void *ctx, const char *path, bool may_create)
     }
     h->was_member = h->was_member || status == 0 || (is_member(path) && has_marks(path, false));
     may_create = may_create && !h->was_member;
-    h->pid = may_create || (is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0) ? fork() : -1;
+    h->pid = may_create || (is_member(path) && placeholder_stat(path, &(struct stat){0}) == 0) ? fork_host() : -1;
     if (h->pid == 0) {
         pid_t program = m->first_has_exited ? 0 : shared->program;
 

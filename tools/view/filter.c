@@ -302,7 +302,7 @@ int filter_make(struct filter *f, struct err *e)
             "libseccomp.so.2 is missing. On Debian or Ubuntu, run: sudo apt-get install libseccomp2. On Fedora: sudo "
             "dnf install libseccomp");
     }
-    error = compile(&c, f, &f->usual);
+    error = compile(&c, f, &f->program);
     return error == 0 ? DUST_OK : refuse(e, error);
 }
 
@@ -311,7 +311,7 @@ int filter_install(const struct filter *f)
 {
     const unsigned long flags =
         SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_SPEC_ALLOW | SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV;
-    const struct sock_fprog *program = &f->usual;
+    const struct sock_fprog *program = &f->program;
     long listener = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, flags, program);
 
     if (listener < 0 && errno == EACCES && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0) {

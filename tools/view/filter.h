@@ -19,7 +19,7 @@ struct filter {
     int blocks[FILTER_BLOCKS_MAX]; /* the first descriptor of each, in the order in which they are used */
     int n_blocks, block_size;
     int first, limit; /* of all descriptors in them */
-    struct sock_fprog usual;
+    struct sock_fprog program;
 };
 
 /* Returns one of dust's codes. */
