@@ -118,8 +118,7 @@ class Client(threading.Thread):
                 "file:%s?speculative_reads=%d&transactions=%s%s" % (self.path, speculative, mode, self.options), uri=True,
                 timeout=self.busy, isolation_level=None, check_same_thread=False, factory=Connection)
             c.speculative, c.mode = speculative, mode
-            if level != "local":
-                c.execute("PRAGMA dust_consistency = " + level)
+            c.execute("PRAGMA dust_consistency = " + level)
             if self.random.random() < self.hookless:
                 c.set_trace_callback(lambda sql: None)  # the statement hook is the program's
             self.conns[level] = c

@@ -4,7 +4,7 @@
     long.py [--minutes M] [--seconds S] [--seed N] [--databases N] [--supervise]
 
 Prints a line for each run, and at the end the sums: seconds of faults, operations, faults of each kind, violations. The
-exit status is 0 if there were none and every kind of read occurred, and both SQLites committed through the view; the folder of
+exit status is 0 if there were none and every kind of read occurred, and both SQLites did every kind of work through the view; the folder of
 a run that found something stays, and is named.
 """
 import argparse
@@ -79,9 +79,10 @@ def main():
         print("these kinds of read never occurred: " + "; ".join(missing))
     for sqlite, counts in view.items():
         print("through the view on the %s SQLite: %s" % (sqlite, ", ".join("%s %d" % i for i in counts.items())))
-    idle = [sqlite for sqlite, counts in view.items() if counts["commits"] == 0]
+    idle = ["%s (%s SQLite)" % (kind, sqlite) for sqlite, counts in view.items() for kind, n in counts.items()
+            if n == 0 and kind != "unknown"]
     if idle:
-        print("nothing was committed through the view on this SQLite: " + " or ".join(idle))
+        print("these never occurred through the view: " + ", ".join(idle))
     if added:
         print("databases: " + ", ".join("%s %d" % i for i in added.items()))
     undone = [kind for kind, n in added.items() if n == 0]

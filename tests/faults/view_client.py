@@ -1,7 +1,10 @@
 """The workloads of client.py, for a program that has its own SQLite and runs under `dust run --builtin-sqlite`.
 
 Its reads never go back within its process, but may be a moment behind its member, which is what `stale` promises.
-It has no options, and every I/O error leaves the outcome unknown."""
+Under `--consistency linearizable` they are recorded, and so checked, as linearizable ones. Every I/O error leaves the
+outcome unknown.
+
+It also runs checkpoints of every kind: between its transactions, in the middle of them, and automatically."""
 import ctypes
 import signal
 import sqlite3
@@ -9,11 +12,15 @@ import sqlite3
 import cells
 import client
 
-MIX = {name: weight for name, weight in client.MIX.items() if name not in ("look", "settings")}
+MIX = {name: weight for name, weight in client.MIX.items() if name not in ("look", "settings")} | {"checkpoint": 3}
+LINEARIZABLE_MIX = MIX | {"read": 30, "look": 10}
+CHECKPOINTS = ["PASSIVE", "FULL", "RESTART", "TRUNCATE"]
+AUTOCHECKPOINTS = [0, 1, 10, 1000]  # in pages
+MMAP_SIZES = [0, 0, 64 << 10, 256 << 20]  # the small one covers only a part of the file
+LINGER_S = 0.03
 
 
 class Client(client.Client):
-    levels = ["stale"]
     age = journal_mode = None
 
     @staticmethod
@@ -25,13 +32,17 @@ class Client(client.Client):
         return None
 
     def conn(self, level="local"):
+        """The connection "beside" runs checkpoints while this thread is in a transaction, so it hardly waits."""
         if level not in self.conns:
-            c = sqlite3.connect(self.path, timeout=self.busy, isolation_level=None, factory=client.Connection)
+            timeout = LINGER_S if level == "beside" else self.busy
+            c = sqlite3.connect(self.path, timeout=timeout, isolation_level=None, factory=client.Connection)
             try:
                 mode, = c.execute("PRAGMA journal_mode = " + self.journal_mode).fetchone()
                 assert mode == self.journal_mode, mode
                 c.execute("PRAGMA synchronous = " + self.random.choice(["off", "normal", "full"]))
                 c.execute("PRAGMA cache_size = %d" % self.random.choice([2, 2000]))
+                c.execute("PRAGMA wal_autocheckpoint = %d" % self.random.choice(AUTOCHECKPOINTS))
+                c.execute("PRAGMA mmap_size = %d" % self.random.choice(MMAP_SIZES))
             except sqlite3.Error:
                 c.close()
                 raise
@@ -41,6 +52,25 @@ class Client(client.Client):
     def do(self, what, body, level="local"):
         what = dict(what, sqlite=self.age, journal_mode=self.journal_mode)
         return super().do(what, body, level)
+
+    def op_checkpoint(self, level="local"):
+        kind = self.random.choice(CHECKPOINTS)
+
+        def body(c, op):
+            (busy, frames, copied), = c.execute("PRAGMA wal_checkpoint(%s)" % kind)
+            return {"busy": busy, "frames": frames, "copied": copied}
+
+        self.do({"op": "checkpoint", "kind": kind}, body, level)
+
+    def last(self, c):
+        """A transaction's first read. The later ones must fit, also after a checkpoint. Linearizable readers linger,
+        because SQLite makes no system call for a lock that another thread of the process holds already."""
+        row = super().last(c)
+        if self.journal_mode == "wal" and self.random.random() < 0.1:
+            self.op_checkpoint("beside")
+        if c is self.conns.get("linearizable") and self.random.random() < 0.5:
+            self.stop.wait(LINGER_S * self.random.random())
+        return row
 
     def increment(self, c, counter):
         """Without RETURNING it takes two statements, and so a transaction."""
@@ -60,12 +90,13 @@ def handle_signal():
     libc.siginterrupt(signal.SIGURG, 0)
 
 
-def start(path, history_path, who, seed, threads, pause, age, journal_mode):
+def start(path, history_path, who, seed, threads, pause, age, journal_mode, linearizable):
     """client.stop() ends the threads."""
     handle_signal()
     history = client.History(history_path, who)
+    level, mix = ("linearizable", LINEARIZABLE_MIX) if linearizable else ("stale", MIX)
     for i in range(threads):
-        c = Client(path, history, "%s/%d" % (who, i), "%s/%s/%d" % (seed, who, i), MIX, 8.0)
-        c.pause, c.age, c.journal_mode = pause, age, journal_mode
+        c = Client(path, history, "%s/%d" % (who, i), "%s/%s/%d" % (seed, who, i), mix, 8.0)
+        c.pause, c.age, c.journal_mode, c.levels = pause, age, journal_mode, [level]
         client.clients.append(c)
         c.start()

@@ -9,10 +9,12 @@ import threading
 import cluster
 import history
 import static_sqlite
+from view_client import CHECKPOINTS
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 JOURNAL_MODES = ["wal"] * 9 + ["delete", "truncate", "persist"]
 THREADS = 2
+LINEARIZABLE_THREADS = 4
 DYING_NS = 10**9
 
 
@@ -30,15 +32,21 @@ class View:
         m = self.member
         self.starts += 1
         age = self.run.ages[(self.run.seed + ord(m.name) + self.starts) % len(self.run.ages)]
-        process = cluster.Worker(m.box_, m.name + "-view", load=False, env=m.environment(),
-                                 prefix=static_sqlite.view_of(m.path), python=static_sqlite.python(age))
+        # The member keeps the level, and a supervised server would inherit it.
+        linearizable = (self.run.seed + ord(m.name)) % 3 == 0 and not self.run.supervises
+        prefix = static_sqlite.view_of(m.path)
+        if linearizable:
+            prefix.insert(prefix.index("--"), "--consistency=linearizable")
+        process = cluster.Worker(m.box_, m.name + "-view", load=False, env=m.environment(), prefix=prefix,
+                                 python=static_sqlite.python(age))
         self.process, self.pidfd = process, None
         self.pid = process.py("result = os.getpid()")
         self.pidfd = os.pidfd_open(self.pid)
         process.py("sys.dont_write_bytecode = True; sys.path.insert(0, arg)", HERE)
         process.py("import view_client; view_client.start(**arg)", {
             "path": m.path, "history_path": m.box_.path("history-" + process.name),
-            "who": "%s#%dv" % (m.name, self.starts), "seed": self.run.seed, "threads": THREADS,
+            "who": "%s#%dv" % (m.name, self.starts), "seed": self.run.seed,
+            "threads": LINEARIZABLE_THREADS if linearizable else THREADS, "linearizable": linearizable,
             "pause": self.run.pause, "age": age, "journal_mode": self.random.choice(JOURNAL_MODES)})
 
     def stop(self):
@@ -116,7 +124,9 @@ def kill_view(run):
 
 def count(ops, ages):
     """What went through the view, for each SQLite."""
-    counts = {age: {"operations": 0, "commits": 0, "commits with a rollback journal": 0, "unknown": 0} for age in ages}
+    names = ["operations", "commits", "commits with a rollback journal", "linearizable reads",
+             *(kind + " checkpoints" for kind in CHECKPOINTS), "unknown"]
+    counts = {age: dict.fromkeys(names, 0) for age in ages}
     for op in ops:
         if "sqlite" in op.what:
             mine = counts[op.what["sqlite"]]
@@ -124,6 +134,9 @@ def count(ops, ages):
             mine["operations"] += 1
             mine["commits"] += committed
             mine["commits with a rollback journal"] += committed and op.what["journal_mode"] != "wal"
+            mine["linearizable reads"] += op.outcome == "ok" and op.what.get("level") == "linearizable"
+            if op.what["op"] == "checkpoint" and op.outcome == "ok":  # it counts if it was complete, in WAL mode
+                mine[op.what["kind"] + " checkpoints"] += not op.result["busy"] and op.result["frames"] >= 0
             mine["unknown"] += op.outcome == "unknown"
     return counts
 
