@@ -35,6 +35,7 @@ SHORT_WHOLE_SUITES = {"normal": ["unit", "fuzz", "sql", "guest", "docs", "tools"
 TOO_SLOW_FOR_SHORT = {
     ("normal", "unit", "checkpoint"), ("asan", "unit", "checkpoint"),
     ("normal", "sql", "life"), ("normal", "sql", "model"), ("normal", "sql", "through_view"),
+    ("normal", "sql", "through_view_old"), ("normal", "sql", "through_view_rollback"),
     ("normal", "sql", "pragmas"), ("normal", "sql", "files"),
     ("normal", "guest", "closed_files"), ("normal", "guest", "trust"), ("normal", "guest", "page_size"),
     ("normal", "tools", "lint"),

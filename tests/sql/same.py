@@ -2,12 +2,13 @@
 """The same random calls on a member and on plain SQLite in WAL mode, step by step: the same answers.
 
     tests/sql/same.py [--first N] [--seeds N] [--steps N] [--processes 1|2|3] [--restarts N] [--members] [-v]
-                      [--view old|current]
+                      [--view old|current] [--rollback]
 
 Several connections take turns, in the state that SQL and chance bring them into: statements half read, savepoints, blobs and
 backups under way. With several processes on the member, those end now and then (--restarts: so many in a hundred steps), by
 themselves or not, and what the others are doing goes on. With --members, each has a member of its own. With --view,
 each has that SQLite linked in and runs under `dust run --builtin-sqlite`, and the plain side has the same SQLite.
+With --rollback, one such process and the plain side use a rollback journal.
 
 What is not the same, and said to be so in docs/sqlite-differences.md, is told in verdict()."""
 import argparse
@@ -343,12 +344,14 @@ def verdict(op, want, got, restarted):
 
 
 class Run:
-    def __init__(self, box, seed, processes=1, members=False, restarts=0.0, conns=3, verbose=False, view=None):
+    def __init__(self, box, seed, processes=1, members=False, restarts=0.0, conns=3, verbose=False, view=None,
+                 journal_mode="WAL"):
         self.r = random.Random(seed)
         # A writer waits as long for one under another `dust run` as for one on another member.
         self.maker = Maker(seed, conns, processes, members or (view is not None and processes > 1))
         self.verbose, self.restarts, self.conns, self.members = verbose, restarts, range(conns), members
         self.done, self.restarted = [], False
+        self.journal_mode = "journal_mode=" + journal_mode
         folders = [box.path("%s%d" % (name, seed)) for name in ("plain", "dust")]
         for folder in folders:
             os.mkdir(folder)
@@ -359,6 +362,7 @@ class Run:
         self.host = self.dust.host if view else self.dust
 
     def both(self, op):
+        op = [x.replace("journal_mode=WAL", self.journal_mode) if isinstance(x, str) else x for x in op]
         self.dust.send(op)
         want, got = self.plain.do(op), self.dust.get()
         # A connection without the hook keeps its place in the queue, and a new host the turn, for a moment.
@@ -388,10 +392,12 @@ class Run:
         for op in steps:
             answer = self.host.do(op)
             assert answer.startswith("0"), answer
-        for op in (["open", "side", "@main.db"], ["sql", "side", sizes + "; PRAGMA journal_mode=WAL"]):
+        for op in (["open", "side", "@main.db"], ["sql", "side", sizes + "; PRAGMA " + self.journal_mode]):
             self.plain.do(op)
         for side in {self.host, self.dust}:
             side.do(["open", "side", "@main.db"])
+        if self.host is not self.dust:
+            self.dust.do(["sql", "side", "PRAGMA " + self.journal_mode])
         self.both(["sql", "side", SCHEMA])
         self.open(["m%d" % i for i in range(len(addresses))] + list(self.conns))
 
@@ -448,13 +454,17 @@ def main():
     where = a.add_mutually_exclusive_group()  # reads through the view are local, so members would differ
     where.add_argument("--members", action="store_true")
     where.add_argument("--view", choices=static_sqlite.AGES)
+    a.add_argument("--rollback", action="store_true")
     a.add_argument("-v", "--verbose", action="store_true")
     a = a.parse_args()
+    if a.rollback and (not a.view or a.processes > 1):
+        sys.exit("--rollback needs --view and one process")
     bad = 0
     for seed in range(a.first, a.first + a.seeds):
         with cluster.Box("same") as box:
             try:
-                Run(box, seed, a.processes, a.members, a.restarts, a.conns, a.verbose, a.view).run(a.steps)
+                Run(box, seed, a.processes, a.members, a.restarts, a.conns, a.verbose, a.view,
+                    "DELETE" if a.rollback else "WAL").run(a.steps)
             except (AssertionError, cluster.Dead, cluster.Late) as e:
                 print("seed %d: %s" % (seed, e), flush=True)
                 bad += 1
