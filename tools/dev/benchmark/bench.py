@@ -15,7 +15,7 @@ groups (default: transactions and reads):
   recovery      how soon writers are back after one fault, compared with etcd
   vacuum        the time and memory of VACUUM of 1 GiB
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 1 GiB
-  builtin       a program under `dust run --builtin-sqlite`: commits, point reads, idle time and memory
+  builtin       a program under `dust run --builtin-sqlite`: commits, memory, reads, Node requests and restarts
   databases     the cost of 100 and 1,000 databases in a member; 16 writers on 16 databases and on one
   changes       the change feed: its rate, delay and memory, and what it costs the writers
   all           all of the above, in about 30 minutes
@@ -109,6 +109,13 @@ def workload_names(text: str) -> list[str]:
     return text.split(",")
 
 
+def part_names(text: str) -> list[str]:
+    for name in text.split(","):
+        if name not in builtin.PARTS:
+            raise argparse.ArgumentTypeError(f"unknown part '{name}': expected one of {', '.join(builtin.PARTS)}")
+    return text.split(",")
+
+
 def existing_file(path: str) -> str:
     if not os.path.isfile(path):
         raise argparse.ArgumentTypeError(f"no such file: {path}")
@@ -144,6 +151,7 @@ def make_parser() -> argparse.ArgumentParser:
         help="the round trip between members, which relays on loopback add (default: as the group says, or none)")
     add("--workloads", type=workload_names, metavar="A,B",
         help=f"for transactions and against: some of {', '.join(WORKLOADS)}")
+    add("--parts", type=part_names, metavar="A,B", help=f"for builtin: some of {', '.join(builtin.PARTS)}")
     add("--writers", type=between(int, 1, 1024), default=64, metavar="N",
         help="for transactions, placement, archive, changes and against: the number of writers (default %(default)s)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=1024, metavar="N",
@@ -195,6 +203,8 @@ def main() -> int:
     groups = chosen_groups(parser, opt) if opt.show is None else [saved["group"] for saved in opt.show]
     if opt.page and (missing := [name for name in groups_of(Path(opt.page).read_text()) if name not in groups]):
         parser.error(f"a page is filled from one run, and this run lacks: {', '.join(missing)}")
+    if opt.page and opt.parts:
+        parser.error("a page needs all parts, so --page cannot be combined with --parts")
     try:
         results = measure(groups, opt) if opt.show is None else opt.show
     except (Failed, OSError) as error:

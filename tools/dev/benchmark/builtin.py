@@ -2,14 +2,18 @@
 import argparse
 import contextlib
 import os
+import statistics
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+from itertools import pairwise
 
+import builtin_ratios
+from builtin_ratios import processor_seconds, stopped_member, view_of, with_descendants
 from report import Report
-from systems import BUILD, Dust, Failed, Worker, memory, until
+from systems import Dust, Failed, Worker, memory, until
 from vacuum import CHECKSUM, ROWS_PER_MIB, SAMPLE_S, create_database
-from workloads import POINT_READ, TABLES, WORKLOADS, Case, measure_in_turn, start_cluster, start_plain
+from workloads import TABLES, WORKLOADS, Case, measure_in_turn, start_cluster
 
 TRANSACTION_SHARE = 5  # the large transaction changes a fifth of the database
 IDLE_SAMPLES = 3  # how long the idle processes are watched, as a multiple of --seconds
@@ -23,9 +27,8 @@ class BuiltIn(Dust):
         super().__init__(folder, 3, tables=tables, seed=seed)
         first = self.workers.pop(0)
         first.end()
-        run = (os.path.join(BUILD, "dust"), "run", "--builtin-sqlite", "--db", first.target, "--")
-        self.program = Worker("bench-script", first.target, prefix=run)
-        self.program.sql("PRAGMA schema_version")
+        self.program = Worker("bench-script", first.target, prefix=view_of(first.target))
+        self.program.sql("PRAGMA journal_mode = WAL")
         client = self.member(0)  # for the checks, which need dust's functions
         until("the first member to lead", lambda: self.takes_leadership(client))
 
@@ -43,16 +46,6 @@ class BuiltIn(Dust):
         super().end()
 
 
-def with_descendants(pid: int) -> list[int]:
-    children = [int(word) for path in Path(f"/proc/{pid}/task").glob("*/children") for word in path.read_text().split()]
-    return [pid] + [each for child in children for each in with_descendants(child)]
-
-
-def processor_seconds(pids: list[int]) -> float:
-    threads = [path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/schedstat")]
-    return sum(int(path.read_text().split()[0]) for path in threads) / 1e9
-
-
 def idle_percent(groups: list[list[int]], seconds: float) -> list[float]:
     """Of one core, for each group of processes."""
     before = [processor_seconds(pids) for pids in groups]
@@ -62,11 +55,12 @@ def idle_percent(groups: list[list[int]], seconds: float) -> list[float]:
 
 def peak_megabytes(program: Worker, sql: str) -> float:
     """The anonymous and shared memory of `dust run` and its program together, while that runs the statement."""
-    pids, peak = with_descendants(program.p.pid), 0
+    peak = 0
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(program.sql, sql)
         while not running.done():
-            peak = max(peak, sum(sum(memory(pid).values()) for pid in pids))
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a thread or a process has just ended
+                peak = max(peak, sum(sum(memory(pid).values()) for pid in with_descendants(program.p.pid)))
             time.sleep(SAMPLE_S)
     running.result()
     return peak / 1e6
@@ -74,28 +68,23 @@ def peak_megabytes(program: Worker, sql: str) -> float:
 
 def rates(opt: argparse.Namespace, folder: str) -> Report:
     with contextlib.ExitStack() as stack:
-        plain, extension, builtin = start_plain(stack, folder), start_cluster(stack, folder, 0), BuiltIn(folder, TABLES)
+        extension, builtin = start_cluster(stack, folder, 0), BuiltIn(folder, TABLES)
         stack.callback(builtin.end)
         cases = {
             ("Commits", "built-in"): Case(builtin, WORKLOADS["blind"], [1]),
             ("Commits", "extension"): Case(extension, WORKLOADS["blind"], [1]),
-            ("Reads", "built-in"): Case(builtin, POINT_READ, [1]),
-            ("Reads", "plain"): Case(plain, POINT_READ, [1]),
         }
         report = measure_in_turn(cases, opt.seconds, opt.reps)
         idle = idle_percent([with_descendants(system.order()[0].p.pid) for system in (builtin, extension)],
                             IDLE_SAMPLES * opt.seconds)
-    commits, own_commits, reads, plain_reads = (case.samples for case in cases.values())
+    commits, own_commits = (case.samples for case in cases.values())
     report.text = (f"A lone writer commits {commits} times a second, which is "
-                   f"{commits.rate / own_commits.rate:.2f} of its rate with the extension. A point read takes "
-                   f"{1e6 / reads.rate:.0f} µs, or "
-                   f"{plain_reads.rate / reads.rate:.1f} times as long as on a plain file. An idle leader uses "
+                   f"{commits.rate / own_commits.rate:.2f} of its rate with the extension. An idle leader uses "
                    f"{idle[0]:.1f}% of a core, and {idle[1]:.1f}% with the extension.")
     return report
 
 
-def measure(opt: argparse.Namespace, folder: str) -> Report:
-    report = rates(opt, folder)
+def large_transaction(opt: argparse.Namespace, folder: str) -> Report:
     seed, changed = os.path.join(folder, "builtin.db"), max(opt.megabytes // TRANSACTION_SHARE, 1)
     create_database(seed, opt.megabytes)
     with contextlib.ExitStack() as stack:
@@ -107,6 +96,49 @@ def measure(opt: argparse.Namespace, folder: str) -> Report:
         system.settle()
         if set(found := system.on_each(CHECKSUM)) != set(program.sql(CHECKSUM)):
             raise Failed(f"{system.name}: the members' checksums {found} differ from the program's")
-    report.text += (f" To change {changed:,} MiB in one transaction and then read all {opt.megabytes:,} MiB, "
-                    f"`dust run` and the program need {peak:.0f} MB of memory together.")
-    return report
+    return Report(f"To change {changed:,} MiB in one transaction and then read all {opt.megabytes:,} MiB, "
+                  f"`dust run` and the program need {peak:.0f} MB of memory together.")
+
+
+def restart(opt: argparse.Namespace, folder: str) -> Report:
+    """From the start of `dust run`, which hosts a cluster of one, to the program's first row. Each run also commits."""
+    seed = os.path.join(folder, "builtin.db")
+    create_database(seed, opt.megabytes)
+    seconds: dict[str, list[float]] = {"first": [], "stop": [], "kill": []}
+    peak = 0.0
+    with contextlib.ExitStack() as stack:
+        path = stopped_member(stack, folder, seed)
+        for commits, (before, after) in enumerate(pairwise(["first", *["stop", "kill"] * opt.reps, "stop"])):
+            begun = time.monotonic()
+            program = Worker("bench-script", path, prefix=view_of(path))
+            stack.callback(program.end)
+            peak = max(peak, peak_megabytes(program, "SELECT length(data) FROM blobs WHERE id = 1"))
+            seconds[before].append(time.monotonic() - begun)
+            if program.sql("PRAGMA user_version") != [str(commits)]:
+                raise Failed(f"{path}: a commit is missing after a {before}")
+            program.sql(f"PRAGMA user_version = {commits + 1}")
+            if after == "kill":
+                program.kill()
+            program.end()
+    first, stop, kill = (statistics.median(each) for each in seconds.values())
+    return Report(f"A database of {opt.megabytes:,} MiB is open {stop:.2f} s after a restart ({kill:.2f} s after a "
+                  f"kill, {first:.2f} s the first time), with {peak:.0f} MB of memory.",
+                  measurements={"restart_s": seconds})
+
+
+PARTS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
+    "commits": rates,
+    "memory": large_transaction,
+    "restart": restart,
+    "dynamic": builtin_ratios.dynamic,
+    "static": builtin_ratios.static,
+    "node": builtin_ratios.node,
+}
+
+
+def measure(opt: argparse.Namespace, folder: str) -> Report:
+    parts = [part(opt, folder) for name, part in PARTS.items() if name in (opt.parts or PARTS)]
+    rows = [row for part in parts for table in part.tables for row in table]
+    return Report(" ".join(part.text for part in parts if part.text), [[builtin_ratios.HEADING, *rows]] if rows else [],
+                  [error for part in parts for error in part.errors],
+                  {name: value for part in parts for name, value in part.measurements.items()})
