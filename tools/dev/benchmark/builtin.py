@@ -114,6 +114,8 @@ def restart(opt: argparse.Namespace, folder: str) -> Report:
             stack.callback(program.end)
             peak = max(peak, peak_megabytes(program, "SELECT length(data) FROM blobs WHERE id = 1"))
             seconds[before].append(time.monotonic() - begun)
+            if before == "first":  # the view may make its copy after the first row
+                peak = max(peak, peak_megabytes(program, CHECKSUM))
             if program.sql("PRAGMA user_version") != [str(commits)]:
                 raise Failed(f"{path}: a commit is missing after a {before}")
             program.sql(f"PRAGMA user_version = {commits + 1}")
@@ -122,7 +124,7 @@ def restart(opt: argparse.Namespace, folder: str) -> Report:
             program.end()
     first, stop, kill = (statistics.median(each) for each in seconds.values())
     return Report(f"A database of {opt.megabytes:,} MiB is open {stop:.2f} s after a restart ({kill:.2f} s after a "
-                  f"kill, {first:.2f} s the first time), with {peak:.0f} MB of memory.",
+                  f"kill, {first:.2f} s the first time). To open and read all of it takes {peak:.0f} MB.",
                   measurements={"restart_s": seconds})
 
 
