@@ -13,6 +13,13 @@ static bool confirms_reads(struct dfile *f)
     return f->consistency > CONSISTENCY_LOCAL;
 }
 
+static bool holds_lease(struct dfile *f)
+{
+    uint64_t holder = atomic_load(&lock_info_of(f->store)->member);
+
+    return holder != 0 && holder == f->db->origin;
+}
+
 static void set_token(struct dfile *f, uint64_t token)
 {
     f->token = token;
@@ -117,6 +124,7 @@ const struct run_api run_api = {
     .version = DUST_VERSION_TEXT,
     .file_of = file_of,
     .confirms_reads = confirms_reads,
+    .holds_lease = holds_lease,
     .set_token = set_token,
     .note_work = note_work,
     .pin = direct_pin,

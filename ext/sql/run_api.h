@@ -29,6 +29,9 @@ struct run_api {
     /* Was it opened with the consistency `fresh` or `linearizable`? */
     bool (*confirms_reads)(struct dfile *f);
 
+    /* Does this member hold the write lease? Whoever waits for the write lock then waits for a writer here. */
+    bool (*holds_lease)(struct dfile *f);
+
     /* From now on the file commits only while this token is held; 0: always. */
     void (*set_token)(struct dfile *f, uint64_t token);
 

@@ -65,18 +65,20 @@ static uint32_t patience_ms(const struct view *v, const struct caller *c, bool i
     return is_retry ? SLICE_MS : ALONE_WAIT_MS;
 }
 
-/* Without the mutex. A connection may be opened meanwhile, so the limit is looked at again and again. */
+/* Without the mutex. A connection may be opened meanwhile, so the limit is looked at again and again. Another
+ * writer on this member is one that a plain file could have too, and is left to the busy handler. */
 static int await_lock(struct view *v, struct dfile *f, const struct caller *c, bool is_retry, struct err *e)
 {
     uint32_t slice_ms = is_retry ? RETRY_SLICE_MS : SLICE_MS;
 
-    for (uint64_t began_ms = clock_ms();; slice_ms = SLICE_MS) {
+    for (uint64_t began_ms = clock_ms(), elsewhere_ms = began_ms;; slice_ms = SLICE_MS) {
         uint64_t asked_ms = clock_ms();
         int rv = member_api->queue(f, slice_ms, e);
 
         rv = rv == DUST_OK ? member_api->begin(f, SLICE_MS, e) : rv;
+        elsewhere_ms = member_api->holds_lease(f) ? elsewhere_ms : clock_ms();
         if (rv != DUST_BUSY || clock_ms() - began_ms >= patience_ms(v, c, is_retry) ||
-            (c != NULL && !caller_is_waiting(c))) {
+            (c != NULL && (clock_ms() - elsewhere_ms >= SHARED_WAIT_MS || !caller_is_waiting(c)))) {
             return rv;
         }
         poll(NULL, 0, clock_ms() == asked_ms ? 1 : 0);
