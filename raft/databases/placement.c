@@ -35,8 +35,8 @@
 #define LONG_PATH_SIZE (OWN_PATH_SIZE + 64)
 
 /* What the data directory of an added database can have. The label is last. */
-static const char *const own_names[] = {"/socket", "/pages", "/pages.new", "/" DATA_INCOMING, "/scratch", "/sums",
-    "/sums-next", "/" DATA_HOST, "/" DATA_LABEL ".new", "/" DATA_LABEL};
+static const char *const own_names[] = {"/" DATA_ROLLBACK_MODE, "/socket", "/pages", "/pages.new", "/" DATA_INCOMING,
+    "/scratch", "/sums", "/sums-next", "/" DATA_HOST, "/" DATA_LABEL ".new", "/" DATA_LABEL};
 #define N_OWN_NAMES (sizeof own_names / sizeof own_names[0])
 
 struct paths {
