@@ -20,6 +20,11 @@ static bool holds_lease(struct dfile *f)
     return holder != 0 && holder == f->db->origin;
 }
 
+static bool has_left(struct dfile *f)
+{
+    return atomic_load(&f->db->left) || store_state(f->store) == STORE_LEFT;
+}
+
 static void set_token(struct dfile *f, uint64_t token)
 {
     f->token = token;
@@ -53,6 +58,15 @@ static int wait_for_entry(struct dfile *f, uint64_t *index, uint32_t timeout_ms,
     rows_free(&answer);
     file_bind(f);
     *index = store_applied(f->store);
+    return rv;
+}
+
+static int checkpoint(struct dfile *f, struct err *e)
+{
+    struct rows answer = {.n = 0};
+    int rv = ask(f, function_find("dust_checkpoint", 0), 0, 0, &answer, e);
+
+    rows_free(&answer);
     return rv;
 }
 
@@ -125,6 +139,8 @@ const struct run_api run_api = {
     .file_of = file_of,
     .confirms_reads = confirms_reads,
     .holds_lease = holds_lease,
+    .has_left = has_left,
+    .checkpoint = checkpoint,
     .set_token = set_token,
     .note_work = note_work,
     .pin = direct_pin,

@@ -32,6 +32,12 @@ struct run_api {
     /* Does this member hold the write lease? Whoever waits for the write lock then waits for a writer here. */
     bool (*holds_lease)(struct dfile *f);
 
+    /* Has the database been dropped, or its member left the cluster? */
+    bool (*has_left)(struct dfile *f);
+
+    /* As dust_checkpoint(). */
+    int (*checkpoint)(struct dfile *f, struct err *e);
+
     /* From now on the file commits only while this token is held; 0: always. */
     void (*set_token)(struct dfile *f, uint64_t token);
 

@@ -6,7 +6,8 @@ import subprocess
 import pytest
 
 import static_sqlite
-from cluster import SqlError, Worker, wait_until
+import tool
+from cluster import SqlError, Worker, address, wait_until
 from programs import said, through_view
 from tool import DUST
 
@@ -140,15 +141,43 @@ def test_a_disk_without_room_for_a_copy(box):
 def test_a_new_page_size_is_shown_once_the_program_has_closed_the_database(box, member):
     program = through_view(box, member.path)
     program.sql(ROWS % (10, 3000))
-    program.close("main")
     member.py("""
         source = sqlite3.connect(":memory:")
         source.executescript("PRAGMA page_size = 1024; CREATE TABLE t(x); INSERT INTO t VALUES('restored')")
         source.backup(conn)
     """)
+    assert program.error("SELECT x FROM t").name == "SQLITE_CANTOPEN"
+    said(program, "page size has changed")
+    program.close("main")
     program.open(member.path)
     program.sql("INSERT INTO t VALUES('more')")
     assert program.sql("SELECT * FROM t, pragma_page_size") == [("restored", 1024), ("more", 1024)]
+
+
+@MODES
+def test_a_dropped_database_answers_no_read(box, mode):
+    path = box.path("data/a.db")
+    program = through_view(box, path, "--db", "data/*.db", "--bind", address())
+    program.script("PRAGMA journal_mode = %s; CREATE TABLE t(x); SELECT x FROM t" % mode)
+    tool.run("drop", path)
+    said(program, "dropped")
+    assert program.error("SELECT x FROM t").name.startswith(("SQLITE_CANTOPEN", "SQLITE_IOERR"))
+
+
+def test_a_new_database_that_is_filled_elsewhere_is_in_wal_mode(box):
+    member = box.member("m").create()
+    program = through_view(box, member.path)
+    assert program.sql("SELECT * FROM sqlite_schema") == []
+    member.script("CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    assert (program.one("SELECT x FROM t"), program.one("PRAGMA journal_mode")) == (1, "wal")
+
+
+@MODES
+def test_the_file_has_the_commits_after_the_last_close(box, member, mode):
+    program = through_view(box, member.path)
+    program.script("PRAGMA journal_mode = %s; %s" % (mode, ROWS % (100, 3000)))
+    size = program.py("conn.close(); result = os.stat(arg).st_size", member.path)
+    assert size == 4096 * member.one("PRAGMA page_count")
 
 
 # ---- descriptors and signals ----

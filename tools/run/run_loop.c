@@ -318,6 +318,7 @@ static struct server *launch(struct loop *l, struct run *run)
         .patterns = plan->patterns,
         .member = plan->member,
         .open_member = open_for_view,
+        .awaits_data = hosting_awaits_data,
         .locked_path = l->claim.name != NULL ? l->first : NULL,
         .token = l->claim.token,
         .stop_program = stop_for_view,

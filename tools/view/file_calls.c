@@ -230,6 +230,9 @@ static int64_t on_data(struct shown_list *list, const struct caller *c, struct t
         return -view_truncate(t.shown->view, c, t.file, c->args[1]);
     case SYS_fallocate:
         return c->args[1] == 0 ? 0 : -EOPNOTSUPP; /* SQLite only allocates space */
+    case SYS_close:
+        view_note_close(t.shown->view, c);
+        return ANSWER_PASS;
     case SYS_mmap:
         return on_map(c, t.shown);
     case SYS_fstat:
@@ -277,6 +280,9 @@ int64_t file_call(struct shown_list *list, const struct caller *c)
     }
     if (command != F_DUPFD && command != F_DUPFD_CLOEXEC && command != F_GET_SHARED) {
         return ANSWER_PASS;
+    }
+    if (c->call == SYS_close && !caller_stat(c, (int)c->args[0], &(struct stat){0})) {
+        return ANSWER_PASS; /* no commit depends on it */
     }
     if (c->call == SYS_sendfile) {
         return on_copy(list, c, (int)c->args[1], (int)c->args[0]);

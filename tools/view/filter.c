@@ -104,9 +104,9 @@ struct call_argument {
 static void trap_descriptors(struct compiler *c, const struct filter *f)
 {
     static const long changes[] = {SYS_write, SYS_pwrite64, SYS_ftruncate, SYS_fsync, SYS_fdatasync};
-    static const struct call_argument on_databases[] = {
-        {SYS_fstat, 0}, {SYS_statx, 0}, {SYS_mmap, 4}, {SYS_fallocate, 0}, {SYS_writev, 0}, {SYS_pwritev, 0},
-        {SYS_pwritev2, 0}, {SYS_sendfile, 0}, {SYS_splice, 2}, {SYS_copy_file_range, 2}, {SYS_dup, 0}, {SYS_dup3, 0},
+    static const struct call_argument on_databases[] = {{SYS_close, 0}, {SYS_fstat, 0}, {SYS_statx, 0}, {SYS_mmap, 4},
+        {SYS_fallocate, 0}, {SYS_writev, 0}, {SYS_pwritev, 0}, {SYS_pwritev2, 0}, {SYS_sendfile, 0}, {SYS_splice, 2},
+        {SYS_copy_file_range, 2}, {SYS_dup, 0}, {SYS_dup3, 0},
 #ifdef SYS_dup2
         {SYS_dup2, 0}
 #endif

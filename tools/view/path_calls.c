@@ -123,7 +123,7 @@ static int64_t refuse_writing(struct shown_list *list, const struct caller *c, c
 
 static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
-    bool is_new = access(path, F_OK) != 0;
+    bool is_new = access(path, F_OK) != 0 && (list->settings.awaits_data(path) || access(path, F_OK) != 0);
     struct shown *s;
     int64_t answer;
 

@@ -36,6 +36,7 @@ static bool opens_at_once(int dirfd, const char *path)
 #define STAT shortcut_fstat(fd, out), true
 #define READ shortcut_pread(fd, out, n, offset, &result), false
 #define ALWAYS false, true
+#define CLOSE false, shortcut_may_be_views(fd)
 #define OPEN(dirfd) false, opens_at_once(dirfd, path)
 
 /* The name, the result's type and its value on failure, the parameters, the arguments, a shortcut, and when to repeat it.
@@ -50,6 +51,7 @@ static bool opens_at_once(int dirfd, const char *path)
     X(__fxstat64, int, -1, (int a, int fd, void *out), (a, fd, out), STAT)                                             \
     X(pread, ssize_t, -1, (int fd, void *out, size_t n, off_t offset), (fd, out, n, offset), READ)                     \
     X(pread64, ssize_t, -1, (int fd, void *out, size_t n, off_t offset), (fd, out, n, offset), READ)                   \
+    X(close, int, -1, (int fd), (fd), CLOSE)                                                                           \
     X(fsync, int, -1, (int fd), (fd), ALWAYS)                                                                          \
     X(fdatasync, int, -1, (int fd), (fd), ALWAYS)                                                                      \
     X(unlink, int, -1, (const char *path), (path), ALWAYS)                                                             \

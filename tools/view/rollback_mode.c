@@ -109,9 +109,12 @@ static bool update_copy(struct view *v, int error)
     return error == 0;
 }
 
-/* If the update fails half-way, the mode's settle function keeps readers out until it succeeds. */
+/* It also serves for a change into or out of WAL mode, and for a new page size there. A new database that gets its content
+ * from elsewhere goes into WAL mode, like any that the view has not seen. If the update fails half-way, the mode's settle
+ * function keeps readers out until it succeeds. */
 bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_facts facts)
 {
+    bool is_wal = facts.size != 0 && (v->form.is_wal || (v->facts.size == 0 && !v->is_mode_noted));
     int error;
 
     if (!byte_lock(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED)) {
@@ -120,11 +123,11 @@ bool rollback_mode_show(struct view *v, struct dfile *newest, struct version_fac
     error = mark_changes(v, newest, facts.size);
     if (error == 0) {
         view_set_shown(v, newest, facts);
+        view_set_form(v, (struct header_form){is_wal, v->form.counter_offset});
     }
-    if (error == 0 && v->form.is_wal) { /* see change_page_size */
+    if (error == 0 && is_wal) {
         wal_reset(v);
         v->is_exclusive = true;
-        view_set_form(v, (struct header_form){.is_wal = facts.size != 0, .counter_offset = v->form.counter_offset});
     }
     if (update_copy(v, error)) {
         v->is_exclusive = false;
@@ -240,6 +243,9 @@ static int lock_shared(struct view *v, const struct caller *c)
     }
     view_move(v, false);
     view_keep_quiet(v);
+    if (v->is_cut_off) {
+        return EIO;
+    }
     return v->state == VIEW_COMMITTING || copy_is_stale(&v->copy) ? EAGAIN : 0;
 }
 

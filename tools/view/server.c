@@ -33,7 +33,7 @@ struct server {
 
 static int64_t serve(struct shown_list *list, const struct caller *c)
 {
-    if (list->has_failed) {
+    if (list->has_failed && c->call != SYS_close) {
         return -EIO;
     }
     switch (c->call) {

@@ -183,3 +183,8 @@ bool shortcut_pread(int fd, void *out, size_t n, off_t offset, ssize_t *result)
                identify(e, fd, &st) && has_flag(e, BEACON_WHOLE) &&
                    (*result = syscall(SYS_preadv2, fd, &(struct iovec){out, n}, 1, offset, 0, UNTRAPPED)) >= 0);
 }
+
+bool shortcut_may_be_views(int fd)
+{
+    return fd >= first_descriptor && range_is_database(range_by_number(fd));
+}

@@ -14,4 +14,7 @@ bool shortcut_fcntl(int fd, int command, long argument);
 bool shortcut_fstat(int fd, void *out);
 bool shortcut_pread(int fd, void *out, size_t n, off_t offset, ssize_t *result);
 
+/* Is this number one that a view's database could have? */
+bool shortcut_may_be_views(int fd);
+
 #endif

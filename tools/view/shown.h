@@ -30,6 +30,7 @@ struct view_settings {
     const char *patterns;                                   /* DUST_DB; may be NULL */
     const char *member;                                     /* for tools/common/local_files.h; may be NULL */
     bool (*open_member)(const char *path, bool may_create); /* it prints why it fails */
+    bool (*awaits_data)(const char *path);                  /* if not, the member's file has its real name now */
     const char *locked_path;                                /* commits of its member need `token`; may be NULL */
     uint64_t token;
     void (*stop_program)(void *ctx); /* see fail_closed.h */

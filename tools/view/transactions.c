@@ -21,7 +21,8 @@
 #define SLICE_MS 20U
 #define RETRY_SLICE_MS 1U
 #define RETRY_WITHIN_MS 500U
-#define QUEUED_MS 150U /* SQLite's own handler sleeps 100 ms at most */
+#define QUEUED_MS 150U      /* SQLite's own handler sleeps 100 ms at most */
+#define QUIET_WAIT_MS 2000U /* a shorter wait is logged only if the program gives up */
 #define KEPT_MS 30U
 #define COUNT_MS 500U
 #define READS_PER_SIGN 256U
@@ -92,6 +93,7 @@ static int acquire(struct view *v, const struct caller *c)
     struct err e;
     int rv;
 
+    v->queued_ms = v->state == VIEW_QUEUED ? v->queued_ms : clock_ms();
     view_set_state(v, VIEW_ACQUIRING);
     view_unlock(v);
     rv = await_lock(v, f, c, is_retry, &e);
@@ -101,13 +103,14 @@ static int acquire(struct view *v, const struct caller *c)
         return 0;
     }
     v->refused_ms = clock_ms();
-    if (rv == DUST_BUSY && c != NULL) {
-        v->kept_until_ms = clock_ms() + QUEUED_MS;
-        view_set_state(v, VIEW_QUEUED);
-    } else {
+    if (rv != DUST_BUSY || c == NULL) {
         view_end(v, false);
+        return view_complain(v, EIO, e.text);
     }
-    return view_complain(v, rv == DUST_BUSY ? EAGAIN : EIO, e.text);
+    v->refusal = e;
+    v->kept_until_ms = clock_ms() + QUEUED_MS;
+    view_set_state(v, VIEW_QUEUED);
+    return clock_ms() - v->queued_ms >= QUIET_WAIT_MS ? view_complain(v, EAGAIN, e.text) : EAGAIN;
 }
 
 static int begin(struct view *v, const struct caller *c, bool was_resumed)
@@ -201,6 +204,7 @@ int view_commit(struct view *v, uint32_t n_pages)
     }
     view_set_state(v, VIEW_COMMITTED);
     v->has_unused_grant = false;
+    v->has_newer_commits = true;
     v->reported[0] = '\0';
     return 0;
 }
@@ -256,6 +260,7 @@ static void note_reading(struct view *v)
 void view_tick_transaction(struct view *v)
 {
     if ((v->state == VIEW_QUEUED || v->state == VIEW_KEPT) && clock_ms() >= v->kept_until_ms) {
+        view_complain(v, 0, v->state == VIEW_QUEUED ? v->refusal.text : v->reported);
         view_end(v, false);
     } else if (v->state == VIEW_WRITING && clock_ms() - v->txn.counted_ms >= COUNT_MS) {
         note_reading(v);

@@ -43,6 +43,16 @@ bool view_is_locked_exclusively(const struct view *v)
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_RDLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
 }
 
+void view_cut_off(struct view *v, const char *why)
+{
+    view_complain(v, 0, why);
+    v->is_cut_off = true;
+    if (v->form.is_wal && wal_index_lock(&v->index)) {
+        wal_index_bar(&v->index);
+        wal_index_unlock(&v->index);
+    }
+}
+
 void view_keep_quiet(struct view *v)
 {
     v->quiet_until_ms = clock_ms() + QUIET_MS;
@@ -104,6 +114,7 @@ void view_set_shown(struct view *v, struct dfile *f, struct version_facts facts)
     v->shown = f;
     v->facts = facts;
     v->stuck_since_ms = 0;
+    v->is_cut_off = false;
     member_api->set_shown(f, true);
     copy_set_source(&v->copy, f, facts.size);
     member_api->set_shown(before, false);
@@ -166,6 +177,9 @@ bool view_move(struct view *v, bool is_granting)
     newest = view_spare_file(v);
     if (member_api->pin(newest, &e) != DUST_OK) {
         view_complain(v, 0, e.text);
+        if (member_api->has_left(newest)) {
+            view_cut_off(v, e.text);
+        }
         return false;
     }
     is_shown = show(v, newest, (v->state != VIEW_WRITING || is_granting) && !v->is_exclusive);

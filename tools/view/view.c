@@ -259,6 +259,22 @@ int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, c
     return error == 0 ? ANSWER_PASS : -error;
 }
 
+void view_note_close(struct view *v, const struct caller *c)
+{
+    struct member_file file;
+    struct err e;
+    bool is_due;
+
+    pthread_mutex_lock(&v->mutex);
+    is_due = v->has_newer_commits && view_count_open(v, c, VIEW_DATABASE, 2) == 1;
+    v->has_newer_commits = v->has_newer_commits && !is_due;
+    view_unlock(v);
+    if (is_due && member_file_open(&file, v->path, &e) == DUST_OK) {
+        member_api->checkpoint(file.f, &e); /* the member logs a failure, and tries again */
+        member_file_close(&file);
+    }
+}
+
 static int end_journal(struct view *v, const struct caller *c)
 {
     v->has_journal = false;

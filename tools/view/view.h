@@ -97,6 +97,10 @@ int view_test_lock(struct view *v, const struct caller *c, enum view_file file, 
 /* A thread of the program is about to read in WAL mode: shows what the member has applied. */
 void view_catch_up(struct view *v, pid_t thread);
 
+/* The caller is about to close a descriptor of the database. If that is its last, the member's own file gets the program's
+ * commits, because programs then look at it. */
+void view_note_close(struct view *v, const struct caller *c);
+
 /* These take the place of the program's calls. Any of them may commit. */
 int view_write(
     struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset);

@@ -86,6 +86,10 @@ struct view {
     uint64_t kept_until_ms;  /* in QUEUED and KEPT */
     uint64_t
         quiet_until_ms; /* the view's own thread takes no lock, because the kernel is about to give the program one */
+    uint64_t queued_ms;
+    struct err refusal;     /* why the view is QUEUED */
+    bool has_newer_commits; /* of the program's, than the member's own file may have */
+    bool is_cut_off;        /* it cannot follow the member, so the program must not read */
     char reported[ERR_TEXT_MAX];
 
     /* WAL mode. */
@@ -126,6 +130,9 @@ void view_set_form(struct view *v, struct header_form form);
 /* Shows the newest version, if SQLite's locks allow that. Returns whether it is shown. In WRITING it needs `is_granting`: the
  * program does not have its lock yet. */
 bool view_move(struct view *v, bool is_granting);
+
+/* Makes the program's next reads fail, for this reason. */
+void view_cut_off(struct view *v, const char *why);
 
 /* Does the program hold SQLite's EXCLUSIVE lock? */
 bool view_is_locked_exclusively(const struct view *v);

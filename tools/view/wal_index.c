@@ -147,6 +147,14 @@ void wal_index_reset(struct wal_index *w, uint32_t page_size, uint32_t n_pages)
                          .n_pages = n_pages});
 }
 
+void wal_index_bar(struct wal_index *w)
+{
+    struct header h = top_of(w)->copies[0];
+
+    h.format = 0;
+    change_header(w, h);
+}
+
 uint32_t wal_index_frames(const struct wal_index *w)
 {
     atomic_thread_fence(memory_order_seq_cst);

@@ -23,6 +23,9 @@ void wal_index_close(struct wal_index *w);
 /* Describes an empty WAL. No program may be using the index. */
 void wal_index_reset(struct wal_index *w, uint32_t page_size, uint32_t n_pages);
 
+/* With the write lock: until the next reset, every read fails at once with SQLITE_CANTOPEN. */
+void wal_index_bar(struct wal_index *w);
+
 /* The last committed frame, and the last one that the database file has too. */
 uint32_t wal_index_frames(const struct wal_index *w);
 uint32_t wal_index_checkpointed(const struct wal_index *w);

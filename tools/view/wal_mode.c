@@ -136,6 +136,9 @@ static int lock_index(struct view *v, const struct caller *c, const struct flock
 /* SQLite takes the EXCLUSIVE lock to close the WAL, too. */
 static int lock_database(struct view *v, const struct flock *lock)
 {
+    if (lock->l_type == F_RDLCK && lock->l_start == LOCK_BYTE_SHARED) {
+        view_move(v, false); /* the last chance for a new page size */
+    }
     if (lock->l_type != F_WRLCK || lock->l_start != LOCK_BYTE_SHARED) {
         return 0;
     }

@@ -124,10 +124,8 @@ static bool change_page_size(struct view *v, struct dfile *newest, struct versio
     if (v->state != VIEW_WRITING && rollback_mode_show(v, newest, facts)) {
         return true;
     }
-    view_complain(v, 0,
-        "the database's page size has changed, so the program can neither write nor see new commits until it has "
-        "closed "
-        "the database. Restart it");
+    view_cut_off(v, "the database's page size has changed, so the program cannot use it until it has closed all its "
+                    "connections. Restart it");
     return false;
 }
 
@@ -137,7 +135,7 @@ bool wal_show(struct view *v, struct dfile *newest, struct version_facts facts)
     struct err e;
     int error;
 
-    if (facts.page_size != v->facts.page_size || facts.size == 0) {
+    if (facts.page_size != v->facts.page_size || facts.size == 0 || v->is_cut_off) {
         return change_page_size(v, newest, facts);
     }
     if (!lock_to_write(v)) {
