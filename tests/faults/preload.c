@@ -76,7 +76,6 @@ static int undo_fd = -1;
 static unsigned stash;
 /* Stands for a file without a name. None outlives its process, and processes other than the host write them too. */
 static const char nameless[] = "/nameless";
-static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
 static long raw(long number, long a, long b, long c, long d, long e, long f)
@@ -147,18 +146,13 @@ static void note(enum kind kind, const char *path, const char *other, uint64_t o
     uint32_t len)
 {
     uint32_t head[4] = {0x6f646e75u, (uint32_t)kind, (uint32_t)strlen(path), other != NULL ? (uint32_t)strlen(other) : 0};
-    struct iovec v[6] = {{head, sizeof head}, {&offset, 8}, {&size, 8}, {&len, 4}, {(void *)path, head[2]},
-        {(void *)other, head[3]}};
+    struct iovec v[7] = {{head, sizeof head}, {&offset, 8}, {&size, 8}, {&len, 4}, {(void *)path, head[2]},
+        {(void *)other, head[3]}, {(void *)data, len}};
 
     if (undo_fd < 0 || strcmp(path, nameless) == 0) {
         return;
     }
-    pthread_mutex_lock(&mutex); /* the two parts of a record together */
-    syscall(SYS_writev, undo_fd, v, 6);
-    if (len != 0) {
-        syscall(SYS_write, undo_fd, data, len);
-    }
-    pthread_mutex_unlock(&mutex);
+    syscall(SYS_writev, undo_fd, v, 7); /* in one call, because several processes append */
 }
 
 static uint64_t size_of(int fd)
