@@ -228,3 +228,30 @@ def test_threads_and_processes_on_two_members(box, mode, level):
     box.same_files(*members)
     assert members[0].one("SELECT n FROM transfers") == sum(int(n) for out, _ in outputs for n in out.split()) > 0
     assert members[0].one("PRAGMA integrity_check") == "ok"
+
+
+# ---- a new host process ----
+
+REFUSED_THEN_STOPPED = """
+    import signal
+    try:
+        conn.execute("INSERT INTO t VALUES('refused')")
+    except sqlite3.OperationalError:
+        os.kill(arg, signal.SIGSTOP)
+"""
+
+
+def test_a_place_that_nobody_comes_back_for_does_not_outlast_a_takeover(box, member):
+    """The lock is granted to the place while `dust run` is stopped, so the next host process reserves it for that."""
+    heir = box.member("heir", path=member.path)
+    heir.open(member.path)
+    program = through_view(box, member.path, timeout=0)
+    member.sql("BEGIN IMMEDIATE")
+    program.py(REFUSED_THEN_STOPPED, program.pid)
+    program.freeze()
+    member.sql("ROLLBACK")
+    member.kill9()
+    wait_until("the takeover", lambda: heir.one("SELECT dust_status('host_pid')") == heir.pid)
+    program.thaw()
+    heir.sql("INSERT INTO t VALUES('next')", timeout=10)
+    assert program.sql("SELECT x FROM t") == [("next",)]

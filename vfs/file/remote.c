@@ -295,7 +295,7 @@ void remote_pass_turn(struct dfile *f)
 {
     struct pack none = {.p = NULL};
 
-    if (f->remote.turn && !same_host(f)) {
+    if ((f->remote.turn || f->remote.turn_number != 0) && !same_host(f)) { /* a place may have been granted */
         remote_disconnect(f);
     }
     if (f->remote.old_turn) {
