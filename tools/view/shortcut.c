@@ -103,7 +103,8 @@ static bool is_current(struct entry *e, int fd)
         shown = b->shown;
         epoch = b->epoch;
     }
-    return shown != 0 && e->epoch == epoch && *(_Atomic uint32_t *)(void *)((char *)e->store + b->ended_at) == 0 &&
+    return shown != 0 && e->epoch == epoch && e->store != NULL &&
+           *(_Atomic uint32_t *)(void *)((char *)e->store + b->ended_at) == 0 &&
            *(_Atomic uint64_t *)(void *)((char *)e->store + b->newest_at) == shown;
 }
 

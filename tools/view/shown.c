@@ -170,7 +170,7 @@ static struct shown *make(const struct view_settings *settings, const char *path
     int rv = s != NULL ? view_open(&s->view, path, is_locked ? settings->token : 0, settings->filter, &e)
                        : err_set(&e, DUST_NOMEM, "out of memory");
 
-    if (rv != DUST_OK) {
+    if (s == NULL || rv != DUST_OK) {
         complain(EXIT_OK, "%s: %s", path, e.text);
         free(s);
         return NULL;

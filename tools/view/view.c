@@ -201,7 +201,8 @@ void view_close(struct view *v)
         pthread_join(v->filler, NULL);
     }
     if (v->beacon != NULL) {
-        v->beacon->shown = v->beacon->flags = 0;
+        v->beacon->shown = 0;
+        v->beacon->flags = 0;
         munmap(v->beacon, sizeof *v->beacon);
     }
     for (int i = 0; i < VIEW_PINS; i++) {
