@@ -5,9 +5,9 @@ import subprocess
 import pytest
 
 import static_sqlite
-from cluster import PYTHON, SLOW, Worker, child_env, scaled, wait_until
+from cluster import PYTHON, SLOW, Worker, address, child_env, scaled, wait_until
 from programs import said, signal_all, through_view
-from tool import DUST
+from tool import DUST, sql
 
 LOAD = os.path.join(os.path.dirname(os.path.abspath(__file__)), "mixed_load.py")
 ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"
@@ -94,6 +94,18 @@ def test_exclusive_locking_commits_each_transaction(box, member, order, mode, sy
     program.sql("INSERT INTO t VALUES(2)")
     assert member.sql(SUM) == program.sql(SUM) and program.one("PRAGMA integrity_check") == "ok"
     assert program.stderr == []
+
+
+@ORDERS
+def test_exclusive_locking_of_a_new_database_under_a_named_lock(box, order):
+    """With the settings of Orthanc."""
+    path, settings = box.path("new.db"), "PRAGMA synchronous = NORMAL; PRAGMA journal_mode = WAL; "
+    for run in 1, 2:
+        program = through_view(box, path, "--db", path, "--lock", "app", *["--bind", address()] * (run == 1),
+                               name="run%d" % run)
+        program.script(EXCLUSIVE + settings if order == "locking first" else settings + EXCLUSIVE)
+        program.script("CREATE TABLE IF NOT EXISTS t(x); %s; %s" % (ROWS % (700, 3000), ROWS % (700, 3000)))
+        assert sql(path, "SELECT count(*) FROM t") == [[1400 * run]] and program.end() == 0
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
