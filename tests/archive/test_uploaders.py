@@ -199,7 +199,8 @@ def test_one_member_uploads_where_conditions_are_ignored(box, fake_s3, pause):
 
     def one_uploads(n):
         """Two that write the same names can look like one in the bucket, so the members are asked too."""
-        return len(writers(n)) == 1 and [report(m, url)["state"] for m in members].count("uploading") == 1
+        return (len(writers(n)) == 1 and
+                sorted(report(m, url)["state"] for m in members) == ["standby", "standby", "uploading"])
     write_until("one uploads", lambda: len(fake_s3.keys("/log/")) > 5 and one_uploads(3))
     slow = fake_s3.hold("/log/")
     write_until("another takes over", lambda: slow.key in fake_s3.objects)

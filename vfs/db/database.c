@@ -458,6 +458,7 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
     if (rv != DUST_OK) {
         goto unlock;
     }
+    writing_prepare(db);
     src.page_size = db->page_size;
     src.any_page_size = true;
     src.n_pages_after = fold.target.n_pages;

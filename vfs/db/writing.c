@@ -8,6 +8,11 @@ static struct applock *lock_of(struct database *db, const char *name)
     return applock_open(&db->app_lock, db->base, name) ? &db->app_lock : NULL;
 }
 
+void writing_prepare(struct database *db)
+{
+    (void)lock_of(db, placeholder_name(db->path, (char[DATA_PATH_SIZE]){0}));
+}
+
 /* A source that fails here fails in the fold too. */
 static bool brings_data(const struct fold_source *src)
 {

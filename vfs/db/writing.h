@@ -5,6 +5,9 @@
 
 #include "vfs/db/database.h"
 
+/* Opens the descriptor for the lock early, because the program may later have used up its descriptors. */
+void writing_prepare(struct database *db);
+
 /* checkpoint_fold. A placeholder gets its real name before it gets data, unless another file has that. The function sets
  * src->lock, unless `is_reserved` says that database_reserve has locked the file. */
 int writing_fold(struct database *db, struct fold_source *src, bool is_reserved, struct err *e);
