@@ -59,6 +59,7 @@ def test_through_the_view(box):
 def test_a_view_whose_process_holds_the_read_lock_already(box):
     """SQLite then makes no system call to begin a read."""
     a, b = box.cluster(2)
+    a.sql("CREATE TABLE first(x)")  # a new database is not in WAL mode
     view = through_view(box, b)
     for n in range(ROUNDS):
         view.py(HOLD_READ_LOCK, b.path)
