@@ -214,7 +214,7 @@ def test_run_as_root_creates_the_database_for_the_owner_of_its_directory(box, sp
     os.chown(box.path("data"), 12345, 12345)
     spawn("run", "--db", "data/app.db", "--bind", address(), "--", "cat")
     wait_ready(box.path("data/app.db"))
-    assert os.stat(box.path("data/app.db")).st_uid == os.stat(box.path("data/app.db-dust")).st_uid == 12345
+    assert {os.stat(box.path("data/app.db-dust" + name)).st_uid for name in ("", "/placeholder")} == {12345}
 
 
 APPLICATION = """

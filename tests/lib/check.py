@@ -60,7 +60,8 @@ LIMIT = {  # seconds, one run. The simulations get only the processor time that 
     "run": 1800, "changes": 1800, "packages": 3 * 3600,
 }
 # These load the machine or need it quiet, so they run last, and no more of them at once than there are cores.
-LAST = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all")}
+LAST = {("attach", "attach"), ("attach", "rough"), ("cluster", "slow"), ("faults", "faults"), ("packages", "all"),
+        ("run", "view_in_turn")}
 LONG = {  # begun first, so that all cores have work to the end
     ("unit", "checkpoint"), ("nth", "nth"), ("crash", "commits"), ("clients", "node"), ("cluster", "kill"), ("http", "console"),
     ("archive", "worst_days"), ("archive", "uploaders"), ("archive", "outages"), ("changes", "decoder"),
