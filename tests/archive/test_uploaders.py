@@ -203,7 +203,8 @@ def test_one_member_uploads_where_conditions_are_ignored(box, fake_s3, pause):
                 sorted(report(m, url)["state"] for m in members) == ["standby", "standby", "uploading"])
     write_until("one uploads", lambda: len(fake_s3.keys("/log/")) > 5 and one_uploads(3))
     slow = fake_s3.hold("/log/")
-    write_until("another takes over", lambda: slow.key in fake_s3.objects)
+    # The request may be that of a standby whose tip was overwritten, and then nobody else writes that very name.
+    write_until("another takes over", lambda: slow.key is not None and fake_s3.keys("/log/")[-1] >= slow.key)
     slow.release()
     goal = len(fake_s3.keys("/log/")) + 12
     write_until("one uploads again", lambda: len(fake_s3.keys("/log/")) > goal and one_uploads(8))
