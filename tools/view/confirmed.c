@@ -280,13 +280,24 @@ static int apply(struct confirmed *r, struct locker *l, enum view_file file, str
     return 0;
 }
 
+static uint32_t count_changes(struct view *v)
+{
+    uint32_t changes;
+
+    pthread_mutex_lock(&v->mutex);
+    changes = wal_index_changes(&v->index);
+    pthread_mutex_unlock(&v->mutex);
+    return changes;
+}
+
 int confirmed_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
 {
     struct confirmed *r = v->confirmed;
     pid_t process = caller_process(c);
-    uint32_t changes = wal_index_changes(&v->index);
     bool confirms = begins_read(v, file, lock) && needs_confirmation(r, process, (int)c->args[0]);
+    uint32_t changes = confirms ? count_changes(v) : 0;
     int error = confirms ? confirm(v, c) : 0;
+    bool begins_again = confirms && file == VIEW_INDEX && count_changes(v) != changes;
     struct locker *l;
 
     if (error == 0 && !(file == VIEW_INDEX && lock_is_on_read_marks(lock))) {
@@ -300,7 +311,7 @@ int confirmed_lock(struct view *v, const struct caller *c, enum view_file file, 
     l = find_or_add(v, process, (int)c->args[0], file);
     error = l != NULL ? apply(r, l, file, *lock) : ENOLCK;
     if (l != NULL && confirms) {
-        l->has_confirmed = file == VIEW_INDEX && wal_index_changes(&v->index) != changes;
+        l->has_confirmed = begins_again;
     }
     pthread_mutex_unlock(&r->mutex);
     return error;
