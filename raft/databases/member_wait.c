@@ -241,7 +241,8 @@ static void pursue_all(struct node *n)
             requester_answer(n, &w->writer, RPC_CHANGE_REPLY, node_is_leader(n) ? DUST_OK : DUST_AGAIN, NULL);
             *w = s->waits[--s->n_waits];
         } else if (w->writer.call != NULL && clock_ms() >= w->writer.call->deadline_ms) {
-            requester_answer(n, &w->writer, RPC_CHANGE_REPLY, DUST_AGAIN, NULL); /* the wait still finds who is late */
+            requester_answer(
+                n, &w->writer, RPC_CHANGE_REPLY, DUST_AGAIN, NULL); /* the wait goes on to mark late members */
         }
     }
 }
@@ -266,7 +267,7 @@ static void add_question(struct node *n, raft_id asker, uint64_t database, const
     }
 }
 
-/* A database that is asleep reads the log before anybody reads it. One that is paused may be so for long. */
+/* A sleeping database applies the log when it wakes, and a paused one may stay paused, so neither is waited for. */
 static bool is_shown(struct node *n, struct question *q)
 {
     struct replica *r = replica_find(n, q->database);

@@ -140,7 +140,7 @@ static void hurry_entries(struct node *n)
     }
 }
 
-/* ---- who is prompt ---- */
+/* ---- members' response times ---- */
 
 static uint64_t commit_us(struct node *n)
 {

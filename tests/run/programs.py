@@ -50,3 +50,20 @@ def signal_all(pids, number=signal.SIGKILL):
             os.kill(pid, number)
         except ProcessLookupError:
             pass
+
+
+def run_and_kill(program, path, script):
+    """A child process of the program runs the script, and is then killed."""
+    program.py("""
+        import subprocess
+        code = '''if True:
+            import sqlite3, sys, time
+            db = sqlite3.connect(sys.argv[1], isolation_level=None)
+            db.executescript(sys.argv[2])
+            print("done", flush=True)
+            time.sleep(100)'''
+        child = subprocess.Popen([sys.executable, "-c", code, *arg], stdout=subprocess.PIPE)
+        assert child.stdout.readline()
+        child.kill()
+        child.wait()
+    """, [path, script])

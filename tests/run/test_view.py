@@ -4,7 +4,7 @@ import os
 import pytest
 
 from cluster import LIB, address, plain, scaled, wait_until
-from programs import dust_run, said, signal_all, through_view
+from programs import dust_run, run_and_kill, said, signal_all, through_view
 
 MODES = ["wal", "delete", "truncate", "persist", "memory", "off"]
 ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"
@@ -169,26 +169,12 @@ def test_a_writer_on_another_member_means_busy(box):
     program.sql("INSERT INTO t VALUES(1)")
 
 
-KILLED_WRITER = """
-import subprocess
-child = subprocess.Popen([sys.executable, "-c", '''
-import sqlite3, sys, time
-db = sqlite3.connect(sys.argv[1], isolation_level=None)
-db.executescript("PRAGMA cache_size = 5; BEGIN; %s")
-print(flush=True)
-time.sleep(100)''', arg], stdout=subprocess.PIPE)
-child.stdout.readline()
-child.kill()
-child.wait()
-""" % (ROWS % (300, 3000))
-
-
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 @pytest.mark.sanitize
 def test_a_writer_that_is_killed_leaves_nothing(box, member, mode):
     program = in_mode(box, member.path, mode)
     for writer in member, program:
-        program.py(KILLED_WRITER, member.path)
+        run_and_kill(program, member.path, "PRAGMA cache_size = 5; BEGIN; " + ROWS % (300, 3000))
         writer.sql("INSERT INTO t VALUES(1)")
     assert program.sql("SELECT x FROM t") == member.sql("SELECT x FROM t") == [(1,), (1,)]
 

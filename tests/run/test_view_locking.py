@@ -6,7 +6,7 @@ import pytest
 
 import static_sqlite
 from cluster import PYTHON, SLOW, Worker, address, child_env, scaled, wait_until
-from programs import said, signal_all, through_view
+from programs import run_and_kill, said, signal_all, through_view
 from tool import DUST, sql
 
 LOAD = os.path.join(os.path.dirname(os.path.abspath(__file__)), "mixed_load.py")
@@ -136,27 +136,15 @@ def test_an_exclusive_writer_does_not_overwrite_another_commit(box, member, orde
     assert program.sql("SELECT x FROM t") == member.sql("SELECT x FROM t") == [("own",), ("other",), ("again",)]
 
 
-KILLED = """
-import subprocess
-child = subprocess.Popen([sys.executable, "-c", '''
-import sqlite3, sys, time
-db = sqlite3.connect(sys.argv[1], isolation_level=None)
-db.executescript("%s PRAGMA cache_size = 5; %s; PRAGMA wal_checkpoint; %s; BEGIN; DELETE FROM t; %s")
-print(flush=True)
-time.sleep(100)''', arg], stdout=subprocess.PIPE)
-child.stdout.readline()
-child.kill()
-child.wait()
-""" % (EXCLUSIVE, *[ROWS % (40, 3000)] * 3)
-
-
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 @pytest.mark.sanitize
 def test_an_exclusive_writer_is_killed(box, member, mode):
     program = through_view(box, member.path)
     program.script("PRAGMA journal_mode = %s; %s" % (mode, ROWS % (40, 3000)))
     program.close("main")
-    program.py(KILLED, member.path)
+    run_and_kill(program, member.path,
+                 "%s PRAGMA cache_size = 5; %s; PRAGMA wal_checkpoint; %s; BEGIN; DELETE FROM t; %s"
+                 % (EXCLUSIVE, *[ROWS % (40, 3000)] * 3))
     program.open(member.path)
     assert program.sql(SUM) == member.sql(SUM) and member.one("SELECT count(*) FROM t") == 120
     program.sql(ROWS % (1, 3000))

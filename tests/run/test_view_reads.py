@@ -8,7 +8,7 @@ import pytest
 import static_sqlite
 import tool
 from cluster import SqlError, Worker, address, wait_until
-from programs import said, through_view
+from programs import run_and_kill, said, through_view
 from tool import DUST
 
 ROWS = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) INSERT INTO t SELECT randomblob(%d) FROM n"
@@ -285,20 +285,6 @@ def test_a_confirmed_read_fails_without_a_majority_even_beside_an_open_reader(bo
     wait_until("reads work again", lambda: not is_refused())
 
 
-HELD_AND_KILLED = """
-import subprocess
-child = subprocess.Popen([sys.executable, "-c", '''
-import sqlite3, sys, time
-db = sqlite3.connect(sys.argv[1], isolation_level=None)
-db.executescript("PRAGMA cache_size = 5; BEGIN; %s")
-print(flush=True)
-time.sleep(100)''', arg], stdout=subprocess.PIPE)
-child.stdout.readline()
-child.kill()
-child.wait()
-""" % (ROWS % (300, 3000))
-
-
 @MODES
 @pytest.mark.sanitize
 def test_the_locks_that_the_view_holds_keep_connections_apart_and_end_with_their_process(box, member, mode):
@@ -309,7 +295,7 @@ def test_the_locks_that_the_view_holds_keep_connections_apart_and_end_with_their
     assert program.error("INSERT INTO t VALUES(2)", conn="second").name == "SQLITE_BUSY"
     program.sql("COMMIT")
     for writer in member, program:
-        program.py(HELD_AND_KILLED, member.path)
+        run_and_kill(program, member.path, "PRAGMA cache_size = 5; BEGIN; " + ROWS % (300, 3000))
         writer.sql("INSERT INTO t VALUES(1)")
     assert program.sql("SELECT x FROM t") == member.sql("SELECT x FROM t") == [(1,)] * 3
 

@@ -327,8 +327,8 @@ static void warn_of_options_without_effect(const struct launch_plan *plan)
         const char *name, *usual, *why;
     } options[] = {
         {"transactions", "deferred",
-            "dust cannot tell there that a read begins a transaction. Make the program use BEGIN IMMEDIATE"},
-        {"speculative_reads", "0", "there a transaction always begins after the commit before it"},
+            "dust cannot see when its transactions begin. Make the program use BEGIN IMMEDIATE"},
+        {"speculative_reads", "0", "each of its transactions waits for the previous commit"},
         {"statements", "off", "dust does not see its SQL, and records none"},
     };
     char name[OPTION_NAME_MAX];

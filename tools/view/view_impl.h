@@ -50,7 +50,7 @@ struct view_transaction {
     bool has_header;
 };
 
-/* Who has asked for SQLite's checkpoint lock. */
+/* The thread that has asked for SQLite's checkpoint lock. */
 struct checkpointer {
     pid_t thread; /* 0: nobody */
     int fd;

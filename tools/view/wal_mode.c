@@ -89,7 +89,7 @@ static bool has_checkpointer(const struct view *v)
     return byte_lock_conflicts(v->index.fd, F_RDLCK, WAL_LOCK_CHECKPOINT, 1);
 }
 
-/* Only one at a time gets as far as the kernel, so that the view knows who has the lock. */
+/* Only one request for the checkpoint lock is passed to the kernel at a time, so that the view knows its holder. */
 static int begin_checkpoint(struct view *v, const struct caller *c)
 {
     if (has_checkpointer(v) || (v->checkpointer.thread != 0 && clock_ms() - v->checkpointer.since_ms < GRANT_MS)) {
