@@ -10,7 +10,6 @@
 
 #include <string.h>
 
-#include "raft/identity/database_name.h"
 #include "vfs/util/bytes.h"
 
 #define MAGIC "dle"
@@ -41,6 +40,45 @@ void envelope_write(const struct envelope *v, uint8_t *out)
     }
 }
 
+size_t renaming_write(const struct renaming *r, uint8_t out[RENAMING_SIZE_MAX])
+{
+    size_t from = strlen(r->from) + 1, to = strlen(r->to);
+
+    put64(out, r->time_us);
+    memcpy(out + ENVELOPE_TIME_SIZE, r->from, from);
+    memcpy(out + ENVELOPE_TIME_SIZE + from, r->to, to);
+    return ENVELOPE_TIME_SIZE + from + to;
+}
+
+bool renaming_read(const struct envelope *v, struct renaming *out)
+{
+    const char *from = v->len > ENVELOPE_TIME_SIZE ? (const char *)v->body + ENVELOPE_TIME_SIZE : NULL;
+    const char *end = from != NULL ? memchr(from, '\0', v->len - ENVELOPE_TIME_SIZE) : NULL;
+    size_t to_len = end != NULL ? v->len - ENVELOPE_TIME_SIZE - (size_t)(end - from) - 1 : 0;
+
+    if (end == NULL || database_name_check(from, (size_t)(end - from), NULL) != DUST_OK ||
+        database_name_check(end + 1, to_len, NULL) != DUST_OK) {
+        return false;
+    }
+    *out = (struct renaming){.time_us = get64(v->body), .is_directory = v->database == 0};
+    memcpy(out->from, from, (size_t)(end - from));
+    memcpy(out->to, end + 1, to_len);
+    return true;
+}
+
+bool renaming_apply(const struct renaming *r, const char *name, char out[DATABASE_NAME_MAX + 1])
+{
+    size_t from = strlen(r->from), to = strlen(r->to);
+
+    if (strncmp(name, r->from, from) != 0 || name[from] != (r->is_directory ? '/' : '\0') ||
+        to + strlen(name + from) > DATABASE_NAME_MAX) {
+        return false;
+    }
+    memmove(out + to, name + from, strlen(name + from) + 1);
+    memcpy(out, r->to, to);
+    return true;
+}
+
 static bool has_fitting_body(const struct envelope *v)
 {
     switch (v->kind) {
@@ -52,6 +90,8 @@ static bool has_fitting_body(const struct envelope *v)
         return v->database != 0 && (v->len == 0 || (v->len > ENVELOPE_TIME_SIZE &&
                                                        database_name_check((const char *)v->body + ENVELOPE_TIME_SIZE,
                                                            v->len - ENVELOPE_TIME_SIZE, NULL) == DUST_OK));
+    case ENVELOPE_RENAME:
+        return renaming_read(v, &(struct renaming){0});
     default:
         return v->len == 0 && (v->database != 0 || v->kind == ENVELOPE_CANCEL);
     }
@@ -68,7 +108,7 @@ int envelope_read(const void *bytes, size_t len, struct envelope *out, struct er
     if (len < ENVELOPE_HEAD_SIZE || len % 8 != 0 || p[5] > 7 || p[5] > len - ENVELOPE_HEAD_SIZE) {
         return err_set(e, DUST_CORRUPT, "the log entry is corrupt: its length does not match its header");
     }
-    if (p[4] < ENVELOPE_CHUNK || p[4] > ENVELOPE_CANCEL || p[6] != 0 || p[7] != 0) {
+    if (p[4] < ENVELOPE_CHUNK || p[4] > ENVELOPE_RENAME || p[6] != 0 || p[7] != 0) {
         return err_set(e, DUST_VERSION,
             "the log entry has an unknown kind (%u): a newer version of dust wrote it; upgrade dust", p[4]);
     }

@@ -8,6 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "raft/identity/database_name.h"
 #include "vfs/util/err.h"
 
 #define ENVELOPE_HEAD_SIZE 16U
@@ -21,6 +22,7 @@ enum envelope_kind {
     ENVELOPE_DROP,      /* for archives only, the body may be the time in microseconds and the name */
     ENVELOPE_WITHDRAW,  /* a drop that counts only if the database has no content yet */
     ENVELOPE_CANCEL,    /* the transaction whose chunks were arriving will not be completed */
+    ENVELOPE_RENAME,    /* the body is a `struct renaming`. It always takes effect: the leader has checked it */
 };
 
 struct envelope {
@@ -29,6 +31,24 @@ struct envelope {
     const uint8_t *body;
     size_t len;
 };
+
+/* The body of ENVELOPE_RENAME: the time in microseconds, `from`, a zero byte, and `to`. The names are those of the envelope's
+ * database. If that is 0, they are directories, and every added database below `from` moves. */
+struct renaming {
+    uint64_t time_us;
+    bool is_directory;
+    char from[DATABASE_NAME_MAX + 1], to[DATABASE_NAME_MAX + 1];
+};
+#define RENAMING_SIZE_MAX (ENVELOPE_TIME_SIZE + 2 * DATABASE_NAME_MAX + 1)
+
+/* Returns the length of the body. */
+size_t renaming_write(const struct renaming *r, uint8_t out[RENAMING_SIZE_MAX]);
+
+/* False: the body is malformed, which it never is after envelope_read. */
+bool renaming_read(const struct envelope *v, struct renaming *out);
+
+/* The new name of a database, which may be the same buffer. False: it keeps its name, or the new one would be too long. */
+bool renaming_apply(const struct renaming *r, const char *name, char out[DATABASE_NAME_MAX + 1]);
 
 /* The bytes that it takes in the log. */
 size_t envelope_size(const struct envelope *v);
