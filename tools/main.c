@@ -14,6 +14,7 @@
 #include "tools/dust/own_stack.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+#include "tools/files/helper.h"
 #include "tools/run/run.h"
 
 #define NO_SUBCOMMAND "there is no subcommand '%s'. Run `dust help` to list the subcommands"
@@ -65,6 +66,9 @@ static int run_command(int argc, char **argv)
     if (strcmp(argv[1], "--version") == 0) {
         puts("dust " DUST_VERSION_TEXT);
         return EXIT_OK;
+    }
+    if (strcmp(argv[1], HELPER_ARGUMENT) == 0) {
+        return helper_main(argc, argv);
     }
     r.command = command_named(argv[1]);
     if (r.command == NULL) {

@@ -1,6 +1,7 @@
 #include "ext/member/first_use.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
 
 #include "ext/member/opener.h"
@@ -9,6 +10,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/file/file.h"
 #include "vfs/file/layout.h"
+#include "vfs/store/head_facts.h"
 #include "vfs/util/placeholder.h"
 
 static enum opener opener(void)
@@ -28,6 +30,22 @@ bool first_use_is_deferred(const char *path)
     return opener() == OPENER_RUN && !is_directory_member(path) && is_missing(path);
 }
 
+/* False: a program under `dust run` has deleted this first database, and the open may not create it. */
+static bool revive_if_deleted(struct dfile *f, int flags)
+{
+    const char *note = DATA_IN(f->db->dir, DATA_DELETED);
+    struct head_facts facts;
+
+    if (f->db->id != 0 || is_missing(note)) {
+        return true;
+    }
+    if ((flags & SQLITE_OPEN_CREATE) == 0 && head_facts_read(AT_FDCWD, f->db->path, &facts) && facts.n_pages <= 1) {
+        return false;
+    }
+    unlink(note);
+    return true;
+}
+
 int first_use_at_open(struct dfile *f, int flags, struct err *e)
 {
     const char *path = f->db->path;
@@ -41,7 +59,7 @@ int first_use_at_open(struct dfile *f, int flags, struct err *e)
     if ((flags & SQLITE_OPEN_CREATE) == 0 && layout_is_new(f) && is_missing(path)) {
         return DUST_NOTFOUND;
     }
-    return placeholder_use(path, e);
+    return revive_if_deleted(f, flags) ? placeholder_use(path, e) : DUST_NOTFOUND;
 }
 
 int first_use_migrate(struct database *db, struct err *e)

@@ -154,6 +154,7 @@ const struct run_api run_api = {
     .size = direct_size,
     .read = direct_read,
     .write = direct_write,
+    .describe = direct_describe,
     .commit = direct_commit,
     .changes = direct_changes,
     .wait = wait_for_entry,

@@ -55,6 +55,7 @@ struct run_api {
     uint64_t (*size)(struct dfile *f);
     int (*read)(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e);
     int (*write)(struct dfile *f, const void *bytes, size_t n, uint64_t offset, struct err *e);
+    void (*describe)(struct dfile *f, const char *text);
     int (*commit)(struct dfile *f, struct err *e);
     void (*changes)(struct dfile *older, struct dfile *newer, direct_changed_fn changed, void *ctx);
 

@@ -18,9 +18,6 @@ enum exit_code {
 enum log_level { LOG_LEVEL_INFO, LOG_LEVEL_WARNING, LOG_LEVEL_ERROR };
 
 /* For `dust run`, with the path. */
-#define ONLY_THROUGH_SQLITE                                                                                            \
-    "%s is a member, so the program can change it only through SQLite. To begin with a prepared database, put that "   \
-    "there before the first `dust run`, or use `dust restore`"
 #define OTHER_DATABASE "%s is not replicated, because --db does not match it. It stays on this machine"
 
 /* Print "dust: …" to stderr. Returns `code`. */

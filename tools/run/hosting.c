@@ -4,6 +4,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -16,6 +17,7 @@
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
 #include "tools/dust/stop.h"
+#include "tools/files/overwrite.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/placeholder.h"
 
@@ -132,6 +134,15 @@ void hosting_await_databases(const struct launch_plan *plan)
     sqlite3_close(db);
 }
 
+/* For files that the program has written and closed where dust could not see it. */
+static void settle_files(const char *path)
+{
+    char first[REAL_PATH_SIZE];
+    const struct file_rules rules = {.patterns = getenv("DUST_DB"), .member = first_database(path, first)};
+
+    overwrite_settle(&rules, first);
+}
+
 /* A member that has failed is left running, because the program may be able to do without it. */
 int hosting_run(const char *path, pid_t program, bool (*is_over)(void))
 {
@@ -144,10 +155,14 @@ int hosting_run(const char *path, pid_t program, bool (*is_over)(void))
         if (news == HOST_MUST_NOT_RUN) {
             continue;
         }
+        settle_files(path);
         news = host_tick();
         if (news == HOST_MUST_NOT_RUN && program != 0) { /* it would serve the wrong data */
             kill(program, SIGTERM);
         }
+    }
+    if (news != HOST_MEMBER_HAS_LEFT && news != HOST_MUST_NOT_RUN) {
+        settle_files(path);
     }
     return host_stop();
 }

@@ -15,6 +15,7 @@
 #include "tools/common/lock_claim.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/restored.h"
+#include "tools/files/helper.h"
 #include "tools/run/health_check.h"
 #include "tools/run/monitor.h"
 #include "vfs/ipc/takeover.h"
@@ -414,7 +415,7 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
 {
     const struct request *r = plan->host.request;
     bool names_member = plan->host.patterns != NULL && is_member(plan->member) && !is_directory_member(plan->member);
-    char name[OPTION_NAME_MAX], id[16];
+    char name[OPTION_NAME_MAX], id[16], command[PATH_MAX];
     bool is_set = true;
 
     for (size_t i = 0; i < option_count; i++) {
@@ -425,6 +426,7 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
              set("DUST_MEMBER", names_member ? plan->member : NULL) &&
              set(MONITOR_VARIABLE, monitor >= 0 ? id : NULL) &&
              set(GIVES_WAY_VARIABLE, plan->is_optional ? "1" : NULL) && set(LOCAL_FILES_VARIABLE, plan->member) &&
+             set(HELPER_VARIABLE, realpath("/proc/self/exe", command)) &&
              set(DEFERS_VARIABLE, plan_has_services(&plan->host) || plan->program.is_supervised ? "1" : NULL) &&
              prepend("LD_LIBRARY_PATH", plan->program.library_folder) && prepend("LD_PRELOAD", plan->program.library);
     return is_set ? EXIT_OK : complain(EXIT_FAILED, "out of memory");

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/files/program.h"
 #include "tools/run/monitor.h"
 #include "vfs/util/clock.h"
 
@@ -61,6 +62,9 @@ static int stop_monitor(int status)
 {
     bool is_last = shared != NULL && shared->program == getpid() && !leaves_processes_behind();
 
+    if (is_last) {
+        program_settle_at_exit();
+    }
     return is_last ? await_monitor(status) : status;
 }
 

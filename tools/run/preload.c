@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/files/program.h"
 #include "tools/run/watch.h"
 #include "vfs/file/fencing.h"
 
@@ -133,7 +134,7 @@ static void *before_open(const char *name, sqlite3 **db, int *rc)
 {
     void *fn = (void *)next_of(name);
 
-    *rc = fn != NULL ? initialize() : SQLITE_CANTOPEN;
+    *rc = fn == NULL ? SQLITE_CANTOPEN : program_settle_for_sqlite() != 0 ? SQLITE_IOERR : initialize();
     if (*rc != SQLITE_OK && db != NULL) {
         *db = NULL;
     }

@@ -10,6 +10,8 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/dust/ready.h"
+#include "tools/files/overwrite.h"
 #include "tools/run/health_check.h"
 #include "tools/run/hosting.h"
 #include "tools/run/processes.h"
@@ -34,6 +36,7 @@ struct loop {
     struct run_loop_settings settings;
     const struct request *request;
     char first[REAL_PATH_SIZE]; /* the member's first database, if `claim.file` is open */
+    char member[REAL_PATH_SIZE]; /* the same, also without a claim */
     struct lock_claim claim;    /* without a name if there is no lock */
     struct supervision supervision;
     struct program_report report;
@@ -311,16 +314,31 @@ static bool open_for_view(const char *path, bool may_create)
     return true;
 }
 
+static pid_t host_of(const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    return member_responsible_for(path, first) ? (pid_t)ready_host_pid(first) : 0;
+}
+
+static struct file_rules rules_of(struct loop *l)
+{
+    const struct launch_plan *plan = l->settings.plan;
+
+    return (struct file_rules){.patterns = plan->patterns,
+        .member = plan->member != NULL ? first_database(plan->member, l->member) : NULL,
+        .locked_path = l->claim.name != NULL ? l->first : NULL,
+        .token = l->claim.token};
+}
+
 static struct server *launch(struct loop *l, struct run *run)
 {
     const struct launch_plan *plan = l->settings.plan;
     const struct view_settings settings = {.filter = plan->program.filter,
-        .patterns = plan->patterns,
-        .member = plan->member,
+        .rules = rules_of(l),
         .open_member = open_for_view,
         .awaits_data = hosting_awaits_data,
-        .locked_path = l->claim.name != NULL ? l->first : NULL,
-        .token = l->claim.token,
+        .host_of = host_of,
         .stop_program = stop_for_view,
         .ctx = l};
     struct deadline deadline = l->claim.token != 0 ? claim_deadline(&l->claim) : (struct deadline){0, 0};
@@ -398,6 +416,7 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
 static bool run_program(struct loop *l, struct program_end *end)
 {
     struct run run = {.began_ms = clock_ms(), .looked_ms = clock_ms()};
+    struct file_rules rules;
     struct server *server;
     bool runs_again;
 
@@ -415,6 +434,8 @@ static bool run_program(struct loop *l, struct program_end *end)
     report(l, PROGRAM_STOPPING);
     log_end(l, &run, end);
     server_stop(server);
+    rules = rules_of(l);
+    overwrite_settle(&rules, rules.member); /* while the lock is still held */
     if (l->was_stopped || is_cut_short(&run, end)) {
         end->status = W_EXITCODE(EXIT_FAILED, 0);
     }

@@ -259,10 +259,8 @@ static void use_if_placeholder(const char *path, int flags)
     errno = saved;
 }
 
-static int open_and_watch(open_fn real, const char *path, int flags, va_list args, void *caller)
+static int open_and_watch(open_fn real, const char *path, int flags, int mode, void *caller)
 {
-    bool has_mode = (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
-    mode_t mode = has_mode ? va_arg(args, mode_t) : 0;
     int fd, saved;
 
     use_if_placeholder(path, flags);
@@ -276,29 +274,18 @@ static int open_and_watch(open_fn real, const char *path, int flags, va_list arg
     return fd;
 }
 
-EXPORT int watch_open(const char *path, int flags, ...) __asm__("open");
-EXPORT int watch_open64(const char *path, int flags, ...) __asm__("open64");
+/* Called by tools/files/open_calls.c. */
+int inner_open(const char *path, int flags, int mode, void *caller);
+int inner_open64(const char *path, int flags, int mode, void *caller);
 
-int watch_open(const char *path, int flags, ...)
+int inner_open(const char *path, int flags, int mode, void *caller)
 {
-    va_list args;
-    int fd;
-
-    va_start(args, flags);
-    fd = open_and_watch(resolve(&next_open, "open"), path, flags, args, __builtin_return_address(0));
-    va_end(args);
-    return fd;
+    return open_and_watch(resolve(&next_open, "open"), path, flags, mode, caller);
 }
 
-int watch_open64(const char *path, int flags, ...)
+int inner_open64(const char *path, int flags, int mode, void *caller)
 {
-    va_list args;
-    int fd;
-
-    va_start(args, flags);
-    fd = open_and_watch(resolve(&next_open64, "open64"), path, flags, args, __builtin_return_address(0));
-    va_end(args);
-    return fd;
+    return open_and_watch(resolve(&next_open64, "open64"), path, flags, mode, caller);
 }
 
 /* A program may open a member and then load dust, which takes the connection over before it locks anything. */

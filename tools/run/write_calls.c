@@ -1,5 +1,5 @@
 /* write_calls - interposes the C library's functions that create or replace a file, and tells writes.h of each call. watch.c
- * has open(). Part of libdust-run. It takes no lock and allocates nothing. */
+ * has open(), and tools/files calls all of them (interpose.h). Part of libdust-run. It takes no lock and allocates nothing. */
 #undef _FORTIFY_SOURCE
 #undef _FILE_OFFSET_BITS
 #include <dlfcn.h>
@@ -9,8 +9,6 @@
 #include <stdio.h>
 
 #include "tools/run/writes.h"
-
-#define EXPORT __attribute__((visibility("default")))
 
 #define STREAM writes_opened_stream(path, mode, result)
 #define ONTO(dirfd) writes_renamed(dirfd, path, result)
@@ -43,8 +41,8 @@ static void *resolve(void *_Atomic *next, const char *name)
 #define DEFINE(...) DEFINE_WITH(__VA_ARGS__)
 #define DEFINE_WITH(name, type, failure, parameters, arguments, then)                                                  \
     static void *_Atomic next_##name;                                                                                  \
-    EXPORT type noting_##name parameters __asm__(#name);                                                               \
-    type noting_##name parameters                                                                                      \
+    type inner_##name parameters;                                                                                      \
+    type inner_##name parameters                                                                                       \
     {                                                                                                                  \
         type(*next) parameters = (type(*) parameters)resolve(&next_##name, #name);                                     \
         type result;                                                                                                   \

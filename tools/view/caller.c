@@ -322,3 +322,25 @@ bool caller_has_dust(const struct caller *c)
     free(line);
     return has_dust;
 }
+
+bool caller_is_command(const struct caller *c)
+{
+    int fd = identity_open_proc(c->thread, "exe", O_PATH);
+    struct stat its, own;
+    bool is_same = fd >= 0 && fstat(fd, &its) == 0 && stat("/proc/self/exe", &own) == 0 && its.st_dev == own.st_dev &&
+                   its.st_ino == own.st_ino;
+
+    if (fd >= 0) {
+        close_quietly(fd);
+    }
+    return is_same;
+}
+
+mode_t caller_umask(const struct caller *c)
+{
+    char *line = find_line(c, "status", "Umask:\t");
+    mode_t mask = line != NULL ? (mode_t)strtol(strrchr(line, '\t'), NULL, 8) : 077;
+
+    free(line);
+    return mask;
+}

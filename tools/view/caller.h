@@ -59,4 +59,9 @@ pid_t caller_process(const struct caller *c);
 /* Has its process loaded libdust.so? */
 bool caller_has_dust(const struct caller *c);
 
+/* Is its process the command `dust`? */
+bool caller_is_command(const struct caller *c);
+
+mode_t caller_umask(const struct caller *c);
+
 #endif

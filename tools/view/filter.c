@@ -147,13 +147,17 @@ static void trap_paths(struct compiler *c)
     trap(c, SYS_creat, 0, 0, 0);
     trap(c, SYS_unlink, 0, 0, 0);
     trap(c, SYS_rename, 0, 0, 0);
+    trap(c, SYS_rmdir, 0, 0, 0);
+    trap(c, SYS_link, 0, 0, 0);
 #endif
 #ifdef SYS_renameat
     trap(c, SYS_renameat, 0, 0, 0);
 #endif
     trap(c, SYS_renameat2, 0, 0, 0);
     trap_opens(c, SYS_openat, 2);
-    trap(c, SYS_unlinkat, 2, AT_REMOVEDIR, 0);
+    trap(c, SYS_unlinkat, 0, 0, 0);
+    trap(c, SYS_linkat, 0, 0, 0);
+    trap(c, SYS_truncate, 0, 0, 0);
 }
 
 /* The view cannot serve a 32-bit process, but must see it open a database. libseccomp translates the calls' numbers. */

@@ -8,9 +8,14 @@
 #include "tools/common/complain.h"
 #include "tools/common/local_files.h"
 #include "tools/common/member_path.h"
+#include "tools/files/content.h"
+#include "tools/files/names.h"
+#include "tools/files/overwrite.h"
+#include "tools/files/pending.h"
 #include "tools/view/fail_closed.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
+#include "vfs/store/head_facts.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
 
@@ -41,11 +46,11 @@ static bool has_known_name(struct shown_list *list, const char *path)
     snprintf(name, sizeof name, "%s", patterns_file_name(path));
     split_suffix(name);
     return shown_has_name(list, name) ||
-           (list->settings.patterns != NULL && patterns_match_name(list->settings.patterns, name));
+           (list->settings.rules.patterns != NULL && patterns_match_name(list->settings.rules.patterns, name));
 }
 
-/* Returns 0, or the answer to the call if the path cannot be resolved. The kernel might still find a database there. */
-static int64_t resolve(struct shown_list *list, const struct caller *c, int dirfd, char path[PATH_MAX])
+/* The kernel might still find a database there. */
+int64_t path_resolve_for(struct shown_list *list, const struct caller *c, int dirfd, char path[PATH_MAX])
 {
     int error;
 
@@ -65,16 +70,6 @@ static int64_t resolve(struct shown_list *list, const struct caller *c, int dirf
     return error == EXDEV ? -EACCES : -error;
 }
 
-/* The same, for a call that concerns only files with a known name. */
-static int64_t resolve_if_known(
-    struct shown_list *list, const struct caller *c, int dirfd, uint64_t address, char path[PATH_MAX])
-{
-    if (!caller_read_text(c, address, path) || !has_known_name(list, path)) {
-        return ANSWER_PASS;
-    }
-    return resolve(list, c, dirfd, path);
-}
-
 static bool is_members_file(const char *path)
 {
     return is_member(path) && !placeholder_exists(path);
@@ -87,7 +82,14 @@ static bool is_wanted(struct shown_list *list, const char *path)
 
     shown_put(s);
     return is_shown || is_member(path) ||
-           (list->settings.patterns != NULL && patterns_match(list->settings.patterns, path));
+           (list->settings.rules.patterns != NULL && patterns_match(list->settings.rules.patterns, path));
+}
+
+void path_note_if_local(const struct shown_list *list, const char *path)
+{
+    if (list->settings.rules.member != NULL && !local_files_ignores_name(path)) {
+        local_files_note(list->settings.rules.member, list->settings.rules.patterns, path);
+    }
 }
 
 /* The caller is about to write a file of this name. */
@@ -95,12 +97,12 @@ static void note_if_local(const struct shown_list *list, const struct caller *c,
 {
     char path[PATH_MAX];
 
-    if (list->settings.member == NULL || local_files_ignores_name(name)) {
+    if (list->settings.rules.member == NULL || local_files_ignores_name(name)) {
         return;
     }
     snprintf(path, sizeof path, "%s", name);
     if (caller_resolve(c, dirfd, path)) {
-        local_files_note(list->settings.member, list->settings.patterns, path);
+        local_files_note(list->settings.rules.member, list->settings.rules.patterns, path);
     }
 }
 
@@ -123,15 +125,23 @@ static int64_t refuse_writing(struct shown_list *list, const struct caller *c, c
 
 static int64_t open_database(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
+    int error = overwrite_settle_for(&list->settings.rules, path);
     bool is_new = access(path, F_OK) != 0 && (list->settings.awaits_data(path) || access(path, F_OK) != 0);
+    bool is_deleted = !is_new && names_is_deleted(path);
     struct shown *s;
     int64_t answer;
 
+    if (error != 0) {
+        return -EISDIR; /* see below */
+    }
     if (!caller_may_write(c, path, is_new)) {
         return refuse_writing(list, c, path, flags);
     }
-    if (is_new && (flags & O_CREAT) == 0) {
+    if ((is_new || is_deleted) && (flags & O_CREAT) == 0) {
         return -ENOENT;
+    }
+    if (is_deleted) {
+        unlink(DATA_FILE(path, DATA_DELETED));
     }
     shown_forget_if_gone(list, path);
     s = shown_at(list, path);
@@ -194,21 +204,56 @@ static int64_t open_part(
     return answer;
 }
 
-/* Such as `touch`, or a program that makes sure that it can create the file. */
+/* Such as `cp`, `touch`, or a program that makes sure that it can create the file. */
+static int64_t open_to_overwrite(
+    struct shown_list *list, const struct caller *c, const char *path, int flags, mode_t mode)
+{
+    const struct file_rules *rules = &list->settings.rules;
+    bool is_new = access(path, F_OK) != 0;
+    struct stat st;
+    int64_t answer;
+    int fd, error;
+
+    if (!(names_is_member(path) || names_is_journal(path) || names_is_wanted(rules->patterns, path)) ||
+        (lstat(path, &st) == 0 && !S_ISREG(st.st_mode)) ||
+        (caller_has_dust(c) && (names_is_journal(path) || caller_is_command(c) ||
+                                   list->settings.host_of(path) == caller_process(c)))) {
+        return ANSWER_PASS;
+    }
+    if (!caller_may_write(c, path, is_new)) {
+        return names_is_member(path) ? refuse_writing(list, c, path, flags) : ANSWER_PASS;
+    }
+    shown_forget(list, path);
+    error = overwrite_open(rules, path, flags, mode & 0777 & ~caller_umask(c), &fd);
+    if (error != 0) {
+        return error == FILES_PASS ? ANSWER_PASS : -error;
+    }
+    if (is_new) {
+        caller_take_ownership(c, path);
+    }
+    answer = caller_give(c, fd, -1, (flags & O_CLOEXEC) != 0);
+    close(fd);
+    return answer;
+}
+
+/* For reading, or for changing a part. It is the last chance to bring the file up to date for a static program. */
 static int64_t open_for_others(struct shown_list *list, const struct caller *c, const char *path, int flags)
 {
+    struct head_facts facts;
+    int error;
+
     if (!is_members_file(path) || caller_has_dust(c)) {
         return ANSWER_PASS;
     }
     if (!caller_may_write(c, path, false)) {
         return refuse_writing(list, c, path, flags);
     }
-    if ((flags & O_ACCMODE) == O_RDONLY || (flags & O_EXCL) != 0) {
-        return ANSWER_PASS;
+    error = overwrite_settle_for(&list->settings.rules, path);
+    if (error == 0 && head_facts_read(AT_FDCWD, path, &facts) && !facts.is_in_file) {
+        error = content_checkpoint(&list->settings.rules, path);
     }
-    if ((flags & O_TRUNC) != 0) {
-        complain(EXIT_OK, ONLY_THROUGH_SQLITE, path);
-        return -EPERM;
+    if (error != 0 || (flags & O_ACCMODE) == O_RDONLY) {
+        return error != 0 ? -error : ANSWER_PASS;
     }
     if ((flags & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC) && shown_is_new_warning(list, path)) {
         complain(EXIT_OK,
@@ -242,7 +287,7 @@ static int64_t open_unknown(struct shown_list *list, const struct caller *c, int
     return -EACCES;
 }
 
-int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags)
+int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags, mode_t mode)
 {
     char text[PATH_MAX];
     enum view_file file;
@@ -256,8 +301,12 @@ int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirf
         note_if_local(list, c, dirfd, text);
     }
     is_sqlites = (flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) == SQLITE_FLAGS && text[0] == '/';
-    answer = is_sqlites || has_known_name(list, text) ? resolve(list, c, dirfd, text) : ANSWER_PASS;
+    answer = is_sqlites || has_known_name(list, text) ? path_resolve_for(list, c, dirfd, text) : ANSWER_PASS;
     if (answer != 0) {
+        return answer;
+    }
+    if (!is_sqlites && !c->is_32_bit && pending_is_due(flags) && strlen(text) <= DATABASE_PATH_MAX &&
+        (answer = open_to_overwrite(list, c, text, flags, mode)) != ANSWER_PASS) {
         return answer;
     }
     file = split_suffix(text);
@@ -268,63 +317,30 @@ int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirf
         return is_sqlites ? open_part(list, c, text, file, flags) : open_beside_real_file(list, c, text, flags);
     }
     if (!is_sqlites) {
-        return open_for_others(list, c, text, flags);
+        return pending_is_due(flags) ? ANSWER_PASS : open_for_others(list, c, text, flags);
     }
     return is_wanted(list, text) && !caller_has_dust(c) ? open_database(list, c, text, flags) : ANSWER_PASS;
 }
 
-/* ---- others ---- */
+/* ---- unlink ---- */
 
 /* The real journal belongs to the member's checkpoint. If the caller cannot be inspected, the kernel finds no journal of
  * the view's, and SQLite reports that. */
-int64_t path_call_unlink(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
+int64_t path_unlink_part(struct shown_list *list, const struct caller *c, char *path)
 {
-    char text[PATH_MAX];
-    int64_t answer = resolve_if_known(list, c, dirfd, path, text);
-    enum view_file file;
+    enum view_file file = split_suffix(path);
+    int64_t answer = 0;
     struct shown *s;
 
-    if (answer != 0) {
-        return answer;
-    }
-    file = split_suffix(text);
-    if (file == VIEW_DATABASE || !is_members_file(text)) {
+    if (file == VIEW_DATABASE || !is_members_file(path)) {
         return ANSWER_PASS;
     }
-    s = shown_at(list, text);
+    s = shown_at(list, path);
     if (uses_view(c, s)) {
-        answer = caller_may_write(c, text, false) ? -view_remove(s->view, c, file) : -EACCES;
-    } else if (caller_has_dust(c)) {
+        answer = caller_may_write(c, path, false) ? -view_remove(s->view, c, file) : -EACCES;
+    } else if (caller_has_dust(c) || file != VIEW_JOURNAL) {
         answer = ANSWER_PASS;
     }
     shown_put(s);
     return answer;
-}
-
-static int64_t judge_move(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path)
-{
-    char text[PATH_MAX];
-    int64_t answer = resolve_if_known(list, c, dirfd, path, text);
-
-    if (answer != 0) {
-        return answer;
-    }
-    if (!is_members_file(text) || caller_has_dust(c)) {
-        return ANSWER_PASS;
-    }
-    complain(EXIT_OK, ONLY_THROUGH_SQLITE, text);
-    return -EPERM;
-}
-
-/* The member would go offline. With --lock, the next copy of the program would then do the same to the next member. */
-int64_t path_call_rename(
-    struct shown_list *list, const struct caller *c, int from_dirfd, uint64_t from, int to_dirfd, uint64_t to)
-{
-    int64_t answer = judge_move(list, c, to_dirfd, to);
-    char text[PATH_MAX];
-
-    if (answer == ANSWER_PASS && caller_read_text(c, to, text)) {
-        note_if_local(list, c, to_dirfd, text);
-    }
-    return answer == ANSWER_PASS ? judge_move(list, c, from_dirfd, from) : answer;
 }

@@ -1,8 +1,9 @@
-/* path_calls - answers the program's calls that name a file: open, unlink and rename.
+/* path_calls - answers the program's opens.
  *
  * SQLite's opens are told from others by their flags, which include O_NOFOLLOW since its version 3.31. They get the
- * view's private files. Any other open of a member's file gets a descriptor for reading only. A process that has loaded
- * dust itself is left to the kernel, and one that may not write to the member's file can at most read the real one.
+ * view's private files. One that gives the file a new content goes to tools/files/overwrite.h. Any other open of a member's
+ * file gets a descriptor for reading only. SQLite's opens in a process that has loaded dust itself are left to the kernel, and
+ * a process that may not write to the member's file can at most read the real one.
  *
  * While the member's file is a placeholder (vfs/util/placeholder.h), its path is the program's own until SQLite opens it.
  *
@@ -14,10 +15,19 @@
 #include "tools/view/caller.h"
 #include "tools/view/shown.h"
 
-/* Each returns an answer. `dirfd` and `path` are as for openat. */
-int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags);
-int64_t path_call_unlink(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path);
-int64_t path_call_rename(
-    struct shown_list *list, const struct caller *c, int from_dirfd, uint64_t from, int to_dirfd, uint64_t to);
+/* Returns an answer. `dirfd` and `path` are as for openat. */
+int64_t path_call_open(
+    struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags, mode_t mode);
+
+/* ---- for name_calls.c ---- */
+
+/* As caller_resolve. Returns 0, or the answer to the call if the path cannot be resolved. */
+int64_t path_resolve_for(struct shown_list *list, const struct caller *c, int dirfd, char path[PATH_MAX]);
+
+/* The program is about to write this file (tools/common/local_files.h). */
+void path_note_if_local(const struct shown_list *list, const char *path);
+
+/* Answers an unlink of a file that may be a database's journal, WAL or index. It cuts the suffix off the path. */
+int64_t path_unlink_part(struct shown_list *list, const struct caller *c, char *path);
 
 #endif

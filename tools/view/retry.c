@@ -16,9 +16,12 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/files/interpose.h"
 #include "tools/view/shortcut.h"
 
-#define EXPORT __attribute__((visibility("default")))
+/* For tools/files/program.c. */
+extern const bool program_has_view;
+const bool program_has_view = true;
 
 /* Opening a pipe or a device may really wait, and a program may count on a signal to end that. */
 static bool opens_at_once(int dirfd, const char *path)
@@ -56,6 +59,11 @@ static bool opens_at_once(int dirfd, const char *path)
     X(fdatasync, int, -1, (int fd), (fd), ALWAYS)                                                                      \
     X(unlink, int, -1, (const char *path), (path), ALWAYS)                                                             \
     X(unlinkat, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), ALWAYS)                               \
+    X(rmdir, int, -1, (const char *path), (path), ALWAYS)                                                              \
+    X(link, int, -1, (const char *a, const char *b), (a, b), ALWAYS)                                                   \
+    X(linkat, int, -1, (int a, const char *b, int c, const char *d, int e), (a, b, c, d, e), ALWAYS)                   \
+    X(truncate, int, -1, (const char *path, off_t a), (path, a), ALWAYS)                                               \
+    X(truncate64, int, -1, (const char *path, off_t a), (path, a), ALWAYS)                                             \
     X(remove, int, -1, (const char *path), (path), ALWAYS)                                                             \
     X(rename, int, -1, (const char *a, const char *b), (a, b), ALWAYS)                                                 \
     X(renameat, int, -1, (int a, const char *b, int c, const char *d), (a, b, c, d), ALWAYS)                           \
@@ -114,8 +122,9 @@ static long call_uninterrupted(void *function, bool is_brief, void *const argume
 #define DEFINE_REPEATED(...) DEFINE_WITH(__VA_ARGS__)
 #define DEFINE_WITH(name, type, failure, parameters, arguments, shortcut, repeats)                                     \
     static void *_Atomic next_##name;                                                                                  \
-    EXPORT type retry_##name parameters __asm__(#name);                                                                \
-    type retry_##name parameters                                                                                       \
+    type inner_##name parameters;                                                                                      \
+    INTERPOSE_INNER(type, name, parameters)                                                                            \
+    type inner_##name parameters                                                                                       \
     {                                                                                                                  \
         type(*next) parameters = (type(*) parameters)resolve(&next_##name, #name);                                     \
         type result = 0;                                                                                               \
@@ -135,8 +144,9 @@ REPEATED(DEFINE_REPEATED)
 
 #define DEFINE_UNINTERRUPTED(name, is_brief)                                                                           \
     static void *_Atomic next_##name;                                                                                  \
-    EXPORT long retry_##name(void *a, void *b, void *c, void *d, void *e) __asm__(#name);                              \
-    long retry_##name(void *a, void *b, void *c, void *d, void *e)                                                     \
+    long inner_##name(void *a, void *b, void *c, void *d, void *e);                                                    \
+    INTERPOSE_INNER(long, name, (void *a, void *b, void *c, void *d, void *e))                                         \
+    long inner_##name(void *a, void *b, void *c, void *d, void *e)                                                     \
     {                                                                                                                  \
         if (resolve(&next_##name, #name) == NULL) {                                                                    \
             errno = ENOSYS;                                                                                            \

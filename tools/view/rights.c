@@ -12,7 +12,7 @@
 struct question {
     struct identity who;
     const char *path;
-    bool is_new, is_allowed;
+    bool by_file, by_directory, is_allowed;
 };
 
 static const char *directory_of(const char *path, char room[PATH_MAX])
@@ -33,14 +33,13 @@ static void *ask(void *arg)
 
     if (identity_assume(&q->who)) {
         q->is_allowed =
-            has_access(q->path, R_OK | W_OK) || (q->is_new && has_access(directory_of(q->path, room), W_OK | X_OK));
+            (q->by_file && has_access(q->path, R_OK | W_OK)) || (q->by_directory && has_access(directory_of(q->path, room), W_OK | X_OK));
     }
     return NULL;
 }
 
-bool caller_may_write(const struct caller *c, const char *path, bool is_new)
+static bool is_allowed(const struct caller *c, struct question q)
 {
-    struct question q = {.path = path, .is_new = is_new};
     pthread_t thread;
 
     if (!identity_read(c->thread, &q.who)) {
@@ -50,6 +49,16 @@ bool caller_may_write(const struct caller *c, const char *path, bool is_new)
         return true;
     }
     return thread_begin(&thread, ask, &q) == 0 && pthread_join(thread, NULL) == 0 && q.is_allowed;
+}
+
+bool caller_may_write(const struct caller *c, const char *path, bool is_new)
+{
+    return is_allowed(c, (struct question){.path = path, .by_file = true, .by_directory = is_new});
+}
+
+bool caller_may_change_directory(const struct caller *c, const char *path)
+{
+    return is_allowed(c, (struct question){.path = path, .by_directory = true});
 }
 
 /* The caller may write to the directory, so it could have put a link to another file there. */

@@ -9,6 +9,9 @@
  * that cannot be found out. */
 bool caller_may_write(const struct caller *c, const char *path, bool is_new);
 
+/* May it create and remove names in the directory of this path? */
+bool caller_may_change_directory(const struct caller *c, const char *path);
+
 /* This process has created the file for the caller: gives it the owner and the group that the kernel would have. */
 void caller_take_ownership(const struct caller *c, const char *path);
 

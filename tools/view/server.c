@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "tools/view/file_calls.h"
+#include "tools/view/name_calls.h"
 #include "tools/view/path_calls.h"
 #include "vfs/util/thread.h"
 
@@ -31,6 +32,16 @@ struct server {
     unsigned n_threads;
 };
 
+static struct given_path in_cwd(const struct caller *c, int argument)
+{
+    return (struct given_path){AT_FDCWD, c->args[argument]};
+}
+
+static struct given_path in_directory(const struct caller *c, int argument)
+{
+    return (struct given_path){(int)c->args[argument], c->args[argument + 1]};
+}
+
 static int64_t serve(struct shown_list *list, const struct caller *c)
 {
     if (list->has_failed && c->call != SYS_close) {
@@ -39,23 +50,32 @@ static int64_t serve(struct shown_list *list, const struct caller *c)
     switch (c->call) {
 #ifdef SYS_open
     case SYS_open:
-        return path_call_open(list, c, AT_FDCWD, c->args[0], (int)c->args[1]);
+        return path_call_open(list, c, AT_FDCWD, c->args[0], (int)c->args[1], (mode_t)c->args[2]);
     case SYS_creat:
-        return path_call_open(list, c, AT_FDCWD, c->args[0], O_CREAT | O_WRONLY | O_TRUNC);
+        return path_call_open(list, c, AT_FDCWD, c->args[0], O_CREAT | O_WRONLY | O_TRUNC, (mode_t)c->args[1]);
     case SYS_unlink:
-        return path_call_unlink(list, c, AT_FDCWD, c->args[0]);
+        return name_call_unlink(list, c, in_cwd(c, 0));
+    case SYS_rmdir:
+        return name_call_rmdir(list, c, in_cwd(c, 0));
+    case SYS_link:
+        return name_call_link(list, c, in_cwd(c, 0), in_cwd(c, 1));
     case SYS_rename:
-        return path_call_rename(list, c, AT_FDCWD, c->args[0], AT_FDCWD, c->args[1]);
+        return name_call_rename(list, c, in_cwd(c, 0), in_cwd(c, 1), 0);
 #endif
     case SYS_openat:
-        return path_call_open(list, c, (int)c->args[0], c->args[1], (int)c->args[2]);
+        return path_call_open(list, c, (int)c->args[0], c->args[1], (int)c->args[2], (mode_t)c->args[3]);
     case SYS_unlinkat:
-        return path_call_unlink(list, c, (int)c->args[0], c->args[1]);
+        return ((c->args[2] & AT_REMOVEDIR) != 0 ? name_call_rmdir : name_call_unlink)(list, c, in_directory(c, 0));
+    case SYS_truncate:
+        return name_call_truncate(list, c, in_cwd(c, 0), (int64_t)c->args[1]);
+    case SYS_linkat:
+        return name_call_link(list, c, in_directory(c, 0), in_directory(c, 2));
 #ifdef SYS_renameat
     case SYS_renameat:
+        return name_call_rename(list, c, in_directory(c, 0), in_directory(c, 2), 0);
 #endif
     case SYS_renameat2:
-        return path_call_rename(list, c, (int)c->args[0], c->args[1], (int)c->args[2], c->args[3]);
+        return name_call_rename(list, c, in_directory(c, 0), in_directory(c, 2), (unsigned)c->args[4]);
     default:
         return file_call(list, c);
     }

@@ -119,7 +119,14 @@ static bool is_unused(const struct shown *s)
     return s->users == 0 && !view_is_lent(s->view);
 }
 
-/* Closes the unused one at `path`. If that is NULL, it closes all unused ones, provided that there are too many. */
+static bool is_at_or_below(const struct shown *s, const char *path)
+{
+    size_t n = strlen(path);
+
+    return strncmp(s->path, path, n) == 0 && (s->path[n] == '\0' || s->path[n] == '/');
+}
+
+/* Closes the unused ones at or below `path`. If that is NULL, it closes all unused ones, provided that there are too many. */
 static void close_unused(struct shown_list *list, const char *path)
 {
     struct shown *closing = NULL;
@@ -131,7 +138,7 @@ static void close_unused(struct shown_list *list, const char *path)
     }
     list->has_had_too_many = list->has_had_too_many || n_unused >= UNUSED_MAX;
     for (struct shown **at = &list->first, *s; (s = *at) != NULL;) {
-        if ((path != NULL ? strcmp(s->path, path) == 0 : n_unused >= UNUSED_MAX) && is_unused(s)) {
+        if ((path != NULL ? is_at_or_below(s, path) : n_unused >= UNUSED_MAX) && is_unused(s)) {
             *at = s->next;
             s->next = closing;
             closing = s;
@@ -141,6 +148,11 @@ static void close_unused(struct shown_list *list, const char *path)
     }
     pthread_mutex_unlock(&list->finding);
     close_all(closing);
+}
+
+void shown_forget(struct shown_list *list, const char *path)
+{
+    close_unused(list, path);
 }
 
 static ino_t inode_of(const char *path)
@@ -153,7 +165,7 @@ static ino_t inode_of(const char *path)
 void shown_forget_if_gone(struct shown_list *list, const char *path)
 {
     struct shown *s = shown_at(list, path);
-    bool is_gone = s != NULL && s->real_inode != inode_of(path);
+    bool is_gone = s != NULL && (s->real_inode != inode_of(path) || view_is_cut_off(s->view));
 
     shown_put(s);
     if (is_gone) {
@@ -164,10 +176,10 @@ void shown_forget_if_gone(struct shown_list *list, const char *path)
 static struct shown *make(const struct view_settings *settings, const char *path)
 {
     char first[REAL_PATH_SIZE];
-    bool is_locked = settings->locked_path != NULL && strcmp(settings->locked_path, first_database(path, first)) == 0;
+    bool is_locked = settings->rules.locked_path != NULL && strcmp(settings->rules.locked_path, first_database(path, first)) == 0;
     struct shown *s = calloc(1, sizeof *s + strlen(path) + 1);
     struct err e;
-    int rv = s != NULL ? view_open(&s->view, path, is_locked ? settings->token : 0, settings->filter, &e)
+    int rv = s != NULL ? view_open(&s->view, path, is_locked ? settings->rules.token : 0, settings->filter, &e)
                        : err_set(&e, DUST_NOMEM, "out of memory");
 
     if (s == NULL || rv != DUST_OK) {

@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 #include <sys/stat.h>
 
+#include "tools/files/rules.h"
 #include "tools/view/filter.h"
 #include "tools/view/view.h"
 
@@ -27,12 +28,10 @@ struct shown {
 /* What the views need from the command. */
 struct view_settings {
     const struct filter *filter;
-    const char *patterns;                                   /* DUST_DB; may be NULL */
-    const char *member;                                     /* for tools/common/local_files.h; may be NULL */
+    struct file_rules rules;
     bool (*open_member)(const char *path, bool may_create); /* it prints why it fails */
     bool (*awaits_data)(const char *path);                  /* if not, the member's file has its real name now */
-    const char *locked_path;                                /* commits of its member need `token`; may be NULL */
-    uint64_t token;
+    pid_t (*host_of)(const char *path); /* the process that hosts its member, or 0 */
     void (*stop_program)(void *ctx); /* see fail_closed.h */
     void *ctx;
 };
@@ -65,6 +64,9 @@ bool shown_has_name(struct shown_list *list, const char *name);
 
 /* Closes the view at this path if it is unused and shows a file that is no longer there. */
 void shown_forget_if_gone(struct shown_list *list, const char *path);
+
+/* Closes the unused views at or below this path, whose databases are about to go or to get another content. */
+void shown_forget(struct shown_list *list, const char *path);
 
 /* The one whose private file this is, or NULL. */
 struct shown *shown_with(struct shown_list *list, const struct stat *st, enum view_file *file);

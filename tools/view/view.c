@@ -225,6 +225,16 @@ int view_descriptor(const struct view *v, enum view_file file)
     return v->fds[file];
 }
 
+bool view_is_cut_off(struct view *v)
+{
+    bool is_cut_off;
+
+    pthread_mutex_lock(&v->mutex);
+    is_cut_off = v->is_cut_off;
+    view_unlock(v);
+    return is_cut_off;
+}
+
 /* ---- the program's calls ---- */
 
 bool view_confirms_reads(const struct view *v)

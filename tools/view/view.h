@@ -61,6 +61,9 @@ void view_close(struct view *v);
 /* The view's own descriptor, from which the program's are made. */
 int view_descriptor(const struct view *v, enum view_file file);
 
+/* Can it follow its database no longer, for example after a drop or a rename? */
+bool view_is_cut_off(struct view *v);
+
 /* ---- lending.c ---- */
 
 /* Answers the program's open of one of the files. A database of up to `eager_bytes` is copied first. */

@@ -163,6 +163,11 @@ int direct_write(struct dfile *f, const void *bytes, size_t n, uint64_t offset, 
     return outcome(f, file_write(f, bytes, (int)n, (sqlite3_int64)offset), 0, e);
 }
 
+void direct_describe(struct dfile *f, const char *text)
+{
+    sqltext_add(&f->sql, text);
+}
+
 int direct_commit(struct dfile *f, struct err *e)
 {
     uint64_t since_us = clock_us();

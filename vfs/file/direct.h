@@ -55,6 +55,9 @@ uint64_t direct_size(struct dfile *f);
 int direct_read(struct dfile *f, void *out, size_t n, uint64_t offset, struct err *e);
 int direct_write(struct dfile *f, const void *bytes, size_t n, uint64_t offset, struct err *e);
 
+/* Gives the transaction the text that the log and the history show for it. */
+void direct_describe(struct dfile *f, const char *text);
+
 /* Page 1 must have a new change counter, and the new size. DUST_UNKNOWN: the transaction may still commit. */
 int direct_commit(struct dfile *f, struct err *e);
 

@@ -20,6 +20,9 @@
 #define DATA_ROLLBACK_MODE "rollback-mode"
 #define DATA_SOCKET "socket"
 #define DATA_SUMS "sums"
+#define DATA_DELETED "deleted"               /* the program has deleted this first database, which is empty */
+#define DATA_FOLDER_DELETED "folder-deleted" /* … or the directory that it is in */
+#define DATA_WRITES "writes"
 
 /* These return `out`, which is cut if it is too small: see path_check. */
 const char *data_dir(char *out, size_t size, const char *database);

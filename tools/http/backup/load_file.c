@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "tools/common/soundness.h"
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/functions.h"
@@ -53,31 +54,6 @@ static int is_interrupted(void *session)
     return session_interruption(session) != INTERRUPTION_NONE;
 }
 
-static int compare_nothing(void *ctx, int n_a, const void *a, int n_b, const void *b)
-{
-    (void)ctx, (void)n_a, (void)a, (void)n_b, (void)b;
-    return 0;
-}
-
-static void invent_collation(void *ctx, sqlite3 *db, int encoding, const char *name)
-{
-    (void)ctx;
-    sqlite3_create_collation(db, name, encoding, NULL, compare_nothing);
-}
-
-/* An index can use a collation or a function of the program that made the file. Its entries cannot be compared with the
- * table then, but the quick check still reads every page. */
-static int begin_check(sqlite3 *source, sqlite3_stmt **check)
-{
-    int rc = sqlite3_prepare_v2(source, "PRAGMA integrity_check(1)", -1, check, NULL);
-
-    if ((rc & 0xff) == SQLITE_ERROR) {
-        sqlite3_collation_needed(source, NULL, invent_collation);
-        rc = sqlite3_prepare_v2(source, "PRAGMA quick_check(1)", -1, check, NULL);
-    }
-    return rc == SQLITE_OK ? sqlite3_step(*check) : rc;
-}
-
 static bool check_source(struct http_request *r, struct session *s, sqlite3 *source)
 {
     sqlite3_stmt *check = NULL;
@@ -90,7 +66,7 @@ static bool check_source(struct http_request *r, struct session *s, sqlite3 *sou
     /* The schema is read first, as strictly as the programs that have all of dust's functions will read it. */
     rc = rc == SQLITE_OK ? sqlite3_exec(source, "SELECT 1 FROM sqlite_master LIMIT 0", NULL, NULL, NULL) : rc;
     rc = rc == SQLITE_OK ? functions_remove_refused(source, false) : rc;
-    rc = rc == SQLITE_OK ? begin_check(source, &check) : rc;
+    rc = rc == SQLITE_OK ? soundness_check(source, &check) : rc;
     finding = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(check, 0) : sqlite3_errmsg(source);
     sound = rc == SQLITE_ROW && finding != NULL && strcmp(finding, "ok") == 0;
     if (rc == SQLITE_INTERRUPT || rc == SQLITE_NOMEM || rc == SQLITE_IOERR || finding == NULL) {

@@ -1,0 +1,175 @@
+#include "tools/files/cluster.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "ext/dust.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/files/names.h"
+
+#define BUSY_MS 10000
+
+int cluster_complain(const char *action, const char *path, const struct err *e)
+{
+    complain(EXIT_OK, "cannot %s %s: %s", action, path, e->text);
+    return e->code == DUST_FULL      ? ENOSPC
+           : e->code == DUST_REFUSED ? EPERM
+           : e->code == DUST_TOOBIG  ? EFBIG
+                                     : CLUSTER_UNAVAILABLE;
+}
+
+/* Closes the connection, and returns the result for this code of SQLite's. */
+static int finish(sqlite3 *db, int rc, const char *action, const char *path)
+{
+    char why[2 * ERR_TEXT_MAX];
+
+    if (rc != SQLITE_OK) {
+        snprintf(why, sizeof why, "%s", sqlite3_errmsg(db));
+        strip_extension_prefix(why);
+        complain(EXIT_OK, "cannot %s %s: %s", action, path, why);
+    }
+    sqlite3_close(db);
+    return rc == SQLITE_OK ? 0 : (rc & 0xff) == SQLITE_FULL ? ENOSPC : CLUSTER_UNAVAILABLE;
+}
+
+static int connect_to(const char *path, int flags, sqlite3 **db)
+{
+    int rc = dust_register();
+
+    *db = NULL;
+    rc = rc == SQLITE_OK ? sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | flags, "dust") : rc;
+    return rc == SQLITE_OK ? sqlite3_busy_timeout(*db, BUSY_MS) : rc;
+}
+
+/* The member that has the file, or that would get it. */
+static bool find_member(const struct file_rules *rules, const char *path, char out[REAL_PATH_SIZE])
+{
+    if (!is_member(path) && rules->member != NULL && is_member(rules->member)) {
+        first_database(rules->member, out);
+        return true;
+    }
+    return member_responsible_for(path, out);
+}
+
+uint64_t cluster_token(const struct file_rules *rules, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    return rules->locked_path != NULL && find_member(rules, path, first) && strcmp(first, rules->locked_path) == 0
+               ? rules->token
+               : 0;
+}
+
+int cluster_open(const struct file_rules *rules, const char *path, struct member_file *out)
+{
+    struct err e;
+    sqlite3 *db;
+    int rc = connect_to(path, 0, &db), error = 0;
+
+    *out = (struct member_file){.f = NULL};
+    if (rc == SQLITE_OK && member_file_open(out, path, &e) != DUST_OK) {
+        error = cluster_complain("use", path, &e);
+    } else if (rc == SQLITE_OK) {
+        member_api->set_token(out->f, cluster_token(rules, path));
+    }
+    return error | finish(db, rc, "use", path);
+}
+
+/* Runs a statement with up to two texts. `number` gets its value, unless it is NULL. */
+static int run(sqlite3 *db, const char *sql, const char *a, const char *b, int64_t *number)
+{
+    sqlite3_stmt *stmt = NULL;
+    int rc = sqlite3_prepare_v2(db, sql, -1, &stmt, NULL);
+
+    rc = rc == SQLITE_OK && a != NULL ? sqlite3_bind_text(stmt, 1, a, -1, SQLITE_STATIC) : rc;
+    rc = rc == SQLITE_OK && b != NULL ? sqlite3_bind_text(stmt, 2, b, -1, SQLITE_STATIC) : rc;
+    if (rc == SQLITE_OK && sqlite3_step(stmt) == SQLITE_ROW && number != NULL) {
+        *number = sqlite3_column_int64(stmt, 0);
+    }
+    return rc == SQLITE_OK ? sqlite3_finalize(stmt) : (sqlite3_finalize(stmt), rc);
+}
+
+int cluster_confirm(const struct file_rules *rules, const char *path)
+{
+    uint64_t token = cluster_token(rules, path);
+    char first[REAL_PATH_SIZE], text[24];
+    int64_t n_held = 1;
+    sqlite3 *db;
+    int rc, error;
+
+    if (!find_member(rules, path, first)) {
+        return 0; /* the file begins a cluster */
+    }
+    rc = connect_to(first, 0, &db);
+    rc = rc == SQLITE_OK ? run(db, "PRAGMA dust_consistency = linearizable", NULL, NULL, NULL) : rc;
+    rc = rc == SQLITE_OK ? run(db, "PRAGMA schema_version", NULL, NULL, NULL) : rc;
+    if (rc == SQLITE_OK && token != 0) {
+        snprintf(text, sizeof text, "%llu", (unsigned long long)token);
+        rc = run(db, "SELECT count(*) FROM temp.dust_locks WHERE token = CAST(? AS INTEGER)", text, NULL, &n_held);
+    }
+    error = finish(db, rc, "get a majority of the cluster for", path);
+    if (error == 0 && n_held == 0) {
+        complain(EXIT_OK,
+            "cannot change %s: this program has lost its lock (dust run --lock), and another copy may be running. It "
+            "has to exit",
+            path);
+        return EPERM;
+    }
+    return error;
+}
+
+int cluster_import(const struct file_rules *rules, const char *path)
+{
+    sqlite3 *db;
+    int error = cluster_confirm(rules, path);
+
+    if (error == 0) {
+        int rc = connect_to(path, SQLITE_OPEN_CREATE, &db);
+
+        error = finish(db, rc, "import", path);
+    }
+    return error;
+}
+
+/* Calls one of the member's functions on the connection of its first database, with the program's token. */
+static int call(const struct file_rules *rules, const char *first, const char *sql, const char *action,
+    const char *path, const char *other)
+{
+    char name[REAL_PATH_SIZE], other_name[REAL_PATH_SIZE];
+    sqlite3_file *file = NULL;
+    struct member_file m;
+    sqlite3 *db;
+    int rc, error;
+
+    if (!name_in_member(first, path, name) || (other != NULL && !name_in_member(first, other, other_name))) {
+        complain(EXIT_OK, "cannot %s %s: the path is not below the directory of the member %s", action, path, first);
+        return EXDEV;
+    }
+    error = cluster_open(rules, first, &m); /* for member_api */
+    if (error != 0) {
+        return error;
+    }
+    rc = connect_to(first, 0, &db);
+    rc = rc == SQLITE_OK ? sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&file) : rc;
+    if (rc == SQLITE_OK && member_api->file_of(file) != NULL) {
+        member_api->set_token(member_api->file_of(file), cluster_token(rules, first));
+    }
+    rc = rc == SQLITE_OK ? run(db, sql, name, other != NULL ? other_name : NULL, NULL) : rc;
+    member_file_close(&m);
+    return finish(db, rc, action, path);
+}
+
+int cluster_drop(const struct file_rules *rules, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    return call(rules, first_database(path, first), "SELECT dust_drop(?)", "delete", path, NULL);
+}
+
+int cluster_rename(const struct file_rules *rules, const char *first, const char *from, const char *to)
+{
+    return call(rules, first, "SELECT dust_rename(?, ?)", "rename", from, to);
+}

@@ -1,0 +1,35 @@
+/* cluster - the steps in the cluster that a file operation is made of. Each opens a connection of its own.
+ *
+ * They return 0, or an errno value after saying why on stderr. Any thread. */
+#ifndef DUST_TOOLS_FILES_CLUSTER_H
+#define DUST_TOOLS_FILES_CLUSTER_H
+
+#include <stdbool.h>
+
+#include "tools/common/member_file.h"
+#include "tools/files/rules.h"
+
+/* What a step returns if the cluster could not be asked, so that it may work later. */
+#define CLUSTER_UNAVAILABLE EIO
+
+/* Opens a database that is a member's. Its commits are fenced by the program's lock. */
+int cluster_open(const struct file_rules *rules, const char *path, struct member_file *out);
+
+/* The token that changes to this database need, or 0. */
+uint64_t cluster_token(const struct file_rules *rules, const char *path);
+
+/* Does a majority answer, and does the program still hold its lock? EPERM if it does not. `path` need not exist yet. */
+int cluster_confirm(const struct file_rules *rules, const char *path);
+
+/* Makes the plain file at this path a database of the cluster. */
+int cluster_import(const struct file_rules *rules, const char *path);
+
+int cluster_drop(const struct file_rules *rules, const char *path);
+
+/* For an added database, or a directory of them, of the member with this first database. */
+int cluster_rename(const struct file_rules *rules, const char *first, const char *from, const char *to);
+
+/* For a failure of the functions in ext/sql/run_api.h. */
+int cluster_complain(const char *action, const char *path, const struct err *e);
+
+#endif

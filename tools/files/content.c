@@ -1,0 +1,349 @@
+/* The new content continues the database's change counter and schema cookie. Otherwise a connection that is open on another
+ * member could take its cached pages or its schema for current ones. For the same reason an emptied database keeps one page. */
+#include "tools/files/content.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/common/complain.h"
+#include "tools/common/soundness.h"
+#include "tools/files/cluster.h"
+#include "vfs/format/lockpage.h"
+#include "vfs/format/mark.h"
+#include "vfs/format/new_header.h"
+#include "vfs/store/head_facts.h"
+#include "vfs/util/bytes.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/placeholder.h"
+
+#define PIECE_BYTES 65536U /* the largest page */
+#define LOCK_WAIT_MS 10000U
+#define LEAF_TABLE_PAGE 13
+#define PUT_BACK "/* put back: the program replaced the database's file */"
+#define EMPTIED "/* emptied: the program deleted, renamed or truncated the database's file */"
+
+/* https://www.sqlite.org/fileformat2.html#the_database_header */
+enum {
+    AT_READ_VERSION = 19,
+    AT_RESERVED = 20,
+    AT_COUNTER = 24,
+    AT_N_PAGES = 28,
+    AT_COOKIE = 40,
+    AT_VALID_FOR = 92,
+    AT_CELLS_BEGIN = HEADER_SIZE + 5
+};
+
+static int system_error(const char *action, const char *path)
+{
+    int error = errno != 0 ? errno : EIO;
+
+    complain(EXIT_OK, "cannot %s %s: %s", action, path, strerror(error));
+    return error;
+}
+
+/* ---- reading ---- */
+
+static int copy_pages(struct dfile *f, const char *path, int fd)
+{
+    uint64_t size = member_api->size(f);
+    uint8_t *piece = malloc(PIECE_BYTES);
+    int error = piece != NULL ? 0 : ENOMEM;
+    struct err e;
+
+    for (uint64_t at = 0; error == 0 && at < size; at += PIECE_BYTES) {
+        size_t n = size - at < PIECE_BYTES ? (size_t)(size - at) : PIECE_BYTES;
+
+        errno = ENOSPC; /* for a short write */
+        if (member_api->read(f, piece, n, at, &e) != DUST_OK) {
+            error = cluster_complain("copy", path, &e);
+        } else if (pwrite(fd, piece, n, (off_t)at) != (ssize_t)n) {
+            error = system_error("write a copy of", path);
+        }
+    }
+    free(piece);
+    return error;
+}
+
+int content_copy(const struct file_rules *rules, const char *path, int fd, struct vid *version)
+{
+    struct head_facts facts = {.n_pages = 0};
+    struct member_file m;
+    struct err e;
+    int error = cluster_open(rules, path, &m);
+
+    if (error == 0) {
+        (void)head_facts_read(AT_FDCWD, path, &facts);
+        *version = facts.version;
+        error = member_api->pin_confirmed(m.f, &e) == DUST_OK ? copy_pages(m.f, path, fd)
+                                                              : cluster_complain("copy", path, &e);
+    }
+    member_file_close(&m);
+    return error;
+}
+
+int content_export(const struct file_rules *rules, const char *path, const char *to)
+{
+    int fd = open(to, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600), error;
+    struct vid version;
+
+    if (fd < 0) {
+        return system_error("create", to);
+    }
+    ownership_copy(path, fd);
+    error = content_copy(rules, path, fd, &version);
+    error = error == 0 && fsync(fd) != 0 ? system_error("flush", to) : error;
+    close(fd);
+    if (error != 0) {
+        unlink(to);
+    }
+    return error;
+}
+
+int content_checkpoint(const struct file_rules *rules, const char *path)
+{
+    struct member_file m;
+    struct err e;
+    int error = cluster_open(rules, path, &m);
+
+    if (error == 0 && member_api->checkpoint(m.f, &e) != DUST_OK) {
+        error = cluster_complain("bring up to date the file", path, &e);
+    }
+    member_file_close(&m);
+    return error;
+}
+
+int content_counter(const struct file_rules *rules, const char *path, uint32_t *counter)
+{
+    uint8_t header[HEADER_SIZE] = {0};
+    struct member_file m;
+    struct err e;
+    int error = cluster_open(rules, path, &m);
+
+    if (error == 0 &&
+        (member_api->pin(m.f, &e) != DUST_OK || member_api->read(m.f, header, sizeof header, 0, &e) != DUST_OK)) {
+        error = cluster_complain("read", path, &e);
+    }
+    *counter = header_change_counter(header);
+    member_file_close(&m);
+    return error;
+}
+
+/* ---- checking ---- */
+
+static uint64_t pages_of(const uint8_t *header, uint64_t file_size)
+{
+    bool has_count = header_n_pages(header) != 0 && header_change_counter(header) == header_valid_for(header);
+
+    return has_count ? header_n_pages(header) : (file_size + header_page_size(header) - 1) / header_page_size(header);
+}
+
+/* `immutable` keeps SQLite from creating or playing back a journal beside the file. */
+static bool passes_check(const char *file, char why[CONTENT_FINDING_SIZE])
+{
+    sqlite3_str *s = sqlite3_str_new(NULL);
+    sqlite3_stmt *check = NULL;
+    const char *finding;
+    sqlite3 *db = NULL;
+    char *uri;
+    int rc;
+
+    sqlite3_str_appendall(s, "file:");
+    for (const char *c = file; *c != '\0'; c++) {
+        sqlite3_str_appendf(s, strchr("%?#", *c) != NULL ? "%%%02x" : "%c", *c);
+    }
+    sqlite3_str_appendall(s, "?immutable=1");
+    uri = sqlite3_str_finish(s);
+    rc = uri != NULL ? sqlite3_open_v2(uri, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, "unix") : SQLITE_NOMEM;
+    rc = rc == SQLITE_OK ? sqlite3_exec(db, "PRAGMA cell_size_check = ON", NULL, NULL, NULL) : rc;
+    rc = rc == SQLITE_OK ? soundness_check(db, &check) : rc;
+    finding = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(check, 0) : sqlite3_errmsg(db);
+    snprintf(why, CONTENT_FINDING_SIZE, "%s", finding != NULL ? finding : "out of memory");
+    sqlite3_finalize(check);
+    sqlite3_close(db);
+    sqlite3_free(uri);
+    return rc == SQLITE_ROW && strcmp(why, "ok") == 0;
+}
+
+bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE])
+{
+    int fd = open(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    uint8_t header[HEADER_SIZE] = {0};
+    struct stat st;
+    bool is_read = fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && pread(fd, header, sizeof header, 0) >= 0;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    if (is_read && st.st_size == 0) {
+        return true;
+    }
+    if (!is_read || !header_valid(header)) {
+        snprintf(why, CONTENT_FINDING_SIZE, is_read ? "it has no SQLite header" : "it is not a file that can be read");
+        return false;
+    }
+    if (pages_of(header, (uint64_t)st.st_size) * header_page_size(header) > (uint64_t)st.st_size) {
+        snprintf(why, CONTENT_FINDING_SIZE, "it is shorter than its header says");
+        return false;
+    }
+    return passes_check(file, why);
+}
+
+/* ---- replacing ---- */
+
+struct replacement {
+    struct dfile *f;
+    int fd; /* -1: no file, or an empty one */
+    uint64_t n_pages;
+    uint8_t old_header[HEADER_SIZE];
+    uint8_t page[PIECE_BYTES], old_page[PIECE_BYTES];
+};
+
+static void make_empty_page(struct replacement *r)
+{
+    uint32_t usable = header_page_size(r->old_header) - r->old_header[AT_RESERVED];
+
+    memcpy(r->page, r->old_header, AT_COUNTER);
+    r->page[HEADER_SIZE] = LEAF_TABLE_PAGE;
+    r->page[AT_CELLS_BEGIN] = (uint8_t)(usable >> 8);
+    r->page[AT_CELLS_BEGIN + 1] = (uint8_t)usable;
+    r->n_pages = 1;
+}
+
+static void continue_header(struct replacement *r)
+{
+    uint32_t counter = header_change_counter(r->old_header) + 1;
+    uint32_t old_cookie = get_be32(r->old_header + AT_COOKIE), cookie = get_be32(r->page + AT_COOKIE);
+
+    r->page[AT_READ_VERSION] = 1;
+    mark_clear(r->page);
+    counter += counter == 0;
+    put_be32(r->page + AT_COUNTER, counter);
+    put_be32(r->page + AT_VALID_FOR, counter);
+    put_be32(r->page + AT_N_PAGES, (uint32_t)r->n_pages);
+    put_be32(r->page + AT_COOKIE, cookie > old_cookie ? cookie : old_cookie + 1);
+}
+
+/* Pages that stay as they are need not be sent. */
+static int write_pages(struct replacement *r, struct err *e)
+{
+    uint64_t old_size = member_api->size(r->f);
+    uint32_t size = header_page_size(r->page);
+    int rv;
+
+    continue_header(r);
+    rv = member_api->write(r->f, r->page, size, 0, e);
+    for (uint64_t at = size; rv == DUST_OK && at < r->n_pages * size; at += size) {
+        errno = EIO; /* for a short read */
+        if (at == LOCK_BYTE) {
+            continue;
+        }
+        if (pread(r->fd, r->page, size, (off_t)at) != (ssize_t)size) {
+            rv = err_sys(e, errno, "cannot read the new file");
+        } else if (at + size > old_size || member_api->read(r->f, r->old_page, size, at, e) != DUST_OK ||
+                   memcmp(r->page, r->old_page, size) != 0) {
+            rv = member_api->write(r->f, r->page, size, at, e);
+        }
+    }
+    return rv;
+}
+
+static int read_first_page(struct replacement *r, struct err *e)
+{
+    struct stat st = {.st_size = 0};
+
+    if (r->fd >= 0 && (fstat(r->fd, &st) != 0 || pread(r->fd, r->page, sizeof r->page, 0) < 0)) {
+        return err_sys(e, errno, "cannot read the new file");
+    }
+    if (st.st_size == 0) {
+        make_empty_page(r);
+    } else if (header_valid(r->page)) {
+        r->n_pages = pages_of(r->page, (uint64_t)st.st_size);
+    }
+    return r->n_pages != 0 ? DUST_OK : err_set(e, DUST_IO, "the new file has changed meanwhile; try again");
+}
+
+static int commit(struct replacement *r, const char *path, const uint32_t *counter)
+{
+    struct err e;
+    int rv = member_api->begin(r->f, LOCK_WAIT_MS, &e);
+
+    rv = rv == DUST_OK ? member_api->read(r->f, r->old_header, HEADER_SIZE, 0, &e) : rv;
+    if (rv == DUST_OK && counter != NULL && *counter != header_change_counter(r->old_header)) {
+        complain(EXIT_OK,
+            "%s was not replaced, because a transaction has committed since the program began to write the file. Stop "
+            "the other writers, and try again",
+            path);
+        return ESTALE;
+    }
+    rv = rv == DUST_OK ? read_first_page(r, &e) : rv;
+    if (rv == DUST_OK && header_is_placeholder(r->old_header) && header_change_counter(r->page) == 0 &&
+        r->n_pages == 1) {
+        return 0; /* it is empty, and can still be given a page size */
+    }
+    rv = rv == DUST_OK ? write_pages(r, &e) : rv;
+    if (rv == DUST_OK) {
+        member_api->describe(r->f, r->fd >= 0 ? PUT_BACK : EMPTIED);
+        rv = member_api->commit(r->f, &e);
+    }
+    return rv == DUST_OK ? 0 : cluster_complain("replace", path, &e);
+}
+
+/* The file exists again for the program, with the new one's mode. dust still has to write to it. */
+static int show_file(const char *path, int fd)
+{
+    struct stat st;
+    struct err e;
+
+    unlink(DATA_FILE(path, DATA_DELETED));
+    if (placeholder_use(path, &e) != DUST_OK) {
+        return cluster_complain("create", path, &e);
+    }
+    if (fstat(fd, &st) == 0) {
+        (void)fchmodat(AT_FDCWD, path, (st.st_mode & 0777) | 0600, AT_SYMLINK_NOFOLLOW);
+    }
+    return 0;
+}
+
+int content_replace(const struct file_rules *rules, const char *path, const char *file, const uint32_t *counter)
+{
+    struct replacement *r = calloc(1, sizeof *r);
+    struct member_file m = {.f = NULL};
+    char why[CONTENT_FINDING_SIZE];
+    struct err e;
+    int error;
+
+    if (r == NULL) {
+        return ENOMEM;
+    }
+    r->fd = file != NULL ? open(file, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC) : -1;
+    if (file != NULL && !content_is_sound(file, why)) {
+        complain(EXIT_OK,
+            "%s was not replaced, because the new file is not a sound SQLite database: %s. Put back a complete backup",
+            path, why);
+        error = EINVAL;
+    } else {
+        error = file != NULL && r->fd < 0 ? EIO : cluster_confirm(rules, path);
+    }
+    error = error == 0 ? cluster_open(rules, path, &m) : error;
+    if (error == 0) {
+        r->f = m.f;
+        error = commit(r, path, counter);
+        member_api->release(m.f);
+    }
+    error = error == 0 && file != NULL ? show_file(path, r->fd) : error;
+    if (error == 0) {
+        member_api->checkpoint(m.f, &e); /* for readers that dust cannot see. The member logs a failure */
+    }
+    member_file_close(&m);
+    if (r->fd >= 0) {
+        close(r->fd);
+    }
+    free(r);
+    return error;
+}

@@ -1,0 +1,257 @@
+/* A directory moves in up to three ways, which depend on its databases before and after:
+ *
+ *   they stay replicated   One entry in the log renames them on all members. Then the other files follow on this machine.
+ *   they cease to be       Each is copied and dropped. Then the directory is renamed, and the copies get the names.
+ *   files become ones      They are imported after the directory has moved.
+ *
+ * The first two together are refused with EXDEV, after which `mv` copies and deletes. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "raft/identity/database_name.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/files/cluster.h"
+#include "tools/files/content.h"
+#include "tools/files/names.h"
+#include "tools/files/operations.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/patterns.h"
+#include "vfs/util/tree.h"
+
+#define ANY_DEPTH 512
+#define NAMES_MAX 1000000U
+
+/* ---- removing ---- */
+
+/* Puts a dropped database's file beside the member's first database. */
+static enum tree_step move_set_aside(void *first, const char *path, enum tree_kind kind)
+{
+    const char *suffix = kind == TREE_FILE ? names_set_aside_suffix(patterns_file_name(path)) : NULL;
+    char name[REAL_PATH_SIZE + NAME_MAX + 16];
+
+    for (unsigned i = 1; suffix != NULL && i < NAMES_MAX; i++) {
+        snprintf(name, sizeof name, i == 1 ? "%s%s" : "%s%s.%u", (const char *)first, suffix, i);
+        if (access(name, F_OK) != 0) {
+            rename(path, name);
+            break;
+        }
+    }
+    return TREE_NEXT;
+}
+
+static bool holds(const char *dir, const char *path)
+{
+    return strncmp(path, dir, strlen(dir)) == 0 && path[strlen(dir)] == '/';
+}
+
+/* The directory that has the member itself has to stay. It is hidden from the program until that creates it again. */
+int files_rmdir(const struct file_rules *rules, const char *dir)
+{
+    char first[REAL_PATH_SIZE];
+    int fd;
+
+    if (names_is_internal(dir)) {
+        return 0;
+    }
+    if (!names_looks_empty(rules->patterns, dir)) {
+        return FILES_PASS;
+    }
+    if (rules->member != NULL && is_member(rules->member)) {
+        first_database(rules->member, first);
+    } else if (!member_responsible_for(dir, first)) {
+        return FILES_PASS;
+    }
+    if (!holds(dir, first)) {
+        tree_walk(dir, 1, move_set_aside, first);
+        return FILES_PASS;
+    }
+    fd = ownership_open(DATA_FILE(first, DATA_FOLDER_DELETED), O_WRONLY | O_CREAT | O_CLOEXEC);
+    return fd >= 0 && close(fd) == 0 ? 0 : errno;
+}
+
+/* ---- renaming ---- */
+
+struct move {
+    const struct file_rules *rules;
+    const char *from, *to;
+    char first[REAL_PATH_SIZE];
+    unsigned n_staying, n_leaving;
+    int error;
+};
+
+static const char *moved(const struct move *m, const char *path, const char *suffix, char out[REAL_PATH_SIZE])
+{
+    snprintf(out, REAL_PATH_SIZE, "%s%s%s", m->to, path + strlen(m->from), suffix);
+    return out;
+}
+
+static enum tree_step step(const struct move *m, const char *path, enum tree_kind kind)
+{
+    return m->error != 0 ? TREE_STOP : kind == TREE_DIRECTORY && !names_is_internal(path) ? TREE_ENTER : TREE_NEXT;
+}
+
+static enum tree_step count_database(void *ctx, const char *path, enum tree_kind kind)
+{
+    char name[REAL_PATH_SIZE];
+    struct move *m = ctx;
+
+    if (kind == TREE_DIRECTORY && names_is_internal(path) && access(DATA_IN(path, DATA_LABEL), F_OK) != 0) {
+        complain(EXIT_OK,
+            "cannot rename %s, because it holds the member's own data, %s. Rename the databases in it one by one",
+            m->from, path);
+        m->error = EBUSY;
+    } else if (kind == TREE_FILE && names_is_member(path)) {
+        bool stays = m->rules->patterns != NULL ? names_is_wanted(m->rules->patterns, moved(m, path, "", name))
+                                                : directory_member_above(m->to, name);
+
+        first_database(path, m->first);
+        ++*(stays ? &m->n_staying : &m->n_leaving);
+    }
+    return step(m, path, kind);
+}
+
+/* Moves what the member has left in the old directory. A directory that it has made already is entered. */
+static enum tree_step move_rest(void *ctx, const char *path, enum tree_kind kind)
+{
+    char name[REAL_PATH_SIZE];
+    struct move *m = ctx;
+    struct stat st;
+
+    if (kind == TREE_DIRECTORY && lstat(moved(m, path, "", name), &st) == 0) {
+        if (!tree_walk(path, 1, move_rest, m)) {
+            (void)!rmdir(path);
+        }
+    } else if (kind == TREE_UNREADABLE || rename(path, moved(m, path, "", name)) != 0) {
+        m->error = errno;
+    }
+    return m->error != 0 ? TREE_STOP : TREE_NEXT;
+}
+
+static void rename_in_cluster(struct move *m)
+{
+    struct stat st;
+    int fd;
+
+    m->error = lstat(m->from, &st) == 0 ? cluster_rename(m->rules, m->first, m->from, m->to) : errno;
+    if (m->error == 0 && !tree_walk(m->from, 1, move_rest, m) && rmdir(m->from) != 0 && errno != ENOENT) {
+        m->error = errno;
+    }
+    fd = m->error == 0 ? open(m->to, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
+    if (fd >= 0) {
+        (void)!fchown(fd, st.st_uid, st.st_gid);
+        (void)fchmod(fd, st.st_mode & 07777);
+        close(fd);
+    }
+}
+
+static enum tree_step copy_database(void *ctx, const char *path, enum tree_kind kind)
+{
+    char spare[REAL_PATH_SIZE];
+    struct move *m = ctx;
+
+    if (kind == TREE_FILE && names_is_member(path)) {
+        snprintf(spare, sizeof spare, "%s" FILES_SPARE_SUFFIX, path);
+        unlink(spare);
+        m->error = content_export(m->rules, path, spare);
+    }
+    return step(m, path, kind);
+}
+
+static enum tree_step drop_database(void *ctx, const char *path, enum tree_kind kind)
+{
+    struct move *m = ctx;
+
+    if (kind == TREE_FILE && names_is_member(path)) {
+        m->error = cluster_drop(m->rules, path);
+    } else if (kind == TREE_DIRECTORY && !names_is_internal(path) && !tree_walk(path, 1, drop_database, m)) {
+        tree_walk(path, 1, move_set_aside, m->first);
+    }
+    return m->error != 0 ? TREE_STOP : TREE_NEXT;
+}
+
+/* After a failure, a copy whose database is still there is not needed. */
+static enum tree_step name_copy(void *ctx, const char *path, enum tree_kind kind)
+{
+    const char *suffix = strstr(patterns_file_name(path), FILES_SPARE_SUFFIX);
+    char name[REAL_PATH_SIZE];
+
+    (void)ctx;
+    if (kind == TREE_FILE && suffix != NULL && strcmp(suffix, FILES_SPARE_SUFFIX) == 0) {
+        snprintf(name, sizeof name, "%.*s", (int)(suffix - path), path);
+        (void)(names_is_member(name) ? unlink(path) : rename(path, name));
+    }
+    return kind == TREE_DIRECTORY && !names_is_internal(path) ? TREE_ENTER : TREE_NEXT;
+}
+
+static void move_out(struct move *m)
+{
+    if (!tree_walk(m->from, DATABASE_DEPTH_MAX, copy_database, m) && !tree_walk(m->from, 1, drop_database, m)) {
+        tree_walk(m->from, 1, move_set_aside, m->first);
+        m->error = rename(m->from, m->to) == 0 ? 0 : errno;
+    }
+    tree_walk(m->error == 0 ? m->to : m->from, DATABASE_DEPTH_MAX, name_copy, NULL);
+}
+
+static enum tree_step import_file(void *ctx, const char *path, enum tree_kind kind)
+{
+    char why[CONTENT_FINDING_SIZE];
+    struct move *m = ctx;
+
+    if (kind == TREE_FILE && names_is_wanted(m->rules->patterns, path) && names_is_plain_database(path) &&
+        content_is_sound(path, why)) {
+        m->error = cluster_import(m->rules, path);
+    }
+    return step(m, path, kind);
+}
+
+static bool is_on_same_device(const char *from, const char *to)
+{
+    char dir[PATH_SIZE];
+    struct stat a, b;
+
+    return stat(from, &a) == 0 && stat(names_directory_of(to, dir), &b) == 0 && a.st_dev == b.st_dev;
+}
+
+static int make_room(const struct move *m)
+{
+    if (holds(m->from, m->to)) {
+        return EINVAL;
+    }
+    if (!is_on_same_device(m->from, m->to) || (m->n_staying != 0 && m->n_leaving != 0)) {
+        return EXDEV;
+    }
+    if (access(m->to, F_OK) != 0) {
+        return 0;
+    }
+    if (m->rules->member != NULL && holds(m->to, m->rules->member)) {
+        return EXDEV;
+    }
+    return files_rmdir(m->rules, m->to) != FILES_PASS || rmdir(m->to) == 0 ? 0 : errno;
+}
+
+int files_rename_directory(const struct file_rules *rules, const char *from, const char *to)
+{
+    struct move m = {.rules = rules, .from = from, .to = to};
+
+    tree_walk(from, ANY_DEPTH, count_database, &m);
+    m.error = m.error == 0 ? cluster_confirm(rules, m.first[0] != '\0' ? m.first : to) : m.error;
+    m.error = m.error == 0 ? make_room(&m) : m.error;
+    if (m.error == 0 && m.n_staying != 0) {
+        rename_in_cluster(&m);
+    } else if (m.error == 0 && m.n_leaving != 0) {
+        move_out(&m);
+    } else if (m.error == 0 && rename(from, to) != 0) {
+        m.error = errno;
+    }
+    if (m.error == 0) {
+        tree_walk(to, DATABASE_DEPTH_MAX, import_file, &m);
+    }
+    return m.error;
+}

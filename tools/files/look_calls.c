@@ -1,0 +1,266 @@
+/* look_calls - what a program learns of a database's file without reading it: whether it exists, its size, and what else is in
+ * its directory. These do not ask the member, because programs make such calls on every request. */
+#undef _FORTIFY_SOURCE
+#undef _FILE_OFFSET_BITS
+#include <dirent.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include "tools/files/interpose.h"
+#include "tools/files/names.h"
+#include "tools/files/opened.h"
+#include "tools/files/program.h"
+#include "vfs/store/head_facts.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/patterns.h"
+
+/* ---- one file ---- */
+
+/* Only the member's first database can be there although it was deleted. */
+static bool may_be_deleted(const char *path)
+{
+    return program.member == NULL || strcmp(patterns_file_name(path), patterns_file_name(program.member)) == 0;
+}
+
+static bool is_deleted(int dirfd, const char *path)
+{
+    char file[PATH_SIZE];
+
+    return may_be_deleted(path) && strlen(path) <= DATABASE_PATH_MAX &&
+           faccessat(dirfd, DATA_FILE(path, DATA_DELETED), F_OK, 0) == 0 && program_resolve(dirfd, path, false, file) &&
+           names_is_deleted(file);
+}
+
+static bool is_members_folder(const struct stat *st)
+{
+    return S_ISDIR(st->st_mode) && program.member != NULL && st->st_ino == program.folder &&
+           st->st_dev == program.device;
+}
+
+/* It exists again once something is in it. */
+static bool is_folder_deleted(void)
+{
+    const char *note = DATA_FILE(program.member, DATA_FOLDER_DELETED);
+    char dir[PATH_SIZE];
+
+    if (access(note, F_OK) != 0) {
+        return false;
+    }
+    return names_looks_empty(program.patterns, names_directory_of(program.member, dir)) || unlink(note) != 0;
+}
+
+/* Takes the result of a call, and returns the one for the program. An empty path stands for the descriptor. */
+static int describe(int result, int dirfd, const char *path, struct stat *st, void *caller)
+{
+    bool is_descriptor = path == NULL || path[0] == '\0', is_gone = false;
+    int saved = errno;
+
+    if (result != 0 ||
+        !(is_descriptor ? opened_has(dirfd)
+                        : is_members_folder(st) || (S_ISREG(st->st_mode) && program_knows_name(path))) ||
+        !program_enter(is_descriptor ? NULL : caller)) {
+        return result;
+    }
+    if (is_descriptor) {
+        opened_describe(dirfd, st);
+    } else if (S_ISDIR(st->st_mode)) {
+        is_gone = is_folder_deleted();
+    } else {
+        (void)program_settle(NULL);
+        head_facts_adjust(dirfd, path, st);
+        is_gone = is_deleted(dirfd, path);
+    }
+    return program_leave(is_gone ? -1 : 0, is_gone ? ENOENT : saved);
+}
+
+/* Depending on its version, the C library lacks some of these functions, or hides them from dlsym(). */
+#define STAT(name, parameters, arguments, dirfd, path, flags)                                                          \
+    INTERPOSE(int, name, parameters)                                                                                   \
+    {                                                                                                                  \
+        int result =                                                                                                   \
+            next_##name() != NULL ? next_##name() arguments : (int)syscall(SYS_newfstatat, dirfd, path, st, flags);    \
+                                                                                                                       \
+        return describe(result, dirfd, path, st, CALLER);                                                              \
+    }
+#define STATS(suffix)                                                                                                  \
+    STAT(stat##suffix, (const char *path, struct stat *st), (path, st), AT_FDCWD, path, 0)                             \
+    STAT(lstat##suffix, (const char *path, struct stat *st), (path, st), AT_FDCWD, path, AT_SYMLINK_NOFOLLOW)          \
+    STAT(fstat##suffix, (int fd, struct stat *st), (fd, st), fd, "", AT_EMPTY_PATH)                                    \
+    STAT(fstatat##suffix, (int fd, const char *path, struct stat *st, int a), (fd, path, st, a), fd, path, a)          \
+    STAT(__xstat##suffix, (int v, const char *path, struct stat *st), (v, path, st), AT_FDCWD, path, 0)                \
+    STAT(__lxstat##suffix, (int v, const char *path, struct stat *st), (v, path, st), AT_FDCWD, path,                  \
+        AT_SYMLINK_NOFOLLOW)                                                                                           \
+    STAT(__fxstat##suffix, (int v, int fd, struct stat *st), (v, fd, st), fd, "", AT_EMPTY_PATH)                       \
+    STAT(__fxstatat##suffix, (int v, int fd, const char *path, struct stat *st, int a), (v, fd, path, st, a), fd,      \
+        path, a)
+/* clang-format off */
+STATS()
+STATS(64)
+
+static struct timespec from_statx(struct statx_timestamp t)
+/* clang-format on */
+{
+    return (struct timespec){.tv_sec = t.tv_sec, .tv_nsec = t.tv_nsec};
+}
+
+static struct statx_timestamp to_statx(struct timespec t)
+{
+    return (struct statx_timestamp){.tv_sec = t.tv_sec, .tv_nsec = (uint32_t)t.tv_nsec};
+}
+
+INTERPOSE(int, statx, (int dirfd, const char *path, int flags, unsigned mask, struct statx *x))
+{
+    int result = next_statx()(dirfd, path, flags, mask, x);
+    struct stat st;
+
+    if (result != 0) {
+        return result;
+    }
+    st = (struct stat){.st_dev = makedev(x->stx_dev_major, x->stx_dev_minor),
+        .st_ino = x->stx_ino,
+        .st_mode = x->stx_mode,
+        .st_nlink = x->stx_nlink,
+        .st_uid = x->stx_uid,
+        .st_gid = x->stx_gid,
+        .st_size = (off_t)x->stx_size,
+        .st_blocks = (blkcnt_t)x->stx_blocks,
+        .st_mtim = from_statx(x->stx_mtime),
+        .st_ctim = from_statx(x->stx_ctime)};
+    result = describe(result, dirfd, path, &st, CALLER);
+    x->stx_ino = st.st_ino;
+    x->stx_mode = (uint16_t)st.st_mode;
+    x->stx_nlink = (uint32_t)st.st_nlink;
+    x->stx_uid = st.st_uid;
+    x->stx_gid = st.st_gid;
+    x->stx_size = (uint64_t)st.st_size;
+    x->stx_blocks = (uint64_t)st.st_blocks;
+    x->stx_mtime = to_statx(st.st_mtim);
+    x->stx_ctime = to_statx(st.st_ctim);
+    return result;
+}
+
+static int hide_if_deleted(int result, int dirfd, const char *path, void *caller)
+{
+    int saved = errno;
+    bool is_gone;
+
+    if (result != 0 || !may_be_deleted(path) || !program_knows_name(path) || !program_enter(caller)) {
+        return result;
+    }
+    is_gone = is_deleted(dirfd, path);
+    return program_leave(is_gone ? -1 : 0, is_gone ? ENOENT : saved);
+}
+
+INTERPOSE(int, access, (const char *path, int mode))
+{
+    return hide_if_deleted(next_access()(path, mode), AT_FDCWD, path, CALLER);
+}
+
+INTERPOSE(int, faccessat, (int dirfd, const char *path, int mode, int flags))
+{
+    return hide_if_deleted(next_faccessat()(dirfd, path, mode, flags), dirfd, path, CALLER);
+}
+
+/* ---- directories ---- */
+
+static int create_folder_again(int result, int dirfd, const char *path, void *caller)
+{
+    int saved = errno;
+    struct stat st;
+
+    if (result == 0 || saved != EEXIST || !program_enter(caller)) {
+        return result;
+    }
+    if (fstatat(dirfd, path, &st, 0) == 0 && is_members_folder(&st) && is_folder_deleted()) {
+        result = unlink(DATA_FILE(program.member, DATA_FOLDER_DELETED));
+    }
+    return program_leave(result, saved);
+}
+
+INTERPOSE(int, mkdir, (const char *path, mode_t mode))
+{
+    return create_folder_again(next_mkdir()(path, mode), AT_FDCWD, path, CALLER);
+}
+
+INTERPOSE(int, mkdirat, (int dirfd, const char *path, mode_t mode))
+{
+    return create_folder_again(next_mkdirat()(dirfd, path, mode), dirfd, path, CALLER);
+}
+
+/* `dir` may be NULL. */
+static bool is_hidden(int dirfd, const char *dir, const char *path, void *caller)
+{
+    const char *name = patterns_file_name(path);
+    char joined[PATH_SIZE], file[PATH_SIZE];
+    int saved = errno;
+
+    if (!(names_may_be_hidden(name) || (may_be_deleted(name) && program_knows_name(name))) || !program_enter(caller)) {
+        return false;
+    }
+    snprintf(joined, sizeof joined, "%s%s%s", dir != NULL ? dir : "", dir != NULL ? "/" : "", path);
+    return program_leave(program_resolve(dirfd, joined, false, file) && names_is_hidden(program.patterns, file), saved);
+}
+
+/* With 64 bits, the two forms of each structure are the same. */
+#define LISTINGS(suffix)                                                                                               \
+    INTERPOSE(struct dirent *, readdir##suffix, (DIR * stream))                                                        \
+    {                                                                                                                  \
+        struct dirent *d;                                                                                              \
+                                                                                                                       \
+        while ((d = next_readdir##suffix()(stream)) != NULL && is_hidden(dirfd(stream), NULL, d->d_name, CALLER)) {    \
+        }                                                                                                              \
+        return d;                                                                                                      \
+    }                                                                                                                  \
+    INTERPOSE(int, scandir##suffix, (const char *dir, struct dirent ***list, void *filter, void *order))               \
+    {                                                                                                                  \
+        return keep_entries(next_scandir##suffix()(dir, list, filter, order), dir, list, CALLER);                      \
+    }                                                                                                                  \
+    INTERPOSE(int, glob##suffix, (const char *pattern, int flags, void *on_error, glob_t *found))                      \
+    {                                                                                                                  \
+        return keep_paths(next_glob##suffix()(pattern, flags, on_error, found), flags, found, CALLER);                 \
+    }
+
+static int keep_entries(int n, const char *dir, struct dirent ***list, void *caller)
+{
+    int kept = 0;
+
+    for (int i = 0; i < n; i++) {
+        if (is_hidden(AT_FDCWD, dir, (*list)[i]->d_name, caller)) {
+            free((*list)[i]);
+        } else {
+            (*list)[kept++] = (*list)[i];
+        }
+    }
+    return n < 0 ? n : kept;
+}
+
+static int keep_paths(int result, int flags, glob_t *found, void *caller)
+{
+    char **paths = result == 0 ? found->gl_pathv + ((flags & GLOB_DOOFFS) != 0 ? found->gl_offs : 0) : NULL;
+    size_t kept = 0;
+
+    if (paths == NULL || (flags & (GLOB_NOCHECK | GLOB_NOMAGIC | GLOB_ALTDIRFUNC)) != 0) {
+        return result;
+    }
+    for (size_t i = 0; i < found->gl_pathc; i++) {
+        if (is_hidden(AT_FDCWD, NULL, paths[i], caller)) {
+            free(paths[i]);
+        } else {
+            paths[kept++] = paths[i];
+        }
+    }
+    paths[kept] = NULL;
+    found->gl_pathc = kept;
+    return kept != 0 ? 0 : GLOB_NOMATCH;
+}
+
+/* clang-format off */
+LISTINGS()
+LISTINGS(64)
+/* clang-format on */

@@ -1,0 +1,266 @@
+#include "tools/files/names.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "raft/identity/database_name.h"
+#include "vfs/store/head_facts.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/patterns.h"
+#include "vfs/util/placeholder.h"
+#include "vfs/util/tree.h"
+
+#define SQLITE_MAGIC "SQLite format 3"
+#define PAGE_BYTES_MAX 65536
+
+static size_t without_suffix(const char *text, const char *suffix)
+{
+    size_t n = strlen(text), m = strlen(suffix);
+
+    return n > m && strcmp(text + n - m, suffix) == 0 ? n - m : n;
+}
+
+/* For the database whose path is the first `len` bytes. */
+static bool has_data_directory(const char *path, size_t len)
+{
+    static const char *const signs[] = {DATA_HOST, DATA_LABEL, DATA_MEMBER};
+    char name[DATA_PATH_SIZE];
+
+    if (len > DATABASE_PATH_MAX) {
+        return false;
+    }
+    snprintf(name, sizeof name, "%.*s" DATA_SUFFIX "/", (int)len, path);
+    if (access(name, F_OK) != 0) {
+        return false;
+    }
+    for (size_t i = 0; i < sizeof signs / sizeof signs[0]; i++) {
+        snprintf(name, sizeof name, "%.*s" DATA_SUFFIX "/%s", (int)len, path, signs[i]);
+        if (access(name, F_OK) == 0 || errno == EACCES) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool names_is_member(const char *path)
+{
+    return has_data_directory(path, strlen(path));
+}
+
+bool names_is_deleted(const char *path)
+{
+    struct head_facts facts;
+    struct stat st;
+
+    if (strlen(path) > DATABASE_PATH_MAX || access(DATA_FILE(path, DATA_DELETED), F_OK) != 0) {
+        return false;
+    }
+    if (head_facts_read(AT_FDCWD, path, &facts)) {
+        return facts.n_pages <= 1;
+    }
+    return stat(path, &st) == 0 && st.st_size <= st.st_blksize && st.st_size <= PAGE_BYTES_MAX;
+}
+
+bool names_is_database(const char *path)
+{
+    return names_is_member(path) && !placeholder_exists(path) && !names_is_deleted(path);
+}
+
+bool names_is_internal(const char *path)
+{
+    for (const char *at = path; (at = strstr(at, DATA_SUFFIX)) != NULL; at++) {
+        char next = at[strlen(DATA_SUFFIX)];
+
+        if ((next == '/' || next == '\0') && has_data_directory(path, (size_t)(at - path))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+size_t names_without_journal(const char *name)
+{
+    size_t n = without_suffix(name, "-journal");
+
+    return name[n] != '\0' ? n : without_suffix(name, "-wal");
+}
+
+bool names_is_journal(const char *path)
+{
+    size_t n = names_without_journal(path);
+
+    return path[n] != '\0' && has_data_directory(path, n);
+}
+
+bool names_is_wanted(const char *patterns, const char *path)
+{
+    const char *name = patterns_file_name(path);
+
+    return patterns != NULL && strlen(path) <= DATABASE_PATH_MAX &&
+           database_name_check(name, strlen(name), NULL) != DUST_REFUSED && patterns_match(patterns, path) &&
+           !names_is_internal(path);
+}
+
+const char *names_set_aside_suffix(const char *name)
+{
+    for (const char *at = name; (at = strstr(at, DROPPED_SUFFIX)) != NULL; at++) {
+        const char *number = at + strlen(DROPPED_SUFFIX);
+
+        if (number[0] != '\0' && number[strspn(number, "0123456789.")] == '\0') {
+            return at;
+        }
+    }
+    return NULL;
+}
+
+bool names_may_be_hidden(const char *name)
+{
+    return name[without_suffix(name, DATA_SUFFIX)] != '\0' || name[without_suffix(name, "-journal")] != '\0' ||
+           strcmp(name, DIRECTORY_MEMBER) == 0 || names_set_aside_suffix(name) != NULL;
+}
+
+static bool is_set_aside(const char *patterns, const char *path)
+{
+    const char *suffix = names_set_aside_suffix(patterns_file_name(path));
+    char stem[PATH_SIZE];
+
+    if (suffix == NULL) {
+        return false;
+    }
+    snprintf(stem, sizeof stem, "%.*s", (int)(suffix - path), path);
+    return names_is_member(stem) || (patterns != NULL && patterns_match_name(patterns, patterns_file_name(stem)));
+}
+
+bool names_is_hidden(const char *patterns, const char *path)
+{
+    size_t n = without_suffix(path, DATA_SUFFIX);
+    struct stat st;
+
+    if (path[n] != '\0') {
+        return has_data_directory(path, n);
+    }
+    if (is_directory_member(path)) {
+        return names_is_member(path) || (lstat(path, &st) == 0 && S_ISLNK(st.st_mode));
+    }
+    n = without_suffix(path, "-journal");
+    return path[n] != '\0' ? has_data_directory(path, n) : is_set_aside(patterns, path) || names_is_deleted(path);
+}
+
+/* Returns -1 if it has another file too. */
+static long count_hidden(const char *patterns, const char *dir)
+{
+    DIR *stream = opendir(dir);
+    long n = stream != NULL ? 0 : -1;
+    const struct dirent *d;
+    char path[PATH_SIZE];
+
+    while (n >= 0 && (d = readdir(stream)) != NULL) {
+        if (strcmp(d->d_name, ".") != 0 && strcmp(d->d_name, "..") != 0) {
+            bool is_hidden = snprintf(path, sizeof path, "%s/%s", dir, d->d_name) < PATH_SIZE && names_is_hidden(patterns, path);
+
+            n = is_hidden ? n + 1 : -1;
+        }
+    }
+    if (stream != NULL) {
+        closedir(stream);
+    }
+    return n;
+}
+
+bool names_looks_empty(const char *patterns, const char *dir)
+{
+    return count_hidden(patterns, dir) >= 0;
+}
+
+bool names_has_only_hidden(const char *patterns, const char *dir)
+{
+    return count_hidden(patterns, dir) > 0;
+}
+
+bool names_is_plain_database(const char *path)
+{
+    char magic[sizeof SQLITE_MAGIC];
+    struct stat st;
+    bool is_sqlite;
+    int fd;
+
+    if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size < (off_t)sizeof magic ||
+        (names_is_member(path) && !placeholder_exists(path)) ||
+        (fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)) < 0) {
+        return false;
+    }
+    is_sqlite = read(fd, magic, sizeof magic) == sizeof magic && memcmp(magic, SQLITE_MAGIC, sizeof magic) == 0;
+    close(fd);
+    return is_sqlite;
+}
+
+struct search {
+    const char *patterns, *from, *to;
+};
+
+static enum tree_step find_database(void *ctx, const char *path, enum tree_kind kind)
+{
+    const struct search *s = ctx;
+    char moved[PATH_SIZE];
+
+    if (kind == TREE_DIRECTORY) {
+        return path[without_suffix(path, DATA_SUFFIX)] != '\0' && names_is_internal(path) ? TREE_STOP : TREE_ENTER;
+    }
+    return kind == TREE_FILE && s->patterns != NULL && patterns_match_name(s->patterns, patterns_file_name(path)) &&
+                   snprintf(moved, sizeof moved, "%s%s", s->to, path + strlen(s->from)) < PATH_SIZE &&
+                   names_is_wanted(s->patterns, moved) && names_is_plain_database(path)
+               ? TREE_STOP
+               : TREE_NEXT;
+}
+
+/* Is one of the two paths below the other, or the same? */
+static bool is_in_line(const char *a, const char *b)
+{
+    size_t n = strlen(a) < strlen(b) ? strlen(a) : strlen(b);
+
+    return n <= 1 || (strncmp(a, b, n) == 0 && (a[n] == '\0' || a[n] == '/') && (b[n] == '\0' || b[n] == '/'));
+}
+
+static bool touches_stem(void *ctx, const char *stem, bool is_file)
+{
+    const struct search *s = ctx;
+
+    (void)is_file;
+    return is_in_line(stem, s->from) || is_in_line(stem, s->to);
+}
+
+bool names_rename_matters(const char *patterns, const char *from, const char *to)
+{
+    struct search s = {patterns, from, to};
+    struct stat st;
+
+    if (strlen(from) > DATABASE_PATH_MAX || strlen(to) > DATABASE_PATH_MAX || lstat(from, &st) != 0) {
+        return false;
+    }
+    if (names_is_internal(from) || names_is_internal(to) || names_is_journal(from) || names_is_journal(to) ||
+        names_is_member(from) || names_is_member(to)) {
+        return true;
+    }
+    if (!S_ISDIR(st.st_mode)) {
+        return patterns != NULL && patterns_match_name(patterns, patterns_file_name(to)) &&
+               names_is_wanted(patterns, to) && names_is_plain_database(from);
+    }
+    return (patterns == NULL || patterns_match_anywhere(patterns) ||
+               patterns_visit_stems(patterns, touches_stem, &s)) &&
+           (names_has_only_hidden(patterns, to) || tree_walk(from, DATABASE_DEPTH_MAX, find_database, &s));
+}
+
+const char *names_directory_of(const char *path, char out[PATH_SIZE])
+{
+    size_t n = (size_t)(patterns_file_name(path) - path);
+
+    n = n > 1 ? n - 1 : n;
+    n = n < PATH_SIZE ? n : PATH_SIZE - 1;
+    memmove(out, path, n);
+    out[n] = '\0';
+    return out;
+}

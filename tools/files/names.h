@@ -1,0 +1,54 @@
+/* names - what a path is to dust, as far as the files tell. It opens no connection and no database file, so the libraries that
+ * are loaded into the program have it too. Paths are absolute. `patterns` is DUST_DB, or NULL. Any thread. */
+#ifndef DUST_TOOLS_FILES_NAMES_H
+#define DUST_TOOLS_FILES_NAMES_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "vfs/util/path.h"
+
+/* Does the path have a data directory? The file itself may be missing. */
+bool names_is_member(const char *path);
+
+/* Is it a member's database, and there for the program? A placeholder and a deleted first database are not. */
+bool names_is_database(const char *path);
+
+/* Is it a first database that the program has deleted, and that has stayed empty? */
+bool names_is_deleted(const char *path);
+
+/* Is it a data directory, or below one? */
+bool names_is_internal(const char *path);
+
+/* Is it the -journal or the -wal file of a member? */
+bool names_is_journal(const char *path);
+
+/* The length of the name without "-journal" or "-wal". */
+size_t names_without_journal(const char *name);
+
+/* Would a database at this path be replicated? */
+bool names_is_wanted(const char *patterns, const char *path);
+
+/* Is this the name that a dropped database's file gets? Returns where its suffix begins, or NULL. */
+const char *names_set_aside_suffix(const char *name);
+
+/* Is it one of dust's own files, which the program is not shown? The first takes a file name, and makes no system call. */
+bool names_may_be_hidden(const char *name);
+bool names_is_hidden(const char *patterns, const char *path);
+
+/* Has the directory nothing but hidden files? */
+bool names_looks_empty(const char *patterns, const char *dir);
+
+/* The same, if there is at least one. */
+bool names_has_only_hidden(const char *patterns, const char *dir);
+
+/* Is it a regular file, not a member's, that begins as a SQLite database does? This opens and closes it. */
+bool names_is_plain_database(const char *path);
+
+/* Does this rename move a database, replace one, or bring one under the patterns? */
+bool names_rename_matters(const char *patterns, const char *from, const char *to);
+
+/* `out` may be `path`. */
+const char *names_directory_of(const char *path, char out[PATH_SIZE]);
+
+#endif

@@ -1,0 +1,320 @@
+/* open_calls - a program's opens of a database's path that do not come from SQLite, and its calls on their descriptors. */
+#undef _FORTIFY_SOURCE
+#undef _FILE_OFFSET_BITS
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "tools/files/helper.h"
+#include "tools/files/interpose.h"
+#include "tools/files/names.h"
+#include "tools/files/opened.h"
+#include "tools/files/pending.h"
+#include "tools/files/program.h"
+#include "vfs/store/head_facts.h"
+#include "vfs/util/placeholder.h"
+
+#define SQLITE_FLAGS (O_NOFOLLOW | O_CLOEXEC)
+#define NOT_SQLITE_FLAGS (O_WRONLY | O_NONBLOCK | O_TRUNC | O_APPEND | O_NOCTTY | O_EXCL)
+#define NOT_SQLITES O_NOCTTY /* for the view, which now gets an absolute path */
+#define CLONE_FILE 0x40049409UL /* FICLONE */
+#define ALL_BYTES ((size_t)-1)
+
+/* ---- opening ---- */
+
+static bool is_looked_at(const char *path, int flags, void *caller)
+{
+    return (flags & (O_PATH | O_DIRECTORY)) == 0 && program_knows_name(path) && program_enter(caller);
+}
+
+static int fail(int fd, int error)
+{
+    if (fd >= 0) {
+        close(fd);
+    }
+    errno = error;
+    return -1;
+}
+
+/* A file under a new name is written in place. Nothing waits for its note but the cluster, so the open goes on without one. */
+static int open_to_write(const char *file, int flags, int mode)
+{
+    struct pending p = {.token = program.token};
+    bool is_staged = names_is_journal(file) || (names_is_member(file) && !placeholder_exists(file));
+    int fd;
+
+    if (is_staged && !program.has_view) {
+        struct helper_answer answer = helper_ask(HELPER_OVERWRITE, file, NULL, flags);
+
+        if (answer.fd < 0) {
+            return fail(-1, answer.error > 0 ? answer.error : EIO);
+        }
+        fd = answer.fd;
+        fcntl(fd, F_SETFD, (flags & O_CLOEXEC) != 0 ? FD_CLOEXEC : 0);
+    } else if ((fd = open(file, flags | NOT_SQLITES, mode)) >= 0 && !program.has_view) {
+        snprintf(p.path, sizeof p.path, "%s", file);
+        (void)pending_begin(placeholder_exists(file) ? file : program.member, &p, fd);
+    }
+    if (fd >= 0) {
+        opened_for_writing(fd);
+    }
+    return fd;
+}
+
+static int open_to_read(const char *file, int flags, int mode, bool is_stream)
+{
+    int error = program_settle(file), fd;
+
+    if (error == 0 && names_is_deleted(file)) {
+        error = (flags & O_CREAT) != 0 && unlink(DATA_FILE(file, DATA_DELETED)) == 0 ? 0 : ENOENT;
+    }
+    fd = error == 0 ? open(file, flags | NOT_SQLITES, mode) : fail(-1, error);
+    error = fd >= 0 && !placeholder_exists(file) ? opened_for_reading(fd, file, is_stream) : 0;
+    return error == 0 ? fd : fail(fd, error);
+}
+
+/* It may come from a SQLite without dust, which needs the real file. The view takes it for SQLite's. */
+static bool is_like_sqlites(const char *path, const char *file, int flags)
+{
+    struct head_facts facts;
+
+    if ((flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) != SQLITE_FLAGS || path[0] != '/') {
+        return false;
+    }
+    if (!program.has_view && (flags & O_ACCMODE) == O_RDONLY && program_settle(file) == 0 &&
+        head_facts_read(AT_FDCWD, file, &facts) && !facts.is_in_file) {
+        helper_ask(HELPER_CHECKPOINT, file, NULL, 0);
+    }
+    return true;
+}
+
+/* Returns false if the open is an ordinary one. */
+static bool open_database(int dirfd, const char *path, int flags, int mode, bool is_stream, int *fd)
+{
+    int saved = errno;
+    char file[PATH_SIZE];
+    bool is_done = program_resolve(dirfd, path, (flags & (O_NOFOLLOW | O_EXCL)) == 0, file) &&
+                   !is_like_sqlites(path, file, flags);
+
+    if (is_done && pending_is_due(flags) &&
+        (names_is_member(file) || names_is_journal(file) || names_is_wanted(program.patterns, file))) {
+        *fd = open_to_write(file, flags, mode);
+    } else if (is_done && !pending_is_due(flags) && names_is_member(file)) {
+        *fd = open_to_read(file, flags, mode, is_stream);
+    } else {
+        is_done = false;
+    }
+    program_leave(0, is_done && *fd < 0 ? errno : saved);
+    return is_done;
+}
+
+/* The mode is passed on as the register that it came in. watch.c takes the caller from the one after it. */
+#define OPEN(name)                                                                                                     \
+    INTERPOSE(int, name, (const char *path, int flags, int mode, void *caller))                                        \
+    {                                                                                                                  \
+        int fd;                                                                                                        \
+                                                                                                                       \
+        caller = CALLER;                                                                                               \
+        return is_looked_at(path, flags, caller) && open_database(AT_FDCWD, path, flags, mode, false, &fd)             \
+                   ? fd                                                                                                \
+                   : next_##name()(path, flags, mode, caller);                                                         \
+    }
+#define OPEN_AT(name)                                                                                                  \
+    INTERPOSE(int, name, (int dirfd, const char *path, int flags, int mode))                                           \
+    {                                                                                                                  \
+        int fd;                                                                                                        \
+                                                                                                                       \
+        return is_looked_at(path, flags, CALLER) && open_database(dirfd, path, flags, mode, false, &fd)                \
+                   ? fd                                                                                                \
+                   : next_##name()(dirfd, path, flags, mode);                                                          \
+    }
+#define CREATE(name)                                                                                                   \
+    INTERPOSE(int, name, (const char *path, int mode))                                                                 \
+    {                                                                                                                  \
+        int flags = O_WRONLY | O_CREAT | O_TRUNC, fd;                                                                  \
+                                                                                                                       \
+        return is_looked_at(path, flags, CALLER) && open_database(AT_FDCWD, path, flags, mode, false, &fd)             \
+                   ? fd                                                                                                \
+                   : next_##name()(path, mode);                                                                        \
+    }
+/* clang-format off */
+OPEN(open) OPEN(open64) OPEN(__open_2) OPEN(__open64_2)
+OPEN_AT(openat) OPEN_AT(openat64) OPEN_AT(__openat_2) OPEN_AT(__openat64_2)
+CREATE(creat) CREATE(creat64)
+
+static int flags_of(const char *mode)
+/* clang-format on */
+{
+    int flags = mode[0] == 'r' ? O_RDONLY : O_WRONLY | O_CREAT | (mode[0] == 'w' ? O_TRUNC : O_APPEND);
+
+    for (const char *c = mode + 1; *c != '\0' && *c != ','; c++) {
+        flags = *c == '+' ? (flags & ~O_ACCMODE) | O_RDWR : flags | (*c == 'x' ? O_EXCL : *c == 'e' ? O_CLOEXEC : 0);
+    }
+    return flags;
+}
+
+/* The C library reads a stream's descriptor itself. */
+static bool open_stream(const char *path, const char *mode, void *caller, FILE **stream)
+{
+    int flags = mode != NULL && mode[0] != '\0' ? flags_of(mode) : O_PATH, fd;
+
+    if (!is_looked_at(path, flags, caller) || !open_database(AT_FDCWD, path, flags, 0666, true, &fd)) {
+        return false;
+    }
+    *stream = fd >= 0 ? fdopen(fd, pending_is_due(flags) ? mode : "r") : NULL;
+    if (fd >= 0 && *stream == NULL) {
+        fail(fd, errno);
+    }
+    return true;
+}
+
+/* The stream keeps its descriptor's number. */
+static FILE *reopen(FILE *(*next)(const char *, const char *, FILE *), FILE *other, const char *mode, FILE *stream)
+{
+    stream = other != NULL ? next("/dev/null", mode[0] == 'r' ? "r" : "w", stream) : NULL;
+    if (stream != NULL && dup2(fileno(other), fileno(stream)) < 0) {
+        stream = NULL;
+    }
+    if (other != NULL) {
+        fclose(other);
+    }
+    return stream;
+}
+
+#define OPEN_STREAM(name, again)                                                                                       \
+    INTERPOSE(FILE *, name, (const char *path, const char *mode))                                                      \
+    {                                                                                                                  \
+        FILE *stream;                                                                                                  \
+                                                                                                                       \
+        return open_stream(path, mode, CALLER, &stream) ? stream : next_##name()(path, mode);                          \
+    }                                                                                                                  \
+    INTERPOSE(FILE *, again, (const char *path, const char *mode, FILE *stream))                                       \
+    {                                                                                                                  \
+        FILE *other;                                                                                                   \
+                                                                                                                       \
+        return open_stream(path, mode, CALLER, &other) ? reopen(next_##again(), other, mode, stream)                   \
+                                                       : next_##again()(path, mode, stream);                           \
+    }
+OPEN_STREAM(fopen, freopen)
+OPEN_STREAM(fopen64, freopen64)
+
+/* ---- reading ---- */
+
+/* False, with errno, if the read is to fail. */
+static bool may_read(int fd, off_t offset, size_t n, off_t *patch_at)
+{
+    int saved = errno, error;
+    off_t unused;
+
+    if (!opened_has(fd) || !program_enter(NULL)) {
+        return true;
+    }
+    error = opened_before_read(fd, offset, n, patch_at != NULL, patch_at != NULL ? patch_at : &unused);
+    return program_leave(error, error != 0 ? error : saved) == 0;
+}
+
+static ssize_t patch(int fd, void *bytes, ssize_t n, off_t offset)
+{
+    int saved = errno;
+
+    if (offset >= 0 && n > 0 && program_enter(NULL)) {
+        opened_after_read(fd, bytes, (size_t)n, offset);
+        program_leave(0, saved);
+    }
+    return n;
+}
+
+#define READ(name, parameters, arguments, offset)                                                                      \
+    INTERPOSE(ssize_t, name, parameters)                                                                               \
+    {                                                                                                                  \
+        off_t at = -1;                                                                                                 \
+        ssize_t done;                                                                                                  \
+                                                                                                                       \
+        if (!opened_has(fd)) {                                                                                         \
+            return next_##name() arguments;                                                                            \
+        }                                                                                                              \
+        done = may_read(fd, offset, n, &at) ? next_##name() arguments : -1;                                            \
+        return patch(fd, out, done, at);                                                                               \
+    }
+#define READ_ANY(type, failure, name, parameters, arguments, offset)                                                   \
+    INTERPOSE(type, name, parameters)                                                                                  \
+    {                                                                                                                  \
+        return !opened_has(fd) || may_read(fd, offset, ALL_BYTES, NULL) ? next_##name() arguments : (failure);         \
+    }
+#define AT(pointer) ((pointer) != NULL ? *(pointer) : -1)
+
+/* clang-format off */
+READ(read, (int fd, void *out, size_t n), (fd, out, n), -1)
+READ(__read_chk, (int fd, void *out, size_t n, size_t a), (fd, out, n, a), -1)
+READ(pread, (int fd, void *out, size_t n, off_t a), (fd, out, n, a), a)
+READ(pread64, (int fd, void *out, size_t n, off_t a), (fd, out, n, a), a)
+READ_ANY(ssize_t, -1, readv, (int fd, const void *a, int b), (fd, a, b), -1)
+READ_ANY(ssize_t, -1, preadv, (int fd, const void *a, int b, off_t c), (fd, a, b, c), c)
+READ_ANY(ssize_t, -1, preadv64, (int fd, const void *a, int b, off_t c), (fd, a, b, c), c)
+READ_ANY(ssize_t, -1, sendfile, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b))
+READ_ANY(ssize_t, -1, sendfile64, (int a, int fd, off_t *b, size_t c), (a, fd, b, c), AT(b))
+READ_ANY(ssize_t, -1, splice, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a))
+READ_ANY(ssize_t, -1, copy_file_range, (int fd, off_t *a, int b, off_t *c, size_t d, unsigned e), (fd, a, b, c, d, e), AT(a))
+READ_ANY(void *, MAP_FAILED, mmap, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e), e)
+READ_ANY(void *, MAP_FAILED, mmap64, (void *a, size_t b, int c, int d, int fd, off_t e), (a, b, c, d, fd, e), e)
+
+INTERPOSE(int, ioctl, (int fd, unsigned long request, long argument))
+/* clang-format on */
+{
+    return request != CLONE_FILE || may_read((int)argument, 0, ALL_BYTES, NULL) ? next_ioctl()(fd, request, argument) : -1;
+}
+
+INTERPOSE(FILE *, fdopen, (int fd, const char *mode))
+{
+    return may_read(fd, -1, ALL_BYTES, NULL) ? next_fdopen()(fd, mode) : NULL;
+}
+
+/* A shell gives the descriptor to another program, which knows nothing of it. */
+INTERPOSE(int, dup2, (int fd, int other))
+{
+    return may_read(fd, -1, ALL_BYTES, NULL) ? next_dup2()(fd, other) : -1;
+}
+
+INTERPOSE(int, flock, (int fd, int operation))
+{
+    int saved = errno;
+
+    if (opened_has(fd) && program_enter(NULL)) {
+        opened_before_lock(fd);
+        program_leave(0, saved);
+    }
+    return next_flock()(fd, operation);
+}
+
+/* ---- closing ---- */
+
+static int finish(int fd, int (*close_it)(void *ctx), void *ctx)
+{
+    int saved = errno, error = opened_close(fd, close_it, ctx);
+
+    return program_leave(error == 0 ? 0 : -1, error == 0 ? saved : error);
+}
+
+static int close_descriptor(void *fd)
+{
+    return close(*(int *)fd);
+}
+
+static int close_stream(void *stream)
+{
+    return fclose(stream);
+}
+
+INTERPOSE(int, close, (int fd))
+{
+    return opened_has(fd) && program_enter(NULL) ? finish(fd, close_descriptor, &fd) : next_close()(fd);
+}
+
+INTERPOSE(int, fclose, (FILE * stream))
+{
+    int fd = opened_bits != 0 && stream != NULL ? stream->_fileno : -1;
+
+    return opened_has(fd) && program_enter(NULL) ? finish(fd, close_stream, stream) : next_fclose()(stream);
+}

@@ -1,0 +1,317 @@
+#include "tools/files/opened.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "tools/files/helper.h"
+#include "tools/files/names.h"
+#include "tools/files/pending.h"
+#include "tools/files/program.h"
+#include "vfs/format/mark.h"
+#include "vfs/store/head_facts.h"
+
+#define ENTRIES 64
+#define LARGE_BYTES ((uint64_t)64 << 20)
+#define FIRST_BYTES 131072 /* the largest buffer with which a language's library looks at a header */
+
+enum state { FREE, CLAIMED, SNAPSHOT, REAL, WRITING };
+
+static struct entry {
+    _Atomic enum state state;
+    int fd;
+    dev_t device; /* of what the descriptor leads to */
+    ino_t inode;
+    struct stat shown;
+    struct vid version;          /* of a snapshot */
+    uint8_t header[HEADER_SIZE]; /* as it was read from the real file */
+    bool is_locked;
+    char path[PATH_SIZE];
+} entries[ENTRIES];
+
+_Atomic unsigned long long opened_bits;
+
+/* ---- the table ---- */
+
+static bool is_valid(const struct entry *e)
+{
+    struct stat st;
+
+    return fstat(e->fd, &st) == 0 && st.st_dev == e->device && st.st_ino == e->inode;
+}
+
+static struct entry *find(int fd)
+{
+    for (struct entry *e = entries; e < entries + ENTRIES; e++) {
+        if (e->state > CLAIMED && e->fd == fd && is_valid(e)) {
+            return e;
+        }
+    }
+    return NULL;
+}
+
+static unsigned long long bit_of(int fd)
+{
+    return 1ULL << ((unsigned)fd % 64);
+}
+
+/* The bit is cleared first, so that an entry which another thread adds meanwhile keeps it. */
+static void release(struct entry *gone)
+{
+    int fd = gone->fd;
+
+    gone->state = FREE;
+    opened_bits &= ~bit_of(fd);
+    for (const struct entry *e = entries; e < entries + ENTRIES; e++) {
+        opened_bits |= e->state != FREE ? bit_of(e->fd) & bit_of(fd) : 0;
+    }
+}
+
+static struct entry *claim(int fd)
+{
+    for (int pass = 0; pass < 2; pass++) {
+        for (struct entry *e = entries; e < entries + ENTRIES; e++) {
+            enum state state = e->state;
+            bool is_free = state == FREE || (state > CLAIMED && (e->fd == fd || (pass == 1 && !is_valid(e))));
+
+            if (is_free && atomic_compare_exchange_strong(&e->state, &state, CLAIMED)) {
+                e->fd = fd;
+                e->is_locked = false;
+                memset(e->header, 0, sizeof e->header);
+                return e;
+            }
+        }
+    }
+    return NULL;
+}
+
+static void publish(struct entry *e, enum state state)
+{
+    struct stat st = {.st_ino = 0};
+
+    (void)fstat(e->fd, &st);
+    e->device = st.st_dev;
+    e->inode = st.st_ino;
+    e->shown.st_size = state == SNAPSHOT ? st.st_size : e->shown.st_size;
+    e->state = state;
+    opened_bits |= bit_of(e->fd);
+}
+
+/* ---- reading ---- */
+
+/* Puts `other` in the place of `fd`, at the same offset, and closes it. */
+static int replace(int fd, int other)
+{
+    int error = lseek(other, lseek(fd, 0, SEEK_CUR), SEEK_SET) < 0 ||
+                        dup3(other, fd, (fcntl(fd, F_GETFD) & FD_CLOEXEC) != 0 ? O_CLOEXEC : 0) < 0
+                    ? errno
+                    : 0;
+
+    close(other);
+    return error;
+}
+
+static int give_real_file(int fd, const char *path)
+{
+    int other = open(path, O_RDONLY | O_CLOEXEC);
+
+    return other >= 0 ? replace(fd, other) : errno;
+}
+
+static bool is_up_to_date(const char *path)
+{
+    struct head_facts facts;
+
+    return !head_facts_read(AT_FDCWD, path, &facts) || facts.is_in_file;
+}
+
+/* The program has read up to `offset` already. */
+static int take_snapshot(struct entry *e, off_t offset)
+{
+    struct helper_answer answer = helper_ask(HELPER_SNAPSHOT, e->path, NULL, 0);
+    uint8_t header[HEADER_SIZE];
+
+    if (answer.error != 0) {
+        return answer.error;
+    }
+    if (offset != 0 && header_valid(e->header) &&
+        (pread(answer.fd, header, sizeof header, 0) != sizeof header || memcmp(header, e->header, sizeof header) != 0)) {
+        close(answer.fd);
+        return EIO;
+    }
+    answer.error = replace(e->fd, answer.fd);
+    e->version = answer.version;
+    publish(e, answer.error == 0 ? SNAPSHOT : REAL);
+    return answer.error;
+}
+
+int opened_for_reading(int fd, const char *path, bool is_unseen)
+{
+    struct entry *e = claim(fd);
+    int error = 0;
+
+    if (e == NULL) {
+        return EMFILE;
+    }
+    snprintf(e->path, sizeof e->path, "%s", path);
+    (void)fstat(fd, &e->shown);
+    head_facts_adjust(AT_FDCWD, path, &e->shown);
+    if (is_unseen || (uint64_t)e->shown.st_size <= LARGE_BYTES) {
+        error = take_snapshot(e, 0);
+        if (error == 0) {
+            return 0;
+        }
+    } else if (!is_up_to_date(path)) {
+        error = helper_ask(HELPER_CHECKPOINT, path, NULL, 0).error;
+    }
+    error = error == 0 || is_up_to_date(path) ? give_real_file(fd, path) : error;
+    publish(e, REAL);
+    if (error != 0) {
+        release(e);
+    }
+    return error;
+}
+
+static bool has_newer_version(const struct entry *e)
+{
+    struct head_facts facts;
+    struct stat st;
+
+    if (stat(e->path, &st) != 0 || st.st_ino != e->shown.st_ino || names_is_deleted(e->path)) {
+        return false; /* an open file keeps its content when its name goes */
+    }
+    return !head_facts_read(AT_FDCWD, e->path, &facts) || !vid_equal(&facts.version, &e->version);
+}
+
+/* A locked descriptor has to stay the real file. */
+static int prepare_real_read(struct entry *e, off_t offset, size_t n, bool may_patch)
+{
+    bool is_brief = may_patch && offset < FIRST_BYTES && n <= FIRST_BYTES - (size_t)offset;
+    int error = 0;
+
+    if (!e->is_locked && !is_brief) {
+        error = take_snapshot(e, offset);
+    } else if (offset < HEADER_SIZE && !is_up_to_date(e->path)) {
+        error = helper_ask(HELPER_CHECKPOINT, e->path, NULL, 0).error;
+    }
+    if (error != 0 && error != EIO && is_up_to_date(e->path)) {
+        e->is_locked = true; /* it is not tried again for each read */
+        return 0;
+    }
+    return error;
+}
+
+int opened_before_read(int fd, off_t offset, size_t n, bool may_patch, off_t *patch_at)
+{
+    struct entry *e = find(fd);
+    int error;
+
+    *patch_at = -1;
+    if (e == NULL || e->state == WRITING) {
+        return 0;
+    }
+    offset = offset >= 0 ? offset : lseek(fd, 0, SEEK_CUR);
+    if (e->state == SNAPSHOT) {
+        return offset == 0 && has_newer_version(e) ? take_snapshot(e, 0) : 0;
+    }
+    error = prepare_real_read(e, offset, n, may_patch);
+    *patch_at = e->state == REAL && offset < HEADER_SIZE ? offset : -1;
+    return error;
+}
+
+void opened_after_read(int fd, void *bytes, size_t n, off_t offset)
+{
+    struct entry *e = find(fd);
+
+    mark_hide(bytes, (size_t)offset, n);
+    if (e != NULL && offset == 0 && n >= HEADER_SIZE) {
+        memcpy(e->header, bytes, HEADER_SIZE);
+    }
+}
+
+void opened_before_lock(int fd)
+{
+    struct entry *e = find(fd);
+
+    if (e != NULL && e->state == SNAPSHOT && give_real_file(fd, e->path) == 0) {
+        publish(e, REAL);
+    }
+    if (e != NULL && !e->is_locked && e->state == REAL) {
+        e->is_locked = true;
+        if (!is_up_to_date(e->path)) {
+            helper_ask(HELPER_CHECKPOINT, e->path, NULL, 0);
+        }
+    }
+}
+
+void opened_describe(int fd, struct stat *st)
+{
+    struct entry *e = find(fd);
+
+    if (e == NULL || e->state == WRITING) {
+        return;
+    }
+    if (e->state == REAL) {
+        e->shown.st_size = st->st_size;
+        *st = e->shown;
+        head_facts_adjust(AT_FDCWD, e->path, st);
+        st->st_mtim = e->shown.st_mtim;
+        return;
+    }
+    if (lseek(fd, 0, SEEK_CUR) == 0 && has_newer_version(e)) {
+        (void)take_snapshot(e, 0); /* the read reports a failure */
+    }
+    *st = e->shown;
+    st->st_blocks = (st->st_size + 511) / 512;
+}
+
+/* ---- writing ---- */
+
+void opened_for_writing(int fd)
+{
+    struct entry *e = claim(fd);
+
+    if (e != NULL) { /* otherwise it is settled as a file whose close was not seen */
+        publish(e, WRITING);
+    }
+}
+
+/* `witness` leads to the file, without keeping it open for writing. */
+static int settle(int witness, const char *file)
+{
+    char note[PENDING_NAME_SIZE];
+    struct stat st;
+    int error = 0;
+
+    if (names_is_internal(file) || names_is_plain_database(file)) {
+        error = helper_ask(HELPER_CLOSED, file, NULL, 0).error;
+    } else if (program.member != NULL && !pending_is_held(file) &&
+               unlink(pending_name(program.member, file, "", note)) == 0) {
+        rmdir(names_directory_of(note, note));
+    }
+    return error == 0 && fstat(witness, &st) == 0 && st.st_nlink == 0 && (st.st_mode & 07777) == 0 ? EIO : error;
+}
+
+int opened_close(int fd, int (*close_it)(void *ctx), void *ctx)
+{
+    struct entry *e = find(fd);
+    char link[32], file[PATH_SIZE];
+    int witness = -1, error;
+
+    if (e != NULL && e->state == WRITING && program_path_of(fd, file)) {
+        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+        witness = open(link, O_PATH | O_CLOEXEC);
+    }
+    if (e != NULL) {
+        release(e);
+    }
+    error = close_it(ctx) == 0 ? 0 : errno;
+    if (witness >= 0) {
+        int settled = settle(witness, file);
+
+        error = error != 0 ? error : settled;
+        close(witness);
+    }
+    return error;
+}

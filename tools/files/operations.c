@@ -1,0 +1,267 @@
+#include "tools/files/operations.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "raft/identity/database_name.h"
+#include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
+#include "tools/files/cluster.h"
+#include "tools/files/content.h"
+#include "tools/files/names.h"
+#include "tools/files/overwrite.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
+#include "vfs/util/placeholder.h"
+
+#define SET_ASIDE_MAX 1000000U
+
+static bool exists(const char *path)
+{
+    struct stat st;
+
+    return lstat(path, &st) == 0;
+}
+
+static bool is_first(const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    return strcmp(first_database(path, first), path) == 0;
+}
+
+/* The member may have rights that the caller lacks. */
+static int check_directory(const char *path)
+{
+    char dir[PATH_SIZE];
+
+    return faccessat(AT_FDCWD, names_directory_of(path, dir), W_OK | X_OK, AT_EACCESS) == 0 ? 0 : errno;
+}
+
+/* ---- deleting ---- */
+
+static int empty_first(const struct file_rules *rules, const char *path)
+{
+    int error = content_replace(rules, path, NULL, NULL);
+    int fd = error == 0 ? ownership_open(DATA_FILE(path, DATA_DELETED), O_WRONLY | O_CREAT | O_CLOEXEC) : -1;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return error;
+}
+
+/* Its content is set aside on this machine. Only the archive can bring it back on the others. */
+static int delete_first(const struct file_rules *rules, const char *path)
+{
+    char aside[DATA_PATH_SIZE];
+    int error = cluster_confirm(rules, path);
+
+    snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "0", path);
+    for (unsigned i = 2; exists(aside) && i < SET_ASIDE_MAX; i++) {
+        snprintf(aside, sizeof aside, "%s" DROPPED_SUFFIX "0.%u", path, i);
+    }
+    error = error == 0 ? content_export(rules, path, aside) : error;
+    return error == 0 ? empty_first(rules, path) : error;
+}
+
+/* dust's own files stay, and a program that clears a folder is not told so. */
+int files_unlink(const struct file_rules *rules, const char *path)
+{
+    int error;
+
+    if (names_is_internal(path) || (is_directory_member(path) && names_is_hidden(NULL, path))) {
+        return 0;
+    }
+    if (names_is_journal(path)) {
+        return path[names_without_journal(path) + 1] == 'j' ? ENOENT : FILES_PASS;
+    }
+    error = names_is_member(path) ? overwrite_settle_for(rules, path) : FILES_PASS;
+    if (error != 0 || placeholder_exists(path)) {
+        return error != 0 ? error : FILES_PASS;
+    }
+    if (!exists(path) || names_is_deleted(path)) {
+        return ENOENT;
+    }
+    error = check_directory(path);
+    return error != 0 ? error : is_first(path) ? delete_first(rules, path) : cluster_drop(rules, path);
+}
+
+int files_truncate(const struct file_rules *rules, const char *path, int64_t size)
+{
+    int error = names_is_member(path) && !placeholder_exists(path) ? overwrite_settle_for(rules, path) : FILES_PASS;
+
+    if (error != 0 || names_is_deleted(path)) {
+        return error != 0 ? error : ENOENT;
+    }
+    if (size != 0) {
+        complain(EXIT_OK, "cannot truncate %s to %lld bytes, because it is a replicated database. Use VACUUM", path,
+            (long long)size);
+        return EPERM;
+    }
+    return faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0 ? content_replace(rules, path, NULL, NULL) : errno;
+}
+
+/* A file system without hard links gives the same error, so programs have another way. */
+int files_link(const struct file_rules *rules, const char *from, const char *to)
+{
+    if (!names_rename_matters(rules->patterns, from, to)) {
+        return FILES_PASS;
+    }
+    if (exists(to) && !names_is_deleted(to)) {
+        return EEXIST;
+    }
+    complain(EXIT_OK, "cannot link %s to %s, because a replicated database has only one name. Copy or rename the file",
+        to, from);
+    return EPERM;
+}
+
+/* ---- renaming ---- */
+
+static int move(const char *from, const char *to)
+{
+    return rename(from, to) == 0 ? 0 : errno;
+}
+
+/* After its content has gone elsewhere. */
+static int give_up(const struct file_rules *rules, const char *path)
+{
+    return is_first(path) ? empty_first(rules, path) : cluster_drop(rules, path);
+}
+
+/* A name beside `to` that no pattern makes a database of. */
+static const char *spare_name(const char *to, char out[DATA_PATH_SIZE])
+{
+    snprintf(out, DATA_PATH_SIZE, "%s" FILES_SPARE_SUFFIX, to);
+    unlink(out);
+    return out;
+}
+
+/* A plain file at the name of a placeholder would be in the way of the member's file. */
+static int put_back(const struct file_rules *rules, const char *file, const char *to)
+{
+    char spare[DATA_PATH_SIZE];
+    bool has_moved = placeholder_exists(to) && move(to, spare_name(to, spare)) == 0;
+    int error = content_replace(rules, to, file, NULL);
+
+    if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
+        unlink(spare);
+    }
+    return error;
+}
+
+static int bring_in(const struct file_rules *rules, const char *file, const char *to)
+{
+    char why[CONTENT_FINDING_SIZE];
+    int error;
+
+    if (names_is_member(to)) {
+        error = put_back(rules, file, to);
+        return error == 0 && unlink(file) != 0 ? errno : error;
+    }
+    if (!content_is_sound(file, why)) {
+        return move(file, to);
+    }
+    error = cluster_confirm(rules, to);
+    error = error == 0 ? move(file, to) : error;
+    if (error == 0 && (error = cluster_import(rules, to)) != 0 && !is_member(to)) {
+        move(to, file);
+    }
+    return error;
+}
+
+static bool is_replicated(const struct file_rules *rules, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    return names_is_member(path) || names_is_wanted(rules->patterns, path) ||
+           (rules->patterns == NULL && directory_member_above(path, first));
+}
+
+static int rename_by_copy(const struct file_rules *rules, const char *from, const char *to)
+{
+    char spare[DATA_PATH_SIZE];
+    int error = cluster_confirm(rules, from);
+
+    error = error == 0 ? content_export(rules, from, spare_name(to, spare)) : error;
+    if (error != 0) {
+        return error;
+    }
+    if (is_replicated(rules, to)) {
+        error = bring_in(rules, spare, to);
+        unlink(spare);
+        return error == 0 ? give_up(rules, from) : error;
+    }
+    error = give_up(rules, from);
+    if (error != 0) { /* the copy is kept, in case the deletion still takes effect */
+        complain(EXIT_OK, "a copy of %s is left as %s", from, spare);
+    }
+    return error == 0 ? move(spare, to) : error;
+}
+
+static int rename_in_cluster(const struct file_rules *rules, const char *from, const char *to)
+{
+    char first[REAL_PATH_SIZE], spare[DATA_PATH_SIZE];
+    bool has_moved = move(to, spare_name(to, spare)) == 0;
+    int error = cluster_rename(rules, first_database(from, first), from, to);
+
+    if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
+        unlink(spare);
+    }
+    return error;
+}
+
+static int rename_file(const struct file_rules *rules, const char *from, const char *to)
+{
+    if (!names_is_member(from) || placeholder_exists(from)) {
+        return names_is_member(to) || (names_is_wanted(rules->patterns, to) && names_is_plain_database(from))
+                   ? bring_in(rules, from, to)
+                   : FILES_PASS;
+    }
+    return !is_first(from) && !names_is_member(to) && is_replicated(rules, to) ? rename_in_cluster(rules, from, to)
+                                                                               : rename_by_copy(rules, from, to);
+}
+
+/* What the kernel would refuse. */
+static int check_rename(const char *from, const char *to, unsigned flags)
+{
+    struct stat source, target;
+    bool has_target = lstat(to, &target) == 0 && !names_is_deleted(to);
+    int error = lstat(from, &source) != 0 || names_is_deleted(from) ? ENOENT : check_directory(from);
+
+    error = error == 0 ? check_directory(to) : error;
+    if (error != 0 || (flags & ~(unsigned)RENAME_NOREPLACE) != 0 || !has_target) {
+        return error != 0 ? error : (flags & ~(unsigned)RENAME_NOREPLACE) != 0 ? EINVAL : 0;
+    }
+    if (flags != 0) {
+        return EEXIST;
+    }
+    return S_ISDIR(source.st_mode) == S_ISDIR(target.st_mode) ? 0 : S_ISDIR(source.st_mode) ? ENOTDIR : EISDIR;
+}
+
+int files_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags)
+{
+    struct stat st;
+    int error = overwrite_settle_for(rules, from);
+
+    if (error != 0 || !names_rename_matters(rules->patterns, from, to)) {
+        return error != 0 ? error : FILES_PASS;
+    }
+    if (names_is_journal(to) || names_is_journal(from)) {
+        return names_is_journal(from) ? ENOENT : (complain(EXIT_OK, NO_JOURNAL_BESIDE, to), EPERM);
+    }
+    if (names_is_internal(from) || names_is_internal(to) || is_directory_member(from) || is_directory_member(to)) {
+        complain(EXIT_OK, "cannot rename %s to %s, because dust is using that. Stop the member first", from, to);
+        return EBUSY;
+    }
+    error = check_rename(from, to, flags);
+    if (error != 0 || strcmp(from, to) == 0) {
+        return error;
+    }
+    return lstat(from, &st) == 0 && S_ISDIR(st.st_mode) ? files_rename_directory(rules, from, to)
+                                                        : rename_file(rules, from, to);
+}

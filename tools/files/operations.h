@@ -1,0 +1,38 @@
+/* operations - gives a program's calls on a database's file their effect on the whole cluster. The view calls these functions
+ * directly, and the libraries in the program through helper.h.
+ *
+ * Paths are absolute, and their directories have no symbolic links. Each function returns 0, an errno value for the program, or
+ * FILES_PASS if the call is an ordinary one that the kernel is to carry out. The reason for a failure goes to stderr.
+ *
+ * Invariants
+ *   - A call succeeds only after a majority has its effect, and only while the program holds its named lock.
+ *   - Content is given up last: the copy or the import comes before the drop, and a dropped database's file is set aside.
+ *
+ * Failure cases
+ *   - There is no majority, or the lock is lost: the call fails with EIO before anything is changed.
+ *   - The majority is lost during the call: it fails with EIO, and may take effect later, as a commit may.
+ *   - A rename that takes two steps fails at the second: both names have the content, and the call fails.
+ *   - The file that is put back is not a sound database: the call fails with EINVAL, and nothing is changed.
+ *
+ * Any thread. They block. */
+#ifndef DUST_TOOLS_FILES_OPERATIONS_H
+#define DUST_TOOLS_FILES_OPERATIONS_H
+
+#include "tools/files/rules.h"
+
+int files_unlink(const struct file_rules *rules, const char *path);
+
+/* `flags` are those of renameat2. */
+int files_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags);
+
+int files_link(const struct file_rules *rules, const char *from, const char *to);
+int files_truncate(const struct file_rules *rules, const char *path, int64_t size);
+
+/* ---- directories.c ---- */
+
+int files_rmdir(const struct file_rules *rules, const char *dir);
+
+/* For files_rename. */
+int files_rename_directory(const struct file_rules *rules, const char *from, const char *to);
+
+#endif

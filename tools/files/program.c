@@ -1,0 +1,214 @@
+#include "tools/files/program.h"
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/common/local_files.h"
+#include "tools/files/helper.h"
+#include "tools/files/names.h"
+#include "tools/files/pending.h"
+#include "vfs/file/fencing.h"
+#include "vfs/util/patterns.h"
+
+#define CALLERS 128U
+
+struct program_facts program;
+
+/* Defined by the library that serves the view. */
+extern const bool program_has_view __attribute__((weak, visibility("hidden")));
+
+static _Thread_local bool is_inside __attribute__((tls_model("initial-exec")));
+
+/* dladdr() takes microseconds. The lowest bit is its verdict. */
+static _Atomic uintptr_t callers[CALLERS];
+
+static bool begins_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+static const char *value_of(const char *name)
+{
+    for (char **entry = program.environment; *entry != NULL; entry++) {
+        if (begins_with(*entry, name) && (*entry)[strlen(name)] == '=') {
+            return *entry + strlen(name) + 1;
+        }
+    }
+    return NULL;
+}
+
+static bool copy_environment(void)
+{
+    size_t n = 0;
+
+    while (environ[n] != NULL) {
+        n++;
+    }
+    program.environment = (char **)calloc(n + 1, sizeof(char *));
+    n = 0;
+    for (char **entry = environ; program.environment != NULL && *entry != NULL; entry++) {
+        if (begins_with(*entry, "DUST_") || begins_with(*entry, "LIBDUST_") || begins_with(*entry, "HOME=") ||
+            begins_with(*entry, "LD_LIBRARY_PATH=")) {
+            n += (program.environment[n] = strdup(*entry)) != NULL;
+        }
+    }
+    return program.environment != NULL;
+}
+
+__attribute__((constructor)) static void read_environment(void)
+{
+    static char member[PATH_SIZE];
+    int saved = errno;
+    char dir[PATH_SIZE];
+    const char *text;
+    struct stat st;
+
+    if (getenv(HELPER_VARIABLE) == NULL || strcmp(program_invocation_short_name, "dust") == 0 ||
+        strcmp(program_invocation_short_name, "dust-with-sqlite") == 0 || !copy_environment()) {
+        return;
+    }
+    program.patterns = value_of("DUST_DB");
+    program.has_view = &program_has_view != NULL;
+    text = value_of(FENCING_VARIABLE);
+    program.token = text != NULL ? strtoull(text, NULL, 10) : 0;
+    text = value_of(LOCAL_FILES_VARIABLE);
+    if (text != NULL && strlen(text) <= DATABASE_PATH_MAX) { /* a directory member may be a link to the first database */
+        program.member = lstat(text, &st) == 0 && S_ISLNK(st.st_mode) && path_resolve(text, member) ? member : text;
+    }
+    if (program.member != NULL && stat(names_directory_of(program.member, dir), &st) == 0) {
+        program.device = st.st_dev;
+        program.folder = st.st_ino;
+    }
+    program.command = value_of(HELPER_VARIABLE);
+    errno = saved;
+}
+
+bool program_knows_name(const char *path)
+{
+    const char *file = program.command != NULL && path != NULL && !is_inside ? patterns_file_name(path) : "";
+    size_t n = names_without_journal(file);
+    char name[NAME_MAX + 1];
+
+    if (n == 0 || n > NAME_MAX) {
+        return false;
+    }
+    memcpy(name, file, n);
+    name[n] = '\0';
+    return (program.member != NULL && strcmp(name, patterns_file_name(program.member)) == 0) ||
+           (program.patterns != NULL && patterns_match_name(program.patterns, name));
+}
+
+static bool is_dust_or_sqlite(void *caller)
+{
+    uintptr_t key = (uintptr_t)caller << 1;
+    _Atomic uintptr_t *known = &callers[(key >> 1 ^ key >> 8) % CALLERS];
+    uintptr_t entry = atomic_load_explicit(known, memory_order_relaxed);
+    Dl_info info;
+
+    if ((entry & ~(uintptr_t)1) != key) {
+        const char *name = dladdr(caller, &info) != 0 && info.dli_fname != NULL ? patterns_file_name(info.dli_fname) : "";
+
+        entry = key | (begins_with(name, "libdust") || begins_with(name, "libsqlite3."));
+        atomic_store_explicit(known, entry, memory_order_relaxed);
+    }
+    return (entry & 1) != 0;
+}
+
+bool program_enter(void *caller)
+{
+    if (program.command == NULL || is_inside || (caller != NULL && is_dust_or_sqlite(caller))) {
+        return false;
+    }
+    is_inside = true;
+    return true;
+}
+
+int program_leave(int result, int error)
+{
+    is_inside = false;
+    errno = error;
+    return result;
+}
+
+bool program_path_of(int fd, char out[PATH_SIZE])
+{
+    char link[32];
+    ssize_t n;
+
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    n = fd == AT_FDCWD ? (getcwd(out, PATH_SIZE) != NULL ? (ssize_t)strlen(out) : -1) : readlink(link, out, PATH_SIZE);
+    if (n <= 0 || n >= PATH_SIZE || out[0] != '/') {
+        return false;
+    }
+    out[n] = '\0';
+    return true;
+}
+
+bool program_resolve(int dirfd, const char *path, bool follows, char out[PATH_SIZE])
+{
+    char name[NAME_MAX + 1];
+    size_t n, len = strlen(path);
+    bool has_directory;
+
+    while (len > 1 && path[len - 1] == '/') {
+        len--;
+    }
+    has_directory = memchr(path, '/', len) != NULL;
+    out[0] = '\0';
+    if (len == 0 || (path[0] != '/' && !program_path_of(dirfd, out))) {
+        return false;
+    }
+    n = strcmp(out, "/") == 0 ? 0 : strlen(out);
+    if (n + len >= DATABASE_PATH_MAX) {
+        return false;
+    }
+    snprintf(out + n, PATH_SIZE - n, "%s%.*s", path[0] != '/' ? "/" : "", (int)len, path);
+    if (follows && path_resolve(out, out)) {
+        return strlen(out) <= DATABASE_PATH_MAX;
+    }
+    if (snprintf(name, sizeof name, "%s", patterns_file_name(out)) > NAME_MAX || strcmp(name, ".") == 0 ||
+        strcmp(name, "..") == 0) {
+        return false;
+    }
+    if (!has_directory) {
+        return true;
+    }
+    if (!path_resolve(names_directory_of(out, out), out)) {
+        return false;
+    }
+    n = strcmp(out, "/") == 0 ? 0 : strlen(out);
+    return n + (size_t)snprintf(out + n, PATH_SIZE - n, "/%s", name) <= DATABASE_PATH_MAX;
+}
+
+int program_settle(const char *path)
+{
+    const char *first = program.member != NULL ? program.member : path;
+
+    return pending_has_replacement(first) ? helper_ask(HELPER_SETTLE, first, NULL, 0).error : 0;
+}
+
+int program_settle_for_sqlite(void)
+{
+    int saved = errno;
+
+    return program_enter(NULL) ? program_leave(program_settle(NULL), saved) : 0;
+}
+
+void program_settle_at_exit(void)
+{
+    int saved = errno;
+
+    if (program.member != NULL && program_enter(NULL)) {
+        if (access(DATA_FILE(program.member, DATA_WRITES), F_OK) == 0) {
+            helper_ask(HELPER_SETTLE, program.member, NULL, 0);
+        }
+        program_leave(0, saved);
+    }
+}

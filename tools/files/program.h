@@ -1,0 +1,47 @@
+/* program - what the libraries in a program know of `dust run`, and which of the program's calls they look at. It is read from the
+ * environment at the start, because servers such as PHP-FPM empty that later. Any thread. */
+#ifndef DUST_TOOLS_FILES_PROGRAM_H
+#define DUST_TOOLS_FILES_PROGRAM_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+#include "vfs/util/path.h"
+
+struct program_facts {
+    const char *command;  /* NULL: no call is looked at, as in dust's own processes */
+    const char *patterns; /* may be NULL */
+    const char *member;   /* its first database; may be NULL */
+    char **environment;   /* for the helper */
+    uint64_t token;
+    bool has_view; /* then the view sees the calls that change a file */
+    dev_t device;  /* of the member's directory */
+    ino_t folder;
+};
+
+extern struct program_facts program;
+
+/* A cheap test: may this be the path of a database, or of its journal? */
+bool program_knows_name(const char *path);
+
+/* Begins to look at a call that returns to `caller`. False if it comes from dust or from SQLite, or while another is looked at. */
+bool program_enter(void *caller);
+
+/* Ends that, and returns `result`. It sets errno to `error`. */
+int program_leave(int result, int error);
+
+/* Makes the path absolute, and resolves the links in its directories. With `follows`, also one at its end. */
+bool program_resolve(int dirfd, const char *path, bool follows, char out[PATH_SIZE]);
+
+/* The path that a descriptor was opened by. */
+bool program_path_of(int fd, char out[PATH_SIZE]);
+
+/* Before a database is used: has a content that was written over one go to the cluster. Returns 0 or an errno value. */
+int program_settle(const char *path);
+
+/* The same for an open through SQLite, and for every file at the end of the program. */
+int program_settle_for_sqlite(void);
+void program_settle_at_exit(void);
+
+#endif

@@ -1,0 +1,21 @@
+/* rules - what `dust run` was told about the program's databases. */
+#ifndef DUST_TOOLS_FILES_RULES_H
+#define DUST_TOOLS_FILES_RULES_H
+
+#include <stdint.h>
+
+#define FILES_PASS (-1)
+#define FILES_SPARE_SUFFIX "-restoring.partial" /* for a file on its way. No database can have such a name */
+
+#define NO_JOURNAL_BESIDE                                                                                              \
+    "cannot create %s, because a replicated database takes no journal or WAL from elsewhere. Open the backup once with " \
+    "SQLite, which merges the two files, and put back only the database"
+
+struct file_rules {
+    const char *patterns;    /* DUST_DB; may be NULL */
+    const char *member;      /* the real path of the planned member's first database; may be NULL */
+    const char *locked_path; /* changes to its member need `token`; may be NULL */
+    uint64_t token;
+};
+
+#endif

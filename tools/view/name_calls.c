@@ -1,0 +1,151 @@
+#include "tools/view/name_calls.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "raft/identity/database_name.h"
+#include "tools/files/names.h"
+#include "tools/files/operations.h"
+#include "tools/view/path_calls.h"
+#include "tools/view/rights.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/patterns.h"
+
+/* Returns 0, or the answer to the call. A caller that cannot be inspected is left to the kernel. */
+static int64_t read_path(struct shown_list *list, const struct caller *c, struct given_path given, char out[PATH_MAX])
+{
+    const char *name;
+    int64_t answer;
+
+    if (!caller_read_text(c, given.address, out)) {
+        return ANSWER_PASS;
+    }
+    for (size_t n = strlen(out); n > 1 && out[n - 1] == '/'; n--) {
+        out[n - 1] = '\0';
+    }
+    name = patterns_file_name(out);
+    if (name[0] == '\0' || strcmp(name, ".") == 0 || strcmp(name, "..") == 0) {
+        return ANSWER_PASS;
+    }
+    answer = path_resolve_for(list, c, given.dirfd, out);
+    return answer == 0 && strlen(out) > DATABASE_PATH_MAX ? ANSWER_PASS : answer;
+}
+
+/* The libraries in the program remove these themselves. */
+static bool is_note(const char *path)
+{
+    const char *name = patterns_file_name(path);
+
+    return strcmp(name, DATA_DELETED) == 0 || strcmp(name, DATA_FOLDER_DELETED) == 0 ||
+           strstr(path, DATA_SUFFIX "/" DATA_WRITES) != NULL;
+}
+
+/* A program that has loaded dust makes the library's calls too. Only as the host does that touch a database's own name. */
+static bool is_dusts_own(const struct shown_list *list, const struct caller *c, const char *path)
+{
+    return caller_has_dust(c) && (names_is_internal(path) || names_is_journal(path) || caller_is_command(c) ||
+                                     list->settings.host_of(path) == caller_process(c));
+}
+
+static int64_t answer_of(int error)
+{
+    return error == FILES_PASS ? ANSWER_PASS : -error;
+}
+
+/* dust reads and writes the file for the caller, so the caller has to be allowed that too. */
+static bool may_change(const struct caller *c, const char *path)
+{
+    struct stat st;
+
+    return caller_may_change_directory(c, path) && (lstat(path, &st) != 0 || caller_may_write(c, path, false));
+}
+
+int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct given_path path)
+{
+    char text[PATH_MAX];
+    int64_t answer = read_path(list, c, path, text);
+
+    if (answer != 0) {
+        return answer;
+    }
+    if (!names_is_member(text) && !is_directory_member(text) && (!names_is_internal(text) || is_note(text))) {
+        return path_unlink_part(list, c, text);
+    }
+    if (is_dusts_own(list, c, text)) {
+        return ANSWER_PASS;
+    }
+    if (names_is_database(text) && !is_directory_member(text) && !may_change(c, text)) {
+        return -EACCES;
+    }
+    shown_forget(list, text);
+    return answer_of(files_unlink(&list->settings.rules, text));
+}
+
+int64_t name_call_rmdir(struct shown_list *list, const struct caller *c, struct given_path path)
+{
+    char text[PATH_MAX];
+    int64_t answer = read_path(list, c, path, text);
+
+    if (answer != 0) {
+        return answer;
+    }
+    if ((names_is_internal(text) ? is_note(text) : !names_has_only_hidden(list->settings.rules.patterns, text)) ||
+        (caller_has_dust(c) && (names_is_internal(text) || caller_is_command(c))) || !may_change(c, text)) {
+        return ANSWER_PASS;
+    }
+    return answer_of(files_rmdir(&list->settings.rules, text));
+}
+
+int64_t name_call_truncate(struct shown_list *list, const struct caller *c, struct given_path path, int64_t size)
+{
+    char text[PATH_MAX];
+    int64_t answer = read_path(list, c, path, text);
+
+    if (answer != 0 || !names_is_member(text) || is_dusts_own(list, c, text)) {
+        return answer != 0 ? answer : ANSWER_PASS;
+    }
+    return caller_may_write(c, text, false) ? answer_of(files_truncate(&list->settings.rules, text, size)) : -EACCES;
+}
+
+/* Returns 0 if the call is about a database, and otherwise its answer. */
+static int64_t read_both(struct shown_list *list, const struct caller *c, struct given_path given_from,
+    struct given_path given_to, char from[PATH_MAX], char to[PATH_MAX])
+{
+    int64_t answer = read_path(list, c, given_to, to);
+
+    if (answer == 0) {
+        path_note_if_local(list, to);
+        answer = read_path(list, c, given_from, from);
+    }
+    if (answer != 0) {
+        return answer;
+    }
+    if (!names_rename_matters(list->settings.rules.patterns, from, to) || is_dusts_own(list, c, from) ||
+        is_dusts_own(list, c, to)) {
+        return ANSWER_PASS;
+    }
+    return may_change(c, from) && may_change(c, to) ? 0 : -EACCES;
+}
+
+int64_t name_call_link(struct shown_list *list, const struct caller *c, struct given_path from, struct given_path to)
+{
+    char old[PATH_MAX], new[PATH_MAX];
+    int64_t answer = read_both(list, c, from, to, old, new);
+
+    return answer != 0 ? answer : answer_of(files_link(&list->settings.rules, old, new));
+}
+
+int64_t name_call_rename(
+    struct shown_list *list, const struct caller *c, struct given_path from, struct given_path to, unsigned flags)
+{
+    char old[PATH_MAX], new[PATH_MAX];
+    int64_t answer = read_both(list, c, from, to, old, new);
+
+    if (answer != 0) {
+        return answer;
+    }
+    shown_forget(list, old);
+    shown_forget(list, new);
+    return answer_of(files_rename(&list->settings.rules, old, new, flags));
+}

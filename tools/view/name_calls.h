@@ -1,0 +1,21 @@
+/* name_calls - the program's calls that remove or change the name of a file. Those about a database go to tools/files, after a
+ * check that the caller's own user could make them. Results are answers (caller.h). Any thread. */
+#ifndef DUST_TOOLS_VIEW_NAME_CALLS_H
+#define DUST_TOOLS_VIEW_NAME_CALLS_H
+
+#include "tools/view/shown.h"
+
+/* A path as the caller gave it. */
+struct given_path {
+    int dirfd;
+    uint64_t address;
+};
+
+int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct given_path path);
+int64_t name_call_rmdir(struct shown_list *list, const struct caller *c, struct given_path path);
+int64_t name_call_truncate(struct shown_list *list, const struct caller *c, struct given_path path, int64_t size);
+int64_t name_call_link(struct shown_list *list, const struct caller *c, struct given_path from, struct given_path to);
+int64_t name_call_rename(
+    struct shown_list *list, const struct caller *c, struct given_path from, struct given_path to, unsigned flags);
+
+#endif

@@ -1,0 +1,24 @@
+/* head_facts - what the file of a page store says of its database's newest version, for a process that is not attached to it. It
+ * takes no lock and allocates nothing. `path` and `dirfd` name the database, as for openat. Any thread. */
+#ifndef DUST_VFS_STORE_HEAD_FACTS_H
+#define DUST_VFS_STORE_HEAD_FACTS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/stat.h>
+
+#include "vfs/format/vid.h"
+
+struct head_facts {
+    struct vid version;
+    uint32_t page_size, n_pages;
+    bool is_in_file; /* the database's own file has that version */
+};
+
+/* False: the database has no page store, because it is asleep or its member has stopped. Its file is complete then. */
+bool head_facts_read(int dirfd, const char *path, struct head_facts *out);
+
+/* Gives the result of stat() the newest version's size, and the present time if the file lacks that version. */
+void head_facts_adjust(int dirfd, const char *path, struct stat *st);
+
+#endif
