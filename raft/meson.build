@@ -36,6 +36,7 @@ dustraft_sources = files(
   'storage/spill.c',
   'storage/storage.c',
   'storage/termfile.c',
+  'storage/trace_file.c',
 
   'net/bundle.c',
   'net/bypass.c',
@@ -86,12 +87,14 @@ dustraft_sources = files(
   'replication/outcome_ring.c',
   'replication/proposer.c',
   'replication/read_index.c',
+  'replication/renames.c',
   'replication/replicate.c',
   'replication/retention.c',
   'replication/shared_log.c',
   'replication/span.c',
   'replication/submit.c',
   'replication/throttle.c',
+  'replication/traces.c',
   'replication/unchanged.c',
 
   'transfer/installer.c',
@@ -134,10 +137,13 @@ dustraft_sources = files(
 
   'databases/import.c',
   'databases/member_wait.c',
+  'databases/old_directory.c',
   'databases/placement.c',
+  'databases/rename_check.c',
   'databases/replica_parts.c',
   'databases/requests.c',
   'databases/task.c',
+  'databases/trace_work.c',
   'databases/viewers.c',
   'databases/waking.c',
 
@@ -151,6 +157,7 @@ dustraft_sources = files(
   'node/loop.c',
   'node/node.c',
   'node/parts.c',
+  'node/rename_calls.c',
   'node/restart.c',
   'node/salvage.c',
 )

@@ -2,10 +2,13 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "ext/member/added.h"
+#include "raft/databases/placement.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
+#include "raft/node/rename_calls.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
 
@@ -91,7 +94,7 @@ void databases_add_status(struct hosted *h, struct rows *r)
     node_databases_free(list, n);
 }
 
-int databases_drop(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+static int drop(struct hosted *h, const struct cell *args, uint64_t token, struct rows *out, struct err *e)
 {
     struct root root;
     uint64_t id = 0;
@@ -106,11 +109,87 @@ int databases_drop(struct hosted *h, const struct cell *args, struct rows *out, 
             "or run dust_leave() on every member",
             root.first);
     }
-    rv = rv == DUST_OK ? node_drop_database(h->node, args[0].text, h->db->options.timeout_ms, &id, e) : rv;
+    rv = rv == DUST_OK ? node_drop_database(h->node, args[0].text, token, h->db->options.timeout_ms, &id, e) : rv;
     if (rv == DUST_OK) {
         cell_int(row_new(out), id);
     }
     return rv;
+}
+
+/* A file that is no database of this member would keep the renamed one from its place here. */
+static int check_target(struct hosted *h, const char *to, struct err *e)
+{
+    char path[PATH_SIZE + DATABASE_NAME_MAX + 8] = "";
+    struct root root;
+    struct stat st;
+
+    if (database_name_check(to, strlen(to), NULL) != DUST_OK || root_load(h->db->path, &root, NULL) != DUST_OK ||
+        strcmp(to, root.first) == 0) {
+        return DUST_OK; /* the rename says why it fails */
+    }
+    snprintf(path, sizeof path - 1, "%s/%s", root.dir, to);
+    if (lstat(path, &st) != 0 || S_ISDIR(st.st_mode) || label_exists(path) ||
+        (S_ISREG(st.st_mode) && placement_is_free(h->db->base, path))) {
+        return DUST_OK;
+    }
+    return err_set(
+        e, DUST_REFUSED, "nothing was renamed, because %s exists. Move it away, or choose another name", path);
+}
+
+static int rename_all(struct hosted *h, const struct cell *args, uint64_t token, struct rows *out, struct err *e)
+{
+    const struct rename_request request = {
+        .from = args[0].text, .to = args[1].text, .token = token, .timeout_ms = h->db->options.timeout_ms};
+    unsigned count = 0;
+    int rv;
+
+    if (args[0].type != CELL_TEXT || args[1].type != CELL_TEXT) {
+        return err_set(e, DUST_MISUSE,
+            "dust_rename(from, to): expected the name of a database or directory (see dust_databases), and a new one");
+    }
+    rv = check_target(h, request.to, e);
+    if (rv == DUST_OK) {
+        rv = node_rename_databases(h->node, &request, &count, e);
+    }
+    if (rv == DUST_OK) {
+        cell_int(row_new(out), count);
+    }
+    return rv == DUST_EXISTS ? e->code = DUST_REFUSED : rv; /* call_member has its own use for that code */
+}
+
+int databases_drop(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return drop(h, args, 0, out, e);
+}
+
+int databases_rename(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return rename_all(h, args, 0, out, e);
+}
+
+static int drop_fenced(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return drop(h, args, (uint64_t)cell_get_int(&args[1]), out, e);
+}
+
+static int rename_fenced(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return rename_all(h, args, (uint64_t)cell_get_int(&args[2]), out, e);
+}
+
+const struct callable *databases_fenced_call(const char *name)
+{
+    static const struct callable calls[] = {
+        {"dust_drop", 2, 1, drop_fenced, true},
+        {"dust_rename", 3, 1, rename_fenced, true},
+    };
+
+    for (size_t i = 0; i < sizeof calls / sizeof calls[0]; i++) {
+        if (strcmp(calls[i].name, name) == 0) {
+            return &calls[i];
+        }
+    }
+    return NULL;
 }
 
 static int serve_open(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)

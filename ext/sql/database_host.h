@@ -1,4 +1,4 @@
-/* database_host - the table dust_databases, the function dust_drop, and a client's request to open a database. */
+/* database_host - the table dust_databases, the functions dust_drop and dust_rename, and a client's request to open a database. */
 #ifndef DUST_EXT_SQL_DATABASE_HOST_H
 #define DUST_EXT_SQL_DATABASE_HOST_H
 
@@ -11,6 +11,10 @@
 /* These run in the host process. */
 int databases_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);
 int databases_drop(struct hosted *h, const struct cell *args, struct rows *out, struct err *e);
+int databases_rename(struct hosted *h, const struct cell *args, struct rows *out, struct err *e);
+
+/* The function of this name with the token of a named lock as one more argument. NULL: it is not fenced. */
+const struct callable *databases_fenced_call(const char *name);
 void databases_add_status(struct hosted *h, struct rows *r);
 extern const struct callable databases_open_call;
 

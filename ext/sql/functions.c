@@ -20,6 +20,7 @@
 #include "ext/sql/backup.h"
 #include "ext/sql/call.h"
 #include "ext/sql/caller.h"
+#include "ext/sql/database_host.h"
 #include "ext/sql/functions.h"
 #include "ext/sql/run_api.h"
 #include "ext/sql/tables.h"
@@ -363,7 +364,8 @@ static const struct function functions[] = {
 /* These go to the member's first database, because the host process may stop serving the connection's own. */
 static bool closes_databases(const struct callable *what)
 {
-    return strcmp(what->name, "dust_leave") == 0 || strcmp(what->name, "dust_drop") == 0;
+    return strcmp(what->name, "dust_leave") == 0 || strcmp(what->name, "dust_drop") == 0 ||
+           strcmp(what->name, "dust_rename") == 0;
 }
 
 /* What would wait for this very connection is refused at once. */
@@ -422,8 +424,11 @@ static int call_wait(struct args *a, const struct callable *what, struct hosted 
     }
 }
 
-static void call_callable(struct args *a, const struct callable *what, struct hosted *h)
+static void call_callable(struct args *a, const struct callable *called, struct hosted *h)
 {
+    const struct callable *fenced = databases_fenced_call(called->name);
+    const struct dfile *f = fenced != NULL ? lookup_file(a->c) : NULL;
+    const struct callable *what = f != NULL && f->token != 0 ? fenced : called;
     struct rows args = {.columns = what->n_args}, out = {.columns = 1};
     struct cell *row = what->n_args != 0 ? row_new(&args) : NULL;
     struct err e;
@@ -433,7 +438,10 @@ static void call_callable(struct args *a, const struct callable *what, struct ho
         rows_free(&args);
         return;
     }
-    for (unsigned i = 0; i < what->n_args; i++) {
+    if (what != called) {
+        cell_int(&row[called->n_args], f->token);
+    }
+    for (unsigned i = 0; i < called->n_args; i++) {
         switch (a->api->value_type(a->v[i])) {
         case SQLITE_NULL:
             break;

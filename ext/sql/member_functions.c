@@ -177,6 +177,7 @@ static int fn_leave(struct hosted *h, const struct cell *args, struct rows *out,
 const struct callable member_functions[] = {
     {"dust_leave", 0, 1, fn_leave, true},
     {"dust_drop", 1, 1, databases_drop, true},
+    {"dust_rename", 2, 1, databases_rename, true},
     {"dust_id", 0, 1, fn_id, false},
     {"dust_role", 0, 1, fn_role, false},
     {"dust_leader", 0, 1, fn_leader, false},
@@ -196,6 +197,11 @@ const size_t n_member_functions = sizeof member_functions / sizeof member_functi
 
 const struct callable *function_find(const char *name, unsigned n_args)
 {
+    const struct callable *fenced = databases_fenced_call(name);
+
+    if (fenced != NULL && fenced->n_args == n_args) {
+        return fenced;
+    }
     for (size_t i = 0; i < n_member_functions; i++) {
         if (strcmp(member_functions[i].name, name) == 0 && member_functions[i].n_args == n_args) {
             return &member_functions[i];

@@ -149,6 +149,9 @@ struct node {
     struct health_table *health_table;
     struct archivers *archivers;
     struct catalog *catalog;
+    struct renames *renames;
+    struct traces *traces;
+    struct trace_work *trace_work;
     struct early_commit *early_commit;
     struct fsm *fsm;
     struct io *io;

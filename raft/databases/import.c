@@ -44,7 +44,7 @@ static void reserve_run(struct node *n, struct job *job)
     }
     if (row == NULL || row->dropped_at != 0 || row_has_content(row) || clock_ms() >= call->deadline_ms) {
         call_answer(call, DUST_AGAIN, "another connection is creating the database; try again", 0, NULL);
-    } else if (row->state != ROW_ASLEEP || catalog_name_is_taken(n, row)) {
+    } else if (row->state != ROW_ASLEEP || row->move != MOVE_IN_PLACE || catalog_name_is_taken(n, row)) {
         call_park(n, call);
     } else {
         catalog_set_state(row, ROW_IMPORTING);
@@ -202,7 +202,8 @@ int import_run(
     rv = rv == DUST_OK && sealed != NULL ? send_chunks(n, sealed, timeout_ms, status, e) : rv;
     sealed_free(sealed);
     if (rv != DUST_OK && is_reserved) {
-        (void)requests_propose(n, &(struct envelope){.kind = ENVELOPE_WITHDRAW, .database = id}, RESEND_MS, &ignored);
+        (void)requests_propose(n, &(struct envelope){.kind = ENVELOPE_WITHDRAW, .database = id},
+            &(struct request_terms){0}, RESEND_MS, &ignored);
     }
     (void)jobs_call(n, unreserve_run, id, token, CALL_MS, NULL, NULL); /* also if the reservation was only late */
     return rv;

@@ -8,6 +8,8 @@
  *   - A power loss leaves the file that has moved with both names: the stand-in's is removed.
  *   - The label is of an earlier database of this name, which was dropped while the member was away: it is set aside.
  *   - The label is of a later one, because the log is being applied again: the open fails until the drop has come.
+ *   - A renamed database's file is parked, and its data directory is not: that is still found by its label.
+ *   - It is on another file system than the stand-in's path: it moves straight to its new name, once that is free.
  *   - Another member with the same root has taken the path: this one keeps a stand-in.
  *   - Another member's import has won: the file that was marked for this one's becomes a plain one again.
  */
@@ -47,10 +49,10 @@ struct paths {
 enum owner {
     OWNER_NONE,    /* there is no data directory, or only the rest of one */
     OWNER_THIS,    /* this database */
-    OWNER_EARLIER, /* another one of this name and cluster */
-    OWNER_LATER,
-    OWNER_GONE,  /* a cluster that this member's first database does not belong to any more */
-    OWNER_OTHER, /* a member of its own, or something unknown */
+    OWNER_EARLIER, /* another one of this cluster, which has had the name before */
+    OWNER_LATER,   /* … or may have got it afterwards */
+    OWNER_GONE,    /* a cluster that this member's first database does not belong to any more */
+    OWNER_OTHER,   /* a member of its own, or something unknown */
 };
 
 /* The result ends with two NULs. */
@@ -158,9 +160,11 @@ static int find_owner(const struct placement *p, const struct paths *paths, cons
         return DUST_OK;
     }
     if (rv == DUST_OK && strcmp(label->name, p->listing.name) == 0 && !is_neighbours(paths, label)) {
+        bool is_earlier = !p->is_dropped && (label->id < p->listing.id || label->id <= p->known_until);
+
         *out = !vid_equal(&label->cluster, &p->cluster) ? OWNER_GONE
                : label->id == p->listing.id             ? OWNER_THIS
-               : label->id < p->listing.id              ? OWNER_EARLIER
+               : is_earlier                             ? OWNER_EARLIER
                                                         : OWNER_LATER;
     }
     return rv;
@@ -410,6 +414,9 @@ static int clear_own_path(struct placement *p, struct paths *paths, enum owner *
     rv = rv == DUST_OK && has_no_links(paths) ? find_owner(p, paths, paths->own, &p->label, owner, e) : rv;
     memcpy(p->path, paths->own, sizeof p->path);
     p->is_stand_in = false;
+    if (rv == DUST_OK && *owner == OWNER_LATER && exists(paths->stand_in, "")) {
+        *owner = OWNER_OTHER;
+    }
     if (rv == DUST_OK && *owner == OWNER_LATER) {
         return err_set(
             e, DUST_AGAIN, "%s has been dropped and created again, and this member is still catching up", paths->own);
@@ -525,4 +532,135 @@ int placement_import(struct placement *p, struct err *e)
         rv = make_plain(p, paths->own, e);
     }
     return rv == DUST_OK ? complete(p, paths, owner == OWNER_THIS, e) : rv;
+}
+
+/* ---- renaming ---- */
+
+/* Moves one of the two: the file, or with DATA_SUFFIX its data directory. DUST_AGAIN: not across file systems. */
+static int move_part(const char *from, const char *to, const char *suffix, struct err *e)
+{
+    OFF_STACK(char, source, LONG_PATH_SIZE);
+    OFF_STACK(char, target, LONG_PATH_SIZE);
+    int rv;
+
+    if (rename(suffixed(from, suffix, source), suffixed(to, suffix, target)) != 0) {
+        int errnum = errno;
+
+        rv = err_sys(e, errnum, "cannot move %s to %s", source, target);
+        return errnum == EXDEV ? DUST_AGAIN : rv;
+    }
+    rv = flush_parent(to, e);
+    return rv == DUST_OK ? flush_parent(from, e) : rv;
+}
+
+static int park_part(const struct paths *former, const struct paths *paths, const char *suffix, struct err *e)
+{
+    int rv = move_part(former->own, former->stand_in, suffix, e);
+
+    if (rv != DUST_AGAIN) {
+        return rv;
+    }
+    if (!has_no_links(paths) || exists(paths->own, suffix) || exists(paths->own, DATA_SUFFIX)) {
+        return err_set(e, DUST_EXISTS, "cannot move %s to %s: another file is in the way. Move that away", former->own,
+            paths->own);
+    }
+    rv = make_parents(paths, e);
+    if (rv == DUST_OK) {
+        rv = move_part(former->own, paths->own, suffix, e);
+    }
+    if (rv == DUST_AGAIN) {
+        return err_set(e, DUST_IO, "cannot move %s to %s, which is on another file system. Rename the database back",
+            former->own, paths->own);
+    }
+    return rv;
+}
+
+/* `at` is the database under its former name. The file goes first, while the label still says whose it is. */
+static int park_file(
+    struct placement *at, const struct paths *former, const struct paths *paths, enum owner owner, struct err *e)
+{
+    int rv = end_move(former, e);
+
+    if (rv != DUST_OK || exists(former->stand_in, "") || !is_own_file(at, owner)) {
+        return rv;
+    }
+    rv = checkpoint_recover(at->first->base, former->own, e);
+    return rv == DUST_OK ? park_part(former, paths, "", e) : rv;
+}
+
+static int park(struct placement *at, const struct paths *former, const struct paths *paths, struct err *e)
+{
+    enum owner owner = OWNER_OTHER;
+    int rv = has_no_links(former) ? find_owner(at, former, former->own, &at->label, &owner, e) : DUST_OK;
+
+    if (rv != DUST_OK || (owner != OWNER_THIS && owner != OWNER_NONE)) {
+        return rv;
+    }
+    if (owner == OWNER_THIS && has_lost_import(at, &at->label)) {
+        return give_back(at, former->own, e);
+    }
+    rv = park_file(at, former, paths, owner, e);
+    if (rv != DUST_OK || owner == OWNER_NONE) {
+        return rv;
+    }
+    if (is_own_blank(at, owner) || unmark_inspect(at->first->base, former->own).kind == FILE_EMPTY) {
+        unlink(former->own); /* its pages had not come yet */
+    }
+    if (exists(former->stand_in, DATA_SUFFIX)) { /* it was a stand-in before, and the file here is another one */
+        return remove_directory(former->own, e);
+    }
+    return park_part(former, paths, DATA_SUFFIX, e);
+}
+
+int placement_park(struct placement *p, const char *former, struct err *e)
+{
+    OFF_STACK(struct placement, at, 1);
+    OFF_STACK(struct paths, paths, 2);
+    int rv = root_fix(p->first->path, e);
+
+    *at = *p;
+    snprintf(at->listing.name, sizeof at->listing.name, "%s", former);
+    if (rv == DUST_OK) {
+        rv = find_paths(at, &paths[0], e);
+    }
+    if (rv == DUST_OK) {
+        rv = find_paths(p, &paths[1], e);
+    }
+    memcpy(at->path, paths[0].own, sizeof at->path);
+    return rv == DUST_OK ? park(at, &paths[0], &paths[1], e) : rv;
+}
+
+/* Writes the database's name into the label at this path, if that is its own. */
+static int relabel(struct placement *p, const char *path, struct err *e)
+{
+    OFF_STACK(char, dir, LONG_PATH_SIZE);
+    int rv = label_load(suffixed(path, DATA_SUFFIX, dir), &p->label, e);
+
+    if (rv != DUST_OK) {
+        return rv == DUST_NOTFOUND || rv == DUST_CORRUPT ? DUST_OK : rv;
+    }
+    if (p->label.id != p->listing.id || !vid_equal(&p->label.cluster, &p->cluster) ||
+        strcmp(p->label.name, p->listing.name) == 0) {
+        return DUST_OK;
+    }
+    memcpy(p->label.name, p->listing.name, sizeof p->label.name);
+    return label_save(dir, &p->label, e);
+}
+
+int placement_arrive(struct placement *p, struct err *e)
+{
+    OFF_STACK(struct paths, paths, 1);
+    int rv = find_paths(p, paths, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (!exists(paths->stand_in, "")) { /* it has none here, or they have come straight to their name */
+        rv = remove_directory(paths->stand_in, e);
+        return rv == DUST_OK && has_no_links(paths) && exists(paths->own, DATA_SUFFIX "/" DATA_LABEL)
+                   ? relabel(p, paths->own, e)
+                   : rv;
+    }
+    rv = relabel(p, paths->stand_in, e);
+    return rv == DUST_OK ? placement_open(p, e) : rv;
 }

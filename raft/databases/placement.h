@@ -24,6 +24,8 @@ struct placement {
     struct vid saved;     /* the version that the file is known to have reached */
     bool must_exist;      /* create nothing: the pages could come from nowhere */
     bool avoids_own_path; /* the file there has turned out to be another one, although it has the label */
+    uint64_t known_until; /* the catalog has every database up to this id */
+    bool is_dropped;
 
     /* Found. */
     char path[PATH_SIZE + 32]; /* it ends with two NULs */
@@ -40,6 +42,12 @@ int placement_import(struct placement *p, struct err *e);
 /* Makes the file a plain database, and removes its data directory. Unless it keeps its name, it gets DROPPED_SUFFIX. A
  * file that is not this database's stays as it is. */
 int placement_remove(struct placement *p, bool keeps_name, struct err *e);
+
+/* The database was renamed: moves its files from a former name to the stand-in's path, if they are there. */
+int placement_park(struct placement *p, const char *former, struct err *e);
+
+/* Gives parked files the database's name, and moves them there if that is free. It creates none. */
+int placement_arrive(struct placement *p, struct err *e);
 
 /* Creates the directories for a first database that the leader has named. DUST_REFUSED: a link is in the way. */
 int placement_make_room(const char *root, const char *name, struct err *e);

@@ -7,51 +7,153 @@
 #include "raft/core/forward.h"
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/databases/rename_check.h"
 #include "raft/membership/change.h"
 #include "raft/membership/features.h"
 #include "raft/net/messages.h"
 #include "raft/replication/catalog.h"
+#include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
+#include "raft/replication/renames.h"
 #include "vfs/util/clock.h"
 
 #define ATTEMPT_MS 2000U
 #define PAUSE_MS 50U
-#define WHAT "a second database in one member"
+#define NAME_CHANGES (1U << ENVELOPE_CREATE | 1U << ENVELOPE_DROP | 1U << ENVELOPE_WITHDRAW | 1U << ENVELOPE_RENAME)
 
-static int propose(struct node *n, const uint8_t *bytes, size_t len, struct err *e)
+/* The feature that an entry needs. */
+struct need {
+    enum feature feature;
+    const char *what;
+    bool is_in_use;
+};
+
+static struct need need_of(const struct node *n, const struct envelope *v)
 {
-    char name[DATABASE_NAME_MAX + 1];
-    struct envelope v;
+    if (v->kind == ENVELOPE_RENAME) {
+        return (struct need){FEATURE_RENAMES, "renaming a database", proposer_uses_renames(n)};
+    }
+    return (struct need){FEATURE_DATABASES, "a second database in one member", proposer_uses_catalog(n)};
+}
 
-    if (envelope_read(bytes, len, &v, NULL) != DUST_OK || v.kind == ENVELOPE_CHUNK || v.kind == ENVELOPE_CANCEL) {
-        return err_set(e, DUST_MISUSE, "the request to create or drop a database is malformed");
+static int check_members(struct node *n, const struct envelope *v, struct err *e)
+{
+    struct need need = need_of(n, v);
+
+    if (need.is_in_use) {
+        return DUST_OK;
+    }
+    if (!features_all(n, need.feature)) {
+        features_explain(n, need.feature, need.what, e->text, sizeof e->text);
+        return e->code = features_known_to_lack(n, need.feature) ? DUST_VERSION : DUST_AGAIN;
+    }
+    return change_busy(n) || n->forming ? err_set(e, DUST_AGAIN, "the members are changing; try again") : DUST_OK;
+}
+
+static bool has_taken_effect(const struct node *n, const struct envelope *v)
+{
+    const struct catalog_row *row = catalog_find(n, v->database);
+    char name[DATABASE_NAME_MAX + 1];
+
+    if (v->kind == ENVELOPE_CREATE) {
+        snprintf(name, sizeof name, "%.*s", (int)v->len, (const char *)v->body);
+        return catalog_named(n, name) != NULL;
+    }
+    if (v->kind == ENVELOPE_RENAME) {
+        return renames_count_of(n, v) != 0;
+    }
+    return v->kind == ENVELOPE_DROP && (row == NULL || row->dropped_at != 0);
+}
+
+/* The catalog stands for the end of the log if no entry on its way could change the verdict. A first attempt of the same
+ * request is such an entry. */
+static bool has_to_wait(struct node *n, const struct envelope *v, const struct request_terms *terms)
+{
+    if (v->kind == ENVELOPE_RENAME) {
+        return (proposer_pending_kinds(n) & NAME_CHANGES) != 0;
+    }
+    return v->kind == ENVELOPE_DROP &&
+           (proposer_pending_kinds(n) & (1U << ENVELOPE_RENAME | (terms->token != 0 ? 1U << ENVELOPE_DROP : 0))) != 0;
+}
+
+static int check_token(const struct node *n, uint64_t token, struct err *e)
+{
+    enum token_state state = token != 0 ? named_locks_judge(n, token) : TOKEN_HELD;
+
+    if (state == TOKEN_IN_DOUBT) {
+        return err_set(e, DUST_AGAIN, "the program's lock (dust run --lock) is being taken away; try again");
+    }
+    if (state == TOKEN_LOST) {
+        return err_set(e, DUST_REFUSED,
+            "nothing was changed: this program has lost its lock (dust run --lock), and another copy may be running. "
+            "It has to exit");
+    }
+    return DUST_OK;
+}
+
+static int check_drop(const struct node *n, const struct envelope *v, struct err *e)
+{
+    const char *name = catalog_find(n, v->database)->listing.name;
+
+    if (v->len != 0 && (v->len - ENVELOPE_TIME_SIZE != strlen(name) ||
+                           memcmp(v->body + ENVELOPE_TIME_SIZE, name, strlen(name)) != 0)) {
+        return err_set(e, DUST_NOTFOUND, "the database has just been renamed to %s, and was not dropped", name);
+    }
+    return DUST_OK;
+}
+
+static int check_entry(struct node *n, const struct envelope *v, const struct request_terms *terms, struct err *e)
+{
+    int rv;
+
+    if (has_to_wait(n, v, terms)) {
+        return err_set(e, DUST_AGAIN, "other databases are being created, dropped or renamed; try again");
+    }
+    if (v->kind == ENVELOPE_RENAME && !renames_are_known_after(n, terms->absent_until)) {
+        return err_set(e, DUST_STALE, "the leader cannot tell whether it has had this rename already");
+    }
+    rv = check_token(n, terms->token, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (v->kind == ENVELOPE_CREATE && catalog_count(n) >= DATABASES_MAX) {
+        return err_set(e, DUST_TOOBIG,
+            "a cluster can have at most %d added databases. Drop one, or use another cluster", DATABASES_MAX);
+    }
+    if (v->kind == ENVELOPE_DROP) {
+        return check_drop(n, v, e);
+    }
+    return v->kind == ENVELOPE_RENAME ? rename_check(n, v, e) : DUST_OK;
+}
+
+static int propose(struct node *n, const struct note *request, struct err *e)
+{
+    const struct request_terms terms = {.token = request->num[0], .absent_until = request->num[1]};
+    struct envelope v;
+    int rv;
+
+    if (envelope_read(request->data, request->data_len, &v, NULL) != DUST_OK || v.kind == ENVELOPE_CHUNK ||
+        v.kind == ENVELOPE_CANCEL) {
+        return err_set(e, DUST_MISUSE, "the request to create, drop or rename a database is malformed");
     }
     if (!node_is_leader(n) || !proposer_ready(n) || n->disputed || n->unconfirmed) {
         return err_set(e, DUST_AGAIN, "the leader is not ready. Check dust_members, then try again");
     }
-    if (!proposer_uses_catalog(n) && (!features_all(n, FEATURE_DATABASES) || change_busy(n) || n->forming)) {
-        e->code = features_known_to_lack(n, FEATURE_DATABASES) ? DUST_VERSION : DUST_AGAIN;
-        features_explain(n, FEATURE_DATABASES, WHAT, e->text, sizeof e->text);
-        return features_all(n, FEATURE_DATABASES) ? err_set(e, DUST_AGAIN, "the members are changing; try again")
-                                                  : e->code;
+    rv = check_members(n, &v, e);
+    if (rv != DUST_OK || has_taken_effect(n, &v)) {
+        return rv;
     }
-    if (v.kind == ENVELOPE_CREATE) {
-        snprintf(name, sizeof name, "%.*s", (int)v.len, (const char *)v.body);
-        if (catalog_named(n, name) != NULL) {
-            return DUST_OK;
-        }
-        if (catalog_count(n) >= DATABASES_MAX) {
-            return err_set(e, DUST_TOOBIG,
-                "a cluster can have at most %d added databases. Drop one, or use another cluster", DATABASES_MAX);
-        }
+    rv = check_entry(n, &v, &terms, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
     return proposer_offer_change(n, &v) ? DUST_OK : err_set(e, DUST_AGAIN, "the leader is busy; try again");
 }
 
-static void answer(struct node *n, struct requester *who, const uint8_t *bytes, size_t len)
+static void answer(struct node *n, struct requester *who, const struct note *request)
 {
     struct err e;
-    int rv = propose(n, bytes, len, &e);
+    int rv = propose(n, request, &e);
 
     requester_answer(n, who, RPC_CHANGE_REPLY, rv, rv != DUST_OK ? e.text : NULL);
 }
@@ -60,37 +162,45 @@ void requests_received(struct node *n, const struct wire_head *from, const struc
 {
     struct requester who = requester_of(from, note);
 
-    answer(n, &who, note->data, note->data_len);
+    answer(n, &who, note);
 }
 
+/* arg[0] and arg[1]: the terms. The bytes are the entry. */
 static void propose_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
+    const struct note request = {
+        .kind = RPC_CATALOG, .num = {call->arg[0], call->arg[1]}, .data = call->bytes, .data_len = (uint32_t)call->len};
+    struct envelope v = {.kind = ENVELOPE_NONE};
     char why[ERR_TEXT_MAX];
+    struct need need;
 
     if (call_refuse_if_offline(n, call)) {
         return;
     }
+    (void)envelope_read(call->bytes, call->len, &v, NULL);
+    need = need_of(n, &v);
     if (node_is_leader(n)) {
-        answer(n, &(struct requester){.call = call}, call->bytes, call->len);
-    } else if (n->running && !catalog_in_use(n) && features_known_to_lack(n, FEATURE_DATABASES)) {
-        features_explain(n, FEATURE_DATABASES, WHAT, why, sizeof why); /* that may be the leader, which cannot say so */
+        answer(n, &(struct requester){.call = call}, &request);
+    } else if (n->running && !need.is_in_use && features_known_to_lack(n, need.feature)) {
+        features_explain(n, need.feature, need.what, why, sizeof why); /* that may be the leader, which cannot say so */
         call_answer(call, DUST_VERSION, why, 0, NULL);
     } else {
-        forward_to_leader(
-            n, call, (struct note){.kind = RPC_CATALOG, .data = call->bytes, .data_len = (uint32_t)call->len});
+        forward_to_leader(n, call, request);
     }
 }
 
-int requests_propose(struct node *n, const struct envelope *v, uint32_t timeout_ms, struct err *e)
+int requests_propose(
+    struct node *n, const struct envelope *v, const struct request_terms *terms, uint32_t timeout_ms, struct err *e)
 {
-    uint8_t bytes[ENVELOPE_HEAD_SIZE + DATABASE_NAME_MAX + ENVELOPE_TIME_SIZE + 8];
+    uint8_t bytes[ENVELOPE_HEAD_SIZE + RENAMING_SIZE_MAX + 8];
+    const uint64_t arg[CALL_ARGS] = {terms->token, terms->absent_until};
     uint64_t until = clock_ms() + timeout_ms;
 
     envelope_write(v, bytes);
     for (;;) {
-        int rv = jobs_call_bytes(n, propose_run, (uint64_t[CALL_ARGS]){0}, bytes, envelope_size(v),
-            timeout_ms < ATTEMPT_MS ? timeout_ms : ATTEMPT_MS, NULL, e);
+        int rv = jobs_call_bytes(
+            n, propose_run, arg, bytes, envelope_size(v), timeout_ms < ATTEMPT_MS ? timeout_ms : ATTEMPT_MS, NULL, e);
 
         if (rv != DUST_AGAIN && rv != DUST_NOLEADER) {
             return rv;

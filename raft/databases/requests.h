@@ -1,8 +1,8 @@
-/* requests - asks the leader to create or drop a database, and watches the catalog for the result.
+/* requests - asks the leader to create, drop or rename a database, and watches the catalog for the result.
  *
  * The leader answers when it has taken the entry for the log, which may still be lost. So the caller waits for the
- * catalog to change, and asks again if it does not. That is safe: a second create of a name has no effect, and a drop
- * names an id.
+ * catalog to change, and asks again if it does not. That is safe: a second create of a name has no effect, a drop
+ * names an id, and the leader recognises a rename that it has had (replication/renames.h).
  *
  * For SQL threads, except requests_received. */
 #ifndef DUST_RAFT_DATABASES_REQUESTS_H
@@ -24,8 +24,17 @@ struct row_status {
     struct stream stream;
 };
 
-/* Has the leader propose this entry. DUST_VERSION: a member runs an older release. DUST_TOOBIG, DUST_NOLEADER. */
-int requests_propose(struct node *n, const struct envelope *v, uint32_t timeout_ms, struct err *e);
+/* What the leader checks at the end of its log. They travel as num[0] and num[1] of RPC_CATALOG. */
+struct request_terms {
+    uint64_t token;        /* of a named lock that has to be held; 0: none */
+    uint64_t absent_until; /* of a rename: the log up to this index does not have it */
+};
+
+/* Has the leader propose this entry. DUST_VERSION: a member runs an older release. DUST_REFUSED: the lock is lost.
+ * DUST_STALE: the leader cannot tell whether it has had this rename. DUST_TOOBIG, DUST_NOLEADER, and the codes of
+ * rename_check. */
+int requests_propose(
+    struct node *n, const struct envelope *v, const struct request_terms *terms, uint32_t timeout_ms, struct err *e);
 
 /* RPC_CATALOG has arrived. Event loop thread only. */
 void requests_received(struct node *n, const struct wire_head *from, const struct note *note);

@@ -123,3 +123,11 @@ void task_close(struct task *t)
         t->rv = placement_remove(&t->place, t->keeps_name, &t->e);
     }
 }
+
+void task_move(struct task *t)
+{
+    t->rv = t->is_parked ? placement_arrive(&t->place, &t->e) : DUST_OK;
+    for (unsigned i = 0; i < t->n_formers && t->rv == DUST_OK; i++) {
+        t->rv = placement_park(&t->place, t->formers[i], &t->e);
+    }
+}

@@ -1,4 +1,4 @@
-/* task - opens, closes or removes the files of one added database. It is the part of waking.c that blocks. */
+/* task - opens, closes, moves or removes the files of one added database. It is the part of waking.c that blocks. */
 #ifndef DUST_RAFT_DATABASES_TASK_H
 #define DUST_RAFT_DATABASES_TASK_H
 
@@ -31,6 +31,12 @@ struct task {
     raft_index covered;    /* the log that its head holds */
     raft_index last_entry; /* the newest about it when the task began */
     bool is_complete;      /* the file has that head */
+
+    /* task_move */
+    unsigned n_moves; /* of the row when the task began */
+    bool is_parked;
+    unsigned n_formers;
+    char formers[][DATABASE_NAME_MAX + 1]; /* the other names that they may have */
 };
 
 /* Gives `db` with an empty page store, and the file's `content`. */
@@ -42,6 +48,9 @@ void task_abandon(struct task *t);
 /* Ends the replica's service and runs its last checkpoint. Removes the files if `removes` is set. Frees the replica and
  * its database, unless it is revoked. */
 void task_close(struct task *t);
+
+/* Parks the files of a sleeping database that was renamed, or brings the parked ones to its name. */
+void task_move(struct task *t);
 
 /* Frees a replica that nobody uses, and hands its database back. */
 void task_release(struct replica *r);

@@ -3,14 +3,15 @@
  *   asleep ──a connection, a fetch, a lease request, an entry, the scrub──▶ opening ──▶ awake, or asleep if that fails
  *   asleep ──import.c reserves it──▶ importing ──▶ asleep
  *   awake ──idle for ASLEEP_AFTER_MS, or least recently used when room is needed──▶ closing ──a last checkpoint──▶ asleep
- *   awake ──dropped, its file is gone, or the member leaves──▶ closing, and its connections are refused from now on
+ *   awake ──dropped, renamed, its file is gone, or the member leaves──▶ closing, and its connections are refused from now on
  *   asleep or closing ──dropped, or the member leaves──▶ its files are made plain ──▶ no row
+ *   asleep ──renamed──▶ closing ──one step of the move of its files (replication/traces.c)──▶ asleep
  *
  * Opening and closing run in the thread pool (task.c). Entries that arrive meanwhile wait in the log.
  *
  * Invariants
  *   - A row has at most one task, and stays in the catalog while it has one.
- *   - A name is opened only when the files of the dropped databases of that name are out of the way.
+ *   - A name is opened only when the files of dropped and renamed databases of that name are out of the way.
  *   - A database that is in use is never closed to make room. So the limits are on those that nobody uses, and a
  *     database that is waited for is opened as soon as no unused one is left to close.
  *
@@ -25,12 +26,14 @@
 #include "raft/databases/waking.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "raft/core/state.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/databases/task.h"
+#include "raft/databases/trace_work.h"
 #include "raft/health/repair.h"
 #include "raft/health/scrub.h"
 #include "raft/lease/lease_leader.h"
@@ -43,7 +46,9 @@
 #include "raft/replication/log_start.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
+#include "raft/replication/renames.h"
 #include "raft/replication/submit.h"
+#include "raft/replication/traces.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "vfs/store/commit_time.h"
@@ -105,7 +110,8 @@ bool waking_is_usable(const struct catalog_row *row)
     const struct replica *r = row->replica;
     struct head_info base;
 
-    if (r == NULL || r->is_stand_in || r->misplaced_ms != 0 || applier_is_lost(r) || is_going(r->node, row)) {
+    if (r == NULL || r->is_stand_in || r->misplaced_ms != 0 || applier_is_lost(r) || is_going(r->node, row) ||
+        row->move != MOVE_IN_PLACE) {
         return false;
     }
     store_base(r->db->store, &base);
@@ -133,8 +139,13 @@ static void note_failure(struct node *n, struct catalog_row *row, const struct e
 
 static struct task *new_task(struct node *n, struct catalog_row *row)
 {
-    struct task *t = calloc(1, sizeof *t);
+    size_t n_traces = 0;
+    struct task *t;
 
+    for (const struct trace *trace = row->traces; trace != NULL; trace = trace->next) {
+        n_traces++;
+    }
+    t = calloc(1, sizeof *t + n_traces * sizeof t->formers[0]);
     if (t != NULL) {
         t->work.data = t;
         t->node = n;
@@ -143,6 +154,8 @@ static struct task *new_task(struct node *n, struct catalog_row *row)
         t->place.cluster = n->self.cluster;
         t->place.listing = row->listing;
         t->place.saved = row->saved;
+        t->place.known_until = renames_in_use(n) ? catalog_position(n) : 0;
+        t->place.is_dropped = row->dropped_at != 0 && renames_in_use(n);
     }
     return t;
 }
@@ -166,7 +179,8 @@ static void sweep(struct node *n)
     for (unsigned i = 0; i < catalog_size(n); i++) {
         struct catalog_row *row = catalog_at(n, i);
 
-        if (row->state == ROW_ASLEEP && (is_going(n, row) || (row_is_dirty(row) && row_has_content(row)))) {
+        if (row->state == ROW_ASLEEP &&
+            (is_going(n, row) || row->move != MOVE_IN_PLACE || (row_is_dirty(row) && row_has_content(row)))) {
             catalog_enqueue(n, row, QUEUE_BACKGROUND);
         }
     }
@@ -296,8 +310,8 @@ static void open_done(struct work *work)
         catalog_set_state(row, ROW_ASLEEP);
         note_failure(n, row, &t->e);
     }
-    if (t->rv != DUST_OK && row->dropped_at != 0) {
-        catalog_enqueue(n, row, QUEUE_BACKGROUND); /* it is set aside as it is */
+    if (t->rv != DUST_OK && (row->dropped_at != 0 || row->move != MOVE_IN_PLACE)) {
+        catalog_enqueue(n, row, QUEUE_BACKGROUND); /* it is set aside or moved as it is */
     }
     if (t->rv == DUST_OK && row->has_stand_in && !had_stand_in) {
         report_warning(&n->db->report,
@@ -348,7 +362,7 @@ static void close_done(struct work *work)
         sweep(n); /* the next database of that name waits for this */
     } else if (t->rv != DUST_OK && t->rv != DUST_MOVED && (t->removes || !t->is_complete)) {
         note_failure(n, row, &t->e);
-    } else if (row->last_entry != t->last_entry || t->rv == DUST_MOVED) {
+    } else if (row->last_entry != t->last_entry || t->rv == DUST_MOVED || row->move != MOVE_IN_PLACE) {
         catalog_enqueue(n, row, QUEUE_BACKGROUND);
     }
     free(t);
@@ -380,6 +394,7 @@ static void begin_closing(struct task *t)
     t->last_entry = t->row->last_entry;
     t->removes =
         t->row->dropped_at != 0 || (n->releases_databases && (r == NULL || applier_covered(r) >= t->row->last_entry));
+    t->removes = t->removes && t->row->move == MOVE_IN_PLACE;
     t->keeps_name = t->row->dropped_at == 0;
     if (r != NULL) {
         t->covered = applier_is_lost(r) ? 0 : applier_covered(r);
@@ -508,6 +523,65 @@ static bool make_room(struct node *n)
     return oldest != NULL;
 }
 
+/* ---- moving ---- */
+
+static void move_run(struct work *work)
+{
+    task_move(work->data);
+}
+
+static void move_done(struct work *work)
+{
+    struct task *t = work->data;
+    struct node *n = t->node;
+    struct catalog_row *row = t->row;
+
+    n->waking->n_closing--;
+    catalog_set_state(row, ROW_ASLEEP);
+    if (t->rv != DUST_OK) {
+        note_failure(n, row, &t->e);
+    } else {
+        clear_failure(row);
+    }
+    if (t->rv == DUST_OK && t->n_moves == row->n_moves && t->is_parked) {
+        row->has_stand_in = t->place.is_stand_in;
+        traces_arrived(n, row);
+    } else if (t->rv == DUST_OK && t->n_moves == row->n_moves) {
+        traces_parked(n, row);
+    }
+    if (n->waking->n_closing == 0 && !catalog_has_queued(n, QUEUE_BACKGROUND)) {
+        sweep(n); /* others may wait for a name that it had */
+    } else if (row->move != MOVE_IN_PLACE) {
+        catalog_enqueue(n, row, QUEUE_BACKGROUND);
+    }
+    free(t);
+}
+
+static void move_if_possible(struct node *n, struct catalog_row *row)
+{
+    struct task *t;
+
+    if ((row->failure != NULL && row->failed_ms != 0 && node_now(n) - row->failed_ms < RETRY_MS) ||
+        (traces_are_ahead(n) && clock_boot_ms() - n->started_ms < START_MS) ||
+        (row->move == MOVE_PARKED && (!traces_allow_arrival(n, row) || catalog_name_is_taken(n, row)))) {
+        return;
+    }
+    t = new_task(n, row);
+    if (t == NULL) {
+        return;
+    }
+    t->n_moves = row->n_moves;
+    t->is_parked = row->move == MOVE_PARKED;
+    for (const struct trace *trace = row->traces; trace != NULL && !t->is_parked; trace = trace->next) {
+        if (strcmp(trace->name, row->listing.name) != 0) {
+            snprintf(t->formers[t->n_formers++], sizeof t->formers[0], "%s", trace->name);
+        }
+    }
+    catalog_set_state(row, ROW_CLOSING);
+    n->waking->n_closing++;
+    work_queue(&n->loop, &t->work, move_run, move_done);
+}
+
 /* ---- the queues ---- */
 
 static bool awaits_log(const struct node *n, const struct catalog_row *row)
@@ -520,6 +594,10 @@ static void serve_row(struct node *n, struct catalog_row *row)
     bool has_failed = row->failure != NULL, lacks_entries = row_is_dirty(row) && row_has_content(row);
     struct task *t;
 
+    if (row->state == ROW_ASLEEP && row->move != MOVE_IN_PLACE) {
+        move_if_possible(n, row);
+        return;
+    }
     if (row->state != ROW_ASLEEP || catalog_name_is_taken(n, row) || awaits_log(n, row) ||
         (has_failed && row->dropped_at == 0 && row->failed_ms != 0 && node_now(n) - row->failed_ms < RETRY_MS)) {
         return; /* the sweep comes back to it */
@@ -553,7 +631,10 @@ void waking_poll(struct node *n)
     }
     for (struct replica *r = n->replicas->next, *next; r != NULL; r = next) {
         next = r->next;
-        if (is_going(n, r->row) || (r->misplaced_ms != 0 && (r->is_stand_in || !is_alone(n)))) {
+        if (r->row->move != MOVE_IN_PLACE) {
+            waking_reopen(n, r->row);
+            revoke_if_possible(r);
+        } else if (is_going(n, r->row) || (r->misplaced_ms != 0 && (r->is_stand_in || !is_alone(n)))) {
             revoke_if_possible(r);
         } else {
             checkpointer_poll(r);
@@ -568,6 +649,7 @@ void waking_poll(struct node *n)
     }
     serve_queue(n, QUEUE_WANTED, OPEN_MAX, has_unused);
     serve_queue(n, QUEUE_BACKGROUND, OPEN_BACKGROUND, has_unused);
+    trace_work_poll(n);
 }
 
 /* ---- ticks ---- */
@@ -619,7 +701,7 @@ static void check_done(struct work *work)
         if (w->is_lost[i]) {
             waking_reopen(r->node, r->row);
             turn_refuse(&r->db->turn, DUST_MOVED);
-        } else if (r->misplaced_ms != 0 && !r->is_stand_in && is_alone(r->node)) {
+        } else if (r->misplaced_ms != 0 && !r->is_stand_in && is_alone(r->node) && r->row->move == MOVE_IN_PLACE) {
             r->misplaced_ms = 0;
             turn_refuse(&r->db->turn, r->node->refusal);
         }
@@ -702,6 +784,9 @@ void waking_tick(struct node *n)
     }
     if (n->ticks % SWEEP_TICKS == 0 && !w->is_checking) {
         check_places(n);
+    }
+    if (is_running(n)) {
+        traces_prune(n);
     }
     if (is_running(n) && n->db->options.scrub_kib_per_s != 0) {
         patrol(n);

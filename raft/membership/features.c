@@ -178,6 +178,11 @@ bool features_allow_joiner(struct node *n, struct release joiner, const char **w
                "again";
         return false;
     }
+    if ((joiner.features & FEATURE_RENAMES) == 0 && proposer_uses_renames(n)) {
+        *why = "this cluster has renamed a database, which this version of dust does not support: upgrade dust and "
+               "join again";
+        return false;
+    }
     if ((joiner.features & FEATURE_NAMED_LOCKS) == 0 && named_locks_in_use(n)) {
         *why =
             "this cluster uses named locks, which this version of dust does not support: upgrade dust and join again";

@@ -43,7 +43,7 @@ enum rpc_kind {
     RPC_HTTP_URL,         /* http_url.h */
     RPC_LOCK_ROUND,       /* struct lock_round */
     RPC_HEALTH,           /* health_line.h */
-    RPC_CATALOG,          /* member to leader: note.data is an entry that creates or drops; gets RPC_CHANGE_REPLY */
+    RPC_CATALOG,          /* member to leader: note.data creates, drops or renames; gets RPC_CHANGE_REPLY */
     RPC_SCHEMA_WAIT,      /* member to leader: schema_wait_encode; gets RPC_CHANGE_REPLY */
     RPC_SHOWN,            /* struct shown */
     RPC_VIEWS,            /* struct views */

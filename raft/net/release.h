@@ -17,6 +17,7 @@ enum feature {
     FEATURE_HEALTH = 1 << 7,            /* RPC_HEALTH (health/reports.h) */
     FEATURE_DATABASES = 1 << 8,         /* more than one database (replication/catalog.h) */
     FEATURE_MEMBER_WAIT = 1 << 9,       /* RPC_SCHEMA_WAIT, RPC_SHOWN and RPC_VIEWS (databases/member_wait.h) */
+    FEATURE_RENAMES = 1 << 10,          /* ENVELOPE_RENAME, and the terms of RPC_CATALOG (databases/requests.h) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

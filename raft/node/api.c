@@ -315,6 +315,17 @@ int node_advertise_http(struct node *n, const char *url, struct err *e)
     return DUST_OK;
 }
 
+/* The caller frees it. NULL: out of memory. */
+static char *describe_rename(const struct envelope *v)
+{
+    char text[2 * DATABASE_NAME_MAX + 8];
+    struct renaming r;
+
+    (void)renaming_read(v, &r);
+    snprintf(text, sizeof text, "%s -> %s", r.from, r.to);
+    return strdup(text);
+}
+
 /* ---- the log ---- */
 
 static void describe_entry(struct node_entry *out, raft_index index, const struct raft_entry *le)
@@ -340,6 +351,11 @@ static void describe_entry(struct node_entry *out, raft_index index, const struc
         return;
     }
     out->database = v.kind == ENVELOPE_CREATE ? index : v.database;
+    if (v.kind == ENVELOPE_RENAME) {
+        out->kind = "rename";
+        out->sql = describe_rename(&v);
+        return;
+    }
     if (v.kind != ENVELOPE_CHUNK) {
         out->kind = v.kind == ENVELOPE_CREATE ? "create" : v.kind == ENVELOPE_CANCEL ? "cancel" : "drop";
         out->sql = v.kind == ENVELOPE_CREATE ? strndup((const char *)v.body, v.len) : NULL;

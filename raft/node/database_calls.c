@@ -32,6 +32,9 @@ static const char *state_of(const struct catalog_row *row)
     if (row->failure != NULL) {
         return "failed";
     }
+    if (row->move != MOVE_IN_PLACE) {
+        return "catching up";
+    }
     if (row->has_stand_in) {
         return "blocked";
     }
@@ -137,11 +140,13 @@ static void wake_run(struct node *n, struct job *job)
     call->num |= is_arriving(n, row->replica, call);
     if (waking_admit(row)) {
         call_answer(call, DUST_OK, NULL, 0, NULL);
-    } else if (row->replica != NULL && row->replica->is_stand_in && row->replica->misplaced_ms == 0) {
+    } else if (row->replica != NULL && row->replica->is_stand_in && row->replica->misplaced_ms == 0 &&
+               row->move == MOVE_IN_PLACE) {
         call_answer(call, DUST_EXISTS, NULL, 0, NULL);
     } else if (clock_ms() < call->deadline_ms) {
         call_park(n, call);
-    } else if (row->replica != NULL && row->replica->misplaced_ms != 0 && atomic_load(&n->db->alone)) {
+    } else if (row->replica != NULL && row->replica->misplaced_ms != 0 && row->move == MOVE_IN_PLACE &&
+               atomic_load(&n->db->alone)) {
         call_answer(call, DUST_MOVED, NULL, 0, NULL);
     } else {
         call_answer(call, call->num != 0 ? DUST_OK : DUST_BUSY, NULL, call->num, NULL);
@@ -229,7 +234,7 @@ static int open_once(struct node *n, const char *name, const char *path, const s
 
     if (rv == DUST_NOTFOUND && hook != NULL) {
         create.database = placement_is_free(n->db->base, path) ? 0 : n->db->origin;
-        rv = requests_propose(n, &create, timeout_ms, e);
+        rv = requests_propose(n, &create, &(struct request_terms){0}, timeout_ms, e);
         rv = rv == DUST_OK ? requests_find(n, name, ATTEMPT_MS, &status, e) : rv;
         if (rv == DUST_NOTFOUND) {
             return err_set(
@@ -295,17 +300,18 @@ static void gone_run(struct node *n, struct job *job)
     }
 }
 
-static int propose_drop(struct node *n, const struct listing *l, uint32_t timeout_ms, struct err *e)
+static int propose_drop(struct node *n, const struct listing *l, uint64_t token, uint32_t timeout_ms, struct err *e)
 {
     uint8_t body[ENVELOPE_TIME_SIZE + sizeof l->name];
 
     put64(body, wall_clock_us());
     memcpy(body + ENVELOPE_TIME_SIZE, l->name, sizeof l->name);
-    return requests_propose(
-        n, &(struct envelope){ENVELOPE_DROP, l->id, body, ENVELOPE_TIME_SIZE + strlen(l->name)}, timeout_ms, e);
+    return requests_propose(n, &(struct envelope){ENVELOPE_DROP, l->id, body, ENVELOPE_TIME_SIZE + strlen(l->name)},
+        &(struct request_terms){.token = token}, timeout_ms, e);
 }
 
-int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, uint64_t *id, struct err *e)
+int node_drop_database(
+    struct node *n, const char *name, uint64_t token, uint32_t timeout_ms, uint64_t *id, struct err *e)
 {
     uint64_t until = clock_ms() + timeout_ms;
     struct row_status status;
@@ -319,7 +325,7 @@ int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, ui
     *id = status.listing.id;
     for (rv = DUST_AGAIN; (rv == DUST_AGAIN || rv == DUST_BUSY) && clock_ms() < until;) {
         if (rv == DUST_AGAIN) {
-            rv = propose_drop(n, &status.listing, timeout_ms, e);
+            rv = propose_drop(n, &status.listing, token, timeout_ms, e);
             if (rv != DUST_OK) {
                 return rv;
             }
@@ -346,12 +352,22 @@ static bool has_unsaved(struct node *n)
     return has_any;
 }
 
+static bool has_moving(const struct node *n)
+{
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        if (catalog_at(n, i)->move != MOVE_IN_PLACE && catalog_at(n, i)->failure == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void settle_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
 
     if (n->running && !n->stopping && clock_ms() < call->deadline_ms &&
-        (!fsm_has_replayed(n) || catalog_size(n) != catalog_count(n) || has_unsaved(n))) {
+        (!fsm_has_replayed(n) || catalog_size(n) != catalog_count(n) || has_moving(n) || has_unsaved(n))) {
         call_park(n, call);
     } else {
         call_answer(call, DUST_OK, NULL, 0, NULL);

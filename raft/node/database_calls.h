@@ -28,10 +28,13 @@ int node_open_database(struct node *n, const char *name, const char *path, const
 /* The files that this database has open are no longer those at its path. */
 void node_reopen_database(struct node *n, uint64_t id);
 
-/* Drops it on all members, and waits until its file here is set aside. DUST_NOTFOUND. */
-int node_drop_database(struct node *n, const char *name, uint32_t timeout_ms, uint64_t *id, struct err *e);
+/* Drops it on all members, and waits until its file here is set aside. DUST_NOTFOUND. DUST_REFUSED: the token is
+ * not 0, and its named lock is lost. */
+int node_drop_database(
+    struct node *n, const char *name, uint64_t token, uint32_t timeout_ms, uint64_t *id, struct err *e);
 
-/* Waits until every database has the applied entries in its file, and all that are dropped are set aside. */
+/* Waits until every database has the applied entries in its file, and all that are dropped or renamed have
+ * left their names. */
 void node_settle_databases(struct node *n, uint32_t timeout_ms);
 
 /* The member has left its cluster: makes every added database a plain one. It can be repeated after a failure. */

@@ -7,6 +7,7 @@
 #include "raft/core/jobs.h"
 #include "raft/databases/member_wait.h"
 #include "raft/databases/replica_parts.h"
+#include "raft/databases/trace_work.h"
 #include "raft/databases/viewers.h"
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
@@ -43,10 +44,12 @@
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
+#include "raft/replication/renames.h"
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
 #include "raft/replication/submit.h"
 #include "raft/replication/throttle.h"
+#include "raft/replication/traces.h"
 #include "raft/transfer/installer.h"
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
@@ -92,6 +95,9 @@ static const struct node_events events = {
     X(health_table, health_table_new)                                                                                  \
     X(archivers, archivers_new)                                                                                        \
     X(catalog, catalog_new)                                                                                            \
+    X(renames, renames_new)                                                                                            \
+    X(traces, traces_new)                                                                                              \
+    X(trace_work, trace_work_new)                                                                                      \
     X(early_commit, early_commit_new)                                                                                  \
     X(fsm, fsm_new)                                                                                                    \
     X(io, io_new)                                                                                                      \
@@ -174,6 +180,7 @@ void parts_destroy(struct node *n)
     waking_deinit(n);
     replica_destroy(n->replicas);
     proposer_deinit(n);
+    traces_deinit(n);
     catalog_deinit(n);
     promise_close(&n->promise);
     jobs_deinit(n);

@@ -9,6 +9,7 @@
  *
  * Invariants
  *   - The first create of a name wins. Its index is the database's id, so an id is never reused.
+ *   - A rename changes only names, and the leader has checked it (renames.h). The files follow later (traces.c).
  *   - An entry about a database that is absent or dropped has no effect.
  *   - The log is compacted up to an index only when every file holds its entries up to there.
  *   - The catalog never goes back. When libraft is restarted, the entries that it has seen are only counted.
@@ -27,6 +28,8 @@
 #include "raft/core/state.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/heads.h"
+#include "raft/replication/renames.h"
+#include "raft/replication/traces.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
 
@@ -134,7 +137,7 @@ bool catalog_name_is_taken(const struct node *n, const struct catalog_row *row)
     const struct catalog_row *oldest =
         n->catalog->n_dropped != 0 ? find_name(n->catalog, row->listing.name, true) : NULL;
 
-    return oldest != NULL && oldest != row;
+    return (oldest != NULL && oldest != row) || traces_cover_name(n, row);
 }
 
 uint64_t catalog_bytes_below(const struct node *n, uint64_t id)
@@ -293,7 +296,7 @@ bool catalog_may_snapshot(const struct node *n)
     const struct catalog *c = n->catalog;
 
     return c->n_streams == 0 && c->index <= n->raft.last_applied && node_now(n) >= c->paused_until_ms &&
-           !n->releases_databases;
+           !n->releases_databases && traces_are_saved(n);
 }
 
 bool catalog_begin_snapshot(struct node *n, struct descriptor *d)
@@ -314,6 +317,7 @@ bool catalog_begin_snapshot(struct node *n, struct descriptor *d)
         return false;
     }
     d->has_catalog = true;
+    d->has_renames = renames_in_use(n);
     d->listings = bytes;
     for (unsigned i = 0; i < c->n; i++) {
         struct catalog_row *row = c->rows[i];
@@ -396,6 +400,7 @@ void catalog_remove(struct node *n, struct catalog_row *row)
         }
     }
     settle_debt(n, row);
+    traces_row_removed(n, row);
     set_stream(c, row, (struct stream){.next_chunk = 0});
     c->n_dropped -= row->dropped_at != 0;
     memmove((void *)&c->rows[i], (void *)&c->rows[i + 1], (--c->n - i) * sizeof(struct catalog_row *));
@@ -437,6 +442,7 @@ static struct catalog_row *add_row(struct node *n, const struct listing *listing
         row->saved_until = listing->id;
         memmove((void *)&c->rows[i + 1], (void *)&c->rows[i], (c->n++ - i) * sizeof(struct catalog_row *));
         c->rows[i] = row;
+        traces_row_added(n, row);
     }
     return row;
 }
@@ -518,8 +524,11 @@ static bool take_entry(struct node *n, raft_index index, const struct envelope *
     if (v->kind == ENVELOPE_CREATE && !create(n, index, v)) {
         return false;
     }
+    if (v->kind == ENVELOPE_RENAME && !renames_apply(n, index, v)) {
+        return false;
+    }
     c->index = index;
-    if (row == NULL || row->dropped_at != 0) {
+    if (row == NULL || row->dropped_at != 0 || v->kind == ENVELOPE_RENAME) {
         return true;
     }
     if (v->kind == ENVELOPE_CHUNK) {
@@ -573,7 +582,7 @@ static int adopt(struct node *n, raft_index index, const struct descriptor *d)
     if (index <= c->index) {
         return DUST_OK;
     }
-    if (d->has_catalog && !begin_use(c)) {
+    if (d->has_catalog && (!begin_use(c) || !renames_adopt(n, index, d))) {
         return DUST_NOMEM;
     }
     while (listing_read(d->listings, d->listings_len, &at, &l)) { /* first all that can fail */
@@ -591,6 +600,9 @@ static int adopt(struct node *n, raft_index index, const struct descriptor *d)
 
         if (listing_read(d->listings, d->listings_len, &next, &l) && l.id == row->listing.id) {
             at = next;
+            if (strcmp(row->listing.name, l.name) != 0) {
+                traces_begin_move(n, row);
+            }
             row->listing = l;
             set_stream(c, row, (struct stream){.next_chunk = 0});
             mix(&c->digest, &l.head);
@@ -606,7 +618,8 @@ static int adopt(struct node *n, raft_index index, const struct descriptor *d)
 }
 
 /* After a power loss, the member may have files of databases whose creation it does not know to be committed. Those
- * that the snapshot does not list get a dropped row. It touches only a file that has this id in its label. */
+ * that the snapshot does not list get a dropped row. It touches only a file that has this id in its label. Those
+ * that it lists under another name move. */
 static void drop_forgotten(struct node *n, raft_index after, raft_index index)
 {
     raft_index offset = inside_offset(&n->raft), last = inside_last_index(&n->raft);
@@ -618,13 +631,20 @@ static void drop_forgotten(struct node *n, raft_index after, raft_index index)
         struct envelope v;
 
         if (entry == NULL || entry->type != RAFT_COMMAND ||
-            envelope_read(entry->buf.base, entry->buf.len, &v, NULL) != DUST_OK || v.kind != ENVELOPE_CREATE ||
-            catalog_find(n, i) != NULL) {
+            envelope_read(entry->buf.base, entry->buf.len, &v, NULL) != DUST_OK || v.kind != ENVELOPE_CREATE) {
             continue;
         }
         l = new_listing(n, i, &v);
+        row = catalog_find(n, i);
+        if (row != NULL) {
+            if (strcmp(row->listing.name, l.name) != 0 && traces_note_row(n, row, l.name, index)) {
+                traces_note_index(n, index);
+                traces_begin_move(n, row);
+            }
+            continue;
+        }
         row = catalog_named(n, l.name);
-        if ((row == NULL || row->listing.id > i) && (row = add_row(n, &l)) != NULL) {
+        if ((row == NULL || row->listing.id > i || renames_in_use(n)) && (row = add_row(n, &l)) != NULL) {
             drop_row(n, row, index);
         }
     }
@@ -660,7 +680,11 @@ int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_inde
 {
     struct descriptor d;
     struct envelope v;
+    int rv = traces_load(n, e);
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
     if (snapshot != NULL && snapshot->n_bufs == 1 &&
         descriptor_read(snapshot->bufs[0].base, snapshot->bufs[0].len, &d) == DUST_OK) {
         if (adopt(n, snapshot->index, &d) != DUST_OK) {
@@ -679,5 +703,6 @@ int catalog_load(struct node *n, const struct raft_snapshot *snapshot, raft_inde
             return err_set(e, DUST_NOMEM, "out of memory");
         }
     }
+    traces_loaded(n);
     return DUST_OK;
 }

@@ -17,6 +17,9 @@ struct replica;
 
 enum row_state { ROW_ASLEEP, ROW_OPENING, ROW_AWAKE, ROW_CLOSING, ROW_IMPORTING };
 
+/* Where its files are after a rename (traces.c). */
+enum row_move { MOVE_IN_PLACE, MOVE_LEAVING, MOVE_PARKED };
+
 /* The queues of rows that wait to be woken. */
 enum row_queue { QUEUE_WANTED, QUEUE_BACKGROUND, ROW_QUEUES };
 
@@ -32,6 +35,11 @@ struct catalog_row {
     raft_index last_entry;  /* the newest entry about it that was applied here */
     raft_index owed_until;  /* a Raft snapshot waits until that much is saved; 0: none does */
     bool is_doomed;         /* the leader has dropped it, and that entry has not arrived yet */
+
+    /* Written by traces.c. */
+    enum row_move move;
+    unsigned n_moves; /* that have begun in this process */
+    struct trace *traces;
 
     /* Written by databases/waking.c. */
     enum row_state state;
@@ -104,7 +112,7 @@ struct catalog_row *catalog_named(const struct node *n, const char *name);
 unsigned catalog_count(const struct node *n);
 uint64_t catalog_bytes_below(const struct node *n, uint64_t id);
 
-/* Does the file of a dropped database still have this row's name? */
+/* May the file of a dropped or renamed database still have this row's name? */
 bool catalog_name_is_taken(const struct node *n, const struct catalog_row *row);
 
 /* The version of a database before its first transaction. It has no pages. */

@@ -27,6 +27,7 @@
 #include "raft/replication/fsm.h"
 #include "raft/replication/named_locks.h"
 #include "raft/replication/proposer_impl.h"
+#include "raft/replication/renames.h"
 #include "raft/replication/throttle.h"
 #include "vfs/util/bug.h"
 
@@ -343,12 +344,40 @@ bool proposer_offer_change(struct node *n, const struct envelope *v)
         return false;
     }
     s->has_proposed_create = true;
+    s->has_proposed_rename = s->has_proposed_rename || v->kind == ENVELOPE_RENAME;
     return true;
 }
 
 bool proposer_uses_catalog(const struct node *n)
 {
     return catalog_in_use(n) || n->proposer->has_proposed_create;
+}
+
+bool proposer_uses_renames(const struct node *n)
+{
+    return renames_in_use(n) || n->proposer->has_proposed_rename;
+}
+
+static unsigned kind_bit(const struct raft_buffer *buf)
+{
+    struct envelope v;
+
+    return envelope_read(buf->base, buf->len, &v, NULL) == DUST_OK ? 1U << v.kind : 0;
+}
+
+unsigned proposer_pending_kinds(struct node *n)
+{
+    unsigned kinds = 0;
+
+    for (raft_index i = catalog_position(n) + 1; i <= inside_last_index(&n->raft); i++) {
+        const struct raft_entry *entry = inside_entry(&n->raft, i);
+
+        kinds |= entry != NULL && entry->type == RAFT_COMMAND ? kind_bit(&entry->buf) : 0;
+    }
+    for (unsigned i = 0; i < n->proposer->n_batch; i++) {
+        kinds |= kind_bit(&n->proposer->batch[i]);
+    }
+    return kinds;
 }
 
 bool proposer_is_receiving(const struct replica *r, const struct vid *id)

@@ -10,7 +10,8 @@
  *    56   4  bytes of their table, at least 1
  *    60      the table (vfs/format/lock_table.h), and zeros up to a multiple of 8
  * Format 3 is for a cluster that has had more than one database. The table may be empty there. After it come 4 bytes
- * with the length of the listings, the listings (listing.c), and the zeros. */
+ * with the length of the listings, the listings (listing.c), and the zeros.
+ * Format 4 is the same, for a cluster that has renamed a database. It keeps out the releases that cannot. */
 #include "raft/storage/descriptor.h"
 
 #include <string.h>
@@ -23,11 +24,15 @@
 #define FORMAT 1
 #define FORMAT_WITH_LOCKS 2
 #define FORMAT_WITH_CATALOG 3
+#define FORMAT_WITH_RENAMES 4
 #define OFF_LOCKS 60
 
 static uint32_t format_of(const struct descriptor *d)
 {
-    return d->has_catalog ? FORMAT_WITH_CATALOG : d->locks_len != 0 ? FORMAT_WITH_LOCKS : FORMAT;
+    if (d->has_catalog) {
+        return d->has_renames ? FORMAT_WITH_RENAMES : FORMAT_WITH_CATALOG;
+    }
+    return d->locks_len != 0 ? FORMAT_WITH_LOCKS : FORMAT;
 }
 
 size_t descriptor_size(const struct descriptor *d)
@@ -67,15 +72,16 @@ int descriptor_read(const void *data, size_t len, struct descriptor *out)
     if (len < DESCRIPTOR_SIZE || memcmp(p, MAGIC, 4) != 0) {
         return DUST_CORRUPT;
     }
-    if (get32(p + 4) < FORMAT || get32(p + 4) > FORMAT_WITH_CATALOG) {
+    if (get32(p + 4) < FORMAT || get32(p + 4) > FORMAT_WITH_RENAMES) {
         return DUST_VERSION;
     }
     if (get32(p + 4) != FORMAT && len > OFF_LOCKS) {
         d.locks_len = get32(p + DESCRIPTOR_SIZE);
         d.locks = p + OFF_LOCKS;
     }
-    if (get32(p + 4) == FORMAT_WITH_CATALOG && len >= OFF_LOCKS + d.locks_len + 4) {
+    if (get32(p + 4) >= FORMAT_WITH_CATALOG && len >= OFF_LOCKS + d.locks_len + 4) {
         d.has_catalog = true;
+        d.has_renames = get32(p + 4) == FORMAT_WITH_RENAMES;
         d.listings_len = get32(p + OFF_LOCKS + d.locks_len);
         d.listings = p + OFF_LOCKS + d.locks_len + 4;
     }

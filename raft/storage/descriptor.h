@@ -21,6 +21,7 @@ struct descriptor {
     const uint8_t *locks;    /* the encoded table of named locks; in what was read, it points into the data */
     size_t locks_len;        /* 0: the cluster has never had one */
     bool has_catalog;        /* the cluster has, or has had, an added database */
+    bool has_renames;        /* … and has renamed one */
     const uint8_t *listings; /* one for each of those (listing.h); like `locks` */
     size_t listings_len;
 };

@@ -9,7 +9,7 @@ static size_t check_parts(const struct descriptor *d, const uint8_t *bytes, size
     size_t used = le_get(bytes + 4, 4) == 1 ? DESCRIPTOR_SIZE : DESCRIPTOR_SIZE + 4 + d->locks_len;
 
     check(d->locks_len == 0 || (d->locks == bytes + DESCRIPTOR_SIZE + 4 && d->locks_len < size));
-    check(d->has_catalog == (le_get(bytes + 4, 4) == 3));
+    check(d->has_catalog == (le_get(bytes + 4, 4) >= 3) && d->has_renames == (le_get(bytes + 4, 4) == 4));
     if (d->has_catalog) {
         check(d->listings == bytes + used + 4 && d->listings_len < size);
         used += 4 + d->listings_len;

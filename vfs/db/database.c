@@ -100,8 +100,8 @@ const char *database_left_text(const struct database *db)
 {
     return db->id == 0
                ? "this database has left its cluster: close the connection and open it again"
-               : "this database was dropped, its file was removed, or its member has left the cluster: close the "
-                 "connection and open it again";
+               : "this database was dropped, its file was removed or renamed, or its member has left the cluster: "
+                 "close the connection and open it again";
 }
 
 static int supersede(struct database *db, struct err *e)

@@ -1,0 +1,278 @@
+/*   catch up ──▶ look at the catalog ──▶ propose ──▶ wait for the entry ──▶ wait for the files
+ *                                           ▲──it has not come──┘
+ *
+ * Failure cases
+ *   - There is no majority: catching up fails, before anything is proposed.
+ *   - An answer or the entry is lost: the same request is made again, which is safe (replication/renames.h).
+ *   - This member gets the rename in a Raft snapshot: the name of one of the databases tells what has happened. */
+#include "raft/node/rename_calls.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/jobs.h"
+#include "raft/core/state.h"
+#include "raft/databases/rename_check.h"
+#include "raft/databases/requests.h"
+#include "raft/identity/root.h"
+#include "raft/node/node.h"
+#include "raft/replication/renames.h"
+#include "raft/replication/traces.h"
+#include "vfs/util/clock.h"
+#include "vfs/util/off_stack.h"
+#include "vfs/util/wall_clock.h"
+
+#define ATTEMPT_MS 1200U
+
+/* A call takes a copy to the event loop. */
+struct plan {
+    struct renaming renaming;
+    raft_index absent_until; /* the log up to here does not have it */
+    unsigned count;          /* of the databases that it was about then */
+    uint64_t witness;        /* one of them */
+    char witness_name[DATABASE_NAME_MAX + 1];
+};
+
+static struct envelope envelope_of(const struct plan *p, uint8_t body[RENAMING_SIZE_MAX])
+{
+    return (struct envelope){.kind = ENVELOPE_RENAME,
+        .database = p->renaming.is_directory ? 0 : p->witness,
+        .body = body,
+        .len = renaming_write(&p->renaming, body)};
+}
+
+static struct plan plan_of(const struct call *call)
+{
+    struct plan p;
+
+    memcpy(&p, call->bytes, sizeof p);
+    return p;
+}
+
+static void answer_plan(struct call *call, const struct plan *p)
+{
+    struct plan *copy = malloc(sizeof *copy);
+
+    if (copy != NULL) {
+        *copy = *p;
+    }
+    call_answer(call, copy != NULL ? DUST_OK : DUST_NOMEM, NULL, 0, copy);
+}
+
+static bool may_wait(const struct node *n, const struct call *call)
+{
+    return !node_is_ending(n) && clock_ms() < call->deadline_ms;
+}
+
+static int ask(struct node *n, job_fn run, const struct plan *p, struct call_result *result, struct err *e)
+{
+    return jobs_call_bytes(n, run, (uint64_t[CALL_ARGS]){0}, p, sizeof *p, ATTEMPT_MS, result, e);
+}
+
+/* ---- the plan ---- */
+
+static int check_names(struct node *n, const struct rename_request *r, struct err *e)
+{
+    OFF_STACK(struct root, root, 1);
+    int rv = root_load(n->db->path, root, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    if (strcmp(r->from, root->first) == 0 || name_is_below(root->first, r->from)) {
+        return err_set(e, DUST_REFUSED,
+            "%.200s is the member's first database, which holds its log and cannot be renamed. Copy it with VACUUM "
+            "INTO instead",
+            root->first);
+    }
+    if (names_collide(r->to, root->first)) {
+        return err_set(e, DUST_EXISTS,
+            "%.200s cannot be renamed to %.200s, because the member's first database is %.200s. Choose another name",
+            r->from, r->to, root->first);
+    }
+    rv = database_name_check(r->from, strlen(r->from), e);
+    return rv == DUST_OK ? database_name_check(r->to, strlen(r->to), e) : rv;
+}
+
+static void plan_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct plan p = plan_of(call);
+    uint64_t wanted = p.witness;
+    char name[DATABASE_NAME_MAX + 1];
+    uint8_t body[RENAMING_SIZE_MAX];
+    struct envelope v;
+    struct err e;
+
+    p.renaming.is_directory = catalog_named(n, p.renaming.from) == NULL;
+    p.absent_until = catalog_position(n);
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        const struct catalog_row *row = catalog_at(n, i);
+
+        if (row->dropped_at == 0 && renaming_apply(&p.renaming, row->listing.name, name)) {
+            p.count++;
+            if (wanted == 0 || wanted == row->listing.id) {
+                p.witness = row->listing.id;
+                memcpy(p.witness_name, row->listing.name, sizeof p.witness_name);
+            }
+        }
+    }
+    if (wanted != 0 && p.witness_name[0] == '\0') {
+        call_answer(call, DUST_NOTFOUND, "the database has been dropped or renamed", 0, NULL);
+        return;
+    }
+    p.witness = p.count == 0 && !p.renaming.is_directory ? catalog_named(n, p.renaming.from)->listing.id : p.witness;
+    v = envelope_of(&p, body);
+    if (rename_check(n, &v, &e) != DUST_OK) {
+        call_answer(call, e.code, e.text, 0, NULL);
+    } else {
+        answer_plan(call, &p);
+    }
+}
+
+static int make_plan(struct node *n, const struct rename_request *r, struct plan *p, struct err *e)
+{
+    struct call_result result;
+    int rv;
+
+    memset(p, 0, sizeof *p);
+    p->witness = r->id;
+    p->renaming.time_us = wall_clock_us();
+    snprintf(p->renaming.from, sizeof p->renaming.from, "%s", r->from);
+    snprintf(p->renaming.to, sizeof p->renaming.to, "%s", r->to);
+    rv = ask(n, plan_run, p, &result, e);
+    if (rv == DUST_OK) {
+        memcpy(p, result.data, sizeof *p);
+        free(result.data);
+    }
+    return rv;
+}
+
+/* ---- the entry ---- */
+
+/* The answer's number is the count. DUST_AGAIN: it has not come. */
+static void applied_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct plan p = plan_of(call);
+    const struct catalog_row *row = catalog_find(n, p.witness);
+    uint8_t body[RENAMING_SIZE_MAX];
+    struct envelope v = envelope_of(&p, body);
+    unsigned count = renames_count_of(n, &v);
+
+    if (count != 0) {
+        call_answer(call, DUST_OK, NULL, count, NULL);
+    } else if (!renames_are_known_after(n, p.absent_until)) {
+        bool has_new_name = row != NULL && renaming_apply(&p.renaming, p.witness_name, p.witness_name) &&
+                            strcmp(row->listing.name, p.witness_name) == 0;
+
+        call_answer(call, has_new_name ? DUST_OK : DUST_UNKNOWN, NULL, p.count, NULL);
+    } else if (may_wait(n, call)) {
+        call_park(n, call);
+    } else {
+        call_answer(call, DUST_AGAIN, NULL, 0, NULL);
+    }
+}
+
+static int commit(struct node *n, const struct rename_request *r, const struct plan *p, unsigned *count, struct err *e)
+{
+    const struct request_terms terms = {.token = r->token, .absent_until = p->absent_until};
+    uint64_t until = clock_ms() + r->timeout_ms;
+    uint8_t body[RENAMING_SIZE_MAX];
+    struct envelope v = envelope_of(p, body);
+    struct call_result result = {.num = 0};
+    int rv;
+
+    do {
+        rv = requests_propose(n, &v, &terms, r->timeout_ms, e);
+        if (rv == DUST_NOTFOUND || rv == DUST_EXISTS || rv == DUST_REFUSED || rv == DUST_VERSION || rv == DUST_BUSY ||
+            rv == DUST_TOOBIG) {
+            return rv; /* the leader does not have it in its log */
+        }
+        rv = ask(n, applied_run, p, &result, e);
+    } while (rv == DUST_AGAIN && clock_ms() < until);
+    if (rv != DUST_OK) {
+        return err_set(e, DUST_UNKNOWN,
+            "the cluster has not confirmed in time that %s is renamed: see `dust databases` or the table "
+            "dust_databases",
+            r->from);
+    }
+    *count = (unsigned)result.num;
+    return DUST_OK;
+}
+
+/* ---- the files ---- */
+
+static bool is_target(const struct plan *p, const struct catalog_row *row)
+{
+    return p->renaming.is_directory ? name_is_below(row->listing.name, p->renaming.to) : row->listing.id == p->witness;
+}
+
+/* The answer's number is how many have yet to arrive. */
+static void arrived_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct plan p = plan_of(call);
+    unsigned left = p.renaming.is_directory && (traces_directory(n) != NULL || !traces_are_saved(n));
+    const struct catalog_row *stuck = NULL;
+
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        const struct catalog_row *row = catalog_at(n, i);
+
+        if (row->dropped_at == 0 && is_target(&p, row)) {
+            left += (row->move != MOVE_IN_PLACE) + (row->move == MOVE_LEAVING);
+            stuck = (row->move == MOVE_IN_PLACE ? row->has_stand_in : row->failure != NULL) ? row : stuck;
+        }
+    }
+    if (left != 0 && may_wait(n, call)) {
+        call_park(n, call);
+    } else if (stuck != NULL) {
+        call_answer(call, stuck->move == MOVE_IN_PLACE && left == 0 ? DUST_EXISTS : DUST_BUSY,
+            stuck->failure != NULL ? stuck->failure->text : "another file is in the way. Move that away", 0, NULL);
+    } else {
+        call_answer(call, DUST_OK, NULL, left, NULL);
+    }
+}
+
+/* The wait goes on for as long as files arrive. */
+static int await_files(struct node *n, const struct rename_request *r, const struct plan *p, struct err *e)
+{
+    uint64_t until = clock_ms() + r->timeout_ms, before = UINT64_MAX;
+    struct call_result result;
+    struct err why;
+    int rv;
+
+    do {
+        rv = ask(n, arrived_run, p, &result, &why);
+        if (rv == DUST_OK && result.num == 0) {
+            return DUST_OK;
+        }
+        if (rv == DUST_OK && result.num < before) {
+            before = result.num;
+            until = clock_ms() + r->timeout_ms;
+        }
+    } while ((rv == DUST_OK || rv == DUST_BUSY) && clock_ms() < until);
+    return err_set(e, DUST_BUSY, "%.150s is renamed to %.150s, but this member has not moved the files yet: %.250s",
+        r->from, r->to, rv == DUST_OK ? "they are still in use" : why.text);
+}
+
+int node_rename_databases(struct node *n, const struct rename_request *request, unsigned *count, struct err *e)
+{
+    OFF_STACK(struct plan, p, 1);
+    int rv = check_names(n, request, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = node_catch_up(n, request->timeout_ms, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = make_plan(n, request, p, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = commit(n, request, p, count, e);
+    return rv == DUST_OK ? await_files(n, request, p, e) : rv;
+}

@@ -1,0 +1,147 @@
+#include "raft/replication/renames.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "raft/core/state.h"
+#include "raft/replication/traces.h"
+#include "vfs/format/page_sum.h"
+
+#define REMEMBERED 64U
+
+struct applied_rename {
+    raft_index index; /* 0: unused */
+    uint64_t sum;     /* of the body, which has the time */
+    unsigned count;
+};
+
+struct renames {
+    struct applied_rename ring[REMEMBERED];
+    unsigned n_applied;
+    raft_index forgotten_until; /* a rename up to here may be missing from the ring */
+    bool is_in_use;
+};
+
+struct renames *renames_new(void)
+{
+    return calloc(1, sizeof(struct renames));
+}
+
+bool name_is_below(const char *name, const char *directory)
+{
+    size_t len = strlen(directory);
+
+    return strncmp(name, directory, len) == 0 && name[len] == '/';
+}
+
+/* ---- entries ---- */
+
+static void remember(struct renames *s, raft_index index, const struct envelope *v, unsigned count)
+{
+    struct applied_rename *slot = &s->ring[s->n_applied++ % REMEMBERED];
+
+    s->forgotten_until = slot->index > s->forgotten_until ? slot->index : s->forgotten_until;
+    *slot = (struct applied_rename){.index = index, .sum = page_sum(v->body, v->len), .count = count};
+    s->is_in_use = true;
+}
+
+bool renames_apply(struct node *n, raft_index index, const struct envelope *v)
+{
+    char name[DATABASE_NAME_MAX + 1];
+    struct renaming r;
+    unsigned count = 0;
+
+    (void)renaming_read(v, &r);
+    if (r.is_directory && !traces_note_directory(n, r.from, r.to, index)) {
+        return false;
+    }
+    for (unsigned i = 0; i < catalog_size(n); i++) { /* first all that can fail */
+        struct catalog_row *row = catalog_at(n, i);
+
+        if (row->dropped_at == 0 && renaming_apply(&r, row->listing.name, name) &&
+            !traces_note_row(n, row, row->listing.name, index)) {
+            return false;
+        }
+    }
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        struct catalog_row *row = catalog_at(n, i);
+
+        if (row->dropped_at == 0 && renaming_apply(&r, row->listing.name, row->listing.name)) {
+            traces_begin_move(n, row);
+            count++;
+        }
+    }
+    traces_note_index(n, index);
+    remember(n->renames, index, v, count);
+    return true;
+}
+
+/* ---- Raft snapshots ---- */
+
+/* A snapshot does not say how a name has changed. If only its directories have, that counts as their rename. */
+static bool note_directory(struct node *n, const char *from, const char *to, raft_index index)
+{
+    size_t i = strlen(from), k = strlen(to);
+    struct renaming r = {.from = ""};
+
+    while (i > 1 && k > 1 && from[i - 1] == to[k - 1]) {
+        i--;
+        k--;
+        if (from[i] == '/') {
+            snprintf(r.from, sizeof r.from, "%.*s", (int)i, from);
+            snprintf(r.to, sizeof r.to, "%.*s", (int)k, to);
+        }
+    }
+    return r.from[0] == '\0' || name_is_below(r.to, r.from) || traces_note_directory(n, r.from, r.to, index);
+}
+
+bool renames_adopt(struct node *n, raft_index index, const struct descriptor *d)
+{
+    bool has_any = false;
+    struct listing l;
+
+    for (size_t at = 0; listing_read(d->listings, d->listings_len, &at, &l);) {
+        struct catalog_row *row = catalog_find(n, l.id);
+
+        if (row != NULL && strcmp(row->listing.name, l.name) != 0) {
+            if (!note_directory(n, row->listing.name, l.name, index) ||
+                !traces_note_row(n, row, row->listing.name, index)) {
+                return false;
+            }
+            has_any = true;
+        }
+    }
+    if (has_any) {
+        traces_note_index(n, index);
+    }
+    if (d->has_renames) {
+        n->renames->is_in_use = true;
+        n->renames->forgotten_until = index;
+    }
+    return true;
+}
+
+/* ---- looking ---- */
+
+bool renames_in_use(const struct node *n)
+{
+    return n->renames->is_in_use;
+}
+
+unsigned renames_count_of(const struct node *n, const struct envelope *v)
+{
+    uint64_t sum = page_sum(v->body, v->len);
+
+    for (unsigned i = 0; i < REMEMBERED; i++) {
+        if (n->renames->ring[i].index != 0 && n->renames->ring[i].sum == sum) {
+            return n->renames->ring[i].count;
+        }
+    }
+    return 0;
+}
+
+bool renames_are_known_after(const struct node *n, raft_index index)
+{
+    return n->renames->forgotten_until <= index;
+}
