@@ -82,6 +82,11 @@ const struct command command_table[COMMANDS] = {
         "Each member renames its copy to FILE-dropped-ID, a plain database. With NAME,\n"
         "as `dust databases` lists it, the first argument only says which member is meant.\n"
         "A member that was started on one file cannot drop that file."},
+    {COMMAND_RENAME, "rename", "FROM TO", 2, 2, NULL,
+        "rename a database, or a directory of them, on all members",
+        "FROM and TO are paths below the member's root, and TO is the whole new name.\n"
+        "Open connections get an error. Other files in a directory stay where they are.\n"
+        "A member that was started on one file cannot rename that file."},
     {COMMAND_LEAVE, "leave", "app.db", 1, 1, NULL,
         "leave the cluster and make the database a plain one again",
         "app.db keeps its data. The data directory app.db-dust is deleted, and the\n"

@@ -15,6 +15,7 @@ int run_doctor(struct request *r);
 int run_members(struct request *r);
 int run_databases(struct request *r);
 int run_drop(struct request *r);
+int run_rename(struct request *r);
 int run_remove(struct request *r);
 int run_promote(struct request *r);
 int run_demote(struct request *r);
