@@ -36,7 +36,7 @@ static bool revive_if_deleted(struct dfile *f, int flags)
     const char *note = DATA_IN(f->db->dir, DATA_DELETED);
     struct head_facts facts;
 
-    if (f->db->id != 0 || is_missing(note)) {
+    if (is_missing(note)) {
         return true;
     }
     if ((flags & SQLITE_OPEN_CREATE) == 0 && head_facts_read(AT_FDCWD, f->db->path, &facts) && facts.n_pages <= 1) {
@@ -50,6 +50,9 @@ int first_use_at_open(struct dfile *f, int flags, struct err *e)
 {
     const char *path = f->db->path;
 
+    if (f->placeholder == NULL) {
+        return opener() != OPENER_PROGRAM || revive_if_deleted(f, flags) ? DUST_OK : DUST_NOTFOUND;
+    }
     if (opener() != OPENER_PROGRAM) {
         if (!layout_is_new(f)) {
             (void)placeholder_try_use(path, NULL);
@@ -59,7 +62,7 @@ int first_use_at_open(struct dfile *f, int flags, struct err *e)
     if ((flags & SQLITE_OPEN_CREATE) == 0 && layout_is_new(f) && is_missing(path)) {
         return DUST_NOTFOUND;
     }
-    return revive_if_deleted(f, flags) ? placeholder_use(path, e) : DUST_NOTFOUND;
+    return placeholder_use(path, e);
 }
 
 int first_use_migrate(struct database *db, struct err *e)

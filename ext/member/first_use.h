@@ -18,7 +18,7 @@ struct dfile;
 /* Is a member that is started or joined at this path to begin with a placeholder? */
 bool first_use_is_deferred(const char *path);
 
-/* host.use in vfs/file/lib.h. */
+/* host.use in vfs/file/lib.h. A first database that the program has deleted (DATA_DELETED) is missing in the same way. */
 int first_use_at_open(struct dfile *f, int flags, struct err *e);
 
 /* With the host lock, before the member starts. Version 0.3.0 left a file without data at app.db, and marked it with

@@ -9,8 +9,10 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/files/names.h"
+#include "vfs/util/clock.h"
 
 #define BUSY_MS 10000
+#define RETRY_MS 10
 
 int cluster_complain(const char *action, const char *path, const struct err *e)
 {
@@ -92,6 +94,19 @@ static int run(sqlite3 *db, const char *sql, const char *a, const char *b, int64
     return rc == SQLITE_OK ? sqlite3_finalize(stmt) : (sqlite3_finalize(stmt), rc);
 }
 
+/* A busy handler would not count the time that each try waits by itself. */
+static int await_majority(sqlite3 *db)
+{
+    uint64_t until_ms = clock_ms() + BUSY_MS;
+    int rc;
+
+    sqlite3_busy_timeout(db, 0);
+    while ((rc = run(db, "PRAGMA schema_version", NULL, NULL, NULL)) == SQLITE_BUSY && clock_ms() < until_ms) {
+        sqlite3_sleep(RETRY_MS);
+    }
+    return rc;
+}
+
 int cluster_confirm(const struct file_rules *rules, const char *path)
 {
     uint64_t token = cluster_token(rules, path);
@@ -105,7 +120,7 @@ int cluster_confirm(const struct file_rules *rules, const char *path)
     }
     rc = connect_to(first, 0, &db);
     rc = rc == SQLITE_OK ? run(db, "PRAGMA dust_consistency = linearizable", NULL, NULL, NULL) : rc;
-    rc = rc == SQLITE_OK ? run(db, "PRAGMA schema_version", NULL, NULL, NULL) : rc;
+    rc = rc == SQLITE_OK ? await_majority(db) : rc;
     if (rc == SQLITE_OK && token != 0) {
         snprintf(text, sizeof text, "%llu", (unsigned long long)token);
         rc = run(db, "SELECT count(*) FROM temp.dust_locks WHERE token = CAST(? AS INTEGER)", text, NULL, &n_held);

@@ -13,6 +13,8 @@
 #include "tools/common/complain.h"
 #include "tools/common/soundness.h"
 #include "tools/files/cluster.h"
+#include "tools/files/names.h"
+#include "vfs/disk/applock.h"
 #include "vfs/format/lockpage.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
@@ -103,6 +105,42 @@ int content_export(const struct file_rules *rules, const char *path, const char 
         unlink(to);
     }
     return error;
+}
+
+/* Returns its descriptor, or -1. */
+static int open_marked_copy(const char *path, int flags, uint8_t header[HEADER_SIZE])
+{
+    struct stat st;
+    int fd = lstat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size >= HEADER_SIZE && st.st_nlink == 1 &&
+                     !names_is_internal(path) && access(DATA_DIR(path), F_OK) != 0
+                 ? open(path, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
+                 : -1;
+
+    if (fd >= 0 && (pread(fd, header, HEADER_SIZE, 0) != HEADER_SIZE || mark_read(header, NULL) != MARK_DUST ||
+                       applock_is_used(&(struct applock){.fd = fd}))) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+bool content_is_marked_copy(const char *path)
+{
+    int fd = open_marked_copy(path, O_RDONLY, (uint8_t[HEADER_SIZE]){0});
+
+    return fd >= 0 && close(fd) == 0;
+}
+
+void content_unmark_copy(const char *path)
+{
+    uint8_t header[HEADER_SIZE];
+    int fd = open_marked_copy(path, O_RDWR, header);
+
+    if (fd >= 0) {
+        mark_clear(header);
+        (void)!pwrite(fd, header, sizeof header, 0);
+        close(fd);
+    }
 }
 
 int content_checkpoint(const struct file_rules *rules, const char *path)
@@ -326,7 +364,7 @@ int content_replace(const struct file_rules *rules, const char *path, const char
         complain(EXIT_OK,
             "%s was not replaced, because the new file is not a sound SQLite database: %s. Put back a complete backup",
             path, why);
-        error = EINVAL;
+        error = EPERM;
     } else {
         error = file != NULL && r->fd < 0 ? EIO : cluster_confirm(rules, path);
     }

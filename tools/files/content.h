@@ -15,6 +15,11 @@ int content_copy(const struct file_rules *rules, const char *path, int fd, struc
 /* The same into a new file, durably, with the database's owner and mode. */
 int content_export(const struct file_rules *rules, const char *path, const char *to);
 
+/* A static program's copy is of the member's own file, whose header marker makes it read-only. Is this such a file, which has a
+ * marker but no data directory? The second function removes the marker. */
+bool content_is_marked_copy(const char *path);
+void content_unmark_copy(const char *path);
+
 /* Brings the member's own file up to date. */
 int content_checkpoint(const struct file_rules *rules, const char *path);
 
@@ -25,7 +30,7 @@ int content_counter(const struct file_rules *rules, const char *path, uint32_t *
 bool content_is_sound(const char *file, char why[CONTENT_FINDING_SIZE]);
 
 /* Replaces the content in one transaction. Without a file, the database becomes empty. Unless `counter` is NULL, the database must
- * still have that change counter. EINVAL: the file is not sound. ESTALE: the counter differs. */
+ * still have that change counter. EPERM: the file is not sound, or the lock is lost. ESTALE: the counter differs. */
 int content_replace(const struct file_rules *rules, const char *path, const char *file, const uint32_t *counter);
 
 #endif

@@ -2,6 +2,8 @@
  * its directory. These do not ask the member, because programs make such calls on every request. */
 #undef _FORTIFY_SOURCE
 #undef _FILE_OFFSET_BITS
+#include "tools/files/look_calls.h"
+
 #include <dirent.h>
 #include <fcntl.h>
 #include <glob.h>
@@ -114,9 +116,8 @@ static struct statx_timestamp to_statx(struct timespec t)
     return (struct statx_timestamp){.tv_sec = t.tv_sec, .tv_nsec = (uint32_t)t.tv_nsec};
 }
 
-INTERPOSE(int, statx, (int dirfd, const char *path, int flags, unsigned mask, struct statx *x))
+int look_at_statx(int result, int dirfd, const char *path, struct statx *x, void *caller)
 {
-    int result = next_statx()(dirfd, path, flags, mask, x);
     struct stat st;
 
     if (result != 0) {
@@ -132,7 +133,7 @@ INTERPOSE(int, statx, (int dirfd, const char *path, int flags, unsigned mask, st
         .st_blocks = (blkcnt_t)x->stx_blocks,
         .st_mtim = from_statx(x->stx_mtime),
         .st_ctim = from_statx(x->stx_ctime)};
-    result = describe(result, dirfd, path, &st, CALLER);
+    result = describe(result, dirfd, path, &st, caller);
     x->stx_ino = st.st_ino;
     x->stx_mode = (uint16_t)st.st_mode;
     x->stx_nlink = (uint32_t)st.st_nlink;
@@ -143,6 +144,11 @@ INTERPOSE(int, statx, (int dirfd, const char *path, int flags, unsigned mask, st
     x->stx_mtime = to_statx(st.st_mtim);
     x->stx_ctime = to_statx(st.st_ctim);
     return result;
+}
+
+INTERPOSE(int, statx, (int dirfd, const char *path, int flags, unsigned mask, struct statx *x))
+{
+    return look_at_statx(next_statx()(dirfd, path, flags, mask, x), dirfd, path, x, CALLER);
 }
 
 static int hide_if_deleted(int result, int dirfd, const char *path, void *caller)

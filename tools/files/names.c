@@ -160,7 +160,8 @@ static long count_hidden(const char *patterns, const char *dir)
 
     while (n >= 0 && (d = readdir(stream)) != NULL) {
         if (strcmp(d->d_name, ".") != 0 && strcmp(d->d_name, "..") != 0) {
-            bool is_hidden = snprintf(path, sizeof path, "%s/%s", dir, d->d_name) < PATH_SIZE && names_is_hidden(patterns, path);
+            bool is_hidden =
+                snprintf(path, sizeof path, "%s/%s", dir, d->d_name) < PATH_SIZE && names_is_hidden(patterns, path);
 
             n = is_hidden ? n + 1 : -1;
         }

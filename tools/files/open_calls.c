@@ -18,7 +18,7 @@
 
 #define SQLITE_FLAGS (O_NOFOLLOW | O_CLOEXEC)
 #define NOT_SQLITE_FLAGS (O_WRONLY | O_NONBLOCK | O_TRUNC | O_APPEND | O_NOCTTY | O_EXCL)
-#define NOT_SQLITES O_NOCTTY /* for the view, which now gets an absolute path */
+#define NOT_SQLITES O_NOCTTY    /* for the view, which now gets an absolute path */
 #define CLONE_FILE 0x40049409UL /* FICLONE */
 #define ALL_BYTES ((size_t)-1)
 
@@ -71,7 +71,7 @@ static int open_to_read(const char *file, int flags, int mode, bool is_stream)
         error = (flags & O_CREAT) != 0 && unlink(DATA_FILE(file, DATA_DELETED)) == 0 ? 0 : ENOENT;
     }
     fd = error == 0 ? open(file, flags | NOT_SQLITES, mode) : fail(-1, error);
-    error = fd >= 0 && !placeholder_exists(file) ? opened_for_reading(fd, file, is_stream) : 0;
+    error = fd >= 0 && !placeholder_exists(file) ? opened_for_reading(fd, file, flags, is_stream) : 0;
     return error == 0 ? fd : fail(fd, error);
 }
 
@@ -95,8 +95,8 @@ static bool open_database(int dirfd, const char *path, int flags, int mode, bool
 {
     int saved = errno;
     char file[PATH_SIZE];
-    bool is_done = program_resolve(dirfd, path, (flags & (O_NOFOLLOW | O_EXCL)) == 0, file) &&
-                   !is_like_sqlites(path, file, flags);
+    bool is_done =
+        program_resolve(dirfd, path, (flags & (O_NOFOLLOW | O_EXCL)) == 0, file) && !is_like_sqlites(path, file, flags);
 
     if (is_done && pending_is_due(flags) &&
         (names_is_member(file) || names_is_journal(file) || names_is_wanted(program.patterns, file))) {
@@ -263,7 +263,8 @@ READ_ANY(void *, MAP_FAILED, mmap64, (void *a, size_t b, int c, int d, int fd, o
 INTERPOSE(int, ioctl, (int fd, unsigned long request, long argument))
 /* clang-format on */
 {
-    return request != CLONE_FILE || may_read((int)argument, 0, ALL_BYTES, NULL) ? next_ioctl()(fd, request, argument) : -1;
+    return request != CLONE_FILE || may_read((int)argument, 0, ALL_BYTES, NULL) ? next_ioctl()(fd, request, argument)
+                                                                                : -1;
 }
 
 INTERPOSE(FILE *, fdopen, (int fd, const char *mode))
@@ -282,10 +283,36 @@ INTERPOSE(int, flock, (int fd, int operation))
     int saved = errno;
 
     if (opened_has(fd) && program_enter(NULL)) {
-        opened_before_lock(fd);
-        program_leave(0, saved);
+        fd = program_leave(opened_for_lock(fd), saved);
     }
     return next_flock()(fd, operation);
+}
+
+/* .NET, for one, opens the target of a copy without O_TRUNC, locks it, and only then empties it. */
+static bool may_truncate(int fd, off_t size)
+{
+    int saved = errno, error = 0, other;
+    const char *path;
+
+    if (size != 0 || !opened_has(fd) || !program_enter(NULL)) {
+        return true;
+    }
+    path = opened_path_to_change(fd);
+    if (path != NULL) {
+        other = open_to_write(path, O_RDWR | O_TRUNC | O_CLOEXEC, 0);
+        error = other >= 0 ? opened_turn_to_writing(fd, other) : errno;
+    }
+    return program_leave(error, error != 0 ? error : saved) == 0;
+}
+
+INTERPOSE(int, ftruncate, (int fd, off_t size))
+{
+    return may_truncate(fd, size) ? next_ftruncate()(fd, size) : -1;
+}
+
+INTERPOSE(int, ftruncate64, (int fd, off_t size))
+{
+    return may_truncate(fd, size) ? next_ftruncate64()(fd, size) : -1;
 }
 
 /* ---- closing ---- */

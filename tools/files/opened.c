@@ -26,7 +26,8 @@ static struct entry {
     struct stat shown;
     struct vid version;          /* of a snapshot */
     uint8_t header[HEADER_SIZE]; /* as it was read from the real file */
-    bool is_locked;
+    bool may_write, stays_real;
+    int lock_fd; /* the real file, for flock(); -1 until then */
     char path[PATH_SIZE];
 } entries[ENTRIES];
 
@@ -56,11 +57,21 @@ static unsigned long long bit_of(int fd)
     return 1ULL << ((unsigned)fd % 64);
 }
 
+/* `state` is the one that the entry has had. */
+static void close_lock(struct entry *e, enum state state)
+{
+    if (state != FREE && e->lock_fd >= 0) {
+        close(e->lock_fd);
+    }
+    e->lock_fd = -1;
+}
+
 /* The bit is cleared first, so that an entry which another thread adds meanwhile keeps it. */
 static void release(struct entry *gone)
 {
     int fd = gone->fd;
 
+    close_lock(gone, CLAIMED);
     gone->state = FREE;
     opened_bits &= ~bit_of(fd);
     for (const struct entry *e = entries; e < entries + ENTRIES; e++) {
@@ -77,7 +88,8 @@ static struct entry *claim(int fd)
 
             if (is_free && atomic_compare_exchange_strong(&e->state, &state, CLAIMED)) {
                 e->fd = fd;
-                e->is_locked = false;
+                close_lock(e, state);
+                e->stays_real = e->may_write = false;
                 memset(e->header, 0, sizeof e->header);
                 return e;
             }
@@ -136,7 +148,8 @@ static int take_snapshot(struct entry *e, off_t offset)
         return answer.error;
     }
     if (offset != 0 && header_valid(e->header) &&
-        (pread(answer.fd, header, sizeof header, 0) != sizeof header || memcmp(header, e->header, sizeof header) != 0)) {
+        (pread(answer.fd, header, sizeof header, 0) != sizeof header ||
+            memcmp(header, e->header, sizeof header) != 0)) {
         close(answer.fd);
         return EIO;
     }
@@ -146,7 +159,7 @@ static int take_snapshot(struct entry *e, off_t offset)
     return answer.error;
 }
 
-int opened_for_reading(int fd, const char *path, bool is_unseen)
+int opened_for_reading(int fd, const char *path, int flags, bool is_unseen)
 {
     struct entry *e = claim(fd);
     int error = 0;
@@ -155,6 +168,7 @@ int opened_for_reading(int fd, const char *path, bool is_unseen)
         return EMFILE;
     }
     snprintf(e->path, sizeof e->path, "%s", path);
+    e->may_write = (flags & O_ACCMODE) == O_RDWR;
     (void)fstat(fd, &e->shown);
     head_facts_adjust(AT_FDCWD, path, &e->shown);
     if (is_unseen || (uint64_t)e->shown.st_size <= LARGE_BYTES) {
@@ -184,19 +198,18 @@ static bool has_newer_version(const struct entry *e)
     return !head_facts_read(AT_FDCWD, e->path, &facts) || !vid_equal(&facts.version, &e->version);
 }
 
-/* A locked descriptor has to stay the real file. */
 static int prepare_real_read(struct entry *e, off_t offset, size_t n, bool may_patch)
 {
     bool is_brief = may_patch && offset < FIRST_BYTES && n <= FIRST_BYTES - (size_t)offset;
     int error = 0;
 
-    if (!e->is_locked && !is_brief) {
+    if (!e->stays_real && !is_brief) {
         error = take_snapshot(e, offset);
     } else if (offset < HEADER_SIZE && !is_up_to_date(e->path)) {
         error = helper_ask(HELPER_CHECKPOINT, e->path, NULL, 0).error;
     }
     if (error != 0 && error != EIO && is_up_to_date(e->path)) {
-        e->is_locked = true; /* it is not tried again for each read */
+        e->stays_real = true; /* a snapshot is not tried again for each read */
         return 0;
     }
     return error;
@@ -230,19 +243,39 @@ void opened_after_read(int fd, void *bytes, size_t n, off_t offset)
     }
 }
 
-void opened_before_lock(int fd)
+int opened_for_lock(int fd)
 {
     struct entry *e = find(fd);
 
-    if (e != NULL && e->state == SNAPSHOT && give_real_file(fd, e->path) == 0) {
-        publish(e, REAL);
+    if (e == NULL || e->state == WRITING) {
+        return fd;
     }
-    if (e != NULL && !e->is_locked && e->state == REAL) {
-        e->is_locked = true;
-        if (!is_up_to_date(e->path)) {
-            helper_ask(HELPER_CHECKPOINT, e->path, NULL, 0);
-        }
+    if (e->lock_fd < 0) {
+        e->lock_fd = open(e->path, O_RDONLY | ((fcntl(fd, F_GETFD) & FD_CLOEXEC) != 0 ? O_CLOEXEC : 0));
     }
+    return e->lock_fd;
+}
+
+const char *opened_path_to_change(int fd)
+{
+    const struct entry *e = find(fd);
+
+    return e != NULL && e->state != WRITING && e->may_write ? e->path : NULL;
+}
+
+int opened_turn_to_writing(int fd, int other)
+{
+    struct entry *e = find(fd), *others = find(other);
+    int error;
+
+    if (others != NULL) {
+        release(others);
+    }
+    error = replace(fd, other);
+    if (error == 0 && e != NULL) {
+        publish(e, WRITING);
+    }
+    return error;
 }
 
 void opened_describe(int fd, struct stat *st)

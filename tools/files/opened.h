@@ -6,7 +6,7 @@
  *
  *   open ──▶ snapshot ──a read from the beginning, after a commit──▶ snapshot
  *   open of a large one ──a checkpoint──▶ real ──a read beyond FIRST_BYTES──▶ snapshot
- *   either ──flock()──▶ real, because the lock has to be on the file that other processes open
+ *   either, if it was opened with O_RDWR ──ftruncate() to 0──▶ writing. Until then its writes fail.
  *   open for writing ──▶ writing (pending.h) ──close──▶ its result
  *
  * Failure cases
@@ -32,7 +32,7 @@ static inline bool opened_has(int fd)
 }
 
 /* `fd` is the member's real file at `path`, and is replaced. With `is_unseen`, this library will not see its reads. */
-int opened_for_reading(int fd, const char *path, bool is_unseen);
+int opened_for_reading(int fd, const char *path, int flags, bool is_unseen);
 
 void opened_for_writing(int fd);
 
@@ -41,7 +41,14 @@ void opened_for_writing(int fd);
 int opened_before_read(int fd, off_t offset, size_t n, bool may_patch, off_t *patch_at);
 void opened_after_read(int fd, void *bytes, size_t n, off_t offset);
 
-void opened_before_lock(int fd);
+/* The descriptor that flock() is to use, because the lock has to be on the file that other processes open; or -1. */
+int opened_for_lock(int fd);
+
+/* The database's path if the program has opened it for reading and writing, and otherwise NULL. */
+const char *opened_path_to_change(int fd);
+
+/* Puts `other`, which is open for writing, in the place of `fd`, and closes it. */
+int opened_turn_to_writing(int fd, int other);
 
 /* Turns the result of fstat() into the database's. */
 void opened_describe(int fd, struct stat *st);

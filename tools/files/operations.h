@@ -9,10 +9,10 @@
  *   - Content is given up last: the copy or the import comes before the drop, and a dropped database's file is set aside.
  *
  * Failure cases
- *   - There is no majority, or the lock is lost: the call fails with EIO before anything is changed.
+ *   - There is no majority, or the lock is lost: the call fails, with EIO or EPERM, before anything is changed.
  *   - The majority is lost during the call: it fails with EIO, and may take effect later, as a commit may.
  *   - A rename that takes two steps fails at the second: both names have the content, and the call fails.
- *   - The file that is put back is not a sound database: the call fails with EINVAL, and nothing is changed.
+ *   - The file that is put back is not a sound database: the call fails with EPERM, and nothing is changed.
  *
  * Any thread. They block. */
 #ifndef DUST_TOOLS_FILES_OPERATIONS_H

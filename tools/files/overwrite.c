@@ -60,8 +60,7 @@ static int stage(const char *first, const struct pending *p, int flags, int *fd)
     if (*fd >= 0 && is_new) {
         ownership_copy(p->path, *fd);
     }
-    if (*fd < 0 ||
-        (is_new && (flags & O_TRUNC) == 0 && (stat(p->path, &st) != 0 || ftruncate(*fd, st.st_size) != 0)) ||
+    if (*fd < 0 || (is_new && (flags & O_TRUNC) == 0 && (stat(p->path, &st) != 0 || ftruncate(*fd, st.st_size) != 0)) ||
         !pending_begin(first, p, *fd)) {
         error = errno;
         complain(EXIT_OK, "cannot prepare to overwrite %s: %s: %s", p->path, name, strerror(error));
@@ -123,7 +122,7 @@ int overwrite_open(const struct file_rules *rules, const char *path, int flags, 
     } else if (error == 0) {
         *fd = open(path, flags | O_NOFOLLOW | O_CLOEXEC, mode);
         error = *fd < 0 || (is_new && fchmod(*fd, mode) != 0) || !pending_begin(keeper_of(rules, path), &p, *fd) ? errno
-                                                                                                                  : 0;
+                                                                                                                 : 0;
     }
     if (error != 0 && *fd >= 0) {
         close(*fd);

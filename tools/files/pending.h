@@ -30,9 +30,8 @@ struct pending {
 /* Is this open for giving the file a new content? */
 static inline bool pending_is_due(int flags)
 {
-    return (flags & (O_PATH | O_DIRECTORY)) == 0 &&
-           ((flags & O_ACCMODE) == O_WRONLY || (flags & O_TRUNC) != 0 ||
-               (flags & (O_CREAT | O_EXCL)) == (O_CREAT | O_EXCL));
+    return (flags & (O_PATH | O_DIRECTORY)) == 0 && ((flags & O_ACCMODE) == O_WRONLY || (flags & O_TRUNC) != 0 ||
+                                                        (flags & (O_CREAT | O_EXCL)) == (O_CREAT | O_EXCL));
 }
 
 /* The path of the note for this file, followed by `suffix`. Returns `out`. */

@@ -79,7 +79,8 @@ __attribute__((constructor)) static void read_environment(void)
     text = value_of(FENCING_VARIABLE);
     program.token = text != NULL ? strtoull(text, NULL, 10) : 0;
     text = value_of(LOCAL_FILES_VARIABLE);
-    if (text != NULL && strlen(text) <= DATABASE_PATH_MAX) { /* a directory member may be a link to the first database */
+    if (text != NULL &&
+        strlen(text) <= DATABASE_PATH_MAX) { /* a directory member may be a link to the first database */
         program.member = lstat(text, &st) == 0 && S_ISLNK(st.st_mode) && path_resolve(text, member) ? member : text;
     }
     if (program.member != NULL && stat(names_directory_of(program.member, dir), &st) == 0) {
@@ -113,7 +114,8 @@ static bool is_dust_or_sqlite(void *caller)
     Dl_info info;
 
     if ((entry & ~(uintptr_t)1) != key) {
-        const char *name = dladdr(caller, &info) != 0 && info.dli_fname != NULL ? patterns_file_name(info.dli_fname) : "";
+        const char *name =
+            dladdr(caller, &info) != 0 && info.dli_fname != NULL ? patterns_file_name(info.dli_fname) : "";
 
         entry = key | (begins_with(name, "libdust") || begins_with(name, "libsqlite3."));
         atomic_store_explicit(known, entry, memory_order_relaxed);

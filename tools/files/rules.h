@@ -8,7 +8,8 @@
 #define FILES_SPARE_SUFFIX "-restoring.partial" /* for a file on its way. No database can have such a name */
 
 #define NO_JOURNAL_BESIDE                                                                                              \
-    "cannot create %s, because a replicated database takes no journal or WAL from elsewhere. Open the backup once with " \
+    "cannot create %s, because a replicated database takes no journal or WAL from elsewhere. Open the backup once "    \
+    "with "                                                                                                            \
     "SQLite, which merges the two files, and put back only the database"
 
 struct file_rules {

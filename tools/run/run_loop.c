@@ -35,9 +35,9 @@
 struct loop {
     struct run_loop_settings settings;
     const struct request *request;
-    char first[REAL_PATH_SIZE]; /* the member's first database, if `claim.file` is open */
+    char first[REAL_PATH_SIZE];  /* the member's first database, if `claim.file` is open */
     char member[REAL_PATH_SIZE]; /* the same, also without a claim */
-    struct lock_claim claim;    /* without a name if there is no lock */
+    struct lock_claim claim;     /* without a name if there is no lock */
     struct supervision supervision;
     struct program_report report;
     struct program_advice advice;

@@ -270,13 +270,18 @@ bool caller_has_lock(const struct caller *c, int fd)
     return has_lock;
 }
 
-bool caller_may_write_through(const struct caller *c, int fd)
+int caller_flags(const struct caller *c, int fd)
 {
     char *line = find_descriptor_line(c, fd, "flags:");
-    bool may_write = line == NULL || (strtol(line + strlen("flags:"), NULL, 8) & O_ACCMODE) != O_RDONLY;
+    int flags = line != NULL ? (int)strtol(line + strlen("flags:"), NULL, 8) : -1;
 
     free(line);
-    return may_write;
+    return flags;
+}
+
+bool caller_may_write_through(const struct caller *c, int fd)
+{
+    return (caller_flags(c, fd) & O_ACCMODE) != O_RDONLY;
 }
 
 static int64_t add_descriptor(const struct caller *c, int own, int fd, bool closes_on_exec)

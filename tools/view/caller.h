@@ -49,6 +49,9 @@ bool caller_offset(const struct caller *c, int fd, uint64_t *out);
 bool caller_has_lock(const struct caller *c, int fd);
 bool caller_may_write_through(const struct caller *c, int fd);
 
+/* The flags that it was opened with, and O_CLOEXEC; or -1. */
+int caller_flags(const struct caller *c, int fd);
+
 /* Puts a copy of `own` at this number, whatever is there, or at the caller's lowest free one if that is -1. Returns an
  * answer. */
 int64_t caller_give(const struct caller *c, int own, int fd, bool closes_on_exec);

@@ -158,6 +158,7 @@ static void trap_paths(struct compiler *c)
     trap(c, SYS_unlinkat, 0, 0, 0);
     trap(c, SYS_linkat, 0, 0, 0);
     trap(c, SYS_truncate, 0, 0, 0);
+    trap(c, SYS_getdents64, 2, ~(uint32_t)(FILTER_LISTING_BYTES - 1), 0);
 }
 
 /* The view cannot serve a 32-bit process, but must see it open a database. libseccomp translates the calls' numbers. */

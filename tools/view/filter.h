@@ -15,6 +15,8 @@
 
 #define FILTER_BLOCKS_MAX 6
 
+#define FILTER_LISTING_BYTES 16384 /* a listing with a smaller buffer is trapped (listing.h) */
+
 struct filter {
     int blocks[FILTER_BLOCKS_MAX]; /* the first descriptor of each, in the order in which they are used */
     int n_blocks, block_size;

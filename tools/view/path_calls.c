@@ -216,8 +216,8 @@ static int64_t open_to_overwrite(
 
     if (!(names_is_member(path) || names_is_journal(path) || names_is_wanted(rules->patterns, path)) ||
         (lstat(path, &st) == 0 && !S_ISREG(st.st_mode)) ||
-        (caller_has_dust(c) && (names_is_journal(path) || caller_is_command(c) ||
-                                   list->settings.host_of(path) == caller_process(c)))) {
+        (caller_has_dust(c) &&
+            (names_is_journal(path) || caller_is_command(c) || list->settings.host_of(path) == caller_process(c)))) {
         return ANSWER_PASS;
     }
     if (!caller_may_write(c, path, is_new)) {
@@ -287,7 +287,8 @@ static int64_t open_unknown(struct shown_list *list, const struct caller *c, int
     return -EACCES;
 }
 
-int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags, mode_t mode)
+int64_t path_call_open(
+    struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags, mode_t mode)
 {
     char text[PATH_MAX];
     enum view_file file;
@@ -319,7 +320,14 @@ int64_t path_call_open(struct shown_list *list, const struct caller *c, int dirf
     if (!is_sqlites) {
         return pending_is_due(flags) ? ANSWER_PASS : open_for_others(list, c, text, flags);
     }
-    return is_wanted(list, text) && !caller_has_dust(c) ? open_database(list, c, text, flags) : ANSWER_PASS;
+    if (is_wanted(list, text)) {
+        return !caller_has_dust(c) ? open_database(list, c, text, flags) : ANSWER_PASS;
+    }
+    if ((flags & (O_ACCMODE | O_EXCL)) == O_RDWR && content_is_marked_copy(text) && !caller_has_dust(c) &&
+        caller_may_write(c, text, false)) {
+        content_unmark_copy(text);
+    }
+    return ANSWER_PASS;
 }
 
 /* ---- unlink ---- */

@@ -32,8 +32,8 @@ static void *ask(void *arg)
     char room[PATH_MAX];
 
     if (identity_assume(&q->who)) {
-        q->is_allowed =
-            (q->by_file && has_access(q->path, R_OK | W_OK)) || (q->by_directory && has_access(directory_of(q->path, room), W_OK | X_OK));
+        q->is_allowed = (q->by_file && has_access(q->path, R_OK | W_OK)) ||
+                        (q->by_directory && has_access(directory_of(q->path, room), W_OK | X_OK));
     }
     return NULL;
 }

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "tools/view/file_calls.h"
+#include "tools/view/listing.h"
 #include "tools/view/name_calls.h"
 #include "tools/view/path_calls.h"
 #include "vfs/util/thread.h"
@@ -66,6 +67,8 @@ static int64_t serve(struct shown_list *list, const struct caller *c)
         return path_call_open(list, c, (int)c->args[0], c->args[1], (int)c->args[2], (mode_t)c->args[3]);
     case SYS_unlinkat:
         return ((c->args[2] & AT_REMOVEDIR) != 0 ? name_call_rmdir : name_call_unlink)(list, c, in_directory(c, 0));
+    case SYS_getdents64:
+        return listing_call(list, c);
     case SYS_truncate:
         return name_call_truncate(list, c, in_cwd(c, 0), (int64_t)c->args[1]);
     case SYS_linkat:

@@ -176,7 +176,8 @@ void shown_forget_if_gone(struct shown_list *list, const char *path)
 static struct shown *make(const struct view_settings *settings, const char *path)
 {
     char first[REAL_PATH_SIZE];
-    bool is_locked = settings->rules.locked_path != NULL && strcmp(settings->rules.locked_path, first_database(path, first)) == 0;
+    bool is_locked =
+        settings->rules.locked_path != NULL && strcmp(settings->rules.locked_path, first_database(path, first)) == 0;
     struct shown *s = calloc(1, sizeof *s + strlen(path) + 1);
     struct err e;
     int rv = s != NULL ? view_open(&s->view, path, is_locked ? settings->rules.token : 0, settings->filter, &e)

@@ -31,8 +31,8 @@ struct view_settings {
     struct file_rules rules;
     bool (*open_member)(const char *path, bool may_create); /* it prints why it fails */
     bool (*awaits_data)(const char *path);                  /* if not, the member's file has its real name now */
-    pid_t (*host_of)(const char *path); /* the process that hosts its member, or 0 */
-    void (*stop_program)(void *ctx); /* see fail_closed.h */
+    pid_t (*host_of)(const char *path);                     /* the process that hosts its member, or 0 */
+    void (*stop_program)(void *ctx);                        /* see fail_closed.h */
     void *ctx;
 };
 

@@ -66,7 +66,7 @@ static void journal_is_full(const char *name, const struct err *e)
 static int use_placeholder(struct sqlite_lib *lib, sqlite3_file *file, int flags, struct err *e)
 {
     struct dfile *f = file_of(file);
-    int rv = f->placeholder != NULL && lib->host->use != NULL ? lib->host->use(f, flags, e) : DUST_OK;
+    int rv = f->db->id == 0 && lib->host->use != NULL ? lib->host->use(f, flags, e) : DUST_OK;
 
     if (rv == DUST_OK) {
         return SQLITE_OK;

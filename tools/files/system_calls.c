@@ -1,0 +1,29 @@
+/* system_calls - libuv, and so Node.js, makes some calls through syscall() although the C library has functions for them. Those
+ * that may be about a database are turned into the functions, which the other files here stand in for. */
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "tools/files/interpose.h"
+#include "tools/files/look_calls.h"
+#include "tools/files/opened.h"
+#include "tools/files/program.h"
+
+/* Every argument is passed on as the register that it came in. */
+INTERPOSE(long, syscall, (long number, void *a, void *b, void *c, void *d, void *e, void *f))
+{
+    int fd = (int)(long)a;
+
+    if (number == SYS_statx) {
+        return look_at_statx((int)next_syscall()(number, a, b, c, d, e, f), fd, b, e, CALLER);
+    }
+    if (number == SYS_close && opened_has(fd) && program_enter(CALLER)) {
+        program_leave(0, errno);
+        return close(fd);
+    }
+    if (number == SYS_copy_file_range && opened_has(fd)) {
+        return copy_file_range(fd, b, (int)(long)c, d, (size_t)e, (unsigned)(long)f);
+    }
+    return next_syscall()(number, a, b, c, d, e, f);
+}
