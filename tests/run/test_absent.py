@@ -142,13 +142,18 @@ def test_an_empty_file_gives_its_place_and_mode(box, way, mode):
 
 @WAYS
 @pytest.mark.parametrize("command", ["cp seed.db app.db", "cp seed.db copy; mv copy app.db", "cat seed.db >app.db"])
-def test_a_prepared_database_is_refused_until_it_is_removed(box, way, command):
+def test_a_prepared_database_becomes_the_clusters(box, way, command):
     make_seed(box)
-    script = "%s; %s && exit 9; cmp seed.db app.db; %s sql 'SELECT dust_id()' app.db; rm app.db; %s" % (
-        command, CREATE, tool.DUST, CREATE)
-    run = dust_run(box, "--db", "app.db", "--bind", address(), *way, "--", "sh", "-ec", script)
-    assert run.end() == 0
-    said(run, "Remove it or move it away")
+    shell(box, command + "; " + CREATE, "--bind", address(), *way)
+    assert tables(box) == ["seeded", "t"]
+
+
+def test_a_prepared_database_from_outside_is_refused_until_it_is_removed(box):
+    begin(box)
+    seed = make_seed(box, "app.db")
+    assert "Remove it or move it away" in shell(box, CREATE, code=None)
+    assert Path(box.path("app.db")).read_bytes() == seed
+    shell(box, "rm app.db; " + CREATE)
     assert tables(box) == ["t"]
 
 

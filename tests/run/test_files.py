@@ -384,3 +384,14 @@ def test_a_listing_by_system_calls_shows_none_of_dusts_files(box):
     script = 'for n in $(seq 12); do put data/$n.db a; done; rm data/1*.db; "$PYTHON" -c "$1"'
     command = [*shell(script), "sh", LISTER]
     assert alone(box, ["--builtin-sqlite"], command) == without_dust(box, command)
+
+
+@WAYS
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("db", ["data/a.db", PATTERN])
+@pytest.mark.parametrize("handing_over", ["chown -R nobody data", "find data ! -user nobody -exec chown nobody {} +"])
+def test_an_entrypoint_hands_over_files_that_it_does_not_see(box, way, db, handing_over):
+    os.chmod(box.dir, 0o755)
+    script = "put data/a.db a; cp data/a.db data/kept; rm data/a.db; mv data/kept data/a.db; show data/a.db"
+    command = ["sh", "-ec", handing_over + '; exec setpriv --reuid nobody sh -ec "$1"', "sh", PRELUDE + script]
+    assert alone(box, way, command, db=db) == "a\n"

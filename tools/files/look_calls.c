@@ -39,12 +39,6 @@ static bool is_deleted(int dirfd, const char *path)
            names_is_deleted(file);
 }
 
-static bool is_members_folder(const struct stat *st)
-{
-    return S_ISDIR(st->st_mode) && program.member != NULL && st->st_ino == program.folder &&
-           st->st_dev == program.device;
-}
-
 /* It exists again once something is in it. */
 static bool is_folder_deleted(void)
 {
@@ -65,7 +59,7 @@ static int describe(int result, int dirfd, const char *path, struct stat *st, vo
 
     if (result != 0 ||
         !(is_descriptor ? opened_has(dirfd)
-                        : is_members_folder(st) || (S_ISREG(st->st_mode) && program_knows_name(path))) ||
+                        : program_is_members_folder(st) || (S_ISREG(st->st_mode) && program_knows_name(path))) ||
         !program_enter(is_descriptor ? NULL : caller)) {
         return result;
     }
@@ -183,7 +177,7 @@ static int create_folder_again(int result, int dirfd, const char *path, void *ca
     if (result == 0 || saved != EEXIST || !program_enter(caller)) {
         return result;
     }
-    if (fstatat(dirfd, path, &st, 0) == 0 && is_members_folder(&st) && is_folder_deleted()) {
+    if (fstatat(dirfd, path, &st, 0) == 0 && program_is_members_folder(&st) && is_folder_deleted()) {
         result = unlink(DATA_FILE(program.member, DATA_FOLDER_DELETED));
     }
     return program_leave(result, saved);
@@ -206,7 +200,8 @@ static bool is_hidden(int dirfd, const char *dir, const char *path, void *caller
     char joined[PATH_SIZE], file[PATH_SIZE];
     int saved = errno;
 
-    if (!(names_may_be_hidden(name) || (may_be_deleted(name) && program_knows_name(name))) || !program_enter(caller)) {
+    if (program.changes_permissions ||
+        !(names_may_be_hidden(name) || (may_be_deleted(name) && program_knows_name(name))) || !program_enter(caller)) {
         return false;
     }
     snprintf(joined, sizeof joined, "%s%s%s", dir != NULL ? dir : "", dir != NULL ? "/" : "", path);

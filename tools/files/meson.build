@@ -3,7 +3,8 @@ files_sources = files(
   'cluster.c', 'content.c', 'directories.c', 'helper.c', 'names.c', 'operations.c', 'overwrite.c', 'pending.c',
 )
 files_preload_sources = files(
-  'helper_client.c', 'look_calls.c', 'names.c', 'open_calls.c', 'opened.c', 'pending.c', 'program.c', 'system_calls.c',
+  'helper_client.c', 'look_calls.c', 'names.c', 'open_calls.c', 'opened.c', 'owner_calls.c', 'pending.c',
+  'program.c', 'system_calls.c',
   '../../raft/identity/database_name.c', '../../vfs/format/mark.c', '../../vfs/store/head_facts.c',
   '../../vfs/util/acl.c', '../../vfs/util/data_dir.c', '../../vfs/util/err.c', '../../vfs/util/fd.c',
   '../../vfs/util/off_stack.c', '../../vfs/util/ownership.c', '../../vfs/util/path.c', '../../vfs/util/patterns.c',

@@ -141,12 +141,13 @@ static const char *spare_name(const char *to, char out[DATA_PATH_SIZE])
     return out;
 }
 
-/* A plain file at the name of a placeholder would be in the way of the member's file. */
+/* A plain file at the name of a placeholder would be in the way of the member's file. And a program that has found no file
+ * there does not mean to replace what another member has committed meanwhile. */
 static int put_back(const struct file_rules *rules, const char *file, const char *to)
 {
     char spare[DATA_PATH_SIZE];
-    bool has_moved = placeholder_exists(to) && move(to, spare_name(to, spare)) == 0;
-    int error = content_replace(rules, to, file, NULL);
+    bool is_new = placeholder_exists(to), has_moved = is_new && move(to, spare_name(to, spare)) == 0;
+    int error = content_replace(rules, to, file, is_new ? &(uint32_t){0} : NULL);
 
     if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
         unlink(spare);

@@ -62,19 +62,29 @@ static bool copy_environment(void)
     return program.environment != NULL;
 }
 
+static bool is_one_of(const char *name, const char *const *names)
+{
+    while (*names != NULL && strcmp(*names, name) != 0) {
+        names++;
+    }
+    return *names != NULL;
+}
+
 __attribute__((constructor)) static void read_environment(void)
 {
+    static const char *const commands[] = {"dust", "dust-with-sqlite", NULL};
+    static const char *const permission_tools[] = {"chmod", "setfacl", NULL};
     static char member[PATH_SIZE];
     int saved = errno;
     char dir[PATH_SIZE];
     const char *text;
     struct stat st;
 
-    if (getenv(HELPER_VARIABLE) == NULL || strcmp(program_invocation_short_name, "dust") == 0 ||
-        strcmp(program_invocation_short_name, "dust-with-sqlite") == 0 || !copy_environment()) {
+    if (getenv(HELPER_VARIABLE) == NULL || is_one_of(program_invocation_short_name, commands) || !copy_environment()) {
         return;
     }
     program.patterns = value_of("DUST_DB");
+    program.changes_permissions = is_one_of(program_invocation_short_name, permission_tools);
     program.has_view = &program_has_view != NULL;
     text = value_of(FENCING_VARIABLE);
     program.token = text != NULL ? strtoull(text, NULL, 10) : 0;
@@ -104,6 +114,12 @@ bool program_knows_name(const char *path)
     name[n] = '\0';
     return (program.member != NULL && strcmp(name, patterns_file_name(program.member)) == 0) ||
            (program.patterns != NULL && patterns_match_name(program.patterns, name));
+}
+
+bool program_is_members_folder(const struct stat *st)
+{
+    return S_ISDIR(st->st_mode) && program.member != NULL && st->st_ino == program.folder &&
+           st->st_dev == program.device;
 }
 
 static bool is_dust_or_sqlite(void *caller)

@@ -5,7 +5,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
-#include <sys/types.h>
+#include <sys/stat.h>
 
 #include "vfs/util/path.h"
 
@@ -15,8 +15,9 @@ struct program_facts {
     const char *member;   /* its first database; may be NULL */
     char **environment;   /* for the helper */
     uint64_t token;
-    bool has_view; /* then the view sees the calls that change a file */
-    dev_t device;  /* of the member's directory */
+    bool has_view;            /* then the view sees the calls that change a file */
+    bool changes_permissions; /* it is `chmod` or the like, which has to find dust's own files too */
+    dev_t device;             /* of the member's directory */
     ino_t folder;
 };
 
@@ -24,6 +25,8 @@ extern struct program_facts program;
 
 /* A cheap test: may this be the path of a database, or of its journal? */
 bool program_knows_name(const char *path);
+
+bool program_is_members_folder(const struct stat *st);
 
 /* Begins to look at a call that returns to `caller`. False if it comes from dust or from SQLite, or while another is looked at. */
 bool program_enter(void *caller);
