@@ -19,6 +19,7 @@ dustext_sources = files(
   'member/leave.c',
   'member/misspelled.c',
   'member/leftover.c',
+  'member/moved_database.c',
   'member/open.c',
   'member/option_table.c',
   'member/options.c',

@@ -20,6 +20,7 @@ dustraft_sources = files(
   'identity/label.c',
   'identity/matches.c',
   'identity/member.c',
+  'identity/moved_label.c',
   'identity/root.c',
   'identity/starts.c',
 

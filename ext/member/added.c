@@ -27,10 +27,12 @@
 #include <unistd.h>
 
 #include "ext/member/begin.h"
+#include "ext/member/moved_database.h"
 #include "ext/member/resume.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/file/fencing.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
@@ -311,15 +313,19 @@ static int prepare(void *lib, const char *path, struct err *e)
 }
 
 /* DUST_AGAIN: it has gone back to sleep already. */
-static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint32_t timeout_ms,
-    struct added **out, struct err *e)
+static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint64_t token,
+    uint32_t timeout_ms, struct added **out, struct err *e)
 {
-    const struct import_hook hook = {.prepare = prepare, .ctx = first->lib};
+    const struct import_hook hook = {.prepare = prepare, .ctx = first->lib, .token = token};
     bool is_database = !may_create || unmark_inspect(first->db->base, path).kind != FILE_OTHER;
     bool may_be_restored = may_create && root_awaits_restored(first->db->path) && access(path, F_OK) != 0;
-    int rv = node_open_database(
-        first->node, name, path, may_create && is_database && !may_be_restored ? &hook : NULL, timeout_ms, e);
+    int rv = moved_database_follow(first, name, path, token, timeout_ms, e);
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = node_open_database(
+        first->node, name, path, may_create && is_database && !may_be_restored ? &hook : NULL, timeout_ms, e);
     if (rv == DUST_NOTFOUND && may_be_restored) {
         return err_set(e, DUST_BUSY,
             "%s cannot be created until the member has all of its restored databases. `dust serve %s` adds them", path,
@@ -341,8 +347,8 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
     return *out != NULL ? DUST_OK : err_set(e, DUST_AGAIN, "%s keeps being closed; try again", path);
 }
 
-int added_serve(
-    struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
+int added_serve(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,
+    uint64_t *id, struct err *e)
 {
     OFF_STACK(char, path, PATH_SIZE + DATABASE_NAME_MAX + 8);
     struct added *a = NULL;
@@ -354,7 +360,7 @@ int added_serve(
         return rv;
     }
     snprintf(path, PATH_SIZE + DATABASE_NAME_MAX + 8, "%s/%s", root->dir, name);
-    rv = wake_and_pin(first, name, path, may_create, timeout_ms, &a, e);
+    rv = wake_and_pin(first, name, path, may_create, token, timeout_ms, &a, e);
     if (a != NULL) {
         *id = a->h.db->id;
         rv = serve(a, e);
@@ -428,7 +434,7 @@ static int attach(
 int added_open(struct hosted *first, const char *path, bool may_create, struct hosted **out, struct err *e)
 {
     uint32_t timeout_ms = first->db->options.timeout_ms;
-    uint64_t until = clock_ms() + timeout_ms, id = 0;
+    uint64_t until = clock_ms() + timeout_ms, id = 0, token = fencing_token_for(first->db->path);
     struct added *a = NULL;
     OFF_STACK(struct root, root, 1);
     int rv = root_load(first->db->path, root, e);
@@ -442,7 +448,7 @@ int added_open(struct hosted *first, const char *path, bool may_create, struct h
     }
     for (rv = rv == DUST_OK ? DUST_AGAIN : rv; rv == DUST_AGAIN && clock_ms() < until;) {
         rv = registry_open_in_host(first, name, may_create, timeout_ms, &id, e);
-        rv = rv == DUST_EXISTS ? wake_and_pin(first, name, path, may_create, timeout_ms, &a, e)
+        rv = rv == DUST_EXISTS ? wake_and_pin(first, name, path, may_create, token, timeout_ms, &a, e)
              : rv == DUST_OK   ? attach(first, name, path, id, &a, e)
                                : rv;
     }

@@ -12,9 +12,10 @@ struct database_hooks added_hooks(struct hosted *first);
  * DUST_NOTFOUND: the cluster has no such database, and `may_create` is false. */
 int added_open(struct hosted *first, const char *path, bool may_create, struct hosted **out, struct err *e);
 
-/* In the host process, for a client: wakes or creates the database, and serves it. */
-int added_serve(
-    struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e);
+/* In the host process, for a client: wakes or creates the database, and serves it. The token is the client's
+ * (vfs/file/fencing.h), or 0. */
+int added_serve(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,
+    uint64_t *id, struct err *e);
 
 /* Pins the database at this path if it is open and in place. */
 struct hosted *added_pin(const char *path);

@@ -9,7 +9,7 @@
 #include "ext/util/rows.h"
 #include "vfs/ipc/service.h"
 
-#define CALL_ARGS_MAX 3u
+#define CALL_ARGS_MAX 4u
 #define CALL_WAIT_MAX_MS 86400000 /* what dust_wait takes */
 
 enum call_kind { CALL_FUNCTION, CALL_TABLE };

@@ -9,8 +9,11 @@
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
 #include "raft/node/rename_calls.h"
+#include "vfs/file/fencing.h"
 #include "vfs/util/path.h"
 #include "vfs/util/patterns.h"
+
+#define OPEN_CALL "added databases"
 
 static bool is_hidden(const struct root *root, const struct node_database *d)
 {
@@ -177,11 +180,36 @@ static int rename_fenced(struct hosted *h, const struct cell *args, struct rows 
     return rename_all(h, args, (uint64_t)cell_get_int(&args[2]), out, e);
 }
 
+static int open_for_client(struct hosted *h, const struct cell *args, uint64_t token, struct rows *out, struct err *e)
+{
+    int64_t timeout_ms = cell_get_int(&args[2]);
+    uint64_t id = 0;
+    int rv = args[0].type == CELL_TEXT && h->first == NULL && timeout_ms > 0 && timeout_ms <= CALL_WAIT_MAX_MS
+                 ? added_serve(h, args[0].text, cell_get_int(&args[1]) != 0, token, (uint32_t)timeout_ms, &id, e)
+                 : err_set(e, DUST_MISUSE, "malformed request from a client process");
+
+    if (rv == DUST_OK) {
+        cell_int(row_new(out), id);
+    }
+    return rv;
+}
+
+static int serve_open(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return open_for_client(h, args, 0, out, e);
+}
+
+static int serve_open_fenced(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    return open_for_client(h, args, (uint64_t)cell_get_int(&args[3]), out, e);
+}
+
 const struct callable *databases_fenced_call(const char *name)
 {
     static const struct callable calls[] = {
         {"dust_drop", 2, 1, drop_fenced, true},
         {"dust_rename", 3, 1, rename_fenced, true},
+        {OPEN_CALL, 4, 1, serve_open_fenced, false},
     };
 
     for (size_t i = 0; i < sizeof calls / sizeof calls[0]; i++) {
@@ -192,34 +220,25 @@ const struct callable *databases_fenced_call(const char *name)
     return NULL;
 }
 
-static int serve_open(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
-{
-    int64_t timeout_ms = cell_get_int(&args[2]);
-    uint64_t id = 0;
-    int rv = args[0].type == CELL_TEXT && h->first == NULL && timeout_ms > 0 && timeout_ms <= CALL_WAIT_MAX_MS
-                 ? added_serve(h, args[0].text, cell_get_int(&args[1]) != 0, (uint32_t)timeout_ms, &id, e)
-                 : err_set(e, DUST_MISUSE, "malformed request from a client process");
-
-    if (rv == DUST_OK) {
-        cell_int(row_new(out), id);
-    }
-    return rv;
-}
-
-const struct callable databases_open_call = {"added databases", 3, 1, serve_open, false};
+const struct callable databases_open_call = {OPEN_CALL, 3, 1, serve_open, false};
 
 int databases_open_in_host(
     struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
 {
-    struct rows args = {.columns = 3}, out = {.n = 0};
+    uint64_t token = may_create ? fencing_token_for(first->db->path) : 0;
+    const struct callable *what = token != 0 ? databases_fenced_call(OPEN_CALL) : &databases_open_call;
+    struct rows args = {.columns = what->n_args}, out = {.n = 0};
     struct cell *c = row_new(&args);
     int rv;
 
     cell_text(&args, &c[0], name);
     cell_int(&c[1], may_create);
     cell_int(&c[2], timeout_ms);
+    if (token != 0) {
+        cell_int(&c[3], token);
+    }
     rv = args.nomem ? err_set(e, DUST_NOMEM, "out of memory")
-                    : call_member(first, NULL, CALL_FUNCTION, &databases_open_call, &args, &out, e);
+                    : call_member(first, NULL, CALL_FUNCTION, what, &args, &out, e);
     *id = rv == DUST_OK && out.n != 0 ? (uint64_t)out.cells[0].i : 0;
     rows_free(&args);
     rows_free(&out);

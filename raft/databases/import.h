@@ -10,6 +10,7 @@ struct node;
 struct import_hook {
     int (*prepare)(void *ctx, const char *path, struct err *e);
     void *ctx;
+    uint64_t token; /* of a named lock that has to be held when the name is created; 0: none */
 };
 
 /* Returns DUST_OK when the row has content, which may be another member's, or is dropped. *status says which.

@@ -7,6 +7,7 @@
 
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
+#include "raft/identity/moved_label.h"
 #include "raft/identity/root.h"
 #include "raft/util/address_input.h"
 #include "vfs/util/data_dir.h"
@@ -226,10 +227,25 @@ static int by_patterns(const char *path, const struct belonging_settings *s, cha
     return DUST_OK;
 }
 
+static bool by_moved_label(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE])
+{
+    OFF_STACK(struct label, label, 1);
+
+    memset(first, 0, FIRST_PATH_SIZE);
+    if ((s->patterns == NULL || patterns_match(s->patterns, path)) && moved_label_find(path, label, first)) {
+        return true;
+    }
+    first[0] = '\0';
+    return false;
+}
+
 int belonging_of_file(const char *path, const struct belonging_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
 {
     int rv = label_exists(path) ? belonging_by_label(path, first, e) : DUST_NOTFOUND;
 
+    if (rv == DUST_MOVED && by_moved_label(path, s, first)) {
+        return DUST_OK;
+    }
     if (rv != DUST_CORRUPT && rv != DUST_NOTFOUND) {
         return rv;
     }

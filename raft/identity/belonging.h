@@ -1,7 +1,7 @@
 /* belonging - the member that a file belongs to. The library and the command both ask here. The first rule that applies
  * decides:
  *
- *   1. The file's label names the member.
+ *   1. The file's label names the member. That holds too if both were moved below its root (moved_label.h).
  *   2. The option `member` does.
  *   3. The file has an address of its own, or there are patterns and they do not match it: none.
  *   4. A directory above it has DIRECTORY_MEMBER, which belongs to that directory's owner, to this user or to root.

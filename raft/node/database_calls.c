@@ -234,7 +234,7 @@ static int open_once(struct node *n, const char *name, const char *path, const s
 
     if (rv == DUST_NOTFOUND && hook != NULL) {
         create.database = placement_is_free(n->db->base, path) ? 0 : n->db->origin;
-        rv = requests_propose(n, &create, &(struct request_terms){0}, timeout_ms, e);
+        rv = requests_propose(n, &create, &(struct request_terms){.token = hook->token}, timeout_ms, e);
         rv = rv == DUST_OK ? requests_find(n, name, ATTEMPT_MS, &status, e) : rv;
         if (rv == DUST_NOTFOUND) {
             return err_set(
