@@ -40,6 +40,10 @@ static const char *const names[COVERED_KINDS] = {
     [COVERED_CONFLICT] = "files that were in the way",
     [COVERED_DROP] = "drops",
     [COVERED_NAME_REUSED] = "names that were used again",
+    [COVERED_RENAME] = "renames of a database",
+    [COVERED_DIRECTORY_RENAME] = "renames of a directory",
+    [COVERED_RENAME_TOO_EARLY] = "renames that an older member prevented",
+    [COVERED_REPLACEMENT] = "replacements of a database's content",
 };
 
 void cover(enum covered kind, bool happened)

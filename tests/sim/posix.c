@@ -517,7 +517,20 @@ int __wrap_mkdir(const char *path, mode_t mode)
 
 int __wrap_rmdir(const char *path)
 {
-    return __wrap_unlink(path);
+    struct machine *m = machine_of_path(path);
+    size_t n = strlen(path);
+
+    task_point();
+    for (unsigned i = 0; m != NULL && i < m->files.n_now; i++) {
+        if (strncmp(m->files.now[i].path, path, n) == 0 && m->files.now[i].path[n] == '/') {
+            return fail(ENOTEMPTY);
+        }
+    }
+    if (m == NULL || file_find(m, path) == NULL) {
+        return fail(ENOENT);
+    }
+    name_change(m, path, NULL);
+    return 0;
 }
 
 struct folder {

@@ -22,11 +22,14 @@
 
 bool tenants_are_used;
 
-static const char *const names[TENANT_NAMES] = {"a.db", "b.db", "c.db", "sub/d.db", "sub/e.db"};
+static const char *const names[TENANT_NAMES] = {"a.db", "b.db", "c.db", "sub/d.db", "sub/e.db", "box/d.db", "box/e.db"};
+
+/* The first name in each of the two directories, and how many they have. */
+enum { IN_SUB = 3, IN_BOX = 5, PER_DIRECTORY = 2 };
 
 static struct {
     unsigned n_names, n_clients;
-    unsigned drops, imports; /* of 10,000 rounds */
+    unsigned drops, imports, renames, replacements; /* of 10,000 rounds */
     uint64_t think_ns, pad;
     unsigned n_running[MACHINES_MAX + 1];
     uint64_t last_ids[MACHINES_MAX + 1][TENANT_NAMES];
@@ -39,6 +42,7 @@ struct connection {
     unsigned name;
     sqlite3 *db;
     uint64_t id, begun;
+    uint64_t version, list; /* see tenants_list_seen */
 };
 
 static const char *path_of(const struct machine *m, unsigned name, const char *suffix, char out[FILES_PATH_MAX])
@@ -147,13 +151,31 @@ static bool connect_to(struct connection *c, int flags)
         return complain(c, "it is a plain database");
     }
     c->id = file_of(file)->db->id;
+    c->version = strtoull(text, NULL, 10);
     tenants_opened(c->name, c->id, c->begun);
+    c->list = tenants_list_seen(c->id, c->version, c->begun);
     return true;
 }
 
-static bool read_rows(struct connection *c)
+/* Begins a transaction, in which the database still has the connection's list. */
+static bool begin(struct connection *c, const char *sql)
 {
-    uint64_t least = tenants_acknowledged(c->id), count = 0;
+    char text[TEXT_SIZE] = "";
+
+    if (sqlite3_exec(c->db, sql, NULL, NULL, NULL) != SQLITE_OK) {
+        return complain(c, sqlite3_errmsg(c->db));
+    }
+    if (habits.replacements != 0 &&
+        (!client_ask(c->db, "PRAGMA user_version", text, sizeof text) || strtoull(text, NULL, 10) != c->version)) {
+        sqlite3_exec(c->db, "ROLLBACK", NULL, NULL, NULL);
+        return complain(c, text);
+    }
+    return true;
+}
+
+static bool select_rows(struct connection *c, uint64_t least)
+{
+    uint64_t count = 0;
     sqlite3_stmt *stmt = NULL;
     int rc = sqlite3_prepare_v2(c->db, "SELECT place, tx FROM t ORDER BY place", -1, &stmt, NULL);
 
@@ -165,7 +187,7 @@ static bool read_rows(struct connection *c)
         if ((uint64_t)sqlite3_column_int64(stmt, 0) != ++count) {
             violation("m%u: database %llu lacks the row %llu", c->machine->number, N(c->id), N(count));
         }
-        tenants_row_read(c->id, count, (uint64_t)sqlite3_column_int64(stmt, 1));
+        tenants_row_read(c->list, count, (uint64_t)sqlite3_column_int64(stmt, 1));
     }
     if (rc == SQLITE_DONE && count < least) {
         violation("m%u: database %llu has %llu rows, and %llu were acknowledged", c->machine->number, N(c->id),
@@ -178,14 +200,26 @@ static bool read_rows(struct connection *c)
     return rc == SQLITE_DONE;
 }
 
+static bool read_rows(struct connection *c)
+{
+    uint64_t least = tenants_acknowledged(c->list);
+    bool is_well = begin(c, "BEGIN") && select_rows(c, least);
+
+    sqlite3_exec(c->db, "ROLLBACK", NULL, NULL, NULL);
+    return is_well;
+}
+
 static bool write_row(struct connection *c)
 {
-    uint64_t least = tenants_acknowledged(c->id), tx = tenants_begin_write(c->id), place;
+    uint64_t least = tenants_acknowledged(c->list), tx = tenants_begin_write(c->list), place;
     char sql[200];
     int rc;
 
-    snprintf(sql, sizeof sql, "BEGIN IMMEDIATE; " TABLE "; INSERT INTO t(tx, pad) VALUES (%llu, randomblob(%llu))",
-        N(tx), N(chance(2000) ? chance_below(habits.pad) : 8));
+    if (!begin(c, "BEGIN IMMEDIATE")) {
+        return false;
+    }
+    snprintf(sql, sizeof sql, TABLE "; INSERT INTO t(tx, pad) VALUES (%llu, randomblob(%llu))", N(tx),
+        N(chance(2000) ? chance_below(habits.pad) : 8));
     rc = sqlite3_exec(c->db, sql, NULL, NULL, NULL);
     place = (uint64_t)sqlite3_last_insert_rowid(c->db);
     if (rc != SQLITE_OK) {
@@ -205,10 +239,91 @@ static bool write_row(struct connection *c)
         trace('W', c->id, place);
     }
     if (rc == SQLITE_OK) {
-        tenants_write_acknowledged(c->id, place, tx);
+        tenants_write_acknowledged(c->list, place, tx);
     }
     sqlite3_exec(c->db, "ROLLBACK", NULL, NULL, NULL);
     return rc == SQLITE_OK;
+}
+
+/* Puts another database in its place, in one transaction. */
+static void replace(struct connection *c)
+{
+    uint64_t begun = tenants_now(), tx = tenants_begin_write(c->id);
+    char sql[200], page_size[TEXT_SIZE];
+    sqlite3_backup *backup;
+    sqlite3 *source;
+
+    if (!client_ask(c->db, "PRAGMA page_size", page_size, sizeof page_size)) {
+        return;
+    }
+    snprintf(sql, sizeof sql,
+        "PRAGMA page_size=%.8s; PRAGMA user_version=%llu; " TABLE "; CREATE TABLE own AS SELECT randomblob(%llu)",
+        page_size, N(tx), N(chance_below(habits.pad)));
+    sqlite3_open(":memory:", &source);
+    sqlite3_exec(source, sql, NULL, NULL, NULL);
+    backup = sqlite3_backup_init(c->db, "main", source, "main");
+    if (backup != NULL && sqlite3_backup_step(backup, -1) == SQLITE_DONE) {
+        say(1, "m%u: database %llu is replaced by tx %llu", c->machine->number, N(c->id), N(tx));
+        tenants_replaced(c->id, tx, begun);
+        cover(COVERED_REPLACEMENT, true);
+    }
+    sqlite3_backup_finish(backup);
+    sqlite3_close(source);
+}
+
+static bool has_had_no_effect(const char *error)
+{
+    return strstr(error, "has no database") != NULL || strstr(error, "cannot be renamed to") != NULL ||
+           strstr(error, "to be upgraded") != NULL;
+}
+
+/* Renames `n` names, each to the one that lies as far behind `to`. */
+static bool ask_rename(struct machine *m, const char *sql, unsigned from, unsigned to, unsigned n)
+{
+    uint64_t begun = tenants_now();
+    char text[TEXT_SIZE];
+    bool is_done;
+    sqlite3 *db;
+
+    if (client_open(m, "", &db, text, sizeof text) != SQLITE_OK) {
+        return false;
+    }
+    for (unsigned i = 0; i < n; i++) {
+        tenants_rename_begins(from + i, to + i);
+    }
+    is_done = client_ask(db, sql, text, sizeof text);
+    for (unsigned i = 0; i < n && (is_done || has_had_no_effect(text)); i++) {
+        tenants_rename_ends(from + i, to + i, begun, is_done);
+    }
+    cover(COVERED_RENAME_TOO_EARLY, strstr(text, "renaming a database needs") != NULL);
+    say(1, "m%u: %s: %s", m->number, sql, text);
+    sqlite3_close(db);
+    return is_done;
+}
+
+/* A directory, or a chain of databases of which each takes the name of the one before. */
+static void rename_some(struct machine *m, unsigned from)
+{
+    unsigned to = (unsigned)chance_below(habits.n_names);
+    char sql[64];
+
+    if (habits.n_names == TENANT_NAMES && chance(4000)) {
+        bool is_back = chance(5000);
+
+        cover(COVERED_DIRECTORY_RENAME,
+            ask_rename(m, is_back ? "SELECT dust_rename('box', 'sub')" : "SELECT dust_rename('sub', 'box')",
+                is_back ? IN_BOX : IN_SUB, is_back ? IN_SUB : IN_BOX, PER_DIRECTORY));
+        return;
+    }
+    for (unsigned left = (unsigned)chance_between(1, 3); left > 0 && from != to && !world.healing; left--) {
+        snprintf(sql, sizeof sql, "SELECT dust_rename('%s', '%s')", names[from], names[to]);
+        if (!ask_rename(m, sql, from, to, 1)) {
+            return;
+        }
+        cover(COVERED_RENAME, true);
+        to = from; /* which is free now */
+        from = (unsigned)chance_below(habits.n_names);
+    }
 }
 
 static void drop(struct machine *m, unsigned name)
@@ -224,12 +339,20 @@ static void drop(struct machine *m, unsigned name)
     if (client_ask(db, sql, text, sizeof text)) {
         tenants_dropped(strtoull(text, NULL, 10));
         cover(COVERED_DROP, true);
+    } else if (has_had_no_effect(text)) {
+        tenants_dropped(0);
     }
     say(1, "m%u: %s: %s", m->number, sql, text);
     sqlite3_close(db);
 }
 
 /* ---- clients ---- */
+
+/* If every name had a database, none could be renamed. */
+static bool may_create(unsigned name)
+{
+    return habits.renames == 0 || (name != 0 && name < IN_BOX && chance(3000));
+}
 
 static void run_client(void *arg)
 {
@@ -244,13 +367,21 @@ static void run_client(void *arg)
             drop(m, c.name);
             continue;
         }
+        if (chance(habits.renames)) {
+            rename_some(m, c.name);
+            task_sleep(chance_between(MS_NS, habits.think_ns));
+            continue;
+        }
         if (chance(habits.imports)) {
             put_plain_file(m, c.name);
         }
-        is_well = connect_to(&c, SQLITE_OPEN_CREATE);
+        is_well = connect_to(&c, may_create(c.name) ? SQLITE_OPEN_CREATE : 0);
         for (uint64_t left = chance_below(8); is_well && left > 0 && !world.healing; left--) {
             is_well = chance(6500) ? write_row(&c) : read_rows(&c);
             task_sleep(chance_below(habits.think_ns / 4 + 1));
+        }
+        if (is_well && !world.healing && chance(habits.replacements)) {
+            replace(&c);
         }
         sqlite3_close(c.db);
         task_sleep(chance_between(MS_NS, habits.think_ns + (is_well ? MS_NS : 50 * MS_NS)));
@@ -262,7 +393,11 @@ void tenants_vary(void)
 {
     static const uint64_t thinks_ms[] = {10, 60, 300, 900};
 
-    habits.n_names = (unsigned)chance_between(1, TENANT_NAMES);
+    habits.renames = chance(2500) ? 0 : chance(5000) ? 1000 : 3500;
+    habits.replacements = chance(4000) ? 0 : 2000;
+    habits.n_names = (unsigned)(habits.renames == 0 ? chance_between(1, IN_BOX)
+                                : chance(5000)      ? chance_between(2, IN_BOX)
+                                                    : TENANT_NAMES);
     habits.n_clients = (unsigned)chance_between(1, 2);
     habits.drops = chance(3000) ? 0 : chance(5000) ? 300 : 1500;
     habits.imports = chance(4000) ? 0 : 4000;
@@ -326,7 +461,6 @@ static void compare_files(unsigned name)
     size_t size, other_size;
     const uint8_t *one = files_content(&machines[1], path_of(&machines[1], name, "", path), &size);
 
-    tenants_check_last(name, habits.last_ids[1][name]);
     for (unsigned i = 2; i <= n_machines; i++) {
         const uint8_t *other = files_content(&machines[i], path_of(&machines[i], name, "", path), &other_size);
 
@@ -356,6 +490,7 @@ void tenants_check_end(void)
             task_sleep(20 * MS_NS);
         }
     }
+    tenants_check_last(habits.last_ids[1], habits.n_names);
     for (unsigned name = 0; name < habits.n_names; name++) {
         compare_files(name);
     }

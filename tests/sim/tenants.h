@@ -1,5 +1,5 @@
-/* tenants - with --databases, clients that create, import, write, read and drop added databases. The checks are in
- * tenants_history.h. */
+/* tenants - with --databases, clients that create, import, write, read, replace, rename and drop added databases. The
+ * checks are in tenants_history.h. */
 #ifndef DUST_TESTS_SIM_TENANTS_H
 #define DUST_TESTS_SIM_TENANTS_H
 
