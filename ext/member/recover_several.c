@@ -30,6 +30,7 @@ struct several {
     struct recovery log, one;
     struct root root;
     struct listing *listings;
+    struct trace_record *traces;
     unsigned n_done, n_failed;
     struct err failure; /* the first */
 };
@@ -89,12 +90,29 @@ static int read_log(struct several *s, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = salvage_list(log->db, &log->self, log->force, &log->found, &s->listings, e);
+    rv = salvage_list(log->db, &log->self, log->force, &log->found, &s->listings, &s->traces, e);
     if (rv != DUST_OK && rv != DUST_NOMEM) {
         err_add(e, ". With 'force' the readable part of the log is used. Without a log, move each file away from its "
                    "-dust directory and recover it by itself");
     }
     return rv == DUST_OK && !log->force ? recovery_check_majority(log, e) : rv;
+}
+
+/* The files of a renamed database may not have moved yet. */
+static const char *name_of_files(const struct several *s, const struct listing *l)
+{
+    OFF_STACK(struct label, label, 1);
+    OFF_STACK(char, dir, 2 * PATH_SIZE);
+
+    for (const struct trace_record *t = s->traces; t->id != 0; t++) {
+        if (t->id == l->id) {
+            snprintf(dir, 2 * PATH_SIZE, "%s/%s" DATA_SUFFIX, s->root.dir, t->name);
+            if (label_load(dir, label, NULL) == DUST_OK && label->id == l->id) {
+                return t->name;
+            }
+        }
+    }
+    return l->name;
 }
 
 /* A stand-in has the database while another file has its path. */
@@ -108,7 +126,7 @@ static void choose_source(struct several *s, const struct listing *l)
     data_file(one->src, PATH_SIZE - 1, s->log.src, DATA_OTHERS "/%llu", (unsigned long long)l->id);
     if (access(one->src, F_OK) != 0) {
         memset(one->src, 0, sizeof one->src);
-        snprintf(one->src, PATH_SIZE - 1, "%.800s/%s", s->root.dir, l->name);
+        snprintf(one->src, PATH_SIZE - 1, "%.800s/%s", s->root.dir, name_of_files(s, l));
     }
     data_dir(dir, PATH_SIZE + 16, one->src);
     file = unmark_inspect(one->lib->base, one->src);
@@ -248,6 +266,7 @@ int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
         text_mend(said);
     }
     free(s->listings);
+    free(s->traces);
     free(s);
     return rv;
 }

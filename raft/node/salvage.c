@@ -9,6 +9,7 @@
 #include "raft/replication/catalog.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
+#include "raft/replication/traces.h"
 #include "raft/storage/log.h"
 #include "raft/storage/servers.h"
 #include "raft/storage/snapshot.h"
@@ -200,8 +201,24 @@ int salvage_run(struct database *db, const struct member *self, bool forgiving, 
     return salvage_database(db, db, NULL, self, forgiving, out, e);
 }
 
+/* Returns how many there are. `out` may be NULL. */
+static size_t copy_traces(const struct node *n, struct trace_record *out)
+{
+    size_t count = 0;
+
+    for (unsigned i = 0; i < catalog_size(n); i++) {
+        for (const struct trace *t = catalog_at(n, i)->traces; t != NULL; t = t->next, count++) {
+            if (out != NULL) {
+                out[count].id = t->id;
+                snprintf(out[count].name, sizeof out[count].name, "%s", t->name);
+            }
+        }
+    }
+    return count;
+}
+
 int salvage_list(struct database *holder, const struct member *self, bool forgiving, struct salvage *out,
-    struct listing **listings, struct err *e)
+    struct listing **listings, struct trace_record **traces, struct err *e)
 {
     struct node *n = new_node(holder);
     unsigned count = 0;
@@ -218,6 +235,10 @@ int salvage_list(struct database *holder, const struct member *self, bool forgiv
             (*listings)[count++] = catalog_at(n, i)->listing;
         }
     }
+    *traces = *listings != NULL ? calloc(copy_traces(n, NULL) + 1, sizeof **traces) : NULL;
+    if (*traces != NULL) {
+        copy_traces(n, *traces);
+    }
     parts_destroy(n);
-    return rv == DUST_OK && *listings == NULL ? err_set(e, DUST_NOMEM, "out of memory") : rv;
+    return rv == DUST_OK && *traces == NULL ? err_set(e, DUST_NOMEM, "out of memory") : rv;
 }
