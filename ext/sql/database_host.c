@@ -222,10 +222,9 @@ const struct callable *databases_fenced_call(const char *name)
 
 const struct callable databases_open_call = {OPEN_CALL, 3, 1, serve_open, false};
 
-int databases_open_in_host(
-    struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
+static int ask_host(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,
+    uint64_t *id, struct err *e)
 {
-    uint64_t token = may_create ? fencing_token_for(first->db->path) : 0;
     const struct callable *what = token != 0 ? databases_fenced_call(OPEN_CALL) : &databases_open_call;
     struct rows args = {.columns = what->n_args}, out = {.n = 0};
     struct cell *c = row_new(&args);
@@ -243,4 +242,14 @@ int databases_open_in_host(
     rows_free(&args);
     rows_free(&out);
     return rv == DUST_OK && atomic_load(&first->node) != NULL ? DUST_EXISTS : rv;
+}
+
+int databases_open_in_host(
+    struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
+{
+    uint64_t token = fencing_token_for(first->db->path);
+    int rv = ask_host(first, name, may_create, token, timeout_ms, id, e);
+
+    /* A host process of version 0.3.0 takes no token. Any other gives the same error again. */
+    return rv == DUST_MISUSE && token != 0 ? ask_host(first, name, may_create, 0, timeout_ms, id, e) : rv;
 }
