@@ -3,11 +3,12 @@ import glob
 import os
 import shutil
 import sqlite3
+import subprocess
 
 import pytest
 
 import tool
-from cluster import SqlError, plain, wait_until
+from cluster import PYTHON, SqlError, address, plain, wait_until
 from sites import Site, agree, sites
 
 PATTERN = "*.db:*/*.db:*/*/*.db"
@@ -266,3 +267,71 @@ def test_a_program_that_has_lost_its_lock_changes_nothing(box, sql, is_client):
         program.open(b.file(name), conn=name)
         assert "has lost its lock" in str(program.error(sql, conn=name))
     assert set(agree(a, b)) == {"first.db", "x.db"}
+
+
+@pytest.mark.parametrize("is_client", [False, True])
+def test_a_program_that_has_lost_its_lock_creates_nothing(box, is_client):
+    a, = sites(box, 1)
+    fence = {"LIBDUST_FENCE": "12345:" + os.path.realpath(box.path("b/first.db"))}
+    b = Site(box, "b", join=a, env={} if is_client else fence).use("first.db")
+    program = box.worker("client", env={**b.env, **fence}) if is_client else b
+    assert "has lost its lock" in str(program.open_error(b.file("x.db")))
+    assert set(agree(a, b)) == {"first.db"}
+
+
+def test_the_holder_of_a_lock_creates_renames_and_drops(box):
+    os.mkdir(box.path("d"))
+    script = ("import sqlite3; c = sqlite3.connect('d/x.db'); c.execute('CREATE TABLE t(x)'); c.close(); "
+              "c = sqlite3.connect('d/z.db'); "
+              "print(c.execute(\"SELECT dust_rename('x.db', 'y.db'), dust_drop('y.db') > 0\").fetchall())")
+    assert "[(1, 1)]" in tool.run("run", "--db", "d/*.db", "--bind", address(), "--lock", "app", "--", PYTHON, "-c", script,
+                                  cwd=box.path(""))
+
+
+def test_recover_finds_files_that_have_not_moved_yet(box):
+    a, = sites(box, 1)
+    fill(a, "old.db", 1)
+    a.compact()
+    shutil.copytree(a.file("old.db-dust"), box.path("label"), ignore=shutil.ignore_patterns("socket", "pages"))
+    rename(a, "old.db", "new.db")
+    a.kill9()
+    os.rename(a.file("new.db"), a.file("old.db"))
+    shutil.rmtree(a.file("new.db-dust"))
+    os.rename(box.path("label"), a.file("old.db-dust"))
+    os.unlink(a.file("first.db-dust/databases/names"))
+    tool.run("recover", a.dir, box.path("saved"))
+    assert plain(box.path("saved/new.db"), "SELECT x FROM t") == [(1,)]
+
+
+def test_databases_on_another_file_system_than_the_log_are_renamed(box):
+    if subprocess.run(["unshare", "-rm", "true"], capture_output=True).returncode != 0:
+        pytest.skip("no mount namespace")
+    volume = os.path.realpath(box.path("a/volume"))
+    os.makedirs(volume)
+    mount = ["unshare", "-rm", "sh", "-c", 'mount --bind "$0" "$0" && exec "$@"', volume]
+    a = Site(box, "a", pattern=PATTERN, prefix=mount, env={"DUST_TIMEOUT": "3s"}).use("first.db")
+    fill(a, "volume/old.db", 1)
+    rename(a, "volume/old.db", "volume/new.db")
+    assert values(a, "volume/new.db") == [1]
+    assert "another file system" in refusal(a, "volume/new.db", "out.db")
+    rename(a, "out.db", "volume/new.db")
+    assert values(a, "volume/new.db") == [1]
+    await_files(a, "volume", "volume/new.db")
+
+
+def test_leaving_after_a_rename_gives_plain_files(box):
+    a, = sites(box, 1)
+    fill(a, "old.db", 1)
+    rename(a, "old.db", "new.db")
+    a.sql("SELECT dust_leave()")
+    assert sorted(os.listdir(a.dir)) == ["first.db", "new.db"]
+    assert plain(a.file("new.db"), "SELECT x FROM t") == [(1,)]
+
+
+def test_a_large_directory_is_renamed(box):
+    a, b = sites(box, 2, pattern=PATTERN)
+    for i in range(200):
+        fill(a, "old/%d.db" % i)
+    assert rename(b, "old", "new") == 200
+    for m in b, a:
+        await_files(m, "new", *("new/%d.db" % i for i in range(200)))

@@ -6,13 +6,27 @@
 
 static const uint8_t magic[4] = {'d', 'l', 'e', 3};
 
+static void check_renaming(const struct envelope *v)
+{
+    uint8_t again[RENAMING_SIZE_MAX];
+    struct renaming r;
+
+    check(renaming_read(v, &r) && r.is_directory == (v->database == 0));
+    check(database_name_check(r.from, strlen(r.from), NULL) == DUST_OK);
+    check(database_name_check(r.to, strlen(r.to), NULL) == DUST_OK);
+    check(renaming_write(&r, again) == v->len && memcmp(again, v->body, v->len) == 0);
+}
+
 static void check_wrapped(const struct envelope *v, const uint8_t *entry, size_t len)
 {
-    check(v->kind == entry[4] && v->kind >= ENVELOPE_CHUNK && v->kind <= ENVELOPE_CANCEL);
+    check(v->kind == entry[4] && v->kind >= ENVELOPE_CHUNK && v->kind <= ENVELOPE_RENAME);
     check(v->database == le_get(entry + 8, 8));
     check(v->body == entry + ENVELOPE_HEAD_SIZE && v->len <= len && ENVELOPE_HEAD_SIZE + v->len + entry[5] == len);
-    check(
-        v->database != 0 || v->kind == ENVELOPE_CREATE || v->kind == ENVELOPE_CANCEL); /* the first is never dropped */
+    check(v->database != 0 || v->kind == ENVELOPE_CREATE || v->kind == ENVELOPE_CANCEL ||
+          v->kind == ENVELOPE_RENAME); /* the first is never dropped */
+    if (v->kind == ENVELOPE_RENAME) {
+        check_renaming(v);
+    }
     check(v->kind != ENVELOPE_CHUNK || (v->len != 0 && v->len % 8 == 0));
     check(v->kind != ENVELOPE_CREATE || database_name_check((const char *)v->body, v->len, NULL) == DUST_OK);
 }

@@ -466,7 +466,9 @@ static void envelope_seeds(void)
     static const struct envelope all[] = {{ENVELOPE_CHUNK, 0, chunk, 16}, {ENVELOPE_CHUNK, 7, chunk, 16},
         {ENVELOPE_CREATE, 0, (const uint8_t *)"a/b.db", 6}, {ENVELOPE_CREATE, 3, (const uint8_t *)"queue.db", 8},
         {ENVELOPE_DROP, 7, NULL, 0}, {ENVELOPE_DROP, 7, (const uint8_t *)"\1\0\0\0\0\0\0\0a.db", 12},
-        {ENVELOPE_WITHDRAW, 7, NULL, 0}, {ENVELOPE_CANCEL, 0, NULL, 0}};
+        {ENVELOPE_WITHDRAW, 7, NULL, 0}, {ENVELOPE_CANCEL, 0, NULL, 0},
+        {ENVELOPE_RENAME, 7, (const uint8_t *)"\1\0\0\0\0\0\0\0a.db\0x/b.db", 19},
+        {ENVELOPE_RENAME, 0, (const uint8_t *)"\1\0\0\0\0\0\0\0acme\0apex", 17}};
 
     for (unsigned i = 0; i < 2 * sizeof all / sizeof all[0]; i++) {
         begin(i % 2);

@@ -42,7 +42,7 @@ static void test_what_is_none(void **state)
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_CORRUPT); /* its locks are missing */
     bytes[4] = 3;
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_CORRUPT); /* its catalog is missing */
-    bytes[4] = 4;
+    bytes[4] = 5;
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_VERSION);
     bytes[0] = 'x';
     assert_int_equal(descriptor_read(bytes, DESCRIPTOR_SIZE, &d), DUST_CORRUPT);
