@@ -284,8 +284,8 @@ def test_the_holder_of_a_lock_creates_renames_and_drops(box):
     script = ("import sqlite3; c = sqlite3.connect('d/x.db'); c.execute('CREATE TABLE t(x)'); c.close(); "
               "c = sqlite3.connect('d/z.db'); "
               "print(c.execute(\"SELECT dust_rename('x.db', 'y.db'), dust_drop('y.db') > 0\").fetchall())")
-    assert "[(1, 1)]" in tool.run("run", "--db", "d/*.db", "--bind", address(), "--lock", "app", "--", PYTHON, "-c", script,
-                                  cwd=box.path(""))
+    command = "run", "--db", "d/*.db", "--bind", address(), "--lock", "app", "--", PYTHON, "-c", script
+    assert "[(1, 1)]" in tool.run(*command, cwd=box.path(""))
 
 
 def test_recover_finds_files_that_have_not_moved_yet(box):

@@ -29,6 +29,7 @@ FUNCTIONS = [
     "* FROM dust_archives", "dust_wait(1, 10)", "dust_outcome(dust_head())", "dust_checkpoint()",
     "dust_advertise_http('http://127.0.0.1:1')", "dust_transfer(dust_id())"]
 REFUSED = ["dust_remove(99)", "dust_promote(99)", "dust_demote(99)", "dust_drop('none.db')",
+           "dust_rename('none.db', 'other.db')",
            "dust_start('127.0.0.1:0')",
            "dust_backup('/none/' || hex(zeroblob(200)))", "dust_recover('/none', '/none')"]
 
@@ -188,7 +189,8 @@ def test_several_databases_by_patterns(box, measured, meter, how):
     wait_until("a has all three", lambda: a.one("SELECT count(*) FROM dust_databases") == 3)
     measured.select(a, "dust_backup('%s')" % box.path("backup.sqlite"), conn="added")
     a.close("added")
-    measured.select(a, "dust_drop('one/two/imported.db')")
+    measured.select(a, "dust_rename('one/two/imported.db', 'one/two/renamed.db')")
+    measured.select(a, "dust_drop('one/two/renamed.db')")
     a.kill9()
     b.kill9()
     c = measured.member("c")
