@@ -5,6 +5,9 @@
  * the last transaction that ends before the first create. So it does not matter which member an archiver reads. */
 #include "raft/replication/shared_log.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "raft/core/state.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
@@ -44,8 +47,61 @@ static bool envelope_at(const struct node *n, raft_index index, struct envelope 
     return buf != NULL && envelope_read(buf->base, buf->len, v, NULL) == DUST_OK;
 }
 
-static const char *name_at(const struct node *n, raft_index index, const char *first)
+/* The renames that lie between some records and the catalog's position. */
+struct renames {
+    raft_index *at; /* ascending. NULL unless `n` is 0: memory has run out */
+    size_t n;
+};
+
+/* Counts those after `index` up to `last`. `out` may be NULL. */
+static size_t find_renames(const struct node *n, raft_index index, raft_index last, raft_index *out)
 {
+    struct envelope v;
+    size_t count = 0;
+
+    while (++index <= last) {
+        if (envelope_at(n, index, &v) && v.kind == ENVELOPE_RENAME) {
+            if (out != NULL) {
+                out[count] = index;
+            }
+            count++;
+        }
+    }
+    return count;
+}
+
+static struct renames renames_after(const struct node *n, raft_index index)
+{
+    raft_index position = catalog_position(n), from = index < position ? index : position;
+    struct renames all = {.n = find_renames(n, from, shared_log_end(n), NULL)};
+
+    all.at = all.n != 0 ? calloc(all.n, sizeof *all.at) : NULL;
+    if (all.at != NULL) {
+        find_renames(n, from, shared_log_end(n), all.at);
+    }
+    return all;
+}
+
+/* A directory is renamed only to one that has no databases, so that can be undone too. */
+static void follow_rename(const struct node *n, raft_index index, bool undoes, uint64_t database, char *name)
+{
+    struct renaming r, back;
+    struct envelope v;
+
+    if (!envelope_at(n, index, &v) || (v.database != 0 && v.database != database) || !renaming_read(&v, &r)) {
+        return;
+    }
+    back = r;
+    memcpy(back.from, r.to, sizeof back.from);
+    memcpy(back.to, r.from, sizeof back.to);
+    renaming_apply(undoes ? &back : &r, name, name);
+}
+
+/* The name just before the entry, however long ago that was. It may be in `room`. */
+static const char *name_at(const struct node *n, raft_index index, const char *first, const struct renames *renames,
+    char room[DATABASE_NAME_MAX + 1])
+{
+    raft_index position = catalog_position(n);
     const struct catalog_row *row;
     struct envelope v;
 
@@ -53,24 +109,41 @@ static const char *name_at(const struct node *n, raft_index index, const char *f
         return first;
     }
     row = catalog_find(n, v.database);
-    return row != NULL ? row->listing.name : "";
+    if (row == NULL || (renames->n != 0 && renames->at == NULL)) {
+        return "";
+    }
+    snprintf(room, DATABASE_NAME_MAX + 1, "%s", row->listing.name);
+    for (size_t i = renames->n; i-- > 0 && renames->at[i] >= index;) {
+        if (renames->at[i] <= position) {
+            follow_rename(n, renames->at[i], true, v.database, room);
+        }
+    }
+    for (size_t i = 0; i < renames->n && renames->at[i] < index; i++) {
+        if (renames->at[i] > position) {
+            follow_rename(n, renames->at[i], false, v.database, room);
+        }
+    }
+    return room;
 }
 
 static void copy_after(const struct node *n, raft_index index, const char *first, uint8_t *out, size_t *len)
 {
     raft_index last = last_committed(n);
+    struct renames renames = renames_after(n, index);
+    char room[DATABASE_NAME_MAX + 1];
 
     for (*len = 0; ++index <= last;) {
         const struct raft_buffer *buf = command_at(n, index);
-        const char *name = name_at(n, index, first);
+        const char *name = name_at(n, index, first, &renames, room);
         struct shared_record r = {name, strlen(name), buf != NULL ? buf->base : NULL, buf != NULL ? buf->len : 0};
 
         if (*len + shared_record_size(&r) > LOG_RECORDS_MAX) {
-            return;
+            break;
         }
         shared_record_put(index, &r, out + *len);
         *len += shared_record_size(&r);
     }
+    free(renames.at);
 }
 
 static bool contradicts(const struct node *n, const struct log_cursor *at)

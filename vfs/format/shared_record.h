@@ -6,8 +6,8 @@
  * and whose bytes are:
  *
  *      0  1  bytes of the name
- *      1     a name: of the added database that the entry changes or drops, or else of the first database. It is empty
- *            if the member no longer knows the database
+ *      1     a name: of the added database that the entry is about, as it was just before the entry, or else of the
+ *            first database. It is empty if the member no longer knows the database
  *            the entry, in its envelope (raft/storage/envelope.c); nothing for an entry of Raft's own
  *
  * Pure functions; any thread. */
