@@ -72,7 +72,7 @@ static int follow(const struct step *step, struct err *e)
     enum effect effect;
     int rv = ledger_follow(&ledger, step, &effect, &a, e);
 
-    if (rv == DUST_OK && effect != EFFECT_NONE) {
+    if (rv == DUST_OK && effect != EFFECT_NONE && effect != EFFECT_RENAME) {
         check(a == ledger_find(&ledger, step->database));
         check(a->name[0] == '\0' || step_name_is_valid(a->id, a->name, strlen(a->name)));
         check(effect != EFFECT_COMMIT || vid_equal(&a->head, &step->entry.id));

@@ -8,7 +8,7 @@ archive_found = archive_dependencies[0].found() and archive_dependencies[1].foun
 
 # The parts that follow a member's log. They need neither library, and the change feed uses them too.
 dustlog = static_library('dustlog',
-  'util/buffer.c', 'format/point.c', 'core/ledger.c', 'upload/source.c',
+  'util/buffer.c', 'format/point.c', 'core/ledger.c', 'upload/outset.c', 'upload/source.c',
   '../../raft/identity/database_name.c', '../../raft/storage/envelope.c',
   include_directories: root,
   dependencies: [libsodium, sqlite3_headers],
@@ -27,8 +27,8 @@ archive_sources = files(
   'core/pieces.c', 'core/retention.c', 'core/succession.c', 'core/timeline.c', 'core/tip.c', 'core/walk.c',
   'upload/appender.c', 'upload/archiver.c', 'upload/copier.c', 'upload/destination.c', 'upload/expiry.c',
   'upload/shipper.c', 'upload/snapshotter.c', 'upload/upkeep.c',
-  'restore/history.c', 'restore/image.c', 'restore/locate.c', 'restore/replay.c', 'restore/restore.c',
-  'restore/summary.c', 'restore/transaction.c', 'restore/verify.c',
+  'restore/history.c', 'restore/image.c', 'restore/locate.c', 'restore/namesakes.c', 'restore/replay.c',
+  'restore/restore.c', 'restore/summary.c', 'restore/transaction.c', 'restore/verify.c',
 )
 if archive_found
   dustarchive = static_library('dustarchive', archive_sources,

@@ -93,8 +93,25 @@ static enum effect follow_chunk(struct account *a, const struct entry *chunk)
     return !vid_none(&a->stream.id) && (chunk->part == 0 || chunk->part == expected) ? EFFECT_CHUNK : EFFECT_NONE;
 }
 
+/* `known_until` does not count: a snapshot has the names that the databases had at its beginning. */
+static void follow_rename(struct account *a, const struct step *step)
+{
+    char name[DATABASE_NAME_MAX + 1];
+
+    if (a->id != 0 && a->dropped_at == 0 &&
+        renaming_apply(&step->renaming, step->renaming.is_directory ? a->name : step->renaming.from, name)) {
+        memcpy(a->old_name, a->name, sizeof a->old_name);
+        memcpy(a->name, name, strlen(name) + 1);
+        a->renamed_at = step->record.index;
+    }
+}
+
 static enum effect follow(struct account *a, const struct step *step)
 {
+    if (step->kind == ENVELOPE_RENAME) {
+        follow_rename(a, step);
+        return EFFECT_RENAME;
+    }
     if (a->dropped_at != 0 || step->record.index <= a->known_until) {
         return EFFECT_NONE;
     }
@@ -126,6 +143,14 @@ int ledger_follow(
     }
     learn_name(a, step->name, step->name_len);
     learn_name(ledger_find(l, 0), step->first_name, step->first_name_len);
+    if (step->kind == ENVELOPE_RENAME && step->renaming.is_directory) {
+        for (size_t i = 0; i < l->n; i++) {
+            follow_rename(&l->at[i], step);
+        }
+        *account = NULL;
+        *effect = EFFECT_RENAME;
+        return DUST_OK;
+    }
     *account = a;
     *effect = a == NULL ? EFFECT_NONE : is_new && step->kind == ENVELOPE_CREATE ? EFFECT_CREATE : follow(a, step);
     return DUST_OK;

@@ -9,6 +9,11 @@ bool step_name_is_valid(uint64_t database, const char *name, size_t len)
 
 bool step_may_concern(const struct step *step, const char *name)
 {
+    char renamed[DATABASE_NAME_MAX + 1];
+
+    if (step->kind == ENVELOPE_RENAME) {
+        return renaming_apply(&step->renaming, name, renamed);
+    }
     return step->name_len == 0 || (step->name_len == strlen(name) && memcmp(step->name, name, step->name_len) == 0);
 }
 
@@ -17,6 +22,18 @@ static void describe(struct step *out, const char *verb, const uint8_t *name, si
     out->name = (const char *)name;
     out->name_len = len;
     out->entry.sql_len = (uint32_t)snprintf(out->text, sizeof out->text, "%s DATABASE %.*s", verb, (int)len, out->name);
+}
+
+static void describe_rename(struct step *out, const struct envelope *v)
+{
+    const struct renaming *r = &out->renaming;
+
+    renaming_read(v, &out->renaming);
+    out->name = (const char *)v->body + ENVELOPE_TIME_SIZE;
+    out->name_len = r->is_directory ? 0 : strlen(r->from);
+    out->entry.time_us = r->time_us;
+    out->entry.sql_len = (uint32_t)snprintf(out->text, sizeof out->text,
+        r->is_directory ? "RENAME DATABASES %s/ TO %s/" : "RENAME DATABASE %s TO %s", r->from, r->to);
 }
 
 static int read_envelope(struct step *out, struct err *e)
@@ -36,6 +53,8 @@ static int read_envelope(struct step *out, struct err *e)
     } else if (v.kind == ENVELOPE_DROP && v.len != 0) {
         out->entry.time_us = get64(v.body);
         describe(out, "DROP", v.body + ENVELOPE_TIME_SIZE, v.len - ENVELOPE_TIME_SIZE);
+    } else if (v.kind == ENVELOPE_RENAME) {
+        describe_rename(out, &v);
     }
     return v.kind == ENVELOPE_CHUNK ? entry_decode(v.body, v.len, &out->entry, e) : DUST_OK;
 }

@@ -7,6 +7,8 @@
 #include "vfs/format/entry.h"
 #include "vfs/format/shared_record.h"
 
+#define STEP_TEXT_SIZE (2 * DATABASE_NAME_MAX + 32)
+
 struct point {
     struct log_cursor at;
     uint64_t head_index, head_time_us; /* of the transaction at.head; in a shared log, of the last record */
@@ -27,13 +29,15 @@ struct step {
     const char *name,
         *first_name; /* of its database and of the first one, checked; the length is 0 if it is not known */
     size_t name_len, first_name_len;
-    char text[DATABASE_NAME_MAX + 32];
+    struct renaming
+        renaming; /* only for ENVELOPE_RENAME. A directory's has no `name`, and its `database` means nothing */
+    char text[STEP_TEXT_SIZE];
 };
 
 /* May the database with this id have this name? */
 bool step_name_is_valid(uint64_t database, const char *name, size_t len);
 
-/* Can the record be about the database of this name? */
+/* Can the record be about the database that has this name just before it? */
 bool step_may_concern(const struct step *step, const char *name);
 
 /* Decodes the record at *offset of a log object's body, and moves *offset past it. DUST_CORRUPT, DUST_VERSION. */

@@ -6,6 +6,7 @@
 #include "tools/archive/core/ledger.h"
 #include "tools/archive/core/timeline.h"
 #include "tools/archive/core/walk.h"
+#include "tools/archive/restore/namesakes.h"
 #include "tools/archive/restore/readers.h"
 #include "tools/archive/util/match.h"
 #include "tools/common/text.h"
@@ -16,6 +17,7 @@ struct history {
     struct archive archive;
     struct match match;
     struct ledger ledger; /* an account's data is the record that began its last large transaction */
+    struct ledger chosen; /* the databases of this generation that have had the request's name */
     uint64_t rows, damaged;
     unsigned shown_generation; /* that of the last row */
     bool has_generations;      /* more than one */
@@ -37,25 +39,67 @@ static void begin_row(struct history *h, const char *kind)
     h->rows++;
 }
 
+static const char *kind_of(const struct step *step)
+{
+    switch (step->kind) {
+    case ENVELOPE_CREATE:
+        return "create";
+    case ENVELOPE_DROP:
+        return "drop";
+    case ENVELOPE_RENAME:
+        return "rename";
+    default:
+        return "transaction";
+    }
+}
+
+static bool is_below(const char *name, const char *directory)
+{
+    return strncmp(name, directory, strlen(directory)) == 0 && name[strlen(directory)] == '/';
+}
+
+static bool is_chosen(const struct history *h, const struct step *step)
+{
+    if (h->request->database == NULL) {
+        return true;
+    }
+    if (step->kind != ENVELOPE_RENAME || !step->renaming.is_directory) {
+        return step->is_shared && ledger_find(&h->chosen, step->database) != NULL;
+    }
+    for (const struct account *a = h->ledger.at; a < h->ledger.at + h->ledger.n; a++) {
+        if (a->renamed_at == step->record.index && ledger_find(&h->chosen, a->id) != NULL) {
+            return true;
+        }
+    }
+    return step_may_concern(step, h->request->database) || is_below(h->request->database, step->renaming.to);
+}
+
+static void print_json_field(const char *field, const char *text)
+{
+    printf("\"%s\": ", field);
+    print_json_text(text, (int)strlen(text));
+    fputs(", ", stdout);
+}
+
 /* `first` is the transaction's first record, and `name` its database's, or NULL if the archive has only one. */
 static int print_transaction(
     struct history *h, const struct step *first, uint64_t index, const char *name, struct err *e)
 {
     const struct entry *entry = &first->entry;
-    const char *wanted = h->request->database;
     char time[TIME_TEXT_SIZE], *sql;
 
-    if (first->time_us < h->request->since_us || (wanted != NULL && (name == NULL || strcmp(name, wanted) != 0)) ||
+    if (first->time_us < h->request->since_us || !is_chosen(h, first) ||
         (h->request->grep != NULL && !match_contains(&h->match, entry->sql, entry->sql_len))) {
         return DUST_OK;
     }
-    begin_row(h, first->kind == ENVELOPE_CREATE ? "create" : first->kind == ENVELOPE_DROP ? "drop" : "transaction");
+    begin_row(h, kind_of(first));
     time_text(first->time_us, time);
     if (h->request->json) {
         if (name != NULL) {
-            fputs("\"database\": ", stdout);
-            print_json_text(name, (int)strlen(name));
-            fputs(", ", stdout);
+            print_json_field("database", name);
+        }
+        if (first->kind == ENVELOPE_RENAME) {
+            print_json_field("old_name", first->renaming.from);
         }
         printf("\"index\": %" PRIu64 ", \"time\": \"%s\", \"time_is_exact\": %s, \"member\": %" PRIu64
                ", \"statements\": ",
@@ -112,6 +156,9 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     rv = ledger_follow(&h->ledger, step, &effect, &a, e);
     if (rv != DUST_OK || effect == EFFECT_NONE || step->kind == ENVELOPE_WITHDRAW) {
         return rv;
+    }
+    if (effect == EFFECT_RENAME) {
+        return print_transaction(h, step, step->record.index, step->renaming.to, e);
     }
     if (effect == EFFECT_CHUNK) {
         return step->entry.part == 0 ? keep_beginning(a, step, e) : DUST_OK;
@@ -179,12 +226,16 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         rv = rv == DUST_OK ? timeline_first_after(&h->archive, &c, &t, h->request->since_us - 1, &first, e) : rv;
         timeline_free(&t);
     }
+    if (rv == DUST_OK && h->request->database != NULL) {
+        rv = namesakes_find(&h->archive, &c.log, first, h->request->database, &h->chosen, e);
+    }
     rv = rv == DUST_OK ? walk_log(&w, &c.log, first, c.log.n, e) : rv;
     if (rv == DUST_OK && w.has_point && !w.is_done && c.latest_error.code == DUST_OK &&
         catalog_check_end(&h->archive, &c, &w.point, e) != DUST_OK) {
         on_damage(&w, e);
     }
     clear_ledger(h);
+    ledger_free(&h->chosen);
     catalog_free(&c);
     return rv;
 }

@@ -323,13 +323,25 @@ void shorten_sql(const struct entry *entry, char out[SQL_SHOWN_MAX])
     text_mend(out);
 }
 
+/* An id also finds what a database did under an earlier name. */
+static bool is_of_chosen_database(const struct restore_request *r, const struct step *step)
+{
+    if (r->database == NULL) {
+        return true;
+    }
+    if (r->database_id != NULL && step->is_shared) {
+        return step->kind != ENVELOPE_RENAME && step->database == *r->database_id;
+    }
+    return step_may_concern(step, r->database);
+}
+
 static int note_match(struct walk *w, const struct step *step, struct err *e)
 {
     struct search *s = w->ctx;
     const struct entry *entry = &step->entry;
 
     (void)e;
-    if (entry->part != 0 || (s->request->database != NULL && !step_may_concern(step, s->request->database))) {
+    if (entry->part != 0 || !is_of_chosen_database(s->request, step)) {
         return DUST_OK;
     }
     if (!match_contains(&s->match, entry->sql, entry->sql_len)) {

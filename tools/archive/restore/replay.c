@@ -42,10 +42,11 @@ static bool is_wanted(const struct replay *p, const struct account *a)
 {
     const char *name = p->request->database;
 
-    if (p->request->database_id != NULL) {
-        return a->dropped_at == 0 && a->id == *p->request->database_id;
+    if (p->only_id != NULL) {
+        return a->dropped_at == 0 && a->id == *p->only_id;
     }
-    return a->dropped_at == 0 && (name == NULL || a->name[0] == '\0' || strcmp(a->name, name) == 0);
+    return a->dropped_at == 0 &&
+           (name == NULL || a->name[0] == '\0' || (a->renamed_at == 0 && strcmp(a->name, name) == 0));
 }
 
 /* NULL: out of memory. */
@@ -240,7 +241,7 @@ int replay_step(struct replay *p, const struct step *step, struct err *e)
     enum effect effect;
     int rv = ledger_follow(&p->ledger, step, &effect, &a, e);
 
-    if (rv != DUST_OK || effect == EFFECT_NONE || effect == EFFECT_CREATE) {
+    if (rv != DUST_OK || effect == EFFECT_NONE || effect == EFFECT_CREATE || effect == EFFECT_RENAME) {
         return rv;
     }
     if (!is_wanted(p, a)) {
@@ -253,9 +254,23 @@ int replay_step(struct replay *p, const struct step *step, struct err *e)
 
 /* ---- the result ---- */
 
+bool replay_find_renamed(const struct replay *p, uint64_t *id)
+{
+    const char *name = p->only_id == NULL ? p->request->database : NULL;
+
+    for (const struct account *a = p->ledger.at; name != NULL && a < p->ledger.at + p->ledger.n; a++) {
+        if (a->renamed_at != 0 && a->dropped_at == 0 && a->has_content && strcmp(a->name, name) == 0) {
+            *id = a->id;
+            return true;
+        }
+    }
+    return false;
+}
+
 static int no_such_database(const struct replay *p, struct err *e)
 {
     const char *name = p->request->database;
+    const struct account *renamed = NULL;
     uint64_t dropped_at = 0;
 
     if (p->request->database_id != NULL) {
@@ -263,6 +278,12 @@ static int no_such_database(const struct replay *p, struct err *e)
     }
     for (const struct account *a = p->ledger.at; a < p->ledger.at + p->ledger.n; a++) {
         dropped_at = a->has_content && strcmp(a->name, name) == 0 ? a->dropped_at : dropped_at;
+        renamed = a->renamed_at != 0 && strcmp(a->old_name, name) == 0 ? a : renamed;
+    }
+    if (renamed != NULL && renamed->renamed_at > dropped_at) {
+        return err_set(e, DUST_REFUSED,
+            "%.200s was renamed to %.200s at index %" PRIu64 ". Give that name, or use --index %" PRIu64, name,
+            renamed->name, renamed->renamed_at, renamed->renamed_at - 1);
     }
     if (dropped_at != 0) {
         return err_set(e, DUST_REFUSED,

@@ -7,11 +7,12 @@
 #include "tools/archive/core/pieces.h"
 #include "tools/archive/util/new_file.h"
 
-/* Set the first three fields, and leave the rest zero. */
+/* Set the first four fields, and leave the rest zero. */
 struct replay {
     struct archive *archive;
     const struct restore_request *request;
     const struct manifest *snapshot;
+    const uint64_t *only_id; /* the request's, or what replay_find_renamed has found. It may be NULL */
 
     struct ledger ledger;
     bool is_snapshot_damaged; /* that is why a function has failed */
@@ -27,6 +28,10 @@ int replay_begin(struct replay *p, struct err *e);
 
 /* Takes the next record after the snapshot's point. */
 int replay_step(struct replay *p, const struct step *step, struct err *e);
+
+/* After the last record: has the database that was asked for by name been renamed on the way? Then it has been passed over,
+ * and takes another replay with its id. */
+bool replay_find_renamed(const struct replay *p, uint64_t *id);
 
 /* Completes the files, as struct restore_request describes. DUST_REFUSED: the database that was asked for does not
  * exist at this point. */

@@ -351,13 +351,25 @@ static int check_match(const struct restore *s, struct err *e)
         l->index);
 }
 
-static int build_files(struct restore *s, bool *is_snapshot_damaged, struct err *e)
+static int replay_log(struct restore *s, const uint64_t *only_id, struct err *e)
 {
     int rv;
 
-    s->replay = (struct replay){.archive = &s->archive, .request = s->request, .snapshot = &s->snapshot};
+    s->replay =
+        (struct replay){.archive = &s->archive, .request = s->request, .snapshot = &s->snapshot, .only_id = only_id};
     rv = replay_begin(&s->replay, e);
-    rv = rv == DUST_OK ? apply_log(s, e) : rv;
+    return rv == DUST_OK ? apply_log(s, e) : rv;
+}
+
+static int build_files(struct restore *s, bool *is_snapshot_damaged, struct err *e)
+{
+    uint64_t renamed;
+    int rv = replay_log(s, s->request->database_id, e);
+
+    if (rv == DUST_OK && replay_find_renamed(&s->replay, &renamed)) {
+        replay_free(&s->replay, false);
+        rv = replay_log(s, &renamed, e);
+    }
     rv = rv == DUST_OK ? check_match(s, e) : rv;
     rv = rv == DUST_OK ? replay_finish(&s->replay, s->result, e) : rv;
     *is_snapshot_damaged = s->replay.is_snapshot_damaged;

@@ -30,11 +30,12 @@ struct lookup {
     uint64_t limit; /* the transaction is not after this index */
     bool is_exact;
 
-    struct ledger ledger;               /* an account's data is the beginning of its last transaction */
-    struct beginning alone;             /* the same for a log that is not shared */
-    uint64_t last_undo;                 /* the newest in the chain of undos that begins at the transaction */
-    uint64_t missed;                    /* the index of the last chunk of a transaction whose first one was not seen */
-    char event[DATABASE_NAME_MAX + 32]; /* the create or drop of a database at `limit` */
+    struct ledger ledger;       /* an account's data is the beginning of its last transaction */
+    struct beginning alone;     /* the same for a log that is not shared */
+    uint64_t last_undo;         /* the newest in the chain of undos that begins at the transaction */
+    uint64_t missed;            /* the index of the last chunk of a transaction whose first one was not seen */
+    char event[STEP_TEXT_SIZE]; /* the create, drop or rename of a database at `limit` */
+    bool is_rename;             /* that event */
 };
 
 static void clear_ledger(struct lookup *l)
@@ -123,6 +124,7 @@ static int follow_shared(struct lookup *l, const struct step *step, struct err *
     if (step->kind != ENVELOPE_CHUNK) {
         if (step->record.index == l->limit) {
             snprintf(l->event, sizeof l->event, "%s", step->text);
+            l->is_rename = effect == EFFECT_RENAME;
         }
         return DUST_OK;
     }
@@ -190,9 +192,8 @@ static int check_result(const struct lookup *l, const struct located *point, str
             e, DUST_REFUSED, "at that point the archive has only one database, and not its name. Leave out --database");
     }
     if (l->is_exact && l->event[0] != '\0') {
-        return err_set(e, DUST_REFUSED,
-            "index %" PRIu64 " is not a transaction, but %s. `dust restore` with --database brings back a database",
-            r->value, l->event);
+        return err_set(e, DUST_REFUSED, "index %" PRIu64 " is not a transaction, but %s. %s", r->value, l->event,
+            l->is_rename ? "`dust rename` gives a name back" : "`dust restore` with --database brings back a database");
     }
     if (l->is_exact && index != r->value) {
         return err_set(e, DUST_REFUSED,

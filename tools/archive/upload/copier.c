@@ -7,6 +7,7 @@
  *   - A copy has every transaction of its database that began up to the snapshot's index.
  *   - No copy has a transaction after the manifest's first point, and a database that existed at the snapshot's index
  *     is left out only if it was dropped by then.
+ *   - The names are those at the snapshot's index. Later ones come from the log.
  *   - One database is open at a time.
  *
  * Failure cases
@@ -21,7 +22,6 @@
 #include "raft/replication/chain.h"
 #include "tools/archive/core/inventory.h"
 #include "tools/archive/core/pieces.h"
-#include "tools/archive/upload/source.h"
 #include "vfs/util/clock.h"
 
 #define CATCH_UP_MS 10000u /* for a database that has just woken up */
@@ -78,7 +78,7 @@ struct round {
     struct copier *copier;
     const struct archiver_options *options;
     sqlite3 *member;
-    struct source_list list;
+    const struct source_list *list;
     struct manifest previous;
     struct inventory inventory;
 };
@@ -124,7 +124,7 @@ static int pin(struct round *r, const struct source_database *wanted, sqlite3 **
     int rv;
 
     do {
-        rv = source_open_listed(r->options, &r->list, wanted, db, p, e);
+        rv = source_open_listed(r->options, r->member, r->list, wanted, db, p, e);
     } while (rv == DUST_AGAIN && clock_ms() < until && check_is_running(r->copier, NULL) == DUST_OK &&
              !source_is_dropped(r->member, wanted->id) && poll(NULL, 0, LOOK_MS) <= 0);
     return rv;
@@ -155,7 +155,7 @@ static int check_are_readable(struct round *r, struct err *e)
 {
     struct copy unused;
 
-    for (const struct source_database *db = r->list.at; db < r->list.at + r->list.n; db++) {
+    for (const struct source_database *db = r->list->at; db < r->list->at + r->list->n; db++) {
         if (db->is_unreadable && !find_unchanged(r, db, &unused)) {
             return err_set(e, DUST_IO,
                 "this member cannot take a snapshot, because it cannot read %s. `dust databases` says why", db->name);
@@ -175,29 +175,27 @@ static int read_previous(struct round *r, const struct snapshot_id *id, struct e
     return rv == DUST_OK ? inventory_load(r->copier->archive, &r->inventory, e) : rv;
 }
 
-int copier_add_all(
-    struct copier *c, const struct node_version *start, const struct snapshot_id *previous, struct err *e)
+int copier_add_all(struct copier *c, const struct node_version *start, const struct source_list *list,
+    const struct snapshot_id *previous, struct err *e)
 {
-    struct round r = {.copier = c, .options = c->d->archiver->options};
+    struct round r = {.copier = c, .options = c->d->archiver->options, .list = list};
     int rv = source_open(r.options, &r.member, e);
 
     raise_first_point(c, start->index);
-    rv = rv == DUST_OK ? source_list_load(r.options, r.member, &r.list, e) : rv;
     rv = rv == DUST_OK ? note_present(&r, e) : rv;
     rv = rv == DUST_OK && previous != NULL ? read_previous(&r, previous, e) : rv;
     rv = rv == DUST_OK ? check_are_readable(&r, e) : rv;
-    for (size_t i = 0; rv == DUST_OK && i < r.list.n; i++) {
+    for (size_t i = 0; rv == DUST_OK && i < list->n; i++) {
         struct copy copy;
 
-        if (find_unchanged(&r, &r.list.at[i], &copy)) {
+        if (find_unchanged(&r, &list->at[i], &copy)) {
             rv = manifest_add(&c->manifest, &copy) ? DUST_OK : out_of_memory(e);
         } else {
-            rv = upload_database(&r, &r.list.at[i], e);
+            rv = upload_database(&r, &list->at[i], e);
         }
     }
     inventory_free(&r.inventory);
     manifest_free(&r.previous);
-    source_list_free(&r.list);
     sqlite3_close(r.member);
     return rv;
 }

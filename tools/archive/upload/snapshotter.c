@@ -23,7 +23,7 @@
 
 #include "tools/archive/core/inventory.h"
 #include "tools/archive/upload/copier.h"
-#include "tools/archive/upload/source.h"
+#include "tools/archive/upload/outset.h"
 #include "tools/archive/upload/upkeep.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
@@ -137,9 +137,9 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     return rv;
 }
 
-/* Takes what source_open_pinned has given, and closes `db`. */
-static int upload(
-    struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, const struct snapshot_id *previous, struct err *e)
+/* Takes what outset_take has given, and closes `db`. */
+static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, const struct source_list *list,
+    const struct snapshot_id *previous, struct err *e)
 {
     const struct node_version *v = &pinned->version;
     struct copier c = {.d = s->d, .archive = &s->archive, .id = {v->index, wall_clock_us(), s->member}};
@@ -161,7 +161,7 @@ static int upload(
     s->failed = c.id;
     s->is_upload_failing = true;
     s->next_survey_ms = s->idle_until_ms = s->due_since_ms = 0;
-    rv = v->is_shared ? copier_add_all(&c, v, previous, e) : copier_add_pinned(&c, db, pinned, "", e);
+    rv = v->is_shared ? copier_add_all(&c, v, list, previous, e) : copier_add_pinned(&c, db, pinned, "", e);
     sqlite3_close(db);
     if (rv == DUST_FULL && c.pieces > 1) {
         remove_unfinished(s, &c.id, c.pieces); /* the log needs the room */
@@ -179,14 +179,17 @@ static int upload(
 
 static int take_snapshot(struct snapshotter *s, const struct snapshot_id *previous, struct err *e)
 {
+    struct source_list list = {.at = NULL};
     struct pinned pinned;
     sqlite3 *db;
-    int rv = source_open_pinned(s->options, &db, &pinned, e);
+    int rv = outset_take(s->options, &db, &pinned, &list, e);
 
     if (rv == DUST_OK && await_log(s, &pinned.version)) {
-        return upload(s, db, &pinned, previous, e);
+        rv = upload(s, db, &pinned, &list, previous, e);
+    } else {
+        sqlite3_close(db);
     }
-    sqlite3_close(db);
+    source_list_free(&list);
     return rv;
 }
 
@@ -378,7 +381,7 @@ void *snapshotter_run(void *destination)
 
         if (look_around(&s, &handed, &pinned) &&
             (handed != NULL || destination_may_retry(d, JOB_SNAPSHOTS, retry_ms))) {
-            rv = handed != NULL ? upload(&s, handed, &pinned, NULL, &e) : survey(&s, &e);
+            rv = handed != NULL ? upload(&s, handed, &pinned, NULL, NULL, &e) : survey(&s, &e);
             /* A survey that only waits does not show that snapshots work again. */
             retry_ms = rv != DUST_OK || !s.is_upload_failing ? destination_note_result(d, JOB_SNAPSHOTS, rv, &e) : 0;
         }

@@ -143,8 +143,21 @@ int source_list_load(const struct archiver_options *o, sqlite3 *member, struct s
     return rv;
 }
 
+/* Leaves `name` as it is if the member does not say. */
+static void look_up_name(sqlite3 *member, uint64_t id, char name[DATABASE_NAME_MAX + 1])
+{
+    sqlite3_stmt *stmt = NULL;
+
+    if (sqlite3_prepare_v2(member, "SELECT name FROM temp.dust_databases WHERE id = ?", -1, &stmt, NULL) == SQLITE_OK &&
+        sqlite3_bind_int64(stmt, 1, (sqlite3_int64)id) == SQLITE_OK && sqlite3_step(stmt) == SQLITE_ROW &&
+        sqlite3_column_text(stmt, 0) != NULL) {
+        snprintf(name, DATABASE_NAME_MAX + 1, "%s", (const char *)sqlite3_column_text(stmt, 0));
+    }
+    sqlite3_finalize(stmt);
+}
+
 /* A file without a label is not opened, because that could add it to the member. */
-int source_open_listed(const struct archiver_options *o, const struct source_list *list,
+static int open_by_name(const struct archiver_options *o, const struct source_list *list,
     const struct source_database *wanted, sqlite3 **db, struct pinned *pinned, struct err *e)
 {
     const struct node_version *v = &pinned->version;
@@ -162,6 +175,20 @@ int source_open_listed(const struct archiver_options *o, const struct source_lis
         return err_set(e, DUST_AGAIN, "this member's file is not up to date yet");
     }
     return rv;
+}
+
+/* The name is looked up only after a failure, because that takes a pass over all databases. */
+int source_open_listed(const struct archiver_options *o, sqlite3 *member, const struct source_list *list,
+    const struct source_database *wanted, sqlite3 **db, struct pinned *pinned, struct err *e)
+{
+    struct source_database now = *wanted;
+    int rv = open_by_name(o, list, wanted, db, pinned, e);
+
+    if (rv == DUST_OK || wanted->id == 0) {
+        return rv;
+    }
+    look_up_name(member, wanted->id, now.name);
+    return strcmp(now.name, wanted->name) != 0 ? open_by_name(o, list, &now, db, pinned, e) : rv;
 }
 
 bool source_is_dropped(sqlite3 *member, uint64_t id)

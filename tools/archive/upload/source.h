@@ -31,8 +31,9 @@ struct source_list {
 int source_list_load(const struct archiver_options *o, sqlite3 *member, struct source_list *out, struct err *e);
 void source_list_free(struct source_list *list);
 
-/* As source_open_pinned, for a database of the list, at the version listed or a later one. DUST_AGAIN: not yet. */
-int source_open_listed(const struct archiver_options *o, const struct source_list *list,
+/* As source_open_pinned, for a database of the list, at the version listed or a later one, and under whatever name it has
+ * now. DUST_AGAIN: not yet. */
+int source_open_listed(const struct archiver_options *o, sqlite3 *member, const struct source_list *list,
     const struct source_database *wanted, sqlite3 **db, struct pinned *pinned, struct err *e);
 
 /* Is it certain that the member has no database with this id? */
