@@ -11,7 +11,7 @@
 
 #include <poll.h>
 
-#include "tools/archive/upload/source.h"
+#include "tools/archive/upload/outset.h"
 #include "vfs/util/clock.h"
 
 #define READ_SIZE ((size_t)512 << 10)
@@ -25,7 +25,8 @@ struct round {
     struct follower *f;
     const struct archiver_options *options;
     struct source_list list;
-    uint64_t end; /* no copy is newer than this index */
+    struct ledger known; /* the accounts as consumers know them; only their ids and names count */
+    uint64_t end;        /* no copy is newer than this index */
 };
 
 static int check_is_running(const struct round *r, struct err *e)
@@ -114,7 +115,7 @@ static int copy_listed(struct round *r, const struct source_database *wanted, st
         return DUST_OK;
     }
     do {
-        rv = source_open_listed(r->options, &r->list, wanted, &db, &pinned, e);
+        rv = source_open_listed(r->options, r->f->member, &r->list, wanted, &db, &pinned, e);
     } while (rv == DUST_AGAIN && clock_ms() < until && check_is_running(r, NULL) == DUST_OK &&
              !source_is_dropped(r->f->member, wanted->id) && poll(NULL, 0, LOOK_MS) <= 0);
     rv = rv == DUST_OK ? copy_pinned(r, db, &pinned, e) : rv;
@@ -148,13 +149,11 @@ static int replay(struct round *r, struct err *e)
 
 static int copy_all(struct round *r, struct err *e)
 {
-    int rv = source_list_load(r->options, r->f->member, &r->list, e);
+    int rv = note_present(r, e);
 
-    rv = rv == DUST_OK ? note_present(r, e) : rv;
     for (size_t i = 0; rv == DUST_OK && i < r->list.n; i++) {
         rv = copy_listed(r, &r->list.at[i], e);
     }
-    source_list_free(&r->list);
     return rv == DUST_OK ? replay(r, e) : rv;
 }
 
@@ -167,11 +166,17 @@ static int copy(struct round *r, struct err *e)
     int rv = DUST_OK;
 
     for (struct account *a = f->ledger.at; rv == DUST_OK && a < f->ledger.at + f->ledger.n; a++) {
+        struct account *known = ledger_open_account(&r->known, a->id);
+
+        if (known == NULL) {
+            return out_of_memory(e);
+        }
+        memcpy(known->name, a->name, sizeof known->name);
         a->dropped_at = UINT64_MAX;
         a->stream = (struct stream){.next_chunk = 0};
         rv = shadow_drop_chunks(a->data, e);
     }
-    rv = rv == DUST_OK ? source_open_pinned(r->options, &db, &pinned, e) : rv;
+    rv = rv == DUST_OK ? outset_take(r->options, &db, &pinned, &r->list, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
@@ -202,16 +207,32 @@ static int start(struct follower *f, struct err *e)
     return rv;
 }
 
-/* A name is free before it is used again. The version tells the parts of this event from those of another member's. */
-static int merge(struct follower *f, uint64_t since, struct err *e)
+static const char *known_name(const struct round *r, const struct account *a)
 {
+    const struct account *known = ledger_find(&r->known, a->id);
+
+    return known != NULL ? known->name : a->name;
+}
+
+/* A name is free before it is used again. The version tells the parts of this event from those of another member's. */
+static int merge(const struct round *r, uint64_t since, struct err *e)
+{
+    struct follower *f = r->f;
     struct account *end = f->ledger.at + f->ledger.n;
     int rv;
 
     events_begin(&f->events, &(struct event_head){f->progress.index, randombytes_random() | 1, 0, 0, true, since});
     rv = events_choose_database(&f->events, f->root.first, true, e);
     for (struct account *a = f->ledger.at; rv == DUST_OK && a < end; a++) {
-        rv = a->dropped_at != 0 ? follower_report_drop(f, a, e) : DUST_OK;
+        if (a->dropped_at != 0) {
+            memmove(a->name, known_name(r, a), sizeof a->name);
+            rv = follower_report_drop(f, a, e);
+        }
+    }
+    for (struct account *a = f->ledger.at; rv == DUST_OK && a < end; a++) {
+        if (a->id != 0 && a->dropped_at == 0 && strcmp(known_name(r, a), a->name) != 0) {
+            rv = follower_report_rename(f, a, known_name(r, a), e);
+        }
     }
     for (struct account *a = f->ledger.at; rv == DUST_OK && a < end; a++) {
         rv = a->dropped_at == 0 ? follower_report_changes(f, a, e) : DUST_OK;
@@ -233,8 +254,10 @@ int catch_up(struct follower *f, struct err *e)
         rv = err_set(e, DUST_AGAIN, "the member has not caught up with its log yet");
     }
     if (rv == DUST_OK) {
-        rv = follower_has_started(f) ? merge(f, since, e) : start(f, e);
+        rv = follower_has_started(f) ? merge(&r, since, e) : start(f, e);
     }
+    source_list_free(&r.list);
+    ledger_free(&r.known);
     follower_forget_dropped(f);
     return rv == DUST_OK ? follower_commit(f, e) : rv;
 }

@@ -242,6 +242,20 @@ int follower_report_drop(struct follower *f, struct account *a, struct err *e)
     return rv;
 }
 
+int follower_report_rename(struct follower *f, const struct account *a, const char *old_name, struct err *e)
+{
+    const struct change_sink sink = events_sink(&f->events);
+    const struct schema_change rename = {"database", a->name, "", old_name, "", ""};
+    const struct shadow *s = a->data;
+    int rv;
+
+    if (s->old_size == 0) {
+        return DUST_OK;
+    }
+    rv = choose_database(f, a, e);
+    return rv == DUST_OK ? sink.schema(sink.user, &rename, e) : rv;
+}
+
 void follower_forget_dropped(struct follower *f)
 {
     size_t n = 0;
@@ -297,6 +311,26 @@ static int drop_database(struct follower *f, struct account *a, const struct ste
     return rv;
 }
 
+/* The databases of a directory are the parts of one event. */
+static int rename_databases(struct follower *f, const struct step *step, struct err *e)
+{
+    int rv = DUST_OK;
+
+    events_begin(&f->events, &(struct event_head){.index = step->record.index, .time_us = step->entry.time_us});
+    for (struct account *a = f->ledger.at; rv == DUST_OK && a < f->ledger.at + f->ledger.n; a++) {
+        struct shadow *s;
+
+        if (a->renamed_at != step->record.index) {
+            continue;
+        }
+        rv = follower_shadow(f, a, &s, e);
+        if (rv == DUST_OK && !f->is_catching_up) {
+            rv = follower_report_rename(f, a, a->old_name, e);
+        }
+    }
+    return rv == DUST_OK && !events_are_empty(&f->events) ? events_end(&f->events, e) : rv;
+}
+
 static int follow(struct follower *f, const struct step *step, struct err *e)
 {
     struct account *a;
@@ -304,6 +338,9 @@ static int follow(struct follower *f, const struct step *step, struct err *e)
     enum effect effect;
     int rv = ledger_follow(&f->ledger, step, &effect, &a, e);
 
+    if (rv == DUST_OK && effect == EFFECT_RENAME) {
+        return rename_databases(f, step, e);
+    }
     if (rv != DUST_OK || step->kind == 0 || a == NULL) {
         return rv;
     }

@@ -63,6 +63,9 @@ int follower_shadow(struct follower *f, struct account *a, struct shadow **out, 
 int follower_report_changes(struct follower *f, struct account *a, struct err *e);
 int follower_report_drop(struct follower *f, struct account *a, struct err *e);
 
+/* Adds to the present event that the database, which consumers know as `old_name`, has the account's name now. */
+int follower_report_rename(struct follower *f, const struct account *a, const char *old_name, struct err *e);
+
 /* Forgets the accounts that were dropped and have no shadow. */
 void follower_forget_dropped(struct follower *f);
 

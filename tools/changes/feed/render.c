@@ -18,6 +18,11 @@ int renderer_init(struct renderer *r, const struct feed_query *q, struct err *e)
 {
     bool has_memory = q->database == NULL || (r->database = strdup(q->database)) != NULL;
 
+    if (has_memory && q->database != NULL) {
+        has_memory = buffer_append(&r->leaves, (const uint8_t[]){MARK_SCHEMA, MARK_OLD_NAME}, 2) &&
+                     json_append_name(&r->leaves, q->database) &&
+                     buffer_append(&r->leaves, (const uint8_t[]){MARK_NAME_END}, 1);
+    }
     r->form = q->form;
     r->owes_end = q->after != NULL && q->after->part != 0;
     for (size_t i = 0; has_memory && i < q->n_tables; i++) {
@@ -29,6 +34,7 @@ int renderer_init(struct renderer *r, const struct feed_query *q, struct err *e)
 void renderer_free(struct renderer *r)
 {
     free(r->database);
+    buffer_free(&r->leaves);
     buffer_free(&r->tables);
 }
 
@@ -37,8 +43,12 @@ static bool is_of_first(const struct stored_piece *p)
     return (p->flags & PIECE_OF_FIRST_DATABASE) != 0;
 }
 
+/* A rename concerns both names. */
 static bool wants_database(const struct renderer *r, const struct stored_piece *p)
 {
+    if (r->database != NULL && p->len >= r->leaves.len && memcmp(p->text, r->leaves.data, r->leaves.len) == 0) {
+        return true;
+    }
     return r->database == NULL || (r->database[0] == '\0' ? is_of_first(p) : strcmp(r->database, p->database) == 0);
 }
 

@@ -18,6 +18,7 @@ struct stored_piece {
 struct renderer {
     enum feed_form form;
     char *database;       /* as in the query */
+    struct buffer leaves; /* how the piece begins in which that database is renamed to another name */
     struct buffer tables; /* as in a JSON string, each with a NUL */
 
     bool is_open;        /* an event has begun */
