@@ -8,7 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define SERVED_DROPPED "the database was dropped. GET /databases lists those that exist"
+#define SERVED_DROPPED "the database was dropped or renamed. GET /databases lists those that exist"
 
 /* The inserts that run or wait (combine.c), under that file's mutex. */
 struct combining {

@@ -111,11 +111,12 @@ static bool close_oldest(struct serving *all, uint64_t idle_ms)
     return true;
 }
 
-static struct place *find_id(const struct serving *all, uint64_t id)
+/* A database that has been renamed gets another place. */
+static struct place *find_place(const struct serving *all, uint64_t id, const char *name)
 {
     struct place *p = all->places;
 
-    while (p != NULL && p->served.id != id) {
+    while (p != NULL && (p->served.id != id || strcmp(p->name, name) != 0)) {
         p = p->next;
     }
     return p;
@@ -123,7 +124,7 @@ static struct place *find_id(const struct serving *all, uint64_t id)
 
 /* Returns true once the database has a place, or there is room for one. Requests get room in the order of their arrival.
  */
-static bool await_room(struct serving *all, uint64_t id)
+static bool await_room(struct serving *all, uint64_t id, const char *name)
 {
     uint64_t until = clock_ms() + ROOM_WAIT_MS;
     struct turn turn = {0}, **link = &all->line;
@@ -133,7 +134,8 @@ static bool await_room(struct serving *all, uint64_t id)
         link = &(*link)->next;
     }
     *link = &turn;
-    while (!(over = find_id(all, id) != NULL || all->stopped || (all->line == &turn && all->open < all->open_max)) &&
+    while (!(over = find_place(all, id, name) != NULL || all->stopped ||
+                    (all->line == &turn && all->open < all->open_max)) &&
            clock_ms() < until) {
         if (all->line != &turn || !close_oldest(all, 0)) {
             struct timespec next_look = deadline_in_ms(all->line == &turn ? POLL_MS : LINE_POLL_MS);
@@ -153,12 +155,12 @@ static struct place *find_or_add(struct serving *all, const char *name, const st
 {
     struct place *p;
 
-    if (!await_room(all, found->id)) {
+    if (!await_room(all, found->id, name)) {
         *why = "too many databases are in use at once. Retry later, or start the server with a higher limit on open "
                "files (ulimit -n)";
         return NULL;
     }
-    p = find_id(all, found->id);
+    p = find_place(all, found->id, name);
     *why = all->stopped ? NOT_READY : "cannot open the database: memory or threads have run out";
     if (p == NULL && !all->stopped && (p = place_new(all->server, name, found)) != NULL) {
         p->next = all->places;
@@ -285,12 +287,9 @@ void serving_give(struct http_request *r)
 
 void serving_forget(struct serving *all, uint64_t id)
 {
-    struct place *p;
-
     pthread_mutex_lock(&all->mutex);
-    p = find_id(all, id);
-    if (p != NULL) {
-        p->forgotten = true;
+    for (struct place *p = all->places; p != NULL; p = p->next) {
+        p->forgotten = p->forgotten || p->served.id == id;
     }
     pthread_mutex_unlock(&all->mutex);
 }

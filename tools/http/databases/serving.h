@@ -11,7 +11,7 @@
  * - A database is closed outside the mutex, and only while it is idle.
  *
  * Failure cases:
- * - It is dropped: the next request sees that by its label, and looks the name up again. Requests that already have it
+ * - It is dropped or renamed: the next request sees that by its label, and looks the name up again. Requests that already have it
  *   fail. They never reach a new database of that name, because a session checks the id (session.c).
  * - All places are in use: the request waits its turn for ten seconds, and then gets 503. */
 #ifndef DUST_TOOLS_HTTP_SERVING_H
