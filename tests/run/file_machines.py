@@ -1,0 +1,92 @@
+"""The machines of file_sequences.py: a directory with file_program.py running in it, plainly or under `dust run`."""
+import contextlib
+import os
+import signal
+
+import tool
+from cluster import Dead, Worker, address, wait_until
+from programs import is_running, signal_all
+
+ENVIRONMENT = {"PYTHONPATH": os.path.dirname(os.path.abspath(__file__)), "PYTHONDONTWRITEBYTECODE": "1",
+               "DUST_SCRUB_INTERVAL": "24h"}
+PROBE = {"path": "data/probe.db", "stays_open": False,
+         "sql": "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, random())"}
+
+
+class Machine:
+    def __init__(self, box, name, launcher=()):
+        self.box, self.name, self.launcher = box, name, launcher
+        self.dir = os.path.realpath(box.path(name))
+        os.makedirs(self.file("data"))
+        self.launch()
+
+    def file(self, path):
+        return os.path.join(self.dir, path)
+
+    def launch(self):
+        self.program = Worker(self.box, self.name, load=False, env=ENVIRONMENT,
+                              prefix=["setsid", "env", "--chdir", self.dir, *self.launcher])
+
+    def perform(self, journal, name, **args):
+        try:
+            return self.program.py("import file_program; result = file_program.perform(*arg)", [journal, name, args],
+                                   timeout=120)
+        except Dead as e:
+            return {"error": "the program has ended", "text": str(e)}
+
+
+class Member(Machine):
+    def __init__(self, box, name, flags):
+        self.pids = None  # of `dust run`, the program and the host; None until it is ready
+        super().__init__(box, name, [tool.DUST, "run", "--db", "data/*.db", *flags, "--"])
+
+    def await_ready(self):
+        """Until it has committed a write. It is started again if it was killed."""
+        if self.pids:
+            return
+        if not self.program.alive():
+            self.launch()
+        program = self.program.py("import os; result = os.getpid()")
+        wait_until(f"{self.name} writes", lambda: "result" in self.perform("WAL", "write", **PROBE), 60)
+        self.pids = [self.program.pid, program, tool.status(self.file("data"))["host_pid"]]
+
+    def kill(self):
+        """With the program's children, as a machine's failure does."""
+        pids, self.pids = self.pids or [self.program.pid], None
+        groups = set()
+        for pid in pids[:2]:
+            with contextlib.suppress(ProcessLookupError):
+                groups.add(os.getpgid(pid))
+        signal_all(pids[2:])
+        for group in groups - {os.getpgrp()}:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(group, signal.SIGKILL)
+        self.program.kill9()
+        wait_until(f"{self.name} is gone", lambda: not any(map(is_running, pids)), every=0.002)
+        self.box.processes.remove(self.program)
+        for pipe in (self.program.p.stdin, self.program.p.stdout):
+            with contextlib.suppress(OSError):
+                pipe.close()
+
+    def names(self, directory):
+        """Of the databases that the member has there, whether or not there are files."""
+        names = ["data/" + row["name"] for row in tool.as_json("databases", self.file("data"))]
+        return sorted(name for name in names if name.startswith(directory + "/"))
+
+
+@contextlib.contextmanager
+def three_members(box, mode, election_ms):
+    addresses = [address() for _ in range(3)]
+    flags = ["--join", ",".join(addresses), "--bootstrap-expect", "3", "--consistency", "linearizable", "--election",
+             str(election_ms), *(["--builtin-sqlite"] if mode == "builtin" else [])]
+    members = [Member(box, f"member-{i}", ["--bind", own, *flags]) for i, own in enumerate(addresses)]
+    try:
+        for member in members:
+            member.await_ready()
+        wait_until("three voters",
+                   lambda: [m["role"] for m in tool.as_json("members", members[0].file("data"))] == ["voter"] * 3)
+        yield members
+    finally:
+        for member in members:
+            if member.program in box.processes:
+                member.kill()

@@ -1,0 +1,220 @@
+"""The program of file_sequences.py. The same code runs on plain files and under `dust run`.
+
+Each operation is correct on plain SQLite whatever came before, because it first closes or checkpoints what it has to.
+"""
+import contextlib
+import errno
+import mmap
+import os
+import shutil
+import sqlite3
+import subprocess
+import zlib
+
+BUSY_SECONDS = 20
+SIDE_FILES = ("-wal", "-shm", "-journal")
+
+connections = {}
+
+
+def is_database(path):
+    return path.startswith("data/") and path.endswith(".db")
+
+
+def content(db):
+    """The schema and the rows, with a checksum in place of each long value."""
+    def short(value):
+        return f"{len(value)}:{zlib.crc32(value.encode())}" if isinstance(value, str) and len(value) > 40 else value
+
+    schema = db.execute("SELECT type, name FROM sqlite_master ORDER BY name").fetchall()
+    return {name: kind if kind != "table" else [[*map(short, row)] for row in db.execute(f"SELECT * FROM {name}")]
+            for kind, name in schema}
+
+
+def open_existing(path):
+    return sqlite3.connect(f"file:{path}?mode=rw", uri=True, timeout=BUSY_SECONDS, isolation_level=None)
+
+
+def connection(path, journal, creates=False):
+    if path not in connections:
+        db = sqlite3.connect(path, timeout=BUSY_SECONDS, isolation_level=None) if creates else open_existing(path)
+        connections[path] = db
+        db.execute("PRAGMA journal_mode = " + journal).fetchall()
+    return connections[path]
+
+
+def close(*paths):
+    """The connections to these files, and to those in these directories."""
+    for path in [p for p in connections if any((p + "/").startswith(each + "/") for each in paths)]:
+        connections.pop(path).close()
+
+
+def shell(command, *args):
+    subprocess.run(["sh", "-ec", command, "sh", *args], check=True, stdin=subprocess.DEVNULL, capture_output=True)
+
+
+# ---- the ways to do a thing ----
+
+def copy_by_reading(source, to):
+    with open(source, "rb") as old, open(to, "wb") as new:
+        while piece := old.read(10000):
+            new.write(piece)
+
+
+def copy_by_size(source, to):
+    size = os.path.getsize(source)
+    with open(source, "rb") as old, open(to, "wb") as new:
+        new.write(os.pread(old.fileno(), size, 0))
+
+
+def copy_by_mapping(source, to):
+    with open(source, "rb") as old, mmap.mmap(old.fileno(), 0, prot=mmap.PROT_READ) as mapped, open(to, "wb") as new:
+        new.write(mapped)
+
+
+def remove_in_directory(path):
+    directory = os.open(os.path.dirname(path), os.O_RDONLY)
+    try:
+        os.unlink(os.path.basename(path), dir_fd=directory)
+    finally:
+        os.close(directory)
+
+
+# A text is a command of the shell.
+COPIES = {"shutil": shutil.copyfile, "read": copy_by_reading, "size": copy_by_size, "mmap": copy_by_mapping,
+          "cp": 'cp "$1" "$2"', "cp -p": 'cp -p "$1" "$2"', "cat": 'cat "$1" > "$2"', "cat <": 'cat < "$1" > "$2"',
+          "tar": 'tar -cf "$2.tar" "$1"; tar -xOf "$2.tar" > "$2"; rm "$2.tar"'}
+RENAMES = {"os": os.rename, "shutil": shutil.move, "mv": 'mv -T "$1" "$2"'}
+DELETES = {"os": os.remove, "dir_fd": remove_in_directory, "rm": 'rm "$1"',
+           "rm -f": 'rm -f "$1" "$1-wal" "$1-shm" "$1-journal"'}
+TREE_COPIES = {"shutil": shutil.copytree, "cp": 'cp -r "$1" "$2"',
+               "tar": 'mkdir "$2"; tar -C "$1" -cf "$2.tar" .; tar -C "$2" -xf "$2.tar"; rm "$2.tar"'}
+TREE_DELETES = {"shutil": shutil.rmtree, "rm": 'rm -r "$1"'}
+
+
+def do(way, *paths):
+    if isinstance(way, str):
+        shell(way, *paths)
+    else:
+        way(*paths)
+
+
+# ---- the operations ----
+
+def write(journal, path, sql, stays_open):
+    db = connection(path, journal, creates=True)
+    db.executescript(sql)
+    found = content(db)
+    if not stays_open:
+        close(path)
+    return found
+
+
+def read(_, path):
+    with contextlib.closing(open_existing(path)) as db:
+        return content(db)
+
+
+def copy(journal, path, to, moment, how):
+    """In WAL mode a lock alone does not make the file complete, so every moment but `closed` has a checkpoint."""
+    close(to)
+    if moment == "closed":
+        close(path)
+        return do(COPIES[how], path, to)
+    db = connection(path, journal)
+    if moment == "checkpoint" or journal == "WAL":
+        if db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0] != 0:
+            raise sqlite3.OperationalError("the checkpoint was held up")
+    if moment in ("write lock", "read lock"):
+        db.execute("BEGIN IMMEDIATE" if moment == "write lock" else "BEGIN")
+        db.execute("SELECT count(*) FROM sqlite_master").fetchall()
+    do(COPIES[how], path, to)
+    return db.commit()
+
+
+def export(journal, path, to, how):
+    close(to)
+    db = connection(path, journal)
+    if how == "vacuum":
+        db.execute("VACUUM INTO ?", [to])
+    else:
+        with contextlib.closing(sqlite3.connect(to, timeout=BUSY_SECONDS)) as new:
+            db.backup(new)
+
+
+def rename(_, path, to, how):
+    close(path, to)
+    do(RENAMES[how], path, to)
+
+
+def delete(_, path, how):
+    close(path)
+    do(DELETES[how], path)
+
+
+def copy_tree(_, path, to, how):
+    close(path)
+    do(TREE_COPIES[how], path, to)
+
+
+def delete_tree(_, path, how):
+    close(path)
+    do(TREE_DELETES[how], path)
+
+
+def make_directory(_, path):
+    os.makedirs(path, exist_ok=True)
+
+
+def spoil(_, path, by, damage, how):
+    """Puts a file that is not a sound database in the place of one."""
+    close(path)
+    with contextlib.closing(sqlite3.connect(by)) as db:
+        db.executescript("CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(30000))")
+    with open(by, "r+b") as file:
+        if damage == "cut":
+            file.truncate(12288)
+        else:
+            file.seek(0 if damage == "header" else 4096)
+            file.write(b"not a database. " * 256)
+    try:
+        do(RENAMES["os"] if how == "rename" else COPIES[how], by, path)
+    finally:
+        with contextlib.suppress(FileNotFoundError):
+            os.remove(by)
+
+
+def look(_, path):
+    return [os.path.exists(path), os.access(path, os.W_OK), os.path.isfile(path)]
+
+
+def listing(_, path):
+    """All that is below a directory. A directory's name ends with a slash."""
+    return sorted(os.path.join(parent, name) for parent, directories, files in os.walk(path)
+                  for name in files + [name + "/" for name in directories])
+
+
+def databases(journal, path):
+    return {name: read(journal, name) for name in listing(journal, path) if is_database(name)}
+
+
+def close_all(_):
+    close("data")
+
+
+OPERATIONS = {f.__name__: f for f in (write, read, copy, export, rename, delete, copy_tree, delete_tree, make_directory,
+                                      spoil, look, listing, databases, close_all)}
+
+
+def perform(journal, name, args):
+    """{"result": ...}, or {"error": its kind, "text": what it said}."""
+    try:
+        return {"result": OPERATIONS[name](journal, **args)}
+    except sqlite3.Error as e:
+        kind, text = getattr(e, "sqlite_errorname", "SQLITE_BUSY"), str(e)
+    except OSError as e:
+        kind, text = errno.errorcode.get(e.errno, "OSError"), str(e)
+    except subprocess.CalledProcessError as e:
+        kind, text = "exit status", e.stderr.decode(errors="replace")
+    close_all(journal)
+    return {"error": kind, "text": text}
