@@ -1,6 +1,7 @@
 #include "tools/http/core/served.h"
 
 #include <string.h>
+#include <sys/stat.h>
 
 #include "raft/identity/label.h"
 #include "vfs/util/data_dir.h"
@@ -22,4 +23,15 @@ bool served_is_gone(const char *path, uint64_t id)
     }
     rv = label_load(DATA_DIR(path), &label, NULL);
     return rv == DUST_NOTFOUND || (rv == DUST_OK && label.id != id);
+}
+
+/* A rename writes the label anew. */
+uint64_t served_stamp(const struct served *d)
+{
+    struct stat st;
+
+    if (d->id == 0 || stat(DATA_FILE(d->path, DATA_LABEL), &st) != 0) {
+        return 0;
+    }
+    return (uint64_t)st.st_ctim.tv_sec * 1000000000 + (uint64_t)st.st_ctim.tv_nsec;
 }

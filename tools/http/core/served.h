@@ -36,4 +36,7 @@ bool served_is_directory(const struct served *d);
 /* Has the file at this path stopped being the database with this id? It reads the file's label. */
 bool served_is_gone(const char *path, uint64_t id);
 
+/* Changes when the database is renamed, which ends its connections, even if it has its old name again. */
+uint64_t served_stamp(const struct served *d);
+
 #endif

@@ -20,6 +20,7 @@ struct session {
     struct session *next; /* among the idle ones */
     enum session_kind kind;
     sqlite3 *db;
+    uint64_t stamp; /* served_stamp, from just before it was opened */
     sqlite3_stmt *kept;
     enum level level;
     uint64_t freshness_ms;
@@ -129,6 +130,7 @@ static struct session *open_session(struct sessions *all, enum session_kind kind
     }
     s->all = all;
     s->kind = kind;
+    s->stamp = served_stamp(all->served);
     if (sqlite3_open_v2(all->served->path, &s->db, flags | SQLITE_OPEN_URI, "dust") != SQLITE_OK ||
         configure(s) != SQLITE_OK) {
         snprintf(error, HTTP_ERROR_MAX, "cannot open the database: %s", sqlite3_errmsg(s->db));
@@ -180,6 +182,10 @@ struct session *session_take_for_server(
     pool->open += has_room;
     all->in_use += s != NULL || has_room;
     pthread_mutex_unlock(&all->mutex);
+    if (s != NULL && s->stamp != served_stamp(d)) {
+        close_session(s);
+        has_room = true;
+    }
     if (has_room) {
         s = may_open(d, error) ? open_session(all, kind, error) : NULL;
         if (s == NULL) {
