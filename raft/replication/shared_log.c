@@ -82,7 +82,8 @@ static struct renames renames_after(const struct node *n, raft_index index)
     return all;
 }
 
-/* A directory is renamed only to one that has no databases, so that can be undone too. */
+/* If a directory was merged into one that had databases, undoing that moves those too. Then the history shows a wrong name
+ * for what they wrote just before. A restore takes no name of an added database from here. */
 static void follow_rename(const struct node *n, raft_index index, bool undoes, uint64_t database, char *name)
 {
     struct renaming r, back;
