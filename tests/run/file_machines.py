@@ -45,7 +45,7 @@ class Member(Machine):
         if self.pids:
             return
         if not self.program.alive():
-            self.launch()
+            self.restart()
         program = self.program.py("import os; result = os.getpid()")
         wait_until(f"{self.name} writes", lambda: "result" in self.perform("WAL", "write", **PROBE), 60)
         self.pids = [self.program.pid, program, tool.status(self.file("data"))["host_pid"]]
@@ -63,10 +63,13 @@ class Member(Machine):
                 os.killpg(group, signal.SIGKILL)
         self.program.kill9()
         wait_until(f"{self.name} is gone", lambda: not any(map(is_running, pids)), every=0.002)
+
+    def restart(self):
+        """The box would keep the pipes of a thousand programs open."""
         self.box.processes.remove(self.program)
-        for pipe in (self.program.p.stdin, self.program.p.stdout):
-            with contextlib.suppress(OSError):
-                pipe.close()
+        with contextlib.suppress(OSError):
+            self.program.p.stdin.close()
+        self.launch()
 
     def names(self, directory):
         """Of the databases that the member has there, whether or not there are files."""
@@ -88,5 +91,5 @@ def three_members(box, mode, election_ms):
         yield members
     finally:
         for member in members:
-            if member.program in box.processes:
+            if member.program.alive():
                 member.kill()
