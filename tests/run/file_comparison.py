@@ -50,6 +50,7 @@ class Comparison:
         self.inside, self.outside = self.path(INSIDE), self.path(OUTSIDE)
         self.may_fail = False
         self.done = 0  # operations that have begun
+        self.plain_errors = 0  # of those that need their files; only a shortened sequence has any
         self.has_failed = False  # one of them, as it may after a kill
 
     def path(self, text):
@@ -153,6 +154,7 @@ class Comparison:
                 for key, value in operation.args.items()}
         found = self.perform(member, operation, args)
         if name == "spoil":
+            self.plain_errors += not os.path.exists(self.plain.file(args["path"]))
             self.expect("an unsound file over a database", "refused", "refused" if "error" in found else "accepted")
             return
         if "error" in found and self.may_fail and self.works_on_plain_files(name, args):
@@ -160,6 +162,7 @@ class Comparison:
             self.compare_after_failure(name, args)
             return
         expected = self.on(self.plain, name, **args)
+        self.plain_errors += "error" in expected and name not in ("read", "delete")
         if name == "listing" and "result" in expected:
             expected["result"] = without_side_files(expected["result"])
         if "error" in found and "error" in expected and (self.may_fail or found["error"] == expected["error"]):

@@ -4,7 +4,7 @@ import os
 import signal
 
 import tool
-from cluster import Dead, Worker, address, wait_until
+from cluster import Dead, Late, Worker, address, wait_until
 from programs import is_running, signal_all
 
 ENVIRONMENT = {"PYTHONPATH": os.path.dirname(os.path.abspath(__file__)), "PYTHONDONTWRITEBYTECODE": "1",
@@ -30,9 +30,11 @@ class Machine:
     def perform(self, journal, name, **args):
         try:
             return self.program.py("import file_program; result = file_program.perform(*arg)", [journal, name, args],
-                                   timeout=120)
+                                   timeout=60)
         except Dead as e:
             return {"error": "the program has ended", "text": str(e)}
+        except Late as e:
+            raise Late(f"{e}, to {name} with {args}") from None
 
 
 class Member(Machine):

@@ -39,7 +39,7 @@ class Bench:
         try:
             comparison.run()
         except Disagreement as e:
-            found = e
+            found = e if comparison.plain_errors == 0 else None
         comparison.clear()
         self.counts.update({"operations": comparison.done, "kills": comparison.may_fail,
                             "failures after a kill": comparison.has_failed})
