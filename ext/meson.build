@@ -34,6 +34,7 @@ dustext_sources = files(
 
   'conn/adopt.c',
   'conn/auto_mode.c',
+  'conn/checkpoint_pragma.c',
   'conn/conn.c',
   'conn/enroll.c',
   'conn/lookup.c',

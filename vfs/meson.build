@@ -100,6 +100,7 @@ dustvfs_sources = files(
   'file/speculation.c',
   'file/sqltext.c',
   'file/statements.c',
+  'file/up_to_date.c',
   'file/upgrade.c',
   'file/vfs.c',
   'file/waiting.c',

@@ -19,6 +19,7 @@
 #include <strings.h>
 
 #include "ext/conn/auto_mode.h"
+#include "ext/conn/checkpoint_pragma.h"
 #include "ext/conn/queries.h"
 #include "ext/conn/savepoint.h"
 #include "ext/conn/vacuum.h"
@@ -383,6 +384,9 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         auto_mode_statement(c, stmt, sql);
     }
     vacuum_set_page_size(c, sql);
+    if (may_be_pragma(sql, "wal_checkpoint")) {
+        checkpoint_pragma_begin(c, sql);
+    }
     rows = api->column_count(stmt) > 0;
     reads_only = api->stmt_readonly(stmt);
     /* If the connection has several members attached, the hook cannot tell which one a statement writes to. */

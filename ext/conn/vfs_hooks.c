@@ -73,6 +73,7 @@ const struct host vfs_hooks = {
     .files_of = conn_files,
     .closing = conn_closing,
     .last_closing = registry_last_closing,
+    .checkpoint = registry_checkpoint,
     .failed = log_failure,
     .write_failed = savepoint_write_failed,
     .error_reported = savepoint_error_reported,

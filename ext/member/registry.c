@@ -34,6 +34,7 @@
 #include "raft/util/address_input.h"
 #include "vfs/file/file.h"
 #include "vfs/file/journals.h"
+#include "vfs/file/up_to_date.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/link.h"
 #include "vfs/util/data_dir.h"
@@ -452,25 +453,23 @@ void registry_unpin(struct database *db)
 void registry_last_closing(struct dfile *f)
 {
     struct hosted *h = registry_of(f->db);
-    struct head_info base, head;
-    struct store *store;
     struct err e;
+    int rv;
 
-    if (h == NULL || atomic_load(&h->db->left)) {
+    if (h == NULL || !file_is_behind(f)) {
         return;
     }
-    store = database_bound(h->db);
-    store_base(store, &base);
-    store_agreed(store, &head);
-    store_close(store);
-    if (vid_equal(&base.id, &head.id)) {
-        return;
-    }
-    if (atomic_load(&h->node) == NULL) {
-        registry.hooks->checkpoint(h, f);
-    } else if (database_checkpoint(h->db, NULL, &e) != DUST_OK) {
+    rv = atomic_load(&h->node) == NULL ? registry.hooks->checkpoint(h, f, &e) : database_checkpoint(h->db, NULL, &e);
+    if (rv != DUST_OK) {
         report_err(&h->db->report, &e);
     }
+}
+
+int registry_checkpoint(struct dfile *f, struct err *e)
+{
+    struct hosted *h = registry_of(f->db);
+
+    return h != NULL ? registry.hooks->checkpoint(h, f, e) : DUST_OK; /* a member that has left has a complete file */
 }
 
 /* Creating a member has failed with DUST_EXISTS. If its address is in use, add to the error what is using it. */

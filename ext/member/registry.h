@@ -37,7 +37,7 @@ struct registry_hooks {
     /* Answers a client process's call of a SQL function or table: `service_calls.call`, with a struct hosted as `ctx`. */
     int (*serve_call)(void *ctx, const uint8_t *body, size_t n, struct service_reply *r, struct err *e);
     /* Asks the host process for a checkpoint, through this connection. */
-    void (*checkpoint)(struct hosted *h, struct dfile *f);
+    int (*checkpoint)(struct hosted *h, struct dfile *f, struct err *e);
     /* Has the host process call added_serve. DUST_EXISTS: that is this process. */
     int (*open_in_host)(
         struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e);
@@ -87,6 +87,9 @@ void registry_unpin(struct database *db);
 
 /* host.last_closing: bring app.db up to date. A failure is only logged, because the commits are safe in the log. */
 void registry_last_closing(struct dfile *f);
+
+/* host.checkpoint: as dust_checkpoint(). */
+int registry_checkpoint(struct dfile *f, struct err *e);
 
 /* Copy the folder of the member at `path`, until registry_end_copy: nobody opens it meanwhile in this process, for which its
  * lock is none. One at a time. DUST_BUSY: it is open; or another one is copied. */

@@ -64,15 +64,13 @@ int call_member(struct hosted *h, struct dfile *f, enum call_kind kind, const st
     return rv;
 }
 
-void call_checkpoint(struct hosted *h, struct dfile *f)
+int call_checkpoint(struct hosted *h, struct dfile *f, struct err *e)
 {
     struct rows none = {.n = 0}, out = {.n = 0};
-    struct err e;
+    int rv = call_member(h, f, CALL_FUNCTION, function_find("dust_checkpoint", 0), &none, &out, e);
 
-    if (call_member(h, f, CALL_FUNCTION, function_find("dust_checkpoint", 0), &none, &out, &e) != DUST_OK) {
-        report_err(&h->db->report, &e);
-    }
     rows_free(&out);
+    return rv;
 }
 
 /* ---- serving ---- */

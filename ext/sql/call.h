@@ -39,6 +39,6 @@ const struct callable *function_find(const char *name, unsigned n_args);
 const struct callable *table_find(const char *name);
 
 /* registry_hooks.checkpoint. */
-void call_checkpoint(struct hosted *h, struct dfile *f);
+int call_checkpoint(struct hosted *h, struct dfile *f, struct err *e);
 
 #endif

@@ -207,6 +207,14 @@ int applock_reserved(const struct applock *l, int *reserved)
     return SQLITE_OK;
 }
 
+/* SQLite's locks are those of a process. For a checkpoint's, the kernel names none. */
+bool applock_has_plain_reader(const struct applock *l)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = SHARED, .l_len = SHARED_BYTES};
+
+    return l->fd >= 0 && fcntl(l->fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && lock.l_pid != -1;
+}
+
 void applock_set_used(const struct applock *l, bool used)
 {
     if (l->fd >= 0) {

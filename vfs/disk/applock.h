@@ -34,6 +34,9 @@ int applock_raise(struct applock *l, int level);
 int applock_lower(struct applock *l, int level);
 int applock_reserved(const struct applock *l, int *reserved); /* by somebody else */
 
+/* Does a plain SQLite connection have a lock on the file? False if that cannot be told. */
+bool applock_has_plain_reader(const struct applock *l);
+
 /* Announce that this process has connections to the file as a member's (vfs/db/users.h); and ask whether any other
  * descriptor does. */
 void applock_set_used(const struct applock *l, bool used);

@@ -49,6 +49,8 @@ struct host {
     void (*closing)(struct sqlite_lib *lib, struct dfile *file);
     /* … and it is the last one on this machine: app.db is to be complete. May be NULL. */
     void (*last_closing)(struct dfile *file);
+    /* The program asks for app.db to be complete. May be NULL. */
+    int (*checkpoint)(struct dfile *file, struct err *e);
     /* A file could not be opened: to be logged. */
     void (*failed)(struct sqlite_lib *lib, int rc, const struct err *e);
     /* A write or a commit fails with this SQLite code. Returns the code that SQLite is to get. May be NULL. */

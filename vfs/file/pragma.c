@@ -8,6 +8,7 @@
 
 #include "vfs/file/file.h"
 #include "vfs/file/layout.h"
+#include "vfs/file/up_to_date.h"
 #include "vfs/file/wal_answer.h"
 #include "vfs/util/clock.h"
 
@@ -222,6 +223,19 @@ static int query_only(struct dfile *f, char **arg)
     return SQLITE_NOTFOUND;
 }
 
+/* SQLite then finds no WAL, and says so in the three columns that programs expect. That row cannot be made to say "busy", so
+ * a checkpoint that was held back is an error. */
+static int wal_checkpoint(struct dfile *f, char **arg)
+{
+    struct err e;
+
+    if (file_checkpoint_in_mode(f, arg[2], &e) == DUST_OK) {
+        return SQLITE_NOTFOUND;
+    }
+    arg[0] = f->lib->api->mprintf("%s", e.text);
+    return file_fail(f, &e, false);
+}
+
 int file_pragma(struct dfile *f, char **arg)
 {
     static const struct {
@@ -233,15 +247,14 @@ int file_pragma(struct dfile *f, char **arg)
         {"mmap_size", mmap_size},
         {"page_size", page_size},
         {"query_only", query_only},
+        {"wal_checkpoint", wal_checkpoint},
         {"dust_consistency", dust_consistency},
         {"dust_freshness", dust_freshness},
         {"dust_speculative_reads", dust_speculative_reads},
         {"dust_transactions", dust_transactions},
     };
 
-    /* Two are left to SQLite because they change nothing here: wal_checkpoint, which finds no WAL and says so in the
-     * three columns that programs expect; and synchronous, for xSync does nothing and FCNTL_SYNC comes at every level.
-     * */
+    /* synchronous is left to SQLite because it changes nothing here: xSync does nothing, and FCNTL_SYNC comes at every level. */
     for (size_t i = 0; i < sizeof pragmas / sizeof pragmas[0]; i++) {
         if (strcasecmp(arg[1], pragmas[i].name) == 0) {
             return pragmas[i].answer(f, arg);
