@@ -43,7 +43,7 @@ int start_over(struct conn *c, const struct start_options *o, struct hosted **h,
         return rv;
     }
     /* As in a forked child: forget what the file holds in the old member, and bind it to the one at its path. */
-    (void)users_remove(&f->db->users);
+    (void)users_remove(&f->db->users, f->is_bystander);
     file_forked(f);
     return file_rejoin(f, e);
 }

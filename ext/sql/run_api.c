@@ -4,6 +4,7 @@
 #include "ext/sql/program_host.h"
 #include "ext/util/version.h"
 #include "vfs/file/file.h"
+#include "vfs/file/up_to_date.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
@@ -23,6 +24,12 @@ static bool holds_lease(struct dfile *f)
 static bool has_left(struct dfile *f)
 {
     return atomic_load(&f->db->left) || store_state(f->store) == STORE_LEFT;
+}
+
+static void stand_by(struct dfile *f)
+{
+    f->is_bystander = true;
+    users_stand_by(&f->db->users);
 }
 
 static void set_token(struct dfile *f, uint64_t token)
@@ -141,6 +148,9 @@ const struct run_api run_api = {
     .holds_lease = holds_lease,
     .has_left = has_left,
     .checkpoint = checkpoint,
+    .is_behind = file_is_behind,
+    .bring_up_to_date = file_bring_up_to_date,
+    .stand_by = stand_by,
     .set_token = set_token,
     .note_work = note_work,
     .pin = direct_pin,

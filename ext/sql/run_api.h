@@ -38,6 +38,13 @@ struct run_api {
     /* As dust_checkpoint(). */
     int (*checkpoint)(struct dfile *f, struct err *e);
 
+    /* As in vfs/file/up_to_date.h. */
+    bool (*is_behind)(struct dfile *f);
+    int (*bring_up_to_date)(struct dfile *f, bool uses_busy_handler, struct err *e);
+
+    /* The file is dust's own, so a program's last close is the last although this one stays open (vfs/db/users.h). */
+    void (*stand_by)(struct dfile *f);
+
     /* From now on the file commits only while this token is held; 0: always. */
     void (*set_token)(struct dfile *f, uint64_t token);
 

@@ -56,6 +56,7 @@ int member_file_open(struct member_file *m, const char *path, struct err *e)
         member_file_close(m);
         return err_set(e, DUST_NOTFOUND, "%s cannot be opened as a member. `dust status %s` shows why", path, path);
     }
+    member_api->stand_by(m->f);
     return DUST_OK;
 }
 

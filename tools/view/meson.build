@@ -2,7 +2,7 @@
 seccomp_headers = dependency('libseccomp', version: '>=2.5').partial_dependency(compile_args: true, includes: true)
 view_sources = files(
   'block_set.c', 'caller.c', 'confirmed.c', 'copy.c', 'descriptors.c', 'fail_closed.c', 'file_calls.c', 'filter.c',
-  'identity.c', 'lending.c', 'listing.c', 'name_calls.c',
+  'identity.c', 'lending.c', 'listing.c', 'member_checkpoint.c', 'name_calls.c',
   'pager_probe.c', 'path_calls.c', 'real_file.c', 'rights.c', 'rollback_mode.c', 'server.c',
   'shown.c', 'transactions.c', 'versions.c', 'view.c', 'wal_index.c', 'wal_mode.c', 'wal_updates.c',
 )

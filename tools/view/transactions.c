@@ -204,7 +204,6 @@ int view_commit(struct view *v, uint32_t n_pages)
     }
     view_set_state(v, VIEW_COMMITTED);
     v->has_unused_grant = false;
-    v->has_newer_commits = true;
     v->reported[0] = '\0';
     return 0;
 }

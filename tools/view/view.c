@@ -258,8 +258,11 @@ int view_prepare_lock(struct view *v, const struct caller *c, enum view_file fil
 
 int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
 {
-    int error;
+    int error = view_note_lock(v, c, file, lock);
 
+    if (error != 0) {
+        return -error;
+    }
     if (v->confirmed != NULL) {
         return -confirmed_lock(v, c, file, lock);
     }
@@ -268,22 +271,6 @@ int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, c
     }
     error = view_prepare_lock(v, c, file, lock);
     return error == 0 ? ANSWER_PASS : -error;
-}
-
-void view_note_close(struct view *v, const struct caller *c)
-{
-    struct member_file file;
-    struct err e;
-    bool is_due;
-
-    pthread_mutex_lock(&v->mutex);
-    is_due = v->has_newer_commits && view_count_open(v, c, VIEW_DATABASE, 2) == 1;
-    v->has_newer_commits = v->has_newer_commits && !is_due;
-    view_unlock(v);
-    if (is_due && member_file_open(&file, v->path, &e) == DUST_OK) {
-        member_api->checkpoint(file.f, &e); /* the member logs a failure, and tries again */
-        member_file_close(&file);
-    }
 }
 
 static int end_journal(struct view *v, const struct caller *c)
@@ -334,7 +321,7 @@ int view_truncate(struct view *v, const struct caller *c, enum view_file file, u
         error = rollback_mode_truncate(v, size);
     }
     view_unlock(v);
-    return error;
+    return error == 0 && file == VIEW_DATABASE ? view_note_truncation(v) : error;
 }
 
 int view_sync(struct view *v, const struct caller *c, enum view_file file)

@@ -100,7 +100,7 @@ int view_test_lock(struct view *v, const struct caller *c, enum view_file file, 
 /* A thread of the program is about to read in WAL mode: shows what the member has applied. */
 void view_catch_up(struct view *v, pid_t thread);
 
-/* The caller is about to close a descriptor of the database. If that is its last, the member's own file gets the program's
+/* The caller is about to close a descriptor of the database. If that is its last, the member's own file gets all
  * commits, because programs then look at it. */
 void view_note_close(struct view *v, const struct caller *c);
 

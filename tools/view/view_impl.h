@@ -87,9 +87,8 @@ struct view {
     uint64_t
         quiet_until_ms; /* the view's own thread takes no lock, because the kernel is about to give the program one */
     uint64_t queued_ms;
-    struct err refusal;     /* why the view is QUEUED */
-    bool has_newer_commits; /* of the program's, than the member's own file may have */
-    bool is_cut_off;        /* it cannot follow the member, so the program must not read */
+    struct err refusal; /* why the view is QUEUED */
+    bool is_cut_off;    /* it cannot follow the member, so the program must not read */
     char reported[ERR_TEXT_MAX];
 
     /* WAL mode. */
@@ -188,6 +187,9 @@ void wal_tidy(struct view *v);
 /* Notices a writer that has died, and an EXCLUSIVE lock that has ended. False: the files cannot be used now. */
 bool wal_mode_settle(struct view *v);
 
+/* Does the caller hold SQLite's checkpoint lock? */
+bool wal_mode_is_checkpointer(const struct view *v, const struct caller *c);
+
 int wal_mode_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
 int wal_mode_write(
     struct view *v, const struct caller *c, enum view_file file, const uint8_t *bytes, size_t n, uint64_t offset);
@@ -213,6 +215,15 @@ int rollback_mode_truncate(struct view *v, uint64_t size);
 
 /* The program has flushed the file, or has ended the journal. Commits its transaction, unless that was rolled back. */
 int rollback_mode_finish(struct view *v, const struct caller *c);
+
+/* ---- member_checkpoint.c ---- */
+
+/* The program asks for this lock, which may be a checkpoint's. EAGAIN: the member's own file cannot be completed now, and
+ * SQLite is to report the checkpoint as busy. */
+int view_note_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
+
+/* The program has set the size of the database file. With locking_mode=EXCLUSIVE, only that shows a checkpoint. */
+int view_note_truncation(struct view *v);
 
 /* ---- view.c ---- */
 

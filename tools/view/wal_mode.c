@@ -102,10 +102,15 @@ static int begin_checkpoint(struct view *v, const struct caller *c)
     return 0;
 }
 
+bool wal_mode_is_checkpointer(const struct view *v, const struct caller *c)
+{
+    return v->checkpointer.thread == c->thread && v->checkpointer.fd == (int)c->args[0] && has_checkpointer(v);
+}
+
 /* Go may have given the checkpoint's thread to a writer, which then writes without a grant. */
 static int lock_to_write(struct view *v, const struct caller *c)
 {
-    if (v->checkpointer.thread != c->thread || v->checkpointer.fd != (int)c->args[0] || !has_checkpointer(v)) {
+    if (!wal_mode_is_checkpointer(v, c)) {
         return begin_writing(v, c);
     }
     view_keep_quiet(v);

@@ -6,20 +6,27 @@
 #include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
 
-static void lock_directory(int fd, short type)
+#define PROGRAMS_FROM 1 /* the bytes of the directory that bystanders do not lock */
+
+static void lock_directory(int fd, short type, off_t from)
 {
-    struct flock lock = {.l_type = type, .l_whence = SEEK_SET};
+    struct flock lock = {.l_type = type, .l_whence = SEEK_SET, .l_start = from};
 
     if (fd >= 0) {
         (void)fcntl(fd, F_OFD_SETLK, &lock);
     }
 }
 
-bool users_of_directory(int dir_fd)
+static bool is_locked(int dir_fd, off_t from)
 {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = from};
 
     return dir_fd < 0 || fcntl(dir_fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
+}
+
+bool users_of_directory(int dir_fd)
+{
+    return is_locked(dir_fd, 0);
 }
 
 void users_init(struct users *u)
@@ -46,28 +53,41 @@ void users_forked(struct users *u)
 void users_add(struct users *u, const sqlite3_vfs *base, const char *path, const char *dir)
 {
     pthread_mutex_lock(&u->mutex);
-    if (u->connections++ == 0) {
+    if (u->connections++ == u->bystanders) {
         if (u->dir_fd < 0) {
             u->dir_fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
         }
         if (u->file.fd < 0) {
             (void)applock_open(&u->file, base, placeholder_name(path, (char[DATA_PATH_SIZE]){0}));
         }
-        lock_directory(u->dir_fd, F_RDLCK);
+        lock_directory(u->dir_fd, F_RDLCK, 0);
         applock_set_used(&u->file, true);
     }
     pthread_mutex_unlock(&u->mutex);
 }
 
-bool users_remove(struct users *u)
+void users_stand_by(struct users *u)
+{
+    pthread_mutex_lock(&u->mutex);
+    if (++u->bystanders == u->connections) {
+        lock_directory(u->dir_fd, F_UNLCK, PROGRAMS_FROM);
+    }
+    pthread_mutex_unlock(&u->mutex);
+}
+
+bool users_remove(struct users *u, bool is_bystander)
 {
     bool last = false;
 
     pthread_mutex_lock(&u->mutex);
+    u->bystanders -= is_bystander;
     if (--u->connections == 0) {
-        lock_directory(u->dir_fd, F_UNLCK);
+        lock_directory(u->dir_fd, F_UNLCK, 0);
         applock_set_used(&u->file, false);
-        last = !users_of_directory(u->dir_fd);
+        last = !is_locked(u->dir_fd, is_bystander ? 0 : PROGRAMS_FROM);
+    } else if (!is_bystander && u->connections == u->bystanders) {
+        lock_directory(u->dir_fd, F_UNLCK, PROGRAMS_FROM);
+        last = !is_locked(u->dir_fd, PROGRAMS_FROM);
     }
     pthread_mutex_unlock(&u->mutex);
     return last;

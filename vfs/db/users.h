@@ -6,6 +6,9 @@
  *
  *   unused ──users_add──▶ used ──users_remove of the last connection──▶ unused
  *
+ * A bystander is a connection that dust keeps for itself, beside a program. A process that has only those locks just the first
+ * byte of the directory, so that the program's last close can be told.
+ *
  * Invariant: the locks are held exactly while `connections` is not 0.
  *
  * Failure cases
@@ -28,6 +31,7 @@
 struct users {
     pthread_mutex_t mutex;
     unsigned connections; /* in this process */
+    unsigned bystanders;  /* among them */
     int dir_fd;           /* -1 until the first connection */
     struct applock file;
 };
@@ -43,8 +47,11 @@ void users_forked(struct users *u);
 /* A connection has been opened to the member with this database and data directory. */
 void users_add(struct users *u, const sqlite3_vfs *base, const char *path, const char *dir);
 
-/* A connection is closing. Returns true if it was the last one on this machine. */
-bool users_remove(struct users *u);
+/* One of the connections becomes a bystander. */
+void users_stand_by(struct users *u);
+
+/* A connection is closing. Returns true if it was the last one on this machine, or the last that is no bystander. */
+bool users_remove(struct users *u, bool is_bystander);
 
 /* Is there a connection to the member whose data directory is open as dir_fd? That has to be a descriptor of the
  * caller's own, so connections of this process count too. */

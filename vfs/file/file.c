@@ -456,7 +456,7 @@ static void release(sqlite3_file *file, struct dfile *f)
     file_unlock(f, SQLITE_LOCK_NONE);
     waiting_ended(f);
     turn_drop(&f->db->turn, &f->ticket);
-    if (users_remove(&f->db->users) && f->lib->host->last_closing != NULL) {
+    if (users_remove(&f->db->users, f->is_bystander) && f->lib->host->last_closing != NULL) {
         f->lib->host->last_closing(f);
     }
     remote_close(f);

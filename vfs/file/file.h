@@ -64,6 +64,7 @@ struct dfile {
     const sqlite3_io_methods *real_methods;
     char *placeholder; /* its name, if it was opened as one (vfs/util/placeholder.h); else NULL */
     bool forked; /* inherited from the process that this one was forked from: see forked.h */
+    bool is_bystander; /* see vfs/db/users.h */
     bool adopting;
     bool adopted; /* an open connection's own file, taken over */
     bool maybe_off; /* it may be in SQLite's journal_mode=OFF: see pragma.c */

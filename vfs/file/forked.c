@@ -26,6 +26,7 @@ int file_rejoin(struct dfile *f, struct err *e)
     }
     upgrade_end(f);
     f->db = db;
+    f->is_bystander = false;
     users_add(&db->users, db->base, db->path, db->dir);
     f->store = f->next_store = NULL;
     f->has_slot[0] = f->has_slot[1] = false;
