@@ -29,6 +29,7 @@
 #include "ext/member/begin.h"
 #include "ext/member/moved_database.h"
 #include "ext/member/resume.h"
+#include "raft/databases/former_file.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
 #include "vfs/disk/unmark.h"
@@ -326,6 +327,11 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
     }
     rv = node_open_database(
         first->node, name, path, may_create && is_database && !may_be_restored ? &hook : NULL, timeout_ms, e);
+    if (rv == DUST_NOTFOUND && !may_create) {
+        int waited = former_file_await(first->node, path, timeout_ms, e);
+
+        return waited != DUST_OK ? waited : rv;
+    }
     if (rv == DUST_NOTFOUND && may_be_restored) {
         return err_set(e, DUST_BUSY,
             "%s cannot be created until the member has all of its restored databases. `dust serve %s` adds them", path,

@@ -70,11 +70,22 @@ static int lacks_member(struct opening *op, struct err *e)
     return access(op->name, F_OK) == 0 ? opening_read_with_warning(op, e) : DUST_REFUSED;
 }
 
+/* Without SQLITE_OPEN_CREATE, a file is imported only if it is there after the member has denied having the name. Until then it
+ * may be that of a database that is being dropped. */
+static int open_or_add(struct opening *op, struct hosted *first, struct err *e)
+{
+    bool may_create = opening_may_write(op) && (op->flags & SQLITE_OPEN_CREATE) != 0;
+    int rv = added_open(first, op->name, may_create, &op->h, e);
+
+    return rv == DUST_NOTFOUND && !may_create && opening_may_write(op) ? added_open(first, op->name, true, &op->h, e)
+                                                                       : rv;
+}
+
 static int add_to(struct opening *op, struct hosted *first, struct err *e)
 {
     int rv = op->plain != NULL && op->own_state == PATH_PLAIN && opening_may_write(op)
                  ? add_through_connection(op, first, e)
-                 : added_open(first, op->name, opening_may_write(op), &op->h, e);
+                 : open_or_add(op, first, e);
 
     registry_unpin(first->db);
     op->is_pinned = true;
