@@ -136,6 +136,7 @@ dustraft_sources = files(
   'health/slow_leader.c',
   'health/spares.c',
 
+  'databases/folder_claims.c',
   'databases/former_file.c',
   'databases/import.c',
   'databases/member_wait.c',

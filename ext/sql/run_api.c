@@ -3,6 +3,7 @@
 #include "ext/sql/lock_host.h"
 #include "ext/sql/program_host.h"
 #include "ext/util/version.h"
+#include "raft/databases/folder_claims.h"
 #include "vfs/file/file.h"
 #include "vfs/file/up_to_date.h"
 #include "vfs/store/lock_info.h"
@@ -30,6 +31,14 @@ static void stand_by(struct dfile *f)
 {
     f->is_bystander = true;
     users_stand_by(&f->db->users);
+}
+
+static int claim_directory(struct dfile *f, const char *dir, struct err *e)
+{
+    struct hosted *h = registry_of(f->db);
+    struct node *n = h != NULL ? atomic_load(&h->node) : NULL;
+
+    return n != NULL ? folder_claims_take_directory(n, dir, e) : DUST_OK;
 }
 
 static void set_token(struct dfile *f, uint64_t token)
@@ -151,6 +160,7 @@ const struct run_api run_api = {
     .is_behind = file_is_behind,
     .bring_up_to_date = file_bring_up_to_date,
     .stand_by = stand_by,
+    .claim_directory = claim_directory,
     .set_token = set_token,
     .note_work = note_work,
     .pin = direct_pin,

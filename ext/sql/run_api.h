@@ -45,6 +45,9 @@ struct run_api {
     /* The file is dust's own, so a program's last close is the last although this one stays open (vfs/db/users.h). */
     void (*stand_by)(struct dfile *f);
 
+    /* As folder_claims_take_directory, if this is the member's host process. */
+    int (*claim_directory)(struct dfile *f, const char *dir, struct err *e);
+
     /* From now on the file commits only while this token is held; 0: always. */
     void (*set_token)(struct dfile *f, uint64_t token);
 

@@ -187,6 +187,7 @@ struct node {
     struct viewers *viewers;
     struct member_wait *member_wait;
     struct waking *waking;
+    struct folder_claims *folder_claims;
     struct event_loop *event_loop;
     struct node_view *last_view; /* under the mutex; api.c */
     struct restart *restart;

@@ -21,6 +21,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
+#include "raft/databases/folder_claims.h"
 #include "raft/databases/placement.h"
 #include "raft/net/messages.h"
 #include "raft/replication/catalog.h"
@@ -124,7 +125,8 @@ static int take_file(
     p->first = n->db;
     p->cluster = n->self.cluster;
     p->listing = *listing;
-    rv = placement_import(p, e);
+    rv = folder_claims_take(n, listing->name, e);
+    rv = rv == DUST_OK ? placement_import(p, e) : rv;
     if (rv == DUST_OK && unmark_inspect(n->db->base, p->path).kind != FILE_MARKED) {
         rv = hook->prepare(hook->ctx, p->path, e);
     }

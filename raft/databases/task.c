@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "raft/core/state.h"
+#include "raft/databases/folder_claims.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/smallfile.h"
@@ -66,8 +67,9 @@ static int flush_directory(struct task *t)
 static int open_once(struct task *t)
 {
     const struct database_hooks *hooks = &t->node->opt.hooks;
-    int rv = placement_open(&t->place, &t->e);
+    int rv = folder_claims_take(t->node, t->place.listing.name, &t->e);
 
+    rv = rv == DUST_OK ? placement_open(&t->place, &t->e) : rv;
     rv = rv == DUST_OK ? hooks->acquire(hooks->ctx, t->place.path, t->place.listing.id, &t->db, &t->e) : rv;
     rv = rv == DUST_OK ? open_file(t) : rv;
     if (rv == DUST_OK && t->content.n_pages != 0 && !vid_equal(&t->content.id, &t->place.saved)) {
@@ -119,7 +121,9 @@ void task_close(struct task *t)
             t->replica = NULL;
         }
     }
-    if (t->removes && (t->rv == DUST_OK || !t->keeps_name)) {
+    if (t->removes && folder_claims_take(t->node, t->place.listing.name, NULL) == DUST_REFUSED) {
+        t->rv = DUST_OK; /* the files are another member's */
+    } else if (t->removes && (t->rv == DUST_OK || !t->keeps_name)) {
         t->rv = placement_remove(&t->place, t->keeps_name, &t->e);
     }
 }

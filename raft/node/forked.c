@@ -8,8 +8,16 @@
 #include <unistd.h>
 
 #include "raft/core/state.h"
+#include "raft/databases/folder_claims.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/path.h"
+
+static bool is_claim(const char *target, ssize_t len)
+{
+    ssize_t n = (ssize_t)strlen("/" FOLDER_CLAIM);
+
+    return len >= n && memcmp(target + len - n, "/" FOLDER_CLAIM, (size_t)n) == 0;
+}
 
 static bool is_parents(int fd, void *ctx)
 {
@@ -23,6 +31,7 @@ static bool is_parents(int fd, void *ctx)
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     len = readlink(link, target, sizeof target);
     return (len > 0 && (size_t)len > n && memcmp(target, db->dir, n) == 0 && target[n] == '/') ||
+           is_claim(target, len) ||
            (len > 7 && memcmp(target, "socket:", 7) == 0 && node != NULL && db->id == 0 && node->peers != NULL &&
                peers_has_socket(node->peers, fd));
 }

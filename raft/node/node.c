@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 
 #include "raft/core/jobs.h"
+#include "raft/databases/folder_claims.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/health/moved_files.h"
 #include "raft/membership/bootstrap.h"
@@ -481,6 +482,7 @@ void node_halt(struct node *n)
     n->thread->halt.run = stop_run;
     jobs_post(n, &n->thread->halt);
     pthread_join(n->thread->id, NULL);
+    folder_claims_release(n);
 }
 
 void node_stop(struct node *n)

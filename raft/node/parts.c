@@ -5,6 +5,7 @@
 #include "raft/core/forward.h"
 #include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
+#include "raft/databases/folder_claims.h"
 #include "raft/databases/member_wait.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/databases/trace_work.h"
@@ -130,6 +131,7 @@ static const struct node_events events = {
     X(slow_disk, slow_disk_new)                                                                                        \
     X(slow_leader, slow_leader_new)                                                                                    \
     X(spares, spares_new)                                                                                              \
+    X(folder_claims, folder_claims_new)                                                                                \
     X(viewers, viewers_new)                                                                                            \
     X(member_wait, member_wait_new)                                                                                    \
     X(waking, waking_new)                                                                                              \
@@ -178,6 +180,7 @@ void parts_destroy(struct node *n)
     }
     read_index_deinit(n);
     waking_deinit(n);
+    folder_claims_release(n);
     replica_destroy(n->replicas);
     proposer_deinit(n);
     traces_deinit(n);

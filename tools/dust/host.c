@@ -19,6 +19,7 @@
 #include "tools/dust/ready.h"
 #include "tools/dust/recovered.h"
 #include "tools/dust/restored.h"
+#include "tools/dust/shared_folders.h"
 #include "tools/dust/stop.h"
 #include "vfs/util/clock.h"
 
@@ -39,6 +40,12 @@ static struct {
 } host;
 
 /* ---- the services ---- */
+
+static int tick_folders(void)
+{
+    return host.is_starting && host.plan->patterns != NULL ? shared_folders_check(host.first, host.plan->patterns)
+                                                           : EXIT_OK;
+}
 
 static int prepare_import(void)
 {
@@ -116,6 +123,7 @@ static const struct service {
     void (*reload)(void);
     int (*stop)(void);
 } services[] = {
+    {NULL, tick_folders, NULL, NULL},
     {prepare_import, tick_import, NULL, NULL},
     {NULL, tick_feed, NULL, feeding_stop},
     {prepare_archive, tick_archive, archiving_reload, archiving_stop},
