@@ -1,4 +1,5 @@
 """What all Python tests share: the harness on the path, a Box for each test, and what members say when one fails."""
+import ctypes
 import os
 import subprocess
 import sys
@@ -10,6 +11,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "lib
 sys.dont_write_bytecode = True
 
 import cluster as harness  # noqa: E402
+
+CLONE_NEWNET = 0x40000000
 
 
 def pytest_configure(config):
@@ -83,3 +86,17 @@ def small_disk(box):
     box.shut()
     for path in mounts:
         subprocess.run(["umount", "-l", path])
+
+
+@pytest.fixture
+def only_loopback():
+    """Moves this thread, and so the threads and processes that it starts, to a network namespace of its own."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/thread-self/ns/net") as former:
+        if libc.unshare(CLONE_NEWNET) != 0:
+            pytest.skip("no network namespace: " + os.strerror(ctypes.get_errno()))
+        try:
+            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+            yield
+        finally:
+            assert libc.setns(former.fileno(), CLONE_NEWNET) == 0

@@ -41,7 +41,7 @@ STATIC_SQLITE = {"sql", "faults", "run"}
 FETCHED = {
     "http": ["tools/dev/fetch-promtool"],
     "archive": ["tools/dev/fetch-s3-tools"],
-    "run": ["tools/dev/fetch-conda", "gitea", "temporal"],
+    "run": ["tools/dev/fetch-conda", "gitea", "temporal", "syncthing"],
     "clients": ["tools/bench", "--help"],  # it installs PostgreSQL and etcd without leaving them running
 }
 

@@ -3,7 +3,6 @@
 They run as an unprivileged user, in a network namespace that has only loopback. Every copy that exists gets requests,
 whether it still holds the lock or not. `pytest -s` shows the counts, and how long each next copy took."""
 import contextlib
-import ctypes
 import http.client
 import os
 import shutil
@@ -28,7 +27,6 @@ from faults import Network  # noqa: E402
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
 
 NOBODY = 65534
-CLONE_NEWNET = 0x40000000
 PAUSE_S = 60
 BETWEEN_REQUESTS_S = 0.25
 
@@ -204,20 +202,6 @@ class Site:
         wait_until("all members have the same databases", lambda: len({each.heads() for each in self.machines}) == 1)
         print("%s: %d requests, %d acknowledged, %d stored, none lost; %d went to a former copy, which stored none" % (
             self.application.program, len(self.requests), len(acknowledged), len(stored), len(late)))
-
-
-@pytest.fixture
-def only_loopback():
-    """Moves this thread, and so the threads and processes that it starts, to a network namespace of its own."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    with open("/proc/thread-self/ns/net") as former:
-        if libc.unshare(CLONE_NEWNET) != 0:
-            pytest.skip("no network namespace: " + os.strerror(ctypes.get_errno()))
-        try:
-            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-            yield
-        finally:
-            assert libc.setns(former.fileno(), CLONE_NEWNET) == 0
 
 
 @pytest.fixture(params=[Gitea, Temporal, MediaWiki, Rails], ids=lambda application: application.__name__.lower())
