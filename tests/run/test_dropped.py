@@ -49,6 +49,21 @@ def test_opens_that_meet_the_drop_create_nothing(box, way):
         assert names(box) == [] and not os.path.exists(path)
 
 
+def test_the_view_of_a_database_that_the_program_has_closed_ends_quietly(box):
+    program = start(box, ["--builtin-sqlite"])
+    for name in ["closed", "open"]:
+        program.open(box.path("data/%s.db" % name), conn=name)
+        program.sql("CREATE TABLE t(x)", conn=name)
+    program.close("closed")
+    for name in ["closed", "open"]:
+        tool.run("drop", box.path("data/%s.db" % name))
+    for _ in range(5):
+        program.error("SELECT * FROM t", conn="open")
+    assert program.end() == 0
+    assert not [line for line in program.stderr if "closed.db" in line]
+    assert 1 <= len([line for line in program.stderr if "was dropped" in line]) <= 2
+
+
 @LIBRARIES
 def test_a_plain_file_is_imported_by_such_an_open(box, way):
     program = start(box, way)

@@ -162,6 +162,18 @@ static bool show(struct view *v, struct dfile *newest, bool may_change)
     return false;
 }
 
+/* A dropped database is reported once, and only if the program has it open. */
+static bool has_ended_quietly(struct view *v)
+{
+    if (!member_api->has_left(v->shown)) {
+        return false;
+    }
+    if (v->is_cut_off) {
+        view_cut_off(v, v->reported); /* a lock may have been in the way */
+    }
+    return v->is_cut_off || !view_is_lent(v);
+}
+
 bool view_move(struct view *v, bool is_granting)
 {
     struct dfile *newest;
@@ -171,7 +183,7 @@ bool view_move(struct view *v, bool is_granting)
     if (member_api->is_newest(v->shown)) {
         return true;
     }
-    if (v->state > VIEW_WRITING) {
+    if (v->state > VIEW_WRITING || has_ended_quietly(v)) {
         return false;
     }
     newest = view_spare_file(v);
