@@ -18,13 +18,13 @@ static void await_run(struct node *n, struct job *job)
 
     memcpy(&label, call->bytes, sizeof label);
     row = vid_equal(&label.cluster, &n->self.cluster) ? catalog_find(n, label.id) : NULL;
-    if (row == NULL || row->dropped_at == 0) {
+    if (row == NULL || (row->dropped_at == 0 && row->move != MOVE_LEAVING)) {
         call_answer(call, DUST_OK, NULL, 0, NULL);
     } else if (!node_is_ending(n) && clock_ms() < call->deadline_ms) {
         call_park(n, call);
     } else {
         call_answer(call, DUST_BUSY,
-            "the database has been dropped, but this member has not set its file aside yet; try again", 0, NULL);
+            "the database has been dropped or renamed, but this member has not moved its file yet; try again", 0, NULL);
     }
 }
 

@@ -130,8 +130,13 @@ void task_close(struct task *t)
 
 void task_move(struct task *t)
 {
-    t->rv = t->is_parked ? placement_arrive(&t->place, &t->e) : DUST_OK;
+    t->rv = t->is_parked ? folder_claims_take(t->node, t->place.listing.name, &t->e) : DUST_OK;
+    if (t->rv == DUST_OK && t->is_parked) {
+        t->rv = placement_arrive(&t->place, &t->e);
+    }
     for (unsigned i = 0; i < t->n_formers && t->rv == DUST_OK; i++) {
-        t->rv = placement_park(&t->place, t->formers[i], &t->e);
+        if (folder_claims_take(t->node, t->formers[i], NULL) != DUST_REFUSED) {
+            t->rv = placement_park(&t->place, t->formers[i], &t->e);
+        }
     }
 }

@@ -36,17 +36,18 @@ def names(box):
 
 
 @LIBRARIES
-def test_opens_that_meet_the_drop_create_nothing(box, way):
+@pytest.mark.parametrize("command", ["drop", "rename"])
+def test_opens_that_meet_a_drop_or_a_rename_create_nothing(box, way, command):
     program = start(box, way)
     for n in range(scaled(8)):
         path, served, stop = (box.path(name % n) for name in ["data/%d.db", "served%d", "stop%d"])
         tool.sql(path, "CREATE TABLE t(x)")
         requests = program.start("py", code=REQUESTS, arg=[path, served, stop], conn="main")
         wait_until("it is served", lambda: os.path.exists(served))
-        tool.run("drop", path)
+        tool.run(command, path, *([box.path("data/new%d.db" % n)] if command == "rename" else []))
         open(stop, "w").close()
         program.get(requests)
-        assert names(box) == [] and not os.path.exists(path)
+        assert os.path.basename(path) not in names(box) and not os.path.exists(path)
 
 
 def test_the_view_of_a_database_that_the_program_has_closed_ends_quietly(box):

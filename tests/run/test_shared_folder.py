@@ -73,6 +73,11 @@ def test_otherwise_it_is_refused_the_first_database_there(box, mount):
     assert tool.sql(box.path("a/files/one.db"), "INSERT INTO t VALUES(2) RETURNING x") == [[2]]
     assert sorted(os.listdir(box.path("shared"))) == [".claim-dust", "one.db", "one.db-dust"]
 
+    tool.run("rename", box.path("a/files/one.db"), box.path("a/files/new.db"))
+    assert_explains(str(b.open_error(box.path("b/files/new.db"))), box.path("b/files"))
+    assert tool.sql(box.path("a/files/new.db"), "SELECT * FROM t") == [[1], [2]]
+    assert sorted(os.listdir(box.path("shared"))) == [".claim-dust", "new.db", "new.db-dust"]
+
 
 def test_members_of_different_clusters_may_use_one_directory(box, mount):
     for machine in "ab":
