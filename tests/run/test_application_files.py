@@ -127,7 +127,9 @@ class Syncthing:
         Path(machines.home, "settings/config.xml").write_text(SYNCTHING_SETTINGS.format(port=self.port, key=API_KEY))
         self.process = machines.start(program, "serve", "--config", "settings", "--data", machines.home + "/data",
                                       "--no-browser", "--no-restart", "--no-upgrade", "--no-port-probing")
-        wait_until("Syncthing answers", lambda: answers(self.port, "/rest/noauth/health"), 120, 0.2)
+        wait_until("Syncthing answers",
+                   lambda: answers(self.port, "/rest/noauth/health") or not self.process.alive(), 120, 0.2)
+        assert self.process.alive()
 
     def ask(self, method, path, body=None):
         request = urllib.request.Request("http://127.0.0.1:%d/rest/%s" % (self.port, path), method=method,
