@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/databases/folder_claims.h"
 #include "raft/identity/database_name.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/data_dir.h"
@@ -141,7 +142,7 @@ bool names_is_hidden(const char *patterns, const char *path)
     struct stat st;
 
     if (path[n] != '\0') {
-        return has_data_directory(path, n);
+        return strcmp(patterns_file_name(path), FOLDER_CLAIM) == 0 || has_data_directory(path, n);
     }
     if (is_directory_member(path)) {
         return names_is_member(path) || (lstat(path, &st) == 0 && S_ISLNK(st.st_mode));
