@@ -10,6 +10,7 @@ import pytest
 import tool
 from cluster import PYTHON, SqlError, address, plain, wait_until
 from sites import Site, agree, sites
+from test_databases_restart import forget_commits_after, restart_without_waiting
 
 PATTERN = "*.db:*/*.db:*/*/*.db"
 
@@ -335,3 +336,29 @@ def test_a_large_directory_is_renamed(box):
     assert rename(b, "old", "new") == 200
     for m in b, a:
         await_files(m, "new", *("new/%d.db" % i for i in range(200)))
+
+
+@pytest.mark.parametrize("has_leader", [False, True])
+def test_a_member_that_has_forgotten_its_renames_keeps_its_files(box, has_leader):
+    a, b, c = sites(box)
+    for name in "a.db", "b.db":
+        fill(a, name, name)
+    agree(a, b, c)
+    inodes, index = [inode(c, "a.db"), inode(c, "b.db")], c.one("SELECT dust_index()")
+    for old, new in ("a.db", "t.db"), ("b.db", "a.db"), ("t.db", "z.db"):
+        rename(c, old, new)
+    c.kill9()
+    forget_commits_after(c, index)
+    if has_leader:
+        c.restart()
+    else:
+        for m in a, b:
+            m.freeze()
+        restart_without_waiting(c)
+        await_files(c, "a.db", "b.db")
+        assert [inode(c, "a.db"), inode(c, "b.db")] == inodes
+        for m in a, b:
+            m.thaw()
+    assert (values(c, "z.db"), values(c, "a.db")) == (["a.db"], ["b.db"])
+    await_files(c, "a.db", "z.db")
+    assert [inode(c, "z.db"), inode(c, "a.db")] == inodes
