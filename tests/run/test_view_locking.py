@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 import static_sqlite
-from cluster import PYTHON, SLOW, Worker, address, child_env, scaled, wait_until
+from cluster import PYTHON, SLOW, Worker, address, child_env, plain, scaled, wait_until
 from programs import run_and_kill, said, signal_all, through_view
 from tool import DUST, sql
 
@@ -255,3 +255,35 @@ def test_a_place_that_nobody_comes_back_for_does_not_outlast_a_takeover(box, mem
     program.thaw()
     heir.sql("INSERT INTO t VALUES('next')", timeout=10)
     assert program.sql("SELECT x FROM t") == [("next",)]
+
+
+# ---- closing beside another connection ----
+
+def test_a_close_does_not_take_another_connections_lock(box, member):
+    """SQLite closes a descriptor just after it has seen that no connection has a lock. Another thread can take one while
+    that call is trapped. Here the lock comes first."""
+    program = through_view(box, member.path)
+    program.sql("PRAGMA journal_mode = delete")
+    fd = program.py("result = os.open(arg, os.O_RDWR | os.O_NOFOLLOW)", member.path)
+    program.script("BEGIN; SELECT count(*) FROM t")
+    program.py("os.close(arg)", fd)
+    assert "database is locked" in program.py("""
+        import subprocess
+        result = subprocess.run(["sqlite3", "-init", "/dev/null", arg, "BEGIN EXCLUSIVE"], capture_output=True,
+                                text=True).stderr""", member.path)
+
+
+def test_descriptors_that_were_kept_open_are_used_again(box, member):
+    program = through_view(box)
+    counts = program.py("""
+        result = []
+        for turn in range(20):
+            several = [sqlite3.connect("file:" + arg + ("?mode=ro" if n % 2 else ""), uri=True) for n in range(4)]
+            for n in range(10):
+                sqlite3.connect(arg).execute("SELECT count(*) FROM t").connection.close()
+            several[0].executescript("INSERT INTO t VALUES(1)")
+            for each in several:
+                each.close()
+            result.append(len(os.listdir("/proc/self/fd")))""", member.path)
+    assert counts[-1] == counts[0]
+    assert plain(member.path, "SELECT count(*) FROM t") == [(20,)]

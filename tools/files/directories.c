@@ -211,20 +211,12 @@ static enum tree_step import_file(void *ctx, const char *path, enum tree_kind ki
     return step(m, path, kind);
 }
 
-static bool is_on_same_device(const char *from, const char *to)
-{
-    char dir[PATH_SIZE];
-    struct stat a, b;
-
-    return stat(from, &a) == 0 && stat(names_directory_of(to, dir), &b) == 0 && a.st_dev == b.st_dev;
-}
-
 static int make_room(const struct move *m)
 {
     if (holds(m->from, m->to)) {
         return EINVAL;
     }
-    if (!is_on_same_device(m->from, m->to) || (m->n_staying != 0 && m->n_leaving != 0)) {
+    if (!names_share_device(m->from, m->to) || (m->n_staying != 0 && m->n_leaving != 0)) {
         return EXDEV;
     }
     if (access(m->to, F_OK) != 0) {

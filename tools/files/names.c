@@ -256,6 +256,14 @@ bool names_rename_matters(const char *patterns, const char *from, const char *to
            (names_has_only_hidden(patterns, to) || tree_walk(from, DATABASE_DEPTH_MAX, find_database, &s));
 }
 
+bool names_share_device(const char *from, const char *to)
+{
+    char dir[PATH_SIZE];
+    struct stat a, b;
+
+    return stat(from, &a) == 0 && stat(names_directory_of(to, dir), &b) == 0 && a.st_dev == b.st_dev;
+}
+
 const char *names_directory_of(const char *path, char out[PATH_SIZE])
 {
     size_t n = (size_t)(patterns_file_name(path) - path);

@@ -48,6 +48,9 @@ bool names_is_plain_database(const char *path);
 /* Does this rename move a database, replace one, or bring one under the patterns? */
 bool names_rename_matters(const char *patterns, const char *from, const char *to);
 
+/* Is `from` on the file system where `to` would be created? */
+bool names_share_device(const char *from, const char *to);
+
 /* `out` may be `path`. */
 const char *names_directory_of(const char *path, char out[PATH_SIZE]);
 

@@ -207,9 +207,14 @@ static int rename_by_copy(const struct file_rules *rules, const char *from, cons
 static int rename_in_cluster(const struct file_rules *rules, const char *from, const char *to)
 {
     char first[REAL_PATH_SIZE], spare[DATA_PATH_SIZE];
-    bool has_moved = move(to, spare_name(to, spare)) == 0;
-    int error = cluster_rename(rules, first_database(from, first), from, to);
+    bool has_moved;
+    int error;
 
+    if (!names_share_device(from, to)) {
+        return EXDEV;
+    }
+    has_moved = move(to, spare_name(to, spare)) == 0;
+    error = cluster_rename(rules, first_database(from, first), from, to);
     if (has_moved && (error == 0 || renameat2(AT_FDCWD, spare, AT_FDCWD, to, RENAME_NOREPLACE) != 0)) {
         unlink(spare);
     }

@@ -2,15 +2,41 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <sys/mman.h>
 
 #define PROBES 4
 #define GAP_MAX 16 /* free numbers in a row, after which a search leaves a block */
+
+static int vacant = -1;
+static struct stat vacant_file;
+
+static void make_vacant(void)
+{
+    vacant = memfd_create("dust-closed", MFD_CLOEXEC);
+    (void)fstat(vacant, &vacant_file);
+}
+
+static int vacant_descriptor(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    pthread_once(&once, make_vacant);
+    return vacant;
+}
+
+bool descriptors_vacate(const struct caller *c, int fd)
+{
+    return caller_give(c, vacant_descriptor(), fd, true) >= 0;
+}
 
 static bool is_free(const struct caller *c, int fd)
 {
     struct stat st;
 
-    return !caller_stat(c, fd, &st) && errno == ENOENT;
+    if (!caller_stat(c, fd, &st)) {
+        return errno == ENOENT;
+    }
+    return vacant_descriptor() >= 0 && st.st_dev == vacant_file.st_dev && st.st_ino == vacant_file.st_ino;
 }
 
 static bool has_reached(const struct caller *c, int block)

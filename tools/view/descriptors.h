@@ -11,6 +11,9 @@
 /* Gives the caller a copy of `own`. Returns an answer. */
 int64_t descriptors_give(const struct filter *f, const struct caller *c, int own, enum range range);
 
+/* Only the program can close a descriptor. This puts an empty file in its place, and the number then counts as free. */
+bool descriptors_vacate(const struct caller *c, int fd);
+
 /* How many descriptors of the file `own` the caller's process has in this range, up to `most`; that many if it cannot be
  * inspected. */
 unsigned descriptors_count(const struct filter *f, const struct caller *c, int own, enum range range, unsigned most);

@@ -231,8 +231,7 @@ static int64_t on_data(struct shown_list *list, const struct caller *c, struct t
     case SYS_fallocate:
         return c->args[1] == 0 ? 0 : -EOPNOTSUPP; /* SQLite only allocates space */
     case SYS_close:
-        view_note_close(t.shown->view, c);
-        return ANSWER_PASS;
+        return t.file == VIEW_DATABASE ? view_close_descriptor(t.shown->view, c) : ANSWER_PASS;
     case SYS_mmap:
         return on_map(c, t.shown);
     case SYS_fstat:

@@ -100,9 +100,13 @@ static enum range range_of(const struct view *v, enum view_file file)
  * descriptor for writing. The kernel releases the lock on LOCK_BYTE_LENT with the program's last copy of the descriptor. */
 int64_t view_lend(struct view *v, const struct caller *c, enum view_file file, int flags, uint64_t eager_bytes)
 {
-    int fd = reopen(v->fds[file], range_of(v, file) == RANGE_LOG ? O_RDONLY : flags & O_ACCMODE);
-    int64_t answer;
+    int64_t answer = file == VIEW_DATABASE ? view_take_spare(v, c, flags & O_ACCMODE) : -1;
+    int fd;
 
+    if (answer >= 0) {
+        return answer;
+    }
+    fd = reopen(v->fds[file], range_of(v, file) == RANGE_LOG ? O_RDONLY : flags & O_ACCMODE);
     if (fd < 0) {
         return -errno;
     }
@@ -124,7 +128,7 @@ bool view_is_lent(const struct view *v)
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_LENT, 1);
 }
 
-unsigned view_count_open(const struct view *v, const struct caller *c, enum view_file file, unsigned most)
+unsigned view_count_descriptors(const struct view *v, const struct caller *c, enum view_file file, unsigned most)
 {
     unsigned n;
 

@@ -62,12 +62,12 @@ int view_note_truncation(struct view *v)
     return !is_due || update_member_file(v) == DUST_OK ? 0 : EIO;
 }
 
-void view_note_close(struct view *v, const struct caller *c)
+void view_note_last_close(struct view *v)
 {
     bool is_due;
 
     pthread_mutex_lock(&v->mutex);
-    is_due = member_api->is_behind(v->shown) && view_count_open(v, c, VIEW_DATABASE, 2) == 1;
+    is_due = member_api->is_behind(v->shown);
     view_unlock(v);
     if (is_due) {
         (void)update_member_file(v);

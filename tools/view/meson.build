@@ -1,7 +1,7 @@
 # `dust run --builtin-sqlite`. It is a part of the command, and loads libseccomp when it is used.
 seccomp_headers = dependency('libseccomp', version: '>=2.5').partial_dependency(compile_args: true, includes: true)
 view_sources = files(
-  'block_set.c', 'caller.c', 'confirmed.c', 'copy.c', 'descriptors.c', 'fail_closed.c', 'file_calls.c', 'filter.c',
+  'block_set.c', 'caller.c', 'closing.c', 'confirmed.c', 'copy.c', 'descriptors.c', 'fail_closed.c', 'file_calls.c', 'filter.c',
   'identity.c', 'lending.c', 'listing.c', 'member_checkpoint.c', 'name_calls.c',
   'pager_probe.c', 'path_calls.c', 'real_file.c', 'rights.c', 'rollback_mode.c', 'server.c',
   'shown.c', 'transactions.c', 'versions.c', 'view.c', 'wal_index.c', 'wal_mode.c', 'wal_updates.c',

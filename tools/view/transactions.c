@@ -58,7 +58,7 @@ int view_refuse_unlocked_write(struct view *v)
 /* ---- beginning ---- */
 
 /* `c` is NULL for a call that holds no mutex. */
-static uint32_t patience_ms(const struct view *v, const struct caller *c, bool is_retry)
+static uint32_t patience_ms(struct view *v, const struct caller *c, bool is_retry)
 {
     if (c != NULL && v->confirmed == NULL && view_count_open(v, c, VIEW_DATABASE, 2) > 1) {
         return is_retry ? 0 : SHARED_WAIT_MS;

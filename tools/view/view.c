@@ -169,6 +169,7 @@ int view_open(struct view **out, const char *path, uint64_t token, const struct 
     }
     v->filter = filter;
     pthread_mutex_init(&v->mutex, NULL);
+    pthread_mutex_init(&v->spares_mutex, NULL);
     rv = open_member(v, token, e);
     rv = rv == DUST_OK ? start(v, e) : rv;
     if (rv != DUST_OK) {
@@ -215,6 +216,8 @@ void view_close(struct view *v)
     close_if_open(v->fds[VIEW_WAL]);
     close_if_open(v->fds[VIEW_JOURNAL]);
     close_if_open(v->beacon_fd);
+    view_forget_spares(v);
+    pthread_mutex_destroy(&v->spares_mutex);
     pthread_mutex_destroy(&v->mutex);
     free(v->path);
     free(v);

@@ -73,7 +73,7 @@ int64_t view_lend(struct view *v, const struct caller *c, enum view_file file, i
 bool view_is_lent(const struct view *v);
 
 /* How many descriptors of the file the caller's process has, up to `most`; that many if it cannot be inspected. */
-unsigned view_count_open(const struct view *v, const struct caller *c, enum view_file file, unsigned most);
+unsigned view_count_open(struct view *v, const struct caller *c, enum view_file file, unsigned most);
 
 /* Answers F_GET_SHARED (beacon.h). */
 int64_t view_share(struct view *v, const struct caller *c, int which);
@@ -100,9 +100,9 @@ int view_test_lock(struct view *v, const struct caller *c, enum view_file file, 
 /* A thread of the program is about to read in WAL mode: shows what the member has applied. */
 void view_catch_up(struct view *v, pid_t thread);
 
-/* The caller is about to close a descriptor of the database. If that is its last, the member's own file gets all
- * commits, because programs then look at it. */
-void view_note_close(struct view *v, const struct caller *c);
+/* Answers the caller's close of a descriptor of the database. If that is its last, the member's own file gets all commits,
+ * because programs then look at it. */
+int64_t view_close_descriptor(struct view *v, const struct caller *c);
 
 /* These take the place of the program's calls. Any of them may commit. */
 int view_write(

@@ -87,8 +87,10 @@ struct view {
     uint64_t
         quiet_until_ms; /* the view's own thread takes no lock, because the kernel is about to give the program one */
     uint64_t queued_ms;
-    struct err refusal; /* why the view is QUEUED */
-    bool is_cut_off;    /* it cannot follow the member, so the program must not read */
+    struct err refusal;           /* why the view is QUEUED */
+    pthread_mutex_t spares_mutex; /* it may be taken under `mutex` */
+    struct spare *spares;         /* closing.c */
+    bool is_cut_off;              /* it cannot follow the member, so the program must not read */
     char reported[ERR_TEXT_MAX];
 
     /* WAL mode. */
@@ -232,5 +234,15 @@ bool view_refresh(struct view *v);
 
 /* What a lock needs of the view, before it is taken or released. It takes the mutex. */
 int view_prepare_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
+
+/* ---- closing.c ---- */
+
+/* A descriptor that the caller's process has closed and still has, with this access mode; or -1. */
+int view_take_spare(struct view *v, const struct caller *c, int mode);
+void view_forget_spares(struct view *v);
+
+/* For it, from lending.c: as view_count_open, but with the spares. And from member_checkpoint.c. */
+unsigned view_count_descriptors(const struct view *v, const struct caller *c, enum view_file file, unsigned most);
+void view_note_last_close(struct view *v);
 
 #endif
