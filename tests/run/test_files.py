@@ -103,8 +103,8 @@ SCRIPTS = {
               "put data/b.db b", {"a.db": "a", "b.db": "b"}),
     "truncate": ("put data/a.db a; : > data/a.db; tables data/a.db; put data/a.db b; py 'os.truncate(\"data/a.db\", 0)';"
                  "put data/a.db c", {"a.db": "c"}),
-    "rename a directory": ("mkdir -p data/x/up; echo 1 > data/x/up/f; put data/x/a.db a; put data/x/up/b.db b;"
-                           "mv data/x data/y; find data | sort", {"y/a.db": "a", "y/up/b.db": "b"}),
+    "rename a directory": ("mkdir -p data/x/up; mkdir -m 700 data/x/empty; echo 1 > data/x/up/f; put data/x/a.db a; put data/x/up/b.db b;"
+                           "mv data/x data/y; find data -printf '%p %m\\n' | sort", {"y/a.db": "a", "y/up/b.db": "b"}),
     "a directory out and in": ("mkdir data/x; put data/x/a.db a; mv data/x kept; ls -A data kept; put kept/a.db b;"
                                "mv kept data/y; ls -A data/y", {"y/a.db": "a,b"}),
     "remove a directory": ("mkdir data/x data/y; put data/x/a.db a; put data/y/a.db b; rm -r data/x;"

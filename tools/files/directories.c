@@ -78,11 +78,18 @@ int files_rmdir(const struct file_rules *rules, const char *dir)
 
 /* ---- renaming ---- */
 
+struct directory {
+    struct directory *next;
+    struct stat st;
+    char path[]; /* the new one */
+};
+
 struct move {
     const struct file_rules *rules;
     const char *from, *to;
     char first[REAL_PATH_SIZE];
     unsigned n_staying, n_leaving;
+    struct directory **last;
     int error;
 };
 
@@ -128,26 +135,66 @@ static enum tree_step move_rest(void *ctx, const char *path, enum tree_kind kind
         if (!tree_walk(path, 1, move_rest, m)) {
             (void)!rmdir(path);
         }
-    } else if (kind == TREE_UNREADABLE || rename(path, moved(m, path, "", name)) != 0) {
+    } else if (kind == TREE_UNREADABLE || (rename(path, moved(m, path, "", name)) != 0 && errno != ENOENT)) {
         m->error = errno;
     }
     return m->error != 0 ? TREE_STOP : TREE_NEXT;
 }
 
-static void rename_in_cluster(struct move *m)
+static enum tree_step note_directory(void *ctx, const char *path, enum tree_kind kind)
 {
-    struct stat st;
+    char name[REAL_PATH_SIZE];
+    struct move *m = ctx;
+    struct directory *d;
+
+    if (kind != TREE_DIRECTORY || names_is_internal(path)) {
+        return TREE_NEXT;
+    }
+    d = calloc(1, sizeof *d + strlen(moved(m, path, "", name)) + 1);
+    if (d == NULL || lstat(path, &d->st) != 0) {
+        m->error = errno;
+        free(d);
+        return TREE_STOP;
+    }
+    memcpy(d->path, name, strlen(name) + 1);
+    *m->last = d;
+    m->last = &d->next;
+    return TREE_ENTER;
+}
+
+/* The member has made some of the new directories itself, and has removed the old ones that were empty. */
+static void restore_directory(const struct directory *d)
+{
     int fd;
 
-    m->error = lstat(m->from, &st) == 0 ? cluster_rename(m->rules, m->first, m->from, m->to) : errno;
+    (void)mkdir(d->path, 0700);
+    fd = open(d->path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)!fchown(fd, d->st.st_uid, d->st.st_gid);
+        (void)fchmod(fd, d->st.st_mode & 07777);
+        close(fd);
+    }
+}
+
+static void rename_in_cluster(struct move *m)
+{
+    struct directory *first = NULL;
+
+    m->last = &first;
+    if (note_directory(m, m->from, TREE_DIRECTORY) != TREE_STOP) {
+        tree_walk(m->from, DATABASE_DEPTH_MAX, note_directory, m);
+    }
+    m->last = NULL;
+    m->error = m->error == 0 ? cluster_rename(m->rules, m->first, m->from, m->to) : m->error;
     if (m->error == 0 && !tree_walk(m->from, 1, move_rest, m) && rmdir(m->from) != 0 && errno != ENOENT) {
         m->error = errno;
     }
-    fd = m->error == 0 ? open(m->to, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
-    if (fd >= 0) {
-        (void)!fchown(fd, st.st_uid, st.st_gid);
-        (void)fchmod(fd, st.st_mode & 07777);
-        close(fd);
+    for (struct directory *d = first, *next; d != NULL; d = next) {
+        next = d->next;
+        if (m->error == 0) {
+            restore_directory(d);
+        }
+        free(d);
     }
 }
 
