@@ -71,10 +71,17 @@ class Comparison:
 
     def eventually(self, what, expected, look, is_right):
         """Other members follow a moment later."""
+        found = None
+
+        def is_reached():
+            nonlocal found
+            found = look()
+            return is_right(found)
+
         try:
-            wait_until(what, lambda: is_right(look()), self.patience_seconds, every=0.005)
+            wait_until(what, is_reached, self.patience_seconds, every=0.005)
         except Late:
-            raise Disagreement(what, expected, look()) from None
+            raise Disagreement(what, expected, found) from None
 
     def await_databases(self, member):
         expected = self.databases(self.plain)

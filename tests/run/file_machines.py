@@ -13,6 +13,15 @@ PROBE = {"path": "data/probe.db", "stays_open": False,
          "sql": "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, random())"}
 
 
+def guardian_of(host):
+    """In a list: the process of dust that would start the host again."""
+    with open(f"/proc/{host}/stat") as file:
+        parent = int(file.read().rpartition(") ")[2].split()[1])
+    with contextlib.suppress(OSError):
+        return [parent] if os.path.samefile(f"/proc/{parent}/exe", tool.DUST) else []
+    return []
+
+
 class Machine:
     def __init__(self, box, name, launcher=()):
         self.box, self.name, self.launcher = box, name, launcher
@@ -39,7 +48,7 @@ class Machine:
 
 class Member(Machine):
     def __init__(self, box, name, flags):
-        self.pids = None  # of `dust run`, the program and the host; None until it is ready
+        self.pids = None  # of `dust run`, the program, any guardian, and the host; None until it is ready
         super().__init__(box, name, [tool.DUST, "run", "--db", "data/*.db", *flags, "--"])
 
     def await_ready(self):
@@ -50,7 +59,8 @@ class Member(Machine):
             self.restart()
         program = self.program.py("import os; result = os.getpid()")
         wait_until(f"{self.name} writes", lambda: "result" in self.perform("WAL", "write", **PROBE), 60)
-        self.pids = [self.program.pid, program, tool.status(self.file("data"))["host_pid"]]
+        host = tool.status(self.file("data"))["host_pid"]
+        self.pids = [self.program.pid, program, *guardian_of(host), host]
 
     def kill(self):
         """With the program's children, as a machine's failure does."""

@@ -1,6 +1,7 @@
 """A few seeds of file_sequences.py, and the proof that it notices a drop that does not happen."""
 import itertools
 import os
+import re
 
 import pytest
 
@@ -48,4 +49,4 @@ def test_a_drop_that_is_skipped_is_found(box, mode):
         running.patience_seconds = 2
         for member in running.members:
             skip_drops(member)
-        assert "the databases of member" in running.check(seed, shortens=False)
+        assert re.search("the (databases|catalog) of member", running.check(seed, shortens=False))
