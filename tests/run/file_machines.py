@@ -13,13 +13,11 @@ PROBE = {"path": "data/probe.db", "stays_open": False,
          "sql": "CREATE TABLE IF NOT EXISTS t(x); REPLACE INTO t(rowid, x) VALUES(1, random())"}
 
 
-def guardian_of(host):
-    """In a list: the process of dust that would start the host again."""
-    with open(f"/proc/{host}/stat") as file:
-        parent = int(file.read().rpartition(") ")[2].split()[1])
-    with contextlib.suppress(OSError):
-        return [parent] if os.path.samefile(f"/proc/{parent}/exe", tool.DUST) else []
-    return []
+def is_dust(pid):
+    try:
+        return os.path.samefile(f"/proc/{pid}/exe", tool.DUST)
+    except OSError:
+        return False
 
 
 class Machine:
@@ -59,8 +57,17 @@ class Member(Machine):
             self.restart()
         program = self.program.py("import os; result = os.getpid()")
         wait_until(f"{self.name} writes", lambda: "result" in self.perform("WAL", "write", **PROBE), 60)
+        self.pids = [self.program.pid, program, *wait_until(f"{self.name} has a host that stays", self.hosts)]
+
+    def hosts(self):
+        """The host, after the guardian that would start it again. None if it has ended since it was named."""
         host = tool.status(self.file("data"))["host_pid"]
-        self.pids = [self.program.pid, program, *guardian_of(host), host]
+        try:
+            with open(f"/proc/{host}/stat") as file:
+                parent = int(file.read().rpartition(") ")[2].split()[1])
+        except (FileNotFoundError, ProcessLookupError):
+            return None
+        return [parent, host] if is_dust(parent) else [host]
 
     def kill(self):
         """With the program's children, as a machine's failure does."""
