@@ -1,4 +1,4 @@
-"""A program copies, deletes, renames and overwrites its databases. Each script has to print what it prints without dust."""
+"""A program copies, deletes, renames and overwrites its databases. Each script prints what it does without dust."""
 import os
 import re
 import shutil
@@ -10,7 +10,7 @@ import pytest
 
 import tool
 from cluster import PYTHON, address, child_env, plain, wait_until
-from programs import dust_run, said, signal_all, tree
+from programs import dust_run, said, signal_all, through_view, tree
 
 WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
 MODES = pytest.mark.parametrize("mode", ["delete", "wal"])
@@ -92,19 +92,23 @@ SCRIPTS = {
                                 "show data/a.db", {"a.db": "a"}),
     "redirection at the end": ("put kept a; put data/a.db b; cat kept > data/a.db; cat kept > data/b.db; true",
                                {"a.db": "a", "b.db": "a"}),
+    "calls just after a redirection": ("put kept a; cat kept > data/a.db; mv data/a.db data/b.db; cat kept > data/c.db;"
+                                       "rm data/c.db; cat kept > data/b.db; tar cf kept data; ls data", {"b.db": "a"}),
     "put back by tar": ("put data/a.db a; tar cf kept data; tar tf kept; put data/a.db b; tar xf kept", {"a.db": "a"}),
     "put back by Python": ("put kept a; put data/a.db b; py 'shutil.copy2(\"kept\", \"data/a.db\")'", {"a.db": "a"}),
     "put back after a lock": ("put kept a; put data/a.db b; py 'import fcntl; f = open(\"data/a.db\", \"r+b\");"
                               "fcntl.flock(f, 2); f.truncate(0); f.write(open(\"kept\", \"rb\").read()); f.close()'",
                               {"a.db": "a"}),
-    "create": ("put kept a; cp kept data/a.db; sqlite3 kept \"VACUUM INTO 'data/b.db'\"; sqlite3 kept '.backup data/c.db';"
-               "cp data/a.db data/d.db", dict.fromkeys(["a.db", "b.db", "c.db", "d.db"], "a")),
+    "create": ("put kept a; cp kept data/a.db; sqlite3 kept \"VACUUM INTO 'data/b.db'\";"
+               "sqlite3 kept '.backup data/c.db'; cp data/a.db data/d.db",
+               dict.fromkeys(["a.db", "b.db", "c.db", "d.db"], "a")),
     "touch": ("put data/a.db a; touch data/a.db; py 'open(\"data/a.db\", \"a\").close()'; touch data/b.db;"
               "put data/b.db b", {"a.db": "a", "b.db": "b"}),
-    "truncate": ("put data/a.db a; : > data/a.db; tables data/a.db; put data/a.db b; py 'os.truncate(\"data/a.db\", 0)';"
-                 "put data/a.db c", {"a.db": "c"}),
-    "rename a directory": ("mkdir -p data/x/up; mkdir -m 700 data/x/empty; echo 1 > data/x/up/f; put data/x/a.db a; put data/x/up/b.db b;"
-                           "mv data/x data/y; find data -printf '%p %m\\n' | sort", {"y/a.db": "a", "y/up/b.db": "b"}),
+    "truncate": ("put data/a.db a; : > data/a.db; tables data/a.db; put data/a.db b;"
+                 "py 'os.truncate(\"data/a.db\", 0)'; put data/a.db c", {"a.db": "c"}),
+    "rename a directory": ("mkdir -p data/x/up; mkdir -m 700 data/x/empty; echo 1 > data/x/up/f;"
+                           "put data/x/a.db a; put data/x/up/b.db b; mv data/x data/y;"
+                           "find data -printf '%p %m\\n' | sort", {"y/a.db": "a", "y/up/b.db": "b"}),
     "a directory out and in": ("mkdir data/x; put data/x/a.db a; mv data/x kept; ls -A data kept; put kept/a.db b;"
                                "mv kept data/y; ls -A data/y", {"y/a.db": "a,b"}),
     "remove a directory": ("mkdir data/x data/y; put data/x/a.db a; put data/y/a.db b; rm -r data/x;"
@@ -148,7 +152,8 @@ def test_the_first_database(box, way, name):
 def test_deleted_content_is_set_aside(box, way):
     alone(box, way, shell("mkdir data/x; put data/a.db a; put data/x/b.db b; rm -r data/a.db data/x"))
     alone(box, way, shell("put app.db c; rm app.db"), db="app.db")
-    assert sorted(plain(str(path), "SELECT x FROM t")[0][0] for path in Path(box.dir).rglob("*-dropped-*")) == list("abc")
+    kept = [plain(str(path), "SELECT x FROM t")[0][0] for path in Path(box.dir).rglob("*-dropped-*")]
+    assert sorted(kept) == list("abc")
 
 
 READERS = """
@@ -205,8 +210,8 @@ def test_a_copy_is_complete_and_writable_however_it_is_read(box, way, mode, size
 def test_a_file_with_other_settings_is_put_back(box, way, mode):
     script = f"""put data/a.db a
         sqlite3 kept 'PRAGMA page_size=1024; PRAGMA journal_mode={mode}; PRAGMA user_version=7'; put kept b
-        cp kept data/a.db; put data/a.db c; sqlite3 data/a.db 'PRAGMA page_size; PRAGMA user_version; PRAGMA quick_check'
-        show data/a.db"""
+        cp kept data/a.db; put data/a.db c; show data/a.db
+        sqlite3 data/a.db 'PRAGMA page_size; PRAGMA user_version; PRAGMA quick_check'"""
     assert alone(box, way, shell(script)) == without_dust(box, shell(script))
 
 
@@ -232,7 +237,8 @@ PREPARE = "mkdir data/x; put data/a.db a; put data/x/a.db x; put kept k"
 
 
 def assert_unchanged(folder):
-    names = {str(path.relative_to(folder)) for path in Path(folder).rglob("*") if not re.search(r"-dust|\.member", str(path))}
+    names = {str(path.relative_to(folder)) for path in Path(folder).rglob("*")}
+    names = {name for name in names if not re.search(r"-dust|\.member", name)}
     assert names == {"data", "data/a.db", "data/x", "data/x/a.db", "kept"}
     assert plain(folder + "/data/a.db", "SELECT x FROM t") == [("a",)]
 
@@ -287,9 +293,11 @@ def test_the_history_names_a_put_back_and_a_restore_goes_behind_it(box):
     assert plain(box.path("before.db"), "SELECT x FROM t") == [("a",)]
 
 
-def test_the_host_settles_a_redirection_while_the_program_does_nothing(box):
+def test_the_host_settles_a_file_that_was_closed_by_an_exit(box):
     os.mkdir(box.path("data"))
-    script = PRELUDE + "cd " + box.dir + "; put data/a.db a; put kept b; cat kept > data/a.db; echo written >&2; exec cat"
+    script = f"""{PRELUDE} cd {box.dir}; put data/a.db a; put kept b
+        py 'os.write(os.open("data/a.db", os.O_WRONLY | os.O_TRUNC), open("kept", "rb").read())'
+        echo written >&2; exec cat"""
     run = dust_run(box, "--db", box.path(PATTERN), "--bind", address(), "--", "sh", "-ec", script)
     said(run, "written")
     wait_until("the new content is there", lambda: rows(box.path("data/a.db")) == "b")
@@ -361,7 +369,8 @@ def test_a_program_whose_library_calls_are_not_seen(box, mode):
     script = f"""mkdir data/x; sqlite3 data/a.db 'PRAGMA journal_mode={mode}'; put data/a.db a; put data/x/b.db b
         cp data/a.db kept; put kept c; cp kept data/a.db; show data/a.db; mv data/x data/y; show data/y/b.db
         rm -rf data/y; test ! -e data/y; cp kept data/c.db; rm data/a.db"""
-    assert alone(box, ["--builtin-sqlite"], ["env", "-u", "LD_PRELOAD", *shell(script)]) == without_dust(box, shell(script))
+    command = ["env", "-u", "LD_PRELOAD", *shell(script)]
+    assert alone(box, ["--builtin-sqlite"], command) == without_dust(box, command)
     assert [row["name"] for row in tool.as_json("databases", box.path("data"))] == ["c.db"]
 
 
@@ -395,3 +404,18 @@ def test_an_entrypoint_hands_over_files_that_it_does_not_see(box, way, db, handi
     script = "put data/a.db a; cp data/a.db data/kept; rm data/a.db; mv data/kept data/a.db; show data/a.db"
     command = ["sh", "-ec", handing_over + '; exec setpriv --reuid nobody sh -ec "$1"', "sh", PRELUDE + script]
     assert alone(box, way, command, db=db) == "a\n"
+
+
+def test_the_view_of_a_database_that_was_dropped_elsewhere_is_idle(box):
+    three = Three(box, PATTERN)
+    three.run([], "put data/a.db a")
+    assert rows(box.path("m1/data/a.db")) == "a"
+    program = through_view(box, box.path("m1/data/a.db"))
+    three.run([], "rm data/a.db")
+    said(program, "dropped")
+
+    def ticks():
+        return sum(map(int, Path(f"/proc/{program.pid}/stat").read_text().rpartition(") ")[2].split()[11:13]))
+    before = ticks()
+    program.py("import time; time.sleep(1)")
+    assert ticks() - before < os.sysconf("SC_CLK_TCK") / 5

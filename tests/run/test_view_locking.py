@@ -260,8 +260,8 @@ def test_a_place_that_nobody_comes_back_for_does_not_outlast_a_takeover(box, mem
 # ---- closing beside another connection ----
 
 def test_a_close_does_not_take_another_connections_lock(box, member):
-    """SQLite closes a descriptor just after it has seen that no connection has a lock. Another thread can take one while
-    that call is trapped. Here the lock comes first."""
+    """SQLite closes a descriptor just after it has seen that no connection has a lock. Another thread can take one
+    while that call is trapped. Here the lock comes first."""
     program = through_view(box, member.path)
     program.sql("PRAGMA journal_mode = delete")
     fd = program.py("result = os.open(arg, os.O_RDWR | os.O_NOFOLLOW)", member.path)

@@ -138,11 +138,12 @@ int cluster_confirm(const struct file_rules *rules, const char *path)
 
 int cluster_import(const struct file_rules *rules, const char *path)
 {
+    char first[REAL_PATH_SIZE];
     sqlite3 *db;
     int error = cluster_confirm(rules, path);
 
     if (error == 0) {
-        int rc = connect_to(path, SQLITE_OPEN_CREATE, &db);
+        int rc = connect_to(path, find_member(rules, path, first) ? 0 : SQLITE_OPEN_CREATE, &db);
 
         error = finish(db, rc, "import", path);
     }

@@ -68,13 +68,17 @@ static int describe(int result, int dirfd, const char *path, struct stat *st, vo
     } else if (S_ISDIR(st->st_mode)) {
         is_gone = is_folder_deleted();
     } else {
-        (void)program_settle(NULL);
+        if (program_has_pending()) {
+            (void)program_settle(NULL);
+            (void)fstatat(dirfd, path, st, 0);
+        }
         head_facts_adjust(dirfd, path, st);
         is_gone = is_deleted(dirfd, path);
     }
     return program_leave(is_gone ? -1 : 0, is_gone ? ENOENT : saved);
 }
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
 /* Depending on its version, the C library lacks some of these functions, or hides them from dlsym(). */
 #define STAT(name, parameters, arguments, dirfd, path, flags)                                                          \
     INTERPOSE(int, name, parameters)                                                                                   \
@@ -95,6 +99,8 @@ static int describe(int result, int dirfd, const char *path, struct stat *st, vo
     STAT(__fxstat##suffix, (int v, int fd, struct stat *st), (v, fd, st), fd, "", AT_EMPTY_PATH)                       \
     STAT(__fxstatat##suffix, (int v, int fd, const char *path, struct stat *st, int a), (v, fd, path, st, a), fd,      \
         path, a)
+/* NOLINTEND(bugprone-macro-parentheses) */
+
 /* clang-format off */
 STATS()
 STATS(64)

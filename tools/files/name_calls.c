@@ -9,6 +9,7 @@
 #include "tools/files/helper.h"
 #include "tools/files/interpose.h"
 #include "tools/files/names.h"
+#include "tools/files/pending.h"
 #include "tools/files/program.h"
 
 /* Ends the look at a call. Returns whether it has been carried out, or has failed. */
@@ -16,6 +17,12 @@ static bool conclude(int error, int saved, int *result)
 {
     *result = program_leave(error > 0 ? -1 : 0, error > 0 ? error : saved);
     return error != FILES_PASS;
+}
+
+/* It may become a database at any moment. */
+static bool is_being_written(const char *path)
+{
+    return program_has_pending() && pending_has_note(program.member, path);
 }
 
 static bool remove_file(int dirfd, const char *path, void *caller, int *result)
@@ -32,7 +39,7 @@ static bool remove_file(int dirfd, const char *path, void *caller, int *result)
         error = 0;
     } else if (names_is_journal(file)) {
         error = names_is_hidden(NULL, file) ? ENOENT : FILES_PASS;
-    } else if (names_is_member(file) || is_directory_member(file)) {
+    } else if (names_is_member(file) || is_directory_member(file) || is_being_written(file)) {
         error = helper_ask(HELPER_UNLINK, file, NULL, 0).error;
     }
     return conclude(error, saved, result);
@@ -109,12 +116,14 @@ static bool give_name(enum helper_operation operation, struct two_names n, unsig
         return false;
     }
     if (program_resolve(n.from_dirfd, n.from, operation == HELPER_LINK && flags != 0, from) &&
-        program_resolve(n.to_dirfd, n.to, false, to) && names_rename_matters(program.patterns, from, to)) {
+        program_resolve(n.to_dirfd, n.to, false, to) &&
+        (names_rename_matters(program.patterns, from, to) || is_being_written(from) || is_being_written(to))) {
         error = helper_ask(operation, from, to, flags).error;
     }
     return conclude(error, saved, result);
 }
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
 #define NAME(name, operation, parameters, arguments, from_dirfd, to_dirfd, flags)                                      \
     INTERPOSE(int, name, parameters)                                                                                   \
     {                                                                                                                  \
@@ -124,6 +133,8 @@ static bool give_name(enum helper_operation operation, struct two_names n, unsig
                    ? result                                                                                            \
                    : next_##name() arguments;                                                                          \
     }
+/* NOLINTEND(bugprone-macro-parentheses) */
+
 /* clang-format off */
 NAME(rename, HELPER_RENAME, (const char *from, const char *to), (from, to), AT_FDCWD, AT_FDCWD, 0)
 NAME(renameat, HELPER_RENAME, (int a, const char *from, int b, const char *to), (a, from, b, to), a, b, 0)

@@ -42,9 +42,12 @@ static int fail(int fd, int error)
 static int open_to_write(const char *file, int flags, int mode)
 {
     struct pending p = {.token = program.token};
+    int error = program.has_view ? 0 : program_settle(file), fd;
     bool is_staged = names_is_journal(file) || (names_is_member(file) && !placeholder_exists(file));
-    int fd;
 
+    if (error != 0) {
+        return fail(-1, error);
+    }
     if (is_staged && !program.has_view) {
         struct helper_answer answer = helper_ask(HELPER_OVERWRITE, file, NULL, flags);
 
@@ -226,6 +229,7 @@ static ssize_t patch(int fd, void *bytes, ssize_t n, off_t offset)
     return n;
 }
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
 #define READ(name, parameters, arguments, offset)                                                                      \
     INTERPOSE(ssize_t, name, parameters)                                                                               \
     {                                                                                                                  \
@@ -244,6 +248,7 @@ static ssize_t patch(int fd, void *bytes, ssize_t n, off_t offset)
         return !opened_has(fd) || may_read(fd, offset, ALL_BYTES, NULL) ? next_##name() arguments : (failure);         \
     }
 #define AT(pointer) ((pointer) != NULL ? *(pointer) : -1)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* clang-format off */
 READ(read, (int fd, void *out, size_t n), (fd, out, n), -1)
@@ -270,12 +275,6 @@ INTERPOSE(int, ioctl, (int fd, unsigned long request, long argument))
 INTERPOSE(FILE *, fdopen, (int fd, const char *mode))
 {
     return may_read(fd, -1, ALL_BYTES, NULL) ? next_fdopen()(fd, mode) : NULL;
-}
-
-/* A shell gives the descriptor to another program, which knows nothing of it. */
-INTERPOSE(int, dup2, (int fd, int other))
-{
-    return may_read(fd, -1, ALL_BYTES, NULL) ? next_dup2()(fd, other) : -1;
 }
 
 INTERPOSE(int, flock, (int fd, int operation))
@@ -344,4 +343,44 @@ INTERPOSE(int, fclose, (FILE * stream))
     int fd = opened_bits != 0 && stream != NULL ? stream->_fileno : -1;
 
     return opened_has(fd) && program_enter(NULL) ? finish(fd, close_stream, stream) : next_fclose()(stream);
+}
+
+static int duplicate(void *fds)
+{
+    return dup2(((int *)fds)[0], ((int *)fds)[1]) >= 0 ? 0 : -1;
+}
+
+/* A shell gives the descriptor to another program, which knows nothing of it. Afterwards it puts its own back, which may be the last
+ * close of a file that was written. That cannot fail any more. */
+INTERPOSE(int, dup2, (int fd, int other))
+{
+    int saved = errno, error;
+
+    if (!may_read(fd, -1, ALL_BYTES, NULL)) {
+        return -1;
+    }
+    if (fd == other || !(opened_has(fd) || opened_has(other)) || !program_enter(NULL)) {
+        return next_dup2()(fd, other);
+    }
+    error = opened_close_unasked(other, duplicate, (int[]){fd, other});
+    if (error == 0 && opened_is_written(fd)) {
+        opened_for_writing(other);
+    }
+    return program_leave(error == 0 ? other : -1, error == 0 ? saved : error);
+}
+
+/* This program may be the one that a shell has redirected. */
+__attribute__((constructor)) static void look_at_output(void)
+{
+    char file[PATH_SIZE];
+    int saved = errno;
+
+    if (!program_enter(NULL)) {
+        return;
+    }
+    if (program_has_pending() && program_path_of(STDOUT_FILENO, file) &&
+        (strstr(file, DATA_SUFFIX "/" DATA_WRITES "/") != NULL || pending_has_note(program.member, file))) {
+        opened_for_writing(STDOUT_FILENO);
+    }
+    program_leave(0, saved);
 }

@@ -310,23 +310,36 @@ void opened_for_writing(int fd)
     }
 }
 
-/* `witness` leads to the file, without keeping it open for writing. */
-static int settle(int witness, const char *file)
+bool opened_is_written(int fd)
 {
+    const struct entry *e = find(fd);
+
+    return e != NULL && e->state == WRITING;
+}
+
+/* `witness` leads to the file, without keeping it open for writing. */
+static int settle(int witness, const char *file, bool is_asked)
+{
+    const char *first = program.member;
     char note[PENDING_NAME_SIZE];
     struct stat st;
     int error = 0;
 
+    if (pending_is_held(file)) {
+        return 0;
+    }
     if (names_is_internal(file) || names_is_plain_database(file)) {
-        error = helper_ask(HELPER_CLOSED, file, NULL, 0).error;
-    } else if (program.member != NULL && !pending_is_held(file) &&
-               unlink(pending_name(program.member, file, "", note)) == 0) {
+        error = is_asked || first == NULL ? helper_ask(HELPER_CLOSED, file, NULL, 0).error
+                                          : helper_ask(HELPER_SETTLE, first, NULL, 0).error;
+    } else if (names_is_member(file)) { /* the tick may be in the middle of its import */
+        error = program_settle(file);
+    } else if (first != NULL && unlink(pending_name(first, file, "", note)) == 0) {
         rmdir(names_directory_of(note, note));
     }
     return error == 0 && fstat(witness, &st) == 0 && st.st_nlink == 0 && (st.st_mode & 07777) == 0 ? EIO : error;
 }
 
-int opened_close(int fd, int (*close_it)(void *ctx), void *ctx)
+static int close_and_settle(int fd, int (*close_it)(void *ctx), void *ctx, bool is_asked)
 {
     struct entry *e = find(fd);
     char link[32], file[PATH_SIZE];
@@ -341,10 +354,20 @@ int opened_close(int fd, int (*close_it)(void *ctx), void *ctx)
     }
     error = close_it(ctx) == 0 ? 0 : errno;
     if (witness >= 0) {
-        int settled = settle(witness, file);
+        int settled = settle(witness, file, is_asked);
 
-        error = error != 0 ? error : settled;
+        error = error != 0 || !is_asked ? error : settled;
         close(witness);
     }
     return error;
+}
+
+int opened_close(int fd, int (*close_it)(void *ctx), void *ctx)
+{
+    return close_and_settle(fd, close_it, ctx, true);
+}
+
+int opened_close_unasked(int fd, int (*close_it)(void *ctx), void *ctx)
+{
+    return close_and_settle(fd, close_it, ctx, false);
 }

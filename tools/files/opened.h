@@ -35,6 +35,7 @@ static inline bool opened_has(int fd)
 int opened_for_reading(int fd, const char *path, int flags, bool is_unseen);
 
 void opened_for_writing(int fd);
+bool opened_is_written(int fd);
 
 /* Before n bytes are read at `offset`, or at the descriptor's own if that is -1. With `may_patch`, they go to a buffer that
  * opened_after_read gets; *patch_at is then their offset if they need that, and otherwise -1. */
@@ -55,5 +56,8 @@ void opened_describe(int fd, struct stat *st);
 
 /* Calls `close_it`, whose result is as that of close(). For a written file, it then waits for the cluster. */
 int opened_close(int fd, int (*close_it)(void *ctx), void *ctx);
+
+/* The same for a close that is a part of another call. Only stderr tells if the cluster refuses the file. */
+int opened_close_unasked(int fd, int (*close_it)(void *ctx), void *ctx);
 
 #endif

@@ -80,8 +80,8 @@ int files_unlink(const struct file_rules *rules, const char *path)
     if (names_is_journal(path)) {
         return path[names_without_journal(path) + 1] == 'j' ? ENOENT : FILES_PASS;
     }
-    error = names_is_member(path) ? overwrite_settle_for(rules, path) : FILES_PASS;
-    if (error != 0 || placeholder_exists(path)) {
+    error = overwrite_settle_for(rules, path);
+    if (error != 0 || !names_is_member(path) || placeholder_exists(path)) {
         return error != 0 ? error : FILES_PASS;
     }
     if (!exists(path) || names_is_deleted(path)) {
@@ -93,8 +93,9 @@ int files_unlink(const struct file_rules *rules, const char *path)
 
 int files_truncate(const struct file_rules *rules, const char *path, int64_t size)
 {
-    int error = names_is_member(path) && !placeholder_exists(path) ? overwrite_settle_for(rules, path) : FILES_PASS;
+    int error = overwrite_settle_for(rules, path);
 
+    error = error == 0 && (!names_is_member(path) || placeholder_exists(path)) ? FILES_PASS : error;
     if (error != 0 || names_is_deleted(path)) {
         return error != 0 ? error : ENOENT;
     }
@@ -183,6 +184,36 @@ static bool is_replicated(const struct file_rules *rules, const char *path)
            (rules->patterns == NULL && directory_member_above(path, first));
 }
 
+static void flush_directory_of(const char *path)
+{
+    char dir[PATH_SIZE];
+    int fd = open(names_directory_of(path, dir), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+    if (fd >= 0) {
+        (void)fsync(fd);
+        close(fd);
+    }
+}
+
+/* The copy gets its name first, so that a crash leaves both names rather than none. After a failure it is kept, because the
+ * deletion may still take effect. */
+static int take_out(const struct file_rules *rules, const char *from, const char *copy, const char *to)
+{
+    bool is_exchanged = renameat2(AT_FDCWD, copy, AT_FDCWD, to, RENAME_EXCHANGE) == 0;
+    int error = is_exchanged ? 0 : move(copy, to);
+
+    if (error == 0) {
+        flush_directory_of(to);
+        error = give_up(rules, from);
+        if (error != 0 && renameat2(AT_FDCWD, to, AT_FDCWD, copy, is_exchanged ? RENAME_EXCHANGE : 0) == 0) {
+            complain(EXIT_OK, "a copy of %s is left as %s", from, copy);
+            return error;
+        }
+    }
+    unlink(copy);
+    return error;
+}
+
 static int rename_by_copy(const struct file_rules *rules, const char *from, const char *to)
 {
     char spare[DATA_PATH_SIZE];
@@ -197,11 +228,7 @@ static int rename_by_copy(const struct file_rules *rules, const char *from, cons
         unlink(spare);
         return error == 0 ? give_up(rules, from) : error;
     }
-    error = give_up(rules, from);
-    if (error != 0) { /* the copy is kept, in case the deletion still takes effect */
-        complain(EXIT_OK, "a copy of %s is left as %s", from, spare);
-    }
-    return error == 0 ? move(spare, to) : error;
+    return take_out(rules, from, spare, to);
 }
 
 static int rename_in_cluster(const struct file_rules *rules, const char *from, const char *to)

@@ -258,9 +258,7 @@ int overwrite_settle(const struct file_rules *rules, const char *first)
 
 int overwrite_settle_for(const struct file_rules *rules, const char *path)
 {
-    const char *first = rules->member != NULL ? rules->member : path;
-
-    return pending_has_replacement(first) ? settle(rules, first, NULL) : 0;
+    return settle(rules, rules->member != NULL ? rules->member : path, NULL);
 }
 
 int overwrite_closed(const struct file_rules *rules, const char *file)

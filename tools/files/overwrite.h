@@ -31,7 +31,7 @@ int overwrite_closed(const struct file_rules *rules, const char *file);
  * for its new content. */
 int overwrite_settle(const struct file_rules *rules, const char *first);
 
-/* The same, before a database is used: only if one has a new content. */
+/* The same, before the file at this path is used. */
 int overwrite_settle_for(const struct file_rules *rules, const char *path);
 
 #endif

@@ -46,11 +46,14 @@ static int follow(int result, int dirfd, const char *path, bool is_owner, void *
     return program_leave(result, saved);
 }
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
 #define CHANGE(name, parameters, arguments, dirfd, is_owner)                                                           \
     INTERPOSE(int, name, parameters)                                                                                   \
     {                                                                                                                  \
         return follow(next_##name() arguments, dirfd, path, is_owner, CALLER);                                         \
     }
+/* NOLINTEND(bugprone-macro-parentheses) */
+
 /* clang-format off */
 CHANGE(chown, (const char *path, uid_t a, gid_t b), (path, a, b), AT_FDCWD, true)
 CHANGE(lchown, (const char *path, uid_t a, gid_t b), (path, a, b), AT_FDCWD, true)

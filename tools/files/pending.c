@@ -118,6 +118,14 @@ static bool is_replacement(void *first, const struct pending *p)
     return placeholder_exists(p->path) && !pending_is_held(p->path);
 }
 
+bool pending_has_note(const char *first, const char *path)
+{
+    char note[PENDING_NAME_SIZE];
+    struct stat st;
+
+    return first != NULL && path != NULL && lstat(pending_name(first, path, "", note), &st) == 0;
+}
+
 bool pending_has_replacement(const char *first)
 {
     return first != NULL && pending_visit(first, is_replacement, (void *)first);

@@ -51,6 +51,9 @@ bool pending_is_held(const char *file);
 /* Calls `visit` for each note, until it returns true. */
 bool pending_visit(const char *first, bool (*visit)(void *ctx, const struct pending *p), void *ctx);
 
+/* Has this file a note? */
+bool pending_has_note(const char *first, const char *path);
+
 /* Is a new content for a database ready? It has to be settled before that database is used. */
 bool pending_has_replacement(const char *first);
 

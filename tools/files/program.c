@@ -18,6 +18,7 @@
 #include "vfs/util/patterns.h"
 
 #define CALLERS 128U
+#define FIRST_CONSTRUCTOR 101
 
 struct program_facts program;
 
@@ -70,7 +71,7 @@ static bool is_one_of(const char *name, const char *const *names)
     return *names != NULL;
 }
 
-__attribute__((constructor)) static void read_environment(void)
+__attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(void)
 {
     static const char *const commands[] = {"dust", "dust-with-sqlite", NULL};
     static const char *const permission_tools[] = {"chmod", "setfacl", NULL};
@@ -209,7 +210,17 @@ int program_settle(const char *path)
 {
     const char *first = program.member != NULL ? program.member : path;
 
-    return pending_has_replacement(first) ? helper_ask(HELPER_SETTLE, first, NULL, 0).error : 0;
+    if (first == NULL || access(DATA_FILE(first, DATA_WRITES), F_OK) != 0) {
+        return 0;
+    }
+    return pending_has_note(first, path) || pending_has_replacement(first)
+               ? helper_ask(HELPER_SETTLE, first, NULL, 0).error
+               : 0;
+}
+
+bool program_has_pending(void)
+{
+    return program.member != NULL && access(DATA_FILE(program.member, DATA_WRITES), F_OK) == 0;
 }
 
 int program_settle_for_sqlite(void)
@@ -224,7 +235,7 @@ void program_settle_at_exit(void)
     int saved = errno;
 
     if (program.member != NULL && program_enter(NULL)) {
-        if (access(DATA_FILE(program.member, DATA_WRITES), F_OK) == 0) {
+        if (program_has_pending()) {
             helper_ask(HELPER_SETTLE, program.member, NULL, 0);
         }
         program_leave(0, saved);

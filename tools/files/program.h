@@ -40,8 +40,12 @@ bool program_resolve(int dirfd, const char *path, bool follows, char out[PATH_SI
 /* The path that a descriptor was opened by. */
 bool program_path_of(int fd, char out[PATH_SIZE]);
 
-/* Before a database is used: has a content that was written over one go to the cluster. Returns 0 or an errno value. */
+/* Before a database is used: what was written to this path, which may be NULL, or over any database goes to the cluster. Returns
+ * 0 or an errno value. */
 int program_settle(const char *path);
+
+/* Is any file being written, or waiting to be settled (pending.h)? */
+bool program_has_pending(void);
 
 /* The same for an open through SQLite, and for every file at the end of the program. */
 int program_settle_for_sqlite(void);

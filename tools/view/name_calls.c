@@ -7,6 +7,7 @@
 #include "raft/identity/database_name.h"
 #include "tools/files/names.h"
 #include "tools/files/operations.h"
+#include "tools/files/pending.h"
 #include "tools/view/path_calls.h"
 #include "tools/view/rights.h"
 #include "vfs/util/data_dir.h"
@@ -48,6 +49,12 @@ static bool is_dusts_own(const struct shown_list *list, const struct caller *c, 
                                      list->settings.host_of(path) == caller_process(c));
 }
 
+/* It may become a database at any moment. */
+static bool is_being_written(const struct shown_list *list, const char *path)
+{
+    return pending_has_note(list->settings.rules.member, path);
+}
+
 static int64_t answer_of(int error)
 {
     return error == FILES_PASS ? ANSWER_PASS : -error;
@@ -69,13 +76,14 @@ int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct
     if (answer != 0) {
         return answer;
     }
-    if (!names_is_member(text) && !is_directory_member(text) && (!names_is_internal(text) || is_note(text))) {
+    if (!names_is_member(text) && !is_being_written(list, text) && !is_directory_member(text) &&
+        (!names_is_internal(text) || is_note(text))) {
         return path_unlink_part(list, c, text);
     }
     if (is_dusts_own(list, c, text)) {
         return ANSWER_PASS;
     }
-    if (names_is_database(text) && !is_directory_member(text) && !may_change(c, text)) {
+    if (!names_is_internal(text) && !is_directory_member(text) && !may_change(c, text)) {
         return -EACCES;
     }
     shown_forget(list, text);
@@ -121,8 +129,9 @@ static int64_t read_both(struct shown_list *list, const struct caller *c, struct
     if (answer != 0) {
         return answer;
     }
-    if (!names_rename_matters(list->settings.rules.patterns, from, to) || is_dusts_own(list, c, from) ||
-        is_dusts_own(list, c, to)) {
+    if (!(names_rename_matters(list->settings.rules.patterns, from, to) || is_being_written(list, from) ||
+            is_being_written(list, to)) ||
+        is_dusts_own(list, c, from) || is_dusts_own(list, c, to)) {
         return ANSWER_PASS;
     }
     return may_change(c, from) && may_change(c, to) ? 0 : -EACCES;

@@ -43,7 +43,9 @@ static void *follow(void *arg)
         uint64_t before = index;
         int rv = member_api->wait(v->watcher.f, &index, was_held_back ? GATHER_MS : TICK_MS, &e);
 
-        if (rv != DUST_OK || index != before) {
+        if (member_api->has_left(v->watcher.f)) { /* its index stays behind the member's, so the wait ends at once */
+            poll(NULL, 0, TICK_MS);
+        } else if (rv != DUST_OK || index != before) {
             poll(NULL, 0, rv == DUST_OK || was_held_back ? GATHER_MS : (int)TICK_MS);
         }
         if (v->confirmed != NULL) {
