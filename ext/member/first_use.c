@@ -1,7 +1,6 @@
 #include "ext/member/first_use.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <unistd.h>
 
 #include "ext/member/opener.h"
@@ -34,12 +33,11 @@ bool first_use_is_deferred(const char *path)
 static bool revive_if_deleted(struct dfile *f, int flags)
 {
     const char *note = DATA_IN(f->db->dir, DATA_DELETED);
-    struct head_facts facts;
 
     if (is_missing(note)) {
         return true;
     }
-    if ((flags & SQLITE_OPEN_CREATE) == 0 && head_facts_read(AT_FDCWD, f->db->path, &facts) && facts.n_pages <= 1) {
+    if ((flags & SQLITE_OPEN_CREATE) == 0 && head_facts_is_blank(f->db->path)) {
         return false;
     }
     unlink(note);

@@ -2,8 +2,10 @@
 import os
 import re
 import shutil
+import signal
 import sqlite3
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -115,6 +117,15 @@ SCRIPTS = {
                            "py 'shutil.rmtree(\"data/y\")'; ls -A data", {}),
     "remove the whole folder": ("put data/a.db a; rm -r data; test ! -e data; mkdir data; put data/a.db b; ls -A data",
                                 {"a.db": "b"}),
+    "restore the folder": ("put data/a.db a; cp -a data kept; put data/b.db b; rm -rf data; mv kept data; ls -A data",
+                           {"a.db": "a"}),
+    "copy the folder back": ("put data/a.db a; cp -a data kept; rm -rf data; cp -a kept data; ls -A data", {"a.db": "a"}),
+    "the folder out and in": ("put data/a.db a; mv data kept; test ! -e data; put kept/a.db b; mv kept data",
+                              {"a.db": "a,b"}),
+    "through a link": ("put data/a.db a; ln -s data/a.db link; cp link kept; put data/a.db b; put kept c; cp kept link;"
+                       "rm link", {"a.db": "a,c"}),
+    "copy an unused one": ("sqlite3 data/a.db .tables; cp data/a.db data/b.db; put data/a.db a; put data/b.db b",
+                           {"a.db": "a", "b.db": "b"}),
     "copy the folder": ("put data/a.db a; cp -r data kept; ls -A kept; put kept/a.db b; show kept/a.db", {"a.db": "a"}),
 }
 
@@ -132,6 +143,7 @@ def test_each_operation_has_its_effect_on_all_members(box, way):
 FIRST = {
     "delete": "put app.db a; rm app.db; ls; test ! -e app.db; sqlite3 'file:app.db?mode=rw' .schema || echo missing;"
               "put app.db b",
+    "large pages": "sqlite3 app.db 'PRAGMA page_size=8192; CREATE TABLE u(x)'; rm app.db; test ! -e app.db; put app.db b",
     "aside and in": "put app.db a; put new b; mv app.db old; mv new app.db; put old c; show old; rm old",
     "template": "put new b; cp new app.db",
     "template by redirection": "put new b; cat new > app.db",
@@ -199,7 +211,7 @@ for n, read in enumerate([by_tarfile, by_map, by_copyfile, in_pieces, again, aga
 
 
 @WAYS
-@pytest.mark.parametrize("mode, size", [("delete", 1), ("wal", 1), ("wal", 70 << 20)])
+@pytest.mark.parametrize("mode, size", [("delete", 1), ("wal", 1), ("wal", 5 << 20)])
 def test_a_copy_is_complete_and_writable_however_it_is_read(box, way, mode, size):
     command = [PYTHON, "-c", READERS, mode, str(size)]
     assert alone(box, way, command) == without_dust(box, command)
@@ -263,12 +275,38 @@ def test_a_program_that_has_lost_its_lock_changes_nothing(box):
     assert_unchanged(box.dir)
 
 
-@WAYS
-def test_a_writer_that_dies_does_not_undo_later_commits(box, way):
-    script = """put data/a.db a; cp data/a.db kept; exec 3> data/a.db; cat kept >&3; put data/a.db b; exec 3>&-
-        show data/a.db"""
-    text = alone(box, way, shell(script), code=None)
+def test_a_file_that_a_crash_has_left_does_not_undo_later_commits(box):
+    alone(box, [], shell("put data/a.db a"))
+    run = dust_run(box, "--db", box.path(PATTERN), "--lock", "app", "--", "sh", "-c",
+                   f"unset LIBDUST_FENCE; sh -c 'exec 3> {box.path('data/a.db')}; echo open >&2; exec sleep 100'")
+    said(run, "open")
+    signal_all(tree(run.pid), signal.SIGSTOP)
+    signal_all(tree(run.pid))
+    staged, = Path(box.path("data/.member-dust/writes")).glob("*.db")
+    tool.sql(box.path("data/a.db"), "INSERT INTO t VALUES('b')")
+    wait_until("it counts as left over", lambda: time.time() - staged.stat().st_ctime > 7)
+    text = alone(box, [], shell("show data/a.db"), code=None)
     assert text.startswith("a,b\n") and "a transaction has committed since" in text, text
+
+
+@WAYS
+def test_a_put_back_wins_over_a_commit_while_it_is_written(box, way):
+    script = "put data/a.db a; put kept k; exec 3> data/a.db; cat kept >&3; put data/a.db b; exec 3>&-; show data/a.db"
+    assert alone(box, way, shell(script)) == "k\n"
+
+
+@pytest.mark.parametrize("level", ["local", "linearizable"])
+def test_a_view_follows_a_rename_there_and_back(box, level):
+    three = Three(box, PATTERN)
+    program = through_view(box, None, "--db", box.path("m1/" + PATTERN), "--consistency", level)
+    program.open(box.path("m1/data/a.db"))
+    program.script("CREATE TABLE t(x); INSERT INTO t VALUES('a')")
+    program.close()
+    assert rows(box.path("m0/data/a.db")) == "a"
+    three.run([], "mv data/a.db data/b.db; mv data/b.db data/a.db; put data/a.db b")
+    assert rows(box.path("m1/data/a.db")) == "a,b"
+    program.open(box.path("m1/data/a.db"), timeout=2)
+    assert program.one("SELECT count(*) FROM t") == 2
 
 
 @WAYS
@@ -298,7 +336,7 @@ def test_the_host_settles_a_file_that_was_closed_by_an_exit(box):
     script = f"""{PRELUDE} cd {box.dir}; put data/a.db a; put kept b
         py 'os.write(os.open("data/a.db", os.O_WRONLY | os.O_TRUNC), open("kept", "rb").read())'
         echo written >&2; exec cat"""
-    run = dust_run(box, "--db", box.path(PATTERN), "--bind", address(), "--", "sh", "-ec", script)
+    run = dust_run(box, "--db", box.path(PATTERN), "--bind", address(), "--", "sh", "-ec", script, env=ENV)
     said(run, "written")
     wait_until("the new content is there", lambda: rows(box.path("data/a.db")) == "b")
 

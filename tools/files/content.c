@@ -64,7 +64,12 @@ static int copy_pages(struct dfile *f, const char *path, int fd)
         errno = ENOSPC; /* for a short write */
         if (member_api->read(f, piece, n, at, &e) != DUST_OK) {
             error = cluster_complain("copy", path, &e);
-        } else if (pwrite(fd, piece, n, (off_t)at) != (ssize_t)n) {
+            break;
+        }
+        if (at == 0 && header_is_placeholder(piece)) { /* only a member's file may have that counter */
+            header_advance(piece);
+        }
+        if (pwrite(fd, piece, n, (off_t)at) != (ssize_t)n) {
             error = system_error("write a copy of", path);
         }
     }

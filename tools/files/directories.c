@@ -4,7 +4,8 @@
  *   they cease to be       Each is copied and dropped. Then the directory is renamed, and the copies get the names.
  *   files become ones      They are imported after the directory has moved.
  *
- * The first two together are refused with EXDEV, after which `mv` copies and deletes. */
+ * The first two together are refused with EXDEV, after which `mv` copies and deletes. The directory of the member itself stays where
+ * it is, so its entries move one by one. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -275,10 +276,57 @@ static int make_room(const struct move *m)
     return files_rmdir(m->rules, m->to) != FILES_PASS || rmdir(m->to) == 0 ? 0 : errno;
 }
 
+static bool is_members_folder(const struct file_rules *rules, const char *dir)
+{
+    char folder[PATH_SIZE];
+
+    return rules->member != NULL && strcmp(names_directory_of(rules->member, folder), dir) == 0;
+}
+
+static enum tree_step move_entry(void *ctx, const char *path, enum tree_kind kind)
+{
+    char name[REAL_PATH_SIZE];
+    struct move *m = ctx;
+
+    if (kind == TREE_UNREADABLE) {
+        m->error = errno;
+    } else if (!names_is_hidden(m->rules->patterns, path) && lstat(path, &(struct stat){0}) == 0) {
+        m->error = files_rename(m->rules, path, moved(m, path, "", name), 0);
+        m->error = m->error != FILES_PASS ? m->error : rename(path, name) == 0 ? 0 : errno;
+    }
+    return m->error != 0 ? TREE_STOP : TREE_NEXT;
+}
+
+static int move_entries(struct move *m)
+{
+    struct stat st;
+    int error = holds(m->from, m->to) ? EINVAL : cluster_confirm(m->rules, m->rules->member);
+
+    if (error != 0 || !names_share_device(m->from, m->to)) {
+        return error != 0 ? error : EXDEV;
+    }
+    if (lstat(m->from, &st) != 0 || (mkdir(m->to, st.st_mode & 07777) != 0 && errno != EEXIST)) {
+        return errno;
+    }
+    if (!names_looks_empty(m->rules->patterns, m->to)) {
+        return ENOTEMPTY;
+    }
+    ownership_give(m->from, m->to);
+    unlink(DATA_FILE(m->rules->member, DATA_FOLDER_DELETED));
+    if (tree_walk(m->from, 1, move_entry, m)) {
+        return m->error;
+    }
+    error = files_rmdir(m->rules, m->from);
+    return error != FILES_PASS ? error : rmdir(m->from) == 0 ? 0 : errno;
+}
+
 int files_rename_directory(const struct file_rules *rules, const char *from, const char *to)
 {
     struct move m = {.rules = rules, .from = from, .to = to};
 
+    if (is_members_folder(rules, from) || is_members_folder(rules, to)) {
+        return move_entries(&m);
+    }
     tree_walk(from, ANY_DEPTH, count_database, &m);
     m.error = m.error == 0 ? cluster_confirm(rules, m.first[0] != '\0' ? m.first : to) : m.error;
     m.error = m.error == 0 ? make_room(&m) : m.error;

@@ -39,18 +39,6 @@ static bool is_deleted(int dirfd, const char *path)
            names_is_deleted(file);
 }
 
-/* It exists again once something is in it. */
-static bool is_folder_deleted(void)
-{
-    const char *note = DATA_FILE(program.member, DATA_FOLDER_DELETED);
-    char dir[PATH_SIZE];
-
-    if (access(note, F_OK) != 0) {
-        return false;
-    }
-    return names_looks_empty(program.patterns, names_directory_of(program.member, dir)) || unlink(note) != 0;
-}
-
 /* Takes the result of a call, and returns the one for the program. An empty path stands for the descriptor. */
 static int describe(int result, int dirfd, const char *path, struct stat *st, void *caller)
 {
@@ -66,7 +54,7 @@ static int describe(int result, int dirfd, const char *path, struct stat *st, vo
     if (is_descriptor) {
         opened_describe(dirfd, st);
     } else if (S_ISDIR(st->st_mode)) {
-        is_gone = is_folder_deleted();
+        is_gone = program_is_folder_deleted();
     } else {
         if (program_has_pending()) {
             (void)program_settle(NULL);
@@ -183,7 +171,7 @@ static int create_folder_again(int result, int dirfd, const char *path, void *ca
     if (result == 0 || saved != EEXIST || !program_enter(caller)) {
         return result;
     }
-    if (fstatat(dirfd, path, &st, 0) == 0 && program_is_members_folder(&st) && is_folder_deleted()) {
+    if (fstatat(dirfd, path, &st, 0) == 0 && program_is_members_folder(&st) && program_is_folder_deleted()) {
         result = unlink(DATA_FILE(program.member, DATA_FOLDER_DELETED));
     }
     return program_leave(result, saved);

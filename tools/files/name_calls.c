@@ -28,12 +28,13 @@ static bool is_being_written(const char *path)
 static bool remove_file(int dirfd, const char *path, void *caller, int *result)
 {
     int saved = errno, error = FILES_PASS;
+    bool is_known = program_knows_name(path);
     char file[PATH_SIZE];
 
     if (path == NULL || !program_enter(caller)) {
         return false;
     }
-    if (!program_resolve(dirfd, path, false, file)) {
+    if (!(is_known || program_may_be_dusts(dirfd, path)) || !program_resolve(dirfd, path, false, file)) {
         error = FILES_PASS;
     } else if (names_is_internal(file)) {
         error = 0;
@@ -54,11 +55,11 @@ static bool remove_directory(int dirfd, const char *path, void *caller, int *res
     if (path == NULL || !program_enter(caller)) {
         return false;
     }
-    if (program_resolve(dirfd, path, false, dir)) {
-        error = names_is_internal(dir) || rmdir(dir) == 0 ? 0 : FILES_PASS;
-        if (error != 0 && errno == ENOTEMPTY && names_looks_empty(program.patterns, dir)) {
-            error = helper_ask(HELPER_RMDIR, dir, NULL, 0).error;
-        }
+    if (program_may_be_dusts(dirfd, path) && program_resolve(dirfd, path, false, dir) && names_is_internal(dir)) {
+        error = 0;
+    } else if ((error = unlinkat(dirfd, path, AT_REMOVEDIR) == 0 ? 0 : errno) == ENOTEMPTY &&
+               program_resolve(dirfd, path, false, dir) && names_looks_empty(program.patterns, dir)) {
+        error = helper_ask(HELPER_RMDIR, dir, NULL, 0).error;
     }
     return conclude(error, saved, result);
 }
@@ -107,15 +108,25 @@ struct two_names {
     const char *to;
 };
 
+static bool may_matter(struct two_names n)
+{
+    struct stat st;
+
+    return (fstatat(n.from_dirfd, n.from, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISDIR(st.st_mode)) ||
+           program_may_be_dusts(n.from_dirfd, n.from) || program_may_be_dusts(n.to_dirfd, n.to);
+}
+
 static bool give_name(enum helper_operation operation, struct two_names n, unsigned flags, void *caller, int *result)
 {
     int saved = errno, error = FILES_PASS;
+    bool is_known = program_knows_name(n.from) || program_knows_name(n.to) || (operation == HELPER_LINK && flags != 0);
     char from[PATH_SIZE], to[PATH_SIZE];
 
     if (n.from == NULL || n.to == NULL || !program_enter(caller)) {
         return false;
     }
-    if (program_resolve(n.from_dirfd, n.from, operation == HELPER_LINK && flags != 0, from) &&
+    if ((is_known || may_matter(n)) &&
+        program_resolve(n.from_dirfd, n.from, operation == HELPER_LINK && flags != 0, from) &&
         program_resolve(n.to_dirfd, n.to, false, to) &&
         (names_rename_matters(program.patterns, from, to) || is_being_written(from) || is_being_written(to))) {
         error = helper_ask(operation, from, to, flags).error;

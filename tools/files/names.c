@@ -16,7 +16,6 @@
 #include "vfs/util/tree.h"
 
 #define SQLITE_MAGIC "SQLite format 3"
-#define PAGE_BYTES_MAX 65536
 
 static size_t without_suffix(const char *text, const char *suffix)
 {
@@ -54,16 +53,8 @@ bool names_is_member(const char *path)
 
 bool names_is_deleted(const char *path)
 {
-    struct head_facts facts;
-    struct stat st;
-
-    if (strlen(path) > DATABASE_PATH_MAX || access(DATA_FILE(path, DATA_DELETED), F_OK) != 0) {
-        return false;
-    }
-    if (head_facts_read(AT_FDCWD, path, &facts)) {
-        return facts.n_pages <= 1;
-    }
-    return stat(path, &st) == 0 && st.st_size <= st.st_blksize && st.st_size <= PAGE_BYTES_MAX;
+    return strlen(path) <= DATABASE_PATH_MAX && access(DATA_FILE(path, DATA_DELETED), F_OK) == 0 &&
+           head_facts_is_blank(path);
 }
 
 bool names_is_database(const char *path)
@@ -181,6 +172,17 @@ bool names_looks_empty(const char *patterns, const char *dir)
 bool names_has_only_hidden(const char *patterns, const char *dir)
 {
     return count_hidden(patterns, dir) > 0;
+}
+
+bool names_is_deleted_folder(const char *patterns, const char *member, const char *dir)
+{
+    size_t n = strlen(dir);
+
+    if (member == NULL || strncmp(member, dir, n) != 0 || member + n + 1 != patterns_file_name(member) ||
+        access(DATA_FILE(member, DATA_FOLDER_DELETED), F_OK) != 0) {
+        return false;
+    }
+    return names_looks_empty(patterns, dir) || unlink(DATA_FILE(member, DATA_FOLDER_DELETED)) != 0;
 }
 
 bool names_is_plain_database(const char *path)

@@ -42,6 +42,9 @@ bool names_looks_empty(const char *patterns, const char *dir);
 /* The same, if there is at least one. */
 bool names_has_only_hidden(const char *patterns, const char *dir);
 
+/* Is it the directory of this first database, which the program has removed? It exists again once something is in it. */
+bool names_is_deleted_folder(const char *patterns, const char *member, const char *dir);
+
 /* Is it a regular file, not a member's, that begins as a SQLite database does? This opens and closes it. */
 bool names_is_plain_database(const char *path);
 

@@ -24,9 +24,11 @@
 
 /* ---- opening ---- */
 
-static bool is_looked_at(const char *path, int flags, void *caller)
+static bool is_looked_at(int dirfd, const char *path, int flags, void *caller)
 {
-    return (flags & (O_PATH | O_DIRECTORY)) == 0 && program_knows_name(path) && program_enter(caller);
+    return (flags & (O_PATH | O_DIRECTORY)) == 0 &&
+           (program_knows_name(path) || ((flags & (O_NOFOLLOW | O_EXCL)) == 0 && program_is_link(dirfd, path))) &&
+           program_enter(caller);
 }
 
 static int fail(int fd, int error)
@@ -113,6 +115,21 @@ static bool open_database(int dirfd, const char *path, int flags, int mode, bool
     return is_done;
 }
 
+/* `mv` and `cp` open their target to learn whether it is a directory. */
+static int hide_folder(int fd, const char *path, int flags, void *caller)
+{
+    int saved = errno;
+    struct stat st;
+
+    if (fd < 0 || (flags & O_DIRECTORY) == 0 || !program_may_be_folder(path) || !program_enter(caller)) {
+        return fd;
+    }
+    if (fstat(fd, &st) == 0 && program_is_members_folder(&st) && program_is_folder_deleted()) {
+        return program_leave(fail(fd, ENOENT), ENOENT);
+    }
+    return program_leave(fd, saved);
+}
+
 /* The mode is passed on as the register that it came in. watch.c takes the caller from the one after it. */
 #define OPEN(name)                                                                                                     \
     INTERPOSE(int, name, (const char *path, int flags, int mode, void *caller))                                        \
@@ -120,25 +137,25 @@ static bool open_database(int dirfd, const char *path, int flags, int mode, bool
         int fd;                                                                                                        \
                                                                                                                        \
         caller = CALLER;                                                                                               \
-        return is_looked_at(path, flags, caller) && open_database(AT_FDCWD, path, flags, mode, false, &fd)             \
+        return is_looked_at(AT_FDCWD, path, flags, caller) && open_database(AT_FDCWD, path, flags, mode, false, &fd)   \
                    ? fd                                                                                                \
-                   : next_##name()(path, flags, mode, caller);                                                         \
+                   : hide_folder(next_##name()(path, flags, mode, caller), path, flags, caller);                       \
     }
 #define OPEN_AT(name)                                                                                                  \
     INTERPOSE(int, name, (int dirfd, const char *path, int flags, int mode))                                           \
     {                                                                                                                  \
         int fd;                                                                                                        \
                                                                                                                        \
-        return is_looked_at(path, flags, CALLER) && open_database(dirfd, path, flags, mode, false, &fd)                \
+        return is_looked_at(dirfd, path, flags, CALLER) && open_database(dirfd, path, flags, mode, false, &fd)         \
                    ? fd                                                                                                \
-                   : next_##name()(dirfd, path, flags, mode);                                                          \
+                   : hide_folder(next_##name()(dirfd, path, flags, mode), path, flags, CALLER);                        \
     }
 #define CREATE(name)                                                                                                   \
     INTERPOSE(int, name, (const char *path, int mode))                                                                 \
     {                                                                                                                  \
         int flags = O_WRONLY | O_CREAT | O_TRUNC, fd;                                                                  \
                                                                                                                        \
-        return is_looked_at(path, flags, CALLER) && open_database(AT_FDCWD, path, flags, mode, false, &fd)             \
+        return is_looked_at(AT_FDCWD, path, flags, CALLER) && open_database(AT_FDCWD, path, flags, mode, false, &fd)   \
                    ? fd                                                                                                \
                    : next_##name()(path, mode);                                                                        \
     }
@@ -163,7 +180,7 @@ static bool open_stream(const char *path, const char *mode, void *caller, FILE *
 {
     int flags = mode != NULL && mode[0] != '\0' ? flags_of(mode) : O_PATH, fd;
 
-    if (!is_looked_at(path, flags, caller) || !open_database(AT_FDCWD, path, flags, 0666, true, &fd)) {
+    if (!is_looked_at(AT_FDCWD, path, flags, caller) || !open_database(AT_FDCWD, path, flags, 0666, true, &fd)) {
         return false;
     }
     *stream = fd >= 0 ? fdopen(fd, pending_is_due(flags) ? mode : "r") : NULL;

@@ -13,7 +13,7 @@
 #include "vfs/store/head_facts.h"
 
 #define ENTRIES 64
-#define LARGE_BYTES ((uint64_t)64 << 20)
+#define LARGE_BYTES ((uint64_t)4 << 20)
 #define FIRST_BYTES 131072 /* the largest buffer with which a language's library looks at a header */
 
 enum state { FREE, CLAIMED, SNAPSHOT, REAL, WRITING };

@@ -259,12 +259,17 @@ static int rename_file(const struct file_rules *rules, const char *from, const c
                                                                                : rename_by_copy(rules, from, to);
 }
 
+static bool is_gone(const struct file_rules *rules, const char *path)
+{
+    return names_is_deleted(path) || names_is_deleted_folder(rules->patterns, rules->member, path);
+}
+
 /* What the kernel would refuse. */
-static int check_rename(const char *from, const char *to, unsigned flags)
+static int check_rename(const struct file_rules *rules, const char *from, const char *to, unsigned flags)
 {
     struct stat source, target;
-    bool has_target = lstat(to, &target) == 0 && !names_is_deleted(to);
-    int error = lstat(from, &source) != 0 || names_is_deleted(from) ? ENOENT : check_directory(from);
+    bool has_target = lstat(to, &target) == 0 && !is_gone(rules, to);
+    int error = lstat(from, &source) != 0 || is_gone(rules, from) ? ENOENT : check_directory(from);
 
     error = error == 0 ? check_directory(to) : error;
     if (error != 0 || (flags & ~(unsigned)RENAME_NOREPLACE) != 0 || !has_target) {
@@ -291,7 +296,7 @@ int files_rename(const struct file_rules *rules, const char *from, const char *t
         complain(EXIT_OK, "cannot rename %s to %s, because dust is using that. Stop the member first", from, to);
         return EBUSY;
     }
-    error = check_rename(from, to, flags);
+    error = check_rename(rules, from, to, flags);
     if (error != 0 || strcmp(from, to) == 0) {
         return error;
     }

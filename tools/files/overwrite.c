@@ -2,8 +2,10 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "tools/common/complain.h"
@@ -16,6 +18,8 @@
 #include "vfs/format/mark.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
+
+#define LEFT_OVER_S 5
 
 /* Returns the locked directory of the notes, or -1. */
 static int lock_notes(const char *first, bool may_create)
@@ -159,6 +163,14 @@ static bool is_untouched(const char *staged)
     return is_blank;
 }
 
+/* Nobody waits for it any more, so it must not undo what was committed meanwhile. */
+static bool is_left_over(const char *staged)
+{
+    struct stat st;
+
+    return lstat(staged, &st) != 0 || llabs((long long)(time(NULL) - st.st_ctime)) > LEFT_OVER_S;
+}
+
 static bool is_closed_by_asker(const struct settling *s, const char *file)
 {
     return s->closed != NULL && strcmp(s->closed, file) == 0;
@@ -168,13 +180,15 @@ static bool is_closed_by_asker(const struct settling *s, const char *file)
 static bool settle_staged(struct settling *s, const struct pending *p, const char *staged)
 {
     bool is_asked = is_closed_by_asker(s, staged) || is_closed_by_asker(s, p->path);
+    bool is_late = placeholder_exists(p->path) || (!is_asked && is_left_over(staged));
     int error = 0;
 
     if (pending_is_held(staged)) {
         return false;
     }
     if (!is_untouched(staged)) {
-        error = names_is_member(p->path) ? content_replace(&s->rules, p->path, staged, &p->counter) : ENOENT;
+        error = names_is_member(p->path) ? content_replace(&s->rules, p->path, staged, is_late ? &p->counter : NULL)
+                                         : ENOENT;
     }
     if (is_asked || (s->closed == NULL && error == CLUSTER_UNAVAILABLE)) {
         s->error = error;

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/identity/database_name.h"
 #include "tools/common/local_files.h"
 #include "tools/files/helper.h"
 #include "tools/files/names.h"
@@ -121,6 +122,39 @@ bool program_is_members_folder(const struct stat *st)
 {
     return S_ISDIR(st->st_mode) && program.member != NULL && st->st_ino == program.folder &&
            st->st_dev == program.device;
+}
+
+bool program_is_folder_deleted(void)
+{
+    char dir[PATH_SIZE];
+
+    return names_is_deleted_folder(program.patterns, program.member, names_directory_of(program.member, dir));
+}
+
+bool program_may_be_folder(const char *path)
+{
+    const char *end = program.member != NULL && path != NULL ? patterns_file_name(program.member) - 1 : NULL;
+    const char *name = end != NULL ? memrchr(program.member, '/', (size_t)(end - program.member)) : NULL;
+
+    return name != NULL && memmem(path, strlen(path), name + 1, (size_t)(end - name - 1)) != NULL;
+}
+
+bool program_is_link(int dirfd, const char *path)
+{
+    int saved = errno;
+    bool is_link = program.command != NULL && path != NULL && !is_inside && readlinkat(dirfd, path, &(char){0}, 1) > 0;
+
+    errno = saved;
+    return is_link;
+}
+
+bool program_may_be_dusts(int dirfd, const char *path)
+{
+    char dir[PATH_SIZE];
+
+    return program.patterns == NULL || strstr(path, DATA_SUFFIX) != NULL || is_directory_member(path) ||
+           (strlen(path) <= DATABASE_PATH_MAX && faccessat(dirfd, DATA_DIR(path), F_OK, 0) == 0) ||
+           (dirfd != AT_FDCWD && program_path_of(dirfd, dir) && strstr(dir, DATA_SUFFIX) != NULL);
 }
 
 static bool is_dust_or_sqlite(void *caller)

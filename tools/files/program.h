@@ -26,7 +26,16 @@ extern struct program_facts program;
 /* A cheap test: may this be the path of a database, or of its journal? */
 bool program_knows_name(const char *path);
 
+/* Another, for a name that is not known: may it be a member's all the same, or one of dust's own? */
+bool program_may_be_dusts(int dirfd, const char *path);
+
+/* A symbolic link can have any name. */
+bool program_is_link(int dirfd, const char *path);
+
+/* The member's directory: a cheap test of a path, the exact one, and whether the program has removed it. */
+bool program_may_be_folder(const char *path);
 bool program_is_members_folder(const struct stat *st);
+bool program_is_folder_deleted(void);
 
 /* Begins to look at a call that returns to `caller`. False if it comes from dust or from SQLite, or while another is looked at. */
 bool program_enter(void *caller);

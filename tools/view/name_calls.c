@@ -68,10 +68,18 @@ static bool may_change(const struct caller *c, const char *path)
     return caller_may_change_directory(c, path) && (lstat(path, &st) != 0 || caller_may_write(c, path, false));
 }
 
+/* Most files are told by their name alone. */
+static bool is_surely_other(
+    struct shown_list *list, const struct caller *c, struct given_path path, char text[PATH_MAX])
+{
+    return list->settings.rules.patterns != NULL && path.dirfd == AT_FDCWD && caller_read_text(c, path.address, text) &&
+           !path_has_known_name(list, text) && !is_directory_member(text) && strstr(text, DATA_SUFFIX) == NULL;
+}
+
 int64_t name_call_unlink(struct shown_list *list, const struct caller *c, struct given_path path)
 {
     char text[PATH_MAX];
-    int64_t answer = read_path(list, c, path, text);
+    int64_t answer = is_surely_other(list, c, path, text) ? ANSWER_PASS : read_path(list, c, path, text);
 
     if (answer != 0) {
         return answer;

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -38,8 +39,7 @@ static enum view_file split_suffix(char *path)
     return VIEW_DATABASE;
 }
 
-/* A cheap test, before the path is resolved: may it be one of a database's files? */
-static bool has_known_name(struct shown_list *list, const char *path)
+bool path_has_known_name(struct shown_list *list, const char *path)
 {
     char name[NAME_MAX + 1];
 
@@ -58,7 +58,7 @@ int64_t path_resolve_for(struct shown_list *list, const struct caller *c, int di
         return 0;
     }
     error = errno;
-    if (!has_known_name(list, path)) {
+    if (!path_has_known_name(list, path)) {
         return ANSWER_PASS;
     }
     if (error == EXDEV && shown_is_new_warning(list, path)) {
@@ -287,6 +287,20 @@ static int64_t open_unknown(struct shown_list *list, const struct caller *c, int
     return -EACCES;
 }
 
+/* Makes the path that of a member's database, if it is a symbolic link to one. */
+static bool follows_link(const struct caller *c, int dirfd, char path[PATH_MAX], bool is_resolved)
+{
+    char real[PATH_MAX];
+    struct stat st;
+
+    if (!(is_resolved || caller_resolve(c, dirfd, path)) || lstat(path, &st) != 0 || !S_ISLNK(st.st_mode) ||
+        realpath(path, real) == NULL || !names_is_member(real)) {
+        return false;
+    }
+    memcpy(path, real, strlen(real) + 1);
+    return true;
+}
+
 int64_t path_call_open(
     struct shown_list *list, const struct caller *c, int dirfd, uint64_t path, int flags, mode_t mode)
 {
@@ -302,7 +316,10 @@ int64_t path_call_open(
         note_if_local(list, c, dirfd, text);
     }
     is_sqlites = (flags & (SQLITE_FLAGS | NOT_SQLITE_FLAGS)) == SQLITE_FLAGS && text[0] == '/';
-    answer = is_sqlites || has_known_name(list, text) ? path_resolve_for(list, c, dirfd, text) : ANSWER_PASS;
+    answer = is_sqlites || path_has_known_name(list, text) ? path_resolve_for(list, c, dirfd, text) : ANSWER_PASS;
+    if ((flags & (O_TRUNC | O_NOFOLLOW)) == O_TRUNC && !c->is_32_bit && follows_link(c, dirfd, text, answer == 0)) {
+        answer = 0;
+    }
     if (answer != 0) {
         return answer;
     }

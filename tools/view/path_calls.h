@@ -21,6 +21,9 @@ int64_t path_call_open(
 
 /* ---- for name_calls.c ---- */
 
+/* A cheap test, before the path is resolved: may it be one of a database's files? */
+bool path_has_known_name(struct shown_list *list, const char *path);
+
 /* As caller_resolve. Returns 0, or the answer to the call if the path cannot be resolved. */
 int64_t path_resolve_for(struct shown_list *list, const struct caller *c, int dirfd, char path[PATH_MAX]);
 

@@ -235,7 +235,7 @@ bool view_is_cut_off(struct view *v)
     bool is_cut_off;
 
     pthread_mutex_lock(&v->mutex);
-    is_cut_off = v->is_cut_off;
+    is_cut_off = v->is_cut_off || member_api->has_left(v->shown);
     view_unlock(v);
     return is_cut_off;
 }

@@ -5,6 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "vfs/format/mark.h"
 #include "vfs/store/store_impl.h"
 #include "vfs/util/data_dir.h"
 
@@ -48,6 +49,21 @@ bool head_facts_read(int dirfd, const char *path, struct head_facts *out)
             .is_in_file = told->agreed.seq == told->base.seq};
     }
     return is_read;
+}
+
+bool head_facts_is_blank(const char *path)
+{
+    int fd = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    uint8_t header[HEADER_SIZE];
+    struct head_facts facts;
+    bool is_read = fd >= 0 && pread(fd, header, sizeof header, 0) == sizeof header;
+
+    if (fd >= 0) {
+        syscall(SYS_close, fd);
+    }
+    return is_read && header_n_pages(header) == 1 &&
+           (!head_facts_read(AT_FDCWD, path, &facts) || facts.n_pages == 1 ||
+               (uint64_t)facts.n_pages * facts.page_size == header_page_size(header));
 }
 
 void head_facts_adjust(int dirfd, const char *path, struct stat *st)

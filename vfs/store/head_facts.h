@@ -18,6 +18,9 @@ struct head_facts {
 /* False: the database has no page store, because it is asleep or its member has stopped. Its file is complete then. */
 bool head_facts_read(int dirfd, const char *path, struct head_facts *out);
 
+/* Has the database only its first page? This opens and closes its file. */
+bool head_facts_is_blank(const char *path);
+
 /* Gives the result of stat() the newest version's size, and the present time if the file lacks that version. */
 void head_facts_adjust(int dirfd, const char *path, struct stat *st);
 
