@@ -73,6 +73,7 @@ dustraft_sources = files(
   'replication/applier.c',
   'replication/archivers.c',
   'replication/catalog.c',
+  'replication/catalog_wait.c',
   'replication/checkpointer.c',
   'replication/early_commit.c',
   'replication/feed.c',

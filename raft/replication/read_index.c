@@ -42,6 +42,7 @@
 
 #include "raft/core/rpc.h"
 #include "raft/replication/applier.h"
+#include "raft/replication/catalog_wait.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/read_index_impl.h"
@@ -542,7 +543,8 @@ int read_index_catch_up_passing(struct replica *r, uint64_t grant, uint64_t *ind
         return rv;
     }
     now = clock_ms();
-    if (store_wait_applied(r->db->store, *index, now < until ? (uint32_t)(until - now) : 1) != DUST_OK) {
+    if (store_wait_applied(r->db->store, *index, now < until ? (uint32_t)(until - now) : 1) != DUST_OK ||
+        (r->id != 0 && catalog_wait_for(r->node, *index, until) != DUST_OK)) {
         return err_set(e, DUST_BUSY,
             "this member has not caught up with the cluster within %u ms. Try again, or use another member",
             timeout_ms);

@@ -163,6 +163,9 @@ class Comparison:
         if name == "spoil":
             self.plain_errors += not os.path.exists(self.plain.file(args["path"]))
             self.expect("an unsound file over a database", "refused", "refused" if "error" in found else "accepted")
+            for suffix in ("", "-journal") if self.may_fail else ():  # a killed program leaves these
+                with contextlib.suppress(FileNotFoundError):
+                    os.remove(member.file(args["by"] + suffix))
             return
         if "error" in found and self.may_fail and self.works_on_plain_files(name, args):
             self.has_failed = True
@@ -172,6 +175,8 @@ class Comparison:
         self.plain_errors += "error" in expected and name not in ("read", "delete")
         if name == "listing" and "result" in expected:
             expected["result"] = without_side_files(expected["result"])
+        if self.may_fail and found.get("error") == "the program has ended":  # the call would have changed nothing
+            return
         if "error" in found and "error" in expected and (self.may_fail or found["error"] == expected["error"]):
             return
         self.expect("the result of " + name, expected, found)

@@ -119,7 +119,8 @@ SCRIPTS = {
                                 {"a.db": "b"}),
     "restore the folder": ("put data/a.db a; cp -a data kept; put data/b.db b; rm -rf data; mv kept data; ls -A data",
                            {"a.db": "a"}),
-    "copy the folder back": ("put data/a.db a; cp -a data kept; rm -rf data; cp -a kept data; ls -A data", {"a.db": "a"}),
+    "copy the folder back": ("put data/a.db a; cp -a data kept; rm -rf data; cp -a kept data; ls -A data",
+                             {"a.db": "a"}),
     "the folder out and in": ("put data/a.db a; mv data kept; test ! -e data; put kept/a.db b; mv kept data",
                               {"a.db": "a,b"}),
     "through a link": ("put data/a.db a; ln -s data/a.db link; cp link kept; put data/a.db b; put kept c; cp kept link;"
@@ -143,7 +144,8 @@ def test_each_operation_has_its_effect_on_all_members(box, way):
 FIRST = {
     "delete": "put app.db a; rm app.db; ls; test ! -e app.db; sqlite3 'file:app.db?mode=rw' .schema || echo missing;"
               "put app.db b",
-    "large pages": "sqlite3 app.db 'PRAGMA page_size=8192; CREATE TABLE u(x)'; rm app.db; test ! -e app.db; put app.db b",
+    "large pages": "sqlite3 app.db 'PRAGMA page_size=8192; CREATE TABLE u(x)'; rm app.db; test ! -e app.db;"
+                   "put app.db b",
     "aside and in": "put app.db a; put new b; mv app.db old; mv new app.db; put old c; show old; rm old",
     "template": "put new b; cp new app.db",
     "template by redirection": "put new b; cat new > app.db",

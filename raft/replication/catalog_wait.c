@@ -1,0 +1,30 @@
+#include "raft/replication/catalog_wait.h"
+
+#include "raft/core/jobs.h"
+#include "raft/core/state.h"
+#include "raft/replication/catalog.h"
+#include "vfs/util/clock.h"
+
+/* arg[0]: the index. */
+static void wait_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    bool is_known = catalog_position(n) >= call->arg[0];
+
+    if (!is_known && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
+        call_park(n, call);
+    } else {
+        call_answer(call, is_known ? DUST_OK : DUST_BUSY, NULL, 0, NULL);
+    }
+}
+
+/* The first database tells it without the event loop, unless it lags itself. */
+int catalog_wait_for(struct node *n, uint64_t index, uint64_t until_ms)
+{
+    uint64_t now = clock_ms();
+
+    if (store_applied(n->db->store) >= index) {
+        return DUST_OK;
+    }
+    return jobs_call(n, wait_run, index, 0, now < until_ms ? (uint32_t)(until_ms - now) : 1, NULL, NULL);
+}
