@@ -31,6 +31,8 @@ static _Thread_local bool is_inside __attribute__((tls_model("initial-exec")));
 /* dladdr() takes microseconds. The lowest bit is its verdict. */
 static _Atomic uintptr_t callers[CALLERS];
 
+static bool endings[UCHAR_MAX + 1]; /* the last bytes that a name under the patterns can have */
+
 static bool begins_with(const char *text, const char *prefix)
 {
     return strncmp(text, prefix, strlen(prefix)) == 0;
@@ -64,6 +66,19 @@ static bool copy_environment(void)
     return program.environment != NULL;
 }
 
+/* Matching the patterns takes longer than many a system call. */
+static bool note_ending(void *unused, const char *pattern)
+{
+    unsigned char last = pattern[0] != '\0' ? (unsigned char)pattern[strlen(pattern) - 1] : 0;
+
+    (void)unused;
+    if (last == '*' || last == '?' || last == ']') {
+        memset(endings, true, sizeof endings);
+    }
+    endings[last] = true;
+    return false;
+}
+
 static bool is_one_of(const char *name, const char *const *names)
 {
     while (*names != NULL && strcmp(*names, name) != 0) {
@@ -87,6 +102,9 @@ __attribute__((constructor(FIRST_CONSTRUCTOR))) static void read_environment(voi
     }
     program.patterns = value_of("DUST_DB");
     program.changes_permissions = is_one_of(program_invocation_short_name, permission_tools);
+    if (program.patterns != NULL) {
+        patterns_visit(program.patterns, note_ending, NULL);
+    }
     program.has_view = &program_has_view != NULL;
     text = value_of(FENCING_VARIABLE);
     program.token = text != NULL ? strtoull(text, NULL, 10) : 0;
@@ -115,7 +133,7 @@ bool program_knows_name(const char *path)
     memcpy(name, file, n);
     name[n] = '\0';
     return (program.member != NULL && strcmp(name, patterns_file_name(program.member)) == 0) ||
-           (program.patterns != NULL && patterns_match_name(program.patterns, name));
+           (endings[(unsigned char)name[n - 1]] && patterns_match_name(program.patterns, name));
 }
 
 bool program_is_members_folder(const struct stat *st)
