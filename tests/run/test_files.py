@@ -459,3 +459,19 @@ def test_the_view_of_a_database_that_was_dropped_elsewhere_is_idle(box):
     before = ticks()
     program.py("import time; time.sleep(1)")
     assert ticks() - before < os.sysconf("SC_CLK_TCK") / 5
+
+
+@WAYS
+def test_a_look_at_the_header_of_a_large_database_copies_nothing(box, way):
+    """The sqlite3 shell takes one at each start."""
+    alone(box, way, shell("put data/a.db a; sqlite3 data/a.db 'CREATE TABLE u AS SELECT zeroblob(9000000)'"))
+    code = """if True:
+        import ctypes, os
+        libc, header = ctypes.CDLL(None), ctypes.create_string_buffer(100)
+        libc.fopen.restype = ctypes.c_void_p
+        stream = ctypes.c_void_p(libc.fopen(b"data/a.db", b"rb"))
+        libc.fread(header, 100, 1, stream)
+        with open("data/a.db", "rb") as file:
+            print(file.read(100) == header.raw, header.raw[18])
+            print([os.readlink(f"/proc/self/fd/{fd}")[-9:] for fd in (file.fileno(), libc.fileno(stream))])"""
+    assert alone(box, way, [PYTHON, "-c", code]) == "True 1\n['data/a.db', 'data/a.db']\n"

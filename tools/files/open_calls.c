@@ -68,7 +68,7 @@ static int open_to_write(const char *file, int flags, int mode)
     return fd;
 }
 
-static int open_to_read(const char *file, int flags, int mode, bool is_stream)
+static int open_to_read(const char *file, int flags, int mode)
 {
     int error = program_settle(file), fd;
 
@@ -76,7 +76,7 @@ static int open_to_read(const char *file, int flags, int mode, bool is_stream)
         error = (flags & O_CREAT) != 0 && unlink(DATA_FILE(file, DATA_DELETED)) == 0 ? 0 : ENOENT;
     }
     fd = error == 0 ? open(file, flags | NOT_SQLITES, mode) : fail(-1, error);
-    error = fd >= 0 && !placeholder_exists(file) ? opened_for_reading(fd, file, flags, is_stream) : 0;
+    error = fd >= 0 && !placeholder_exists(file) ? opened_for_reading(fd, file, flags) : 0;
     return error == 0 ? fd : fail(fd, error);
 }
 
@@ -96,7 +96,7 @@ static bool is_like_sqlites(const char *path, const char *file, int flags)
 }
 
 /* Returns false if the open is an ordinary one. */
-static bool open_database(int dirfd, const char *path, int flags, int mode, bool is_stream, int *fd)
+static bool open_database(int dirfd, const char *path, int flags, int mode, int *fd)
 {
     int saved = errno;
     char file[PATH_SIZE];
@@ -107,7 +107,7 @@ static bool open_database(int dirfd, const char *path, int flags, int mode, bool
         (names_is_member(file) || names_is_journal(file) || names_is_wanted(program.patterns, file))) {
         *fd = open_to_write(file, flags, mode);
     } else if (is_done && !pending_is_due(flags) && names_is_member(file)) {
-        *fd = open_to_read(file, flags, mode, is_stream);
+        *fd = open_to_read(file, flags, mode);
     } else {
         is_done = false;
     }
@@ -137,7 +137,7 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
         int fd;                                                                                                        \
                                                                                                                        \
         caller = CALLER;                                                                                               \
-        return is_looked_at(AT_FDCWD, path, flags, caller) && open_database(AT_FDCWD, path, flags, mode, false, &fd)   \
+        return is_looked_at(AT_FDCWD, path, flags, caller) && open_database(AT_FDCWD, path, flags, mode, &fd)          \
                    ? fd                                                                                                \
                    : hide_folder(next_##name()(path, flags, mode, caller), path, flags, caller);                       \
     }
@@ -146,7 +146,7 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
     {                                                                                                                  \
         int fd;                                                                                                        \
                                                                                                                        \
-        return is_looked_at(dirfd, path, flags, CALLER) && open_database(dirfd, path, flags, mode, false, &fd)         \
+        return is_looked_at(dirfd, path, flags, CALLER) && open_database(dirfd, path, flags, mode, &fd)                \
                    ? fd                                                                                                \
                    : hide_folder(next_##name()(dirfd, path, flags, mode), path, flags, CALLER);                        \
     }
@@ -155,7 +155,7 @@ static int hide_folder(int fd, const char *path, int flags, void *caller)
     {                                                                                                                  \
         int flags = O_WRONLY | O_CREAT | O_TRUNC, fd;                                                                  \
                                                                                                                        \
-        return is_looked_at(AT_FDCWD, path, flags, CALLER) && open_database(AT_FDCWD, path, flags, mode, false, &fd)   \
+        return is_looked_at(AT_FDCWD, path, flags, CALLER) && open_database(AT_FDCWD, path, flags, mode, &fd)          \
                    ? fd                                                                                                \
                    : next_##name()(path, mode);                                                                        \
     }
@@ -175,12 +175,11 @@ static int flags_of(const char *mode)
     return flags;
 }
 
-/* The C library reads a stream's descriptor itself. */
 static bool open_stream(const char *path, const char *mode, void *caller, FILE **stream)
 {
     int flags = mode != NULL && mode[0] != '\0' ? flags_of(mode) : O_PATH, fd;
 
-    if (!is_looked_at(AT_FDCWD, path, flags, caller) || !open_database(AT_FDCWD, path, flags, 0666, true, &fd)) {
+    if (!is_looked_at(AT_FDCWD, path, flags, caller) || !open_database(AT_FDCWD, path, flags, 0666, &fd)) {
         return false;
     }
     *stream = fd >= 0 ? fdopen(fd, pending_is_due(flags) ? mode : "r") : NULL;
@@ -289,10 +288,37 @@ INTERPOSE(int, ioctl, (int fd, unsigned long request, long argument))
                                                                                 : -1;
 }
 
-INTERPOSE(FILE *, fdopen, (int fd, const char *mode))
+/* The C library reads a stream's descriptor itself, and keeps a part in its buffer. So a snapshot is not renewed. */
+static bool may_read_stream(FILE *stream, size_t n, off_t *patch_at)
 {
-    return may_read(fd, -1, ALL_BYTES, NULL) ? next_fdopen()(fd, mode) : NULL;
+    int saved = errno;
+
+    return !program_enter(NULL) || !program_leave(opened_is_real(stream->_fileno), saved) ||
+           may_read(stream->_fileno, ftello(stream), n, patch_at);
 }
+
+/* NOLINTBEGIN(bugprone-macro-parentheses): the arguments are lists */
+#define READ_STREAM(name, parameters, arguments)                                                                       \
+    INTERPOSE(size_t, name, parameters)                                                                                \
+    {                                                                                                                  \
+        off_t at = -1;                                                                                                 \
+                                                                                                                       \
+        if (opened_bits == 0 || !opened_has(stream->_fileno)) {                                                        \
+            return next_##name() arguments;                                                                            \
+        }                                                                                                              \
+        if (!may_read_stream(stream, size * n, &at)) {                                                                 \
+            stream->_flags |= _IO_ERR_SEEN;                                                                            \
+            return 0;                                                                                                  \
+        }                                                                                                              \
+        n = next_##name() arguments;                                                                                   \
+        patch(stream->_fileno, out, (ssize_t)(size * n), at);                                                          \
+        return n;                                                                                                      \
+    }
+/* NOLINTEND(bugprone-macro-parentheses) */
+#undef fread_unlocked
+READ_STREAM(fread, (void *out, size_t size, size_t n, FILE *stream), (out, size, n, stream))
+READ_STREAM(fread_unlocked, (void *out, size_t size, size_t n, FILE *stream), (out, size, n, stream))
+READ_STREAM(__fread_chk, (void *out, size_t a, size_t size, size_t n, FILE *stream), (out, a, size, n, stream))
 
 INTERPOSE(int, flock, (int fd, int operation))
 {

@@ -57,10 +57,13 @@ static unsigned long long bit_of(int fd)
     return 1ULL << ((unsigned)fd % 64);
 }
 
-/* `state` is the one that the entry has had. */
+/* `state` is the one that the entry has had. The program may have closed the descriptor, and used its number again. */
 static void close_lock(struct entry *e, enum state state)
 {
-    if (state != FREE && e->lock_fd >= 0) {
+    struct stat st;
+
+    if (state != FREE && e->lock_fd >= 0 && fstat(e->lock_fd, &st) == 0 && st.st_ino == e->shown.st_ino &&
+        st.st_dev == e->shown.st_dev) {
         close(e->lock_fd);
     }
     e->lock_fd = -1;
@@ -159,7 +162,7 @@ static int take_snapshot(struct entry *e, off_t offset)
     return answer.error;
 }
 
-int opened_for_reading(int fd, const char *path, int flags, bool is_unseen)
+int opened_for_reading(int fd, const char *path, int flags)
 {
     struct entry *e = claim(fd);
     int error = 0;
@@ -171,7 +174,7 @@ int opened_for_reading(int fd, const char *path, int flags, bool is_unseen)
     e->may_write = (flags & O_ACCMODE) == O_RDWR;
     (void)fstat(fd, &e->shown);
     head_facts_adjust(AT_FDCWD, path, &e->shown);
-    if (is_unseen || (uint64_t)e->shown.st_size <= LARGE_BYTES) {
+    if ((uint64_t)e->shown.st_size <= LARGE_BYTES) {
         error = take_snapshot(e, 0);
         if (error == 0) {
             return 0;
@@ -308,6 +311,13 @@ void opened_for_writing(int fd)
     if (e != NULL) { /* otherwise it is settled as a file whose close was not seen */
         publish(e, WRITING);
     }
+}
+
+bool opened_is_real(int fd)
+{
+    const struct entry *e = find(fd);
+
+    return e != NULL && e->state == REAL;
 }
 
 bool opened_is_written(int fd)

@@ -31,11 +31,12 @@ static inline bool opened_has(int fd)
     return (atomic_load_explicit(&opened_bits, memory_order_relaxed) >> ((unsigned)fd % 64) & 1) != 0 && fd >= 0;
 }
 
-/* `fd` is the member's real file at `path`, and is replaced. With `is_unseen`, this library will not see its reads. */
-int opened_for_reading(int fd, const char *path, int flags, bool is_unseen);
+/* `fd` is the member's real file at `path`, and is replaced. */
+int opened_for_reading(int fd, const char *path, int flags);
 
 void opened_for_writing(int fd);
 bool opened_is_written(int fd);
+bool opened_is_real(int fd);
 
 /* Before n bytes are read at `offset`, or at the descriptor's own if that is -1. With `may_patch`, they go to a buffer that
  * opened_after_read gets; *patch_at is then their offset if they need that, and otherwise -1. */

@@ -28,7 +28,9 @@ extern const bool program_has_view __attribute__((weak, visibility("hidden")));
 
 static _Thread_local bool is_inside __attribute__((tls_model("initial-exec")));
 
-/* dladdr() takes microseconds. The lowest bit is its verdict. */
+enum origin { FROM_PROGRAM, FROM_DUST, FROM_WRAPPER, ORIGINS };
+
+/* dladdr() takes microseconds. An entry is an address times ORIGINS, plus its origin. */
 static _Atomic uintptr_t callers[CALLERS];
 
 static bool endings[UCHAR_MAX + 1]; /* the last bytes that a name under the patterns can have */
@@ -175,21 +177,45 @@ bool program_may_be_dusts(int dirfd, const char *path)
            (dirfd != AT_FDCWD && program_path_of(dirfd, dir) && strstr(dir, DATA_SUFFIX) != NULL);
 }
 
-static bool is_dust_or_sqlite(void *caller)
+/* Does this library come before ours, with functions of the same names? */
+static bool is_wrapper(const Dl_info *library)
 {
-    uintptr_t key = (uintptr_t)caller << 1;
-    _Atomic uintptr_t *known = &callers[(key >> 1 ^ key >> 8) % CALLERS];
-    uintptr_t entry = atomic_load_explicit(known, memory_order_relaxed);
+    static const char *const names[] = {"open", "stat", "unlink", "readdir", "fopen"};
     Dl_info info;
 
-    if ((entry & ~(uintptr_t)1) != key) {
-        const char *name =
-            dladdr(caller, &info) != 0 && info.dli_fname != NULL ? patterns_file_name(info.dli_fname) : "";
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (dladdr(dlsym(RTLD_DEFAULT, names[i]), &info) != 0 && info.dli_fbase == library->dli_fbase) {
+            return true;
+        }
+    }
+    return false;
+}
 
-        entry = key | (begins_with(name, "libdust") || begins_with(name, "libsqlite3."));
+static enum origin origin_of(void *caller)
+{
+    Dl_info info;
+    const char *name = dladdr(caller, &info) != 0 && info.dli_fname != NULL ? patterns_file_name(info.dli_fname) : NULL;
+
+    if (name == NULL) {
+        return FROM_PROGRAM;
+    }
+    return begins_with(name, "libdust") || begins_with(name, "libsqlite3.") ? FROM_DUST
+           : is_wrapper(&info)                                              ? FROM_WRAPPER
+                                                                            : FROM_PROGRAM;
+}
+
+/* Behind a wrapper, such as fakeroot or a sanitizer, dust's own calls look like the program's, and must not be changed. */
+static bool is_dust_or_sqlite(void *caller)
+{
+    uintptr_t key = (uintptr_t)caller * ORIGINS;
+    _Atomic uintptr_t *known = &callers[((uintptr_t)caller ^ (uintptr_t)caller >> 7) % CALLERS];
+    uintptr_t entry = atomic_load_explicit(known, memory_order_relaxed);
+
+    if (entry - entry % ORIGINS != key) {
+        entry = key + origin_of(caller);
         atomic_store_explicit(known, entry, memory_order_relaxed);
     }
-    return (entry & 1) != 0;
+    return entry - key == FROM_DUST || (entry - key == FROM_WRAPPER && program.has_dust);
 }
 
 bool program_enter(void *caller)

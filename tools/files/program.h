@@ -16,6 +16,7 @@ struct program_facts {
     char **environment;   /* for the helper */
     uint64_t token;
     bool has_view;            /* then the view sees the calls that change a file */
+    _Atomic bool has_dust;    /* libdust is loaded */
     bool changes_permissions; /* it is `chmod` or the like, which has to find dust's own files too */
     dev_t device;             /* of the member's directory */
     ino_t folder;

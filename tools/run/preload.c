@@ -90,6 +90,7 @@ static int register_once(void)
     pthread_mutex_lock(&mutex);
     if (!atomic_load(&registered)) {
         restore_variables();
+        program.has_dust = true;
         fn = fn != NULL ? fn : dust_register_fn();
         rc = fn != NULL ? fn() : SQLITE_CANTOPEN;
         if (rc == SQLITE_OK) {
