@@ -42,6 +42,7 @@ struct catalog {
     unsigned n_dropped, n_streams;
     raft_index index; /* of the last entry that it has seen */
     bool is_in_use;
+    _Atomic raft_index published; /* a recent position, for other threads */
 
     struct vid digest;     /* of the heads of the rows that are not dropped; all zeros if there is none */
     struct heads *digests; /* the recent ones; NULL while it is not in use */
@@ -170,6 +171,16 @@ raft_index catalog_position(const struct node *n)
     raft_index applied = fsm_stuck(n) == NULL && n->state != NODE_FAILED ? n->raft.last_applied : 0;
 
     return applied > n->catalog->index ? applied : n->catalog->index;
+}
+
+void catalog_publish(struct node *n)
+{
+    atomic_store_explicit(&n->catalog->published, catalog_position(n), memory_order_release);
+}
+
+raft_index catalog_published(const struct node *n)
+{
+    return n->catalog->published;
 }
 
 bool catalog_mix_heads(const struct node *n, raft_index index, struct vid *version)
@@ -552,6 +563,7 @@ int catalog_apply(struct node *n, raft_index index, const struct envelope *v, st
     if (!take_entry(n, index, v)) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
+    catalog_publish(n);
     row = is_transaction ? catalog_find(n, v->database) : NULL;
     if (row == NULL || (row->dropped_at != 0 && index > row->dropped_at)) {
         return DUST_OK;

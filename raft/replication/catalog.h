@@ -94,6 +94,10 @@ void catalog_installed(struct node *n, raft_index index, const struct descriptor
 /* The index up to which it knows the log. It can be ahead of what libraft has applied. */
 raft_index catalog_position(const struct node *n);
 
+/* Lets other threads know the position. They may call the second, whose result can be older. */
+void catalog_publish(struct node *n);
+raft_index catalog_published(const struct node *n);
+
 /* Combines the heads of all rows as of this index into *version. False: they are not known. */
 bool catalog_mix_heads(const struct node *n, raft_index index, struct vid *version);
 

@@ -11,6 +11,7 @@ static void wait_run(struct node *n, struct job *job)
     struct call *call = (struct call *)job;
     bool is_known = catalog_position(n) >= call->arg[0];
 
+    catalog_publish(n); /* it has not been, if the last entry is one of Raft's own */
     if (!is_known && !node_is_ending(n) && clock_ms() < call->deadline_ms) {
         call_park(n, call);
     } else {
@@ -18,12 +19,11 @@ static void wait_run(struct node *n, struct job *job)
     }
 }
 
-/* The first database tells it without the event loop, unless it lags itself. */
 int catalog_wait_for(struct node *n, uint64_t index, uint64_t until_ms)
 {
     uint64_t now = clock_ms();
 
-    if (store_applied(n->db->store) >= index) {
+    if (catalog_published(n) >= index) {
         return DUST_OK;
     }
     return jobs_call(n, wait_run, index, 0, now < until_ms ? (uint32_t)(until_ms - now) : 1, NULL, NULL);
