@@ -1,22 +1,37 @@
 /* interpose - how this folder's part of a preloaded library stands in for a function of the C library.
  *
- * The rest of the library may stand in for the same function. It then defines inner_NAME, which is called in place of the C
- * library's, and exports NAME only as a weak symbol. */
+ * The rest of the library may stand in for the same function. It then lists its own with INTERPOSE_INNER, which is called in place
+ * of the C library's. The linker collects that list, so it is complete before any constructor has run. */
 #ifndef DUST_TOOLS_FILES_INTERPOSE_H
 #define DUST_TOOLS_FILES_INTERPOSE_H
 
 #include <dlfcn.h>
 #include <errno.h>
 #include <stddef.h>
+#include <string.h>
 
 #define CALLER __builtin_return_address(0)
 
-static inline void *interpose_find(void *_Atomic *next, void *inner, const char *name)
+struct inner_function {
+    const char *name;
+    void *function;
+};
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+extern const struct inner_function __start_dust_inner[] __attribute__((visibility("hidden")));
+extern const struct inner_function __stop_dust_inner[] __attribute__((visibility("hidden")));
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+static inline void *interpose_find(void *_Atomic *next, const char *name)
 {
     if (*next == NULL) {
+        const struct inner_function *inner = __start_dust_inner;
         int saved = errno;
 
-        *next = inner != NULL ? inner : dlsym(RTLD_NEXT, name);
+        while (inner != __stop_dust_inner && strcmp(inner->name, name) != 0) {
+            inner++;
+        }
+        *next = inner != __stop_dust_inner ? inner->function : dlsym(RTLD_NEXT, name);
         errno = saved;
     }
     return *next;
@@ -26,12 +41,11 @@ static inline void *interpose_find(void *_Atomic *next, void *inner, const char 
  * the start, because dlsym() is not safe in a signal handler. */
 /* NOLINTBEGIN(bugprone-macro-parentheses,bugprone-reserved-identifier): the arguments are types, lists and the C library's names */
 #define INTERPOSE(type, name, parameters)                                                                              \
-    extern type inner_##name parameters __attribute__((weak, visibility("hidden")));                                   \
     static type(*next_##name(void)) parameters                                                                         \
     {                                                                                                                  \
         static void *_Atomic next;                                                                                     \
                                                                                                                        \
-        return (type(*) parameters)interpose_find(&next, (void *)inner_##name, #name);                                 \
+        return (type(*) parameters)interpose_find(&next, #name);                                                       \
     }                                                                                                                  \
     __attribute__((constructor)) static void find_##name(void)                                                         \
     {                                                                                                                  \
@@ -42,8 +56,12 @@ static inline void *interpose_find(void *_Atomic *next, void *inner, const char 
     __attribute__((visibility("default"))) type outer_##name parameters __asm__(#name);                                \
     type outer_##name parameters
 
-/* For the rest of the library, after its definition of inner_NAME. */
-#define INTERPOSE_INNER(type, name, parameters)                                                                        \
+/* For the rest of the library, after its definition of inner_NAME. The second also exports it, unless this folder has NAME. */
+#define INTERPOSE_INNER(name)                                                                                          \
+    __attribute__((used, section("dust_inner"))) static const struct inner_function listed_##name = {                  \
+        #name, (void *)inner_##name};
+#define INTERPOSE_EXPORT(type, name, parameters)                                                                       \
+    INTERPOSE_INNER(name)                                                                                              \
     __attribute__((weak, visibility("default"), alias("inner_" #name))) type weak_##name parameters __asm__(#name);
 /* NOLINTEND(bugprone-macro-parentheses,bugprone-reserved-identifier) */
 

@@ -32,6 +32,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "tools/files/interpose.h"
 #include "tools/run/monitor.h"
 #include "tools/run/writes.h"
 #include "vfs/util/data_dir.h"
@@ -277,6 +278,8 @@ static int open_and_watch(open_fn real, const char *path, int flags, int mode, v
 /* Called by tools/files/open_calls.c. */
 int inner_open(const char *path, int flags, int mode, void *caller);
 int inner_open64(const char *path, int flags, int mode, void *caller);
+INTERPOSE_INNER(open)
+INTERPOSE_INNER(open64)
 
 int inner_open(const char *path, int flags, int mode, void *caller)
 {

@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
+#include "tools/files/interpose.h"
 #include "tools/run/writes.h"
 
 #define STREAM writes_opened_stream(path, mode, result)
@@ -42,6 +43,7 @@ static void *resolve(void *_Atomic *next, const char *name)
 #define DEFINE_WITH(name, type, failure, parameters, arguments, then)                                                  \
     static void *_Atomic next_##name;                                                                                  \
     type inner_##name parameters;                                                                                      \
+    INTERPOSE_INNER(name)                                                                                              \
     type inner_##name parameters                                                                                       \
     {                                                                                                                  \
         type(*next) parameters = (type(*) parameters)resolve(&next_##name, #name);                                     \

@@ -35,6 +35,18 @@ static bool leads_to_database(const struct view *v, const struct caller *c, int 
            its.st_ino == own.st_ino;
 }
 
+/* With the spares. */
+static unsigned count_descriptors(const struct view *v, const struct caller *c, enum view_file file, unsigned most)
+{
+    unsigned n;
+
+    if (file != VIEW_DATABASE) {
+        return descriptors_count(v->filter, c, v->fds[file], file == VIEW_INDEX ? RANGE_INDEX : RANGE_LOG, most);
+    }
+    n = descriptors_count(v->filter, c, v->fds[file], RANGE_DATABASE, most);
+    return n < most ? n + descriptors_count(v->filter, c, v->fds[file], RANGE_PARTIAL, most - n) : n;
+}
+
 static void forget(struct spare **at)
 {
     struct spare *s = *at;
@@ -68,7 +80,7 @@ static unsigned count_in_use(struct view *v, const struct caller *c, pid_t proce
     for (const struct spare *s = v->spares; s != NULL; s = s->next) {
         n_spares += s->process == process;
     }
-    n = view_count_descriptors(v, c, VIEW_DATABASE, most + n_spares);
+    n = count_descriptors(v, c, VIEW_DATABASE, most + n_spares);
     return n > n_spares ? n - n_spares : 0;
 }
 
@@ -77,7 +89,7 @@ unsigned view_count_open(struct view *v, const struct caller *c, enum view_file 
     unsigned n;
 
     if (file != VIEW_DATABASE) {
-        return view_count_descriptors(v, c, file, most);
+        return count_descriptors(v, c, file, most);
     }
     pthread_mutex_lock(&v->spares_mutex);
     n = count_in_use(v, c, tidy(v, c, -1), most);
@@ -134,7 +146,7 @@ static bool has_been_read_through(const struct caller *c, int fd)
 }
 
 /* With confirmed reads the view holds the program's locks, so a close releases none. */
-int64_t view_close_descriptor(struct view *v, const struct caller *c)
+int64_t view_close_descriptor(struct view *v, const struct caller *c, bool *was_last)
 {
     int fd = (int)c->args[0];
     bool is_last, is_kept;
@@ -150,9 +162,7 @@ int64_t view_close_descriptor(struct view *v, const struct caller *c)
         add_spare(v, c, fd);
     }
     pthread_mutex_unlock(&v->spares_mutex);
-    if (is_last) {
-        view_note_last_close(v);
-    }
+    *was_last = is_last;
     return is_kept ? 0 : ANSWER_PASS;
 }
 

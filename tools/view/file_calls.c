@@ -90,6 +90,13 @@ static int64_t test_lock(struct shown_list *list, const struct caller *c, struct
     return error == 0 ? reply(list, c, c->args[2], &lock, sizeof lock) : -error;
 }
 
+static int64_t take_lock(const struct caller *c, struct target t, const struct flock *lock)
+{
+    int error = view_note_lock(t.shown->view, c, t.file, lock);
+
+    return error == 0 ? view_lock(t.shown->view, c, t.file, lock) : -error;
+}
+
 static int64_t on_lock(struct shown_list *list, const struct caller *c, bool is_test)
 {
     struct flock lock;
@@ -106,7 +113,7 @@ static int64_t on_lock(struct shown_list *list, const struct caller *c, bool is_
     if (t.shown == NULL) {
         return answer;
     }
-    answer = is_test ? test_lock(list, c, t, lock) : view_lock(t.shown->view, c, t.file, &lock);
+    answer = is_test ? test_lock(list, c, t, lock) : take_lock(c, t, &lock);
     shown_put(t.shown);
     return answer;
 }
@@ -214,6 +221,24 @@ static int64_t describe(struct shown_list *list, const struct caller *c, const s
     return reply(list, c, c->args[c->call == SYS_fstat ? 1 : 2], &st, sizeof st);
 }
 
+static int64_t on_truncate(const struct caller *c, struct target t)
+{
+    int error = view_truncate(t.shown->view, c, t.file, c->args[1]);
+
+    return -(error == 0 && t.file == VIEW_DATABASE ? view_note_truncation(t.shown->view) : error);
+}
+
+static int64_t on_close(const struct caller *c, struct target t)
+{
+    bool was_last = false;
+    int64_t answer = t.file == VIEW_DATABASE ? view_close_descriptor(t.shown->view, c, &was_last) : ANSWER_PASS;
+
+    if (was_last) {
+        view_note_last_close(t.shown->view);
+    }
+    return answer;
+}
+
 static int64_t on_data(struct shown_list *list, const struct caller *c, struct target t)
 {
     switch (c->call) {
@@ -227,11 +252,11 @@ static int64_t on_data(struct shown_list *list, const struct caller *c, struct t
     case SYS_fdatasync:
         return -view_sync(t.shown->view, c, t.file);
     case SYS_ftruncate:
-        return -view_truncate(t.shown->view, c, t.file, c->args[1]);
+        return on_truncate(c, t);
     case SYS_fallocate:
         return c->args[1] == 0 ? 0 : -EOPNOTSUPP; /* SQLite only allocates space */
     case SYS_close:
-        return t.file == VIEW_DATABASE ? view_close_descriptor(t.shown->view, c) : ANSWER_PASS;
+        return on_close(c, t);
     case SYS_mmap:
         return on_map(c, t.shown);
     case SYS_fstat:

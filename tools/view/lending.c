@@ -128,17 +128,6 @@ bool view_is_lent(const struct view *v)
     return byte_lock_conflicts(v->fds[VIEW_DATABASE], F_WRLCK, LOCK_BYTE_LENT, 1);
 }
 
-unsigned view_count_descriptors(const struct view *v, const struct caller *c, enum view_file file, unsigned most)
-{
-    unsigned n;
-
-    if (file != VIEW_DATABASE) {
-        return descriptors_count(v->filter, c, v->fds[file], range_of(v, file), most);
-    }
-    n = descriptors_count(v->filter, c, v->fds[file], RANGE_DATABASE, most);
-    return n < most ? n + descriptors_count(v->filter, c, v->fds[file], RANGE_PARTIAL, most - n) : n;
-}
-
 int64_t view_share(struct view *v, const struct caller *c, int which)
 {
     struct head_page page;

@@ -123,7 +123,7 @@ static long call_uninterrupted(void *function, bool is_brief, void *const argume
 #define DEFINE_WITH(name, type, failure, parameters, arguments, shortcut, repeats)                                     \
     static void *_Atomic next_##name;                                                                                  \
     type inner_##name parameters;                                                                                      \
-    INTERPOSE_INNER(type, name, parameters)                                                                            \
+    INTERPOSE_EXPORT(type, name, parameters)                                                                           \
     type inner_##name parameters                                                                                       \
     {                                                                                                                  \
         type(*next) parameters = (type(*) parameters)resolve(&next_##name, #name);                                     \
@@ -145,7 +145,7 @@ REPEATED(DEFINE_REPEATED)
 #define DEFINE_UNINTERRUPTED(name, is_brief)                                                                           \
     static void *_Atomic next_##name;                                                                                  \
     long inner_##name(void *a, void *b, void *c, void *d, void *e);                                                    \
-    INTERPOSE_INNER(long, name, (void *a, void *b, void *c, void *d, void *e))                                         \
+    INTERPOSE_EXPORT(long, name, (void *a, void *b, void *c, void *d, void *e))                                        \
     long inner_##name(void *a, void *b, void *c, void *d, void *e)                                                     \
     {                                                                                                                  \
         if (resolve(&next_##name, #name) == NULL) {                                                                    \

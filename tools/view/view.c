@@ -263,11 +263,8 @@ int view_prepare_lock(struct view *v, const struct caller *c, enum view_file fil
 
 int64_t view_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock)
 {
-    int error = view_note_lock(v, c, file, lock);
+    int error;
 
-    if (error != 0) {
-        return -error;
-    }
     if (v->confirmed != NULL) {
         return -confirmed_lock(v, c, file, lock);
     }
@@ -326,7 +323,7 @@ int view_truncate(struct view *v, const struct caller *c, enum view_file file, u
         error = rollback_mode_truncate(v, size);
     }
     view_unlock(v);
-    return error == 0 && file == VIEW_DATABASE ? view_note_truncation(v) : error;
+    return error;
 }
 
 int view_sync(struct view *v, const struct caller *c, enum view_file file)

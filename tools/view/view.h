@@ -100,9 +100,8 @@ int view_test_lock(struct view *v, const struct caller *c, enum view_file file, 
 /* A thread of the program is about to read in WAL mode: shows what the member has applied. */
 void view_catch_up(struct view *v, pid_t thread);
 
-/* Answers the caller's close of a descriptor of the database. If that is its last, the member's own file gets all commits,
- * because programs then look at it. */
-int64_t view_close_descriptor(struct view *v, const struct caller *c);
+/* Answers the caller's close of a descriptor of the database, and tells whether that was its last. */
+int64_t view_close_descriptor(struct view *v, const struct caller *c, bool *was_last);
 
 /* These take the place of the program's calls. Any of them may commit. */
 int view_write(
@@ -110,5 +109,17 @@ int view_write(
 int view_truncate(struct view *v, const struct caller *c, enum view_file file, uint64_t size);
 int view_sync(struct view *v, const struct caller *c, enum view_file file);
 int view_remove(struct view *v, const struct caller *c, enum view_file file);
+
+/* ---- member_checkpoint.c ---- */
+
+/* The program asks for this lock, which may be a checkpoint's. EAGAIN: the member's own file cannot be completed now, and
+ * SQLite is to report the checkpoint as busy. */
+int view_note_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
+
+/* The program has set the size of the database file. With locking_mode=EXCLUSIVE, only that shows a checkpoint. */
+int view_note_truncation(struct view *v);
+
+/* Before the last close of a process returns. */
+void view_note_last_close(struct view *v);
 
 #endif

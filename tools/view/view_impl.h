@@ -218,15 +218,6 @@ int rollback_mode_truncate(struct view *v, uint64_t size);
 /* The program has flushed the file, or has ended the journal. Commits its transaction, unless that was rolled back. */
 int rollback_mode_finish(struct view *v, const struct caller *c);
 
-/* ---- member_checkpoint.c ---- */
-
-/* The program asks for this lock, which may be a checkpoint's. EAGAIN: the member's own file cannot be completed now, and
- * SQLite is to report the checkpoint as busy. */
-int view_note_lock(struct view *v, const struct caller *c, enum view_file file, const struct flock *lock);
-
-/* The program has set the size of the database file. With locking_mode=EXCLUSIVE, only that shows a checkpoint. */
-int view_note_truncation(struct view *v);
-
 /* ---- view.c ---- */
 
 /* Settles and moves in either mode. Returns whether the newest version is shown. */
@@ -240,9 +231,5 @@ int view_prepare_lock(struct view *v, const struct caller *c, enum view_file fil
 /* A descriptor that the caller's process has closed and still has, with this access mode; or -1. */
 int view_take_spare(struct view *v, const struct caller *c, int mode);
 void view_forget_spares(struct view *v);
-
-/* For it, from lending.c: as view_count_open, but with the spares. And from member_checkpoint.c. */
-unsigned view_count_descriptors(const struct view *v, const struct caller *c, enum view_file file, unsigned most);
-void view_note_last_close(struct view *v);
 
 #endif

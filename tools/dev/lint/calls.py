@@ -2,7 +2,9 @@
 
 This finds what the include check cannot: a function or variable of a higher folder that is declared in a lower header,
 or in the caller itself. Calls through function pointers are the permitted way up, and leave no symbol.
+A call of the C library is not one of the preloaded library that stands in for that function.
 """
+import ctypes
 import json
 import os
 import re
@@ -38,8 +40,9 @@ def _objects(tree: Tree, folders: Folders, build: Path) -> dict[str, str]:
 def _calls(folders: Folders, objects: dict[str, str], symbols: list[tuple[str, str, str]]) -> Calls:
     """`symbols` are (object file, symbol, type). Two programs or modules may each define the same name."""
     defined_in = defaultdict(list)
+    c_library = ctypes.CDLL("libc.so.6")
     for name, symbol, kind in symbols:
-        if kind not in UNDEFINED:
+        if kind not in UNDEFINED and not hasattr(c_library, symbol):
             defined_in[symbol].append(name)
     calls: Calls = {source: {} for source in objects.values()}
     for name, symbol, kind in symbols:
