@@ -569,8 +569,9 @@ static int park_part(const struct paths *former, const struct paths *paths, cons
         rv = move_part(former->own, paths->own, suffix, e);
     }
     if (rv == DUST_AGAIN) {
-        return err_set(e, DUST_IO, "cannot move %s to %s, which is on another file system. Rename the database back",
-            former->own, paths->own);
+        return err_set(e, DUST_IO,
+            "its new name is on another file system, so rename the database back. %s cannot move to %s", former->own,
+            paths->own);
     }
     return rv;
 }

@@ -475,3 +475,11 @@ def test_a_look_at_the_header_of_a_large_database_copies_nothing(box, way):
             print(file.read(100) == header.raw, header.raw[18])
             print([os.readlink(f"/proc/self/fd/{fd}")[-9:] for fd in (file.fileno(), libc.fileno(stream))])"""
     assert alone(box, way, [PYTHON, "-c", code]) == "True 1\n['data/a.db', 'data/a.db']\n"
+
+
+@WAYS
+def test_a_member_that_no_pattern_names(box, way):
+    alone(box, way, shell("put data/a.db a"))
+    script = "cp data/a.db kept; put kept b; put data/a.db c; cp kept data/a.db"
+    tool.run("run", *way, "--", *shell(script), cwd=box.dir)
+    assert rows(box.path("data/a.db")) == "a,b"

@@ -47,7 +47,7 @@ static int describe(int result, int dirfd, const char *path, struct stat *st, vo
 
     if (result != 0 ||
         !(is_descriptor ? opened_has(dirfd)
-                        : program_is_members_folder(st) || (S_ISREG(st->st_mode) && program_knows_name(path))) ||
+                        : program_is_members_folder(st) || (S_ISREG(st->st_mode) && program_knows_file(dirfd, path))) ||
         !program_enter(is_descriptor ? NULL : caller)) {
         return result;
     }

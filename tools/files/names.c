@@ -258,12 +258,15 @@ bool names_rename_matters(const char *patterns, const char *from, const char *to
            (names_has_only_hidden(patterns, to) || tree_walk(from, DATABASE_DEPTH_MAX, find_database, &s));
 }
 
+/* A bind mount has the device of its source, but no rename crosses it. */
 bool names_share_device(const char *from, const char *to)
 {
+    struct statx a = {.stx_mnt_id = 0}, b = a;
     char dir[PATH_SIZE];
-    struct stat a, b;
 
-    return stat(from, &a) == 0 && stat(names_directory_of(to, dir), &b) == 0 && a.st_dev == b.st_dev;
+    return statx(AT_FDCWD, from, AT_SYMLINK_NOFOLLOW, STATX_MNT_ID, &a) == 0 &&
+           statx(AT_FDCWD, names_directory_of(to, dir), 0, STATX_MNT_ID, &b) == 0 && a.stx_mnt_id == b.stx_mnt_id &&
+           a.stx_dev_major == b.stx_dev_major && a.stx_dev_minor == b.stx_dev_minor;
 }
 
 const char *names_directory_of(const char *path, char out[PATH_SIZE])

@@ -27,7 +27,8 @@
 static bool is_looked_at(int dirfd, const char *path, int flags, void *caller)
 {
     return (flags & (O_PATH | O_DIRECTORY)) == 0 &&
-           (program_knows_name(path) || ((flags & (O_NOFOLLOW | O_EXCL)) == 0 && program_is_link(dirfd, path))) &&
+           (program_knows_file(dirfd, path) ||
+               ((flags & (O_NOFOLLOW | O_EXCL)) == 0 && program_is_link(dirfd, path))) &&
            program_enter(caller);
 }
 

@@ -272,7 +272,9 @@ int overwrite_settle(const struct file_rules *rules, const char *first)
 
 int overwrite_settle_for(const struct file_rules *rules, const char *path)
 {
-    return settle(rules, rules->member != NULL ? rules->member : path, NULL);
+    char first[REAL_PATH_SIZE];
+
+    return settle(rules, rules->member != NULL ? rules->member : first_database(path, first), NULL);
 }
 
 int overwrite_closed(const struct file_rules *rules, const char *file)

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "raft/identity/database_name.h"
@@ -157,6 +158,17 @@ bool program_may_be_folder(const char *path)
     const char *name = end != NULL ? memrchr(program.member, '/', (size_t)(end - program.member)) : NULL;
 
     return name != NULL && memmem(path, strlen(path), name + 1, (size_t)(end - name - 1)) != NULL;
+}
+
+bool program_knows_file(int dirfd, const char *path)
+{
+    int saved = errno;
+    bool is_known = program_knows_name(path) ||
+                    (program.command != NULL && program.patterns == NULL && path != NULL && !is_inside &&
+                        strlen(path) <= DATABASE_PATH_MAX && syscall(SYS_faccessat, dirfd, DATA_DIR(path), F_OK) == 0);
+
+    errno = saved;
+    return is_known;
 }
 
 bool program_is_link(int dirfd, const char *path)

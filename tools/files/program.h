@@ -27,6 +27,9 @@ extern struct program_facts program;
 /* A cheap test: may this be the path of a database, or of its journal? */
 bool program_knows_name(const char *path);
 
+/* The same, but without patterns it looks for a data directory. */
+bool program_knows_file(int dirfd, const char *path);
+
 /* Another, for a name that is not known: may it be a member's all the same, or one of dust's own? */
 bool program_may_be_dusts(int dirfd, const char *path);
 
