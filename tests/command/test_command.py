@@ -14,7 +14,8 @@ from cluster import SLOW, address, child_env, plain, wait_until
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
 NAMES = ["serve", "run", "start", "join", "status", "ready", "doctor", "members", "databases", "log", "changes", "sql",
-         "bench", "remove", "promote", "demote", "transfer", "drop", "leave", "key", "backup", "archive", "history", "diff",
+         "bench", "remove", "promote", "demote", "transfer", "drop", "rename", "leave",
+         "key", "backup", "archive", "history", "diff",
          "undo", "verify", "restore", "recover", "refetch"]
 MAN_PAGE = os.path.join(os.path.dirname(DUST), "tools/dust/dust.1")
 

@@ -82,7 +82,7 @@ def test_a_value_that_is_ambiguous_or_out_of_range_is_refused(box, flags, messag
 
 
 @pytest.mark.parametrize("line, offered", [
-    ("dust re", "ready remove restore recover refetch"), ("dust help ver", "verify"),
+    ("dust re", "ready remove rename restore recover refetch"), ("dust help ver", "verify"),
     ("dust log a.db --", "--help --json --follow --timeout"), ("dust serve --role ", "voter standby later spare"),
     ("dust serve --keyfile ", ""), ("dust status ", ""), ("dust run -- ls --", "")])
 def test_completion(line, offered):

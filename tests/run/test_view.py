@@ -194,34 +194,32 @@ def test_the_host_process_dies(box, member, mode):
     assert program.sql(SUM) == expected and program.one("PRAGMA integrity_check") == "ok"
 
 
-def test_the_program_gets_no_writable_descriptor(box, member):
+def test_the_program_cannot_damage_the_file(box, member):
     program = through_view(box, member.path)
     program.sql("INSERT INTO t VALUES(1)")
     errors = program.py("""
         result = []
         for flags in os.O_RDWR, os.O_WRONLY | os.O_APPEND, os.O_WRONLY | os.O_TRUNC, os.O_RDWR | os.O_NOFOLLOW:
             try:
-                os.write(os.open(arg, flags), b"damage")
+                fd = os.open(arg, flags)
+                os.write(fd, b"damage")
+                os.close(fd)
             except OSError as e:
                 result.append(e.strerror)
     """, member.path)
     assert len(errors) == 4
+    assert member.sql("SELECT x FROM t") == [(1,)]
     assert member.one("PRAGMA integrity_check") == "ok" and member.checkpoint()
 
 
-def test_the_file_can_be_neither_replaced_nor_moved(box, member):
+def test_a_member_that_no_pattern_names_is_replaced_and_moved_too(box, member):
     program = through_view(box, member.path)
-    assert program.py("""
-        result = []
-        open("other", "w").close()
-        for paths in ("other", arg), (arg, "moved"), ("other", "another"):
-            try:
-                result.append(os.replace(*paths))
-            except OSError as e:
-                result.append(e.strerror)
-    """, member.path) == ["Operation not permitted"] * 2 + [None]
     program.sql("INSERT INTO t VALUES(1)")
-    assert member.checkpoint()
+    program.close()
+    program.py("os.replace(arg, 'moved')", member.path)
+    assert member.sql("SELECT name FROM sqlite_schema") == []
+    program.py("os.replace('moved', arg)", member.path)
+    assert member.sql("SELECT x FROM t") == [(1,)] and member.checkpoint()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
