@@ -102,7 +102,7 @@ SCRIPTS = {
                               "fcntl.flock(f, 2); f.truncate(0); f.write(open(\"kept\", \"rb\").read()); f.close()'",
                               {"a.db": "a"}),
     "create": ("put kept a; cp kept data/a.db; sqlite3 kept \"VACUUM INTO 'data/b.db'\";"
-               "sqlite3 kept '.backup data/c.db'; cp data/a.db data/d.db",
+               "py 'sqlite3.connect(\"kept\").backup(sqlite3.connect(\"data/c.db\"))'; cp data/a.db data/d.db",
                dict.fromkeys(["a.db", "b.db", "c.db", "d.db"], "a")),
     "touch": ("put data/a.db a; touch data/a.db; py 'open(\"data/a.db\", \"a\").close()'; touch data/b.db;"
               "put data/b.db b", {"a.db": "a", "b.db": "b"}),
