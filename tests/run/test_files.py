@@ -277,18 +277,21 @@ def test_a_program_that_has_lost_its_lock_changes_nothing(box):
     assert_unchanged(box.dir)
 
 
-def test_a_file_that_a_crash_has_left_does_not_undo_later_commits(box):
-    alone(box, [], shell("put data/a.db a"))
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_a_file_that_a_crash_has_left_undoes_no_commit(box, is_empty):
+    alone(box, [], shell("put data/a.db a; put kept k"))
+    source = "/dev/null" if is_empty else box.path("kept")
     run = dust_run(box, "--db", box.path(PATTERN), "--lock", "app", "--", "sh", "-c",
-                   f"unset LIBDUST_FENCE; sh -c 'exec 3> {box.path('data/a.db')}; echo open >&2; exec sleep 100'")
+                   f"unset LIBDUST_FENCE; sh -c 'exec 3> {box.path('data/a.db')}; cat {source} >&3; echo open >&2;"
+                   "exec sleep 100'")
     said(run, "open")
     signal_all(tree(run.pid), signal.SIGSTOP)
     signal_all(tree(run.pid))
     staged, = Path(box.path("data/.member-dust/writes")).glob("*.db")
     tool.sql(box.path("data/a.db"), "INSERT INTO t VALUES('b')")
-    wait_until("it counts as left over", lambda: time.time() - staged.stat().st_ctime > 7)
-    text = alone(box, [], shell("show data/a.db"), code=None)
-    assert text.startswith("a,b\n") and "a transaction has committed since" in text, text
+    wait_until("it counts as left over", lambda: is_empty or time.time() - staged.stat().st_ctime > 7)
+    text = alone(box, ["--lock", "app"], shell("show data/a.db"), code=None)
+    assert text.startswith("a,b\n") and ("was not emptied" if is_empty else "has committed since") in text, text
 
 
 @WAYS

@@ -195,8 +195,8 @@ static void flush_directory_of(const char *path)
     }
 }
 
-/* The copy gets its name first, so that a crash leaves both names rather than none. After a failure it is kept, because the
- * deletion may still take effect. */
+/* The copy gets its name first, so that a crash leaves both names rather than none. It keeps that name if the deletion may still
+ * take effect. */
 static int take_out(const struct file_rules *rules, const char *from, const char *copy, const char *to)
 {
     bool is_exchanged = renameat2(AT_FDCWD, copy, AT_FDCWD, to, RENAME_EXCHANGE) == 0;
@@ -205,7 +205,8 @@ static int take_out(const struct file_rules *rules, const char *from, const char
     if (error == 0) {
         flush_directory_of(to);
         error = give_up(rules, from);
-        if (error != 0 && renameat2(AT_FDCWD, to, AT_FDCWD, copy, is_exchanged ? RENAME_EXCHANGE : 0) == 0) {
+        if (error != 0 && error != CLUSTER_UNAVAILABLE &&
+            renameat2(AT_FDCWD, to, AT_FDCWD, copy, is_exchanged ? RENAME_EXCHANGE : 0) == 0) {
             complain(EXIT_OK, "a copy of %s is left as %s", from, copy);
             return error;
         }

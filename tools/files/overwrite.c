@@ -171,6 +171,16 @@ static bool is_left_over(const char *staged)
     return lstat(staged, &st) != 0 || llabs((long long)(time(NULL) - st.st_ctime)) > LEFT_OVER_S;
 }
 
+/* Was it still empty when the member's host process ended? Its writer has then most likely died too, before its first byte. */
+static bool was_cut_short(const char *first, const char *staged)
+{
+    struct stat file, socket;
+
+    return lstat(staged, &file) == 0 && file.st_size == 0 && lstat(DATA_FILE(first, DATA_SOCKET), &socket) == 0 &&
+           (file.st_ctim.tv_sec != socket.st_mtim.tv_sec ? file.st_ctim.tv_sec < socket.st_mtim.tv_sec
+                                                         : file.st_ctim.tv_nsec < socket.st_mtim.tv_nsec);
+}
+
 static bool is_closed_by_asker(const struct settling *s, const char *file)
 {
     return s->closed != NULL && strcmp(s->closed, file) == 0;
@@ -186,7 +196,11 @@ static bool settle_staged(struct settling *s, const struct pending *p, const cha
     if (pending_is_held(staged)) {
         return false;
     }
-    if (!is_untouched(staged)) {
+    if (!is_asked && was_cut_short(s->first, staged)) {
+        complain(
+            EXIT_OK, "%s was not emptied, because the member was restarted before anything was written to it", p->path);
+        error = ESTALE;
+    } else if (!is_untouched(staged)) {
         error = names_is_member(p->path) ? content_replace(&s->rules, p->path, staged, is_late ? &p->counter : NULL)
                                          : ENOENT;
     }

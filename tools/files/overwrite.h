@@ -9,6 +9,7 @@
  *   - There is none at a close that dust does not see: the file is kept and tried again. Databases cannot be opened meanwhile.
  *   - The file is not sound, or the lock is lost: it is discarded. Under a new name, an unsound one stays a plain file.
  *   - The writer or the machine dies: the file is settled later. After 5 s, only if nothing has committed since its open.
+ *     An empty one is discarded if the member has been restarted meanwhile.
  *   - The tick settles a file between the close and the closer's question: a failure leaves the file with the mode 0, which the
  *     closer can still see.
  *
