@@ -1,5 +1,5 @@
-/* former_file - the file of a database that has lost its name. It lies there for a moment longer, and must not be taken for
- * one that is to be imported. SQL threads. */
+/* former_file - the file of a dropped or renamed database stays at its old path for a moment. An open must not import it as a
+ * new database. For SQL threads. */
 #ifndef DUST_RAFT_DATABASES_FORMER_FILE_H
 #define DUST_RAFT_DATABASES_FORMER_FILE_H
 

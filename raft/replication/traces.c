@@ -41,8 +41,8 @@ struct traces {
     raft_index pruned_index;   /* `index` when nothing was left to prune */
 
     uint64_t serial;       /* counts the changes */
-    uint64_t added_serial; /* the last one that has added a trace */
-    uint64_t saved_serial; /* the last one that is on disk */
+    uint64_t added_serial; /* its value when a trace was last added */
+    uint64_t saved_serial; /* its value when the traces were last saved */
     bool is_loaded;
 };
 

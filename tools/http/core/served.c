@@ -25,7 +25,7 @@ bool served_is_gone(const char *path, uint64_t id)
     return rv == DUST_NOTFOUND || (rv == DUST_OK && label.id != id);
 }
 
-/* A rename writes the label anew. */
+/* A rename replaces the label file. */
 uint64_t served_stamp(const struct served *d)
 {
     struct stat st;
