@@ -276,5 +276,5 @@ foreach suite : suites
 endforeach
 
 # The disk of a cluster under faults (faults/faults.py).
-shared_library('faults_preload', 'faults/preload.c', dependencies: [threads], link_args: ['-ldl'],
+shared_library('faults_preload', 'faults/preload.c', 'faults/log_capture.c', dependencies: [threads], link_args: ['-ldl'],
   override_options: ['b_sanitize=none'])

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """A cluster under faults: real processes, recorded operations, a checker.
 
-    faults.py [--seed N] [--seconds S] [--members 3|5] [--databases N] [--supervise] [--threads N] [--faults a,b,...]
-              [--keep DIR] [--quiet]
+    faults.py [--seed N] [--seconds S] [--members 3|5] [--databases N] [--supervise] [--everything] [--threads N]
+              [--faults a,b,...] [--keep DIR] [--quiet]
 
 Runs one cluster for S seconds of faults, then heals everything, waits until all members are equal, and checks the whole
 history (history.py). Prints what was done and what was found; the exit status is 0 if nothing was. The same seed makes
@@ -33,6 +33,9 @@ import cells  # noqa: E402
 import cluster  # noqa: E402
 import client  # noqa: E402
 import databases  # noqa: E402
+import error_lines  # noqa: E402
+import everything  # noqa: E402
+import healed  # noqa: E402
 import history  # noqa: E402
 import power  # noqa: E402
 import static_sqlite  # noqa: E402
@@ -103,9 +106,11 @@ class Member(cluster.Worker):
         self.undo = os.path.join(run.box.dir, name + ".undo")
         os.makedirs(self.undo + ".d")
         open(self.undo, "wb").close()
+        self.services = everything.Services(self)
         run.net.listen(self.front, self.port, name)
 
     def disk(self, mode):
+        self.run.errors.set(self, error_lines.DISK_MODES.values(), error_lines.DISK_MODES.get(mode))
         self.control[0:4] = struct.pack("<i", mode)
 
     def strike(self, writes):
@@ -119,6 +124,7 @@ class Member(cluster.Worker):
         self.control[16:20] = struct.pack("<i", writes)
 
     def flush(self, ms):
+        self.run.errors.set(self, [error_lines.SLOW_DISK], error_lines.SLOW_DISK if ms else None)
         self.control[FLUSH_MS_AT:FLUSH_MS_AT + 4] = struct.pack("<i", ms)
 
     def wall_clock(self, ms):
@@ -144,6 +150,8 @@ class Member(cluster.Worker):
         return LIBS[(ord(self.name) + self.start_number) % 2]
 
     def load(self, process):
+        if self.library() == cluster.LIB:
+            error_lines.capture(process)
         process.call("load", lib=self.library(), conn="loader", timeout=60)
         process.py("import sys; sys.dont_write_bytecode = True; sys.path.insert(0, arg); import client", HERE)
 
@@ -152,6 +160,7 @@ class Member(cluster.Worker):
 
     def kill_client_process(self):
         """This comes before every end of the host process. Otherwise the client process would take over."""
+        self.services.kill()
         self.server.kill()
         self.view.kill()
         process, self.client_process = self.client_process, None
@@ -202,6 +211,7 @@ class Member(cluster.Worker):
             start(self.client_process, "c", self.run.threads // 2)
         self.view.start()
         self.server.start()
+        self.services.start()
 
     def halt_work(self, timeout=150.0):
         return self.py("import client; result = client.stop()", timeout=timeout)
@@ -250,7 +260,11 @@ class Member(cluster.Worker):
         shutil.rmtree(self.dir)
         os.makedirs(self.dir)
         power.clear(self.undo)
+        power.clear(self.services.undo)
         self.is_member = False
+
+    def lose_power(self):
+        return {**power.lose(self.undo, self.run.random), **power.lose(self.services.undo, self.run.random)}
 
     def join_again(self, others):
         """As a new member, with nothing."""
@@ -284,7 +298,7 @@ class Run:
         for age in self.ages:
             static_sqlite.python(age)  # it may have to be built
         self.box = cluster.Box("faults")
-        self.keyed = args.key == "yes" or (args.key is None and self.seed >> 1 & 1 == 1)
+        self.keyed = args.key == "yes" or (args.key is None and (args.everything or self.seed >> 1 & 1 == 1))
         self.net = Network(self.seed, self.box.make_key() if self.keyed else None)
         self.begun = time.monotonic()
         self.log_file = open(os.path.join(self.box.dir, "faults.log"), "w")
@@ -292,12 +306,16 @@ class Run:
         self.leaving = set()  # members that may have been removed
         self.violations = []
         self.waiting = waiting.Waiting()
+        self.errors = error_lines.ErrorLines(self)
         self.databases = databases.Databases(self, args.databases)
         self.supervises, self.replaced = args.supervise, {}
         self.members = [Member(self, "abcde"[i]) for i in range(args.members)]
         self.faults = [f for f in FAULTS if f.__name__ in args.faults or (not args.faults and f not in BY_NAME_ONLY)]
         if self.supervises and not args.faults:
             self.faults += 3 * supervised.FAULTS
+        self.everything = everything.Everything(self) if args.everything else None
+        if self.everything and not args.faults:
+            self.faults += everything.FAULTS
 
     def say(self, text):
         line = "%7.2f %s" % (time.monotonic() - self.begun, text)
@@ -335,6 +353,7 @@ class Run:
             opening[m] = start(m)
             time.sleep(self.random.uniform(0, 0.7))
         victim = self.random.choice(self.members)
+        outage = self.errors.begin(error_lines.OUTAGE)
         victim.kill9()
         victim.launch()
         opening[victim] = start(victim)
@@ -343,6 +362,7 @@ class Run:
             m.sql("PRAGMA user_version", timeout=90)
             m.sql("PRAGMA dust_consistency = stale")
             m.is_member = True
+        self.errors.end(outage)
         self.say("formed by bootstrap_expect; %s was killed meanwhile" % victim.name)
 
     def set_up(self):
@@ -354,6 +374,8 @@ class Run:
             self.bootstrap()
         else:
             first.open_db(join=None)
+        if self.everything:
+            self.everything.begin(first)
         first.script(client.SCHEMA + client.FIRST_ROWS)
         if self.supervises:
             first.sql(supervised.SCHEMA)
@@ -361,7 +383,7 @@ class Run:
         for m in self.members[1:]:
             if not together:
                 m.open_db(join=[first])
-        if self.seed % 4 == 2 and LIBS[0] == LIBS[1]:
+        if (self.everything or self.seed % 4 == 2) and LIBS[0] == LIBS[1]:
             self.members.append(Member(self, "s"))
             self.members[-1].launch()
             self.members[-1].open_db(join=[first])
@@ -389,6 +411,7 @@ class Run:
     def inflict(self, makes):
         chosen = []
         is_measured = self.waiting.note(self, [make.__name__ for make in makes])
+        periods = self.errors.begin_faults([make.__name__ for make in makes])
         for make in makes:
             fault = make(self)
             try:
@@ -412,6 +435,8 @@ class Run:
             except (SqlError, Dead, Late) as e:
                 self.say("   ended with: %s" % str(e).split("\n")[0][:150])
         self.revive()
+        for period in periods:
+            self.errors.end(period)
 
     def revive(self):
         """Who could not come back while another fault lasted."""
@@ -424,6 +449,8 @@ class Run:
                     self.say("   %s cannot come back: %s" % (m.name, str(e).split("\n")[0][:150]))
             elif m.up() and m.is_member and m.view.process is None:
                 m.view.start()
+            if m.up() and m.is_member:
+                m.services.start()
 
     # ---- the end ----
 
@@ -449,9 +476,12 @@ class Run:
     def finish(self):
         self.say("healing")
         self.waiting.note(self, [])
+        outage = self.errors.begin(error_lines.OUTAGE)
         self.heal()
         self.wait_for_all()
+        self.errors.end(outage)
         supervised.await_service(self)
+        healed.check(self)
         ops = 0
         stops = [(p, p.start("py", conn="main", code="import client; result = client.stop()"))
                  for m in self.members for p in m.processes()]
@@ -461,6 +491,11 @@ class Run:
             ops += done["ops"]
             if done["stuck"] or done["crashes"]:
                 self.violations.append("client: %s: %s" % (m.name, done))
+        for m in self.members:
+            m.server.kill()
+        if self.everything:
+            self.everything.stop_writers()
+            self.everything.finish()
         for m in self.members:
             m.kill_client_process()
         self.say("work is over")
@@ -539,6 +574,9 @@ class Run:
         self.violations += waiting.violations(c.notes["longest wait"])
         if self.supervises:
             c.notes["server"] = supervised.check(self)
+        if self.everything:
+            c.notes["everything"] = self.everything.notes
+        c.notes["error lines"] = self.errors.check()
         added, c.notes["databases"] = self.databases.check()
         outcomes = {}
         for op in [*ops.values(), *added]:
@@ -567,6 +605,7 @@ class Run:
             self.violations.append("the run did not come to its end: %s: %s" % (type(e).__name__, str(e)[:2000]))
             self.say(traceback.format_exc())
             self.post_mortem()
+            self.errors.check()
         net = self.net.stat() if self.net.p.poll() is None else {}
         result = {"seed": self.seed, "seconds": self.seconds, "members": len(self.members), "operations": ops,
                   "outcomes": outcomes, "faults": sum(v for k, v in self.counts.items() if k != "reopened"),
@@ -625,7 +664,7 @@ def power_lost(run):
         return
     wait_for_moment(run, m)
     m.kill9()
-    yield "%s, not flushed: %s" % (m.name, power.lose(m.undo, run.random))
+    yield "%s, not flushed: %s" % (m.name, m.lose_power())
     m.come_back()
     yield m.name + " is back"
 
@@ -636,7 +675,7 @@ def power_lost_everywhere(run):
         return
     wait_for_moment(run, run.random.choice(victims))
     kill_together(victims)
-    yield "all, not flushed: %s" % {m.name: power.lose(m.undo, run.random) for m in victims}
+    yield "all, not flushed: %s" % {m.name: m.lose_power() for m in victims}
     for m in victims:
         m.come_back()
     yield "all are back"
@@ -891,7 +930,8 @@ def lose_disk(run):
     """A member comes back with nothing, at its address. Nobody removes it."""
     m = run.pick()
     if len(run.up()) < len(run.members) or run.leaving or \
-            m.ask("SELECT count(*) FROM dust_members WHERE role = 'voter' AND state = 'up'") != len(run.members):
+            m.ask("SELECT count(*) FROM dust_members WHERE role = 'voter' AND state = 'up'") != \
+            sum(x.name != "s" for x in run.members):
         return
     m.wipe()
     yield "%s has lost its disk" % m.name
@@ -904,6 +944,7 @@ def takeover(run):
     m = run.pick()
     if m is None or m.client_process is None:
         return
+    m.services.kill()
     m.server.kill()
     heirs = [p for p in (m.client_process, m.view.process) if p is not None]
     m.client_process.py("import client; client.takeover.set()")
@@ -959,9 +1000,9 @@ def abort_version(run):
 FAULTS = [kill, kill_majority, kill_all, power_lost, power_lost_everywhere, freeze, partition, partition_one_way, bridge,
           bad_links, reset, transfer, checkpoint, long_reader, disk_full, disk_full_everywhere, disk_errors, clock_jump,
           replace, move, move_all, lose_disk, takeover, abort_version, view_process.signal_storm, view_process.kill_view,
-          slow_disk, hung_disk, closed_port, *supervised.FAULTS]
+          slow_disk, hung_disk, closed_port, *supervised.FAULTS, *everything.FAULTS]
 ALONE = [replace, lose_disk, takeover, abort_version, hung_disk, *supervised.ALONE]  # never combined with another fault
-BY_NAME_ONLY = supervised.FAULTS
+BY_NAME_ONLY = supervised.FAULTS + everything.FAULTS
 
 
 def main():
@@ -971,6 +1012,8 @@ def main():
     p.add_argument("--members", type=int, default=3, choices=[3, 5])
     p.add_argument("--databases", type=int, default=1, help="that last; with more than one, others also come and go")
     p.add_argument("--supervise", action="store_true", help="also hang and crash a server under `dust run --lock`")
+    p.add_argument("--everything", action="store_true", help="several databases, --supervise, a key, a spare, an archive, "
+                   "the feed, a webhook and HTTP")
     p.add_argument("--threads", type=int, default=4, help="of each member; half run in a client process")
     p.add_argument("--pause", type=float, default=0.025, help="of each client between operations, seconds at most")
     p.add_argument("--faults", default="", help="comma list of " + " ".join(f.__name__ for f in FAULTS))
@@ -980,6 +1023,8 @@ def main():
     p.add_argument("--quiet", action="store_true")
     args = p.parse_args()
     args.faults = [f for f in args.faults.split(",") if f]
+    if args.everything:
+        args.databases, args.supervise = max(args.databases, 2), True
     if args.seed is None:
         args.seed = random.SystemRandom().randrange(1 << 30)
     unknown = set(args.faults) - {f.__name__ for f in FAULTS}

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Many runs of the fault harness, seed after seed, three and five members in turn, for so many minutes of faults.
 
-    long.py [--minutes M] [--seconds S] [--seed N] [--databases N] [--supervise]
+    long.py [--minutes M] [--seconds S] [--seed N] [--databases N] [--supervise] [--everything]
 
 Prints a line for each run, and at the end the sums: seconds of faults, operations, faults of each kind, violations. The
 exit status is 0 if there were none and every kind of read occurred, and both SQLites did every kind of work through the view; the folder of
@@ -17,11 +17,11 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-def run(seed, seconds, members, databases, supervise):
+def run(seed, seconds, members, databases, switches):
     """Its result, and what it found."""
     p = subprocess.run([sys.executable, "-B", os.path.join(HERE, "faults.py"), "--quiet", "--seed", str(seed),
                         "--seconds", str(seconds), "--members", str(members), "--databases", str(databases),
-                        *["--supervise"] * supervise],
+                        *switches],
                        capture_output=True, text=True, stdin=subprocess.DEVNULL)
     lines = p.stdout.splitlines()
     result = next((json.loads(x) for x in lines if x.startswith("{")), None)
@@ -38,7 +38,9 @@ def main():
     p.add_argument("--seed", type=int, default=1)
     p.add_argument("--databases", type=int, default=1, help="as for faults.py")
     p.add_argument("--supervise", action="store_true", help="as for faults.py")
+    p.add_argument("--everything", action="store_true", help="as for faults.py")
     args = p.parse_args()
+    switches = ["--supervise"] * args.supervise + ["--everything"] * args.everything
     seed, done, violations = args.seed, 0, 0
     sums, reads, added = collections.Counter(), collections.Counter(), collections.Counter()
     longest, replaced = {}, collections.defaultdict(list)
@@ -46,7 +48,7 @@ def main():
     kinds, outcomes, network = collections.Counter(), collections.Counter(), collections.Counter()
     while done < args.minutes * 60:
         members = 3 if (seed - args.seed) % 2 == 0 else 5
-        result, found, last = run(seed, args.seconds, members, args.databases, args.supervise)
+        result, found, last = run(seed, args.seconds, members, args.databases, switches)
         print("%d members: %s" % (members, last))
         for line in found[:20]:
             print("    " + line[:1000])
@@ -58,6 +60,8 @@ def main():
         network.update(result.get("network", {}))
         reads.update(result.get("notes", {}).get("reads", {}))
         added.update(result.get("notes", {}).get("databases", {}))
+        added.update(result.get("notes", {}).get("everything", {}))
+        sums["error lines"] += result.get("notes", {}).get("error lines", 0)
         for sqlite, counts in result.get("notes", {}).get("view", {}).items():
             view[sqlite].update(counts)
         for kind, seconds in result.get("notes", {}).get("longest wait", {}).items():
@@ -84,10 +88,11 @@ def main():
     if idle:
         print("these never occurred through the view: " + ", ".join(idle))
     if added:
-        print("databases: " + ", ".join("%s %d" % i for i in added.items()))
+        print("also: " + ", ".join("%s %d" % i for i in added.items()))
     undone = [kind for kind, n in added.items() if n == 0]
     if undone:
         print("these never occurred: " + ", ".join(undone))
+    print("error lines, all explained by a fault: %d" % sums["error lines"])
     print("%d runs, %d minutes of faults, %d operations, %d faults, %d violations" % (
         seed - args.seed, done / 60, sums["operations"], sums["faults"], violations))
     return 1 if violations or missing or idle or undone else 0

@@ -178,7 +178,10 @@ static void before_write(int fd, uint64_t offset, uint64_t len)
     if (undo_fd < 0 || path == NULL) {
         return;
     }
-    again = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0); /* fd may be for writing only */
+    /* fd may be for writing only. Otherwise it serves, because closing a second one would drop SQLite's locks. */
+    again = (fcntl(fd, F_GETFL) & (O_ACCMODE | O_DIRECT)) == O_RDWR
+                ? fd
+                : (int)syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0);
     for (uint64_t at = offset; at < offset + len; at += CHUNK) {
         static __thread uint8_t old[CHUNK];
         uint32_t n = offset + len - at < CHUNK ? (uint32_t)(offset + len - at) : CHUNK;
@@ -194,7 +197,7 @@ static void before_write(int fd, uint64_t offset, uint64_t len)
     if (len == 0) {
         note(UNDO_WRITE, path, NULL, offset, size, NULL, 0);
     }
-    if (again >= 0) {
+    if (again >= 0 && again != fd) {
         syscall(SYS_close, again);
     }
 }

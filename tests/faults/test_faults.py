@@ -42,3 +42,8 @@ def test_several_databases():
 def test_a_server_that_hangs_and_crashes():
     server = run(scaled(40, 30), 3, "debian", "--supervise", "--faults", "hang_program,crash_program,kill,partition")["server"]
     assert server["copies"] > 1 and server["acknowledged"] > 0, server
+
+
+def test_everything():
+    done = run(scaled(40, 30), 3, "debian", "--everything")["everything"]
+    assert all(done[kind] > 0 for kind in ("requests by HTTP", "changes from the feed", "changes from the webhook")), done

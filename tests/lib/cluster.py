@@ -127,11 +127,13 @@ class Process:
                                   env=child_env(env), text=True, bufsize=1)
         box.note(self)
         self.stderr = []
+        self.stderr_times = []  # when each line was read
         self._err = threading.Thread(target=self._read_stderr, daemon=True)
         self._err.start()
 
     def _read_stderr(self):
         for line in self.p.stderr:
+            self.stderr_times.append(time.monotonic())
             self.stderr.append(line)
 
     @property
@@ -208,6 +210,7 @@ class Worker(Process):
             try:
                 d = json.loads(line)
             except ValueError:
+                self.stderr_times.append(time.monotonic())
                 self.stderr.append("not an answer: " + line)
                 continue
             with self._lock:

@@ -1,0 +1,45 @@
+"""Once every fault is healed, the cluster has its first shape again, and the doctor is content on every member."""
+import json
+import os
+
+import tool
+from cluster import Late, wait_until
+
+PATIENCE_S = 90
+PROGRAM_FAULTS = {"hang_program", "crash_program", "kill_program"}
+
+
+def is_true(run, finding):
+    """Whether the finding is about something that the harness cannot heal."""
+    if finding["check"] == "disk":
+        disk = os.statvfs(run.box.dir)
+        return disk.f_bavail < disk.f_blocks / 10
+    if finding["check"] == "versions":
+        return len({m.library() for m in run.members}) > 1
+    if finding["check"] == "program_restarts":  # the doctor tells of a crash for ten minutes
+        return not PROGRAM_FAULTS.isdisjoint(run.counts)
+    return False
+
+
+def complaints(run, m):
+    findings = json.loads(tool.run("doctor", m.path, "--json", code=None))
+    return ["%s: %s" % (m.name, f["problem"]) for f in findings if f["level"] != "advice" and not is_true(run, f)]
+
+
+def wrong_roles(run):
+    roles = sorted(role for role, in run.members[0].sql("SELECT role FROM dust_members"))
+    wanted = sorted("spare" if m.name == "s" else "voter" for m in run.members)
+    return [] if roles == wanted else ["the roles are %s, not %s" % (roles, wanted)]
+
+
+def check(run):
+    """While the clients are still at work."""
+    found = []
+
+    def is_content():
+        found[:] = wrong_roles(run) + [text for m in run.members for text in complaints(run, m)]
+        return not found
+    try:
+        wait_until("a content doctor", is_content, PATIENCE_S, every=0.5)
+    except Late:
+        run.violations += ["doctor: " + text for text in found]
