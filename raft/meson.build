@@ -21,6 +21,7 @@ dustraft_sources = files(
   'identity/matches.c',
   'identity/member.c',
   'identity/moved_label.c',
+  'identity/shape.c',
   'identity/root.c',
   'identity/starts.c',
 
@@ -115,6 +116,7 @@ dustraft_sources = files(
   'membership/forming.c',
   'membership/join.c',
   'membership/move.c',
+  'membership/roles.c',
   'membership/superseded.c',
 
   'lease/applicants.c',

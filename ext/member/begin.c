@@ -521,6 +521,7 @@ int begin_joined(
     opt->election_ms = o->election_ms;
     opt->standby = o->standby;
     opt->vote_later = o->vote_later;
+    opt->must_vote = options_ask_for_vote(o);
     opt->join_patterns = o->patterns;
     opt->first_name = o->first_name;
     opt->counted_on = &counted_on;
@@ -530,6 +531,9 @@ int begin_joined(
     rv = own_addresses(o, &opt->keys, &bind, &advertise, e);
     if (rv == DUST_OK) {
         rv = whom_to_join(o->join, bind.text, o->advertise != NULL ? advertise.text : "", opt, e);
+        if (rv != DUST_OK && o->standby && o->bootstrap_expect != 0) {
+            err_add(e, ". With this `role`, bootstrap_expect has no effect: only a voter begins a cluster");
+        }
     }
     if (rv == DUST_OK) {
         rv = claim(lib, path, o, &db, e);

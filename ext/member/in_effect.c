@@ -9,6 +9,7 @@
 
 #include "ext/member/kept.h"
 #include "ext/member/option_table.h"
+#include "raft/identity/shape.h"
 #include "raft/util/address_input.h"
 
 #define TEXT_MAX (OPTIONS_MAX * (OPTION_NAME_MAX + OPTION_VALUE_MAX))
@@ -119,23 +120,77 @@ static void check_keys(struct hosted *h, const struct start_options *o)
     }
 }
 
+static const char *const role_names[] = {
+    [MEMBER_VOTER] = "voter", [MEMBER_STANDBY] = "standby", [MEMBER_SPARE] = "spare"};
+
+static bool has_role(const struct start_options *o)
+{
+    return options_given(o, "role") && o->role != ROLE_LATER;
+}
+
+static enum member_role given_role(const struct start_options *o)
+{
+    return o->db.is_spare ? MEMBER_SPARE : o->standby ? MEMBER_STANDBY : MEMBER_VOTER;
+}
+
+static bool was_demoted(const struct member *self)
+{
+    for (unsigned i = 0; i < self->n_demoted; i++) {
+        if (self->demoted[i] == self->id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A spare that the cluster has promoted does what role=spare asks for. */
+static bool stands_in(const struct hosted *h, const struct member *self)
+{
+    struct shape shape;
+
+    shape_load(h->db->dir, &self->cluster, &shape);
+    return shape_mark_of(&shape, self->id) == SHAPE_STAND_IN;
+}
+
+/* The advice has a condition wherever following it could leave the cluster with a wrong number of voters. */
+static void warn_of_role(struct hosted *h, const struct member *self, enum member_role given, const char *cause)
+{
+    const char *condition = given == MEMBER_VOTER        ? "If the cluster needs another voter"
+                            : self->role == MEMBER_VOTER ? "If the cluster has a voter too many"
+                                                         : "To change that";
+
+    warn(h, "role", role_names[given], "%s a %s. %s, run `dust %s %llu%s`", cause, role_names[self->role], condition,
+        given == MEMBER_VOTER ? "promote" : "demote", (unsigned long long)self->id,
+        given == MEMBER_SPARE ? " --role spare" : "");
+}
+
+static void check_role(struct hosted *h, const struct start_options *o, const struct member *self, bool running)
+{
+    enum member_role given = given_role(o);
+
+    if (given == self->role || (given == MEMBER_SPARE && stands_in(h, self))) {
+        return;
+    }
+    if (given == MEMBER_SPARE && self->role == MEMBER_STANDBY && !running && !was_demoted(self)) {
+        return; /* it becomes a spare (raft/health/spares.c) */
+    }
+    warn_of_role(h, self, given, "the member is already");
+}
+
 /* `running`: the member was running before this open. */
 static void check_member_options(struct hosted *h, const struct start_options *o, bool running)
 {
-    bool has_role = options_given(o, "role") && o->role != ROLE_LATER && o->role != ROLE_SPARE;
     struct member self;
 
     if (running) {
         check_keys(h, o);
     }
-    if (!(has_role || (running && (o->bind != NULL || o->advertise != NULL))) ||
+    if (!(has_role(o) || (running && (o->bind != NULL || o->advertise != NULL))) ||
         member_load(h->db->dir, &self, NULL) != DUST_OK) {
         return;
     }
-    if (has_role && o->standby != (self.role == MEMBER_STANDBY)) {
-        warn(h, "role", o->standby ? "standby" : "voter",
-            "it only applies when a member joins. Run `dust %s %llu` to change the role",
-            o->standby ? "demote" : "promote", (unsigned long long)self.id);
+    if (has_role(o)) {
+        check_role(h, o, &self, running);
     }
     if (running) {
         check_address(h, "bind", o->bind, self.bind);
@@ -194,6 +249,16 @@ void in_effect_started(struct hosted *h, const struct start_options *o)
     if (o->standby) {
         warn(h, "role", o->db.is_spare ? "spare" : "standby",
             "the first member of a cluster is always a voter. Add `join` to join a cluster");
+    }
+}
+
+void in_effect_joined(struct hosted *h, const struct start_options *o)
+{
+    struct member self;
+
+    (void)are_new(h, o);
+    if (has_role(o) && member_load(h->db->dir, &self, NULL) == DUST_OK && self.role != given_role(o)) {
+        warn_of_role(h, &self, given_role(o), "the member has taken the place of");
     }
 }
 

@@ -24,6 +24,9 @@ void in_effect_reopened(struct hosted *h, const struct start_options *o);
 /* Call this when a new cluster has been created. */
 void in_effect_started(struct hosted *h, const struct start_options *o);
 
+/* Call this when a new member has joined a cluster. */
+void in_effect_joined(struct hosted *h, const struct start_options *o);
+
 /* Sets the options of a new connection, whose file has this name. Returns the errors of kept_read. */
 int in_effect_for_connection(
     struct sqlite_lib *lib, const struct hosted *h, const char *name, struct database_options *out, struct err *e);

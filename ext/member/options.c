@@ -55,6 +55,11 @@ bool options_given(const struct start_options *o, const char *name)
     return o->source[option_named(name) - option_table] != SOURCE_DEFAULT;
 }
 
+bool options_ask_for_vote(const struct start_options *o)
+{
+    return options_given(o, "role") && o->role == ROLE_VOTER;
+}
+
 bool options_in_uri(const struct start_options *o, const char *name)
 {
     return o->source[option_named(name) - option_table] == SOURCE_URI;

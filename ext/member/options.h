@@ -75,4 +75,7 @@ int options_check_uri(struct sqlite_lib *lib, const char *name, struct err *e);
  * there is a `join` but no `bind`. */
 int options_read_environment(struct sqlite_lib *lib, const char *path, struct start_options *o, struct err *e);
 
+/* Was role=voter given, and not only the default? */
+bool options_ask_for_vote(const struct start_options *o);
+
 #endif

@@ -522,7 +522,9 @@ int registry_join(
     rv = registry_find(path, (int)strlen(path)) != NULL
              ? err_set(e, DUST_EXISTS, "%s is already a member of a cluster", path)
              : begin_joined(lib, path, o, out, e);
-    if (rv == DUST_EXISTS) {
+    if (rv == DUST_OK) {
+        in_effect_joined(*out, o);
+    } else if (rv == DUST_EXISTS) {
         explain_taken_address(path, o, e);
     }
     pthread_mutex_unlock(&registry.opening);

@@ -326,6 +326,7 @@ static int attach_or_host(
         opt->mode = NODE_RESUME;
         opt->election_ms = o->election_ms;
         opt->vote_later = o->vote_later;
+        opt->must_vote = options_ask_for_vote(o);
         begin_set_limits(o, opt);
         rv = load(path, h->db->dir, o, &opt->self, e);
         rv = rv == DUST_OK ? relocate_self(o, &opt->self, &moved, e) : rv;
@@ -356,6 +357,7 @@ int resume_member(
     opt->mode = NODE_RESUME;
     opt->election_ms = o->election_ms;
     opt->vote_later = o->vote_later;
+    opt->must_vote = options_ask_for_vote(o);
     wait_for_member(data_dir(dir, PATH_SIZE, path));
     rv = load(path, dir, o, &opt->self, e);
     if (rv == DUST_OK && o->keyfile != NULL) {

@@ -65,6 +65,7 @@ struct node_options {
     uint32_t join_answered_ms; /* if longer: how long to wait instead, once a member has answered */
     uint32_t join_stall_ms;    /* after that, how long to wait without receiving any data */
     bool standby;              /* join as a standby, not as a voter */
+    bool must_vote;            /* role=voter was given, so it does not join in the place of a spare */
     bool vote_later;           /* join as a voter, but do not ask for the promotion until the next start */
     /* Set to true once the member has asked to be a voter. The cluster may count on its vote from then on, so the
      * caller has to keep the data directory even if the join fails. */
@@ -86,6 +87,7 @@ enum node_change {
     CHANGE_DEMOTE,
     CHANGE_TRANSFER,
     CHANGE_CLOSE, /* a single-member cluster is leaving: accept no more joins. DUST_EXISTS if a member has joined */
+    CHANGE_SPARE, /* make it a spare; it needs FEATURE_SHAPE */
 };
 
 #endif

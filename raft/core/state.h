@@ -184,6 +184,7 @@ struct node {
     struct slow_disk *slow_disk;
     struct slow_leader *slow_leader;
     struct spares *spares;
+    struct roles *roles;
     struct viewers *viewers;
     struct member_wait *member_wait;
     struct waking *waking;

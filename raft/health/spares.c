@@ -1,14 +1,15 @@
 #include "raft/health/spares.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "raft/core/health_table.h"
 #include "raft/lease/cluster_status.h"
 #include "raft/membership/change.h"
+#include "raft/membership/roles.h"
 #include "raft/replication/proposer.h"
 
 #define LOOK_TICKS 5U
-#define SETTLED_TIMEOUTS 2U /* election timeouts, until a new leader has heard from all that are up */
 
 struct absence {
     raft_id id;
@@ -17,9 +18,8 @@ struct absence {
 
 struct spares {
     struct absence absences[MAX_MEMBERS];
-    raft_term term; /* of the next two */
-    raft_id voter;  /* that is being replaced; 0: none */
-    raft_id substitute;
+    uint64_t voters;    /* of the shape, when the absences were last counted */
+    raft_id substitute; /* on the leader: for the voter that the shape says is retiring */
 };
 
 struct spares *spares_new(void)
@@ -39,8 +39,7 @@ bool spares_claims_role(const struct node *n)
 
 bool spares_is_spare(const struct node *n, const struct raft_server *server)
 {
-    return server->role == RAFT_STANDBY && !change_was_demoted(n, server->id) &&
-           (server->id == n->self.id ? spares_claims_role(n) : health_table_has(n, server->id, HEALTH_SPARE));
+    return server->id == n->self.id ? server->role == RAFT_STANDBY && spares_claims_role(n) : roles_is_spare(n, server);
 }
 
 static bool is_voter(const struct node *n, raft_id id)
@@ -86,8 +85,12 @@ static bool count_absences(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     int64_t timeout = n->raft.election_timeout;
-    bool is_settled = node_now(n) - n->changed_ms >= (uint64_t)timeout * SETTLED_TIMEOUTS, are_all_up = is_settled;
+    bool is_settled = roles_are_settled(n), are_all_up = is_settled;
 
+    if (roles_shape(n)->voters < n->spares->voters && roles_shape(n)->retiring == 0) {
+        memset(n->spares->absences, 0, sizeof n->spares->absences); /* an operator's demotion is not undone at once */
+    }
+    n->spares->voters = roles_shape(n)->voters;
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
         struct absence *a = absence_of(n, s->id);
         int64_t silence = silence_ms(n, s);
@@ -102,6 +105,22 @@ static bool count_absences(struct node *n)
     return are_all_up;
 }
 
+/* A role may have changed while the member was down, so its start could not warn (ext/member/in_effect.c). */
+static void warn_if_overruled(struct node *n, enum member_role role)
+{
+    if (n->opt.must_vote && n->self.role == MEMBER_VOTER) {
+        report_warning(&n->db->report,
+            "the option `role` has no effect, because the member has been made a %s. If the cluster needs another "
+            "voter, run `dust promote %llu`",
+            role == MEMBER_SPARE ? "spare" : "standby", (unsigned long long)n->self.id);
+    } else if (n->db->options.is_spare && role == MEMBER_STANDBY) {
+        report_warning(&n->db->report,
+            "the option `role` has no effect, because the member has been made a standby. To change that, run `dust "
+            "demote %llu --role spare`",
+            (unsigned long long)n->self.id);
+    }
+}
+
 /* The `member` file follows the configuration, so that it says what this member is to be if it is made a standby. */
 static void note_own_role(struct node *n, bool are_all_up)
 {
@@ -114,12 +133,14 @@ static void note_own_role(struct node *n, bool are_all_up)
         self.role = MEMBER_VOTER;
     } else if (!is_voter(n, self.id) && change_was_demoted(n, self.id)) {
         self.role = MEMBER_STANDBY;
-    } else if (!is_voter(n, self.id) && n->db->options.is_spare) {
+    } else if (!is_voter(n, self.id) && (n->db->options.is_spare || roles_lists(n, self.id))) {
         self.role = MEMBER_SPARE;
     }
-    if (self.role != n->self.role && member_save(n->db->dir, &self, NULL) == DUST_OK) {
-        n->self = self;
+    if (self.role == n->self.role || member_save(n->db->dir, &self, NULL) != DUST_OK) {
+        return;
     }
+    warn_if_overruled(n, self.role);
+    n->self = self;
 }
 
 /* ---- on the leader ---- */
@@ -149,18 +170,26 @@ static const struct raft_server *best_spare(const struct node *n)
     return best;
 }
 
-/* A promoted spare whose voter a former leader did not get to retire. */
+static unsigned count_voters(const struct node *n)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < n->raft.configuration.n; i++) {
+        count += n->raft.configuration.servers[i].role == RAFT_VOTER;
+    }
+    return count;
+}
+
+/* A spare that an operator or a leader of 0.3.0 has promoted, and whose voter has not been retired. */
 static const struct raft_server *unfinished_spare(const struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     const struct raft_server *found = NULL;
-    unsigned voters = 0;
 
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        voters += s->role == RAFT_VOTER;
         found = s->role == RAFT_VOTER && is_up(n, s) && health_table_has(n, s->id, HEALTH_SPARE) ? s : found;
     }
-    return voters % 2 == 0 ? found : NULL;
+    return count_voters(n) % 2 == 0 ? found : NULL;
 }
 
 /* The option may be given on the spare or on the voters. */
@@ -171,6 +200,25 @@ static uint64_t replace_after_ms(const struct node *n, raft_id spare)
     return health_table_last(n, spare, &line) && line.replace_after_ms != REPLACE_AFTER_DEFAULT_MS
                ? line.replace_after_ms
                : n->db->options.replace_after_ms;
+}
+
+static void promote(struct node *n, raft_id spare)
+{
+    struct requester nobody = {0};
+
+    change_lead(n, &nobody, CHANGE_ENLIST, spare);
+    if (change_running(n, CHANGE_PROMOTE)) {
+        roles_mark(n, spare, SHAPE_STAND_IN);
+    }
+}
+
+static void fill_vacancy(struct node *n, raft_id spare)
+{
+    promote(n, spare);
+    if (change_running(n, CHANGE_PROMOTE)) {
+        report(&n->db->report, DUST_OK, "a voter has been removed, so the spare %llu takes its place",
+            (unsigned long long)spare);
+    }
 }
 
 static void begin_if_due(struct node *n)
@@ -185,57 +233,63 @@ static void begin_if_due(struct node *n)
     spare = longest != NULL ? unfinished_spare(n) : NULL;
     spare = longest != NULL && spare == NULL ? best_spare(n) : spare;
     if (spare != NULL && replace_after_ms(n, spare->id) != 0 && longest->ms >= replace_after_ms(n, spare->id)) {
-        p->voter = longest->id;
         p->substitute = spare->id;
+        roles_set_retiring(n, longest->id, spare->role == RAFT_VOTER ? count_voters(n) - 1 : roles_shape(n)->voters);
         report_warning(&n->db->report,
             "member %llu has been down for %llu s, so the spare %llu takes its place as a voter",
-            (unsigned long long)p->voter, (unsigned long long)(longest->ms / 1000), (unsigned long long)spare->id);
+            (unsigned long long)longest->id, (unsigned long long)(longest->ms / 1000), (unsigned long long)spare->id);
     }
 }
 
 static void take_next_step(struct node *n)
 {
-    struct spares *p = n->spares;
-    const struct raft_server *spare = inside_server(&n->raft, p->substitute);
+    const struct raft_server *spare = inside_server(&n->raft, n->spares->substitute);
+    const struct shape *shape = roles_shape(n);
+    raft_id voter = shape->retiring;
     struct requester nobody = {0};
-    struct health_line retired = {.id = p->voter, .age_ms = UINT32_MAX};
+    struct health_line retired = {.id = voter, .age_ms = UINT32_MAX};
 
-    if (is_voter(n, p->voter) && is_voter(n, p->substitute)) {
-        change_lead(n, &nobody, CHANGE_RETIRE, p->voter);
-    } else if (is_voter(n, p->voter) && !is_up(n, inside_server(&n->raft, p->voter)) && is_up(n, spare) &&
+    if (is_voter(n, voter) && count_voters(n) > shape->voters) {
+        change_lead(n, &nobody, CHANGE_RETIRE, voter);
+    } else if (is_voter(n, voter) && !is_up(n, inside_server(&n->raft, voter)) && is_up(n, spare) &&
                spares_is_spare(n, spare)) {
-        change_lead(n, &nobody, CHANGE_PROMOTE, p->substitute);
+        promote(n, spare->id);
     } else {
-        if (node_knows(n, p->voter) && !is_voter(n, p->voter)) { /* it cannot say so itself until it is back */
-            health_table_last(n, p->voter, &retired);
+        if (node_knows(n, voter) && !is_voter(n, voter)) { /* for members of 0.3.0, which have no shape */
+            health_table_last(n, voter, &retired);
             retired.flags |= HEALTH_SPARE;
             health_table_put(n, &retired);
         }
-        p->voter = 0;
+        n->spares->substitute = 0;
+        roles_set_retiring(n, 0, shape->voters);
     }
 }
 
 void spares_tick(struct node *n)
 {
-    struct spares *p = n->spares;
+    const struct raft_server *spare;
 
     if (n->ticks % LOOK_TICKS != 0 || n->forming) {
         return;
     }
     note_own_role(n, count_absences(n));
-    if (!node_is_leader(n) || p->term != n->raft.current_term) {
-        p->term = n->raft.current_term;
-        p->voter = 0;
+    if (!node_is_leader(n)) {
+        n->spares->substitute = 0;
         return;
     }
-    if (!proposer_ready(n) || change_busy(n) || n->raft.configuration_uncommitted_index != 0 ||
-        node_now(n) - n->changed_ms < (uint64_t)n->raft.election_timeout * SETTLED_TIMEOUTS) {
+    if (!proposer_ready(n) || change_busy(n) || n->raft.configuration_uncommitted_index != 0 || !roles_are_settled(n)) {
         return;
     }
-    if (p->voter == 0) {
+    roles_count(n);
+    spare = roles_lack_voter(n) ? best_spare(n) : NULL;
+    if (spare != NULL) {
+        fill_vacancy(n, spare->id);
+        return;
+    }
+    if (roles_shape(n)->retiring == 0) {
         begin_if_due(n);
     }
-    if (p->voter != 0) {
+    if (roles_shape(n)->retiring != 0) {
         take_next_step(n);
     }
 }

@@ -5,7 +5,8 @@
  *
  *   idle ──a voter is overdue, and a spare is up──▶ promoting ──the spare votes──▶ retiring ──the voter is a standby──▶ idle
  *
- * The voter that was retired is a spare when it returns.
+ * The voter that was retired is a spare when it returns. A spare also takes the place of a voter that was removed. The
+ * cluster's shape (membership/roles.h) says how many voters there should be, and which one is being replaced.
  *
  * Invariants
  *   - The promotion comes first, so the cluster never has fewer voters than before.
@@ -16,7 +17,8 @@
  *   - The voter returns, or the spare fails, before the promotion: the leader starts over.
  *   - The voter returns after the promotion: it is retired all the same.
  *   - The leader changes before the promotion: every member has counted the time, and the next one goes on.
- *   - It changes between the two steps. A promoted spare claims its role for as long as a voter is down. So the next
+ *   - It changes between the two steps. The next leader finds in the shape whom to retire.
+ *   - One of those two leaders runs 0.3.0. A promoted spare claims its role for as long as a voter is down. So the next
  *     leader finds an even number of voters, one of them a spare, and only retires. If the voter is back by then, the
  *     cluster keeps one voter more.
  *

@@ -7,6 +7,9 @@
  * The second path is how a member that has lost its disk replaces its former self. With a key, the process has shown
  * that it listens at that address, because the greeting that precedes its request was answered there.
  *
+ * The new member inherits the role of the one that was removed for it, whatever it asks for. A standby that was never
+ * demoted may be a join that was cut short, and leaves no role.
+ *
  * Invariants
  *   - An id is handed out only to the process that it was made for. A process with an empty disk never gets the id, and
  *     so never the vote, of an earlier one.
@@ -15,6 +18,8 @@
  * Failure cases
  *   - A request or a reply is lost, or the leader changes: the process asks again. A new leader that cannot tell
  *     whether the standby at that address is the one that asks replaces it.
+ *   - The leader changes between the removal and the addition: the process joins like any other, and fills the place
+ *     that is free in the cluster's shape (roles.h).
  *   - A request of a process that is long gone arrives late: it removes nobody, because the same process has to go on
  *     asking for an election timeout while the member is silent.
  *   - Too few voters are left to commit the removal, as in a cluster of two: the join fails at its deadline. */
@@ -30,15 +35,18 @@
 #include "raft/membership/change.h"
 #include "raft/membership/features.h"
 #include "raft/membership/join.h"
+#include "raft/membership/roles.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/codes.h"
 #include "vfs/util/patterns.h"
 
-#define DEAD_TIMEOUTS 2 /* election timeouts of silence, after which a member may be replaced */
+#define DEAD_TIMEOUTS 2    /* election timeouts of silence, after which a member may be replaced */
+#define RESERVED_MS 10000U /* for which a spare leaves the place of a voter to its heir */
 
 struct admit {
     char joiner[ADDRESS_TEXT_MAX]; /* the process that is being added */
     uint64_t joiner_boot;
+    bool joiner_is_standby; /* by its own options */
     struct {
         char address[ADDRESS_TEXT_MAX];
         uint64_t boot;
@@ -49,6 +57,11 @@ struct admit {
         uint64_t boot; /* of the process that wants the address */
         uint64_t since_ms;
     } claims[MAX_MEMBERS]; /* by position in the configuration */
+    struct heir {
+        uint64_t boot; /* of the process that a member was removed for */
+        enum member_role role;
+    } heirs[MAX_MEMBERS];
+    unsigned n_heirs;
 };
 
 struct admit *admit_new(void)
@@ -58,14 +71,47 @@ struct admit *admit_new(void)
 
 /* ---- the leader ---- */
 
-static void reply_joined(struct node *n, struct requester *a, raft_id id)
+static const struct heir *find_heir(const struct admit *j, uint64_t boot)
 {
+    for (unsigned i = 0; i < j->n_heirs && i < MAX_MEMBERS; i++) {
+        if (j->heirs[i].boot == boot) {
+            return &j->heirs[i];
+        }
+    }
+    return NULL;
+}
+
+/* False: it has none to leave. */
+static bool role_to_inherit(const struct node *n, const struct raft_server *s, enum member_role *role)
+{
+    *role = s->role == RAFT_VOTER ? MEMBER_VOTER : roles_is_spare(n, s) ? MEMBER_SPARE : MEMBER_STANDBY;
+    return *role != MEMBER_STANDBY || change_was_demoted(n, s->id);
+}
+
+/* Done before the process is told its id, so that this holds even if its release knows nothing of inheriting. */
+static void hand_down_role(struct node *n, uint64_t boot, raft_id id)
+{
+    const struct heir *heir = find_heir(n->admit, boot);
+
+    if (heir != NULL && heir->role == MEMBER_STANDBY) {
+        change_note_demoted(n, id, true);
+    } else if (heir != NULL && heir->role == MEMBER_SPARE) {
+        roles_mark(n, id, SHAPE_SPARE);
+    } else if (heir != NULL && n->admit->joiner_is_standby) {
+        roles_mark(n, id, SHAPE_STAND_IN);
+    }
+}
+
+static void reply_joined(struct node *n, struct requester *a, uint64_t boot, raft_id id)
+{
+    const struct heir *heir = find_heir(n->admit, boot);
     struct join_reply reply = {.request = a->request,
         .member_id = id,
         .page_size = n->db->page_size,
         .commit_index = n->raft.commit_index,
         .cluster = n->self.cluster.b,
-        .cluster_len = 16};
+        .cluster_len = 16,
+        .inherited = heir != NULL ? 1U + heir->role : 0};
 
     rpc_send(n, a->address, a->from, join_reply_encode(&reply));
 }
@@ -80,7 +126,8 @@ static void join_over(struct node *n, struct requester *a, int code, const char 
         memcpy(j->joined[i].address, j->joiner, sizeof j->joiner);
         j->joined[i].boot = j->joiner_boot;
         j->joined[i].id = change_subject(n);
-        reply_joined(n, a, change_subject(n));
+        hand_down_role(n, j->joiner_boot, change_subject(n));
+        reply_joined(n, a, j->joiner_boot, change_subject(n));
     } else {
         requester_answer(n, a, RPC_JOIN_REPLY, code, text);
     }
@@ -110,6 +157,28 @@ static bool is_untold(const struct node *n, const struct raft_server *s, uint64_
     return known == 0 ? s->role == RAFT_SPARE : known == boot && s->role != RAFT_VOTER;
 }
 
+static void evict(struct node *n, const struct raft_server *s, uint64_t boot, const char *address)
+{
+    struct admit *j = n->admit;
+    struct heir heir = {.boot = boot};
+    bool has_role = role_to_inherit(n, s, &heir.role);
+    struct requester nobody = {0};
+    raft_id id = s->id;
+
+    change_lead(n, &nobody, CHANGE_EVICT, id);
+    if (!change_running(n, CHANGE_REMOVE)) {
+        return;
+    }
+    if (has_role) {
+        j->heirs[j->n_heirs++ % MAX_MEMBERS] = heir;
+    }
+    if (heir.role == MEMBER_VOTER) {
+        roles_reserve_vote(n, RESERVED_MS);
+    }
+    report(&n->db->report, DUST_OK, "removing member %llu: a process without data has taken its place at %s",
+        (unsigned long long)id, address);
+}
+
 /* The process has the address of the i-th member, and none of its data. */
 static void replace(struct node *n, struct requester *a, uint64_t boot, unsigned i)
 {
@@ -117,18 +186,13 @@ static void replace(struct node *n, struct requester *a, uint64_t boot, unsigned
     raft_id id = n->raft.configuration.servers[i].id;
     uint64_t now = node_now(n), dead_ms = (uint64_t)DEAD_TIMEOUTS * n->raft.election_timeout;
     bool dead = id != n->self.id && addresses_silence_ms(n, id) >= dead_ms && now - n->changed_ms >= dead_ms;
-    struct requester nobody = {0};
     char text[ERR_TEXT_MAX];
 
     if (claim->boot != boot) {
         *claim = (struct claim){.boot = boot, .since_ms = now};
     }
     if (dead && now - claim->since_ms >= n->raft.election_timeout && !change_busy(n)) {
-        change_lead(n, &nobody, CHANGE_REMOVE, id);
-        if (change_running(n, CHANGE_REMOVE)) {
-            report(&n->db->report, DUST_OK, "removing member %llu: a process without data has taken its place at %s",
-                (unsigned long long)id, a->address);
-        }
+        evict(n, &n->raft.configuration.servers[i], boot, a->address);
     }
     snprintf(text, sizeof text,
         dead ? "the address %s belongs to member %llu of this cluster, which cannot be replaced until a majority of "
@@ -140,7 +204,8 @@ static void replace(struct node *n, struct requester *a, uint64_t boot, unsigned
 }
 
 /* As member `id`; there: its line of the list, NULL if it is to get one. */
-static void take_in(struct node *n, struct requester *a, uint64_t boot, raft_id id, const struct raft_server *there)
+static void take_in(struct node *n, struct requester *a, const struct join_request *request, raft_id id,
+    const struct raft_server *there)
 {
     const struct raft_server *before = n->raft.configuration.servers;
     struct admit *j = n->admit;
@@ -150,7 +215,8 @@ static void take_in(struct node *n, struct requester *a, uint64_t boot, raft_id 
         return;
     }
     memcpy(j->joiner, a->address, sizeof j->joiner);
-    j->joiner_boot = boot;
+    j->joiner_boot = request->incarnation;
+    j->joiner_is_standby = request->standby;
     if (there == NULL) {
         rv = raft_add(&n->raft, change_raft_request(n), id, a->address, on_added);
     } else if (there->role == RAFT_STANDBY) {
@@ -163,15 +229,16 @@ static void take_in(struct node *n, struct requester *a, uint64_t boot, raft_id 
     }
 }
 
-static void leader_join(struct node *n, struct requester *a, uint64_t boot)
+static void leader_join(struct node *n, struct requester *a, const struct join_request *request)
 {
+    uint64_t boot = request->incarnation;
     struct admit *j = n->admit;
     bool vacated = false;
 
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
         if (j->joined[i].id != 0 && j->joined[i].boot == boot && strcmp(j->joined[i].address, a->address) == 0 &&
             inside_server(&n->raft, j->joined[i].id) != NULL) {
-            reply_joined(n, a, j->joined[i].id);
+            reply_joined(n, a, boot, j->joined[i].id);
             return;
         }
     }
@@ -184,7 +251,7 @@ static void leader_join(struct node *n, struct requester *a, uint64_t boot)
         if (strcmp(node_address(n, s), a->address) != 0) {
             vacated = vacated || strcmp(s->address, a->address) == 0;
         } else if (is_untold(n, s, boot)) {
-            take_in(n, a, boot, s->id, s);
+            take_in(n, a, request, s->id, s);
             return;
         } else {
             if (starts_known(&n->starts, s->id) != boot) { /* else it is a late request of that very member */
@@ -211,7 +278,7 @@ static void leader_join(struct node *n, struct requester *a, uint64_t boot)
         requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, "the cluster is still starting");
         return;
     }
-    take_in(n, a, boot, raft_last_index(&n->raft) + 1, NULL);
+    take_in(n, a, request, raft_last_index(&n->raft) + 1, NULL);
 }
 
 /* The texts of join_request.names, each "" if it is missing. */
@@ -340,7 +407,7 @@ void admit_received(struct node *n, const struct note *note)
     }
     if (node_is_leader(n)) {
         if (!refuse_other_name(n, &a, &request) && !(address.is_name && refuse_host_name(n, &a))) {
-            leader_join(n, &a, request.incarnation);
+            leader_join(n, &a, &request);
         }
         return;
     }

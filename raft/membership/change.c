@@ -20,6 +20,8 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/membership/clone_check.h"
+#include "raft/membership/features.h"
+#include "raft/membership/roles.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/proposer.h"
@@ -194,7 +196,7 @@ static unsigned voters(const struct node *n)
 
 /* As strict as a leader is that looks whether it still has a majority: who is refused for a moment's silence asks
  * again. */
-static bool answers_now(const struct node *n, const struct raft_server *s)
+bool change_answers_now(const struct node *n, const struct raft_server *s)
 {
     return s->id == n->self.id || (peers_connected(n->peers, node_address(n, s)) &&
                                       node_last_heard_ms(n, node_address(n, s)) < (int64_t)n->raft.election_timeout);
@@ -214,7 +216,7 @@ static raft_id next_up(const struct node *n, raft_id after, int role, bool is_sl
         unsigned i = (first + k) % conf->n;
         const struct raft_server *s = &conf->servers[i];
         bool fits = s->id != n->self.id && s->role == role && health_table_has(n, s->id, HEALTH_SLOW) == is_slow;
-        raft_index match = fits && answers_now(n, s) ? inside_match(&n->raft, i) : 0;
+        raft_index match = fits && change_answers_now(n, s) ? inside_match(&n->raft, i) : 0;
 
         if (match > best_match && match >= inside_offset(&n->raft)) {
             best = s;
@@ -295,10 +297,10 @@ static unsigned find_demoted(const struct member *m, raft_id id)
 
 bool change_was_demoted(const struct node *n, raft_id id)
 {
-    return find_demoted(&n->self, id) < n->self.n_demoted;
+    return find_demoted(&n->self, id) < n->self.n_demoted && !roles_lists(n, id);
 }
 
-static void note_demoted(struct node *n, raft_id id, bool demoted)
+void change_note_demoted(struct node *n, raft_id id, bool demoted)
 {
     struct member *m = &n->self;
     unsigned i = find_demoted(m, id);
@@ -322,22 +324,68 @@ static void note_demoted(struct node *n, raft_id id, bool demoted)
     }
 }
 
-/* A leader may not have heard of it: only that a member is a voter shows that it was promoted since. */
+/* A leader may not have heard of it: only that a member is a voter, or a spare by the shape, shows that it is over. */
 void change_roster(struct node *n, const struct roster *r)
 {
     for (unsigned i = 0; i < r->n; i++) {
         const struct raft_server *s = inside_server(&n->raft, r->line[i].id);
 
-        if (s != NULL && (r->line[i].demoted != 0 || s->role == RAFT_VOTER)) {
-            note_demoted(n, s->id, r->line[i].demoted != 0);
+        if (s != NULL && roles_lists(n, s->id)) {
+            change_note_demoted(n, s->id, false);
+        } else if (s != NULL && (r->line[i].demoted != 0 || s->role == RAFT_VOTER)) {
+            change_note_demoted(n, s->id, r->line[i].demoted != 0);
         }
     }
 }
 
 /* ---- as the leader ---- */
 
-void change_lead(struct node *n, struct requester *a, int what, raft_id id)
+bool change_refuse_spare(struct node *n, struct requester *a)
 {
+    char text[ERR_TEXT_MAX];
+
+    if (!features_known_to_lack(n, FEATURE_SHAPE)) {
+        return false;
+    }
+    features_explain(n, FEATURE_SHAPE, "making a member a spare", text, sizeof text);
+    requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED, text);
+    return true;
+}
+
+/* What a kind of change does to the configuration. */
+static int effect_of(int kind)
+{
+    switch (kind) {
+    case CHANGE_SPARE:
+    case CHANGE_RETIRE:
+        return CHANGE_DEMOTE;
+    case CHANGE_ENLIST:
+        return CHANGE_PROMOTE;
+    case CHANGE_EVICT:
+        return CHANGE_REMOVE;
+    default:
+        return kind;
+    }
+}
+
+/* Remember what the member is meant to be. A change that is refused must leave no such trace. */
+static void note_intent(struct node *n, int kind, const struct raft_server *s)
+{
+    if (kind == CHANGE_RETIRE) {
+        roles_mark(n, s->id, SHAPE_SPARE);
+    } else if (kind == CHANGE_EVICT) {
+        roles_count(n);
+    } else if (kind == CHANGE_REMOVE) {
+        roles_follow(n, kind, s);
+    } else if (kind == CHANGE_PROMOTE || kind == CHANGE_DEMOTE || kind == CHANGE_SPARE) {
+        roles_follow(n, kind, s);
+        change_note_demoted(n, s->id, kind == CHANGE_DEMOTE);
+    }
+}
+
+void change_lead(struct node *n, struct requester *a, int kind, raft_id id)
+{
+    int what = effect_of(kind);
     struct change *c = n->change;
     const struct raft_server *s = inside_server(&n->raft, id), *before = n->raft.configuration.servers;
     const char *address;
@@ -376,10 +424,12 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_NOTFOUND, text);
         return;
     }
-    if (what == CHANGE_PROMOTE || what == CHANGE_DEMOTE) {
-        note_demoted(n, id, what == CHANGE_DEMOTE);
+    if (kind == CHANGE_SPARE && change_refuse_spare(n, a)) {
+        return;
     }
-    what = what == CHANGE_RETIRE ? CHANGE_DEMOTE : what;
+    if ((what == CHANGE_PROMOTE && s->role == RAFT_VOTER) || (what == CHANGE_DEMOTE && s->role == RAFT_STANDBY)) {
+        note_intent(n, kind, s);
+    }
     if ((what == CHANGE_REMOVE || what == CHANGE_DEMOTE) && is_catching_up(n, id)) {
         give_up_promotion(n);
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the member was being promoted to voter; try again");
@@ -406,7 +456,7 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
             n, a, RPC_CHANGE_REPLY, DUST_BUSY, "the member is down: start it before promoting it to voter");
         return;
     }
-    if (what != CHANGE_TRANSFER && !keeps_majority(n, id, what == CHANGE_PROMOTE, answers_now)) {
+    if (what != CHANGE_TRANSFER && !keeps_majority(n, id, what == CHANGE_PROMOTE, change_answers_now)) {
         /* If it were asked for again and again, it could take effect long after its caller has given up. */
         bool is_final = what != CHANGE_PROMOTE && !keeps_majority(n, id, false, may_answer_soon);
 
@@ -421,6 +471,9 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
     }
     if (!change_begin(n, a, what, id, NULL)) {
         return;
+    }
+    if (id != n->self.id) {
+        note_intent(n, kind, s);
     }
     switch (what) {
     case CHANGE_REMOVE:
@@ -448,15 +501,38 @@ void change_lead(struct node *n, struct requester *a, int what, raft_id id)
     }
 }
 
+/* A new member asks for the vote that it joined for. */
+static void promote_joiner(struct node *n, struct requester *a, const struct change_request *request)
+{
+    raft_id id = request->member_id;
+    const struct raft_server *s = inside_server(&n->raft, id);
+    bool is_open = s != NULL && s->role != RAFT_VOTER;
+
+    if (is_open && request->may_be_spare && !change_was_demoted(n, id) && roles_lack_spare(n, id)) {
+        if (!roles_are_settled(n) || change_busy(n)) {
+            requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the leader does not know yet who is up");
+            return;
+        }
+        roles_mark(n, id, SHAPE_SPARE);
+    }
+    if (change_was_demoted(n, id) || (is_open && shape_mark_of(roles_shape(n), id) == SHAPE_SPARE)) {
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED,
+            "the member was demoted or is a spare, so it is not promoted automatically");
+        return;
+    }
+    change_lead(n, a, CHANGE_ENLIST, id);
+    if (change_running(n, CHANGE_PROMOTE) && change_subject(n) == id) {
+        roles_reserve_vote(n, 0);
+    }
+}
+
 void change_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct requester a = requester_of(from, note);
     struct change_request request = change_request_decode(note);
 
-    if (node_is_leader(n) && request.what == CHANGE_PROMOTE && request.by_join &&
-        change_was_demoted(n, request.member_id)) {
-        requester_answer(n, &a, RPC_CHANGE_REPLY, DUST_REFUSED,
-            "the member was explicitly demoted, so it is not promoted automatically");
+    if (node_is_leader(n) && request.what == CHANGE_PROMOTE && request.by_join) {
+        promote_joiner(n, &a, &request);
     } else if (node_is_leader(n)) {
         change_lead(n, &a, (int)request.what, request.member_id);
     } else {

@@ -14,6 +14,8 @@
 #define CHANGE_JOIN 100
 #define CHANGE_MOVE 101
 #define CHANGE_RETIRE 102 /* a demotion that nobody asked for, after which the member is a spare (health/spares.h) */
+#define CHANGE_ENLIST 103 /* a promotion that no operator asked for: of a spare, or of a member that joins */
+#define CHANGE_EVICT 104  /* the removal of a member whose place a process without data takes (admit.c) */
 
 /* Allocate the state. NULL: out of memory. */
 struct change *change_new(void);
@@ -28,7 +30,10 @@ void change_fail(struct node *n, int code, const char *text);
 
 /* Make a change (enum node_change) to member `id`, and answer the requester now or when the change has ended.
  * CHANGE_TRANSFER to id 0 means to any voter. */
-void change_lead(struct node *n, struct requester *a, int what, raft_id id);
+void change_lead(struct node *n, struct requester *a, int kind, raft_id id);
+
+/* Is this server up, as strictly as a leader judges whether it still has a majority? */
+bool change_answers_now(const struct node *n, const struct raft_server *s);
 
 /* RPC_CHANGE has arrived. */
 void change_received(struct node *n, const struct wire_head *from, const struct note *note);
@@ -66,6 +71,12 @@ void change_not_begun(struct node *n, int status, const struct raft_server *befo
 
 /* Was this member demoted on purpose? Then its own request for promotion is refused. */
 bool change_was_demoted(const struct node *n, raft_id id);
+
+/* Remember that it was, or that it was not. */
+void change_note_demoted(struct node *n, raft_id id, bool demoted);
+
+/* Refuse CHANGE_SPARE, and return true, if a member runs a release that does not know it. */
+bool change_refuse_spare(struct node *n, struct requester *a);
 
 /* Remember the demotions that the leader's status heartbeat lists. */
 void change_roster(struct node *n, const struct roster *r);

@@ -23,6 +23,7 @@
 #include "raft/core/state.h"
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/contacts.h"
+#include "raft/membership/roles.h"
 #include "raft/net/messages.h"
 #include "raft/transfer/receiver.h"
 #include "vfs/util/patterns.h"
@@ -74,6 +75,14 @@ static void follow_redirect(struct node *n, const struct note *note)
     n->events->fail(n, &e);
 }
 
+/* It replaces a member that has lost its disk (admit.c). */
+static void inherit_role(struct node *n, enum member_role role)
+{
+    n->self.role = role;
+    n->opt.standby = role != MEMBER_VOTER;
+    n->opt.must_vote = false;
+}
+
 void join_reply_received(struct node *n, const struct note *note)
 {
     struct join *j = n->join;
@@ -107,6 +116,9 @@ void join_reply_received(struct node *n, const struct note *note)
     n->db->origin = n->self.id;
     database_set_page_size(n->db, n->self.page_size);
     j->join_index = reply.commit_index;
+    if (reply.inherited != 0 && reply.inherited <= 1U + MEMBER_SPARE) {
+        inherit_role(n, (enum member_role)(reply.inherited - 1));
+    }
     n->self.promotion = n->opt.standby ? 0 : j->join_index != 0 ? j->join_index : 1;
     rv = store_format(n->db->store, n->self.page_size, &(struct vid){{0}}, 0, 0, &e);
     if (rv == DUST_OK) {
@@ -205,6 +217,10 @@ static void describe_wait(const struct node *n, struct err *why)
                 ? ""
                 : ". This member has seen a cluster there before, so it does not form a new "
                   "one. If that cluster is gone for good, delete this member's data directory");
+    }
+    if (n->opt.standby) {
+        err_add(why, ". A standby or a spare never forms a cluster, and does not count for bootstrap_expect: to form "
+                     "one, start this member without `role`");
     }
     for (unsigned i = 0; i < n->opt.n_join; i++) {
         if (peers_unresolved(n->peers, n->opt.join[i].text, &name)) {
@@ -319,7 +335,8 @@ static void promotion_over(struct node *n, enum member_role role)
 void join_promote_tick(struct node *n)
 {
     const struct raft_server *self = inside_server(&n->raft, n->self.id);
-    struct change_request request = {.what = CHANGE_PROMOTE, .member_id = n->self.id, .by_join = true};
+    struct change_request request = {
+        .what = CHANGE_PROMOTE, .member_id = n->self.id, .by_join = true, .may_be_spare = !n->opt.must_vote};
     const char *address;
     raft_id leader;
 
@@ -340,11 +357,16 @@ void join_promote_tick(struct node *n)
     }
 }
 
-/* Only one answer is news: that it was demoted meanwhile. */
+/* Only one answer is news: that it was demoted meanwhile, or is to be a spare. The shape that says so comes first. */
 void join_promote_answered(struct node *n, const struct note *note)
 {
     if (n->running && n->self.promotion != 0 && note->code == DUST_REFUSED) {
         n->opt.standby = true; /* what join_tick waits for, if the join is still under way */
-        promotion_over(n, MEMBER_STANDBY);
+        promotion_over(n, roles_lists(n, n->self.id) ? MEMBER_SPARE : MEMBER_STANDBY);
+        if (n->self.role == MEMBER_SPARE) {
+            report(&n->db->report, DUST_OK,
+                "this member is a spare, because the cluster has its voters. To add a voter, run `dust promote %llu`",
+                (unsigned long long)n->self.id);
+        }
     }
 }

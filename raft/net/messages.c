@@ -219,6 +219,7 @@ struct note join_reply_encode(const struct join_reply *m)
         .num[0] = m->member_id,
         .num[1] = m->page_size,
         .num[2] = m->commit_index,
+        .num[3] = m->inherited,
         .data = m->cluster,
         .data_len = m->cluster_len,
     };
@@ -231,6 +232,7 @@ struct join_reply join_reply_decode(const struct note *note)
         .member_id = note->num[0],
         .page_size = note->num[1],
         .commit_index = note->num[2],
+        .inherited = note->num[3],
         .cluster = note->data,
         .cluster_len = note->data_len,
     };
@@ -244,6 +246,7 @@ struct note change_request_encode(const struct change_request *m)
         .num[0] = m->what,
         .num[1] = m->member_id,
         .num[2] = m->by_join,
+        .num[3] = m->may_be_spare,
     };
 }
 
@@ -254,6 +257,7 @@ struct change_request change_request_decode(const struct note *note)
         .what = note->num[0],
         .member_id = note->num[1],
         .by_join = note->num[2] != 0,
+        .may_be_spare = note->num[3] != 0,
     };
 }
 

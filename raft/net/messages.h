@@ -47,6 +47,7 @@ enum rpc_kind {
     RPC_SCHEMA_WAIT,      /* member to leader: schema_wait_encode; gets RPC_CHANGE_REPLY */
     RPC_SHOWN,            /* struct shown */
     RPC_VIEWS,            /* struct views */
+    RPC_SHAPE,            /* note.data is a shape (identity/shape.h) */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -206,6 +207,7 @@ struct join_reply {
     uint64_t commit_index;  /* the new member has caught up when it has applied this */
     const uint8_t *cluster; /* the cluster's id */
     uint32_t cluster_len;
+    uint64_t inherited; /* 1 + the enum member_role of the member that it replaces; 0: none */
 };
 struct note join_reply_encode(const struct join_reply *m);
 struct join_reply join_reply_decode(const struct note *note);
@@ -216,6 +218,7 @@ struct change_request {
     uint64_t what;    /* enum node_change */
     uint64_t member_id;
     bool by_join; /* a new member asks for its own promotion; no user asked for it */
+    bool may_be_spare; /* with `by_join`: nobody has said that it must be a voter */
 };
 struct note change_request_encode(const struct change_request *m);
 struct change_request change_request_decode(const struct note *note);

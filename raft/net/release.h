@@ -18,6 +18,7 @@ enum feature {
     FEATURE_DATABASES = 1 << 8,         /* more than one database (replication/catalog.h) */
     FEATURE_MEMBER_WAIT = 1 << 9,       /* RPC_SCHEMA_WAIT, RPC_SHOWN and RPC_VIEWS (databases/member_wait.h) */
     FEATURE_RENAMES = 1 << 10,          /* ENVELOPE_RENAME, and the terms of RPC_CATALOG (databases/requests.h) */
+    FEATURE_SHAPE = 1 << 11,            /* RPC_SHAPE and CHANGE_SPARE (membership/roles.h) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

@@ -418,6 +418,9 @@ static void change_run(struct node *n, struct job *job)
     struct requester who = {.call = call};
     struct change_request request = {.what = call->arg[0], .member_id = call->arg[1]};
 
+    if (request.what == CHANGE_SPARE && change_refuse_spare(n, &who)) {
+        return; /* a leader of an older release would not understand the request */
+    }
     if (node_is_leader(n)) {
         change_lead(n, &who, (int)request.what, request.member_id);
     } else {

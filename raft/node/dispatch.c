@@ -29,6 +29,7 @@
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
+#include "raft/membership/roles.h"
 #include "raft/membership/superseded.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/io.h"
@@ -111,6 +112,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     case RPC_LOCK_ROUND:
         lock_renewal_received(n, h, note);
+        break;
+    case RPC_SHAPE:
+        roles_received(n, note);
         break;
     case RPC_HEALTH:
         reports_received(n, h, note);

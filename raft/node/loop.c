@@ -32,6 +32,7 @@
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
+#include "raft/membership/roles.h"
 #include "raft/node/parts.h"
 #include "raft/node/restart.h"
 #include "raft/replication/applier.h"
@@ -186,6 +187,7 @@ static void tick_instance(struct node *n)
     http_urls_tick(n);
     slow_disk_tick(n);
     slow_leader_tick(n);
+    roles_tick(n);
     spares_tick(n);
     reports_tick(n);
     named_locks_publish(n);

@@ -34,6 +34,7 @@
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
+#include "raft/membership/roles.h"
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
 #include "raft/node/restart.h"
@@ -130,6 +131,7 @@ static const struct node_events events = {
     X(reports, reports_new)                                                                                            \
     X(slow_disk, slow_disk_new)                                                                                        \
     X(slow_leader, slow_leader_new)                                                                                    \
+    X(roles, roles_new)                                                                                                \
     X(spares, spares_new)                                                                                              \
     X(folder_claims, folder_claims_new)                                                                                \
     X(viewers, viewers_new)                                                                                            \

@@ -61,11 +61,13 @@ static bool lists_all(const struct raft *r, bool all_voters)
 
 bool churn_settled(bool all_voters)
 {
+    bool has_spares = machines[n_machines].is_spare;
+
     for (unsigned i = 1; i <= n_machines; i++) {
         const struct machine *m = &machines[i];
         const struct raft *r = machine_leads(m) ? &registry_find(m->path, (int)strlen(m->path))->node->raft : NULL;
 
-        if (r != NULL && r->configuration_uncommitted_index == 0 && lists_all(r, all_voters)) {
+        if (r != NULL && r->configuration_uncommitted_index == 0 && lists_all(r, all_voters && !has_spares)) {
             return true;
         }
     }
@@ -95,7 +97,7 @@ static bool all_vote_or_are_spares(unsigned *voters, unsigned *promoted)
         *voters += self->role == RAFT_VOTER;
         *promoted += self->role == RAFT_VOTER && machines[i].is_spare;
     }
-    return *voters >= 3;
+    return *voters == 3;
 }
 
 void churn_check_spares(void)
@@ -105,10 +107,9 @@ void churn_check_spares(void)
 
     while (machines[n_machines].is_spare && !all_vote_or_are_spares(&voters, &promoted)) {
         if (world.now_ns > until) {
-            violation("the cluster has fewer than three voters, or a member that is neither a voter nor a spare");
+            violation("the cluster does not have three voters, or a member that is neither a voter nor a spare");
         }
         task_sleep(20 * MS_NS);
     }
     tally()->spares_promoted += promoted;
-    tally()->extra_voters += voters > 3;
 }

@@ -18,7 +18,7 @@ bool churn_settled(bool all_voters);
 /* The id in the `member` file on this machine's disk; 0: there is none. */
 unsigned long long churn_id_on_disk(struct machine *m);
 
-/* At the end, if the last two machines joined as spares: there are at least three voters, and all others are spares. */
+/* At the end, if the last two machines joined as spares: there are three voters, and all others are spares. */
 void churn_check_spares(void);
 
 #endif

@@ -529,7 +529,7 @@ void faults_vary(void)
 
 void faults_leave_roles_to_spares(void)
 {
-    faults.has[FAULT_ROLE] = faults.has[FAULT_REPLACE] = faults.has[FAULT_LOSE_DISK] = false;
+    faults.has[FAULT_ROLE] = faults.has[FAULT_REPLACE] = false;
 }
 
 void faults_choose(unsigned kinds, uint64_t ns)

@@ -235,8 +235,8 @@ static void tally_print(const struct tally *t)
     printf("# membership: %llu elections, %llu transfers, %llu members replaced, %llu changes of role, %llu moves, "
            "%llu disks lost\n",
         N(t->elections), N(t->transfers), N(t->removals), N(t->roles), N(t->moves), N(t->lost_disks));
-    printf("# %llu slow or hung disks, %llu closed ports; %llu spares ended as voters, %llu clusters with more voters\n",
-        N(t->sick_disks), N(t->closed_ports), N(t->spares_promoted), N(t->extra_voters));
+    printf("# %llu slow or hung disks, %llu closed ports; %llu spares ended as voters\n",
+        N(t->sick_disks), N(t->closed_ports), N(t->spares_promoted));
     printf("# %llu versions, %llu checkpoints, %llu snapshots taken, %llu installed, pages fetched %llu times, %llu "
            "instances begun anew; the turn open at two members at once %llu times\n",
         N(t->versions), N(t->folds), N(t->snapshots), N(t->installs), N(t->pulls), N(t->loops - t->starts),

@@ -28,7 +28,7 @@ struct tally {
     uint64_t covered[COVERED_KINDS];
     uint64_t crashes, power_losses, cuts, one_way_cuts, resets, pauses, disk_faults;
     uint64_t transfers, removals, roles, moves, lost_disks;
-    uint64_t sick_disks, closed_ports, spares_promoted, extra_voters;
+    uint64_t sick_disks, closed_ports, spares_promoted;
     uint64_t bootstraps;
     uint64_t elections, versions, snapshots, installs, pulls, folds, loops, starts, double_turns;
     uint64_t failed_writes, writes_cut; /* of those that are synchronous */

@@ -18,6 +18,7 @@
 #define DATA_PAGES "pages"
 #define DATA_PROBE "probe"
 #define DATA_ROLLBACK_MODE "rollback-mode"
+#define DATA_SHAPE "shape"
 #define DATA_SOCKET "socket"
 #define DATA_SUMS "sums"
 #define DATA_DELETED "deleted"               /* the program has deleted this first database, which is empty */
