@@ -67,12 +67,12 @@ const struct command command_table[COMMANDS] = {
         "ID is the member to remove, as `dust members` lists it. app.db is the database\n"
         "of a member on this machine."},
     {COMMAND_PROMOTE, "promote", "ID app.db", 2, 2, NULL,
-        "make a standby a voter",
-        "ID is the standby, as `dust members` lists it. Voters count towards a majority."},
+        "make a standby or a spare a voter",
+        "ID is the member, as `dust members` lists it. Voters count towards a majority."},
     {COMMAND_DEMOTE, "demote", "ID app.db", 2, 2, NULL,
-        "make a voter a standby",
-        "ID is the voter, as `dust members` lists it. A standby receives all data but\n"
-        "does not count towards a majority."},
+        "make a member a standby or a spare",
+        "ID is the member, as `dust members` lists it. A standby receives all data but\n"
+        "does not count towards a majority. A spare is a standby that replaces a voter."},
     {COMMAND_TRANSFER, "transfer", "ID app.db", 2, 2, NULL,
         "transfer the leadership, or a named lock, to another member",
         "ID is the voter that should become the leader, as `dust members` lists it. With\n"
