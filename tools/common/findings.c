@@ -202,6 +202,22 @@ static void check_databases(struct exam *x)
 
 /* ---- the cluster ---- */
 
+/* One that is down, or else the newest that does not lead. */
+static long long surplus_voter(const struct exam *x)
+{
+    long long id = 0;
+
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct member m = member_at(x, i);
+
+        if (m.is_voter && m.is_down) {
+            return m.id;
+        }
+        id = m.is_voter && !m.is_leader ? m.id : id;
+    }
+    return id;
+}
+
 static void check_voters(struct exam *x)
 {
     long long standby = sound_member(x, false, 0);
@@ -221,7 +237,10 @@ static void check_voters(struct exam *x)
     } else {
         return;
     }
-    if (standby != 0) {
+    if (standby == 0 && x->voters > 2 && surplus_voter(x) != 0) {
+        f.advice = say("%s Add a member, or make member %lld a spare:", risk, surplus_voter(x));
+        f.command = say("dust demote %lld --role spare %s", surplus_voter(x), x->db);
+    } else if (standby != 0) {
         f.advice = say("%s Make member %lld a voter:", risk, standby);
         f.command = say("dust promote %lld %s", standby, x->db);
     } else {

@@ -84,7 +84,7 @@ static void test_voters(void **state)
     EXPECT("warning voters 0: dust promote 3 a.db", M(2, "role", "standby"));
     EXPECT("advice voters 0: dust serve a.db --bind HOST:PORT --join db1:4001 --keyfile FILE", M(1, "id", NULL),
         S("key", "abcdef"));
-    EXPECT("advice voters 0: dust serve a.db --bind HOST:PORT --join db1:4001", VOTER(3, "4"));
+    EXPECT("advice voters 0: dust demote 4 --role spare a.db", VOTER(3, "4"));
     EXPECT("warning member_down 3: dust serve a.db", M(2, "state", "down"), H(2, "is_slow", "1"));
     EXPECT("critical member_down 2: dust serve a.db; critical member_down 3: dust serve a.db", M(1, "state", "down"),
         M(2, "state", "down"));
