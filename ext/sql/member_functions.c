@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
@@ -111,6 +112,20 @@ static int fn_demote(struct hosted *h, const struct cell *args, struct rows *out
     return change(h, args, out, CHANGE_DEMOTE, e);
 }
 
+static int fn_demote_to(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    const char *role = args[1].type == CELL_TEXT ? args[1].text : "";
+
+    if (strcasecmp(role, "spare") == 0) {
+        return change(h, args, out, CHANGE_SPARE, e);
+    }
+    if (strcasecmp(role, "standby") == 0) {
+        return change(h, args, out, CHANGE_DEMOTE, e);
+    }
+    return err_set(
+        e, DUST_MISUSE, "dust_demote(id, role): expected 'standby' or 'spare'. dust_promote(id) makes a voter");
+}
+
 static int fn_transfer(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     return change(h, args, out, CHANGE_TRANSFER, e);
@@ -187,6 +202,7 @@ const struct callable member_functions[] = {
     {"dust_remove", 1, 1, fn_remove, true},
     {"dust_promote", 1, 1, fn_promote, true},
     {"dust_demote", 1, 1, fn_demote, true},
+    {"dust_demote", 2, 1, fn_demote_to, true},
     {"dust_transfer", 1, 1, fn_transfer, true},
     {"dust_checkpoint", 0, 1, fn_checkpoint, false},
     {"dust_outcome", 1, 1, fn_outcome, false},

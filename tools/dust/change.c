@@ -21,6 +21,7 @@
 #include "tools/dust/recovered.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/typed.h"
 
 #define SHARED_UPLOAD_MS 4500U /* if other members archive too */
 #define LAG_KNOWN_MS 500u
@@ -83,8 +84,22 @@ int run_start(struct request *r)
     return rv;
 }
 
+/* A member that replaces a spare or a standby has inherited that role. */
+static void print_later_role(sqlite3 *db, bool asks_for_vote)
+{
+    if (one_int(db, "SELECT count(*) FROM temp.dust_status WHERE name = 'promotion'", 1) != 0) {
+        printf("It becomes a voter when it is next opened.\n");
+    } else if (asks_for_vote) {
+        complain_warning(EXIT_OK,
+            "--role has no effect, because the member has the role of the one that it replaces. If the cluster needs "
+            "another voter, run `dust promote %lld`",
+            (long long)one_int(db, "SELECT dust_id()", 0));
+    }
+}
+
 int run_join(struct request *r)
 {
+    bool asks_for_vote = r->role != NULL;
     struct progress *p;
     char path[REAL_PATH_SIZE];
     sqlite3 *db;
@@ -106,7 +121,7 @@ int run_join(struct request *r)
     if (rv == EXIT_OK) {
         rv = made(db, r->args[0]);
         if (rv == EXIT_OK && strcmp(r->role, "later") == 0) {
-            printf("It becomes a voter when it is next opened.\n");
+            print_later_role(db, asks_for_vote);
         }
         sqlite3_close(db);
     }
@@ -115,8 +130,8 @@ int run_join(struct request *r)
 
 /* ---- by id ---- */
 
-/* done: what is then so of the member. */
-static int change(const struct request *r, const char *function, const char *done)
+/* more: the arguments after the id, as SQL. done: what is then so of the member. */
+static int change(const struct request *r, const char *function, const char *more, const char *done)
 {
     int at = database_argument(r);
     const char *id = r->args[1 - at];
@@ -132,7 +147,7 @@ static int change(const struct request *r, const char *function, const char *don
         rv = move_lock(r, r->args[at], strtoull(id, NULL, 10));
         sqlite3_close(db);
     } else if (rv == EXIT_OK) {
-        snprintf(sql, sizeof sql, "SELECT printf('Member %%d %s.', %s(CAST(? AS INTEGER)))", done, function);
+        snprintf(sql, sizeof sql, "SELECT printf('Member %%d %s.', %s(CAST(? AS INTEGER)%s))", done, function, more);
         deadline_begin(r, r->args[at], NOT_CONFIRMED);
         rv = print_answer(db, sql, id);
         deadline_end();
@@ -143,22 +158,29 @@ static int change(const struct request *r, const char *function, const char *don
 
 int run_remove(struct request *r)
 {
-    return change(r, "dust_remove", "was removed from the cluster");
+    return change(r, "dust_remove", "", "was removed from the cluster");
 }
 
 int run_promote(struct request *r)
 {
-    return change(r, "dust_promote", "is now a voter");
+    return change(r, "dust_promote", "", "is now a voter");
 }
 
 int run_demote(struct request *r)
 {
-    return change(r, "dust_demote", "is now a standby");
+    if (r->new_role == NULL || typed_is(r->new_role, "standby")) {
+        return change(r, "dust_demote", "", "is now a standby");
+    }
+    if (typed_is(r->new_role, "spare")) {
+        return change(r, "dust_demote", ", 'spare'", "is now a spare");
+    }
+    return complain(
+        EXIT_USAGE, "invalid --role '%s': expected standby or spare. `dust promote` makes a voter", r->new_role);
 }
 
 int run_transfer(struct request *r)
 {
-    return change(r, "dust_transfer", "is taking over as the leader");
+    return change(r, "dust_transfer", "", "is taking over as the leader");
 }
 
 /* `index` may be that of an entry which is no transaction, so a lag of 0 counts too, once the archiver has had time to look. */
