@@ -148,6 +148,22 @@ def test_a_spare_follows_a_leader_that_leaves_and_a_voter_can_still_be_asked_for
     has_shape(rest[0], 3, 1)
 
 
+def test_refetch_and_join_keep_the_roles(box):
+    fleet = Fleet(box)
+    a, b, c = fleet.voters
+    os.remove(c.kill().path)
+    has_roles(voter=[a, b, fleet.spare], spare=[c])
+    run("refetch", c.path)
+    c.up()
+    has_roles(voter=[a, b, fleet.spare], spare=[c])
+
+    os.makedirs(os.path.dirname(c.lose_disk().path))
+    said = run("join", c.path, "--bind", c.address, "--join", a.address, "--role", "voter", code=None)
+    assert ", spare." in said and "--role has no effect" in said and "becomes a voter" not in said
+    c.up()
+    has_shape(a, 3, 1)
+
+
 def test_a_spare_follows_a_voter_that_is_demoted_and_removed(box):
     fleet = Fleet(box)
     a, b, c = fleet.voters
