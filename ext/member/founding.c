@@ -81,6 +81,7 @@ struct vid founding_choose_id(const struct vid *origin)
     randombytes_buf(cluster.b, sizeof cluster.b);
     if (!vid_none(origin)) {
         lineage_derive(&cluster, origin);
+        lineage_mark_restored(&cluster);
     }
     return cluster;
 }

@@ -15,7 +15,8 @@
  *
  * A cluster that is begun on such a file derives its id from that one, so every member knows its ancestors:
  *
- *          0     8  random
+ *          0     4  random
+ *          4     4  "from"; random up to version 0.3.0
  *          8     6  the same as in the predecessor's id
  *         14     2  one more than in the predecessor's id, little-endian and modulo 65536
  *
@@ -76,6 +77,17 @@ static inline void lineage_derive(struct vid *cluster, const struct vid *predece
     memcpy(cluster->b + 8, predecessor->b + 8, 6);
     cluster->b[14] = (uint8_t)depth;
     cluster->b[15] = (uint8_t)(depth >> 8);
+}
+
+static inline void lineage_mark_restored(struct vid *cluster)
+{
+    memcpy(cluster->b + 4, origin_tag, sizeof origin_tag);
+}
+
+/* Was the cluster begun on restored or recovered data? */
+static inline bool lineage_is_restored(const struct vid *cluster)
+{
+    return memcmp(cluster->b + 4, origin_tag, sizeof origin_tag) == 0;
 }
 
 /* Does the cluster come from `ancestor`, directly or through others? */
