@@ -51,6 +51,7 @@ dustext_sources = files(
   'sql/call.c',
   'sql/database_host.c',
   'sql/caller.c',
+  'sql/feed_host.c',
   'sql/functions.c',
   'sql/health_host.c',
   'sql/lock_host.c',

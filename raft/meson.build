@@ -130,6 +130,7 @@ dustraft_sources = files(
   'health/fast_election.c',
   'health/key_reload.c',
   'health/moved_files.c',
+  'health/feeds.c',
   'health/programs.c',
   'health/refetch.c',
   'health/repair.c',

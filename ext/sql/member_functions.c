@@ -7,6 +7,7 @@
 #include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
 #include "ext/sql/database_host.h"
+#include "ext/sql/feed_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/program_host.h"
 
@@ -232,6 +233,9 @@ const struct callable *function_find(const char *name, unsigned n_args)
         if (strcmp(lock_calls[i].name, name) == 0 && lock_calls[i].n_args == n_args) {
             return &lock_calls[i];
         }
+    }
+    if (strcmp(feed_report_call.name, name) == 0 && feed_report_call.n_args == n_args) {
+        return &feed_report_call;
     }
     if (strcmp(program_report_call.name, name) == 0 && program_report_call.n_args == n_args) {
         return &program_report_call;

@@ -1,5 +1,6 @@
 #include "ext/sql/run_api.h"
 
+#include "ext/sql/feed_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/program_host.h"
 #include "ext/util/version.h"
@@ -184,4 +185,5 @@ const struct run_api run_api = {
     .probe = probe,
     .share_progress = share_progress,
     .report_program = program_send_report,
+    .report_feed = feed_send_report,
 };

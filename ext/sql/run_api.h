@@ -7,6 +7,7 @@
 
 #include <sqlite3.h>
 
+#include "raft/health/feed_report.h"
 #include "raft/health/program_report.h"
 #include "vfs/file/direct.h"
 #include "vfs/format/lock_table.h"
@@ -88,6 +89,9 @@ struct run_api {
 
     /* Tells the member how the program is. DUST_VERSION: its host process runs an older release. */
     int (*report_program)(struct dfile *f, const struct program_report *report, struct program_advice *out);
+
+    /* Tells the member how its change feed or its webhook is. */
+    void (*report_feed)(struct dfile *f, const struct feed_report *report);
 };
 
 extern const struct run_api run_api;

@@ -178,6 +178,7 @@ struct node {
     struct fast_election *fast_election;
     struct key_reload *key_reload;
     struct moved_files *moved_files;
+    struct feeds *feeds;
     struct programs *programs;
     struct refetch *refetch;
     struct reports *reports;

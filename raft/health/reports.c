@@ -5,6 +5,7 @@
 
 #include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
+#include "raft/health/feeds.h"
 #include "raft/health/programs.h"
 #include "raft/health/slow_disk.h"
 #include "raft/health/spares.h"
@@ -64,6 +65,7 @@ static struct health_line begin_line(struct node *n)
         .replace_after_ms = n->db->options.replace_after_ms};
 
     programs_summarize(n, &line);
+    feeds_summarize(n, &line);
     return line;
 }
 

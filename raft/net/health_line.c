@@ -25,7 +25,22 @@ enum {
     OFF_RESTARTS = 64,
     OFF_RESTART_AGE = 68,
     OFF_USED_LOCKS = 72,
+    OFF_FEED = 76,
+    OFF_WEBHOOK = 92,
 };
+
+static void put_feed(uint8_t *p, const struct feed_health *h)
+{
+    put32(p, h->state);
+    put32(p + 4, h->lag_s);
+    put32(p + 8, h->cause);
+    put32(p + 12, h->loss_age_s);
+}
+
+static struct feed_health get_feed(const uint8_t *p)
+{
+    return (struct feed_health){get32(p), get32(p + 4), get32(p + 8), get32(p + 12)};
+}
 
 uint32_t health_target_flags(const char *url)
 {
@@ -58,6 +73,8 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
         put32(p + OFF_RESTARTS, line->restarts);
         put32(p + OFF_RESTART_AGE, line->restart_age_s);
         put32(p + OFF_USED_LOCKS, line->used_locks);
+        put_feed(p + OFF_FEED, &line->feeds[KIND_FEED]);
+        put_feed(p + OFF_WEBHOOK, &line->feeds[KIND_WEBHOOK]);
     }
     return (struct note){
         .kind = RPC_HEALTH, .num[0] = HEALTH_LINE_SIZE, .data = room, .data_len = count * HEALTH_LINE_SIZE};
@@ -85,6 +102,7 @@ bool health_decode(const struct note *note, unsigned position, struct health_lin
         .program_state = get32(p + OFF_PROGRAM_STATE),
         .restarts = get32(p + OFF_RESTARTS),
         .restart_age_s = get32(p + OFF_RESTART_AGE),
-        .used_locks = get32(p + OFF_USED_LOCKS)};
+        .used_locks = get32(p + OFF_USED_LOCKS),
+        .feeds = {get_feed(p + OFF_FEED), get_feed(p + OFF_WEBHOOK)}};
     return true;
 }

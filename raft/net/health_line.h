@@ -8,6 +8,8 @@
  *    16  4  flush_us                48  4  write_lock_ms           68  4  restart_age_s
  *    20  4  replace_after_ms        52  4  archive_lag_ms          72  4  used_locks
  *
+ * At 76 for the change feed, and at 92 for the webhook, follow the four numbers of a feed_health, with 4 bytes each.
+ *
  * The lines of version 0.3.0 end at 56, also those that it passes on. The rest then counts as zeros.
  * All integers are little-endian. */
 #ifndef DUST_RAFT_NET_HEALTH_LINE_H
@@ -16,9 +18,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "raft/net/feed_health.h"
 #include "raft/net/wire.h"
 
-#define HEALTH_LINE_SIZE 76U
+#define HEALTH_LINE_SIZE 108U
 
 /* They are part of the wire format. */
 enum health_flag {
@@ -52,6 +55,8 @@ struct health_line {
     uint32_t used_locks;    /* … and of those that it holds or waits for */
     uint32_t program_state;
     uint32_t restarts, restart_age_s;
+
+    struct feed_health feeds[FEED_KINDS];
 };
 
 /* `room` has HEALTH_LINE_SIZE bytes for each line. The note points into it. */

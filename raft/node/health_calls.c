@@ -110,6 +110,45 @@ int node_programs(struct node *n, struct program_row **rows, unsigned *count, st
     return rv;
 }
 
+static void report_feed_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+    struct feed_report report;
+
+    if (call_refuse_if_offline(n, call)) {
+        return;
+    }
+    memcpy(&report, call->bytes, sizeof report);
+    feeds_take_report(n, &report);
+    call_answer(call, DUST_OK, NULL, 0, NULL);
+}
+
+int node_report_feed(struct node *n, const struct feed_report *report, struct err *e)
+{
+    struct call_result r = {.data = NULL};
+
+    return jobs_call_bytes(
+        n, report_feed_run, (uint64_t[CALL_ARGS]){0}, report, sizeof *report, REPORT_TIMEOUT_MS, &r, e);
+}
+
+static void feeds_run(struct node *n, struct job *job)
+{
+    struct feed_row *rows = calloc(FEED_ROWS_MAX, sizeof *rows);
+    bool is_open = rows != NULL && n->running && !n->stopping;
+
+    call_answer((struct call *)job, rows != NULL ? DUST_OK : DUST_NOMEM, NULL, is_open ? feeds_list(n, rows) : 0, rows);
+}
+
+int node_feeds(struct node *n, struct feed_row **rows, unsigned *count, struct err *e)
+{
+    struct call_result r = {.data = NULL};
+    int rv = jobs_inspect(n, feeds_run, 0, &r, e);
+
+    *rows = r.data;
+    *count = (unsigned)r.num;
+    return rv;
+}
+
 static void entries_left_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;

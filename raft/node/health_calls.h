@@ -2,6 +2,7 @@
 #ifndef DUST_RAFT_NODE_HEALTH_CALLS_H
 #define DUST_RAFT_NODE_HEALTH_CALLS_H
 
+#include "raft/health/feeds.h"
 #include "raft/health/programs.h"
 #include "raft/net/health_line.h"
 #include "vfs/util/err.h"
@@ -19,6 +20,10 @@ int node_report_program(struct node *n, const struct program_report *report, str
 
 /* As programs_list. The caller frees *rows. */
 int node_programs(struct node *n, struct program_row **rows, unsigned *count, struct err *e);
+
+/* As feeds_take_report and feeds_list. The caller frees *rows. */
+int node_report_feed(struct node *n, const struct feed_report *report, struct err *e);
+int node_feeds(struct node *n, struct feed_row **rows, unsigned *count, struct err *e);
 
 #define NODE_LOG_UNREAD UINT64_MAX
 

@@ -13,6 +13,7 @@
 #include "raft/databases/waking.h"
 #include "raft/health/alone.h"
 #include "raft/health/fast_election.h"
+#include "raft/health/feeds.h"
 #include "raft/health/key_reload.h"
 #include "raft/health/moved_files.h"
 #include "raft/health/programs.h"
@@ -124,6 +125,7 @@ static const struct node_events events = {
     X(lock_renewal, lock_renewal_new)                                                                                  \
     X(alone, alone_new)                                                                                                \
     X(fast_election, fast_election_new)                                                                                \
+    X(feeds, feeds_new)                                                                                                \
     X(key_reload, key_reload_new)                                                                                      \
     X(moved_files, moved_files_new)                                                                                    \
     X(programs, programs_new)                                                                                          \
