@@ -76,5 +76,5 @@ def test_the_webhook_sends_each_change_once_under_the_name_of_its_time(box):
         rename(a, "x.db", "y.db")
         insert(a, "y.db", 2)
         receiver.await_id(2)
-        assert [(message["database"], [event["after"]["x"] for event in message["events"]])
-                for message in receiver.messages] == [("x.db", [1]), ("y.db", [2])]
+        assert [(message["database"], [event.get("reason") or event["after"]["x"] for event in message["events"]])
+                for message in receiver.messages] == [("x.db", [1]), ("y.db", ["database_renamed"]), ("y.db", [2])]

@@ -137,19 +137,50 @@ static void begin_object(struct job *j)
     }
 }
 
+static bool begins_with(const uint8_t *at, const uint8_t *end, const char *text)
+{
+    return (size_t)(end - at) >= strlen(text) && memcmp(at, text, strlen(text)) == 0;
+}
+
+/* rqlite's form has no schema, but the rows of a database that is dropped or renamed get no events of their own. `name` is the
+ * last name of a change of the schema, and ends at the mark `at`. */
+static void put_database_event(struct job *j, const uint8_t *name, const uint8_t *at, const uint8_t *end)
+{
+    bool is_dropped = at < end && begins_with(at + 1, end, "{\"op\":\"drop\",\"type\":\"database\"");
+    bool is_renamed = at < end && begins_with(at + 1, end, "{\"op\":\"alter\",\"type\":\"database\"");
+
+    if (!is_dropped && !is_renamed) {
+        return;
+    }
+    begin_item(j, MARK_ROW);
+    put(j, "{");
+    put_database(j, j->p->database);
+    if (is_dropped) {
+        put(j, "\"op\":\"UNKNOWN\",\"reason\":\"database_dropped\","
+               "\"error\":\"this database was dropped. Forget its rows\"}");
+        return;
+    }
+    put(j, "\"op\":\"UNKNOWN\",\"reason\":\"database_renamed\",\"old_database\":\"");
+    put_stored(j, name, (size_t)(at - name));
+    put(j, "\",\"error\":\"this database was renamed. Move the rows that you have under its old name\"}");
+}
+
 /* `at` is at the mark with which a change begins. Returns where the inside of its object begins. */
 static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8_t *end)
 {
     struct renderer *r = j->r;
     enum json_mark list = *at;
+    const uint8_t *name;
 
     r->is_wanted = r->is_hidden = false;
     do {
-        const uint8_t *name = at + 1;
-
+        name = at + 1;
         at = next_mark(name, end);
         r->is_wanted = r->is_wanted || wants_table(r, name, (size_t)(at - name));
     } while (at < end && *at == MARK_OLD_NAME);
+    if (r->form == FORM_RQLITE && list == MARK_SCHEMA) {
+        put_database_event(j, name, at, end);
+    }
     r->is_wanted = r->is_wanted && (r->form == FORM_OWN || list == MARK_ROW);
     if (r->is_wanted) {
         begin_item(j, list);
