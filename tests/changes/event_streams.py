@@ -61,11 +61,18 @@ class Stream:
         return fields
 
     def message(self):
-        """The next block with data, or None at the end."""
+        """The next block that is more than a cursor, or None at the end."""
         until = time.monotonic() + 60 * SLOW
-        while (fields := self.block()) is not None and "data" not in fields:
+        while (fields := self.block()) is not None and fields.get("event") == "cursor":
             assert time.monotonic() < until, "only heartbeats come"
         return fields
+
+    def cursor(self):
+        """The data of the next block, which only moves the cursor."""
+        fields = self.block()
+        data = json.loads(fields["data"])
+        assert (fields["event"], data["cursor"], data["changes"]) == ("cursor", fields["id"], [])
+        return data
 
     def event(self):
         fields = self.message()

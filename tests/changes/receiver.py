@@ -40,6 +40,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         size = int(self.headers["Content-Length"])
+        if size > self.server.receiver.hangs_up_above:
+            self.close_connection = True
+            return
         body = self.rfile.read(size)
         if len(body) == size:
             request = Request(self.path, self.headers, size, json.loads(body), time.monotonic())
@@ -70,6 +73,7 @@ class Receiver:
         self.origin = f"{'https' if tls else 'http'}://127.0.0.1:{self.port}"
         self.url = self.origin + "/changes"
         self.answer = lambda request: 200
+        self.hangs_up_above = float("inf")  # without reading the body
         self.requests, self.messages = [], []
         self.mutex, self.let_go = threading.Lock(), threading.Event()
         self.server = None
@@ -158,6 +162,12 @@ def holder_of(nodes):
         return [node for node in nodes if node.sql(
             "SELECT 1 FROM dust_locks WHERE name = ? AND member = dust_id() AND state = 'held'", LOCK)]
     return wait_until("a sender", find, 60)[0]
+
+
+def findings(node):
+    """What `dust doctor` says about feeds and the webhook, by the name of the check."""
+    found = json.loads(tool.run("doctor", node.served, "--json", code=None))
+    return {f["check"]: f for f in found if f["check"].startswith(("webhook", "feed"))}
 
 
 def lines(node, text):

@@ -54,7 +54,9 @@ def test_a_stream_gives_each_transaction_and_goes_on_from_any_id(box):
     assert Stream(server, "/changes?after=" + ids[0], last_id="").rows() == [("t", texts[1])]
 
     fresh = Stream(server, headers={"Accept-Encoding": "gzip"})
-    assert fresh.block() == {"retry": "1000", "id": ids[2]}
+    first = fresh.block()
+    assert json.loads(first.pop("data"))["cursor"] == ids[2]
+    assert first == {"retry": "1000", "event": "cursor", "id": ids[2]}
     server.execute("INSERT INTO t VALUES('later')")
     assert fresh.rows() == Stream(server, last_id=ids[2]).rows() == [("t", "later")]
 
@@ -65,9 +67,9 @@ def test_a_filter_leaves_out_other_tables_and_heartbeats_move_the_cursor(box):
     stream = Stream(server, "/changes?table=T&table=v%2C+w")
     server.execute("INSERT INTO u VALUES(1)")
     skipped = everything.event()["cursor"]
-    wait_until("a heartbeat has the cursor", lambda: stream.block() == {"id": skipped})
+    wait_until("a heartbeat has the cursor", lambda: stream.cursor()["cursor"] == skipped)
     for _ in range(5):  # longer than the idle timeout
-        assert stream.block() == {"id": skipped}
+        assert stream.cursor()["cursor"] == skipped
     server.execute("INSERT INTO t VALUES(2)", "INSERT INTO u VALUES(3)", 'INSERT INTO "v, w" VALUES(4)',
                    params="transaction")
     assert sorted(stream.rows()) == [("t", 2), ("v, w", 4)]

@@ -61,7 +61,7 @@ class Consumer:
         """Returns True at the last event. It leaves a member by itself after the first part of a transaction."""
         while (fields := stream.block()) is not None:
             self.last_id = fields["id"]
-            if "data" in fields:
+            if "event" not in fields:
                 is_first_part = not self.last["more"]
                 self.apply(json.loads(fields["data"]))
                 if self.last["more"] and is_first_part:

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from cluster import ROOT, Process, wait_until
+from cluster import ROOT, Process, free_port, wait_until
 from tool import DUST
 
 
@@ -119,12 +119,14 @@ def test_promtool_accepts_the_metrics(servers, promtool):
 def test_promtool_accepts_the_alert_rules(box, promtool):
     with open(box.path("rules.yml"), "w") as file:
         file.write(alert_rules())
-    assert "SUCCESS: 7 rules found" in promtool("check", "rules", "--lint-fatal", box.path("rules.yml"))
+    assert "SUCCESS: 9 rules found" in promtool("check", "rules", "--lint-fatal", box.path("rules.yml"))
 
 
 def test_the_alert_rules_use_metrics_that_are_served(box, server):
-    Process(box, [DUST, "run", "--db", server.path, "--restart", "--", "cat"])
-    wait_until("the program runs", lambda: samples(server).get('dust_program_up{name="cat"}') == 1)
+    Process(box, [DUST, "run", "--db", server.path, "--restart", "--webhook", f"http://127.0.0.1:{free_port()}/",
+                  "--", "cat"])
+    for name in 'dust_program_up{name="cat"}', "dust_change_feed_up", "dust_webhook_up":
+        wait_until(name, lambda: samples(server).get(name) == 1)
     found = samples(server)
     used = set(re.findall(r"dust_\w+(?:{.*?})?", alert_rules()))
     assert len(used) >= 8

@@ -5,7 +5,7 @@ dustchanges = static_library('dustchanges',
   'rows/tree_walk.c', 'rows/value.c',
   'format/change_json.c', 'format/cursor.c',
   'feed/blocks.c', 'feed/catch_up.c', 'feed/events.c', 'feed/feed.c', 'feed/follower.c', 'feed/reader.c', 'feed/render.c',
-  'feed/shadow.c', 'feed/state.c', 'feed/store.c',
+  'feed/filter_check.c', 'feed/shadow.c', 'feed/state.c', 'feed/store.c',
   'diff/changeset.c', 'diff/listing.c', 'diff/objects.c', 'diff/script.c', 'diff/value_text.c', 'diff/virtual.c',
   'undo/attempt.c', 'undo/undo.c', 'undo/undo_rows.c', 'undo/violations.c',
   include_directories: root,
@@ -16,4 +16,5 @@ dustchanges = static_library('dustchanges',
 )
 
 # The webhook is a part of the command, because only that can take a named lock.
-webhook_sources = files('webhook/batch.c', 'webhook/body.c', 'webhook/election.c', 'webhook/notices.c', 'webhook/webhook.c')
+webhook_sources = files('webhook/batch.c', 'webhook/body.c', 'webhook/election.c', 'webhook/notices.c', 'webhook/parts.c',
+  'webhook/size_limit.c', 'webhook/watch.c', 'webhook/webhook.c')

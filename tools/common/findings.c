@@ -14,6 +14,9 @@
 #define CLOCKS_APART_MS 2000
 #define LONG_LOCK_MS 5000
 #define RECENT_RESTART_S 600
+#define WEBHOOK_BEHIND_S 10
+#define RECENT_LOSS_S 600
+#define FEED_STUCK_S 30
 #define DISK_LOW_PERCENT 10
 #define DISK_LOW_BYTES (20LL << 30)
 #define DISK_FULL_PERCENT 2
@@ -527,6 +530,115 @@ static void check_archives(struct exam *x)
     }
 }
 
+/* ---- change feeds and the webhook ---- */
+
+static void check_feed(struct exam *x, size_t row)
+{
+    const char *state = text(x, FACTS_FEEDS, row, "state");
+    long long member = number(x, FACTS_FEEDS, row, "member"), lag_s = number(x, FACTS_FEEDS, row, "lag_s");
+    struct finding f = {.level = FINDING_WARNING, .check = "feed_failing", .member = member};
+
+    if (is(state, "stopped")) {
+        f.problem = say("The change feed of member %lld has stopped", member);
+        f.advice = say("Its process was killed or hangs. Start it again on that machine, with its flags:");
+        f.command = say("dust serve %s --changes", x->db);
+    } else if (is(state, "failing")) {
+        f.problem = say("The change feed of member %lld cannot go on", member);
+        f.advice = say("Its consumers get nothing new. The cause: %s. To see whether it goes on, on that machine:",
+            text(x, FACTS_FEEDS, row, "problem"));
+        f.command = say("dust changes %s --follow", x->db);
+    } else if (lag_s >= FEED_STUCK_S) {
+        f.check = "feed_behind";
+        f.problem = say("The change feed of member %lld has not moved for %lld s", member, lag_s);
+        f.advice = say("It may be reading a large transaction. If that lasts, check its disk, on that machine:");
+        f.command = say("iostat -x 1");
+    } else {
+        return;
+    }
+    add(x, f);
+}
+
+/* Of all members that have the webhook. */
+struct webhook_facts {
+    size_t failing, stopped, lossy; /* rows */
+    long long lag_s, sender;
+    bool is_running;
+};
+
+static void note_webhook(const struct exam *x, size_t row, struct webhook_facts *w)
+{
+    const char *state = text(x, FACTS_FEEDS, row, "state");
+    long long member = number(x, FACTS_FEEDS, row, "member"), lag_s = number(x, FACTS_FEEDS, row, "lag_s");
+    long long loss_age_s = number(x, FACTS_FEEDS, row, "loss_age_s");
+
+    if (is(state, "failing") && (w->failing == NO_ROW || member == number(x, FACTS_STATUS, 0, "id"))) {
+        w->failing = row;
+    }
+    if (loss_age_s != 0 && (w->lossy == NO_ROW || loss_age_s < number(x, FACTS_FEEDS, w->lossy, "loss_age_s"))) {
+        w->lossy = row;
+    }
+    w->stopped = is(state, "stopped") ? row : w->stopped;
+    w->is_running = w->is_running || !is(state, "stopped");
+    w->sender = is(state, "working") ? member : w->sender;
+    w->lag_s = lag_s > w->lag_s ? lag_s : w->lag_s;
+}
+
+static void check_delivery(struct exam *x, const struct webhook_facts *w)
+{
+    struct finding f = {.level = FINDING_WARNING, .check = "webhook_failing", .member = w->sender};
+
+    if (w->failing != NO_ROW) {
+        f.member = number(x, FACTS_FEEDS, w->failing, "member");
+        f.problem = say("The webhook cannot deliver, and is %lld s behind", w->lag_s);
+        f.advice = say("The last error on member %lld: %s. Mend the receiver, or the URL of --webhook, before the "
+                       "changes outgrow --changes-keep. It keeps trying. To see its state:",
+            (long long)f.member, text(x, FACTS_FEEDS, w->failing, "problem"));
+    } else if (w->stopped != NO_ROW && !w->is_running) {
+        f.member = number(x, FACTS_FEEDS, w->stopped, "member");
+        f.problem = say("The webhook has stopped, and no member sends it");
+        f.advice = say("Its process on member %lld has ended, hangs or is cut off. Start it again, on that machine:",
+            (long long)f.member);
+        f.command = say("dust serve %s --webhook URL", x->db);
+    } else if (w->lag_s >= WEBHOOK_BEHIND_S) {
+        f.check = "webhook_behind";
+        f.problem = say("The webhook is %lld s behind", w->lag_s);
+        f.advice = w->sender != 0
+                       ? say("Its receiver is slower than the writers, or does not answer. Check it. To see "
+                             "whether the lag shrinks:")
+                       : say("No member sends it. That needs a majority, and 0.3.0 or later on every member. "
+                             "The members' logs have the cause. To see their state:");
+    } else {
+        return;
+    }
+    f.command = f.command != NULL ? f.command : say("dust sql 'SELECT * FROM dust_feeds' %s", x->db);
+    add(x, f);
+}
+
+static void check_feeds(struct exam *x)
+{
+    struct webhook_facts w = {.failing = NO_ROW, .stopped = NO_ROW, .lossy = NO_ROW};
+    long long age_s;
+
+    for (size_t i = 0; text(x, FACTS_FEEDS, i, "kind") != NULL; i++) {
+        if (is(text(x, FACTS_FEEDS, i, "kind"), "webhook")) {
+            note_webhook(x, i, &w);
+        } else {
+            check_feed(x, i);
+        }
+    }
+    check_delivery(x, &w);
+    age_s = number(x, FACTS_FEEDS, w.lossy, "loss_age_s");
+    if (w.lossy != NO_ROW) {
+        add(x, (struct finding){age_s < RECENT_LOSS_S ? FINDING_WARNING : FINDING_ADVICE, "webhook_loss",
+                   number(x, FACTS_FEEDS, w.lossy, "member"), say("The webhook left out changes %lld s ago", age_s),
+                   say("A row was too large for the receiver, or the changes were no longer kept: the log of member "
+                       "%lld says which. The receiver got an event with an error, and has to read those rows again. "
+                       "Raise its limit on the size of a request, or --changes-keep. To see the changes that are kept:",
+                       number(x, FACTS_FEEDS, w.lossy, "member")),
+                   say("dust changes %s", x->db)});
+    }
+}
+
 /* ---- all of them ---- */
 
 void findings_examine(const struct facts *facts, struct findings *out)
@@ -554,6 +666,7 @@ void findings_examine(const struct facts *facts, struct findings *out)
             check_programs(&x, &m);
         }
         check_archives(&x);
+        check_feeds(&x);
         check_voters(&x);
         check_versions(&x);
     }

@@ -14,6 +14,7 @@ enum fact_table {
     FACTS_ARCHIVES,
     FACTS_DATABASES,
     FACTS_PROGRAMS,
+    FACTS_FEEDS,
     FACT_TABLES
 };
 
@@ -24,8 +25,8 @@ enum fact_table {
 struct facts {
     const char *path; /* of the database, for the commands */
 
-    /* A value of dust_members, dust_health, dust_archives, dust_databases or dust_programs, as text; or of dust_status, which counts
-     * as one row. NULL if it is NULL, or there is no such table, row or column. It must stay valid. */
+    /* A value of dust_members, dust_health, dust_archives, dust_databases, dust_programs or dust_feeds, as text; or of
+     * dust_status, which counts as one row. NULL if it is NULL, or there is no such table, row or column. It must stay valid. */
     const char *(*value)(void *tables, enum fact_table table, size_t row, const char *column);
     void *tables;
 };

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "tools/archive/upload/source.h"
-#include "tools/changes/feed/reader.h"
+#include "tools/changes/feed/filter_check.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -189,6 +189,12 @@ static int choose_database(struct printer *p, const char *argument, struct err *
                : rv;
 }
 
+static void warn(void *user, const char *text)
+{
+    (void)user;
+    complain(EXIT_OK, "warning: %s", text);
+}
+
 int run_changes(struct request *r)
 {
     static char first[REAL_PATH_SIZE], buffer[1 << 20];
@@ -211,6 +217,9 @@ int run_changes(struct request *r)
     p.query.after = r->after != NULL || !r->follow ? &p.after : NULL;
     rv = choose_database(&p, r->args[0], &e);
     rv = rv == DUST_OK ? open_reader(&p, &e) : rv;
+    if (rv == DUST_OK) {
+        filter_check(&p.query, warn, NULL);
+    }
     rv = rv == DUST_OK && !r->follow ? find_end(&p, &e) : rv;
     if (rv == DUST_OK && !r->follow && p.after.index == 0 && feed_reader_index(p.reader) < p.end) {
         rv = reopen_at_oldest(&p, &e);

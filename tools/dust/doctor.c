@@ -62,7 +62,8 @@ static int examine(const struct request *r, const char *path, struct findings *f
         [FACTS_HEALTH] = "SELECT * FROM temp.dust_health",
         [FACTS_ARCHIVES] = "SELECT * FROM temp.dust_archives",
         [FACTS_DATABASES] = TROUBLED_DATABASES,
-        [FACTS_PROGRAMS] = "SELECT * FROM temp.dust_programs"};
+        [FACTS_PROGRAMS] = "SELECT * FROM temp.dust_programs",
+        [FACTS_FEEDS] = "SELECT * FROM temp.dust_feeds"};
     struct table tables[FACT_TABLES] = {{.cells = NULL}};
     char first[REAL_PATH_SIZE];
     sqlite3 *db;

@@ -10,12 +10,12 @@
 struct post_client {
     struct web_client web;
     struct aws_endpoint server;
-    struct curl_slist *headers;
     const char *url;
 };
 
 struct upload {
     const struct post_request *request;
+    struct curl_slist *headers;
     uint64_t sent;
     struct err read_error;
     char error[CURL_ERROR_SIZE];
@@ -70,16 +70,11 @@ int post_open(const char *url, struct post_client **out, struct err *e)
     struct post_client *c = calloc(1, sizeof *c);
     int rv = c != NULL && web_client_open(&c->web) ? parse_url(url, &c->server, e) : out_of_memory(e);
 
-    if (rv == DUST_OK) {
-        c->url = url;
-        c->headers = curl_slist_append(NULL, "Content-Type: application/json");
-        /* Without the second, libcurl waits for a "100 Continue" that many servers never send. */
-        rv = c->headers != NULL && curl_slist_append(c->headers, "Expect:") != NULL ? DUST_OK : out_of_memory(e);
-    }
     if (rv != DUST_OK) {
         post_close(c);
         return rv;
     }
+    c->url = url;
     *out = c;
     return DUST_OK;
 }
@@ -88,7 +83,6 @@ void post_close(struct post_client *c)
 {
     if (c != NULL) {
         web_client_close(&c->web);
-        curl_slist_free_all(c->headers);
         free(c);
     }
 }
@@ -139,7 +133,7 @@ static void set_options(const struct post_client *c, struct upload *u)
     curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS);
     curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, (long)u->request->timeout_ms);
     curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, u->error);
-    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, c->headers);
+    curl_easy_setopt(curl, CURLOPT_HTTPHEADER, u->headers);
     curl_easy_setopt(curl, CURLOPT_POST, 1L);
     curl_easy_setopt(curl, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)u->request->size);
     curl_easy_setopt(curl, CURLOPT_READFUNCTION, on_upload);
@@ -160,13 +154,30 @@ static int refused(long status, struct err *e)
     return err_set(e, DUST_AGAIN, "it answers with status %ld%s", status,
         status / 100 == 3                ? ". Redirections are not followed: give the final URL"
         : status == 401 || status == 403 ? ". Check the user and the password in the URL"
-        : status == 413                  ? ". Raise its limit on the size of a request: a transaction is never split"
+        : status == 413                  ? ". Raise its limit on the size of a request"
                                          : "");
+}
+
+static enum feed_cause cause_of(const struct upload *u, CURLcode result)
+{
+    if (u->read_error.code != DUST_OK) {
+        return CAUSE_OTHER;
+    }
+    if (result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE) {
+        return CAUSE_CERTIFICATE;
+    }
+    if (result == CURLE_SEND_ERROR || result == CURLE_RECV_ERROR || result == CURLE_GOT_NOTHING) {
+        return CAUSE_CUT;
+    }
+    if (u->sent == 0) {
+        return CAUSE_UNREACHABLE;
+    }
+    return result == CURLE_OPERATION_TIMEDOUT ? CAUSE_TIMEOUT : CAUSE_CUT;
 }
 
 static int no_answer(const struct upload *u, CURLcode result, struct err *e)
 {
-    bool is_certificate = result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE;
+    bool is_certificate = cause_of(u, result) == CAUSE_CERTIFICATE;
 
     if (u->read_error.code != DUST_OK) {
         return err_set(e, DUST_AGAIN, "%s", u->read_error.text);
@@ -185,10 +196,20 @@ int post_send(struct post_client *c, const struct post_request *r, struct err *e
     long status = 0;
     CURLcode result;
 
+    *r->cause = CAUSE_OTHER;
+    u.headers = curl_slist_append(NULL, "Content-Type: application/json");
+    /* Without the empty one, libcurl waits for a "100 Continue" that many servers never send. */
+    if (u.headers == NULL || curl_slist_append(u.headers, "Expect:") == NULL ||
+        curl_slist_append(u.headers, r->header) == NULL) {
+        curl_slist_free_all(u.headers);
+        return err_set(e, DUST_AGAIN, "out of memory");
+    }
     set_options(c, &u);
     result = web_client_perform(&c->web, r->is_cancelled, r->user);
     curl_easy_getinfo(c->web.curl, CURLINFO_RESPONSE_CODE, &status);
     curl_easy_reset(c->web.curl);
+    curl_slist_free_all(u.headers);
+    *r->cause = status >= 300 ? (uint32_t)status : cause_of(&u, result);
     if (status >= 300) { /* a server may hang up after it has refused a body */
         return refused(status, e);
     }

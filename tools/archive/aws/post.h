@@ -9,6 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "raft/net/feed_health.h"
 #include "vfs/util/err.h"
 
 #define POST_ORIGIN_SIZE 400
@@ -23,6 +24,9 @@ struct post_request {
     /* Asked before anything is sent, and then many times a second. */
     bool (*is_cancelled)(const void *user);
     const void *user;
+
+    const char *header; /* a line to add, without its end */
+    uint32_t *cause;    /* after a failure: the status, or else an `enum feed_cause` */
 };
 
 /* It keeps its connection open, and is for one thread at a time. */

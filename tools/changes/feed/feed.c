@@ -35,6 +35,7 @@
 #define LOOK_MS 200u
 #define REPORT_MS 500u
 #define NO_LEADER_MS 5000u
+#define FAILING_MS 3000u /* a shorter failure is not reported to the member */
 #define TRIM_MS 60000u
 
 /* A commit of the store costs as much as many small transactions, and a read of the log interrupts the member. */
@@ -269,26 +270,67 @@ static void report(struct feed *f, sqlite3 **db)
     }
 }
 
+/* Of the reporting thread. */
+struct checkup {
+    struct member_file file;
+    uint64_t sound_ms; /* when the feed last had no failure */
+    uint64_t index;    /* of the feed, */
+    uint64_t moved_ms; /* and when that last changed or was the member's */
+};
+
+static void report_health(struct feed *f, struct checkup *c, sqlite3 *db, const struct err *failure)
+{
+    struct feed_report r = {.kind = KIND_FEED, .health = {.state = FEED_WORKING}};
+    uint64_t now = clock_ms(), index = f->needs_after;
+    struct node_version head;
+    struct err e;
+
+    if (index != c->index || db == NULL || f->options.member.api->head(db, &head, &e) != DUST_OK ||
+        head.index <= index) {
+        c->index = index;
+        c->moved_ms = now;
+    }
+    c->sound_ms = failure->code == DUST_OK ? now : c->sound_ms;
+    r.health.lag_s = (uint32_t)((now - c->moved_ms) / 1000);
+    if (now - c->sound_ms >= FAILING_MS) {
+        r.health.state = FEED_FAILING;
+        snprintf(r.problem, sizeof r.problem, "%.*s", (int)sizeof r.problem - 1, failure->text);
+    }
+    if (c->file.f != NULL || member_file_open(&c->file, f->options.member.path, &e) == DUST_OK) {
+        member_api->report_feed(c->file.f, &r);
+    }
+}
+
 static void *run_reporting(void *user)
 {
     struct feed *f = user;
     uint64_t leader_ms = clock_ms();
+    struct checkup checkup = {.sound_ms = leader_ms, .moved_ms = leader_ms};
     sqlite3 *db = NULL;
 
     prctl(PR_SET_NAME, "dust-changes");
     do {
-        bool is_working;
+        bool is_running;
+        struct err failure;
 
         leader_ms = source_has_leader(&f->options.member) ? clock_ms() : leader_ms;
         pthread_mutex_lock(&f->mutex);
-        is_working = f->is_running && f->failure.code != DUST_FULL;
+        is_running = f->is_running;
+        failure = f->failure;
         f->has_no_leader = clock_ms() - leader_ms >= NO_LEADER_MS;
         publish(f);
         pthread_mutex_unlock(&f->mutex);
-        if (is_working) {
+        if (is_running && failure.code != DUST_FULL) {
             report(f, &db);
         }
+        if (is_running) {
+            report_health(f, &checkup, db, &failure);
+        }
     } while (pause_for(f, REPORT_MS));
+    if (checkup.file.f != NULL) {
+        member_api->report_feed(checkup.file.f, &(struct feed_report){.kind = KIND_FEED});
+    }
+    member_file_close(&checkup.file);
     sqlite3_close(db);
     return NULL;
 }

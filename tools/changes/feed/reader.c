@@ -10,6 +10,7 @@
 #include "tools/changes/feed/render.h"
 #include "tools/changes/feed/state.h"
 #include "tools/changes/feed/store.h"
+#include "vfs/format/lineage.h"
 
 #define BATCH_PIECES 512u
 #define BATCH_SIZE ((size_t)256 << 10)
@@ -22,6 +23,7 @@ struct feed_reader {
     uint32_t count; /* of the state, before the last batch */
     bool has_more;  /* the last batch did not reach the end */
 
+    bool is_restored;
     bool has_cursor;
     struct feed_cursor read; /* after the last complete part that was taken from the store */
     uint64_t next_key;       /* 0: it has not been found yet */
@@ -95,6 +97,7 @@ static int locate(struct feed_reader *r, const struct feed_progress *p, struct e
         *c = r->has_cursor ? p->floor : p->last;
     }
     r->has_cursor = true;
+    r->is_restored = lineage_is_restored(&p->cluster);
     c->cluster = p->floor.cluster;
     if (c->index < p->floor.index || (c->index == p->floor.index && c->part != 0)) {
         return too_old(c, "this member keeps the changes after index", p->floor.index, e);
@@ -293,6 +296,11 @@ void feed_reader_wait(struct feed_reader *r, unsigned ms)
 struct feed_cursor feed_reader_cursor(const struct feed_reader *r)
 {
     return r->given;
+}
+
+bool feed_reader_is_restored(const struct feed_reader *r)
+{
+    return r->is_restored;
 }
 
 uint64_t feed_reader_index(const struct feed_reader *r)

@@ -58,6 +58,9 @@ void feed_reader_wait(struct feed_reader *r, unsigned ms);
 /* After the last event that was given completely or left out by the filter. */
 struct feed_cursor feed_reader_cursor(const struct feed_reader *r);
 
+/* Was the cluster begun on restored or recovered data? */
+bool feed_reader_is_restored(const struct feed_reader *r);
+
 /* After DUST_AGAIN: the reader has had everything up to this index of the log. */
 uint64_t feed_reader_index(const struct feed_reader *r);
 

@@ -1,4 +1,4 @@
-/* Receivers drop a message whose index they have had. So a transaction is one message, however large it is, and the message about
+/* Receivers drop a message whose index they have had. So a transaction is one message, unless parts.h has to cut it, and the message about
  * a gap has the index at which the gap ends: a receiver that has had that index has missed nothing.
  *
  * A merged event counts as a gap. The receiver may have had some of its transactions from another member, and then the sum does
@@ -19,6 +19,9 @@ struct filling {
     const struct batch_request *r;
     uint64_t complete; /* the size of the body after its last whole message */
     bool is_open;      /* a message has begun */
+    struct {
+        uint64_t size, index, gap_end;
+    } before_last; /* the batch without its last whole message */
 };
 
 static int put(struct batch *b, const char *text, struct err *e)
@@ -43,7 +46,10 @@ static int begin_message(struct filling *f, const struct feed_piece *p, struct e
                          : snprintf(text, sizeof text, "{\"node_id\":\"%" PRIu64 "\",\"payload\":[", f->r->member);
     int rv;
 
-    n += snprintf(text + n, sizeof text - (size_t)n, "{\"index\":%" PRIu64, p->cursor.index);
+    n += snprintf(text + n, sizeof text - (size_t)n, "{\"index\":");
+    f->b->index_at = f->b->n == 0 ? (uint64_t)n : f->b->index_at;
+    n += snprintf(text + n, sizeof text - (size_t)n, "%" PRIu64, p->cursor.index);
+    f->b->index_end = f->b->n == 0 ? (uint64_t)n : f->b->index_end;
     if (p->time_us != 0) {
         snprintf(text + n, sizeof text - (size_t)n, ",\"commit_timestamp\":%" PRIu64, p->time_us / 1000);
     }
@@ -57,11 +63,15 @@ static int add_piece(struct filling *f, const struct feed_piece *p, struct err *
     struct batch *b = f->b;
     int rv = f->is_open ? DUST_OK : begin_message(f, p, e);
 
+    b->events_at = f->is_open || b->n != 0 ? b->events_at : b->body.size;
     f->is_open = true;
     rv = rv == DUST_OK ? body_append(&b->body, p->text, p->len, e) : rv;
     rv = rv == DUST_OK && p->is_last ? put(b, "]}", e) : rv;
     if (rv == DUST_OK && p->is_last) {
         f->is_open = false;
+        f->before_last.size = f->complete;
+        f->before_last.index = b->index;
+        f->before_last.gap_end = b->gap_end;
         f->complete = b->body.size;
         b->first = b->n++ == 0 ? p->cursor.index : b->first;
         b->index = p->cursor.index;
@@ -155,10 +165,21 @@ static int read_feed(struct filling *f, unsigned wait_ms, struct err *e)
     return rv;
 }
 
+static void drop_last_message(struct filling *f)
+{
+    struct batch *b = f->b;
+
+    close_reader(b);
+    body_truncate(&b->body, f->before_last.size);
+    b->index = f->before_last.index;
+    b->gap_end = f->before_last.gap_end;
+    b->n--;
+}
+
 /* After an error the whole messages are kept. The next batch meets the error again, if it lasts. */
 int batch_fill(struct batch *b, const struct batch_request *r, unsigned wait_ms, struct err *e)
 {
-    struct filling f = {b, r, 0, false};
+    struct filling f = {.b = b, .r = r};
     int rv;
 
     if (b->index != r->after.index) {
@@ -172,11 +193,28 @@ int batch_fill(struct batch *b, const struct batch_request *r, unsigned wait_ms,
         close_reader(b);
         body_truncate(&b->body, f.complete);
     }
+    if (b->n > 1 && b->body.size + strlen("]}") > r->limit) {
+        drop_last_message(&f);
+    }
     if (b->n != 0 && (rv = put(b, "]}", e)) != DUST_OK) {
         close_reader(b);
         b->n = 0;
     }
     return rv;
+}
+
+int batch_announce(struct batch *b, const struct batch_request *r, const char *event, struct err *e)
+{
+    const struct feed_piece p = {
+        .text = event, .len = strlen(event), .is_last = true, .cursor = r->after, .database = ""};
+    struct filling f = {.b = b, .r = r};
+
+    batch_free(b);
+    if (add_piece(&f, &p, e) != DUST_OK || put(b, "]}", e) != DUST_OK) {
+        b->n = 0;
+        return e->code;
+    }
+    return DUST_OK;
 }
 
 void batch_free(struct batch *b)

@@ -18,6 +18,8 @@ struct batch_request {
 
     bool (*is_cancelled)(const void *user);
     const void *user;
+
+    uint64_t limit; /* only a body with one message may be larger */
 };
 
 /* Begins as zeros but for body.dir. */
@@ -29,12 +31,17 @@ struct batch {
     uint64_t time_us; /* of its first commit; 0: not known */
     uint64_t gap_end; /* the transactions up to here are missing, or only their sum is there; 0: none are */
 
+    uint64_t index_at, index_end, events_at; /* where in the body the first message has its index and its first event */
+
     struct feed_reader *reader; /* it goes on after `index` */
 };
 
 /* Replaces the batch. It waits at most `wait_ms` for a first transaction. Errors are as for feed_reader_next, and leave the
  * batch empty; also DUST_INTERRUPTED. */
 int batch_fill(struct batch *b, const struct batch_request *r, unsigned wait_ms, struct err *e);
+
+/* Replaces the batch with one message that has this event, and the index r->after. */
+int batch_announce(struct batch *b, const struct batch_request *r, const char *event, struct err *e);
 
 void batch_free(struct batch *b);
 

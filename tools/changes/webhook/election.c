@@ -15,8 +15,10 @@
  * Failure cases
  *   - A round is lost, or a stored index is old after a loss of power: the next holder repeats more.
  *   - All members were restarted: each tells the others what it has stored. One that has nothing listens for a second first.
- *   - Every member that has stored the index is lost, and all others were restarted: the webhook begins as a new one.
- *   - The cluster is restored or recovered: it has another id, which is part of the tokens, so the webhook begins as a new one. */
+ *   - Every member that has stored the index is lost, and all others were restarted: the webhook begins as a new one. The
+ *     receiver is told, if the lock shows that there was a sender.
+ *   - The cluster is restored or recovered: it has another id, which is part of the tokens, so the webhook begins as a new one.
+ *     Nothing counts as delivered until the receiver has been told, so the next holder tells it if this one cannot. */
 #include "tools/changes/webhook/election.h"
 
 #include "vfs/util/clock.h"
@@ -33,11 +35,12 @@ enum rival { RIVAL_NONE, RIVAL_WITH_GAP, RIVAL_COMPLETE };
 #define START_TOKEN(cluster) ((uint64_t)1 << 61 | (cluster))
 #define GAP_TOKEN(delivered) ((uint64_t)1 << 60 | (delivered))
 
-int election_open(struct election *el, const char *path, struct feed_cursor start, struct err *e)
+int election_open(struct election *el, const char *path, struct feed_cursor start, bool is_restored, struct err *e)
 {
     int rv;
 
     *el = (struct election){.claim = {.name = WEBHOOK_LOCK, .waits = true}, .cluster = start.cluster};
+    el->is_restored = is_restored;
     rv = feed_state_open(path, &el->state, e);
     if (rv != DUST_OK) {
         return rv;
@@ -121,6 +124,7 @@ int election_try(struct election *el, enum candidacy candidacy, struct err *e)
     if (rv != DUST_OK) {
         return rv == DUST_AGAIN ? DUST_BUSY : rv;
     }
+    el->had_sender = el->had_sender || (row != NULL && row->member != h->seen.member);
     if (row != NULL && candidacy != CANDIDACY_NONE) {
         member_api->share_progress(h->file.f, row->token, candidacy == CANDIDACY_GAP ? RIVAL_WITH_GAP : RIVAL_COMPLETE);
     }
@@ -134,7 +138,10 @@ int election_try(struct election *el, enum candidacy candidacy, struct err *e)
     rv = may_compete(el, candidacy) ? claim_try(h, e) : DUST_AGAIN;
     if (rv == DUST_OK) {
         share(el);
-        election_note_delivered(el, el->delivered == 0 ? el->start : 0);
+        if (el->delivered == 0 && !el->is_restored && !el->had_sender) {
+            election_note_delivered(el, el->start);
+            share(el);
+        }
         el->news = CLAIM_KEPT;
         el->renewed_ms = el->free_ms = 0;
     }

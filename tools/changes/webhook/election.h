@@ -22,6 +22,8 @@ struct election {
     uint32_t cluster;
     uint64_t start;     /* a new webhook begins after this index */
     uint64_t delivered; /* the receiver has every transaction up to here; 0: not known */
+    bool is_restored;   /* the cluster was begun on restored data */
+    bool had_sender;    /* another member has held the lock */
 
     uint64_t shared_ms, answered_ms; /* of the last round, and of the first that a majority had answered */
     uint64_t free_ms;                /* since when nobody has held the lock; 0: somebody does */
@@ -35,10 +37,16 @@ struct election {
 };
 
 /* `start` is where this member would begin a new webhook, unless it has had one before. Close it even if this fails. */
-int election_open(struct election *el, const char *path, struct feed_cursor start, struct err *e);
+int election_open(struct election *el, const char *path, struct feed_cursor start, bool is_restored, struct err *e);
 void election_close(struct election *el);
 
-/* Call it every ELECTION_LOOK_MS. DUST_OK: this member holds the lock, and `delivered` is known. Otherwise as claim_try. */
+static inline uint64_t election_position(const struct election *el)
+{
+    return el->delivered != 0 ? el->delivered : el->start;
+}
+
+/* Call it every ELECTION_LOOK_MS. DUST_OK: this member holds the lock. If `delivered` is still 0, the receiver first has to be
+ * told that the webhook begins again at `start`. Otherwise as claim_try. */
 int election_try(struct election *el, enum candidacy candidacy, struct err *e);
 
 /* Renews the lock when that is due. False: this member must not send any more. Call it many times a second. */

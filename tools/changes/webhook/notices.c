@@ -96,6 +96,36 @@ void notice_gap(struct notices *n, uint64_t after, uint64_t end)
     n->gap_after = after;
 }
 
+void notice_beginning(struct notices *n, bool is_restored)
+{
+    say(n, "warning: ", "has told the receiver to read the tables again: %s",
+        is_restored
+            ? "the cluster was restored, so the indexes start again. If the receiver drops every index up to its "
+              "last one, reset that, or it misses this message and those that follow"
+            : "no member knows how far the last sender had come");
+}
+
+void notice_split(struct notices *n, uint64_t index, uint64_t limit)
+{
+    if (is_due(&n->split_ms, BEHIND_EVERY_MS)) {
+        say(n, "",
+            "sends the transaction at index %" PRIu64 " in parts of up to %" PRIu64
+            " bytes, because a larger request has failed",
+            index, limit);
+    }
+}
+
+void notice_omitted_row(struct notices *n, uint64_t index, uint64_t size)
+{
+    if (is_due(&n->omitted_ms, FAILURE_EVERY_MS)) {
+        say(n, "error: ",
+            "has left out a row of %" PRIu64 " bytes at index %" PRIu64
+            ", which the receiver refuses as too large. The receiver gets an event with an error for each such row. "
+            "Raise its limit on the size of a request",
+            size, index);
+    }
+}
+
 void notice_backlog(struct notices *n, uint64_t after, uint64_t time_us)
 {
     uint64_t now_us = wall_clock_us(), age_s = time_us != 0 && time_us < now_us ? (now_us - time_us) / 1000000 : 0;

@@ -14,6 +14,7 @@
  * Failure cases
  *   - The receiver is down or refuses: the sender tries again for ever, with longer pauses and smaller batches. After some
  *     seconds it resigns if another member is waiting, because that one may reach the receiver.
+ *   - A request is too large (size_limit.h): it gets fewer transactions, and then one transaction is cut (parts.h).
  *   - The receiver is slow: the time for a request doubles until it is enough.
  *   - The feed cannot go on: the sender resigns, and does not compete until it can.
  *   - The feed lacks changes that were not delivered: the sender resigns. It reports the gap only if no other member takes over.
@@ -22,14 +23,19 @@
  *   - Not all members are upgraded: that is logged, and the changes wait in the feed. */
 #include "tools/changes/webhook/webhook.h"
 
+#include <inttypes.h>
 #include <limits.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
 
 #include "tools/changes/webhook/batch.h"
 #include "tools/changes/webhook/election.h"
 #include "tools/changes/webhook/notices.h"
+#include "tools/changes/webhook/parts.h"
+#include "tools/changes/webhook/size_limit.h"
+#include "tools/changes/webhook/watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
@@ -47,6 +53,13 @@
 #define TIMEOUT_MAX_MS 600000u
 #define BYTES_PER_MS 1000u /* the time for a request grows with its size */
 
+#define RESTORED_EVENT                                                                                                 \
+    "{\"op\":\"UNKNOWN\",\"reason\":\"restored\",\"error\":\"the cluster was restored, and its indexes start again. "  \
+    "Forget the indexes that you have had, and read the tables again\"}"
+#define LOST_EVENT                                                                                                     \
+    "{\"op\":\"UNKNOWN\",\"reason\":\"position_lost\",\"error\":\"the webhook has lost its position, so changes may "  \
+    "be missing. Read the tables again\"}"
+
 struct webhook {
     struct webhook_options options;
     char dir[PATH_MAX + 8];
@@ -61,12 +74,19 @@ struct webhook {
     struct notices notices;
     struct election election;
     struct batch batch;
+    struct parts parts;
+    struct size_limit limit;
+    struct watch watch;
+    const struct body *body; /* of the present request: that of the batch, or of a part */
+    uint32_t cause;          /* of its failure */
+    bool is_restored;
 
     enum candidacy candidacy;
     uint64_t resigned_at; /* what had been delivered then */
     uint64_t batch_size, timeout_ms, backoff_ms, patience_ms;
     uint64_t failing_ms; /* since when this sender has failed; 0: it has not */
     bool may_skip;
+    bool has_tried_omitting; /* the present request is the attempt without a large row */
     bool has_abandoned_request;
 };
 
@@ -88,13 +108,14 @@ static bool pause_for(struct webhook *w, unsigned ms)
 }
 
 /* `after` is as in a feed_query. */
-static int find_cursor(const struct webhook *w, const struct feed_cursor *after, struct feed_cursor *out, struct err *e)
+static int find_cursor(struct webhook *w, const struct feed_cursor *after, struct feed_cursor *out, struct err *e)
 {
     struct feed_reader *reader;
     int rv = feed_reader_open(&(struct feed_query){.path = w->options.path, .after = after}, &reader, e);
 
     if (rv == DUST_OK) {
         *out = feed_reader_cursor(reader);
+        w->is_restored = feed_reader_is_restored(reader);
         feed_reader_close(reader);
     }
     return rv;
@@ -111,6 +132,7 @@ static bool has_stopped_for(const struct webhook *w, unsigned ms)
 
 static bool may_go_on(struct webhook *w)
 {
+    watch_tick(&w->watch, &w->election);
     return !has_stopped_for(w, DRAIN_MS) && election_keep(&w->election) && w->election.news == CLAIM_KEPT;
 }
 
@@ -124,21 +146,38 @@ static bool is_request_cancelled(const void *user)
 {
     struct webhook *w = *(struct webhook *const *)user;
 
+    watch_tick(&w->watch, &w->election);
     return has_stopped_for(w, ABANDON_MS) || !election_keep(&w->election);
 }
 
 static int read_body(const void *user, uint64_t offset, void *out, size_t len, struct err *e)
 {
-    return body_read(&(*(struct webhook *const *)user)->batch.body, offset, out, len, e);
+    return body_read((*(struct webhook *const *)user)->body, offset, out, len, e);
+}
+
+static struct batch_request batch_request_of(struct webhook *const *user)
+{
+    const struct webhook *w = *user;
+    const struct election *el = &w->election;
+    uint64_t limit = size_limit_bytes(&w->limit);
+
+    return (struct batch_request){w->options.path, el->claim.seen.member,
+        {.index = election_position(el), .cluster = el->cluster}, within(w->batch_size, 1, limit), w->may_skip,
+        is_reading_cancelled, user, limit};
 }
 
 static int fill(struct webhook *w, struct err *e)
 {
-    const struct election *el = &w->election;
-    const struct batch_request r = {w->options.path, el->claim.seen.member,
-        {.index = el->delivered, .cluster = el->cluster}, w->batch_size, w->may_skip, is_reading_cancelled, &w};
-    int rv = batch_fill(&w->batch, &r, WAIT_MS, e);
+    struct batch_request r;
+    int rv;
 
+    parts_clear(&w->parts);
+    size_limit_expire(&w->limit);
+    r = batch_request_of(&w);
+    if (w->election.delivered == 0) {
+        return batch_announce(&w->batch, &r, w->election.is_restored ? RESTORED_EVENT : LOST_EVENT, e);
+    }
+    rv = batch_fill(&w->batch, &r, WAIT_MS, e);
     if (rv == DUST_OK && w->batch.gap_end != 0) {
         notice_gap(&w->notices, r.after.index, w->batch.gap_end);
     } else if (rv == DUST_OK && w->batch.n != 0) { /* a member whose feed begins there lacks nothing */
@@ -147,29 +186,107 @@ static int fill(struct webhook *w, struct err *e)
     return rv;
 }
 
+static bool sends_part(const struct webhook *w)
+{
+    return w->body == &w->parts.body;
+}
+
+static int choose_body(struct webhook *w, struct err *e)
+{
+    const struct batch_request r = batch_request_of(&w);
+    struct parts *p = &w->parts;
+
+    if (w->batch.n != 1 || (p->done == 0 && !p->omits_row && w->batch.body.size <= r.limit)) {
+        return DUST_OK;
+    }
+    w->body = &p->body;
+    p->has_whole_index = p->done == 0 ? w->limit.refuses_fractions : p->has_whole_index;
+    return parts_cut(p, &w->batch, &r, e);
+}
+
+/* After a request has failed. Returns true if the next one will be smaller. */
+static bool learn_size(struct webhook *w, struct err *e)
+{
+    struct parts *p = &w->parts;
+    bool is_one_event = sends_part(w) && p->n == 1;
+    bool is_large_row = is_one_event && !p->omits_row && p->len > SMALL_REQUEST;
+    enum size_verdict verdict;
+
+    p->omits_row = is_large_row && w->cause == STATUS_TOO_LARGE && !w->has_tried_omitting;
+    w->has_tried_omitting = p->omits_row;
+    if (p->omits_row) {
+        return true;
+    }
+    verdict = size_limit_note_failure(&w->limit, w->body->size, w->cause, !is_one_event);
+    if (verdict == SIZE_NOT_THE_CAUSE && sends_part(w) && p->done == 0 && p->n < p->total &&
+        (w->cause == 400 || w->cause == 422)) {
+        w->limit.refuses_fractions = !w->limit.refuses_fractions;
+    }
+    if (verdict != SIZE_LOWERED && w->body->size > SMALL_REQUEST) {
+        err_add(e, " (the request has %" PRIu64 " bytes)", w->body->size);
+    }
+    if (verdict == SIZE_LOWERED && w->batch.n > 1) {
+        w->batch.n = 0;
+    }
+    return verdict == SIZE_LOWERED;
+}
+
+/* DUST_TOOBIG: a smaller request can follow at once. */
 static int post(struct webhook *w, struct err *e)
 {
-    uint64_t size = w->batch.body.size, began_ms = clock_ms();
-    const struct post_request r = {size, w->timeout_ms + size / BYTES_PER_MS, read_body, is_request_cancelled, &w};
-    int rv = w->options.post->send(w->client, &r, e);
+    char header[32];
+    struct post_request r = {0, w->timeout_ms, read_body, is_request_cancelled, &w, header, &w->cause};
+    int rv = choose_body(w, e);
+    uint64_t began_ms = clock_ms();
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    snprintf(header, sizeof header, "Dust-History: %08" PRIx32, w->election.cluster);
+    r.size = w->body->size;
+    r.timeout_ms += r.size / BYTES_PER_MS;
+    rv = w->options.post->send(w->client, &r, e);
     w->has_abandoned_request = rv == DUST_INTERRUPTED;
+    if (rv != DUST_OK && rv != DUST_INTERRUPTED && learn_size(w, e)) {
+        return w->cause == STATUS_TOO_LARGE ? DUST_TOOBIG : rv;
+    }
     if (rv == DUST_OK || rv == DUST_BUSY) {
         w->timeout_ms = within(2 * (clock_ms() - began_ms), TIMEOUT_MIN_MS, TIMEOUT_MAX_MS);
     }
     return rv;
 }
 
+static void note_accepted(struct webhook *w)
+{
+    if (w->election.delivered == 0) {
+        notice_beginning(&w->notices, w->election.is_restored);
+    }
+    if (sends_part(w) && w->parts.omits_row) {
+        notice_omitted_row(&w->notices, w->batch.first, w->parts.len);
+    } else if (sends_part(w) && w->parts.total > 1) {
+        notice_split(&w->notices, w->batch.first, w->limit.bytes);
+    }
+    if (w->parts.omits_row || w->batch.gap_end != 0) {
+        watch_note_loss(&w->watch);
+    }
+    notice_delivery(&w->notices);
+    watch_note_success(&w->watch);
+    size_limit_note_success(&w->limit);
+    w->batch_size = within(w->batch_size + w->batch_size / 8 + 1, 1, BATCH_SIZE);
+    w->failing_ms = w->backoff_ms = 0;
+    w->patience_ms = PATIENCE_MIN_MS;
+    w->may_skip = w->has_tried_omitting = false;
+}
+
 static void note_success(struct webhook *w)
 {
-    election_note_delivered(&w->election, w->batch.index);
     if (w->batch.n != 0) {
-        notice_delivery(&w->notices);
-        w->batch_size = within(w->batch_size + w->batch_size / 8 + 1, 1, BATCH_SIZE);
-        w->failing_ms = w->backoff_ms = 0;
-        w->patience_ms = PATIENCE_MIN_MS;
-        w->may_skip = false;
+        note_accepted(w);
     }
+    if (sends_part(w) && !parts_advance(&w->parts)) {
+        return;
+    }
+    election_note_delivered(&w->election, w->batch.index);
     w->batch.n = 0;
 }
 
@@ -178,7 +295,8 @@ static bool back_off(struct webhook *w, const struct err *e)
 {
     uint64_t until;
 
-    notice_failure(&w->notices, w->election.delivered, e);
+    notice_failure(&w->notices, election_position(&w->election), e);
+    watch_note_failure(&w->watch, &w->election, w->cause, e);
     w->failing_ms = w->failing_ms != 0 ? w->failing_ms : clock_ms();
     w->backoff_ms = within(2 * w->backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
     if (w->batch.n > 1) { /* it may be too large or too slow for the receiver */
@@ -209,6 +327,8 @@ static int send_changes(struct webhook *w, struct err *e)
     while (w->candidacy == CANDIDACY_READY && may_go_on(w)) {
         int rv = w->batch.n == 0 ? fill(w, e) : DUST_OK;
 
+        w->body = &w->batch.body;
+        w->cause = CAUSE_OTHER;
         if (rv == DUST_STALE) {
             w->candidacy = CANDIDACY_GAP;
             notice_lacking(&w->notices);
@@ -224,7 +344,7 @@ static int send_changes(struct webhook *w, struct err *e)
         }
         if (rv == DUST_OK) {
             note_success(w);
-        } else if (rv != DUST_INTERRUPTED && back_off(w, e)) {
+        } else if (rv != DUST_INTERRUPTED && rv != DUST_TOOBIG && back_off(w, e)) {
             w->candidacy = CANDIDACY_FAILING;
         }
     }
@@ -241,12 +361,13 @@ static int hold_lock(struct webhook *w, struct err *e)
     struct err ignored;
     int rv;
 
-    notice_sending(&w->notices, w->election.delivered);
+    notice_sending(&w->notices, election_position(&w->election));
     w->may_skip = w->election.is_last_resort;
     w->failing_ms = 0;
     w->has_abandoned_request = false;
     rv = send_changes(w, e);
     batch_free(&w->batch);
+    parts_clear(&w->parts);
     if (w->candidacy == CANDIDACY_GAP) {
         (void)find_cursor(w, &(struct feed_cursor){.index = 0}, &oldest, &ignored);
         w->election.gap_end = oldest.index;
@@ -285,8 +406,10 @@ static int compete(struct webhook *w, struct err *e)
     do {
         rv = election_try(&w->election, candidacy_of(w), e);
         notice_election(&w->notices, rv, e);
+        watch_tick(&w->watch, &w->election);
         rv = rv == DUST_OK ? hold_lock(w, e) : is_passing(rv) ? DUST_OK : rv;
     } while (rv == DUST_OK && pause_for(w, ELECTION_LOOK_MS));
+    watch_end(&w->election);
     return rv;
 }
 
@@ -299,7 +422,8 @@ static int open_and_compete(struct webhook *w, struct err *e)
     if (rv != DUST_OK) {
         return rv == DUST_NOTFOUND ? DUST_AGAIN : rv;
     }
-    rv = election_open(&w->election, w->options.path, w->start.cluster == oldest.cluster ? w->start : oldest, e);
+    rv = election_open(
+        &w->election, w->options.path, w->start.cluster == oldest.cluster ? w->start : oldest, w->is_restored, e);
     rv = rv == DUST_OK ? compete(w, e) : rv;
     election_close(&w->election);
     return rv;
@@ -340,7 +464,8 @@ int webhook_start(const struct webhook_options *options, struct webhook **out, s
     w->options = *options;
     data_dir(w->dir, sizeof w->dir, options->path);
     (void)find_cursor(w, NULL, &w->start, e);
-    w->batch.body.dir = w->dir;
+    w->batch.body.dir = w->parts.body.dir = w->dir;
+    w->watch.path = options->path;
     w->notices = (struct notices){.origin = options->origin, .log = options->log};
     w->batch_size = BATCH_SIZE;
     w->timeout_ms = TIMEOUT_MIN_MS;

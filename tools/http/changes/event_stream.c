@@ -8,6 +8,7 @@
  *
  * Invariants
  *   - An id is sent only after everything up to that cursor. So an event's id follows its data.
+ *   - Every id comes with data, because some clients keep no other.
  *   - The empty line that makes a client dispatch an event is sent only after the whole event.
  *   - Nothing is sent that was read after the user had lost the permission.
  *
@@ -23,9 +24,11 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/changes/feed/filter_check.h"
 #include "tools/changes/format/change_json.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/core/users.h"
@@ -71,7 +74,7 @@ static uint64_t heartbeat_interval_ms(const struct http_options *o)
     return ms < HEARTBEAT_MS ? ms : HEARTBEAT_MS;
 }
 
-/* Ends an event. By itself it is a heartbeat, which only moves the client's cursor. */
+/* Ends an event. */
 static void put_id(struct event_stream *s)
 {
     const struct feed_cursor cursor = feed_reader_cursor(s->reader);
@@ -82,6 +85,32 @@ static void put_id(struct event_stream *s)
     put(s, text);
     put(s, "\n\n");
     s->heartbeat_ms = clock_ms() + heartbeat_interval_ms(&s->server->options);
+}
+
+/* An event that only moves the client's cursor. `onmessage` does not get it, because it has a name. A client that ignores names
+ * finds a transaction without changes. It is also the heartbeat. `warning` may be NULL. */
+static void put_cursor(struct event_stream *s, const char *warning)
+{
+    const struct feed_cursor cursor = feed_reader_cursor(s->reader);
+    char text[FEED_CURSOR_SIZE], head[64];
+
+    feed_cursor_format(&cursor, text);
+    snprintf(head, sizeof head, "event: cursor\ndata: {\"index\":%llu,", (unsigned long long)cursor.index);
+    put(s, head);
+    if (warning != NULL) {
+        put(s, "\"warning\":");
+        s->end = s->end == 0 && json_append_string(&s->text, warning) ? 0 : STREAM_FAILED;
+        put(s, ",");
+    }
+    put(s, "\"schema\":[],\"changes\":[],\"cursor\":\"");
+    put(s, text);
+    put(s, cursor.part != 0 ? "\",\"more\":true}\n" : "\",\"more\":false}\n");
+    put_id(s);
+}
+
+static void put_warning(void *stream, const char *text)
+{
+    put_cursor(stream, text);
 }
 
 static void put_piece(struct event_stream *s, const struct feed_piece *piece)
@@ -126,7 +155,7 @@ static void finish(struct event_stream *s, unsigned status, const char *why)
     if (s->is_inside_event) {
         s->end = STREAM_FAILED;
     } else if (status == MHD_HTTP_SERVICE_UNAVAILABLE) {
-        put_id(s);
+        put_cursor(s, NULL);
         put_bytes(s, retry, reply_format_retry(why, retry));
     } else {
         put(s, "event: error\ndata: {\"error\":");
@@ -174,7 +203,7 @@ static void advance(struct event_stream *s)
     } else if (rv != DUST_OK && rv != DUST_AGAIN) {
         finish(s, status_of(s->server, &e), e.text);
     } else if (s->text.len == 0 && !s->is_inside_event && clock_ms() >= s->heartbeat_ms) {
-        put_id(s);
+        put_cursor(s, NULL);
     } else if (s->text.len == 0) {
         look_at_client(s);
         feed_reader_wait(s->reader, LOOK_MS);
@@ -241,7 +270,11 @@ static int stream_open(struct event_stream *s, const struct http_request *r, con
         return rv;
     }
     put(s, RETRY_LINE);
-    put_id(s);
+    head = s->text.len;
+    filter_check(q, put_warning, s);
+    if (s->text.len == head) {
+        put_cursor(s, NULL);
+    }
     head = s->text.len;
     rv = read_batch(s, e);
     return rv == DUST_AGAIN || s->text.len > head ? DUST_OK : rv;

@@ -181,6 +181,10 @@ bool view_read(struct http_request *r, unsigned parts, struct view *v)
         read_table(s, "SELECT * FROM temp.dust_programs ORDER BY member, name", SHAPE_ROWS, &v->programs, error);
         ok = v->programs != NULL;
     }
+    if (ok && (parts & VIEW_FEEDS) != 0) { /* nor this one */
+        read_table(s, "SELECT * FROM temp.dust_feeds", SHAPE_ROWS, &v->feeds, error);
+        ok = v->feeds != NULL;
+    }
     if (ok && (parts & VIEW_LOCKS) != 0) { /* the status says at once whether there is any */
         read_table(s,
             "SELECT * FROM temp.dust_locks WHERE (SELECT max(name GLOB 'lock:*') FROM temp.dust_status) ORDER BY name",
@@ -219,6 +223,7 @@ void view_free(struct view *v)
     json_object_put(v->locks);
     json_object_put(v->health);
     json_object_put(v->programs);
+    json_object_put(v->feeds);
     json_object_put(v->databases);
     json_object_put(v->database_sums);
     *v = (struct view){0};

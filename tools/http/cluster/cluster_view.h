@@ -18,6 +18,7 @@ enum view_part {
     VIEW_DATABASES = 64,
     VIEW_DATABASE_SUMS = 128,
     VIEW_PROGRAMS = 512,
+    VIEW_FEEDS = 1024,
     VIEW_TROUBLED_DATABASES = 256 /* instead of VIEW_DATABASES: only those that are blocked or have failed */
 };
 
@@ -27,7 +28,7 @@ struct view {
     json_object *members, *histograms; /* arrays of objects, with a key for each column */
     json_object *archives, *locks;     /* likewise */
     json_object *health, *databases;   /* likewise */
-    json_object *programs;             /* likewise */
+    json_object *programs, *feeds;     /* likewise */
     json_object *database_sums;        /* likewise, with at most one row */
 };
 

@@ -341,6 +341,43 @@ static void write_programs(FILE *f, const json_object *programs)
     }
 }
 
+/* ---- this member's change feed, and the cluster's webhook ---- */
+
+static void write_feed(FILE *f, const struct view *v)
+{
+    for (size_t i = 0; i < json_object_array_length(v->feeds); i++) {
+        const json_object *row = json_object_array_get_idx(v->feeds, i);
+
+        if (field_is(row, "kind", "feed") && field_int(row, "member") == field_int(v->status, "id")) {
+            single(f, "dust_change_feed_up", "gauge", "0 if this member's change feed is failing or has stopped.",
+                field_is(row, "state", "working"), UNIT_BASE);
+        }
+    }
+}
+
+static void write_webhook(FILE *f, const json_object *feeds)
+{
+    bool exists = false, is_sent = false, is_failing = false;
+    int64_t lag_s = 0;
+
+    for (size_t i = 0; i < json_object_array_length(feeds); i++) {
+        const json_object *row = json_object_array_get_idx(feeds, i);
+
+        if (field_is(row, "kind", "webhook")) {
+            exists = true;
+            is_sent = is_sent || field_is(row, "state", "working");
+            is_failing = is_failing || field_is(row, "state", "failing");
+            lag_s = field_int(row, "lag_s") > lag_s ? field_int(row, "lag_s") : lag_s;
+        }
+    }
+    if (exists) {
+        single(f, "dust_webhook_up", "gauge", "0 if no member sends the webhook, or its requests fail.",
+            is_sent && !is_failing, UNIT_BASE);
+        single(f, "dust_webhook_lag_seconds", "gauge",
+            "The age of the oldest change that the webhook has not delivered.", lag_s, UNIT_BASE);
+    }
+}
+
 /* ---- the HTTP server ---- */
 
 static void write_route_requests(FILE *f, const struct route_stats *route, const char *name)
@@ -431,6 +468,8 @@ static void write_page(FILE *f, const struct server *server, const struct view *
     write_archives(f, v->archives);
     write_locks(f, v->locks);
     write_programs(f, v->programs);
+    write_feed(f, v);
+    write_webhook(f, v->feeds);
     write_server(f, server);
 }
 
@@ -443,7 +482,7 @@ void metrics_get_page(struct http_request *r)
     FILE *f;
 
     if (!view_read(r,
-            VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_PROGRAMS |
+            VIEW_MEMBERS | VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_PROGRAMS | VIEW_FEEDS |
                 VIEW_DATABASE_SUMS,
             &v)) {
         return;

@@ -258,7 +258,7 @@ void status_get(struct http_request *r)
 
     if (atomic_load(&r->server->attached)) {
         if (view_read(r,
-                VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_HEALTH | VIEW_PROGRAMS |
+                VIEW_MEMBERS | VIEW_METRICS | VIEW_ARCHIVES | VIEW_LOCKS | VIEW_HEALTH | VIEW_PROGRAMS | VIEW_FEEDS |
                     VIEW_TROUBLED_DATABASES,
                 &v)) {
             if (!only_dust) {

@@ -8,6 +8,7 @@ static const char *value(void *view, enum fact_table table, size_t row, const ch
     const json_object *rows = table == FACTS_MEMBERS    ? v->members
                               : table == FACTS_HEALTH   ? v->health
                               : table == FACTS_PROGRAMS ? v->programs
+                              : table == FACTS_FEEDS    ? v->feeds
                               : table == FACTS_ARCHIVES ? v->archives
                                                         : v->databases;
     const json_object *object = table == FACTS_STATUS ? v->status : json_object_array_get_idx(rows, row);

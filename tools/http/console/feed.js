@@ -30,13 +30,16 @@ export function parseEvent(data) {
  */
 function splitter(onMessage) {
     let line = '';
+    let isNamed = false;
     let message = {id: null, data: null};
     return (text) => text.split('\n').forEach((piece, i, pieces) => {
         line += line.length > MAX_EVENT_LENGTH ? '' : piece;
         if (i === pieces.length - 1) {
             return;
         }
-        if (line.startsWith('data: ')) {
+        if (line.startsWith('event: ')) {
+            isNamed = true;
+        } else if (line.startsWith('data: ') && !isNamed) {
             message.data = line.length > MAX_EVENT_LENGTH ? '' : line.slice('data: '.length);
         } else if (line.startsWith('id: ')) {
             message.id = line.slice('id: '.length);
@@ -44,6 +47,7 @@ function splitter(onMessage) {
             onMessage(message);
             message = {id: null, data: null};
         }
+        isNamed = isNamed && line !== '';
         line = '';
     });
 }

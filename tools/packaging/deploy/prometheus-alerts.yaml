@@ -38,3 +38,13 @@ groups:
         expr: increase(dust_program_restarts_total[10m]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.name }} has hung or exited on {{ $labels.instance }}"}
+      - alert: DustWebhookBehind
+        expr: max by (job) (dust_webhook_lag_seconds) > 60 or min by (job) (dust_webhook_up) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The webhook of {{ $labels.job }} is behind, or does not deliver"}
+      - alert: DustChangeFeedDown
+        expr: dust_change_feed_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The change feed of {{ $labels.instance }} cannot go on"}

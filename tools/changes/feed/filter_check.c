@@ -1,0 +1,176 @@
+#include "tools/changes/feed/filter_check.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/archive/upload/source.h"
+#include "vfs/util/clock.h"
+
+#define NAME_SIZE 256u
+#define OPENED_MAX 200u /* to look into, which wakes them */
+#define SEARCH_MS 2000u /* in the kept events */
+
+struct search {
+    const char *wanted;
+    bool may_exist;
+    size_t edits; /* from `wanted` to `likely` */
+    char likely[NAME_SIZE];
+};
+
+/* The Levenshtein distance, in any letter case. `known` is shorter than NAME_SIZE. */
+static size_t count_edits(const char *name, const char *known)
+{
+    size_t row[NAME_SIZE], n = strlen(known);
+
+    for (size_t j = 0; j <= n; j++) {
+        row[j] = j;
+    }
+    for (; *name != '\0'; name++) {
+        size_t diagonal = row[0]++;
+
+        for (size_t j = 1; j <= n; j++) {
+            size_t replaced = diagonal + (sqlite3_strnicmp(name, &known[j - 1], 1) != 0);
+            size_t moved = 1 + (row[j] < row[j - 1] ? row[j] : row[j - 1]);
+
+            diagonal = row[j];
+            row[j] = replaced < moved ? replaced : moved;
+        }
+    }
+    return row[n];
+}
+
+static struct search search_for(const char *name)
+{
+    return (struct search){.wanted = name, .edits = 3 + strlen(name) / 8};
+}
+
+static void consider(struct search *s, const char *name)
+{
+    size_t edits = strlen(name) < NAME_SIZE ? count_edits(s->wanted, name) : SIZE_MAX;
+
+    if (edits < s->edits) {
+        s->edits = edits;
+        snprintf(s->likely, sizeof s->likely, "%s", name);
+    }
+}
+
+/* NULL: it cannot be read. */
+static sqlite3_stmt *query(const char *path, const char *sql)
+{
+    sqlite3_stmt *stmt = NULL;
+    struct err e;
+    sqlite3 *db;
+
+    if (source_open(&(struct archiver_options){.path = path}, &db, &e) == DUST_OK) {
+        sqlite3_prepare_v2(db, sql, -1, &stmt, NULL);
+        sqlite3_close_v2(db); /* with the statement */
+    }
+    return stmt;
+}
+
+static const char *column_text(sqlite3_stmt *stmt, int column)
+{
+    const char *text = (const char *)sqlite3_column_text(stmt, column);
+
+    return text != NULL ? text : "";
+}
+
+static void search_schema(struct search *s, const char *path)
+{
+    sqlite3_stmt *stmt = query(path, "SELECT name FROM main.sqlite_master WHERE type = 'table'");
+    int rc = SQLITE_ERROR;
+
+    while (stmt != NULL && (rc = sqlite3_step(stmt)) == SQLITE_ROW) {
+        s->may_exist = s->may_exist || sqlite3_stricmp(s->wanted, column_text(stmt, 0)) == 0;
+        consider(s, column_text(stmt, 0));
+    }
+    s->may_exist = s->may_exist || rc != SQLITE_DONE;
+    sqlite3_finalize(stmt);
+}
+
+/* It looks for the query's database, or else for a table in the query's databases. */
+static void search_databases(struct search *s, const struct feed_query *q, bool is_table)
+{
+    sqlite3_stmt *stmt = query(q->path, "SELECT name, path FROM temp.dust_databases");
+    int rc = SQLITE_ERROR;
+    unsigned opened = 0;
+
+    while (stmt != NULL && !s->may_exist && (rc = sqlite3_step(stmt)) == SQLITE_ROW) {
+        bool is_followed = q->database == NULL || strcmp(q->database, column_text(stmt, 0)) == 0;
+
+        if (!is_table) {
+            s->may_exist = is_followed;
+            consider(s, column_text(stmt, 0));
+        } else if (is_followed) {
+            search_schema(s, column_text(stmt, 1));
+            s->may_exist = s->may_exist || ++opened > OPENED_MAX;
+        }
+    }
+    s->may_exist = s->may_exist || rc != SQLITE_DONE;
+    sqlite3_finalize(stmt);
+}
+
+/* `table` may be NULL. What belongs to no table passes every filter, so that does not count for one. */
+static bool is_in_events(const struct feed_query *q, const char *table)
+{
+    static const char field[] = "\"table\":\"";
+    const struct feed_cursor oldest = {.index = 0};
+    const struct feed_query all = {q->path, FORM_OWN, q->database, &table, table != NULL, &oldest};
+    uint64_t until = clock_ms() + SEARCH_MS;
+    struct feed_reader *reader;
+    bool is_found = false;
+    struct err e;
+
+    if (feed_reader_open(&all, &reader, &e) != DUST_OK) {
+        return false;
+    }
+    while (!is_found && clock_ms() < until) {
+        struct feed_piece piece;
+        int rv = feed_reader_next(reader, &piece, &e);
+
+        if (rv == DUST_OK) {
+            is_found = table == NULL || memmem(piece.text, piece.len, field, strlen(field)) != NULL;
+        } else if (rv != DUST_AGAIN || feed_reader_index(reader) != 0) {
+            break;
+        }
+    }
+    feed_reader_close(reader);
+    return is_found;
+}
+
+static void report(const struct search *s, const char *kind, void (*warn)(void *user, const char *text), void *user)
+{
+    bool has_likely = s->likely[0] != '\0';
+    char text[2 * NAME_SIZE + 128];
+
+    snprintf(text, sizeof text, "there is no %s \"%.255s\", so nothing comes for it until it is created.%s%s%s", kind,
+        s->wanted, has_likely ? " Did you mean \"" : "", s->likely, has_likely ? "\"?" : "");
+    warn(user, text);
+}
+
+void filter_check(const struct feed_query *q, void (*warn)(void *user, const char *text), void *user)
+{
+    bool is_first = q->database != NULL && q->database[0] == '\0';
+
+    if (q->database != NULL && !is_first) {
+        struct search s = search_for(q->database);
+
+        search_databases(&s, q, false);
+        if (!s.may_exist && !is_in_events(q, NULL)) {
+            report(&s, "database", warn, user);
+            return;
+        }
+    }
+    for (size_t i = 0; i < q->n_tables; i++) {
+        struct search s = search_for(q->tables[i]);
+
+        if (is_first) {
+            search_schema(&s, q->path);
+        } else {
+            search_databases(&s, q, true);
+        }
+        if (!s.may_exist && !is_in_events(q, s.wanted)) {
+            report(&s, "table", warn, user);
+        }
+    }
+}
