@@ -189,6 +189,13 @@ static int choose_database(struct printer *p, const char *argument, struct err *
                : rv;
 }
 
+/* A database of a directory may have been dropped, or be created later. */
+static bool find_member(const char *argument, char *first)
+{
+    return is_member(first_database_named(argument, first)) ||
+           (!names_directory(argument) && access(argument, F_OK) != 0 && directory_member_above(argument, first));
+}
+
 static void warn(void *user, const char *text)
 {
     (void)user;
@@ -205,7 +212,7 @@ int run_changes(struct request *r)
     if (r->after != NULL && feed_cursor_parse(r->after, &p.after, &e) != DUST_OK) {
         return complain(EXIT_USAGE, "--after: %s", e.text);
     }
-    if (!is_member(first_database_named(r->args[0], first))) {
+    if (!find_member(r->args[0], first)) {
         return complain(EXIT_NO_MEMBER,
             "%s is not a member of a cluster. Make it one with `dust serve --bind HOST:PORT --changes`", r->args[0]);
     }

@@ -144,9 +144,34 @@ static void test_archives(void **state)
     EXPECT("critical archive_failing 1: dust archive a.db --to 'file:///a b'", A("state", "stopped"));
 }
 
+#define F(row, column, value)                                                                                          \
+    {                                                                                                                  \
+        FACTS_FEEDS, row, column, value                                                                                \
+    }
+#define FEED(row, member, kind, state) F(row, "member", member), F(row, "kind", kind), F(row, "state", state)
+
+static void test_feeds_and_the_webhook(void **state)
+{
+    (void)state;
+    assert_string_equal(summary("a.db", (struct fact[]){FEED(0, "2", "webhook", "working"), F(0, "lag_s", "9"),
+                                            FEED(1, "3", "webhook", "stopped"), FEED(2, "2", "feed", "working"),
+                                            F(2, "lag_s", "29"), END}),
+        "");
+    assert_string_equal(summary("a.db", (struct fact[]){FEED(0, "2", "webhook", "standby"), F(0, "lag_s", "10"), END}),
+        "warning webhook_behind 0: dust sql 'SELECT * FROM dust_feeds' a.db");
+    assert_string_equal(
+        summary("a.db", (struct fact[]){FEED(0, "2", "webhook", "working"), F(0, "loss_age_s", "600"), END}),
+        "advice webhook_loss 2: dust changes a.db");
+    assert_string_equal(summary("a.db", (struct fact[]){FEED(0, "2", "feed", "working"), F(0, "lag_s", "30"), END}),
+        "warning feed_behind 2: iostat -x 1");
+    assert_string_equal(summary("a.db", (struct fact[]){FEED(0, "3", "feed", "failing"), F(0, "problem", "full"), END}),
+        "warning feed_failing 3: dust changes a.db --follow");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_feeds_and_the_webhook),
         cmocka_unit_test(test_this_member),
         cmocka_unit_test(test_voters),
         cmocka_unit_test(test_speed),
