@@ -15,6 +15,9 @@
  * A read cannot be followed if it is a PRAGMA, uses another database of the connection, or runs statements of its own.
  * FTS5 does that, and keeps what it has read in a cache of its own.
  *
+ * A write to a temporary table or to another file is no write here, and changes no state. But it prevents further
+ * parking, so the transaction can still move only if it reads nothing more from this file.
+ *
  * Invariants
  *   - Between its statements the program sees its transaction, its savepoints and one snapshot.
  *   - A query never fails because of this mode: if it cannot have the write lock or move, it reads where it is.
@@ -66,7 +69,8 @@ struct reads {
     uint32_t newest_from;    /* and upgrade.n_reads at that time */
     sqlite3_stmt *repeating; /* a query that SQLite may be about to run again */
     uint32_t suspect;        /* the query that has fixed the transaction, or whose step did not hold; 0: none */
-    bool has_written, was_refused;
+    bool was_stale;          /* before the statement that first asked to write to the file */
+    bool was_refused;        /* it moved, and rows differed */
     bool may_defer_keys; /* the connection has used PRAGMA defer_foreign_keys; outlasts the transaction */
 };
 
@@ -124,6 +128,7 @@ static void begin(struct conn *c, const char *sql)
         return;
     }
     c->reads->phase = PHASE_READING;
+    c->files->upgrade.has_asked_to_write = false;
     add_control(c, sql);
 }
 
@@ -150,18 +155,18 @@ static void forget(struct conn *c)
     r->phase = PHASE_NONE;
     r->repeating = NULL;
     r->n_queries = r->suspect = 0;
-    r->has_written = r->was_refused = false;
+    r->was_stale = r->was_refused = false;
 }
 
-static void learn(const struct reads *r, struct store *store)
+static void learn(const struct reads *r, struct store *store, bool has_written)
 {
-    if (r->was_refused) {
+    if (r->was_refused || (has_written && r->was_stale)) {
         conflicts_note(store, r->suspect != 0 ? r->suspect : r->steps[0].query, CONFLICT_REFUSED);
         return;
     }
     for (unsigned i = 0; i <= r->n_parked; i++) {
         if (r->steps[i].query != 0) {
-            conflicts_note(store, r->steps[i].query, r->has_written ? CONFLICT_WROTE : CONFLICT_ONLY_READ);
+            conflicts_note(store, r->steps[i].query, has_written ? CONFLICT_WROTE : CONFLICT_ONLY_READ);
         }
     }
 }
@@ -171,7 +176,7 @@ static void end(struct conn *c)
     struct dfile *f = c->files;
 
     if (f->store != NULL && !f->forked) {
-        learn(c->reads, f->store);
+        learn(c->reads, f->store, f->upgrade.has_asked_to_write);
     }
     fix(c, 0);
     forget(c);
@@ -509,20 +514,60 @@ static bool is_stale(struct dfile *f)
     return head.seq != f->snap.seq;
 }
 
-void auto_mode_before_write(struct conn *c)
+/* Only through one of these can a write to another database reach this one. In doubt, true. */
+static bool has_temporary_triggers(struct conn *c)
+{
+    sqlite3_file *temp = NULL;
+    int count;
+
+    if (c->lib->api->file_control(c->db, "temp", SQLITE_FCNTL_FILE_POINTER, (void *)&temp) != SQLITE_OK) {
+        return false;
+    }
+    c->inside = true;
+    count = pragma_int(c->lib, c->db, "SELECT count(*) + 1 FROM temp.sqlite_master WHERE type = 'trigger'");
+    c->inside = false;
+    return count != 1;
+}
+
+/* A temporary table or view hides one of the same name, so a query that names it would no longer be the same query. */
+static void forget_hidden_queries(struct conn *c, const char *sql)
+{
+    struct reads *r = c->reads;
+    struct target t;
+    bool is_named;
+
+    if (target_of(sql, &t)) {
+        return;
+    }
+    is_named = creates(sql, &t) && strpbrk(t.table, "\"'`") == NULL;
+    for (unsigned i = 0; i <= r->n_parked; i++) {
+        struct rerun *query = &r->steps[i].rerun;
+
+        if (query->sql != NULL && (!is_named || strcasestr(query->sql, t.table) != NULL)) {
+            rerun_forget(c->lib, query);
+        }
+    }
+}
+
+void auto_mode_before_write(struct conn *c, const char *sql)
 {
     struct reads *r = c->reads;
     struct dfile *f = c->files;
 
-    if (r == NULL || r->phase == PHASE_NONE || r->has_written) {
+    if (r == NULL || r->phase == PHASE_NONE || f->upgrade.has_asked_to_write) {
         return;
     }
-    if (upgrade_is_parked(f) && !(r->phase == PHASE_READING && move(c, true))) {
-        run(c, "PRAGMA main.schema_version"); /* without a transaction SQLite would wait for a write that must fail */
+    if (c->writer != NULL || f->next != NULL || begins_with(sql, "PRAGMA") ||
+        (upgrade_is_parked(f) && has_temporary_triggers(c))) {
+        if (upgrade_is_parked(f) && !(r->phase == PHASE_READING && move(c, true))) {
+            run(c, "PRAGMA main.schema_version"); /* without a transaction SQLite would wait for a write that must fail */
+        }
+        fix(c, r->suspect);
+    } else {
+        forget_hidden_queries(c, sql);
     }
-    fix(c, r->suspect);
-    r->has_written = true;
-    r->was_refused = f->upgrade.is_refused || is_stale(f);
+    r->was_refused = r->was_refused || f->upgrade.is_refused;
+    r->was_stale = is_stale(f);
 }
 
 void auto_mode_free(struct conn *c)

@@ -18,7 +18,7 @@ void auto_mode_nested(struct conn *c);
 
 /* The hook has tried to take the write lock: before a query; before a write, for which it may also not have tried. */
 void auto_mode_locked_early(struct conn *c);
-void auto_mode_before_write(struct conn *c);
+void auto_mode_before_write(struct conn *c, const char *sql);
 
 /* Any statement stands on a row; has ended. */
 void auto_mode_row(struct conn *c, sqlite3_stmt *stmt);

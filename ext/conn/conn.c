@@ -119,6 +119,21 @@ bool conn_interrupted(struct conn *c)
     return rc == SQLITE_INTERRUPT;
 }
 
+static bool has_file(struct conn *c, const char *name, sqlite3_file **file)
+{
+    *file = NULL;
+    return c->lib->api->file_control(c->db, name, SQLITE_FCNTL_FILE_POINTER, file) == SQLITE_OK;
+}
+
+/* Is the database with this number a temporary one, or a file that is not replicated? */
+static bool is_other_database(struct conn *c, int number)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    const char *name = api->libversion_number() >= 3039000 ? api->db_name(c->db, number) : NULL;
+
+    return number == 1 || (name != NULL && layered_file_of(c->lib, c->db, name) == NULL);
+}
+
 /* A CREATE TABLE IF NOT EXISTS mostly has nothing to do, and temporary tables are nobody else's. SQLite does not call that
  * read-only, but the steps tell: it marks the former by a question for the journal mode. (So does a PRAGMA that asks for that of
  * another file; this one's is answered before.) Those of an INSERT, UPDATE or DELETE must not be looked at: that would make
@@ -136,22 +151,16 @@ static bool steps_write_nothing_here(struct conn *c, const char *sql)
         while (api->step(ops) == SQLITE_ROW) {
             const char *opcode = (const char *)api->column_text(ops, 1);
             bool begins = opcode != NULL && strcmp(opcode, "Transaction") == 0 && api->column_int(ops, 3) != 0;
-            bool is_temp = api->column_int(ops, 2) == 1;
+            bool is_other = begins && is_other_database(c, api->column_int(ops, 2));
 
-            here = here || (begins && !is_temp);
-            elsewhere = elsewhere || (begins && is_temp) || (opcode != NULL && strcmp(opcode, "JournalMode") == 0);
+            here = here || (begins && !is_other);
+            elsewhere = elsewhere || is_other || (opcode != NULL && strcmp(opcode, "JournalMode") == 0);
         }
     }
     api->finalize(ops);
     api->free(explain);
     c->inside = false;
     return elsewhere && !here;
-}
-
-static bool has_file(struct conn *c, const char *name, sqlite3_file **file)
-{
-    *file = NULL;
-    return c->lib->api->file_control(c->db, name, SQLITE_FCNTL_FILE_POINTER, file) == SQLITE_OK;
 }
 
 /* The temporary database is there as soon as a statement is prepared that needs it. */
@@ -164,28 +173,56 @@ static bool is_only_file(struct conn *c, const struct dfile *f)
            has_file(c, NULL, &file) && file_of(file) == f;
 }
 
-/* Does it write, make, or index a table of another database: a temporary one, or one of another file? That is nobody else's affair,
+static bool has_table(struct conn *c, const char *schema, const char *table)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    sqlite3_file *file;
+
+    return has_file(c, schema, &file) && api->table_column_metadata != NULL &&
+           api->table_column_metadata(c->db, schema, table, NULL, NULL, NULL, NULL, NULL, NULL) == SQLITE_OK;
+}
+
+/* The first database that has this table, in the order in which SQLite looks. NULL: none. */
+static const char *schema_of(struct conn *c, const char *table)
+{
+    static const char *const first[] = {"temp", "main"};
+    const sqlite3_api_routines *api = c->lib->api;
+
+    for (int i = 0; i < 2 || api->libversion_number() >= 3039000; i++) {
+        const char *name = i < 2 ? first[i] : api->db_name(c->db, i);
+
+        if (name == NULL || has_table(c, name, table)) {
+            return name;
+        }
+    }
+    return NULL;
+}
+
+static bool changes_schema(const char *sql)
+{
+    return begins_with(sql, "CREATE") || begins_with(sql, "DROP") || begins_with(sql, "ALTER") ||
+           begins_with(sql, "ANALYZE") || begins_with(sql, "REINDEX");
+}
+
+/* Does it write to another database only: a temporary one, or another file? That is nobody else's affair,
  * however long it takes. A write that is not recognized as one here gets the turn late. */
 static bool writes_elsewhere(struct conn *c, const struct dfile *f, const char *sql)
 {
-    static const char *const first[] = {"temp", "main"}; /* in which SQLite looks for a table */
-    const sqlite3_api_routines *api = c->lib->api;
+    const char *schema;
     sqlite3_file *file;
     struct target t;
 
-    if (is_only_file(c, f) || (!target_of(sql, &t) && !creates(sql, &t))) {
+    if (is_only_file(c, f)) {
         return false;
     }
-    if (t.schema[0] != '\0') {
-        return has_file(c, t.schema, &file) && file_of(file) != f;
+    if (target_of(sql, &t)) {
+        schema = t.schema[0] != '\0' ? t.schema : schema_of(c, t.table);
+        return schema != NULL && has_file(c, schema, &file) && file_of(file) != f;
     }
-    for (int i = 0; i < 2; i++) {
-        if (has_file(c, first[i], &file) && file_of(file) != f && api->table_column_metadata != NULL &&
-            api->table_column_metadata(c->db, first[i], t.table, NULL, NULL, NULL, NULL, NULL, NULL) == SQLITE_OK) {
-            return true;
-        }
+    if (creates(sql, &t) && has_file(c, t.schema, &file) && file_of(file) != f) {
+        return true;
     }
-    return false;
+    return changes_schema(sql) && steps_write_nothing_here(c, sql);
 }
 
 static bool may_be_pragma(const char *sql, const char *name)
@@ -455,7 +492,7 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
         if (!c->inside && c->files != NULL && x != NULL && !is_inner(c, p, x)) {
             waiting_note_statement(c->files, x);
             if (c->reads != NULL && !c->lib->api->stmt_readonly(p)) {
-                auto_mode_before_write(c);
+                auto_mode_before_write(c, x);
             }
         }
         break;

@@ -128,6 +128,87 @@ def test_after_a_refusal_the_query_takes_the_lock_first(m):
     assert write_after(m, read, "INSERT INTO log VALUES(0)") is None
 
 
+ELSEWHERE = [
+    ["CREATE TEMP TABLE w AS SELECT * FROM t"],
+    ["CREATE TEMP VIEW w AS SELECT * FROM t", "DROP VIEW w"],
+    ["INSERT INTO scratch VALUES(1)", "CREATE INDEX i ON scratch(x)", "ANALYZE scratch", "DROP INDEX i"],
+    ["ALTER TABLE scratch ADD y", "DROP TABLE scratch"],
+    ["SAVEPOINT a", "INSERT INTO scratch SELECT v FROM t", "ROLLBACK TO a", "DELETE FROM scratch", "RELEASE a"],
+    ["INSERT INTO in_memory VALUES(1)", "CREATE INDEX mem.i ON in_memory(x)", "DROP TABLE in_memory"],
+    ["UPDATE in_file SET x = 1", "CREATE VIEW side.w AS SELECT 1", "DROP TABLE in_file"],
+]
+
+
+def attach_others(m, box):
+    m.sql("ATTACH ':memory:' AS mem")
+    m.sql("ATTACH ? AS side", box.path("side.db"))
+    m.script("CREATE TEMP TABLE scratch(x); CREATE TABLE mem.in_memory(x); CREATE TABLE side.in_file(x)")
+
+
+@pytest.mark.parametrize("reads_first", [True, False])
+def test_writing_only_other_databases_neither_takes_nor_needs_the_lock(m, box, reads_first):
+    attach_others(m, box)
+    m.sql("PRAGMA busy_timeout = 5000", conn="other")
+    for number, writes in enumerate(ELSEWHERE):
+        read = ["SELECT v AS v%d FROM t" % number]
+        for _ in range(2):
+            m.sql("BEGIN")
+            for sql in read + writes if reads_first else writes + read:
+                m.sql("BEGIN IMMEDIATE", conn="other")
+                m.sql(sql)
+                m.sql("INSERT INTO log VALUES(0)", conn="other")
+                m.sql("COMMIT", conn="other")
+            m.sql("ROLLBACK")
+        m.sql("BEGIN")
+        m.sql(read[0])
+        m.sql("INSERT INTO log VALUES(0)", conn="other")
+        m.sql("COMMIT")
+
+
+@pytest.mark.parametrize("between, changed, error", [
+    (["INSERT INTO scratch VALUES(1)"], 2, None),
+    (["CREATE TEMP TABLE work(x)", "INSERT INTO in_memory VALUES(1)"], 2, None),
+    (["INSERT INTO scratch VALUES(1)"], 1, "SQLITE_BUSY_SNAPSHOT"),
+    (["INSERT INTO scratch SELECT v FROM t WHERE k = 2"], 2, "SQLITE_BUSY_SNAPSHOT"),
+    (["CREATE TEMP TABLE t AS SELECT 1 AS k, 0 AS v"], 1, "SQLITE_BUSY_SNAPSHOT"),
+    (["CREATE TEMP VIEW t AS SELECT 1 AS k, 0 AS v"], 1, "SQLITE_BUSY_SNAPSHOT"),
+])
+def test_a_write_after_a_temporary_one_follows_only_what_still_holds(m, box, between, changed, error):
+    attach_others(m, box)
+    m.sql("BEGIN")
+    m.sql("SELECT v FROM t WHERE k = 1")
+    m.sql("UPDATE t SET v = 1 WHERE k = ?", changed, conn="other")
+    for sql in between:
+        m.sql(sql)
+    if error is None:
+        m.sql("INSERT INTO log VALUES(1)")
+        m.sql("COMMIT")
+        assert m.sql("SELECT x FROM log", conn="other") == [(1,)]
+        assert m.sql("SELECT x FROM scratch UNION ALL SELECT x FROM in_memory") == [(1,)]
+    else:
+        assert m.error("INSERT INTO log VALUES(1)").name == error
+
+
+@pytest.mark.parametrize("before, write", [
+    ("INSERT INTO scratch VALUES(1)", "INSERT INTO log VALUES(1)"),
+    ("CREATE TEMP TRIGGER copy AFTER INSERT ON scratch BEGIN INSERT INTO log VALUES(1); END",
+     "INSERT INTO scratch VALUES(1)"),
+])
+def test_a_refusal_after_a_temporary_write_makes_the_query_take_the_lock(m, before, write):
+    m.sql("CREATE TEMP TABLE scratch(x)")
+    for is_refused in (True, False):
+        m.sql("BEGIN")
+        m.sql(before)
+        m.sql("SELECT v FROM t")
+        if is_refused:
+            m.sql("UPDATE t SET v = v + 1", conn="other")
+            assert m.error(write).name == "SQLITE_BUSY_SNAPSHOT"
+        else:
+            assert m.error("UPDATE t SET v = v + 1", conn="other").name == "SQLITE_BUSY"
+            m.sql(write)
+        m.sql("ROLLBACK")
+
+
 def test_a_trace_callback_that_is_set_midway_never_shows_an_old_snapshot_later(m):
     m.sql("BEGIN")
     m.sql("SELECT v FROM t")

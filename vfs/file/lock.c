@@ -512,6 +512,7 @@ int file_lock(struct dfile *f, int level)
         rc = lock_shared(f);
     }
     if (rc == SQLITE_OK && level >= SQLITE_LOCK_RESERVED && !f->writing && !f->naming_wal) {
+        f->upgrade.has_asked_to_write = true;
         rc = lock_reserved(f);
     }
     if (rc == SQLITE_OK && level == SQLITE_LOCK_EXCLUSIVE && f->snap_ahead && file_writes_others_only(f) &&

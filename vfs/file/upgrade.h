@@ -48,6 +48,7 @@ struct upgrade {
     bool locks_early;    /* the next read takes the write lock, as with transactions=immediate */
     bool is_refused;     /* it has moved, and what it had read is not true there: nothing more is read or written */
     bool is_lost;        /* the hook could not begin the transaction again; outlasts upgrade_end */
+    bool has_asked_to_write; /* SQLite has, whatever the answer was */
     struct snap old;     /* between upgrade_try and its outcome */
 };
 
