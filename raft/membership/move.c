@@ -129,14 +129,15 @@ static void answer(struct node *n, const struct wire_head *from)
         (struct locate){.step = LOCATE_ANSWER, .addresses = list, .addresses_len = (uint32_t)len});
 }
 
-/* The rival's incarnation has a random part, so this reply was sent after the rival had started. */
+/* The rival's incarnation has a random part, so this reply was sent after the rival had started. A rival with a lower
+ * number is a former incarnation, whose messages were late. */
 static void refuse_rival(struct node *n, const struct wire_head *original, struct locate *m)
 {
     struct clone_notice notice = {.known_incarnation = STARTS_BOOT(STARTS_OF(m->rival), STARTS_NONCE(original->boot))};
     struct address rival;
 
     if (original->boot == starts_known(&n->starts, original->from) && m->rival != original->boot &&
-        next_address(n, m, &rival)) {
+        STARTS_OF(m->rival) >= STARTS_OF(original->boot) && next_address(n, m, &rival)) {
         report(&n->db->report, DUST_REFUSED,
             "ignoring a second member %llu at %s: the first is still running at %s. Its data directory was cloned",
             (unsigned long long)original->from, rival.text, original->address);

@@ -222,7 +222,8 @@ static bool is_addressed_here(struct node *n, const struct wire_head *h, const s
         return false;
     }
     if ((h->to != n->self.id && !is_locate(h, b)) || h->from == n->self.id || h->from == 0) {
-        report(&n->db->report, DUST_REFUSED,
+        /* One for another member is usual for a while after this one has taken its address. */
+        report(&n->db->report, h->to != n->self.id ? REPORT_WARNING : DUST_REFUSED,
             REPORT_IGNORED " from member %llu (%s) for member %llu: this is member %llu", (unsigned long long)h->from,
             h->address, (unsigned long long)h->to, (unsigned long long)n->self.id);
         return false;
