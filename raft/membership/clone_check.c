@@ -56,11 +56,14 @@ bool clone_check_sender(struct node *n, const struct wire_head *h)
         node_request_heartbeat(n);
         return true;
     default:
-        report(&n->db->report, DUST_REFUSED,
-            "ignoring member %llu (%s): it reports incarnation %u, but %u was already seen. Its data directory was "
-            "cloned "
-            "or restored from an old backup",
-            (unsigned long long)h->from, h->address, STARTS_OF(h->boot), STARTS_OF(known));
+        /* A lower number may be a late message from before a restart. Only the sender can tell, and a clone stops with
+         * an error of its own. No restart takes the same number twice. */
+        if (STARTS_OF(h->boot) == STARTS_OF(known)) {
+            report(&n->db->report, DUST_REFUSED,
+                "ignoring member %llu (%s): another process has already run as its incarnation %u. Its data directory "
+                "was cloned or restored from an old backup",
+                (unsigned long long)h->from, h->address, STARTS_OF(known));
+        }
         tell_clone(n, h->from, h->address, known);
         return false;
     }

@@ -12,7 +12,8 @@
 
 struct node;
 
-/* Check the sender of a message. False: it is a clone and has been told so; drop the message. */
+/* Check the sender of a message. False: it is a clone or a former incarnation, and has been told which incarnation is
+ * known; drop the message. */
 bool clone_check_sender(struct node *n, const struct wire_head *h);
 
 /* Check and remember the incarnations that the leader's status heartbeat lists. */

@@ -141,6 +141,29 @@ static void test_members_that_came_and_went(void **state)
     free(n);
 }
 
+static void test_a_late_message_accuses_nobody(void **state)
+{
+    struct node *n = calloc(1, sizeof *n);
+    struct wire_head late = {.from = 1, .boot = STARTS_BOOT(4, 1), .address = ""};
+    struct wire_head twin = {.from = 1, .boot = STARTS_BOOT(5, 3), .address = ""};
+    struct database db = {0};
+    struct report_line line;
+
+    (void)state;
+    assert_non_null(n);
+    report_init(&db.report);
+    n->db = &db;
+    n->self.refused = true; /* so that it sends nothing */
+    assert_true(clone_check_sender(n, &(struct wire_head){.from = 1, .boot = STARTS_BOOT(5, 1)}));
+    assert_false(clone_check_sender(n, &late));
+    assert_int_equal(report_last(&db.report, &line, 1), 0);
+    assert_false(clone_check_sender(n, &twin));
+    assert_int_equal(report_last(&db.report, &line, 1), 1);
+    assert_int_equal(line.code, DUST_REFUSED);
+    report_deinit(&db.report);
+    free(n);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -148,6 +171,7 @@ int main(void)
         cmocka_unit_test(test_what_is_known),
         cmocka_unit_test(test_what_it_had_before),
         cmocka_unit_test(test_is_it_me),
+        cmocka_unit_test(test_a_late_message_accuses_nobody),
         cmocka_unit_test(test_more_members_than_lines),
         cmocka_unit_test(test_members_that_came_and_went),
     };
