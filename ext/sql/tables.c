@@ -24,6 +24,7 @@
 #include "ext/sql/program_host.h"
 #include "ext/sql/tables.h"
 #include "ext/util/version.h"
+#include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/wall_clock.h"
@@ -164,6 +165,9 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     }
     status_int(r, "leader_id", v.leader_id);
     status_text(r, "leader", v.leader);
+    if (lock_info_is_cut_off(h->db->store)) {
+        status_text(r, "cut_off", CUT_OFF_TEXT);
+    }
     status_int(r, "ready", v.ready);
     status_int(r, "caught_up", atomic_load(&h->db->caught_up));
     status_int(r, "term", v.term);

@@ -24,6 +24,7 @@
 #include "vfs/util/clock.h"
 
 #define HEARTBEAT_MS 100u
+#define IN_TOUCH_MIN_MS (6 * HEARTBEAT_MS) /* an echo of an echo is up to three heartbeats old */
 
 struct member_clock {
     raft_id id;
@@ -39,6 +40,7 @@ struct cluster_status {
     /* On any member. */
     raft_term term;           /* of the leader that was heard */
     uint64_t leader_clock_ms; /* from its last lease state; 0: none in this term */
+    uint64_t in_touch_ms;     /* when the leader changed, or last had heard this member and a majority */
     struct roster roster;
 };
 
@@ -234,12 +236,27 @@ bool cluster_status_read_state(struct node *n, const struct lease_state *state)
 {
     n->leader_ready = state->leader_ready;
     n->cluster_status->leader_clock_ms = state->leader_clock_ms;
+    if (state->member_clock_ms > n->cluster_status->in_touch_ms + state->majority_age_ms &&
+        state->member_clock_ms <= clock_boot_ms()) {
+        n->cluster_status->in_touch_ms = state->member_clock_ms - state->majority_age_ms;
+    }
     if (state->leader_ready && !state->disputed) { /* until then it does not know what was committed before its term */
         uint64_t index = state->early_index > state->commit_index ? state->early_index : state->commit_index;
 
         read_index_leader_heard(n, index, state->member_clock_ms, state->majority_age_ms);
     }
     return check_members(n, state);
+}
+
+bool cluster_status_is_cut_off(const struct node *n)
+{
+    uint64_t limit_ms = n->raft.election_timeout > IN_TOUCH_MIN_MS ? n->raft.election_timeout : IN_TOUCH_MIN_MS;
+
+    if (node_leader(n, NULL) == 0) {
+        return true;
+    }
+    return clock_boot_ms() - n->cluster_status->in_touch_ms > limit_ms &&
+           (!node_is_leader(n) || cluster_status_majority_age_ms(n) > limit_ms);
 }
 
 bool cluster_status_leader_changed(struct node *n)
@@ -251,6 +268,7 @@ bool cluster_status_leader_changed(struct node *n)
     }
     n->leader_ready = false;
     s->leader_clock_ms = 0;
+    s->in_touch_ms = clock_boot_ms();
     s->term = n->raft.current_term;
     divergence_reset(n);
     return true;

@@ -100,6 +100,9 @@ raft_id lease_member_holder(const struct replica *r)
 {
     raft_id named = atomic_load(&lock_info_of(r->db->store)->member);
 
+    if (cluster_status_is_cut_off(r->node)) {
+        return 0;
+    }
     return named != r->node->self.id || lease_member_holds(r) ? named : 0;
 }
 
@@ -349,6 +352,7 @@ void lease_member_reset(struct replica *r)
 {
     lose(r);
     publish_holder(r, 0);
+    lock_info_set_cut_off(r->db->store, cluster_status_is_cut_off(r->node));
 }
 
 void lease_member_poll(struct replica *r)
@@ -373,6 +377,7 @@ void lease_member_tick(struct replica *r)
     unsigned waiting;
     bool locked;
 
+    lock_info_set_cut_off(r->db->store, cluster_status_is_cut_off(r->node));
     slow_writer_tick(r->db, m->revoked);
     if (r->id != 0 && r->node->leader_ready && node_now(r->node) - m->sent_ms >= REPEAT_MS) {
         turn_state(&r->db->turn, &waiting, &locked);

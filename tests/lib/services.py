@@ -1,8 +1,9 @@
 """Long-running subcommands as child processes of a box."""
 # mypy: allow-untyped-defs, allow-untyped-calls
 import signal
+import subprocess
 
-from cluster import SLOW, Process, address, wait_until
+from cluster import SLOW, Process, address, child_env, wait_until
 from tool import DUST, as_json
 
 
@@ -52,6 +53,10 @@ class Served(Service):
         self.path, self.address = box.path(name + ".db"), address()
         super().__init__(box, "serve", self.path, "--bind", self.address, *flags, env=env)
         self.up()
+
+
+def is_ready(path, *flags):
+    return subprocess.run([DUST, "ready", path, *flags], capture_output=True, env=child_env()).returncode == 0
 
 
 def voters(box, n, *flags):

@@ -172,6 +172,11 @@ static void check_leader(struct exam *x)
                        "one. Check the network, and start each member that is not running, on its machine:",
                        x->voters / 2 + 1, x->voters),
                    say("dust serve %s", x->db)});
+    } else if (text(x, FACTS_STATUS, 0, "cut_off") != NULL) {
+        add(x, (struct finding){FINDING_CRITICAL, "no_leader", 0,
+                   say("This member cannot reach the leader or a majority of the voters"),
+                   say("It cannot write. Check that they are running, and that the network works in both directions:"),
+                   say("dust members %s", x->db)});
     } else if (number(x, FACTS_STATUS, 0, "caught_up") == 0) {
         add(x, (struct finding){FINDING_WARNING, "catching_up", number(x, FACTS_STATUS, 0, "id"),
                    say("This member is catching up"), say("Its reads wait until it has. To see when it is done:"),
@@ -385,7 +390,7 @@ static void check_write_lock(struct exam *x, const struct member *m)
     long long ms = m->is_self ? number(x, FACTS_STATUS, 0, "turn_age_ms") : health(x, m, "write_lock_ms");
     long long process = m->is_self ? number(x, FACTS_STATUS, 0, "turn_process") : 0;
 
-    if (ms >= LONG_LOCK_MS) {
+    if (ms >= LONG_LOCK_MS && text(x, FACTS_STATUS, 0, "cut_off") == NULL) {
         add(x, (struct finding){FINDING_WARNING, "write_lock", m->id,
                    say("%z on member %lld at %s has held the write lock for %lld s",
                        process > 0 ? say("Process %lld", process) : say("A connection"), m->id, m->address, ms / 1000),

@@ -114,6 +114,19 @@ static bool is_text(const struct cell *c, const char *text)
     return c->type == CELL_TEXT && strcmp(c->text, text) == 0;
 }
 
+/* What such a member knows of another holder may be out of date. Leaves `e` alone otherwise. */
+static void explain_if_cut_off(struct link *link, const char *name, uint64_t until, struct err *e)
+{
+    struct rows status = {.columns = 2};
+    struct err ignored;
+
+    if (fetch_table(link, "dust_status", &status, until, &ignored) == DUST_OK &&
+        status_value(&status, "cut_off")->type == CELL_TEXT) {
+        err_set(e, DUST_BUSY, "it does not hold the lock %s, and %s", name, status_value(&status, "cut_off")->text);
+    }
+    rows_free(&status);
+}
+
 /* The lock does not depend on a leader, so an election does not take its holder out of a load balancer. */
 static int check_lock(struct link *link, const char *name, uint64_t until, struct err *e)
 {
@@ -127,8 +140,10 @@ static int check_lock(struct link *link, const char *name, uint64_t until, struc
     }
     if (rv == DUST_OK && row == NULL) {
         rv = err_set(e, DUST_BUSY, "nobody holds the lock %s", name);
+        explain_if_cut_off(link, name, until, e);
     } else if (rv == DUST_OK && cell_get_int(&row[IS_SELF]) == 0) {
         rv = err_set(e, DUST_BUSY, "member %lld holds the lock %s", (long long)cell_get_int(&row[MEMBER]), name);
+        explain_if_cut_off(link, name, until, e);
     } else if (rv == DUST_OK && !is_text(&row[STATE], "held")) {
         rv = err_set(e, DUST_BUSY, "its lock %s has expired or is moving", name);
     }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "vfs/store/commit_time.h"
+#include "vfs/store/lock_info.h"
 
 static int seal_nothing(struct database *db, const struct head_info *head, const char *why, struct sealed **out,
     struct err *e)
@@ -61,7 +62,9 @@ int database_fence(struct database *db, const char *why, uint32_t timeout_ms, st
 
     ticket_init(&ticket);
     rv = turn_take(&db->turn, &ticket, timeout_ms, 0);
-    if (rv != DUST_OK) {
+    if (rv == DUST_BUSY && lock_info_is_cut_off(db->store)) {
+        err_set(e, rv, "timed out after %u ms waiting for the write lock: " CUT_OFF_TEXT, timeout_ms);
+    } else if (rv != DUST_OK) {
         err_set(e, rv,
             rv == DUST_BUSY ? "timed out after %u ms waiting for the write lock" : "this member is shutting down",
             timeout_ms);

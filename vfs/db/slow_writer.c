@@ -37,7 +37,7 @@ void slow_writer_tick(struct database *db, bool contested)
             atomic_load(&lock_info_of(db->store)->lost_idle) ? "idle_timeout" : "lock_timeout");
     }
     if (holder.wanted_since_ms != 0 && now_ms - holder.wanted_since_ms >= NAMED_AFTER_MS && holder.is_wanted &&
-        holder.grant != db->logged_holder) {
+        holder.grant != db->logged_holder && !lock_info_is_cut_off(db->store)) {
         db->logged_holder = holder.grant;
         name_holder(db, &holder, now_ms);
     }

@@ -136,7 +136,9 @@ int waiting_refuse(struct dfile *f)
     unsigned long long member = lock_info_member(f->store, address);
     struct err e;
 
-    if (member == 0) {
+    if (lock_info_is_cut_off(f->store)) {
+        err_set(&e, DUST_BUSY, "timed out waiting for the write lock or write lease: " CUT_OFF_TEXT);
+    } else if (member == 0) {
         err_set(&e, DUST_BUSY,
             "timed out waiting for the write lock or write lease: another connection or member is writing, or there is "
             "no leader (SELECT dust_leader() returns NULL) because a majority of the voters is not reachable");

@@ -40,6 +40,18 @@ void lock_info_set_member(struct store *s, uint64_t id, const char *address)
     }
 }
 
+void lock_info_set_cut_off(struct store *s, bool is_cut_off)
+{
+    if (s->head != NULL && lock_info_is_cut_off(s) != is_cut_off) {
+        atomic_store(&s->head->is_cut_off, is_cut_off);
+    }
+}
+
+bool lock_info_is_cut_off(const struct store *s)
+{
+    return s->head != NULL && atomic_load(&s->head->is_cut_off) != 0;
+}
+
 void lock_info_note_loss(struct store *s, bool was_idle)
 {
     atomic_store(&s->head->lock.lost_idle, was_idle);

@@ -35,6 +35,7 @@ struct lock_statement {
 
 void lock_info_init(struct store *s, uint32_t idle_timeout_ms, uint32_t lock_timeout_ms);
 void lock_info_set_member(struct store *s, uint64_t id, const char *address);
+void lock_info_set_cut_off(struct store *s, bool is_cut_off);
 void lock_info_note_loss(struct store *s, bool was_idle);
 
 /* ---- any process ---- */
@@ -47,6 +48,13 @@ bool lock_info_is_served(const struct store *s);
 
 /* The member that holds the write lease, or 0. */
 uint64_t lock_info_member(const struct store *s, char address[LOCK_ADDRESS_SIZE]);
+
+/* Is this member without a leader that hears it and a majority? What it knows of other members is then out of date. */
+bool lock_info_is_cut_off(const struct store *s);
+
+#define CUT_OFF_TEXT                                                                                                   \
+    "this member cannot reach the leader or a majority of the voters. Check that they are running, and that the "      \
+    "network works in both directions"
 
 /* The holder of the write lock begins a statement. */
 void lock_info_set_statement(struct store *s, const char *sql);

@@ -69,6 +69,7 @@ struct store_head {
     struct lock_tokens named_locks; /* likewise */
     _Atomic uint32_t awaits_mirrors; /* likewise */
     _Atomic uint32_t mirrors_noticed, mirrors_elsewhere; /* likewise */
+    _Atomic uint32_t is_cut_off;                         /* see lock_info.h; likewise */
 };
 
 struct store_readers {
