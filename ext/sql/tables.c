@@ -209,6 +209,9 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     if (v.failure.code != DUST_OK) {
         status_text(r, "failure", v.failure.text);
     }
+    if (node_was_removed(h->node)) {
+        status_int(r, "removed", 1);
+    }
     n = report_last(&member_of(h)->db->report, lines, REPORT_KEPT);
     for (int i = 0; i < n; i++) {
         struct tm tm;

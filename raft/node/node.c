@@ -71,7 +71,7 @@ void node_fail(struct node *n, const struct err *e)
     }
     pthread_mutex_unlock(&n->mutex);
     if (first) {
-        report_err(&n->db->report, e);
+        report(&n->db->report, node_was_removed(n) ? REPORT_REMOVED : e->code, "%s", e->text);
         replicas_refuse_writes(n, DUST_REFUSED);
         parts_fail_waiters(n, e->text, e->code, e->text);
     }

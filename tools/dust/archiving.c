@@ -26,6 +26,7 @@
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
+#include "tools/dust/ready.h"
 #include "tools/dust/restore_if_empty.h"
 #include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
@@ -104,7 +105,14 @@ static int upload_rest(uint64_t until_ms)
     if (rv == DUST_MOVED) {
         say("the last transactions are not in every archive yet. Another member goes on archiving, and uploads them");
     }
-    return rv == DUST_OK || rv == DUST_MOVED ? EXIT_OK : report_missing();
+    if (rv == DUST_OK || rv == DUST_MOVED) {
+        return EXIT_OK;
+    }
+    if (!ready_was_removed(settings->archiver.path)) {
+        return report_missing();
+    }
+    say("warning: a removed member cannot archive the last transactions. Check that another member archives them");
+    return EXIT_INCOMPLETE;
 }
 
 /* Any thread. */
@@ -314,6 +322,9 @@ static int archive_until_stopped(sqlite3 *db, const char *path)
         failed_looks = has_failed(db) || !is_member(path) ? failed_looks + 1 : 0;
         if (failed_looks > 1000 / LOOK_MS) {
             archiving_abandon();
+            if (ready_was_removed(path)) {
+                return complain_warning(EXIT_MEMBER_FAILED, "stopping, because the member was removed from its cluster");
+            }
             return complain(EXIT_MEMBER_FAILED, "stopping, because the member has failed or has left its cluster");
         }
     }

@@ -13,6 +13,7 @@
 #include "tools/dust/connect.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/log_pieces.h"
+#include "vfs/util/report.h"
 
 #define OWN_PREFIX "dust: "
 
@@ -20,6 +21,7 @@ static const struct plan *plan;
 static char data_directory[REAL_PATH_SIZE + 8];
 static atomic_bool is_watching; /* data_directory is set before */
 static atomic_bool is_departed;
+static atomic_bool was_removed;
 static __thread char *diverted;
 
 void host_log_watch(const char *first)
@@ -31,6 +33,13 @@ void host_log_watch(const char *first)
 void host_log_set_departed(bool has_departed)
 {
     is_departed = has_departed;
+}
+
+void host_log_set_removed(bool is_removed)
+{
+    if (is_removed) {
+        was_removed = true;
+    }
 }
 
 void host_log_divert(char error[HOST_LOG_ERROR_SIZE])
@@ -61,7 +70,15 @@ void host_log(const char *format, ...)
 
 void host_log_of_service(const char *line)
 {
-    if (!is_leaving()) {
+    static const char label[] = "error: ";
+    const char *error = was_removed ? strstr(line, label) : NULL;
+
+    if (is_leaving()) {
+        return;
+    }
+    if (error != NULL) {
+        host_log("%.*swarning: %s", (int)(error - line), line, error + strlen(label));
+    } else {
         plan->log(line);
     }
 }
@@ -75,6 +92,21 @@ static bool is_worth_logging(int kind)
     return !plan->has_program && kind != SQLITE_SCHEMA && (is_grave || plan->http.listen == NULL);
 }
 
+/* Some failures show no fault: what has to be tried again, as during an election; what was stopped on request; a commit
+ * whose outcome is left open, as when all members stop; and whatever a removed member can no longer do. */
+static const char *label_of(int code)
+{
+    int kind = code & 0xff;
+
+    if (kind == SQLITE_NOTICE) {
+        return "";
+    }
+    if (kind == SQLITE_WARNING || kind == SQLITE_BUSY || kind == SQLITE_INTERRUPT || was_removed) {
+        return "warning: ";
+    }
+    return code == SQLITE_IOERR_COMMIT_ATOMIC ? "warning: " : "error: ";
+}
+
 static void on_log(void *ctx, int code, const char *text)
 {
     static __thread struct log_line line;
@@ -82,6 +114,7 @@ static void on_log(void *ctx, int code, const char *text)
     bool is_error = kind != SQLITE_NOTICE && kind != SQLITE_WARNING, is_own;
 
     (void)ctx;
+    host_log_set_removed(code == (SQLITE_WARNING | REPORT_REMOVED_EXTENSION));
     text = log_join_pieces(text, &line);
     if (text == NULL) {
         return;
@@ -96,11 +129,7 @@ static void on_log(void *ctx, int code, const char *text)
     if (is_own ? code == SQLITE_READONLY && is_leaving() : !is_worth_logging(kind) || is_leaving()) {
         return;
     }
-    host_log("%s%s",
-        is_error                 ? "error: "
-        : kind == SQLITE_WARNING ? "warning: "
-                                 : "",
-        plan->has_program ? text + strlen(OWN_PREFIX) : text);
+    host_log("%s%s", label_of(code), plan->has_program ? text + strlen(OWN_PREFIX) : text);
 }
 
 int host_log_begin(const struct plan *p)

@@ -19,4 +19,7 @@ void host_log_divert(char error[HOST_LOG_ERROR_SIZE]);
 __attribute__((format(printf, 1, 2))) void host_log(const char *format, ...);
 void host_log_of_service(const char *line);
 
+/* Once this is true, errors are logged as warnings, because they follow from the removal. */
+void host_log_set_removed(bool is_removed);
+
 #endif

@@ -56,6 +56,7 @@ static bool read_status(struct member_state *s, const char *first, sqlite3 *db)
     if (is_read) {
         s->host_pid = cell_get_int(status_value(&rows, "host_pid"));
         s->is_caught_up = cell_get_int(status_value(&rows, "caught_up")) != 0;
+        s->was_removed = cell_get_int(status_value(&rows, "removed")) != 0;
         snprintf(s->role, sizeof s->role, "%s", text_of(status_value(&rows, "role")));
         snprintf(s->failure, sizeof s->failure, "%s", text_of(status_value(&rows, "failure")));
     }
@@ -131,6 +132,7 @@ void member_state_look(struct member_state *s, const char *first, sqlite3 *db)
     is_stopped = strcmp(s->role, "stopped") == 0;
     s->is_leaving = (is_stopped || strcmp(s->role, "failed") == 0) && leaving_is_under_way(dir);
     s->is_half_left = is_stopped && !s->is_leaving && !has_status && db != NULL;
+    host_log_set_removed(s->was_removed);
     host_log_set_departed(s->is_half_left);
 }
 

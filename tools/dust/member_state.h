@@ -11,7 +11,7 @@ struct member_state {
     ino_t data_directory;
     int64_t host_pid;
     bool is_caught_up, has_other_voters;
-    bool is_leaving;
+    bool is_leaving, was_removed;
     bool is_half_left; /* it is out of its cluster, but its file is not plain yet */
     bool has_left;     /* without a connection, that includes a data directory that was replaced */
     char role[16], self[320], leader[320], members[9800], failure[1024];

@@ -219,6 +219,15 @@ bool ready_fetch(const char *path, const char *table, struct rows *out)
     return is_fetched;
 }
 
+bool ready_was_removed(const char *path)
+{
+    struct rows status = {.columns = 2};
+    bool was_removed = ready_fetch(path, "dust_status", &status) && cell_get_int(status_value(&status, "removed")) != 0;
+
+    rows_free(&status);
+    return was_removed;
+}
+
 int64_t ready_host_pid(const char *path)
 {
     struct rows status = {.columns = 2};

@@ -21,6 +21,9 @@ bool ready_fetch(const char *path, const char *table, struct rows *out);
 /* The member's host process; 0 if none answers. */
 int64_t ready_host_pid(const char *path);
 
+/* Has the member learned that it was removed from its cluster? */
+bool ready_was_removed(const char *path);
+
 /* The value of this name among the rows of dust_status; a NULL cell if there is none. */
 const struct cell *status_value(const struct rows *status, const char *name);
 

@@ -152,7 +152,10 @@ int run_serve(struct request *r)
     notify("STOPPING=1\n");
     rv = host_stop();
     if (news == HOST_MEMBER_HAS_FAILED) {
-        log_event("error: stopping, because the member has failed: %s", host_member()->failure);
+        log_event("%s %s",
+            host_member()->was_removed ? "warning: stopping, because"
+                                       : "error: stopping, because the member has failed:",
+            host_member()->failure);
         return EXIT_MEMBER_FAILED;
     }
     if (news == HOST_MUST_NOT_RUN) {

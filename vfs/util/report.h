@@ -43,6 +43,10 @@ void report_err(struct report *r, const struct err *e);
 #define REPORT_WARNING (-1)
 #define report_warning(r, ...) report(r, REPORT_WARNING, __VA_ARGS__)
 
+/* The warning that this member was removed. SQLite's log gets it as SQLITE_WARNING with an extended code. */
+#define REPORT_REMOVED (-2)
+#define REPORT_REMOVED_EXTENSION (0x7f << 8)
+
 /* Copy the last lines, newest first. Returns how many. */
 int report_last(struct report *r, struct report_line *out, int max);
 
