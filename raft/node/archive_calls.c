@@ -108,12 +108,14 @@ static void read_run(struct node *n, struct job *job)
     if (call_refuse_if_offline(n, call)) {
         return;
     }
+    if (!n->running) {
+        call_answer(call, DUST_CLOSED, n->failure.code != DUST_OK ? n->failure.text : NULL, 0, NULL);
+        return;
+    }
     put64(from.head.b, call->arg[2]);
     put64(from.head.b + 8, call->arg[3]);
-    records = n->running ? malloc(LOG_RECORDS_MAX) : NULL;
-    rv = !n->running       ? DUST_CLOSED
-         : records != NULL ? shared_log_read(n, from, (const char *)call->bytes, records, &len)
-                           : DUST_NOMEM;
+    records = malloc(LOG_RECORDS_MAX);
+    rv = records != NULL ? shared_log_read(n, from, (const char *)call->bytes, records, &len) : DUST_NOMEM;
     if (rv != DUST_OK) {
         free(records);
         records = NULL;

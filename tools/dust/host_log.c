@@ -94,7 +94,7 @@ static bool is_worth_logging(int kind)
 
 /* Some failures show no fault: what has to be tried again, as during an election; what was stopped on request; a commit
  * whose outcome is left open, as when all members stop; and whatever a removed member can no longer do. */
-static const char *label_of(int code)
+static const char *label_of(int code, bool is_own)
 {
     int kind = code & 0xff;
 
@@ -103,6 +103,9 @@ static const char *label_of(int code)
     }
     if (kind == SQLITE_WARNING || kind == SQLITE_BUSY || kind == SQLITE_INTERRUPT || was_removed) {
         return "warning: ";
+    }
+    if (kind == SQLITE_CANTOPEN && !is_own) {
+        return "warning: "; /* the caller judges: the database may just have been dropped */
     }
     return code == SQLITE_IOERR_COMMIT_ATOMIC ? "warning: " : "error: ";
 }
@@ -129,7 +132,7 @@ static void on_log(void *ctx, int code, const char *text)
     if (is_own ? code == SQLITE_READONLY && is_leaving() : !is_worth_logging(kind) || is_leaving()) {
         return;
     }
-    host_log("%s%s", label_of(code), plan->has_program ? text + strlen(OWN_PREFIX) : text);
+    host_log("%s%s", label_of(code, is_own), plan->has_program ? text + strlen(OWN_PREFIX) : text);
 }
 
 int host_log_begin(const struct plan *p)

@@ -102,7 +102,11 @@ int pair_open(
     int rc = p->base->xOpen(p->base, path, file, flags, &out);
 
     if (rc != SQLITE_OK) {
-        rc = pair_err(p, rc, e, what, path);
+        /* After a failed create SQLite tries to open the file read-only, and keeps only that error. */
+        rc = rc == SQLITE_CANTOPEN && (flags & SQLITE_OPEN_CREATE) && errno == ENOENT
+                 ? err_set(e, DUST_IO, "cannot %s %s: check that the disk is not full, and that the directory exists",
+                       what, path)
+                 : pair_err(p, rc, e, what, path);
         pair_close_file(file);
         return rc;
     }
