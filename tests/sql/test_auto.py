@@ -103,6 +103,17 @@ def test_a_callback_that_stops_the_extra_statements_loses_no_update(m, how, begi
     assert write_after(m, "SELECT v FROM t WHERE k = 2", "INSERT INTO log VALUES(0)") is None
 
 
+def test_the_lock_is_free_as_soon_as_a_rollback_has_returned(m):
+    m.py("""
+        other = conns["other"]
+        for _ in range(2000):
+            conn.execute("BEGIN IMMEDIATE")
+            conn.rollback()
+            other.execute("BEGIN IMMEDIATE")
+            other.rollback()
+    """)
+
+
 def test_a_full_text_query_that_sqlite_prepares_again_does_not_fail(m):
     search = "SELECT rowid FROM doc WHERE doc MATCH 'red'"
     m.script("CREATE VIRTUAL TABLE doc USING fts5(text); INSERT INTO doc VALUES('red')")

@@ -1,10 +1,13 @@
 /* What an attached process asks for, as the service's thread sees it. See service.h. */
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "vfs/ipc/service_impl.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+
+#define RELEASE_GRACE_MS 250u /* a holder that is sending a large transaction always has something unread */
 
 /* ---- hello ---- */
 
@@ -160,6 +163,19 @@ static bool keep_turn(struct guest *g, const struct link_msg *m)
     return guest_reply(g, m->number, kept ? DUST_OK : DUST_BUSY, NULL);
 }
 
+/* Nobody waits for an answer to LINK_RELEASE, so a request that was sent after it, on another link, can be read first. */
+static bool may_be_released(const struct service *s)
+{
+    char byte;
+
+    for (struct guest *g = s->first; g != NULL; g = g->next) {
+        if (turn_held(&s->db->turn, &g->ticket)) {
+            return recv(g->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) >= 0;
+        }
+    }
+    return false;
+}
+
 /* A place that is to be kept has a lease, and stays in the queue when its asker is told that the time is up. */
 static void look_at_turn(struct guest *g, uint64_t now, uint64_t *next)
 {
@@ -174,6 +190,9 @@ static void look_at_turn(struct guest *g, uint64_t now, uint64_t *next)
     if (now >= until && until < g->turn_gate_ms) { /* not before: this runs for every waiter, at every message */
         turn_state(&g->s->db->turn, &waiting, &held);
         until = !turn_is_open(&g->s->db->turn) && !held ? g->turn_gate_ms : until;
+    }
+    if (now >= until && now < g->turn_until_ms + RELEASE_GRACE_MS && may_be_released(g->s)) {
+        until = now + 1;
     }
     if (now < until) {
         *next = until < *next ? until : *next;
