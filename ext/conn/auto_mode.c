@@ -71,7 +71,7 @@ struct reads {
     uint32_t suspect;        /* the query that has fixed the transaction, or whose step did not hold; 0: none */
     bool was_stale;          /* before the statement that first asked to write to the file */
     bool was_refused;        /* it moved, and rows differed */
-    bool may_defer_keys; /* the connection has used PRAGMA defer_foreign_keys; outlasts the transaction */
+    bool may_defer_keys;     /* the connection has used PRAGMA defer_foreign_keys; outlasts the transaction */
 };
 
 static int run(struct conn *c, const char *sql)
@@ -560,7 +560,8 @@ void auto_mode_before_write(struct conn *c, const char *sql)
     if (c->writer != NULL || f->next != NULL || begins_with(sql, "PRAGMA") ||
         (upgrade_is_parked(f) && has_temporary_triggers(c))) {
         if (upgrade_is_parked(f) && !(r->phase == PHASE_READING && move(c, true))) {
-            run(c, "PRAGMA main.schema_version"); /* without a transaction SQLite would wait for a write that must fail */
+            run(c,
+                "PRAGMA main.schema_version"); /* without a transaction SQLite would wait for a write that must fail */
         }
         fix(c, r->suspect);
     } else {

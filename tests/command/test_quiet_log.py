@@ -96,7 +96,7 @@ def clients(addresses):
 
     def use(at):
         while not done.wait(0.05):
-            for route, sql in (("execute", "INSERT INTO t VALUES(2)"), ("query?level=strong", "SELECT count(*) FROM t")):
+            for route, sql in (("execute", "INSERT INTO t VALUES(2)"), ("query?level=strong", "SELECT max(v) FROM t")):
                 client = http.client.HTTPConnection(at, timeout=5)
                 with contextlib.closing(client), contextlib.suppress(OSError, http.client.HTTPException):
                     client.request("POST", "/db/" + route, json.dumps([sql]), {"Content-Type": "application/json"})

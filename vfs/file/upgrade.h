@@ -40,16 +40,16 @@ struct upgrade {
     uint32_t n_pages;
     uint32_t n_reads; /* of SQLite's pages other than its first */
     bool is_recording;
-    bool saw_first_page; /* since the cache was last emptied */
-    bool keeps_snapshot; /* when SQLite unlocks */
-    bool is_parking;     /* the hook's own COMMIT is running */
-    bool is_announced;   /* the hook has seen the running statement begin */
-    bool is_comparing;   /* the running queries show their rows to nobody */
-    bool locks_early;    /* the next read takes the write lock, as with transactions=immediate */
-    bool is_refused;     /* it has moved, and what it had read is not true there: nothing more is read or written */
-    bool is_lost;        /* the hook could not begin the transaction again; outlasts upgrade_end */
+    bool saw_first_page;     /* since the cache was last emptied */
+    bool keeps_snapshot;     /* when SQLite unlocks */
+    bool is_parking;         /* the hook's own COMMIT is running */
+    bool is_announced;       /* the hook has seen the running statement begin */
+    bool is_comparing;       /* the running queries show their rows to nobody */
+    bool locks_early;        /* the next read takes the write lock, as with transactions=immediate */
+    bool is_refused;         /* it has moved, and what it had read is not true there: nothing more is read or written */
+    bool is_lost;            /* the hook could not begin the transaction again; outlasts upgrade_end */
     bool has_asked_to_write; /* SQLite has, whatever the answer was */
-    struct snap old;     /* between upgrade_try and its outcome */
+    struct snap old;         /* between upgrade_try and its outcome */
 };
 
 /* Before the transaction's first read. */
