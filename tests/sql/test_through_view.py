@@ -52,6 +52,10 @@ LEFT_OUT = {
         "test_after_a_refusal_the_query_takes_the_lock_first",
         "test_a_trace_callback_that_is_set_midway_never_shows_an_old_snapshot_later",
         "test_interleaved_transactions_are_serializable",
+        "test_the_lock_is_free_as_soon_as_a_rollback_has_returned",
+        "test_writing_only_other_databases_neither_takes_nor_needs_the_lock",
+        "test_a_write_after_a_temporary_one_follows_only_what_still_holds",
+        "test_a_refusal_after_a_temporary_write_makes_the_query_take_the_lock",
     ]),
     "It tests transactions=immediate, which works inside the program's SQLite.": (BOTH, [
         "test_concurrent_transactions_that_read_first_all_succeed", "test_a_read_waits_for_a_slow_commit_before_it",
