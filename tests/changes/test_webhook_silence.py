@@ -88,6 +88,16 @@ def test_the_receiver_is_told_of_dropped_and_renamed_databases(box, receiver):
         ("acme/a.db", "apex/a.db"), ('acme/"b".db', 'apex/"b".db'), (None, "apex/a.db")]
 
 
+def test_the_receiver_is_told_of_a_renamed_table(box, receiver):
+    node = Node(box, "a", "--webhook", receiver.url)
+    node.script("""CREATE TABLE 'new "t"'(id INTEGER PRIMARY KEY, v); CREATE INDEX i ON 'new "t"'(v);
+                   INSERT INTO 'new "t"' VALUES(1, 1); ALTER TABLE 'new "t"' ADD COLUMN w;
+                   BEGIN; ALTER TABLE 'new "t"' RENAME TO t; INSERT INTO t VALUES(2, 1, 1); COMMIT""")
+    receiver.await_id(2)
+    assert story(receiver) == [1, "table_renamed", 2]
+    assert (receiver.events()[1]["old_table"], receiver.events()[1]["table"]) == ('new "t"', "t")
+
+
 def test_replaced_content_comes_as_rows(box, receiver):
     server = feeding_server(box, "--webhook", receiver.url)
     server.execute(TABLE, "INSERT INTO t VALUES(1, 1)")

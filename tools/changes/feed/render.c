@@ -142,27 +142,36 @@ static bool begins_with(const uint8_t *at, const uint8_t *end, const char *text)
     return (size_t)(end - at) >= strlen(text) && memcmp(at, text, strlen(text)) == 0;
 }
 
-/* rqlite's form has no schema, but the rows of a database that is dropped or renamed get no events of their own. `name` is the
- * last name of a change of the schema, and ends at the mark `at`. */
-static void put_database_event(struct job *j, const uint8_t *name, const uint8_t *at, const uint8_t *end)
+/* rqlite's form has no schema, but rows get no events of their own when their database is dropped or renamed, or their table
+ * is renamed. The names of the change of the schema begin at `first`. The last one begins at `last`, and ends at the mark `at`. */
+static void put_schema_event(
+    struct job *j, const uint8_t *first, const uint8_t *last, const uint8_t *at, const uint8_t *end)
 {
-    bool is_dropped = at < end && begins_with(at + 1, end, "{\"op\":\"drop\",\"type\":\"database\"");
-    bool is_renamed = at < end && begins_with(at + 1, end, "{\"op\":\"alter\",\"type\":\"database\"");
-
-    if (!is_dropped && !is_renamed) {
+    if (at == end) {
         return;
     }
-    begin_item(j, MARK_ROW);
-    put(j, "{");
-    put_database(j, j->p->database);
-    if (is_dropped) {
+    if (begins_with(at + 1, end, "{\"op\":\"drop\",\"type\":\"database\"")) {
+        begin_item(j, MARK_ROW);
+        put(j, "{");
+        put_database(j, j->p->database);
         put(j, "\"op\":\"UNKNOWN\",\"reason\":\"database_dropped\","
                "\"error\":\"this database was dropped. Forget its rows\"}");
-        return;
+    } else if (begins_with(at + 1, end, "{\"op\":\"alter\",\"type\":\"database\"")) {
+        begin_item(j, MARK_ROW);
+        put(j, "{");
+        put_database(j, j->p->database);
+        put(j, "\"op\":\"UNKNOWN\",\"reason\":\"database_renamed\",\"old_database\":\"");
+        put_stored(j, last, (size_t)(at - last));
+        put(j, "\",\"error\":\"this database was renamed. Move the rows that you have under its old name\"}");
+    } else if (last != first && begins_with(at + 1, end, "{\"op\":\"alter\",\"type\":\"table\"")) {
+        begin_item(j, MARK_ROW);
+        begin_object(j);
+        put(j, "\"table\":\"");
+        put_stored(j, first, (size_t)(last - 1 - first));
+        put(j, "\",\"op\":\"UNKNOWN\",\"reason\":\"table_renamed\",\"old_table\":\"");
+        put_stored(j, last, (size_t)(at - last));
+        put(j, "\",\"error\":\"this table was renamed. Move the rows that you have under its old name\"}");
     }
-    put(j, "\"op\":\"UNKNOWN\",\"reason\":\"database_renamed\",\"old_database\":\"");
-    put_stored(j, name, (size_t)(at - name));
-    put(j, "\",\"error\":\"this database was renamed. Move the rows that you have under its old name\"}");
 }
 
 /* `at` is at the mark with which a change begins. Returns where the inside of its object begins. */
@@ -170,7 +179,7 @@ static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8
 {
     struct renderer *r = j->r;
     enum json_mark list = *at;
-    const uint8_t *name;
+    const uint8_t *first = at + 1, *name;
 
     r->is_wanted = r->is_hidden = false;
     do {
@@ -179,7 +188,7 @@ static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8
         r->is_wanted = r->is_wanted || wants_table(r, name, (size_t)(at - name));
     } while (at < end && *at == MARK_OLD_NAME);
     if (r->form == FORM_RQLITE && list == MARK_SCHEMA) {
-        put_database_event(j, name, at, end);
+        put_schema_event(j, first, name, at, end);
     }
     r->is_wanted = r->is_wanted && (r->form == FORM_OWN || list == MARK_ROW);
     if (r->is_wanted) {
