@@ -16,7 +16,6 @@ from typing import Any
 
 import client
 import cluster
-import error_lines
 import history
 import tenants
 import waiting
@@ -40,8 +39,6 @@ class Databases:
         self.run.violations.append("databases: " + text)
 
     def create(self, m: Any) -> None:
-        if self.steady:
-            self.run.errors.begin(error_lines.DROPS)
         for name in self.steady:
             self.make_folders(m)
             m.open(tenants.uri(m.path, name, "rwc"), conn=CONN, uri=True)

@@ -22,7 +22,6 @@ PREFIX, MORE = "dust: ", "[...]"
 FULL, FAILING, SLOW_DISK = "full disk", "failing disk", "slow disk"
 DISK_MODES = {1: FULL, 2: FAILING, 3: FULL}  # of preload.c
 OUTAGE = "outage"  # some member is down, cut off, stopped, or cannot write its log
-DROPS = "drops"  # the clients drop databases that others have open
 HARMLESS = {"checkpoint", "long_reader", "clock_jump", "signal_storm", "receiver_down"}  # these faults are no outage
 
 CAUSES = [
@@ -30,6 +29,7 @@ CAUSES = [
     (r"Input/output error|^os_unix.c:\d+: \(5\)", FAILING),
     (r"the disk that holds this member's log is full", FULL),
     (r"the disk that holds this member's log is failing", FAILING),
+    (r"check that the disk is not full", FULL),
     # SQLite does not tell why it could not create or write a file of the feed.
     (r"disk I/O error|unable to open database file|^cannot open file at line|open\(\S+/changes-", FULL, FAILING),
     (r"a write to the log .* has not finished after", SLOW_DISK),
@@ -37,7 +37,6 @@ CAUSES = [
     (r"because it has not heard from the leader|no leader is known|the leader did not answer in time", OUTAGE),
     (r"no majority confirmed in time|no leader could confirm the read", OUTAGE),
     (r"has not arrived from the other members within", OUTAGE),
-    (r"^/\S+: this database was dropped", DROPS),  # a client's statement has failed
     (r"the webhook .* cannot deliver .* 503", "receiver_down"),
 ]
 
