@@ -1,6 +1,6 @@
 /* Runs the decoder for test_decoder.py.
  *
- *     decoder_driver [internal] [marks]
+ *     decoder_driver [internal] [marks] [declared]
  *
  * It works in the current folder, and takes one command from each line of its input:
  *
@@ -105,10 +105,11 @@ static void answer(struct driver *d, const char *line)
 {
     char command[16] = "", first[256] = "", second[256] = "";
     struct err e = {0};
-    int rv =
-        sscanf(line, "%15s %255s %255s", command, first, second) == 3
-            ? compare_files(strcmp(first, "-") != 0 ? first : NULL, second, d->db.shows_internal, ".", &d->sink, &e)
-            : follow(d, command, first, &e);
+    unsigned flags = (d->db.shows_internal ? COMPARE_SHOWS_INTERNAL : 0) |
+                     (d->db.pairs_by_declared_key ? COMPARE_BY_DECLARED_KEY : 0);
+    int rv = sscanf(line, "%15s %255s %255s", command, first, second) == 3
+                 ? compare_files(strcmp(first, "-") != 0 ? first : NULL, second, flags, ".", &d->sink, &e)
+                 : follow(d, command, first, &e);
 
     rv = rv == DUST_OK ? print_text(&d->json, &e) : rv;
     d->json.text.len = 0;
@@ -129,6 +130,7 @@ int main(int argc, char **argv)
     d.sink = (struct change_sink){take_schema, take_row, &d.json};
     for (int i = 1; i < argc; i++) {
         d.db.shows_internal |= strcmp(argv[i], "internal") == 0;
+        d.db.pairs_by_declared_key |= strcmp(argv[i], "declared") == 0;
         d.json.has_marks |= strcmp(argv[i], "marks") == 0;
     }
     while (d.decoder != NULL && fgets(line, sizeof line, stdin) != NULL) {

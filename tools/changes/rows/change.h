@@ -10,7 +10,8 @@ struct row {
     const struct sql_value *values; /* one for each column */
 };
 
-/* An insert has no `before`, and a delete no `after`. An update keeps the key: a new key is a delete and an insert. */
+/* An insert has no `before`, and a delete no `after`. An update keeps the declared key, or the rowid if there is none:
+ * a new key is a delete and an insert. */
 struct row_change {
     const char *table; /* its name afterwards, unless it was dropped */
     const struct row *before, *after;

@@ -23,12 +23,13 @@ static uint64_t find_old(const struct db_table *before, const struct db_table *a
     return old;
 }
 
-static bool is_same_key(const struct column_map *m, const struct db_table *before, const struct db_table *after)
+static bool is_same_declared_key(
+    const struct column_map *m, const struct db_table *before, const struct db_table *after)
 {
-    bool yes = before->has_rowid == after->has_rowid && before->n_key == after->n_key;
+    bool yes = before->n_declared_key == after->n_declared_key;
 
-    for (unsigned i = 0; yes && i < after->n_key; i++) {
-        yes = m->old.at[after->key[i]] == before->key[i];
+    for (unsigned i = 0; yes && i < after->n_declared_key; i++) {
+        yes = m->old.at[after->declared_key[i]] == before->declared_key[i];
     }
     return yes;
 }
@@ -62,7 +63,9 @@ int column_map_set(struct column_map *m, const struct db_table *before, const st
             return out_of_memory(e);
         }
     }
-    m->has_same_key = is_same_key(m, before, after);
+    m->has_same_declared_key = is_same_declared_key(m, before, after);
+    m->has_same_key =
+        m->has_same_declared_key && before->has_rowid == after->has_rowid && before->n_key == after->n_key;
     return check_layout(m, before, after, e);
 }
 
@@ -82,6 +85,18 @@ int column_map_compare(
         } else {
             *is_equal = false;
         }
+    }
+    return rv;
+}
+
+int declared_key_compare(const struct row *before, const struct row *after, bool *is_equal, struct err *e)
+{
+    const unsigned *old = before->table->declared_key, *new = after->table->declared_key;
+    int rv = DUST_OK;
+
+    *is_equal = true;
+    for (unsigned i = 0; rv == DUST_OK && *is_equal && i < after->table->n_declared_key; i++) {
+        rv = sql_value_compare(&before->values[old[i]], &after->values[new[i]], is_equal, e);
     }
     return rv;
 }

@@ -94,8 +94,12 @@ int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_versi
 static int compare_table(
     const struct comparison *c, struct schema_object *old, struct schema_object *new, struct err *e)
 {
-    struct table_pair pair = {
-        {&c->before, NULL, 0}, {&c->after, NULL, 0}, NULL, false, &c->decoder->marks, &c->db->parents, c->sink};
+    struct table_pair pair = {.before.file = &c->before,
+        .after.file = &c->after,
+        .pairs_by_declared_key = c->db->pairs_by_declared_key,
+        .marks = &c->decoder->marks,
+        .parents = &c->db->parents,
+        .sink = c->sink};
     const struct schema_object *named;
     int rv;
 

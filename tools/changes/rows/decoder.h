@@ -10,10 +10,15 @@
 /* Working memory, which serves any number of databases. */
 struct decoder;
 
-/* What is kept about one database from one transaction to the next. It begins as zeros but for the first two fields. */
+/* What is kept about one database from one transaction to the next. It begins as zeros but for the first three fields. */
 struct tracked_db {
     struct page_parents parents;
     bool shows_internal; /* report the rows of internal tables too */
+
+    /* For a table that has both a rowid and a declared key. Unset, two rows are the same if both are equal. Set, the key
+     * alone counts, unless it has a NULL: a new rowid is no change, and an update can have two rowids. Keys are compared
+     * to the byte, whatever their collation. If the key has other columns than before, no row is the same. */
+    bool pairs_by_declared_key;
 
     bool has_parents;         /* `parents` describes the latest version. A caller that stores them stores this too */
     struct db_schema *schema; /* of the latest version, or NULL */
@@ -34,7 +39,7 @@ int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_versi
  *
  * The order depends on nothing but the two versions. Changes of the schema come first: what was dropped, and then the
  * rest in the order of sqlite_schema. Rows follow, by the name of their table. Within a table the deletes come first,
- * and both they and the rest are in the order of the key. A dropped table has a delete for every row. ALTER TABLE by
+ * and both they and the rest are in the order in which they are stored. A dropped table has a delete for every row. ALTER TABLE by
  * itself changes no row.
  *
  * After a failure, the next call has to scan. */

@@ -45,12 +45,14 @@ static void close_file(const struct open_file *f)
     }
 }
 
-int compare_files(const char *before, const char *after, bool shows_internal, const char *temp_dir,
+int compare_files(const char *before, const char *after, unsigned flags, const char *temp_dir,
     const struct change_sink *sink, struct err *e)
 {
     struct open_file old = {.path = before, .fd = -1}, new = {.path = after, .fd = -1};
     struct buffer parents = {.data = NULL};
-    struct tracked_db db = {.parents = memory_parents(&parents), .shows_internal = shows_internal};
+    struct tracked_db db = {.parents = memory_parents(&parents),
+        .shows_internal = (flags & COMPARE_SHOWS_INTERNAL) != 0,
+        .pairs_by_declared_key = (flags & COMPARE_BY_DECLARED_KEY) != 0};
     struct decoder *decoder = decoder_new(temp_dir);
     int rv = decoder != NULL ? open_file(&old, e) : out_of_memory(e);
 

@@ -22,8 +22,8 @@ struct definer {
     int encoding;
     struct numbers ids; /* of the table's columns, as SQLite counts them */
     struct numbers with_default;
-    unsigned n_declared_key, declared_key;
-    char *key_index; /* the name of the primary key's index, if it has one */
+    struct numbers in_key; /* for each column of the primary key: its place in that << 32 | its index */
+    char *key_index;       /* the name of the primary key's index, if it has one */
 };
 
 typedef int (*take_row_fn)(struct definer *d, sqlite3_stmt *stmt);
@@ -92,6 +92,7 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
     const char *name = (const char *)sqlite3_column_text(stmt, XINFO_NAME),
                *type = (const char *)sqlite3_column_text(stmt, XINFO_TYPE);
     int hidden = sqlite3_column_int(stmt, XINFO_HIDDEN);
+    uint64_t place_in_key = (uint64_t)sqlite3_column_int(stmt, XINFO_KEY);
     struct db_table *t = d->table;
     unsigned i = t->n_columns;
     struct db_column *longer;
@@ -106,9 +107,8 @@ static int take_column(struct definer *d, sqlite3_stmt *stmt)
     t->columns = longer;
     t->columns[t->n_columns++] =
         (struct db_column){strdup(name), hidden == HIDDEN_STORED, has_real_affinity(type), i, {.type = SQLITE_NULL}};
-    if (sqlite3_column_int(stmt, XINFO_KEY) != 0) {
-        d->n_declared_key++;
-        d->declared_key = i;
+    if (place_in_key != 0 && !numbers_add(&d->in_key, place_in_key << 32 | i)) {
+        return SQLITE_NOMEM;
     }
     return longer[i].name != NULL && numbers_add(&d->ids, (uint64_t)sqlite3_column_int(stmt, 0)) &&
                    (sqlite3_column_type(stmt, XINFO_DEFAULT) == SQLITE_NULL || numbers_add(&d->with_default, i))
@@ -151,6 +151,13 @@ static int take_index(struct definer *d, sqlite3_stmt *stmt)
     return d->key_index != NULL ? SQLITE_OK : SQLITE_NOMEM;
 }
 
+static int compare_places(const void *left, const void *right)
+{
+    uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
+
+    return (a > b) - (a < b);
+}
+
 static int find_key(struct definer *d)
 {
     struct db_table *t = d->table;
@@ -160,11 +167,20 @@ static int find_key(struct definer *d)
         return SQLITE_CORRUPT;
     }
     t->key = calloc(t->n_columns, sizeof *t->key);
-    rc =
-        t->key != NULL ? for_each_row(d, sqlite3_mprintf("PRAGMA index_xinfo(%Q)", t->name), take_field) : SQLITE_NOMEM;
+    t->declared_key = calloc(t->n_columns, sizeof *t->declared_key);
+    if (t->key == NULL || t->declared_key == NULL) {
+        return SQLITE_NOMEM;
+    }
+    if (d->in_key.n > 1) {
+        qsort(d->in_key.at, d->in_key.n, sizeof *d->in_key.at, compare_places);
+    }
+    for (size_t i = 0; i < d->in_key.n; i++) {
+        t->declared_key[t->n_declared_key++] = (uint32_t)d->in_key.at[i];
+    }
+    rc = for_each_row(d, sqlite3_mprintf("PRAGMA index_xinfo(%Q)", t->name), take_field);
     rc = rc == SQLITE_OK ? for_each_row(d, sqlite3_mprintf("PRAGMA index_list(%Q)", t->name), take_index) : rc;
-    if (rc == SQLITE_OK && t->has_rowid && d->n_declared_key == 1 && d->key_index == NULL) {
-        t->key[t->n_key++] = d->declared_key;
+    if (rc == SQLITE_OK && t->has_rowid && t->n_declared_key == 1 && d->key_index == NULL) {
+        t->key[t->n_key++] = t->declared_key[0];
     }
     return rc;
 }
@@ -238,6 +254,7 @@ int db_table_define_encoded(const char *name, const char *sql, int encoding, str
     *out = rc == SQLITE_OK ? d.table : NULL;
     numbers_free(&d.ids);
     numbers_free(&d.with_default);
+    numbers_free(&d.in_key);
     free(d.key_index);
     sqlite3_close(d.db);
     return rv;
@@ -259,6 +276,7 @@ void db_table_free(struct db_table *t)
     }
     free(t->columns);
     free(t->key);
+    free(t->declared_key);
     free(t->name);
     free(t);
 }

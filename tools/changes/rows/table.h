@@ -22,10 +22,21 @@ struct db_table {
     bool has_rowid;
 
     /* The INTEGER PRIMARY KEY, or the primary key of a table WITHOUT ROWID, as indexes into `columns`. Any other table
-     * has none, and its rows are told apart by their rowid. */
+     * has none, and its rows are stored by their rowid. */
     unsigned n_key;
     unsigned *key;
+
+    /* The PRIMARY KEY that the statement declares, in its order and with each column once. It is the same as `key` unless
+     * that is empty. Only then can it hold NULL, which any number of rows may have. */
+    unsigned n_declared_key;
+    unsigned *declared_key;
 };
+
+/* Has it a declared key beside its rowid, as with `id TEXT PRIMARY KEY`? */
+static inline bool db_table_has_separate_key(const struct db_table *t)
+{
+    return t->n_key == 0 && t->n_declared_key != 0;
+}
 
 /* DUST_CORRUPT: SQLite does not accept the statement. */
 int db_table_define(const char *name, const char *sql, struct db_table **out, struct err *e);

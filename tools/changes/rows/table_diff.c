@@ -1,5 +1,6 @@
 /* Rows with a rowid are merged in its order. The order of a table WITHOUT ROWID depends on collations that only the
- * application may have, so its rows are paired by a hash of the key, and then put back into the order in which they were found. */
+ * application may have, so its rows are paired by a hash of the key, and then put back into the order in which they were
+ * found. So are those of a table with rowids that is to be paired by its declared key. */
 #include "tools/changes/rows/table_diff.h"
 
 #include <string.h>
@@ -25,8 +26,9 @@ void table_diff_free(struct table_diff *d)
 /* Is it certain, without reading more, that they are the same row with the same values? */
 static bool is_stored_alike(const struct table_diff *d, const struct btree_cell *old, const struct btree_cell *new)
 {
-    return d->is_same_layout && old->size == new->size && old->local_size == new->local_size &&
-           old->overflow == new->overflow && (old->overflow == 0 || !is_dirty(d->pair->marks, old->overflow)) &&
+    return d->is_same_layout && old->rowid == new->rowid && old->size == new->size &&
+           old->local_size == new->local_size && old->overflow == new->overflow &&
+           (old->overflow == 0 || !is_dirty(d->pair->marks, old->overflow)) &&
            memcmp(old->local, new->local, old->local_size) == 0;
 }
 
@@ -56,20 +58,44 @@ static int begin_walks(struct table_diff *d, const struct page_parents *parents,
 
 /* ---- by rowid ---- */
 
-/* Moves `w` to the rowid of `other`, or past it. */
-static int seek(const struct table_diff *d, struct tree_walk *w, struct tree_walk *other, bool *is_found, struct err *e)
+/* Both walks are at one rowid. SQLite gives a rowid to another row once it is free, and a rebuild numbers all rows anew. */
+static int check_same_row(struct table_diff *d, bool *is_same, struct err *e)
+{
+    const struct table_pair *p = d->pair;
+    int rv;
+
+    *is_same = true;
+    if (!db_table_has_separate_key(p->after.table) || is_stored_alike(d, &d->old.cell, &d->new.cell)) {
+        return DUST_OK;
+    }
+    rv = record_decode(&d->old_record, p->before.table, &d->old.cell, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = record_decode(&d->new_record, p->after.table, &d->new.cell, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return declared_key_compare(&d->old_record.row, &d->new_record.row, is_same, e);
+}
+
+/* Moves `w` to the rowid of `other`, or past it, and says whether that is the same row. */
+static int seek(struct table_diff *d, struct tree_walk *w, struct tree_walk *other, bool *is_found, struct err *e)
 {
     int64_t rowid = other->cell.rowid;
     int rv = DUST_OK;
 
+    *is_found = false;
     while (rv == DUST_OK && w->has_cell && w->cell.rowid < rowid) {
         rv = tree_walk_next(w, e);
     }
-    *is_found = rv == DUST_OK && w->has_cell && w->cell.rowid == rowid;
-    if (*is_found && d->is_same_layout) {
+    if (rv != DUST_OK || !w->has_cell || w->cell.rowid != rowid) {
+        return rv;
+    }
+    if (d->is_same_layout) {
         tree_walk_skip_equal(w, other);
     }
-    return rv;
+    return check_same_row(d, is_found, e);
 }
 
 static int report_deleted_rowids(struct table_diff *d, struct err *e)
@@ -104,6 +130,24 @@ static int report_other_rowids(struct table_diff *d, struct err *e)
 
 /* ---- by primary key ---- */
 
+/* Several rows can have a key with NULL in it, so their rowid counts too. */
+static int hash_key(const struct row *row, crypto_generichash_state *hash, struct err *e)
+{
+    const struct sql_value rowid = {.type = SQLITE_INTEGER, .integer = row->rowid};
+    bool has_null = false;
+
+    for (unsigned i = 0; i < row->table->n_declared_key; i++) {
+        const struct sql_value *v = &row->values[row->table->declared_key[i]];
+        int rv = sql_value_hash(v, hash, e);
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        has_null = has_null || v->type == SQLITE_NULL;
+    }
+    return has_null ? sql_value_hash(&rowid, hash, e) : DUST_OK;
+}
+
 /* Notes the walk's row as one that may have changed, and moves on. */
 static int set_aside(struct table_diff *d, struct tree_walk *w, uint64_t number, struct err *e)
 {
@@ -113,10 +157,11 @@ static int set_aside(struct table_diff *d, struct tree_walk *w, uint64_t number,
     crypto_generichash_state hash;
     int rv = record_decode(&d->old_record, table, &w->cell, e);
 
-    crypto_generichash_init(&hash, NULL, 0, 2 * sizeof *item.words);
-    for (unsigned i = 0; rv == DUST_OK && i < table->n_key; i++) {
-        rv = sql_value_hash(&d->old_record.row.values[table->key[i]], &hash, e);
+    if (rv != DUST_OK) {
+        return rv;
     }
+    crypto_generichash_init(&hash, NULL, 0, 2 * sizeof *item.words);
+    rv = hash_key(&d->old_record.row, &hash, e);
     crypto_generichash_final(&hash, (uint8_t *)&item.words[KEY_HASH], 2 * sizeof *item.words);
     rv = rv == DUST_OK ? sorter_add(&d->by_key, &item, e) : rv;
     rv = rv == DUST_OK ? tree_walk_adopt_overflow(w, false, e) : rv;
@@ -202,10 +247,10 @@ static int pair_keys(struct table_diff *d, struct err *e)
 }
 
 static int load_cell(
-    struct btree_page *page, const struct db_file *f, uint64_t place, struct btree_cell *out, struct err *e)
+    struct btree_page *page, const struct tree_walk *w, uint64_t place, struct btree_cell *out, struct err *e)
 {
     uint32_t number = (uint32_t)(place >> 16);
-    int rv = page->number != number ? btree_page_load(page, f, number, false, e) : DUST_OK;
+    int rv = page->number != number ? btree_page_load(page, w->file, number, w->has_rowids, e) : DUST_OK;
 
     return rv == DUST_OK ? btree_page_cell(page, place & 0xffff, out, e) : rv;
 }
@@ -214,9 +259,9 @@ static int report_item(struct table_diff *d, const struct sort_item *item, struc
 {
     uint64_t old_place = item->words[ORDER_OLD], new_place = item->words[ORDER_NEW];
     struct btree_cell old, new;
-    int rv = old_place != 0 ? load_cell(&d->old_page, d->pair->before.file, old_place, &old, e) : DUST_OK;
+    int rv = old_place != 0 ? load_cell(&d->old_page, &d->old, old_place, &old, e) : DUST_OK;
 
-    rv = rv == DUST_OK && new_place != 0 ? load_cell(&d->new_page, d->pair->after.file, new_place, &new, e) : rv;
+    rv = rv == DUST_OK && new_place != 0 ? load_cell(&d->new_page, &d->new, new_place, &new, e) : rv;
     return rv == DUST_OK ? report(d, old_place != 0 ? &old : NULL, new_place != 0 ? &new : NULL, e) : rv;
 }
 
@@ -237,27 +282,38 @@ static int report_keys(struct table_diff *d, struct err *e)
 
 /* ---- the table ---- */
 
-static void aim(struct tree_walk *w, const struct db_file *f, const struct numbers *tops, const struct table_diff *d,
-    bool has_rowids)
+static void aim(
+    struct tree_walk *w, const struct table_side *side, const struct numbers *tops, const struct table_diff *d)
 {
-    w->file = f;
-    w->has_rowids = has_rowids;
+    w->file = side->file;
+    w->has_rowids = side->table != NULL && side->table->has_rowid;
     w->tops = tops;
     w->marks = d->is_same_layout ? d->pair->marks : NULL;
 }
 
-/* Either root may be 0. */
-static int compare_trees(struct table_diff *d, uint32_t old_root, uint32_t new_root, bool has_rowids, struct err *e)
+/* One side may be without a table. */
+static int compare_trees(
+    struct table_diff *d, const struct table_side *before, const struct table_side *after, struct err *e)
 {
     const struct table_pair *p = d->pair;
-    const struct tree_pair trees = {p->before.file, p->after.file, old_root, new_root, has_rowids, d->is_same_layout};
+    bool has_both = before->table != NULL && after->table != NULL;
+    bool has_rowids = (before->table == NULL || before->table->has_rowid) &&
+                      (after->table == NULL || after->table->has_rowid);
+    const struct tree_pair trees = {
+        before->file, after->file, before->root, after->root, has_rowids, d->is_same_layout};
     int rv = subtrees_find(&d->subtrees, &trees, p->marks, e);
 
-    aim(&d->old, p->before.file, &d->subtrees.old_tops, d, has_rowids);
-    aim(&d->new, p->after.file, &d->subtrees.new_tops, d, has_rowids);
-    rv = rv == DUST_OK && new_root != 0 ? p->parents->set(p->parents->user, new_root, 0, e) : rv;
-    if (rv != DUST_OK || !has_rowids) {
-        return rv == DUST_OK ? report_keys(d, e) : rv;
+    if (rv == DUST_OK && after->root != 0) {
+        rv = p->parents->set(p->parents->user, after->root, 0, e);
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    aim(&d->old, before, &d->subtrees.old_tops, d);
+    aim(&d->new, after, &d->subtrees.new_tops, d);
+    if (!has_rowids || (has_both && p->pairs_by_declared_key &&
+                           (db_table_has_separate_key(before->table) || db_table_has_separate_key(after->table)))) {
+        return report_keys(d, e);
     }
     rv = report_deleted_rowids(d, e);
     return rv == DUST_OK ? report_other_rowids(d, e) : rv;
@@ -266,14 +322,18 @@ static int compare_trees(struct table_diff *d, uint32_t old_root, uint32_t new_r
 int table_diff_run(struct table_diff *d, const struct table_pair *pair, struct err *e)
 {
     const struct table_side *before = &pair->before, *after = &pair->after;
+    const struct table_side no_before = {before->file, NULL, 0}, no_after = {after->file, NULL, 0};
     bool has_both = before->table != NULL && after->table != NULL;
     int rv = has_both ? column_map_set(&d->columns, before->table, after->table, e) : DUST_OK;
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
     d->pair = pair;
     d->is_same_layout = has_both && d->columns.is_same_layout && before->file->encoding == after->file->encoding;
-    if (rv == DUST_OK && has_both && d->columns.has_same_key) {
-        return compare_trees(d, before->root, after->root, after->table->has_rowid, e);
+    if (has_both && (pair->pairs_by_declared_key ? d->columns.has_same_declared_key : d->columns.has_same_key)) {
+        return compare_trees(d, before, after, e);
     }
-    rv = rv == DUST_OK && before->table != NULL ? compare_trees(d, before->root, 0, before->table->has_rowid, e) : rv;
-    return rv == DUST_OK && after->table != NULL ? compare_trees(d, 0, after->root, after->table->has_rowid, e) : rv;
+    rv = before->table != NULL ? compare_trees(d, before, &no_after, e) : DUST_OK;
+    return rv == DUST_OK && after->table != NULL ? compare_trees(d, &no_before, after, e) : rv;
 }
