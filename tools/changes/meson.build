@@ -2,7 +2,7 @@
 dustchanges = static_library('dustchanges',
   'rows/btree.c', 'rows/columns.c', 'rows/decoder.c', 'rows/files.c', 'rows/marks.c', 'rows/memory_parents.c',
   'rows/record.c', 'rows/schema.c', 'rows/sorter.c', 'rows/subtrees.c', 'rows/table.c', 'rows/table_diff.c',
-  'rows/tree_walk.c', 'rows/value.c',
+  'rows/tree_walk.c', 'rows/value.c', 'rows/virtual_table.c',
   'format/change_json.c', 'format/cursor.c',
   'feed/blocks.c', 'feed/catch_up.c', 'feed/events.c', 'feed/feed.c', 'feed/follower.c', 'feed/reader.c', 'feed/render.c',
   'feed/filter_check.c', 'feed/shadow.c', 'feed/state.c', 'feed/store.c',

@@ -6,6 +6,7 @@
 
 #include "tools/archive/util/buffer.h"
 #include "tools/changes/diff/virtual.h"
+#include "tools/changes/rows/virtual_table.h"
 
 const char *const pragma_names[N_PRAGMAS] = {"user_version", "application_id"};
 
@@ -157,16 +158,25 @@ static int add_rows(sqlite3 *db, const char *sql, int (*add)(struct db_objects *
     return rv;
 }
 
+/* To write single rows of an unknown module's table could break its index, so a table that may be one counts as one. */
+static void find_owner(const struct db_objects *all, struct db_object *o)
+{
+    for (size_t i = 0; i < all->n; i++) {
+        const struct db_object *v = &all->at[i];
+        enum table_role role = object_is_virtual(v) ? virtual_table_role(v->name, v->sql, o->name, o->sql) : ROLE_NONE;
+
+        if (role != ROLE_NONE && (role != ROLE_UNKNOWN || o->owner == NULL)) {
+            o->kind = KIND_SHADOW;
+            o->owner = v;
+        }
+    }
+}
+
 static void find_shadows(struct db_objects *all)
 {
-    for (size_t v = 0; v < all->n; v++) {
-        for (size_t i = 0; object_is_virtual(&all->at[v]) && i < all->n; i++) {
-            struct db_object *o = &all->at[i];
-
-            if (o->kind == KIND_TABLE && virtual_owns(&all->at[v], o->name)) {
-                o->kind = KIND_SHADOW;
-                o->owner = &all->at[v];
-            }
+    for (size_t i = 0; i < all->n; i++) {
+        if (all->at[i].kind == KIND_TABLE) {
+            find_owner(all, &all->at[i]);
         }
     }
 }

@@ -7,9 +7,6 @@
 /* Sets the kind, the module and the content from o->sql. */
 int virtual_describe(struct db_object *o, struct err *e);
 
-/* Does it keep its data in the table of this name? */
-bool virtual_owns(const struct db_object *o, const char *table);
-
 /* Is the name a word of the statement? */
 bool sql_mentions(const char *sql, const char *name);
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "tools/changes/rows/record.h"
+#include "tools/changes/rows/virtual_table.h"
 #include "vfs/util/sql_scan.h"
 
 enum { FIELD_TYPE, FIELD_NAME, FIELD_TABLE, FIELD_ROOT, FIELD_SQL, FIELDS };
@@ -118,51 +119,24 @@ static struct schema_object *find(const struct db_schema *s, const struct schema
     return found != NULL ? *found : NULL;
 }
 
-static bool uses_module(const struct schema_object *o, const char *module)
+/* A table that only may be a module's own is reported like the user's. */
+static void mark_shadow_tables(const struct db_schema *s, const struct schema_object *virtual)
 {
-    for (const char *at = o->sql; (at = strcasestr(at, "USING")) != NULL; at++) {
-        if (sqlite3_strnicmp(at + 5 + strspn(at + 5, " \t\r\n\"'`["), module, (int)strlen(module)) == 0) {
-            return true;
+    for (size_t i = 0; i < s->n; i++) {
+        struct schema_object *o = &s->objects[i];
+        enum table_role role =
+            o->root != 0 ? virtual_table_role(virtual->name, virtual->sql, o->name, o->sql) : ROLE_NONE;
+
+        if (role == ROLE_CONTENT || role == ROLE_INDEX) {
+            o->owner = virtual;
+            o->is_implied = true;
+            o->has_internal_rows = role == ROLE_INDEX;
         }
     }
-    return false;
-}
-
-/* The tables that SQLite's own modules keep beside a virtual table. The text of a full-text table is the user's data. */
-static int mark_shadow_tables(const struct db_schema *s, const struct schema_object *virtual, struct err *e)
-{
-    static const struct {
-        const char *module, *suffix;
-    } shadows[] = {{"fts", "content"}, {"fts", "docsize"}, {"fts5", "data"}, {"fts5", "idx"}, {"fts5", "config"},
-        {"fts3", "segments"}, {"fts3", "segdir"}, {"fts3", "stat"}, {"fts4", "segments"}, {"fts4", "segdir"},
-        {"fts4", "stat"}, {"rtree", "node"}, {"rtree", "parent"}, {"rtree", "rowid"}, {"geopoly", "node"},
-        {"geopoly", "parent"}, {"geopoly", "rowid"}};
-
-    for (size_t i = 0; i < sizeof shadows / sizeof *shadows; i++) {
-        struct schema_object like = {.type = virtual->type}, *shadow;
-
-        if (!uses_module(virtual, shadows[i].module)) {
-            continue;
-        }
-        like.name = sqlite3_mprintf("%s_%s", virtual->name, shadows[i].suffix);
-        if (like.name == NULL) {
-            return out_of_memory(e);
-        }
-        shadow = find(s, &like);
-        sqlite3_free(like.name);
-        if (shadow != NULL) {
-            shadow->owner = virtual;
-            shadow->is_implied = true;
-            shadow->has_internal_rows = strcmp(shadows[i].suffix, "content") != 0;
-        }
-    }
-    return DUST_OK;
 }
 
 static int index_objects(struct db_schema *s, struct err *e)
 {
-    int rv = DUST_OK;
-
     s->by_name = (struct schema_object **)calloc(s->n + 1, sizeof(struct schema_object *));
     if (s->by_name == NULL) {
         return out_of_memory(e);
@@ -173,10 +147,12 @@ static int index_objects(struct db_schema *s, struct err *e)
             sqlite3_strnicmp(s->objects[i].name, "sqlite_", 7) == 0;
     }
     qsort((void *)s->by_name, s->n, sizeof(struct schema_object *), compare_names);
-    for (size_t i = 0; rv == DUST_OK && i < s->n; i++) {
-        rv = is_table(&s->objects[i]) && s->objects[i].root == 0 ? mark_shadow_tables(s, &s->objects[i], e) : DUST_OK;
+    for (size_t i = 0; i < s->n; i++) {
+        if (is_table(&s->objects[i]) && s->objects[i].root == 0) {
+            mark_shadow_tables(s, &s->objects[i]);
+        }
     }
-    return rv;
+    return DUST_OK;
 }
 
 int db_schema_load(const struct db_file *f, struct tree_walk *walk, const struct page_parents *parents,
@@ -255,9 +231,10 @@ static int has_kept_root(const struct db_file *f, const struct marks *marks, uin
     return rv;
 }
 
+/* A table of the user's can take the name of one that a virtual table had, and the other way round. */
 static void pair(struct schema_object *old, struct schema_object *new)
 {
-    if (old != NULL && old->other == NULL) {
+    if (old != NULL && old->other == NULL && old->is_implied == new->is_implied) {
         old->other = new;
         new->other = old;
     }
