@@ -37,7 +37,7 @@ static int load_account(struct follower *f, sqlite3_stmt *stmt, struct err *e)
     if (s == NULL) {
         return out_of_memory(e);
     }
-    s->tracked.has_parents = column_number(stmt, DATABASE_HAS_PARENTS) != 0;
+    s->tracked.has_parents = column_number(stmt, DATABASE_HAS_PARENTS) == PARENTS_VERSION;
     snprintf(a->name, sizeof a->name, "%s", name);
     a->head = column_vid(stmt, DATABASE_HEAD);
     a->stream = (struct stream){column_vid(stmt, DATABASE_STREAM), (uint32_t)column_number(stmt, DATABASE_NEXT_CHUNK)};
@@ -50,7 +50,7 @@ static int save_account(struct follower *f, const struct account *a, struct err 
 {
     struct shadow *s = a->data;
     const uint64_t numbers[DATABASE_HEAD] = {
-        s->slot, a->id, s->size, a->stream.next_chunk, s->tracked.has_parents, a->has_content};
+        s->slot, a->id, s->size, a->stream.next_chunk, s->tracked.has_parents ? PARENTS_VERSION : 0, a->has_content};
     sqlite3_stmt *stmt = feed_store_bind(&f->store, SQL_DATABASE_PUT, numbers, DATABASE_HEAD);
 
     if (stmt != NULL) {

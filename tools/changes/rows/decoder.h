@@ -10,6 +10,9 @@
 /* Working memory, which serves any number of databases. */
 struct decoder;
 
+/* To be stored with the parents, which are good only for the same number. With 1, some of the user's tables had none. */
+#define PARENTS_VERSION 2u
+
 /* What is kept about one database from one transaction to the next. It begins as zeros but for the first three fields. */
 struct tracked_db {
     struct page_parents parents;
