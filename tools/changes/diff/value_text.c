@@ -145,14 +145,18 @@ int append_brief(sqlite3_str *out, const struct sql_value *v, struct err *e)
 int append_brief_key(sqlite3_str *out, const struct row *row, struct err *e)
 {
     const struct db_table *t = row->table;
+    bool needs_rowid = t->n_declared_key == 0;
     int rv = DUST_OK;
 
-    if (t->n_key == 0) {
-        sqlite3_str_appendf(out, "rowid=%lld", (long long)row->rowid);
+    for (unsigned i = 0; rv == DUST_OK && i < t->n_declared_key; i++) {
+        const struct sql_value *v = &row->values[t->declared_key[i]];
+
+        sqlite3_str_appendf(out, "%s%s=", i != 0 ? ", " : "", t->columns[t->declared_key[i]].name);
+        rv = append_brief(out, v, e);
+        needs_rowid = needs_rowid || v->type == SQLITE_NULL;
     }
-    for (unsigned i = 0; rv == DUST_OK && i < t->n_key; i++) {
-        sqlite3_str_appendf(out, "%s%s=", i != 0 ? ", " : "", t->columns[t->key[i]].name);
-        rv = append_brief(out, &row->values[t->key[i]], e);
+    if (needs_rowid) {
+        sqlite3_str_appendf(out, "%srowid=%lld", t->n_declared_key != 0 ? ", " : "", (long long)row->rowid);
     }
     return rv;
 }
