@@ -94,7 +94,7 @@ static int print_json(struct listing *l, struct err *e)
     int rv;
 
     fputs("\"schema\":[", stdout);
-    rv = compare_files(r->before, r->after, false, r->temp_dir, &sink, e);
+    rv = compare_files(r->before, r->after, COMPARE_BY_DECLARED_KEY, r->temp_dir, &sink, e);
     if (rv == DUST_OK) {
         begin_rows(l);
         fputs("]", stdout);
@@ -176,8 +176,8 @@ static const struct sql_value *value_named(const struct row *row, const char *co
 
 static bool is_key(const struct db_table *t, unsigned column)
 {
-    for (unsigned i = 0; i < t->n_key; i++) {
-        if (t->key[i] == column) {
+    for (unsigned i = 0; i < t->n_declared_key; i++) {
+        if (t->declared_key[i] == column) {
             return true;
         }
     }
@@ -249,7 +249,8 @@ static int print_text(struct listing *l, struct err *e)
 {
     const struct listing_request *r = l->request;
     struct change_sink sink = {text_schema, text_row, l};
-    int rv = compare_files(r->before, r->after, true, r->temp_dir, &sink, e);
+    int rv =
+        compare_files(r->before, r->after, COMPARE_SHOWS_INTERNAL | COMPARE_BY_DECLARED_KEY, r->temp_dir, &sink, e);
 
     l->shown_name = rv == DUST_OK ? l->shown_name : NULL;
     end_table(l);

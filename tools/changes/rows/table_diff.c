@@ -297,8 +297,8 @@ static int compare_trees(
 {
     const struct table_pair *p = d->pair;
     bool has_both = before->table != NULL && after->table != NULL;
-    bool has_rowids = (before->table == NULL || before->table->has_rowid) &&
-                      (after->table == NULL || after->table->has_rowid);
+    bool has_rowids =
+        (before->table == NULL || before->table->has_rowid) && (after->table == NULL || after->table->has_rowid);
     const struct tree_pair trees = {
         before->file, after->file, before->root, after->root, has_rowids, d->is_same_layout};
     int rv = subtrees_find(&d->subtrees, &trees, p->marks, e);
