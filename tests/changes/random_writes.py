@@ -6,7 +6,7 @@ import struct
 from pathlib import Path
 from typing import Any
 
-from row_oracle import connect, describe, quote
+from row_oracle import Table, connect, describe, quote, shadow_tables
 
 PAGE_SIZES = [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536]
 ENCODINGS = ["UTF-8", "UTF-16le", "UTF-16be"]
@@ -18,7 +18,8 @@ BYTES_MAX = 3 << 20
 STEPS = {"insert": 16, "insert_many": 6, "update": 12, "update_same_size": 6, "change_key": 4, "write_blob": 6,
          "delete": 8, "delete_all": 1.5, "put_back": 3, "create": 3, "drop": 1.5, "add_column": 3, "drop_column": 2,
          "rename_column": 1.5, "rename_table": 1.5, "migrate": 2, "add_object": 2, "drop_object": 1,
-         "create_virtual": 0.7, "write_virtual": 4, "set_pragma": 1, "incremental_vacuum": 3}
+         "create_virtual": 0.7, "write_virtual": 4, "set_pragma": 1, "incremental_vacuum": 3,
+         "rebuild": 3, "reuse_rowid": 3, "change_declared_key": 3, "swap_keys": 2, "create_lookalike": 1}
 STEPS_ALONE = ["vacuum", "vacuum", "change_page_size"]
 
 SHAPES = [
@@ -29,6 +30,16 @@ SHAPES = [
     "(id INTEGER PRIMARY KEY DESC, a, b)",
     "(a, id INTEGER, b, PRIMARY KEY (id DESC))",
     "(a TEXT PRIMARY KEY, b UNIQUE DEFAULT 1, c NUMERIC DEFAULT '2.0')",
+    "(k TEXT NOT NULL PRIMARY KEY, a, b)",
+    "(a, k TEXT COLLATE NOCASE PRIMARY KEY, b)",
+    "(k INT PRIMARY KEY, a)",
+    "(a, k PRIMARY KEY ON CONFLICT REPLACE)",
+    "(a, own TEXT COLLATE backwards PRIMARY KEY)",
+    "(a, k TEXT COLLATE RTRIM, b REAL, j, CONSTRAINT 'primary key' PRIMARY KEY (j DESC, k))",
+    "(v AS (typeof(a)), a, k REAL, j BLOB, PRIMARY KEY (k, k COLLATE NOCASE, j))",
+    '(a /* PRIMARY KEY, */, -- it\'s ) WITHOUT ROWID\n "primary" DEFAULT \'PRIMARY KEY\', "k""\n--é😀", [select], '
+    'PRIMARY /* ( */ KEY ("k""\n--é😀", `select`))',
+    "(k TEXT PRIMARY KEY, a ANY) STRICT",
     "(id INTEGER PRIMARY KEY, parent REFERENCES {name}(id), a, b)",
     "(id INTEGER PRIMARY KEY, a ANY, b TEXT, c REAL, d BLOB, e INT) STRICT",
     "(v AS (typeof(a)), id INTEGER PRIMARY KEY, a, s REAL AS (length(a)) STORED, w AS (id % 7), b)",
@@ -45,8 +56,10 @@ SHAPES = [
     "(v AS (typeof(a)), a, s AS (length(a)) STORED, k PRIMARY KEY, b) WITHOUT ROWID",
     "(a ANY, k TEXT PRIMARY KEY, b REAL) STRICT, WITHOUT ROWID",
 ]
-MODULES = ["fts3(a, b)", "fts4(a, b)", "fts5(a, b)", "fts5(a, b, content='')", "rtree(id, low, high)"]
-NAMES = ["t", "a", "b", "T x", 'q"q', "it's", "é😀", "select", "a]b", "x\ty"]
+MODULES = ["fts3(a, b)", "fts4(a, b)", "fts5(a, b)", "fts5(a, b, content='')", "rtree(id, low, high)",
+           "'FTS5' /* content='' */ (a, b, columnsize = 0)", "fts4(a, b, matchinfo=fts3)"]
+SUFFIXES = ["content", "data", "docsize", "node", "node2", "archive"]
+NAMES = ["t", "a", "b", "T x", 'q"q', "it's", "é😀", "select", "a]b", "x\ty", "x\n-- y", "/* using fts5"]
 TYPES = ["", "INTEGER", "TEXT", "REAL", "BLOB", "NUMERIC", "ANY", "VARCHAR(9)"]
 DEFAULTS = ["NULL", "0", "-7", "+3", "1.0", "-2.5e300", "1e999", "9223372036854775807", "-9223372036854775808", "0x10",
             "99999999999999999999", "''", "'12'", "'1.50'", "'it''s é😀'", "x''", "x'00ff'", "TRUE", "false", "word",
@@ -125,8 +138,10 @@ class Writer:
         return self.number("PRAGMA page_size")
 
     def tables(self, *kinds: str) -> list[str]:
-        return sorted(row[1] for row in self.db.execute("PRAGMA main.table_list")
-                      if row[2] in (kinds or ["table"]) and not row[1].startswith("sqlite_"))
+        shadows = shadow_tables(self.db)
+        return sorted(name for _, name, kind, *_ in self.db.execute("PRAGMA main.table_list")
+                      if kind.replace("shadow", "table") in (kinds or ["table"]) and name not in shadows
+                      and not name.startswith("sqlite_"))
 
     def new_name(self) -> str:
         self.names_made += 1
@@ -139,9 +154,18 @@ class Writer:
         table = self.random.choice(self.tables())
         return table, *self.random.choice(self.columns(table))
 
-    def key(self, table: str) -> str:
+    def layout(self, table: str) -> Table:
         _, _, _, _, without_rowid, strict = self.db.execute(f"PRAGMA main.table_list({quote(table)})").fetchone()
-        layout = describe(self.db, table, without_rowid, strict)
+        return describe(self.db, table, without_rowid, strict)
+
+    def some_declared_key(self) -> tuple[str, str, str]:
+        """A table that has a rowid beside its declared key, a name for that rowid, and a column of the key."""
+        table, layout = self.random.choice([(name, it) for name in self.tables()
+                                            if (it := self.layout(name)).declared != it.key])
+        return table, str(layout.rowid), quote(layout.columns[self.random.choice(layout.declared)])
+
+    def key(self, table: str) -> str:
+        layout = self.layout(table)
         return layout.rowid or ", ".join(quote(layout.columns[i]) for i in layout.key)
 
     def some_rows(self, table: str, most: int = ROWS_MAX) -> str:
@@ -186,8 +210,7 @@ class Writer:
 
     # Rows
 
-    def insert_rows(self, count: int, may_be_long: bool) -> None:
-        table = self.random.choice(self.tables())
+    def insert_rows(self, table: str, count: int, may_be_long: bool) -> None:
         columns = [column for column in self.columns(table) if column[0] != "id" or self.random.random() < 0.5]
         names = [quote(name) for name, _ in columns]
         if self.key(table) == "rowid" and self.random.random() < 0.2:
@@ -202,10 +225,11 @@ class Writer:
             self.db.execute("RELEASE row")
 
     def insert(self) -> None:
-        self.insert_rows(self.random.choice([1, 1, 2, 10]), may_be_long=True)
+        self.insert_rows(self.random.choice(self.tables()), self.random.choice([1, 1, 2, 10]), may_be_long=True)
 
     def insert_many(self) -> None:
-        self.insert_rows(self.random.choice([30, 30, 100, 100, 100, 700]), may_be_long=False)
+        table = self.random.choice(self.tables())
+        self.insert_rows(table, self.random.choice([30, 30, 100, 100, 100, 700]), may_be_long=False)
 
     def update(self) -> None:
         table, column, declared_type = self.some_column()
@@ -227,6 +251,28 @@ class Writer:
         key = self.random.choice(self.key(table).split(", "))
         value = self.random.choice([f"{key} + 1", f"-({key} / 2)", f"upper({key})", f"{key} * 1.0"])
         self.db.execute(f"UPDATE OR REPLACE {quote(table)} SET {key} = {value} WHERE {self.some_rows(table)}")
+
+    def change_declared_key(self) -> None:
+        table, _, key = self.some_declared_key()
+        value = self.random.choice([f"upper({key})", f"{key} * 1.0", f"{key} + 1", "NULL",
+                                    f"iif(typeof({key}) = 'text', {key} || ' ', {key})"])
+        self.db.execute(f"UPDATE OR IGNORE {quote(table)} SET {key} = {value} WHERE {self.some_rows(table)}")
+
+    def swap_keys(self) -> None:
+        table, rowid, key = self.some_declared_key()
+        rows = self.db.execute(f"SELECT {rowid} FROM {quote(table)} ORDER BY 1").fetchall()
+        (a,), (b,) = self.random.choices(rows, k=2)
+        self.db.execute(f"CREATE TEMP TABLE aside AS SELECT {rowid} AS r, {key} AS k FROM {quote(table)} "
+                        f"WHERE {rowid} IN ({a}, {b})")
+        for row, value in [(a, "'aside'"), (b, f"(SELECT k FROM aside WHERE r = {a})"),
+                           (a, f"(SELECT k FROM aside WHERE r = {b})")]:
+            self.db.execute(f"UPDATE OR ABORT {quote(table)} SET {key} = {value} WHERE {rowid} = {row}")
+        self.db.execute("DROP TABLE aside")
+
+    def reuse_rowid(self) -> None:
+        table, rowid, _ = self.some_declared_key()
+        self.db.execute(f"DELETE FROM {quote(table)} WHERE {rowid} = (SELECT max({rowid}) FROM {quote(table)})")
+        self.insert_rows(table, 1, may_be_long=True)
 
     def write_blob(self) -> None:
         table, column, _ = self.some_column()
@@ -279,6 +325,10 @@ class Writer:
     def create_virtual(self) -> None:
         self.db.execute(f"CREATE VIRTUAL TABLE {quote(self.new_name())} USING {self.random.choice(MODULES)}")
 
+    def create_lookalike(self) -> None:
+        """A table of the user's that is named like one of a virtual table."""
+        self.create_table(f"{self.random.choice(self.tables('virtual'))}_{self.random.choice(SUFFIXES)}")
+
     def drop(self) -> None:
         self.db.execute(f"DROP TABLE {quote(self.random.choice(self.tables('table', 'virtual')))}")
 
@@ -304,6 +354,23 @@ class Writer:
         """Create, copy, drop and rename, as SQLite's manual advises for what ALTER TABLE cannot do."""
         table = self.random.choice(self.tables())
         self.create_table("new")
+        self.replace_with_new(table)
+
+    def rebuild(self) -> None:
+        """As an ORM does it: the key stays, the rows get new rowids, and the columns may move, come and go."""
+        table = self.random.choice(self.tables())
+        layout = self.layout(table)
+        key = [layout.columns[i] for i in layout.declared]
+        columns = [f"{quote(name)} {declared_type}" for name, declared_type in self.columns(table)
+                   if name in key or self.random.random() < 0.9] + self.random.choice([[], [], ["added"]])
+        if self.random.random() < 0.5:
+            self.random.shuffle(columns)
+        constraints = [f"PRIMARY KEY ({', '.join(map(quote, key))})"] * bool(key)
+        options = "WITHOUT ROWID" * (bool(key) and self.random.random() < 0.2)
+        self.db.execute(f"CREATE TABLE new ({', '.join(columns + constraints)}) {options}")
+        self.replace_with_new(table)
+
+    def replace_with_new(self, table: str) -> None:
         names = ", ".join(quote(name) for name, _ in self.columns("new")
                           if name in dict(self.columns(table)))
         self.db.execute(f"INSERT OR IGNORE INTO new ({names}) SELECT {names} FROM {quote(table)}")

@@ -5,7 +5,7 @@ import marshal
 import re
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 Row = tuple[Any, ...]  # the rowid or None, and then the columns
@@ -42,11 +42,13 @@ class Table:
     defaults: list[tuple[str, str | None, bool]]  # the arguments of default_value for each column
     rowid: str | None  # a name for it
     key: list[int]
+    declared: list[int]  # the PRIMARY KEY, also where `key` is empty
     select: str
     rows: Sequence[Row] = ()
 
-    def key_of(self, row: Row) -> Any:
-        return row[0] if self.rowid else exact([row[i + 1] for i in self.key])
+    def identity(self, row: Row, by_declared_key: bool) -> bytes:
+        values = [row[i + 1] for i in self.declared]
+        return exact([values, None if by_declared_key and values and None not in values else row[0]])
 
     def image(self, row: Row) -> Change:
         return {name: json_value(value) for name, value in zip(self.columns, row[1:])}
@@ -58,6 +60,7 @@ class State:
     implied: set[str]  # the tables that SQLite or a virtual table has made
     tables: dict[str, Table]
     pragmas: list[int]
+    shadows: set[str] = field(default_factory=set)  # the tables that a virtual table has made
 
 
 def describe(db: sqlite3.Connection, name: str, without_rowid: bool, strict: bool) -> Table:
@@ -66,25 +69,40 @@ def describe(db: sqlite3.Connection, name: str, without_rowid: bool, strict: boo
     columns = [column[1] for column in stored]
     index = db.execute("SELECT x.name, x.coll, x.desc FROM pragma_index_list(?) l, pragma_index_xinfo(l.name) x "
                        "WHERE l.origin = 'pk' AND x.key ORDER BY x.seqno", [name]).fetchall()
+    alias = [] if index else [i for i, column in enumerate(stored) if column[5]]
+    declared = alias or list(dict.fromkeys(columns.index(part[0]) for part in index))
     if without_rowid:
-        rowid = None
-        key = list(dict.fromkeys(columns.index(part[0]) for part in index))
+        rowid, key = None, declared
         order = ", ".join(f"{quote(column)} COLLATE {collation} {'DESC' * down}" for column, collation, down in index)
     else:
         rowid = order = next(n for n in ["rowid", "_rowid_", "oid"] if n not in [column[1].lower() for column in info])
-        key = [] if index else [i for i, column in enumerate(stored) if column[5]]
+        key = alias
     select = f"SELECT {rowid or 'NULL'}, {', '.join(map(quote, columns))} FROM {quote(name)} ORDER BY {order}"
-    return Table(columns, [(column[2], column[4], strict) for column in stored], rowid, key, select)
+    return Table(columns, [(column[2], column[4], strict) for column in stored], rowid, key, declared, select)
+
+
+@functools.cache
+def tables_made_by(sql: str) -> list[str]:
+    """PRAGMA table_list goes by the name alone, so the module is asked to make its tables again."""
+    db = connect(":memory:")
+    db.execute(sql)
+    return [name for name, in db.execute("SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage")]
+
+
+def shadow_tables(db: sqlite3.Connection) -> set[str]:
+    virtual = db.execute("SELECT sql FROM sqlite_schema WHERE type = 'table' AND NOT rootpage").fetchall()
+    return {name for sql, in virtual for name in tables_made_by(sql)}
 
 
 def read_state(db: sqlite3.Connection, shows_internal: bool) -> State:
     objects = {(kind, name): (table, sql) for kind, name, table, sql in
                db.execute("SELECT type, name, tbl_name, sql FROM sqlite_schema WHERE sql NOT NULL ORDER BY rowid")}
-    state = State(objects, set(), {}, [db.execute(f"PRAGMA {name}").fetchone()[0] for name in PRAGMAS])
+    state = State(objects, set(), {}, [db.execute(f"PRAGMA {name}").fetchone()[0] for name in PRAGMAS],
+                  shadow_tables(db))
     for _, name, kind, _, without_rowid, strict in db.execute("PRAGMA main.table_list").fetchall():
         if kind not in ("table", "shadow") or name == "sqlite_schema":
             continue
-        if not shows_internal and (kind == "shadow" or name.startswith("sqlite_")):
+        if not shows_internal and (name in state.shadows or name.startswith("sqlite_")):
             state.implied.add(name)
             if not name.endswith("_content"):
                 continue
@@ -127,20 +145,27 @@ def old_columns(old: Table, new: Table) -> list[int | None]:
             for i, name in enumerate(after)]
 
 
-def table_changes(name: str, old: Table | None, new: Table | None) -> Iterator[Change]:
-    if old and new and old.select == new.select and exact(old.rows) == exact(new.rows):
+def is_untouched(old: Table, new: Table) -> bool:
+    return (old.select, old.key, old.declared) == (new.select, new.key, new.declared) and (
+        exact(old.rows) == exact(new.rows))
+
+
+def table_changes(name: str, old: Table | None, new: Table | None, by_declared_key: bool) -> Iterator[Change]:
+    if old and new and is_untouched(old, new):
         return
     was = old_columns(old, new) if old and new else []
     kept: dict[Any, Row] = {}
-    if old and new and bool(old.rowid) == bool(new.rowid) and [was[i] for i in new.key] == old.key:
-        keys = set(map(new.key_of, new.rows))
-        kept = {key: row for row in old.rows if (key := old.key_of(row)) in keys}
+    if old and new and [was[i] for i in new.declared] == old.declared and (
+            by_declared_key or (bool(old.rowid), len(old.key)) == (bool(new.rowid), len(new.key))):
+        keys = {new.identity(row, by_declared_key) for row in new.rows}
+        kept = {key: row for row in old.rows if (key := old.identity(row, by_declared_key)) in keys}
     if old:
-        yield from (row_change(name, (old, row), None) for row in old.rows if old.key_of(row) not in kept)
+        yield from (row_change(name, (old, row), None) for row in old.rows
+                    if old.identity(row, by_declared_key) not in kept)
     if not new:
         return
     for row in new.rows:
-        before = kept.get(new.key_of(row))
+        before = kept.get(new.identity(row, by_declared_key))
         if not old or before is None:
             yield row_change(name, None, (new, row))
         elif exact(row[1:]) != exact(tuple(default_value(*new.defaults[i]) if place is None else before[place + 1]
@@ -148,14 +173,21 @@ def table_changes(name: str, old: Table | None, new: Table | None) -> Iterator[C
             yield row_change(name, (old, before), (new, row))
 
 
+def is_in_both(old: State, new: State, kind: str, name: str) -> bool:
+    """A table of the user's is never the same as one of a virtual table."""
+    return (kind, name) in old.objects and (kind, name) in new.objects and (
+        kind != "table" or (name in old.shadows) == (name in new.shadows))
+
+
 def schema_changes(old: State, new: State, old_names: Mapping[str, str]) -> Iterator[Change]:
     for (kind, name), (table, sql) in reversed(old.objects.items()):
-        if (kind, name) not in new.objects and name not in old.implied and not (
+        if not is_in_both(old, new, kind, name) and name not in old.implied and not (
                 kind == "table" and name in old_names.values()):
             yield {"op": "drop", "type": kind, "name": name, "table": table, "before": sql, "after": None}
     for (kind, name), (table, sql) in new.objects.items():
         renamed = {"old_name": old_names[name]} if kind == "table" and name in old_names else {}
         before = old.objects.get((kind, renamed.get("old_name", name)), (None, None))[1]
+        before = before if renamed or is_in_both(old, new, kind, name) else None
         if before != sql and name not in new.implied:
             yield {"op": "alter" if before else "create", "type": kind, "name": name, "table": table, **renamed,
                    "before": before, "after": sql}
@@ -165,14 +197,24 @@ def schema_changes(old: State, new: State, old_names: Mapping[str, str]) -> Iter
                    "before": f"PRAGMA {name} = {was}", "after": f"PRAGMA {name} = {value}"}
 
 
-def expected_changes(old: State, new: State, old_names: Mapping[str, str]) -> list[Change]:
+def table_pairs(old: State, new: State,
+                old_names: Mapping[str, str]) -> Iterator[tuple[str, Table | None, Table | None]]:
     """Two states do not tell a renamed table from one that replaced another, so `old_names` says which were renamed."""
     for name, old_name in old_names.items():
-        assert ("table", name) not in old.objects and ("table", old_name) not in new.objects
-    changes = list(schema_changes(old, new, old_names))
+        assert ("table", name) in new.objects and not is_in_both(old, new, "table", name)
+        assert ("table", old_name) in old.objects and not is_in_both(old, new, "table", old_name)
     contents = {f"{name}_content": f"{was}_content" for name, was in old_names.items()
                 if f"{name}_content" in new.implied}
-    old_names = {**old_names, **contents}
-    for name in sorted({*old.tables, *new.tables} - set(old_names.values()), key=str.encode):
-        changes += table_changes(name, old.tables.get(old_names.get(name, name)), new.tables.get(name))
+    was = {**{name: name for name in new.tables if is_in_both(old, new, "table", name)}, **old_names, **contents}
+    for name in sorted({*old.tables, *new.tables}, key=str.encode):
+        if name in old.tables and name not in was.values():
+            yield name, old.tables[name], None
+        if name in new.tables:
+            yield name, old.tables.get(was[name]) if name in was else None, new.tables[name]
+
+
+def expected_changes(old: State, new: State, old_names: Mapping[str, str], by_declared_key: bool) -> list[Change]:
+    changes = list(schema_changes(old, new, old_names))
+    for name, before, after in table_pairs(old, new, old_names):
+        changes += table_changes(name, before, after, by_declared_key)
     return changes

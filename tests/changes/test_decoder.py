@@ -14,19 +14,21 @@ from pathlib import Path
 import pytest
 from cluster import LIB, SCALE
 from random_writes import STEPS, STEPS_ALONE, Writer, create_database
-from row_oracle import Change, State, exact, expected_changes, json_value, read_state
+from row_consumers import check_consumer, declared_key, reported_key
+from row_oracle import Change, State, exact, expected_changes, is_untouched, json_value, read_state, table_pairs
 
 DRIVER = os.path.join(os.path.dirname(LIB), "tests", "decoder_driver")
 CHANGE_NO_ROW = {"add_column", "drop_column", "rename_column", "rename_table", "incremental_vacuum", "set_pragma"}
-KINDS = ["overflow pages", "WITHOUT ROWID", "generated columns", "UTF-16", "auto-vacuum"]
+KINDS = ["overflow pages", "WITHOUT ROWID", "generated columns", "UTF-16", "auto-vacuum", "text or composite key"]
 NOT_OWN_FORM = re.compile(rb"^[\x01\x02][^\x04]*\x04|\x06[^\x07]*|[\x05\x07]")  # see enum json_mark
 
 
 class Follower:
     """Checks everything that the decoder says about the database app.db in a folder."""
 
-    def __init__(self, driver: subprocess.Popen[bytes], folder: Path, db: sqlite3.Connection, shows_internal: bool):
-        self.driver, self.folder, self.db, self.shows_internal = driver, folder, db, shows_internal
+    def __init__(self, driver: subprocess.Popen[bytes], folder: Path, db: sqlite3.Connection, *options: str):
+        self.driver, self.folder, self.db = driver, folder, db
+        self.shows_internal, self.by_declared_key = "internal" in options, "declared" in options
         self.state = self.kept_state = State({}, set(), {}, [0, 0])
         self.kept_file = "-"
 
@@ -43,12 +45,25 @@ class Follower:
     def check(self, command: str, old: State) -> list[Change]:
         changes = self.ask(command)
         old_names = {change["name"]: change["old_name"] for change in changes if "old_name" in change}
-        expected = expected_changes(old, self.state, old_names)
+        expected = expected_changes(old, self.state, old_names, self.by_declared_key)
         if exact(changes) != exact(expected):
             pairs = zip([*changes, None], [*expected, None])
             got, wanted = next(pair for pair in pairs if exact(pair[0]) != exact(pair[1]))
             raise AssertionError(f"{command}\nreported: {got!r:.1500}\nexpected: {wanted!r:.1500}")
+        self.check_consumers(old, old_names, changes)
         return changes
+
+    def check_consumers(self, old: State, old_names: dict[str, str], changes: list[Change]) -> None:
+        """For the tables in which a declared key and the reported one are two things."""
+        for name, before, after in table_pairs(old, self.state, old_names):
+            if not before or not after or (before.declared == before.key and after.declared == after.key):
+                continue
+            rows = [change for change in changes if "key" in change and change["table"] == name]
+            if not rows and is_untouched(before, after):
+                continue
+            check_consumer(before, after, rows, declared_key)
+            if not self.by_declared_key:
+                check_consumer(before, after, rows, reported_key)
 
     def follow(self, how: str = "follow") -> list[Change]:
         """As the feed does, after each transaction."""
@@ -73,7 +88,7 @@ class Follower:
 def following(folder: Path, db: sqlite3.Connection, *options: str) -> Iterator[Follower]:
     with contextlib.closing(db), subprocess.Popen([DRIVER, *options], cwd=folder, stdin=subprocess.PIPE,
                                                   stdout=subprocess.PIPE) as driver:
-        yield Follower(driver, folder, db, "internal" in options)
+        yield Follower(driver, folder, db, *options)
     assert driver.returncode == 0
 
 
@@ -85,7 +100,8 @@ def kinds_of(writer: Writer, state: State, rows: list[Change]) -> Iterator[str]:
                any(state.tables[name].rowid is None for name in names),
                any(" AS (" in state.objects["table", name][1] for name in names),
                writer.db.execute("PRAGMA encoding").fetchone()[0].startswith("UTF-16"),
-               writer.number("PRAGMA auto_vacuum") != 0]
+               writer.number("PRAGMA auto_vacuum") != 0,
+               any(state.tables[name].declared != state.tables[name].key for name in names)]
     return (kind for kind, answer in zip(KINDS, answers) if rows and answer)
 
 
@@ -93,7 +109,7 @@ def check_random_transactions(parent: Path, seed: int, count: int) -> collection
     folder = parent / f"seed-{seed}"
     folder.mkdir()
     writer, chance = Writer(folder / "app.db", seed), random.Random(seed)
-    options = [option for option in ["internal", "marks"] if chance.random() < 0.3]
+    options = [option for option in ["internal", "marks"] if chance.random() < 0.3] + ["declared"] * (seed // 2 % 2)
     with following(folder, writer.db, *options) as follower:
         for number in range(count):
             steps = writer.transact()

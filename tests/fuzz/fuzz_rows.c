@@ -1,6 +1,7 @@
 /* tools/changes/rows, decoder_compare: the rows that differ between versions of a database, none of which is trusted.
  *
- *     1 byte     bit 0: report internal tables; bit 1: release the schema after each version; bit 2: JSON with marks
+ *     1 byte     bit 0: report internal tables; bit 1: release the schema after each version; bit 2: JSON with marks;
+ *                bit 3: pair by the declared key
  *     and for each version, which begins as a copy of the one before:
  *     2 bytes    its size, in units of SIZE_UNIT
  *     patches    1 byte for the length, 2 for the offset, and the bytes; a length of 0 ends the version
@@ -85,10 +86,13 @@ static bool compare(struct decoder *d, struct tracked_db *db, struct buffer pair
     return rv == DUST_OK;
 }
 
-static bool compare_from_scratch(struct decoder *d, bool shows_internal, struct buffer pair[2], struct report *out)
+static bool compare_from_scratch(
+    struct decoder *d, const struct tracked_db *like, struct buffer pair[2], struct report *out)
 {
     struct buffer parents = {.data = NULL};
-    struct tracked_db db = {.parents = memory_parents(&parents), .shows_internal = shows_internal};
+    struct tracked_db db = {.parents = memory_parents(&parents),
+        .shows_internal = like->shows_internal,
+        .pairs_by_declared_key = like->pairs_by_declared_key};
     bool is_done = compare(d, &db, pair, NULL, out);
 
     tracked_db_release(&db);
@@ -135,7 +139,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct input in = {data, size};
     uint64_t flags = input_number(&in, 1);
     struct buffer versions[VERSIONS_MAX + 1] = {{.data = must_alloc(0)}}, parents = {.data = NULL};
-    struct tracked_db db = {.parents = memory_parents(&parents), .shows_internal = (flags & 1) != 0};
+    struct tracked_db db = {.parents = memory_parents(&parents),
+        .shows_internal = (flags & 1) != 0,
+        .pairs_by_declared_key = (flags & 8) != 0};
     struct decoder *d = decoder_new("/tmp");
     struct numbers blocks = {.at = NULL};
 
@@ -148,7 +154,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         versions[n] = next_version(&in, &versions[n - 1]);
         written = differing_blocks(&versions[n - 1], &versions[n], &blocks);
         is_done = compare(d, &db, &versions[n - 1], &written, &kept);
-        is_same = compare_from_scratch(d, db.shows_internal, &versions[n - 1], &fresh) == is_done &&
+        is_same = compare_from_scratch(d, &db, &versions[n - 1], &fresh) == is_done &&
                   memcmp(kept.digest, fresh.digest, sizeof kept.digest) == 0;
         for (size_t i = 1; !is_same && is_intact(&versions[i]); i++) {
             check(i < n);
