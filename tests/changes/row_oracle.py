@@ -46,9 +46,10 @@ class Table:
     select: str
     rows: Sequence[Row] = ()
 
-    def identity(self, row: Row, by_declared_key: bool) -> bytes:
-        values = [row[i + 1] for i in self.declared]
-        return exact([values, None if by_declared_key and values and None not in values else row[0]])
+    def by_identity(self, by_declared_key: bool) -> dict[bytes, Row]:
+        keys = ([row[i + 1] for i in self.declared] for row in self.rows)
+        return {exact([key, None if by_declared_key and key and None not in key else row[0]]): row
+                for key, row in zip(keys, self.rows)}
 
     def image(self, row: Row) -> Change:
         return {name: json_value(value) for name, value in zip(self.columns, row[1:])}
@@ -82,16 +83,16 @@ def describe(db: sqlite3.Connection, name: str, without_rowid: bool, strict: boo
 
 
 @functools.cache
-def tables_made_by(sql: str) -> list[str]:
+def suffixes_made_by(module: str) -> list[str]:
     """PRAGMA table_list goes by the name alone, so the module is asked to make its tables again."""
     db = connect(":memory:")
-    db.execute(sql)
-    return [name for name, in db.execute("SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage")]
+    db.execute(f"CREATE VIRTUAL TABLE _ USING {module}")
+    return [name[1:] for name, in db.execute("SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage")]
 
 
 def shadow_tables(db: sqlite3.Connection) -> set[str]:
-    virtual = db.execute("SELECT sql FROM sqlite_schema WHERE type = 'table' AND NOT rootpage").fetchall()
-    return {name for sql, in virtual for name in tables_made_by(sql)}
+    virtual = db.execute("SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND NOT rootpage").fetchall()
+    return {name + suffix for name, sql in virtual for suffix in suffixes_made_by(sql.split(" USING ", 1)[1])}
 
 
 def read_state(db: sqlite3.Connection, shows_internal: bool) -> State:
@@ -154,18 +155,16 @@ def table_changes(name: str, old: Table | None, new: Table | None, by_declared_k
     if old and new and is_untouched(old, new):
         return
     was = old_columns(old, new) if old and new else []
-    kept: dict[Any, Row] = {}
-    if old and new and [was[i] for i in new.declared] == old.declared and (
-            by_declared_key or (bool(old.rowid), len(old.key)) == (bool(new.rowid), len(new.key))):
-        keys = {new.identity(row, by_declared_key) for row in new.rows}
-        kept = {key: row for row in old.rows if (key := old.identity(row, by_declared_key)) in keys}
+    old_rows, new_rows = (table.by_identity(by_declared_key) if table else {} for table in (old, new))
+    has_same_key = old and new and [was[i] for i in new.declared] == old.declared and (
+        by_declared_key or (bool(old.rowid), len(old.key)) == (bool(new.rowid), len(new.key)))
+    kept = {key: row for key, row in old_rows.items() if key in new_rows} if has_same_key else {}
     if old:
-        yield from (row_change(name, (old, row), None) for row in old.rows
-                    if old.identity(row, by_declared_key) not in kept)
+        yield from (row_change(name, (old, row), None) for key, row in old_rows.items() if key not in kept)
     if not new:
         return
-    for row in new.rows:
-        before = kept.get(new.identity(row, by_declared_key))
+    for key, row in new_rows.items():
+        before = kept.get(key)
         if not old or before is None:
             yield row_change(name, None, (new, row))
         elif exact(row[1:]) != exact(tuple(default_value(*new.defaults[i]) if place is None else before[place + 1]
