@@ -15,7 +15,8 @@ import pytest
 from cluster import LIB, SCALE
 from random_writes import STEPS, STEPS_ALONE, Writer, create_database
 from row_consumers import check_consumer, declared_key, reported_key
-from row_oracle import Change, State, exact, expected_changes, is_untouched, json_value, read_state, table_pairs
+from row_oracle import (Change, State, connect, exact, expected_changes, is_untouched, json_value, read_state,
+                        table_pairs)
 
 DRIVER = os.path.join(os.path.dirname(LIB), "tests", "decoder_driver")
 CHANGE_NO_ROW = {"add_column", "drop_column", "rename_column", "rename_table", "incremental_vacuum", "set_pragma"}
@@ -105,6 +106,17 @@ def kinds_of(writer: Writer, state: State, rows: list[Change]) -> Iterator[str]:
     return (kind for kind, answer in zip(KINDS, answers) if rows and answer)
 
 
+def has_sqlite_damaged(path: Path) -> bool:
+    """With auto_vacuum, SQLite 3.40 can leave a new table's root unwritten if a DROP TABLE is rolled back to a
+    savepoint. Only the writer's cache then has the page."""
+    with contextlib.closing(connect(str(path))) as db:
+        try:
+            read_state(db, shows_internal=True)
+        except sqlite3.DatabaseError as error:
+            return error.sqlite_errorcode == sqlite3.SQLITE_CORRUPT
+    return False
+
+
 def check_random_transactions(parent: Path, seed: int, count: int) -> collections.Counter[str]:
     folder = parent / f"seed-{seed}"
     folder.mkdir()
@@ -121,6 +133,8 @@ def check_random_transactions(parent: Path, seed: int, count: int) -> collection
                 if chance.random() < 0.15:
                     follower.diff()
             except AssertionError as error:
+                if "of the database is damaged" in str(error) and has_sqlite_damaged(writer.path):
+                    break
                 raise AssertionError(f"seed {seed}, transaction {number}, {steps}: {error}") from error
             writer.done.update(kinds_of(writer, follower.state, rows), transactions=1, row_changes=len(rows),
                                schema_changes=len(changes) - len(rows))
