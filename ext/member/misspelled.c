@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "ext/member/option_table.h"
+#include "vfs/util/similar.h"
 #include "vfs/util/typed.h"
 
 #define PREFIX "DUST_"
@@ -40,33 +41,12 @@ static bool has_another_use(const char *name)
     return false;
 }
 
-/* The Levenshtein distance, in any letter case. `known` is shorter than OPTION_NAME_MAX. */
-static size_t edits(const char *name, const char *known)
-{
-    size_t row[OPTION_NAME_MAX], n = strlen(known);
-
-    for (size_t j = 0; j <= n; j++) {
-        row[j] = j;
-    }
-    for (; *name != '\0'; name++) {
-        size_t diagonal = row[0]++;
-
-        for (size_t j = 1; j <= n; j++) {
-            size_t replaced = diagonal + (strncasecmp(name, &known[j - 1], 1) != 0);
-            size_t moved = 1 + (row[j] < row[j - 1] ? row[j] : row[j - 1]);
-
-            diagonal = row[j];
-            row[j] = replaced < moved ? replaced : moved;
-        }
-    }
-    return row[n];
-}
-
 static bool resembles(const char *name, const char *known)
 {
     size_t n = strlen(name) < strlen(known) ? strlen(name) : strlen(known);
 
-    return edits(name, known) <= EDITS_MAX || (n > strlen(PREFIX) + EDITS_MAX && strncasecmp(name, known, n) == 0);
+    return similar_edits(name, known) <= EDITS_MAX ||
+           (n > strlen(PREFIX) + EDITS_MAX && strncasecmp(name, known, n) == 0);
 }
 
 bool misspelled_variable(const char *entry, struct err *e)
