@@ -382,6 +382,9 @@ static int f_control(sqlite3_file *file, int op, void *arg)
     case LAYERED_FCNTL_FILE:
         *(struct dfile **)arg = f;
         return SQLITE_OK;
+    case SQLTEXT_FCNTL_ADD:
+        sqltext_add(&f->sql, arg);
+        return SQLITE_OK;
     case SQLITE_FCNTL_PRAGMA:
         return file_pragma(f, arg);
     case SQLITE_FCNTL_PDB:

@@ -7,6 +7,13 @@
 
 #define SQL_TEXT_MAX 8192 /* bytes; what is over is cut, and marked as cut */
 
+/* A file control that adds its argument, a string, to the text of the open write transaction, whatever `statements` is. */
+#define SQLTEXT_FCNTL_ADD 0x64757375
+
+/* These two, with a number between them, begin the text of a transaction that several HTTP requests share. */
+#define BATCH_MARK "/* dust batch of "
+#define BATCH_MARK_END " requests */"
+
 struct sqltext {
     char *text; /* not terminated; NULL: none yet */
     uint32_t len;
