@@ -2,6 +2,7 @@
 
 #include <pthread.h>
 
+#include "tools/http/data/writer.h"
 #include "tools/http/sql/patience.h"
 #include "tools/http/sql/script.h"
 #include "vfs/util/clock.h"
@@ -67,6 +68,16 @@ static enum combined commit(struct server *server, struct session *session)
                                         : COMBINED_LOST;
 }
 
+static unsigned count_waiters(const struct waiting_insert *w)
+{
+    unsigned n = 0;
+
+    for (; w != NULL; w = w->next) {
+        n++;
+    }
+    return n;
+}
+
 static enum combined insert_all(struct served *d, struct waiting_insert *all)
 {
     struct server *server = d->server;
@@ -83,6 +94,9 @@ static enum combined insert_all(struct served *d, struct waiting_insert *all)
     sqlite3_set_last_insert_rowid(db, atomic_load(&d->last_insert_id));
     sqlite3_busy_timeout(db, LOCK_MS);
     good = !member_lost_leader(server, session) && sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL) == SQLITE_OK;
+    if (good) {
+        writer_mark_batch(db, count_waiters(all));
+    }
     session_limit(session, server->options.statement_ms < STATEMENTS_MS ? server->options.statement_ms : STATEMENTS_MS);
     for (struct waiting_insert *w = all; good && w != NULL; w = w->next) {
         good = insert_row(session, w->insert);

@@ -159,6 +159,7 @@ static void *run(void *arg)
         struct batch b = take_batch(q);
         struct write_job job = {.items = b.items != NULL ? b.items : q->first->body.items,
             .n_items = b.n_items,
+            .n_requests = b.length,
             .statement_ms = q->first->statement_ms,
             .transaction = q->first->transaction};
 

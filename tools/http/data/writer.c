@@ -6,6 +6,7 @@
 #include "tools/http/sql/results.h"
 #include "tools/http/sql/script.h"
 #include "tools/http/util/keywords.h"
+#include "vfs/file/sqltext.h"
 #include "vfs/util/clock.h"
 
 #define TIMED_OUT "execute timeout"
@@ -177,6 +178,16 @@ static int resolve(struct writer *w, int rc)
     }
 }
 
+void writer_mark_batch(sqlite3 *db, unsigned n_requests)
+{
+    char mark[64];
+
+    if (n_requests > 1) {
+        snprintf(mark, sizeof mark, BATCH_MARK "%u" BATCH_MARK_END, n_requests);
+        sqlite3_file_control(db, "main", SQLTEXT_FCNTL_ADD, mark);
+    }
+}
+
 static bool begin(struct writer *w)
 {
     int rc = run_own(w, "BEGIN IMMEDIATE");
@@ -185,6 +196,7 @@ static bool begin(struct writer *w)
         retry_or_give_up(w, rc);
         return false;
     }
+    writer_mark_batch(w->db, w->job->n_requests);
     w->owner = OURS;
     w->ours_has_writes = false;
     return true;

@@ -35,6 +35,7 @@ struct write_job {
     struct patience patience; /* it has the session, which is a SESSION_WRITE at LEVEL_LOCAL */
     const struct item *items;
     size_t n_items;
+    unsigned n_requests; /* that the items come from, if they are several */
     uint64_t statement_ms;
     bool transaction;
 
@@ -49,5 +50,9 @@ struct write_job {
 };
 
 void writer_run(struct write_job *job);
+
+/* Right after BEGIN IMMEDIATE: records in the log that so many requests share the transaction, if they are several.
+ * `dust undo` would otherwise take them for one. */
+void writer_mark_batch(sqlite3 *db, unsigned n_requests);
 
 #endif
