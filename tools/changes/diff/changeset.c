@@ -175,7 +175,10 @@ static int on_schema(void *user, const struct schema_change *change, struct err 
     (void)e;
     if (!p->is_refill && o != NULL && change->old_name != NULL) {
         c->is_refilled[o - c->to.at] = true;
-        c->renamed = c->renamed != NULL ? c->renamed : o;
+        if (c->renamed == NULL &&
+            (table_is_chosen(c->only_table, o) || sqlite3_stricmp(c->only_table, change->old_name) == 0)) {
+            c->renamed = o;
+        }
     }
     return DUST_OK;
 }

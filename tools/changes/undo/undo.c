@@ -16,7 +16,8 @@ static int check_reversible(const struct changeset *c, struct err *e)
 {
     for (size_t i = 0; i < c->to.n; i++) {
         const struct db_object *o = &c->to.at[i];
-        bool is_table = o->kind == KIND_TABLE || object_is_virtual(o);
+        bool is_table =
+            o == c->renamed || ((o->kind == KIND_TABLE || object_is_virtual(o)) && table_is_chosen(c->only_table, o));
         const struct db_object *later = objects_namesake(&c->from, o);
 
         if (is_table && (o == c->renamed || (later != NULL && strcmp(later->sql, o->sql) != 0))) {
@@ -34,12 +35,25 @@ static int check_reversible(const struct changeset *c, struct err *e)
     return DUST_OK;
 }
 
+/* An undo of one table leaves the pragmas alone, and the sequences of the other tables. */
+static void keep_to_table(struct changeset *c)
+{
+    if (c->only_table == NULL) {
+        return;
+    }
+    memcpy(c->to.pragmas, c->from.pragmas, sizeof c->to.pragmas);
+    for (size_t i = 0; i < c->to.n; i++) {
+        c->to.at[i].has_sequence = c->to.at[i].has_sequence && table_is_chosen(c->only_table, &c->to.at[i]);
+    }
+}
+
 int undo_plan(struct undo *u, struct err *e)
 {
     int rv;
 
     u->set.is_undo = true;
     rv = changeset_load(&u->set, e);
+    keep_to_table(&u->set);
     rv = rv == DUST_OK ? check_reversible(&u->set, e) : rv;
     rv = rv == DUST_OK ? violations_open(&u->violations, e) : rv;
     return rv == DUST_OK ? violations_collect(u->violations, IN_OLD_VERSION, u->set.to_db, &u->set, e) : rv;
