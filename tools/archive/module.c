@@ -27,6 +27,7 @@ __attribute__((visibility("default"))) const struct archive_module dust_archive_
     .summarize = summary_read,
     .restore = restore_run,
     .find = restore_find,
+    .survey = restore_survey,
     .find_end = summary_find_end,
     .abandon_restore = restore_abandon,
     .history = history_run,

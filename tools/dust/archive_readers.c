@@ -16,6 +16,7 @@
 #include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+#include "tools/dust/table_history.h"
 
 static const struct archive_module *restoring; /* for abandon() */
 static char work[RESTORED_PATH_SIZE];
@@ -182,6 +183,9 @@ int run_history(struct request *r)
     request.grep = settings->grep;
     request.database = settings->database;
     request.since_us = settings->since_us;
+    if (settings->table != NULL) {
+        return table_history_run(r, &request);
+    }
     return module->history(&request, &e) == DUST_OK ? EXIT_OK : archive_complain(r->args[0], &e);
 }
 

@@ -16,8 +16,9 @@ struct archive_settings {
     uint64_t since_us;
     uint64_t generation;
 
-    const char *since, *table; /* of `dust diff`, whose --since is an index or a time */
-    bool prints_rows, prints_json, prints_sql, applies;
+    const char *since; /* of `dust diff` and `dust undo`: an index or a time */
+    const char *table;
+    bool prints_rows, prints_json, prints_sql, applies, all_requests;
 };
 
 /* Reads the flags, their variables and the key. The result lives as long as the process. Returns an exit code. */

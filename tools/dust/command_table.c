@@ -108,17 +108,20 @@ const struct command command_table[COMMANDS] = {
         "the AWS tools do."},
     {COMMAND_HISTORY, "history", "URL", 1, 1, NULL,
         "list the transactions in an archive",
-        "Prints the index, time, member and SQL of each, oldest first, and any gaps."},
+        "Prints the index, time, member and SQL of each, oldest first, and any gaps.\n"
+        "With --table it lists those that changed the table, also if they have no SQL."},
     {COMMAND_DIFF, "diff", "URL", 1, 1, NULL,
         "show the rows that a transaction in an archive has changed",
         "Without --index, --before or --at, it is the last transaction. With --since it\n"
         "is the range up to that point. It needs room for two copies of the database in\n"
         "$TMPDIR or /var/tmp."},
-    {COMMAND_UNDO, "undo", "app.db --archive URL --index N|\"SQL\" [--apply]", 1, 2, NULL,
-        "reverse one transaction, and keep everything written since",
-        "SQL is any part of the transaction's text; the newest match is taken. It prints\n"
-        "its plan, and changes nothing without --apply. If a row has changed since, or a\n"
-        "constraint would break, it lists the conflicts and changes nothing."},
+    {COMMAND_UNDO, "undo", "app.db --archive URL --index N|--since POINT|\"SQL\" [--apply]", 1, 2, NULL,
+        "reverse transactions, and keep everything written since",
+        "SQL is any part of the transaction's text; the newest match is taken. With\n"
+        "--since it is all transactions after that point, up to --index, --at, --before\n"
+        "or the end. app.db may be a member's directory. It prints its plan, and changes\n"
+        "nothing without --apply. If a row has changed since, or a constraint would\n"
+        "break, it lists the conflicts and changes nothing."},
     {COMMAND_VERIFY, "verify", "URL", 1, 1, NULL,
         "check every object of an archive, and its hash chain",
         "Names each object that is damaged or missing, and exits with 1 if there is one."},

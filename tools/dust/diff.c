@@ -7,19 +7,14 @@
 #include "tools/changes/format/change_json.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
-#include "tools/common/times.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/versions.h"
-#include "vfs/util/quantity.h"
-#include "vfs/util/wall_clock.h"
 
 struct diff {
     struct versions versions;
     const struct archive_settings *flags;
     bool is_range;
-    enum wanted first; /* the point at which the older version is */
-    uint64_t first_value;
-    uint64_t last; /* the index of the newer one */
+    uint64_t last; /* the index of the newer version */
 };
 
 static int read_flags(struct diff *d)
@@ -30,17 +25,7 @@ static int read_flags(struct diff *d)
         return complain(EXIT_USAGE, "--rows, --json and --sql each choose a form: give only one of them");
     }
     d->is_range = s->since != NULL;
-    d->first = !d->is_range || quantity_number(s->since, &d->first_value) ? WANTED_INDEX : WANTED_TIME;
-    if (d->first == WANTED_TIME && !parse_time(s->since, wall_clock_us(), &d->first_value)) {
-        return complain(EXIT_USAGE,
-            "--since: \"%s\" is neither an index nor a time. Write a time with its zone, as in 2026-01-31T14:05:00Z, "
-            "or like '10m ago'",
-            s->since);
-    }
-    if (d->is_range && d->first == s->wanted && d->first_value > s->value) {
-        return complain(EXIT_USAGE, "--since is after %s. Swap the two", d->first == WANTED_TIME ? "--at" : "--index");
-    }
-    return EXIT_OK;
+    return versions_read_since(&d->versions);
 }
 
 static int restore_versions(struct diff *d)
@@ -64,25 +49,10 @@ static int restore_versions(struct diff *d)
     if (!d->is_range) {
         return versions_restore(v, WANTED_INDEX, t->index - 1, t->index);
     }
-    if (d->first_value >= (d->first == WANTED_INDEX ? d->last : t->time_us)) {
+    if (v->since_value >= (v->since == WANTED_INDEX ? d->last : t->time_us)) {
         return versions_restore(v, WANTED_INDEX, d->last, d->last);
     }
-    return versions_restore(v, d->first, d->first_value, d->last);
-}
-
-static int check_table(const struct versions *v, const char *table, struct err *e)
-{
-    struct db_objects before = {.at = NULL}, after = {.at = NULL};
-    int rv = objects_read(v->before, &before, e);
-
-    rv = rv == DUST_OK ? objects_read(v->after, &after, e) : rv;
-    if (rv == DUST_OK && objects_find(&before, table) == NULL && objects_find(&after, table) == NULL) {
-        rv = err_set(e, DUST_NOTFOUND,
-            "there is no table %s at that point. Without --table, all changed tables are listed", table);
-    }
-    objects_free(&before);
-    objects_free(&after);
-    return rv;
+    return versions_restore(v, v->since, v->since_value, d->last);
 }
 
 static int print_event(const struct diff *d, const struct listing_request *listing, struct err *e)
@@ -131,7 +101,7 @@ static int print_diff(const struct diff *d, struct err *e)
     const struct versions *v = &d->versions;
     struct listing_request listing = {
         v->before, v->after, v->dir, s->table, s->prints_rows ? LISTING_ROWS : LISTING_SUMMARY};
-    int rv = s->table != NULL ? check_table(v, s->table, e) : DUST_OK;
+    int rv = s->table != NULL ? versions_check_table(v, s->table, e) : DUST_OK;
 
     if (rv != DUST_OK) {
         return rv;
@@ -142,7 +112,7 @@ static int print_diff(const struct diff *d, struct err *e)
     }
     if (d->is_range) {
         print_line("%sChanges after %s%s, up to index %" PRIu64, s->prints_sql ? "-- " : "",
-            d->first == WANTED_INDEX ? "index " : "", s->since, d->last);
+            v->since == WANTED_INDEX ? "index " : "", s->since, d->last);
     } else {
         versions_print_transaction(v, s->prints_sql ? "-- Transaction" : "Transaction");
     }

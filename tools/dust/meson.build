@@ -6,7 +6,8 @@ dust_command_sources = files_sources + run_sources + view_sources + webhook_sour
   'directory.c', 'doctor.c', 'drop.c', 'feeding.c', 'flags.c', 'help.c', 'host.c', 'host_log.c', 'http.c', 'import.c',
   'look.c', 'member_options.c', 'member_state.c', 'move_lock.c', 'output.c', 'own_stack.c', 'plan.c', 'port_keeper.c',
   'progress.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c', 'rename.c', 'restore_if_empty.c', 'restored.c', 'schema.c',
-  'serve.c', 'shared_folders.c', 'stop.c', 'undo.c', 'versions.c',
+  'serve.c', 'shared_folders.c', 'stop.c', 'table_history.c', 'undo.c', 'undo_choice.c', 'undo_marks.c',
+  'versions.c',
   '../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c', '../../ext/util/rows.c',
 )
 

@@ -1,15 +1,15 @@
-/* `dust undo`: reverses one transaction of the archive on the live cluster.
+/* `dust undo`: reverses one transaction of the archive, or the net change of a range of them, on the live cluster.
  *
- *   wait for the archive ─▶ find the transaction ─▶ restore and decode ─▶ BEGIN IMMEDIATE ─▶ write ─▶ COMMIT or ROLLBACK
+ *   find the transactions (undo_choice.c) ─▶ restore and decode ─▶ BEGIN IMMEDIATE ─▶ write ─▶ COMMIT or ROLLBACK
  *
  * Invariants
  *   - The write lock is held only in the last three steps, and nothing is printed meanwhile: a pager could stall it.
  *   - It commits only with --apply, and without a conflict.
- *   - The SQL of its transaction begins with UNDO_MARK. That keeps a second undo from inserting the rows again, which
- *     would be no conflict for rows that have got a new rowid.
+ *   - The SQL of its transaction begins with a mark (undo_marks.h). That keeps a second undo from inserting the rows
+ *     again, which would be no conflict for rows that have got a new rowid.
+ *   - One transaction that several HTTP requests share is reversed only with --all-requests.
  *
  * Failure cases
- *   - The archive is behind, so a text could match an older transaction: it waits, and then refuses.
  *   - The command is killed, or loses the write lock: the transaction is rolled back as a whole.
  *   - The outcome of the commit is unknown: it says so, and exits with EXIT_UNKNOWN. It can safely be run again. */
 #include <inttypes.h>
@@ -20,33 +20,13 @@
 #include "tools/changes/undo/undo.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
-#include "tools/dust/archive_library.h"
-#include "tools/dust/checkpoint_status.h"
-#include "tools/dust/connect.h"
 #include "tools/dust/member_options.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
-#include "tools/dust/versions.h"
-#include "vfs/util/clock.h"
-#include "vfs/util/typed.h"
+#include "tools/dust/undo_choice.h"
+#include "tools/dust/undo_marks.h"
 
-#define ARCHIVE_LOOK_MS 200
-#define QUIET_WAIT_MS 3000
-#define MARK_SIZE 48
-
-struct session {
-    const struct request *request;
-    const char *path;
-    sqlite3 *db;
-    struct node_version live;
-    char *name; /* of the database; NULL if the member has only one */
-    struct versions versions;
-    char mark[MARK_SIZE];
-    struct undo undo;
-    struct undo_outcome outcome;
-};
-
-/* ---- the command line ---- */
+#define SUBJECT_SIZE 64
 
 static int choose_url(const struct request *r, const char **url)
 {
@@ -57,149 +37,93 @@ static int choose_url(const struct request *r, const char **url)
     return EXIT_OK;
 }
 
-static int read_flags(struct session *s)
+/* "5" or "5 to 9". Returns `out`. */
+static const char *indexes_text(uint64_t first, uint64_t last, char out[SUBJECT_SIZE])
 {
-    const struct request *r = s->request;
-    struct restore_request *wanted = &s->versions.request;
-
-    s->path = r->args[0];
-    if ((r->n == 2) + (wanted->wanted != WANTED_END) != 1) {
-        return complain(EXIT_USAGE,
-            "choose one transaction, either with --index N or with a part of its SQL. `dust history` lists them");
+    if (first == last) {
+        snprintf(out, SUBJECT_SIZE, "%" PRIu64, first);
+    } else {
+        snprintf(out, SUBJECT_SIZE, "%" PRIu64 " to %" PRIu64, first, last);
     }
-    if (r->n == 2) {
-        wanted->wanted = WANTED_BEFORE;
-        wanted->text = r->args[1];
-    }
-    if (wanted->wanted == WANTED_BEFORE && typed_is_blank(wanted->text)) {
-        return complain(EXIT_USAGE, "the text of the statement is empty");
-    }
-    if (s->versions.settings->applies && s->versions.settings->prints_sql) {
-        return complain(EXIT_USAGE, "--sql only prints the statements: leave out either it or --apply");
-    }
-    return EXIT_OK;
+    return out;
 }
 
-/* ---- finding the transaction ---- */
+/* ---- earlier undos ---- */
 
-/* A linearizable read makes sure that the member has the transaction, wherever that was written. */
-static int open_live(struct session *s)
+static struct undo_mark own_mark(const struct session *s)
 {
-    const struct archive_api *api;
-    struct err e;
-    int rv = open_to_read(s->request, s->path, false, &s->db);
-
-    rv = rv == EXIT_OK ? archive_library_api(&api) : rv;
-    if (rv != EXIT_OK) {
-        return rv;
-    }
-    if (is_checkpoint_only(s->db)) {
-        return complain(EXIT_FAILED, "%s: run `dust undo` as a user who may write to the database", s->path);
-    }
-    if (sqlite3_exec(s->db,
-            "PRAGMA dust_consistency = linearizable; PRAGMA user_version; "
-            "PRAGMA dust_consistency = local",
-            NULL, NULL, NULL) != SQLITE_OK) {
-        return complain_sql(s->db, s->path);
-    }
-    if (api->database_head(s->db, &s->live, &e) != DUST_OK) {
-        return complain(EXIT_FAILED, "%s: %s", s->path, e.text);
-    }
-    s->name = one_text(s->db, "SELECT dust_status('database')", NULL);
-    s->versions.request.database = s->live.is_shared ? s->name : NULL;
-    s->versions.request.database_id = &s->live.database;
-    return EXIT_OK;
+    return (struct undo_mark){
+        .first = s->span.first.index, .last = s->span.last.index, .table = undo_mark_table(s->undo.set.only_table)};
 }
 
-static int await_archive(struct session *s)
+/* Adds the undos that are in the member's log, and were not in the archive yet. Returns SQLite's code. */
+static int add_recent_undos(const struct session *s, struct buffer *all)
 {
-    struct restore_request *wanted = &s->versions.request;
-    uint64_t needed = wanted->wanted == WANTED_INDEX && wanted->value < s->live.index ? wanted->value : s->live.index;
-    uint64_t began = clock_ms();
-    struct archive_end end;
-    struct err e;
-
-    for (bool has_told = false;; sqlite3_sleep(ARCHIVE_LOOK_MS)) {
-        if (s->versions.module->find_end(&wanted->from, &s->live.cluster, &end, &e) != DUST_OK) {
-            return archive_complain(wanted->from.url, &e);
-        }
-        if (end.index >= needed || vid_equal(&end.head, &s->live.id)) {
-            wanted->generation = end.generation;
-            return EXIT_OK;
-        }
-        if (clock_ms() - began >= (uint64_t)s->request->timeout_ms) {
-            return complain(EXIT_BUSY,
-                "the archive ends at index %" PRIu64 ", before %" PRIu64 ", so it may lack the transaction. Run `dust "
-                "archive %s --to %s --once`, and try again",
-                end.index, needed, s->path, wanted->from.url);
-        }
-        if (!has_told && clock_ms() - began >= QUIET_WAIT_MS) {
-            complain(EXIT_OK, "waiting for the archive, which ends at index %" PRIu64 ", to reach %" PRIu64, end.index,
-                needed);
-            has_told = true;
-        }
-    }
-}
-
-/* Follows the undos that are in the member's log, and were not in the archive yet. */
-static uint64_t undone_by(const struct session *s)
-{
-    const struct found_transaction *f = &s->versions.found;
-    uint64_t undo = f->undone_by, last = undo;
     sqlite3_stmt *rows = NULL;
-    char sql[256];
+    char sql[320];
+    int rc;
 
     snprintf(sql, sizeof sql,
-        "SELECT min(idx), CAST(substr(statements, %zu) AS INTEGER) FROM temp.dust_log WHERE idx > %" PRIu64
-        " AND instr(statements, '%s') = 1 GROUP BY id ORDER BY 1",
-        sizeof UNDO_MARK, f->end, UNDO_MARK);
-    sqlite3_prepare_v2(s->db, sql, -1, &rows, NULL);
-    while (sqlite3_step(rows) == SQLITE_ROW) {
-        uint64_t index = (uint64_t)sqlite3_column_int64(rows, 0), undoes = (uint64_t)sqlite3_column_int64(rows, 1);
+        "SELECT min(idx), substr(statements, 1, %d) FROM temp.dust_log WHERE idx > %" PRIu64
+        " AND instr(statements, '%s') = 1 AND ifnull(\"database\", 0) = %" PRIu64 " GROUP BY id ORDER BY 1",
+        UNDO_MARK_SIZE, s->span.end, UNDO_MARK, s->live.database);
+    rc = sqlite3_prepare_v2(s->db, sql, -1, &rows, NULL);
+    while (rc == SQLITE_OK && sqlite3_step(rows) == SQLITE_ROW) {
+        const char *text = (const char *)sqlite3_column_text(rows, 1);
+        struct undo_mark m = undo_mark_read(text != NULL ? text : UNDO_MARK, (uint64_t)sqlite3_column_int64(rows, 0));
 
-        if (undoes == f->transaction.index || (undoes == last && last != 0)) {
-            undo = undoes == f->transaction.index || undo == 0 ? index : 0;
-            last = index;
-        }
+        rc = text != NULL && buffer_append(all, &m, sizeof m) ? SQLITE_OK : SQLITE_NOMEM;
     }
-    sqlite3_finalize(rows);
-    return undo;
+    return sqlite3_finalize(rows) == SQLITE_OK ? rc : SQLITE_ERROR;
 }
 
-static int complain_undone(const struct session *s, uint64_t undo)
+static int refuse_second_undo(const struct undo_mark *own, const struct undo_mark *earlier, struct err *e)
 {
-    return complain(EXIT_FAILED,
-        "transaction %" PRIu64 " has been undone already, by transaction %" PRIu64 ". Nothing was changed",
-        s->versions.found.transaction.index, undo);
+    char indexes[SUBJECT_SIZE];
+    bool is_one = earlier->first == earlier->last;
+
+    err_set(e, DUST_EXISTS, "transaction%s %s %s been undone already, by transaction %" PRIu64 "%s", is_one ? "" : "s",
+        indexes_text(earlier->first, earlier->last, indexes), is_one ? "has" : "have", earlier->index,
+        earlier->table != 0 ? ", in one table" : "");
+    if (own->first < earlier->first || own->last > earlier->last || (own->table == 0 && earlier->table != 0)) {
+        err_add(e, ". Choose a range or a --table without %s, or undo transaction %" PRIu64 " first",
+            is_one ? "it" : "them", earlier->index);
+    }
+    return DUST_EXISTS;
 }
 
-static int find_transaction(struct session *s)
+/* DUST_EXISTS: a part of the plan has been carried out already. */
+static int check_not_undone(const struct session *s, struct err *e)
 {
-    const struct archived_transaction *t = &s->versions.found.transaction;
-    int rv = await_archive(s);
-    uint64_t undo;
+    const struct undo_mark own = own_mark(s), *earlier;
+    struct buffer all = {.data = NULL};
+    int rv = DUST_OK;
 
-    rv = rv == EXIT_OK ? versions_find(&s->versions, true) : rv;
-    if (rv != EXIT_OK) {
-        return rv;
+    for (size_t i = 0; rv == DUST_OK && i < s->span.n_undos; i++) {
+        struct undo_mark m = undo_mark_read(s->span.undos[i].mark, s->span.undos[i].index);
+
+        rv = buffer_append(&all, &m, sizeof m) ? DUST_OK : out_of_memory(e);
     }
-    if (t->database != s->live.database) {
-        return complain(EXIT_FAILED, "transaction %" PRIu64 " is of another database, %s. Name that one instead of %s",
-            t->index, t->name[0] != '\0' ? t->name : "the member's first", s->path);
+    if (rv == DUST_OK && add_recent_undos(s, &all) != SQLITE_OK) {
+        rv = err_set(e, DUST_IO, "cannot look for earlier undos in the member's log: %s", sqlite3_errmsg(s->db));
     }
-    snprintf(s->mark, sizeof s->mark, UNDO_MARK "%" PRIu64 " */", t->index);
-    versions_print_transaction(
-        &s->versions, s->versions.settings->prints_sql ? "-- Undo of transaction" : "Transaction");
-    fflush(stdout);
-    undo = s->versions.settings->prints_sql ? 0 : undone_by(s);
-    return undo != 0 ? complain_undone(s, undo) : EXIT_OK;
+    if (rv == DUST_OK) {
+        earlier = undo_marks_find((struct undo_mark *)(void *)all.data, all.len / sizeof own, &own, &s->undo.set);
+        rv = earlier != NULL ? refuse_second_undo(&own, earlier, e) : DUST_OK;
+    }
+    buffer_free(&all);
+    return rv;
 }
 
 /* ---- the plan ---- */
 
 static void print_plan(const struct changeset *c)
 {
-    print_line("To undo it:");
+    if (c->only_table != NULL) {
+        print_line("To undo it in %s, and leave the other tables as they are:", c->only_table);
+    } else {
+        print_line("To undo it:");
+    }
     for (size_t i = 0; i < c->from.n; i++) {
         if (changeset_drops(c, &c->from.at[i])) {
             print_line("  drop %s %s", c->from.at[i].type, c->from.at[i].name);
@@ -227,15 +151,33 @@ static void print_plan(const struct changeset *c)
 static int make_plan(struct session *s)
 {
     struct versions *v = &s->versions;
-    uint64_t index = v->found.transaction.index;
-    int rv = versions_restore(v, WANTED_INDEX, index - 1, index);
+    const char *table = v->settings->table;
+    int rv = versions_restore(v, WANTED_INDEX, s->span.first.index - 1, s->span.last.index);
+    struct undo_mark mark;
     struct err e;
 
-    if (rv == EXIT_OK && v->before == NULL) {
-        return complain(EXIT_FAILED, "the transaction has created the database. `dust drop` removes a database");
+    if (rv != EXIT_OK) {
+        return rv;
     }
-    s->undo.set = (struct changeset){.from_path = v->after, .to_path = v->before, .temp_dir = v->dir};
-    return rv == EXIT_OK && undo_plan(&s->undo, &e) != DUST_OK ? complain(EXIT_FAILED, "%s", e.text) : rv;
+    if (v->before == NULL) {
+        return complain(EXIT_FAILED, "%s has created the database. `dust drop` removes a database",
+            s->is_range ? "the first transaction" : "the transaction");
+    }
+    if (table != NULL && versions_check_table(v, table, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    s->undo.set =
+        (struct changeset){.from_path = v->after, .to_path = v->before, .temp_dir = v->dir, .only_table = table};
+    mark = own_mark(s);
+    undo_mark_write(&mark, s->mark);
+    rv = undo_plan(&s->undo, &e);
+    if (rv == DUST_REFUSED && s->span.n > 1) {
+        return complain(EXIT_FAILED,
+            "a range is undone like one transaction, and %s. Or choose a range or a --table without that change; `dust "
+            "history --table` shows where it is",
+            e.text);
+    }
+    return rv == DUST_OK ? EXIT_OK : complain(EXIT_FAILED, "%s", e.text);
 }
 
 static int print_sql(struct session *s)
@@ -271,6 +213,10 @@ static int report_conflicts(const struct undo_outcome *o)
 static void report_success(const struct session *s)
 {
     const struct undo_outcome *o = &s->outcome;
+    const char *table = s->undo.set.only_table;
+    uint64_t first = s->span.first.index, last = s->span.last.index;
+    char indexes[SUBJECT_SIZE];
+    bool is_one = first == last;
 
     if (o->rebuilt != 0) {
         print_line("  rebuild %u full-text index%s", o->rebuilt, o->rebuilt == 1 ? "" : "es");
@@ -280,17 +226,21 @@ static void report_success(const struct session *s)
             o->new_rowids == 1 ? "" : "s");
     }
     if (s->versions.settings->applies) {
-        print_line("Transaction %" PRIu64 " is undone.", s->versions.found.transaction.index);
+        print_line("Transaction%s %s %s undone%s%s.", is_one ? "" : "s", indexes_text(first, last, indexes),
+            is_one ? "is" : "are", table != NULL ? " in the table " : "", table != NULL ? table : "");
+    } else if (s->is_range) {
+        print_line("There are no conflicts. Nothing was changed: to undo exactly this range, run this with --since "
+                   "%" PRIu64 " --index %" PRIu64 " --apply.",
+            s->span.after, last);
     } else {
         print_line("There are no conflicts. Nothing was changed: to undo it, run this with --index %" PRIu64
-                   " --apply.",
-            s->versions.found.transaction.index);
+                   " --apply%s.",
+            last, s->span.last.requests != 0 ? " --all-requests" : "");
     }
 }
 
 static int write_undo(struct session *s)
 {
-    uint64_t undo;
     struct err e;
     int rv = undo_set_up(s->db, &e);
 
@@ -298,8 +248,10 @@ static int write_undo(struct session *s)
         return complain_sql(s->db, s->path);
     }
     rv = rv == DUST_OK ? undo_write(&s->undo, s->db, s->mark, &s->outcome, &e) : rv;
-    undo = rv == DUST_OK && s->outcome.new_rowids != 0 ? undone_by(s) : 0; /* by another command, meanwhile */
-    if (rv != DUST_OK || undo != 0 || s->outcome.n_conflicts != 0 || !s->versions.settings->applies) {
+    if (rv == DUST_OK && s->outcome.new_rowids != 0) {
+        rv = check_not_undone(s, &e); /* by another command, meanwhile */
+    }
+    if (rv != DUST_OK || s->outcome.n_conflicts != 0 || !s->versions.settings->applies) {
         sqlite3_exec(s->db, "ROLLBACK", NULL, NULL, NULL);
     } else if (sqlite3_exec(s->db, "COMMIT", NULL, NULL, NULL) != SQLITE_OK) {
         return complain_sql(s->db, s->path);
@@ -307,24 +259,73 @@ static int write_undo(struct session *s)
     if (rv != DUST_OK) {
         return complain(rv == DUST_BUSY ? EXIT_BUSY : EXIT_FAILED, "%s: %s. Nothing was changed", s->path, e.text);
     }
-    if (undo != 0 || s->outcome.n_conflicts != 0) {
-        return undo != 0 ? complain_undone(s, undo) : report_conflicts(&s->outcome);
+    if (s->outcome.n_conflicts != 0) {
+        return report_conflicts(&s->outcome);
     }
     report_success(s);
     return EXIT_OK;
 }
 
+/* Without --apply and --sql it only warns, so that the plan can be looked at. */
+static int check_batch(const struct session *s)
+{
+    const struct archive_settings *flags = s->versions.settings;
+    const struct archived_transaction *t = &s->span.last;
+    char text[ERR_TEXT_MAX];
+
+    if (s->is_range || t->requests == 0 || flags->all_requests) {
+        return EXIT_OK;
+    }
+    snprintf(text, sizeof text,
+        "transaction %" PRIu64 " holds %u HTTP requests that were committed together, and they cannot be undone one by "
+        "one. `dust diff --index %" PRIu64 " --rows` shows their rows. To undo all of them, add --all-requests",
+        t->index, t->requests, t->index);
+    if (!flags->applies && !flags->prints_sql) {
+        return complain_warning(EXIT_OK, "%s", text);
+    }
+    if (flags->applies) {
+        print_plan(&s->undo.set);
+    }
+    return complain(EXIT_FAILED, "%s. Nothing was changed", text);
+}
+
 static int carry_out(struct session *s)
 {
-    if (s->versions.settings->prints_sql) {
+    const struct archive_settings *flags = s->versions.settings;
+    struct err e;
+    int rv = check_batch(s);
+
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    if (check_not_undone(s, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s. Nothing was changed", e.text);
+    }
+    if (flags->prints_sql) {
         return print_sql(s);
     }
     if (!undo_has_work(&s->undo)) {
-        print_line("It has changed no row and no definition, so there is nothing to undo.");
+        print_line("%s changed no row and no definition%s%s, so there is nothing to undo.",
+            s->span.n > 1 ? "Taken together they have" : "It has", flags->table != NULL ? " of " : "",
+            flags->table != NULL ? flags->table : "");
         return EXIT_OK;
     }
     print_plan(&s->undo.set);
     return write_undo(s);
+}
+
+static int undo_chosen(struct session *s)
+{
+    int rv;
+
+    if (s->span.n == 0) {
+        return complain(EXIT_FAILED,
+            "the database has no transaction after index %" PRIu64 " and up to index %" PRIu64
+            ", so there is nothing to undo. `dust history` lists the transactions",
+            s->span.after, s->span.up_to);
+    }
+    rv = make_plan(s);
+    return rv == EXIT_OK ? carry_out(s) : rv;
 }
 
 int run_undo(struct request *r)
@@ -336,14 +337,10 @@ int run_undo(struct request *r)
     /* The mark has to be recorded, also on a member that records no SQL. The values are bound, and stay out of it. */
     rv = rv == EXIT_OK ? member_options_set(r, option_named("statements"), "text") : rv;
     rv = rv == EXIT_OK ? versions_begin(r, url, &s.versions) : rv;
-    rv = rv == EXIT_OK ? read_flags(&s) : rv;
-    rv = rv == EXIT_OK ? open_live(&s) : rv;
-    rv = rv == EXIT_OK ? find_transaction(&s) : rv;
-    rv = rv == EXIT_OK ? make_plan(&s) : rv;
-    rv = rv == EXIT_OK ? carry_out(&s) : rv;
+    rv = rv == EXIT_OK ? undo_choose(&s) : rv;
+    rv = rv == EXIT_OK ? undo_chosen(&s) : rv;
     undo_free(&s.undo);
-    sqlite3_free(s.name);
-    sqlite3_close(s.db);
+    undo_choice_free(&s);
     versions_end();
     return rv;
 }

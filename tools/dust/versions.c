@@ -6,10 +6,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/changes/diff/objects.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
+#include "tools/common/times.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/stop.h"
+#include "vfs/util/quantity.h"
 #include "vfs/util/wall_clock.h"
 
 static char directory[PATH_MAX];
@@ -78,6 +81,23 @@ void versions_end(void)
     }
 }
 
+int versions_read_since(struct versions *v)
+{
+    const struct archive_settings *s = v->settings;
+
+    v->since = s->since == NULL || quantity_number(s->since, &v->since_value) ? WANTED_INDEX : WANTED_TIME;
+    if (v->since == WANTED_TIME && !parse_time(s->since, wall_clock_us(), &v->since_value)) {
+        return complain(EXIT_USAGE,
+            "--since: \"%s\" is neither an index nor a time. Write a time with its zone, as in 2026-01-31T14:05:00Z, "
+            "or like '10m ago'",
+            s->since);
+    }
+    if (s->since != NULL && v->since == s->wanted && v->since_value > s->value) {
+        return complain(EXIT_USAGE, "--since is after %s. Swap the two", v->since == WANTED_TIME ? "--at" : "--index");
+    }
+    return EXIT_OK;
+}
+
 int versions_find(struct versions *v, bool is_exact)
 {
     const struct found_transaction *f = &v->found;
@@ -96,7 +116,7 @@ int versions_find(struct versions *v, bool is_exact)
     return EXIT_OK;
 }
 
-static int make_directory(struct versions *v)
+int versions_make_directory(struct versions *v)
 {
     const char *given = getenv("TMPDIR"), *parent = given != NULL && given[0] != '\0' ? given : "/var/tmp";
 
@@ -145,13 +165,28 @@ static int restore_one(struct versions *v, int which, enum wanted wanted, uint64
 
 int versions_restore(struct versions *v, enum wanted first, uint64_t first_value, uint64_t last)
 {
-    int rv = make_directory(v);
+    int rv = versions_make_directory(v);
 
     rv = rv == EXIT_OK ? restore_one(v, 0, first, first_value, &v->before) : rv;
     rv = rv == EXIT_OK ? restore_one(v, 1, WANTED_INDEX, last, &v->after) : rv;
     if (rv == EXIT_OK && v->after == NULL) {
         return complain(EXIT_FAILED, "the database does not exist at index %" PRIu64, last);
     }
+    return rv;
+}
+
+int versions_check_table(const struct versions *v, const char *table, struct err *e)
+{
+    struct db_objects before = {.at = NULL}, after = {.at = NULL};
+    int rv = objects_read(v->before, &before, e);
+
+    rv = rv == DUST_OK ? objects_read(v->after, &after, e) : rv;
+    if (rv == DUST_OK && objects_find(&before, table) == NULL && objects_find(&after, table) == NULL) {
+        rv = err_set(e, DUST_NOTFOUND,
+            "there is no table %s at that point. Without --table, all changed tables are listed", table);
+    }
+    objects_free(&before);
+    objects_free(&after);
     return rv;
 }
 

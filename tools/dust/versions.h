@@ -1,4 +1,4 @@
-/* versions - for `dust diff` and `dust undo`: finds a transaction in an archive, and restores the versions around it.
+/* versions - for `dust diff`, `undo` and `history --table`: finds transactions in an archive, and restores versions.
  *
  * They go into a private directory below $TMPDIR or /var/tmp, which is removed at the end, also if a signal or a closed
  * pipe ends the command. One at a time in a process. The functions return exit codes. */
@@ -13,6 +13,8 @@ struct versions {
     struct archive_settings *settings;
     struct restore_request request; /* from the flags; the caller may change it before versions_find */
     struct found_transaction found;
+    enum wanted since; /* the point of --since, after versions_read_since */
+    uint64_t since_value;
 
     const char *dir;
     const char *before, *after; /* the files; NULL where the database did not exist */
@@ -23,11 +25,19 @@ struct versions {
 int versions_begin(const struct request *r, const char *url, struct versions *v);
 void versions_end(void);
 
+int versions_read_since(struct versions *v);
+
+/* Sets v->dir. versions_restore does this itself. */
+int versions_make_directory(struct versions *v);
+
 /* `is_exact` is as for `find` in tools/archive/core/module.h. */
 int versions_find(struct versions *v, bool is_exact);
 
 /* Restores the database of that transaction, at the first point and at the index `last`. */
 int versions_restore(struct versions *v, enum wanted first, uint64_t first_value, uint64_t last);
+
+/* Does one of the two restored versions have the table? It returns one of dust's codes. */
+int versions_check_table(const struct versions *v, const char *table, struct err *e);
 
 /* Prints the index, time, member and SQL of the transaction, after `prefix`. */
 void versions_print_transaction(const struct versions *v, const char *prefix);

@@ -77,11 +77,13 @@ struct restore_request {
 };
 
 #define SQL_SHOWN_MAX 400
-#define UNDO_MARK "/* dust undo " /* and an index begin the SQL of the transaction that undoes that one */
+#define UNDO_MARK "/* dust undo " /* begins the SQL of an undo; tools/dust/undo_marks.h has the rest */
+#define UNDO_MARK_SIZE 96
 
 struct archived_transaction {
     uint64_t index, time_us, member, database;
     struct vid id;
+    unsigned requests;                /* how many HTTP requests share it; 0 unless they are several */
     bool is_shared;                   /* the member had several databases */
     char name[DATABASE_NAME_MAX + 1]; /* of the database; "" if that is not known */
     char sql[SQL_SHOWN_MAX];          /* its beginning */
@@ -92,10 +94,25 @@ struct found_transaction {
     struct vid cluster;
     unsigned generation;
     uint64_t earlier_matches, earlier_match; /* for WANTED_BEFORE: how many were seen, and the index of the last */
+};
 
-    /* Only for a request with a database_id. */
-    uint64_t undone_by; /* the index of an undo of it that is in effect, or 0 */
-    uint64_t end;       /* up to this index the log was searched for one */
+struct archived_undo {
+    uint64_t index;
+    char mark[UNDO_MARK_SIZE]; /* the beginning of its SQL */
+};
+
+/* The transactions after one point, up to another. Those that change no page are left out. */
+struct span {
+    uint64_t after, up_to; /* the indexes of the two points */
+    uint64_t n, batches;   /* how many there are, and how many of them are shared by several requests */
+    struct archived_transaction first, last;
+    struct archived_transaction stranger; /* one of another database than the first; its index is 0 if there is none */
+    uint64_t gap_end;                     /* where the last gap or damage between the points ends, or 0 */
+
+    /* The undos in the database of `first`, from there to the end of the archive. The array is from malloc. */
+    struct archived_undo *undos;
+    size_t n_undos;
+    uint64_t end;
 };
 
 /* Where a cluster's log ends in an archive. */
@@ -107,6 +124,7 @@ struct archive_end {
 
 struct restored_file {
     uint64_t id;
+    struct vid head;
     char name[DATABASE_NAME_MAX + 1]; /* checked, as in database_name.h */
 };
 
@@ -117,6 +135,32 @@ struct restored {
     size_t n;
 };
 
+/* The versions of a database before and after one transaction. It is valid during the call that gets it. */
+struct version_pair {
+    void **state; /* the counter's, for this database: NULL, or as the call for the previous transaction has left it */
+    uint64_t old_size, new_size;
+    int (*read_old)(void *user, uint64_t offset, void *out, size_t len, struct err *e);
+    int (*read_new)(void *user, uint64_t offset, void *out, size_t len, struct err *e);
+    void *user;
+    const uint64_t *pages; /* those that were written, counted from 0 */
+    size_t n_pages;
+    uint32_t page_size;
+};
+
+/* What a transaction has done to one table. */
+struct table_change {
+    uint64_t inserts, updates, deletes;
+    char other[SQL_SHOWN_MAX]; /* a change that is not one of rows, such as "drop table t", or "" */
+};
+
+/* The decoder of rows is a part of the command. */
+struct table_counter {
+    int (*count)(void *user, const struct version_pair *pair, struct table_change *out, struct err *e);
+    void (*free_state)(void *state);
+    void *user;
+    const char *dir; /* an empty directory for a copy of each database, which the caller removes */
+};
+
 struct history_request {
     struct reader from;
     const char *grep;     /* NULL: all transactions */
@@ -124,6 +168,7 @@ struct history_request {
     uint64_t since_us;    /* 0: from the beginning */
     bool json;
     say_fn warn;
+    const struct table_counter *table; /* unless NULL: only the transactions in which it finds a change */
 };
 
 struct archiver;
@@ -158,6 +203,10 @@ struct archive_module {
     /* Finds the transaction at the request's index, the one that matches its text, or else the last one up to its point.
      * Without `is_exact`, an index is such a point too. Of the request, only what chooses the point is used. */
     int (*find)(const struct restore_request *r, bool is_exact, struct found_transaction *out, struct err *e);
+
+    /* Looks at the transactions after the point that `since` and `value` choose, up to the request's point: those of the
+     * request's database_id, or of all databases. The request has a generation. out->undos is to be freed in any case. */
+    int (*survey)(const struct restore_request *r, enum wanted since, uint64_t value, struct span *out, struct err *e);
 
     /* DUST_REFUSED: this cluster has no generation in the archive. */
     int (*find_end)(const struct reader *r, const struct vid *cluster, struct archive_end *out, struct err *e);

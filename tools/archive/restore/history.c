@@ -1,13 +1,17 @@
-/* `dust history`: one line for each transaction, oldest first, and one for each gap. */
+/* `dust history`: one line for each transaction, oldest first, and one for each gap. With a table, only those that
+ * have changed it, which copies.c finds out. */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "tools/archive/core/generations.h"
 #include "tools/archive/core/ledger.h"
+#include "tools/archive/core/pieces.h"
 #include "tools/archive/core/timeline.h"
 #include "tools/archive/core/walk.h"
+#include "tools/archive/restore/copies.h"
 #include "tools/archive/restore/namesakes.h"
 #include "tools/archive/restore/readers.h"
+#include "tools/archive/restore/recorded.h"
 #include "tools/archive/util/match.h"
 #include "tools/common/text.h"
 #include "vfs/util/wall_clock.h"
@@ -17,10 +21,21 @@ struct history {
     struct archive archive;
     struct match match;
     struct ledger ledger; /* an account's data is the record that began its last large transaction */
+    struct account alone; /* the same for a log that is not shared; only with a table */
     struct ledger chosen; /* the databases of this generation that have had the request's name */
     uint64_t rows, damaged;
     unsigned shown_generation; /* that of the last row */
     bool has_generations;      /* more than one */
+    uint64_t without_sql;      /* transactions that the other filters have let pass */
+
+    /* Only with a table. */
+    struct copies copies;
+    const struct catalog *catalog;
+    enum { CHAIN_NEW, CHAIN_DAMAGED, CHAIN_KNOWN } chain; /* what has come before the next object */
+    uint64_t restorable;                                  /* the first index of this chain that can be restored */
+    uint64_t uncounted, last_uncounted;                   /* the transactions up to that */
+    struct table_change change;                           /* of the transaction that is being printed */
+    struct err failure;                                   /* of the copies, which the walk must not take for damage */
 };
 
 static void begin_row(struct history *h, const char *kind)
@@ -30,7 +45,8 @@ static void begin_row(struct history *h, const char *kind)
     if (h->request->json) {
         printf("%s{\"kind\": \"%s\", \"generation\": %u, ", h->rows == 0 ? "[\n" : ",\n", kind, generation);
     } else if (h->rows == 0) {
-        printf("%-10s  %-28s  %-6s  %s\n", "index", "time", "member", "statements");
+        printf("%-10s  %-28s  %-6s  %sstatements\n", "index", "time", "member",
+            h->request->table != NULL ? "inserts  updates  deletes  " : "");
     }
     if (!h->request->json && h->has_generations && h->shown_generation != generation) {
         printf("generation %u\n", generation);
@@ -81,15 +97,39 @@ static void print_json_field(const char *field, const char *text)
     fputs(", ", stdout);
 }
 
+static void print_json_change(const struct table_change *c)
+{
+    printf("\"inserts\": %" PRIu64 ", \"updates\": %" PRIu64 ", \"deletes\": %" PRIu64 ", ", c->inserts, c->updates,
+        c->deletes);
+    if (c->other[0] != '\0') {
+        print_json_field("other_change", c->other);
+    }
+}
+
+static bool is_listed(struct history *h, const struct step *first)
+{
+    const struct table_change *c = &h->change;
+
+    if (first->time_us < h->request->since_us || !is_chosen(h, first)) {
+        return false;
+    }
+    if (h->request->table != NULL &&
+        (first->kind != ENVELOPE_CHUNK || (c->inserts + c->updates + c->deletes == 0 && c->other[0] == '\0'))) {
+        return false;
+    }
+    h->without_sql += recorded_nothing(first);
+    return h->request->grep == NULL || match_contains(&h->match, first->entry.sql, first->entry.sql_len);
+}
+
 /* `first` is the transaction's first record, and `name` its database's, or NULL if the archive has only one. */
 static int print_transaction(
     struct history *h, const struct step *first, uint64_t index, const char *name, struct err *e)
 {
     const struct entry *entry = &first->entry;
-    char time[TIME_TEXT_SIZE], *sql;
+    const struct table_change *c = &h->change;
+    char time[TIME_TEXT_SIZE], counts[96] = "", other[SQL_SHOWN_MAX + 4] = "", *sql;
 
-    if (first->time_us < h->request->since_us || !is_chosen(h, first) ||
-        (h->request->grep != NULL && !match_contains(&h->match, entry->sql, entry->sql_len))) {
+    if (!is_listed(h, first)) {
         return DUST_OK;
     }
     begin_row(h, kind_of(first));
@@ -100,6 +140,9 @@ static int print_transaction(
         }
         if (first->kind == ENVELOPE_RENAME) {
             print_json_field("old_name", first->renaming.from);
+        }
+        if (h->request->table != NULL) {
+            print_json_change(c);
         }
         printf("\"index\": %" PRIu64 ", \"time\": \"%s\", \"time_is_exact\": %s, \"member\": %" PRIu64
                ", \"statements\": ",
@@ -113,8 +156,15 @@ static int print_transaction(
         return out_of_memory(e);
     }
     name = first->kind == ENVELOPE_CHUNK ? name : NULL;
-    print_line("%-10" PRIu64 "  %s%c  %-6" PRIu64 "  %s%s%s", index, time, entry->time_us != 0 ? ' ' : '~',
-        entry->origin, name != NULL ? name : "", name != NULL ? ": " : "", sql);
+    if (h->request->table != NULL) {
+        snprintf(
+            counts, sizeof counts, "%-7" PRIu64 "  %-7" PRIu64 "  %-7" PRIu64 "  ", c->inserts, c->updates, c->deletes);
+    }
+    if (c->other[0] != '\0') {
+        snprintf(other, sizeof other, "(%s) ", c->other);
+    }
+    print_line("%-10" PRIu64 "  %s%c  %-6" PRIu64 "  %s%s%s%s%s", index, time, entry->time_us != 0 ? ' ' : '~',
+        entry->origin, counts, name != NULL ? name : "", name != NULL ? ": " : "", other, sql);
     free(sql);
     return DUST_OK;
 }
@@ -125,6 +175,9 @@ static void clear_ledger(struct history *h)
         free(h->ledger.at[i].data);
     }
     ledger_free(&h->ledger);
+    free(h->alone.data);
+    h->alone.data = NULL;
+    copies_clear(&h->copies);
 }
 
 /* The copy has its SQL behind it. */
@@ -141,15 +194,86 @@ static int keep_beginning(struct account *a, const struct step *step, struct err
     return DUST_OK;
 }
 
+/* ---- with a table ---- */
+
+static int find_restorable(struct history *h, const struct header *object, struct err *e)
+{
+    const struct snapshot_list *all = &h->catalog->snapshots;
+    uint64_t start = h->chain == CHAIN_DAMAGED ? object->from.at.index : object->chain_start;
+    struct manifest m = {.copies = NULL};
+    int rv = DUST_OK;
+
+    h->chain = CHAIN_KNOWN;
+    h->restorable = UINT64_MAX;
+    for (size_t i = 0; i < all->n && h->restorable == UINT64_MAX && (rv == DUST_OK || is_damage(rv)); i++) {
+        if (all->at[i].id.index >= start && all->at[i].id.index >= h->catalog->oldest) {
+            rv = snapshot_get(&h->archive, &all->at[i].id, &m, e);
+            h->restorable = rv == DUST_OK ? manifest_first_point(&m.header) : UINT64_MAX;
+        }
+    }
+    manifest_free(&m);
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+/* Sets h->change for the last chunk of a transaction. `first` is its first one, or this one. */
+static int count_change(struct history *h, const struct step *first, const struct step *step, struct err *e)
+{
+    bool is_wanted = first->time_us >= h->request->since_us;
+
+    h->change = (struct table_change){.inserts = 0};
+    if (!is_chosen(h, first)) {
+        return DUST_OK;
+    }
+    if (!step->entry.last) {
+        return copies_keep(&h->copies, step, e);
+    }
+    if (!is_wanted && !h->copies.has_restored) {
+        return DUST_OK;
+    }
+    if (step->record.index <= h->restorable) {
+        h->uncounted += is_wanted;
+        h->last_uncounted = is_wanted ? step->record.index : h->last_uncounted;
+        return DUST_OK;
+    }
+    return copies_commit(&h->copies, step, &h->change, e);
+}
+
+/* For a chunk that takes effect. */
+static int follow_table(struct walk *w, struct account *a, const struct step *step, const char *name, struct err *e)
+{
+    struct history *h = w->ctx;
+    const struct step *first;
+
+    if (step->entry.part == 0 && !step->entry.last && keep_beginning(a, step, e) != DUST_OK) {
+        return e->code;
+    }
+    first = step->entry.part == 0 ? step : a->data;
+    if (first == NULL) {
+        return DUST_OK;
+    }
+    if (count_change(h, first, step, &h->failure) != DUST_OK) {
+        w->is_done = true;
+        return DUST_OK;
+    }
+    h->failure.code = DUST_OK;
+    return step->entry.last ? print_transaction(h, first, step->record.index, name, e) : DUST_OK;
+}
+
+/* ---- the walk ---- */
+
 /* In a shared log a transaction is listed at its last chunk, when it is known to commit. */
 static int on_step(struct walk *w, const struct step *step, struct err *e)
 {
     struct history *h = w->ctx;
     char number[32];
+    const char *name;
     struct account *a;
     enum effect effect;
     int rv;
 
+    if (!step->is_shared && h->request->table != NULL) {
+        return follow_table(w, &h->alone, step, NULL, e);
+    }
     if (!step->is_shared) {
         return step->entry.part == 0 ? print_transaction(h, step, step->record.transaction_index, NULL, e) : DUST_OK;
     }
@@ -160,14 +284,20 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     if (effect == EFFECT_RENAME) {
         return print_transaction(h, step, step->record.index, step->renaming.to, e);
     }
-    if (effect == EFFECT_CHUNK) {
-        return step->entry.part == 0 ? keep_beginning(a, step, e) : DUST_OK;
-    }
     if (a->name[0] == '\0') {
         snprintf(number, sizeof number, "database %" PRIu64, a->id);
     }
-    return print_transaction(
-        h, step->entry.part == 0 ? step : a->data, step->record.index, a->name[0] != '\0' ? a->name : number, e);
+    name = a->name[0] != '\0' ? a->name : number;
+    if (effect == EFFECT_DROP) {
+        copies_drop(&h->copies, a->id);
+    }
+    if (h->request->table != NULL && step->kind == ENVELOPE_CHUNK) {
+        return follow_table(w, a, step, name, e);
+    }
+    if (effect == EFFECT_CHUNK) {
+        return step->entry.part == 0 ? keep_beginning(a, step, e) : DUST_OK;
+    }
+    return print_transaction(h, step->entry.part == 0 ? step : a->data, step->record.index, name, e);
 }
 
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)
@@ -176,10 +306,12 @@ static int on_object(struct walk *w, const struct fetched *object, struct err *e
     const struct point *from = &object->header.from, *to = &object->header.to;
     char from_time[TIME_TEXT_SIZE], to_time[TIME_TEXT_SIZE];
 
-    (void)e;
     w->is_done = ferror(stdout) != 0;
     if (object->header.kind != OBJECT_LOG) {
         clear_ledger(h);
+        h->chain = CHAIN_NEW;
+    } else if (h->request->table != NULL && h->chain != CHAIN_KNOWN) {
+        return find_restorable(h, &object->header, e);
     }
     if (object->header.kind != OBJECT_GAP || to->head_time_us < h->request->since_us) {
         return DUST_OK;
@@ -200,8 +332,37 @@ static void on_damage(struct walk *w, const struct err *damage)
     struct history *h = w->ctx;
 
     clear_ledger(h);
+    h->chain = CHAIN_DAMAGED;
     h->damaged++;
     h->request->warn(damage->text);
+}
+
+static void warn_of_uncounted(struct history *h)
+{
+    char line[ERR_TEXT_MAX];
+
+    if (h->uncounted != 0) {
+        snprintf(line, sizeof line,
+            "%" PRIu64 " transaction%s up to index %" PRIu64 " may have changed the table too. That cannot be told, "
+            "because no snapshot leads there. `dust history` without --table lists them",
+            h->uncounted, h->uncounted == 1 ? "" : "s", h->last_uncounted);
+        h->request->warn(line);
+    }
+    h->uncounted = 0;
+}
+
+static void warn_of_missing_sql(const struct history *h)
+{
+    const struct history_request *r = h->request;
+    char line[ERR_TEXT_MAX];
+
+    if (h->without_sql == 0 || (r->table != NULL && r->grep == NULL)) {
+        return;
+    }
+    snprintf(line, sizeof line, "%" PRIu64 " transaction%s no SQL%s. " WHY_NO_SQL ". " WITHOUT_SQL, h->without_sql,
+        h->without_sql == 1 ? " has" : "s have", r->grep != NULL ? " for --grep to search" : "");
+    fflush(stdout);
+    r->warn(line);
 }
 
 static int list_generation(struct history *h, unsigned number, struct err *e)
@@ -218,6 +379,8 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         return rv;
     }
     h->ledger.cluster = h->archive.generation.cluster;
+    h->chain = CHAIN_NEW;
+    h->catalog = &c;
     rv = catalog_read(&h->archive, &c, e);
     if (rv == DUST_OK && h->request->since_us != 0) {
         struct timeline t;
@@ -230,6 +393,11 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
         rv = namesakes_find(&h->archive, &c.log, first, h->request->database, &h->chosen, e);
     }
     rv = rv == DUST_OK ? walk_log(&w, &c.log, first, c.log.n, e) : rv;
+    if (h->failure.code != DUST_OK) {
+        *e = h->failure;
+        rv = e->code;
+    }
+    warn_of_uncounted(h);
     if (rv == DUST_OK && w.has_point && !w.is_done && c.latest_error.code == DUST_OK &&
         catalog_check_end(&h->archive, &c, &w.point, e) != DUST_OK) {
         on_damage(&w, e);
@@ -237,6 +405,7 @@ static int list_generation(struct history *h, unsigned number, struct err *e)
     clear_ledger(h);
     ledger_free(&h->chosen);
     catalog_free(&c);
+    h->catalog = NULL;
     return rv;
 }
 
@@ -249,6 +418,7 @@ int history_run(const struct history_request *r, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    h.copies = (struct copies){.request = r, .archive = &h.archive};
     rv = match_init(&h.match, r->grep != NULL ? r->grep : "", e);
     rv = rv == DUST_OK ? generations_require(&h.archive, &all, e) : rv;
     h.has_generations = all.n > 1;
@@ -258,6 +428,7 @@ int history_run(const struct history_request *r, struct err *e)
     if (r->json) {
         puts(h.rows == 0 ? "[]" : "\n]");
     }
+    warn_of_missing_sql(&h);
     if (rv == DUST_OK && h.damaged != 0) {
         rv = err_set(e, DUST_CORRUPT, "the archive is damaged, so the list may be incomplete. Run `dust verify` on it");
     }

@@ -6,10 +6,9 @@
 #include "tools/archive/core/generations.h"
 #include "tools/archive/core/timeline.h"
 #include "tools/archive/core/walk.h"
+#include "tools/archive/restore/recorded.h"
 #include "tools/archive/util/match.h"
 #include "vfs/util/wall_clock.h"
-
-#define CUT_MARK " /* cut */" /* ends SQL text that is not complete (vfs/file/sqltext.c) */
 
 struct search {
     struct archive *archive;
@@ -20,7 +19,7 @@ struct search {
     /* For WANTED_BEFORE, about the object that is being searched. */
     struct match match;
     bool has_match;
-    uint64_t incomplete_texts;
+    uint64_t incomplete_texts, missing_texts;
 };
 
 /* ---- errors ---- */
@@ -302,18 +301,6 @@ static int find_time(struct search *s, struct fetched *object, struct err *e)
 
 /* ---- by statement ---- */
 
-/* The first transaction of an added database has neither a time nor SQL. */
-static bool is_incomplete(const struct step *step)
-{
-    const struct entry *entry = &step->entry;
-    size_t n = strlen(CUT_MARK);
-
-    if (step->kind != ENVELOPE_CHUNK || !step->is_dated) {
-        return false;
-    }
-    return entry->sql_len == 0 || (entry->sql_len >= n && memcmp(entry->sql + entry->sql_len - n, CUT_MARK, n) == 0);
-}
-
 void shorten_sql(const struct entry *entry, char out[SQL_SHOWN_MAX])
 {
     bool is_long = entry->sql_len > SQL_SHOWN_MAX - sizeof "...";
@@ -345,15 +332,17 @@ static int note_match(struct walk *w, const struct step *step, struct err *e)
         return DUST_OK;
     }
     if (!match_contains(&s->match, entry->sql, entry->sql_len)) {
-        s->incomplete_texts += is_incomplete(step);
+        s->incomplete_texts += recorded_nothing(step) || recorded_in_part(step);
+        s->missing_texts += recorded_nothing(step);
         return DUST_OK;
     }
     s->has_match = true;
-    s->incomplete_texts = 0;
+    s->incomplete_texts = s->missing_texts = 0;
     s->out->point = w->point;
     s->out->index = step->record.transaction_index;
     s->out->time_us = step->time_us;
     s->out->member = entry->origin;
+    s->out->requests = recorded_requests(entry);
     s->out->database = step->database;
     s->out->parent = entry->parent;
     snprintf(s->out->name, sizeof s->out->name, "%.*s", (int)step->name_len,
@@ -386,7 +375,7 @@ static int search_object(struct search *s, const struct fetched *object, const s
     } else if (h->to.at.index < later->at.index) {
         rv = missing_log_after(s->archive, h->to.at.index, later->at.index, e);
     }
-    s->incomplete_texts = 0;
+    s->incomplete_texts = s->missing_texts = 0;
     rv = rv == DUST_OK ? walk_object(&walk, object, e) : rv;
     if (rv == DUST_CORRUPT || rv == DUST_NOTFOUND) {
         err_add(e, ". The statement may be in it. Find the point with `dust history`, and give it with --index");
@@ -396,8 +385,26 @@ static int search_object(struct search *s, const struct fetched *object, const s
         s->out->chain_start = h->chain_start;
         s->out->gaps += h->kind == OBJECT_GAP;
         s->out->incomplete_texts += s->incomplete_texts;
+        s->out->missing_texts += s->missing_texts;
     }
     return rv;
+}
+
+static int no_match(const struct search *s, struct err *e)
+{
+    uint64_t missing = s->out->missing_texts, cut = s->out->incomplete_texts - missing;
+
+    err_set(e, DUST_NOTFOUND, "no transaction in the archive contains \"%.150s\"", s->request->text);
+    if (missing != 0) {
+        err_add(e, ", but %" PRIu64 " of them %s no SQL. " WHY_NO_SQL ". " WITHOUT_SQL, missing,
+            missing == 1 ? "has" : "have");
+        return DUST_NOTFOUND;
+    }
+    err_add(e, ". `dust history` lists their SQL, in which bound values appear only with --statements expanded");
+    if (cut != 0) {
+        err_add(e, ". The SQL of %" PRIu64 " of them was too long to be recorded in full. " WITHOUT_SQL, cut);
+    }
+    return DUST_NOTFOUND;
 }
 
 static int search_backwards(struct search *s, struct fetcher *fetcher, struct err *e)
@@ -411,13 +418,7 @@ static int search_backwards(struct search *s, struct fetcher *fetcher, struct er
         rv = search_object(s, object, i != 0 ? &later : NULL, e);
         later = object->header.from;
     }
-    if (rv == DUST_OK && !s->has_match) {
-        return err_set(e, DUST_NOTFOUND,
-            "no transaction in the archive contains \"%.200s\". `dust history` lists their SQL, in which bound values "
-            "appear only with --statements expanded",
-            s->request->text);
-    }
-    return rv;
+    return rv == DUST_OK && !s->has_match ? no_match(s, e) : rv;
 }
 
 static int find_statement(struct search *s, struct err *e)

@@ -12,6 +12,7 @@ struct located {
 
     /* For WANTED_BEFORE: the transaction that matches. */
     uint64_t index, time_us, member;
+    unsigned requests;
     char sql[SQL_SHOWN_MAX];
     uint64_t database;
     char name[DATABASE_NAME_MAX + 1]; /* of that, or "" */
@@ -19,6 +20,7 @@ struct located {
 
     /* … and what the search could not see, after it. */
     uint64_t gaps, incomplete_texts;
+    uint64_t missing_texts; /* those of the incomplete ones of which nothing was recorded */
 
     /* For WANTED_TIME: why the times cannot be trusted, or "". */
     char doubt[160];

@@ -8,6 +8,7 @@ int summary_read(const struct reader *r, const struct vid *cluster, struct summa
 int summary_find_end(const struct reader *r, const struct vid *cluster, struct archive_end *out, struct err *e);
 
 int restore_find(const struct restore_request *r, bool is_exact, struct found_transaction *out, struct err *e);
+int restore_survey(const struct restore_request *r, enum wanted since, uint64_t value, struct span *out, struct err *e);
 int restore_run(const struct restore_request *r, struct restored *out, struct err *e);
 void restore_abandon(void);
 

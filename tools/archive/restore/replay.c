@@ -301,6 +301,7 @@ static int add_to_result(const struct account *a, struct restored *out, struct e
     struct restored_file *file = &out->files[out->n++];
 
     file->id = a->id;
+    file->head = a->head;
     memcpy(file->name, a->name, sizeof file->name);
     return a->name[0] != '\0' ? DUST_OK : err_set(e, DUST_CORRUPT, "the archive does not name its first database");
 }

@@ -20,6 +20,7 @@
 #include "tools/archive/restore/image.h"
 #include "tools/archive/restore/locate.h"
 #include "tools/archive/restore/readers.h"
+#include "tools/archive/restore/recorded.h"
 #include "tools/archive/restore/replay.h"
 #include "tools/archive/restore/transaction.h"
 #include "vfs/format/lineage.h"
@@ -140,6 +141,16 @@ static unsigned predecessor(const struct restore *s, const struct numbers *all)
     return place != 0 ? (unsigned)all->at[place - 1] : 0;
 }
 
+static void warn_of_doubt(const struct restore_request *r, const struct located *l)
+{
+    if (l->doubt[0] != '\0') {
+        tell(r->warn,
+            "the times in the archive cannot be trusted, because a clock was wrong: %s. Check the point with `dust "
+            "history`, or choose it with --index or --before",
+            l->doubt);
+    }
+}
+
 static int choose_point(struct restore *s, struct err *e)
 {
     const struct restore_request *r = s->request;
@@ -157,12 +168,7 @@ static int choose_point(struct restore *s, struct err *e)
             rv = locate_in(s, number, may_go_back && number != all.at[0], e);
         } while (may_go_back && (rv == DUST_VOID || rv == DUST_NOTFOUND) && (number = predecessor(s, &all)) != 0);
     }
-    if (s->located.doubt[0] != '\0') {
-        tell(r->warn,
-            "the times in the archive cannot be trusted, because a clock was wrong: %s. Check the point with `dust "
-            "history`, or choose it with --index or --before",
-            s->located.doubt);
-    }
+    warn_of_doubt(r, &s->located);
     numbers_free(&all);
     return rv;
 }
@@ -177,8 +183,9 @@ static void warn_of_hidden_matches(const struct restore *s)
     }
     if (l->incomplete_texts != 0) {
         tell(r->warn,
-            "the SQL of %" PRIu64 " later transaction%s was not recorded in full, which could hide a newer match",
-            l->incomplete_texts, l->incomplete_texts == 1 ? "" : "s");
+            "the SQL of %" PRIu64 " later transaction%s was not recorded in full, which could hide a newer match%s",
+            l->incomplete_texts, l->incomplete_texts == 1 ? "" : "s",
+            l->missing_texts != 0 ? ". " WHY_NO_SQL ". " WITHOUT_SQL : "");
     }
 }
 
@@ -199,6 +206,10 @@ static void tell_point(const struct restore *s)
     if (r->wanted == WANTED_BEFORE) {
         tell(r->say, "  %" PRIu64 "  %s  member %" PRIu64 "  %s%s%s", l->index, time_text(l->time_us, time), l->member,
             l->name, l->name[0] != '\0' ? ": " : "", l->sql);
+    }
+    if (l->requests != 0) {
+        tell(r->warn, "that transaction holds %u HTTP requests that were committed together, and all are left out",
+            l->requests);
     }
     warn_of_hidden_matches(s);
 }
@@ -478,6 +489,43 @@ int restore_find(const struct restore_request *r, bool is_exact, struct found_tr
     rv = rv == DUST_OK ? transaction_find(&s.archive, &s.catalog, r, &s.located, is_exact, out, e) : rv;
     if (rv == DUST_OK && out->transaction.index >= s.located.index) {
         warn_of_hidden_matches(&s);
+    }
+    catalog_free(&s.catalog);
+    archive_close(&s.archive);
+    return rv;
+}
+
+static int locate_span(struct restore *s, enum wanted since, uint64_t value, struct span *out, struct err *e)
+{
+    struct restore_request start = *s->request;
+    struct located located = {.is_end = false};
+    int rv = choose_point(s, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    warn_of_hidden_matches(s);
+    start.wanted = since;
+    start.value = value;
+    rv = locate(&s->archive, &s->catalog, &start, &located, e);
+    warn_of_doubt(s->request, &located);
+    out->after = located.point.head_index;
+    out->up_to = s->located.point.head_index;
+    return rv;
+}
+
+int restore_survey(const struct restore_request *r, enum wanted since, uint64_t value, struct span *out, struct err *e)
+{
+    struct restore s = {.request = r};
+    int rv = archive_open(&s.archive, r->from.url, r->from.keys, NULL, r->from.retries, e);
+
+    *out = (struct span){.undos = NULL};
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = locate_span(&s, since, value, out, e);
+    if (rv == DUST_OK) {
+        rv = transaction_survey(&s.archive, &s.catalog, r, out, e);
     }
     catalog_free(&s.catalog);
     archive_close(&s.archive);

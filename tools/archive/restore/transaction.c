@@ -9,6 +9,7 @@
 
 #include "tools/archive/core/ledger.h"
 #include "tools/archive/core/walk.h"
+#include "tools/archive/restore/recorded.h"
 #include "tools/archive/util/match.h"
 
 #define OBJECTS_BEFORE_POINT 4
@@ -18,21 +19,21 @@
 /* What a first chunk says. */
 struct beginning {
     struct archived_transaction transaction;
-    uint64_t undoes; /* 0: it is no undo */
-    bool matches;
+    bool is_undo, matches;
     bool is_empty; /* it changes no page, like one for a named lock */
 };
 
 struct lookup {
     const struct restore_request *request;
-    struct found_transaction *out;
+    struct found_transaction *out; /* one of these two is NULL */
+    struct span *span;
     struct match match;
     uint64_t limit; /* the transaction is not after this index */
     bool is_exact;
 
     struct ledger ledger;       /* an account's data is the beginning of its last transaction */
     struct beginning alone;     /* the same for a log that is not shared */
-    uint64_t last_undo;         /* the newest in the chain of undos that begins at the transaction */
+    bool is_after_damage;       /* the next object is */
     uint64_t missed;            /* the index of the last chunk of a transaction whose first one was not seen */
     char event[STEP_TEXT_SIZE]; /* the create, drop or rename of a database at `limit` */
     bool is_rename;             /* that event */
@@ -57,14 +58,15 @@ static void begin(struct lookup *l, const struct step *step, struct beginning *o
         .member = chunk->origin,
         .database = step->database,
         .id = chunk->id,
+        .requests = recorded_requests(chunk),
         .is_shared = step->is_shared};
     shorten_sql(chunk, t->sql);
-    out->undoes =
-        strncmp(t->sql, UNDO_MARK, strlen(UNDO_MARK)) == 0 ? strtoull(t->sql + strlen(UNDO_MARK), NULL, 10) : 0;
+    out->is_undo = strncmp(t->sql, UNDO_MARK, strlen(UNDO_MARK)) == 0;
     out->is_empty = chunk->last && chunk->n_records == 0;
 
     /* The text that has chosen a transaction for an undo must not choose that undo the next time. */
-    out->matches = l->request->wanted == WANTED_BEFORE && (out->undoes == 0 || strcasestr(text, "dust undo") != NULL) &&
+    out->matches = l->span == NULL && l->request->wanted == WANTED_BEFORE &&
+                   (!out->is_undo || strcasestr(text, "dust undo") != NULL) &&
                    match_contains(&l->match, chunk->sql, chunk->sql_len);
 }
 
@@ -83,33 +85,64 @@ static bool is_candidate(const struct lookup *l, const struct beginning *b)
     return t->index <= l->limit && !b->is_empty && (r->wanted != WANTED_BEFORE || b->matches);
 }
 
-static void commit(struct lookup *l, const struct beginning *b)
+static void note_candidate(struct found_transaction *out, const struct beginning *b)
 {
-    struct found_transaction *out = l->out;
-    uint64_t index = b->transaction.index;
+    out->earlier_match = b->matches ? out->transaction.index : 0;
+    out->earlier_matches += out->earlier_match != 0;
+    out->transaction = b->transaction;
+}
 
-    if (is_candidate(l, b)) {
-        out->earlier_match = b->matches ? out->transaction.index : 0;
-        out->earlier_matches += out->earlier_match != 0;
-        out->transaction = b->transaction;
-        out->undone_by = l->last_undo = 0;
-    } else if (b->undoes != 0 && (b->undoes == out->transaction.index || b->undoes == l->last_undo)) {
-        out->undone_by = b->undoes == out->transaction.index || out->undone_by == 0 ? index : 0;
-        l->last_undo = index;
+static int add_undo(struct span *s, const struct archived_transaction *t, struct err *e)
+{
+    struct archived_undo *longer = realloc(s->undos, (s->n_undos + 1) * sizeof *longer);
+
+    if (longer == NULL) {
+        return out_of_memory(e);
     }
+    s->undos = longer;
+    longer += s->n_undos++;
+    longer->index = t->index;
+    snprintf(longer->mark, sizeof longer->mark, "%.*s", (int)sizeof longer->mark - 1, t->sql);
+    return DUST_OK;
+}
+
+static int add_to_span(struct lookup *l, const struct beginning *b, struct err *e)
+{
+    const struct archived_transaction *t = &b->transaction;
+    const uint64_t *only = l->request->database_id;
+    struct span *s = l->span;
+
+    if (t->index <= s->after || b->is_empty || (only != NULL && t->database != *only)) {
+        return DUST_OK;
+    }
+    if (t->index <= s->up_to) {
+        if (s->n++ == 0) {
+            s->first = *t;
+        }
+        s->batches += t->requests != 0;
+        *(t->database == s->first.database ? &s->last : &s->stranger) = *t;
+    }
+    return b->is_undo && s->n != 0 && t->database == s->first.database ? add_undo(s, t, e) : DUST_OK;
 }
 
 /* For a chunk that takes effect. */
-static void follow_chunk(struct lookup *l, const struct step *step, struct beginning *b, const char *name)
+static int follow_chunk(struct lookup *l, const struct step *step, struct beginning *b, const char *name, struct err *e)
 {
     if (step->entry.part == 0) {
         begin(l, step, b);
     }
-    if (step->entry.last && vid_equal(&b->transaction.id, &step->entry.id)) {
-        b->transaction.index = step->record.index;
-        snprintf(b->transaction.name, sizeof b->transaction.name, "%s", name);
-        commit(l, b);
+    if (!step->entry.last || !vid_equal(&b->transaction.id, &step->entry.id)) {
+        return DUST_OK;
     }
+    b->transaction.index = step->record.index;
+    snprintf(b->transaction.name, sizeof b->transaction.name, "%s", name);
+    if (l->span != NULL) {
+        return add_to_span(l, b, e);
+    }
+    if (is_candidate(l, b)) {
+        note_candidate(l->out, b);
+    }
+    return DUST_OK;
 }
 
 static int follow_shared(struct lookup *l, const struct step *step, struct err *e)
@@ -131,8 +164,7 @@ static int follow_shared(struct lookup *l, const struct step *step, struct err *
     if (a->data == NULL && (a->data = calloc(1, sizeof(struct beginning))) == NULL) {
         return out_of_memory(e);
     }
-    follow_chunk(l, step, a->data, a->name);
-    return DUST_OK;
+    return follow_chunk(l, step, a->data, a->name, e);
 }
 
 static int on_step(struct walk *w, const struct step *step, struct err *e)
@@ -140,33 +172,41 @@ static int on_step(struct walk *w, const struct step *step, struct err *e)
     struct lookup *l = w->ctx;
     uint64_t index = step->record.index;
 
-    w->is_done = index > l->limit && l->request->database_id == NULL;
+    w->is_done = index > l->limit;
     if (step->kind == ENVELOPE_CHUNK && step->entry.last && step->entry.part != 0 && index <= l->limit) {
         const struct account *a = ledger_find(&l->ledger, step->database);
         const struct beginning *b = !step->is_shared ? &l->alone : a != NULL ? a->data : NULL;
 
         l->missed = b == NULL || !vid_equal(&b->transaction.id, &step->entry.id) ? index : l->missed;
     }
-    if (step->is_shared) {
-        return follow_shared(l, step, e);
-    }
-    follow_chunk(l, step, &l->alone, "");
-    return DUST_OK;
+    return step->is_shared ? follow_shared(l, step, e) : follow_chunk(l, step, &l->alone, "", e);
 }
 
 static int on_object(struct walk *w, const struct fetched *object, struct err *e)
 {
+    const struct header *h = &object->header;
+    struct lookup *l = w->ctx;
+    uint64_t resumes = h->kind == OBJECT_GAP ? h->to.at.index : h->from.at.index;
+
     (void)e;
-    if (object->header.kind != OBJECT_LOG) {
-        clear_ledger(w->ctx);
+    if (l->span != NULL && (h->kind == OBJECT_GAP || l->is_after_damage) && resumes > l->span->after &&
+        resumes <= l->span->up_to) {
+        l->span->gap_end = resumes;
+    }
+    l->is_after_damage = false;
+    if (h->kind != OBJECT_LOG) {
+        clear_ledger(l);
     }
     return DUST_OK;
 }
 
 static void on_damage(struct walk *w, const struct err *damage)
 {
+    struct lookup *l = w->ctx;
+
     (void)damage;
-    clear_ledger(w->ctx);
+    l->is_after_damage = true;
+    clear_ledger(l);
 }
 
 static int read_from(struct lookup *l, struct archive *a, const struct catalog *c, size_t first, struct err *e)
@@ -174,10 +214,12 @@ static int read_from(struct lookup *l, struct archive *a, const struct catalog *
     struct walk w = {.archive = a, .ctx = l, .on_object = on_object, .on_step = on_step, .on_damage = on_damage};
     int rv;
 
-    *l->out = (struct found_transaction){.cluster = a->generation.cluster, .generation = a->generation.number};
-    l->missed = l->last_undo = 0;
+    l->missed = 0;
+    l->is_after_damage = false;
     rv = walk_log(&w, &c->log, first, c->log.n, e);
-    l->out->end = w.point.head_index;
+    if (l->span != NULL) {
+        l->span->end = w.point.head_index;
+    }
     clear_ledger(l);
     return rv;
 }
@@ -204,8 +246,8 @@ static int check_result(const struct lookup *l, const struct located *point, str
         return DUST_OK;
     }
     if (r->wanted == WANTED_BEFORE) {
-        return err_set(e, DUST_REFUSED,
-            "no transaction that has changed data contains \"%.200s\". `dust history` lists their SQL", r->text);
+        return err_set(e, DUST_REFUSED, "no transaction that has changed data contains \"%.150s\". %s", r->text,
+            point->missing_texts != 0 ? WHY_NO_SQL ". " WITHOUT_SQL : "`dust history` lists their SQL");
     }
     return err_set(e, DUST_REFUSED,
         "the archive has no transaction%s%.200s up to that point. `dust history` lists them",
@@ -224,6 +266,7 @@ int transaction_find(struct archive *a, const struct catalog *c, const struct re
     l.is_exact = is_exact && r->wanted == WANTED_INDEX;
     for (size_t back = by_text ? OBJECTS_BEFORE_MATCH : OBJECTS_BEFORE_POINT; rv == DUST_OK; back *= WIDENING) {
         first = first > back ? first - back : 0;
+        *out = (struct found_transaction){.cluster = a->generation.cluster, .generation = a->generation.number};
         rv = read_from(&l, a, c, first, e);
         if (first == 0 || out->transaction.index > l.missed) {
             break;
@@ -231,4 +274,25 @@ int transaction_find(struct archive *a, const struct catalog *c, const struct re
     }
     match_free(&l.match);
     return rv == DUST_OK ? check_result(&l, point, e) : rv;
+}
+
+int transaction_survey(
+    struct archive *a, const struct catalog *c, const struct restore_request *r, struct span *out, struct err *e)
+{
+    struct lookup l = {.request = r, .span = out, .limit = UINT64_MAX, .ledger = {.cluster = a->generation.cluster}};
+    size_t first = numbers_up_to(&c->log, out->after);
+    const struct span empty = *out;
+
+    for (size_t back = OBJECTS_BEFORE_POINT;; back *= WIDENING) {
+        int rv;
+
+        first = first > back ? first - back : 0;
+        *out = empty;
+        rv = read_from(&l, a, c, first, e);
+        if (rv != DUST_OK || first == 0 || l.missed <= out->after) {
+            return rv;
+        }
+        free(out->undos);
+        out->undos = NULL;
+    }
 }

@@ -1,0 +1,302 @@
+/* The archive's library keeps the copies (tools/archive/restore/copies.c), and hands each transaction's two versions to the
+ * decoder here. The counts are those of `dust diff`: a full-text table has the rows of its content, and of any other
+ * virtual table it is only said that it has changed. */
+#include "tools/dust/table_history.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/changes/diff/changeset.h"
+#include "tools/changes/rows/decoder.h"
+#include "tools/changes/rows/memory_parents.h"
+#include "tools/changes/rows/schema.h"
+#include "tools/common/complain.h"
+#include "tools/dust/archive_library.h"
+#include "tools/dust/versions.h"
+#include "vfs/util/similar.h"
+
+struct search {
+    const char *table;
+    struct decoder *decoder;
+    struct numbers blocks;
+    bool has_seen;               /* the table, in any version */
+    char similar[SQL_SHOWN_MAX]; /* until then: the name that is most like it, or "" */
+    size_t edits;                /* between the two */
+};
+
+/* What is kept about one database. */
+struct state {
+    struct tracked_db tracked;
+    struct buffer parents;
+};
+
+/* One transaction. Whose a table is that is only named like a part of the chosen one is known after it. */
+struct tally {
+    const char *table;
+    struct table_change *out;
+    struct row_counts own, content;
+    bool has_internal_rows;
+};
+
+/* ---- names ---- */
+
+static void note_name(struct search *s, const char *name)
+{
+    size_t edits = similar_edits(s->table, name);
+
+    s->has_seen = s->has_seen || sqlite3_stricmp(s->table, name) == 0;
+    if (edits <= 2 + strlen(name) / 4 && (s->similar[0] == '\0' || edits < s->edits)) {
+        snprintf(s->similar, sizeof s->similar, "%s", name);
+        s->edits = edits;
+    }
+}
+
+static void note_names(struct search *s, const struct db_schema *schema)
+{
+    for (size_t i = 0; !s->has_seen && i < schema->n; i++) {
+        if (strcmp(schema->objects[i].type, "table") == 0) {
+            note_name(s, schema->objects[i].name);
+        }
+    }
+}
+
+/* What follows the table's name and an underscore in `name`, or NULL. */
+static const char *suffix_of(const char *name, const char *table)
+{
+    size_t n = strlen(table);
+
+    return sqlite3_strnicmp(name, table, (int)n) == 0 && name[n] == '_' ? name + n + 1 : NULL;
+}
+
+enum { OWNS_INDEX = 1, OWNS_CONTENT = 2 };
+
+/* Which kinds of tables the virtual table of this name keeps its data in. */
+static unsigned parts_of(const struct db_schema *schema, const char *table)
+{
+    unsigned parts = 0;
+
+    for (const struct schema_object *o = schema->objects; o < schema->objects + schema->n; o++) {
+        if (o->owner != NULL && sqlite3_stricmp(o->owner->name, table) == 0) {
+            parts |= o->has_internal_rows ? OWNS_INDEX : OWNS_CONTENT;
+        }
+    }
+    return parts;
+}
+
+/* ---- one transaction ---- */
+
+static int on_schema(void *user, const struct schema_change *change, struct err *e)
+{
+    const struct tally *t = user;
+    char *other = t->out->other;
+    bool was_chosen = change->old_name != NULL && sqlite3_stricmp(change->old_name, t->table) == 0;
+
+    (void)e;
+    if (!was_chosen && sqlite3_stricmp(change->table, t->table) != 0) {
+        return DUST_OK;
+    }
+    if (change->old_name != NULL) {
+        snprintf(other, SQL_SHOWN_MAX, "rename table %s to %s", change->old_name, change->name);
+    } else if (other[0] == '\0' || strcmp(change->type, "table") == 0) {
+        snprintf(other, SQL_SHOWN_MAX, "%s %s %s", schema_change_op(change), change->type, change->name);
+    }
+    return DUST_OK;
+}
+
+static int on_row(void *user, const struct row_change *change, struct err *e)
+{
+    struct tally *t = user;
+    const char *suffix = suffix_of(change->table, t->table);
+
+    (void)e;
+    if (sqlite3_stricmp(change->table, t->table) == 0) {
+        row_counts_add(&t->own, change);
+    } else if (suffix != NULL && sqlite3_stricmp(suffix, "content") == 0) {
+        row_counts_add(&t->content, change);
+    } else if (suffix != NULL && change->is_internal && strchr(suffix, '_') == NULL) {
+        t->has_internal_rows = true;
+    }
+    return DUST_OK;
+}
+
+static void sum_up(const struct tally *t, unsigned parts)
+{
+    const struct row_counts none = {0}, *content = (parts & OWNS_CONTENT) != 0 ? &t->content : &none;
+
+    t->out->inserts = t->own.inserts + content->inserts;
+    t->out->updates = t->own.updates + content->updates;
+    t->out->deletes = t->own.deletes + content->deletes;
+    if (parts == OWNS_INDEX && t->has_internal_rows && t->out->other[0] == '\0') {
+        snprintf(t->out->other, sizeof t->out->other, "the data of this virtual table has changed");
+    }
+}
+
+static int list_blocks(const struct version_pair *pair, struct numbers *blocks, struct err *e)
+{
+    blocks->n = 0;
+    for (size_t i = 0; i < pair->n_pages; i++) {
+        uint64_t start = pair->pages[i] * pair->page_size;
+
+        for (uint64_t b = start / VERSION_BLOCK_SIZE; b * VERSION_BLOCK_SIZE < start + pair->page_size; b++) {
+            if (!numbers_add(blocks, b)) {
+                return out_of_memory(e);
+            }
+        }
+    }
+    return DUST_OK;
+}
+
+static int begin_database(struct search *s, const struct db_version *first, void **out, struct err *e)
+{
+    struct state *state = calloc(1, sizeof *state);
+    int rv;
+
+    if (state == NULL) {
+        return out_of_memory(e);
+    }
+    *out = state;
+    state->tracked = (struct tracked_db){
+        .parents = memory_parents(&state->parents), .shows_internal = true, .pairs_by_declared_key = true};
+    rv = decoder_scan(s->decoder, &state->tracked, first, e);
+    if (rv == DUST_OK) {
+        note_names(s, state->tracked.schema);
+    }
+    return rv;
+}
+
+static void free_state(void *user)
+{
+    struct state *state = user;
+
+    tracked_db_release(&state->tracked);
+    buffer_free(&state->parents);
+    free(state);
+}
+
+static int count(void *user, const struct version_pair *pair, struct table_change *out, struct err *e)
+{
+    const struct db_version old = {pair->old_size, pair->read_old, pair->user};
+    const struct db_version new = {pair->new_size, pair->read_new, pair->user};
+    struct search *s = user;
+    struct tally tally = {.table = s->table, .out = out};
+    struct tracked_db *db;
+    unsigned parts;
+    int rv = list_blocks(pair, &s->blocks, e);
+
+    if (rv == DUST_OK && *pair->state == NULL) {
+        rv = begin_database(s, &old, pair->state, e);
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    db = &((struct state *)*pair->state)->tracked;
+    parts = parts_of(db->schema, s->table);
+    rv = decoder_compare(s->decoder, db, &old, &new, &(struct written_blocks){s->blocks.at, s->blocks.n},
+        &(struct change_sink){on_schema, on_row, &tally}, e);
+    if (rv == DUST_OK) {
+        note_names(s, db->schema);
+        sum_up(&tally, parts | parts_of(db->schema, s->table));
+    }
+    return rv;
+}
+
+/* ---- a table that was not seen ---- */
+
+static int note_names_in(struct search *s, const char *path, struct err *e)
+{
+    struct db_objects all = {.at = NULL};
+    int rv = objects_read(path, &all, e);
+
+    for (size_t i = 0; rv == DUST_OK && i < all.n; i++) {
+        if (strcmp(all.at[i].type, "table") == 0) {
+            note_name(s, all.at[i].name);
+        }
+    }
+    objects_free(&all);
+    return rv;
+}
+
+/* It may be in a database that nobody has written to meanwhile. */
+static int look_at_end(struct search *s, const struct versions *v, struct err *e)
+{
+    char single[RESTORED_PATH_SIZE], work[PATH_MAX + 16];
+    struct restore_request request = v->request;
+    struct restored restored;
+    int rv;
+
+    snprintf(single, sizeof single, "%s/end", v->dir);
+    snprintf(work, sizeof work, "%s/ends", v->dir);
+    request.path = single;
+    request.work = work;
+    rv = v->module->restore(&request, &restored, e);
+    archive_clear_progress();
+    if (rv != DUST_OK || restored.n == 0) {
+        return rv == DUST_OK ? note_names_in(s, single, e) : rv;
+    }
+    for (size_t i = 0; rv == DUST_OK && !s->has_seen && i < restored.n; i++) {
+        snprintf(single, sizeof single, "%s/%" PRIu64, work, restored.files[i].id);
+        rv = note_names_in(s, single, e);
+    }
+    free(restored.files);
+    return rv;
+}
+
+static int check_name(struct search *s, const struct versions *v)
+{
+    struct err e;
+
+    fflush(stdout);
+    if (!s->has_seen && look_at_end(s, v, &e) != DUST_OK) {
+        return complain(
+            EXIT_FAILED, "no table %s was found, and the end of the archive cannot be restored: %s", s->table, e.text);
+    }
+    if (s->has_seen) {
+        return EXIT_OK;
+    }
+    if (s->similar[0] != '\0') {
+        return complain(EXIT_FAILED, "there is no table %s in that time. Did you mean %s?", s->table, s->similar);
+    }
+    return complain(EXIT_FAILED,
+        "there is no table %s in that time. Check the name, and if it was dropped earlier, choose an earlier --since",
+        s->table);
+}
+
+static int list(struct versions *v, const struct history_request *plain)
+{
+    struct search s = {.table = v->settings->table, .decoder = decoder_new(v->dir)};
+    const struct table_counter counter = {count, free_state, &s, v->dir};
+    struct history_request request = *plain;
+    struct err e;
+    int rv;
+
+    if (s.decoder == NULL) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    request.table = &counter;
+    rv = v->module->history(&request, &e);
+    if (rv == DUST_FULL) {
+        err_add(&e, ". Set TMPDIR to a directory with room for two copies of the databases");
+    }
+    decoder_free(s.decoder);
+    numbers_free(&s.blocks);
+    if (rv != DUST_OK) {
+        return archive_complain(request.from.url, &e);
+    }
+    return ferror(stdout) ? EXIT_FAILED : check_name(&s, v); /* main() reports the first */
+}
+
+int table_history_run(const struct request *r, const struct history_request *plain)
+{
+    struct versions v = {.module = NULL};
+    int rv = versions_begin(r, plain->from.url, &v);
+
+    if (rv == EXIT_OK) {
+        rv = versions_make_directory(&v);
+    }
+    if (rv == EXIT_OK) {
+        rv = list(&v, plain);
+    }
+    versions_end();
+    return rv;
+}

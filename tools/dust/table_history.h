@@ -1,0 +1,11 @@
+/* table_history - `dust history --table`: counts what each transaction has done to one table. */
+#ifndef DUST_TOOLS_DUST_TABLE_HISTORY_H
+#define DUST_TOOLS_DUST_TABLE_HISTORY_H
+
+#include "tools/archive/core/module.h"
+#include "tools/dust/command.h"
+
+/* `plain` is the request as it would be without the table. Returns an exit code. */
+int table_history_run(const struct request *r, const struct history_request *plain);
+
+#endif
