@@ -281,18 +281,15 @@ int transaction_survey(
 {
     struct lookup l = {.request = r, .span = out, .limit = UINT64_MAX, .ledger = {.cluster = a->generation.cluster}};
     size_t first = numbers_up_to(&c->log, out->after);
-    const struct span empty = *out;
 
     for (size_t back = OBJECTS_BEFORE_POINT;; back *= WIDENING) {
         int rv;
 
         first = first > back ? first - back : 0;
-        *out = empty;
+        *out = (struct span){.after = out->after, .up_to = out->up_to, .undos = out->undos};
         rv = read_from(&l, a, c, first, e);
         if (rv != DUST_OK || first == 0 || l.missed <= out->after) {
             return rv;
         }
-        free(out->undos);
-        out->undos = NULL;
     }
 }
