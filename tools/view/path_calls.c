@@ -16,6 +16,7 @@
 #include "tools/view/fail_closed.h"
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
+#include "tools/view/uri_parameters.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
@@ -338,7 +339,11 @@ int64_t path_call_open(
         return pending_is_due(flags) ? ANSWER_PASS : open_for_others(list, c, text, flags);
     }
     if (is_wanted(list, text)) {
-        return !caller_has_dust(c) ? open_database(list, c, text, flags) : ANSWER_PASS;
+        if (caller_has_dust(c)) {
+            return ANSWER_PASS;
+        }
+        uri_parameters_warn(list, c, path);
+        return open_database(list, c, text, flags);
     }
     if ((flags & (O_ACCMODE | O_EXCL)) == O_RDWR && content_is_marked_copy(text) && !caller_has_dust(c) &&
         caller_may_write(c, text, false)) {
