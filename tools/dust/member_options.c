@@ -167,6 +167,21 @@ static void warn_without_patterns(const struct request *r)
     }
 }
 
+void member_options_warn_unless(const struct request *r, const char *name, const char *usual, const char *where)
+{
+    const struct member_option *opt = option_named(name);
+    const char *value = value_of(r, name) != NULL ? value_of(r, name) : option_variable(opt);
+    struct start_options given = {.bind = NULL}, expected = given;
+    char flag[OPTION_NAME_MAX];
+    struct err e;
+
+    if (value != NULL && option_parse(opt, FORM_FLAG, value, &given, &e) == DUST_OK &&
+        option_parse(opt, FORM_FLAG, usual, &expected, &e) == DUST_OK &&
+        option_get(opt, &given) != option_get(opt, &expected)) {
+        complain_warning(EXIT_OK, "%s has no effect on %s", option_spelling(opt, FORM_FLAG, flag), where);
+    }
+}
+
 int member_options_finish(struct request *r)
 {
     const struct command *c = r->command;

@@ -6,6 +6,7 @@
 #include "tools/dust/archiving.h"
 #include "tools/dust/feeding.h"
 #include "tools/dust/flags.h"
+#include "tools/dust/member_options.h"
 
 /* Beside a program, DUST_HTTP may be meant for a `dust serve`. */
 static int read_http(struct plan *plan, const struct request *r)
@@ -18,6 +19,14 @@ static int read_http(struct plan *plan, const struct request *r)
     return flag != NULL ? complain(EXIT_USAGE, "%s has no effect without --http. Add --http HOST:PORT", flag) : EXIT_OK;
 }
 
+/* The member keeps these options for the programs beside the server, so they are not refused. */
+static void warn_of_options_for_programs(const struct request *r)
+{
+    member_options_warn_unless(r, "consistency", "linearizable",
+        "HTTP requests, only on programs that open the files. A request is linearizable unless it has level=none");
+    member_options_warn_unless(r, "speculative_reads", "0", "HTTP requests, only on programs that open the files");
+}
+
 int plan_make(struct plan *plan, const struct request *r)
 {
     bool has_program = r->command->id == COMMAND_RUN;
@@ -27,6 +36,9 @@ int plan_make(struct plan *plan, const struct request *r)
     rv = read_http(plan, r);
     if (rv != EXIT_OK) {
         return rv;
+    }
+    if (plan->http.listen != NULL && !has_program) {
+        warn_of_options_for_programs(r);
     }
     rv = feeding_configure(r);
     if (rv != EXIT_OK) {

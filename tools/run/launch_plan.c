@@ -14,6 +14,7 @@
 #include "tools/common/local_files.h"
 #include "tools/common/lock_claim.h"
 #include "tools/dust/flags.h"
+#include "tools/dust/member_options.h"
 #include "tools/dust/restored.h"
 #include "tools/files/helper.h"
 #include "tools/run/health_check.h"
@@ -25,6 +26,7 @@
 #include "vfs/util/typed.h"
 
 #define WILDCARDS "*?[\\"
+#define OWN_SQLITE "a program with its own SQLite: "
 #define NEEDS_ONE_MEMBER                                                                                               \
     "--db (DUST_DB) has to name one file, or the files of one member. A new member needs --bind, and its files "       \
     "have to be below one directory other than /"
@@ -324,29 +326,16 @@ static void warn_of_mistakes(const struct launch_plan *plan)
 /* The program's SQLite tells the view of nothing but locks and pages. Other programs on the member still get the options. */
 static void warn_of_options_without_effect(const struct launch_plan *plan)
 {
-    static const struct {
-        const char *name, *usual, *why;
-    } options[] = {
-        {"transactions", "deferred",
-            "dust cannot see when its transactions begin. Make the program use BEGIN IMMEDIATE"},
-        {"speculative_reads", "0", "each of its transactions waits for the previous commit"},
-        {"statements", "off", "dust does not see its SQL, and records none"},
-    };
-    char name[OPTION_NAME_MAX];
+    const struct request *r = plan->host.request;
 
-    for (size_t i = 0; plan->program.filter != NULL && i < sizeof options / sizeof options[0]; i++) {
-        const struct member_option *opt = option_named(options[i].name);
-        const char *value = plan->host.request->values[opt - option_table];
-        struct start_options given = {.bind = NULL}, usual = given;
-        struct err e;
-
-        if (value != NULL && option_parse(opt, FORM_FLAG, value, &given, &e) == DUST_OK &&
-            option_parse(opt, FORM_FLAG, options[i].usual, &usual, &e) == DUST_OK &&
-            option_get(opt, &given) != option_get(opt, &usual)) {
-            complain_warning(EXIT_OK, "%s has no effect on a program with its own SQLite: %s",
-                option_spelling(opt, FORM_FLAG, name), options[i].why);
-        }
+    if (plan->program.filter == NULL) {
+        return;
     }
+    member_options_warn_unless(r, "transactions", "deferred",
+        OWN_SQLITE "dust cannot see when its transactions begin. Make the program use BEGIN IMMEDIATE");
+    member_options_warn_unless(
+        r, "speculative_reads", "0", OWN_SQLITE "each of its transactions waits for the previous commit");
+    member_options_warn_unless(r, "statements", "off", OWN_SQLITE "dust does not see its SQL, and records none");
 }
 
 int launch_plan_make(struct launch_plan *plan, const struct request *r)
