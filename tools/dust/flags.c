@@ -9,6 +9,7 @@
 #include "tools/common/json_log.h"
 #include "tools/common/times.h"
 #include "tools/common/utf8.h"
+#include "tools/dust/command_table.h"
 #include "tools/dust/help.h"
 #include "tools/dust/member_options.h"
 #include "vfs/util/quantity.h"
@@ -224,6 +225,11 @@ static int take_flag(struct request *r, int argc, char **argv, int *i)
     const char *word = argv[*i], *value = strchr(word, '=');
     const struct flag *flag = flag_find(r->command, word, strcspn(word, "="));
 
+    if (flag == NULL && r->command->id == COMMAND_SERVE &&
+        flag_find(command_named("run"), word, strcspn(word, "=")) != NULL) {
+        return complain(EXIT_USAGE,
+            "`dust serve` has no option %s, because it runs no program. Start the program with `dust run`", word);
+    }
     if (flag == NULL) {
         return complain(EXIT_USAGE, "`dust %s` has no option %s. Run `dust %s --help` to list its options",
             r->command->name, word, r->command->name);
