@@ -12,6 +12,8 @@
 #define PREFIX "DUST_"
 #define EDITS_MAX 2 /* the largest edit distance at which a known name is suggested */
 
+const char *const service_variables[] = {"DUST_ARCHIVE", "DUST_CHANGES", "DUST_WEBHOOK", "DUST_HTTP", NULL};
+
 /* Kubernetes and Docker's links describe a service named dust, or dust-anything, to each container. */
 static bool describes_a_service(const char *name, const char *value)
 {
@@ -72,7 +74,9 @@ bool misspelled_variable(const char *entry, struct err *e)
         }
     }
     err_set(e, DUST_MISUSE, "the variable %s has no effect, because dust does not know it. ", name);
-    if (similar[0] != '\0') {
+    if (strcmp(name, PREFIX "LOCK") == 0) {
+        err_add(e, "To run only one copy of a program, start it with `dust run --lock NAME`");
+    } else if (similar[0] != '\0') {
         err_add(e, "Did you mean %s?", similar);
     } else {
         err_add(e, "`dust run --help` lists the options");

@@ -11,4 +11,7 @@
  * then puts a warning into *e. The warning never shows the value, which may be a secret. */
 bool misspelled_variable(const char *entry, struct err *e);
 
+/* The variables that switch on a service of `dust serve` or `dust run`, which the library lacks. NULL ends the list. */
+extern const char *const service_variables[];
+
 #endif

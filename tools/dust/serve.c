@@ -11,6 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "ext/member/misspelled.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -106,6 +107,9 @@ static int start(struct request *r)
     rv = plan_make(&plan, r);
     if (rv != EXIT_OK) {
         return rv;
+    }
+    for (const char *const *name = service_variables; *name != NULL; name++) {
+        unsetenv(*name); /* the plan has it, and the library would warn that it has no effect */
     }
     plan.directory = names_directory(r->args[0]) ? r->args[0] : NULL;
     rv = host_log_begin(&plan);
