@@ -1,5 +1,6 @@
 """One function for each feature. It shows the feature's effect for one way in and one shape, or raises Refused."""
 import concurrent.futures
+import contextlib
 import functools
 import json
 import os
@@ -57,15 +58,20 @@ class Cluster:
     def roles(self):
         return {row["id"]: row["role"] for row in tool.as_json("members", self.machines[0].member)}
 
-    def log(self):
-        return "".join(f"--- {machine.name}\n{machine.log()}" for machine in self.machines if machine.processes)
+    @contextlib.contextmanager
+    def logs_on_failure(self):
+        try:
+            yield
+        except Refused:
+            raise
+        except Exception as error:
+            error.add_note("".join(f"--- {machine.name}\n{machine.log()[-3000:]}" for machine in self.machines))
+            raise
 
     def __enter__(self):
         return self
 
-    def __exit__(self, kind, *_):
-        if kind is not None:
-            print(self.log())
+    def __exit__(self, *_):
         for machine in self.machines:
             machine.kill()
         self.box.shut()
@@ -164,6 +170,8 @@ def cut_off(cluster, level):
     cluster.options["election"] = 200
     voter = cluster.begin(way=Http)
     readers = cluster.join_in_each_form(consistency=level, role="standby", timeout=round(2000 * SLOW))
+    for reader in readers if cluster.way is View else []:
+        reader.sql("PRAGMA journal_mode = delete")  # in WAL mode, SQLite repeats a refused read for 25 s
     voter.kill()
     return readers
 
@@ -376,7 +384,7 @@ def rename(cluster, by_command):
     await_news(cluster, new, "alter", "database_renamed")
 
 
-ALONE = {feature.__name__: feature for feature in [lock, recover, stale, local, fresh, linearizable, auto]}
+ALONE = {feature.__name__: feature for feature in [local, lock, linearizable, fresh, stale, recover, auto]}
 TOGETHER = {
     **{feature.__name__: feature for feature in [archive, feed, webhook, undo, key]},
     "dust drop": functools.partial(drop, by_command=True),

@@ -1,4 +1,6 @@
 """Every feature works with every way in and both shapes of a member, or is refused as the manual's table says."""
+import concurrent.futures
+import contextlib
 import itertools
 import re
 
@@ -34,29 +36,32 @@ def way_and_shape(request):
 def everything(way_and_shape):
     way, shape = way_and_shape
     with Everything(WAYS[way], shape) as cluster:
-        cluster.form()
+        with cluster.logs_on_failure():
+            cluster.form()
         yield cluster
 
 
-@pytest.fixture
-def cluster(request, way_and_shape, feature):
+@pytest.fixture(scope="module")
+def alone(request, way_and_shape):
+    """The selected cells with a cluster of their own. They mostly wait for timers, so they run side by side."""
+    def run(feature):
+        with Cluster(WAYS[way], shape) as cluster, cluster.logs_on_failure():
+            ALONE[feature](cluster)
+
     way, shape = way_and_shape
-    if feature in TOGETHER:
-        shared = request.getfixturevalue("everything")
-        yield shared
-        print(shared.log())
-        return
-    with Cluster(WAYS[way], shape) as own:
-        yield own
-        print(own.log())
+    cells = [item.callspec.params for item in request.session.items if item.module is request.module]
+    selected = [cell["feature"] for cell in cells if cell["way_and_shape"] == way_and_shape]
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        yield {feature: pool.submit(run, feature) for feature in selected if feature in ALONE}
 
 
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda name: name.replace(" ", "_"))
-def test_cell(way_and_shape, feature, cluster):
-    check = {**ALONE, **TOGETHER}[feature]
+def test_cell(request, way_and_shape, feature, alone):
     refusal = refused_cells().get((*way_and_shape, feature))
-    if refusal is None:
-        check(cluster)
-    else:
-        with pytest.raises(Refused, match=re.escape(refusal)):
-            check(cluster)
+    with contextlib.nullcontext() if refusal is None else pytest.raises(Refused, match=re.escape(refusal)):
+        if feature in ALONE:
+            alone[feature].result()
+        else:
+            cluster = request.getfixturevalue("everything")
+            with cluster.logs_on_failure():
+                TOGETHER[feature](cluster)
