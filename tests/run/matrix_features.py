@@ -240,23 +240,22 @@ def reads_then_writes_over_http(machines):
 
 # ---- features that share the cluster with everything on ----
 
-def archived_index(cluster, table):
-    """Waits until the archive has all that was committed. Gives the index of the newest change to the table."""
-    def newest():
-        return [event["index"] for event in cluster.a.feed() if any(c["table"] == table for c in event["changes"])]
+def archived_index(cluster, table, n):
+    """Waits until the archive has n transactions that changed the table's rows, and gives the index of the last."""
+    def listed():
+        said = tool.run("history", cluster.archive, "--table", table, "--json", code=None)
+        rows = json.JSONDecoder().raw_decode(said)[0] if said.startswith("[") else []
+        return [row["index"] for row in rows if row["inserts"] + row["updates"] + row["deletes"]][n - 1:]
 
-    index = wait_until("the feed has the change", newest)[-1]
-    wait_until("the archive has it", lambda: f'"index":{index},' in tool.run(
-        "history", cluster.archive, "--json", code=None).replace(" ", ""), 60, 0.1)
-    return index
+    return wait_until(f"{n} changes to {table} in the archive", listed, 60, 0.1)[0]
 
 
 def archive(cluster):
     """A restore gives the rows of its point, and the application runs on it."""
     new_table(cluster.a, "archived", "kept")
-    index = archived_index(cluster, "archived")
+    index = archived_index(cluster, "archived", 1)
     cluster.a.write("UPDATE archived SET x = 'later'")
-    archived_index(cluster, "archived")
+    archived_index(cluster, "archived", 2)
     with Cluster(cluster.way, cluster.shape) as restored:
         machine = restored.machine()
         tool.run("restore", cluster.archive, machine.member, "--index", str(index))
@@ -291,7 +290,7 @@ def undo(cluster):
     """The mistake is found without its SQL, which the view does not record. What was written since is kept."""
     new_table(cluster.a, "undone", "one", "two")
     cluster.a.write("DELETE FROM undone WHERE x = 'one'")
-    index = archived_index(cluster, "undone")
+    index = archived_index(cluster, "undone", 3)
     cluster.a.write("INSERT INTO undone(x) VALUES('three')")
     tool.run("undo", cluster.b.member, "--archive", cluster.archive, "--index", str(index), "--apply")
     await_rows(cluster.a, "SELECT x FROM undone", [["one"], ["two"], ["three"]])
