@@ -140,6 +140,7 @@ endforeach
 # The decoder of row changes. changes/test_decoder.py runs the driver.
 decoder = declare_dependency(include_directories: root, link_with: dustchanges, dependencies: [sqlite3, libsodium, threads])
 decoder_driver = executable('decoder_driver', 'changes/decoder_driver.c', dependencies: decoder)
+undo_driver = executable('undo_driver', 'changes/undo_driver.c', dependencies: [decoder, cc.find_library('m')])
 foreach name : ['decoder', 'sorter']
   test(name, executable('test_' + name, 'unit/tools/test_' + name + '.c', dependencies: [cmocka, decoder]),
     suite: 'unit',
@@ -250,7 +251,7 @@ env = {
   'DUST_AUTOEXT': autoext.full_path(),
   'PYTHONDONTWRITEBYTECODE': '1',
 }
-programs = [dust_lib, dust_command, dust_run_lib, dust_retry_lib, autoext, proxy, decoder_driver]
+programs = [dust_lib, dust_command, dust_run_lib, dust_retry_lib, autoext, proxy, decoder_driver, undo_driver]
 if get_option('b_sanitize') == 'none'
   # Comes before libc, which a sanitizer wants to do as well.
   record = shared_library('record', 'crash/record.c', dependencies: [threads, cc.find_library('dl', required: false)])

@@ -2,6 +2,7 @@
 import pytest
 
 from archived import Archived, attempt, dust, history, refused
+from cluster import SqlError
 
 SHOP = """
 CREATE TABLE customers(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE ON CONFLICT REPLACE,
@@ -73,21 +74,11 @@ def test_unique_values_that_were_swapped(box):
     before = a.content()
     index = a.commit("UPDATE customers SET name = name || id WHERE id < 3; "
                      "UPDATE customers SET name = iif(id = 1, 'bob', 'ann') WHERE id < 3")
-    swapped = a.content()
-    assert run_in_spite_of_errors(a, a.undo(index, "--sql")) == 2 and a.content() == swapped
     a.undo(index, "--apply")
     assert a.content() == before
-
-
-def run_in_spite_of_errors(a, script):
-    """As the sqlite3 shell does. Returns the number of errors."""
-    return a.member.py("""
-result = 0
-for line in arg.splitlines():
-    try:
-        conn.execute(line)
-    except sqlite3.IntegrityError:
-        result += 1""", script)
+    a.undo(a.member.index(), "--apply")
+    a.member.script(a.undo(index, "--sql"))
+    assert a.content() == before
 
 
 USERS = "CREATE TABLE t(id INTEGER PRIMARY KEY, email UNIQUE ON CONFLICT REPLACE, n); " \
@@ -95,23 +86,28 @@ USERS = "CREATE TABLE t(id INTEGER PRIMARY KEY, email UNIQUE ON CONFLICT REPLACE
 KEYS = "CREATE TABLE t(k TEXT PRIMARY KEY, v); INSERT INTO t VALUES('a', 1)"
 
 
-@pytest.mark.parametrize("setup, mistake, later, errors, rows", [
-    (USERS, "UPDATE t SET email = id", "INSERT INTO t VALUES(3, 'a', 0)", 1, [(1, 1, 0), (2, "b", 0), (3, "a", 0)]),
-    (USERS, "UPDATE t SET email = 1 WHERE id = 1", "UPDATE t SET email = 'a' WHERE id = 2", 1,
-     [(1, 1, 0), (2, "a", 0)]),
-    (USERS, "UPDATE t SET email = id", "ALTER TABLE t ADD phone; UPDATE t SET n = 9, phone = 5", 0,
-     [(1, "a", 9, 5), (2, "b", 9, 5)]),
-    (USERS, "UPDATE t SET n = 1", "UPDATE t SET n = 7 WHERE id = 2", 0, [(1, "a", 0), (2, "b", 7)]),
-    (KEYS, "INSERT INTO t VALUES('b', 2)", "DELETE FROM t WHERE k = 'b'; INSERT INTO t VALUES('c', 2)", 0,
-     [("a", 1), ("c", 2)]),
-    (KEYS, "UPDATE t SET v = 2", "DELETE FROM t; INSERT INTO t VALUES('c', 2)", 0, [("c", 2)]),
+@pytest.mark.parametrize("setup, mistake, later, conflict", [
+    (USERS, "UPDATE t SET email = id", "INSERT INTO t VALUES(3, 'a', 0)", "t id=1: UNIQUE constraint failed"),
+    (USERS, "UPDATE t SET email = 1 WHERE id = 1", "UPDATE t SET email = 'a' WHERE id = 2", "t id=1: UNIQUE"),
+    (USERS, "UPDATE t SET email = id", "ALTER TABLE t ADD phone; UPDATE t SET n = 9, phone = 5", "t id=1: the row has"),
+    (USERS, "UPDATE t SET n = 1", "UPDATE t SET n = 7 WHERE id = 2", "t id=2: the row has been changed"),
+    (KEYS, "INSERT INTO t VALUES('b', 2)", "DELETE FROM t WHERE k = 'b'; INSERT INTO t VALUES('c', 2)",
+     "t k='b': the row has been deleted"),
+    (KEYS, "UPDATE t SET v = 2", "DELETE FROM t; INSERT INTO t VALUES('c', 2)", "t k='a': the row has been deleted"),
 ], ids=["value taken", "one value taken", "other columns", "same column", "rowid of an insert", "rowid of an update"])
-def test_the_printed_statements_keep_later_writes(box, setup, mistake, later, errors, rows):
+def test_the_printed_statements_keep_later_writes(box, setup, mistake, later, conflict):
     a = Archived(box, setup)
     index = a.commit(mistake)
+    early = a.undo(index, "--sql")
     a.commit(later)
-    assert run_in_spite_of_errors(a, a.undo(index, "--sql")) == errors
-    assert a.member.sql("SELECT * FROM t ORDER BY rowid") == rows
+    a.archive()
+    head = a.member.head()
+    with pytest.raises(SqlError, match="the undo has changed nothing"):
+        a.member.script(early)
+    late = attempt("undo", a.path, "--archive", a.url, "--index", index, "--sql")
+    assert conflict in late.stderr and conflict in late.stdout
+    a.member.script(late.stdout)
+    assert a.member.head() == head
 
 
 @pytest.mark.parametrize("mistake, later, conflict", [

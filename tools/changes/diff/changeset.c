@@ -19,10 +19,16 @@ struct spooled {
     double real;
 };
 
+enum pass_kind {
+    PASS_CHANGES,
+    PASS_REFILL, /* from an empty database */
+    PASS_ALTERED /* from `to` to `from`: the decoder sees the values of an added column, but not those of a dropped one */
+};
+
 /* One run of the decoder. */
 struct pass {
     struct changeset *set;
-    bool is_refill;
+    enum pass_kind kind;
     char *table;    /* of the last row */
     bool is_wanted; /* the rows of that table go to the last of the set's tables */
 };
@@ -71,19 +77,22 @@ bool table_is_prefilled(const struct changed_table *t)
            (t->is_created && t->stored->kind == KIND_SHADOW && !object_is_fts_content(t->stored));
 }
 
-void append_columns(sqlite3_str *out, const struct changed_table *t, bool with_rowid)
+bool table_is_default_config(const struct changed_table *t)
 {
-    const char *comma = "";
+    return table_is_prefilled(t) && t->stored->owner != NULL && t->stored->owner->kind != KIND_VIRTUAL &&
+           t->rows.inserts == 1;
+}
 
-    for (unsigned i = 0; i < t->definition->n_columns; i++) {
-        if (!t->definition->columns[i].is_generated) {
-            sqlite3_str_appendf(out, "%s\"%w\"", comma, t->columns[i]);
-            comma = ", ";
-        }
+int name_hidden_rowid(const struct db_table *d, const char **out, struct err *e)
+{
+    *out = d->n_key == 0 ? db_table_rowid_name(d) : NULL;
+    if (d->n_key != 0 || *out != NULL) {
+        return DUST_OK;
     }
-    if (with_rowid && t->rowid != NULL) {
-        sqlite3_str_appendf(out, ", %s", t->rowid);
-    }
+    return err_set(e, DUST_REFUSED,
+        "SQL cannot name a row of %s, because its columns hide the rowid. Restore the database with `dust restore`, "
+        "and copy the rows from there",
+        d->name);
 }
 
 /* ---- choosing the tables ---- */
@@ -127,18 +136,24 @@ static int name_columns(struct changeset *c, struct changed_table *t, struct err
             return out_of_memory(e);
         }
     }
-    t->rowid = d->n_key == 0 ? db_table_rowid_name(d) : NULL;
-    return d->n_key != 0 || t->rowid != NULL
-               ? DUST_OK
-               : err_set(e, DUST_REFUSED,
-                     "SQL cannot name a row of %s, because its columns hide the rowid. Restore the database with `dust "
-                     "restore`, and copy the rows from there",
-                     t->name);
+    return name_hidden_rowid(d, &t->rowid, e);
+}
+
+/* For an object of `to`: the table of `from` that an undo has to give this definition back, or NULL. */
+static const struct db_object *altered_table(const struct changeset *c, const struct db_object *o)
+{
+    const struct db_object *other = objects_namesake(&c->from, o);
+
+    if (!c->is_undo || o->kind != KIND_TABLE || other == NULL || other->kind != KIND_TABLE) {
+        return NULL;
+    }
+    return strcmp(other->sql, o->sql) != 0 ? other : NULL;
 }
 
 static int add_table(struct changeset *c, const struct db_object *o, bool is_dropped, struct err *e)
 {
     struct changed_table *t = realloc(c->tables, (c->n_tables + 1) * sizeof *t);
+    const struct db_object *altered = is_dropped ? NULL : altered_table(c, o);
     int rv;
 
     if (t == NULL) {
@@ -148,9 +163,12 @@ static int add_table(struct changeset *c, const struct db_object *o, bool is_dro
     t += c->n_tables++;
     *t = (struct changed_table){.stored = o, .name = object_is_fts_content(o) ? o->owner->name : o->name};
     t->is_dropped = is_dropped;
-    t->is_created = !is_dropped && !object_stays(&c->to, &c->from, o);
+    t->is_created = !is_dropped && altered == NULL && !object_stays(&c->to, &c->from, o);
     t->start = (uint64_t)ftello(c->file);
     rv = db_table_define(o->name, o->sql, &t->definition, e);
+    if (rv == DUST_OK && altered != NULL) {
+        rv = db_table_define_encoded(altered->name, altered->sql, c->from.encoding, &t->altered, e);
+    }
     return rv == DUST_OK ? name_columns(c, t, e) : rv;
 }
 
@@ -173,7 +191,7 @@ static int on_schema(void *user, const struct schema_change *change, struct err 
     const struct db_object *o = objects_find(&c->to, change->name);
 
     (void)e;
-    if (!p->is_refill && o != NULL && change->old_name != NULL) {
+    if (p->kind == PASS_CHANGES && o != NULL && change->old_name != NULL) {
         c->is_refilled[o - c->to.at] = true;
         if (c->renamed == NULL &&
             (table_is_chosen(c->only_table, o) || sqlite3_stricmp(c->only_table, change->old_name) == 0)) {
@@ -187,25 +205,30 @@ static int begin_table(struct pass *p, const char *name, struct err *e)
 {
     struct changeset *c = p->set;
     const struct db_object *o = objects_find(&c->to, name);
+    bool is_refill = p->kind == PASS_REFILL;
 
     free(p->table);
     p->table = strdup(name);
     if (p->table == NULL) {
         return out_of_memory(e);
     }
+    if (p->kind == PASS_ALTERED || (o != NULL && altered_table(c, o) != NULL)) {
+        p->is_wanted = p->kind == PASS_ALTERED && o != NULL && altered_table(c, o) != NULL;
+        return p->is_wanted ? add_table(c, o, false, e) : DUST_OK;
+    }
     if (o == NULL || (o->kind != KIND_TABLE && o->kind != KIND_SHADOW && o->kind != KIND_SQLITE_TABLE)) {
         o = objects_find(&c->from, name);
         p->is_wanted =
-            c->is_undo && o != NULL && changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) && !p->is_refill;
+            c->is_undo && o != NULL && changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) && !is_refill;
         return p->is_wanted ? add_table(c, o, true, e) : DUST_OK;
     }
-    if (o->kind == KIND_SHADOW && !p->is_refill && table_is_chosen(c->only_table, o)) {
+    if (o->kind == KIND_SHADOW && !is_refill && table_is_chosen(c->only_table, o)) {
         c->is_index_changed[o->owner - c->to.at] = true;
     }
-    if (o->kind == KIND_SQLITE_TABLE && !p->is_refill) {
+    if (o->kind == KIND_SQLITE_TABLE && !is_refill) {
         c->is_refilled[o - c->to.at] = true;
     }
-    p->is_wanted = changeset_writes(c, o) && c->is_refilled[o - c->to.at] == p->is_refill;
+    p->is_wanted = changeset_writes(c, o) && c->is_refilled[o - c->to.at] == is_refill;
     return p->is_wanted ? add_table(c, o, false, e) : DUST_OK;
 }
 
@@ -247,9 +270,11 @@ static int put_row(struct changeset *c, const struct row *row, struct err *e)
     return rv;
 }
 
-static int on_row(void *user, const struct row_change *change, struct err *e)
+static int on_row(void *user, const struct row_change *decoded, struct err *e)
 {
     struct pass *p = user;
+    struct row_change reversed = {.table = decoded->table, .before = decoded->after, .after = decoded->before};
+    const struct row_change *change = p->kind == PASS_ALTERED ? &reversed : decoded;
     struct changeset *c = p->set;
     uint8_t which = (change->before != NULL ? HAS_BEFORE : 0) | (change->after != NULL ? HAS_AFTER : 0);
     int rv = p->table == NULL || strcmp(p->table, change->table) != 0 ? begin_table(p, change->table, e) : DUST_OK;
@@ -294,21 +319,21 @@ static int get_row(struct changeset *c, struct row *row, struct sql_value *value
     return DUST_OK;
 }
 
-/* `values` has room for both rows. */
+/* `values` has room for both rows, one after the other. */
 static int get_change(
     struct changeset *c, struct row rows[2], struct sql_value *values, struct row_change *out, struct err *e)
 {
-    unsigned n = rows[0].table->n_columns;
+    size_t n = rows[0].table->n_columns, total = n + rows[1].table->n_columns;
     uint8_t which = 0;
     int rv = get(c, &which, 1) ? DUST_OK : file_failure(c, e);
 
     c->row.len = 0;
-    memset(values, 0, 2 * (size_t)n * sizeof *values);
+    memset(values, 0, total * sizeof *values);
     out->before = (which & HAS_BEFORE) != 0 ? &rows[0] : NULL;
     out->after = (which & HAS_AFTER) != 0 ? &rows[1] : NULL;
     rv = rv == DUST_OK && out->before != NULL ? get_row(c, &rows[0], values, e) : rv;
     rv = rv == DUST_OK && out->after != NULL ? get_row(c, &rows[1], values + n, e) : rv;
-    for (size_t i = 0, offset = 0; rv == DUST_OK && i < 2 * (size_t)n; offset += values[i++].size) {
+    for (size_t i = 0, offset = 0; rv == DUST_OK && i < total; offset += values[i++].size) {
         values[i].bytes = c->row.data + offset;
     }
     return rv;
@@ -316,9 +341,10 @@ static int get_change(
 
 int changeset_read(struct changeset *c, const struct changed_table *t, take_change_fn take, void *user, struct err *e)
 {
-    unsigned n = t->definition->n_columns;
-    struct sql_value *values = calloc(2 * (size_t)n + 1, sizeof *values);
-    struct row rows[2] = {{.table = t->definition, .values = values}, {.table = t->definition, .values = values + n}};
+    const struct db_table *before = t->altered != NULL ? t->altered : t->definition;
+    size_t n = before->n_columns;
+    struct sql_value *values = calloc(n + t->definition->n_columns + 1, sizeof *values);
+    struct row rows[2] = {{.table = before, .values = values}, {.table = t->definition, .values = values + n}};
     struct row_change change = {.table = t->name};
     int rv = values != NULL ? DUST_OK : out_of_memory(e);
 
@@ -333,11 +359,14 @@ int changeset_read(struct changeset *c, const struct changed_table *t, take_chan
 
 /* ---- the whole ---- */
 
-static int run_pass(struct changeset *c, bool is_refill, struct err *e)
+static int run_pass(struct changeset *c, enum pass_kind kind, struct err *e)
 {
-    struct pass p = {.set = c, .is_refill = is_refill};
+    struct pass p = {.set = c, .kind = kind};
     struct change_sink sink = {on_schema, on_row, &p};
-    int rv = compare_files(is_refill ? NULL : c->from_path, c->to_path, true, c->temp_dir, &sink, e);
+    unsigned flags = COMPARE_SHOWS_INTERNAL | COMPARE_BY_DECLARED_KEY;
+    int rv = kind == PASS_ALTERED
+                 ? compare_files(c->to_path, c->from_path, flags, c->temp_dir, &sink, e)
+                 : compare_files(kind == PASS_REFILL ? NULL : c->from_path, c->to_path, flags, c->temp_dir, &sink, e);
 
     free(p.table);
     return rv;
@@ -374,7 +403,8 @@ static int load_objects(struct changeset *c, struct err *e)
     for (size_t i = 0; i < c->to.n; i++) {
         const struct db_object *o = &c->to.at[i];
 
-        c->is_refilled[i] = objects_namesake(&c->from, o) != NULL && !object_stays(&c->to, &c->from, o);
+        c->is_refilled[i] =
+            objects_namesake(&c->from, o) != NULL && !object_stays(&c->to, &c->from, o) && altered_table(c, o) == NULL;
     }
     return DUST_OK;
 }
@@ -389,13 +419,39 @@ static bool needs_refill(const struct changeset *c)
     return false;
 }
 
+static bool has_altered_table(const struct changeset *c)
+{
+    for (size_t i = 0; i < c->to.n; i++) {
+        if (altered_table(c, &c->to.at[i]) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Each gets an entry, also if no row of it has changed. */
+static int add_altered_tables(struct changeset *c, struct err *e)
+{
+    int rv = has_altered_table(c) ? run_pass(c, PASS_ALTERED, e) : DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < c->to.n; i++) {
+        const struct db_object *o = &c->to.at[i];
+
+        if (altered_table(c, o) != NULL && changeset_table(c, o->name) == NULL) {
+            rv = add_table(c, o, false, e);
+        }
+    }
+    return rv;
+}
+
 int changeset_load(struct changeset *c, struct err *e)
 {
     int rv = load_objects(c, e);
 
     rv = rv == DUST_OK ? open_file(c, e) : rv;
-    rv = rv == DUST_OK ? run_pass(c, false, e) : rv;
-    rv = rv == DUST_OK && needs_refill(c) ? run_pass(c, true, e) : rv;
+    rv = rv == DUST_OK ? run_pass(c, PASS_CHANGES, e) : rv;
+    rv = rv == DUST_OK && needs_refill(c) ? run_pass(c, PASS_REFILL, e) : rv;
+    rv = rv == DUST_OK ? add_altered_tables(c, e) : rv;
     return rv == DUST_OK && fflush(c->file) != 0 ? file_failure(c, e) : rv;
 }
 
@@ -409,6 +465,7 @@ void changeset_free(struct changeset *c)
         }
         free((void *)t->columns);
         db_table_free(t->definition);
+        db_table_free(t->altered);
     }
     if (c->file != NULL) {
         fclose(c->file);

@@ -1,7 +1,8 @@
 /* changeset - the difference between two versions of a database, as the writes that make one from the other.
  *
  * The rows wait in a temporary file, so memory holds one row at a time. A table whose definition differs is dropped and
- * created again, and all of its rows count as inserts.
+ * created again, and all of its rows count as inserts. An undo has to keep later rows, so there only those that differ count.
+ * Rows are paired by their declared key, so a new hidden rowid alone is no change.
  *
  * A full-text index is never written page by page. One with content of its own gets the rows through its virtual table,
  * and one with external content is rebuilt. Other virtual tables get the rows of their shadow tables. */
@@ -32,8 +33,9 @@ struct changed_table {
     const struct db_object *stored; /* where the rows are, in `to`; in `from` if the table is dropped */
     const char *name;               /* where they are written: that table, or the full-text table that it is part of */
     struct db_table *definition;
-    char **columns;    /* the names that the columns have there */
-    const char *rowid; /* a name for the rowid, if that is the only key; otherwise NULL */
+    struct db_table *altered; /* in an undo: its definition in `from`, if that is another one; otherwise NULL */
+    char **columns;           /* the names that the columns of `definition` have there */
+    const char *rowid;        /* a name for the rowid, if that is hidden; otherwise NULL */
     bool is_dropped, is_created;
     struct row_counts rows;
     uint64_t start; /* of its rows in the file */
@@ -79,8 +81,11 @@ const struct changed_table *changeset_table(const struct changeset *c, const cha
 /* Does SQLite put rows into it when it is created, which have to be deleted before the inserts? */
 bool table_is_prefilled(const struct changed_table *t);
 
-/* Appends the names of the columns that are not generated, and perhaps that of a rowid which is the only key. */
-void append_columns(sqlite3_str *out, const struct changed_table *t, bool with_rowid);
+/* A new FTS5 table has the row for its version already. Some shells refuse to write to its shadow tables. */
+bool table_is_default_config(const struct changed_table *t);
+
+/* Sets *out to a name for the table's hidden rowid, or to NULL if it has none. DUST_REFUSED: SQL cannot name it. */
+int name_hidden_rowid(const struct db_table *d, const char **out, struct err *e);
 
 /* Calls `take` for each change of the table, until it fails. `place` counts them from 0. The bytes of a text or
  * blob are in memory, in UTF-8. */

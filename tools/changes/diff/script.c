@@ -1,14 +1,12 @@
 /* The order is: drop, create the tables, change the rows, create the rest. The triggers of a changed table are dropped
- * and created again, because what they did is among the changes already.
- *
- * An undo script runs after later writes, perhaps in a shell that ignores errors. So each statement must be safe by itself: it
- * checks the values that it replaces, and an update is never written as a delete and an insert. */
+ * and created again, because what they did is among the changes already. */
 #include "tools/changes/diff/script.h"
 
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/changes/diff/script_text.h"
 #include "tools/changes/diff/value_text.h"
 #include "tools/common/literal.h"
 
@@ -25,23 +23,6 @@ struct script {
     const struct changed_table *table;
     bool *is_unique; /* for each of its columns: a new value could collide with an old one of another row */
 };
-
-static int flush(struct script *s, struct err *e)
-{
-    size_t n = (size_t)sqlite3_str_length(s->text);
-
-    if (sqlite3_str_errcode(s->text) == SQLITE_TOOBIG) {
-        return err_set(e, DUST_TOOBIG, "a row is too large for a SQL statement. Use --json, or `dust restore`");
-    }
-    if (sqlite3_str_errcode(s->text) != SQLITE_OK) {
-        return out_of_memory(e);
-    }
-    if (n != 0 && fwrite(sqlite3_str_value(s->text), 1, n, stdout) != n) {
-        return err_set(e, DUST_CLOSED, "cannot write to standard output");
-    }
-    sqlite3_str_reset(s->text);
-    return DUST_OK;
-}
 
 static void statement(struct script *s, const char *format, ...)
 {
@@ -60,12 +41,6 @@ static void append_value(struct script *s, const struct sql_value *v)
     append_exact(s->text, v, s->set->to.encoding, s->parser);
 }
 
-/* A table may declare ON CONFLICT REPLACE, which would delete a later row. */
-static const char *on_conflict(const struct script *s)
-{
-    return s->set->is_undo ? "OR ABORT " : "";
-}
-
 static bool differs(const struct row_change *change, unsigned column)
 {
     bool is_equal = false;
@@ -77,8 +52,11 @@ static bool differs(const struct row_change *change, unsigned column)
 /* Is it an update that has to be written as a delete and an insert? */
 static bool may_collide(const struct script *s, const struct row_change *change)
 {
-    if (s->set->is_undo || change->before == NULL || change->after == NULL) {
+    if (change->before == NULL || change->after == NULL) {
         return false;
+    }
+    if (s->table->rowid != NULL && change->before->rowid != change->after->rowid) {
+        return true;
     }
     for (unsigned i = 0; i < change->after->table->n_columns; i++) {
         if (s->is_unique[i] && differs(change, i)) {
@@ -88,40 +66,40 @@ static bool may_collide(const struct script *s, const struct row_change *change)
     return false;
 }
 
-/* SQLite reuses hidden rowids, so the unique columns are checked too. */
-static bool is_checked(const struct script *s, const struct row_change *change, unsigned column)
+static bool has_whole_key(const struct row *row)
 {
-    const struct db_table *d = change->before->table;
-
-    for (unsigned i = 0; i < d->n_key; i++) {
-        if (d->key[i] == column) {
+    for (unsigned i = 0; i < row->table->n_declared_key; i++) {
+        if (row->values[row->table->declared_key[i]].type == SQLITE_NULL) {
             return false;
         }
     }
-    return s->set->is_undo && !d->columns[column].is_generated &&
-           (change->after == NULL || differs(change, column) || (s->table->rowid != NULL && s->is_unique[column]));
+    return row->table->n_declared_key != 0;
 }
 
+/* The first comparison can use the key's index. The second is exact, even if the column's collation is not the key's. */
 static int finish_with_key(struct script *s, const struct row_change *change, struct err *e)
 {
     const struct row *row = change->before;
     const struct db_table *d = row->table;
+    const char *word = "WHERE";
 
-    if (s->table->rowid != NULL) {
+    if (s->table->rowid != NULL && !has_whole_key(row)) {
         sqlite3_str_appendf(s->text, " WHERE %s = %lld", s->table->rowid, (long long)row->rowid);
+        word = "AND";
     }
-    for (unsigned i = 0; i < d->n_key; i++) {
-        sqlite3_str_appendf(s->text, " %s \"%w\" = ", i == 0 ? "WHERE" : "AND", s->table->columns[d->key[i]]);
-        append_value(s, &row->values[d->key[i]]);
-    }
-    for (unsigned i = 0; i < d->n_columns; i++) {
-        if (is_checked(s, change, i)) {
-            sqlite3_str_appendf(s->text, " AND \"%w\" IS ", s->table->columns[i]);
-            append_value(s, &row->values[i]);
+    for (unsigned i = 0; i < d->n_declared_key; i++, word = "AND") {
+        const char *name = s->table->columns[d->declared_key[i]];
+        const struct sql_value *v = &row->values[d->declared_key[i]];
+
+        sqlite3_str_appendf(s->text, " %s \"%w\" %s ", word, name, v->type == SQLITE_NULL ? "IS" : "=");
+        append_value(s, v);
+        if (v->type == SQLITE_TEXT && strcasestr(s->table->stored->sql, "collate") != NULL) {
+            sqlite3_str_appendf(s->text, " AND \"%w\" COLLATE BINARY = ", name);
+            append_value(s, v);
         }
     }
     statement(s, "");
-    return flush(s, e);
+    return script_flush(s->text, e);
 }
 
 static int print_delete(void *user, const struct row_change *change, uint64_t place, struct err *e)
@@ -147,13 +125,43 @@ static int print_update(void *user, const struct row_change *change, uint64_t pl
     }
     for (unsigned i = 0; i < change->after->table->n_columns; i++) {
         if (differs(change, i)) {
-            sqlite3_str_appendf(s->text, is_first ? "UPDATE %s\"%w\" SET" : ",", on_conflict(s), s->table->name);
+            sqlite3_str_appendf(s->text, is_first ? "UPDATE \"%w\" SET" : ",", s->table->name);
             sqlite3_str_appendf(s->text, " \"%w\" = ", s->table->columns[i]);
             append_value(s, &change->after->values[i]);
             is_first = false;
         }
     }
     return is_first ? DUST_OK : finish_with_key(s, change, e);
+}
+
+static void append_columns(sqlite3_str *out, const struct changed_table *t)
+{
+    const char *comma = "";
+
+    for (unsigned i = 0; i < t->definition->n_columns; i++) {
+        if (!t->definition->columns[i].is_generated) {
+            sqlite3_str_appendf(out, "%s\"%w\"", comma, t->columns[i]);
+            comma = ", ";
+        }
+    }
+    if (t->rowid != NULL) {
+        sqlite3_str_appendf(out, ", %s", t->rowid);
+    }
+}
+
+/* Beside a declared key, the rowid may belong to a row that has only been renumbered. The new row then gets another. */
+static void finish_with_rowid(struct script *s, long long rowid)
+{
+    const struct changed_table *t = s->table;
+
+    if (t->rowid == NULL) {
+        statement(s, ")");
+    } else if (t->is_created || !db_table_has_separate_key(t->definition)) {
+        statement(s, ", %lld)", rowid);
+    } else {
+        statement(s, ", (SELECT %lld WHERE NOT EXISTS (SELECT 1 FROM \"%w\" WHERE %s = %lld)))", rowid, t->name,
+            t->rowid, rowid);
+    }
 }
 
 static int print_insert(void *user, const struct row_change *change, uint64_t place, struct err *e)
@@ -166,8 +174,8 @@ static int print_insert(void *user, const struct row_change *change, uint64_t pl
     if (change->before != NULL && !may_collide(s, change)) {
         return DUST_OK;
     }
-    sqlite3_str_appendf(s->text, "INSERT %sINTO \"%w\"(", on_conflict(s), t->name);
-    append_columns(s->text, t, true);
+    sqlite3_str_appendf(s->text, "INSERT INTO \"%w\"(", t->name);
+    append_columns(s->text, t);
     sqlite3_str_appendall(s->text, ") VALUES(");
     for (unsigned i = 0; i < t->definition->n_columns; i++) {
         if (!t->definition->columns[i].is_generated) {
@@ -176,8 +184,8 @@ static int print_insert(void *user, const struct row_change *change, uint64_t pl
             comma = ", ";
         }
     }
-    statement(s, t->rowid != NULL ? ", %lld)" : ")", (long long)change->after->rowid);
-    return flush(s, e);
+    finish_with_rowid(s, change->after->rowid);
+    return script_flush(s->text, e);
 }
 
 static int find_unique_columns(struct script *s, struct err *e)
@@ -195,13 +203,6 @@ static int find_unique_columns(struct script *s, struct err *e)
         }
     }
     return sqlite3_finalize(rows) == SQLITE_OK && rc == SQLITE_OK ? DUST_OK : sql_failure(s->set->from_db, e);
-}
-
-/* A new FTS5 table has the row for its version already. Some shells refuse to write to its shadow tables. */
-static bool is_default_config(const struct changed_table *t)
-{
-    return table_is_prefilled(t) && t->stored->owner != NULL && t->stored->owner->kind != KIND_VIRTUAL &&
-           t->rows.inserts == 1;
 }
 
 static int print_table(struct script *s, const struct changed_table *t, struct err *e)
@@ -257,20 +258,12 @@ static int print_creates(struct script *s, enum object_kind first, enum object_k
         for (size_t i = 0; i < c->to.n; i++) {
             const struct db_object *o = &c->to.at[i];
 
-            if (o->kind == kind && (changeset_creates(c, o) || would_fire(c, o)) &&
-                literal_append_statement(s->text, o->sql) != SQLITE_OK) {
-                return err_set(e, DUST_CORRUPT, "the definition of %s is not a complete statement", o->name);
+            if (o->kind == kind && (changeset_creates(c, o) || would_fire(c, o))) {
+                statement(s, "%s%s", o->sql, definition_ending(o));
             }
         }
     }
-    return flush(s, e);
-}
-
-bool sequence_is_raised(const struct changeset *c, const struct db_object *o)
-{
-    const struct db_object *old = objects_twin(&c->from, o);
-
-    return o->has_sequence && (old == NULL || !old->has_sequence || old->sequence < o->sequence);
+    return script_flush(s->text, e);
 }
 
 static void print_sequence(struct script *s, const struct db_object *o)
@@ -280,13 +273,8 @@ static void print_sequence(struct script *s, const struct db_object *o)
     const struct changed_table *t = changeset_table(c, o->name);
     bool had_one = old != NULL && old->has_sequence;
 
-    if (c->is_undo && sequence_is_raised(c, o)) {
-        statement(s, ADD_SEQUENCE_SQL, o->name, (long long)o->sequence, o->name);
-        statement(s, RAISE_SEQUENCE_SQL, (long long)o->sequence, o->name);
-    }
-    if (c->is_undo ||
-        (had_one == o->has_sequence && (!had_one || old->sequence == o->sequence) &&
-            (t == NULL || t->rows.inserts + t->rows.updates == 0 || strcasestr(o->sql, "autoincrement") == NULL))) {
+    if (had_one == o->has_sequence && (!had_one || old->sequence == o->sequence) &&
+        (t == NULL || t->rows.inserts + t->rows.updates == 0 || strcasestr(o->sql, "autoincrement") == NULL)) {
         return;
     }
     if (objects_find(&c->to, "sqlite_sequence") != NULL) {
@@ -297,6 +285,14 @@ static void print_sequence(struct script *s, const struct db_object *o)
     }
 }
 
+static bool needs_rebuild(const struct changeset *c, const struct db_object *index)
+{
+    const struct changed_table *t = changeset_table(c, index->content);
+
+    return changeset_changes_index(c, index) ||
+           (t != NULL && (c->only_table != NULL || db_table_has_separate_key(t->definition)));
+}
+
 static void print_rest(struct script *s)
 {
     const struct changeset *c = s->set;
@@ -304,8 +300,7 @@ static void print_rest(struct script *s)
     for (size_t i = 0; i < c->to.n; i++) {
         const struct db_object *o = &c->to.at[i];
 
-        if (o->kind == KIND_EXTERNAL_FTS &&
-            (changeset_changes_index(c, o) || (c->only_table != NULL && changeset_table(c, o->content) != NULL))) {
+        if (o->kind == KIND_EXTERNAL_FTS && needs_rebuild(c, o)) {
             statement(s, REBUILD_SQL, o->name, o->name);
         }
         if (o->kind == KIND_TABLE && table_is_chosen(c->only_table, o)) {
@@ -319,25 +314,69 @@ static void print_rest(struct script *s)
     }
 }
 
+/* Does the script create the object with a text that a shell might change on its way? */
+static bool is_fragile(const struct changeset *c, const struct db_object *o)
+{
+    return (changeset_creates(c, o) || would_fire(c, o)) && strchr(o->sql, '\n') != NULL;
+}
+
+static void print_verdict(struct script *s)
+{
+    const struct changeset *c = s->set;
+    bool is_needed = false;
+
+    for (size_t i = 0; i < c->to.n; i++) {
+        if (!is_fragile(c, &c->to.at[i])) {
+            continue;
+        }
+        if (!is_needed) {
+            statement(s, VERDICT_TABLE_SQL, CHANGED_TEXT);
+        }
+        sqlite3_str_appendall(s->text, VERDICT_SQL);
+        append_is_defined(s->text, &c->to.at[i], c->to.encoding);
+        statement(s, "");
+        is_needed = true;
+    }
+    if (is_needed) {
+        statement(s, DROP_VERDICT_SQL);
+    }
+}
+
+static int check_definitions(const struct changeset *c, struct err *e)
+{
+    int rv = DUST_OK;
+
+    for (size_t i = 0; rv == DUST_OK && i < c->to.n; i++) {
+        if (changeset_creates(c, &c->to.at[i]) || would_fire(c, &c->to.at[i])) {
+            rv = definition_check(&c->to.at[i], e);
+        }
+    }
+    return rv;
+}
+
 static int print_all(struct script *s, struct err *e)
 {
     struct changeset *c = s->set;
-    int rv;
+    int rv = check_definitions(c, e);
 
+    if (rv != DUST_OK) {
+        return rv;
+    }
     statement(s, "PRAGMA foreign_keys = OFF");
     statement(s, "BEGIN IMMEDIATE");
     print_drops(s);
     rv = print_creates(s, KIND_TABLE, KIND_VIRTUAL, e);
     for (size_t i = 0; rv == DUST_OK && i < c->n_tables; i++) {
-        rv = !c->tables[i].is_dropped && !is_default_config(&c->tables[i]) ? print_table(s, &c->tables[i], e) : DUST_OK;
+        rv = !table_is_default_config(&c->tables[i]) ? print_table(s, &c->tables[i], e) : DUST_OK;
     }
     rv = rv == DUST_OK ? print_creates(s, KIND_INDEX, KIND_TRIGGER, e) : rv;
     if (rv != DUST_OK) {
         return rv;
     }
     print_rest(s);
+    print_verdict(s);
     statement(s, "COMMIT");
-    return flush(s, e);
+    return script_flush(s->text, e);
 }
 
 int script_print(struct changeset *c, struct err *e)

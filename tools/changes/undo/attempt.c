@@ -3,86 +3,277 @@
 #include <stdarg.h>
 #include <string.h>
 
-#include "tools/changes/diff/value_text.h"
+#include "tools/changes/diff/script_text.h"
+#include "tools/common/literal.h"
 
-int conflict(struct attempt *a, const char *format, ...)
+void attempt_begin(struct attempt *a)
 {
-    uint64_t i = a->outcome->n_conflicts++;
+    *a->outcome = (struct undo_outcome){.n_conflicts = 0};
+    a->drops = sqlite3_str_new(NULL);
+    a->rv = objects_load(a->db, &a->live, a->e);
+    if (a->rv == DUST_OK && sqlite3_prepare_v2(a->set->to_db, LITERAL_PARSER_SQL, -1, &a->parser, NULL) != SQLITE_OK) {
+        a->rv = sql_failure(a->set->to_db, a->e);
+    }
+}
+
+int attempt_end(struct attempt *a)
+{
+    for (size_t at = 0; at < a->owned.len; at += sizeof(void *)) {
+        void *memory;
+
+        memcpy((void *)&memory, a->owned.data + at, sizeof memory);
+        sqlite3_free(memory);
+    }
+    buffer_free(&a->owned);
+    sqlite3_free(sqlite3_str_finish(a->drops));
+    sqlite3_free(sqlite3_str_finish(a->script));
+    sqlite3_finalize(a->parser);
+    objects_free(&a->live);
+    return a->rv;
+}
+
+/* ---- memory ---- */
+
+static void *own(struct attempt *a, void *memory)
+{
+    if (a->rv == DUST_OK && (memory == NULL || !buffer_append(&a->owned, (const void *)&memory, sizeof memory))) {
+        a->rv = out_of_memory(a->e);
+    }
+    if (a->rv != DUST_OK) {
+        sqlite3_free(memory);
+        return NULL;
+    }
+    return memory;
+}
+
+void *attempt_alloc(struct attempt *a, size_t size)
+{
+    void *memory = own(a, sqlite3_malloc64(size + 1));
+
+    return memory != NULL ? memset(memory, 0, size) : NULL;
+}
+
+static const char *format_text(struct attempt *a, const char *format, va_list ap)
+{
+    const char *text = own(a, sqlite3_vmprintf(format, ap));
+
+    return text != NULL ? text : "";
+}
+
+const char *attempt_text(struct attempt *a, const char *format, ...)
+{
+    const char *text;
     va_list ap;
 
-    if (i < CONFLICTS_KEPT) {
-        va_start(ap, format);
-        vsnprintf(a->outcome->conflicts[i], ERR_TEXT_MAX, format, ap);
-        va_end(ap);
-    }
-    return DUST_OK;
+    va_start(ap, format);
+    text = format_text(a, format, ap);
+    va_end(ap);
+    return text;
 }
 
-int row_conflict(
-    struct attempt *a, const struct changed_table *t, const struct row *row, const char *why, struct err *e)
+const char *attempt_keep(struct attempt *a, sqlite3_str *text)
 {
-    sqlite3_str *text = sqlite3_str_new(NULL);
-    int rv = append_brief_key(text, row, e);
-    char *key = sqlite3_str_finish(text);
+    bool is_empty = sqlite3_str_errcode(text) == SQLITE_OK && sqlite3_str_length(text) == 0;
+    char *finished = sqlite3_str_finish(text);
 
-    rv = rv == DUST_OK && key == NULL ? out_of_memory(e) : rv;
-    rv = rv == DUST_OK ? conflict(a, "%s %.300s: %s", t->name, key, why) : rv;
-    sqlite3_free(key);
-    return rv;
+    if (is_empty) {
+        sqlite3_free(finished);
+        return "";
+    }
+    return own(a, finished) != NULL ? finished : "";
 }
 
-int attempt_failure(const struct attempt *a, struct err *e)
+const char *attempt_literal(struct attempt *a, const char *text)
+{
+    sqlite3_str *out = sqlite3_str_new(NULL);
+
+    append_exact_text(out, text, a->live.encoding);
+    return attempt_keep(a, out);
+}
+
+/* ---- statements ---- */
+
+void attempt_fail(struct attempt *a)
 {
     static const char *const missing[] = {
         "no such collation", "no such function", "unknown function", "no such module", "tokenizer"};
-    int rv = sql_failure(a->db, e);
 
-    for (size_t i = 0; rv == DUST_REFUSED && i < sizeof missing / sizeof *missing; i++) {
+    a->rv = sql_failure(a->db, a->e);
+    for (size_t i = 0; a->rv == DUST_REFUSED && i < sizeof missing / sizeof *missing; i++) {
         if (strstr(sqlite3_errmsg(a->db), missing[i]) != NULL) {
-            err_add(e, ". Only your application has that, so print the statements with --sql and run them there");
+            err_add(a->e, ". Only your application has that, so print the statements with --sql and run them there");
             break;
         }
     }
-    return rv;
 }
 
-static int prepare(struct attempt *a, sqlite3_stmt **out, struct err *e, const char *format, va_list ap)
+static sqlite3_stmt *prepare(struct attempt *a, const char *format, va_list ap)
 {
-    char *sql = sqlite3_mprintf("%s %z", a->mark, sqlite3_vmprintf(format, ap));
-    int rc = sql != NULL ? sqlite3_prepare_v2(a->db, sql, -1, out, NULL) : SQLITE_NOMEM;
-
-    sqlite3_free(sql);
-    return rc == SQLITE_NOMEM || (rc == SQLITE_OK && *out == NULL) ? out_of_memory(e)
-           : rc != SQLITE_OK                                       ? attempt_failure(a, e)
-                                                                   : DUST_OK;
-}
-
-int attempt_prepare(struct attempt *a, sqlite3_stmt **out, struct err *e, const char *format, ...)
-{
-    va_list ap;
-    int rv;
-
-    va_start(ap, format);
-    rv = prepare(a, out, e, format, ap);
-    va_end(ap);
-    return rv;
-}
-
-int attempt_run(struct attempt *a, struct err *e, const char *format, ...)
-{
+    sqlite3_str *text = sqlite3_str_new(NULL);
     sqlite3_stmt *stmt = NULL;
+
+    sqlite3_str_appendf(text, "%s ", a->mark);
+    sqlite3_str_vappendf(text, format, ap);
+    if (a->rv == DUST_OK && sqlite3_str_errcode(text) != SQLITE_OK) {
+        a->rv = out_of_memory(a->e);
+    }
+    if (a->rv == DUST_OK && sqlite3_prepare_v2(a->db, sqlite3_str_value(text), -1, &stmt, NULL) != SQLITE_OK) {
+        attempt_fail(a);
+    }
+    sqlite3_free(sqlite3_str_finish(text));
+    return stmt;
+}
+
+sqlite3_stmt *attempt_prepare(struct attempt *a, const char *format, ...)
+{
+    sqlite3_stmt *stmt;
     va_list ap;
-    int rv, rc;
 
     va_start(ap, format);
-    rv = prepare(a, &stmt, e, format, ap);
+    stmt = prepare(a, format, ap);
     va_end(ap);
-    rc = rv == DUST_OK ? sqlite3_step(stmt) & 0xff : SQLITE_DONE;
+    return stmt;
+}
+
+/* A broken constraint is a conflict. */
+static void run(struct attempt *a, const char *format, va_list ap)
+{
+    sqlite3_stmt *stmt = prepare(a, format, ap);
+    int rc = stmt != NULL ? sqlite3_step(stmt) & 0xff : SQLITE_DONE;
+
     if (rc == SQLITE_CONSTRAINT && !sqlite3_get_autocommit(a->db)) {
         conflict(a, "%.300s: %s", sqlite3_sql(stmt) + strlen(a->mark) + 1, sqlite3_errmsg(a->db));
     } else if (rc != SQLITE_DONE) {
-        rv = attempt_failure(a, e);
+        attempt_fail(a);
     }
     sqlite3_finalize(stmt);
-    return rv;
+}
+
+void attempt_run(struct attempt *a, const char *format, ...)
+{
+    va_list ap;
+
+    va_start(ap, format);
+    if (a->script == NULL) {
+        run(a, format, ap);
+    } else if (a->rv == DUST_OK) {
+        sqlite3_str_vappendf(a->script, format, ap);
+        sqlite3_str_appendall(a->script, ";\n");
+        a->rv = script_flush(a->script, a->e);
+    }
+    va_end(ap);
+}
+
+void attempt_change(struct attempt *a, const char *format, ...)
+{
+    va_list ap;
+
+    va_start(ap, format);
+    attempt_run(a, "%s%s", a->script != NULL ? "SAVEPOINT undo; " : "", format_text(a, format, ap));
+    va_end(ap);
+}
+
+void attempt_insert(struct attempt *a, const char *about, const char *format, ...)
+{
+    va_list ap;
+
+    if (a->script != NULL) {
+        attempt_run(a, "DELETE FROM temp.dust_checks WHERE 0"); /* sets changes() to 0 */
+    }
+    va_start(ap, format);
+    attempt_change(a, "%s", format_text(a, format, ap));
+    va_end(ap);
+    if (a->script != NULL) {
+        attempt_expect(a, attempt_text(a, "%s: a statement has failed", about), "changes() > 0");
+    }
+}
+
+void attempt_create(struct attempt *a, const struct db_object *o)
+{
+    sqlite3_str *condition;
+
+    if (a->script == NULL) {
+        attempt_run(a, "%s", o->sql);
+        return;
+    }
+    if (a->rv == DUST_OK) {
+        a->rv = definition_check(o, a->e);
+    }
+    attempt_change(a, "%s%s", o->sql, definition_ending(o));
+    condition = sqlite3_str_new(NULL);
+    append_is_defined(condition, o, a->live.encoding);
+    attempt_expect(a, attempt_text(a, "%s: the %s could not be created, or " CHANGED_TEXT, o->name, o->type), "%s",
+        attempt_keep(a, condition));
+}
+
+void attempt_drop(struct attempt *a, const struct db_object *o)
+{
+    attempt_change(a, "DROP %s main.\"%w\"", object_keyword(o), o->name);
+    if (a->script != NULL) {
+        attempt_expect(a, attempt_text(a, "%s: the %s could not be dropped", o->name, o->type),
+            "NOT EXISTS (SELECT 1 FROM main.sqlite_master WHERE type = %Q AND name = %s)", o->type,
+            attempt_literal(a, o->name));
+    }
+}
+
+void attempt_temp_table(struct attempt *a, const char *name, const char *columns)
+{
+    attempt_change(a, "CREATE TEMP TABLE %s(%s)", name, columns);
+    sqlite3_str_appendf(a->drops, "DROP TABLE IF EXISTS temp.%s\n", name);
+}
+
+void attempt_drop_temp_tables(struct attempt *a)
+{
+    const char *line = sqlite3_str_value(a->drops);
+
+    while (line != NULL && *line != '\0') {
+        int n = (int)strcspn(line, "\n");
+
+        attempt_run(a, "%.*s", n, line);
+        line += n + 1;
+    }
+}
+
+/* ---- conflicts ---- */
+
+void conflict(struct attempt *a, const char *format, ...)
+{
+    uint64_t i = a->outcome->n_conflicts++;
+    char text[ERR_TEXT_MAX];
+    va_list ap;
+
+    va_start(ap, format);
+    vsnprintf(text, sizeof text, format, ap);
+    va_end(ap);
+    if (i < CONFLICTS_KEPT) {
+        memcpy(a->outcome->conflicts[i], text, sizeof text);
+    }
+    if (a->script != NULL) {
+        attempt_run(a, "INSERT INTO temp.dust_checks VALUES(%s)", attempt_literal(a, text));
+    }
+}
+
+void attempt_expect(struct attempt *a, const char *otherwise, const char *condition, ...)
+{
+    va_list ap;
+
+    va_start(ap, condition);
+    attempt_run(a, "INSERT INTO temp.dust_checks SELECT CASE WHEN %s THEN NULL ELSE %s END",
+        format_text(a, condition, ap), attempt_literal(a, otherwise));
+    va_end(ap);
+    a->n_checks++;
+}
+
+void attempt_read_conflicts(struct attempt *a)
+{
+    sqlite3_stmt *rows = attempt_prepare(a, "SELECT conflict FROM temp.dust_checks WHERE conflict NOT NULL");
+
+    while (rows != NULL && sqlite3_step(rows) == SQLITE_ROW) {
+        const char *text = (const char *)sqlite3_column_text(rows, 0);
+
+        conflict(a, "%s", text != NULL ? text : "");
+    }
+    if (sqlite3_finalize(rows) != SQLITE_OK) {
+        attempt_fail(a);
+    }
 }

@@ -1,16 +1,37 @@
 #include "tools/changes/undo/undo.h"
 
+#include <stdlib.h>
 #include <string.h>
 
-#include "tools/changes/diff/script.h"
+#include "tools/changes/diff/script_text.h"
 #include "tools/changes/diff/virtual.h"
 #include "tools/changes/undo/undo_rows.h"
+#include "tools/changes/undo/undo_script.h"
 #include "tools/changes/undo/violations.h"
 
 #define VIEW_DEPTH_MAX 4
 #define BY_HAND "`dust restore` with the index before it gives the old data to copy from"
 
 /* ---- the plan ---- */
+
+/* For a table of `to`: does its row in sqlite_sequence have to come back? An undo never lowers one. */
+static bool sequence_is_raised(const struct changeset *c, const struct db_object *o)
+{
+    const struct db_object *old = objects_twin(&c->from, o);
+
+    return o->has_sequence && (old == NULL || !old->has_sequence || old->sequence < o->sequence);
+}
+
+/* A table can get its definition back if it still has all of its columns. */
+static bool is_altered_for_good(const struct changeset *c, const struct db_object *o, const struct db_object *later)
+{
+    const struct changed_table *t = changeset_table(c, o->name);
+
+    if (later == NULL || strcmp(later->sql, o->sql) == 0) {
+        return false;
+    }
+    return t == NULL || t->altered == NULL || !columns_are_kept(t->definition, o->sql, t->altered, later->sql);
+}
 
 static int check_reversible(const struct changeset *c, struct err *e)
 {
@@ -20,7 +41,7 @@ static int check_reversible(const struct changeset *c, struct err *e)
             o == c->renamed || ((o->kind == KIND_TABLE || object_is_virtual(o)) && table_is_chosen(c->only_table, o));
         const struct db_object *later = objects_namesake(&c->from, o);
 
-        if (is_table && (o == c->renamed || (later != NULL && strcmp(later->sql, o->sql) != 0))) {
+        if (is_table && (o == c->renamed || is_altered_for_good(c, o, later))) {
             return err_set(e, DUST_REFUSED,
                 "the transaction has %s the table %s, which cannot be undone. Change it back with ALTER "
                 "TABLE. " BY_HAND,
@@ -55,13 +76,12 @@ int undo_plan(struct undo *u, struct err *e)
     rv = changeset_load(&u->set, e);
     keep_to_table(&u->set);
     rv = rv == DUST_OK ? check_reversible(&u->set, e) : rv;
-    rv = rv == DUST_OK ? violations_open(&u->violations, e) : rv;
-    return rv == DUST_OK ? violations_collect(u->violations, IN_OLD_VERSION, u->set.to_db, &u->set, e) : rv;
+    return rv == DUST_OK ? violations_of_old_version(&u->set, &u->old_violations, e) : rv;
 }
 
 void undo_free(struct undo *u)
 {
-    sqlite3_close(u->violations);
+    sqlite3_finalize(u->old_violations);
     changeset_free(&u->set);
 }
 
@@ -153,70 +173,75 @@ static void check_schema(struct attempt *a)
             check_trigger(a, &a->live.at[i]);
         }
     }
-    for (size_t i = 0; i < N_PRAGMAS; i++) {
-        if (c->from.pragmas[i] != c->to.pragmas[i] && a->live.pragmas[i] != c->from.pragmas[i]) {
-            conflict(a, "%s has been changed since", pragma_names[i]);
-        }
-    }
 }
 
-/* A table that is to be dropped must have exactly the rows that the transaction gave it. */
-static int check_unwritten(struct attempt *a, const struct db_object *o, struct err *e)
+/* A table that is to be dropped and got no rows from the transaction must still have none. */
+static void check_unwritten(struct attempt *a)
 {
-    const struct changed_table *t = changeset_table(a->set, object_is_fts_content(o) ? o->owner->name : o->name);
-    uint64_t before = a->outcome->n_conflicts;
-    sqlite3_stmt *count = NULL;
-    int rv = t != NULL ? undo_rows(a, t, e) : DUST_OK;
+    const struct changeset *c = a->set;
 
-    rv = rv == DUST_OK ? attempt_prepare(a, &count, e, "SELECT count(*) FROM main.\"%w\"", o->name) : rv;
-    rv = rv == DUST_OK && sqlite3_step(count) != SQLITE_ROW ? attempt_failure(a, e) : rv;
-    if (rv == DUST_OK && a->outcome->n_conflicts == before &&
-        (uint64_t)sqlite3_column_int64(count, 0) != (t != NULL ? t->rows.deletes : 0)) {
-        conflict(a, "%s: rows have been inserted since, which dropping the table would lose",
-            o->owner != NULL ? o->owner->name : o->name);
+    for (size_t i = 0; i < c->from.n; i++) {
+        const struct db_object *o = &c->from.at[i];
+
+        if (changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) &&
+            changeset_table(c, object_is_fts_content(o) ? o->owner->name : o->name) == NULL) {
+            attempt_expect(a, attempt_text(a, ROWS_WOULD_BE_LOST, o->owner != NULL ? o->owner->name : o->name),
+                "NOT EXISTS (SELECT 1 FROM main.\"%w\")", o->name);
+        }
     }
-    sqlite3_finalize(count);
-    return rv;
 }
 
 /* ---- writing ---- */
 
-static int drop_objects(struct attempt *a, struct err *e)
+/* For an object of the live database. */
+static bool is_dropped(const struct attempt *a, const struct db_object *o)
 {
-    const struct changeset *c = a->set;
-    int rv = DUST_OK;
+    const struct db_object *twin = objects_twin(&a->set->from, o);
 
-    for (size_t i = 0; rv == DUST_OK && i < c->from.n; i++) {
-        const struct db_object *o = &c->from.at[i];
+    return twin != NULL && changeset_drops(a->set, twin);
+}
 
-        rv = changeset_writes(c, o) && !object_stays(&c->from, &c->to, o) ? check_unwritten(a, o, e) : DUST_OK;
-    }
-    for (int kind = KIND_TRIGGER; kind >= KIND_TABLE; kind--) {
-        for (size_t i = 0; rv == DUST_OK && i < c->from.n; i++) {
-            const struct db_object *o = &c->from.at[i];
+/* A script cannot turn triggers off, so those of a changed table are dropped, and created again in their order. */
+static bool is_suspended(const struct attempt *a, const struct db_object *o)
+{
+    return o->kind == KIND_TRIGGER && changeset_table(a->set, o->table) != NULL && !is_dropped(a, o);
+}
 
-            if ((int)o->kind == kind && changeset_drops(c, o)) {
-                rv = attempt_run(a, e, "DROP %s main.\"%w\"", object_keyword(o), o->name);
+/* For an object of the version that the undo goes back to. */
+static bool is_created(const struct attempt *a, const struct db_object *o)
+{
+    return changeset_creates(a->set, o) && !is_back(a, o);
+}
+
+static void drop_objects(struct attempt *a, enum object_kind first, enum object_kind last)
+{
+    for (int kind = (int)last; kind >= (int)first; kind--) {
+        for (size_t i = 0; i < a->live.n; i++) {
+            const struct db_object *o = &a->live.at[i];
+
+            if ((int)o->kind == kind && (is_dropped(a, o) || is_suspended(a, o))) {
+                attempt_drop(a, o);
             }
         }
     }
-    return rv;
 }
 
-static int create_objects(struct attempt *a, enum object_kind first, enum object_kind last, struct err *e)
+static void create_objects(struct attempt *a, enum object_kind first, enum object_kind last)
 {
     const struct changeset *c = a->set;
-    int rv = DUST_OK;
 
     for (enum object_kind kind = first; kind <= last; kind++) {
-        for (size_t i = 0; rv == DUST_OK && i < c->to.n; i++) {
-            const struct db_object *o = &c->to.at[i];
-
-            rv = o->kind == kind && changeset_creates(c, o) && !is_back(a, o) ? attempt_run(a, e, "%s", o->sql)
-                                                                              : DUST_OK;
+        for (size_t i = 0; i < a->live.n; i++) {
+            if (a->live.at[i].kind == kind && is_suspended(a, &a->live.at[i])) {
+                attempt_create(a, &a->live.at[i]);
+            }
+        }
+        for (size_t i = 0; i < c->to.n; i++) {
+            if (c->to.at[i].kind == kind && is_created(a, &c->to.at[i])) {
+                attempt_create(a, &c->to.at[i]);
+            }
         }
     }
-    return rv;
 }
 
 /* Does the undo change what this table or view holds? Views count as deep as `depth`. */
@@ -236,108 +261,177 @@ static bool is_changed(const struct attempt *a, const struct db_objects *now, co
     return false;
 }
 
-static int rebuild_indexes(struct attempt *a, const struct db_objects *now, struct err *e)
+static void rebuild_indexes(struct attempt *a, const struct db_objects *now)
 {
-    int rv = DUST_OK;
-
-    for (size_t i = 0; rv == DUST_OK && i < now->n; i++) {
+    for (size_t i = 0; i < now->n; i++) {
         const struct db_object *o = &now->at[i], *old = objects_twin(&a->set->to, o);
 
         if (o->kind == KIND_EXTERNAL_FTS && objects_find(now, o->content) != NULL &&
             (is_changed(a, now, o->content, VIEW_DEPTH_MAX) ||
                 (old != NULL && (changeset_changes_index(a->set, old) || changeset_creates(a->set, old))))) {
             a->outcome->rebuilt++;
-            rv = attempt_run(a, e, REBUILD_SQL, o->name, o->name);
+            attempt_insert(a, o->name, REBUILD_SQL, o->name, o->name);
         }
     }
-    return rv;
 }
 
-static int raise_sequences(struct attempt *a, const struct db_objects *now, struct err *e)
+/* Dropping a table drops its sequence, so that of an altered table is noted first. */
+static void note_sequences(struct attempt *a, const struct db_objects *now)
 {
     const struct changeset *c = a->set;
-    int rv = DUST_OK;
 
-    for (size_t i = 0; rv == DUST_OK && i < c->to.n; i++) {
+    attempt_temp_table(a, "dust_sequences", "name, seq");
+    for (size_t i = 0; i < c->to.n; i++) {
         const struct db_object *o = &c->to.at[i];
+        const struct changed_table *t = changeset_table(c, o->name);
 
         if (sequence_is_raised(c, o) && objects_find(now, o->name) != NULL) {
-            rv = attempt_run(a, e, ADD_SEQUENCE_SQL, o->name, (long long)o->sequence, o->name);
-            rv = rv == DUST_OK ? attempt_run(a, e, RAISE_SEQUENCE_SQL, (long long)o->sequence, o->name) : rv;
+            attempt_insert(
+                a, o->name, "INSERT INTO temp.dust_sequences VALUES(%Q, %lld)", o->name, (long long)o->sequence);
+            a->has_sequences = true;
+        }
+        if (t != NULL && t->altered != NULL && o->kind == KIND_TABLE && strcasestr(o->sql, "autoincrement") != NULL &&
+            objects_find(&a->live, "sqlite_sequence") != NULL) {
+            attempt_run(a, "INSERT INTO temp.dust_sequences SELECT name, seq FROM main.sqlite_sequence WHERE name = %Q",
+                o->name);
+            a->has_sequences = true;
         }
     }
-    return rv;
 }
 
-static int finish(struct attempt *a, struct err *e)
+static void raise_sequences(struct attempt *a)
+{
+    static const char is_higher[] = "FROM temp.dust_sequences w WHERE w.name = s.name AND w.seq > s.seq";
+
+    if (!a->has_sequences) {
+        return;
+    }
+    attempt_run(a, "INSERT INTO main.sqlite_sequence SELECT name, max(seq) FROM temp.dust_sequences w WHERE NOT EXISTS "
+                   "(SELECT 1 FROM main.sqlite_sequence s WHERE s.name = w.name) GROUP BY name");
+    attempt_run(a, "UPDATE main.sqlite_sequence AS s SET seq = (SELECT max(w.seq) %s) WHERE EXISTS (SELECT 1 %s)",
+        is_higher, is_higher);
+    attempt_expect(a, "sqlite_sequence could not be written",
+        "NOT EXISTS (SELECT 1 FROM temp.dust_sequences w WHERE NOT EXISTS "
+        "(SELECT 1 FROM main.sqlite_sequence s WHERE s.name = w.name AND s.seq >= w.seq))");
+}
+
+static void set_pragmas(struct attempt *a)
 {
     const struct changeset *c = a->set;
-    struct db_objects now = {.at = NULL};
-    int rv = objects_load(a->db, &now, e);
 
-    rv = rv == DUST_OK ? rebuild_indexes(a, &now, e) : rv;
-    rv = rv == DUST_OK ? raise_sequences(a, &now, e) : rv;
-    for (size_t i = 0; rv == DUST_OK && i < N_PRAGMAS; i++) {
-        if (c->from.pragmas[i] != c->to.pragmas[i]) {
-            rv = attempt_run(a, e, "PRAGMA main.%s = %d", pragma_names[i], c->to.pragmas[i]);
+    for (size_t i = 0; i < N_PRAGMAS; i++) {
+        const char *name = pragma_names[i];
+
+        if (c->from.pragmas[i] == c->to.pragmas[i]) {
+            continue;
+        }
+        attempt_expect(a, attempt_text(a, "%s has been changed since", name), "(SELECT * FROM pragma_%s) = %d", name,
+            c->from.pragmas[i]);
+        attempt_change(a, "PRAGMA main.%s = %d", name, c->to.pragmas[i]);
+        attempt_expect(
+            a, attempt_text(a, "%s could not be set", name), "(SELECT * FROM pragma_%s) = %d", name, c->to.pragmas[i]);
+    }
+}
+
+/* The objects as they will be. They share their strings with those of the versions. */
+static struct db_objects foresee_objects(struct attempt *a)
+{
+    const struct db_objects *old = &a->set->to;
+    struct db_objects now = {.at = attempt_alloc(a, (a->live.n + old->n) * sizeof *now.at)};
+
+    for (size_t i = 0; now.at != NULL && i < a->live.n; i++) {
+        if (!is_dropped(a, &a->live.at[i])) {
+            now.at[now.n++] = a->live.at[i];
         }
     }
-    objects_free(&now);
-    return rv;
+    for (size_t i = 0; now.at != NULL && i < old->n; i++) {
+        if (is_created(a, &old->at[i])) {
+            now.at[now.n++] = old->at[i];
+        }
+    }
+    return now;
 }
 
-static int write_all(struct attempt *a, struct err *e)
+static void write_all(struct attempt *a)
 {
     const struct changeset *c = a->set;
-    int rv;
+    struct db_objects now = foresee_objects(a);
+    struct table_undo *tables = attempt_alloc(a, c->n_tables * sizeof *tables);
+    struct violations violations;
 
-    *a->outcome = (struct undo_outcome){.n_conflicts = 0};
-    check_schema(a);
-    if (a->outcome->n_conflicts != 0) {
-        return DUST_OK;
+    if (a->rv != DUST_OK) {
+        return;
     }
-    rv = drop_objects(a, e);
-    rv = rv == DUST_OK ? create_objects(a, KIND_TABLE, KIND_VIRTUAL, e) : rv;
-    for (size_t i = 0; rv == DUST_OK && i < c->n_tables; i++) {
-        rv = !c->tables[i].is_dropped ? undo_rows(a, &c->tables[i], e) : DUST_OK;
+    violations_before(&violations, a, &now);
+    note_sequences(a, &now);
+    check_unwritten(a);
+    drop_objects(a, KIND_INDEX, KIND_TRIGGER);
+    for (size_t i = 0; i < c->n_tables; i++) {
+        undo_rows_take_out(&tables[i], a, &c->tables[i]);
     }
-    rv = rv == DUST_OK ? create_objects(a, KIND_INDEX, KIND_TRIGGER, e) : rv;
-    return rv == DUST_OK && a->outcome->n_conflicts == 0 ? finish(a, e) : rv;
-}
-
-/* The live database's own violations are looked for only if there is one to explain. That takes the writes back, so they
- * are made again if it explains all. */
-static int check_foreign_keys(struct undo *u, struct attempt *a, struct err *e)
-{
-    int rv = violations_collect(u->violations, WITH_UNDO, a->db, a->set, e);
-
-    rv = rv == DUST_OK ? violations_blame(u->violations, a, e) : rv;
-    if (rv != DUST_OK || a->outcome->n_conflicts == 0) {
-        return rv;
+    drop_objects(a, KIND_TABLE, KIND_VIRTUAL);
+    create_objects(a, KIND_TABLE, KIND_VIRTUAL);
+    for (size_t i = 0; i < c->n_tables; i++) {
+        undo_rows_put_back(&tables[i]);
     }
-    a->outcome->n_conflicts = 0;
-    rv = attempt_run(a, e, "ROLLBACK TO undo");
-    rv = rv == DUST_OK ? violations_collect(u->violations, WITHOUT_UNDO, a->db, a->set, e) : rv;
-    rv = rv == DUST_OK ? violations_blame(u->violations, a, e) : rv;
-    return rv == DUST_OK && a->outcome->n_conflicts == 0 ? write_all(a, e) : rv;
+    create_objects(a, KIND_INDEX, KIND_TRIGGER);
+    rebuild_indexes(a, &now);
+    raise_sequences(a);
+    set_pragmas(a);
+    violations_after(&violations);
 }
 
 int undo_set_up(sqlite3 *db, struct err *e)
 {
-    int rc = sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, NULL);
-
-    rc = rc == SQLITE_OK ? sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 0, NULL) : rc;
-    return rc == SQLITE_OK ? DUST_OK : err_set(e, DUST_VERSION, "this SQLite cannot turn triggers off");
+    if (sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 0, NULL) != SQLITE_OK) {
+        return err_set(e, DUST_VERSION, "this SQLite cannot turn foreign keys off");
+    }
+    return DUST_OK;
 }
 
 int undo_write(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcome *out, struct err *e)
 {
-    struct attempt a = {.db = db, .set = &u->set, .mark = mark, .outcome = out};
-    int rv = objects_load(db, &a.live, e);
+    struct attempt a = {
+        .db = db, .set = &u->set, .old_violations = u->old_violations, .mark = mark, .outcome = out, .e = e};
 
-    rv = rv == DUST_OK ? attempt_run(&a, e, "SAVEPOINT undo") : rv;
-    rv = rv == DUST_OK ? write_all(&a, e) : rv;
-    rv = rv == DUST_OK && out->n_conflicts == 0 ? check_foreign_keys(u, &a, e) : rv;
-    objects_free(&a.live);
-    return rv;
+    attempt_begin(&a);
+    attempt_temp_table(&a, "dust_checks", "conflict");
+    if (a.rv == DUST_OK) {
+        check_schema(&a);
+    }
+    if (out->n_conflicts == 0) {
+        write_all(&a);
+    }
+    attempt_read_conflicts(&a);
+    attempt_drop_temp_tables(&a);
+    return attempt_end(&a);
+}
+
+/* A failure, such as a collation that only the application has, leaves the question to the script. */
+static void try_out(struct undo *u, sqlite3 *db, struct undo_outcome *out)
+{
+    struct err e;
+
+    if (undo_set_up(db, &e) != DUST_OK || sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL) != SQLITE_OK ||
+        undo_write(u, db, "", out, &e) != DUST_OK) {
+        out->n_conflicts = 0;
+    }
+    sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
+}
+
+int undo_print(struct undo *u, sqlite3 *db, struct undo_outcome *out, struct err *e)
+{
+    struct undo_outcome unused;
+    struct attempt a = {.db = db, .set = &u->set, .old_violations = u->old_violations, .outcome = &unused, .e = e};
+
+    try_out(u, db, out);
+    a.script = sqlite3_str_new(NULL);
+    attempt_begin(&a);
+    if (a.rv == DUST_OK) {
+        undo_script_begin(&a, out);
+        check_schema(&a);
+        write_all(&a);
+        undo_script_end(&a, out);
+    }
+    return attempt_end(&a);
 }

@@ -1,352 +1,413 @@
-/* The rows are read up to four times. "Before" is how the transaction left a row, and "after" is what the undo makes it.
+/* An update is a delete and an insert, so no UNIQUE constraint ever sees an old value beside a new one.
  *
- *   1. Each row that is to go or change is compared with the live one, and deleted.
- *   2. If the table has got more columns since, the rows that change were not deleted. They are updated now, which keeps
- *      the values in those columns.
- *   3. The rows are inserted. So no UNIQUE constraint ever sees an old value beside a new one.
- *   4. Rows whose hidden rowid was taken are inserted without one, when all others have theirs back. */
+ *   1. Each row that is to go or change is found by its declared key, compared with the live one, and deleted. Only a row
+ *      without a key, or with NULL in it, is found by its rowid.
+ *   2. The values in columns that the table has got since are kept aside. So are all other rows, if the table is to get its
+ *      old definition back.
+ *   3. Each row that is to come back gets a rowid: the one that it has now or had before, or else a new one.
+ *   4. The rows are inserted, and compared with what was stored.
+ *
+ * The state of a staged row goes from 0 to CHECKED to DONE, or becomes the text of a conflict. */
 #include "tools/changes/undo/undo_rows.h"
 
-#include <stdlib.h>
 #include <string.h>
 
-struct work {
-    struct attempt *attempt;
-    const struct changed_table *table;
-    struct db_table *live; /* NULL: the definition has not changed */
-    struct numbers added;  /* the columns of `live` that are new */
+#include "tools/changes/undo/staging.h"
 
-    /* Parameter i + 1 is column i, and the one after the last column is the rowid. */
-    sqlite3_stmt *select, *delete, *update, *insert;
+#define CHECKED "1"
+#define DONE "2"
+#define REFUSED "'the row would break a constraint, or not keep its values'"
 
-    struct numbers refused;   /* the places of the changes that were conflicts in step 1 */
-    struct numbers displaced; /* and of those that wait for step 4 */
-};
+/* Patterns for shape_join. The plus takes the column's affinity away, which would make '1' equal to 1. */
+#define DIFFERS_FROM(value) "typeof(t.@) != typeof(" value ") OR +t.@ COLLATE BINARY IS NOT " value
+#define CHANGED_SINCE " THEN 'the row has been changed since, in the column ' || $"
+
+/* ---- pieces of SQL ---- */
+
+static const char *columns(
+    const struct table_undo *w, const struct shape *s, const char *pattern, const char *separator)
+{
+    return shape_join(w->attempt, s, STORED_COLUMNS, s, pattern, separator);
+}
+
+/* The columns of the live table that `staged` does not have. */
+static const char *added(const struct table_undo *w, const struct shape *staged, const char *pattern)
+{
+    return shape_join(w->attempt, &w->live, ADDED_COLUMNS, staged, pattern, "");
+}
+
+static const char *same_key(const struct table_undo *w, const struct shape *staged, const struct shape *in)
+{
+    return shape_join(w->attempt, staged, KEY_COLUMNS, in, "t.@ = +s.c#^", " AND ");
+}
+
+static const char *same_row(const struct table_undo *w, const struct shape *staged, const struct shape *in)
+{
+    return in->rowid != NULL ? attempt_text(w->attempt, "t.%s = s.id", in->rowid) : same_key(w, staged, in);
+}
+
+static const char *has_key(const struct table_undo *w, const struct shape *staged)
+{
+    if (staged->table->n_declared_key == 0) {
+        return "0";
+    }
+    return shape_join(w->attempt, staged, KEY_COLUMNS, staged, "s.c# NOT NULL", " AND ");
+}
+
+static const char *same_values(const struct table_undo *w, const struct shape *staged)
+{
+    return attempt_text(
+        w->attempt, "CASE %s ELSE 1 END", columns(w, staged, "WHEN " DIFFERS_FROM("s.c#") " THEN 0", " "));
+}
+
+/* Do at least so many rows of the table look like the staged one? It may err towards yes. */
+static const char *has_lookalikes(const struct table_undo *w, const struct shape *staged, int count)
+{
+    return attempt_text(w->attempt, "(%s) IN (SELECT %s FROM %s t GROUP BY %s HAVING count(*) >= %d)",
+        columns(w, staged, "quote(s.c#)", ", "), columns(w, staged, "quote(t.@)", ", "), w->name,
+        columns(w, staged, "quote(t.@)", ", "), count);
+}
+
+/* Reports the conflicts of the staged rows. A row that has no conflict and is not in `state` has missed a step. */
+static void report(const struct table_undo *w, const char *rows, const struct shape *staged, const char *state)
+{
+    struct attempt *a = w->attempt;
+    const char *key = shape_join(a, staged, KEY_COLUMNS, staged, "$ || '=' || quote(s.c#)", " || ', ' || ");
+
+    attempt_run(a,
+        "INSERT INTO temp.dust_checks SELECT %s || ' ' || substr(%s, 1, 300) || ': ' || state FROM %s s "
+        "WHERE typeof(state) = 'text'",
+        attempt_literal(a, w->table->name), key[0] != '\0' ? key : "'rowid=' || s.id", rows);
+    attempt_expect(a, attempt_text(a, "%s: not all of its rows could be written", w->table->name),
+        "NOT EXISTS (SELECT 1 FROM %s WHERE state != %s AND (typeof(state) != 'text' OR changes() = 0))", rows, state);
+}
 
 /* ---- the table as it is now ---- */
 
-static int column_named(const struct db_table *t, const char *name)
+/* Returns why the table cannot take the rows, or NULL. */
+static const char *compare_definitions(
+    struct table_undo *w, const struct db_object *live, const struct db_object *whole)
 {
-    for (unsigned i = 0; i < t->n_columns; i++) {
-        if (sqlite3_stricmp(t->columns[i].name, name) == 0) {
-            return (int)i;
-        }
-    }
-    return -1;
-}
-
-/* Each column must be in its old place, because a new one may have taken the name of one that was renamed. */
-static bool is_extension_of(const struct db_table *live, const struct db_table *old, const char *rowid)
-{
-    bool fits = live->has_rowid == old->has_rowid && live->n_key == old->n_key &&
-                (rowid == NULL || column_named(live, rowid) < 0);
-
-    for (unsigned i = 0; fits && i < old->n_key; i++) {
-        fits = column_named(live, old->columns[old->key[i]].name) == (int)live->key[i];
-    }
-    for (unsigned i = 0; fits && i < old->n_columns; i++) {
-        fits = column_named(live, old->columns[i].name) == (int)i &&
-               live->columns[i].is_generated == old->columns[i].is_generated;
-    }
-    return fits;
-}
-
-/* Sets *why_not if the table cannot take the rows. */
-static int compare_definitions(struct work *w, const char **why_not, struct err *e)
-{
+    static const char altered[] = "the table has been altered since, and has lost a column or its key";
+    struct attempt *a = w->attempt;
     const struct changed_table *t = w->table;
-    const struct db_object *whole = t->stored->owner != NULL ? t->stored->owner : t->stored;
-    const struct db_object *live = objects_namesake(&w->attempt->live, whole);
-    int rv;
 
-    if (live == NULL || strcmp(live->sql, whole->sql) == 0) {
-        *why_not = live == NULL && !t->is_created ? "the table has been dropped or renamed since" : NULL;
-        return DUST_OK;
+    if (live == NULL) {
+        return t->is_created ? NULL : "the table has been dropped or renamed since";
     }
-    *why_not = "the table has been altered since, and not only by adding columns";
+    if (t->altered != NULL || t->is_dropped) {
+        return objects_twin(&a->set->from, live) != NULL ? NULL : "the table has been altered since";
+    }
+    if (strcmp(live->sql, whole->sql) == 0) {
+        return NULL;
+    }
     if (live->kind != KIND_TABLE || whole->kind != KIND_TABLE) {
-        return DUST_OK;
+        return altered;
     }
-    rv = db_table_define(live->name, live->sql, &w->live, e);
-    if (rv != DUST_OK || !is_extension_of(w->live, t->definition, t->rowid)) {
-        return rv;
+    a->rv = db_table_define_encoded(live->name, live->sql, a->live.encoding, &w->changed, a->e);
+    if (a->rv != DUST_OK) {
+        return NULL;
     }
-    *why_not = NULL;
-    for (unsigned i = 0; i < w->live->n_columns; i++) {
-        const struct db_column *c = &w->live->columns[i];
-
-        if (!c->is_generated && column_named(t->definition, c->name) < 0 && !numbers_add(&w->added, i)) {
-            return out_of_memory(e);
-        }
-    }
-    return DUST_OK;
+    return columns_are_kept(t->definition, whole->sql, w->changed, live->sql) &&
+                   keys_are_same(t->definition, w->changed)
+               ? NULL
+               : altered;
 }
 
-/* ---- statements ---- */
-
-enum part { PART_KEY, PART_COLUMNS, PART_ADDED, PART_PARAMETERS, PARTS };
-
-static void write_parts(const struct work *w, sqlite3_str *parts[PARTS])
-{
-    const struct changed_table *t = w->table;
-    const struct db_table *d = t->definition;
-
-    if (t->rowid != NULL) {
-        sqlite3_str_appendf(parts[PART_KEY], "%s = ?%u", t->rowid, d->n_columns + 1);
-    }
-    for (unsigned i = 0; i < d->n_key; i++) {
-        sqlite3_str_appendf(
-            parts[PART_KEY], "%s\"%w\" = ?%u", i != 0 ? " AND " : "", t->columns[d->key[i]], d->key[i] + 1);
-    }
-    append_columns(parts[PART_COLUMNS], t, true);
-    for (size_t i = 0; i < w->added.n; i++) {
-        sqlite3_str_appendf(parts[PART_ADDED], ", \"%w\"", w->live->columns[w->added.at[i]].name);
-    }
-    for (unsigned i = 0; i < d->n_columns + (t->rowid != NULL); i++) {
-        if (i == d->n_columns || !d->columns[i].is_generated) {
-            sqlite3_str *out = parts[PART_PARAMETERS];
-
-            sqlite3_str_appendf(out, "%s?%u", sqlite3_str_length(out) != 0 ? ", " : "", i + 1);
-        }
-    }
-}
-
-/* A statement is prepared only if it is needed, because another may need a function that only the application has. */
-static int prepare_with(struct work *w, char *const parts[PARTS], struct err *e)
+static bool set_shapes(struct table_undo *w)
 {
     struct attempt *a = w->attempt;
     const struct changed_table *t = w->table;
-    const char *key = parts[PART_KEY], *columns = parts[PART_COLUMNS], *parameters = parts[PART_PARAMETERS];
-    int rv = attempt_prepare(
-        a, &w->select, e, "SELECT %s%s FROM main.\"%w\" WHERE %s", columns, parts[PART_ADDED], t->name, key);
 
-    if (rv == DUST_OK && !t->is_dropped && t->rows.deletes + t->rows.updates != 0) {
-        rv = attempt_prepare(a, &w->delete, e, "DELETE FROM main.\"%w\" WHERE %s", t->name, key);
+    if (!shape_set(&w->old, a, t->is_dropped ? a->set->from_db : a->set->to_db, t->definition, t->columns)) {
+        return false;
     }
-    if (rv == DUST_OK && w->added.n != 0 && t->rows.updates != 0) {
-        rv = attempt_prepare(a, &w->update, e, "UPDATE OR ABORT main.\"%w\" SET (%s) = (%s) WHERE %s", t->name, columns,
-            parameters, key);
+    w->now = w->old;
+    if (t->altered != NULL && !shape_set(&w->now, a, a->set->from_db, t->altered, NULL)) {
+        return false;
     }
-    if (rv == DUST_OK && t->rows.inserts + t->rows.updates != 0) {
-        rv = attempt_prepare(
-            a, &w->insert, e, "INSERT OR ABORT INTO main.\"%w\"(%s) VALUES(%s)", t->name, columns, parameters);
-    }
-    return rv;
+    w->live = w->now;
+    w->target = t->altered != NULL ? &w->old : &w->live;
+    return w->changed == NULL || shape_set(&w->live, a, a->db, w->changed, NULL);
 }
 
-static int prepare_statements(struct work *w, struct err *e)
+/* ---- taking rows out ---- */
+
+/* Values in newer columns stay with their row, so it has to be certain which row that is. Without a key it is not if another
+ * row looks the same, or if the changes may be only those of a VACUUM that has renumbered the rows. */
+static void check_identity(const struct table_undo *w)
 {
-    sqlite3_str *parts[PARTS];
-    char *texts[PARTS];
-    int rv = DUST_OK;
+    const struct row_counts *n = &w->table->rows;
 
-    for (int i = 0; i < PARTS; i++) {
-        parts[i] = sqlite3_str_new(NULL);
-    }
-    write_parts(w, parts);
-    for (int i = 0; i < PARTS; i++) {
-        rv = sqlite3_str_errcode(parts[i]) != SQLITE_OK ? out_of_memory(e) : rv;
-        texts[i] = sqlite3_str_finish(parts[i]);
-    }
-    rv = rv == DUST_OK ? prepare_with(w, texts, e) : rv;
-    for (int i = 0; i < PARTS; i++) {
-        sqlite3_free(texts[i]);
-    }
-    return rv;
+    attempt_run(w->attempt,
+        "UPDATE %s AS s SET state = 'the row has no key, so its values in the newer columns cannot be told from those "
+        "of another row' WHERE state = " CHECKED
+        " AND NOT (%s) AND %s AND EXISTS (SELECT 1 FROM %s t WHERE CASE %s END)",
+        w->now_rows, has_key(w, &w->now), n->inserts != 0 && n->updates != 0 ? "1" : has_lookalikes(w, &w->now, 2),
+        w->name, added(w, &w->now, " WHEN " DIFFERS_FROM("~") " THEN 1"));
 }
 
-static int bind_value(sqlite3_stmt *stmt, int i, const struct sql_value *v)
-{
-    switch (v->type) {
-    case SQLITE_INTEGER:
-        return sqlite3_bind_int64(stmt, i, v->integer);
-    case SQLITE_FLOAT:
-        return sqlite3_bind_double(stmt, i, v->real);
-    case SQLITE_TEXT:
-        return sqlite3_bind_text64(stmt, i, (const char *)v->bytes, v->size, SQLITE_STATIC, SQLITE_UTF8);
-    case SQLITE_BLOB:
-        return sqlite3_bind_blob64(stmt, i, v->bytes, v->size, SQLITE_STATIC);
-    default:
-        return sqlite3_bind_null(stmt, i);
-    }
-}
-
-/* Returns SQLite's code. The caller resets the statement. */
-static int step_with(sqlite3_stmt *stmt, const struct row *row, bool with_rowid)
-{
-    int n = sqlite3_bind_parameter_count(stmt), rc = SQLITE_OK;
-
-    for (int i = 0; rc == SQLITE_OK && i < n; i++) {
-        rc = i < (int)row->table->n_columns ? bind_value(stmt, i + 1, &row->values[i])
-             : with_rowid                   ? sqlite3_bind_int64(stmt, i + 1, row->rowid)
-                                            : sqlite3_bind_null(stmt, i + 1);
-    }
-    return rc == SQLITE_OK ? sqlite3_step(stmt) : rc;
-}
-
-static int write_row(struct work *w, sqlite3_stmt *stmt, const struct row *row, bool with_rowid, struct err *e)
+static void check_rows(const struct table_undo *w)
 {
     struct attempt *a = w->attempt;
-    int rc = step_with(stmt, row, with_rowid) & 0xff, rv = DUST_OK;
+    const char *newer = added(w, &w->now, " WHEN " DIFFERS_FROM("~") CHANGED_SINCE);
 
-    if (rc == SQLITE_CONSTRAINT && !sqlite3_get_autocommit(a->db)) {
-        rv = row_conflict(a, w->table, row, sqlite3_errmsg(a->db), e);
-    } else if (rc != SQLITE_DONE) {
-        rv = attempt_failure(a, e);
+    if (w->live.rowid != NULL && w->now.table->n_declared_key != 0) {
+        attempt_run(a, "UPDATE %s AS s SET id = (SELECT t.%s FROM %s t WHERE %s) WHERE %s", w->now_rows, w->live.rowid,
+            w->name, same_key(w, &w->now, &w->live), has_key(w, &w->now));
     }
-    sqlite3_reset(stmt);
-    return rv;
+    attempt_run(a,
+        "UPDATE %s AS s SET state = coalesce((SELECT CASE %s WHEN s.n IN (SELECT n FROM %s) THEN " CHECKED
+        "%s ELSE " CHECKED " END FROM %s t WHERE %s), 'the row has been deleted since')",
+        w->now_rows, columns(w, &w->now, "WHEN " DIFFERS_FROM("s.c#") CHANGED_SINCE, " "), w->old_rows, newer, w->name,
+        same_row(w, &w->now, &w->live));
+    if (newer[0] != '\0' && w->live.rowid != NULL) {
+        check_identity(w);
+    }
 }
 
-/* ---- comparing with the live row ---- */
-
-static bool column_equals(sqlite3_stmt *row, int column, const struct sql_value *expected)
+static void keep_added_values(struct table_undo *w)
 {
-    struct sql_value v = {.type = sqlite3_column_type(row, column), .encoding = SQLITE_UTF8};
-    bool is_equal = false;
+    struct attempt *a = w->attempt;
+    const char *names = added(w, &w->now, ", c#");
 
-    if (v.type == SQLITE_TEXT || v.type == SQLITE_BLOB) {
-        v.bytes = v.type == SQLITE_TEXT ? sqlite3_column_text(row, column) : sqlite3_column_blob(row, column);
-        v.size = (uint32_t)sqlite3_column_bytes(row, column);
-        v.bytes = v.size != 0 ? v.bytes : (const uint8_t *)"";
-    } else if (v.type == SQLITE_INTEGER) {
-        v.integer = sqlite3_column_int64(row, column);
-    } else if (v.type == SQLITE_FLOAT) {
-        v.real = sqlite3_column_double(row, column);
+    if (names[0] == '\0') {
+        return;
     }
-    return (v.size == 0 || v.bytes != NULL) && sql_value_compare(&v, expected, &is_equal, NULL) == DUST_OK && is_equal;
+    w->kept = attempt_text(a, "dust_kept_%u", staging_number(a, w->table));
+    attempt_temp_table(a, w->kept, attempt_text(a, "n INTEGER PRIMARY KEY%s", names));
+    attempt_run(a, "INSERT INTO temp.%s SELECT s.n%s FROM %s s CROSS JOIN %s t ON %s", w->kept,
+        added(w, &w->now, ", t.@"), w->now_rows, w->name, same_row(w, &w->now, &w->live));
+    attempt_expect(a, attempt_text(a, "%s: its newer columns could not be read", w->table->name),
+        "NOT EXISTS (SELECT 1 FROM %s WHERE state = " CHECKED " AND n NOT IN (SELECT n FROM temp.%s))", w->now_rows,
+        w->kept);
 }
 
-/* The first column in which the selected row differs, or NULL. With `in_whole`, new columns must have their defaults. */
-static const char *differing_column(const struct work *w, const struct row *row, bool in_whole)
+static void delete_rows(const struct table_undo *w)
 {
-    int place = 0;
+    struct attempt *a = w->attempt;
+    bool by_rowid = w->live.rowid != NULL;
 
-    for (unsigned i = 0; i < row->table->n_columns; i++) {
-        if (!row->table->columns[i].is_generated && !column_equals(w->select, place++, &row->values[i])) {
-            return w->table->columns[i];
-        }
-    }
-    place += w->table->rowid != NULL;
-    for (size_t i = 0; in_whole && i < w->added.n; i++) {
-        const struct db_column *c = &w->live->columns[w->added.at[i]];
-
-        if (!column_equals(w->select, place++, &c->missing)) {
-            return c->name;
-        }
-    }
-    return NULL;
+    attempt_run(a, "DELETE FROM %s WHERE (%s) IN (SELECT %s FROM %s s WHERE state = " CHECKED ")", w->name,
+        by_rowid ? w->live.rowid : shape_join(a, &w->now, KEY_COLUMNS, &w->live, "@^", ", "),
+        by_rowid ? "id" : shape_join(a, &w->now, KEY_COLUMNS, &w->live, "+s.c#", ", "), w->now_rows);
+    attempt_run(a,
+        "UPDATE %s AS s SET state = " DONE " WHERE state = " CHECKED " AND NOT EXISTS (SELECT 1 FROM %s t WHERE %s)",
+        w->now_rows, w->name, same_row(w, &w->now, &w->live));
 }
 
-struct sighting {
-    bool exists;
-    const char *differing; /* as from differing_column */
-};
-
-static int look_up(struct work *w, const struct row *row, bool in_whole, struct sighting *out, struct err *e)
+/* The table is about to be dropped, and created with its old definition. */
+static void keep_other_rows(struct table_undo *w)
 {
-    int rc = step_with(w->select, row, true);
-    int rv = rc == SQLITE_ROW || rc == SQLITE_DONE ? DUST_OK : attempt_failure(w->attempt, e);
+    struct attempt *a = w->attempt;
+    const char *lost = added(w, &w->old, " WHEN " DIFFERS_FROM("~") " THEN 1");
 
-    out->exists = rc == SQLITE_ROW;
-    out->differing = out->exists ? differing_column(w, row, in_whole) : NULL;
-    sqlite3_reset(w->select);
-    return rv;
+    if (lost[0] != '\0') {
+        attempt_expect(a,
+            attempt_text(a, "%s: values have been written since to columns that the undo would drop", w->table->name),
+            "NOT EXISTS (SELECT 1 FROM %s t WHERE CASE%s END)", w->name, lost);
+    }
+    w->kept = attempt_text(a, "dust_kept_%u", staging_number(a, w->table));
+    attempt_temp_table(a, w->kept, attempt_text(a, "id, %s", columns(w, &w->old, "c#", ", ")));
+    attempt_run(a, "INSERT INTO temp.%s SELECT %s, %s FROM %s t", w->kept,
+        w->live.rowid != NULL ? w->live.rowid : "NULL", columns(w, &w->old, "t.@", ", "), w->name);
+    attempt_expect(a, attempt_text(a, "%s: its rows could not be read", w->table->name),
+        "(SELECT count(*) FROM temp.%s) = (SELECT count(*) FROM %s)", w->kept, w->name);
 }
 
-/* ---- the steps ---- */
-
-static int check_and_delete(void *user, const struct row_change *change, uint64_t place, struct err *e)
-{
-    struct work *w = user;
-    char why[ERR_TEXT_MAX] = "the row has been deleted since";
-    struct sighting seen;
-    int rv;
-
-    if (change->before == NULL) {
-        return DUST_OK;
-    }
-    rv = look_up(w, change->before, change->after == NULL, &seen, e);
-    if (rv != DUST_OK || (seen.exists && seen.differing == NULL)) {
-        bool is_deleted = !w->table->is_dropped && (change->after == NULL || w->update == NULL);
-
-        return rv == DUST_OK && is_deleted ? write_row(w, w->delete, change->before, true, e) : rv;
-    }
-    if (seen.exists) {
-        snprintf(why, sizeof why, "the row has been changed since, in the column %.200s", seen.differing);
-    }
-    rv = change->after == NULL || numbers_add(&w->refused, place) ? DUST_OK : out_of_memory(e);
-    return rv == DUST_OK ? row_conflict(w->attempt, w->table, change->before, why, e) : rv;
-}
-
-static int update(void *user, const struct row_change *change, uint64_t place, struct err *e)
-{
-    struct work *w = user;
-
-    return change->before != NULL && change->after != NULL && !numbers_contain(&w->refused, place)
-               ? write_row(w, w->update, change->after, true, e)
-               : DUST_OK;
-}
-
-static int insert(void *user, const struct row_change *change, uint64_t place, struct err *e)
-{
-    struct work *w = user;
-    struct sighting seen = {.exists = false};
-    int rv;
-
-    if (change->after == NULL || (change->before != NULL && w->update != NULL) || numbers_contain(&w->refused, place)) {
-        return DUST_OK;
-    }
-    rv = change->before == NULL ? look_up(w, change->after, false, &seen, e) : DUST_OK;
-    if (rv != DUST_OK || !seen.exists) {
-        return rv == DUST_OK ? write_row(w, w->insert, change->after, true, e) : rv;
-    }
-    if (seen.differing != NULL && w->table->rowid != NULL && w->table->stored->kind == KIND_TABLE) {
-        return numbers_add(&w->displaced, place) ? DUST_OK : out_of_memory(e);
-    }
-    return row_conflict(w->attempt, w->table, change->after,
-        seen.differing != NULL ? "another row has taken its key since" : "the row is there again", e);
-}
-
-static int insert_displaced(void *user, const struct row_change *change, uint64_t place, struct err *e)
-{
-    struct work *w = user;
-
-    return numbers_contain(&w->displaced, place) ? write_row(w, w->insert, change->after, false, e) : DUST_OK;
-}
-
-static int run_steps(struct work *w, struct err *e)
+static void take_out(struct table_undo *w)
 {
     struct attempt *a = w->attempt;
     const struct changed_table *t = w->table;
-    int rv = table_is_prefilled(t) ? attempt_run(a, e, "DELETE FROM main.\"%w\"", t->name) : DUST_OK;
 
-    rv = rv == DUST_OK ? prepare_statements(w, e) : rv;
-    rv = rv == DUST_OK && t->rows.deletes + t->rows.updates != 0 ? changeset_read(a->set, t, check_and_delete, w, e)
-                                                                 : rv;
-    rv = rv == DUST_OK && w->update != NULL ? changeset_read(a->set, t, update, w, e) : rv;
-    rv = rv == DUST_OK && w->insert != NULL ? changeset_read(a->set, t, insert, w, e) : rv;
-    rv = rv == DUST_OK && w->displaced.n != 0 ? changeset_read(a->set, t, insert_displaced, w, e) : rv;
-    a->outcome->new_rowids += w->displaced.n;
-    return rv;
+    check_rows(w);
+    if (t->is_dropped) {
+        report(w, w->now_rows, &w->now, CHECKED);
+        attempt_expect(a,
+            attempt_text(a, ROWS_WOULD_BE_LOST, t->stored->owner != NULL ? t->stored->owner->name : t->name),
+            "(SELECT count(*) FROM %s) <= (SELECT count(*) FROM %s)", w->name, w->now_rows);
+        return;
+    }
+    keep_added_values(w);
+    delete_rows(w);
+    report(w, w->now_rows, &w->now, DONE);
+    attempt_run(a, "DELETE FROM %s WHERE n IN (SELECT n FROM %s WHERE state != " DONE ")", w->old_rows, w->now_rows);
 }
 
-int undo_rows(struct attempt *a, const struct changed_table *t, struct err *e)
+void undo_rows_take_out(struct table_undo *w, struct attempt *a, const struct changed_table *t)
 {
-    struct work w = {.attempt = a, .table = t};
+    const struct db_object *whole = t->stored->owner != NULL ? t->stored->owner : t->stored;
     const char *why_not;
-    int rv = compare_definitions(&w, &why_not, e);
 
-    if (rv == DUST_OK) {
-        rv = why_not != NULL ? conflict(a, "%s: %s", t->name, why_not) : run_steps(&w, e);
+    w->attempt = a;
+    w->table = t;
+    if (a->rv != DUST_OK || table_is_default_config(t)) {
+        return;
     }
-    sqlite3_finalize(w.select);
-    sqlite3_finalize(w.delete);
-    sqlite3_finalize(w.update);
-    sqlite3_finalize(w.insert);
-    numbers_free(&w.added);
-    numbers_free(&w.refused);
-    numbers_free(&w.displaced);
-    db_table_free(w.live);
-    return rv;
+    why_not = compare_definitions(w, objects_namesake(&a->live, whole), whole);
+    if (why_not != NULL) {
+        conflict(a, "%s: %s", t->name, why_not);
+        return;
+    }
+    if (!set_shapes(w)) {
+        return;
+    }
+    w->name = attempt_text(a, "main.\"%w\"", t->name);
+    w->now_rows = attempt_text(a, "temp.dust_now_%u", staging_number(a, t));
+    w->old_rows = attempt_text(a, "temp.dust_old_%u", staging_number(a, t));
+    w->is_staged = true;
+    stage_rows(a, t, &w->now, &w->old);
+    if (t->rows.deletes + t->rows.updates != 0) {
+        take_out(w);
+    }
+    if (t->altered != NULL) {
+        keep_other_rows(w);
+    }
+}
+
+/* ---- putting rows back ---- */
+
+static const char *insert_sql(const struct table_undo *w, const char *action, const char *rows, bool with_added)
+{
+    struct attempt *a = w->attempt;
+    const char *rowid = w->target->rowid;
+
+    return attempt_text(a, "INSERT OR %s INTO %s(%s%s%s) SELECT %s%s%s FROM %s s%s", action, w->name,
+        columns(w, &w->old, "@", ", "), with_added ? added(w, &w->now, ", @") : "",
+        rowid != NULL ? attempt_text(a, ", %s", rowid) : "", columns(w, &w->old, "s.c#", ", "),
+        with_added ? added(w, &w->now, ", k.c#") : "", rowid != NULL ? ", s.id" : "", rows,
+        with_added ? attempt_text(a, " CROSS JOIN temp.%s k USING(n)", w->kept) : "");
+}
+
+static void restore_other_rows(const struct table_undo *w)
+{
+    struct attempt *a = w->attempt;
+    const char *kept = attempt_text(a, "temp.%s", w->kept);
+
+    attempt_run(a, "%s", insert_sql(w, "IGNORE", kept, false));
+    attempt_expect(a,
+        attempt_text(a, "%s: rows have been written since that its old definition does not allow", w->table->name),
+        "(SELECT count(*) FROM %s) = (SELECT count(*) FROM %s)", kept, w->name);
+}
+
+static void check_keys_are_free(const struct table_undo *w)
+{
+    struct attempt *a = w->attempt;
+    const char *same = same_values(w, &w->old);
+
+    if (w->old.table->n_declared_key == 0) {
+        attempt_run(a, "UPDATE %s SET state = " CHECKED, w->old_rows);
+    } else {
+        attempt_run(a,
+            "UPDATE %s AS s SET state = coalesce((SELECT CASE WHEN %s THEN 'the row is there again' ELSE 'another row "
+            "has "
+            "taken its key since' END FROM %s t WHERE %s), " CHECKED ")",
+            w->old_rows, same, w->name, same_key(w, &w->old, w->target));
+    }
+    if (w->target->rowid != NULL) {
+        attempt_run(a,
+            "UPDATE %s AS s SET state = CASE WHEN NOT (%s) AND EXISTS (SELECT 1 FROM %s t WHERE %s AND %s) THEN 'the "
+            "row is "
+            "there again' ELSE state END",
+            w->old_rows, has_key(w, &w->old), w->name, same_row(w, &w->old, w->target), same);
+    }
+}
+
+static void choose_rowids(const struct table_undo *w)
+{
+    struct attempt *a = w->attempt;
+    const char *rowid = w->target->rowid, *old = w->old_rows;
+    const char *moved = attempt_text(a, "dust_moved_%u", staging_number(a, w->table));
+    const char *is_taken = attempt_text(a,
+        "state = " CHECKED
+        " AND (EXISTS (SELECT 1 FROM %s t WHERE t.%s = s.id) OR s.id IN (SELECT w.id FROM %s w JOIN %s o "
+        "USING(n) WHERE o.id IS NULL))",
+        w->name, rowid, w->now_rows, old);
+
+    /* The command knows from the log that a transaction is undone already. A script that runs twice has only the rows. */
+    if (a->script != NULL) {
+        attempt_run(a,
+            "UPDATE %s AS s SET state = 'the row may be there again, under another rowid. Use --apply' WHERE NOT (%s) "
+            "AND %s "
+            "AND %s",
+            old, has_key(w, &w->old), is_taken, has_lookalikes(w, &w->old, 1));
+    }
+    attempt_temp_table(a, moved, "place INTEGER PRIMARY KEY, n UNIQUE");
+    attempt_run(a, "INSERT INTO temp.%s(n) SELECT n FROM %s s WHERE %s ORDER BY n", moved, old, is_taken);
+    if (a->script == NULL && a->rv == DUST_OK) {
+        a->outcome->new_rowids += (uint64_t)sqlite3_changes(a->db);
+    }
+    attempt_run(
+        a, "UPDATE %s AS s SET id = (SELECT w.id FROM %s w WHERE w.n = s.n) WHERE id IS NULL", old, w->now_rows);
+    attempt_run(a,
+        "UPDATE %s AS s SET id = (SELECT max(id) FROM (SELECT max(%s) AS id FROM %s UNION ALL SELECT max(id) FROM %s)) "
+        "+ "
+        "(SELECT place FROM temp.%s m WHERE m.n = s.n) WHERE n IN (SELECT n FROM temp.%s)",
+        old, rowid, w->name, old, moved, moved);
+}
+
+/* Inserts the first refused rows once more, to learn which constraint they break. */
+static void explain_refusals(const struct table_undo *w, bool has_added)
+{
+    struct attempt *a = w->attempt;
+    sqlite3_stmt *rows = attempt_prepare(a, "SELECT n, %s FROM %s WHERE state = " REFUSED " LIMIT %d",
+        has_added ? attempt_text(a, "n IN (SELECT n FROM temp.%s)", w->kept) : "0", w->old_rows, CONFLICTS_KEPT);
+
+    while (a->rv == DUST_OK && sqlite3_step(rows) == SQLITE_ROW) {
+        long long n = sqlite3_column_int64(rows, 0);
+        sqlite3_stmt *insert = attempt_prepare(
+            a, "%s WHERE s.n = %lld", insert_sql(w, "ABORT", w->old_rows, sqlite3_column_int(rows, 1) != 0), n);
+
+        if (insert != NULL && (sqlite3_step(insert) & 0xff) == SQLITE_CONSTRAINT) {
+            attempt_run(a, "UPDATE %s SET state = %Q WHERE n = %lld", w->old_rows, sqlite3_errmsg(a->db), n);
+        }
+        sqlite3_finalize(insert);
+        if (a->rv == DUST_OK && sqlite3_get_autocommit(a->db)) {
+            a->rv = err_set(a->e, DUST_IO, "SQLite has rolled the transaction back");
+        }
+    }
+    sqlite3_finalize(rows);
+}
+
+/* OR IGNORE overrides the table's own ON CONFLICT, which could replace a later row. */
+static void insert_rows(const struct table_undo *w)
+{
+    struct attempt *a = w->attempt;
+    bool has_added = w->kept != NULL && w->table->altered == NULL;
+
+    check_keys_are_free(w);
+    if (w->target->rowid != NULL) {
+        choose_rowids(w);
+    }
+    if (has_added) {
+        attempt_run(a, "%s WHERE s.state = " CHECKED, insert_sql(w, "IGNORE", w->old_rows, true));
+    }
+    attempt_run(a, "%s WHERE s.state = " CHECKED "%s", insert_sql(w, "IGNORE", w->old_rows, false),
+        has_added ? attempt_text(a, " AND s.n NOT IN (SELECT n FROM temp.%s)", w->kept) : "");
+    attempt_run(a,
+        "UPDATE %s AS s SET state = CASE WHEN EXISTS (SELECT 1 FROM %s t WHERE %s AND %s) THEN " DONE " ELSE " REFUSED
+        " END WHERE state = " CHECKED,
+        w->old_rows, w->name, same_row(w, &w->old, w->target), same_values(w, &w->old));
+    if (a->script == NULL) {
+        explain_refusals(w, has_added);
+    }
+    report(w, w->old_rows, &w->old, DONE);
+}
+
+void undo_rows_put_back(struct table_undo *w)
+{
+    const struct changed_table *t = w->table;
+
+    if (w->is_staged && !t->is_dropped) {
+        if (table_is_prefilled(t)) {
+            attempt_change(w->attempt, "DELETE FROM %s", w->name);
+        }
+        if (t->altered != NULL) {
+            restore_other_rows(w);
+        }
+        if (t->rows.inserts + t->rows.updates != 0) {
+            insert_rows(w);
+        }
+    }
+    db_table_free(w->changed);
 }

@@ -1,104 +1,201 @@
-/* foreign_key_check does not name the rows of a table WITHOUT ROWID, so of those only the numbers are compared. */
+/* A row is named by its declared key, because its rowid may change. foreign_key_check does not name the rows of a table
+ * WITHOUT ROWID, so of those only the numbers are compared. */
 #include "tools/changes/undo/violations.h"
 
 #include <string.h>
 
-static const char references_sql[] = "SELECT DISTINCT s.name, f.\"table\" FROM main.sqlite_schema s, "
-                                     "pragma_foreign_key_list(s.name, 'main') f WHERE s.type = 'table' AND s.rootpage";
+#include "tools/changes/diff/script_text.h"
 
-static const char new_ones_sql[] = "SELECT child, row, parent FROM found GROUP BY child, row, parent, foreign_key "
-                                   "HAVING sum(source = ?1) > max(sum(source = ?2), sum(source = ?3))";
+enum source { IN_OLD_VERSION, WITHOUT_UNDO, WITH_UNDO };
 
-int violations_open(sqlite3 **store, struct err *e)
+/* Can the undo break a foreign key that the table has in this database? */
+static int is_affected(sqlite3 *db, const struct changeset *c, const char *child, bool *out, struct err *e)
 {
-    int rc = sqlite3_open_v2("", store, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, "unix");
+    const struct changed_table *gains = changeset_table(c, child);
+    sqlite3_stmt *parents = NULL;
 
-    rc = rc == SQLITE_OK ? sqlite3_exec(*store, "BEGIN; CREATE TABLE found(child, row, parent, foreign_key, source)",
-                               NULL, NULL, NULL)
-                         : rc;
-    return rc == SQLITE_OK ? DUST_OK : sql_failure(*store, e);
+    *out = false;
+    if (sqlite3_prepare_v2(db, "SELECT \"table\" FROM pragma_foreign_key_list(?1, 'main')", -1, &parents, NULL) !=
+        SQLITE_OK) {
+        return sql_failure(db, e);
+    }
+    sqlite3_bind_text(parents, 1, child, -1, SQLITE_STATIC);
+    while (sqlite3_step(parents) == SQLITE_ROW) {
+        const char *parent = (const char *)sqlite3_column_text(parents, 0);
+        const struct changed_table *loses = parent != NULL ? changeset_table(c, parent) : NULL;
+
+        *out = *out || (gains != NULL && (gains->altered != NULL || gains->rows.inserts + gains->rows.updates != 0)) ||
+               (loses != NULL && loses->rows.deletes + loses->rows.updates != 0);
+    }
+    return sqlite3_finalize(parents) == SQLITE_OK ? DUST_OK : sql_failure(db, e);
 }
 
-static bool is_affected(const struct changeset *c, const char *child, const char *parent)
-{
-    const struct changed_table *gains = changeset_table(c, child), *loses = changeset_table(c, parent);
-
-    return (gains != NULL && gains->rows.inserts + gains->rows.updates != 0) ||
-           (loses != NULL && loses->rows.deletes + loses->rows.updates != 0);
-}
-
-static int check_table(sqlite3_stmt *add, sqlite3 *db, const char *table, bool may_fail, struct err *e)
+/* SQLite cannot enforce a key that does not fit its parent, so no application relies on one. */
+static bool is_mismatched(sqlite3 *db, const char *table)
 {
     char *sql = sqlite3_mprintf("PRAGMA main.foreign_key_check(%Q)", table);
-    sqlite3_stmt *found = NULL;
-    int rc = sql != NULL ? sqlite3_prepare_v2(db, sql, -1, &found, NULL) : SQLITE_NOMEM, rv = DUST_OK;
+    sqlite3_stmt *check = NULL;
+    bool is_mismatch = sql != NULL && sqlite3_prepare_v2(db, sql, -1, &check, NULL) != SQLITE_OK &&
+                       strstr(sqlite3_errmsg(db), "foreign key mismatch") != NULL;
 
-    while (rv == DUST_OK && found != NULL && (rc = sqlite3_step(found)) == SQLITE_ROW) {
-        for (int i = 0; i < 4; i++) {
-            sqlite3_bind_value(add, i + 1, sqlite3_column_value(found, i));
-        }
-        rv = sqlite3_step(add) == SQLITE_DONE ? DUST_OK : sql_failure(sqlite3_db_handle(add), e);
-        sqlite3_reset(add);
-    }
-    /* SQLite cannot enforce a key that does not fit its parent, so no application relies on one. */
-    if (rv == DUST_OK && rc != SQLITE_DONE && !may_fail && strstr(sqlite3_errmsg(db), "foreign key mismatch") == NULL) {
-        rv = sql_failure(db, e);
-    }
-    sqlite3_finalize(found);
+    sqlite3_finalize(check);
     sqlite3_free(sql);
+    return is_mismatch;
+}
+
+static void append_row_name(sqlite3_str *out, const struct db_table *d, int encoding)
+{
+    const char *rowid = db_table_rowid_name(d);
+
+    if (!db_table_has_separate_key(d) || rowid == NULL) {
+        sqlite3_str_appendall(out, "coalesce(' rowid=' || f.rowid, '')");
+        return;
+    }
+    sqlite3_str_appendall(out, "(SELECT ' '");
+    for (unsigned i = 0; i < d->n_declared_key; i++) {
+        const char *name = d->columns[d->declared_key[i]].name;
+
+        sqlite3_str_appendall(out, i != 0 ? " || ', ' || " : " || ");
+        append_exact_text(out, name, encoding);
+        sqlite3_str_appendf(out, " || '=' || quote(t.\"%w\")", name);
+    }
+    sqlite3_str_appendf(out, " FROM main.\"%w\" t WHERE t.%s = f.rowid)", d->name, rowid);
+}
+
+/* Appends a query for the violations in one table: the row, the parent and the source. */
+static int append_query(sqlite3_str *out, const struct db_object *o, enum source source, int encoding, struct err *e)
+{
+    struct db_table *d = NULL;
+    int rv = db_table_define(o->name, o->sql, &d, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    sqlite3_str_appendall(out, "SELECT f.\"table\" || ");
+    append_row_name(out, d, encoding);
+    sqlite3_str_appendf(out, ", f.parent, %d FROM pragma_foreign_key_check(", source);
+    append_exact_text(out, o->name, encoding);
+    sqlite3_str_appendall(out, ", 'main') f");
+    db_table_free(d);
+    return DUST_OK;
+}
+
+/* A check that cannot run here, say for lack of a collation, excuses nothing. */
+static int collect_old(const struct changeset *c, const struct db_object *o, struct err *e)
+{
+    sqlite3_str *sql = sqlite3_str_new(NULL);
+    int rv;
+
+    sqlite3_str_appendall(sql, "INSERT INTO temp.dust_violations ");
+    rv = append_query(sql, o, IN_OLD_VERSION, c->to.encoding, e);
+    if (rv == DUST_OK) {
+        sqlite3_exec(c->to_db, sqlite3_str_value(sql), NULL, NULL, NULL);
+    }
+    sqlite3_free(sqlite3_str_finish(sql));
     return rv;
 }
 
-static int check_affected(sqlite3_stmt *add, sqlite3 *db, const struct changeset *c, bool may_fail, struct err *e)
+int violations_of_old_version(const struct changeset *c, sqlite3_stmt **out, struct err *e)
 {
-    sqlite3_stmt *references = NULL;
-    int rc = sqlite3_prepare_v2(db, references_sql, -1, &references, NULL), rv = DUST_OK;
-    char *last = NULL;
+    if (sqlite3_exec(c->to_db, "CREATE TEMP TABLE dust_violations(child, parent, source)", NULL, NULL, NULL) !=
+        SQLITE_OK) {
+        return sql_failure(c->to_db, e);
+    }
+    for (size_t i = 0; i < c->to.n; i++) {
+        const struct db_object *o = &c->to.at[i];
+        bool is_checked = false;
+        int rv = o->kind == KIND_TABLE ? is_affected(c->to_db, c, o->name, &is_checked, e) : DUST_OK;
 
-    while (rv == DUST_OK && references != NULL && (rc = sqlite3_step(references)) == SQLITE_ROW) {
-        const char *child = (const char *)sqlite3_column_text(references, 0);
-        const char *parent = (const char *)sqlite3_column_text(references, 1);
-
-        if ((last == NULL || strcmp(last, child) != 0) && is_affected(c, child, parent)) {
-            sqlite3_free(last);
-            last = sqlite3_mprintf("%s", child);
-            rv = last != NULL ? check_table(add, db, last, may_fail, e) : out_of_memory(e);
+        if (rv == DUST_OK && is_checked) {
+            rv = collect_old(c, o, e);
+        }
+        if (rv != DUST_OK) {
+            return rv;
         }
     }
-    rv = rv == DUST_OK && rc != SQLITE_DONE ? sql_failure(db, e) : rv;
-    sqlite3_finalize(references);
-    sqlite3_free(last);
-    return rv;
+    if (sqlite3_prepare_v2(c->to_db, "SELECT child, parent FROM temp.dust_violations", -1, out, NULL) != SQLITE_OK) {
+        return sql_failure(c->to_db, e);
+    }
+    return DUST_OK;
 }
 
-int violations_collect(
-    sqlite3 *store, enum violation_source source, sqlite3 *db, const struct changeset *c, struct err *e)
+static void stage_old(struct attempt *a)
 {
-    sqlite3_stmt *add = NULL;
-    int rc = sqlite3_prepare_v2(store, "INSERT INTO found VALUES(?, ?, ?, ?, ?)", -1, &add, NULL), rv;
+    while (a->rv == DUST_OK && sqlite3_step(a->old_violations) == SQLITE_ROW) {
+        const char *child = (const char *)sqlite3_column_text(a->old_violations, 0);
+        const char *parent = (const char *)sqlite3_column_text(a->old_violations, 1);
 
-    rc = rc == SQLITE_OK ? sqlite3_bind_int(add, 5, source) : rc;
-    rv = rc == SQLITE_OK ? check_affected(add, db, c, source == IN_OLD_VERSION, e) : sql_failure(store, e);
-    sqlite3_finalize(add);
-    return rv;
+        if (child != NULL && parent != NULL) {
+            attempt_run(a, "INSERT INTO temp.dust_violations VALUES(%s, %s, %d)", attempt_literal(a, child),
+                attempt_literal(a, parent), IN_OLD_VERSION);
+        }
+    }
+    sqlite3_reset(a->old_violations);
 }
 
-int violations_blame(sqlite3 *store, struct attempt *a, struct err *e)
+/* The last row shows that the statement has run. */
+static void collect(struct attempt *a, const struct db_object *o, enum source source)
 {
-    sqlite3_stmt *rows = NULL;
-    int rc = sqlite3_prepare_v2(store, new_ones_sql, -1, &rows, NULL);
+    sqlite3_str *query = sqlite3_str_new(NULL);
 
-    if (rc != SQLITE_OK) {
-        return sql_failure(store, e);
+    if (a->rv == DUST_OK) {
+        a->rv = append_query(query, o, source, a->live.encoding, a->e);
     }
-    sqlite3_bind_int(rows, 1, WITH_UNDO);
-    sqlite3_bind_int(rows, 2, WITHOUT_UNDO);
-    sqlite3_bind_int(rows, 3, IN_OLD_VERSION);
-    while (sqlite3_step(rows) == SQLITE_ROW) {
-        const char *rowid = (const char *)sqlite3_column_text(rows, 1);
+    attempt_insert(
+        a, o->name, "INSERT INTO temp.dust_violations %s UNION ALL SELECT NULL, NULL, NULL", attempt_keep(a, query));
+}
 
-        conflict(a, "%s%s%s: a foreign key would refer to a row that %s does not have", sqlite3_column_text(rows, 0),
-            rowid != NULL ? " rowid=" : "", rowid != NULL ? rowid : "", sqlite3_column_text(rows, 2));
+static bool needs_check(struct attempt *a, const struct db_object *o)
+{
+    sqlite3 *db = objects_twin(&a->live, o) != NULL ? a->db : a->set->to_db;
+    bool is_needed = false;
+
+    if (a->rv == DUST_OK && o->kind == KIND_TABLE) {
+        a->rv = is_affected(db, a->set, o->name, &is_needed, a->e);
     }
-    return sqlite3_finalize(rows) == SQLITE_OK ? DUST_OK : sql_failure(store, e);
+    return is_needed && !is_mismatched(db, o->name) &&
+           (objects_twin(&a->set->to, o) == NULL || !is_mismatched(a->set->to_db, o->name));
+}
+
+void violations_before(struct violations *v, struct attempt *a, const struct db_objects *now)
+{
+    bool *is_checked = attempt_alloc(a, now->n * sizeof(bool));
+
+    *v = (struct violations){.attempt = a, .now = now};
+    for (size_t i = 0; is_checked != NULL && i < now->n; i++) {
+        const struct db_object *live = objects_namesake(&a->live, &now->at[i]);
+
+        is_checked[i] = needs_check(a, &now->at[i]);
+        if (is_checked[i] && v->is_checked == NULL) {
+            v->is_checked = is_checked;
+            attempt_temp_table(a, "dust_violations", "child, parent, source");
+            stage_old(a);
+        }
+        if (is_checked[i] && live != NULL && live->kind == KIND_TABLE && !is_mismatched(a->db, live->name)) {
+            collect(a, live, WITHOUT_UNDO);
+        }
+    }
+}
+
+/* After another conflict, rows are missing that the undo would have put back. */
+void violations_after(const struct violations *v)
+{
+    struct attempt *a = v->attempt;
+
+    if (v->is_checked == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < v->now->n; i++) {
+        if (v->is_checked[i]) {
+            collect(a, &v->now->at[i], WITH_UNDO);
+        }
+    }
+    attempt_insert(a, "foreign keys",
+        "INSERT INTO temp.dust_checks SELECT child || ': a foreign key would refer to a row that ' || parent || ' does "
+        "not "
+        "have' FROM temp.dust_violations WHERE NOT EXISTS (SELECT 1 FROM temp.dust_checks WHERE conflict NOT NULL) "
+        "GROUP BY "
+        "child, parent HAVING sum(source = %d) > max(sum(source = %d), sum(source = %d)) UNION ALL SELECT NULL",
+        WITH_UNDO, WITHOUT_UNDO, IN_OLD_VERSION);
+    a->n_checks++;
 }

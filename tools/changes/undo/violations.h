@@ -7,15 +7,17 @@
 
 #include "tools/changes/undo/attempt.h"
 
-enum violation_source { IN_OLD_VERSION, WITHOUT_UNDO, WITH_UNDO };
+/* Finds those of the version that the undo goes back to, and gives a query for them. It is to be finalized in any case. */
+int violations_of_old_version(const struct changeset *c, sqlite3_stmt **out, struct err *e);
 
-/* They are counted in a temporary database. *store is to be closed in any case. */
-int violations_open(sqlite3 **store, struct err *e);
+struct violations {
+    struct attempt *attempt;
+    const struct db_objects *now; /* as they will be after the undo */
+    bool *is_checked;             /* for each of them. NULL: none is */
+};
 
-int violations_collect(
-    sqlite3 *store, enum violation_source source, sqlite3 *db, const struct changeset *c, struct err *e);
-
-/* Adds a conflict for each one that is new, as far as the sources so far tell. */
-int violations_blame(sqlite3 *store, struct attempt *a, struct err *e);
+/* Before the undo writes anything, and when it has written everything. The second adds a conflict for each new one. */
+void violations_before(struct violations *v, struct attempt *a, const struct db_objects *now);
+void violations_after(const struct violations *v);
 
 #endif
