@@ -16,7 +16,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/changes/diff/script.h"
 #include "tools/changes/undo/undo.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
@@ -184,9 +183,11 @@ static int print_sql(struct session *s)
 {
     struct err e;
 
-    print_line("-- Rows that have changed since are skipped. Foreign keys and the contents of dropped tables are not "
-               "checked.");
-    if (script_print(&s->undo.set, &e) == DUST_OK) {
+    if (undo_print(&s->undo, s->db, &s->outcome, &e) == DUST_OK) {
+        if (s->outcome.n_conflicts != 0) {
+            complain(EXIT_OK, "the undo has conflicts, such as %s. The script changes nothing until you edit it",
+                s->outcome.conflicts[0]);
+        }
         return EXIT_OK;
     }
     return e.code == DUST_CLOSED ? EXIT_FAILED : complain(EXIT_FAILED, "%s", e.text); /* main() reports the first */
