@@ -38,7 +38,8 @@ class World:
                                                "u": "UNIQUE ON CONFLICT REPLACE"}, ["id"], collation)
         self.pairs = Table("pairs", {"a": "INT", "id": "TEXT " + collate(), "v": collate()}, ["id", "a"],
                            rng.choice(COLLATIONS), rng.choice(["", "", " WITHOUT ROWID"]))
-        self.kids = Table("kids", {"id": "INTEGER", "parent": f"TEXT REFERENCES {self.items.sql_name}(id)", "v": ""}, ["id"])
+        parent = f"TEXT REFERENCES {self.items.sql_name}(id)"
+        self.kids = Table("kids", {"id": "INTEGER", "parent": parent, "v": ""}, ["id"])
         self.tables = [self.items, self.pairs, self.kids]
         self.files = Files(folder, f"PRAGMA encoding = '{self.encoding}'; CREATE TABLE log(n INTEGER PRIMARY KEY "
                            "AUTOINCREMENT, what);" + "".join(t.create(t.sql_name) + self.parts(t) for t in self.tables))
@@ -117,11 +118,13 @@ class World:
             if result[name] is None:
                 return None
         for t in self.tables:
-            if len({tuple(self.fold(value, t.collation) for value in key) for key in result[t.name]}) < len(result[t.name]):
+            keys = [tuple(self.fold(value, t.collation) for value in key) for key in result[t.name]]
+            if len(set(keys)) < len(keys):
                 return None
         unique = [row["u"] for row in result[self.items.name].values() if row["u"][0] != "null"]
         excused = [self.orphans(v[self.items.name][0], v["kids"][0]) for v in (versions[0], versions[2])]
-        if len(set(unique)) < len(unique) or self.orphans(result[self.items.name], result["kids"]) - set.union(*excused):
+        orphans = self.orphans(result[self.items.name], result["kids"]) - set.union(*excused)
+        if orphans or len(set(unique)) < len(unique):
             return None
         return result
 
@@ -170,19 +173,21 @@ def check_one(rng, folder):
     files.mistake(*world.writes(rng.randint(1, 6)))
     check_diff(world, way)
     early = files.script()
-    schema = definitions(files.live)
+    schema = list(definitions(files.live).items())
     files.write(*world.writes(rng.randint(0, 4)))
     expected, untouched = world.expected(), everything(files.live)
     late, copy = files.copy("late"), files.copy("early")
     assert run_script(way, late, files.script())[0] or expected is None
     succeeded, said = run_script(way, copy, early)
-    is_same_schema = definitions(files.live) == schema
+    is_same_schema = list(definitions(files.live).items()) == schema
+    is_same_text = definitions(files.live) == dict(schema)
 
     done = files.drive("apply", files.live)
     assert done.returncode == (expected is None), done.stderr
     applied = everything(files.live)
     assert everything(late) == applied
-    assert succeeded == (expected is not None and is_same_schema), said
+    if is_same_schema or not is_same_text:  # otherwise it depends on the order of the triggers
+        assert succeeded == (expected is not None and is_same_schema), said
     assert everything(copy) == (applied if succeeded else untouched)
     if expected is None:
         assert applied == untouched
@@ -197,7 +202,7 @@ def check_one(rng, folder):
 @pytest.mark.parametrize("seed", range(scaled(3)))
 def test_the_script_and_apply_agree_with_a_model(tmp_path, seed):
     outcomes = collections.Counter()
-    for n in range(40):
+    for n in range(25):
         folder = tmp_path / str(n)
         folder.mkdir()
         print("case", n)

@@ -104,7 +104,8 @@ def test_a_definition_that_no_script_can_give_is_refused(tmp_path):
 
 
 def test_rows_are_found_after_a_rebuild_and_their_index_is_right(tmp_path):
-    f = Files(tmp_path, USERS + "CREATE VIRTUAL TABLE s USING fts5(name, content=t); INSERT INTO s(s) VALUES('rebuild')")
+    f = Files(tmp_path, USERS + "CREATE VIRTUAL TABLE s USING fts5(name, content=t); "
+                                "INSERT INTO s(s) VALUES('rebuild')")
     f.mistake("DELETE FROM t WHERE id = 'c'; UPDATE t SET name = 'x' WHERE id = 'a'")
     f.write(rebuild("id TEXT NOT NULL PRIMARY KEY, age DEFAULT 0, name"), "UPDATE t SET age = 5", "VACUUM")
     assert f.undo() == ""

@@ -61,14 +61,31 @@ bool shape_set(struct shape *s, struct attempt *a, sqlite3 *db, const struct db_
 
 /* ---- comparing definitions ---- */
 
-/* ALTER TABLE ADD COLUMN puts a comma and one blank before the column. */
+/* The end of the comment or the quoted text that begins here, or else the next character. */
+static const char *skip(const char *at)
+{
+    static const char *const pairs[][2] = {
+        {"--", "\n"}, {"/*", "*/"}, {"'", "'"}, {"\"", "\""}, {"`", "`"}, {"[", "]"}};
+
+    for (size_t i = 0; i < sizeof pairs / sizeof *pairs; i++) {
+        if (strncmp(at, pairs[i][0], strlen(pairs[i][0])) == 0) {
+            const char *end = strstr(at + strlen(pairs[i][0]), pairs[i][1]);
+
+            return end != NULL ? end + strlen(pairs[i][1]) : at + strlen(at);
+        }
+    }
+    return at + 1;
+}
+
+/* ALTER TABLE ADD COLUMN puts a comma and one blank before the column. It may err towards yes. */
 static bool may_be_added(const char *sql, const char *name)
 {
-    for (const char *at = strstr(sql, ", "); at != NULL; at = strstr(at + 1, ", ")) {
-        const char *word = at + 2 + (at[2] != '\0' && strchr("\"'`[", at[2]) != NULL);
-        int n = (int)strcspn(name, "\"'`");
+    int depth = 0;
 
-        if (sqlite3_strnicmp(word, name, n) == 0) {
+    for (const char *at = sql; *at != '\0'; at = skip(at)) {
+        depth += (*at == '(') - (*at == ')');
+        if (depth == 1 && strncmp(at, ", ", 2) == 0 &&
+            sqlite3_strnicmp(at + 2 + strspn(at + 2, "\"'`["), name, (int)strcspn(name, "\"'`[")) == 0) {
             return true;
         }
     }

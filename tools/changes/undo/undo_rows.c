@@ -332,7 +332,7 @@ static void choose_rowids(const struct table_undo *w)
             "AND %s",
             old, has_key(w, &w->old), is_taken, has_lookalikes(w, &w->old, 1));
     }
-    attempt_temp_table(a, moved, "place INTEGER PRIMARY KEY, n UNIQUE");
+    attempt_temp_table(a, moved, "place INTEGER PRIMARY KEY, n INTEGER UNIQUE");
     attempt_run(a, "INSERT INTO temp.%s(n) SELECT n FROM %s s WHERE %s ORDER BY n", moved, old, is_taken);
     if (a->script == NULL && a->rv == DUST_OK) {
         a->outcome->new_rowids += (uint64_t)sqlite3_changes(a->db);

@@ -60,6 +60,26 @@ static void expect_same_schema(struct attempt *a)
         n);
 }
 
+/* It decides in which order they fire, and the script creates some of them again. */
+static void expect_same_trigger_order(struct attempt *a)
+{
+    static const char place[] = "(SELECT rowid FROM main.sqlite_master WHERE type = 'trigger' AND name = ";
+    const struct db_object *last = NULL;
+
+    for (size_t i = 0; i < a->live.n; i++) {
+        const struct db_object *o = &a->live.at[i];
+
+        if (o->kind != KIND_TRIGGER || changeset_table(a->set, o->table) == NULL) {
+            continue;
+        }
+        if (last != NULL) {
+            attempt_expect(a, "the order of the triggers has been changed " PRINT_AGAIN, "%s%s) < %s%s)", place,
+                attempt_literal(a, last->name), place, attempt_literal(a, o->name));
+        }
+        last = o;
+    }
+}
+
 /* A temporary table with the name of one in the database would get its triggers and indexes. */
 static void expect_plain_connection(struct attempt *a)
 {
@@ -85,6 +105,7 @@ void undo_script_begin(struct attempt *a, const struct undo_outcome *known)
     attempt_temp_table(a, "dust_checks", "conflict");
     expect_plain_connection(a);
     expect_same_schema(a);
+    expect_same_trigger_order(a);
 }
 
 void undo_script_end(struct attempt *a, const struct undo_outcome *known)
