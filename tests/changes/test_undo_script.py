@@ -158,3 +158,10 @@ def test_a_temporary_trigger_fails_the_script(tmp_path):
             db.executescript(f.script().decode())
         assert not db.in_transaction
     assert everything(f.live) == everything(f.after)
+
+
+def test_an_undo_of_one_table_leaves_another_that_was_altered(tmp_path):
+    f = Files(tmp_path, USERS + "CREATE TABLE other(x); INSERT INTO other VALUES(1)")
+    f.mistake("DELETE FROM t; ALTER TABLE other ADD y; UPDATE other SET y = 2; PRAGMA user_version = 3")
+    assert f.drive("apply", f.live, "t").returncode == 0
+    assert f.rows("SELECT count(*), x, y, user_version FROM t, other, pragma_user_version") == [(3, 1, 2, 3)]

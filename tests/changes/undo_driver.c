@@ -1,9 +1,9 @@
 /* Runs an undo on plain files, for test_undo_random.py.
  *
- *     undo_driver apply|sql|diff BEFORE AFTER [LIVE]
+ *     undo_driver apply|sql|diff BEFORE AFTER [LIVE [TABLE]]
  *
- * "apply" undoes the change from BEFORE to AFTER in LIVE, and "sql" prints the script for that. "diff" prints the script that
- * makes the change. The exit status is 0, 1 for conflicts in "apply", or 2 for a failure. */
+ * "apply" undoes the change from BEFORE to AFTER in LIVE, and "sql" prints the script for that. "diff" prints the
+ * script that makes the change. The exit status is 0, 1 for conflicts in "apply", or 2 for a failure. */
 #include <stdio.h>
 #include <string.h>
 
@@ -29,7 +29,7 @@ static int apply(struct undo *u, sqlite3 *db, struct undo_outcome *outcome, stru
 
 static int undo(char **argv, struct undo_outcome *outcome, struct err *e)
 {
-    struct undo u = {.set = {.from_path = argv[3], .to_path = argv[2], .temp_dir = "."}};
+    struct undo u = {.set = {.from_path = argv[3], .to_path = argv[2], .temp_dir = ".", .only_table = argv[5]}};
     struct undo_outcome known;
     sqlite3 *db = NULL;
     int rv = sqlite3_open(argv[4], &db) == SQLITE_OK ? undo_plan(&u, e) : sql_failure(db, e);
@@ -59,8 +59,8 @@ int main(int argc, char **argv)
     struct undo_outcome outcome = {.n_conflicts = 0};
     struct err e;
 
-    if (argc < 4 || argc != (strcmp(argv[1], "diff") == 0 ? 4 : 5)) {
-        fputs("usage: undo_driver apply|sql|diff BEFORE AFTER [LIVE]\n", stderr);
+    if (argc < 4 || argc > 6 || (argc == 4) != (strcmp(argv[1], "diff") == 0)) {
+        fputs("usage: undo_driver apply|sql|diff BEFORE AFTER [LIVE [TABLE]]\n", stderr);
         return 2;
     }
     if ((argc == 4 ? diff(argv, &e) : undo(argv, &outcome, &e)) != DUST_OK) {

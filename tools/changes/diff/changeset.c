@@ -22,7 +22,7 @@ struct spooled {
 enum pass_kind {
     PASS_CHANGES,
     PASS_REFILL, /* from an empty database */
-    PASS_ALTERED /* from `to` to `from`: the decoder sees the values of an added column, but not those of a dropped one */
+    PASS_ALTERED /* backwards: the decoder sees the values of an added column, but not those of a dropped one */
 };
 
 /* One run of the decoder. */
@@ -147,7 +147,7 @@ static const struct db_object *altered_table(const struct changeset *c, const st
     if (!c->is_undo || o->kind != KIND_TABLE || other == NULL || other->kind != KIND_TABLE) {
         return NULL;
     }
-    return strcmp(other->sql, o->sql) != 0 ? other : NULL;
+    return table_is_chosen(c->only_table, o) && strcmp(other->sql, o->sql) != 0 ? other : NULL;
 }
 
 static int add_table(struct changeset *c, const struct db_object *o, bool is_dropped, struct err *e)

@@ -1,8 +1,8 @@
 /* changeset - the difference between two versions of a database, as the writes that make one from the other.
  *
  * The rows wait in a temporary file, so memory holds one row at a time. A table whose definition differs is dropped and
- * created again, and all of its rows count as inserts. An undo has to keep later rows, so there only those that differ count.
- * Rows are paired by their declared key, so a new hidden rowid alone is no change.
+ * created again, and all of its rows count as inserts. An undo has to keep later rows, so there only those that differ
+ * count. Rows are paired by their declared key, so a new hidden rowid alone is no change.
  *
  * A full-text index is never written page by page. One with content of its own gets the rows through its virtual table,
  * and one with external content is rebuilt. Other virtual tables get the rows of their shadow tables. */
@@ -65,7 +65,8 @@ struct changeset {
 int changeset_load(struct changeset *c, struct err *e);
 void changeset_free(struct changeset *c);
 
-/* The first is for an object of `from`, and the second for one of `to`. Both leave out SQLite's tables and shadow tables. */
+/* The first is for an object of `from`, and the second for one of `to`. Both leave out SQLite's tables and shadow
+ * tables. */
 bool changeset_drops(const struct changeset *c, const struct db_object *o);
 bool changeset_creates(const struct changeset *c, const struct db_object *o);
 

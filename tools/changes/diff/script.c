@@ -76,7 +76,8 @@ static bool has_whole_key(const struct row *row)
     return row->table->n_declared_key != 0;
 }
 
-/* The first comparison can use the key's index. The second is exact, even if the column's collation is not the key's. */
+/* The first comparison can use the key's index. The second is exact, even if the column's collation is not the
+ * key's. */
 static int finish_with_key(struct script *s, const struct row_change *change, struct err *e)
 {
     const struct row *row = change->before;

@@ -3,8 +3,8 @@
  * The statements depend on the live schema, but not on the live rows: they make their own checks, and put each conflict
  * into temp.dust_checks. So a script finds the conflicts that --apply would find at that moment.
  *
- * A script may run in a shell that goes on after errors. So each step that must not be lost is followed by a check, which
- * puts NULL into that table if it passes, and the script commits only if all of those are there (undo_script.c).
+ * A script may run in a shell that goes on after errors. So each step that must not be lost is followed by a check,
+ * which puts NULL into that table if it passes, and the script commits only if all of those are there (undo_script.c).
  *
  * After the first failure, which is kept in `rv`, every function here does nothing. The formats are SQLite's. */
 #ifndef DUST_TOOLS_CHANGES_UNDO_ATTEMPT_H

@@ -92,8 +92,8 @@ static bool may_be_added(const char *sql, const char *name)
     return false;
 }
 
-/* A column that was renamed, and another that was added under its name, look like a rebuild that has put a new column in
- * its place. But a rebuild renames the table, which changes the beginning of the text unless the name was quoted. */
+/* A column that was renamed, and another that was added under its name, look like a rebuild that has put a new column
+ * in its place. But a rebuild renames the table, which changes the beginning of the text unless the name was quoted. */
 static bool may_be_replaced(const struct db_table *earlier, const char *earlier_sql, const struct db_table *later,
     const char *later_sql, unsigned column)
 {

@@ -13,7 +13,8 @@ struct shape {
     const char *rowid;       /* a name for the rowid, if that is hidden; otherwise NULL */
 };
 
-/* `db` has the table with this definition. `names` may be NULL for those of the definition. False: the attempt has failed. */
+/* `db` has the table with this definition. `names` may be NULL for those of the definition. False: the attempt has
+ * failed. */
 bool shape_set(struct shape *s, struct attempt *a, sqlite3 *db, const struct db_table *table, char *const *names);
 
 /* In any letter case. -1: there is none. */
@@ -25,8 +26,8 @@ bool columns_are_kept(
 
 bool keys_are_same(const struct db_table *one, const struct db_table *other);
 
-/* Joins a text for each of some columns. In `pattern`, @ stands for the quoted name, # for the column's number, ^ for the
- * collation of its namesake in `target`, $ for its name as a text, and ~ for its default. */
+/* Joins a text for each of some columns. In `pattern`, @ stands for the quoted name, # for the column's number, ^ for
+ * the collation of its namesake in `target`, $ for its name as a text, and ~ for its default. */
 enum column_set {
     STORED_COLUMNS, /* those that are not generated */
     KEY_COLUMNS,

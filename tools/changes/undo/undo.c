@@ -1,6 +1,5 @@
 #include "tools/changes/undo/undo.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "tools/changes/diff/script_text.h"

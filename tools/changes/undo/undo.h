@@ -15,7 +15,8 @@
 
 #include "tools/changes/undo/attempt.h"
 
-/* Set the paths and the directory of the changeset, and leave the rest zero. Its `from` is the version after the transaction. */
+/* Set the paths and the directory of the changeset, and leave the rest zero. Its `from` is the version after the
+ * transaction. */
 struct undo {
     struct changeset set;
     sqlite3_stmt *old_violations;
@@ -34,8 +35,9 @@ int undo_set_up(sqlite3 *db, struct err *e);
 /* `mark` is a comment that begins each statement. Conflicts are no failure. */
 int undo_write(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcome *out, struct err *e);
 
-/* Prints a script to stdout that does what undo_write does, or changes nothing. First it tries the undo in a transaction of
- * its own, and sets *out to the conflicts that there are already. After a failure the script has no COMMIT. */
+/* Prints a script to stdout that does what undo_write does, or changes nothing. First it tries the undo in a
+ * transaction of its own, and sets *out to the conflicts that there are already. After a failure the script has no
+ * COMMIT. */
 int undo_print(struct undo *u, sqlite3 *db, struct undo_outcome *out, struct err *e);
 
 #endif

@@ -1,9 +1,9 @@
 /* An update is a delete and an insert, so no UNIQUE constraint ever sees an old value beside a new one.
  *
- *   1. Each row that is to go or change is found by its declared key, compared with the live one, and deleted. Only a row
- *      without a key, or with NULL in it, is found by its rowid.
- *   2. The values in columns that the table has got since are kept aside. So are all other rows, if the table is to get its
- *      old definition back.
+ *   1. Each row that is to go or change is found by its declared key, compared with the live one, and deleted. Only a
+ *      row without a key, or with NULL in it, is found by its rowid.
+ *   2. The values in columns that the table has got since are kept aside. So are all other rows, if the table is to get
+ *      its old definition back.
  *   3. Each row that is to come back gets a rowid: the one that it has now or had before, or else a new one.
  *   4. The rows are inserted, and compared with what was stored.
  *
@@ -133,8 +133,8 @@ static bool set_shapes(struct table_undo *w)
 
 /* ---- taking rows out ---- */
 
-/* Values in newer columns stay with their row, so it has to be certain which row that is. Without a key it is not if another
- * row looks the same, or if the changes may be only those of a VACUUM that has renumbered the rows. */
+/* Values in newer columns stay with their row, so it has to be certain which row that is. Without a key it is not if
+ * another row looks the same, or if the changes may be only those of a VACUUM that has renumbered the rows. */
 static void check_identity(const struct table_undo *w)
 {
     const struct row_counts *n = &w->table->rows;
@@ -324,7 +324,8 @@ static void choose_rowids(const struct table_undo *w)
         "USING(n) WHERE o.id IS NULL))",
         w->name, rowid, w->now_rows, old);
 
-    /* The command knows from the log that a transaction is undone already. A script that runs twice has only the rows. */
+    /* The command knows from the log that a transaction is undone already. A script that runs twice has only the
+     * rows. */
     if (a->script != NULL) {
         attempt_run(a,
             "UPDATE %s AS s SET state = 'the row may be there again, under another rowid. Use --apply' WHERE NOT (%s) "

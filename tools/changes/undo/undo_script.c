@@ -3,13 +3,13 @@
  * Failure cases, also in a shell that goes on after errors
  *   - A conflict, or a statement that fails: a check fails or is missing, and the verdict rolls back.
  *   - BEGIN IMMEDIATE fails: the savepoint begins the transaction instead.
- *   - SQLite rolls back on the way: the temporary tables are gone, so no row is written. Any other statement begins a new
- *     transaction, in which the verdict finds no checks.
+ *   - SQLite rolls back on the way: the temporary tables are gone, so no row is written. Any other statement begins a
+ *     new transaction, in which the verdict finds no checks.
  *   - The schema is not the one for which the statements were made: that is a conflict.
  *   - The script is cut short: it has no COMMIT.
  *
- * With conflicts that are known when it is printed, the script is a dry run: it lists them and ends with ROLLBACK. It fails
- * if they have gone, because --apply would then write. */
+ * With conflicts that are known when it is printed, the script is a dry run: it lists them and ends with ROLLBACK. It
+ * fails if they have gone, because --apply would then write. */
 #include "tools/changes/undo/undo_script.h"
 
 #include <inttypes.h>

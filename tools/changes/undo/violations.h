@@ -7,7 +7,8 @@
 
 #include "tools/changes/undo/attempt.h"
 
-/* Finds those of the version that the undo goes back to, and gives a query for them. It is to be finalized in any case. */
+/* Finds those of the version that the undo goes back to, and gives a query for them. It is to be finalized in any
+ * case. */
 int violations_of_old_version(const struct changeset *c, sqlite3_stmt **out, struct err *e);
 
 struct violations {
