@@ -1,9 +1,12 @@
 """`dust undo` of a range, of one table, and on a directory."""
+import subprocess
+
 import pytest
 
 from archived import Archived, Daemon, dust, refused
 from backups import now
 from sites import sites
+from tool import DUST
 
 SHOP = """
 CREATE TABLE orders(id INTEGER PRIMARY KEY, item);
@@ -44,6 +47,16 @@ def test_a_range_is_undone_in_one_transaction(box, bounds):
     assert a.member.sql("SELECT * FROM orders") == before + [(7, "later")]
     assert a.member.index() == later + 1
     assert f"undone already, by transaction {later + 1}" in not_undone(a, "--since", start, "--index", last)
+
+
+def test_rows_that_a_script_has_put_back_are_not_inserted_again(box):
+    a = Archived(box, "CREATE TABLE notes(text); INSERT INTO notes VALUES('lost')")
+    mistake = a.commit("DELETE FROM notes")
+    a.commit("INSERT INTO notes VALUES('has its rowid')")
+    script = dust(*command(a, "--index", mistake, "--sql"))
+    subprocess.run([DUST, "run", "--db", a.path, "--", "sqlite3", "-bail", a.path], input=script, text=True, check=True)
+    assert "undone already" in not_undone(a, "--index", mistake)
+    assert a.member.sql("SELECT text FROM notes") == [("has its rowid",), ("lost",)]
 
 
 def test_only_one_table(box):

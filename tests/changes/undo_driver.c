@@ -35,7 +35,7 @@ static int undo(char **argv, struct undo_outcome *outcome, struct err *e)
     int rv = sqlite3_open(argv[4], &db) == SQLITE_OK ? undo_plan(&u, e) : sql_failure(db, e);
 
     if (rv == DUST_OK) {
-        rv = strcmp(argv[1], "sql") == 0 ? undo_print(&u, db, &known, e) : apply(&u, db, outcome, e);
+        rv = strcmp(argv[1], "sql") == 0 ? undo_print(&u, db, "/* undo */", &known, e) : apply(&u, db, outcome, e);
     }
     undo_free(&u);
     sqlite3_close(db);

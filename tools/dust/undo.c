@@ -183,7 +183,7 @@ static int print_sql(struct session *s)
 {
     struct err e;
 
-    if (undo_print(&s->undo, s->db, &s->outcome, &e) == DUST_OK) {
+    if (undo_print(&s->undo, s->db, s->mark, &s->outcome, &e) == DUST_OK) {
         if (s->outcome.n_conflicts != 0) {
             complain(EXIT_OK, "the undo has conflicts, such as %s. The script changes nothing until you edit it",
                 s->outcome.conflicts[0]);

@@ -26,7 +26,7 @@ struct attempt {
     sqlite3 *db;
     struct changeset *set;        /* from the version after the transaction to the one before it */
     sqlite3_stmt *old_violations; /* see violations.h */
-    const char *mark;             /* a comment that begins every statement that is run */
+    const char *mark;             /* a comment that begins every statement that is run, and a script's transaction */
     sqlite3_str *script;          /* what is not printed yet. NULL: the statements are run */
     struct undo_outcome *outcome;
     struct err *e;

@@ -418,10 +418,11 @@ static void try_out(struct undo *u, sqlite3 *db, struct undo_outcome *out)
     sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
 }
 
-int undo_print(struct undo *u, sqlite3 *db, struct undo_outcome *out, struct err *e)
+int undo_print(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcome *out, struct err *e)
 {
     struct undo_outcome unused;
-    struct attempt a = {.db = db, .set = &u->set, .old_violations = u->old_violations, .outcome = &unused, .e = e};
+    struct attempt a = {
+        .db = db, .set = &u->set, .old_violations = u->old_violations, .mark = mark, .outcome = &unused, .e = e};
 
     try_out(u, db, out);
     a.script = sqlite3_str_new(NULL);

@@ -38,6 +38,6 @@ int undo_write(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcom
 /* Prints a script to stdout that does what undo_write does, or changes nothing. First it tries the undo in a
  * transaction of its own, and sets *out to the conflicts that there are already. After a failure the script has no
  * COMMIT. */
-int undo_print(struct undo *u, sqlite3 *db, struct undo_outcome *out, struct err *e);
+int undo_print(struct undo *u, sqlite3 *db, const char *mark, struct undo_outcome *out, struct err *e);
 
 #endif

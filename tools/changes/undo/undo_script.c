@@ -100,7 +100,7 @@ void undo_script_begin(struct attempt *a, const struct undo_outcome *known)
 {
     print_header(known);
     attempt_run(a, "PRAGMA foreign_keys = OFF");
-    attempt_run(a, "BEGIN IMMEDIATE");
+    attempt_run(a, "%s BEGIN IMMEDIATE", a->mark);
     attempt_run(a, "SAVEPOINT undo");
     attempt_temp_table(a, "dust_checks", "conflict");
     expect_plain_connection(a);
