@@ -133,7 +133,7 @@ static const struct flag own_flags[] = {
     {"--lock", "NAME", "ready", COMMAND(TEXT, lock), .help = "ask instead whether this member holds the lock",
         .more = "With `dust run --health`, the program has to pass its check too."},
     {"--lock", "NAME", "transfer", COMMAND(TEXT, lock), .help = "move this lock instead of the leadership"},
-    {"--role", "standby|spare", "demote", COMMAND(TEXT, new_role), .initial = "standby", .help = "the role to give it"},
+    {"--role", "ROLE", "demote", COMMAND(TEXT, new_role), .initial = "standby", .help = "standby or spare"},
     {"--changes", NULL, "serve run", COMMAND(SWITCH, changes), .variable = "DUST_CHANGES",
         .help = "keep a feed of the rows that change",
         .more = "The [feed](changes.md#follow-the-changes) keeps a copy of the databases in the data directory."},
