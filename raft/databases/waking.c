@@ -676,7 +676,9 @@ static void check_head(struct replica *r)
     if (is_running(n) && r->row->dropped_at == 0 && !applier_lags(r) && fsm_stuck(n) == NULL &&
         n->state != NODE_FAILED && catalog_position(n) == n->raft.last_applied &&
         applier_is_at(r, n->raft.last_applied, &head) && !vid_equal(&head.id, &r->row->listing.head)) {
-        report(&r->db->report, DUST_CORRUPT, "its version differs from the cluster's, so it is fetched again");
+        if (!r->row->is_doomed) { /* a snapshot has skipped such a one, and the log is about to drop it */
+            report(&r->db->report, DUST_CORRUPT, "its version differs from the cluster's, so it is fetched again");
+        }
         applier_set_lost(r);
     }
 }

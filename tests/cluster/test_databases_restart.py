@@ -70,6 +70,19 @@ def test_a_dropped_database_is_set_aside_by_a_member_that_has_forgotten_it(
     assert plain(c.file("x.db-dropped-%d" % id_), "SELECT x FROM t") == [("old",)]
 
 
+def test_a_database_that_was_dropped_after_the_snapshot_is_not_reported_as_damaged(box: Box) -> None:
+    """Until the log brings the drop, the member has an empty copy of it."""
+    a, b, c = sites(box)
+    c.kill9()
+    fill(a, "x.db", "old")
+    a.compact()
+    a.script("INSERT INTO filler VALUES (randomblob(500));" * 4000)
+    a.sql("SELECT dust_drop('x.db')")
+    restart_without_waiting(c)
+    wait_until("the drop", lambda: c.status("caught_up") and "x.db" not in c.states())
+    assert not c.sql("SELECT value FROM dust_status WHERE value LIKE '%differs%'")
+
+
 @pytest.mark.parametrize("is_created_again", [False, True])
 def test_a_leader_that_has_forgotten_a_drop_brings_a_follower_up_to_date(box: Box, is_created_again: bool) -> None:
     """It cannot commit anything until the follower has its snapshot, which lists the database."""
