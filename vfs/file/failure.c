@@ -53,7 +53,7 @@ int file_fail(struct dfile *f, const struct err *e, bool committing)
     f->last = *e;
     f->last_us = clock_us();
     if (!f->forked && e->code != DUST_BUSY && e->code != DUST_STALE && e->code != DUST_VOID) {
-        report(&f->db->report, e->code == DUST_CLOSED ? REPORT_WARNING : e->code, "%s", e->text);
+        report_err(&f->db->report, e);
     }
     return committing && rc == SQLITE_BUSY ? SQLITE_BUSY_SNAPSHOT : rc;
 }
