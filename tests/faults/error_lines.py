@@ -37,6 +37,7 @@ CAUSES = [
     (r"because it has not heard from the leader|no leader is known|the leader did not answer in time", OUTAGE),
     (r"no majority confirmed in time|no leader could confirm the read", OUTAGE),
     (r"has not arrived from the other members within", OUTAGE),
+    (r"this member was removed from its cluster|this member is offline and no longer takes part", "replace"),
     (r"the webhook .* cannot deliver .* 503", "receiver_down"),
 ]
 

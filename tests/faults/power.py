@@ -47,26 +47,27 @@ def mend(undo):
 def lose(undo, rng, keep=0.5):
     """Apply it. keep: how likely a thing not flushed has reached the disk. Gives what was not flushed,
     as {name of the file: number of records}."""
-    pending = []
+    writes, names = {}, []  # what is not flushed: the writes to each file, and the changes of folders
     for r in records(undo):
         kind, path = r[0], r[1]
         if kind == SYNC:
-            pending = [p for p in pending if not (p[0] in (WRITE, WRITTEN) and p[1] == path)]
+            writes.pop(path, None)
         elif kind == SYNCDIR:
-            pending = [p for p in pending if p[0] in (WRITE, WRITTEN) or os.path.dirname(p[1]) != path]
+            names = [p for p in names if os.path.dirname(p[1]) != path]
+        elif kind == WRITE:
+            writes.setdefault(path, []).append(r)
+        elif kind == WRITTEN:  # what it covers as a whole is done with
+            begin, end = r[3], r[3] + r[4]
+            writes[path] = [p for p in writes.get(path, []) if p[3] < begin or p[3] + max(size_of(p), 1) > end] + [r]
         else:
-            if kind == WRITTEN:  # what it covers as a whole is done with
-                begin, end = r[3], r[3] + r[4]
-                pending = [p for p in pending if not (p[0] in (WRITE, WRITTEN) and p[1] == path and
-                                                      begin <= p[3] and p[3] + max(size_of(p), 1) <= end)]
-            elif kind in (UNLINK, RENAME):  # these records must not be applied to a later file at that path
-                pending = [p for p in pending if not (p[0] in (WRITE, WRITTEN) and p[1] == path) and
-                           not p[1].startswith(path + "/")]
-            pending.append(r)
-    writes = [p for p in pending if p[0] in (WRITE, WRITTEN)]
-    for path in sorted({p[1] for p in writes}):
-        lose_writes(path, [p for p in writes if p[1] == path], rng, keep)
-    for kind, path, other, _, _, data in reversed([p for p in pending if p[0] not in (WRITE, WRITTEN)]):
+            if kind in (UNLINK, RENAME):  # these records must not be applied to a later file at that path
+                writes = {name: w for name, w in writes.items() if name != path and not name.startswith(path + "/")}
+                names = [p for p in names if not p[1].startswith(path + "/")]
+            names.append(r)
+    pending = [r for w in writes.values() for r in w] + names
+    for path in sorted(writes):
+        lose_writes(path, writes[path], rng, keep)
+    for kind, path, other, _, _, data in reversed(names):
         if rng.random() < keep:
             continue
         if kind == CREATE and os.path.exists(path):
