@@ -5,6 +5,7 @@
 
 #include "tools/archive/upload/source.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/similar.h"
 
 #define NAME_SIZE 256u
 #define OPENED_MAX 200u /* to look into, which wakes them */
@@ -17,28 +18,6 @@ struct search {
     char likely[NAME_SIZE];
 };
 
-/* The Levenshtein distance, in any letter case. `known` is shorter than NAME_SIZE. */
-static size_t count_edits(const char *name, const char *known)
-{
-    size_t row[NAME_SIZE], n = strlen(known);
-
-    for (size_t j = 0; j <= n; j++) {
-        row[j] = j;
-    }
-    for (; *name != '\0'; name++) {
-        size_t diagonal = row[0]++;
-
-        for (size_t j = 1; j <= n; j++) {
-            size_t replaced = diagonal + (sqlite3_strnicmp(name, &known[j - 1], 1) != 0);
-            size_t moved = 1 + (row[j] < row[j - 1] ? row[j] : row[j - 1]);
-
-            diagonal = row[j];
-            row[j] = replaced < moved ? replaced : moved;
-        }
-    }
-    return row[n];
-}
-
 static struct search search_for(const char *name)
 {
     return (struct search){.wanted = name, .edits = 3 + strlen(name) / 8};
@@ -46,7 +25,7 @@ static struct search search_for(const char *name)
 
 static void consider(struct search *s, const char *name)
 {
-    size_t edits = strlen(name) < NAME_SIZE ? count_edits(s->wanted, name) : SIZE_MAX;
+    size_t edits = strlen(name) < NAME_SIZE ? similar_edits(s->wanted, name) : SIZE_MAX;
 
     if (edits < s->edits) {
         s->edits = edits;
