@@ -77,7 +77,7 @@ endforeach
 # Each is fuzz/fuzz_NAME.c, run over its corpus and random changes of it; fuzz/run fuzzes with libFuzzer.
 fuzz = [
   'address', 'batch', 'bundle', 'channel', 'delta', 'descriptor', 'entry', 'fetch', 'http_url', 'journal', 'key', 'link', 'mark', 'member', 'roster',
-  'health_line', 'lock_table', 'snapshot', 'sums', 'termfile', 'wire', 'database_name', 'envelope', 'label', 'listing',
+  'health_line', 'lock_table', 'snapshot', 'sums', 'termfile', 'wire', 'database_name', 'envelope', 'label', 'listing', 'shape',
 ]
 foreach name : fuzz
   test(name,

@@ -7,6 +7,7 @@
 
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
+#include "raft/identity/shape.h"
 #include "raft/net/bundle.h"
 #include "raft/net/channel.h"
 #include "raft/net/fetch.h"
@@ -565,6 +566,14 @@ static void health_line_seeds(void)
     save("health_line");
 }
 
+static void shape_seeds(void)
+{
+    static const struct shape shape = {2, 5, 3, 1, 7, {{7, SHAPE_SPARE}, {9, SHAPE_STAND_IN}}};
+
+    len = shape_encode(&shape, &(struct vid){{1}}, buf);
+    save("shape");
+}
+
 static void lock_table_seeds(void)
 {
     static const char *const names[] = {"a", "gitea", "nightly-report_2.0"};
@@ -1114,6 +1123,7 @@ int main(int argc, char **argv)
     label_seeds();
     descriptor_seeds();
     health_line_seeds();
+    shape_seeds();
     lock_table_seeds();
     fetch_seeds();
     journal_seeds();
