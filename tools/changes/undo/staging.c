@@ -117,19 +117,20 @@ static int stage_change(void *user, const struct row_change *change, uint64_t pl
     return script_flush(a->script, e);
 }
 
-static void open_side(struct side *side, struct attempt *a, const char *table, const struct shape *shape)
+static void open_side(struct side *side, struct attempt *a, const char *table, const struct row_layout *layout)
 {
     side->table = table;
     attempt_temp_table(a, table,
         attempt_text(
-            a, "n INTEGER PRIMARY KEY, id, state, %s", shape_join(a, shape, STORED_COLUMNS, shape, "c#", ", ")));
+            a, "n INTEGER PRIMARY KEY, id, state, %s", row_layout_join(a, layout, STORED_COLUMNS, layout, "c#", ", ")));
     if (a->script == NULL) {
         side->insert = attempt_prepare(a, "INSERT INTO temp.%s VALUES(?, ?, 0, %s)", table,
-            shape_join(a, shape, STORED_COLUMNS, shape, "?", ", "));
+            row_layout_join(a, layout, STORED_COLUMNS, layout, "?", ", "));
     }
 }
 
-void stage_rows(struct attempt *a, const struct changed_table *t, const struct shape *now, const struct shape *old)
+void stage_rows(
+    struct attempt *a, const struct changed_table *t, const struct row_layout *now, const struct row_layout *old)
 {
     struct stage s = {.attempt = a, .table = t};
 
@@ -137,7 +138,7 @@ void stage_rows(struct attempt *a, const struct changed_table *t, const struct s
     open_side(&s.old, a, attempt_text(a, "dust_old_%u", staging_number(a, t)), old);
     if (a->rv == DUST_OK && a->script != NULL) {
         print_line("-- The rows of %s: a number, the rowid, 0, and then %s.", t->name,
-            shape_join(a, old, STORED_COLUMNS, old, "@", ", "));
+            row_layout_join(a, old, STORED_COLUMNS, old, "@", ", "));
     }
     if (a->rv == DUST_OK) {
         a->rv = changeset_read(a->set, t, stage_change, &s, a->e);

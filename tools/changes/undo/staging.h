@@ -9,9 +9,10 @@
 #ifndef DUST_TOOLS_CHANGES_UNDO_STAGING_H
 #define DUST_TOOLS_CHANGES_UNDO_STAGING_H
 
-#include "tools/changes/undo/shape.h"
+#include "tools/changes/undo/row_layout.h"
 
-void stage_rows(struct attempt *a, const struct changed_table *t, const struct shape *now, const struct shape *old);
+void stage_rows(
+    struct attempt *a, const struct changed_table *t, const struct row_layout *now, const struct row_layout *old);
 
 /* The N in the names. */
 static inline unsigned staging_number(const struct attempt *a, const struct changed_table *t)

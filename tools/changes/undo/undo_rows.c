@@ -18,50 +18,50 @@
 #define DONE "2"
 #define REFUSED "'the row would break a constraint, or not keep its values'"
 
-/* Patterns for shape_join. The plus takes the column's affinity away, which would make '1' equal to 1. */
+/* Patterns for row_layout_join. The plus takes the column's affinity away, which would make '1' equal to 1. */
 #define DIFFERS_FROM(value) "typeof(t.@) != typeof(" value ") OR +t.@ COLLATE BINARY IS NOT " value
 #define CHANGED_SINCE " THEN 'the row has been changed since, in the column ' || $"
 
 /* ---- pieces of SQL ---- */
 
 static const char *columns(
-    const struct table_undo *w, const struct shape *s, const char *pattern, const char *separator)
+    const struct table_undo *w, const struct row_layout *s, const char *pattern, const char *separator)
 {
-    return shape_join(w->attempt, s, STORED_COLUMNS, s, pattern, separator);
+    return row_layout_join(w->attempt, s, STORED_COLUMNS, s, pattern, separator);
 }
 
 /* The columns of the live table that `staged` does not have. */
-static const char *added(const struct table_undo *w, const struct shape *staged, const char *pattern)
+static const char *added(const struct table_undo *w, const struct row_layout *staged, const char *pattern)
 {
-    return shape_join(w->attempt, &w->live, ADDED_COLUMNS, staged, pattern, "");
+    return row_layout_join(w->attempt, &w->live, ADDED_COLUMNS, staged, pattern, "");
 }
 
-static const char *same_key(const struct table_undo *w, const struct shape *staged, const struct shape *in)
+static const char *same_key(const struct table_undo *w, const struct row_layout *staged, const struct row_layout *in)
 {
-    return shape_join(w->attempt, staged, KEY_COLUMNS, in, "t.@ = +s.c#^", " AND ");
+    return row_layout_join(w->attempt, staged, KEY_COLUMNS, in, "t.@ = +s.c#^", " AND ");
 }
 
-static const char *same_row(const struct table_undo *w, const struct shape *staged, const struct shape *in)
+static const char *same_row(const struct table_undo *w, const struct row_layout *staged, const struct row_layout *in)
 {
     return in->rowid != NULL ? attempt_text(w->attempt, "t.%s = s.id", in->rowid) : same_key(w, staged, in);
 }
 
-static const char *has_key(const struct table_undo *w, const struct shape *staged)
+static const char *has_key(const struct table_undo *w, const struct row_layout *staged)
 {
     if (staged->table->n_declared_key == 0) {
         return "0";
     }
-    return shape_join(w->attempt, staged, KEY_COLUMNS, staged, "s.c# NOT NULL", " AND ");
+    return row_layout_join(w->attempt, staged, KEY_COLUMNS, staged, "s.c# NOT NULL", " AND ");
 }
 
-static const char *same_values(const struct table_undo *w, const struct shape *staged)
+static const char *same_values(const struct table_undo *w, const struct row_layout *staged)
 {
     return attempt_text(
         w->attempt, "CASE %s ELSE 1 END", columns(w, staged, "WHEN " DIFFERS_FROM("s.c#") " THEN 0", " "));
 }
 
 /* Do at least so many rows of the table look like the staged one? It may err towards yes. */
-static const char *has_lookalikes(const struct table_undo *w, const struct shape *staged, int count)
+static const char *has_lookalikes(const struct table_undo *w, const struct row_layout *staged, int count)
 {
     return attempt_text(w->attempt, "(%s) IN (SELECT %s FROM %s t GROUP BY %s HAVING count(*) >= %d)",
         columns(w, staged, "quote(s.c#)", ", "), columns(w, staged, "quote(t.@)", ", "), w->name,
@@ -69,10 +69,10 @@ static const char *has_lookalikes(const struct table_undo *w, const struct shape
 }
 
 /* Reports the conflicts of the staged rows. A row that has no conflict and is not in `state` has missed a step. */
-static void report(const struct table_undo *w, const char *rows, const struct shape *staged, const char *state)
+static void report(const struct table_undo *w, const char *rows, const struct row_layout *staged, const char *state)
 {
     struct attempt *a = w->attempt;
-    const char *key = shape_join(a, staged, KEY_COLUMNS, staged, "$ || '=' || quote(s.c#)", " || ', ' || ");
+    const char *key = row_layout_join(a, staged, KEY_COLUMNS, staged, "$ || '=' || quote(s.c#)", " || ', ' || ");
 
     attempt_run(a,
         "INSERT INTO temp.dust_checks SELECT %s || ' ' || substr(%s, 1, 300) || ': ' || state FROM %s s "
@@ -114,21 +114,21 @@ static const char *compare_definitions(
                : altered;
 }
 
-static bool set_shapes(struct table_undo *w)
+static bool set_layouts(struct table_undo *w)
 {
     struct attempt *a = w->attempt;
     const struct changed_table *t = w->table;
 
-    if (!shape_set(&w->old, a, t->is_dropped ? a->set->from_db : a->set->to_db, t->definition, t->columns)) {
+    if (!row_layout_set(&w->old, a, t->is_dropped ? a->set->from_db : a->set->to_db, t->definition, t->columns)) {
         return false;
     }
     w->now = w->old;
-    if (t->altered != NULL && !shape_set(&w->now, a, a->set->from_db, t->altered, NULL)) {
+    if (t->altered != NULL && !row_layout_set(&w->now, a, a->set->from_db, t->altered, NULL)) {
         return false;
     }
     w->live = w->now;
     w->target = t->altered != NULL ? &w->old : &w->live;
-    return w->changed == NULL || shape_set(&w->live, a, a->db, w->changed, NULL);
+    return w->changed == NULL || row_layout_set(&w->live, a, a->db, w->changed, NULL);
 }
 
 /* ---- taking rows out ---- */
@@ -189,8 +189,8 @@ static void delete_rows(const struct table_undo *w)
     bool by_rowid = w->live.rowid != NULL;
 
     attempt_run(a, "DELETE FROM %s WHERE (%s) IN (SELECT %s FROM %s s WHERE state = " CHECKED ")", w->name,
-        by_rowid ? w->live.rowid : shape_join(a, &w->now, KEY_COLUMNS, &w->live, "@^", ", "),
-        by_rowid ? "id" : shape_join(a, &w->now, KEY_COLUMNS, &w->live, "+s.c#", ", "), w->now_rows);
+        by_rowid ? w->live.rowid : row_layout_join(a, &w->now, KEY_COLUMNS, &w->live, "@^", ", "),
+        by_rowid ? "id" : row_layout_join(a, &w->now, KEY_COLUMNS, &w->live, "+s.c#", ", "), w->now_rows);
     attempt_run(a,
         "UPDATE %s AS s SET state = " DONE " WHERE state = " CHECKED " AND NOT EXISTS (SELECT 1 FROM %s t WHERE %s)",
         w->now_rows, w->name, same_row(w, &w->now, &w->live));
@@ -249,7 +249,7 @@ void undo_rows_take_out(struct table_undo *w, struct attempt *a, const struct ch
         conflict(a, "%s: %s", t->name, why_not);
         return;
     }
-    if (!set_shapes(w)) {
+    if (!set_layouts(w)) {
         return;
     }
     w->name = attempt_text(a, "main.\"%w\"", t->name);

@@ -2,7 +2,7 @@
 #ifndef DUST_TOOLS_CHANGES_UNDO_UNDO_ROWS_H
 #define DUST_TOOLS_CHANGES_UNDO_UNDO_ROWS_H
 
-#include "tools/changes/undo/shape.h"
+#include "tools/changes/undo/row_layout.h"
 
 #define ROWS_WOULD_BE_LOST "%s: rows have been inserted since, which dropping the table would lose"
 
@@ -13,9 +13,9 @@ struct table_undo {
     struct db_table *changed; /* the live definition, if it is not the one that the transaction left */
     bool is_staged;
 
-    struct shape now, old;      /* of the rows as the transaction left them, and as they were before */
-    struct shape live;          /* of the table from which the first are taken out */
-    const struct shape *target; /* and of the one into which the second are put */
+    struct row_layout now, old;      /* of the rows as the transaction left them, and as they were before */
+    struct row_layout live;          /* of the table from which the first are taken out */
+    const struct row_layout *target; /* and of the one into which the second are put */
 
     /* Names in SQL. */
     const char *name, *now_rows, *old_rows, *kept;

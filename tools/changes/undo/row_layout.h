@@ -1,12 +1,12 @@
-/* shape - the columns and the key of a table in one version, and the pieces of SQL that are made from them.
+/* row_layout - the columns and the key of a table in one version, and the pieces of SQL that are made from them.
  *
  * In those, `t` is a row of the table, and `s` one of a temporary table that staging.h has filled. */
-#ifndef DUST_TOOLS_CHANGES_UNDO_SHAPE_H
-#define DUST_TOOLS_CHANGES_UNDO_SHAPE_H
+#ifndef DUST_TOOLS_CHANGES_UNDO_ROW_LAYOUT_H
+#define DUST_TOOLS_CHANGES_UNDO_ROW_LAYOUT_H
 
 #include "tools/changes/undo/attempt.h"
 
-struct shape {
+struct row_layout {
     const struct db_table *table;
     const char **names;      /* of the columns */
     const char **collations; /* for each column: a COLLATE clause if it is in the key's index, or else "" */
@@ -15,7 +15,8 @@ struct shape {
 
 /* `db` has the table with this definition. `names` may be NULL for those of the definition. False: the attempt has
  * failed. */
-bool shape_set(struct shape *s, struct attempt *a, sqlite3 *db, const struct db_table *table, char *const *names);
+bool row_layout_set(
+    struct row_layout *s, struct attempt *a, sqlite3 *db, const struct db_table *table, char *const *names);
 
 /* In any letter case. -1: there is none. */
 int column_named(const struct db_table *t, const char *name);
@@ -33,7 +34,7 @@ enum column_set {
     KEY_COLUMNS,
     ADDED_COLUMNS /* the stored ones that `target` does not have */
 };
-const char *shape_join(struct attempt *a, const struct shape *s, enum column_set set, const struct shape *target,
-    const char *pattern, const char *separator);
+const char *row_layout_join(struct attempt *a, const struct row_layout *s, enum column_set set,
+    const struct row_layout *target, const char *pattern, const char *separator);
 
 #endif

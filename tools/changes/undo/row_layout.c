@@ -1,4 +1,4 @@
-#include "tools/changes/undo/shape.h"
+#include "tools/changes/undo/row_layout.h"
 
 #include <string.h>
 
@@ -16,7 +16,7 @@ int column_named(const struct db_table *t, const char *name)
 }
 
 /* The key's collations need not be those of its columns. */
-static void read_collations(struct shape *s, struct attempt *a, sqlite3 *db)
+static void read_collations(struct row_layout *s, struct attempt *a, sqlite3 *db)
 {
     static const char sql[] = "SELECT x.name, x.coll FROM pragma_index_list(?1, 'main') l, "
                               "pragma_index_xinfo(l.name, 'main') x WHERE l.origin = 'pk' AND x.key";
@@ -40,7 +40,8 @@ static void read_collations(struct shape *s, struct attempt *a, sqlite3 *db)
     }
 }
 
-bool shape_set(struct shape *s, struct attempt *a, sqlite3 *db, const struct db_table *table, char *const *names)
+bool row_layout_set(
+    struct row_layout *s, struct attempt *a, sqlite3 *db, const struct db_table *table, char *const *names)
 {
     s->table = table;
     s->names = (const char **)attempt_alloc(a, table->n_columns * sizeof *s->names);
@@ -161,7 +162,7 @@ static void append_default(sqlite3_str *out, struct attempt *a, const struct sql
     buffer_free(&bytes);
 }
 
-static void append_pattern(sqlite3_str *out, struct attempt *a, const struct shape *s, unsigned column,
+static void append_pattern(sqlite3_str *out, struct attempt *a, const struct row_layout *s, unsigned column,
     const char *collation, const char *pattern)
 {
     for (const char *p = pattern; *p != '\0'; p++) {
@@ -187,8 +188,8 @@ static void append_pattern(sqlite3_str *out, struct attempt *a, const struct sha
     }
 }
 
-const char *shape_join(struct attempt *a, const struct shape *s, enum column_set set, const struct shape *target,
-    const char *pattern, const char *separator)
+const char *row_layout_join(struct attempt *a, const struct row_layout *s, enum column_set set,
+    const struct row_layout *target, const char *pattern, const char *separator)
 {
     const struct db_table *d = s->table;
     sqlite3_str *out = sqlite3_str_new(NULL);
