@@ -124,6 +124,25 @@ def test_a_rebuild_that_lost_rows_is_undone_with_its_definition(tmp_path):
     assert everything(f.live)["schema"] == everything(f.before)["schema"]
 
 
+def test_the_old_definition_does_not_change_a_later_row(tmp_path):
+    f = Files(tmp_path, "CREATE TABLE t(id TEXT PRIMARY KEY, name INT); INSERT INTO t VALUES('a', 1)")
+    f.mistake(rebuild("id TEXT PRIMARY KEY, name TEXT"))
+    f.write("INSERT INTO t VALUES('b', '007')")
+    script = f.script()
+    assert "its old definition does not allow, or would change" in f.undo()
+    run_script("bail", f.live, script)
+    assert f.rows("SELECT * FROM t ORDER BY id") == [("a", "1"), ("b", "007")]
+    f.write("UPDATE t SET name = 'bo' WHERE id = 'b'")
+    assert f.undo() == "" and f.rows("SELECT * FROM t ORDER BY id") == [("a", 1), ("b", "bo")]
+
+
+def test_a_row_that_a_new_type_would_change_is_not_called_a_duplicate(tmp_path):
+    f = Files(tmp_path, "CREATE TABLE t(id TEXT PRIMARY KEY, name); INSERT INTO t VALUES('10', 'a'), ('20', 'b')")
+    f.mistake("DELETE FROM t WHERE id = '10'")
+    f.write(rebuild("id INTEGER PRIMARY KEY, name"))
+    assert "not keep its values" in f.undo()
+
+
 def test_undoing_an_added_column_keeps_the_sequence(tmp_path):
     f = Files(tmp_path, "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT)")
     f.mistake("ALTER TABLE t ADD x")

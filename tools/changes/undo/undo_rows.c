@@ -286,8 +286,12 @@ static void restore_other_rows(const struct table_undo *w)
 
     attempt_run(a, "%s", insert_sql(w, "IGNORE", kept, false));
     attempt_expect(a,
-        attempt_text(a, "%s: rows have been written since that its old definition does not allow", w->table->name),
-        "(SELECT count(*) FROM %s) = (SELECT count(*) FROM %s)", kept, w->name);
+        attempt_text(a, "%s: rows have been written since that its old definition does not allow, or would change",
+            w->table->name),
+        "(SELECT count(*) FROM %s) = (SELECT count(*) FROM %s) AND "
+        "NOT EXISTS (SELECT %s FROM %s s EXCEPT SELECT %s FROM %s t)",
+        kept, w->name, columns(w, &w->old, "quote(s.c#)", ", "), kept, columns(w, &w->old, "quote(t.@)", ", "),
+        w->name);
 }
 
 static void check_keys_are_free(const struct table_undo *w)
@@ -347,12 +351,14 @@ static void choose_rowids(const struct table_undo *w)
         old, rowid, w->name, old, moved, moved);
 }
 
-/* Inserts the first refused rows once more, to learn which constraint they break. */
+/* Inserts the first refused rows once more, to learn which constraint they break. One that is there has other values. */
 static void explain_refusals(const struct table_undo *w, bool has_added)
 {
     struct attempt *a = w->attempt;
-    sqlite3_stmt *rows = attempt_prepare(a, "SELECT n, %s FROM %s WHERE state = " REFUSED " LIMIT %d",
-        has_added ? attempt_text(a, "n IN (SELECT n FROM temp.%s)", w->kept) : "0", w->old_rows, CONFLICTS_KEPT);
+    sqlite3_stmt *rows = attempt_prepare(a,
+        "SELECT n, %s FROM %s s WHERE state = " REFUSED " AND NOT EXISTS (SELECT 1 FROM %s t WHERE %s) LIMIT %d",
+        has_added ? attempt_text(a, "n IN (SELECT n FROM temp.%s)", w->kept) : "0", w->old_rows, w->name,
+        same_row(w, &w->old, w->target), CONFLICTS_KEPT);
 
     while (a->rv == DUST_OK && sqlite3_step(rows) == SQLITE_ROW) {
         long long n = sqlite3_column_int64(rows, 0);
