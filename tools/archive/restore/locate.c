@@ -394,7 +394,13 @@ static int no_match(const struct search *s, struct err *e)
 {
     uint64_t missing = s->out->missing_texts, cut = s->out->incomplete_texts - missing;
 
-    err_set(e, DUST_NOTFOUND, "no transaction in the archive contains \"%.150s\"", s->request->text);
+    if (s->request->generation != 0 && s->archive->generation.earlier != 0) {
+        err_set(e, DUST_NOTFOUND,
+            "no transaction since the restore or recovery that began generation %u contains \"%.150s\"",
+            s->archive->generation.number, s->request->text);
+    } else {
+        err_set(e, DUST_NOTFOUND, "no transaction in the archive contains \"%.150s\"", s->request->text);
+    }
     if (missing != 0) {
         err_add(e, ", but %" PRIu64 " of them %s no SQL. " WHY_NO_SQL ". " WITHOUT_SQL, missing,
             missing == 1 ? "has" : "have");
