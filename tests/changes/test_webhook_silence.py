@@ -57,7 +57,10 @@ def test_metrics_and_the_console_show_a_receiver_that_is_down(box):
         assert "webhook_failing" in [f["check"] for f in server.get("/status?key=dust").json["findings"]]
         receiver.listen()
         wait_until("no lag", lambda: metric(server, "dust_webhook_lag_seconds") == 0)
-        assert metric(server, "dust_webhook_up") == 1
+        assert metric(server, "dust_webhook_up") == 1 and metric(server, "dust_webhook_loss_age_seconds") is None
+        receiver.answer = lambda request: 413 if request.size > 10_000 else 200
+        server.execute("INSERT INTO t VALUES(2, randomblob(20000))")
+        wait_until("a loss", lambda: metric(server, "dust_webhook_loss_age_seconds"))
 
 
 def test_a_killed_feed_and_webhook_are_findings(box, receiver):

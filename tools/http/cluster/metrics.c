@@ -358,7 +358,7 @@ static void write_feed(FILE *f, const struct view *v)
 static void write_webhook(FILE *f, const json_object *feeds)
 {
     bool exists = false, is_sent = false, is_failing = false;
-    int64_t lag_s = 0;
+    int64_t lag_s = 0, loss_age_s = 0;
 
     for (size_t i = 0; i < json_object_array_length(feeds); i++) {
         const json_object *row = json_object_array_get_idx(feeds, i);
@@ -368,6 +368,9 @@ static void write_webhook(FILE *f, const json_object *feeds)
             is_sent = is_sent || field_is(row, "state", "working");
             is_failing = is_failing || field_is(row, "state", "failing");
             lag_s = field_int(row, "lag_s") > lag_s ? field_int(row, "lag_s") : lag_s;
+            if (field_int(row, "loss_age_s") != 0 && (loss_age_s == 0 || field_int(row, "loss_age_s") < loss_age_s)) {
+                loss_age_s = field_int(row, "loss_age_s");
+            }
         }
     }
     if (exists) {
@@ -375,6 +378,10 @@ static void write_webhook(FILE *f, const json_object *feeds)
             is_sent && !is_failing, UNIT_BASE);
         single(f, "dust_webhook_lag_seconds", "gauge",
             "The age of the oldest change that the webhook has not delivered.", lag_s, UNIT_BASE);
+    }
+    if (loss_age_s != 0) {
+        single(f, "dust_webhook_loss_age_seconds", "gauge", "The time since the webhook last had to leave changes out.",
+            loss_age_s, UNIT_BASE);
     }
 }
 
