@@ -337,6 +337,9 @@ static int wake_and_pin(struct hosted *first, const char *name, const char *path
             "%s cannot be created until the member has all of its restored databases. `dust serve %s` adds them", path,
             first->db->path);
     }
+    if (rv == DUST_NOTFOUND && !is_database && unmark_inspect(first->db->base, path).kind != FILE_OTHER) {
+        return err_set(e, DUST_AGAIN, "%s keeps being dropped; try again", path); /* it went while it was inspected */
+    }
     if (rv == DUST_NOTFOUND && !is_database) {
         return err_set(
             e, DUST_REFUSED, "%s cannot be added to the member: it is not a SQLite database, or cannot be read", path);

@@ -6,7 +6,7 @@ import sqlite3
 
 import pytest
 
-from cluster import SqlError, plain, wait_until
+from cluster import LIB, SqlError, plain, wait_until
 from sites import Site, agree, sites
 
 
@@ -517,6 +517,52 @@ def test_an_empty_database_does_not_displace_an_import_that_is_held_up(box):
     c.restart()
     for m in c, b:
         assert m.once("x.db", "SELECT count(*) FROM t") == [(3000,)]
+
+
+SQLITE_BUSY, SQLITE_WARNING = 5, 28
+LISTEN_TO_LOG = """
+import ctypes
+threading.logged = logged = []
+threading.on_log = ctypes.CFUNCTYPE(None, ctypes.c_void_p, ctypes.c_int, ctypes.c_char_p)(
+    lambda _, code, text, logged=logged: logged.append([code, text.decode()]))
+sqlite = ctypes.CDLL("libsqlite3.so.0")
+sqlite.sqlite3_shutdown()
+assert sqlite.sqlite3_config(16, threading.on_log, None) == 0  # SQLITE_CONFIG_LOG
+"""
+KEEP_WRITING = """
+def write(path=arg):
+    while not threading.is_over:
+        try:
+            c = sqlite3.connect(path, isolation_level=None)
+            c.executescript("CREATE TABLE IF NOT EXISTS t(x);" + "INSERT INTO t VALUES(1);" * 3)
+            c.close()
+        except sqlite3.Error:
+            pass
+threading.is_over, threading.writers = False, [threading.Thread(target=write) for _ in range(4)]
+for writer in threading.writers:
+    writer.start()
+"""
+
+
+def test_opens_and_commits_that_meet_a_drop_log_no_error(box):
+    """A client process blamed the majority for a commit, and failed an open with an I/O error."""
+    a, _ = sites(box, 2)
+    client = box.worker("client", env=a.env, load=False)
+    client.py(LISTEN_TO_LOG)
+    client.call("load", lib=LIB, conn="loader")
+    client.py(KEEP_WRITING, a.file("x.db"))
+    for _ in range(150):
+        wait_until("it is written", lambda: a.heads().get("x.db"), every=0.005)
+        a.sql("SELECT dust_drop('x.db')")
+    logged = client.py("""
+        threading.is_over = True
+        for writer in threading.writers:
+            writer.join()
+        result = threading.logged""")
+    own = [(code & 0xff, text) for code, text in logged if text.startswith("dust: ")]
+    assert any("was dropped" in text for _, text in own)
+    errors = [text for code, text in own if code not in (SQLITE_BUSY, SQLITE_WARNING)]
+    assert not errors, "\n".join(errors)
 
 
 def test_a_name_that_was_dropped_often_is_free_soon_after_a_restart(box):

@@ -53,7 +53,9 @@ int file_fail(struct dfile *f, const struct err *e, bool committing)
     f->last = *e;
     f->last_us = clock_us();
     if (!f->forked && e->code != DUST_BUSY && e->code != DUST_STALE && e->code != DUST_VOID) {
-        report_err(&f->db->report, e);
+        bool meets_drop = e->code == DUST_UNKNOWN && atomic_load(&f->db->left);
+
+        report(&f->db->report, meets_drop ? REPORT_WARNING : e->code, "%s", e->text);
     }
     return committing && rc == SQLITE_BUSY ? SQLITE_BUSY_SNAPSHOT : rc;
 }

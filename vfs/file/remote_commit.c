@@ -94,7 +94,7 @@ static int commit_once(struct dfile *f, const struct sealed *sealed, bool *again
     *known = false;
     if (rv == DUST_CLOSED) { /* the member is none any more */
         *known = true;
-        return *again ? COMMIT_PENDING : rv;
+        return *again ? err_set(e, DUST_UNKNOWN, "%s", database_left_text(f->db)) : rv;
     }
     if (rv != DUST_OK && rv != DUST_EXISTS) {
         return rv;
