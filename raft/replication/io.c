@@ -506,6 +506,16 @@ static void allow_for_slow_votes(struct node *n, uint64_t begun_ms)
     }
 }
 
+/* `rv` is the result of storing the term or the vote. */
+static bool is_stored(struct node *n, int rv)
+{
+    if (rv != DUST_OK) {
+        n->io->write_code = rv == DUST_FULL ? DUST_FULL : DUST_IO;
+        guard_metadata_failed(&n->guard);
+    }
+    return rv == DUST_OK;
+}
+
 static int io_set_term(struct raft_io *raft_io, raft_term term)
 {
     struct node *n = io_node(raft_io);
@@ -514,9 +524,7 @@ static int io_set_term(struct raft_io *raft_io, raft_term term)
     if (guard_dead(&n->guard)) {
         return 0;
     }
-    if (!storage_set_term(n->storage, term)) {
-        guard_metadata_failed(&n->guard);
-    } else {
+    if (is_stored(n, storage_set_term(n->storage, term))) {
         promise_term(&n->promise, term);
     }
     allow_for_slow_votes(n, begun_ms);
@@ -531,9 +539,7 @@ static int io_set_vote(struct raft_io *raft_io, raft_id id)
     if (guard_dead(&n->guard)) {
         return 0; /* it may be of a term that could not be stored, and would go with the one before */
     }
-    if (!storage_set_vote(n->storage, id)) {
-        guard_metadata_failed(&n->guard);
-    } else {
+    if (is_stored(n, storage_set_vote(n->storage, id))) {
         promise_vote(&n->promise, id);
     }
     allow_for_slow_votes(n, begun_ms);

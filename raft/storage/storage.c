@@ -406,23 +406,23 @@ static int recover(struct raft_io *io, const struct raft_configuration *c)
 
 /* ---- term and vote ---- */
 
-static bool set(struct storage *s, raft_term term, raft_id vote)
+static int set(struct storage *s, raft_term term, raft_id vote)
 {
     struct err e;
-    bool done = termfile_set(&s->term, term, vote, s->term.life, &e) == DUST_OK;
+    int rv = termfile_set(&s->term, term, vote, s->term.life, &e);
 
-    if (!done) {
+    if (rv != DUST_OK) {
         failed(s, &e);
     }
-    return done;
+    return rv;
 }
 
-bool storage_set_term(struct storage *s, raft_term term)
+int storage_set_term(struct storage *s, raft_term term)
 {
     return set(s, term, 0);
 }
 
-bool storage_set_vote(struct storage *s, raft_id vote)
+int storage_set_vote(struct storage *s, raft_id vote)
 {
     return set(s, s->term.term, vote);
 }

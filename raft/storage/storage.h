@@ -49,9 +49,9 @@ bool storage_write(struct storage *s, bool here);
  * member has not told anybody that it was void. */
 void storage_truncate(struct storage *s, raft_index index);
 
-/* As raft_io's set_term and set_vote. Blocking. False: it is not certain which will be found there; io->errmsg says why. */
-bool storage_set_term(struct storage *s, raft_term term);
-bool storage_set_vote(struct storage *s, raft_id vote);
+/* As raft_io's set_term and set_vote. Blocking. After an error it is not certain which will be found there; io->errmsg says why. */
+int storage_set_term(struct storage *s, raft_term term);
+int storage_set_vote(struct storage *s, raft_id vote);
 
 /* The snapshot on disk, for snapshot_free. NULL: there is none, or it cannot be read. Blocking. */
 struct raft_snapshot *storage_read_snapshot(const struct storage *s);

@@ -71,6 +71,17 @@ def test_a_leader_with_a_slow_disk_hands_over_and_is_not_ready(members):
     assert "slow" not in a.status() and a.role() == "follower"
 
 
+def test_a_vote_that_finds_the_disk_full_says_so_to_writers(box, members):
+    a, b, c = members
+    box.settle(*members)
+    with open(box.path("c.control"), "r+b") as file:
+        os.pwrite(file.fileno(), struct.pack("<i", 3), 0)  # no write finds space, as on a file system that copies on write
+    c.sql("PRAGMA busy_timeout = 0")
+    a.kill9()
+    wait_until("it cannot store the term", lambda: "term" in str(c.one("SELECT dust_status('failure')")), every=0.005)
+    assert c.error("INSERT INTO t VALUES(0)").name == "SQLITE_FULL"
+
+
 def test_commits_go_on_while_the_leaders_disk_hangs(box, members):
     a, b, _ = members
     set_flush(a, HANGS)
