@@ -29,6 +29,17 @@ def test_a_consumer_by_id_ends_with_the_rows_of_the_table(box):
     assert by_key == {1: by_id["u2"], 2: by_id["u4"]}
 
 
+def test_a_consumer_of_one_table_is_told_that_rows_have_come_with_a_rename(box):
+    a = Node(box, "a")
+    a.script(USERS + REBUILD + "; UPDATE users SET name = 'B'")
+
+    def errors(*flags):
+        return [(event["schema"][0]["old_name"], event["error"]) for event in changes(a.path, *flags) if "error" in event]
+    (old_name, error), = errors("--table", "users")
+    assert old_name == "new" and "Read the table again" in error
+    assert errors() == errors("--table", "new") == errors("--table", "users", "--table", "new") == []
+
+
 def test_diff_finds_rows_by_their_declared_key(box):
     a = Archived(box, USERS)
     a.commit(REBUILD)

@@ -142,8 +142,14 @@ static bool begins_with(const uint8_t *at, const uint8_t *end, const char *text)
     return (size_t)(end - at) >= strlen(text) && memcmp(at, text, strlen(text)) == 0;
 }
 
+/* The names of the change begin at `first`. The last one begins at `last`, and ends at the mark `at`. */
+static bool renames_table(const uint8_t *first, const uint8_t *last, const uint8_t *at, const uint8_t *end)
+{
+    return last != first && at < end && begins_with(at + 1, end, "{\"op\":\"alter\",\"type\":\"table\"");
+}
+
 /* rqlite's form has no schema, but rows get no events of their own when their database is dropped or renamed, or their table
- * is renamed. The names of the change of the schema begin at `first`. The last one begins at `last`, and ends at the mark `at`. */
+ * is renamed. */
 static void put_schema_event(
     struct job *j, const uint8_t *first, const uint8_t *last, const uint8_t *at, const uint8_t *end)
 {
@@ -163,7 +169,7 @@ static void put_schema_event(
         put(j, "\"op\":\"UNKNOWN\",\"reason\":\"database_renamed\",\"old_database\":\"");
         put_stored(j, last, (size_t)(at - last));
         put(j, "\",\"error\":\"this database was renamed. Move the rows that you have under its old name\"}");
-    } else if (last != first && begins_with(at + 1, end, "{\"op\":\"alter\",\"type\":\"table\"")) {
+    } else if (renames_table(first, last, at, end)) {
         begin_item(j, MARK_ROW);
         begin_object(j);
         put(j, "\"table\":\"");
@@ -189,6 +195,8 @@ static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8
     } while (at < end && *at == MARK_OLD_NAME);
     if (r->form == FORM_RQLITE && list == MARK_SCHEMA) {
         put_schema_event(j, first, name, at, end);
+    } else if (r->is_wanted && renames_table(first, name, at, end) && !wants_table(r, name, (size_t)(at - name))) {
+        r->lacks_rows = true;
     }
     r->is_wanted = r->is_wanted && (r->form == FORM_OWN || list == MARK_ROW);
     if (r->is_wanted) {
@@ -244,6 +252,12 @@ static void close_own_event(struct job *j, bool has_error, bool is_last)
     open_list(j, MARK_ROW);
     put(j, has_error ? "],\"error\":" : "]");
     put_stored(j, j->p->text, has_error ? j->p->len : 0);
+    if (j->r->lacks_rows && !has_error) {
+        put(j,
+            ",\"error\":\"a table that you follow was renamed from one that you do not, so you have not had its rows. "
+            "Read the table again\"");
+    }
+    j->r->lacks_rows = false;
     feed_cursor_format(&j->p->cursor, cursor);
     put(j, ",\"cursor\":\"");
     put(j, cursor);
