@@ -60,8 +60,8 @@ def test_a_member_that_is_cut_off_blames_nobody(box, lost):
         Service(box, "run", "--db", paths[0], "--bind", binds[0], "--advertise", to_a.address, "--lock", "job",
                 "--", "sleep", "600")
         wait_until("it has the lock", lambda: is_ready(paths[0], "--lock", "job"))
-        Service(box, "serve", paths[1], "--bind", binds[1], "--advertise", to_b.address, "--join", to_a.address,
-                "--role", "standby").up()
+        cut = Service(box, "serve", paths[1], "--bind", binds[1], "--advertise", to_b.address, "--join", to_a.address,
+                      "--role", "standby").up()
         writer, waiter = box.worker("writer"), box.worker("waiter")
         writer.open(paths[0])
         writer.sql("CREATE TABLE t(v)")
@@ -81,6 +81,7 @@ def test_a_member_that_is_cut_off_blames_nobody(box, lost):
         assert seen["turn_holder"] == 0
         assert CUT_OFF in tool.run("ready", paths[1], "--lock", "job", code=1)
         assert "majority of the voters" in tool.run("doctor", paths[1], code=None)
+        cut.says("warning: this member " + CUT_OFF)
 
         relay.is_open.set()
         wait_until("it is back", lambda: "cut_off" not in status(waiter))

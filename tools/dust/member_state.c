@@ -9,7 +9,11 @@
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
+#include "vfs/store/lock_info.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+
+#define CUT_OFF_WARNING_MS 5000U
 
 enum { ID, ADDRESS, ROLE, STATE, IS_SELF, IS_LEADER, MEMBERS_COLUMNS = 9 /* that every version has */ };
 
@@ -48,6 +52,14 @@ static bool read_table(const char *first, sqlite3 *db, const char *table, struct
     return (db != NULL ? select_table(db, table, out) : ready_fetch(first, table, out)) && !out->nomem;
 }
 
+static void note_contact(struct member_state *s, bool is_cut_off)
+{
+    if (!is_cut_off || s->cut_off_ms == 0) {
+        s->cut_off_ms = is_cut_off ? clock_ms() : 0;
+    }
+    s->stays_cut_off = is_cut_off && clock_ms() - s->cut_off_ms >= CUT_OFF_WARNING_MS;
+}
+
 static bool read_status(struct member_state *s, const char *first, sqlite3 *db)
 {
     struct rows rows = {.columns = 2};
@@ -56,6 +68,7 @@ static bool read_status(struct member_state *s, const char *first, sqlite3 *db)
     if (is_read) {
         s->host_pid = cell_get_int(status_value(&rows, "host_pid"));
         s->is_caught_up = cell_get_int(status_value(&rows, "caught_up")) != 0;
+        note_contact(s, status_value(&rows, "cut_off")->type == CELL_TEXT);
         s->was_removed = cell_get_int(status_value(&rows, "removed")) != 0;
         snprintf(s->role, sizeof s->role, "%s", text_of(status_value(&rows, "role")));
         snprintf(s->failure, sizeof s->failure, "%s", text_of(status_value(&rows, "failure")));
@@ -172,6 +185,9 @@ void member_state_log_changes(const struct member_state *was, const struct membe
     }
     if (strcmp(now->leader, was->leader) != 0) {
         host_log("leader: %s", now->leader[0] != '\0' ? now->leader : "none");
+    }
+    if (now->stays_cut_off && !was->stays_cut_off) {
+        host_log("warning: " CUT_OFF_TEXT);
     }
     if (strcmp(now->members, was->members) != 0 && now->members[0] != '\0') {
         host_log("members: %s", now->members);
