@@ -36,6 +36,12 @@ static int damaged_from(uint64_t name, int rv, struct err *e)
     return DUST_CORRUPT;
 }
 
+/* Was the search limited to a generation that has others before it? */
+static bool is_one_of_several_generations(const struct search *s)
+{
+    return s->request->generation != 0 && s->archive->generation.earlier != 0;
+}
+
 static int too_early(const struct search *s, struct err *e)
 {
     const struct catalog *c = s->catalog;
@@ -51,9 +57,10 @@ static int too_early(const struct search *s, struct err *e)
         first.to.head_time_us = c->snapshots.at[0].id.time_us;
     }
     return err_set(e, DUST_NOTFOUND,
-        "that point is before the oldest one that the archive keeps, which is index %" PRIu64
+        "that point is before the oldest one that the archive keeps%s, which is index %" PRIu64
         " at %s. Choose a later point",
-        first.to.head_index, time_text(first.to.head_time_us, time));
+        is_one_of_several_generations(s) ? " in this generation" : "", first.to.head_index,
+        time_text(first.to.head_time_us, time));
 }
 
 static int in_gap(const struct header *gap, struct err *e)
@@ -394,7 +401,7 @@ static int no_match(const struct search *s, struct err *e)
 {
     uint64_t missing = s->out->missing_texts, cut = s->out->incomplete_texts - missing;
 
-    if (s->request->generation != 0 && s->archive->generation.earlier != 0) {
+    if (is_one_of_several_generations(s)) {
         err_set(e, DUST_NOTFOUND,
             "no transaction since the restore or recovery that began generation %u contains \"%.150s\"",
             s->archive->generation.number, s->request->text);

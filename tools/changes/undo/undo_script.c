@@ -25,6 +25,7 @@ static void print_header(const struct undo_outcome *known)
     print_line("-- This does what --apply does. If it meets a conflict, it lists that and changes nothing.");
     print_line("-- Each row has one line, with its values as the transaction left them (dust_now_N) and as they were");
     print_line("-- before (dust_old_N). To leave a row as it is, delete its line.");
+    print_line("-- Run it on a connection of its own, because it leaves foreign keys turned off.");
     if (known->n_conflicts == 0) {
         return;
     }
