@@ -217,7 +217,7 @@ struct change_request {
     uint64_t request; /* 0 if `by_join` */
     uint64_t what;    /* enum node_change */
     uint64_t member_id;
-    bool by_join; /* a new member asks for its own promotion; no user asked for it */
+    bool by_join;      /* a new member asks for its own promotion; no user asked for it */
     bool may_be_spare; /* with `by_join`: nobody has said that it must be a voter */
 };
 struct note change_request_encode(const struct change_request *m);

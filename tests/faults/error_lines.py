@@ -28,7 +28,7 @@ CAUSES = [
     (r"No space left on device|disk is full|^os_unix.c:\d+: \(28\)", FULL),
     (r"Input/output error|^os_unix.c:\d+: \(5\)", FAILING),
     (r"the disk that holds this member's log is full", FULL),
-    (r"the disk that holds this member's log is failing", FAILING),
+    (r"the disk that holds this member's log is failing|this member's disk is failing", FAILING),
     (r"check that the disk is not full", FULL),
     # SQLite does not tell why it could not create or write a file of the feed.
     (r"disk I/O error|unable to open database file|^cannot open file at line|open\(\S+/changes-", FULL, FAILING),

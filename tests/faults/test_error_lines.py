@@ -28,7 +28,8 @@ def test_what_explains_a_line(at, process, text, is_explained):
 
 def test_the_pieces_of_a_line_are_joined_by_thread(tmp_path):
     records = ["1.0 7 10 dust: the first [...]", "1.1 8 27 dust: a notice", "1.2 8 28 dust: a warning",
-               "1.3 8 1 no such table: t", "1.4 8 13 dust: another", "1.5 7 10 dust: [...]and the rest", "1.6 7 10 dust: cut"]
+               "1.3 8 1 no such table: t", "1.4 8 13 dust: another", "1.5 7 10 dust: [...]and the rest",
+               "1.6 7 10 dust: cut"]
     (tmp_path / "log-a").write_text("\0".join(records))
     assert list(error_lines.captured(tmp_path / "log-a")) == [
         Line(1.4, "a", "another"), Line(1.5, "a", "the first and the rest")]
