@@ -2,7 +2,8 @@
 
 The lines come from SQLite's log in the host and client processes, and from the stderr of every `dust` command that
 stays. A line is explained if CAUSES names its text, and one of the causes that are listed there was present when it was
-logged, or had ended less than AFTERMATH_S before. Any other error line is a violation, whatever the faults were.
+logged, or had ended less than AFTERMATH_S before. A request that has timed out needs an outage. Any other error line
+is a violation, whatever the faults were.
 """
 import collections
 import glob
@@ -16,6 +17,7 @@ from tool import DUST
 
 AFTERMATH_S = 15  # the longest that a request begun during a fault can take to fail
 SQLITE_NOTICE, SQLITE_WARNING = 27, 28
+TIMED_OUT = (5, 7690)  # SQLITE_BUSY and SQLITE_IOERR_COMMIT_ATOMIC, which the command logs as warnings
 PREFIX, MORE = "dust: ", "[...]"
 
 # What can be present. The first three concern the disk of one member, and explain only the lines of that member.
@@ -28,15 +30,12 @@ CAUSES = [
     (r"No space left on device|disk is full|^os_unix.c:\d+: \(28\)", FULL),
     (r"Input/output error|^os_unix.c:\d+: \(5\)", FAILING),
     (r"the disk that holds this member's log is full", FULL),
-    (r"the disk that holds this member's log is failing|this member's disk is failing", FAILING),
+    (r"the disk that holds this member's log is failing", FAILING),
     (r"check that the disk is not full", FULL),
     # SQLite does not tell why it could not create or write a file of the feed.
     (r"disk I/O error|unable to open database file|^cannot open file at line|open\(\S+/changes-", FULL, FAILING),
     (r"a write to the log .* has not finished after", SLOW_DISK),
-    (r"a majority of the cluster did not respond", OUTAGE),
-    (r"because it has not heard from the leader|no leader is known|the leader did not answer in time", OUTAGE),
-    (r"no majority confirmed in time|no leader could confirm the read", OUTAGE),
-    (r"has not arrived from the other members within", OUTAGE),
+    (r"event loop thread does not answer", SLOW_DISK, "freeze"),
     (r"this member was removed from its cluster|this member is offline and no longer takes part", "replace"),
     (r"the webhook .* cannot deliver .* 503", "receiver_down"),
 ]
@@ -50,7 +49,7 @@ assert sqlite.sqlite3_config(16, ctypes.CDLL(None).faults_log_message, descripto
 sqlite.sqlite3_initialize()
 """
 
-Line = collections.namedtuple("Line", "at process text")
+Line = collections.namedtuple("Line", "at process text code", defaults=[None])
 
 
 def capture(process):
@@ -68,7 +67,7 @@ def captured(path):
             if text.endswith(MORE):
                 begun[thread] = text.removesuffix(MORE)
             else:
-                yield Line(float(at), process, text)
+                yield Line(float(at), process, text, int(code))
 
 
 def printed(process):
@@ -105,12 +104,14 @@ class ErrorLines:
     def is_explained(self, line):
         present = {cause for cause, member, start, end in self.periods
                    if member in (None, line.process[0]) and start <= line.at <= end + AFTERMATH_S * SLOW}
+        if line.code in TIMED_OUT:
+            return OUTAGE in present
         return any(re.search(pattern, line.text) and present & set(causes) for pattern, *causes in CAUSES)
 
     def lines(self):
         found = [line for path in glob.glob(self.run.box.path("log-*")) for line in captured(path)]
         found += [line for p in self.run.box.processes if p.argv[0] == DUST for line in printed(p)]
-        return sorted(found)
+        return sorted(found, key=lambda line: line.at)
 
     def check(self):
         """Adds one violation for each kind of unexplained line. Returns how many lines were explained."""

@@ -23,7 +23,7 @@ NO_LEADER = "no leader is known. Check that a majority of the voters is running 
 def test_what_explains_a_line(at, process, text, is_explained):
     errors = error_lines.ErrorLines(None)
     errors.periods = [[FULL, "a", 100, 120], [OUTAGE, None, 100, 120]]
-    assert errors.is_explained(Line(at, process, text)) == is_explained
+    assert errors.is_explained(Line(at, process, text, 5 if text == NO_LEADER else 10)) == is_explained
 
 
 def test_the_pieces_of_a_line_are_joined_by_thread(tmp_path):
@@ -32,7 +32,7 @@ def test_the_pieces_of_a_line_are_joined_by_thread(tmp_path):
                "1.6 7 10 dust: cut"]
     (tmp_path / "log-a").write_text("\0".join(records))
     assert list(error_lines.captured(tmp_path / "log-a")) == [
-        Line(1.4, "a", "another"), Line(1.5, "a", "the first and the rest")]
+        Line(1.4, "a", "another", 13), Line(1.5, "a", "the first and the rest", 10)]
 
 
 def test_the_lines_of_a_command_are_told_by_their_level():
