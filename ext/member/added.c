@@ -443,7 +443,7 @@ static int attach(
 int added_open(struct hosted *first, const char *path, bool may_create, struct hosted **out, struct err *e)
 {
     uint32_t timeout_ms = first->db->options.timeout_ms;
-    uint64_t until = clock_ms() + timeout_ms, id = 0, token = fencing_token_for(first->db->path);
+    uint64_t until = clock_ms() + timeout_ms, id = 0, failed_id = 0, token = fencing_token_for(first->db->path);
     struct added *a = NULL;
     OFF_STACK(struct root, root, 1);
     int rv = root_load(first->db->path, root, e);
@@ -460,6 +460,10 @@ int added_open(struct hosted *first, const char *path, bool may_create, struct h
         rv = rv == DUST_EXISTS ? wake_and_pin(first, name, path, may_create, token, timeout_ms, &a, e)
              : rv == DUST_OK   ? attach(first, name, path, id, &a, e)
                                : rv;
+        if (rv == DUST_IO && id != failed_id) { /* its files go when it is dropped, and the host then says so */
+            failed_id = id;
+            rv = DUST_AGAIN;
+        }
     }
     *out = rv == DUST_OK ? &a->h : NULL;
     return rv == DUST_AGAIN ? e->code = DUST_BUSY : rv;

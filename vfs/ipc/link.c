@@ -164,8 +164,8 @@ int link_connect(int *fd, const char *dir, struct err *e)
     int dir_fd, rv = name_of(&a, dir, &dir_fd, e);
 
     *fd = -1;
-    if (rv != DUST_OK) { /* the directory of a database goes when that is dropped or renamed */
-        return errno == ENOENT ? err_set(e, DUST_NOTFOUND, "the data directory %s does not exist", dir) : rv;
+    if (rv != DUST_OK) {
+        return rv;
     }
     *fd = fd_high(socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
     if (*fd < 0 || connect(*fd, (struct sockaddr *)&a, sizeof a) != 0) {
