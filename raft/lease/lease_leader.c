@@ -18,6 +18,7 @@
  *
  * Failure cases
  *   - The holder is silent for an election timeout: the lease is free again.
+ *   - The holder of an added database's lease hears nothing, but goes on repeating its request: that counts as silence.
  *   - A large transaction is still arriving after the release. The next member waits as long as chunks come, so that
  *     its transaction does not take that one's place. The leader gives up after an election timeout without a chunk, or
  *     after ten if the holder is alive and says that it has something in flight.
@@ -394,13 +395,21 @@ void lease_leader_update(struct replica *r, raft_id from, const struct lease_req
     }
 }
 
+/* Has it stopped answering the status heartbeat, which goes with the lease of the first database? */
+static bool is_deaf(struct node *n, raft_id id)
+{
+    const struct applicant *a = applicant_of(n->replicas, id);
+
+    return a != NULL && a->reported && !applicant_alive(n, a);
+}
+
 void lease_leader_received(struct node *n, const struct wire_head *from, const struct note *note)
 {
     struct lease_request request = lease_request_decode(note);
     struct catalog_row *row = catalog_find(n, note->database);
     struct replica *r = note->database == 0 ? n->replicas : row != NULL ? row->replica : NULL;
 
-    if (!node_is_leader(n) || request.term != n->raft.current_term) {
+    if (!node_is_leader(n) || request.term != n->raft.current_term || (note->database != 0 && is_deaf(n, from->from))) {
         return;
     }
     if (note->database == 0) {

@@ -1,12 +1,13 @@
 """A member that is cut off says so, and does not blame the writer or the lock holder that it last knew of."""
 import contextlib
+import os
 import socket
 import threading
 
 import pytest
 
 import tool
-from cluster import address, wait_until
+from cluster import SLOW, address, wait_until
 from services import Service, is_ready
 
 CUT_OFF = "cannot reach the leader or a majority"
@@ -85,3 +86,21 @@ def test_a_member_that_is_cut_off_blames_nobody(box, lost):
 
         relay.is_open.set()
         wait_until("it is back", lambda: "cut_off" not in status(waiter))
+
+
+def test_a_member_that_hears_nothing_does_not_keep_the_lease_of_an_added_database(box):
+    """It repeats its request for the lease unasked, and the leader's demand to give it back does not reach it."""
+    folders, binds = [box.path("a"), box.path("b")], [address(), address()]
+    for folder in folders:
+        os.mkdir(folder)
+    with contextlib.closing(Relay(binds[1])) as to_b:
+        Service(box, "serve", folders[0], "--bind", binds[0]).up()
+        Service(box, "serve", folders[1], "--bind", binds[1], "--advertise", to_b.address, "--join", binds[0],
+                "--role", "standby").up()
+        writer, holder = box.worker("writer"), box.worker("holder")
+        writer.open(folders[0] + "/x.db", timeout=20 * SLOW)
+        writer.sql("CREATE TABLE t(v)")
+        holder.open(folders[1] + "/x.db")
+        holder.sql("BEGIN IMMEDIATE")
+        to_b.is_open.clear()
+        writer.sql("INSERT INTO t VALUES(1)")
