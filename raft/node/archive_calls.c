@@ -105,6 +105,10 @@ static void read_run(struct node *n, struct job *job)
     size_t len = 0;
     int rv;
 
+    if (n->stopping && !node_is_ending(n) && n->state != NODE_FAILED) {
+        call_answer(call, DUST_OK, NULL, 0, NULL); /* libraft is being restarted, and the next read tells more */
+        return;
+    }
     if (call_refuse_if_offline(n, call)) {
         return;
     }
