@@ -34,7 +34,7 @@ def test_a_consumer_of_one_table_is_told_that_rows_have_come_with_a_rename(box):
     a.script(USERS + REBUILD + "; UPDATE users SET name = 'B'")
 
     def errors(*flags):
-        return [(event["schema"][0]["old_name"], event["error"]) for event in changes(a.path, *flags) if "error" in event]
+        return [(e["schema"][0]["old_name"], e["error"]) for e in changes(a.path, *flags) if "error" in e]
     (old_name, error), = errors("--table", "users")
     assert old_name == "new" and "Read the table again" in error
     assert errors() == errors("--table", "new") == errors("--table", "users", "--table", "new") == []

@@ -14,8 +14,8 @@ struct member_state {
     bool is_leaving, was_removed;
     uint64_t cut_off_ms; /* since when it has not reached the leader or a majority; 0: it does */
     bool stays_cut_off;  /* for longer than an election takes */
-    bool is_half_left; /* it is out of its cluster, but its file is not plain yet */
-    bool has_left;     /* without a connection, that includes a data directory that was replaced */
+    bool is_half_left;   /* it is out of its cluster, but its file is not plain yet */
+    bool has_left;       /* without a connection, that includes a data directory that was replaced */
     char role[16], self[320], leader[320], members[9800], failure[1024];
 };
 
