@@ -57,7 +57,7 @@ static bool expects_member(struct sqlite_lib *lib, const char *path, const char 
 
 static void log_failure(struct sqlite_lib *lib, int rc, const struct err *e)
 {
-    sqlite_api_logf(lib, e->code == DUST_CLOSED ? SQLITE_WARNING : rc, "%s", e->text);
+    sqlite_api_logf(lib, e->code == DUST_CLOSED ? SQLITE_WARNING | REPORT_CLOSED_EXTENSION : rc, "%s", e->text);
 }
 
 const struct host vfs_hooks = {

@@ -68,7 +68,7 @@ void sqlite_api_log(void *ctx, int code, const char *text)
     sqlite_api_logf(ctx,
         code == DUST_OK          ? SQLITE_NOTICE
         : code == REPORT_WARNING ? SQLITE_WARNING
-        : code == DUST_CLOSED    ? SQLITE_WARNING /* it was stopped or dropped on request */
+        : code == DUST_CLOSED    ? SQLITE_WARNING | REPORT_CLOSED_EXTENSION
         : code == REPORT_REMOVED ? SQLITE_WARNING | REPORT_REMOVED_EXTENSION
                                  : sqlite_code(code),
         "%s", text);

@@ -114,22 +114,25 @@ static void on_log(void *ctx, int code, const char *text)
 {
     static __thread struct log_line line;
     int kind = code & 0xff;
-    bool is_error = kind != SQLITE_NOTICE && kind != SQLITE_WARNING, is_own;
+    bool is_removed = code == (SQLITE_WARNING | REPORT_REMOVED_EXTENSION);
+    bool is_closed = code == (SQLITE_WARNING | REPORT_CLOSED_EXTENSION);
+    bool is_failure = is_closed || (kind != SQLITE_NOTICE && kind != SQLITE_WARNING), is_own;
 
     (void)ctx;
-    host_log_set_removed(code == (SQLITE_WARNING | REPORT_REMOVED_EXTENSION));
+    host_log_set_removed(is_removed);
     text = log_join_pieces(text, &line);
     if (text == NULL) {
         return;
     }
     is_own = strncmp(text, OWN_PREFIX, strlen(OWN_PREFIX)) == 0;
-    if (diverted != NULL && is_error) {
+    if (diverted != NULL && is_failure) {
         if (is_own && diverted[0] == '\0') {
             snprintf(diverted, HOST_LOG_ERROR_SIZE, "%s", text + strlen(OWN_PREFIX));
         }
         return;
     }
-    if (is_own ? code == SQLITE_READONLY && is_leaving() : !is_worth_logging(kind) || is_leaving()) {
+    if (is_own ? (is_closed || is_removed || code == SQLITE_READONLY) && is_leaving()
+               : !is_worth_logging(kind) || is_leaving()) {
         return;
     }
     host_log("%s%s", label_of(code, is_own), plan->has_program ? text + strlen(OWN_PREFIX) : text);

@@ -47,6 +47,9 @@ void report_err(struct report *r, const struct err *e);
 #define REPORT_REMOVED (-2)
 #define REPORT_REMOVED_EXTENSION (0x7f << 8)
 
+/* DUST_CLOSED is a warning too, because the database was stopped or dropped on request. This is its extended code. */
+#define REPORT_CLOSED_EXTENSION (0x7e << 8)
+
 /* Copy the last lines, newest first. Returns how many. */
 int report_last(struct report *r, struct report_line *out, int max);
 
