@@ -466,6 +466,11 @@ void intake_look(struct guest *g, uint64_t now)
         refuse(g, &e);
         return;
     }
+    if (result == DUST_CLOSED && atomic_load(&g->s->db->left)) { /* the client finds that out, and names the cause */
+        err_set(&e, DUST_CLOSED, "%s", database_left_text(g->s->db));
+        refuse(g, &e);
+        return;
+    }
     if (result != INTAKE_NOT_FOUND) {
         err_set(&e, DUST_UNKNOWN, "could not determine whether the transaction was committed: %s",
             result > 0 ? err_text(result) : "the check timed out");
