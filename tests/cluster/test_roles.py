@@ -1,6 +1,7 @@
 """A cluster keeps its shape through repairs, and the roles that an operator gives (raft/membership/roles.h)."""
 import os
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -179,6 +180,7 @@ def test_any_member_can_be_made_a_spare_and_stays_one(box):
     leader, standby = leader_among(*fleet.voters), fleet.add("d", "--role", "standby")
     rest = [m for m in fleet.voters if m is not leader] + [fleet.spare]
     run("promote", fleet.spare.id(), leader.path)
+    wait_until("it has noted its vote", lambda: "spare" not in Path(fleet.spare.path + "-dust/member").read_text())
     assert "is now a spare" in run("demote", leader.id(), "--role", "spare", leader.path)
     down = standby.id()
     run("demote", down, leader.path)
