@@ -129,7 +129,7 @@ def test_scaling_up_and_down(operator):
 
     ids = {name: row["id"] for name, row in operator.members("db1").items()}
     lines = operator.next_block("sh").splitlines()
-    for line, expected in zip(lines, [("standby", 0), ("voter", 0), ("voter", 1)], strict=True):
+    for line, expected in zip(lines, [("standby", 0), ("spare", 0), ("voter", 0), ("voter", 1)], strict=True):
         operator.run_line("db1", line, ids["db2"])
         wait_until(line, lambda expected=expected: tuple(
             operator.members("db1")["db2"][column] for column in ("role", "is_leader")) == expected)
