@@ -7,6 +7,7 @@
 
 #include <dlfcn.h>
 #include <errno.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <string.h>
 
@@ -22,13 +23,23 @@ extern const struct inner_function __start_dust_inner[] __attribute__((visibilit
 extern const struct inner_function __stop_dust_inner[] __attribute__((visibility("hidden")));
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
+/* Not strcmp(): a sanitizer in the program replaces that, and calls functions of this library before its own are ready. */
+static inline bool interpose_is_named(const volatile char *name, const char *wanted)
+{
+    while (*name != '\0' && *name == *wanted) {
+        name++;
+        wanted++;
+    }
+    return *name == *wanted;
+}
+
 static inline void *interpose_find(void *_Atomic *next, const char *name)
 {
     if (*next == NULL) {
         const struct inner_function *inner = __start_dust_inner;
         int saved = errno;
 
-        while (inner != __stop_dust_inner && strcmp(inner->name, name) != 0) {
+        while (inner != __stop_dust_inner && !interpose_is_named(inner->name, name)) {
             inner++;
         }
         *next = inner != __stop_dust_inner ? inner->function : dlsym(RTLD_NEXT, name);
