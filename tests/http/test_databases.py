@@ -208,7 +208,7 @@ def test_a_name_that_is_created_again_is_a_new_database(servers):
         there.drop()
         assert there.get("/db/query?q=SELECT+1&level=none").status == 404
     wait_until("the other member has dropped it", lambda: listed(servers[1]) == {})
-    assert here.get("/db/query?q=SELECT+1&level=none").status == 404
+    wait_until("it has set the file aside", lambda: here.get("/db/query?q=SELECT+1&level=none").status == 404)
 
 
 def test_concurrent_creates_of_one_name(servers):
