@@ -14,9 +14,14 @@ const char *real_path(const char *path, char out[REAL_PATH_SIZE])
 {
     /* Not the default VFS: dust's VFS may add leading slashes to the path (vfs/file/private_cache.h). */
     sqlite3_vfs *vfs = sqlite3_vfs_find("unix");
+    int rc;
 
-    /* Through a link, the result is SQLITE_OK_SYMLINK. */
-    return vfs != NULL && (vfs->xFullPathname(vfs, path, REAL_PATH_SIZE, out) & 0xff) == SQLITE_OK ? out : path;
+    if (vfs == NULL) {
+        return path;
+    }
+    /* Another thread may be loading dust, which replaces the method. Through a link, the result is SQLITE_OK_SYMLINK. */
+    rc = __atomic_load_n(&vfs->xFullPathname, __ATOMIC_ACQUIRE)(vfs, path, REAL_PATH_SIZE, out);
+    return (rc & 0xff) == SQLITE_OK ? out : path;
 }
 
 bool is_member(const char *path)
