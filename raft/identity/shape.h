@@ -1,4 +1,4 @@
-/* shape - how many voters and spares a cluster is meant to have, and who is a spare. membership/roles.h keeps it up to
+/* shape - the intended numbers of voters and spares, and which members are spares. membership/roles.h keeps it up to
  * date. This is its form in a message and in the file app.db-dust/shape. No state; any thread. */
 #ifndef DUST_RAFT_IDENTITY_SHAPE_H
 #define DUST_RAFT_IDENTITY_SHAPE_H

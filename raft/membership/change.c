@@ -510,7 +510,7 @@ static void promote_joiner(struct node *n, struct requester *a, const struct cha
 
     if (is_open && request->may_be_spare && !change_was_demoted(n, id) && roles_lack_spare(n, id)) {
         if (!roles_are_settled(n) || change_busy(n)) {
-            requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the leader does not know yet who is up");
+            requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the leader is still checking which members are up");
             return;
         }
         roles_mark(n, id, SHAPE_SPARE);

@@ -107,7 +107,7 @@ void churn_check_spares(void)
 
     while (machines[n_machines].is_spare && !all_vote_or_are_spares(&voters, &promoted)) {
         if (world.now_ns > until) {
-            violation("the cluster does not have three voters, or a member that is neither a voter nor a spare");
+            violation("the cluster does not have three voters, or has a member that is neither voter nor spare");
         }
         task_sleep(20 * MS_NS);
     }

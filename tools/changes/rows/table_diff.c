@@ -58,7 +58,8 @@ static int begin_walks(struct table_diff *d, const struct page_parents *parents,
 
 /* ---- by rowid ---- */
 
-/* Both walks are at one rowid. SQLite gives a rowid to another row once it is free, and a rebuild numbers all rows anew. */
+/* The old and the new row have the same rowid. They may still be different rows, because SQLite reuses rowids and a
+ * rebuild renumbers them. */
 static int check_same_row(struct table_diff *d, bool *is_same, struct err *e)
 {
     const struct table_pair *p = d->pair;

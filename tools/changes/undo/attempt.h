@@ -82,10 +82,10 @@ void attempt_fail(struct attempt *a);
 
 /* ---- conflicts ---- */
 
-/* One that is certain. */
+/* Records a conflict. */
 void conflict(struct attempt *a, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* One unless the condition holds. */
+/* Records a conflict unless the SQL condition holds. */
 void attempt_expect(struct attempt *a, const char *otherwise, const char *condition, ...);
 
 /* Adds those that the statements have found to the outcome. */
