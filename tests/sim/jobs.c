@@ -4,8 +4,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+#define BLOCKED_FACTOR 60u
 
 struct job {
     pid_t pid; /* 0: free */
@@ -24,7 +27,9 @@ static void begin(const struct jobs *j, struct job *job, uint64_t seed)
         exit(2);
     }
     if (job->pid == 0) {
-        alarm(j->seconds);
+        /* A check gives the simulations only the time that its other tests leave, which may be none for minutes. */
+        setitimer(ITIMER_PROF, &(struct itimerval){.it_value.tv_sec = j->seconds}, NULL);
+        alarm(j->seconds * BLOCKED_FACTOR);
         j->run(j->ctx, seed, job->result);
         _exit(3);
     }

@@ -12,7 +12,7 @@ struct jobs {
     const char *program; /* for messages */
     uint64_t seed_from, n_seeds;
     unsigned at_once;    /* at most JOBS_MAX */
-    unsigned seconds;    /* of real time, after which SIGALRM ends a child */
+    unsigned seconds;    /* of processor time, after which SIGPROF ends a child; SIGALRM ends a blocked one much later */
     size_t result_size;
     /* In the child, which has to end in it. *result is zeroed, and the parent sees it. */
     void (*run)(void *ctx, uint64_t seed, void *result);

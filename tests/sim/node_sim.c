@@ -41,7 +41,7 @@
 #include "tests/sim/upgrade.h"
 #include "tests/sim/waiting.h"
 
-#define SEED_SECONDS 60 /* of real time: a seed that takes longer is taken to hang */
+#define SEED_SECONDS 60 /* of processor time: a seed that takes longer is taken to hang */
 #define SETUP_NS (60 * S_NS)
 
 struct options {
@@ -277,8 +277,9 @@ static bool seed_ended(void *ctx, uint64_t seed, void *result, int status)
     struct result *o = result;
 
     if (WIFSIGNALED(status)) {
-        snprintf(o->reason, sizeof o->reason, "%s (signal %d)", WTERMSIG(status) == SIGALRM ? "it hangs" : "it crashes",
-            WTERMSIG(status));
+        bool hangs = WTERMSIG(status) == SIGPROF || WTERMSIG(status) == SIGALRM;
+
+        snprintf(o->reason, sizeof o->reason, "%s (signal %d)", hangs ? "it hangs" : "it crashes", WTERMSIG(status));
         o->verdict = VERDICT_CRASHED;
     } else if (WEXITSTATUS(status) != 0 || o->verdict == VERDICT_NONE) {
         snprintf(o->reason, sizeof o->reason, "exit status %d", WEXITSTATUS(status));

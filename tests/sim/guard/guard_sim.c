@@ -258,7 +258,8 @@ static bool seed_ended(void *ctx, uint64_t seed, void *outcome, int status)
 
     if (WIFSIGNALED(status)) {
         snprintf(o->reason, sizeof o->reason, "%s (signal %d)",
-            WTERMSIG(status) == SIGALRM ? "libraft hangs" : "libraft crashes", WTERMSIG(status));
+            WTERMSIG(status) == SIGPROF || WTERMSIG(status) == SIGALRM ? "libraft hangs" : "libraft crashes",
+            WTERMSIG(status));
         o->verdict = CRASHED;
     } else if (WEXITSTATUS(status) != 0 || o->verdict == RUNNING) {
         snprintf(o->reason, sizeof o->reason, "exit status %d", WEXITSTATUS(status));
