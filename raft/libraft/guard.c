@@ -122,7 +122,9 @@
  * A leader sends a new configuration while it is storing it. If it crashes before that is done, and a member
  * that is no voter in it has stored it, then that one does not campaign, and does not vote for those whose
  * logs are shorter; with two voters, that is the end. So no configuration is sent before it is on the
- * leader's own disk.
+ * leader's own disk. If that disk is then lost, and only the member that was demoted has the entry, the others
+ * still need its vote, and that is the end too. So a member that is no voter gets a configuration only once it
+ * is committed.
  *
  * What this costs: a follower that truncates waits for its own disk first; one whose disk hangs does not
  * campaign; after a change of membership each follower is sent the entries behind it once more. */

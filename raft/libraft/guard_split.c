@@ -3,13 +3,17 @@
 
 #include "raft/libraft/guard_impl.h"
 
-/* How many of the entries may be sent: none from a configuration on that is not yet on our own disk (rule 11). */
-static unsigned n_sendable(const struct raft *r, const struct raft_append_entries *a)
+/* How many of the entries may be sent: none from a configuration on that is not yet on our own disk, or, to a member
+ * that does not vote, that is not yet committed (rule 11). */
+static unsigned n_sendable(const struct raft *r, raft_id to, const struct raft_append_entries *a)
 {
+    const struct raft_server *server = inside_server(r, to);
+    bool waits_for_commit = server != NULL && server->role != RAFT_VOTER && r->commit_index < r->last_stored;
+    raft_index limit = waits_for_commit ? r->commit_index : r->last_stored;
     unsigned i;
 
     for (i = 0; i < a->n_entries; i++) {
-        if (a->entries[i].type == RAFT_CHANGE && a->prev_log_index + 1 + i > r->last_stored) {
+        if (a->entries[i].type == RAFT_CHANGE && a->prev_log_index + 1 + i > limit) {
             break;
         }
     }
@@ -27,7 +31,7 @@ void guard_split_init(struct guard_split *s, const struct guard *g, const struct
         .first_only = g->enabled && inside_probing(g->r, m->server_id),
     };
     if (g->enabled) {
-        s->whole.n_entries = n_sendable(g->r, &m->append_entries);
+        s->whole.n_entries = n_sendable(g->r, m->server_id, &m->append_entries);
     }
 }
 
