@@ -1,7 +1,9 @@
 """tools/bench's groups run, report every figure and notice wrong data. Nothing here asserts a speed."""
 import contextlib
+import ctypes
 import dataclasses
 import json
+import mmap
 import os
 import random
 import socket
@@ -21,16 +23,19 @@ BENCHMARK = Path(ROOT) / "tools/dev/benchmark"
 BUILD = os.path.dirname(LIB)
 sys.path.append(str(BENCHMARK))
 
+import flushes  # noqa: E402
 import over_http  # noqa: E402
 import postgres  # noqa: E402
 import relay  # noqa: E402
 import served  # noqa: E402
 import systems  # noqa: E402
+import vacuum  # noqa: E402
 import workloads  # noqa: E402
 
 PROGRAMS = f"{BUILD}/tools/dev/benchmark"
 pytestmark = pytest.mark.skipif(not os.path.exists(f"{PROGRAMS}/bench-script"), reason="built with -Dbench=false")
-needs_postgres = pytest.mark.skipif(not postgres.programs(), reason="tools/bench has not installed PostgreSQL")
+needs_postgres = pytest.mark.skipif(not postgres.programs(),
+                                    reason="PostgreSQL is not installed (tools/dev/fetch-conda)")
 
 
 def bench(*arguments, status=0):
@@ -58,10 +63,10 @@ def reachable_path():
 def test_transactions_fill_the_page_and_draw_the_chart(reachable_path):
     names = "pgbench,pgbench-speculative,busy,busy-auto"
     result = measure(reachable_path, "transactions", "--writers", 4, "--workloads", names)
-    assert len(result["measurements"]) == 5 + 2 + 5 + 2
+    assert len(result["measurements"]) == 2 * (3 + 1 + 3 + 1) + (2 + 1 + 2 + 1)
     for name, measurement in result["measurements"].items():
-        waits_ms = 2 * ("2 ms of work" in name) + 5 * ("5 ms round trip" in name)
-        assert measurement["p50_ms"] > waits_ms, name  # the pause and the relays are in effect
+        waits_ms = 2 * ("2 ms of work" in name) + 5 * ("5 ms round trip" in name) + 3 * ("of 3 ms" in name)
+        assert measurement["p50_ms"] > waits_ms, name  # the pause, the relays and the slow flushes are in effect
 
     page = reachable_path / "page.md"
     page.write_text("Before\n<!-- bench transactions -->\nstale\n<!-- end -->\nAfter\n")
@@ -86,19 +91,67 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
 
 
 @pytest.mark.parametrize("arguments, measurements", [
-    (["placement", "--writers", 6], 4),
+    (["placement", "--writers", 6], 5 + 2),
     (["lock"], 12),
     (["reads"], 4),
     (["failover"], 1),
     (["vacuum", "--megabytes", 4], 4),
     (["databases", "--databases", 20], 6 + 3),
     (["changes", "--megabytes", 10, "--writers", 4], 8),
-    (["--against", LIB], 8),
+    (["--against", LIB], 12),
+    (["--against", LIB, "--parts", "members,create", "--databases", 20, "--writers", 6], 4 + 1),
     (["http"], 3),
     (["--static", os.path.join(BUILD, "dust"), "--writers", 2], 4),
-], ids=["placement", "lock", "reads", "failover", "vacuum", "databases", "changes", "against", "http", "static"])
+], ids=["placement", "lock", "reads", "failover", "vacuum", "databases", "changes", "against", "against-parts",
+        "http", "static"])
 def test_group_reports_its_figures(tmp_path, arguments, measurements):
     assert len(measure(tmp_path, *arguments)["measurements"]) == measurements
+
+
+@pytest.mark.parametrize("flags, call, is_slow", [
+    ("0", "os.fsync(fd)", True),
+    ("0", "os.fdatasync(fd)", True),
+    ("os.O_DSYNC", "os.pwrite(fd, b'x', 0)", True),
+    ("os.O_SYNC", "os.write(fd, b'x')", True),
+    ("os.O_DSYNC", "os.pwritev(fd, [b'x'], 0)", True),
+    ("0", "os.pwritev(fd, [b'x'], 0, os.RWF_DSYNC)", True),
+    ("0", "os.pwrite(fd, b'x', 0)", False),
+])
+def test_every_kind_of_flush_is_slowed_and_a_plain_write_is_not(tmp_path, flags, call, is_slow):
+    program = (f"import os, time; fd = os.open('file', os.O_CREAT | os.O_WRONLY | {flags}); begun = time.monotonic();"
+               f"{call}; print(time.monotonic() - begun)")
+    seconds = subprocess.check_output([PYTHON, "-c", program], cwd=tmp_path,
+                                      env=flushes.slow_flushes(BUILD, tmp_path, 1000))
+    assert (float(seconds) >= 1) == is_slow
+
+
+def test_disk_space_counts_each_deleted_file_once(tmp_path):
+    def mebibytes():
+        return round(vacuum.disk_bytes(os.getpid(), str(tmp_path / "app.db")) / 2**20 - before)
+
+    before = vacuum.disk_bytes(os.getpid(), str(tmp_path / "app.db")) / 2**20
+    (tmp_path / "app.db-dust/raft").mkdir(parents=True)
+    for name in "app.db", "app.db-wal", "app.db-dust/raft/log-1", "other.db":
+        (tmp_path / name).write_bytes(os.urandom(1 << 20))
+    assert mebibytes() == 3
+    with tempfile.TemporaryFile(dir=tmp_path, buffering=0) as scratch:
+        scratch.write(os.urandom(4 << 20))
+        assert mebibytes() == 7
+        libc = ctypes.CDLL(None)  # Python's own mmap would keep a descriptor
+        libc.mmap.restype = ctypes.c_void_p
+        size = ctypes.c_size_t(4 << 20)
+        address = libc.mmap(None, size, mmap.PROT_READ, mmap.MAP_SHARED, scratch.fileno(), ctypes.c_long(0))
+        assert mebibytes() == 7
+    assert mebibytes() == 7
+    libc.munmap(ctypes.c_void_p(address), size)
+    assert mebibytes() == 3
+
+
+def test_all_fills_a_page_with_only_the_groups_that_it_shows(tmp_path):
+    page = tmp_path / "page.md"
+    page.write_text("<!-- bench builtin -->\nstale\n<!-- end -->\n")
+    assert measure(tmp_path, "all", "--megabytes", 5, "--page", page)["group"] == "builtin"
+    assert "Static program: scan" in page.read_text() and "stale" not in page.read_text()
 
 
 def test_django_sees_no_locked_database_with_immediate_transactions(tmp_path):
@@ -172,7 +225,7 @@ def test_relay_delays_and_delivers_everything_before_it_closes():
     (["reads", "--page", Path(ROOT) / "docs" / "performance.md"], "this run lacks: transactions"),
     (["--workloads", "tpcc"], "unknown workload 'tpcc'"),
     (["against"], "needs --against"),
-    (["--against", "missing.so"], "no such file"),
+    (["--against", "missing.so"], "no such file or commit"),
     (["--show", __file__], "needs a file that --json wrote"),
 ])
 def test_bad_arguments_are_explained(arguments, message):

@@ -5,21 +5,21 @@ repetitions, followed by their range. After each measurement, the data of every 
 and clients share this machine, unlike in production. docs/performance.md has the published results.
 
 groups (default: transactions and reads):
-  transactions  dust, PostgreSQL and plain SQLite, on loopback and with a 5 ms round trip
-  placement     writers in client processes, on a follower and on all members, with a 5 ms round trip
+  transactions  dust, PostgreSQL and plain SQLite, on loopback, with a 5 ms round trip and with flushes of 3 ms
+  placement     writers on the leader, on all members, on a follower and in client processes
   lock          transactions that change nothing, and transactions=auto with a transaction for each request
   reads         point reads, compared with plain SQLite
   django        a Django application under gunicorn on three members, with a 2 ms round trip
   http          inserts and point reads through `dust serve --http`, always on loopback
   failover      the pause in commits when the leader is killed
   recovery      how soon writers are back after one fault, compared with etcd
-  vacuum        the time and memory of VACUUM of 1 GiB
+  vacuum        the time, disk space and memory of VACUUM of 1 GiB
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 1 GiB
   builtin       a program under `dust run --builtin-sqlite`: commits, memory, reads, Node requests and restarts
   databases     the cost of 100 and 1,000 databases in a member; 16 writers on 16 databases and on one
   changes       the change feed: its rate, delay and memory, and what it costs the writers
-  all           all of the above, in about 30 minutes
-  against       blind inserts and point reads, compared with the build that --against names
+  all           all of the above, in about 30 minutes; with --page, those that the page shows
+  against       writers on the leader and on all members, and point reads, compared with what --against names
   static        commits through the static command that --static names, compared with the ordinary command
 """
 import argparse
@@ -27,7 +27,6 @@ import dataclasses
 import json
 import os
 import sqlite3
-import statistics
 import sys
 import tempfile
 import time
@@ -35,6 +34,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import against
 import archiving
 import bars
 import builtin
@@ -46,6 +46,7 @@ import static_command
 import transactions
 import vacuum
 import web
+from flushes import measured_flush_ms
 from relay import measured_rtt_ms
 from report import Report, fill_page, groups_of, render
 from systems import BUILD, Failed
@@ -54,27 +55,17 @@ from workloads import WORKLOADS
 Results = list[dict[str, Any]]  # each is a Report as a dictionary, with the name of its group
 
 
-def flush_ms(folder: str) -> float:
-    """The median time to overwrite one block and flush it."""
-    times = []
-    with tempfile.TemporaryFile(dir=folder) as file:
-        for _ in range(200):
-            begun = time.perf_counter()
-            os.pwrite(file.fileno(), os.urandom(4096), 0)
-            os.fdatasync(file.fileno())
-            times.append(time.perf_counter() - begun)
-    return statistics.median(times) * 1e3
-
-
 def machine(opt: argparse.Namespace, folder: str) -> Report:
     """The conditions, with which every run begins."""
     with open("/proc/cpuinfo") as file:
         model = next((f" ({line.partition(':')[2].strip()})" for line in file if line.startswith("model name")), "")
     rtt_ms = transactions.RTT_MS if opt.rtt_ms is None else opt.rtt_ms
     relay = f" A round trip of {rtt_ms:g} ms measures {measured_rtt_ms(BUILD, rtt_ms):.1f} ms." if rtt_ms else ""
+    flush_ms, slow_ms = (measured_flush_ms(BUILD, folder, ms) for ms in (0, transactions.FLUSH_MS))
     return Report(f"All servers and clients share {len(os.sched_getaffinity(0))} cores{model} and one disk, where a "
-                  f"flush takes {flush_ms(folder):.2f} ms. SQLite is version {sqlite3.sqlite_version}. A rate is the "
-                  f"median of {opt.reps} samples of {opt.seconds:g} s, followed by their range.{relay}")
+                  f"flush takes {flush_ms:.2f} ms. SQLite is version {sqlite3.sqlite_version}. A rate is the "
+                  f"median of {opt.reps} samples of {opt.seconds:g} s, followed by their range.{relay} A flush of "
+                  f"{transactions.FLUSH_MS} ms measures {slow_ms:.1f} ms.")
 
 
 GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
@@ -92,10 +83,10 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "builtin": builtin.measure,
     "databases": databases.measure,
     "changes": change_feed.measure,
-    "against": transactions.against,
+    "against": against.measure,
     "static": static_command.measure,
 }
-COMPARISONS = {"against": "LIB", "static": "FILE"}  # each of these groups needs the option of its name
+COMPARISONS = {"against": "BUILD", "static": "FILE"}  # each of these groups needs the option of its name
 
 
 def between(kind: Callable[[str], float], low: float, high: float) -> Callable[[str], float]:
@@ -115,8 +106,8 @@ def workload_names(text: str) -> list[str]:
 
 def part_names(text: str) -> list[str]:
     for name in text.split(","):
-        if name not in builtin.PARTS:
-            raise argparse.ArgumentTypeError(f"unknown part '{name}': expected one of {', '.join(builtin.PARTS)}")
+        if name not in (known := [*builtin.PARTS, *against.PARTS]):
+            raise argparse.ArgumentTypeError(f"unknown part '{name}': expected one of {', '.join(known)}")
     return text.split(",")
 
 
@@ -124,6 +115,14 @@ def existing_file(path: str) -> str:
     if not os.path.isfile(path):
         raise argparse.ArgumentTypeError(f"no such file: {path}")
     return os.path.abspath(path)
+
+
+def file_or_commit(name: str) -> str:
+    """The absolute path of a file, or the full name of a commit."""
+    found = os.path.abspath(name) if os.path.isfile(name) else against.commit_of(name)
+    if found is None:
+        raise argparse.ArgumentTypeError(f"no such file or commit: {name}")
+    return found
 
 
 def saved_results(path: str) -> Results:
@@ -141,7 +140,7 @@ def make_parser() -> argparse.ArgumentParser:
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("groups", nargs="*", metavar="GROUP", help="the groups to run (see above)")
-    add("--seconds", type=between(float, 0.01, 3600), default=3, metavar="S",
+    add("--seconds", type=between(float, 0.01, 3600), default=2, metavar="S",
         help="the length of one sample (default %(default)s)")
     add("--reps", type=between(int, 1, 1000), default=3, metavar="N",
         help="the samples of each figure (default %(default)s)")
@@ -150,30 +149,35 @@ def make_parser() -> argparse.ArgumentParser:
     add("--show", type=saved_results, metavar="FILE", help="measure nothing, and take the results that --json wrote")
     add("--page", type=existing_file, metavar="FILE",
         help="write the results into this page, such as docs/performance.md, and its chart beside it")
-    add("--against", type=existing_file, metavar="LIB", help="run the group 'against' with this other libdust.so")
+    add("--against", type=file_or_commit, metavar="BUILD",
+        help="run the group 'against' with this other libdust.so, or with a build of this commit")
     add("--static", type=existing_file, metavar="FILE", help="run the group 'static' with this static command")
     add("--rtt-ms", type=between(float, 0, 200), metavar="N",
         help="the round trip between members, which relays on loopback add (default: as the group says, or none)")
     add("--workloads", type=workload_names, metavar="A,B",
         help=f"for transactions and against: some of {', '.join(WORKLOADS)}")
-    add("--parts", type=part_names, metavar="A,B", help=f"for builtin: some of {', '.join(builtin.PARTS)}")
+    add("--parts", type=part_names, metavar="A,B",
+        help=f"for builtin: some of {', '.join(builtin.PARTS)}; for against: some of {', '.join(against.PARTS)} "
+             "(default: all but create, which times the creation of databases)")
     add("--writers", type=between(int, 1, 1024), default=64, metavar="N",
         help="for transactions, placement, archive, changes, against and static: the number of writers "
              "(default %(default)s)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=1024, metavar="N",
         help="for vacuum, archive, builtin and changes: the size of the database in MiB (default %(default)s)")
     add("--databases", type=between(int, 20, 10000), default=1000, metavar="N",
-        help="for databases: their number; a tenth of it is measured too (default %(default)s)")
+        help="for databases and against: their number; databases also measures a tenth of it (default %(default)s)")
     return parser
 
 
 def chosen_groups(parser: argparse.ArgumentParser, opt: argparse.Namespace) -> list[str]:
     groups = ["machine"]
     compared = [name for name in COMPARISONS if getattr(opt, name)]
+    shown = groups_of(Path(opt.page).read_text()) if opt.page else GROUPS
+    everything = [group for group in GROUPS if group in shown and group not in COMPARISONS]
     for name in opt.groups or ([] if compared else ["transactions", "reads"]):
         if name not in [*GROUPS, "all"]:
             parser.error(f"unknown group '{name}': expected one of {', '.join(GROUPS)}, all")
-        groups += [group for group in GROUPS if group not in COMPARISONS] if name == "all" else [name]
+        groups += everything if name == "all" else [name]
     for name, value in COMPARISONS.items():
         if name in groups and name not in compared:
             parser.error(f"the group '{name}' needs --{name} {value}")
@@ -190,6 +194,7 @@ def measure(groups: list[str], opt: argparse.Namespace) -> Results:
     with tempfile.TemporaryDirectory(prefix="dust-bench-", dir=opt.dir) as folder:
         os.chmod(folder, 0o711)  # PostgreSQL may run as another user
         for group in groups:
+            os.sync()  # what the previous group wrote and deleted is not this one's cost
             results.append({"group": group, **dataclasses.asdict(GROUPS[group](opt, os.path.abspath(folder)))})
             show(results[-1])
             if opt.json:

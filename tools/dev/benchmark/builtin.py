@@ -139,7 +139,8 @@ PARTS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
 
 
 def measure(opt: argparse.Namespace, folder: str) -> Report:
-    parts = [part(opt, folder) for name, part in PARTS.items() if name in (opt.parts or PARTS)]
+    names = [name for name in PARTS if name in (opt.parts or ())] or list(PARTS)
+    parts = [PARTS[name](opt, folder) for name in names]
     rows = [row for part in parts for table in part.tables for row in table]
     return Report(" ".join(part.text for part in parts if part.text), [[builtin_ratios.HEADING, *rows]] if rows else [],
                   [error for part in parts for error in part.errors],

@@ -31,8 +31,8 @@ class Tenants(Dust):
     """Three members, each of which replicates every database of its directory."""
     prefix = ("prlimit", f"--nofile={DESCRIPTORS}")
 
-    def __init__(self, folder: str, tables: tuple[str, ...] = ()):
-        super().__init__(folder, 3, tables=tables)
+    def __init__(self, folder: str, tables: tuple[str, ...] = (), lib: str = LIB):
+        super().__init__(folder, 3, lib, tables=tables)
 
     def path(self, i: int) -> str:
         os.makedirs(os.path.join(self.dir, str(i)), exist_ok=True)
@@ -151,6 +151,19 @@ def run_on_all(cluster: Tenants, names: Sequence[str], sql: str) -> None:
     cluster.settle()
 
 
+def creating_seconds(folder: str, count: int, lib: str) -> float:
+    """The time that a new cluster of that build takes for this many databases."""
+    names = [f"{i}.db" for i in range(count)]
+    with contextlib.ExitStack() as stack:
+        cluster = Tenants(folder, lib=lib)
+        stack.callback(cluster.end)
+        os.sync()
+        seconds = seconds_of(lambda: run_on_all(cluster, names, CREATE))
+        if (found := set(cluster.on_each("SELECT count(*) FROM dust_databases WHERE id != 0"))) != {str(count)}:
+            raise Failed(f"{lib}: {count} databases were created, but the members have {sorted(found)}")
+    return seconds
+
+
 def check_files(cluster: Tenants, names: Sequence[str]) -> None:
     """The file of a sleeping database is complete, so plain SQLite can check it."""
     cluster.fall_asleep()
@@ -176,6 +189,7 @@ def costs(folder: str, count: int, idle_s: float) -> Figures:
     with contextlib.ExitStack() as stack:
         cluster = Tenants(folder)
         stack.callback(cluster.end)
+        os.sync()  # the previous cluster's files have just been deleted
         if not names:
             return idle_figures(cluster, idle_s)
         with peaks(cluster, figures):

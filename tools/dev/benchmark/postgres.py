@@ -10,14 +10,16 @@ import pwd
 import secrets
 import signal
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from flushes import slow_flushes
 from relay import Relay
 from report import ratio
-from systems import BUILD, Failed, System, address, release, until
-from workloads import ACCOUNTS, SELECT, Samples, Workload, check, totals
+from systems import BUILD, ROOT, Failed, System, address, release, until
+from workloads import ACCOUNTS, SELECT, WORK, Samples, Workload, check, totals
 
 STANDBYS = 2
 CONNECT_S = 0.75  # pgbench's time includes opening its connections; the rest of this is its warm-up
@@ -32,29 +34,39 @@ TABLES = f"""
 
 
 def programs() -> Path | None:
-    """The directory with the programs of the newest installed server."""
-    versions = {float(path.parts[-3]): path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/postgres")}
-    return versions[max(versions)] if versions else None
+    """The directory with the programs that tools/bench has installed."""
+    folder = Path(ROOT, "build/postgres/bin")
+    return folder if (folder / "postgres").exists() else None
+
+
+def pipeline(statements: Sequence[str]) -> list[str]:
+    """The client sends them all before it waits for an answer."""
+    lines = [sql + ";" for sql in statements]
+    return [r"\startpipeline", *lines, r"\endpipeline"] if len(lines) > 1 else lines
 
 
 def script(workload: Workload) -> str:
-    """The workload in pgbench's language. A row is locked when it is read only if the new value depends on it."""
-    lines = [rf"\set key random(1, {ACCOUNTS})"]
-    for sql in workload.statements:
-        if sql == SELECT and any("?2" in other for other in workload.statements):
-            sql += r" FOR UPDATE \gset"
-        elif not sql.startswith("\\"):
-            sql += ";"
-        lines.append(sql.replace("BEGIN IMMEDIATE", "BEGIN").replace("?1", ":key").replace("?2", ":balance"))
-    return "\n".join(lines) + "\n"
+    """The workload in pgbench's language. A row is locked when it is read only if the new value depends on it.
+
+    A transaction is one pipeline, in which the server computes the new value. If the application works on what it has
+    read, the client needs the value, and pgbench cannot take one out of a pipeline. Then only the rest is one."""
+    locks = any("?2" in sql for sql in workload.statements)
+    statements = [sql + " FOR UPDATE" * (locks and sql == SELECT) for sql in workload.statements]
+    if WORK in statements:
+        at = statements.index(WORK)
+        lines = [*pipeline(statements[:at - 1]), statements[at - 1] + r" \gset", WORK, *pipeline(statements[at + 1:])]
+    else:
+        lines = pipeline(statements)
+    text = "\n".join([rf"\set key random(1, {ACCOUNTS})", *lines, ""]).replace("BEGIN IMMEDIATE", "BEGIN")
+    return text.replace("?1", ":key").replace("?2", ":balance" if WORK in statements else "balance")
 
 
 class Postgres(System):
     """`ports` has the primary's first. With `rtt_ms`, each standby reaches the primary through a relay."""
 
-    def __init__(self, stack: contextlib.ExitStack, folder: str, rtt_ms: float, clients: int):
+    def __init__(self, stack: contextlib.ExitStack, folder: str, rtt_ms: float, clients: int, flush_ms: float = 0):
         if (found := programs()) is None:
-            raise Failed("the group 'transactions' needs PostgreSQL: install Debian's package postgresql")
+            raise Failed("the group 'transactions' needs PostgreSQL: run tools/dev/fetch-conda postgres")
         super().__init__("PostgreSQL", folder)
         self.relays: list[Relay] = []
         stack.callback(self.end)
@@ -67,7 +79,12 @@ class Postgres(System):
             user = pwd.getpwnam("nobody")
             os.chown(self.dir, user.pw_uid, user.pw_gid)
             self.how.update(user=user.pw_uid, group=user.pw_gid, extra_groups=[])
+        if subprocess.run(["test", "-x", found / "postgres"], **self.how).returncode != 0:
+            # The user nobody cannot enter a checkout in /root, and a copy of the programs would still look there.
+            self.programs = Path(folder, "postgres/bin")
+            self.run(Path(ROOT, "tools/dev/fetch-conda"), "postgres", how={"env": dict(os.environ, FETCH_INTO=folder)})
         self._create(clients)
+        self.disk = slow_flushes(BUILD, self.dir, flush_ms)
         binds = [address() for _ in range(1 + STANDBYS)]
         upstreams = [address() if rtt_ms else binds[0] for _ in range(STANDBYS)]
         release()
@@ -81,8 +98,8 @@ class Postgres(System):
             0, "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'") == str(STANDBYS))
         self.sql(0, TABLES)
 
-    def run(self, program: str | Path, *arguments: str) -> str:
-        done = subprocess.run([self.programs / program, *arguments], capture_output=True, text=True, **self.how)
+    def run(self, program: str | Path, *arguments: str, how: dict[str, Any] | None = None) -> str:
+        done = subprocess.run([self.programs / program, *arguments], capture_output=True, text=True, **how or self.how)
         if done.returncode != 0:
             raise Failed(f"{program}: {done.stderr.strip()[-600:]}")
         return str(done.stdout).strip()
@@ -106,7 +123,8 @@ class Postgres(System):
         log = Path(self.dir, f"log{member}")
         with open(log, "w") as output:
             server = subprocess.Popen([self.programs / "postgres", "-D", str(member), "-p", self.ports[member],
-                                       *arguments], stdout=output, stderr=output, **self.how)
+                                       *arguments], stdout=output, stderr=output,
+                                      **{**self.how, "env": self.how["env"] | self.disk})
         self.servers.append(server)
 
         def ready() -> bool:

@@ -21,6 +21,11 @@ class Report:
     measurements: dict[str, Any] = field(default_factory=dict)  # the numbers behind the tables
     chart: Chart | None = None
 
+    def extend(self, other: "Report") -> None:
+        self.tables += other.tables
+        self.errors += other.errors
+        self.measurements |= other.measurements
+
 
 def ratio(value: float, base: float) -> float:
     return value / base if base else math.nan

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from flushes import slow_flushes
 from relay import Relay
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -146,9 +147,9 @@ class System:
 class Plain(System):
     """One file, not replicated."""
 
-    def __init__(self, folder: str, tables: tuple[str, ...]):
+    def __init__(self, folder: str, tables: tuple[str, ...], flush_ms: float = 0):
         super().__init__("plain SQLite", folder)
-        w = Worker("bench-script", os.path.join(self.dir, "plain.db"))
+        w = Worker("bench-script", os.path.join(self.dir, "plain.db"), (), **slow_flushes(BUILD, self.dir, flush_ms))
         self.workers.append(w)
         w.sql("PRAGMA journal_mode=WAL")
         for sql in tables:
@@ -161,9 +162,9 @@ class Dust(System):
     prefix: tuple[str, ...] = ()  # a command that runs each member
 
     def __init__(self, folder: str, members: int, lib: str = LIB, rtt_ms: float = 0, tables: tuple[str, ...] = (),
-                 seed: str | None = None):
+                 seed: str | None = None, flush_ms: float = 0):
         super().__init__("dust %d" % members, folder)
-        self.lib = lib
+        self.lib, self.disk = lib, slow_flushes(BUILD, self.dir, flush_ms)
         self.binds = [address() for _ in range(members)]
         self.addresses = [address() for _ in range(members)] if rtt_ms else self.binds
         release()
@@ -190,7 +191,7 @@ class Dust(System):
                     DUST_JOIN=self.addresses[0] if i else "") if self.relays else {}
 
     def member(self, i: int) -> Worker:
-        w = Worker("bench-script", self.path(i), self.prefix, BENCH_LOAD=self.lib, **self.variables(i))
+        w = Worker("bench-script", self.path(i), self.prefix, BENCH_LOAD=self.lib, **self.disk, **self.variables(i))
         self.workers.insert(i, w)
         return w
 

@@ -1,9 +1,9 @@
-"""The groups that run the workloads of workloads.py: `transactions`, `placement`, `lock`, `reads`, `failover` and
-`against`."""
+"""The groups that run the workloads of workloads.py: `transactions`, `placement`, `lock`, `reads` and `failover`."""
 import argparse
 import contextlib
 import dataclasses
 import time
+from collections.abc import Iterable
 
 from bars import Chart
 from postgres import Pgbench, Postgres
@@ -13,15 +13,17 @@ from workloads import (POINT_READ, REQUEST, UNCHANGED, WARM_UP_S, WORKLOADS, Cas
                        Workload, measure_in_turn, shares, start_cluster, start_plain)
 
 RTT_MS = 5
+FLUSH_MS = 3
+SLOW_FLUSH_WORKLOADS = ("blind", "returning", "read-write", "read-write-speculative")
 BUSY_WRITERS = 12  # as many as the workers of three small web servers
 PAUSE_MS = 50  # the mean pause of a light writer
 FAILOVER_WRITERS = 8
 POSTGRES = "PostgreSQL"
 
 
-def transaction_rows(opt: argparse.Namespace) -> dict[str, tuple[Workload, int]]:
+def transaction_rows(opt: argparse.Namespace, default: Iterable[str]) -> dict[str, tuple[Workload, int]]:
     """The workload and the number of writers, by title."""
-    names = opt.workloads or list(WORKLOADS)
+    names = opt.workloads or list(default)
     loads = [(WORKLOADS[name], BUSY_WRITERS if name.startswith("busy") else opt.writers) for name in names]
     loads += [(WORKLOADS["blind"], 1)] * ("blind" in names)
     return {workload.title + (f", {count} writer{'s' * (count > 1)}" if count != opt.writers else ""): (workload, count)
@@ -29,27 +31,33 @@ def transaction_rows(opt: argparse.Namespace) -> dict[str, tuple[Workload, int]]
 
 
 def transactions(opt: argparse.Namespace, folder: str) -> Report:
-    rows = transaction_rows(opt)
     rtts_ms = sorted({0, RTT_MS if opt.rtt_ms is None else opt.rtt_ms})
-    cases: dict[tuple[str, str], Measurable] = {}
-    with contextlib.ExitStack() as stack:
-        peers = {network(rtt): Postgres(stack, folder, rtt, opt.writers) for rtt in rtts_ms}
-        clusters = {network(rtt): start_cluster(stack, folder, rtt) for rtt in rtts_ms}
-        plain = start_plain(stack, folder)
-        for row, (workload, count) in rows.items():
-            for net, cluster in clusters.items():
-                cases[row, f"dust, {net}"] = Case(cluster, workload, [count])
-            if not workload.setup:
-                cases[row, PLAIN] = Case(plain, workload, [count])
-                cases |= {(row, f"{POSTGRES}, {net}"): Pgbench(peer, workload, count) for net, peer in peers.items()}
-        report = measure_in_turn(cases, opt.seconds, opt.reps)
-        version = peers[network(0)].sql(0, "SHOW server_version").split()[0]
+    settings = {network(rtt): (rtt, 0) for rtt in rtts_ms} | {f"flushes of {FLUSH_MS} ms": (0, FLUSH_MS)}
+    report = Report()
+    found: dict[tuple[str, str], Samples] = {}
+    for setting, (rtt_ms, flush_ms) in settings.items():
+        rows = transaction_rows(opt, SLOW_FLUSH_WORKLOADS if flush_ms else WORKLOADS)
+        cases: dict[tuple[str, str], Measurable] = {}
+        with contextlib.ExitStack() as stack:
+            peer = Postgres(stack, folder, rtt_ms, opt.writers, flush_ms)
+            cluster = start_cluster(stack, folder, rtt_ms, flush_ms=flush_ms)
+            plain = None if rtt_ms else start_plain(stack, folder, flush_ms)
+            for row, (workload, count) in rows.items():
+                cases[row, f"dust, {setting}"] = Case(cluster, workload, [count])
+                if not workload.setup:
+                    cases[row, f"{POSTGRES}, {setting}"] = Pgbench(peer, workload, count)
+                    if plain:
+                        cases[row, f"{PLAIN}, {setting}"] = Case(plain, workload, [count])
+            report.extend(measure_in_turn(cases, opt.seconds, opt.reps))
+            version = peer.sql(0, "SHOW server_version").split()[0]
+        found |= {key: case.samples for key, case in cases.items()}
+        report.tables.append(transaction_table(found, list(rows), setting, with_plain=plain is not None))
+        report.errors += [f"{row}; {column}: a commit took less than a flush" for (row, column), case in cases.items()
+                          if min(case.samples.latencies_ms, default=flush_ms) < flush_ms]
     report.text = f"There are {opt.writers} writers unless stated, all on the leader. {POSTGRES} is version {version}."
-    found = {key: case.samples for key, case in cases.items()}
     if failed := [each.failures / max(each.transactions, 1) for each in found.values() if each.may_conflict]:
         report.text += f" With `auto`, at most {number(100 * max(failed))}% of the transactions failed on a conflict."
-    report.tables = [transaction_table(found, list(rows), rtt) for rtt in rtts_ms]
-    report.chart = transaction_chart(found, list(rows), network(rtts_ms[-1]), opt.writers)
+    report.chart = transaction_chart(found, list(transaction_rows(opt, WORKLOADS)), network(rtts_ms[-1]), opt.writers)
     return report
 
 
@@ -58,21 +66,21 @@ def same_statements(row: str) -> str:
     return row.replace(", speculative", "").replace(", `auto`", "")
 
 
-def transaction_table(found: dict[tuple[str, str], Samples], rows: list[str], rtt_ms: float) -> list[list[str]]:
-    net = network(rtt_ms)
-    last = f"99%, ms: dust / {POSTGRES}" if rtt_ms else PLAIN
-    table = [[f"Commits per second, {net}", "dust", POSTGRES, "Ratio", last]]
+def transaction_table(found: dict[tuple[str, str], Samples], rows: list[str], setting: str,
+                      with_plain: bool) -> list[list[str]]:
+    last = PLAIN if with_plain else f"99%, ms: dust / {POSTGRES}"
+    table = [[f"Commits per second, {setting}", "dust", POSTGRES, "Ratio", last]]
     for row in rows:
-        dust, peer = found[row, f"dust, {net}"], found.get((row, f"{POSTGRES}, {net}"))
-        base = found.get((same_statements(row), f"{POSTGRES}, {net}"))
+        dust, peer = found[row, f"dust, {setting}"], found.get((row, f"{POSTGRES}, {setting}"))
+        base = found.get((same_statements(row), f"{POSTGRES}, {setting}"))
         tails = " / ".join(number(samples.percentile_ms(99)) for samples in (dust, peer) if samples)
         table.append([row, str(dust), str(peer or ""), number(ratio(dust.rate, base.rate)) if base else "",
-                      tails if rtt_ms else str(found.get((row, PLAIN), ""))])
+                      str(found.get((row, f"{PLAIN}, {setting}"), "")) if with_plain else tails])
     return table
 
 
 def transaction_chart(found: dict[tuple[str, str], Samples], rows: list[str], net: str, writers: int) -> Chart:
-    columns = [f"dust, {net}", f"{POSTGRES}, {net}", PLAIN]
+    columns = [f"dust, {net}", f"{POSTGRES}, {net}", f"{PLAIN}, {network(0)}"]
     return {"title": "Commits per second", "series": [*columns[:2], f"{PLAIN}, not replicated"],
             "conditions": f"{writers} writers unless stated. Three copies of the data on one machine.",
             "rows": {row.replace("`", ""): [found[row, column].rate for column in columns if (row, column) in found]
@@ -80,18 +88,28 @@ def transaction_chart(found: dict[tuple[str, str], Samples], rows: list[str], ne
 
 
 def placement(opt: argparse.Namespace, folder: str) -> Report:
-    rtt_ms = RTT_MS if opt.rtt_ms is None else opt.rtt_ms
     workload, many = WORKLOADS["returning"], f"{opt.writers} writers"
-    with contextlib.ExitStack() as stack:
-        cluster = start_cluster(stack, folder, rtt_ms)
-        rows = {f"{many} in 4 client processes of the leader": Case(cluster, workload, [opt.writers], 4),
-                f"{many} on a follower": Case(cluster, workload, [0, opt.writers]),
-                f"{many} over all members": Case(cluster, workload, shares(opt.writers, 3)),
-                "A light writer on each member": Case(cluster, workload, [1, 1, 1], think_ms=PAUSE_MS)}
-        report = measure_in_turn({(row, "dust"): case for row, case in rows.items()}, opt.seconds, opt.reps)
-    report.text = f"A light writer pauses between transactions, for {PAUSE_MS} ms on average."
-    report.tables.append([[f"{workload.title}, {network(rtt_ms)}", "Commits per second", "Median / 99%, ms"]]
-                         + [[row, str(case.samples), case.samples.latency()] for row, case in rows.items()])
+    report = Report(f"A light writer pauses between transactions, for {PAUSE_MS} ms on average. The last column "
+                    "divides a row by the first one.")
+    for i, rtt_ms in enumerate(sorted({0, RTT_MS if opt.rtt_ms is None else opt.rtt_ms}, reverse=True)):
+        with contextlib.ExitStack() as stack:
+            cluster = start_cluster(stack, folder, rtt_ms)
+            leader = Case(cluster, workload, [opt.writers])
+            rows = {f"{many} on the leader": leader,
+                    f"{many} over all members": Case(cluster, workload, shares(opt.writers, 3))}
+            if i == 0:
+                rows |= {f"{many} on a follower": Case(cluster, workload, [0, opt.writers]),
+                         f"{many} in 4 client processes of the leader": Case(cluster, workload, [opt.writers], 4),
+                         "A light writer on each member": Case(cluster, workload, [1, 1, 1], think_ms=PAUSE_MS)}
+            report.extend(measure_in_turn({(row, network(rtt_ms)): case for row, case in rows.items()},
+                                          opt.seconds, opt.reps))
+        table = [[f"{workload.title}, {network(rtt_ms)}", "Commits per second", "Median / 99%, ms", "Rate / 99%"]]
+        for row, case in rows.items():
+            own, base = case.samples, leader.samples
+            ratios = ratio(own.rate, base.rate), ratio(own.percentile_ms(99), base.percentile_ms(99))
+            table.append([row, str(own), own.latency(),
+                          "" if case is leader or case.think_ms else " / ".join(map(number, ratios))])
+        report.tables.append(table)
     return report
 
 
@@ -123,9 +141,7 @@ def lock(opt: argparse.Namespace, folder: str) -> Report:
             for heading, columns in [("`BEGIN IMMEDIATE` and a read, per second", ends),
                                      ("Read, 2 ms of work, one in ten writes, per second", modes)])
     report.text = f"There are {BUSY_WRITERS} threads in all ({network(rtt_ms)})."
-    report.tables += requests.tables
-    report.measurements |= requests.measurements
-    report.errors += requests.errors
+    report.extend(requests)
     return report
 
 
@@ -136,19 +152,6 @@ def reads(opt: argparse.Namespace, folder: str) -> Report:
         systems = {"dust": start_cluster(stack, folder, opt.rtt_ms or 0), PLAIN: start_plain(stack, folder)}
         report = compare(opt, "Point reads per second, 1 reader", {
             (row, name): Case(system, read, [1]) for row, read in rows.items() for name, system in systems.items()})
-    return report
-
-
-def against(opt: argparse.Namespace, folder: str) -> Report:
-    rtt_ms = opt.rtt_ms or 0
-    loads = [(WORKLOADS[name], writers) for name in opt.workloads or ["blind"] for writers in (1, opt.writers)]
-    loads += [(POINT_READ, readers) for readers in (1, 8)]
-    with contextlib.ExitStack() as stack:
-        builds = {"This build": start_cluster(stack, folder, rtt_ms),
-                  "The other build": start_cluster(stack, folder, rtt_ms, opt.against)}
-        report = compare(opt, f"Per second, on the leader, {network(rtt_ms)}", {
-            (f"{workload.title}, {count} at once", build): Case(cluster, workload, [count])
-            for workload, count in loads for build, cluster in builds.items()})
     return report
 
 

@@ -120,14 +120,14 @@ class Samples:
                 **{name: ms for name, ms in times.items() if not math.isnan(ms)}}
 
 
-def start_plain(stack: contextlib.ExitStack, folder: str) -> System:
-    system = Plain(folder, TABLES)
+def start_plain(stack: contextlib.ExitStack, folder: str, flush_ms: float = 0) -> System:
+    system = Plain(folder, TABLES, flush_ms)
     stack.callback(system.end)
     return system
 
 
-def start_cluster(stack: contextlib.ExitStack, folder: str, rtt_ms: float, lib: str = LIB) -> Dust:
-    system = Dust(folder, 3, lib=lib, rtt_ms=rtt_ms, tables=TABLES)
+def start_cluster(stack: contextlib.ExitStack, folder: str, rtt_ms: float, lib: str = LIB, flush_ms: float = 0) -> Dust:
+    system = Dust(folder, 3, lib=lib, rtt_ms=rtt_ms, tables=TABLES, flush_ms=flush_ms)
     stack.callback(system.end)
     return system
 
