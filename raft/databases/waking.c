@@ -100,6 +100,15 @@ static bool is_alone(const struct node *n)
     return is_running(n) ? n->raft.configuration.n == 1 : member_is_alone(&n->self);
 }
 
+/* Before its first checkpoint, all of a database is in the log. */
+static bool is_only_copy(const struct replica *r)
+{
+    struct head_info base;
+
+    store_base(r->db->store, &base);
+    return is_alone(r->node) && !r->is_stand_in && base.n_pages != 0;
+}
+
 static bool is_going(const struct node *n, const struct catalog_row *row)
 {
     return row->dropped_at != 0 || n->releases_databases;
@@ -347,6 +356,7 @@ static void close_done(struct work *work)
     struct task *t = work->data;
     struct node *n = t->node;
     struct catalog_row *row = t->row;
+    bool is_displaced = t->rv == DUST_MOVED || (t->rv == DUST_EXISTS && !t->removes);
 
     n->waking->n_closing--;
     catalog_set_state(row, ROW_ASLEEP);
@@ -360,9 +370,9 @@ static void close_done(struct work *work)
     if (t->removes && t->rv == DUST_OK) {
         catalog_remove(n, row);
         sweep(n); /* the next database of that name waits for this */
-    } else if (t->rv != DUST_OK && t->rv != DUST_MOVED && (t->removes || !t->is_complete)) {
+    } else if (t->rv != DUST_OK && !is_displaced && (t->removes || !t->is_complete)) {
         note_failure(n, row, &t->e);
-    } else if (row->last_entry != t->last_entry || t->rv == DUST_MOVED || row->move != MOVE_IN_PLACE) {
+    } else if (row->last_entry != t->last_entry || is_displaced || row->move != MOVE_IN_PLACE) {
         catalog_enqueue(n, row, QUEUE_BACKGROUND);
     }
     free(t);
@@ -634,7 +644,7 @@ void waking_poll(struct node *n)
         if (r->row->move != MOVE_IN_PLACE) {
             waking_reopen(n, r->row);
             revoke_if_possible(r);
-        } else if (is_going(n, r->row) || (r->misplaced_ms != 0 && (r->is_stand_in || !is_alone(n)))) {
+        } else if (is_going(n, r->row) || (r->misplaced_ms != 0 && !is_only_copy(r))) {
             revoke_if_possible(r);
         } else {
             checkpointer_poll(r);
@@ -703,7 +713,7 @@ static void check_done(struct work *work)
         if (w->is_lost[i]) {
             waking_reopen(r->node, r->row);
             turn_refuse(&r->db->turn, DUST_MOVED);
-        } else if (r->misplaced_ms != 0 && !r->is_stand_in && is_alone(r->node) && r->row->move == MOVE_IN_PLACE) {
+        } else if (r->misplaced_ms != 0 && is_only_copy(r) && r->row->move == MOVE_IN_PLACE) {
             r->misplaced_ms = 0;
             turn_refuse(&r->db->turn, r->node->refusal);
         }

@@ -14,7 +14,9 @@
  *   - Pages change faster than the disk takes them, so there are many dirty pages again before the checkpoint ends. A
  *     leader then pauses between proposals, longer the more there are. It never stops altogether, because the
  *     checkpoint may be stuck. A follower slows nobody down: if its disk is slower, its checkpoints grow.
- *   - A checkpoint fails: the next one waits for IDLE_MS. */
+ *   - A checkpoint fails: the next one waits for IDLE_MS.
+ *   - A plain program has written to the empty file before the first checkpoint: that is refused, and the database is
+ *     opened again, with a stand-in (databases/placement.h). */
 #include "raft/replication/checkpointer.h"
 
 #include <stdlib.h>
@@ -57,7 +59,7 @@ static void checkpoint_run(struct work *work)
 
     r->checkpointer->code = database_checkpoint(r->db, NULL, &e);
     r->checkpointer->failed = r->checkpointer->code != DUST_OK;
-    if (r->checkpointer->failed && e.code != DUST_BUSY) {
+    if (r->checkpointer->failed && e.code != DUST_BUSY && (e.code != DUST_EXISTS || r->id == 0)) {
         report_err(&r->db->report, &e);
     }
 }
@@ -74,7 +76,7 @@ static void checkpoint_done(struct work *work)
     if (!c->failed) {
         c->complete_ms = c->begun_ms;
     }
-    if (c->code == DUST_MOVED && r->misplaced_ms == 0) {
+    if ((c->code == DUST_MOVED || c->code == DUST_EXISTS) && r->misplaced_ms == 0) {
         r->misplaced_ms = node_now(r->node);
     }
 }

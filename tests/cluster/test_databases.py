@@ -1,4 +1,5 @@
 """Several databases in one member: creating, importing, dropping, sleeping, and what happens when things go wrong."""
+import contextlib
 import glob
 import os
 import shutil
@@ -125,6 +126,28 @@ def test_a_conflict_is_refused_and_overwrites_nothing(box, mode):
     os.rename(b.file("x.db"), b.file("mine"))
     assert values(b, "x.db") == ["cluster", "later"]
     assert os.listdir(b.file("first.db-dust/databases")) == []
+
+
+def test_what_a_plain_program_writes_before_the_first_checkpoint_stays(box):
+    """Its read lock keeps the file of the new database empty, although the member has opened it."""
+    def writes():
+        with contextlib.suppress(sqlite3.OperationalError):
+            program.execute("CREATE TABLE t AS SELECT 'mine' AS x")
+            return True
+
+    a, b = sites(box, 2)
+    program = sqlite3.connect(b.file("x.db"), isolation_level=None)
+    program.execute("BEGIN")
+    program.execute("SELECT * FROM sqlite_master")
+    fill(a, "x.db", "cluster")
+    wait_until("the member has opened the file", lambda: glob.glob(b.file("x.db-dust/pages")))
+    wait_until("the program writes", writes)
+    program.execute("COMMIT")
+    program.close()
+    wait_until("the member has dealt with the file", lambda: b.states()["x.db"] != "catching up")
+    assert (b.states()["x.db"], plain(b.file("x.db"), "SELECT x FROM t")) == ("blocked", [("mine",)])
+    os.rename(b.file("x.db"), b.file("mine"))
+    assert values(b, "x.db") == ["cluster"]
 
 
 def test_members_that_create_one_name_at_once_get_one_database(box):

@@ -464,6 +464,7 @@ int database_checkpoint(struct database *db, struct head_info *at, struct err *e
     src.n_pages_after = fold.target.n_pages;
     src.id = fold.target.id;
     src.repeat_ok = db->repairing;
+    src.is_new = fold.n_pages_before == 0;
     src.alone = db->alone;
     if (!fold.empty && store_wait_durable(db->store, &fold.target, DURABLE_WAIT_MS) != DUST_OK) {
         rv = err_set(e, DUST_BUSY,
