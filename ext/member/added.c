@@ -20,6 +20,7 @@
 #include "ext/member/added.h"
 
 #include <pthread.h>
+#include <sqlite3ext.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,11 +30,13 @@
 #include "ext/member/begin.h"
 #include "ext/member/moved_database.h"
 #include "ext/member/resume.h"
+#include "ext/util/pragma.h"
 #include "raft/databases/former_file.h"
 #include "raft/identity/root.h"
 #include "raft/node/database_calls.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/file/fencing.h"
+#include "vfs/format/new_header.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
@@ -308,6 +311,19 @@ struct database_hooks added_hooks(struct hosted *first)
 
 /* ---- in the host process ---- */
 
+static uint32_t default_page_size(void *ctx)
+{
+    struct sqlite_lib *lib = ctx;
+    const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_PRIVATECACHE;
+    sqlite3 *db = NULL;
+    int size = lib->api->open_v2(":memory:", &db, flags, lib->base->zName) == SQLITE_OK
+                   ? pragma_int(lib, db, "PRAGMA page_size")
+                   : 0;
+
+    lib->api->close(db);
+    return size != 0 ? (uint32_t)size : DEFAULT_PAGE_SIZE;
+}
+
 static int prepare(void *lib, const char *path, struct err *e)
 {
     return begin_prepare_file(lib, path, e);
@@ -317,7 +333,7 @@ static int prepare(void *lib, const char *path, struct err *e)
 static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint64_t token,
     uint32_t timeout_ms, struct added **out, struct err *e)
 {
-    const struct import_hook hook = {.prepare = prepare, .ctx = first->lib, .token = token};
+    const struct import_hook hook = {.page_size = default_page_size, .prepare = prepare, .ctx = first->lib, .token = token};
     bool is_database = !may_create || unmark_inspect(first->db->base, path).kind != FILE_OTHER;
     bool may_be_restored = may_create && root_awaits_restored(first->db->path) && access(path, F_OK) != 0;
     int rv = moved_database_follow(first, name, path, token, timeout_ms, e);

@@ -1,10 +1,13 @@
-/* The first version is one transaction with all pages, whose parent is the database's seed. A new database is the import
- * of a file with only a first page. The transaction has no origin and no time, so equal files give the same version.
+/* The first version is one transaction with all pages, whose parent is the database's seed. The transaction has no
+ * origin and no time, so equal files give the same version.
  *
  *   reserved: no task touches the files ──▶ labelled ──▶ locked and sealed ──▶ marked as that version ──▶ sent
  *
  * Invariant: the file is marked before the first chunk is sent. So no plain program can write to it afterwards, and if
  * the transaction commits, the file is the database.
+ *
+ * A new database has no pages to keep, so its file is left empty, and its first version is a placeholder page
+ * (vfs/format/new_header.h). This member then gets that page from the log, as the others do.
  *
  * Failure cases
  *   - Two members import one name: the parent check lets the first win. The other's file becomes a plain one again when
@@ -28,6 +31,7 @@
 #include "raft/replication/proposer.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/file/cksumvfs.h"
+#include "vfs/format/new_header.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 
@@ -93,6 +97,26 @@ static int seal_pages(struct database *db, const struct vid *seed, uint32_t n_pa
     return rv;
 }
 
+static int seal_placeholder(const struct placement *p, uint32_t page_size, struct sealed **out, struct err *e)
+{
+    struct entry_meta meta = {
+        .parent = catalog_seed(&p->cluster, p->listing.id), .page_size = page_size, .n_pages_after = 1};
+    uint8_t *page = malloc(page_size);
+    struct seal seal;
+    int rv;
+
+    if (page == NULL) {
+        return err_set(e, DUST_NOMEM, "out of memory");
+    }
+    header_write_placeholder(page, page_size);
+    rv = seal_begin(&seal, &meta, ENTRY_PART_MAX, e);
+    rv = rv == DUST_OK ? seal_page(&seal, 1, page, NULL, NULL, e) : rv;
+    rv = rv == DUST_OK ? seal_finish(&seal, out, e) : rv;
+    seal_abort(&seal);
+    free(page);
+    return rv;
+}
+
 static int seal_and_mark(struct database *db, struct placement *p, struct sealed **out, struct err *e)
 {
     struct vid seed = catalog_seed(&p->cluster, p->listing.id);
@@ -127,6 +151,9 @@ static int take_file(
     p->listing = *listing;
     rv = folder_claims_take(n, listing->name, e);
     rv = rv == DUST_OK ? placement_import(p, e) : rv;
+    if (rv == DUST_OK && placement_is_empty(p)) {
+        return seal_placeholder(p, hook->page_size(hook->ctx), out, e);
+    }
     if (rv == DUST_OK && unmark_inspect(n->db->base, p->path).kind != FILE_MARKED) {
         rv = hook->prepare(hook->ctx, p->path, e);
     }

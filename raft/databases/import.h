@@ -6,8 +6,9 @@
 
 struct node;
 
-/* Makes the plain file at this path fit to be imported: it gets a first page, and leaves WAL mode. */
 struct import_hook {
+    uint32_t (*page_size)(void *ctx); /* of a new database */
+    /* Makes the plain file at this path fit to be imported: it gets a first page, and leaves WAL mode. */
     int (*prepare)(void *ctx, const char *path, struct err *e);
     void *ctx;
     uint64_t token; /* of a named lock that has to be held when the name is created; 0: none */

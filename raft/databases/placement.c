@@ -186,6 +186,12 @@ bool placement_is_free(sqlite3_vfs *base, const char *path)
            !has_wal(path);
 }
 
+bool placement_is_empty(const struct placement *p)
+{
+    return unmark_inspect(p->first->base, p->path).kind == FILE_EMPTY && !exists(p->path, "-journal") &&
+           !exists(p->path, "-wal");
+}
+
 /* ---- removing ---- */
 
 /* Ends a move into place that has left the file with both names. */
@@ -387,7 +393,8 @@ static int make_label(struct placement *p, const struct paths *paths, bool is_ne
     return rv;
 }
 
-/* Creates what is missing at p->path. */
+/* Creates what is missing at p->path. An empty file need not survive a power loss, and the checkpoint that writes to it
+ * flushes the directory first. */
 static int complete(struct placement *p, const struct paths *paths, bool has_label, struct err *e)
 {
     bool is_current = has_label && strcmp(p->label.first, paths->root.first) == 0; /* that may have been renamed */
@@ -399,7 +406,7 @@ static int complete(struct placement *p, const struct paths *paths, bool has_lab
     rv = p->is_stand_in ? DUST_OK : make_parents(paths, e);
     rv = rv == DUST_OK && !is_current ? make_label(p, paths, !has_label, e) : rv;
     rv = rv == DUST_OK ? make_file(p, e) : rv;
-    return rv == DUST_OK ? flush_parent(p->path, e) : rv;
+    return rv == DUST_OK && (p->is_stand_in || !placement_is_empty(p)) ? flush_parent(p->path, e) : rv;
 }
 
 /* ---- opening ---- */

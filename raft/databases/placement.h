@@ -52,6 +52,9 @@ int placement_arrive(struct placement *p, struct err *e);
 /* Creates the directories for a first database that the leader has named. DUST_REFUSED: a link is in the way. */
 int placement_make_room(const char *root, const char *name, struct err *e);
 
+/* Is the file that was found empty, with no sign of a program that is writing to it? */
+bool placement_is_empty(const struct placement *p);
+
 /* Could a stand-in move to this path, as far as the file there goes? */
 bool placement_is_free(sqlite3_vfs *base, const char *path);
 

@@ -163,8 +163,17 @@ static int store_all(const struct sums *s, uint32_t n_pages)
     return rv;
 }
 
+/* The first checksum of a new database is not worth a flush: the file has no older one that a power loss could bring
+ * back, so at worst it is rebuilt. Ask before anything is written. */
+static bool needs_flush(const struct sums *s, uint32_t n_pages)
+{
+    struct stat st;
+
+    return n_pages > 1 || fstat(s->fd, &st) != 0 || st.st_size > BLOCK;
+}
+
 /* The header of `sums` last: until then it says the version that it was of. */
-static int store_head(struct sums *s, const struct vid *id, uint32_t n_pages)
+static int store_head(struct sums *s, const struct vid *id, uint32_t n_pages, bool flush)
 {
     uint8_t head[40] = "dustsum3";
     int rv;
@@ -172,11 +181,11 @@ static int store_head(struct sums *s, const struct vid *id, uint32_t n_pages)
     memcpy(head + 8, id->b, 16);
     put(head + 24, n_pages, 8);
     put(head + 32, page_sum(head, 32), 8);
-    rv = fdatasync(s->fd) != 0 ? errno : 0;
+    rv = flush && fdatasync(s->fd) != 0 ? errno : 0;
     if (rv == 0) {
         rv = write_at(s->fd, head, sizeof head, 0);
     }
-    if (rv == 0 && fdatasync(s->fd) != 0) {
+    if (rv == 0 && flush && fdatasync(s->fd) != 0) {
         rv = errno;
     }
     if (rv == 0) {
@@ -189,10 +198,11 @@ static int store_head(struct sums *s, const struct vid *id, uint32_t n_pages)
 
 int sums_store(struct sums *s, const struct vid *id, uint32_t n_pages, struct err *e)
 {
+    bool flush = needs_flush(s, n_pages);
     int rv = store_all(s, n_pages);
 
     if (rv == 0) {
-        rv = store_head(s, id, n_pages);
+        rv = store_head(s, id, n_pages, flush);
     }
     if (rv != 0) { /* those in memory are right all the same, and are written with the next checkpoint */
         s->n_pages = n_pages;
@@ -442,7 +452,7 @@ int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const str
     if (rv == 0 && lseek(fd, 0, SEEK_END) != (off_t)len + 8 && ftruncate(fd, (off_t)len + 8) != 0) {
         rv = errno;
     }
-    if (rv == 0 && fdatasync(fd) != 0) {
+    if (rv == 0 && needs_flush(s, n_pages) && fdatasync(fd) != 0) {
         rv = errno;
     }
     if (fd >= 0) {
@@ -462,6 +472,8 @@ int sums_end(struct sums *s, bool done, struct err *e)
     int rv = 0;
 
     if (done) {
+        bool flush = needs_flush(s, s->next_n_pages);
+
         for (uint32_t i = 0; i < s->n_changes; i++) {
             sums_set(s, s->changes[i].pgno, s->changes[i].sum);
         }
@@ -476,7 +488,7 @@ int sums_end(struct sums *s, bool done, struct err *e)
             }
         }
         if (rv == 0) {
-            rv = store_head(s, &s->next_id, s->next_n_pages);
+            rv = store_head(s, &s->next_id, s->next_n_pages, flush);
         }
         s->behind = rv != 0;
     }

@@ -1,9 +1,12 @@
 #include "vfs/format/new_header.h"
 
+#include <string.h>
+
 #include "vfs/format/mark.h"
 #include "vfs/util/bytes.h"
 
-enum { OFF_RESERVED = 20, OFF_COUNTER = 24, OFF_VALID_FOR = 92 };
+enum { OFF_PAGE_SIZE = 16, OFF_RESERVED = 20, OFF_COUNTER = 24, OFF_N_PAGES = 28, OFF_VALID_FOR = 92 };
+enum { TABLE_LEAF = 13, OFF_CONTENT = HEADER_SIZE + 5 };
 
 #define COUNTER_DEFAULT_SIZE UINT32_MAX /* not 0 yet, because the checkpoint that adds the marker has to change it */
 
@@ -21,6 +24,19 @@ static bool has_only_defaults(const uint8_t *header)
 bool header_is_placeholder(const uint8_t *header)
 {
     return header_change_counter(header) == 0 && has_only_defaults(header);
+}
+
+/* The fields are described in https://www.sqlite.org/fileformat2.html, sections 1.3 and 1.6. */
+void header_write_placeholder(uint8_t *page, uint32_t page_size)
+{
+    const uint8_t fixed[] = {(uint8_t)(page_size >> 8), (uint8_t)(page_size >> 16), 1, 1, 0, 64, 32, 32};
+
+    memset(page, 0, page_size);
+    memcpy(page, "SQLite format 3", OFF_PAGE_SIZE);
+    memcpy(page + OFF_PAGE_SIZE, fixed, sizeof fixed);
+    put_be32(page + OFF_N_PAGES, 1);
+    page[HEADER_SIZE] = TABLE_LEAF;
+    page[OFF_CONTENT] = (uint8_t)(page_size >> 8);
 }
 
 static void set_counter(uint8_t *header, uint32_t counter)

@@ -16,6 +16,9 @@
 
 bool header_is_placeholder(const uint8_t *header);
 
+/* Writes a whole placeholder page of this size. */
+void header_write_placeholder(uint8_t *page, uint32_t page_size);
+
 /* For a file that was just given its first page by a SQLite with another default page size: notes that the program has
  * not chosen that size. False if the file is not such a one. */
 bool header_note_default_size(uint8_t *header);
