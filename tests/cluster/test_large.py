@@ -29,8 +29,10 @@ def memory_mb(process):
 
 
 def scratch_files(pid):
+    """And the files of the log that are mapped."""
     with open("/proc/%d/maps" % pid) as f:
-        return [line for line in f if "-dust/" in line and line.endswith("(deleted)\n") and "/pages" not in line]
+        return [line for line in f if "-dust/raft/log-" in line or
+                "-dust/" in line and line.endswith("(deleted)\n") and "/pages" not in line]
 
 
 class Bounded:
@@ -189,9 +191,39 @@ def test_rollback_savepoint_and_fork(box, who):
     no_scratch_files(w)
 
 
-# The update changes 40 MB, and each copy of it takes 32 to 48 MB of the disk.
+@pytest.mark.parametrize("mode", ["delete", "truncate", "persist"])
+@pytest.mark.parametrize("who", ["host", "client"])
+def test_a_commit_that_fails_after_its_journal_is_discarded(box, who, mode):
+    """The open query keeps the journal of the first commit open for the second."""
+    make(box.path("a.db"), 12)
+    a, b = box.cluster(2, env={"DUST_TIMEOUT": str(int(3000 * SLOW))})
+    box.led_by(a, b)
+    w = a if who == "host" else client_of(box, a)
+    digest = "SELECT sum(length(x)) FROM t"
+    w.sql("PRAGMA journal_mode=" + mode)
+    w.py("import threading; threading.query = conn.execute('SELECT id FROM t')")
+    w.sql("UPDATE t SET x = zeroblob(951)")
+    w.sql("BEGIN")
+    w.sql("UPDATE t SET x = randomblob(952)")
+    w.sql("ROLLBACK")
+    w.py("import threading; del threading.query")
+    assert w.one(digest) == 951 * 12 * 1024
+    w.sql("BEGIN")
+    w.sql("UPDATE t SET x = randomblob(953)")
+    b.freeze()
+    assert w.error("COMMIT").name.startswith("SQLITE_IOERR")
+    assert not w.py("result = conn.in_transaction") and w.one(digest) == 951 * 12 * 1024
+    b.thaw()
+    box.led_by(a, b)
+    w.sql("UPDATE t SET x = zeroblob(954) WHERE id > 1")
+    box.same_files(a, b, timeout=LONG)
+    assert b.one("SELECT count(*) FROM t WHERE x = zeroblob(954)") == 12 * 1024 - 1
+    assert b.one("PRAGMA integrity_check") == "ok"
+
+
+# The transaction changes 40 MB, and each copy of it takes 32 to 48 MB of the disk. An insert has no journal to speak of.
 @pytest.mark.parametrize("who, free_mb",
-                         [("host", 15), ("host", 105), ("client", 10), ("client", 110), ("client", 150)],
+                         [("host", 15), ("host", 55), ("client", 10), ("client", 58), ("client", 90)],
                          ids=["journal", "chunks", "client's pages", "client's chunks", "host's copy"])
 def test_full_disk(box, small_disk, who, free_mb):
     disk = small_disk("disk", 600, 1)
@@ -202,7 +234,7 @@ def test_full_disk(box, small_disk, who, free_mb):
     space = os.statvfs(disk)
     with open(os.path.join(disk, "filler"), "wb") as f:
         os.posix_fallocate(f.fileno(), 0, space.f_bavail * space.f_frsize - (free_mb << 20))
-    update = "UPDATE t SET x = randomblob(950)"
+    update = "UPDATE t SET x = randomblob(950)" if (who, free_mb) == ("host", 15) else FILL % (40 * 1024)
     assert w.error(update).name == "SQLITE_FULL"
     assert "temporary files of a large transaction" in w.one("SELECT dust_status('connection_error')")
     assert w.head() == head

@@ -4,9 +4,11 @@
 #include <sqlite3ext.h>
 #include <string.h>
 
+#include "vfs/file/memjournal.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/scratch.h"
 
 int file_wait_agreed_for(struct dfile *f, uint64_t seq, const struct vid *id, uint32_t timeout_ms)
 {
@@ -98,14 +100,34 @@ static bool is_schema(const struct dfile *f, const char *name)
            file_of(file) == f;
 }
 
-/* Has SQLite changed a page of this database? Then it has a journal for it, which is closed with the transaction. */
-static bool has_changes(const struct dfile *f, const char *name)
+/* NULL: this schema is another file, or has no open journal. */
+static sqlite3_file *open_journal(const struct dfile *f, const char *name)
 {
     sqlite3_file *journal = NULL;
 
-    return is_schema(f, name) &&
-           f->lib->api->file_control(f->conn, name, SQLITE_FCNTL_JOURNAL_POINTER, &journal) == SQLITE_OK &&
-           journal != NULL && journal->pMethods != NULL;
+    if (is_schema(f, name)) {
+        f->lib->api->file_control(f->conn, name, SQLITE_FCNTL_JOURNAL_POINTER, &journal);
+    }
+    return journal != NULL && journal->pMethods != NULL ? journal : NULL;
+}
+
+/* Has SQLite changed a page of this database? Then it has a journal for it, which is closed with the transaction. */
+static bool has_changes(const struct dfile *f, const char *name)
+{
+    return open_journal(f, name) != NULL;
+}
+
+void file_discard_journal(const struct dfile *f)
+{
+    const char *name;
+
+    if (f->conn == NULL || (uint64_t)f->txn.n * f->db->page_size <= SCRATCH_AFTER_BYTES ||
+        f->lib->api->libversion_number() < 3039000) {
+        return;
+    }
+    for (int i = 0; (name = f->lib->api->db_name(f->conn, i)) != NULL; i++) {
+        memjournal_discard(open_journal(f, name));
+    }
 }
 
 bool file_in_transaction(const struct dfile *f)

@@ -239,6 +239,9 @@ const char *file_wal_before(const struct dfile *f);
 /* The transaction has changed pages: has SQLite kept what they were? */
 bool file_has_journal(const struct dfile *f);
 
+/* At the commit point: frees the disk space that the journal of a large transaction takes (memjournal.h). */
+void file_discard_journal(const struct dfile *f);
+
 /* The transaction is being worked on: what is called for each page and each statement of it, so that the turn is lost only
  * by one that stands still, not by one that is long. */
 void file_at_work(struct dfile *f);

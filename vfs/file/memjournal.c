@@ -7,6 +7,7 @@
  *
  * The first HEAP_CHUNKS are on the heap, and the others in scratch files, which are freed all at once. A forked
  * child does not have those. Its reads and writes fail, so SQLite drops its cache instead of playing the journal back.
+ * The same happens if a commit fails after it has discarded the scratch files to make room for the log.
  *
  * Nobody else can see the file, so locks and syncs succeed and do nothing. One thread at a time, which SQLite
  * sees to. */
@@ -34,6 +35,7 @@ struct memjournal {
     uint8_t **many;      /* the chunks, once they are more than N_FEW */
     uint8_t *few[N_FEW]; /* the chunks until then */
     struct scratch scratch;
+    bool is_discarded; /* there are no chunks for `size`, until SQLite ends the journal or begins another */
     const char *name;
     memjournal_full_fn full;
 };
@@ -147,6 +149,17 @@ static void grow(struct memjournal *j, sqlite3_int64 size)
     }
 }
 
+static void restart(struct memjournal *j)
+{
+    j->is_discarded = false;
+    j->size = 0;
+}
+
+static bool is_lost(const struct memjournal *j)
+{
+    return j->is_discarded || scratch_is_lost(&j->scratch);
+}
+
 static int j_close(sqlite3_file *f)
 {
     struct memjournal *j = journal_of(f);
@@ -165,7 +178,7 @@ static int j_read(sqlite3_file *f, void *buf, int n, sqlite3_int64 offset)
     uint8_t *out = buf;
     size_t left, want = n > 0 ? (size_t)n : 0;
 
-    if (n < 0 || offset < 0 || scratch_is_lost(&j->scratch)) {
+    if (n < 0 || offset < 0 || is_lost(j)) {
         return SQLITE_IOERR_READ;
     }
     left = offset >= j->size ? 0 : (size_t)(j->size - offset);
@@ -187,7 +200,10 @@ static int j_write(sqlite3_file *f, const void *buf, int n, sqlite3_int64 offset
     const uint8_t *in = buf;
     int rc;
 
-    if (n < 0 || offset < 0 || scratch_is_lost(&j->scratch)) {
+    if (j->is_discarded && offset == 0) { /* as with journal_mode=PERSIST */
+        restart(j);
+    }
+    if (n < 0 || offset < 0 || is_lost(j)) {
         return SQLITE_IOERR_WRITE;
     }
     if (offset > MEMJOURNAL_MAX - n) {
@@ -218,7 +234,10 @@ static int j_truncate(sqlite3_file *f, sqlite3_int64 size)
     struct memjournal *j = journal_of(f);
     int rc;
 
-    if (size < 0 || (size > j->size && scratch_is_lost(&j->scratch))) {
+    if (j->is_discarded && size == 0) {
+        restart(j);
+    }
+    if (size < 0 || j->is_discarded || (size > j->size && is_lost(j))) {
         return SQLITE_IOERR_TRUNCATE;
     }
     if (size > MEMJOURNAL_MAX) {
@@ -286,6 +305,16 @@ static int j_device_characteristics(sqlite3_file *f)
 int memjournal_size(void)
 {
     return (int)sizeof(struct memjournal);
+}
+
+void memjournal_discard(sqlite3_file *f)
+{
+    struct memjournal *j = journal_of(f);
+
+    if (f != NULL && f->pMethods->xRead == j_read && j->n_chunks > HEAP_CHUNKS) {
+        release(j, 1);
+        j->is_discarded = true;
+    }
 }
 
 int memjournal_open(sqlite3_file *f, const char *name, memjournal_full_fn full)

@@ -23,6 +23,10 @@ int memjournal_size(void);
  * database's path with "-journal", and has to live until xClose. */
 int memjournal_open(sqlite3_file *f, const char *name, memjournal_full_fn full);
 
+/* At the commit point: if this is such a file, and has scratch files, they are freed. It cannot be read afterwards.
+ * NULL is fine. */
+void memjournal_discard(sqlite3_file *f);
+
 #define MEMJOURNAL_MAX ((sqlite3_int64)1 << 40) /* bytes */
 
 #endif

@@ -354,6 +354,7 @@ int file_commit(struct dfile *f)
     rv = layout_finish(f, before, &n_pages, &e);
     if (rv == DUST_OK) {
         txn_truncate(&f->txn, n_pages);
+        file_discard_journal(f);
         record_unseen_statement(f);
         statements_note_restore(f->lib, f->conn, &f->sql);
         rv = store_attached(f->store) ? commit_there(f, &id, &after, &e) : commit_here(f, &id, &after, &e);
