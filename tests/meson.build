@@ -25,7 +25,7 @@ allocations = '-Wl,--wrap=malloc,--wrap=realloc'
 unit_wrapped = {
   'entry': allocations, 'memjournal': allocations, 'read': allocations, 'watch': '-Wl,--wrap=jobs_await_writer',
   'early_commit': '-Wl,--wrap=rpc_send,--wrap=io_deliver', 'holder': '-Wl,--wrap=rpc_send,--wrap=jobs_look_again',
-  'scratch': '-Wl,--wrap=open64,--wrap=posix_fallocate64,--wrap=madvise', 'spill': '-Wl,--wrap=statvfs64',
+  'scratch': '-Wl,--wrap=open64,--wrap=posix_fallocate64,--wrap=madvise', 'spill': '-Wl,--wrap=mmap64',
   'archivers': '-Wl,--wrap=inside_entry,--wrap=inside_offset,--wrap=clock_gettime',
   'log_reader': '-Wl,--wrap=inside_entry,--wrap=inside_offset,--wrap=store_agreed',
   'lock_progress': '-Wl,--wrap=rpc_send',

@@ -4,8 +4,8 @@
  * the leader's, so a leader keeps more for one that is behind: for as long as that is heard from, and within bounds.
  * Any member also keeps what its archivers still need (archivers.c).
  *
- * libraft takes a snapshot only when it applies an entry. If a large transaction was the last one, its log and its spill
- * files could stay for ever. So the leader adds a barrier once the cluster is quiet, and every member gets another chance.
+ * libraft takes a snapshot only when it applies an entry. If a large transaction was the last one, its part of the log
+ * could stay for ever. So the leader adds a barrier once the cluster is quiet, and every member gets another chance.
  *
  * Loop thread. */
 #include "raft/replication/retention.h"

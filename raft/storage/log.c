@@ -5,6 +5,9 @@
  * not touch it. Batches are written one after the other, the next one when the last one is durable; what is handed over
  * meanwhile is in the next. All of an operation is done when the batch that its last entry is in is durable.
  *
+ * Large batches are different in two ways. The files that are made while they come get no zeros. And they are written
+ * through the kernel's cache, because their entries are read from the file once they have left the heap (spill.h).
+ *
  * Who writes what: whoever has `writing` set, under the mutex, writes batches: the log's own thread, for all that it finds
  * queued; or the loop itself, for what it hands over while that thread has nothing to do. The latter spares
  * two wake-ups, of the thread and of the loop, and keeps the loop from all else meanwhile: so it is for
@@ -23,6 +26,7 @@
  *     lie before the floor, and some batch on disk may say so or not; a chain may end in a file that is used again, which
  *     log_load takes for its beginning if no entry before it is needed.
  *   - A file is used again from its beginning; what is still there of its former content has lower numbers.
+ *   - A file is mapped only when it is full, and is never written to again.
  *
  * Failure cases, and what holds then:
  *   - A crash, or a loss of power, in a batch: it is not whole, or is: nobody was told of it. Later ones are none.
@@ -90,7 +94,7 @@ static int next_file(struct log *l, struct err *e)
     number = f == NULL ? ++l->files.last_number : 0;
     pthread_mutex_unlock(&l->mutex);
     if (f == NULL) {
-        rv = log_file_make(&f, l->dir, number, e);
+        rv = log_file_make(&f, l->dir, number, l->files.is_streaming, e);
         if (rv != DUST_OK) {
             return rv;
         }
@@ -148,9 +152,11 @@ int log_tend(struct log *l, struct err *e)
 {
     struct log_file *doomed, *fresh = NULL;
     unsigned number = 0;
+    bool is_streaming;
     int rv = DUST_OK;
 
     pthread_mutex_lock(&l->mutex);
+    is_streaming = l->files.is_streaming;
     doomed = l->files.doomed;
     l->files.doomed = NULL;
     if (wants_file(&l->files)) {
@@ -161,7 +167,7 @@ int log_tend(struct log *l, struct err *e)
         log_file_remove(pop(&doomed), l->dir);
     }
     if (number != 0) {
-        rv = log_file_make(&fresh, l->dir, number, e);
+        rv = log_file_make(&fresh, l->dir, number, is_streaming, e);
     }
     if (fresh != NULL && in_place(l, e) != DUST_OK) {
         log_file_free(fresh); /* where it is it may stay: it is empty, and another's */
@@ -183,7 +189,8 @@ static void free_files(struct log *l)
     struct log_files *s = &l->files;
 
     while (s->live != s->current && s->live->last < l->floor) {
-        struct log_file *f = pop(&s->live), **list = s->n_idle < LOG_FREE_MAX ? &s->idle : &s->doomed;
+        struct log_file *f = pop(&s->live);
+        struct log_file **list = s->n_idle < LOG_FREE_MAX && !f->is_mapped ? &s->idle : &s->doomed;
 
         s->n_idle += list == &s->idle;
         f->next = *list;
@@ -197,6 +204,30 @@ void log_release(struct log *l, uint64_t index)
     l->floor = index + 1 > l->floor ? index + 1 : l->floor;
     free_files(l);
     pthread_mutex_unlock(&l->mutex);
+}
+
+bool log_locate(struct log *l, uint64_t index, uint64_t term, struct log_place *out)
+{
+    bool is_found = false;
+
+    pthread_mutex_lock(&l->mutex);
+    for (struct log_file *f = l->files.live; f != l->files.current && !is_found; f = f->next) {
+        for (unsigned i = 0; i < f->n_places && f->last >= index && !is_found; i++) {
+            if (f->places[i].index == index && f->places[i].term == term) {
+                *out = (struct log_place){.file = f->number, .file_bytes = f->bytes, .at = f->places[i].at};
+                is_found = f->is_mapped = true;
+            }
+        }
+    }
+    pthread_mutex_unlock(&l->mutex);
+    return is_found;
+}
+
+const uint8_t *log_map(const struct log *l, const struct log_place *place, struct scratch *to)
+{
+    const uint8_t *base = log_file_map(l->dir, place->file, place->file_bytes, to);
+
+    return in_place(l, NULL) == DUST_OK ? base : NULL;
 }
 
 /* ---- a batch ---- */
@@ -254,6 +285,17 @@ static struct batch fill(struct log *l, size_t room, struct at *at)
     return b;
 }
 
+/* With the mutex: the batch in the buffer has been written to the end of this file. */
+static void note_places(const struct log *l, struct log_file *f, const struct batch *b)
+{
+    struct batch_entry entry;
+    uint64_t index = b->first;
+
+    for (size_t at = BATCH_HEAD; batch_next(l->buf, b, &at, &entry); index++) {
+        log_file_note(f, index, &entry, f->used + (size_t)(entry.data - l->buf));
+    }
+}
+
 static int write_batch(struct log *l, struct at *at, struct err *e)
 {
     struct log_file *f = l->files.current;
@@ -261,6 +303,7 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
     struct batch b;
     uint64_t begun_us, took_us;
     size_t whole;
+    bool is_large;
     int rv;
 
     if (!suits(f, at)) {
@@ -280,7 +323,8 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
     pthread_mutex_unlock(&l->mutex);
     whole = batch_seal(l->buf, &b, l->key);
     begun_us = clock_us();
-    rv = log_file_write(f, l->buf, whole, f->used, e);
+    is_large = b.size >= SPILL_ENTRY_BYTES;
+    rv = (is_large ? log_file_write_cached : log_file_write)(f, l->buf, whole, f->used, e);
     if (rv != DUST_OK) {
         return rv;
     }
@@ -292,6 +336,10 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
     l->seq = b.seq;
     l->anew = false;
     pthread_mutex_lock(&l->mutex);
+    if (is_large) {
+        note_places(l, f, &b);
+    }
+    l->files.is_streaming = is_large;
     f->used += whole;
     f->last = b.first + b.n - 1 > f->last ? b.first + b.n - 1 : f->last;
     if (b.kind == BATCH_ANEW) {

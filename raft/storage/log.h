@@ -19,7 +19,14 @@
 #define LOG_ENTRY_MAX ((size_t)1 << 20) /* bytes; one fits into a batch */
 
 struct log;
+struct scratch;
 struct spill;
+
+/* Where the data of an entry is on disk. */
+struct log_place {
+    unsigned file;
+    size_t file_bytes, at;
+};
 
 /* Entries to be put on disk: they are at index and following, and nothing behind them. The caller's, and so are the
  * entries, until log_done gives it back. */
@@ -33,7 +40,7 @@ struct log_op {
 };
 
 /* What was read: entries start .. start + n - 1, as libraft takes them over (raft_malloc). Each has a `batch` of its
- * own, by which it is freed: its data, or a token if that is in a spill file. See inside_unbatch. */
+ * own, by which it is freed: its data, or a token if that is in a mapped file. See inside_unbatch. */
 struct log_content {
     struct raft_entry *entries;
     size_t n;
@@ -82,6 +89,13 @@ void log_failure(struct log *l, struct err *e);
 
 /* Entries up to here are not needed any more. */
 void log_release(struct log *l, uint64_t index);
+
+/* Find a large entry that is on disk. Its file then keeps its content for ever. False: it is in the file that is being
+ * written, or in none. */
+bool log_locate(struct log *l, uint64_t index, uint64_t term, struct log_place *out);
+
+/* Map the whole file of that place into `to`, which may outlive the log. NULL: that is not possible. */
+const uint8_t *log_map(const struct log *l, const struct log_place *place, struct scratch *to);
 
 /* Bytes on disk of the batches in files that are needed still: each takes whole blocks, so that these are many more than
  * those of the entries if entries came one by one. Cheap. */

@@ -57,14 +57,18 @@ static int write_all(int fd, const uint8_t *p, size_t n, size_t at)
     return 0;
 }
 
-static int fill(int fd, size_t bytes)
+static int fill(int fd, size_t bytes, bool for_large)
 {
     uint8_t *zeros = NULL;
+    /* In one piece, and no half of it on a disk that is full. Some file systems cannot. */
+    bool is_allocated = fallocate(fd, 0, 0, (off_t)bytes) == 0;
     int rv = 0;
 
-    /* In one piece, and no half of it on a disk that is full. Some file systems cannot. */
-    if (fallocate(fd, 0, 0, (off_t)bytes) != 0 && errno != EOPNOTSUPP && errno != ENOSYS && errno != EINTR) {
+    if (!is_allocated && errno != EOPNOTSUPP && errno != ENOSYS && errno != EINTR) {
         return errno;
+    }
+    if (is_allocated && for_large) {
+        return fdatasync(fd) != 0 ? errno : 0;
     }
     if (posix_memalign((void **)&zeros, BATCH_BLOCK, CHUNK) != 0) {
         return ENOMEM;
@@ -77,7 +81,7 @@ static int fill(int fd, size_t bytes)
     return rv == 0 && fdatasync(fd) != 0 ? errno : rv;
 }
 
-int log_file_make(struct log_file **out, const char *dir, unsigned number, struct err *e)
+int log_file_make(struct log_file **out, const char *dir, unsigned number, bool for_large, struct err *e)
 {
     struct log_file *f = calloc(1, sizeof *f);
     char path[PATH_SIZE];
@@ -88,7 +92,7 @@ int log_file_make(struct log_file **out, const char *dir, unsigned number, struc
         return rv != DUST_OK ? rv : err_set(e, DUST_NOMEM, "out of memory");
     }
     fd = open_to_write(path, O_CREAT | O_EXCL);
-    rv = fd < 0 ? errno : fill(fd, LOG_FILE_BYTES);
+    rv = fd < 0 ? errno : fill(fd, LOG_FILE_BYTES, for_large);
     if (fd >= 0) {
         close(fd);
     }
@@ -182,6 +186,42 @@ int log_file_write(struct log_file *f, const uint8_t *p, size_t n, size_t at, st
     int rv = write_all(f->fd, p, n, at);
 
     return rv == 0 ? DUST_OK : err_sys(e, rv, "cannot write to log-%u", f->number);
+}
+
+int log_file_write_cached(struct log_file *f, const uint8_t *p, size_t n, size_t at, struct err *e)
+{
+    int flags = fcntl(f->fd, F_GETFL), rv;
+    bool was_direct = flags >= 0 && (flags & O_DIRECT) != 0 && fcntl(f->fd, F_SETFL, flags & ~O_DIRECT) == 0;
+
+    rv = log_file_write(f, p, n, at, e);
+    if (was_direct) {
+        (void)fcntl(f->fd, F_SETFL, flags); /* without it, small writes are merely slower */
+    }
+    return rv;
+}
+
+void log_file_note(struct log_file *f, uint64_t index, const struct batch_entry *entry, size_t at)
+{
+    if (entry->size >= SPILL_ENTRY_BYTES && f->n_places < LOG_PLACES_MAX) {
+        f->places[f->n_places].index = index;
+        f->places[f->n_places].term = entry->term;
+        f->places[f->n_places++].at = at;
+    }
+}
+
+const uint8_t *log_file_map(const char *dir, unsigned number, size_t bytes, struct scratch *to)
+{
+    char path[PATH_SIZE];
+    int fd = path_of(path, dir, number, NULL) == DUST_OK ? fd_high(open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)) : -1;
+    const uint8_t *base;
+    struct stat st;
+
+    if (fd < 0) {
+        return NULL;
+    }
+    base = fstat(fd, &st) == 0 && (size_t)st.st_size >= bytes ? scratch_map(to, fd, bytes) : NULL;
+    close(fd);
+    return base;
 }
 
 void log_file_free(struct log_file *f)

@@ -4,7 +4,9 @@
 
 #include <pthread.h>
 
+#include "raft/storage/batch.h"
 #include "raft/storage/log.h"
+#include "raft/storage/spill.h"
 #include "vfs/util/place.h"
 
 #ifndef LOG_FILE_BYTES /* the simulation has smaller ones, and fewer */
@@ -19,6 +21,8 @@
 #endif
 #define LOG_BUSY_BYTES ((size_t)256 << 10) /* … when so much has been written: not for somebody who hardly writes */
 
+#define LOG_PLACES_MAX (LOG_FILE_BYTES / SPILL_ENTRY_BYTES)
+
 struct log_file {
     struct log_file *next;
     unsigned number;
@@ -26,6 +30,12 @@ struct log_file {
     size_t bytes;    /* of the file */
     size_t used;     /* of these; a multiple of BATCH_BLOCK */
     uint64_t last;   /* no entry in it has a higher index */
+    bool is_mapped;  /* so it is removed in the end, and not used again */
+    unsigned n_places;
+    struct {
+        uint64_t index, term;
+        size_t at;
+    } places[LOG_PLACES_MAX]; /* of the data of its large entries */
 };
 
 struct log_files {
@@ -35,6 +45,7 @@ struct log_files {
     unsigned n_idle;
     struct log_file *doomed; /* to be removed */
     unsigned last_number;
+    bool is_streaming; /* the last batch was a large one */
 };
 
 struct log {
@@ -70,9 +81,16 @@ struct log {
 
 /* ---- log_file.c ---- */
 
-/* A file `log-NUMBER` that was written to all its length, so that a write to it changes nothing but its content. Blocking.
+/* A file `log-NUMBER` that was written to all its length, so that a write to it changes nothing but its content. One
+ * for large batches only has its space allocated, since they would otherwise be written twice. Blocking.
  * DUST_OK, DUST_IO, DUST_FULL, DUST_NOMEM. */
-int log_file_make(struct log_file **out, const char *dir, unsigned number, struct err *e);
+int log_file_make(struct log_file **out, const char *dir, unsigned number, bool for_large, struct err *e);
+
+/* Note where an entry's data is, if the entry is a large one. */
+void log_file_note(struct log_file *f, uint64_t index, const struct batch_entry *entry, size_t at);
+
+/* Map the whole file into `to`. NULL: that is not possible. */
+const uint8_t *log_file_map(const char *dir, unsigned number, size_t bytes, struct scratch *to);
 
 /* Look at a file that is there: f->bytes is set, of whole blocks. DUST_OK; DUST_CORRUPT: it cannot be one; DUST_IO,
  * DUST_NOMEM. */
@@ -87,6 +105,9 @@ int log_file_read(struct log_file *f, const char *dir, uint8_t *p, size_t n, siz
 
 /* Write whole blocks at this offset, durably. DUST_OK, DUST_IO, DUST_FULL. */
 int log_file_write(struct log_file *f, const uint8_t *p, size_t n, size_t at, struct err *e);
+
+/* The same, and they stay in the kernel's cache. */
+int log_file_write_cached(struct log_file *f, const uint8_t *p, size_t n, size_t at, struct err *e);
 
 void log_file_remove(struct log_file *f, const char *dir); /* and free */
 void log_file_free(struct log_file *f);

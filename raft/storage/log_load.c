@@ -210,13 +210,19 @@ static int refs_add(struct refs *r, struct found *f)
     return 0;
 }
 
-static int take_entry(struct search *s, const struct batch_entry *entry, struct log_content *out, struct err *e)
+/* Its data is at byte `at` of the file. */
+static int take_entry(struct search *s, struct log_file *f, size_t at, const struct batch_entry *entry,
+    struct log_content *out, struct err *e)
 {
     struct raft_entry taken = {.term = entry->term, .type = entry->type, .buf.len = entry->size};
+    const struct log_place place = {.file = f->number, .file_bytes = f->bytes, .at = at};
+    bool is_old = s->bytes_left > SPILL_KEEP_BYTES && f != s->found[s->n - 1].file;
 
-    if (!spill_load(s->log->spill, out->start + out->n, s->bytes_left, entry->data, &taken)) {
+    if (!spill_load(is_old ? s->log->spill : NULL, out->start + out->n, &place, entry->data, &taken)) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
+    f->is_mapped = f->is_mapped || taken.batch != taken.buf.base;
+    log_file_note(f, out->start + out->n, entry, at);
     out->entries[out->n++] = taken;
     return DUST_OK;
 }
@@ -239,7 +245,7 @@ static int take_entries(struct search *s, const struct found *f, size_t n, struc
             "two reads of %s/log-%u returned different data: check the disk", s->log->dir, f->file->number);
     }
     while (rv == DUST_OK && n-- > 0 && batch_next(p, &b, &at, &entry)) {
-        rv = take_entry(s, &entry, out, e);
+        rv = take_entry(s, f->file, f->at + (size_t)(entry.data - p), &entry, out, e);
     }
     free(p);
     return rv;
@@ -408,6 +414,7 @@ static int load(struct search *s, uint64_t index, uint64_t term, struct log_cont
 void log_spill_to(struct log *l, struct spill *spill)
 {
     l->spill = spill;
+    spill->log = l;
 }
 
 int log_load(struct log *l, const uint8_t key[BATCH_KEY_SIZE], uint64_t index, uint64_t term, bool forgiving,

@@ -2,18 +2,17 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <sys/statvfs.h>
 
 #include "raft/libraft/inside.h"
 
 #define SEARCH_BYTES (SPILL_KEEP_BYTES / 8) /* the log is searched after so many bytes of large entries */
-#define STEP_BYTES (SPILL_KEEP_BYTES / 2)   /* moved in one iteration of the event loop, at most */
-#define RESERVE_BYTES ((uint64_t)128 << 20)
 
 struct spill_file {
     struct spill_file *older;
-    struct scratch scratch; /* of one extent */
-    raft_index last;        /* the highest index of an entry in it */
+    unsigned number;
+    const uint8_t *base;
+    struct scratch scratch; /* which owns the mapping */
+    raft_index last;        /* the highest index of an entry that points into it */
 };
 
 static bool is_large(const struct raft_entry *entry)
@@ -21,61 +20,49 @@ static bool is_large(const struct raft_entry *entry)
     return entry->buf.len >= SPILL_ENTRY_BYTES && entry->type == RAFT_COMMAND;
 }
 
-/* Only a checkpoint lets the files go, so they must not take its space. It may need as much again as they hold. */
-static bool disk_has_room(const struct spill *s)
+static struct spill_file *map_file(struct spill *s, raft_index index, const struct log_place *place)
 {
-    struct statvfs disk;
-
-    return statvfs(s->dir, &disk) != 0 || disk.f_blocks == 0 ||
-           (uint64_t)disk.f_bavail * disk.f_frsize >= RESERVE_BYTES + (uint64_t)s->n_files * SCRATCH_EXTENT_BYTES;
-}
-
-static void *take_from_new_file(struct spill *s, raft_index index, size_t len)
-{
-    struct spill_file *f = disk_has_room(s) ? calloc(1, sizeof *f) : NULL;
-    void *room;
+    struct spill_file *f = calloc(1, sizeof *f);
 
     if (f == NULL) {
         return NULL;
     }
-    if (scratch_take(&f->scratch, s->dir, len, &room, NULL) != DUST_OK) {
+    f->base = log_map(s->log, place, &f->scratch);
+    if (f->base == NULL) {
         scratch_free(&f->scratch);
         free(f);
         return NULL;
     }
-    if (s->files != NULL) {
-        scratch_rest(&s->files->scratch);
-    }
     s->lowest_last = s->files == NULL || index < s->lowest_last ? index : s->lowest_last;
+    f->number = place->file;
     f->older = s->files;
     s->files = f;
     s->n_files++;
-    return room;
+    return f;
 }
 
 /* NULL: the data has to stay on the heap. */
-static void *copy_to_file(struct spill *s, raft_index index, const void *data, size_t len)
+static void *data_in_file(struct spill *s, raft_index index, const struct log_place *place)
 {
-    void *room = NULL;
+    struct spill_file *f = s->files;
 
-    if (s->files == NULL || !scratch_has_room(&s->files->scratch, len)) {
-        room = take_from_new_file(s, index, len);
-    } else if (scratch_take(&s->files->scratch, s->dir, len, &room, NULL) != DUST_OK) {
+    while (f != NULL && f->number != place->file) {
+        f = f->older;
+    }
+    f = f != NULL ? f : map_file(s, index, place);
+    if (f == NULL) {
         return NULL;
     }
-    if (room == NULL) {
-        return NULL;
-    }
-    s->files->last = index > s->files->last ? index : s->files->last;
-    return memcpy(room, data, len);
+    f->last = index > f->last ? index : f->last;
+    return (void *)(f->base + place->at);
 }
 
-bool spill_load(struct spill *s, raft_index index, uint64_t bytes_after, const void *data, struct raft_entry *entry)
+bool spill_load(
+    struct spill *s, raft_index index, const struct log_place *place, const void *data, struct raft_entry *entry)
 {
     size_t len = entry->buf.len;
-    bool to_file = s != NULL && is_large(entry) && bytes_after > SPILL_KEEP_BYTES;
 
-    entry->buf.base = to_file ? copy_to_file(s, index, data, len) : NULL;
+    entry->buf.base = s != NULL && is_large(entry) ? data_in_file(s, index, place) : NULL;
     if (entry->buf.base != NULL) {
         s->loaded_until = index;
         entry->batch = raft_malloc(1);
@@ -102,16 +89,16 @@ static bool is_in_use(const struct raft *r, raft_index index)
     return index > r->last_stored || !libraft_may_move(r, index);
 }
 
-/* Returns true if it stopped only because it has done enough for one iteration. */
-static bool move_entries(struct spill *s, struct raft *r)
+static void move_entries(struct spill *s, struct raft *r)
 {
     raft_index before = inside_offset(r) > s->loaded_until ? inside_offset(r) : s->loaded_until;
-    size_t on_heap = 0, moved = 0;
+    size_t on_heap = 0;
 
     s->awaited = 0;
-    for (raft_index i = inside_last_index(r); i > before && moved < STEP_BYTES; i--) {
+    for (raft_index i = inside_last_index(r); i > before; i--) {
         const struct raft_entry *entry = inside_entry(r, i);
-        void *copy;
+        struct log_place place;
+        void *data;
 
         if (!is_large(entry) || libraft_is_moved(entry)) {
             continue;
@@ -124,17 +111,18 @@ static bool move_entries(struct spill *s, struct raft *r)
             s->awaited = s->awaited != 0 ? s->awaited : i;
             continue;
         }
-        s->has_freed = true;
-        copy = copy_to_file(s, i, entry->buf.base, entry->buf.len);
-        if (copy == NULL || !libraft_move((struct raft_entry *)entry, copy)) {
-            return false;
+        if (!log_locate(s->log, i, entry->term, &place)) {
+            continue;
         }
-        moved += entry->buf.len;
+        s->has_freed = true;
+        data = data_in_file(s, i, &place);
+        if (data == NULL || !libraft_move((struct raft_entry *)entry, data)) {
+            return;
+        }
     }
-    return moved >= STEP_BYTES;
 }
 
-static void remove_files(struct spill *s, raft_index compacted)
+static void unmap_files(struct spill *s, raft_index compacted)
 {
     struct scratch unused = {0};
 
@@ -159,14 +147,15 @@ void spill_poll(struct spill *s, struct raft *r)
     bool is_released = s->awaited != 0 && (inside_entry(r, s->awaited) == NULL || !is_in_use(r, s->awaited));
 
     if (is_released || s->appended_bytes >= SEARCH_BYTES) {
-        s->appended_bytes = move_entries(s, r) ? SEARCH_BYTES : 0;
+        s->appended_bytes = 0;
+        move_entries(s, r);
     }
     if (s->files != NULL && inside_offset(r) >= s->lowest_last) {
-        remove_files(s, inside_offset(r));
+        unmap_files(s, inside_offset(r));
     }
 }
 
 void spill_deinit(struct spill *s)
 {
-    remove_files(s, UINT64_MAX);
+    unmap_files(s, UINT64_MAX);
 }

@@ -506,7 +506,6 @@ int storage_init(struct storage **out, struct raft_io *io, uv_loop_t *loop, cons
     }
     s->io = io;
     s->loop = loop;
-    s->spill.dir = s->dir;
     s->held_tail = &s->held;
     rv = storage_begun(dir, &begun, e);
     if (rv == DUST_OK) {

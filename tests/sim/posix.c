@@ -367,6 +367,11 @@ int __wrap_fallocate64(int fd, int mode, off64_t offset, off64_t n)
 {
     struct descriptor *d = descriptor(fd);
 
+    if (d != NULL && mode == 0 && !d->machine->cached_only) {
+        int rv = __wrap_posix_fallocate64(fd, offset, n);
+
+        return rv != 0 ? fail(rv) : 0;
+    }
     if (d == NULL || d->file->map == NULL || (mode & FALLOC_FL_PUNCH_HOLE) == 0) {
         return fail(EOPNOTSUPP);
     }
@@ -625,7 +630,11 @@ void *__wrap_mmap64(void *address, size_t n, int prot, int flags, int fd, off64_
         return __real_mmap64(address, n, prot, flags, fd, offset);
     }
     address = __real_mmap64(address, n, prot, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (address != MAP_FAILED) {
+    if (address != MAP_FAILED && d->file->log) { /* a copy will do, since such a file must not change any more */
+        mprotect(address, n, PROT_WRITE);
+        file_read(d->file, address, n, (size_t)offset);
+        mprotect(address, n, prot);
+    } else if (address != MAP_FAILED) {
         d->file->map = address;
         d->file->map_size = n;
     }

@@ -83,6 +83,18 @@ static int map_file(struct scratch_extent *x, const char *dir)
     return error;
 }
 
+/* What was written to the extent before it stops counting as resident. The data stays. */
+static void push_extent(struct scratch *s, struct scratch_extent *x)
+{
+    madvise(x->base, x->size, MADV_DONTFORK);
+    madvise(x->base, x->size, MADV_DONTDUMP);
+    if (s->newest != NULL && s->newest->is_file) {
+        madvise(s->newest->base, s->newest->size, MADV_DONTNEED);
+    }
+    x->older = s->newest;
+    s->newest = x;
+}
+
 static int add_extent(struct scratch *s, const char *dir, size_t n, struct err *e)
 {
     struct scratch_extent *x = malloc(sizeof *x);
@@ -91,7 +103,7 @@ static int add_extent(struct scratch *s, const char *dir, size_t n, struct err *
     if (x == NULL) {
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    *x = (struct scratch_extent){.older = s->newest, .size = round_up(n, SCRATCH_EXTENT_BYTES), .pid = getpid()};
+    *x = (struct scratch_extent){.size = round_up(n, SCRATCH_EXTENT_BYTES), .pid = getpid()};
     error = map_file(x, dir);
     if (error == ENOSPC || error == EDQUOT) {
         free(x);
@@ -105,11 +117,22 @@ static int add_extent(struct scratch *s, const char *dir, size_t n, struct err *
         free(x);
         return err_set(e, DUST_NOMEM, "out of memory");
     }
-    madvise(x->base, x->size, MADV_DONTFORK);
-    madvise(x->base, x->size, MADV_DONTDUMP);
-    scratch_rest(s);
-    s->newest = x;
+    push_extent(s, x);
     return DUST_OK;
+}
+
+const void *scratch_map(struct scratch *s, int fd, size_t n)
+{
+    struct scratch_extent *x = malloc(sizeof *x);
+    void *base = x != NULL ? mmap(NULL, n, PROT_READ, MAP_SHARED, fd, 0) : MAP_FAILED;
+
+    if (base == MAP_FAILED) {
+        free(x);
+        return NULL;
+    }
+    *x = (struct scratch_extent){.base = base, .size = n, .used = n, .pid = getpid(), .is_file = true};
+    push_extent(s, x);
+    return base;
 }
 
 /* One call is cheaper than a fault for each page. It also returns EFAULT where a write would raise SIGBUS, as on a full
@@ -129,14 +152,14 @@ static bool populate(struct scratch_extent *x, size_t end)
     return true;
 }
 
-bool scratch_has_room(const struct scratch *s, size_t n)
+static bool has_room(const struct scratch *s, size_t n)
 {
     return s->newest != NULL && n <= s->newest->size - s->newest->used;
 }
 
 int scratch_take(struct scratch *s, const char *dir, size_t n, void **out, struct err *e)
 {
-    int rv = scratch_has_room(s, n) ? DUST_OK : add_extent(s, dir, n, e);
+    int rv = has_room(s, n) ? DUST_OK : add_extent(s, dir, n, e);
     struct scratch_extent *x = s->newest;
 
     if (rv != DUST_OK) {
@@ -153,13 +176,6 @@ int scratch_take(struct scratch *s, const char *dir, size_t n, void **out, struc
 bool scratch_is_lost(const struct scratch *s)
 {
     return s->newest != NULL && s->newest->pid != getpid();
-}
-
-void scratch_rest(const struct scratch *s)
-{
-    if (s->newest != NULL && s->newest->is_file) {
-        madvise(s->newest->base, s->newest->size, MADV_DONTNEED);
-    }
 }
 
 void scratch_merge(struct scratch *to, struct scratch *from)

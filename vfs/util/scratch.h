@@ -42,14 +42,12 @@ struct scratch {
 /* Set *out to n bytes, aligned as malloc's, from a file in `dir`. DUST_FULL, DUST_NOMEM. */
 int scratch_take(struct scratch *s, const char *dir, size_t n, void **out, struct err *e);
 
-/* Would n more bytes fit without a new extent? */
-bool scratch_has_room(const struct scratch *s, size_t n);
+/* Add an extent that is the first n bytes of this file, for reading only. Nobody may change the file from now on.
+ * NULL: it cannot be mapped. */
+const void *scratch_map(struct scratch *s, int fd, size_t n);
 
 /* Was the memory taken by a parent of this process? */
 bool scratch_is_lost(const struct scratch *s);
-
-/* Nothing more will be taken for now: let what was written stop counting as resident. The data stays. */
-void scratch_rest(const struct scratch *s);
 
 /* Make `to` the owner of the memory of `from`, which is empty afterwards. */
 void scratch_merge(struct scratch *to, struct scratch *from);
