@@ -174,7 +174,8 @@ if get_option('b_sanitize') == 'none'
     # sim/sched.c
     'pthread_mutex_init', 'pthread_mutex_destroy', 'pthread_mutex_lock', 'pthread_mutex_trylock',
     'pthread_mutex_unlock', 'pthread_cond_init', 'pthread_cond_destroy', 'pthread_cond_signal',
-    'pthread_cond_broadcast', 'pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_create', 'pthread_join', 'wakeup_wait',
+    'pthread_cond_broadcast', 'pthread_cond_wait', 'pthread_cond_timedwait', 'pthread_create', 'pthread_join', 'pthread_detach',
+    'wakeup_wait',
     'wakeup_call',
     'pthread_sigmask', 'pthread_atfork', 'atexit', 'clock_gettime', 'nanosleep', 'sched_yield',
     # sim/loop.c
@@ -217,7 +218,7 @@ if get_option('b_sanitize') == 'none'
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
     # commits are a row.
     c_args: ['-DLOG_FILE_BYTES=((size_t)256<<10)', '-DLOG_FREE_MAX=2u', '-DLOG_FILES_MIN=2u', '-DPACE_EAGER=INT32_MIN+1',
-      '-DROW_LONG=2u', '-DDISTANT_MS=0u', '-DPOINTER_LISTS=1u',
+      '-DROW_LONG=2u', '-DDISTANT_MS=0u', '-DLEASE_MANY_WRITERS=1u', '-DPOINTER_LISTS=1u',
       # Added databases sleep soon, and few stay awake.
       '-DASLEEP_AFTER_MS=200u', '-DOPEN_SPARE=2u',
       # Small transactions count as large, and are moved off the heap.

@@ -400,6 +400,7 @@ bool __wrap_wakeup_wait(struct wakeup *w, uint32_t seen, const struct timespec *
 void __wrap_wakeup_call(const void *call);
 int __wrap_pthread_create(pthread_t *thread, const pthread_attr_t *a, void *(*run)(void *), void *arg);
 int __wrap_pthread_join(pthread_t thread, void **result);
+int __wrap_pthread_detach(pthread_t thread);
 int __wrap_pthread_sigmask(int how, const sigset_t *set, sigset_t *before);
 int __wrap_pthread_atfork(void (*prepare)(void), void (*parent)(void), void (*child)(void));
 int __wrap_atexit(void (*fn)(void));
@@ -604,6 +605,12 @@ int __wrap_pthread_join(pthread_t thread, void **result)
     if (result != NULL) {
         *result = NULL;
     }
+    return 0;
+}
+
+int __wrap_pthread_detach(pthread_t thread)
+{
+    (void)thread;
     return 0;
 }
 
