@@ -99,6 +99,7 @@ dustraft_sources = files(
   'replication/throttle.c',
   'replication/traces.c',
   'replication/unchanged.c',
+  'replication/uncommitted.c',
 
   'transfer/installer.c',
   'transfer/receiver.c',

@@ -14,6 +14,10 @@
  * The next grant does not wait for a commit. It leaves with the previous holder's last transaction, which the next
  * holder can often commit by itself (replication/early_commit.c).
  *
+ * Between distant members, a grant is also awaited while another member wants the lease. Then even a busy holder releases
+ * it as soon as each of its writers has had the lock. The leader takes a turn between two followers if it has many
+ * writers, and they begin on top of the follower's transactions (replication/uncommitted.c).
+ *
  * Invariant: a grant's number is never reused, not even in another term.
  *
  * Failure cases
@@ -70,6 +74,7 @@ static void send_state(struct replica *r, raft_id id, const char *address, const
         .grant = r->lease_leader->grant,
         .revoked = r->lease_leader->revoked,
         .shared = r->lease_leader->shared,
+        .awaited = r->lease_leader->awaited,
         .last_proposed = *proposer_tail(r),
         .roster = roster,
         .roster_len = (uint32_t)roster_len,
@@ -144,6 +149,16 @@ static void take_back(struct replica *r)
     r->lease_holder = 0;
 }
 
+/* Between distant members, a holder's writers are away for a round trip in each commit. Another member can use that
+ * time, if it can begin as soon as it has stored their transactions. */
+static bool is_awaited(struct replica *r)
+{
+    struct node *n = r->node;
+
+    return applicants_contend(r) && features_all(n, FEATURE_AWAITED_LEASE) &&
+           early_commit_is_used(n, r->lease_holder != n->self.id ? r->lease_holder : applicants_next(r));
+}
+
 static void grant_to(struct replica *r, raft_id id)
 {
     struct lease_leader *l = r->lease_leader;
@@ -164,6 +179,7 @@ static void grant_to(struct replica *r, raft_id id)
         a->in_flight = 0;
         a->heard_ms = l->granted_ms;
     }
+    l->awaited = is_awaited(r);
     send_state_to(r, id);
 }
 
@@ -286,12 +302,25 @@ static bool keeps_awake(const struct replica *r)
            now - r->lease_leader->granted_ms >= UNUSED_MS;
 }
 
+/* The lease passes through the leader on its way between two followers, so a turn there costs no round trip. */
+static bool leader_has_many_writers(struct replica *r)
+{
+    const struct applicant *own = applicant_of(r, r->node->self.id);
+    unsigned waiting;
+    bool locked;
+
+    turn_state(&r->db->turn, &waiting, &locked);
+    return waiting >= LEASE_MANY_WRITERS && own != NULL && own->wants && applicant_is_quick(r->node, own) &&
+           node_now(r->node) >= own->penalty_ms;
+}
+
 /* Take the next step, if one is due. True: it may have made another one due, because the leader itself answers at once.
  */
 static bool advance(struct replica *r)
 {
     struct lease_leader *l = r->lease_leader;
     uint64_t now = node_now(r->node);
+    bool is_passing = l->awaited && r->lease_holder != r->node->self.id;
 
     if (r->lease_holder != 0) {
         bool drained = l->released && (vid_equal(&l->released_head, proposer_tail(r)) ||
@@ -302,13 +331,16 @@ static bool advance(struct replica *r)
         }
     }
     if (r->lease_holder == 0) {
-        raft_id next = applicants_next(r);
+        raft_id next = is_passing && leader_has_many_writers(r) ? r->node->self.id : applicants_next(r);
 
         l->recovery_until_ms = 0;
         grant_to(r, next);
     } else if (!l->revoked && slice_is_over(r) && applicants_waiting(r)) {
         l->revoked = true;
         l->revoked_ms = now;
+        tell_holder(r);
+    } else if (!l->revoked && !l->released && !l->awaited && is_awaited(r)) {
+        l->shared = l->awaited = true;
         tell_holder(r);
     } else if (!l->revoked && !l->shared && (applicants_contend(r) || keeps_awake(r))) {
         l->shared = true;
@@ -432,7 +464,7 @@ void lease_leader_ready(struct replica *r)
     struct lease_leader *l = r->lease_leader;
 
     r->lease_holder = 0;
-    l->revoked = l->released = l->shared = false;
+    l->revoked = l->released = l->shared = l->awaited = false;
     l->last_writer = 0;
     l->recovery_until_ms = n->ready_ms + RECOVERY_MS; /* long over, as a rule, for a database that wakes up */
     memset(l->applicants, 0, sizeof l->applicants);

@@ -17,6 +17,7 @@ struct lease_leader {
     uint64_t revoked_ms; /* when the lease was revoked, and later when it was released */
     bool taken;          /* the holder has said that it holds the lease */
     bool shared;         /* the holder is to release it whenever it is idle */
+    bool awaited;        /* … and not to wait for its commits */
     bool revoked;
     bool released;              /* the holder has released it */
     struct vid released_head;   /* the last transaction that it staged before that */

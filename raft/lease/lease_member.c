@@ -20,7 +20,7 @@
  * A member is idle when no connection holds or wants the write lock. It does not wait for its commits, so the release
  * of a shared lease travels right behind the last transaction. Two kinds of holder wait a little longer:
  *   - A busy one, whose writers come straight back (vfs/write/turn.h) or are many, waits until its commits have ended
- *     and nobody has asked for BUSY_LINGER_US.
+ *     and nobody has asked for BUSY_LINGER_US. It does not if the grant is awaited by a distant member.
  *   - One whose writers got the write lock and could not write, because their snapshots were out of date, waits for
  *     their retry. Otherwise another member would write first each time.
  *
@@ -52,6 +52,7 @@
 #include "raft/replication/catalog.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
+#include "raft/replication/uncommitted.h"
 #include "vfs/db/slow_writer.h"
 #include "vfs/store/commit_time.h"
 #include "vfs/store/lock_info.h"
@@ -81,6 +82,7 @@ struct lease_member {
     struct tenure tenure;
     unsigned unused; /* grants in a row under which its waiting writers wrote nothing */
     bool shared;     /* the lease is to be released whenever this member is idle */
+    bool is_awaited; /* … even if it is busy */
     bool revoked;
     uint64_t sent_ms; /* the last lease request */
     bool requested;   /* the last lease request said that writers are waiting */
@@ -147,6 +149,16 @@ void lease_member_report(struct replica *r)
     send_request(r, 0);
 }
 
+/* None while one has the write lock. */
+static unsigned waiting_writers(struct replica *r)
+{
+    unsigned waiting;
+    bool locked;
+
+    turn_state(&r->db->turn, &waiting, &locked);
+    return locked ? 0 : waiting;
+}
+
 static void try_take(struct replica *r)
 {
     struct lease_member *m = r->lease_member;
@@ -155,10 +167,13 @@ static void try_take(struct replica *r)
     if (m->offered == 0 || m->revoked || atomic_load(&r->db->verifying)) {
         return;
     }
+    if (m->is_awaited && node_is_leader(r->node) && waiting_writers(r) >= LEASE_MANY_WRITERS) {
+        uncommitted_stage(r);
+    }
     store_agreed(r->db->store, &head);
     store_head(r->db->store, &speculative_head);
     if (vid_equal(&head.id, &m->start_version) || vid_equal(&speculative_head.id, &m->start_version)) {
-        struct turn_use use = turn_watch(&r->db->turn, false);
+        struct turn_use use = turn_watch(&r->db->turn, TURN_NOTIFY_NEVER);
 
         m->tenure = (struct tenure){
             .awaited = use.waiting != 0, .crowded = use.waiting >= GROUP_FULL_MIN, .writes = use.writes};
@@ -187,13 +202,14 @@ static bool stop_if_idle(struct replica *r)
 {
     struct lease_member *m = r->lease_member;
     struct tenure *t = &m->tenure;
-    struct turn_use use = turn_watch(&r->db->turn, !t->crowded);
+    enum turn_notify notify = t->crowded ? TURN_NOTIFY_NEVER : TURN_NOTIFY_UNLESS_BUSY;
+    struct turn_use use = turn_watch(&r->db->turn, m->is_awaited ? TURN_NOTIFY_ALWAYS : notify);
     unsigned in_flight = submit_count(r);
     uint64_t now_us = clock_us(), linger_us;
     bool busy, unused;
 
     t->crowded = t->crowded || use.waiting + in_flight >= GROUP_FULL_MIN;
-    busy = use.busy || t->crowded;
+    busy = !m->is_awaited && (use.busy || t->crowded);
     if (!use.idle || (busy && in_flight != 0)) {
         t->idle_since_us = 0;
         return false;
@@ -231,13 +247,13 @@ static void try_release(struct replica *r)
     } else if (m->held != 0) {
         due = stop_if_idle(r);
     } else { /* a new leader grants the lease for the sake of transactions in flight, which it may not have yet */
-        due = submit_count(r) == 0 && turn_watch(&r->db->turn, false).idle;
+        due = submit_count(r) == 0 && turn_watch(&r->db->turn, TURN_NOTIFY_NEVER).idle;
     }
     if (due) {
         assert(!r->db->turn.open);
         m->released = grant;
         m->held = m->offered = 0;
-        m->revoked = m->shared = false;
+        m->revoked = m->shared = m->is_awaited = false;
         send_request(r, grant);
     }
 }
@@ -248,7 +264,7 @@ static void lose(struct replica *r)
 
     turn_shut(&r->db->turn);
     m->held = m->offered = 0;
-    m->revoked = m->shared = false;
+    m->revoked = m->shared = m->is_awaited = false;
 }
 
 /* The leader names this member as the holder. */
@@ -264,6 +280,7 @@ static void accept_grant(struct replica *r, const struct lease_state *state)
         m->start_version = state->last_proposed;
     }
     m->shared = m->shared || state->shared;
+    m->is_awaited = m->is_awaited || state->awaited;
     if (state->revoked || state->grant == m->released) {
         m->revoked = true;
         turn_shut(&r->db->turn);

@@ -9,6 +9,10 @@
 #include "raft/net/messages.h"
 
 struct node;
+#ifndef LEASE_MANY_WRITERS    /* the simulation has fewer */
+#define LEASE_MANY_WRITERS 4u /* on the leader, that are worth beginning before the last holder's commits */
+#endif
+
 struct replica;
 
 /* Allocate the state. NULL: out of memory. */

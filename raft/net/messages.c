@@ -12,6 +12,7 @@
 #define LEASE_ANY_PAGE_SIZE 8u
 #define LEASE_SHARED 16u
 #define LEASE_COMMIT_TIMES 32u
+#define LEASE_AWAITED 64u
 
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text)
 {
@@ -82,7 +83,8 @@ struct note lease_state_encode(const struct lease_state *m)
         .num[1] = m->grant,
         .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0) |
                   (m->disputed ? LEASE_DISPUTED : 0) | (m->any_page_size ? LEASE_ANY_PAGE_SIZE : 0) |
-                  (m->shared ? LEASE_SHARED : 0) | (m->commit_times ? LEASE_COMMIT_TIMES : 0),
+                  (m->shared ? LEASE_SHARED : 0) | (m->commit_times ? LEASE_COMMIT_TIMES : 0) |
+                  (m->awaited ? LEASE_AWAITED : 0),
         .req = m->early_index,
         .num[3] = m->commit_index,
         .num[4] = m->member_clock_ms,
@@ -110,6 +112,7 @@ struct lease_state lease_state_decode(const struct note *note)
         .disputed = (note->num[2] & LEASE_DISPUTED) != 0,
         .any_page_size = (note->num[2] & LEASE_ANY_PAGE_SIZE) != 0,
         .shared = (note->num[2] & LEASE_SHARED) != 0,
+        .awaited = (note->num[2] & LEASE_AWAITED) != 0,
         .commit_times = (note->num[2] & LEASE_COMMIT_TIMES) != 0,
         .newest_time_us = get64(note->id[2].b),
         .commit_index = note->num[3],

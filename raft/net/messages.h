@@ -97,6 +97,7 @@ struct lease_state {
     bool leader_ready;          /* the leader accepts transactions */
     bool revoked;               /* the leader wants the lease back */
     bool shared;                /* other members write too: the holder is to release the lease whenever it is idle */
+    bool awaited;               /* a distant member waits: then even a busy holder does not wait for its commits */
     bool any_page_size;         /* all members support it (membership/features.c) */
     bool commit_times;          /* likewise */
     uint64_t newest_time_us;    /* the newest commit time that the leader knows (vfs/store/commit_time.h) */

@@ -19,6 +19,7 @@ enum feature {
     FEATURE_MEMBER_WAIT = 1 << 9,       /* RPC_SCHEMA_WAIT, RPC_SHOWN and RPC_VIEWS (databases/member_wait.h) */
     FEATURE_RENAMES = 1 << 10,          /* ENVELOPE_RENAME, and the terms of RPC_CATALOG (databases/requests.h) */
     FEATURE_SHAPE = 1 << 11,            /* RPC_SHAPE and CHANGE_SPARE (membership/roles.h) */
+    FEATURE_AWAITED_LEASE = 1 << 12,    /* lease_state.awaited (lease/lease_member.c) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

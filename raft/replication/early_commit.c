@@ -108,19 +108,29 @@ static bool is_majority_with(const struct node *n, const struct raft_server *oth
            other->role == RAFT_VOTER && guard_settled(&n->guard) && n->raft.configuration_uncommitted_index == 0;
 }
 
+/* NULL: it gets no notices. */
+static struct recipient *distant_voter(struct node *n, raft_id id)
+{
+    struct recipient *to = node_is_leader(n) && !n->disputed && is_majority_with(n, inside_server(&n->raft, id))
+                               ? recipient_of(n, id)
+                               : NULL;
+
+    return to != NULL && to->until_distant == 0 ? to : NULL;
+}
+
+bool early_commit_is_used(struct node *n, raft_id id)
+{
+    return distant_voter(n, id) != NULL;
+}
+
 void early_commit_offer(struct node *n, raft_id id)
 {
     struct leader_stored notice = {.term = n->raft.current_term, .index = n->raft.last_stored};
-    const struct raft_server *server = inside_server(&n->raft, id);
-    struct recipient *to;
+    struct recipient *to = notice.index > n->raft.commit_index ? distant_voter(n, id) : NULL;
 
-    if (notice.index <= n->raft.commit_index || !node_is_leader(n) || n->disputed || !is_majority_with(n, server)) {
-        return;
-    }
-    to = recipient_of(n, id);
-    if (to != NULL && to->until_distant == 0 && notice.index > index_in_this_term(n, to->told)) {
+    if (to != NULL && notice.index > index_in_this_term(n, to->told)) {
         to->told = n->early_commit->highest = notice;
-        rpc_send(n, node_address(n, server), id, leader_stored_encode(&notice));
+        rpc_send(n, node_address(n, inside_server(&n->raft, id)), id, leader_stored_encode(&notice));
     }
 }
 

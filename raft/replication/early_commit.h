@@ -4,6 +4,7 @@
 #define DUST_RAFT_REPLICATION_EARLY_COMMIT_H
 
 #include <raft.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "raft/net/wire.h"
@@ -27,6 +28,9 @@ void early_commit_round_trip(struct node *n, raft_id id, uint64_t took_ms);
 /* This member waits for a commit: tell it how much of the log is on the leader's disk, if that is news and lets it
  * commit. Call only while all members support FEATURE_EARLY_COMMIT. */
 void early_commit_offer(struct node *n, raft_id id);
+
+/* Is this member a follower that gets such notices? */
+bool early_commit_is_used(struct node *n, raft_id id);
 
 /* No member has committed anything beyond this index, if this member is still the leader. It may be beyond the
  * leader's own commit index. */

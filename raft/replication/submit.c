@@ -190,6 +190,22 @@ void submit_refused(struct replica *r, const struct note *note)
     }
 }
 
+/* Returns the list without those of other members. */
+static struct inflight *drop_foreign(struct replica *r, struct inflight *list)
+{
+    for (struct inflight **p = &list, *f; (f = *p) != NULL;) {
+        if (f->is_foreign) {
+            *p = f->next;
+            atomic_fetch_sub(&r->submit->count, 1);
+            f->commit->spent = f->sealed;
+            commit_unref(f->commit);
+        } else {
+            p = &f->next;
+        }
+    }
+    return list;
+}
+
 /* Tell the writers of these, which are gone afterwards. */
 static void answer(struct replica *r, struct inflight *list, int code, const char *text)
 {
@@ -198,6 +214,10 @@ static void answer(struct replica *r, struct inflight *list, int code, const cha
     struct sleeper seats[LOBBY_CROWD];
     unsigned count = 0, counted = 0, eager = 0, n_seats = 0;
 
+    list = drop_foreign(r, list);
+    if (list == NULL) {
+        return;
+    }
     for (const struct inflight *f = list; f != NULL; f = f->next) {
         count++;
         counted += what == OUTCOME_UNKNOWN && atomic_load(&f->commit->state) == COMMIT_ABANDONED; /* at its timeout */
@@ -392,11 +412,22 @@ static void overtaken(struct replica *r, struct inflight *f)
 }
 
 /* Into its place: two SQL threads may have posted in another order than they staged. */
+static void insert(struct submit *s, struct inflight *f)
+{
+    struct inflight **p = s->first != NULL && s->last->seq < f->seq ? &s->last->next : &s->first;
+
+    while (*p != NULL && (*p)->seq < f->seq) {
+        p = &(*p)->next;
+    }
+    f->next = *p;
+    *p = f;
+    s->last = f->next == NULL ? f : s->last;
+}
+
 static void submit_run(struct node *n, struct job *job)
 {
     struct inflight *f = (struct inflight *)job;
     struct replica *r = f->replica;
-    struct inflight **p = &r->submit->first;
     struct head_info agreed;
     struct vid id;
 
@@ -415,20 +446,12 @@ static void submit_run(struct node *n, struct job *job)
         return;
     }
     f->applied = applier_chunks_applied(r, &f->id); /* the rest of it is all that is wanted */
-    if (*p != NULL && r->submit->last->seq < f->seq) {
-        p = &r->submit->last->next;
-    }
-    while (*p != NULL && (*p)->seq < f->seq) {
-        p = &(*p)->next;
-    }
-    f->next = *p;
-    *p = f;
-    r->submit->last = f->next == NULL ? f : r->submit->last;
+    insert(r->submit, f);
 }
 
-void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, struct commit *commit)
+static struct inflight *new_inflight(
+    struct replica *r, struct sealed *sealed, const struct version *v, struct commit *commit)
 {
-    struct replica *r = ctx;
     struct inflight *f = commit_room(commit);
 
     f->job.run = submit_run;
@@ -441,7 +464,24 @@ void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, 
     f->begun_us = clock_us();
     f->commit = commit;
     atomic_fetch_add(&r->submit->count, 1);
-    jobs_post_grouped(r, &f->job, sealed->bytes);
+    return f;
+}
+
+void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, struct commit *commit)
+{
+    struct inflight *f = new_inflight(ctx, sealed, v, commit);
+
+    jobs_post_grouped(ctx, &f->job, sealed->bytes);
+}
+
+void submit_take_over(struct replica *r, struct sealed *sealed, const struct version *v, struct commit *commit)
+{
+    struct inflight *f = new_inflight(r, sealed, v, commit);
+
+    f->is_foreign = true;
+    f->sent = 1;
+    r->submit->sent_at_ms = node_now(r->node);
+    insert(r->submit, f);
 }
 
 /* ---- what other parts may see ---- */

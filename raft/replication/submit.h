@@ -29,6 +29,9 @@ void submit_tick(struct replica *r);
 void submit_from_sql(void *ctx, struct sealed *sealed, const struct version *v, struct commit *commit);
 size_t submit_request_size(void);
 
+/* As submit_from_sql, for another member's transaction of one chunk that is proposed already (uncommitted.c). */
+void submit_take_over(struct replica *r, struct sealed *sealed, const struct version *v, struct commit *commit);
+
 /* How many transactions are submitted and not yet answered. Any thread. */
 unsigned submit_count(const struct replica *r);
 

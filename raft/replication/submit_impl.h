@@ -17,6 +17,7 @@ struct inflight {
     uint64_t begun_us; /* when it was submitted */
     struct commit *commit;
     uint32_t sent, applied; /* numbers of chunks */
+    bool is_foreign;        /* no writer here waits for it */
 };
 
 struct submit {

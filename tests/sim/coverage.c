@@ -31,6 +31,7 @@ static const char *const names[COVERED_KINDS] = {
     [COVERED_DEFERRED] = "deferred read-then-write transactions",
     [COVERED_IMMEDIATE] = "the same with transactions=immediate",
     [COVERED_IMMEDIATE_CALM] = "of those, before the first fault",
+    [COVERED_FOREIGN_STAGED] = "transactions of another member that the leader staged",
     [COVERED_GRANT] = "grants of the named lock",
     [COVERED_HOLDERS_WRITE] = "commits of its holder",
     [COVERED_FENCED] = "commits of a former holder that were refused",

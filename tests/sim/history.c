@@ -8,6 +8,7 @@
  *   a transaction is in the history once, behind all that had been acknowledged before it began; it has read the state
  *   that it stands on; and it may not have been refused;
  *   a term has one leader. */
+#include "tests/sim/coverage.h"
 #include "tests/sim/history.h"
 
 #include <stdio.h>
@@ -516,6 +517,14 @@ int __wrap_store_stage(struct store *s, const struct vid *id, const struct vid *
         return rv;
     }
     made = made_slot(id);
+    if (owner == NULL) { /* the leader stages what another member has made */
+        if (!made->used || !vid_equal(&made->parent, parent)) {
+            violation("version %s is staged without a writer, and nobody has made it", short_id(id));
+        }
+        cover(COVERED_FOREIGN_STAGED, true);
+        say(2, "m%u: staged %s of another member", task_machine()->number, short_id(id));
+        return rv;
+    }
     if (made->used) {
         violation("version %s is made twice", short_id(id));
     }

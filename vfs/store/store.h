@@ -230,7 +230,7 @@ bool store_id_of(struct store *s, uint64_t seq, struct vid *id);
 /* The reverse; 0 if it is not known. */
 uint64_t store_seq_of(struct store *s, const struct vid *id);
 
-/* Host: the seq of the newest version that was not staged here first; 0 if there is none. Any thread. */
+/* Host: the seq of the newest version that was not staged here first, or without an owner; 0 if there is none. Any thread. */
 uint64_t store_newest_foreign(const struct store *s);
 
 /* The oldest speculative version, or NULL. */

@@ -214,6 +214,9 @@ int store_stage(struct store *s, const struct vid *id, const struct vid *parent,
     pthread_mutex_lock(&s->mutex);
     if (vid_equal(parent, head_id(s))) {
         stage(s, v, nodes, n);
+        if (owner == NULL) {
+            atomic_store(&s->newest_foreign, v->seq);
+        }
         *copy = *v;
         v = NULL;
         if (s->watching) {

@@ -455,14 +455,14 @@ bool turn_shut_if_idle(struct turn *t)
     return idle;
 }
 
-struct turn_use turn_watch(struct turn *t, bool notify)
+struct turn_use turn_watch(struct turn *t, enum turn_notify notify)
 {
     struct turn_use use;
 
     pthread_mutex_lock(&t->mutex);
     use = (struct turn_use){.waiting = t->n_waiting, .idle = is_idle(t), .busy = t->busy_score >= TURN_BUSY_SCORE,
         .grants = t->grants, .writes = t->writes};
-    t->watched = notify && !use.idle && !use.busy;
+    t->watched = !use.idle && (notify == TURN_NOTIFY_ALWAYS || (notify == TURN_NOTIFY_UNLESS_BUSY && !use.busy));
     unlock(t);
     return use;
 }

@@ -133,9 +133,10 @@ void turn_shut(struct turn *t);
 /* Shut the gate, but only if the turn is idle. True: it is shut. */
 bool turn_shut_if_idle(struct turn *t);
 
-/* Say how the turn is used. If `notify` is set, and the turn is neither idle nor busy, the owner of the gate is notified
- * once when it becomes idle. A busy turn never notifies, because that would split its group commits. */
-struct turn_use turn_watch(struct turn *t, bool notify);
+/* Say how the turn is used. Unless it is idle, the owner of the gate can be notified once when it becomes so. That splits
+ * the group commits of a busy turn. */
+enum turn_notify { TURN_NOTIFY_NEVER, TURN_NOTIFY_UNLESS_BUSY, TURN_NOTIFY_ALWAYS };
+struct turn_use turn_watch(struct turn *t, enum turn_notify notify);
 
 /* Commits have ended. `eager`: one of their writers is known to come back at once (pace.h). Takes no lock. */
 void turn_answered(struct turn *t, bool eager, uint64_t now_us);

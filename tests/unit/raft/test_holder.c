@@ -198,6 +198,24 @@ static void test_a_busy_holder_keeps_the_lease_until_it_pauses(void **state)
     assert_false(holds_after(LONG_US));
 }
 
+static void test_a_busy_holder_does_not_wait_for_its_commits_if_the_lease_is_awaited(void **state)
+{
+    struct lease_state awaited = {
+        .term = TERM, .holder = 2, .grant = GRANT, .leader_ready = true, .shared = true, .awaited = true};
+
+    (void)state;
+    grant(false, first_id);
+    write_back_to_back(GROUP_FULL_MIN, 0);
+    n->replicas->submit->count = GROUP_FULL_MIN;
+    ask();
+    lease_member_update(n->replicas, &awaited);
+    assert_true(holds_after(LONG_US));
+    notified = 0;
+    submit();
+    assert_int_equal(notified, 1);
+    assert_false(holds_after(0));
+}
+
 static void test_a_holder_that_has_slowed_down_is_not_busy(void **state)
 {
     (void)state;
@@ -247,6 +265,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_sole_writer_keeps_the_lease_until_it_is_wanted, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_state_that_crosses_the_release_is_not_a_new_grant, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_busy_holder_keeps_the_lease_until_it_pauses, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(
+            test_a_busy_holder_does_not_wait_for_its_commits_if_the_lease_is_awaited, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_holder_that_has_slowed_down_is_not_busy, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_many_writers_are_busy, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_writer_that_could_not_write_gets_time_to_retry, set_up, tear_down),

@@ -77,6 +77,9 @@ static void test_lease_state(void **state)
     wire.num[2] = 22;
     m.early_index = wire.req = 18;
     ASSERT_FORMAT(lease_state, m, wire);
+    m.awaited = true;
+    wire.num[2] = 86;
+    ASSERT_FORMAT(lease_state, m, wire);
 }
 
 static void test_leader_stored(void **state)
