@@ -333,7 +333,8 @@ static int prepare(void *lib, const char *path, struct err *e)
 static int wake_and_pin(struct hosted *first, const char *name, const char *path, bool may_create, uint64_t token,
     uint32_t timeout_ms, struct added **out, struct err *e)
 {
-    const struct import_hook hook = {.page_size = default_page_size, .prepare = prepare, .ctx = first->lib, .token = token};
+    const struct import_hook hook = {
+        .page_size = default_page_size, .prepare = prepare, .ctx = first->lib, .token = token};
     bool is_database = !may_create || unmark_inspect(first->db->base, path).kind != FILE_OTHER;
     bool may_be_restored = may_create && root_awaits_restored(first->db->path) && access(path, F_OK) != 0;
     int rv = moved_database_follow(first, name, path, token, timeout_ms, e);

@@ -221,7 +221,7 @@ def test_a_commit_that_fails_after_its_journal_is_discarded(box, who, mode):
     assert b.one("PRAGMA integrity_check") == "ok"
 
 
-# The transaction changes 40 MB, and each copy of it takes 32 to 48 MB of the disk. An insert has no journal to speak of.
+# The transaction changes 40 MB, and each copy of it takes 32 to 48 MB of the disk. An insert has hardly any journal.
 @pytest.mark.parametrize("who, free_mb",
                          [("host", 15), ("host", 55), ("client", 10), ("client", 58), ("client", 90)],
                          ids=["journal", "chunks", "client's pages", "client's chunks", "host's copy"])

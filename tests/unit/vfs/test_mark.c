@@ -14,6 +14,7 @@
 #include <sqlite3.h>
 
 #include "vfs/format/mark.h"
+#include "vfs/format/new_header.h"
 
 static void fill(uint8_t *page, size_t n)
 {
@@ -220,6 +221,33 @@ static void test_sqlite_agrees(void **state)
     rmdir(dir);
 }
 
+/* Except for the change counter, and the fields that say which SQLite has written it. */
+static void test_a_placeholder_is_the_first_page_that_sqlite_writes(void **state)
+{
+    static uint8_t page[65536];
+
+    (void)state;
+    for (uint32_t size = 512; size <= sizeof page; size *= 2) {
+        char *sql = sqlite3_mprintf("PRAGMA page_size=%u; PRAGMA user_version=0", size);
+        sqlite3_int64 len;
+        uint8_t *theirs;
+        sqlite3 *db;
+
+        assert_int_equal(sqlite3_open("", &db), SQLITE_OK);
+        assert_int_equal(sqlite3_exec(db, sql, NULL, NULL, NULL), SQLITE_OK);
+        theirs = sqlite3_serialize(db, "main", &len, 0);
+        assert_int_equal(len, size);
+        memset(theirs + 24, 0, 4);
+        memset(theirs + 92, 0, 8);
+        header_write_placeholder(page, size);
+        assert_memory_equal(page, theirs, size);
+        assert_true(header_is_placeholder(page));
+        sqlite3_free(theirs);
+        sqlite3_free(sql);
+        sqlite3_close(db);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -228,6 +256,7 @@ int main(void)
         cmocka_unit_test(test_header),
         cmocka_unit_test(test_advance),
         cmocka_unit_test(test_sqlite_agrees),
+        cmocka_unit_test(test_a_placeholder_is_the_first_page_that_sqlite_writes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
