@@ -85,6 +85,7 @@ dustraft_sources = files(
   'replication/log_reader.c',
   'replication/log_replay.c',
   'replication/log_start.c',
+  'replication/logged_chunks.c',
   'replication/named_locks.c',
   'replication/outcome.c',
   'replication/outcome_ring.c',

@@ -284,6 +284,7 @@ void submit_applied(struct replica *r, const struct vid *id, uint32_t part, bool
         if (f->applied <= part || part == 0) { /* part 0 starts the assembly again */
             f->applied = part + 1;
         }
+        logged_chunks_release(r, f->sealed, f->after, &f->logged);
         submit_pump(r);
         return;
     }

@@ -3,6 +3,7 @@
 #define DUST_RAFT_REPLICATION_SUBMIT_IMPL_H
 
 #include "raft/core/jobs.h"
+#include "raft/replication/logged_chunks.h"
 #include "raft/replication/submit.h"
 
 /* A transaction of this member. It is allocated together with its `struct commit`. */
@@ -18,6 +19,7 @@ struct inflight {
     struct commit *commit;
     uint32_t sent, applied; /* numbers of chunks */
     bool is_foreign;        /* no writer here waits for it */
+    struct logged_chunks logged;
 };
 
 struct submit {

@@ -155,6 +155,19 @@ def test_the_host_process_dies_during_the_commit(box):
     assert c.one("SELECT count(*) FROM t") == (SIZE_MB + 1) * 1024
 
 
+def test_a_new_leader_gets_the_chunks_that_have_left_their_scratch_files(box):
+    a, b, c = three(box, 1)
+    start = b.index()
+    commit = b.start("sql", conn="main", sql=FILL % (SIZE_MB * 1024), params=[])
+    wait_until("half of the chunks are applied", lambda: c.index() > start + SIZE_MB, LONG)
+    a.kill9()
+    assert 0 < sum("/raft/log-" not in line for line in scratch_files(b.pid)) < SIZE_MB // 16 - 2
+    b.get(commit, LONG)
+    box.same_files(b, c, timeout=LONG)
+    assert c.one("SELECT count(*) FROM t") == (SIZE_MB + 1) * 1024
+    no_scratch_files(b, c)
+
+
 @pytest.mark.sanitize
 @pytest.mark.skipif("libtsan" in os.environ.get("DUST_PRELOAD", ""),
                     reason="ThreadSanitizer allows no new thread in a forked child")

@@ -49,6 +49,7 @@ struct entry_part {
     uint8_t *data; /* malloc, unless in_scratch */
     size_t len;    /* bytes, a multiple of 8, at most the part_max it was sealed with */
     bool in_scratch;
+    bool in_log; /* besides: that is a mapped file of the log, which cannot be written */
 };
 
 /* A finished transaction. Free with sealed_free. */

@@ -24,6 +24,7 @@ struct scratch_extent {
     struct scratch_extent *older;
     uint8_t *base;
     size_t size, used, populated;
+    size_t n_pieces; /* taken, and not given back */
     pid_t pid;
     bool is_file;
 };
@@ -170,7 +171,23 @@ int scratch_take(struct scratch *s, const char *dir, size_t n, void **out, struc
     }
     *out = x->base + x->used;
     x->used += round_up(n, ALIGNMENT);
+    x->n_pieces++;
     return DUST_OK;
+}
+
+void scratch_give_back(struct scratch *s, const void *piece)
+{
+    struct scratch_extent **at = &s->newest, *x;
+
+    while ((uintptr_t)piece - (uintptr_t)(*at)->base >= (*at)->size) {
+        at = &(*at)->older;
+    }
+    x = *at;
+    if (--x->n_pieces == 0) {
+        *at = x->older;
+        x->older = NULL;
+        scratch_free_in_background(&(struct scratch){x});
+    }
 }
 
 bool scratch_is_lost(const struct scratch *s)

@@ -7,7 +7,7 @@
  *                             └──fork──▶ lost (in the child only) ──scratch_free──▶ empty
  *
  * Invariants
- *   - Memory that was handed out stays at its address until the whole scratch is freed.
+ *   - Memory that was handed out stays at its address until it is given back, or the whole scratch is freed.
  *   - Its disk blocks are allocated before it is handed out, so a full disk cannot raise SIGBUS.
  *   - No file has a name or an open descriptor between calls, so a crash or an exec leaves nothing behind.
  *
@@ -41,6 +41,9 @@ struct scratch {
 
 /* Set *out to n bytes, aligned as malloc's, from a file in `dir`. DUST_FULL, DUST_NOMEM. */
 int scratch_take(struct scratch *s, const char *dir, size_t n, void **out, struct err *e);
+
+/* This piece, which was taken from `s`, is not needed any more. An extent is freed with the last of its pieces. */
+void scratch_give_back(struct scratch *s, const void *piece);
 
 /* Add an extent that is the first n bytes of this file, for reading only. Nobody may change the file from now on.
  * NULL: it cannot be mapped. */

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -169,6 +170,20 @@ static void a_child_does_not_inherit_it(void **state)
     assert_int_equal(p[0], 5);
 }
 
+static void an_extent_goes_with_its_last_piece(void **state)
+{
+    uint8_t *first = take(1), *second = take(2), *third = take(3);
+
+    (void)state;
+    scratch_give_back(&scratch, first);
+    assert_true(mapped_files() == 2 && second[0] == 2);
+    scratch_give_back(&scratch, second);
+    while (mapped_files() != 1) { /* another thread unmaps it */
+        sched_yield();
+    }
+    assert_int_equal(third[PIECE - 1], 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -176,6 +191,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_full_disk_is_an_error_and_loses_nothing, set_up, tear_down),
         cmocka_unit_test_setup_teardown(memory_is_used_if_no_file_can_be_created, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_named_file_is_used_without_o_tmpfile, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(an_extent_goes_with_its_last_piece, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_child_does_not_inherit_it, set_up, tear_down),
     };
 
