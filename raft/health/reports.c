@@ -18,7 +18,7 @@
 
 #define PERIOD_MS 1000U
 #define LOOK_TICKS 5U
-#define NOTABLE_US 25000U /* a flush time that has changed by less is no news */
+#define NOTABLE_US 8000U /* a flush time that has changed by less is no news; the lease acts on twice as much */
 #define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE | HEALTH_TARGETS | HEALTH_LEAVING)
 
 struct reports {

@@ -46,7 +46,7 @@ uint64_t slow_disk_flush_us(struct node *n)
 {
     const struct times *log = &n->db->metrics.times[TIMING_LOG_FLUSH];
     struct slow_disk *d = n->slow_disk;
-    uint64_t flushes = atomic_load(&log->count), flushes_us = atomic_load(&log->sum_us);
+    uint64_t flushes = atomic_load(&log->count), flushes_us = atomic_load(&log->sum_us), pending_us;
 
     if (flushes != d->flushes) {
         note_flush(n, (flushes_us - d->flushes_us) / (flushes - d->flushes));
@@ -54,7 +54,8 @@ uint64_t slow_disk_flush_us(struct node *n)
         d->flushes_us = flushes_us;
         d->pending_ms = 0;
     }
-    return d->pending_ms * 1000 > d->recent_us ? d->pending_ms * 1000 : d->recent_us;
+    pending_us = d->pending_ms > TICK_MS ? (d->pending_ms - TICK_MS) * 1000 : 0; /* it may begin just before a tick */
+    return pending_us > d->recent_us ? pending_us : d->recent_us;
 }
 
 /* In the thread pool. */
