@@ -49,6 +49,7 @@
 #include "raft/replication/catalog.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/proposer.h"
+#include "raft/replication/submit.h"
 #include "vfs/store/commit_time.h"
 
 #define RECOVERY_MS 1000u      /* how long a new leader waits for the members' reports */
@@ -150,12 +151,12 @@ static void take_back(struct replica *r)
 }
 
 /* Between distant members, a holder's writers are away for a round trip in each commit. Another member can use that
- * time, if it can begin as soon as it has stored their transactions. */
-static bool is_awaited(struct replica *r)
+ * time, if it can begin as soon as it has stored their transactions. `is_expected`: one is about to ask. */
+static bool is_awaited(struct replica *r, bool is_expected)
 {
     struct node *n = r->node;
 
-    return applicants_contend(r) && features_all(n, FEATURE_AWAITED_LEASE) &&
+    return (is_expected || applicants_contend(r)) && features_all(n, FEATURE_AWAITED_LEASE) &&
            early_commit_is_used(n, r->lease_holder != n->self.id ? r->lease_holder : applicants_next(r));
 }
 
@@ -163,6 +164,7 @@ static void grant_to(struct replica *r, raft_id id)
 {
     struct lease_leader *l = r->lease_leader;
     struct applicant *a = applicant_of(r, id);
+    bool leader_returns = l->awaited && l->last_writer == r->node->self.id && submit_count(r) >= GROUP_FULL_MIN;
 
     assert(node_is_leader(r->node) && proposer_ready(r->node) && id != 0);
     assert(!r->db->turn.open); /* the leader's own writers have stopped too */
@@ -179,7 +181,7 @@ static void grant_to(struct replica *r, raft_id id)
         a->in_flight = 0;
         a->heard_ms = l->granted_ms;
     }
-    l->awaited = is_awaited(r);
+    l->awaited = is_awaited(r, leader_returns);
     send_state_to(r, id);
 }
 
@@ -339,7 +341,7 @@ static bool advance(struct replica *r)
         l->revoked = true;
         l->revoked_ms = now;
         tell_holder(r);
-    } else if (!l->revoked && !l->released && !l->awaited && is_awaited(r)) {
+    } else if (!l->revoked && !l->released && !l->awaited && is_awaited(r, false)) {
         l->shared = l->awaited = true;
         tell_holder(r);
     } else if (!l->revoked && !l->shared && (applicants_contend(r) || keeps_awake(r))) {
