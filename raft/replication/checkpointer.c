@@ -133,17 +133,20 @@ static bool marker_is_outdated(const struct replica *r)
            (!r->checkpointer->failed || node_now(r->node) - r->checkpointer->ended_ms >= IDLE_MS);
 }
 
-/* An added database has no file yet, or the log cannot be compacted without this checkpoint. */
+/* An added database has no file yet, or the log cannot be compacted without this checkpoint. One without tables, which
+ * nobody here has asked for, is written together with its first table, or when the writes stop. */
 static bool is_awaited(const struct replica *r)
 {
     struct head_info head, base;
+    bool lacks_file;
 
     if (r->row == NULL || (r->checkpointer->failed && node_now(r->node) - r->checkpointer->ended_ms < IDLE_MS)) {
         return false;
     }
     store_agreed(r->db->store, &head);
     store_base(r->db->store, &base);
-    return head.seq != base.seq && (base.n_pages == 0 || r->row->owed_until > base.index) && !applier_replay_from(r);
+    lacks_file = base.n_pages == 0 && (head.n_pages > 1 || r->row->wanted_ms != 0);
+    return head.seq != base.seq && (lacks_file || r->row->owed_until > base.index) && !applier_replay_from(r);
 }
 
 static void start(struct replica *r)

@@ -27,6 +27,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "vfs/format/page_sum.h"
@@ -94,6 +95,8 @@ int store_open(struct store **out, const char *path, struct err *e)
     }
     rv = region_open(&s->region, s->fd, PROT_READ | PROT_WRITE, STORE_RESERVE, e);
     if (rv == DUST_OK) {
+        /* Reading ahead would fill megabytes with zeros for a database that changes two pages. */
+        (void)madvise(s->region.base, 2 * CHUNKS_AT, MADV_RANDOM);
         rv = region_grow(&s->region, CHUNKS_AT, e);
     }
     if (rv != DUST_OK) {
