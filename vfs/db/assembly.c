@@ -54,8 +54,8 @@ static int add_records(struct assembly *a, const struct entry *part, uint8_t *pa
         uint32_t node;
         bool fresh;
 
-        rv = old_page(a, r.pgno, page, e);
-        if (rv != DUST_OK && (rv != DUST_AGAIN || r.kind == ENTRY_DELTA)) { /* a damaged one is put right by a whole one */
+        rv = r.kind == ENTRY_DELTA ? old_page(a, r.pgno, page, e) : DUST_OK; /* the other kinds replace all of it */
+        if (rv != DUST_OK) {
             return rv;
         }
         rv = entry_record_apply(&r, size, page);
