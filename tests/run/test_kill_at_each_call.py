@@ -11,6 +11,8 @@ from cluster import Worker
 WRITER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "killed_writer.py")
 ROWS = 6  # of a page each, which is more than the writer's cache holds
 CONTENT = "SELECT value, hex(pad) FROM t UNION ALL SELECT count(*), NULL FROM others"
+OUTCOMES = {(0, False), (1, False), (2, False), (2, True), (3, True)}  # the phase, and whether it has committed
+SWEEPS = 3  # the number of calls varies between runs, so one sweep can step over the few before the commit
 
 START = """
     import subprocess
@@ -39,10 +41,11 @@ def kill_at_each_call(box, age, mode, moment):
     assert sibling.one("PRAGMA journal_mode = " + mode) == mode
     sibling.py(START, WRITER)
 
-    value, outcomes = 0, set()
+    value, outcomes, starts = 0, set(), [0]
     for n in itertools.count(1):
-        writer = sibling.py(KILL, [member.path, mode, n, n, moment])
-        where = "%s call %d (%s), with the progress %s" % (moment, n, writer["calls"][-1], writer["progress"])
+        writer = sibling.py(KILL, [member.path, mode, n, n - starts[-1], moment])
+        where = "%s call %d (%s), with the progress %s" % (
+            moment, n - starts[-1], writer["calls"][-1], writer["progress"])
         phase = len(writer["progress"])
         allowed = [[value], [value], [value, n], [n]][phase]  # opening, writing, committing, closing
         clients = [sibling, member] if n % 2 else [member, sibling]
@@ -55,11 +58,14 @@ def kill_at_each_call(box, age, mode, moment):
         assert set(seen) <= set(allowed) and max(seen) == seen[-2] == value, where
         assert sibling.sql(CONTENT) == member.sql(CONTENT) and member.one("SELECT count(*) FROM others") == 2 * n, where
         assert [client.sql("PRAGMA integrity_check") for client in clients] == [[("ok",)]] * 2, where
-        if not writer["killed"]:
+        if writer["killed"]:
+            outcomes.add((phase, value == n))
+        elif outcomes >= OUTCOMES or len(starts) == SWEEPS:
             break
-        outcomes.add((phase, value == n))
+        else:
+            starts.append(n)
 
-    assert outcomes == {(0, False), (1, False), (2, False), (2, True), (3, True)}, "kills in each phase"
+    assert outcomes == OUTCOMES, "kills in each phase"
     reports = [i for i, call in enumerate(writer["calls"]) if call == "report"]
     assert {"write", "pwrite64"} & set(writer["calls"][reports[0]:reports[1]]), "the cache spills"
 
