@@ -371,7 +371,7 @@ static int journal_fill(struct folding *f, struct err *e)
 static int journal_finish(struct folding *f, struct err *e)
 {
     uint8_t head[sizeof journal_magic + 4];
-    int rv = f->n_saved != 0 ? journal_sync(&f->p, e) : DUST_OK; /* an empty file has no records to wait for */
+    int rv = journal_sync(&f->p, e);
 
     memcpy(head, journal_magic, sizeof journal_magic);
     put_be32(head + sizeof journal_magic, f->n_saved);
