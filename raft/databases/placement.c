@@ -6,6 +6,7 @@
  * Failure cases
  *   - A stand-in's data directory has moved into place, and its file has not: the next open moves that too.
  *   - A power loss leaves the file that has moved with both names: the stand-in's is removed.
+ *   - The process ends while it makes a file plain that it has set aside: the journal shows that, and it is done again.
  *   - The label is of an earlier database of this name, which was dropped while the member was away: it is set aside.
  *   - The label is of a later one, because the log is being applied again: the open fails until the drop has come.
  *   - A renamed database's file is parked, and its data directory is not: that is still found by its label.
@@ -279,7 +280,8 @@ static int set_aside(const struct placement *p, const char *path, const char *st
     } else if (rv == DUST_OK && kind == FILE_EMPTY) {
         unlink(path);
     }
-    if (rv == DUST_OK && unmark_inspect(p->first->base, suffixed(stem, suffix, aside)).kind == FILE_MARKED) {
+    suffixed(stem, suffix, aside);
+    if (rv == DUST_OK && (unmark_inspect(p->first->base, aside).kind == FILE_MARKED || exists(aside, "-journal"))) {
         (void)unmark_former(p->first->base, aside, NULL); /* on a full disk it stays a read-only copy */
     }
     return rv == DUST_OK ? remove_directory(path, e) : rv;

@@ -1,4 +1,4 @@
-/* The file of a database that never got content is empty on the disk before its label is removed. */
+/* Before a database's label is removed, its file is empty on the disk if it never got content, and otherwise plain. */
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -7,11 +7,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cmocka.h>
 
 #include "raft/databases/placement.h"
+#include "vfs/disk/unmark.h"
 #include "vfs/format/mark.h"
 
 static sqlite3_vfs *real_vfs;
@@ -110,11 +112,52 @@ static void test_an_empty_file_is_flushed_too(void **state)
     withdraw(false);
 }
 
+static int die(sqlite3_vfs *vfs, const char *name, int sync)
+{
+    (void)vfs, (void)name, (void)sync;
+    _exit(7);
+}
+
+/* The process ends when the file has lost its marker, and the journal would bring that back. */
+static void test_a_dropped_file_is_made_plain_after_a_kill(void **state)
+{
+    char root[] = "/tmp/dust-placement-XXXXXX", first_path[64] = "", first_dir[64], aside[64] = "", other[80];
+    sqlite3_vfs dying = *sqlite3_vfs_find(NULL);
+    struct database first = {.path = first_path, .dir = first_dir, .base = sqlite3_vfs_find(NULL)};
+    struct placement p = {.first = &first, .cluster = {{1}}, .listing = {.id = 7, .name = "x.db", .born = {{2}}}};
+    struct err e;
+    int status;
+
+    (void)state;
+    assert_non_null(mkdtemp(root));
+    snprintf(first_path, sizeof first_path, "%s/first.db", root);
+    snprintf(first_dir, sizeof first_dir, "%s/first.db-dust", root);
+    snprintf(path, sizeof path, "%s/x.db", root);
+    snprintf(aside, sizeof aside, "%s/x.db-dropped-7", root);
+    assert_int_equal(mkdir(first_dir, 0700), 0);
+    assert_int_equal(placement_import(&p, &e), DUST_OK);
+    mark_blank(&p.listing.born);
+    if (fork() == 0) {
+        dying.xDelete = die;
+        first.base = &dying;
+        _exit(placement_remove(&p, false, &e) == DUST_OK ? 0 : 1);
+    }
+    assert_true(wait(&status) > 0 && WEXITSTATUS(status) == 7);
+
+    assert_int_equal(placement_remove(&p, false, &e), DUST_OK);
+    snprintf(other, sizeof other, "%s-journal", aside);
+    assert_int_not_equal(access(other, F_OK), 0);
+    assert_int_equal(unmark_inspect(first.base, aside).kind, FILE_PLAIN);
+    snprintf(other, sizeof other, "%s/databases", first_dir);
+    assert_true(unlink(aside) == 0 && rmdir(other) == 0 && rmdir(first_dir) == 0 && rmdir(root) == 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_marked_file_is_emptied_durably),
         cmocka_unit_test(test_an_empty_file_is_flushed_too),
+        cmocka_unit_test(test_a_dropped_file_is_made_plain_after_a_kill),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
