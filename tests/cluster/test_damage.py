@@ -374,15 +374,18 @@ def test_the_other_voter_needs_the_page_to_catch_up(box):
     reader = hold_up_checkpoint(b)  # it answers, and does not catch up
     b.restart()
     wait_until("it is up", lambda: a.one("SELECT min(state = 'up') FROM dust_members"))
-    stored = c.status()["stored_index"]
+    stored = a.status()["stored_index"]
     a.again(conn="change").start("sql", conn="change", sql="SELECT dust_demote(?)", params=[third])
-    wait_until("the change is stored", lambda: min(m.status()["stored_index"] for m in (a, c)) > stored)
+    wait_until("the change is stored", lambda: a.status()["stored_index"] > stored)
     a.kill9()
     b.kill9()
     reader.close()
     flip(a.path, b"row 000123 ")
+    c.freeze()  # it has not been told of its demotion, and could be elected
     a.restart()
     b.restart()
+    wait_until("it leads again", lambda: a.role() == "leader", 40)
+    c.thaw()
     wait_until("it is repaired", lambda: "repaired" in log_of(a), 40)
     b.sql("INSERT INTO other VALUES('goes on')")
     assert right(read(b, "well"))
