@@ -4,6 +4,7 @@
 
 #include "vfs/db/database.h"
 #include "vfs/format/mark.h"
+#include "vfs/format/new_header.h"
 #include "vfs/format/page_sum.h"
 
 int app_read(const sqlite3_io_methods *m, sqlite3_file *file, void *buf, uint32_t n, uint64_t offset)
@@ -63,12 +64,32 @@ int database_sums_renew(struct database *db, const struct vid *id, uint32_t n_pa
     return renew(db, true, id, n_pages, e);
 }
 
+/* Tells the checksums what a new database's page is. Returns whether the file has just that page, which needs no other
+ * member to confirm it. */
+static bool check_placeholder(struct database *db, uint32_t n_pages)
+{
+    uint8_t *page = db->page_size != 0 && n_pages <= 1 ? malloc(db->page_size) : NULL;
+    bool is_placeholder;
+    uint64_t sum;
+
+    if (page == NULL) {
+        return false;
+    }
+    header_write_placeholder(page, db->page_size);
+    sum = page_sum(page, db->page_size);
+    sums_note_placeholder(db->sums, sum);
+    is_placeholder =
+        n_pages == 1 && database_read_raw(db, page, db->page_size, 0) == SQLITE_OK && page_sum(page, db->page_size) == sum;
+    free(page);
+    return is_placeholder;
+}
+
 int database_sums_open(struct database *db, const struct vid *id, uint32_t n_pages, struct err *e)
 {
     bool known;
     int rv = sums_open(&db->sums, db->dir, id, &known, e);
 
-    if (rv == DUST_OK && !known && n_pages != 0) {
+    if (rv == DUST_OK && (!known || n_pages == 0) && !check_placeholder(db, n_pages) && n_pages != 0) {
         rv = sums_mark_unverified(db->sums, e);
     }
     atomic_store(&db->verifying, database_unverified(db));

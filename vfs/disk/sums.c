@@ -55,6 +55,7 @@ struct sums {
     struct vid next_id; /* under way: not none */
     uint32_t next_n_pages, n_changes;
     struct sums_change *changes;
+    uint64_t placeholder_sum;
 };
 
 static void put(uint8_t *p, uint64_t v, int n)
@@ -163,13 +164,19 @@ static int store_all(const struct sums *s, uint32_t n_pages)
     return rv;
 }
 
-/* The first checksum of a new database is not worth a flush: the file has no older one that a power loss could bring
- * back, so at worst it is rebuilt. Ask before anything is written. */
-static bool needs_flush(const struct sums *s, uint32_t n_pages)
+/* A power loss takes nothing from a database without pages, or with only the page whose checksum is known beforehand. But
+ * it could bring back an older checksum, so the file must have none. Ask before anything is written. */
+static bool needs_flush(const struct sums *s, uint32_t n_pages, const struct sums_change *changes, uint32_t n)
 {
+    bool is_known = n_pages == 0 || (n_pages == 1 && n == 1 && changes[0].sum == s->placeholder_sum);
     struct stat st;
 
-    return n_pages > 1 || fstat(s->fd, &st) != 0 || st.st_size > BLOCK;
+    return !is_known || fstat(s->fd, &st) != 0 || st.st_size > BLOCK;
+}
+
+void sums_note_placeholder(struct sums *s, uint64_t sum)
+{
+    s->placeholder_sum = sum;
 }
 
 /* The header of `sums` last: until then it says the version that it was of. */
@@ -198,7 +205,7 @@ static int store_head(struct sums *s, const struct vid *id, uint32_t n_pages, bo
 
 int sums_store(struct sums *s, const struct vid *id, uint32_t n_pages, struct err *e)
 {
-    bool flush = needs_flush(s, n_pages);
+    bool flush = needs_flush(s, n_pages, NULL, 0);
     int rv = store_all(s, n_pages);
 
     if (rv == 0) {
@@ -282,7 +289,7 @@ static bool in_order(const uint8_t *change, uint32_t n, uint32_t n_pages)
     return true;
 }
 
-/* Read `sums-next`, if it is there and whole, and leads from the one version to the other. */
+/* Read `sums-next`, if it is there and whole, and leads from the one version to the other, or has every page. */
 static uint8_t *load_next(const struct sums *s, const struct vid *id, const struct vid *from, uint32_t *n_changes)
 {
     char path[PATH_SIZE];
@@ -304,7 +311,8 @@ static uint8_t *load_next(const struct sums *s, const struct vid *id, const stru
         padded = ((size_t)st.st_size - 8 + 31) / 32 * 32;
         memset(buf + st.st_size - 8, 0, 8);
         if ((uint64_t)st.st_size == HEAD_NEXT + 16 * (uint64_t)*n_changes + 8 && memcmp(buf, "dustsumN", 8) == 0 &&
-            memcmp(buf + 8, id->b, 16) == 0 && memcmp(buf + 24, from->b, 16) == 0 && page_sum(buf, padded) == sum &&
+            memcmp(buf + 8, id->b, 16) == 0 &&
+            (memcmp(buf + 24, from->b, 16) == 0 || *n_changes == get(buf + 40, 4)) && page_sum(buf, padded) == sum &&
             in_order(buf + HEAD_NEXT, *n_changes, (uint32_t)get(buf + 40, 4))) {
             close(fd);
             return buf;
@@ -452,7 +460,7 @@ int sums_begin(struct sums *s, const struct vid *id, uint32_t n_pages, const str
     if (rv == 0 && lseek(fd, 0, SEEK_END) != (off_t)len + 8 && ftruncate(fd, (off_t)len + 8) != 0) {
         rv = errno;
     }
-    if (rv == 0 && needs_flush(s, n_pages) && fdatasync(fd) != 0) {
+    if (rv == 0 && needs_flush(s, n_pages, changes, n) && fdatasync(fd) != 0) {
         rv = errno;
     }
     if (fd >= 0) {
@@ -472,7 +480,7 @@ int sums_end(struct sums *s, bool done, struct err *e)
     int rv = 0;
 
     if (done) {
-        bool flush = needs_flush(s, s->next_n_pages);
+        bool flush = needs_flush(s, s->next_n_pages, s->changes, s->n_changes);
 
         for (uint32_t i = 0; i < s->n_changes; i++) {
             sums_set(s, s->changes[i].pgno, s->changes[i].sum);

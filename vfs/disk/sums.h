@@ -47,6 +47,9 @@ uint64_t sums_get(const struct sums *s, uint32_t pgno); /* 0: not known */
 void sums_set(struct sums *s, uint32_t pgno, uint64_t sum);
 int sums_store(struct sums *s, const struct vid *id, uint32_t n_pages, struct err *e);
 
+/* The checksum of the page that every new database begins with. The caller can rebuild it, so it is not flushed. */
+void sums_note_placeholder(struct sums *s, uint64_t sum);
+
 /* Were some of the sums rebuilt, and the pages not compared since? Any thread. */
 bool sums_unverified(const struct sums *s);
 

@@ -14,6 +14,7 @@
 
 #include "vfs/db/database.h"
 #include "vfs/format/mark.h"
+#include "vfs/format/new_header.h"
 #include "vfs/ipc/takeover.h"
 
 static char folder[64], path[96];
@@ -466,6 +467,35 @@ static void test_the_turn_of_a_former_host(void **state)
     database_free(next[1]);
 }
 
+/* As after a power loss, which may take the checksum of a new database. */
+static void open_first_page_without_sums(uint8_t last_byte)
+{
+    static uint8_t page[DEFAULT_PAGE_SIZE];
+    const struct vid id = an_id(3);
+    FILE *f = fopen(path, "w");
+
+    header_write_placeholder(page, sizeof page);
+    mark_write(page, &id);
+    page[sizeof page - 1] = last_byte;
+    assert_true(fwrite(page, sizeof page, 1, f) == 1 && fclose(f) == 0);
+    open_it();
+    assert_int_equal(database_sums_open(db, &id, 1, NULL), DUST_OK);
+}
+
+static void test_a_placeholder_needs_no_other_member_to_confirm_it(void **state)
+{
+    (void)state;
+    open_first_page_without_sums(0);
+    assert_false(database_unverified(db));
+}
+
+static void test_any_other_page_does(void **state)
+{
+    (void)state;
+    open_first_page_without_sums(1);
+    assert_true(database_unverified(db));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -484,6 +514,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_nothing_is_folded_into_a_file_that_was_moved, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_what_it_is_when_opened_again, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_the_turn_of_a_former_host, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_placeholder_needs_no_other_member_to_confirm_it, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_any_other_page_does, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
