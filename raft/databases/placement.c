@@ -6,6 +6,7 @@
  * Failure cases
  *   - A stand-in's data directory has moved into place, and its file has not: the next open moves that too.
  *   - A power loss leaves the file that has moved with both names: the stand-in's is removed.
+ *   - A power loss leaves the first, unfinished journal of a new database, but not its empty file: that is created again.
  *   - The process ends while it makes a file plain that it has set aside: the journal shows that, and it is done again.
  *   - The label is of an earlier database of this name, which was dropped while the member was away: it is set aside.
  *   - The label is of a later one, because the log is being applied again: the open fails until the drop has come.
@@ -468,7 +469,7 @@ static bool is_own_file(const struct placement *p, enum owner owner)
     struct file_facts file = unmark_inspect(p->first->base, p->path);
 
     if (owner == OWNER_THIS) {
-        return file.kind == FILE_MARKED || exists(p->path, "-journal");
+        return file.kind == FILE_MARKED || (file.kind != FILE_MISSING && exists(p->path, "-journal"));
     }
     return owner == OWNER_NONE && file.kind == FILE_MARKED &&
            (vid_equal(&file.id, &p->saved) || vid_equal(&file.id, &p->listing.head));
