@@ -24,7 +24,6 @@
 static int stage_pages(struct database *db, uint32_t slot, const struct entry *entry, struct version *v)
 {
     struct assembly a = {.begun = false};
-    uint32_t *nodes = NULL, n = 0;
     struct snap snap;
     struct err e;
     int rv;
@@ -36,13 +35,10 @@ static int stage_pages(struct database *db, uint32_t slot, const struct entry *e
         return rv;
     }
     rv = assembly_add(&a, entry, &e);
-    rv = rv == DUST_OK ? assembly_end(&a, &nodes, &n, &e) : rv;
-    rv = rv == DUST_OK ? store_stage(db->store, &entry->id, &entry->parent, a.n_pages, nodes, n, NULL, v, &e) : rv;
+    rv = rv == DUST_OK ? assembly_stage(&a, &entry->id, &entry->parent, NULL, v, &e) : rv;
     if (rv == DUST_OK) {
-        assembly_taken(&a);
         store_set_hosts_own(db->store, v->seq); /* no client process could send it again */
     }
-    free(nodes);
     assembly_drop(&a);
     txn_deinit(&a.txn);
     return rv;

@@ -110,6 +110,20 @@ void assembly_taken(struct assembly *a)
     txn_disown(&a->txn);
 }
 
+int assembly_stage(struct assembly *a, const struct vid *id, const struct vid *parent, void *owner,
+    struct version *v, struct err *e)
+{
+    uint32_t *nodes = NULL, n = 0;
+    int rv = assembly_end(a, &nodes, &n, e);
+
+    rv = rv == DUST_OK ? store_stage(a->db->store, id, parent, a->n_pages, nodes, n, owner, v, e) : rv;
+    if (rv == DUST_OK) {
+        assembly_taken(a);
+    }
+    free(nodes);
+    return rv;
+}
+
 void assembly_drop(struct assembly *a)
 {
     if (a->begun) {

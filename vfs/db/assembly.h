@@ -32,6 +32,10 @@ int assembly_add(struct assembly *a, const struct entry *part, struct err *e);
 int assembly_end(struct assembly *a, uint32_t **nodes, uint32_t *n, struct err *e);
 void assembly_taken(struct assembly *a);
 
+/* Both in one step: end it, and stage the frames as the version `id`. `owner` and *v are as for store_stage. */
+int assembly_stage(struct assembly *a, const struct vid *id, const struct vid *parent, void *owner,
+    struct version *v, struct err *e);
+
 /* Give it up, or be done with it: frames that were not taken are freed, the snapshot is let go. Harmless when there is
  * none. */
 void assembly_drop(struct assembly *a);

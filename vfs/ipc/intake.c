@@ -116,19 +116,9 @@ static int stage(struct database *db, struct service *s, uint32_t slot, struct s
     struct version *v, struct err *e)
 {
     struct assembly a = {.begun = false};
-    uint32_t *nodes = NULL, n;
     int rv = assemble(db, s, slot, sealed, &a, e);
 
-    if (rv == DUST_OK) {
-        rv = assembly_end(&a, &nodes, &n, e);
-    }
-    if (rv == DUST_OK) {
-        rv = store_stage(db->store, &sealed->id, &sealed->parent, a.n_pages, nodes, n, commit, v, e);
-    }
-    if (rv == DUST_OK) {
-        assembly_taken(&a);
-    }
-    free(nodes);
+    rv = rv == DUST_OK ? assembly_stage(&a, &sealed->id, &sealed->parent, commit, v, e) : rv;
     assembly_drop(&a);
     txn_deinit(&a.txn);
     return rv;
