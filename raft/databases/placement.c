@@ -601,6 +601,7 @@ static int park_file(
 
 static int park(struct placement *at, const struct paths *former, const struct paths *paths, struct err *e)
 {
+    OFF_STACK(char, journal, LONG_PATH_SIZE);
     enum owner owner = OWNER_OTHER;
     int rv = has_no_links(former) ? find_owner(at, former, former->own, &at->label, &owner, e) : DUST_OK;
 
@@ -616,6 +617,9 @@ static int park(struct placement *at, const struct paths *former, const struct p
     }
     if (is_own_blank(at, owner) || unmark_inspect(at->first->base, former->own).kind == FILE_EMPTY) {
         unlink(former->own); /* its pages had not come yet */
+    }
+    if (!exists(former->own, "")) {
+        unlink(suffixed(former->own, "-journal", journal)); /* it must not meet the next file of that name */
     }
     if (exists(former->stand_in, DATA_SUFFIX)) { /* it was a stand-in before, and the file here is another one */
         return remove_directory(former->own, e);

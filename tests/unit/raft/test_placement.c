@@ -152,12 +152,47 @@ static void test_a_dropped_file_is_made_plain_after_a_kill(void **state)
     assert_true(unlink(aside) == 0 && rmdir(other) == 0 && rmdir(first_dir) == 0 && rmdir(root) == 0);
 }
 
+/* A power loss has kept a new database's first journal, and lost its empty file. */
+static void test_a_database_with_only_a_journal_can_be_renamed(void **state)
+{
+    char root[] = "/tmp/dust-placement-XXXXXX", first_path[64] = "", first_dir[64], other[80];
+    struct database first = {.path = first_path, .dir = first_dir, .base = sqlite3_vfs_find(NULL)};
+    struct placement p = {.first = &first, .cluster = {{1}}, .listing = {.id = 7, .name = "x.db"}};
+    struct err e;
+
+    (void)state;
+    assert_non_null(mkdtemp(root));
+    snprintf(first_path, sizeof first_path, "%s/first.db", root);
+    snprintf(first_dir, sizeof first_dir, "%s/first.db-dust", root);
+    snprintf(path, sizeof path, "%s/x.db", root);
+    snprintf(other, sizeof other, "%s/x.db-journal", root);
+    assert_int_equal(mkdir(first_dir, 0700), 0);
+    assert_int_equal(placement_import(&p, &e), DUST_OK);
+    assert_int_equal(rename(path, other), 0);
+
+    snprintf(p.listing.name, sizeof p.listing.name, "y.db");
+    assert_int_equal(placement_park(&p, "x.db", &e), DUST_OK);
+    assert_int_equal(placement_arrive(&p, &e), DUST_OK);
+    assert_int_equal(placement_open(&p, &e), DUST_OK);
+    assert_false(label_exists(path));
+    assert_int_not_equal(access(other, F_OK), 0); /* SQLite would apply it to the next file of that name */
+    snprintf(path, sizeof path, "%s/y.db", root);
+    assert_string_equal(p.path, path);
+    assert_true(label_exists(path));
+
+    assert_int_equal(placement_remove(&p, false, &e), DUST_OK);
+    assert_int_equal(unlink(path), 0);
+    snprintf(other, sizeof other, "%s/databases", first_dir);
+    assert_true(rmdir(other) == 0 && rmdir(first_dir) == 0 && rmdir(root) == 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_marked_file_is_emptied_durably),
         cmocka_unit_test(test_an_empty_file_is_flushed_too),
         cmocka_unit_test(test_a_dropped_file_is_made_plain_after_a_kill),
+        cmocka_unit_test(test_a_database_with_only_a_journal_can_be_renamed),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
