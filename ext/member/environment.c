@@ -50,8 +50,10 @@ static void warn_of_misspelled_variables(struct sqlite_lib *lib)
             sqlite_api_logf(lib, SQLITE_WARNING, "%s", e.text);
         }
     }
-    for (const char *const *name = service_variables; *name != NULL && variable("LIBDUST_RUN_COMMAND") == NULL;
-         name++) {
+    if (variable("LIBDUST_RUN_COMMAND") != NULL) {
+        return;
+    }
+    for (const char *const *name = service_variables; *name != NULL; name++) {
         if (variable(*name) != NULL) {
             sqlite_api_logf(lib, SQLITE_WARNING,
                 "%s has no effect on a program that loads dust itself. Give it to a `dust serve` beside the program",

@@ -72,6 +72,7 @@ static long mount_of(const char *dir)
     snprintf(path, sizeof path, "/proc/self/fdinfo/%d", fd);
     info = open(path, O_RDONLY | O_CLOEXEC);
     if (info >= 0) {
+        // NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): a file in /proc does not block
         (void)!read(info, text, sizeof text - 1);
         close(info);
     }

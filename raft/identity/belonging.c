@@ -184,11 +184,10 @@ static void count_around_file(struct census *c)
     snprintf(dir, PATH_SIZE, "%.*s", (int)directory_length(c->path), c->path);
     if (matches_visit_members_in(s->patterns, dir, count, c) ||
         matches_visit_members(s->patterns, REACH_PATTERNS, count, c) ||
-        (s->visit_running != NULL && s->visit_running(count, c))) {
+        (s->visit_running != NULL && s->visit_running(count, c)) || strchr(s->patterns, '*') == NULL) {
         return;
     }
-    for (unsigned depth = 1; strchr(s->patterns, '*') != NULL && depth < DATABASE_DEPTH_MAX && dir[0] != '\0';
-         depth++) {
+    for (unsigned depth = 1; depth < DATABASE_DEPTH_MAX && dir[0] != '\0'; depth++) {
         dir[directory_length(dir)] = '\0';
         if (matches_visit_members_in(s->patterns, dir, count, c)) {
             return;

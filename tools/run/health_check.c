@@ -286,8 +286,7 @@ static int configure_command(const char *text)
         argv[2] = copy;
         return EXIT_OK;
     }
-    for (char *word = strtok_r(copy, " \t", &rest); word != NULL && n < WORDS_MAX;
-         word = strtok_r(NULL, " \t", &rest)) {
+    for (char *word; n < WORDS_MAX && (word = strtok_r(n == 0 ? copy : NULL, " \t", &rest)) != NULL;) {
         argv[n++] = word;
     }
     argv[n] = NULL;

@@ -254,8 +254,9 @@ static void take_signals(struct watch *w, int fd)
 
 static void pass_due_signals_on(struct watch *w)
 {
-    for (int number = stop_signals_take_due(&w->stops, clock_boot_ms()); number != 0;
-         number = stop_signals_take_due(&w->stops, clock_boot_ms())) {
+    int number;
+
+    while ((number = stop_signals_take_due(&w->stops, clock_boot_ms())) != 0) {
         signal_program(w, number);
     }
 }

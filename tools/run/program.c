@@ -30,8 +30,8 @@ static int find_program(const char *name, char out[PATH_MAX])
                    ? complain(EXIT_NOT_EXECUTABLE, "%s cannot be executed: %s", name, strerror(errno))
                    : EXIT_OK;
     }
-    for (path = path != NULL ? path : "/usr/bin:/bin"; *path != '\0';
-         path += strcspn(path, ":"), path += *path == ':') {
+    path = path != NULL ? path : "/usr/bin:/bin";
+    for (; *path != '\0'; path += strcspn(path, ":"), path += *path == ':') {
         int n = (int)strcspn(path, ":");
 
         if (snprintf(out, PATH_MAX, "%.*s/%s", n == 0 ? 1 : n, n == 0 ? "." : path, name) >= PATH_MAX) {

@@ -508,8 +508,8 @@ static void stay_while_needed(struct loop *l, uint64_t limit_ms)
     if (!l->settings.hosts_member(l->settings.ctx)) {
         return;
     }
-    for (report(l, PROGRAM_FINISHED); is_needed(l, finished_ms) && clock_ms() - finished_ms < limit_ms;
-         report(l, PROGRAM_FINISHED)) {
+    report(l, PROGRAM_FINISHED);
+    for (; is_needed(l, finished_ms) && clock_ms() - finished_ms < limit_ms; report(l, PROGRAM_FINISHED)) {
         if (!has_said && l->advice.others_use_lock && clock_ms() - finished_ms >= QUIET_MS) {
             has_said = true;
             complain(

@@ -38,8 +38,10 @@ bool block_set_add(struct block_set *s, uint64_t first, uint64_t end)
 
 uint64_t block_set_next(const struct block_set *s, uint64_t first, uint64_t end)
 {
-    for (uint64_t at = first; s->count != 0 && at < end && at / WORD_BITS < s->n_words;
-         at += WORD_BITS - at % WORD_BITS) {
+    if (s->count == 0) {
+        return end;
+    }
+    for (uint64_t at = first; at < end && at / WORD_BITS < s->n_words; at += WORD_BITS - at % WORD_BITS) {
         uint64_t rest = s->words[at / WORD_BITS] >> at % WORD_BITS;
 
         if (rest != 0) {

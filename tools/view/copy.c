@@ -98,8 +98,7 @@ static int fill(struct copy *c, uint64_t first, uint64_t end)
 {
     int result = 0;
 
-    for (uint64_t at = block_set_next(&c->missing, first, end), stop; at < end && result != ENOSPC;
-         at = block_set_next(&c->missing, stop, end)) {
+    for (uint64_t at, stop = first; result != ENOSPC && (at = block_set_next(&c->missing, stop, end)) < end;) {
         int error = ESTALE;
 
         stop = at + 1;
@@ -278,8 +277,7 @@ int copy_update(struct copy *c)
 
     pthread_mutex_lock(&c->mutex);
     end = block_after(c->size);
-    for (uint64_t at = block_set_next(&c->changed, 0, end), stop; at < end && error == 0;
-         at = block_set_next(&c->changed, stop, end)) {
+    for (uint64_t at, stop = 0; error == 0 && (at = block_set_next(&c->changed, stop, end)) < end;) {
         for (stop = at + 1; stop - at < RUN_BLOCKS && block_set_has(&c->changed, stop);) {
             stop++;
         }

@@ -133,12 +133,12 @@ static int lock_directory(const char *dir, int *out, struct err *e)
         return err_sys(e, errno, "cannot open %s", dir);
     }
     while (flock(fd, LOCK_EX | LOCK_NB) != 0) {
-        if (errno != EWOULDBLOCK || clock_ms() >= until_ms) {
-            int rv = errno == EWOULDBLOCK ? err_set(e, DUST_BUSY, "another process has locked %s; try again", dir)
-                                          : err_sys(e, errno, "cannot lock %s", dir);
+        int errnum = errno;
 
+        if (errnum != EWOULDBLOCK || clock_ms() >= until_ms) {
             close(fd);
-            return rv;
+            return errnum == EWOULDBLOCK ? err_set(e, DUST_BUSY, "another process has locked %s; try again", dir)
+                                         : err_sys(e, errnum, "cannot lock %s", dir);
         }
         poll(NULL, 0, POLL_MS);
     }

@@ -32,6 +32,9 @@ static void answer(sqlite3 *db, FILE *client)
     }
     while (fgets(header, sizeof header, client) != NULL && header[0] != '\r') {
     }
+    if (ferror(client)) {
+        return;
+    }
     if (strncmp(request, "POST /", 6) == 0) {
         snprintf(sql, sizeof sql, "INSERT INTO notes VALUES(%ld, %u)", strtol(request + 6, NULL, 10), getuid());
         execute(db, sql, NULL);
@@ -52,13 +55,14 @@ int main(void)
     sqlite3_open("/data/notes.db", &db);
     sqlite3_busy_timeout(db, 10000);
     execute(db, "PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS notes(id INTEGER PRIMARY KEY, uid)", NULL);
-    setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    if (bind(listener, (struct sockaddr *)&address, sizeof address) != 0 || listen(listener, 16) != 0) {
+    if (listener < 0 || setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
+        bind(listener, (struct sockaddr *)&address, sizeof address) != 0 || listen(listener, 16) != 0) {
         perror("notes");
         return 1;
     }
     for (;;) {
-        FILE *client = fdopen(accept(listener, NULL, NULL), "r+");
+        int fd = accept(listener, NULL, NULL);
+        FILE *client = fd >= 0 ? fdopen(fd, "r+") : NULL;
 
         if (client != NULL) {
             answer(db, client);

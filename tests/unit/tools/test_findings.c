@@ -144,10 +144,7 @@ static void test_archives(void **state)
     EXPECT("critical archive_failing 1: dust archive a.db --to 'file:///a b'", A("state", "stopped"));
 }
 
-#define F(row, column, value)                                                                                          \
-    {                                                                                                                  \
-        FACTS_FEEDS, row, column, value                                                                                \
-    }
+#define F(row, column, value) ((struct fact){FACTS_FEEDS, row, column, value})
 #define FEED(row, member, kind, state) F(row, "member", member), F(row, "kind", kind), F(row, "state", state)
 
 static void test_feeds_and_the_webhook(void **state)

@@ -51,7 +51,10 @@ static void look_at_journal(void *unused)
     size_t n;
 
     (void)unused;
-    assert_non_null(file);
+    if (file == NULL) {
+        fail_msg("there is no journal");
+        return;
+    }
     n = fread(bytes, 1, sizeof bytes, file);
     fclose(file);
     journal_has_header = memmem(bytes, n, "SQLite format 3", strlen("SQLite format 3")) != NULL;

@@ -298,6 +298,7 @@ static int apply_and_count(struct copies *c, const struct account *a, struct cha
     struct stat st;
     int rv;
 
+    // NOLINTNEXTLINE(clang-analyzer-unix.StdCLibraryFunctions): err_sys() never returns DUST_OK, so the file is open
     if (fstat(t->current.fd, &st) != 0) {
         return err_sys(e, errno, "cannot read %s", t->current.path);
     }

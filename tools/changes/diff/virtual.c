@@ -18,10 +18,10 @@ static char *token_value(struct token t)
 
 bool sql_mentions(const char *sql, const char *name)
 {
+    struct token t = token_at(sql_skip_space(sql));
     bool is_found = false;
 
-    for (struct token t = token_at(sql_skip_space(sql)); !is_found && t.n != 0;
-         t = token_at(sql_skip_space(t.at + t.n))) {
+    for (; !is_found && t.n != 0; t = token_at(sql_skip_space(t.at + t.n))) {
         char *word = token_value(t);
 
         is_found = word == NULL || sqlite3_stricmp(word, name) == 0;

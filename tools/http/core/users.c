@@ -124,11 +124,10 @@ static struct users *users_from(const struct json_value *list, char problem[PROB
         return NULL;
     }
     pthread_mutex_init(&users->mutex, NULL);
-    for (const struct json_value *item = json_first(list); users != NULL && item != NULL;
-         item = json_next(list, item)) {
+    for (const struct json_value *item = json_first(list); item != NULL; item = json_next(list, item)) {
         if (!add_user(users, item, problem)) {
             users_free(users);
-            users = NULL;
+            return NULL;
         }
     }
     return users;

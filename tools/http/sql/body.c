@@ -212,8 +212,7 @@ static bool decode_rqlite(struct decoder *d, const struct json_value *root)
             return refuse(d, "invalid request: expected a SQL string, or an array that begins with one");
         }
         add_item(d, sql);
-        for (const struct json_value *p = sql != json ? json_next(json, sql) : NULL; p != NULL;
-             p = json_next(json, p)) {
+        for (const struct json_value *p = sql; sql != json && (p = json_next(json, p)) != NULL;) {
             if (!decode_parameter(d, p)) {
                 return false;
             }
