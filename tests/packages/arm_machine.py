@@ -1,6 +1,7 @@
 """An emulated arm64 machine with Debian's kernel for 16 KiB pages, BusyBox, the sqlite3 shell, and a disk at /data.
 
 Its only network is a link to the caller's network namespace, which must be a private one."""
+import errno
 import lzma
 import re
 import shutil
@@ -118,6 +119,17 @@ class Machine:
                    lambda: qemu.poll() is not None or READY.encode() in self.console.read_bytes()[start:],
                    PATIENCE, 0.2)
         assert qemu.poll() is None, "the machine has stopped"
+        wait_until("the machine can be reached", self._can_be_reached, PATIENCE)
+
+    def _can_be_reached(self) -> bool:
+        """An ARP request from the time when the machine was down fails the connections that wait for its answer."""
+        try:
+            self.run("true")
+        except OSError as error:
+            if error.errno != errno.EHOSTUNREACH:
+                raise
+            return False
+        return True
 
     def run(self, command: str) -> str:
         """The output of a command line that must succeed."""
