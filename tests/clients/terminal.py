@@ -2,6 +2,7 @@
 import contextlib
 import os
 import queue
+import re
 import signal
 import subprocess
 import threading
@@ -13,6 +14,9 @@ from cluster import SLOW
 
 END = "--- end of the commands ---"
 EXITED = "--- bash exits ---"  # its output does not end then, because the members that it started hold the pipe
+# What `dust run` logs once its program has run for 3 s, as any example may on a busy machine (docs/operations.md).
+STATUS = re.compile(r"^dust: (\S+: member \d+, at \S+|this process hosts the member|role: (follower|leader|standby)"
+                    r"|leader: member .*|members: .*)\n", re.MULTILINE)
 
 
 class Result(NamedTuple):
@@ -36,7 +40,7 @@ class Terminal:
             self.lines.put((time.monotonic(), line))
 
     def run(self, commands: str, timeout: float = 60) -> Result:
-        """Every command must exit with status 0, and none may print to standard error."""
+        """Every command must exit with status 0, and none may print more than STATUS to standard error."""
         self.script.write_text(commands)
         self.bash.stdin.write(f". '{self.script}' </dev/null\necho '{END}'\n")
         self.bash.stdin.flush()
@@ -48,7 +52,8 @@ class Terminal:
                 raise AssertionError(self._report("did not end", commands, output)) from None
             assert EXITED not in line, self._report(f"exited with status {self.bash.wait()}", commands, output)
             if line == END + "\n":
-                assert self.errors.read_text() == "", self._report("printed an error", commands, output)
+                errors = STATUS.sub("", self.errors.read_text())
+                assert errors == "", self._report("printed an error", commands, output)
                 return Result(output, when - last)
             output, last = output + line, when
 
