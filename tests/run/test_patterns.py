@@ -140,7 +140,7 @@ def test_an_older_cluster_goes_on_under_the_same_line(box, way, first):
     if way == "the largest":
         plain(box.path("a/storage/queue.db"), "CREATE TABLE t(x)")
 
-    def start(name, dust):
+    def start(name, dust, tries=3):
         def join(file):
             return [addresses["a", file]] * (name != "a")
         flags = ["--bind", addresses[name, FILES[0]], *("--join=" + seed for seed in join(FILES[0]))]
@@ -152,6 +152,9 @@ def test_an_older_cluster_goes_on_under_the_same_line(box, way, first):
             files = ["file:%s?bind=%s" % (file, "&join=".join([addresses[name, file], *join(file)])) for file in FILES]
         run = Process(box, ["env", "--chdir", name, dust, "run", "--db", PATTERN, *flags, "--", PYTHON, "-c", WRITER,
                             *files], name=name)
+        wait_until(name + " opens its files or exits", lambda: "open\n" in run.stderr or not run.alive(), 30)
+        if dust == old and tries > 1 and not run.alive():  # 0.3.0 can find its own address in use while it joins
+            return start(name, dust, tries - 1)
         said(run, "open")
         return run
 
