@@ -350,10 +350,13 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
         label.id = r->listing->id;
     }
     rv = salvage_database(r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->force, &r->found, e);
+    if (rv == DUST_OK && r->found.has_gap && r->found.head.n_pages != 0) {
+        return DUST_OK; /* the listing's head may lie on either side of the gap */
+    }
     if (rv == DUST_OK && r->listing != NULL && !vid_equal(&r->found.head.id, &r->listing->head)) {
         rv = err_set(e, DUST_REPLACED, "it lacks transactions");
     }
-    if (rv == DUST_REPLACED || (rv == DUST_CORRUPT && !r->found.unreadable)) {
+    if (rv == DUST_REPLACED || (rv == DUST_CORRUPT && (!r->found.unreadable || r->log->found.has_gap))) {
         r->log_lost = true;
         return r->force && content->n_pages != 0
                    ? DUST_OK

@@ -200,9 +200,11 @@ static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e
     }
     snprintf(said, ERR_TEXT_MAX,
         "%.150s has %u plain databases; the log ended at entry %llu of term %llu. Run `dust serve` on it to create a "
-        "new "
-        "cluster",
-        dest, s->n_done, (unsigned long long)s->log.found.last_index, (unsigned long long)s->log.found.last_term);
+        "new cluster%s",
+        dest, s->n_done, (unsigned long long)s->log.found.last_index, (unsigned long long)s->log.found.last_term,
+        s->log.found.has_gap ? ". The log could not be read completely, so databases may lack their last transactions. "
+                               "If a database is missing, recover its file by itself"
+                             : "");
     return folder_flush_parent(dest, e);
 }
 
@@ -216,7 +218,9 @@ static int recover_added(struct several *s, char said[ERR_TEXT_MAX], struct err 
 
             snprintf(said, ERR_TEXT_MAX, "%.150s is a plain database of %u pages; the log %s entry %llu of term %llu",
                 s->request->dest, s->one.found.head.n_pages,
-                s->one.log_lost ? "does not lead on from it, and ended at" : "ended at",
+                s->log.found.has_gap ? "could not be read completely, and ended at"
+                : s->one.log_lost    ? "does not lead on from it, and ended at"
+                                     : "ended at",
                 (unsigned long long)s->log.found.last_index, (unsigned long long)s->log.found.last_term);
             return rv;
         }

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "raft/node/parts.h"
+#include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/io.h"
@@ -67,6 +68,17 @@ static void note_configuration(
 
 /* ---- the log ---- */
 
+/* Returns the number of entries before the first gap after `saved`. That gap may hold a transaction that voids the next. */
+static size_t count_until_gap(const struct raft_entry *entries, size_t count, raft_index start, raft_index saved)
+{
+    size_t i = 0;
+
+    while (i < count && (start + i <= saved || !log_is_gap(&entries[i]))) {
+        i++;
+    }
+    return i;
+}
+
 static int replay(struct node *n, struct salvage *out, struct err *e)
 {
     struct raft_io *io = io_raft_io(n);
@@ -75,7 +87,7 @@ static int replay(struct node *n, struct salvage *out, struct err *e)
     raft_index start = 1;
     raft_term term;
     raft_id voted_for;
-    size_t count = 0;
+    size_t count = 0, usable;
     int rv;
 
     rv = io->load(io, &term, &voted_for, &snapshot, &start, &entries, &count);
@@ -84,12 +96,15 @@ static int replay(struct node *n, struct salvage *out, struct err *e)
         *e = *io_load_error(n);
         return e->code;
     }
-    out->last_index = count != 0 ? start + count - 1 : snapshot != NULL ? snapshot->index : 0;
-    out->last_term = count != 0 ? entries[count - 1].term : snapshot != NULL ? snapshot->term : 0;
+    out->has_gap = count_until_gap(entries, count, start, 0) != count;
+    usable = n->opt.salvage == SALVAGE_REPLAYS ? count_until_gap(entries, count, start, applier_skip_until(n->replicas))
+                                               : count;
+    out->last_index = usable != 0 ? start + usable - 1 : snapshot != NULL ? snapshot->index : 0;
+    out->last_term = usable != 0 ? entries[usable - 1].term : snapshot != NULL ? snapshot->term : 0;
     note_configuration(out, n->self.id, snapshot, entries, count);
     out->n_added = catalog_count(n);
     if (n->opt.salvage == SALVAGE_REPLAYS) {
-        rv = fsm_replay(n, start, entries, count, &out->entries, e);
+        rv = fsm_replay(n, start, entries, usable, &out->entries, e);
         store_agreed(n->replicas->db->store, &out->head);
     }
     log_content_free(&(struct log_content){.entries = entries, .n = count});

@@ -21,14 +21,16 @@ struct salvage {
     unsigned voters;  /* in the configuration that the log ends with */
     bool is_voter;    /* this member is one */
     bool unreadable;  /* the log, or a part of it */
+    bool has_gap;     /* a forgiving read has skipped a corrupt part of the log */
     unsigned n_added; /* databases that the log ends with, besides the first */
     unsigned n_others;
     char others[SALVAGE_OTHERS_MAX][ADDRESS_TEXT_MAX]; /* the addresses of the other voters */
 };
 
 /* Read the log of the member whose database is open and laid out, and put it into effect in db's page store. Its folder
- * is changed as by a start. forgiving: of a log that is damaged, what is before the damage will do. Blocking. DUST_CORRUPT,
- * DUST_IO, DUST_NOMEM, …: with what is wrong; if out->unreadable is set, nothing has been put into effect. */
+ * is changed as by a start. forgiving: a corrupt part of the log is skipped if the file has it, and otherwise ends the
+ * replay. Blocking. DUST_CORRUPT, DUST_IO, DUST_NOMEM, …: with what is wrong; if out->unreadable is set, nothing has been
+ * put into effect. */
 int salvage_run(struct database *db, const struct member *self, bool forgiving, struct salvage *out, struct err *e);
 
 /* The same for any database of the member. `holder` has the log in its data directory, and needs no file. `target` gets

@@ -8,6 +8,7 @@
 #include "raft/replication/named_locks.h"
 #include "raft/replication/retention.h"
 #include "raft/storage/descriptor.h"
+#include "raft/storage/log.h"
 #include "vfs/store/commit_time.h"
 
 /* Follow the rule through the log from `head` on: the index of the entry that makes version `want`, 0 if none does. */
@@ -15,6 +16,7 @@ static int find_version(struct replica *r, struct vid head, const struct vid *wa
     const struct raft_entry *entries, size_t n_entries, raft_index *found, struct err *e)
 {
     struct stream stream = {.next_chunk = 0};
+    bool is_past_gap = false;
 
     *found = 0;
     for (size_t i = 0; i < n_entries; i++) {
@@ -22,6 +24,7 @@ static int find_version(struct replica *r, struct vid head, const struct vid *wa
         struct entry entry;
         struct err why;
 
+        is_past_gap = is_past_gap || (start + i > after && log_is_gap(&entries[i]));
         if (start + i <= after || entries[i].type != RAFT_COMMAND) {
             continue;
         }
@@ -31,8 +34,13 @@ static int find_version(struct replica *r, struct vid head, const struct vid *wa
             return err_set(e, why.code, "entry %llu of the log in %s/raft: %s", (unsigned long long)(start + i),
                 r->db->dir, why.text);
         }
-        if (v.kind == ENVELOPE_CHUNK && v.database == r->id && chain_step(&head, &stream, &entry) &&
-            vid_equal(&head, want)) {
+        if (v.kind != ENVELOPE_CHUNK || v.database != r->id) {
+            continue;
+        }
+        if (is_past_gap && *found == 0 && vid_equal(&entry.id, want)) {
+            head = entry.parent; /* the file has this transaction, so it took effect */
+        }
+        if (chain_step(&head, &stream, &entry) && vid_equal(&head, want)) {
             *found = start + i;
         }
     }

@@ -47,6 +47,12 @@ struct log_content {
     uint64_t start;
 };
 
+/* Does this entry stand in for one that could not be read? Only a forgiving log_load returns those. */
+static inline bool log_is_gap(const struct raft_entry *entry)
+{
+    return entry->term == 0;
+}
+
 /* For the files in this folder, which exists. DUST_OK, DUST_NOMEM. */
 int log_open(struct log **out, const char *dir, struct err *e);
 
@@ -54,7 +60,7 @@ int log_open(struct log **out, const char *dir, struct err *e);
 void log_spill_to(struct log *l, struct spill *spill);
 
 /* Read what follows on a snapshot of that index and term (0, 0: there is none). key: of the batches. forgiving: what is
- * missing in the middle is no failure, but the end of what is given, to save what can be saved; such a log is not started.
+ * missing in the middle is no failure, but a gap (log_is_gap), to save what can be saved; such a log is not started.
  * DUST_OK; DUST_CORRUPT: something is missing; DUST_IO, DUST_NOMEM. Once; nothing is changed on disk. */
 int log_load(struct log *l, const uint8_t key[BATCH_KEY_SIZE], uint64_t index, uint64_t term, bool forgiving,
     struct log_content *out, struct err *e);

@@ -23,6 +23,7 @@ struct found {
     struct log_file *file;
     size_t at;
     bool on_way;
+    bool follows_gap; /* the batch before it is corrupt */
 };
 
 struct search {
@@ -159,13 +160,17 @@ static int find_way(struct search *s, uint64_t snapshot, struct found **first, s
             return DUST_OK;
         }
         before = find(s, at->batch.follows);
+        at->follows_gap = before == NULL && s->forgiving && at->batch.first > snapshot + 1;
+        if (at->follows_gap && at != s->found && at[-1].batch.first + at[-1].batch.n > snapshot) {
+            before = at - 1;
+        }
         if (before == NULL) {
             break;
         }
         at = before;
     }
-    if (at->batch.first <= snapshot + 1) {
-        return DUST_OK; /* and what was before was not needed */
+    if (at->batch.first <= snapshot + 1 || at->follows_gap) {
+        return DUST_OK; /* what was before was not needed, or is a gap */
     }
     return err_set(e, DUST_CORRUPT,
         "the log in %s is corrupt: the data before byte %zu of log-%u (entries up to %" PRIu64 ") cannot be read",
@@ -176,7 +181,7 @@ static int find_way(struct search *s, uint64_t snapshot, struct found **first, s
 
 /* One for each entry on the way that no later batch has made void. */
 struct refs {
-    struct found **of; /* the batch that entry start + i is in */
+    struct found **of; /* the batch that entry start + i is in; NULL in a gap */
     size_t n, room;
     uint64_t start;
 };
@@ -184,18 +189,19 @@ struct refs {
 static int refs_add(struct refs *r, struct found *f)
 {
     const struct batch *b = &f->batch;
+    size_t at;
 
     /* What was before may be gone, with more of the log, though it was not cut then: the way begins where it can be read. */
     if (b->kind == BATCH_ANEW || r->start == 0 || b->first < r->start) {
         r->n = 0;
         r->start = b->first;
     }
-    if (b->first > r->start + r->n) {
+    if (b->first > r->start + r->n && !f->follows_gap) {
         return EINVAL;
     }
-    r->n = (size_t)(b->first - r->start);
-    if (r->n + b->n > r->room) {
-        size_t room = 2 * (r->n + b->n);
+    at = (size_t)(b->first - r->start);
+    if (at + b->n > r->room) {
+        size_t room = 2 * (at + b->n);
         struct found **more = realloc(r->of, room * sizeof *more);
 
         if (more == NULL) {
@@ -203,6 +209,12 @@ static int refs_add(struct refs *r, struct found *f)
         }
         r->of = more;
         r->room = room;
+    }
+    if (r->n >= at) {
+        r->n = at - (f->follows_gap && at != 0); /* the corrupt batch may have replaced entries */
+    }
+    while (r->n < at) {
+        r->of[r->n++] = NULL;
     }
     for (uint32_t i = 0; i < b->n; i++) {
         r->of[r->n++] = f;
@@ -260,12 +272,16 @@ static int take_all(struct search *s, const struct refs *r, struct log_content *
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     for (size_t i = 0; i < r->n; i++) {
-        s->bytes_left += i == 0 || r->of[i] != r->of[i - 1] ? r->of[i]->batch.size : 0;
+        s->bytes_left += r->of[i] != NULL && (i == 0 || r->of[i] != r->of[i - 1]) ? r->of[i]->batch.size : 0;
     }
     while (rv == DUST_OK && out->n < r->n) {
         const struct found *f = r->of[out->n];
         size_t n = 1;
 
+        if (f == NULL) {
+            out->entries[out->n++] = (struct raft_entry){.term = 0, .type = RAFT_BARRIER};
+            continue;
+        }
         while (out->n + n < r->n && r->of[out->n + n] == f) {
             n++;
         }
@@ -286,7 +302,7 @@ void log_content_free(struct log_content *c)
 
 static int collect(struct search *s, const struct found *first, struct log_content *out, struct err *e)
 {
-    struct refs refs = {0};
+    struct refs refs = {.start = first->follows_gap ? out->start : 0};
     int rv = 0;
 
     for (size_t i = (size_t)(first - s->found); rv == 0 && i < s->n; i++) {
@@ -360,21 +376,6 @@ static void sort_files(struct search *s)
     }
 }
 
-/* Without what comes behind the damage: the last batch before it from which there is a way. */
-static int find_shorter_way(struct search *s, uint64_t snapshot, struct found **first, struct err *e)
-{
-    int rv = find_way(s, snapshot, first, e);
-
-    while (rv == DUST_CORRUPT && s->forgiving && *first != s->found) {
-        s->n = (size_t)(*first - s->found);
-        for (size_t i = 0; i < s->n; i++) {
-            s->found[i].on_way = false;
-        }
-        rv = find_way(s, snapshot, first, e);
-    }
-    return rv;
-}
-
 static int load(struct search *s, uint64_t index, uint64_t term, struct log_content *out, struct err *e)
 {
     struct log *l = s->log;
@@ -388,7 +389,7 @@ static int load(struct search *s, uint64_t index, uint64_t term, struct log_cont
         return DUST_OK;
     }
     qsort(s->found, s->n, sizeof *s->found, by_seq);
-    rv = find_shorter_way(s, index, &first, e);
+    rv = find_way(s, index, &first, e);
     rv = rv == DUST_OK ? collect(s, first, out, e) : rv;
     if (rv != DUST_OK) {
         return rv;

@@ -31,7 +31,7 @@ void storage_deinit(struct storage *s); /* NULL is fine */
 /* Before it is started: where the times of the log's writes are added up. */
 void storage_measure(struct storage *s, struct times *flushes);
 
-/* Before storage_load: what of a damaged log is before the damage will do (log_load). */
+/* Before storage_load: the readable parts of a corrupt log will do (log_load). */
 void storage_forgive(struct storage *s);
 
 /* As raft_io's load; with DUST codes. */
