@@ -1,4 +1,4 @@
-"""A forced recovery of a member whose log is corrupt in the middle saves all that does not depend on the corrupt part."""
+"""A forced recovery from a log that is corrupt in the middle saves all that does not depend on the corrupt part."""
 import os
 
 import pytest
