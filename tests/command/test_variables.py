@@ -36,7 +36,7 @@ WATCHED = {"--db", "--member", "--refetch", "--speculative-reads", "--restore-if
 def outcome(box, name, words, env):
     done = subprocess.run([DUST, name, *words], capture_output=True, text=True, env=child_env(env), cwd=box.dir,
                           stdin=subprocess.DEVNULL, timeout=60 * SLOW)
-    return done.returncode != 0, done.stdout + done.stderr
+    return done.returncode != 0, re.sub(r"^[\d-]+T[\d:]+Z ", "", done.stdout + done.stderr, flags=re.M)  # timestamps
 
 
 @pytest.mark.parametrize("name", sorted({name for name, _, _ in table()}))
