@@ -217,15 +217,33 @@ static int stage_here(struct database *db, const struct sealed *sealed, uint32_t
     return rv;
 }
 
+/* A process that has just taken over has a log to apply first. That is progress, so it moves *until_ms. */
+static int await_effect(
+    struct database *db, const struct sealed *sealed, uint64_t *until_ms, enum effect *effect, struct err *e)
+{
+    for (;;) {
+        uint64_t now = clock_ms(), later;
+        int rv = db->rep.took_effect(
+            db->rep.ctx, &sealed->id, &sealed->parent, now < *until_ms ? (uint32_t)(*until_ms - now) : 1, effect, e);
+
+        later = store_patience(db->store, 0, db->options.timeout_ms);
+        if (later <= *until_ms) {
+            return rv;
+        }
+        *until_ms = later;
+        if (rv != DUST_BUSY && rv != DUST_NOLEADER) {
+            return rv;
+        }
+    }
+}
+
 /* It may have been sent before. True: the answer is known, and is *rv. */
-static bool known(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap, uint64_t until_ms,
+static bool known(struct database *db, const struct sealed *sealed, uint32_t slot, struct snap *snap, uint64_t *until_ms,
     int *rv, struct err *e)
 {
     enum effect effect = EFFECT_NONE;
-    uint64_t now = clock_ms();
 
-    *rv = db->rep.took_effect(db->rep.ctx, &sealed->id, &sealed->parent, now < until_ms ? (uint32_t)(until_ms - now) : 1,
-        &effect, e);
+    *rv = await_effect(db, sealed, until_ms, &effect, e);
     if (*rv != DUST_OK) {
         *rv = err_set(e, DUST_UNKNOWN, "could not determine whether the transaction was committed");
         return true;
@@ -245,7 +263,7 @@ static int take_here(struct database *db, const struct sealed *sealed, bool agai
     struct err why;
     int rv;
 
-    if (again && known(db, sealed, slot, snap, until_ms, &rv, e)) {
+    if (again && known(db, sealed, slot, snap, &until_ms, &rv, e)) {
         return rv;
     }
     if (again || kept) {
@@ -260,7 +278,7 @@ static int take_here(struct database *db, const struct sealed *sealed, bool agai
         return rv;
     }
     why = *e;
-    return known(db, sealed, slot, snap, until_ms, &rv, e) ? rv : err_set(e, DUST_UNKNOWN, LOST_TEXT, why.text);
+    return known(db, sealed, slot, snap, &until_ms, &rv, e) ? rv : err_set(e, DUST_UNKNOWN, LOST_TEXT, why.text);
 }
 
 int intake_here(struct database *db, const struct sealed *sealed, bool again, bool kept, uint32_t slot, struct snap *snap,

@@ -199,6 +199,40 @@ static void test_sent_before_and_not_to_be_staged(void **state)
     sealed_free(s);
 }
 
+/* A member that applies its log for three waits in a row, before it can answer. */
+static int took_effect_after_replay(
+    void *ctx, const struct vid *id, const struct vid *parent, uint32_t timeout_ms, enum effect *out, struct err *e)
+{
+    const uint64_t until_ms = clock_ms() + timeout_ms;
+
+    if (looks >= 3) {
+        return took_effect(ctx, id, parent, timeout_ms, out, e);
+    }
+    looks++;
+    do {
+        store_at_work(db->store);
+    } while (clock_ms() <= until_ms);
+    store_at_work(db->store);
+    return DUST_BUSY;
+}
+
+static void test_the_takeover_has_used_up_the_time(void **state)
+{
+    struct sealed *s = transaction(&first_id, n_pages + 1);
+    struct snap snap;
+    struct err e;
+
+    (void)state;
+    db->rep.took_effect = took_effect_after_replay;
+    assert_int_equal(take(s, true, &snap, &e), DUST_OK);
+    assert_int_equal(submitted, 1);
+    store_unpin(db->store, &snap);
+    looks = 0;
+    look_code = DUST_NOLEADER; /* the replay ends, and there is no majority */
+    assert_int_equal(take(s, true, &snap, &e), DUST_UNKNOWN);
+    sealed_free(s);
+}
+
 /* What is not what it was said to be is noticed before anything is staged. */
 static void test_what_cannot_be(void **state)
 {
@@ -229,6 +263,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_sent_before_and_agreed, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_sent_before_and_another_agreed, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_sent_before_and_not_to_be_staged, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_the_takeover_has_used_up_the_time, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_what_cannot_be, set_up, tear_down),
     };
 
