@@ -37,6 +37,7 @@ def lose_checksums(m, how="deleted"):
     path = m.path + "-dust/sums"
     if how == "deleted":
         os.unlink(path)
+        os.unlink(path + "-next")  # the last checkpoint wrote every page, so this has all checksums too
     else:
         raftlog.flip(path, 4096 + 9)
 
@@ -71,6 +72,17 @@ def test_rebuilt_checksums_are_compared_with_another_member(box, leads, how):
     wait_until("it serves the right rows", lambda: serves_the_rows(a))
     assert serves_the_rows(box.member("d").join(a))
     box.same_files(*members)
+
+
+def test_checksums_come_back_from_a_checkpoint_of_all_pages(box):
+    a = box.member("a").create()
+    a.script("BEGIN; CREATE TABLE t(v); INSERT INTO t VALUES('row 000200 ' || zeroblob(100)); COMMIT")
+    a.checkpoint()
+    a.kill9()
+    spoil_page(a)
+    os.unlink(a.path + "-dust/sums")
+    a.restart()
+    assert a.error("SELECT * FROM t").name == "SQLITE_CORRUPT"
 
 
 def test_unverified_pages_are_not_sent_while_the_healthy_member_is_down(box):
