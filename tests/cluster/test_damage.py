@@ -501,6 +501,7 @@ def test_in_the_checksums(box, at):
     (m,) = cluster(box, 1)
     m.kill9()
     path = m.path + "-dust/sums"
+    os.unlink(path + "-next")  # or they are restored from it
     with open(path, "r+b") as f:
         f.seek(at)
         b = f.read(1)[0]
