@@ -175,7 +175,7 @@ static int damaged(const struct node *n, int rv, struct err *e)
 {
     if (rv == DUST_CORRUPT) {
         err_add(e, ". The files were modified outside dust, or the disk corrupted them%s",
-            n->opt.salvage == SALVAGE_REPLAYS
+            n->opt.salvage != SALVAGE_NOT
                 ? ""
                 : ". If the rest of the cluster is healthy, run dust_remove(id) on another member, delete this "
                   "database and its data directory, and join again; otherwise use dust_recover(src, dest)");
