@@ -351,7 +351,7 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
     }
     rv = salvage_database(r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->force, &r->found, e);
     if (rv == DUST_OK && r->found.has_gap && r->found.head.n_pages != 0) {
-        return DUST_OK; /* the listing's head may lie on either side of the gap */
+        return DUST_OK; /* after a gap, the catalog does not know the database's newest version */
     }
     if (rv == DUST_OK && r->listing != NULL && !vid_equal(&r->found.head.id, &r->listing->head)) {
         rv = err_set(e, DUST_REPLACED, "it lacks transactions");

@@ -68,7 +68,7 @@ static void note_configuration(
 
 /* ---- the log ---- */
 
-/* Returns the number of entries before the first gap after `saved`. That gap may hold a transaction that voids the next. */
+/* Counts the entries up to the first gap after index `saved`. Past that gap, an aborted transaction could look committed. */
 static size_t count_until_gap(const struct raft_entry *entries, size_t count, raft_index start, raft_index saved)
 {
     size_t i = 0;

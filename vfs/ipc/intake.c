@@ -217,7 +217,7 @@ static int stage_here(struct database *db, const struct sealed *sealed, uint32_t
     return rv;
 }
 
-/* A process that has just taken over has a log to apply first. That is progress, so it moves *until_ms. */
+/* A process that has just taken over must apply its log first. Each applied entry extends *until_ms. */
 static int await_effect(
     struct database *db, const struct sealed *sealed, uint64_t *until_ms, enum effect *effect, struct err *e)
 {
