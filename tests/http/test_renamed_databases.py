@@ -2,7 +2,7 @@
 import os
 
 import tool
-from test_databases import Database, serve_directory, with_table
+from test_database_routes import Database, serve_directory, with_table
 
 
 def rename(server, old, new):

@@ -42,7 +42,7 @@ LEFT_OUT = {
         "run/test_shared_folder.py::test_otherwise_it_is_refused_the_first_database_there",
     ],
     "It gives the program an old lock token in a variable. A view has the token itself.": [
-        "run/test_files.py::test_a_program_that_has_lost_its_lock_changes_nothing",
+        "run/test_file_calls.py::test_a_program_that_has_lost_its_lock_changes_nothing",
         "run/test_several.py::test_a_lost_lock_fences_every_file",
     ],
     "It tests what dust says of a program that libdust-run.so cannot reach. The view reaches it.": [
@@ -55,7 +55,7 @@ LEFT_OUT = {
         "command/test_hangup.py::test_dust_run_reloads_the_keys[False]",
         "run/test_host.py::test_the_archive_outlasts_the_monitor",
         "run/test_patterns.py::test_a_member_that_another_process_has_begun_to_create_is_left_alone",
-        "run/test_start.py::test_a_program_that_starts_before_its_cluster_answers",
+        "run/test_launch.py::test_a_program_that_starts_before_its_cluster_answers",
     ],
 }
 ENTRIES = {entry for entries in LEFT_OUT.values() for entry in entries}
