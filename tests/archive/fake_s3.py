@@ -7,6 +7,8 @@ import threading
 import urllib.parse
 from xml.sax.saxutils import escape
 
+from cluster import SLOW
+
 PAGE = 7  # keys in a listing
 TOKEN = "1/+&= "  # begins a continuation token, which therefore has to be encoded
 
@@ -136,17 +138,17 @@ class HeldRequest:
         if method == self.method and self.part in key and self.first.acquire(blocking=False):
             self.key = key
             self.arrived.set()
-            self.may_go_on.wait(600)
+            self.may_go_on.wait(600 * SLOW)
             return self.goes_on.set
 
     def wait(self):
-        assert self.arrived.wait(120), f"no {self.method} of {self.part}"
+        assert self.arrived.wait(120 * SLOW), f"no {self.method} of {self.part}"
 
     def release(self):
         """Returns when the server has carried it out."""
         self.first.acquire(blocking=False)
         self.may_go_on.set()
-        assert not self.arrived.is_set() or self.goes_on.wait(60)
+        assert not self.arrived.is_set() or self.goes_on.wait(60 * SLOW)
 
 
 class FakeS3(LoopbackServer):

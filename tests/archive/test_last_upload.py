@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from backups import Daemon, archive_once, archiver, dust, insert, refused, table_member, values, wait_archived
-from cluster import PYTHON, SHELL, address, plain, wait_until
+from cluster import PYTHON, SHELL, SLOW, address, plain, wait_until
 
 URL = "s3://b/p"
 INCOMPLETE = 8
@@ -50,7 +50,7 @@ def tell(process, line):
 
 
 def status_of(process):
-    status = process.p.wait(60)
+    status = process.p.wait(60 * SLOW)
     process._err.join()
     return status
 

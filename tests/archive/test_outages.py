@@ -9,7 +9,7 @@ import pytest
 
 from backups import (Daemon, archive_once, archiver, dust, folder_of, history, insert, not_restored, now, outgrow_log,
                      refused, report, table_member, values, wait_archived, wait_for_state)
-from cluster import address, plain, wait_until
+from cluster import SLOW, address, plain, wait_until
 
 URL = "s3://b/p"
 
@@ -51,7 +51,7 @@ def test_a_long_outage_leaves_a_gap_and_a_short_log(box, fake_s3, how):
     insert(a, 1)
     wait_archived(a, URL)
     fake_s3.fault = lambda method, key: method == "PUT" and "/log/" in key and (
-        failing.set() or how == "down" or go_on.wait(300)) and (500, "InternalError")
+        failing.set() or how == "down" or go_on.wait(300 * SLOW)) and (500, "InternalError")
     a.sql("CREATE TABLE sent_again(x)")
     wait_until("an upload fails", failing.is_set)
     insert(a, 2)
@@ -96,7 +96,7 @@ def test_a_hanging_target_does_not_hold_up_the_stop(box, fake_s3):
     a, go_on = table_member(box), threading.Event()
     running = archiver(box, a, URL)
     wait_archived(a, URL)
-    fake_s3.fault = lambda method, key: go_on.wait(300)
+    fake_s3.fault = lambda method, key: go_on.wait(300 * SLOW)
     insert(a, 1)
     running.stop(8)
     go_on.set()
@@ -177,4 +177,4 @@ def test_a_restore_waits_for_its_timeout(box, fake_s3, part):
     failed = len(fake_s3.requests)
     wait_until("it goes on trying", lambda: len(fake_s3.requests) > failed + 2)
     fake_s3.heal()
-    assert restoring.p.wait(60) == 0 and plain(box.path("new.db"), "SELECT x FROM t") == [(1,)]
+    assert restoring.p.wait(60 * SLOW) == 0 and plain(box.path("new.db"), "SELECT x FROM t") == [(1,)]

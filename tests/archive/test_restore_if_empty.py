@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from backups import Daemon, attempt, clock, dust, folder_of, history, now, objects, refused, snapshot_of, values
-from cluster import PYTHON, SHELL, address, plain, wait_until
+from cluster import PYTHON, SHELL, SLOW, address, plain, wait_until
 from restoring_sites import Application, Site, remove_member, site_with_data
 
 S3 = "s3://b/p"
@@ -45,7 +45,7 @@ def test_a_member_that_can_join_or_has_data_does_not_restore(box, url):
 
     waiting = Daemon(box, "serve", box.path("w.db"), "--bind", address(), "--join", address(), "--archive", url,
                      "--restore-if-empty", "--join-timeout", "1000")
-    assert waiting.p.wait(60) != 0 and "--bootstrap-expect" in waiting.log() and "Restoring" not in waiting.log()
+    assert waiting.p.wait(60 * SLOW) != 0 and "--bootstrap-expect" in waiting.log() and "Restoring" not in waiting.log()
 
 
 def test_only_the_database_file_is_lost(box, url):
@@ -152,7 +152,7 @@ def test_an_application_is_refused_after_a_restore_was_interrupted(box, fake_s3,
     download.wait()
     for server in site.servers:
         server.p.send_signal(how)
-        server.p.wait(60)
+        server.p.wait(60 * SLOW)
     download.release()
     for path, bind in zip(site.paths, site.binds):
         assert Application(box, path, START_UP, {"DUST_BIND": bind}).result() is None
@@ -168,7 +168,7 @@ def test_an_application_waits_for_dust_restore(box, fake_s3):
     application = Application(box, site.paths[0], START_UP).has_tried()
     assert "another process is restoring" in refused("restore", S3, site.paths[0])
     download.release()
-    assert restoring.p.wait(60) == 0 and application.result() == "1"
+    assert restoring.p.wait(60 * SLOW) == 0 and application.result() == "1"
 
 
 def test_a_program_without_dust_that_writes_during_the_restore_keeps_its_file(box, fake_s3):
@@ -178,7 +178,8 @@ def test_a_program_without_dust_that_writes_during_the_restore_keeps_its_file(bo
     download.wait()
     plain(site.paths[0], "CREATE TABLE t AS SELECT 'mine' AS x")
     download.release()
-    assert serving.says("began to use").p.wait(60) == 1 and plain(site.paths[0], "SELECT x FROM t") == [("mine",)]
+    assert serving.says("began to use").p.wait(60 * SLOW) == 1
+    assert plain(site.paths[0], "SELECT x FROM t") == [("mine",)]
     assert "was not restored" in refused(*site.lines[0]) and values(box, S3) == [1]
 
 
@@ -220,7 +221,7 @@ def test_a_member_starts_while_its_archive_hangs_and_stops_if_that_is_not_its_ow
     fake_s3.fault = lambda method, key: (503, "SlowDown")
     site.start()
     fake_s3.heal()
-    assert site.servers[0].says("was not restored").p.wait(60) == 1
+    assert site.servers[0].says("was not restored").p.wait(60 * SLOW) == 1
 
     remove_member(site.paths[0])
     site.start().archived().stop()
@@ -337,7 +338,7 @@ def test_dust_run_is_stopped_during_a_restore(box, fake_s3):
     running = Daemon(box, "run", "--db", site.paths[0], *site.lines[0][2:], "--", "touch", box.path("started"))
     download.wait()
     running.p.terminate()
-    assert running.p.wait(60) == 128 + signal.SIGTERM
+    assert running.p.wait(60 * SLOW) == 128 + signal.SIGTERM
     running._err.join()  # no process is left
     download.release()
     assert not os.path.exists(box.path("started")) and run(site, S3, START_UP, "--restore-if-empty").stdout == "1\n"

@@ -12,7 +12,7 @@ import pytest
 
 from backups import (Daemon, archive_once, archiver, attempt, content_of, dust, history, insert, not_restored, now,
                      refused, restored, table_member, values, wait_archived)
-from cluster import address, plain, scaled, wait_until
+from cluster import SLOW, address, plain, scaled, wait_until
 
 
 def random_transaction(rng, n):
@@ -185,12 +185,12 @@ def test_a_full_disk_leaves_nothing(box, url, small):
 def test_an_interrupted_restore_leaves_nothing(box, fake_s3, how):
     archive_once(table_member(box), "s3://b/p")
     asked, go_on = threading.Event(), threading.Event()
-    fake_s3.fault = lambda method, key: "/pages/" in key and (asked.set() or go_on.wait(60))
+    fake_s3.fault = lambda method, key: "/pages/" in key and (asked.set() or go_on.wait(60 * SLOW))
     os.mkdir(box.path("out"))
     restore = Daemon(box, "restore", "s3://b/p", box.path("out/new.db"))
     wait_until("the pages are asked for", asked.is_set)
     restore.p.send_signal(how)
-    assert restore.p.wait(30) == -how and os.listdir(box.path("out")) == []
+    assert restore.p.wait(30 * SLOW) == -how and os.listdir(box.path("out")) == []
     go_on.set()
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from backups import (Daemon, archive_once, archiver, dust, folder_of, history, insert, not_restored, now, objects,
                      refused, report, table_member, values, wait_archived)
-from cluster import wait_until
+from cluster import SLOW, wait_until
 
 KEEP = ["--keep", "3s", "--snapshot-every", "1s", "--archive-interval", "100ms"]
 
@@ -113,12 +113,12 @@ def test_what_expires_while_it_is_read_is_not_reported_as_missing(box, fake_s3, 
     insert(a, 1)
     running.says("is complete", 2).stop()
     first = fake_s3.keys("/pages/" if command == "verify" else "/log/")[0]
-    fake_s3.fault = lambda method, key: key == first and not asked.is_set() and (asked.set() or go_on.wait(60))
+    fake_s3.fault = lambda method, key: key == first and not asked.is_set() and (asked.set() or go_on.wait(60 * SLOW))
     reader = Daemon(box, command, url)
     wait_until("it has listed the objects", asked.is_set)
     wait_until("they expire", lambda: archive_once(a, url, "--keep", "1s") or not fake_s3.keys(first))
     go_on.set()
-    assert reader.p.wait(60) == 0, reader.p.stdout.read() + reader.log()
+    assert reader.p.wait(60 * SLOW) == 0, reader.p.stdout.read() + reader.log()
 
 
 def test_an_archiver_that_was_suspended_finds_the_end_again(box, url):

@@ -369,7 +369,7 @@ def test_what_the_process_leaves_behind_is_not_waited_for(box, issuer):
 def test_a_source_that_hangs_does_not_hang_a_stop(box, issuer, use):
     use("container")
     go_on = threading.Event()
-    issuer.fault = lambda: go_on.wait(60) and None
+    issuer.fault = lambda: go_on.wait(60 * SLOW) and None
     member = Daemon(box, "serve", box.path("a.db"), "--bind", address(), "--archive", URL, "--archive", URL + "2")
     wait_until("the source is asked", lambda: issuer.requests)
     member.p.terminate()

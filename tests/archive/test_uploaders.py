@@ -93,7 +93,7 @@ def test_a_race_does_no_harm(box, fake_s3, conditions):
     def hold_first_put(method, key):
         if method == "PUT" and "/log/" in key and not held:
             held.append(key)
-            go_on.wait(60)
+            go_on.wait(60 * SLOW)
 
     fake_s3.fault = hold_first_put
     insert(a, 1)
@@ -291,7 +291,7 @@ def test_a_snapshot_that_was_interrupted_is_replaced(box, fake_s3):
     url, go_on = "s3://b/p", threading.Event()
     a = table_member(box)
     a.sql("INSERT INTO t VALUES(zeroblob(20000000))")
-    fake_s3.fault = lambda method, key: key.endswith("-00000002") and go_on.wait(60) and (500, "Late")
+    fake_s3.fault = lambda method, key: key.endswith("-00000002") and go_on.wait(60 * SLOW) and (500, "Late")
     running = archiver(box, a, url)
     wait_until("two pieces", lambda: len(fake_s3.keys("/pages/")) == 2)
     insert(a, 1)
@@ -311,7 +311,7 @@ def test_a_standby_takes_the_snapshot_that_the_uploader_did_not_finish(box, fake
     a, b = members = box.cluster(2)
     a.sql("CREATE TABLE t AS SELECT zeroblob(9000000) AS x")
     box.settle(*members)
-    fake_s3.fault = lambda method, key: key.endswith("-1-00000001") and go_on.wait(120) and (500, "Late")
+    fake_s3.fault = lambda method, key: key.endswith("-1-00000001") and go_on.wait(120 * SLOW) and (500, "Late")
     first = archiver(box, a, url)
     wait_until("one piece", lambda: fake_s3.keys("/pages/"))
     archiver(box, b, url).says("stands by")

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from cluster import SqlError, scaled, wait_until
+from cluster import SLOW, SqlError, scaled, wait_until
 from test_attach import COUNT, attach, hosts, status, three, value
 
 READ = """
@@ -66,7 +66,7 @@ def test_nonsense_on_the_socket(box):
         try:
             s.sendall(junk)
             s.shutdown(socket.SHUT_WR)
-            s.settimeout(20)
+            s.settimeout(20 * SLOW)
             while s.recv(4096):
                 pass
         except (BrokenPipeError, ConnectionResetError):

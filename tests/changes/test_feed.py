@@ -9,7 +9,7 @@ import pytest
 
 import tool
 from archived import Daemon
-from cluster import address, child_env, wait_until
+from cluster import SLOW, address, child_env, wait_until
 from feeds import SCHEMA, Copy, Follower, Node, attempt_changes, changes, cluster_of
 from manual import ROOT, blocks
 
@@ -101,7 +101,7 @@ def test_following_ends_when_its_output_is_closed(box):
     a = Node(box, "a")
     a.script(SCHEMA)
     p = subprocess.run(f"{tool.DUST} changes {a.path} --follow --after 0 | head -1", shell=True, capture_output=True,
-                       text=True, env=child_env(), timeout=60)
+                       text=True, env=child_env(), timeout=60 * SLOW)
     assert json.loads(p.stdout)["schema"][0]["name"] == "notes"
 
 

@@ -5,7 +5,7 @@ import shutil
 import sqlite3
 import subprocess
 
-from cluster import LIB
+from cluster import LIB, SLOW
 
 DRIVER = os.path.join(os.path.dirname(LIB), "tests", "undo_driver")
 WAYS = ["python", "bail", "shell"] if shutil.which("sqlite3") else ["python"]
@@ -41,7 +41,7 @@ def everything(path):
 def run_script(way, path, script):
     """Returns whether it succeeded, and what it said."""
     if way != "python":
-        done = subprocess.run(["sqlite3", *["-bail"] * (way == "bail"), path], capture_output=True, timeout=60,
+        done = subprocess.run(["sqlite3", *["-bail"] * (way == "bail"), path], capture_output=True, timeout=60 * SLOW,
                               input=b"PRAGMA synchronous = OFF; PRAGMA foreign_keys = ON;\n" + script)
         return done.returncode == 0, (done.stdout + done.stderr).decode(errors="replace")
     with connect(path) as db:
@@ -76,7 +76,7 @@ class Files:
 
     def drive(self, command, *live):
         done = subprocess.run([DRIVER, command, self.before, self.after, *live], cwd=self.folder, capture_output=True,
-                              timeout=60)
+                              timeout=60 * SLOW)
         assert done.returncode in (0, 1, 2), done
         return done
 

@@ -5,11 +5,12 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
+from cluster import SLOW
 from page import CACHE
 
 
 def output_of(*argv: str, **options) -> str:
-    done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=500, **options)
+    done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=500 * SLOW, **options)
     assert done.returncode == 0, f"{' '.join(argv)} failed:\n{done.stdout}{done.stderr}"
     return done.stdout.strip()
 

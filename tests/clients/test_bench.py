@@ -17,7 +17,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from cluster import LIB, PYTHON, ROOT
+from cluster import LIB, PYTHON, ROOT, SLOW
 
 BENCHMARK = Path(ROOT) / "tools/dev/benchmark"
 BUILD = os.path.dirname(LIB)
@@ -40,7 +40,7 @@ needs_postgres = pytest.mark.skipif(not postgres.programs(),
 
 def bench(*arguments, status=0):
     done = subprocess.run([PYTHON, "-B", BENCHMARK / "bench.py", *map(str, arguments)], text=True, capture_output=True,
-                          env=dict(os.environ, DUST_BUILD=BUILD), timeout=300)
+                          env=dict(os.environ, DUST_BUILD=BUILD), timeout=300 * SLOW)
     assert done.returncode == status, done.stdout + done.stderr
     return done.stdout + done.stderr
 
@@ -209,9 +209,10 @@ def test_relay_delays_and_delivers_everything_before_it_closes():
     systems.release()
     with socket.create_server(("127.0.0.1", 0)) as server, contextlib.ExitStack() as stack:
         stack.callback(relay.Relay(BUILD, listen, f"127.0.0.1:{server.getsockname()[1]}", 200).end)
-        near = stack.enter_context(socket.create_connection(("127.0.0.1", int(listen.partition(":")[2])), timeout=60))
+        port = int(listen.partition(":")[2])
+        near = stack.enter_context(socket.create_connection(("127.0.0.1", port), timeout=60 * SLOW))
         far = stack.enter_context(server.accept()[0])
-        far.settimeout(60)
+        far.settimeout(60 * SLOW)
         begun = time.monotonic()
         stack.enter_context(ThreadPoolExecutor(1)).submit(lambda: (near.sendall(data), near.close()))
         first = far.recv(1)

@@ -11,7 +11,7 @@ import time
 import pytest
 
 import raftlog
-from cluster import Dead, SqlError, address, copy_folder, free_port, plain, scaled, wait_until
+from cluster import SLOW, Dead, SqlError, address, copy_folder, free_port, plain, scaled, wait_until
 
 
 def snapshot(*paths):
@@ -444,7 +444,7 @@ def sp_handshake(port):
     """What nanomsg says first: a PUSH socket's greeting."""
     s = socket.create_connection(("127.0.0.1", port), 5)
     s.sendall(b"\0SP\0" + struct.pack(">H", 0x50) + b"\0\0")
-    s.settimeout(5)
+    s.settimeout(5 * SLOW)
     s.recv(8)
     return s
 
@@ -501,13 +501,13 @@ def test_damaged_messages(box):
     with socket.socket() as s:
         s.bind(("127.0.0.1", 0))
         s.listen()
-        s.settimeout(20)
+        s.settimeout(20 * SLOW)
         j = box.worker("j")
         j.open(box.path("j.db"))
         f = j.start("sql", sql="SELECT dust_join(?, ?)", params=[address(), "127.0.0.1:%d" % s.getsockname()[1]])
         heard = b""
         conn, _ = s.accept()
-        conn.settimeout(5)
+        conn.settimeout(5 * SLOW)
         conn.sendall(b"\0SP\0" + struct.pack(">H", 0x51) + b"\0\0")  # PULL
         try:
             while len(heard) < 8 + 8 + 16:

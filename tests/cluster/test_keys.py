@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from cluster import Box, SqlError, free_port, wait_until
+from cluster import SLOW, Box, SqlError, free_port, wait_until
 from tap import Tap, messages
 
 MARKER = "not to be read on the way"
@@ -129,7 +129,7 @@ def test_strangers(box):
         futures.append((m, m.start("sql", conn="main", sql="SELECT dust_join(?, ?, ?)", params=[m.address, a.address, keyfile])))
     for m, f in futures:
         with pytest.raises(SqlError) as e:
-            f.result(90)
+            f.result(90 * SLOW)
         assert "key" in e.value.text, e.value
         assert not os.path.exists(m.path + "-dust")
     said = " ".join(str(v) for k, v in a.status().items() if "error" in k)

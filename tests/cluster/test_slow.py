@@ -3,7 +3,7 @@ import time
 
 import pytest
 
-from cluster import free_port, scaled, wait_until
+from cluster import SLOW, free_port, scaled, wait_until
 from tap import Tap
 
 MB = 1 << 20
@@ -85,7 +85,7 @@ def test_demote_one_that_is_to_be_a_voter(box):
     time.sleep(1)
     assert not promoting.done()
     a.one("SELECT dust_demote(?)", number)
-    assert promoting.exception(10) is not None
+    assert promoting.exception(10 * SLOW) is not None
     box.settle(a, b, timeout=60)
     a.sql("DELETE FROM t")
     box.settle(a, b)

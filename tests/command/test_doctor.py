@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 
-from cluster import address, child_env, wait_until
+from cluster import SLOW, address, child_env, wait_until
 from services import Served, voters
 from tool import DUST, run, status
 
@@ -16,7 +16,7 @@ from tool import DUST, run, status
 def doctor(path, *flags):
     """Its exit code, and the findings by their check."""
     done = subprocess.run([DUST, "doctor", path, "--json", *flags], env=child_env(), capture_output=True, text=True,
-                          timeout=60)
+                          timeout=60 * SLOW)
     assert done.stderr == ""
     return done.returncode, {finding["check"]: finding for finding in json.loads(done.stdout)}
 
@@ -89,7 +89,7 @@ def test_a_user_without_permission_is_not_told_to_kill_the_member(box):
     for path in [member.path, *glob.glob(member.path + "-dust/socket")]:
         os.chown(path, 1234, 1234)
     done = subprocess.run(["setpriv", "--bounding-set", "-dac_override", DUST, "doctor", member.path], env=child_env(),
-                          capture_output=True, text=True, timeout=60)
+                          capture_output=True, text=True, timeout=60 * SLOW)
     assert (done.returncode, done.stdout) == (3, "") and "a user who may write to it" in done.stderr
 
 

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 import tool
-from cluster import child_env, wait_until
+from cluster import SLOW, child_env, wait_until
 
 DUST = tool.DUST
 ADDRESSES = ["10.77.0.%d" % i for i in (1, 2, 3)] + ["fd77::1"]
@@ -25,7 +25,7 @@ class Net:
             [] if os.getuid() == 0 else ["--user=/proc/%d/ns/user" % self.p.pid, "--preserve-credentials"])
 
     def run(self, *args, code=0):
-        p = subprocess.run([*self.prefix, DUST, *args], capture_output=True, text=True, env=child_env(), timeout=100,
+        p = subprocess.run([*self.prefix, DUST, *args], capture_output=True, text=True, env=child_env(), timeout=100 * SLOW,
                            stdin=subprocess.DEVNULL)
         assert p.returncode == code, (args, p.returncode, p.stdout, p.stderr)
         return p.stdout + p.stderr
@@ -39,7 +39,7 @@ class Net:
 
     def close(self):
         self.p.stdin.close()
-        self.p.wait(10)
+        self.p.wait(10 * SLOW)
 
 
 @pytest.fixture
@@ -91,7 +91,7 @@ def test_other_addresses(box, net):
             p.kill()
             p.wait()
     # On a host that does not have the address.
-    p = subprocess.run([DUST, "status", paths[0]], capture_output=True, text=True, env=child_env(), timeout=100)
+    p = subprocess.run([DUST, "status", paths[0]], capture_output=True, text=True, env=child_env(), timeout=100 * SLOW)
     assert "cannot listen on 10.77.0.1:4001" in p.stderr and "give it with bind=" in p.stderr, p
 
 

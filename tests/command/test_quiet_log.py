@@ -12,7 +12,7 @@ import threading
 import pytest
 
 import tool
-from cluster import PYTHON, address, wait_until
+from cluster import PYTHON, SLOW, address, wait_until
 from services import Service, is_ready
 
 WRITER = """
@@ -97,7 +97,7 @@ def clients(addresses):
     def use(at):
         while not done.wait(0.05):
             for route, sql in (("execute", "INSERT INTO t VALUES(2)"), ("query?level=strong", "SELECT max(v) FROM t")):
-                client = http.client.HTTPConnection(at, timeout=5)
+                client = http.client.HTTPConnection(at, timeout=5 * SLOW)
                 with contextlib.closing(client), contextlib.suppress(OSError, http.client.HTTPException):
                     client.request("POST", "/db/" + route, json.dumps([sql]), {"Content-Type": "application/json"})
                     client.getresponse().read()

@@ -94,7 +94,7 @@ class Site:
     def close(self):
         for member in self.served:
             self.kill(member)
-        self.holder.communicate(timeout=10)
+        self.holder.communicate(timeout=10 * SLOW)
 
 
 @pytest.fixture

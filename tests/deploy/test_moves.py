@@ -6,7 +6,7 @@ import signal
 import pytest
 
 import tool
-from cluster import address, copy_folder, wait_until
+from cluster import SLOW, address, copy_folder, wait_until
 
 
 class Three:
@@ -211,7 +211,7 @@ def test_a_wiped_first_member_stops_and_says_how_to_rejoin(three):
 def test_serve_logs_only_the_reason_when_its_member_has_failed(three):
     three.lose_disk(0)
     first = three.start(0)
-    assert first.p.wait(60) == 6, first.lines
+    assert first.p.wait(60 * SLOW) == 6, first.lines
     first.reader.join()
     assert "because the member has failed" in first.lines[-1] and "join=" in first.lines[-1], first.lines
     assert not [line for line in first.lines if "SELECT" in line or line.rstrip().endswith(":")], first.lines

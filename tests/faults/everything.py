@@ -17,7 +17,7 @@ import consumers
 import power
 import tenants
 import tool
-from cluster import Late, wait_until
+from cluster import SLOW, Late, wait_until
 
 RECORD = "CREATE TABLE %s(id TEXT PRIMARY KEY, body TEXT)"
 SCHEMA = RECORD % consumers.KEYED_TABLE + "; CREATE TABLE posted(op TEXT PRIMARY KEY); CREATE TABLE the_end(x)"
@@ -80,7 +80,7 @@ class HttpWriter(threading.Thread):
 
     def post(self, route, statements):
         port = self.random.choice(self.members).services.port
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=10)) as connection:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=10 * SLOW)) as connection:
             try:
                 connection.request("POST", route, json.dumps(statements), {"Content-Type": "application/json"})
                 response = connection.getresponse()

@@ -77,7 +77,7 @@ class Network:
 
     def close(self):
         self.p.stdin.close()
-        self.p.wait(10)
+        self.p.wait(10 * SLOW)
 
 
 class Member(cluster.Worker):
@@ -358,7 +358,7 @@ class Run:
         victim.launch()
         opening[victim] = start(victim)
         for m in self.members:
-            opening[m].result(120)
+            opening[m].result(120 * SLOW)
             m.sql("PRAGMA user_version", timeout=90)
             m.sql("PRAGMA dust_consistency = stale")
             m.is_member = True

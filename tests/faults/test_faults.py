@@ -17,7 +17,7 @@ def run(seconds, members, sqlite, *flags):
     seed = int(os.environ.get("FAULTS_SEED", random.SystemRandom().randrange(1 << 30)))
     p = subprocess.run([sys.executable, "-B", os.path.join(HERE, "faults.py"), "--seed", str(seed), "--seconds", str(seconds),
                         "--members", str(members), "--pause", str(0.02 * SLOW), "--sqlite", sqlite, *flags],
-                       capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=500)
+                       capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=500 * SLOW)
     print(p.stdout[-12000:])
     print(p.stderr[-4000:])
     assert p.returncode == 0, p.stdout.splitlines()[-1:]

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from cluster import PYTHON, address, wait_until
+from cluster import PYTHON, SLOW, address, wait_until
 from tool import Serve, run
 
 FILL = ("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?) "
@@ -61,7 +61,7 @@ def test_http_the_feed_and_the_view(box, kernel):
     serve = Serve(path, "--bind", address(), "--http", listen, "--changes", env=kernel.env).ready()
     try:
         run("sql", "CREATE TABLE t(x)", path, env=kernel.env)
-        connection = http.client.HTTPConnection(listen, timeout=60)
+        connection = http.client.HTTPConnection(listen, timeout=60 * SLOW)
         mapped_body = json.dumps([["INSERT INTO t VALUES(?)", "x" * 3000001]])
         connection.request("POST", "/db/execute", mapped_body)
         assert json.load(connection.getresponse())["results"][0]["rows_affected"] == 1

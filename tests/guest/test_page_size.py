@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from cluster import LIB, SqlError, child_env, plain
+from cluster import LIB, SLOW, SqlError, child_env, plain
 
 FILL = ("CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, x UNIQUE); WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 "
         "FROM r WHERE i < 200) INSERT INTO t(x) SELECT randomblob(20 + i * 9) FROM r")
@@ -243,7 +243,7 @@ def test_settings_of_a_new_database_where_the_default_is_another(box, large_sect
     for name in ("plain.db", "member.db"):
         sql = "%s; %s; PRAGMA page_size; PRAGMA auto_vacuum" % (script, FILL)
         argv = [large_sectors, LIB, box.path(name), sql, *loader]
-        said = subprocess.check_output(argv, env=env, text=True, timeout=60)
+        said = subprocess.check_output(argv, env=env, text=True, timeout=60 * SLOW)
         assert said.split() == [str(size), str(auto_vacuum)], name
         check_plain(box.path(name), size, 200)
     assert os.path.exists(box.path("member.db-dust/member"))

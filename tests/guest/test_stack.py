@@ -249,7 +249,7 @@ def test_the_command_with_a_small_ulimit(box):
         try:
             assert any("members: " in line for line in serve.stderr)
             run("sql", "CREATE TABLE t(x); " + FILL % 100, path)
-            connection = http.client.HTTPConnection(listen, timeout=60)
+            connection = http.client.HTTPConnection(listen, timeout=60 * SLOW)
             deep = "INSERT INTO t VALUES(%s)" % " + ".join(["1"] * 900)
             connection.request("POST", "/db/execute?queue&wait", json.dumps([deep]))
             assert connection.getresponse().status == 200

@@ -104,6 +104,6 @@ def start_cluster(box, n=3, **how):
 def refusal(box, *flags, env=None):
     """What `dust serve` says when it does not start. It must not have made a member."""
     p = subprocess.run([DUST, "serve", box.path("new.db"), "--bind", address(), *flags], env=child_env(env),
-                       capture_output=True, text=True, timeout=60)
+                       capture_output=True, text=True, timeout=60 * SLOW)
     assert p.returncode in (1, 2) and not os.path.exists(box.path("new.db")), p.stderr
     return p.stderr

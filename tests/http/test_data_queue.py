@@ -3,7 +3,7 @@ import time
 
 import pytest
 
-from cluster import wait_until
+from cluster import SLOW, wait_until
 
 INSERT = "INSERT INTO t VALUES(?)"
 
@@ -83,5 +83,5 @@ def test_the_queue_is_written_at_a_stop(db, box):
     db.p.terminate()
     wait_until("it is stopping", lambda: db.get("/db/query?q=SELECT+1").status == 503)
     other.sql("COMMIT")
-    assert db.p.wait(30) == 0
+    assert db.p.wait(30 * SLOW) == 0
     wait_until("the other process sees them", lambda: other.one("SELECT count(*) FROM t") == 10)

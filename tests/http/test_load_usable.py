@@ -11,7 +11,7 @@ import zipfile
 import pytest
 
 from api import DUST, Server
-from cluster import child_env, wait_until
+from cluster import SLOW, child_env, wait_until
 from files_support import backup, content, content_of, load_sql, make, replace
 
 GOOD = "CREATE TABLE users(name); INSERT INTO users VALUES('Ann');"
@@ -27,7 +27,7 @@ def redefine(rest):
 
 
 def dust(*args):
-    return subprocess.run([DUST, *map(str, args)], env=child_env(), capture_output=True, text=True, timeout=60)
+    return subprocess.run([DUST, *map(str, args)], env=child_env(), capture_output=True, text=True, timeout=60 * SLOW)
 
 
 def test_a_file_whose_schema_cannot_be_parsed_changes_nothing(server, tmp_path):

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from cluster import ROOT, Process, free_port, wait_until
+from cluster import ROOT, SLOW, Process, free_port, wait_until
 from tool import DUST
 
 
@@ -18,7 +18,7 @@ def promtool():
         pytest.skip("promtool is missing: run tools/dev/fetch-promtool")
 
     def run(*args, stdin=""):
-        done = subprocess.run([path, *args], input=stdin, capture_output=True, text=True, timeout=120)
+        done = subprocess.run([path, *args], input=stdin, capture_output=True, text=True, timeout=120 * SLOW)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout + done.stderr
     return run

@@ -2,7 +2,7 @@
 import subprocess
 
 from api import DUST, start_cluster
-from cluster import child_env, wait_until
+from cluster import SLOW, child_env, wait_until
 
 INSERT = ["INSERT INTO t VALUES(1)"]
 
@@ -51,14 +51,14 @@ def test_a_leave_waits_for_the_queue(box):
     wait_until("it queues no more",
                lambda: answers.append(b.post("/db/execute?queue", INSERT).status) or 503 in answers)
     holder.sql("ROLLBACK")
-    assert leaving.wait(60) == 0 and b.p.wait(60) == 0
+    assert leaving.wait(60 * SLOW) == 0 and b.p.wait(60 * SLOW) == 0
     assert holder.one("SELECT count(*) FROM t") == answers.count(200)
 
 
 def test_a_leave_is_refused_while_the_queue_is_stuck(box):
     b, holder = queued_behind_the_write_lock(box)
     leaving = leave(b)
-    assert "has queued writes" in leaving.communicate(timeout=60)[1] and leaving.returncode == 3
+    assert "has queued writes" in leaving.communicate(timeout=60 * SLOW)[1] and leaving.returncode == 3
     holder.sql("ROLLBACK")
     assert b.post("/db/execute?queue&wait", INSERT).status == 200
     assert b.stop() == 0

@@ -149,7 +149,7 @@ class Process:
         """As the machine's fault: no handler runs."""
         if self.alive():
             self.p.send_signal(signal.SIGKILL)
-        self.p.wait(30)
+        self.p.wait(30 * SLOW)
 
     def freeze(self):
         """Stop it, and wait until all of its threads have: on a loaded machine one may go on for a while."""
@@ -509,7 +509,7 @@ class Box:
             if p.alive():
                 p.p.kill()
         for p in self.processes:
-            p.p.wait(30)
+            p.p.wait(30 * SLOW)
             for f in (p.p.stdin, p.p.stdout):
                 try:
                     f.close()

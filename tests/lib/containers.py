@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from cluster import SLOW
+
 SUBNET = "10.88.0"
 # The container's root directory consists of these directories of the machine, and of its own mounts.
 SHARED = ("usr", "bin", "sbin", "lib", "lib64", "dev")
@@ -118,13 +120,13 @@ class Container:
 
     def run(self, argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
         assert self.process.poll() is None, f"{self.name} has exited: {self.log.read_text()}"
-        return subprocess.run(self.command(argv), env=self.env, capture_output=True, text=True, timeout=120)
+        return subprocess.run(self.command(argv), env=self.env, capture_output=True, text=True, timeout=120 * SLOW)
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> int:
         """Returns the exit status of process 1. The container's address is gone afterwards."""
         if self.process.poll() is None:
             os.kill(self.pid, how)
-        self.process.communicate(timeout=60)
+        self.process.communicate(timeout=60 * SLOW)
         if self.namespace.holder.returncode is None:
             self.network.namespace.ip(f"link del {self.link}")
             self.namespace.close()

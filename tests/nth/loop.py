@@ -59,7 +59,7 @@ class Loop:
         self.p.stdin.write(json.dumps(request) + "\n")
         self.p.stdin.flush()
         line = self.p.stdout.readline()
-        assert line, "the runner has ended: %s" % self.p.wait(10)
+        assert line, "the runner has ended: %s" % self.p.wait(10 * SLOW)
         return json.loads(line)
 
     def ask(self, what, scenario, folder, **more):
@@ -122,7 +122,7 @@ class Loop:
 
     def shut(self):
         self.p.stdin.close()
-        self.p.wait(30)
+        self.p.wait(30 * SLOW)
 
 
 def sample(calls, budget, seed):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster import SLOW
 from native_support import MACHINE, ROOT, VERSION
 
 
@@ -40,7 +41,7 @@ def package(tmp_path_factory):
         (checkout / "dist").symlink_to(folder / "dist")
         try:
             return subprocess.run(["./tools/package", *arguments], cwd=checkout, stdin=subprocess.DEVNULL,
-                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=3000)
+                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=3000 * SLOW)
         finally:
             shutil.rmtree(checkout)
 

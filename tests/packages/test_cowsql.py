@@ -5,12 +5,13 @@ import sys
 
 import pytest
 
+from cluster import SLOW
 from native_support import ROOT
 
 
 def run(*argv, **env):
     done = subprocess.run(argv, cwd=ROOT, env=dict(os.environ, **env), stdin=subprocess.DEVNULL,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=1200)
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=1200 * SLOW)
     assert done.returncode == 0, done.stdout[-4000:]
     return done.stdout
 

@@ -6,7 +6,7 @@ import pytest
 
 import old_release
 import tool
-from cluster import PYTHON, Process, address, plain, wait_until
+from cluster import PYTHON, SLOW, Process, address, plain, wait_until
 from programs import said
 
 WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
@@ -201,6 +201,6 @@ def test_a_member_that_another_process_has_begun_to_create_is_left_alone(box):
         os.rename(box.path("other.db" + suffix), box.path("app-c.db" + suffix))
     wait_until("the complete member runs", lambda: os.path.exists(box.path("app-c.db-dust/socket")))
     run.p.stdin.close()
-    assert run.p.wait(60) == 0
+    assert run.p.wait(60 * SLOW) == 0
     assert os.listdir(box.path("app-b.db-dust")) == []
     assert names(box.path("app-a.db")) == ["app-a.db"]

@@ -13,7 +13,7 @@ import pytest
 
 import old_release
 import tool
-from cluster import LIB, PYTHON, address, child_env, free_port, wait_until
+from cluster import LIB, PYTHON, SLOW, address, child_env, free_port, wait_until
 from programs import dust_run, is_running, said, signal_all
 
 # A web server, which a file with its port's name controls: "sick" answers with 500, "hung" not at all, and "bad" exits.
@@ -372,6 +372,6 @@ def test_a_release_without_locks_does_not_start_where_one_was_used(box):
         wait_until("a snapshot has the locks", lambda: m.status()["snapshot_index"] >= granted)
     members[1].end()
     done = subprocess.run([old_release.built("0.2.0", "dust"), "serve", members[1].path], env=child_env(),
-                          capture_output=True, text=True, timeout=60)
+                          capture_output=True, text=True, timeout=60 * SLOW)
     assert done.returncode != 0 and "newer" in done.stderr, done.stderr
     members[1].restart().sql("CREATE TABLE t(x)")

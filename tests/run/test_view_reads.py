@@ -7,7 +7,7 @@ import pytest
 
 import static_sqlite
 import tool
-from cluster import SqlError, Worker, address, wait_until
+from cluster import SLOW, SqlError, Worker, address, wait_until
 from programs import run_and_kill, said, through_view
 from tool import DUST
 
@@ -134,7 +134,7 @@ def test_a_disk_without_room_for_a_copy(box):
     script = """mount -t tmpfs -o size=70m none disk && "$1" -c "$2" fill "$3" &&
         "$0" run --builtin-sqlite --db disk/app.db --bind 127.0.0.1:0 -- "$1" -c "$2" use"""
     done = subprocess.run(["unshare", "-m", "sh", "-c", script, DUST, "/usr/bin/python3", code, ROWS % (5000, 3000)],
-                          cwd=box.dir, text=True, capture_output=True, timeout=120)
+                          cwd=box.dir, text=True, capture_output=True, timeout=120 * SLOW)
     assert done.stdout == "5003 True\n", done.stderr
 
 
@@ -231,7 +231,7 @@ int main(void)
 def test_the_c_library_works_under_signals(box):
     subprocess.run(["cc", "-xc", "-", "-o", box.path("program")], input=UNDER_SIGNALS, text=True, check=True)
     done = subprocess.run([DUST, "run", "--builtin-sqlite", "--", "./program"], cwd=box.dir, text=True,
-                          capture_output=True, timeout=120)
+                          capture_output=True, timeout=120 * SLOW)
     assert (done.returncode, done.stdout) == (0, "")
 
 

@@ -272,7 +272,7 @@ class Dust:
             raise cluster.Late("no answer within %g s" % (60 * cluster.SLOW))
         line = p.p.stdout.readline()
         if not line:
-            raise cluster.Dead("%s has ended (%s)\n%s" % (p.name, p.p.wait(30), "".join(p.stderr[-30:])))
+            raise cluster.Dead("%s has ended (%s)\n%s" % (p.name, p.p.wait(30 * cluster.SLOW), "".join(p.stderr[-30:])))
         return json.loads(line).replace(self.folder, "@")
 
     def do(self, op):

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from cluster import LIB, Late, SqlError, plain, scaled, wait_until
+from cluster import LIB, SLOW, Late, SqlError, plain, scaled, wait_until
 
 PRELOAD = os.path.join(os.path.dirname(LIB), "tests", "libfaults_preload.so")
 
@@ -277,7 +277,7 @@ def test_the_process_ends_in_every_way(box):
             wait_until("rows", lambda: m.writer_state()["n"] > 5)
         if how == "exit in a thread":
             m.start("py", code="import ctypes; ctypes.CDLL(None).exit(0)")
-            m.p.wait(20)
+            m.p.wait(20 * SLOW)
         status = m.end(30)
         assert status == 0, (how, status)
         m.restart()

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster import SLOW
+
 ROOT = Path(__file__).resolve().parents[2]
 SETTINGS = [".clang-format", ".clang-tidy", ".flake8", ".gitignore", ".shellcheckrc", "compile_flags.txt", "mypy.ini",
             "tools/dev/lint/folders.txt", "tools/http/console/.eslintrc.json"]
@@ -64,7 +66,8 @@ class Scratch:
     def lint(self, *files, failed=()):
         """Runs the lint, asserts that exactly the steps `failed` fail, and returns the output."""
         done = subprocess.run([sys.executable, "-B", ROOT / "tools/dev/lint", "--root", self.root, *files],
-                              cwd=self.root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=200)
+                              cwd=self.root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                              timeout=200 * SLOW)
         assert sorted(re.findall(r"^FAILED (\S+)", done.stdout, re.M)) == sorted(failed), done.stdout
         assert re.search(rf"^\d+ passed, {len(failed)} failed, \d+ skipped\n\Z", done.stdout, re.M), done.stdout
         assert done.returncode == (1 if failed else 0)

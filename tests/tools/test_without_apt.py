@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster import SLOW
+
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAMS = ["dirname", "cc", "pkg-config", "meson", "ninja", "sqlite3"]
 
@@ -19,7 +21,7 @@ def path(tmp_path):
 
 def run(path, *argv, **env):
     return subprocess.run(["/bin/bash", *argv], cwd=ROOT, env={"PATH": str(path), **env}, capture_output=True,
-                          text=True, timeout=60)
+                          text=True, timeout=60 * SLOW)
 
 
 @pytest.mark.parametrize("tool", ["demo", "check"])
