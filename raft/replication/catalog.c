@@ -274,7 +274,8 @@ static void assert_consistent(const struct node *n)
         }
     }
     assert(n_dropped == c->n_dropped && n_streams == c->n_streams && n_owed == c->n_owed);
-    assert(vid_equal(&digest, &c->digest));
+    /* A member that leaves removes its rows, but the digest remains the cluster's. */
+    assert(n->releases_databases || vid_equal(&digest, &c->digest));
 }
 #else
 #define assert_consistent(n) ((void)0)
